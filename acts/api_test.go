@@ -17,8 +17,7 @@ import (
 	"orch/acts/contract"
 )
 
-// responseLog are the methods and statuses that each route has answered with, and the lists of
-// acts.
+// responseLog records the statuses that each route has returned, and the lists of acts.
 type responseLog struct {
 	mu       sync.Mutex
 	statuses map[string]map[string]bool // "GET /path" → statuses
@@ -30,7 +29,7 @@ type actList struct {
 	body   []byte
 }
 
-// teeWriter keeps what is written.
+// teeWriter keeps a copy of the response body.
 type teeWriter struct {
 	http.ResponseWriter
 	body bytes.Buffer
@@ -43,7 +42,7 @@ func (w *teeWriter) Write(b []byte) (int, error) {
 
 func (w *teeWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// wrap notes what s answers.
+// wrap returns a handler that serves s and records its responses.
 func (x *responseLog) wrap(s *Service) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		found, ok := s.mux.match(r)
@@ -51,7 +50,7 @@ func (x *responseLog) wrap(s *Service) http.Handler {
 		recorder := &statusWriter{ResponseWriter: out, status: http.StatusOK, writeTimeout: slowClientTimeout}
 		s.ServeHTTP(recorder, r)
 		if !ok || recorder.status == http.StatusMethodNotAllowed || r.Method == http.MethodOptions || r.Method == http.MethodHead {
-			return // said once for all of them
+			return // documented once for all routes
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
@@ -66,8 +65,7 @@ func (x *responseLog) wrap(s *Service) http.Handler {
 	})
 }
 
-// rareStatuses are statuses that the contract alone does not bring about; each has a test of
-// its own.
+// rareStatuses are documented statuses that the contract does not trigger. Each has its own test.
 var rareStatuses = []string{
 	"POST /api/v1/acts 408", "POST /api/v1/acts 503", "POST /api/v1/users 408", "POST /api/v1/users 413", "POST /api/v1/users 503",
 	"POST /api/v1/categories 408", "POST /api/v1/categories 413", "POST /api/v1/categories 503",
@@ -81,8 +79,8 @@ var rareStatuses = []string{
 	"GET /api/v1/_health 500", "POST /api/v1/_crash 200", "GET /api/openapi.yaml 200",
 }
 
-// TestContract over two processes, request by request in turn, and nothing but what
-// openapi.yaml says.
+// TestContract runs the contract against two processes in round robin, and compares the responses
+// with openapi.yaml.
 func TestContract(t *testing.T) {
 	dir := t.TempDir()
 	x := &responseLog{statuses: map[string]map[string]bool{}}
@@ -100,20 +98,20 @@ func TestContract(t *testing.T) {
 	for route, statuses := range x.statuses {
 		for status := range statuses {
 			if strings.Contains(route, " /api/") && !slices.Contains(documented[route], status) {
-				t.Errorf("%s answers %s, of which openapi.yaml knows nothing", route, status)
+				t.Errorf("%s returned %s, which openapi.yaml does not document", route, status)
 			}
 		}
 	}
 	for route, statuses := range documented {
 		for _, status := range statuses {
 			if !x.statuses[route][status] && !slices.Contains(rareStatuses, route+" "+status) {
-				t.Errorf("%s never answered %s, which openapi.yaml documents", route, status)
+				t.Errorf("%s never returned %s, which openapi.yaml documents", route, status)
 			}
 		}
 	}
 }
 
-// checkListedFields holds lists of acts to the fields that openapi.yaml has for them.
+// checkListedFields checks the fields of listed acts against openapi.yaml.
 func checkListedFields(t *testing.T, lists []actList) {
 	t.Helper()
 	var doc struct {
@@ -143,20 +141,20 @@ func checkListedFields(t *testing.T, lists []actList) {
 			}
 			for field := range a {
 				if _, ok := schema.Properties[field]; !ok {
-					t.Errorf("an act is listed with %s, of which openapi.yaml knows nothing", field)
+					t.Errorf("an act is listed with %s, which openapi.yaml does not document", field)
 				}
 			}
 			if _, ok := a["imgB64"]; ok != l.images {
-				t.Errorf("an act is listed with its photo: %t, asked for: %t", ok, l.images)
+				t.Errorf("imgB64 present = %t, want %t", ok, l.images)
 			}
 		}
 	}
 	if with[true] == 0 || with[false] == 0 || len(schema.Required) == 0 {
-		t.Errorf("%v acts were listed, with photos and without; %v are required", with, schema.Required)
+		t.Errorf("listed acts by images parameter = %v, required fields = %v; want some of each", with, schema.Required)
 	}
 }
 
-// documentedRoutes are the routes of openapi.yaml with their statuses.
+// documentedRoutes returns the routes in openapi.yaml with their statuses.
 func documentedRoutes(t *testing.T) map[string][]string {
 	t.Helper()
 	var doc struct {
@@ -188,7 +186,7 @@ func documentedRoutes(t *testing.T) map[string][]string {
 	return out
 }
 
-// TestOpenAPIHasNoKeysWithoutValues: a comma in a text without quotes begins a key without a value.
+// TestOpenAPIHasNoKeysWithoutValues catches commas in unquoted descriptions, which start a new key.
 func TestOpenAPIHasNoKeysWithoutValues(t *testing.T) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(openAPIDocument, &doc); err != nil {
@@ -206,7 +204,7 @@ func TestOpenAPIHasNoKeysWithoutValues(t *testing.T) {
 	visit(&doc)
 }
 
-// TestOpenAPIDocumentsEveryRoute and no other.
+// TestOpenAPIDocumentsEveryRoute also checks that no other route is documented.
 func TestOpenAPIDocumentsEveryRoute(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	have := map[string]bool{}
@@ -225,20 +223,19 @@ func TestOpenAPIDocumentsEveryRoute(t *testing.T) {
 	}
 	for route := range all {
 		if !have[route] {
-			t.Errorf("openapi.yaml has %s, which nobody answers", route)
+			t.Errorf("openapi.yaml documents %s, which is not served", route)
 		}
 	}
 	if status, body, _ := doRequest(t, startServer(t, s).URL, "GET", "/api/openapi.yaml", ""); status != 200 || body != strings.TrimSpace(string(openAPIDocument)) {
-		t.Errorf("the document: %d, %d bytes", status, len(body))
+		t.Errorf("GET /api/openapi.yaml: %d, %d bytes; want 200 and the document", status, len(body))
 	}
 }
 
-// TestStrictContract refuses what is no image.
+// TestStrictContract runs the contract with --strict-images.
 func TestStrictContract(t *testing.T) {
 	contract.Run(t, startServer(t, newTestService(t, Config{Data: t.TempDir(), Strict: true})).URL, contract.Options{Internals: true, Strict: true})
 }
 
-// TestCrashAffectsOnlyOneProcess: one process answers 500 to everything; the other does not know.
 func TestCrashAffectsOnlyOneProcess(t *testing.T) {
 	dir := t.TempDir()
 	one, other := startService(t, dir), startService(t, dir)
@@ -257,14 +254,13 @@ func TestCrashAffectsOnlyOneProcess(t *testing.T) {
 		}
 	}
 	if status, _, _ := doRequest(t, other.URL, "GET", "/api/v1/_health", ""); status != 200 {
-		t.Errorf("the other: %d", status)
+		t.Errorf("health of the other process = %d, want 200", status)
 	}
 	if _, n, _ := doRequest(t, other.URL, "GET", "/api/v1/_count", ""); n != "[6]" { // /categories and /api/openapi.yaml, three times each
-		t.Errorf("%s requests are counted: those that fail are too", n)
+		t.Errorf("request count = %s, want [6], including failed requests", n)
 	}
 }
 
-// TestSecurityHeaders: an answer does nothing in a browser but what it is for.
 func TestSecurityHeaders(t *testing.T) {
 	s := startService(t, t.TempDir())
 	for _, path := range []string{"/", "/api/v1/categories", "/none"} {
@@ -278,7 +274,7 @@ func TestSecurityHeaders(t *testing.T) {
 	}
 }
 
-// fuzzSeeds are requests near the edge of what is understood.
+// fuzzSeeds are requests at the boundaries of valid input.
 var fuzzSeeds = []struct{ method, path, body string }{
 	{"POST", "/api/v1/acts", actJSON(1, nil)}, {"GET", "/api/v1/categories/a%2Fb/acts", ""}, {"POST", "/api/v1/acts/upvote", "[1e3]"}, {"GET", "/api/v1/acts/1/image?w=20", ""},
 	{"GET", "/api/v1/categories/%FF/acts", ""}, {"DELETE", "/api/v1/users/%00", ""}, {"DELETE", "/api/v1/categories/%00", ""}, {"GET", "/api/v1/categories/%ff%00/acts/size", ""},
@@ -286,7 +282,7 @@ var fuzzSeeds = []struct{ method, path, body string }{
 	{"DELETE", "/api/v1/acts/-9223372036854775808", ""}, {"GET", "/api/v1/categories/green/acts?start=-9223372036854775808&end=9223372036854775807", ""}, {"GET", "/api/v1/acts/9223372036854775807/image", ""},
 }
 
-// checkNoServerError fails where an answer blames the service.
+// checkNoServerError fails the test if the request gets a 5xx response.
 func checkNoServerError(t *testing.T, s *Service, method, path, body string) {
 	r, err := http.NewRequest(method, "http://h/", strings.NewReader(body))
 	if err != nil || strings.HasSuffix(path, "_crash") {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// sessionClient is a client that has signed up, and keeps its cookie.
+// sessionClient is a client that sends a session cookie.
 type sessionClient struct {
 	url, cookie string
 }
@@ -43,7 +43,6 @@ func (b sessionClient) expect(t *testing.T, method, path, body, origin string, s
 	}
 }
 
-// TestAccountsRestrictChangesToOwner: what belongs to a user is changed by that user alone.
 func TestAccountsRestrictChangesToOwner(t *testing.T) {
 	url := startServer(t, newTestService(t, Config{Data: t.TempDir(), Accounts: true})).URL
 	anonymous, ann, bob := sessionClient{url: url}, signUp(t, url, "ann"), signUp(t, url, "bob")
@@ -58,7 +57,7 @@ func TestAccountsRestrictChangesToOwner(t *testing.T) {
 	ann.expect(t, "POST", "/api/v1/acts", actJSON(1, nil), foreign, 401, "sign in")
 	ann.expect(t, "POST", "/api/v1/acts", actJSON(1, nil), url, 201, "{}")
 	anonymous.expect(t, "POST", "/api/v1/acts/upvote", "[1]", "", 401, "sign in")
-	for range 2 { // which is one vote
+	for range 2 { // counts as one vote
 		bob.expect(t, "POST", "/api/v1/acts/upvote", "[1]", url, 200, "{}")
 	}
 	bob.expect(t, "GET", "/api/v1/feed/1", "", "", 200, `"upvotes":1,`)
@@ -69,20 +68,20 @@ func TestAccountsRestrictChangesToOwner(t *testing.T) {
 	}
 	ann.expect(t, "DELETE", "/api/v1/users/ann", "", url, 200, "{}")
 	ann.expect(t, "GET", "/api/v1/sessions", "", "", 200, `{"accounts":true}`)
-	anonymous.expect(t, "POST", "/api/v1/users", `{"username":"ann","password":"`+testPassword+`"}`, "", 400, "exists already") // for her acts stay
+	anonymous.expect(t, "POST", "/api/v1/users", `{"username":"ann","password":"`+testPassword+`"}`, "", 400, "exists already") // because her acts still exist
 	bob.expect(t, "POST", "/api/v1/categories", `["mine"]`, "", 201, "{}")
 	bob.expect(t, "POST", "/api/v1/acts", actJSON(2, map[string]any{"username": "bob", "categoryName": "mine"}), "", 201, "{}")
 	bob.expect(t, "DELETE", "/api/v1/categories/mine", "", "", 200, "{}")
 }
 
-// TestCrossOriginRequestsCannotChangeSessions neither begin a session nor end one, and those of this site do, also
-// behind a proxy that gives the service another name.
+// TestCrossOriginRequestsCannotChangeSessions also checks that same-origin requests can, even
+// behind a proxy that rewrites Host.
 func TestCrossOriginRequestsCannotChangeSessions(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	ann := signUp(t, url, "ann")
 	const foreign, in = "http://elsewhere.example", `{"username":"ann","password":"` + testPassword + `"}`
-	ann.expect(t, "POST", "/api/v1/sessions", in, foreign, 403, "another site")
-	ann.expect(t, "POST", "/api/v1/sessions", in, "null", 403, "another site")
+	ann.expect(t, "POST", "/api/v1/sessions", in, foreign, 403, "a different site")
+	ann.expect(t, "POST", "/api/v1/sessions", in, "null", 403, "a different site")
 	ann.expect(t, "DELETE", "/api/v1/sessions", "", foreign, 200, "{}")
 	ann.expect(t, "GET", "/api/v1/sessions", "", foreign, 200, "ann")
 	ann.expect(t, "POST", "/api/v1/sessions", in, url, 201, sessionCookie)
@@ -99,11 +98,11 @@ func TestCrossOriginRequestsCannotChangeSessions(t *testing.T) {
 	}
 	resp.Body.Close()
 	if resp.StatusCode != 201 || !strings.Contains(resp.Header.Get("Set-Cookie"), "; Secure") {
-		t.Errorf("by https: %s %q", resp.Status, resp.Header.Get("Set-Cookie"))
+		t.Errorf("sign-in over HTTPS: %s %q; want 201 and a Secure cookie", resp.Status, resp.Header.Get("Set-Cookie"))
 	}
 }
 
-// TestLinkPreviewIsEscaped: a link to an act shows what it is about, and nothing in it runs.
+// TestLinkPreviewIsEscaped checks the preview metadata of an act whose caption contains markup.
 func TestLinkPreviewIsEscaped(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	seedUserAndCategory(t, url)
@@ -117,13 +116,13 @@ func TestLinkPreviewIsEscaped(t *testing.T) {
 		`<meta property="og:image" content="` + url + `/api/v1/acts/7/image?w=1280">`, `<meta name="description" content="&lt;`, `<script type="module" src="/assets/main.js">`,
 	} {
 		if !strings.Contains(page, want) {
-			t.Errorf("no %s in %.1500s", want, page)
+			t.Errorf("missing %s in %.1500s", want, page)
 		}
 	}
 	if status != 200 || !strings.HasPrefix(h.Get("Content-Type"), "text/html") || strings.Count(page, "<title>") != 1 || strings.Count(page, `name="description"`) != 1 || strings.Contains(page, "<script>") {
 		t.Errorf("%d %v %.1500s", status, h, page)
 	}
 	if status, page, _ := doRequest(t, url, "GET", "/acts/8", ""); status != 404 || !strings.Contains(page, "<title>SelfieLessActs</title>") {
-		t.Errorf("of none: %d %.300s", status, page)
+		t.Errorf("preview of an unknown act: %d %.300s; want 404 and the plain page", status, page)
 	}
 }

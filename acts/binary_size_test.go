@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// maxImageSize is the most that the image may weigh, in bytes. It is FROM scratch and has
-// the program alone.
+// maxImageSize is the size limit of the container image in bytes. The image is FROM scratch and
+// contains only the binary.
 const maxImageSize = 25 << 20
 
-// TestImageIsSmall: the program as the image has it.
+// TestImageIsSmall builds the binary as it is built for the image.
 func TestImageIsSmall(t *testing.T) {
 	t.Parallel()
 	if out, err := exec.Command("make", "-s", "-C", "..", "bin/acts").CombinedOutput(); err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestThumbnailsKeepColorProfile: a phone's red is redder than that of the web.
+// TestThumbnailsKeepColorProfile matters because phones use a wider gamut than sRGB.
 func TestThumbnailsKeepColorProfile(t *testing.T) {
 	profile := func(space, name string) []byte {
 		return []byte(strings.Repeat("\x00", 16) + space + strings.Repeat("\x00", 108) + name)

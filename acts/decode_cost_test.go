@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// jpegHeader is a JPEG head: what comes before its frame, and its components as they are
-// named and sampled.
+// jpegHeader returns a JPEG header: the given prefix, and a frame with components that are each an
+// ID and a sampling byte.
 func jpegHeader(before string, marker byte, w, h int, components ...string) []byte {
 	b := append([]byte("\xff\xd8"+before), 0xff, marker, 0, byte(8+3*len(components)), 8, byte(h>>8), byte(h), byte(w>>8), byte(w), byte(len(components)))
 	for _, c := range components {
@@ -20,7 +20,7 @@ func jpegHeader(before string, marker byte, w, h int, components ...string) []by
 	return append(b, "\xff\xda\x00\x02"...)
 }
 
-// FuzzJPEGFrame: its segments are those that the decoder finds.
+// FuzzJPEGFrame checks that visitJPEGSegments finds the same frame as image/jpeg.
 func FuzzJPEGFrame(f *testing.F) {
 	f.Add(jpegHeader("\xff\xe0\x00\x02\x00", 0xc2, 300, 200, "\x01\x22", "\x02\x11", "\x03\x11"))
 	f.Add(jpegHeader("\xff\x00\x00\xff\xff\xff\xe1\x00\x04ab", 0xc1, 300, 200, "\x01\x11"))
@@ -36,18 +36,19 @@ func FuzzJPEGFrame(f *testing.F) {
 			}
 		})
 		if len(seen) == 0 || seen[0] != image.Pt(c.Width, c.Height) {
-			t.Errorf("the decoder sees %dx%d, we %v", c.Width, c.Height, seen)
+			t.Errorf("image/jpeg found %dx%d, visitJPEGSegments found %v", c.Width, c.Height, seen)
 		}
 	})
 }
 
-// makePNGChunk of a PNG.
+// makePNGChunk returns a PNG chunk with its length and CRC.
 func makePNGChunk(kind, data string) string {
 	sum := crc32.ChecksumIEEE([]byte(kind + data))
 	return string([]byte{0, 0, 0, byte(len(data))}) + kind + data + string([]byte{byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)})
 }
 
-// TestPNGCostCoversDecoder is at least what Go's decoder takes for the pixels.
+// TestPNGCostCoversDecoder checks that the estimate is at least what image/png allocates for the
+// pixels.
 func TestPNGCostCoversDecoder(t *testing.T) {
 	const w, h = 64, 48
 	for name, x := range map[string]struct {
@@ -79,10 +80,10 @@ func TestPNGCostCoversDecoder(t *testing.T) {
 			continue
 		}
 		if got := decodedCost("png", c, []byte(data)); got != w*h*x.cost {
-			t.Errorf("%s: %d bytes a pixel, want %d", name, got/(w*h), x.cost)
+			t.Errorf("%s: %d bytes per pixel, want %d", name, got/(w*h), x.cost)
 		}
 		if x.interlaced {
-			continue // its lines are not in that order
+			continue // the image data is not really interlaced
 		}
 		m, err := png.Decode(bytes.NewReader([]byte(data)))
 		if err != nil {
@@ -90,7 +91,7 @@ func TestPNGCostCoversDecoder(t *testing.T) {
 			continue
 		}
 		if n, ok := m.(*image.NRGBA); ok && int64(len(n.Pix)) > w*h*x.cost {
-			t.Errorf("%s: it took %d bytes", name, len(n.Pix))
+			t.Errorf("%s: the decoder allocated %d bytes, more than the estimate", name, len(n.Pix))
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// storeAsReleased stores a file as the releases did that cleaned no file of its kind.
+// storeAsReleased stores a file without sanitizing it, as older releases did.
 func storeAsReleased(t *testing.T, s *Service, id int, file []byte) {
 	t.Helper()
 	a := newTestAct(int64(id), "green", 1)

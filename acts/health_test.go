@@ -5,23 +5,27 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/local"
 )
 
-// getHealth asks once. What is well says nothing, and what is not says so as all errors do.
-func getHealth(t testing.TB, url string) (int, time.Duration) {
+// getHealth returns the status of one health check. It verifies that a success has no body, and
+// that a failure is a JSON error.
+func getHealth(t testing.TB, url string) int {
 	t.Helper()
-	begin := time.Now()
 	status, body, h := doRequest(t, url, "GET", "/api/v1/_health", "")
-	took := time.Since(begin)
 	var parsed struct {
 		Error struct {
 			Code    int
@@ -31,10 +35,10 @@ func getHealth(t testing.TB, url string) (int, time.Duration) {
 	if status == 200 && body != "" || status != 200 && (json.Unmarshal([]byte(body), &parsed) != nil || parsed.Error.Code != status || parsed.Error.Message == "" || h.Get("Content-Type") != "application/json") {
 		t.Errorf("health: %d %q as %q", status, body, h.Get("Content-Type"))
 	}
-	return status, took
+	return status
 }
 
-// mountTmpfs is a folder with a file system of its own.
+// mountTmpfs returns a directory with its own file system.
 func mountTmpfs(t *testing.T, options string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -42,20 +46,19 @@ func mountTmpfs(t *testing.T, options string) string {
 		if os.Getenv("CI") == "true" && os.Getuid() == 0 {
 			t.Fatal(err)
 		}
-		t.Skipf("a volume of its own needs root: %v", err)
+		t.Skipf("mounting a tmpfs needs root: %v", err)
 	}
 	t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
 	return dir
 }
 
-// TestHealthFailsWithoutFreeInodes: a volume with room for bytes and for no more files is told, and well
-// again when some are gone.
+// TestHealthFailsWithoutFreeInodes also checks that health recovers when files are deleted.
 func TestHealthFailsWithoutFreeInodes(t *testing.T) {
 	dir := mountTmpfs(t, "size=48m,nr_inodes=400")
 	url := startService(t, dir).URL
 	seedUserAndCategory(t, url)
-	if status, _ := getHealth(t, url); status != 200 {
-		t.Fatalf("with room: %d", status)
+	if status := getHealth(t, url); status != 200 {
+		t.Fatalf("health = %d, want 200", status)
 	}
 	var created []string
 	for {
@@ -71,32 +74,32 @@ func TestHealthFailsWithoutFreeInodes(t *testing.T) {
 		created = append(created, path)
 	}
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, nil)); status < 500 {
-		t.Errorf("an upload without room for its file: %d %s", status, response)
+		t.Errorf("upload without free inodes: %d %s; want 5xx", status, response)
 	}
-	if status, took := getHealth(t, url); status != 500 || took > time.Second {
-		t.Errorf("no more files: %d after %s", status, took)
+	if status := getHealth(t, url); status != 500 {
+		t.Errorf("health without free inodes = %d, want 500", status)
 	}
 	for _, path := range created[:2*minFreeInodes] {
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if status, _ := getHealth(t, url); status != 200 {
-		t.Errorf("room again: %d", status)
+	if status := getHealth(t, url); status != 200 {
+		t.Errorf("health after deleting files = %d, want 200", status)
 	}
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, nil)); status != 201 {
-		t.Errorf("room again: %d %s", status, response)
+		t.Errorf("upload after deleting files: %d %s; want 201", status, response)
 	}
 }
 
-// TestHealthFailsOnFullDisk: a volume that is full is told within a second, an upload is refused, and
-// all is well when there is room again.
+// TestHealthFailsOnFullDisk also checks that uploads are rejected, and that both recover when space
+// is freed.
 func TestHealthFailsOnFullDisk(t *testing.T) {
 	dir := mountTmpfs(t, "size=48m")
 	url := startService(t, dir).URL
 	seedUserAndCategory(t, url)
-	if status, _ := getHealth(t, url); status != 200 {
-		t.Fatalf("with room: %d", status)
+	if status := getHealth(t, url); status != 200 {
+		t.Fatalf("health = %d, want 200", status)
 	}
 	before := listPhotoFiles(t, dir)
 	filler := filepath.Join(dir, "filler")
@@ -111,43 +114,44 @@ func TestHealthFailsOnFullDisk(t *testing.T) {
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
-	if status, took := getHealth(t, url); status != 500 || took > time.Second {
-		t.Errorf("full: %d after %s", status, took)
+	if status := getHealth(t, url); status != 500 {
+		t.Errorf("health on a full disk = %d, want 500", status)
 	}
 	for _, size := range []int{10 << 10, 1 << 20} {
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(size, size)); status != 503 && status != 500 {
-			t.Errorf("an upload of %d bytes on a full volume: %d %s", size, status, response)
+			t.Errorf("upload of %d bytes on a full disk: %d %s; want 500 or 503", size, status, response)
 		}
 	}
-	// The database can write again, but a photo of 10 MiB would not go in.
+	// The database can write again, but a photo of 10 MiB would not fit.
 	if info, err := os.Stat(filler); err != nil || os.Truncate(filler, info.Size()-8<<20) != nil {
 		t.Fatal(err)
 	}
-	if status, took := getHealth(t, url); status != 500 || took > time.Second {
-		t.Errorf("room for the database alone: %d after %s", status, took)
+	if status := getHealth(t, url); status != 500 {
+		t.Errorf("health with space only for the database = %d, want 500", status)
 	}
 	if status, _, _ := doRequest(t, url, "GET", "/api/v1/categories", ""); status != 200 {
-		t.Errorf("reading on a full volume: %d", status)
+		t.Errorf("read on a full disk = %d, want 200", status)
 	}
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
 	if left := listPhotoFiles(t, dir); len(left) > len(before) {
-		t.Errorf("refused uploads left %v", left)
+		t.Errorf("rejected uploads left %v", left)
 	}
-	if status, took := getHealth(t, url); status != 200 || took > time.Second {
-		t.Errorf("room again: %d after %s", status, took)
+	if status := getHealth(t, url); status != 200 {
+		t.Errorf("health after freeing space = %d, want 200", status)
 	}
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(1, 1<<20)); status != 201 {
-		t.Errorf("room again: %d %s", status, response)
+		t.Errorf("upload after freeing space: %d %s; want 201", status, response)
 	}
 }
 
-// TestHealthToleratesBusySQLite: while another writes for three seconds the service is well, and
-// each answer comes at once; a lock that lasts longer than stuckAfter is a fault.
+// TestHealthToleratesBusySQLite checks that the service stays healthy while another process holds
+// the write lock, until that has lasted for stuckAfter.
 func TestHealthToleratesBusySQLite(t *testing.T) {
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: dir})
+	s.stall.limit = time.Hour // a ping that merely times out must not be what fails the check
 	url := startServer(t, s).URL
 	other, err := sql.Open("sqlite", sqliteDSN(dir, 1000, true))
 	if err != nil {
@@ -159,28 +163,60 @@ func TestHealthToleratesBusySQLite(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tx.Rollback()
-	for begin := time.Now(); time.Since(begin) < 3*time.Second; {
-		if status, took := getHealth(t, url); status != 200 || took > time.Second {
-			t.Fatalf("busy for %s: %d after %s", time.Since(begin), status, took)
-		}
-	}
 	db := s.store.(*sqliteStore)
-	db.mu.Lock()
-	db.busy = db.busy.Add(-stuckAfter) // as if it had begun so long ago
-	db.mu.Unlock()
-	if status, took := getHealth(t, url); status != 500 || took > time.Second {
-		t.Errorf("stuck: %d after %s", status, took)
+	local.Until(t, "a ping finds the database locked", func() bool {
+		if status := getHealth(t, url); status != 200 {
+			t.Fatalf("health while busy = %d, want 200", status)
+		}
+		db.mu.Lock()
+		defer db.mu.Unlock()
+		return !db.busy.IsZero()
+	})
+	pretendBusyFor := func(d time.Duration) {
+		db.mu.Lock()
+		defer db.mu.Unlock()
+		db.busy = time.Now().Add(-d)
 	}
+	pretendBusyFor(3 * time.Second)
+	if status := getHealth(t, url); status != 200 {
+		t.Errorf("health after 3s of being busy = %d, want 200", status)
+	}
+	local.Until(t, "health fails for a stuck database", func() bool {
+		pretendBusyFor(stuckAfter)
+		return getHealth(t, url) == 500
+	})
 	if err := tx.Rollback(); err != nil {
 		t.Fatal(err)
 	}
-	if status, _ := getHealth(t, url); status != 200 {
-		t.Errorf("free again: %d", status)
+	if status := getHealth(t, url); status != 200 {
+		t.Errorf("health after the lock was released = %d, want 200", status)
 	}
 }
 
-// TestHealthFailsOnHungDisk: a disk that answers nothing may be busy for a time; then it is told, once
-// however many ask, and forgiven when it answers again.
+// TestHealthRespondsAtTimeoutWhileCheckHangs checks the promised response time on virtual time,
+// both while the stall is tolerated and after that.
+func TestHealthRespondsAtTimeoutWhileCheckHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		unblock := make(chan struct{})
+		defer close(unblock)
+		s := &Service{log: slog.New(slog.DiscardHandler), dataDirs: []string{"data"}}
+		s.stall.limit = 2 * healthTimeout
+		s.checkFreeSpace = func(string, int64) error {
+			<-unblock
+			return errors.New("disk failed")
+		}
+		for i, want := range []int{200, 200, 500} {
+			w, start := httptest.NewRecorder(), time.Now()
+			s.handleHealth(w, httptest.NewRequest("GET", "/api/v1/_health", nil))
+			if took := time.Since(start); w.Code != want || took != 500*time.Millisecond {
+				t.Errorf("check %d = %d after %s, want %d after 500ms", i, w.Code, took, want)
+			}
+		}
+	})
+}
+
+// TestHealthFailsOnHungDisk checks that a hung disk is tolerated at first and then reported, that
+// all requests share one check, and that health recovers when the disk does.
 func TestHealthFailsOnHungDisk(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
@@ -194,27 +230,21 @@ func TestHealthFailsOnHungDisk(t *testing.T) {
 	for _, want := range []int{200, 200, 500, 500} {
 		if want == 500 {
 			s.stall.mu.Lock()
-			s.stall.since = s.stall.since.Add(-stuckAfter) // as if it had begun so long ago
+			s.stall.since = s.stall.since.Add(-stuckAfter) // pretend that the stall began earlier
 			s.stall.mu.Unlock()
 		}
-		if status, took := getHealth(t, url); status != want || took > 5*time.Second {
-			t.Errorf("hanging: %d after %s, want %d", status, took, want)
+		if status := getHealth(t, url); status != want {
+			t.Errorf("health with a hung disk = %d, want %d", status, want)
 		}
 	}
 	if n := checks.Load(); n != 1 {
-		t.Errorf("the disk was asked %d times while it hung", n)
+		t.Errorf("the hung disk was checked %d times, want 1", n)
 	}
 	close(hangs)
-	for deadline := time.Now().Add(10 * time.Second); ; {
-		if status, _ := getHealth(t, url); status == 200 {
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatalf("it answers again, but health says %d", status)
-		}
-	}
+	local.Until(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
 }
 
-// TestHealthFailsOnFullPhotoDirectory is a fault wherever the database is.
+// TestHealthFailsOnFullPhotoDirectory covers a photo directory outside the data directory.
 func TestHealthFailsOnFullPhotoDirectory(t *testing.T) {
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: t.TempDir(), Photos: "file://" + dir})
@@ -225,23 +255,23 @@ func TestHealthFailsOnFullPhotoDirectory(t *testing.T) {
 		}
 		return nil
 	}
-	if status, _ := getHealth(t, url); status != 500 {
-		t.Errorf("no room for photos: %d", status)
+	if status := getHealth(t, url); status != 500 {
+		t.Errorf("health without space for photos = %d, want 500", status)
 	}
 	s.checkFreeSpace = checkFreeSpace
-	if status, _ := getHealth(t, url); status != 200 {
-		t.Errorf("room again: %d", status)
+	if status := getHealth(t, url); status != 200 {
+		t.Errorf("health with space again = %d, want 200", status)
 	}
 }
 
-// TestHealthFailsOnCorruptSQLite: a database whose file is no database any more is told within a second.
+// TestHealthFailsOnCorruptSQLite checks that corruption is reported without a grace period.
 func TestHealthFailsOnCorruptSQLite(t *testing.T) {
 	dir := t.TempDir()
 	url := startService(t, dir).URL
-	if status, _ := getHealth(t, url); status != 200 {
-		t.Fatalf("alive: %d", status)
+	if status := getHealth(t, url); status != 200 {
+		t.Fatalf("health = %d, want 200", status)
 	}
-	for _, name := range []string{"acts.db", "acts.db-wal", "acts.db-shm"} { // the last is mapped, so that it must keep its length
+	for _, name := range []string{"acts.db", "acts.db-wal", "acts.db-shm"} { // the last one is memory-mapped, so it must keep its length
 		path := filepath.Join(dir, name)
 		info, err := os.Stat(path)
 		if err != nil {
@@ -256,7 +286,7 @@ func TestHealthFailsOnCorruptSQLite(t *testing.T) {
 		}
 		f.Close()
 	}
-	if status, took := getHealth(t, url); status != 500 || took > time.Second {
-		t.Errorf("dead: %d after %s", status, took)
+	if status := getHealth(t, url); status != 500 {
+		t.Errorf("health with a corrupt database = %d, want 500", status)
 	}
 }

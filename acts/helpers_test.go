@@ -14,10 +14,10 @@ import (
 	"go.uber.org/goleak"
 )
 
-// maxPhoto is the largest photo by default, in bytes.
+// maxPhoto is the default photo limit in bytes.
 const maxPhoto = DefaultMaxPhoto << 20
 
-// sharedTempDir is of all tests together, and goes with them.
+// sharedTempDir is shared by all tests, and removed when they finish.
 var sharedTempDir string
 
 func TestMain(m *testing.M) {
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// newTestService is one process's worth of the service.
+// newTestService opens a Service, as one process would, and closes it when the test ends.
 func newTestService(t testing.TB, c Config) *Service {
 	t.Helper()
 	c.Logger, c.Serve, c.MaxPhoto = slog.New(slog.DiscardHandler), cmp.Or(c.Serve, ServeAll), cmp.Or(c.MaxPhoto, DefaultMaxPhoto)
@@ -61,7 +61,7 @@ func startServer(t testing.TB, h http.Handler) *httptest.Server {
 	return server
 }
 
-// startService serves one process's worth over a folder.
+// startService serves a new Service with dir as its data directory.
 func startService(t testing.TB, dir string) *httptest.Server {
 	t.Helper()
 	return startServer(t, newTestService(t, Config{Data: dir}))
@@ -87,7 +87,7 @@ func doRequest(t testing.TB, url, method, path, body string) (int, string, http.
 
 const testPassword = "0123456789abcdef0123456789ABCDEF01234567"
 
-// seedUserAndCategory has the user ann and the category green.
+// seedUserAndCategory creates the user ann and the category green.
 func seedUserAndCategory(t testing.TB, url string) {
 	t.Helper()
 	for path, body := range map[string]string{"/api/v1/users": `{"username":"ann","password":"` + testPassword + `"}`, "/api/v1/categories": `["green"]`} {
@@ -97,7 +97,7 @@ func seedUserAndCategory(t testing.TB, url string) {
 	}
 }
 
-// actJSON is an upload; edits replace or (nil) remove fields.
+// actJSON returns the body of an upload. edits replace fields, and a nil value removes one.
 func actJSON(id int, edits map[string]any) string {
 	m := map[string]any{"actId": id, "username": "ann", "timestamp": "28-02-2019:05-04-03", "caption": "helped", "categoryName": "green", "imgB64": "aGVsbG8="}
 	for k, v := range edits {

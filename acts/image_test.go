@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// orientedJPEG is a JPEG that is red in its left upper corner as it stands, with what a camera
-// says of how it was held.
+// orientedJPEG returns a JPEG with EXIF orientation o. As stored, its top-left quarter is red and
+// the rest is blue.
 func orientedJPEG(t testing.TB, w, h, o int) []byte {
 	t.Helper()
 	m := image.NewRGBA(image.Rect(0, 0, w, h))
@@ -35,7 +35,6 @@ func orientedJPEG(t testing.TB, w, h, o int) []byte {
 	return append(append([]byte("\xff\xd8"), exif...), b.Bytes()[2:]...)
 }
 
-// TestThumbnailsApplyOrientation however the camera was held.
 func TestThumbnailsApplyOrientation(t *testing.T) {
 	for o, corner := range map[int]string{1: "left top", 2: "right top", 3: "right bottom", 4: "left bottom", 5: "left top", 6: "right top", 7: "right bottom", 8: "left bottom"} {
 		data := orientedJPEG(t, 80, 60, o)
@@ -62,7 +61,7 @@ func TestThumbnailsApplyOrientation(t *testing.T) {
 	}
 }
 
-// blankImage encodes one colour over w by h pixels: small as a file, however large.
+// blankImage encodes a single-colour image of w by h pixels, which is a small file at any size.
 func blankImage(t testing.TB, w, h int, encode func(*bytes.Buffer, image.Image) error) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -74,7 +73,8 @@ func blankImage(t testing.TB, w, h int, encode func(*bytes.Buffer, image.Image) 
 
 func encodePNG(b *bytes.Buffer, m image.Image) error { return png.Encode(b, m) }
 
-// TestPixelBombsAreNotDecoded: what would cost too much is refused by its header.
+// TestPixelBombsAreNotDecoded checks that images that would need too much memory are rejected by
+// their header.
 func TestPixelBombsAreNotDecoded(t *testing.T) {
 	skipUnderRace(t)
 	toGIF := func(b *bytes.Buffer, m image.Image) error { return gif.Encode(b, m, nil) }
@@ -87,12 +87,12 @@ func TestPixelBombsAreNotDecoded(t *testing.T) {
 			t.Errorf("%s of %d bytes: %v", name, len(data), err)
 		}
 	}
-	if body, err := makeThumbnail(blankImage(t, 5000, 4000, encodePNG), 32); err != nil || len(body) == 0 { // row by row
+	if body, err := makeThumbnail(blankImage(t, 5000, 4000, encodePNG), 32); err != nil || len(body) == 0 { // decoded row by row
 		t.Errorf("png: %d bytes, %v", len(body), err)
 	}
 }
 
-// TestLargePhotosHaveThumbnails: 48 megapixels with all of their colour, whose pixels and
+// TestLargePhotosHaveThumbnails uses 48 megapixels without chroma subsampling, whose pixels and
 // coefficients would take 700 MB.
 func TestLargePhotosHaveThumbnails(t *testing.T) {
 	skipUnderRace(t)
@@ -102,8 +102,8 @@ func TestLargePhotosHaveThumbnails(t *testing.T) {
 	}
 	for name, x := range map[string]struct {
 		marker byte
-		last   string // of the scan's header
-		bits   int    // of a block
+		last   string // end of the scan header
+		bits   int    // per block
 	}{"baseline": {0xc0, "\x00\x3f\x00", 2}, "progressive": {0xc2, "\x00\x00\x00", 1}} {
 		frame := string(jpegHeader("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+one(0)+one(0x10), x.marker, w, h, "\x01\x11", "\x02\x11", "\x03\x11"))
 		data := strings.TrimSuffix(frame, "\xff\xda\x00\x02") + "\xff\xda\x00\x0c\x03\x01\x00\x02\x00\x03\x00" + x.last + strings.Repeat("\x00", w*h/64*3*x.bits/8) + "\xff\xd9"
@@ -118,13 +118,14 @@ func TestLargePhotosHaveThumbnails(t *testing.T) {
 	}
 }
 
-// TestJPEGScansAreLimited: each costs a walk through all blocks of a progressive JPEG.
+// TestJPEGScansAreLimited matters because each scan of a progressive JPEG costs a pass over all
+// blocks.
 func TestJPEGScansAreLimited(t *testing.T) {
 	const side = 64
 	quant, code := "\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64), "\xff\xc4\x00\x14\x00\x01"+strings.Repeat("\x00", 16)
 	frame := string(jpegHeader(quant+code, 0xc2, side, side, "\x01\x11"))
 	frame = frame[:strings.LastIndex(frame, "\xff\xda")]
-	scan := "\xff\xda\x00\x08\x01\x01\x00\x00\x00\x00" + strings.Repeat("\x00", side*side/64/8) // a bit for each block: as grey as the one before
+	scan := "\xff\xda\x00\x08\x01\x01\x00\x00\x00\x00" + strings.Repeat("\x00", side*side/64/8) // one bit per block: the same grey as the previous one
 	for n, want := range map[int]error{10: nil, maxScans: nil, maxScans + 1: errTooManyScans, 100_000: errTooManyScans} {
 		if body, err := makeThumbnail([]byte(frame+strings.Repeat(scan, n)+"\xff\xd9"), side/2); !errors.Is(err, want) || (body == nil) != (want != nil) {
 			t.Errorf("%d scans: %d bytes, %v, want %v", n, len(body), err, want)
@@ -132,7 +133,7 @@ func TestJPEGScansAreLimited(t *testing.T) {
 	}
 }
 
-// setJPEGFrame rewrites the size that a JPEG claims, and how it is coded.
+// setJPEGFrame overwrites the size and the frame type in a JPEG's header.
 func setJPEGFrame(data []byte, w, h int, marker byte) []byte {
 	at := bytes.Index(data, []byte{0xff, 0xc0})
 	data[at+1] = marker
@@ -140,7 +141,7 @@ func setJPEGFrame(data []byte, w, h int, marker byte) []byte {
 	return data
 }
 
-// FuzzMakeThumbnail: no photo breaks it, and what comes out is an image.
+// FuzzMakeThumbnail checks that no input causes a panic, and that every result is an image.
 func FuzzMakeThumbnail(f *testing.F) {
 	for o := range 9 {
 		f.Add(orientedJPEG(f, 40, 30, o))
@@ -153,11 +154,11 @@ func FuzzMakeThumbnail(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if body == nil { // it is given as it is
+		if body == nil { // the original is served
 			body = data
 		}
 		if _, _, err := image.DecodeConfig(bytes.NewReader(body)); err != nil {
-			t.Errorf("%d bytes became what is no image: %v", len(data), err)
+			t.Errorf("the thumbnail of %d bytes of input is not an image: %v", len(data), err)
 		}
 	})
 }

@@ -18,7 +18,6 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// TestIgnoredJSONIsNotAllocated of them: the rest is not even read into memory.
 func TestIgnoredJSONIsNotAllocated(t *testing.T) {
 	const size = 14 << 20
 	full := func(begin, part, end string) []byte {
@@ -39,22 +38,23 @@ func TestIgnoredJSONIsNotAllocated(t *testing.T) {
 		x.read(x.body)
 		runtime.ReadMemStats(&after)
 		if n := after.TotalAlloc - before.TotalAlloc; n > 1<<20 {
-			t.Errorf("%s: %d bytes of memory for a body of %d", x.what, n, size)
+			t.Errorf("%s: allocated %d bytes for a body of %d, want at most 1 MiB", x.what, n, size)
 		}
 	}
 }
 
-// goInternalsRE of Go is nothing for clients.
+// goInternalsRE matches Go implementation details, which must not reach clients.
 var goInternalsRE = regexp.MustCompile(`(?i)cannot unmarshal|go value|struct|json\.|jsontext|jsonv2|int64|strconv|base64:|runtime|\*acts|nil\b`)
 
-// TestErrorMessagesAreActionable say which field is wrong and what would be right, and nothing of Go.
+// TestErrorMessagesAreActionable checks that errors say what was expected, without Go
+// implementation details.
 func TestErrorMessagesAreActionable(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	seedUserAndCategory(t, url)
 	post := func(path, body string) {
 		t.Helper()
 		status, response, _ := doRequest(t, url, "POST", path, body)
-		actionable := strings.Contains(response, "give") || strings.Contains(response, "choose") || strings.Contains(response, "leave") || strings.Contains(response, "must not") || strings.Contains(response, "there is no")
+		actionable := slices.ContainsFunc([]string{"expected ", "choose", "use the", "must not", "there is no"}, func(advice string) bool { return strings.Contains(response, advice) })
 		if status != 400 || goInternalsRE.MatchString(response) || !actionable {
 			t.Errorf("%s %.60s: %d %s", path, body, status, response)
 		}
@@ -62,10 +62,10 @@ func TestErrorMessagesAreActionable(t *testing.T) {
 	values := []string{`7`, `"x"`, `""`, `null`, `true`, `{}`, `[]`, `[1]`, `["x"]`, `-1`, `1.5`, `1e400`, `"\u0000"`, `"\ud800"`, `{`, `"`, `]`, `nul`, ``}
 	for _, v := range values {
 		for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts/upvote", "/api/v1/acts"} {
-			if path != "/api/v1/categories" || v != `["x"]` { // a category
+			if path != "/api/v1/categories" || v != `["x"]` { // that would be a valid category
 				post(path, v)
 			}
-			if v != `"` { // [","]: a category
+			if v != `"` { // [","] would be a valid category
 				post(path, "["+v+","+v+"]")
 			}
 		}
@@ -73,7 +73,7 @@ func TestErrorMessagesAreActionable(t *testing.T) {
 		post("/api/v1/users", `{"username":"x","password":`+v+`}`)
 		for _, field := range []string{"actId", "username", "timestamp", "categoryName", "imgB64", "upvotes", "caption", "other"} {
 			if field == "caption" && strings.HasPrefix(v, `"`) && len(v) > 1 || field == "actId" && v == "7" || field == "imgB64" && v == `""` {
-				continue // a caption, or an act
+				continue // these values are valid
 			}
 			body := actJSON(3, map[string]any{field: "PLACE"})
 			post("/api/v1/acts", strings.Replace(body, `"PLACE"`, v, 1))
@@ -81,7 +81,7 @@ func TestErrorMessagesAreActionable(t *testing.T) {
 	}
 }
 
-// TestOversizedBodiesAreRejected bodies are 413, whether they say how long they are or not.
+// TestOversizedBodiesAreRejected checks for 413, with and without a Content-Length.
 func TestOversizedBodiesAreRejected(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	body := bytes.Repeat([]byte(" "), int(maxBodyForPhoto(maxPhoto))+1)
@@ -93,7 +93,7 @@ func TestOversizedBodiesAreRejected(t *testing.T) {
 			}
 			response, _ := io.ReadAll(resp.Body)
 			resp.Body.Close()
-			if resp.StatusCode != 413 || !strings.Contains(string(response), fmt.Sprintf(`"message":"body: is larger than %d bytes`, maxBodyForPhoto(maxPhoto))) || resp.Header.Get("Content-Type") != "application/json" {
+			if resp.StatusCode != 413 || !strings.Contains(string(response), fmt.Sprintf(`"message":"body: larger than %d bytes`, maxBodyForPhoto(maxPhoto))) || resp.Header.Get("Content-Type") != "application/json" {
 				t.Errorf("%s %s: %s %s", path, name, resp.Status, response)
 			}
 		}
@@ -106,16 +106,16 @@ func TestOversizedBodiesAreRejected(t *testing.T) {
 	}
 }
 
-// TestPhotoWithEscapedSlashesFits: the largest one fits into a body whose / are all written as \/, as PHP
-// does, and comes back as it was.
+// TestPhotoWithEscapedSlashesFits uploads the largest photo with every / escaped as \/, as PHP
+// does, and reads it back.
 func TestPhotoWithEscapedSlashesFits(t *testing.T) {
-	const limit = 4 // MiB; from 3 on the 64 KiB for other fields are too few
+	const limit = 4 // MiB; from 3 MiB, the escapes exceed the 64 KiB allowed for other fields
 	url := startServer(t, newTestService(t, Config{Data: t.TempDir(), MaxPhoto: limit})).URL
 	seedUserAndCategory(t, url)
 	body := actWithRandomPhoto(7, limit<<20)
 	escaped := strings.ReplaceAll(body, "/", `\/`)
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", escaped); status != 201 {
-		t.Fatalf("a photo of %d bytes, in %d of JSON: %d %s", limit<<20, len(escaped), status, response)
+		t.Fatalf("photo of %d bytes in %d bytes of JSON: %d %s; want 201", limit<<20, len(escaped), status, response)
 	}
 	resp, err := http.Get(url + "/api/v1/acts/7/image")
 	if err != nil {
@@ -123,12 +123,12 @@ func TestPhotoWithEscapedSlashesFits(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, randomBytes(7, limit<<20)) {
-		t.Errorf("%d bytes came back of %d, %v", len(got), limit<<20, err)
+		t.Errorf("read %d of %d bytes, error %v; want the same content", len(got), limit<<20, err)
 	}
 }
 
-// TestLargestBodyFitsProxyLimit that deploy/acts.yaml asks for, where nobody says how large
-// photos are.
+// TestLargestBodyFitsProxyLimit checks the default photo limit against max_body in
+// deploy/acts.yaml.
 func TestLargestBodyFitsProxyLimit(t *testing.T) {
 	b, err := os.ReadFile("../deploy/acts.yaml")
 	if err != nil {
@@ -138,19 +138,18 @@ func TestLargestBodyFitsProxyLimit(t *testing.T) {
 		MaxBody int64 `yaml:"max_body"`
 	}
 	if err := yaml.Unmarshal(b, &spec); err != nil || maxBodyForPhoto(maxPhoto) > spec.MaxBody {
-		t.Errorf("bodies of %d bytes, and max_body %d, %v", maxBodyForPhoto(maxPhoto), spec.MaxBody, err)
+		t.Errorf("largest body = %d bytes, max_body = %d, error %v; want the body to fit", maxBodyForPhoto(maxPhoto), spec.MaxBody, err)
 	}
 }
 
-// TestLargestBodyFitsDecodeBudget: what the largest photo costs while it is decoded is there to be had.
 func TestLargestBodyFitsDecodeBudget(t *testing.T) {
 	if s := newTestService(t, Config{Data: t.TempDir(), MaxPhoto: maxPhotoLimit}); !s.decodeBudget.TryAcquire(decodingCost * s.maxBody) {
-		t.Errorf("a body of %d bytes waits for ever", s.maxBody)
+		t.Errorf("a body of %d bytes would wait for the budget forever", s.maxBody)
 	}
 }
 
-// TestLongTextsStayUnderMemoryLimit: twenty captions as long as a body may be, listed four times at once, in
-// the memory of one container.
+// TestLongTextsStayUnderMemoryLimit lists twenty captions of nearly the maximum body size to four
+// clients at once, within the memory of one container.
 func TestLongTextsStayUnderMemoryLimit(t *testing.T) {
 	t.Parallel()
 	const acts, size, readers = 20, 13 << 20, 4
@@ -159,7 +158,7 @@ func TestLongTextsStayUnderMemoryLimit(t *testing.T) {
 	body := actJSON(1, map[string]any{"caption": strings.Repeat("☺", size/len("☺"))})
 	for id := range acts {
 		if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", strings.Replace(body, `"actId":1`, fmt.Sprintf(`"actId":%d`, id), 1)); status != 201 {
-			t.Fatalf("%d %.200s", status, response)
+			t.Fatalf("unexpected response: %d %.200s", status, response)
 		}
 	}
 	before := p.peakMemory()
@@ -178,14 +177,14 @@ func TestLongTextsStayUnderMemoryLimit(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("at its peak: %d MiB after the uploads, %d MiB after the lists", before>>10, p.peakMemory()>>10)
+	t.Logf("peak memory: %d MiB after the uploads, %d MiB after the lists", before>>10, p.peakMemory()>>10)
 	if n := p.peakMemory(); n > maxPeakMemory {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, maxPeakMemory)
+		t.Errorf("peak memory = %d KiB, want at most %d", n, maxPeakMemory)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// TestTextsRoundTrip as they were sent, however long they are and whatever is in them.
+// TestTextsRoundTrip checks that texts of any length and content are returned as they were sent.
 func TestTextsRoundTrip(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	unit := "<☺>\"\\\n\u2028&\U0001F333"
@@ -196,7 +195,7 @@ func TestTextsRoundTrip(t *testing.T) {
 	}
 	seedUserAndCategory(t, url)
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/users", string(user)); status != 201 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	want := map[int64]string{}
 	for id, caption := range []string{"", unit, strings.Repeat(unit, 1000), strings.Repeat("☺", quoteChunkSize), "a" + strings.Repeat("\U0001F333", 3*quoteChunkSize), strings.Repeat("x", longTextThreshold-3), strings.Repeat("x", longTextThreshold-2)} {
@@ -205,7 +204,7 @@ func TestTextsRoundTrip(t *testing.T) {
 			edits["username"] = name
 		}
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, edits)); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 		want[int64(id)] = caption
 	}

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// textQueryRecorder is a store that notes how many long texts are asked for at once, and removes the
-// act of id gone before it says.
+// textQueryRecorder is a store that records the size of each batch of long texts. It deletes the
+// act deleteID just before the next batch.
 type textQueryRecorder struct {
 	store
 	deleteID int64
@@ -28,17 +28,17 @@ func (a *textQueryRecorder) visitTexts(ctx context.Context, photos []string, vis
 	return a.store.visitTexts(ctx, photos, visit)
 }
 
-// TestLongTextsAreReadInBatches: a page of them costs one question to the database, or one
-// for each MiB. An act that is removed meanwhile is left out, and the page is not kept.
+// TestLongTextsAreReadInBatches checks that a page of long texts takes one query per MiB. An act
+// that is deleted in the meantime is left out, and the page is not cached.
 func TestLongTextsAreReadInBatches(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		acts, bytes int
 		at          []int
 	}{
-		"small ones":  {100, longTextThreshold + 1, []int{100}},
-		"larger ones": {7, longTextBatchSize / 3, []int{2, 2, 2, 1}}, // with a name each is a little more than a third
-		"whole ones":  {3, 2 * longTextBatchSize, []int{1, 1, 1}},
+		"small":               {100, longTextThreshold + 1, []int{100}},
+		"medium":              {7, longTextBatchSize / 3, []int{2, 2, 2, 1}}, // with the username, each is just over a third
+		"larger than a batch": {3, 2 * longTextBatchSize, []int{1, 1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestService(t, Config{Data: t.TempDir()})
@@ -48,7 +48,7 @@ func TestLongTextsAreReadInBatches(t *testing.T) {
 			for id := range c.acts {
 				want[id] = strings.Repeat(fmt.Sprintf("%03d ", id), c.bytes/4+1)
 				if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, map[string]any{"caption": want[id]})); status != 201 {
-					t.Fatalf("%d %s", status, response)
+					t.Fatalf("unexpected response: %d %s", status, response)
 				}
 			}
 			db := &textQueryRecorder{store: s.store, deleteID: -1}
@@ -71,38 +71,38 @@ func TestLongTextsAreReadInBatches(t *testing.T) {
 			}
 			list("")
 			if !slices.Equal(db.batches, c.at) {
-				t.Errorf("asked for %v, want %v", db.batches, c.at)
+				t.Errorf("batches = %v, want %v", db.batches, c.at)
 			}
-			db.deleteID = int64(c.acts - 1) // the newest is in the first question
+			db.deleteID = int64(c.acts - 1) // the newest act is in the first batch
 			delete(want, c.acts-1)
 			list("?images=0")
 			list("?images=0")
 			if want := 3 * len(c.at); len(db.batches) > want {
-				t.Errorf("asked %d times, at most %d", len(db.batches), want)
+				t.Errorf("%d queries, want at most %d", len(db.batches), want)
 			}
 		})
 	}
 }
 
-// TestSpooledListsAreLimited: a list that waits on disk for its client counts there, until
-// it has been read. One that is small waits in memory.
+// TestSpooledListsAreLimited checks that a list on disk counts against its budget until it has been
+// read, and that a small list stays in memory.
 func TestSpooledListsAreLimited(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
 	seedUserAndCategory(t, url)
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"caption": strings.Repeat("x", longTextBatchSize)})); status != 201 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	long := strings.Repeat("y", spoolInMemory)
 	const users, categories, acts = "/api/v1/users", "/api/v1/categories", "/api/v1/categories/green/acts"
 	gets := func(path string, want int) {
 		t.Helper()
-		if status, response, _ := doRequest(t, url, "GET", path, ""); status != want || want == 503 && !strings.Contains(response, "read slowly") {
+		if status, response, _ := doRequest(t, url, "GET", path, ""); status != want || want == 503 && !strings.Contains(response, "slow clients") {
 			t.Errorf("GET %s: %d %.200q, want %d", path, status, response, want)
 		}
 	}
-	acquireBudget(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
-	acquireBudget(t, "room on disk for lists", s.listDiskBudget, maxSpooledLists)
+	acquireBudget(t, "disk budget for responses", s.responseDiskBudget, maxSpooledResponses)
+	acquireBudget(t, "disk budget for lists", s.listDiskBudget, maxSpooledLists)
 	gets(users, 200)
 	gets(categories, 200)
 	gets(acts, 503)
@@ -118,6 +118,6 @@ func TestSpooledListsAreLimited(t *testing.T) {
 	for _, path := range []string{users, categories, acts} {
 		gets(path, 200)
 	}
-	acquireBudget(t, "what the page took", s.responseDiskBudget, maxSpooledResponses)
-	acquireBudget(t, "what the lists took", s.listDiskBudget, maxSpooledLists)
+	acquireBudget(t, "disk budget for responses", s.responseDiskBudget, maxSpooledResponses)
+	acquireBudget(t, "disk budget for lists", s.listDiskBudget, maxSpooledLists)
 }

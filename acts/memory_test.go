@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// maxPeakMemory is the most memory that a process may ever have had, in KiB.
+// maxPeakMemory is the limit on a process's peak resident memory, in KiB.
 const maxPeakMemory = 300 << 10
 
 var peakRE = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
@@ -31,9 +31,9 @@ func (p *actsProcess) peakMemory() int {
 	return n
 }
 
-// TestMemoryIsBounded in a process with the limit that a container of 256 MiB gives it:
-// a thousand uploads of 10 MiB are under way in step, twelve of which come whole, and
-// those twelve are listed. The rest stops at 256 KiB: a thousand on disk are 14 GB.
+// TestMemoryIsBounded runs a process with the memory limit of a 256 MiB container. A thousand
+// uploads of 10 MiB progress in lockstep, twelve of them complete, and twelve acts are listed. The
+// others stop at 256 KiB, because a thousand full bodies would take 14 GB of disk.
 func TestMemoryIsBounded(t *testing.T) {
 	const connections, data, before = 1000, 12, 256 << 10
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
@@ -54,10 +54,10 @@ func TestMemoryIsBounded(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("a thousand under way: %d MiB", p.peakMemory()>>10)
+	t.Logf("peak memory with a thousand uploads in progress: %d MiB", p.peakMemory()>>10)
 	var wg sync.WaitGroup
 	for i, c := range conns[:data] {
-		wg.Go(func() { // all have one number: one of them wins
+		wg.Go(func() { // all have the same ID, so only one succeeds
 			io.WriteString(c, body[before:])
 			resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 			if err != nil {
@@ -76,7 +76,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	for id := 1; id < data; id++ {
 		if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", actWithRandomPhoto(id, maxPhoto)); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 	}
 	t.Logf("after the uploads: %d MiB", p.peakMemory()>>10)
@@ -90,7 +90,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	t.Logf("after the list: %d MiB", p.peakMemory()>>10)
 	if n := p.peakMemory(); n > maxPeakMemory {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, maxPeakMemory)
+		t.Errorf("peak memory = %d KiB, want at most %d", n, maxPeakMemory)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }

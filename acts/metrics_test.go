@@ -9,7 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestMetricsAreDocumented: docs/metrics.md has each metric with its labels, and no other.
+// TestMetricsAreDocumented checks that docs/metrics.md lists exactly the metrics of acts, with
+// their labels.
 func TestMetricsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {
@@ -21,7 +22,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for d := range c {
 		m := regexp.MustCompile(`fqName: "(acts_[^"]+)".*variableLabels: \{([^}]*)\}`).FindStringSubmatch(d.String())
 		if m == nil {
-			continue // of Go and of the process
+			continue // Go runtime and process metrics
 		}
 		rows++
 		labels := ""
@@ -33,6 +34,6 @@ func TestMetricsAreDocumented(t *testing.T) {
 		}
 	}
 	if n := strings.Count(page, "\n| `acts_"); n != rows {
-		t.Errorf("docs/metrics.md has %d metrics of acts, which has %d", n, rows)
+		t.Errorf("docs/metrics.md lists %d acts metrics, want %d", n, rows)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// auditScript looks at what is on screen (the open dialog, or all of it) and returns its
-// faults: contrast (WCAG 2.2: 1.4.3, 1.4.11), sizes of what is touched (2.5.5, 44 px),
-// focus that is seen (2.4.7), labels, headings, ids, and what sticks out.
+// auditScript inspects the open dialog, or else the whole page, and returns its accessibility
+// problems: contrast (WCAG 2.2: 1.4.3, 1.4.11), touch target size (2.5.5, 44 px), visible focus
+// (2.4.7), labels, headings, IDs and horizontal overflow.
 const auditScript = `(() => {
 const faults = [];
 const root = [...document.querySelectorAll("dialog[open]")].pop() ?? document.body;
@@ -20,7 +20,7 @@ const name = (e) => e.tagName.toLowerCase() + (e.id ? "#" + e.id : e.className ?
 const fault = (e, text) => faults.push(name(e) + ": " + text);
 const rgba = (text) => {
 	const m = /^rgba?\((\d+), (\d+), (\d+)(?:, ([\d.]+))?\)$/.exec(text);
-	if (!m) throw new Error("no colour: " + text);
+	if (!m) throw new Error("not a colour: " + text);
 	return [+m[1], +m[2], +m[3], m[4] === undefined ? 1 : +m[4]];
 };
 const over = (a, b) => a.slice(0, 3).map((x, i) => x * a[3] + b[i] * (1 - a[3])).concat(1);
@@ -33,15 +33,15 @@ const behind = (e) => {
 	}
 	return layers.reduceRight((under, c) => over(c, under), [255, 255, 255, 1]);
 };
-const shine = (c) => c.slice(0, 3).map((x) => (x /= 255) <= 0.04045 ? x / 12.92 : ((x + 0.055) / 1.055) ** 2.4).reduce((sum, x, i) => sum + x * [0.2126, 0.7152, 0.0722][i], 0);
-const contrast = (a, b) => { const [x, y] = [shine(over(a, b)), shine(b)].sort((p, q) => q - p); return (x + 0.05) / (y + 0.05); };
+const luminance = (c) => c.slice(0, 3).map((x) => (x /= 255) <= 0.04045 ? x / 12.92 : ((x + 0.055) / 1.055) ** 2.4).reduce((sum, x, i) => sum + x * [0.2126, 0.7152, 0.0722][i], 0);
+const contrast = (a, b) => { const [x, y] = [luminance(over(a, b)), luminance(b)].sort((p, q) => q - p); return (x + 0.05) / (y + 0.05); };
 const opacity = (e) => { let o = 1; for (let x = e; x; x = x.parentElement) o *= +getComputedStyle(x).opacity; return o; };
 const seen = (e) => e.checkVisibility({ visibilityProperty: true }) && e.getBoundingClientRect().width > 1 && opacity(e) > 0;
 const atLeast = (e, what, colour, ground, least) => {
 	const c = [...rgba(colour)];
 	c[3] *= opacity(e);
 	const r = contrast(c, ground);
-	if (r < least) fault(e, what + " has a contrast of " + r.toFixed(2) + ", at least " + least);
+	if (r < least) fault(e, what + " has a contrast of " + r.toFixed(2) + ", want at least " + least);
 };
 
 const texts = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
@@ -51,12 +51,12 @@ for (let n = texts.nextNode(); n; n = texts.nextNode()) {
 	const s = getComputedStyle(e);
 	const large = parseFloat(s.fontSize) >= 24 || (parseFloat(s.fontSize) >= 18.66 && +s.fontWeight >= 700);
 	atLeast(e, "its text", s.color, behind(e), large ? 3 : 4.5);
-	if (parseFloat(s.fontSize) < 12) fault(e, "its text is " + s.fontSize + " high");
+	if (parseFloat(s.fontSize) < 12) fault(e, "font size is only " + s.fontSize);
 }
 for (const e of root.querySelectorAll("input, textarea, select")) {
 	if (!seen(e)) continue;
 	const s = getComputedStyle(e);
-	atLeast(e, "what is typed", s.color, behind(e), 4.5);
+	atLeast(e, "its input text", s.color, behind(e), 4.5);
 	if (!e.classList.contains("file")) atLeast(e, "its border", s.borderTopColor, behind(e.parentElement), 3);
 	if (e.placeholder) atLeast(e, "its placeholder", getComputedStyle(e, "::placeholder").color, behind(e), 4.5);
 	if (!e.labels?.length && !e.getAttribute("aria-label")) fault(e, "it has no label");
@@ -69,34 +69,34 @@ for (const e of root.querySelectorAll("a[href], button, input, textarea, select"
 	const shown = file ? e.labels[0] : e;
 	document.activeElement?.blur();
 	e.focus({ focusVisible: true });
-	if (document.activeElement !== e) fault(e, "it takes no focus");
+	if (document.activeElement !== e) fault(e, "it cannot be focused");
 	const s = getComputedStyle(shown);
-	if (s.outlineStyle === "none" || parseFloat(s.outlineWidth) < 2) fault(e, "its focus is not seen");
+	if (s.outlineStyle === "none" || parseFloat(s.outlineWidth) < 2) fault(e, "its focus is not visible");
 	else atLeast(shown, "its focus ring", s.outlineColor, behind(parseFloat(s.outlineOffset) < 0 ? shown : shown.parentElement), 3);
 	const box = shown.getBoundingClientRect();
 	if (!e.closest("p a, h2 a, .skip") && (box.width < 43.9 || box.height < 43.9)) fault(e, "too small for a finger: " + box.width.toFixed() + " × " + box.height.toFixed());
-	if (e.tabIndex > 0) fault(e, "it jumps the queue");
+	if (e.tabIndex > 0) fault(e, "it has a positive tabindex");
 }
 before?.focus({ preventScroll: true });
 const levels = [...root.querySelectorAll("h1, h2, h3, h4")].filter(seen).map((h) => +h.tagName[1]);
 levels.forEach((l, i) => { if (i > 0 && l > levels[i - 1] + 1) faults.push("a heading of level " + l + " follows one of level " + levels[i - 1]); });
-if (root === document.body && (levels[0] !== 1 || document.querySelectorAll("h1").length !== 1)) faults.push("not one h1 in front");
+if (root === document.body && (levels[0] !== 1 || document.querySelectorAll("h1").length !== 1)) faults.push("expected exactly one h1, before all other headings");
 if (root !== document.body && !document.getElementById(root.getAttribute("aria-labelledby"))?.textContent.trim()) fault(root, "the dialog has no name");
 if (root !== document.body && !root.contains(document.activeElement)) fault(root, "the focus is outside of it");
 const ids = [...document.querySelectorAll("[id]")].map((e) => e.id);
-for (const id of ids) if (ids.indexOf(id) !== ids.lastIndexOf(id)) faults.push("twice: #" + id);
-for (const e of document.querySelectorAll("[aria-labelledby], [aria-describedby]")) for (const a of ["aria-labelledby", "aria-describedby"]) if (e.hasAttribute(a) && !document.getElementById(e.getAttribute(a))) fault(e, a + " leads nowhere");
+for (const id of ids) if (ids.indexOf(id) !== ids.lastIndexOf(id)) faults.push("duplicate ID #" + id);
+for (const e of document.querySelectorAll("[aria-labelledby], [aria-describedby]")) for (const a of ["aria-labelledby", "aria-describedby"]) if (e.hasAttribute(a) && !document.getElementById(e.getAttribute(a))) fault(e, a + " refers to a missing element");
 for (const e of document.querySelectorAll("img:not([alt])")) fault(e, "no alt");
-for (const l of ["main", "header", "nav[aria-label]", "footer"]) if (document.querySelectorAll("body > " + l).length !== 1) faults.push("not one landmark " + l);
+for (const l of ["main", "header", "nav[aria-label]", "footer"]) if (document.querySelectorAll("body > " + l).length !== 1) faults.push("expected exactly one landmark " + l);
 if (!document.documentElement.lang || !document.title) faults.push("no language, or no title");
-for (const e of [document.documentElement, root]) if (e.scrollWidth > e.clientWidth) fault(e, (e.scrollWidth - e.clientWidth) + " pixels stick out at the side");
+for (const e of [document.documentElement, root]) if (e.scrollWidth > e.clientWidth) fault(e, (e.scrollWidth - e.clientWidth) + " pixels of horizontal overflow");
 return faults;
 })()`
 
-// rolesNeedingName are roles that say nothing without a name.
+// rolesNeedingName are the ARIA roles that need an accessible name.
 var rolesNeedingName = []string{"button", "link", "textbox", "combobox", "dialog", "alertdialog", "navigation", "image", "progressbar", "heading", "option"}
 
-// audit fails for what is on screen; a picture of it is kept.
+// audit takes a screenshot and reports the accessibility problems on screen.
 func (v *browserTab) audit(what string) {
 	v.t.Helper()
 	v.screenshot(what)
@@ -108,7 +108,7 @@ func (v *browserTab) audit(what string) {
 	}
 }
 
-// findUnnamedElements asks the browser's own accessibility tree.
+// findUnnamedElements searches the browser's accessibility tree for elements without a name.
 func (v *browserTab) findUnnamedElements() (faults []string) {
 	v.t.Helper()
 	roles := map[string]int{}
@@ -123,13 +123,13 @@ func (v *browserTab) findUnnamedElements() (faults []string) {
 		}
 	}
 	if roles["button"] == 0 || roles["RootWebArea"] != 1 {
-		faults = append(faults, fmt.Sprintf("an odd tree: %v", roles))
+		faults = append(faults, fmt.Sprintf("unexpected accessibility tree: %v", roles))
 	}
 	return faults
 }
 
-// TestPageAccessibility audits each state of the page, on a phone and on a desk, by daylight and
-// by night.
+// TestPageAccessibility audits each state of the page, on a phone and a desktop, in light and dark
+// mode.
 func TestPageAccessibility(t *testing.T) {
 	skipUnderRace(t)
 	t.Parallel()
@@ -150,7 +150,7 @@ func TestPageAccessibility(t *testing.T) {
 			v.audit("sign-up-refused")
 			v.do("close", chromedp.KeyEvent("\u001b"))
 			seedSampleData(t, base, file)
-			v.do("again", chromedp.Reload())
+			v.do("reload", chromedp.Reload())
 			v.waitFor("a feed", "[...document.querySelectorAll('#acts img')].slice(0, 2).every(i => i.naturalWidth === 640) && "+listShows(6))
 			v.audit("feed")
 			if top := evaluate[float64](v, "document.querySelector('#acts').getBoundingClientRect().top / innerHeight"); top > 1./3 {
@@ -161,7 +161,7 @@ func TestPageAccessibility(t *testing.T) {
 			}
 			v.signUp("ann of Green Gables")
 			v.auditDialogs(file)
-			if c.dark == (c.width > 1000) { // each width and each scheme once: a page takes its time to give up
+			if c.dark == (c.width > 1000) { // once per width and per scheme, because the page takes a while to give up
 				v.auditOverload(x, base)
 			}
 			v.expectNoScriptErrors()
@@ -169,7 +169,7 @@ func TestPageAccessibility(t *testing.T) {
 	}
 }
 
-// auditDialogs audits each of them.
+// auditDialogs opens and audits each dialog.
 func (v *browserTab) auditDialogs(file string) {
 	v.t.Helper()
 	close := chromedp.KeyEvent("\u001b")
@@ -183,7 +183,7 @@ func (v *browserTab) auditDialogs(file string) {
 	v.do("send", chromedp.Click(chromedp.CSS("#post-send")))
 	v.waitFor("shared", "!document.querySelector('#post').open && "+listShows(7))
 	v.do("look", chromedp.Click(chromedp.CSS("#acts .shot")))
-	v.waitFor("whole", "document.querySelector('#photo-image').naturalWidth === 1600")
+	v.waitFor("photo opened", "document.querySelector('#photo-image').naturalWidth === 1600")
 	v.audit("photo")
 	v.do("edit", chromedp.Click(chromedp.CSS("#photo .edit")))
 	v.audit("edit")
@@ -196,16 +196,16 @@ func (v *browserTab) auditDialogs(file string) {
 	v.audit("category")
 }
 
-// auditOverload audits what is said when the service is overloaded, while it loads and after
-// it has been given up.
+// auditOverload audits the messages for an overloaded service, both while retrying and after giving
+// up.
 func (v *browserTab) auditOverload(x *faultProxy, base string) {
 	v.t.Helper()
 	x.injectFault(1<<30, &injectedFault{status: 503})
 	v.do("load", chromedp.Reload())
-	v.waitFor("told", "!document.querySelector('#net').hidden")
+	v.waitFor("message shown", "!document.querySelector('#net').hidden")
 	v.audit("overloaded")
 	v.waitFor("given up", "!document.querySelector('#empty').hidden")
 	v.audit("given-up")
 	x.injectFault(0, &injectedFault{})
-	v.waitFor("it comes again by itself", listShows(7))
+	v.waitFor("the list reloads automatically", listShows(7))
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// startBrowser starts a headless Chromium, beside those of other tests. Where there is none the
-// test is skipped, but not in CI.
+// startBrowser starts a headless Chromium and marks the test as parallel. Without Chromium the test
+// is skipped, or fails in CI.
 func startBrowser(t *testing.T) context.Context {
 	t.Helper()
 	skipUnderRace(t)
@@ -62,16 +62,16 @@ func startBrowser(t *testing.T) context.Context {
 	return ctx
 }
 
-// browserTab is one tab, with a size, that has no page yet.
+// browserTab is one browser tab with a fixed viewport.
 type browserTab struct {
 	t           *testing.T
 	ctx         context.Context
-	name        string // of its screenshots
+	name        string // prefix of its screenshots
 	screenshots int
-	errors      atomic.Pointer[[]string] // what scripts have thrown
+	errors      atomic.Pointer[[]string] // uncaught script exceptions
 }
 
-// waitTimeout is what a condition may take on a machine that others use too.
+// waitTimeout is how long to wait for a condition, allowing for a busy host.
 const waitTimeout = 30 * time.Second
 
 func openTab(t *testing.T, ctx context.Context, name string, width, height int64, dark bool) *browserTab {
@@ -84,7 +84,7 @@ func openTab(t *testing.T, ctx context.Context, name string, width, height int64
 	if err := chromedp.Do(tab); err != nil {
 		t.Fatal(err)
 	}
-	var loadFailures sync.Map // why something was not loaded
+	var loadFailures sync.Map // reasons why resources failed to load
 	t.Cleanup(func() {
 		for why := range loadFailures.Range {
 			t.Logf("%s: not loaded: %s", name, why)
@@ -123,14 +123,14 @@ func (v *browserTab) do(what string, actions ...chromedp.Action[chromedp.Void]) 
 	}
 }
 
-// waitFor waits for a JavaScript expression to be true.
+// waitFor waits until a JavaScript expression is true.
 func (v *browserTab) waitFor(what, expression string) {
 	v.t.Helper()
 	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for { // chromedp.Poll evaluates text in the page, which the page's policy forbids
+	for { // chromedp.Poll uses eval, which the page's Content-Security-Policy forbids
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("Promise.resolve("+expression+").then(Boolean)", chromedp.EvalAwaitPromise))
 		if ok {
 			return
@@ -138,13 +138,13 @@ func (v *browserTab) waitFor(what, expression string) {
 		select {
 		case <-ctx.Done():
 			v.screenshot("failed")
-			v.t.Fatalf("%s: never came true: %s (%v)", v.name, what, err)
+			v.t.Fatalf("%s: timed out waiting for: %s (%v)", v.name, what, err)
 		case <-tick.C:
 		}
 	}
 }
 
-// evaluate of a JavaScript expression.
+// evaluate returns the value of a JavaScript expression.
 func evaluate[T any](v *browserTab, expression string) (x T) {
 	v.t.Helper()
 	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
@@ -156,14 +156,14 @@ func evaluate[T any](v *browserTab, expression string) (x T) {
 	return x
 }
 
-// screenshot keeps a screenshot below artifacts/page at the repository's top.
+// screenshot saves a screenshot under artifacts/page in the repository root.
 func (v *browserTab) screenshot(what string) {
 	v.t.Helper()
 	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
 	defer cancel()
 	b, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	if err != nil {
-		v.t.Logf("no picture of %s: %v", what, err)
+		v.t.Logf("failed to take screenshot %s: %v", what, err)
 		return
 	}
 	dir := filepath.Join("..", "artifacts", "page")
@@ -179,11 +179,11 @@ func (v *browserTab) screenshot(what string) {
 func (v *browserTab) expectNoScriptErrors() {
 	v.t.Helper()
 	if all := *v.errors.Load(); len(all) > 0 {
-		v.t.Errorf("%s: scripts have thrown %q", v.name, all)
+		v.t.Errorf("%s: uncaught exceptions: %q", v.name, all)
 	}
 }
 
-// signUp by the page's own ways. The browser may know a name from before.
+// signUp signs up through the page's dialog. The browser may remember an earlier username.
 func (v *browserTab) signUp(name string) {
 	v.t.Helper()
 	v.do("sign up", chromedp.Click(chromedp.CSS("#account-open")))
@@ -191,17 +191,17 @@ func (v *browserTab) signUp(name string) {
 	v.waitFor("signed up", fmt.Sprintf("document.querySelector('#account-open').textContent === %s && !document.querySelector('#account').open", toJSON(name)))
 }
 
-// correctHorseHash is the hash of the password that visitors have.
+// correctHorseHash is the SHA-1 of the password that the browser tests use.
 const correctHorseHash = "2f9e53523b62abc141a2b4d6019d23cba835dbd0"
 
-// submitSignUp fills in the open dialog of who has no name yet.
+// submitSignUp fills in and submits the open account dialog as a new user.
 func (v *browserTab) submitSignUp(name string) {
 	v.t.Helper()
 	evaluate[bool](v, "(document.querySelector('#account-send').textContent === 'Sign up' || document.querySelector('#account-switch').click(), true)")
 	v.do("sign up", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
 }
 
-// listShows: there are n acts, and the list has come.
+// listShows returns an expression that is true when the list has loaded and shows n acts.
 func listShows(n int) string {
 	return fmt.Sprintf("document.querySelector('#acts').getAttribute('aria-busy') === 'false' && document.querySelectorAll('#acts [data-act]').length === %d", n)
 }
@@ -214,7 +214,7 @@ func toJSON(v any) string {
 	return string(b)
 }
 
-// jpegFile is a real photo, larger than what is sent of it.
+// jpegFile writes a JPEG that is larger than the size that the page uploads, and returns its path.
 func jpegFile(t *testing.T) string {
 	t.Helper()
 	m := image.NewRGBA(image.Rect(0, 0, 2400, 1800))
@@ -239,7 +239,7 @@ func jpegFile(t *testing.T) string {
 	return path
 }
 
-// fillShareDialog fills in the dialog.
+// fillShareDialog opens the share dialog and fills it in, without submitting it.
 func (v *browserTab) fillShareDialog(file, caption string) {
 	v.t.Helper()
 	v.do("choose a photo", chromedp.Click(chromedp.CSS("#post-open")), chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{file}))
@@ -247,7 +247,7 @@ func (v *browserTab) fillShareDialog(file, caption string) {
 	v.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), caption))
 }
 
-// callBrowser of the browser's protocol, to this tab.
+// callBrowser sends a DevTools protocol command to the tab.
 func callBrowser[P, R any](v *browserTab, c cdp.Command[P, R], p P) (r R) {
 	v.t.Helper()
 	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
@@ -259,7 +259,7 @@ func callBrowser[P, R any](v *browserTab, c cdp.Command[P, R], p P) (r R) {
 	return r
 }
 
-// seedSampleData has people, categories and acts, as a place that people use.
+// seedSampleData creates realistic users, categories and acts.
 func seedSampleData(t *testing.T, base, file string) {
 	t.Helper()
 	photo, err := os.ReadFile(file)

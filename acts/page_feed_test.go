@@ -16,7 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// postActs posts n acts, the first with the number from.
+// postActs posts n acts with consecutive IDs, starting at from.
 func postActs(t *testing.T, base string, from, n int) {
 	t.Helper()
 	for id := from; id < from+n; id++ {
@@ -26,20 +26,20 @@ func postActs(t *testing.T, base string, from, n int) {
 	}
 }
 
-// TestPagePaginatesDuringChanges lists each of more than a hundred acts once, newest
-// first, though a whole page of newer ones comes in front and listed ones go.
+// TestPagePaginatesDuringChanges checks that more than a hundred acts are each listed once, newest
+// first, while a page of newer acts is added and listed ones are deleted.
 func TestPagePaginatesDuringChanges(t *testing.T) {
 	ctx := startBrowser(t)
 	base := startService(t, t.TempDir()).URL
 	seedUserAndCategory(t, base)
 	postActs(t, base, 1, 104)
-	const last = math.MaxInt64 // not a number of JavaScript's
+	const last = math.MaxInt64 // too large for a JavaScript number
 	postActs(t, base, last-1, 1)
 	v := openTab(t, ctx, "paging", 1280, 800, false)
 	v.do("open", chromedp.Navigate(base))
 	v.waitFor("first page", listShows(20))
 	v.do("vote for the first", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.waitFor("asked who it is from", "document.querySelector('#account').open")
+	v.waitFor("asked to sign in", "document.querySelector('#account').open")
 	v.submitSignUp("eve")
 	v.waitFor("counted", fmt.Sprintf("document.querySelector('#acts .vote').textContent === '1' && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.upvotes === 1 && a.voted)", int64(last-1)))
 	postActs(t, base, 1000, 25)
@@ -63,8 +63,8 @@ func TestPagePaginatesDuringChanges(t *testing.T) {
 	v.expectNoScriptErrors()
 }
 
-// TestPageLoadsThumbnailsLazily: of a page of acts on a phone the last ones are not
-// asked for before one scrolls to them; and none is asked for whole.
+// TestPageLoadsThumbnailsLazily checks that on a phone the last thumbnails of a page are not
+// requested until the user scrolls to them, and that no original is requested.
 func TestPageLoadsThumbnailsLazily(t *testing.T) {
 	ctx := startBrowser(t)
 	base := startService(t, t.TempDir()).URL
@@ -79,7 +79,7 @@ func TestPageLoadsThumbnailsLazily(t *testing.T) {
 		}
 	}
 	v := openTab(t, ctx, "lazy", 390, 844, false)
-	var asked sync.Map // the number of an act whose picture the browser wants → how
+	var asked sync.Map // act ID → rest of the requested image path
 	err = chromedp.Listen(v.ctx, func(e any) {
 		if x, ok := e.(*network.EventRequestWillBeSent); ok {
 			if _, rest, ok := strings.Cut(x.Request.URL, "/api/v1/acts/"); ok {
@@ -94,28 +94,27 @@ func TestPageLoadsThumbnailsLazily(t *testing.T) {
 	wanted := func() (n int) {
 		asked.Range(func(_, how any) bool {
 			if n++; how != "image?w=640" {
-				t.Errorf("a picture is asked for as %s", how)
+				t.Errorf("requested %s, want image?w=640", how)
 			}
 			return true
 		})
 		return n
 	}
 	v.do("open", chromedp.Navigate(base))
-	v.waitFor("the first has come", "document.querySelectorAll('#acts [data-act]').length === 20 && document.querySelector('#acts img').naturalWidth === 640")
+	v.waitFor("the first thumbnail has loaded", "document.querySelectorAll('#acts [data-act]').length === 20 && document.querySelector('#acts img').naturalWidth === 640")
 	if n := wanted(); n == 0 || n >= 12 {
-		t.Errorf("%d of 20 pictures are asked for before anybody scrolls", n)
+		t.Errorf("%d of 20 thumbnails were requested before scrolling, want 1 to 11", n)
 	}
 	if _, ok := asked.Load("1"); ok || evaluate[bool](v, "document.querySelector('#acts li:last-child img').complete") {
-		t.Error("the last picture is asked for though it is far away")
+		t.Error("the last thumbnail was requested before scrolling")
 	}
 	evaluate[bool](v, "(document.querySelector('#acts li:last-child').scrollIntoView(), true)")
-	v.waitFor("it comes when it is near", "document.querySelector('#acts li:last-child img').naturalWidth === 640")
+	v.waitFor("the last thumbnail loads after scrolling", "document.querySelector('#acts li:last-child img').naturalWidth === 640")
 	v.expectNoScriptErrors()
 }
 
-// TestPageSharesOnceWhenResponseIsLost: a container that dies after it has stored an act
-// makes the page send it again, not store it twice; a picture that a dying one did not
-// give is asked for again.
+// TestPageSharesOnceWhenResponseIsLost simulates a container that dies after storing an act. The
+// page must resend the act without creating a duplicate, and retry a thumbnail that failed.
 func TestPageSharesOnceWhenResponseIsLost(t *testing.T) {
 	ctx := startBrowser(t)
 	x, _ := startFaultProxy(t)
@@ -137,14 +136,14 @@ func TestPageSharesOnceWhenResponseIsLost(t *testing.T) {
 	x.injectFault(2, pictures)
 	v.fillShareDialog(jpegFile(t), "held the door")
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
-	v.waitFor("shared, and its picture has come", "document.querySelector('#acts img')?.naturalWidth === 640 && !document.querySelector('#post').open")
+	v.waitFor("shared, and its thumbnail has loaded", "document.querySelector('#acts img')?.naturalWidth === 640 && !document.querySelector('#post').open")
 	if _, body, _ := doRequest(t, base, "GET", "/api/v1/acts/count", ""); body != "[1]" || lost.Load() != 2 || pictures.remaining.Load() >= 0 {
-		t.Errorf("stored %s times, sent %d times, %d pictures refused", body, lost.Load(), 2-pictures.remaining.Load())
+		t.Errorf("act count %s, %d uploads, %d failed thumbnails; want [1], 2 and 2", body, lost.Load(), 2-pictures.remaining.Load())
 	}
 	v.expectNoScriptErrors()
 }
 
-// TestPageServesLoadBalancerChecks at once, to HEAD too.
+// TestPageServesLoadBalancerChecks checks that GET and HEAD of / return 200 without a redirect.
 func TestPageServesLoadBalancerChecks(t *testing.T) {
 	base := startService(t, t.TempDir()).URL
 	page, err := os.ReadFile("page/index.html")
@@ -157,7 +156,7 @@ func TestPageServesLoadBalancerChecks(t *testing.T) {
 			t.Errorf("%s /: %d %v", method, status, h)
 		}
 		if method == "GET" && !bytes.Equal([]byte(body), bytes.TrimSpace(page)) {
-			t.Errorf("GET / is another page: %.80s", body)
+			t.Errorf("GET / = %.80s, want index.html", body)
 		}
 	}
 }

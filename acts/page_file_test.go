@@ -11,7 +11,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestPageExplainsUnsupportedFiles, each kind in its own words, before anything is sent.
+// TestPageExplainsUnsupportedFiles checks that each kind of file gets its own message before
+// anything is uploaded.
 func TestPageExplainsUnsupportedFiles(t *testing.T) {
 	v, _ := openSignedInTab(t, "files")
 	photo, err := os.ReadFile(jpegFile(t))
@@ -44,8 +45,8 @@ func TestPageExplainsUnsupportedFiles(t *testing.T) {
 	v.expectNoScriptErrors()
 }
 
-// TestPageKeepsADraft of words and photo: the photo that was chosen last, also where an earlier one
-// takes longer to read; leaving asks first, and a reload loses nothing.
+// TestPageKeepsADraft checks that the draft has the most recently chosen photo even if an earlier
+// one takes longer to read, that leaving asks for confirmation, and that a reload loses nothing.
 func TestPageKeepsADraft(t *testing.T) {
 	v, s := openSignedInTab(t, "draft")
 	asked := make(chan string, 10)
@@ -59,7 +60,7 @@ func TestPageKeepsADraft(t *testing.T) {
 		t.Fatal(err)
 	}
 	v.do("open the dialog", chromedp.Click(chromedp.CSS("#post-open")))
-	evaluate[bool](v, `import("/assets/post.js").then(async ({ take }) => {
+	evaluate[bool](v, `import("/assets/post.js").then(async ({ loadPhoto }) => {
 		const picture = async (colour) => {
 			const c = new OffscreenCanvas(40, 30);
 			const x = c.getContext("2d");
@@ -71,15 +72,15 @@ func TestPageKeepsADraft(t *testing.T) {
 		const bytes = await red.arrayBuffer();
 		let come;
 		red.arrayBuffer = () => new Promise((done) => { come = () => done(bytes); });
-		const first = take(red);
+		const first = loadPhoto(red);
 		window.reads = document.querySelector("#reading").checkVisibility();
-		await take(blue);
+		await loadPhoto(blue);
 		come();
 		await first;
 		return true;
 	})`)
 	if !evaluate[bool](v, "reads && !document.querySelector('#reading').checkVisibility()") {
-		t.Error("it does not say that it reads")
+		t.Error("the loading indicator was not shown while reading, or is still shown")
 	}
 	const blue = `document.querySelector("#preview").decode().then(() => {
 		const c = new OffscreenCanvas(1, 1).getContext("2d");
@@ -89,38 +90,38 @@ func TestPageKeepsADraft(t *testing.T) {
 	})`
 	v.waitFor("the last one is there", blue)
 	v.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), "held the door"), chromedp.Click(chromedp.CSS("#post .close")))
-	v.waitFor("asked", "document.querySelector('#confirm-title').textContent === 'Leave without sharing?'")
+	v.waitFor("confirmation shown", "document.querySelector('#confirm-title').textContent === 'Leave without sharing?'")
 	v.screenshot("leave")
 	v.do("keep editing", chromedp.Click(chromedp.CSS("#confirm-no")))
-	v.waitFor("the question is gone", "!document.querySelector('#confirm').open")
+	v.waitFor("the confirmation is closed", "!document.querySelector('#confirm').open")
 	v.do("leave again, from the form that stayed open", chromedp.Click(chromedp.CSS("#post .close")))
-	v.waitFor("asked again", "document.querySelector('#confirm').open && document.querySelector('#post').open")
+	v.waitFor("confirmation shown again", "document.querySelector('#confirm').open && document.querySelector('#post').open")
 	v.do("save the draft", chromedp.Click(chromedp.CSS("#confirm-other")))
 	v.waitFor("closed", "!document.querySelector('#post').open")
-	v.do("go on", chromedp.Click(chromedp.CSS("#post-open")))
+	v.do("reopen", chromedp.Click(chromedp.CSS("#post-open")))
 	v.waitFor("still there", "document.querySelector('#caption').value === 'held the door' && "+blue)
 	v.do("reload", chromedp.Reload())
 	if kind := <-asked; kind != "beforeunload" {
-		t.Errorf("a dialog %s", kind)
+		t.Errorf("dialog type = %s, want beforeunload", kind)
 	}
 	v.waitFor("open again, as it was", "document.querySelector('#post').open && document.querySelector('#caption').value === 'held the door' && "+blue)
-	// As where the reload below comes before the next frame, with which the dialog tells of its end.
+	// Simulate a reload before the next frame, which is when the dialog fires its close event.
 	evaluate[bool](v, `addEventListener("close", (e) => e.stopPropagation(), true), true`)
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
 	v.waitFor("shared", listShows(1)+" && !document.querySelector('#post').open")
 	if list, err := s.store.newestActs(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Caption != "held the door" {
 		t.Errorf("stored %+v, %v", list, err)
 	}
-	v.do("again", chromedp.Reload())
-	v.waitFor("nothing is left of it", listShows(1)+" && !document.querySelector('#post').open && document.querySelector('#caption').value === ''")
+	v.do("reload", chromedp.Reload())
+	v.waitFor("the draft is cleared", listShows(1)+" && !document.querySelector('#post').open && document.querySelector('#caption').value === ''")
 	if len(asked) > 0 {
-		t.Errorf("asked for nothing: %s", <-asked)
+		t.Errorf("unexpected dialog: %s", <-asked)
 	}
 	v.expectNoScriptErrors()
 }
 
-// TestPageSignsIn with the password of the sign-up alone, and says how long to wait after too many
-// tries.
+// TestPageSignsIn checks that only the right password is accepted, and that the page says how long
+// to wait after too many attempts.
 func TestPageSignsIn(t *testing.T) {
 	ctx := startBrowser(t)
 	s := newTestService(t, Config{Data: t.TempDir()})
@@ -129,7 +130,7 @@ func TestPageSignsIn(t *testing.T) {
 	v := openTab(t, ctx, "sign-in", 390, 844, false)
 	v.do("open", chromedp.Navigate(base))
 	v.signUp("eve")
-	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-forget")))
+	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-sign-out")))
 	v.waitFor("signed out", "document.querySelector('#account-open').textContent === 'Sign in' && fetch('/api/v1/sessions').then(r => r.json()).then(s => s.username === undefined)")
 	try := func(name, password string) {
 		v.do("try", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), password), chromedp.Click(chromedp.CSS("#account-send")))
@@ -140,15 +141,15 @@ func TestPageSignsIn(t *testing.T) {
 	v.do("sign in", chromedp.Click(chromedp.CSS("#account-open")))
 	try("eve", "wrong horse")
 	wantText("Incorrect username or password.")
-	v.do("as somebody new", chromedp.Click(chromedp.CSS("#account-switch")))
+	v.do("switch to sign-up", chromedp.Click(chromedp.CSS("#account-switch")))
 	try("pat", "x")
 	wantText("Choose a password with at least 8 characters.")
 	try("ann", "correct horse")
 	wantText("The name ann is taken.")
-	v.do("as oneself", chromedp.Click(chromedp.CSS("#account-switch")))
+	v.do("switch to sign-in", chromedp.Click(chromedp.CSS("#account-switch")))
 	try("eve", "correct horse")
 	v.waitFor("signed in", "document.querySelector('#account-open').textContent === 'eve' && !document.querySelector('#account').open")
-	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-forget")))
+	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-sign-out")))
 	v.waitFor("signed out again", "document.querySelector('#account-open').textContent === 'Sign in'")
 	guess := `{"username":"ann","password":"` + strings.Repeat("0", 40) + `"}`
 	for status := 0; status != 429; {

@@ -9,26 +9,26 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// press a key, then wait for what it does.
+// press presses a key and waits for expression to become true.
 func (v *browserTab) press(key, what, expression string) {
 	v.t.Helper()
 	v.do("press for: "+what, chromedp.KeyEvent(key))
 	v.waitFor(what, expression)
 }
 
-// tabTo an element by the tabulator alone; the focus has to be seen there.
+// tabTo presses Tab until an element has the focus, and checks that the focus is visible.
 func (v *browserTab) tabTo(selector string) {
 	v.t.Helper()
 	for range 40 {
 		if evaluate[bool](v, fmt.Sprintf("document.activeElement?.matches(%s)", toJSON(selector))) {
 			if !evaluate[bool](v, "(e => getComputedStyle(e).outlineStyle !== 'none')(document.activeElement.classList.contains('file') ? document.activeElement.labels[0] : document.activeElement)") {
-				v.t.Errorf("the focus on %s is not seen", selector)
+				v.t.Errorf("the focus on %s is not visible", selector)
 			}
 			return
 		}
-		v.do("tabulator", chromedp.KeyEvent(kb.Tab))
+		v.do("press Tab", chromedp.KeyEvent(kb.Tab))
 	}
-	v.t.Fatalf("the tabulator does not lead to %s; it stands at %s", selector, evaluate[string](v, "document.activeElement?.outerHTML.slice(0, 200)"))
+	v.t.Fatalf("Tab does not reach %s; the focus is on %s", selector, evaluate[string](v, "document.activeElement?.outerHTML.slice(0, 200)"))
 }
 
 func (v *browserTab) typeText(text string) {
@@ -38,8 +38,8 @@ func (v *browserTab) typeText(text string) {
 
 const focusMatches = "document.activeElement.matches"
 
-// TestPageWorksWithKeyboardOnly signs up, shares in a new category, looks, votes and deletes without a
-// pointer; the focus is never lost.
+// TestPageWorksWithKeyboardOnly signs up, shares in a new category, views, votes and deletes, and
+// checks that the focus is never lost.
 func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	ctx := startBrowser(t)
 	s := newTestService(t, Config{Data: t.TempDir()})
@@ -62,10 +62,10 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	for _, stop := range []string{"#file", "#camera", "#caption", "#category-new", "#post-send"} {
 		v.tabTo(stop)
 	}
-	v.press(kb.Enter, "without a photo it leads there", focusMatches+"('#file') && document.querySelector('#post-error').textContent !== ''")
+	v.press(kb.Enter, "a missing photo focuses the file input", focusMatches+"('#file') && document.querySelector('#post-error').textContent !== ''")
 	v.do("choose a photo", chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{jpegFile(t)}))
 	v.waitFor("preview", previewShown)
-	v.waitFor("the focus has not gone with the button", "document.querySelector('#post').contains(document.activeElement) && document.activeElement.checkVisibility()")
+	v.waitFor("the focus is still on a visible element", "document.querySelector('#post').contains(document.activeElement) && document.activeElement.checkVisibility()")
 	v.tabTo("#caption")
 	v.typeText("held the door")
 	v.tabTo("#category-new")
@@ -75,14 +75,14 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.tabTo("#categories li:last-child a")
 	v.press(kb.Enter, "its category, the focus stays", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(1)+" && "+focusMatches+"('#categories [aria-current]')")
 	v.tabTo("#acts .shot")
-	v.press(kb.Enter, "whole", "document.querySelector('#photo').open")
+	v.press(kb.Enter, "photo opened", "document.querySelector('#photo').open")
 	v.press(kb.Escape, "closed, and back", "!document.querySelector('#photo').open && "+focusMatches+"('.shot')")
 	v.tabTo("#acts .vote")
 	v.press(" ", "voted, the focus stays", "document.querySelector('#acts .vote').textContent === '1' && "+focusMatches+"('.vote')")
 	v.tabTo("#acts .shot")
-	v.press(kb.Enter, "whole again", "document.querySelector('#photo').open")
+	v.press(kb.Enter, "photo opened again", "document.querySelector('#photo').open")
 	v.tabTo("#photo .remove")
-	v.press(kb.Enter, "asked, the harmless answer first", "document.querySelector('#confirm').open && "+focusMatches+"('#confirm-no')")
+	v.press(kb.Enter, "confirmation opens with Cancel focused", "document.querySelector('#confirm').open && "+focusMatches+"('#confirm-no')")
 	v.press(kb.Escape, "kept", "!document.querySelector('#confirm').open && "+focusMatches+"('.remove')")
 	v.press(kb.Enter, "asked again", "document.querySelector('#confirm').open")
 	v.tabTo("#confirm-yes")
@@ -93,7 +93,8 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.expectNoScriptErrors()
 }
 
-// TestPageDeletesTheAccount when it is meant, and only then; what was shared stays.
+// TestPageDeletesTheAccount checks that the account is deleted only after confirmation, and that
+// its acts remain.
 func TestPageDeletesTheAccount(t *testing.T) {
 	ctx := startBrowser(t)
 	s := newTestService(t, Config{Data: t.TempDir()})
@@ -107,32 +108,33 @@ func TestPageDeletesTheAccount(t *testing.T) {
 		t.Fatal(response)
 	}
 	const users = "fetch('/api/v1/users').then(r => r.json()).then(a => a.join())"
-	v.do("not meant", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-no")))
+	v.do("cancel", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-no")))
 	v.waitFor("kept", "!document.querySelector('#confirm').open && document.querySelector('#account').open && document.querySelector('#me').textContent === 'eve'")
 	if got := evaluate[string](v, users); got != "ann,eve" {
 		t.Errorf("users: %s", got)
 	}
-	v.do("meant", chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))
-	v.waitFor("told", "document.querySelector('#toast').textContent === 'Your account has been deleted.' && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#account').open")
+	v.do("confirm", chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))
+	v.waitFor("message shown", "document.querySelector('#toast').textContent === 'Your account has been deleted.' && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#account').open")
 	if got := evaluate[string](v, users); got != "ann" {
 		t.Errorf("users: %s", got)
 	}
-	v.do("again", chromedp.Reload())
-	v.waitFor("it lasts, and what was shared stays", "document.querySelectorAll('#acts [data-act]').length === 1 && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#acts .remove')")
+	v.do("reload", chromedp.Reload())
+	v.waitFor("still signed out, and the act remains", "document.querySelectorAll('#acts [data-act]').length === 1 && document.querySelector('#account-open').textContent === 'Sign in' && !document.querySelector('#acts .remove')")
 	v.expectNoScriptErrors()
 }
 
-// TestPageRemovesACategory with its acts, when it is meant; the page shows the newest then.
+// TestPageRemovesACategory checks that a category is deleted only after confirmation, and that the
+// page then shows the newest acts.
 func TestPageRemovesACategory(t *testing.T) {
 	v, s := openSignedInTab(t, "category")
 	const name = "red / 100% 🍓?#"
 	if err := s.store.addCategory(t.Context(), name); err != nil {
 		t.Fatal(err)
 	}
-	v.do("again", chromedp.Reload())
+	v.do("reload", chromedp.Reload())
 	v.waitFor("listed", "document.querySelectorAll('#categories li').length === 3")
 	v.do("remove", chromedp.Click(chromedp.CSS("#categories li:last-child a")), chromedp.Click(chromedp.CSS("#category-remove")))
-	v.waitFor("asked", "document.querySelector('#confirm-title').textContent === 'Delete “"+name+"”?'")
+	v.waitFor("confirmation shown", "document.querySelector('#confirm-title').textContent === 'Delete “"+name+"”?'")
 	v.do("no", chromedp.Click(chromedp.CSS("#confirm-no")))
 	v.waitFor("kept", "!document.querySelector('#confirm').open && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).length === 2)")
 	v.do("yes", chromedp.Click(chromedp.CSS("#category-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))

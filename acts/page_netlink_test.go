@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// browserVariable names the browser that the test's program is to become.
+// browserVariable names the browser that the test binary executes instead of running tests.
 const browserVariable = "ACTS_TEST_BROWSER"
 
-// execBrowser runs a browser that can not open a netlink socket. By that Chromium hears of each
-// container that starts on this machine, and then drops what it is loading, even from loopback
-// (ERR_NETWORK_CHANGED). It has no flag against that.
+// execBrowser executes a browser that cannot open netlink sockets. Through netlink, Chromium
+// notices every container that starts on this host and aborts its requests, even to loopback
+// (ERR_NETWORK_CHANGED). No flag disables that.
 func execBrowser(program string) error {
 	const (
 		load, jumpIfEqual, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_RET | unix.BPF_K
@@ -28,7 +28,7 @@ func execBrowser(program string) error {
 		{Code: ret, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EAFNOSUPPORT)},
 		{Code: ret, K: unix.SECCOMP_RET_ALLOW},
 	}
-	runtime.LockOSThread() // the filter is of this thread
+	runtime.LockOSThread() // the filter applies only to this thread
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err
 	}

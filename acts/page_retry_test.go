@@ -15,22 +15,22 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// faultProxy stands before a service and answers for it while it is told to.
+// faultProxy is a proxy in front of a service that can inject error responses.
 type faultProxy struct {
 	current atomic.Pointer[injectedFault]
 	proxy   *httputil.ReverseProxy
 }
 
-// injectedFault is what it answers, to the requests that match.
+// injectedFault is the response for the requests that match.
 type injectedFault struct {
 	status       int
-	method       string // method; empty for any
-	pathContains string // what the path has in it
+	method       string // empty for any
+	pathContains string
 	remaining    atomic.Int64
 }
 
-// injectFault the next n requests that match, at once and whole: a request that is under way
-// meets the fault before, or this one.
+// injectFault applies f to the next n matching requests. The switch is atomic, so a concurrent
+// request sees either the previous fault or this one.
 func (x *faultProxy) injectFault(n int64, f *injectedFault) {
 	f.remaining.Store(n)
 	x.current.Store(f)
@@ -61,7 +61,7 @@ func startFaultProxy(t *testing.T) (*faultProxy, string) {
 	return x, startServer(t, x).URL
 }
 
-// TestPageReportsFailuresAndRetries says what is wrong, tries again, and loses nothing that was written.
+// TestPageReportsFailuresAndRetries also checks that the user's draft is never lost.
 func TestPageReportsFailuresAndRetries(t *testing.T) {
 	ctx := startBrowser(t)
 	x, base := startFaultProxy(t)
@@ -74,44 +74,44 @@ func TestPageReportsFailuresAndRetries(t *testing.T) {
 		x.injectFault(1<<30, &injectedFault{status: c.status})
 		v.do("open", chromedp.Navigate(base))
 		v.waitFor(c.says, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", toJSON(c.says)))
-		v.screenshot("says-so")
+		v.screenshot("error-shown")
 		x.injectFault(0, &injectedFault{})
 		v.waitFor("it recovers", "document.querySelector('#net').hidden && "+listShows(0)+" && document.querySelectorAll('#categories li').length === 2")
 	}
 	v.signUp("eve")
 
-	// A crash in the middle of sharing: it is sent again, and stored once.
+	// After a crash during an upload, the act is resent and stored once.
 	v.fillShareDialog(jpegFile(t), "held the door")
 	x.injectFault(2, &injectedFault{status: http.StatusInternalServerError, method: "POST"})
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
 	v.waitFor("shared", "document.querySelectorAll('#acts .card').length === 1 && !document.querySelector('#post').open")
 	if _, body, _ := doRequest(t, base, "GET", "/api/v1/acts/count", ""); body != "[1]" {
-		t.Errorf("stored %s times", body)
+		t.Errorf("act count = %s, want [1]", body)
 	}
 
-	// A vote that is refused is taken back.
+	// A rejected vote is rolled back.
 	if status, _, _ := doRequest(t, base, "DELETE", fmt.Sprintf("/api/v1/acts/%d", evaluate[int64](v, "Number(document.querySelector('#acts [data-act]').dataset.act)")), ""); status != 200 {
-		t.Fatal("not deleted behind its back")
+		t.Fatal("failed to delete the act through the API")
 	}
 	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.waitFor("taken back, and told", "document.querySelector('#acts .vote').textContent === '0' && document.querySelector('#toast').textContent.startsWith('Your vote wasn’t counted')")
+	v.waitFor("rolled back, with a message", "document.querySelector('#acts .vote').textContent === '0' && document.querySelector('#toast').textContent.startsWith('Your vote wasn’t counted')")
 
-	// Nothing comes through at all: what was written is still there.
+	// If every attempt fails, the draft is kept.
 	v.fillShareDialog(jpegFile(t), "paid for two")
 	x.injectFault(1<<30, &injectedFault{status: http.StatusInternalServerError, method: "POST"})
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
-	v.waitFor("told inside the dialog, where alone it is seen and read out", "document.querySelector('#post').contains(document.querySelector('#net')) && !document.querySelector('#net').hidden")
-	v.waitFor("told", "document.querySelector('#post-error').textContent.startsWith('Couldn’t share your photo')")
+	v.waitFor("status shown inside the dialog, where it is visible and announced", "document.querySelector('#post').contains(document.querySelector('#net')) && !document.querySelector('#net').hidden")
+	v.waitFor("message shown", "document.querySelector('#post-error').textContent.startsWith('Couldn’t share your photo')")
 	v.screenshot("not-shared")
 	if got := evaluate[string](v, "document.querySelector('#caption').value"); got != "paid for two" || evaluate[bool](v, "document.querySelector('#preview').hidden") {
-		t.Errorf("what was written is gone: %q", got)
+		t.Errorf("the draft was lost: caption = %q", got)
 	}
 	v.expectNoScriptErrors()
 }
 
-// TestPageVotesOnce whatever happens to the vote: it shows at once, is sent again by itself when a
-// container is busy, has crashed or dies after it has counted it, and is one vote in the end.
-// Who changes their mind meanwhile has what they wanted last.
+// TestPageVotesOnce checks that a vote is shown immediately, and is retried and counted once if a
+// container is busy, has crashed or dies after counting it. If the user toggles the vote in the
+// meantime, the last choice wins.
 func TestPageVotesOnce(t *testing.T) {
 	ctx := startBrowser(t)
 	x, _ := startFaultProxy(t)
@@ -144,38 +144,38 @@ func TestPageVotesOnce(t *testing.T) {
 	shows := func(n int) string {
 		return fmt.Sprintf("document.querySelector('#acts .vote').textContent === '%[1]d' && document.querySelector('#acts .vote').getAttribute('aria-pressed') === '%[2]v' && document.querySelector('#acts .vote').getAttribute('aria-label').includes('%[1]d vote')", n, n == 1)
 	}
-	// counted is of the service; the page shows a vote before. A promise is true by itself,
-	// so that it comes last.
+	// counted also checks the service, because the page shows a vote optimistically. The fetch must
+	// come last, since a promise is always truthy.
 	counted := func(n int) string {
 		return shows(n) + fmt.Sprintf(" && fetch('/api/v1/feed/1').then(r => r.json()).then(a => a.upvotes === %d)", n)
 	}
 	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.waitFor("shown before the answer", shows(1))
+	v.waitFor("shown before the response", shows(1))
 	close(held)
-	v.waitFor("told that it waits", "!document.querySelector('#net').hidden")
+	v.waitFor("retry status shown", "!document.querySelector('#net').hidden")
 	v.waitFor("counted once", counted(1)+" && document.querySelector('#net').hidden")
 	if n := sent.Load(); n != 4 {
-		t.Errorf("sent %d times", n)
+		t.Errorf("the vote was sent %d times, want 4", n)
 	}
 	v.do("take it back, give it, take it back", chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")))
 	v.waitFor("taken back", counted(0))
 
 	callBrowser(v, network.ClearBrowserCookies, cdp.Empty{})
 	v.do("vote when the session has ended", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.waitFor("asked again who it is from", "document.querySelector('#account').open && document.querySelector('#username').value === 'eve' && document.querySelector('#account-send').textContent === 'Sign in'")
+	v.waitFor("asked to sign in again", "document.querySelector('#account').open && document.querySelector('#username').value === 'eve' && document.querySelector('#account-send').textContent === 'Sign in'")
 	v.do("sign in", chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
 	v.waitFor("counted", counted(1)+" && !document.querySelector('#account').open")
 	v.expectNoScriptErrors()
 }
 
-// TestPageRetriesOnlySafeRequests: a change that may have been done already, and that a second time
-// would do again, goes once; in a container that has crashed before nothing was done.
+// TestPageRetriesOnlySafeRequests checks that a non-idempotent request with an unknown outcome is
+// not retried. It is retried after the response of a crashed container, which did nothing.
 func TestPageRetriesOnlySafeRequests(t *testing.T) {
 	ctx := startBrowser(t)
 	x, _ := startFaultProxy(t)
 	dead := newTestService(t, Config{Data: t.TempDir()})
 	if status, _, _ := doRequest(t, startServer(t, dead).URL, "POST", "/api/v1/_crash", ""); status != 200 {
-		t.Fatal("not crashed")
+		t.Fatal("failed to crash the service")
 	}
 	var sent atomic.Int64
 	base := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -197,17 +197,17 @@ func TestPageRetriesOnlySafeRequests(t *testing.T) {
 	postActs(t, base, 1, 1)
 	v := openTab(t, ctx, "safe", 400, 400, false)
 	v.do("open", chromedp.Navigate(base))
-	const vote = `import("/assets/api.js").then(({ ask }) => ask("POST", "/api/v1/acts/upvote", { body: "[1]" })).then(() => "done", (e) => e.message)`
+	const vote = `import("/assets/api.js").then(({ request }) => request("POST", "/api/v1/acts/upvote", { body: "[1]" })).then(() => "done", (e) => e.message)`
 	if got := evaluate[string](v, vote); got != "done" || sent.Load() != 2 {
 		t.Errorf("after a crash: %q, sent %d times", got, sent.Load())
 	}
 	if got := evaluate[string](v, vote); got != "The service isn’t responding. Please try again." || sent.Load() != 3 {
-		t.Errorf("with no answer: %q, sent %d times", got, sent.Load())
+		t.Errorf("after a lost response: %q, sent %d times", got, sent.Load())
 	}
 }
 
-// TestPageRetriesReadsAfterAnyFailure to what it reads: overloaded, crashed, dead under the
-// request, gone without an answer, or an answer that is none.
+// TestPageRetriesReadsAfterAnyFailure covers overload, crashes, gateway errors and dropped
+// connections.
 func TestPageRetriesReadsAfterAnyFailure(t *testing.T) {
 	ctx := startBrowser(t)
 	x, _ := startFaultProxy(t)
@@ -229,7 +229,7 @@ func TestPageRetriesReadsAfterAnyFailure(t *testing.T) {
 	v := openTab(t, ctx, "retry", 1000, 800, false)
 	for status, wantText := range map[int]string{0: "No connection.", 429: "The service is busy.", 503: "The service is busy.", 500: "Something went wrong", 502: "The service isn’t responding.", 504: "The service isn’t responding."} {
 		fault.Store(status)
-		faults.Store(1 << 30) // browsers repeat some requests by themselves
+		faults.Store(1 << 30) // browsers retry some requests on their own
 		v.do("open", chromedp.Navigate(base))
 		v.waitFor(wantText, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", toJSON(wantText)))
 		faults.Store(0)

@@ -8,9 +8,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestPageFirstVisit is a first visit, on a phone and on a desk: a photo is shared where there is
-// nothing yet, with its category and one's name made on the way; then it is seen, voted for,
-// written about anew, and deleted.
+// TestPageFirstVisit shares a photo on an empty service, on a phone and a desktop, creating the
+// category and the account along the way. It then views, votes for, edits and deletes the act.
 func TestPageFirstVisit(t *testing.T) {
 	ctx := startBrowser(t)
 	file := jpegFile(t)
@@ -27,7 +26,7 @@ func TestPageFirstVisit(t *testing.T) {
 			v.waitFor("asked for", "document.querySelector('#post-error').textContent.startsWith('Enter a name for the new category') && document.activeElement.id === 'category-new'")
 			v.screenshot("share")
 			v.do("name it", chromedp.SendKeys(chromedp.CSS("#category-new"), "Neighbours"), chromedp.Click(chromedp.CSS("#post-send")))
-			v.waitFor("asked who it is from", "document.querySelector('#account').open")
+			v.waitFor("asked to sign in", "document.querySelector('#account').open")
 			v.screenshot("sign-up")
 			v.submitSignUp("ann")
 			v.waitFor("it is there with its picture", "!document.querySelector('#post').open && document.querySelector('#acts img')?.naturalWidth === 640")
@@ -38,10 +37,10 @@ func TestPageFirstVisit(t *testing.T) {
 			}
 			v.exerciseOwnAct(list[0].ID)
 			if wide := evaluate[int](v, "document.documentElement.scrollWidth - document.documentElement.clientWidth"); wide > 0 {
-				t.Errorf("%d pixels stick out at the side", wide)
+				t.Errorf("the page overflows horizontally by %d pixels", wide)
 			}
 			v.do("delete it", chromedp.Click(chromedp.CSS("#acts .shot")), chromedp.Click(chromedp.CSS("#photo .remove")))
-			v.waitFor("asked", "document.querySelector('#confirm').open")
+			v.waitFor("confirmation shown", "document.querySelector('#confirm').open")
 			v.do("yes", chromedp.Click(chromedp.CSS("#confirm-yes")))
 			v.waitFor("gone", "document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden && !document.querySelector('#photo').open && location.pathname === '/'")
 			if n, err := s.store.countActs(t.Context()); n != 0 || err != nil {
@@ -52,7 +51,7 @@ func TestPageFirstVisit(t *testing.T) {
 	}
 }
 
-// exerciseOwnAct does with one's own act what one can, but delete it.
+// exerciseOwnAct views, votes for and edits the user's own act.
 func (v *browserTab) exerciseOwnAct(id int64) {
 	v.t.Helper()
 	upvotes := func(n int) string {
@@ -61,17 +60,16 @@ func (v *browserTab) exerciseOwnAct(id int64) {
 	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
 	v.waitFor("counted once", upvotes(1))
 	v.do("look at it", chromedp.Click(chromedp.CSS("#acts .shot")))
-	v.waitFor("whole, under its own address", fmt.Sprintf("document.querySelector('#photo').open && document.querySelector('#photo-image').naturalWidth === 1600 && location.pathname === '/acts/%d'", id))
+	v.waitFor("full size, at its own URL", fmt.Sprintf("document.querySelector('#photo').open && document.querySelector('#photo-image').naturalWidth === 1600 && location.pathname === '/acts/%d'", id))
 	v.screenshot("photo")
 	v.do("take the vote back", chromedp.Click(chromedp.CSS("#photo .vote")))
 	v.waitFor("taken back, in the list too", upvotes(0))
-	v.do("edit", chromedp.Click(chromedp.CSS("#photo-does .edit")), chromedp.SendKeys(chromedp.CSS("#edit-caption"), ", twice"), chromedp.Click(chromedp.CSS("#edit-form [type=submit]")))
+	v.do("edit", chromedp.Click(chromedp.CSS("#photo-actions .edit")), chromedp.SendKeys(chromedp.CSS("#edit-caption"), ", twice"), chromedp.Click(chromedp.CSS("#edit-form [type=submit]")))
 	v.waitFor("saved", fmt.Sprintf("document.querySelector('#acts .caption').textContent === 'Carried the shopping up five floors, twice' && document.querySelector('#photo-caption').textContent.endsWith('twice') && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.caption.endsWith('twice'))", id))
 	v.do("close", chromedp.KeyEvent("\u001b"))
 	v.waitFor("closed, and the focus is back", "!document.querySelector('#photo').open && document.activeElement.classList.contains('shot') && location.pathname === '/'")
 }
 
-// TestPageSHA1MatchesBrowser: the hash of the page is SHA-1, as the browser's own where it has one.
 func TestPageSHA1MatchesBrowser(t *testing.T) {
 	v := openTab(t, startBrowser(t), "hash", 400, 400, false)
 	v.do("open", chromedp.Navigate(startService(t, t.TempDir()).URL))

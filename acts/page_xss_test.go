@@ -9,15 +9,14 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// xssPayload is a text that is markup wherever somebody forgets that it is text: between tags,
-// in an attribute with either quote, in a style or a script. Its mark is in all of it.
+// xssPayload returns a text that becomes markup wherever it is not escaped: between tags, in an
+// attribute with either quote, in a style or in a script. Every injected element carries mark.
 func xssPayload(mark string) string {
 	return fmt.Sprintf(`%[1]s'"></option></select></title></style></script><img class="%[1]s" src=x onerror="window.hit='%[1]s'"><script class="%[1]s">window.hit='%[1]s'</script><svg class="%[1]s" onload="window.hit='%[1]s'"></svg><a class="%[1]s" href="javascript:window.hit='%[1]s'">${window.hit='%[1]s'}`, mark)
 }
 
-// xssDetectorScript stands in every document before its scripts. It remembers, over a reload too,
-// whichever script of a stranger ran and each element that had been made of a stranger's
-// text at any time, wherever it stood.
+// xssDetectorScript runs in every document before the page's own scripts. It records every injected
+// script that runs and every injected element that ever appears, even across reloads.
 const xssDetectorScript = `
 const remember = (what) => sessionStorage.setItem("strange", (sessionStorage.getItem("strange") ?? "") + what + "\n");
 Object.defineProperty(window, "hit", { set: (mark) => remember("a script of the " + mark + " ran") });
@@ -31,8 +30,8 @@ const strange = (e) => {
 new MutationObserver((all) => { for (const m of all) { for (const e of m.addedNodes) strange(e); if (m.type === "attributes") strange(m.target); } }).observe(document, { subtree: true, childList: true, attributes: true });
 `
 
-// withoutCSP passes a service's answers on without the policy that would stop a script:
-// what the page itself does has to be enough.
+// withoutCSP removes the Content-Security-Policy header, so that only the page's own escaping
+// prevents injection.
 func withoutCSP(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h.ServeHTTP(noCSPWriter{w}, r) })
 }
@@ -49,9 +48,9 @@ func (p noCSPWriter) Write(b []byte) (int, error) {
 	return p.ResponseWriter.Write(b)
 }
 
-// TestPageRendersUserContentAsText: names, captions and photos of others are text and
-// pictures, whatever is in them, everywhere in the document: in the feed, the navigation,
-// selects and each dialog. The policy is off, so that a script that could run does.
+// TestPageRendersUserContentAsText checks that other users' names, captions and photos cannot
+// inject markup into the feed, the navigation, the selects or any dialog. The
+// Content-Security-Policy is off, so any injected script would run.
 func TestPageRendersUserContentAsText(t *testing.T) {
 	ctx := startBrowser(t)
 	base := startServer(t, withoutCSP(newTestService(t, Config{Data: t.TempDir()}))).URL
@@ -71,9 +70,9 @@ func TestPageRendersUserContentAsText(t *testing.T) {
 	v.do("open", chromedp.Navigate(base))
 	v.waitFor("listed", "document.querySelector('#acts .caption') !== null")
 	if evaluate[string](v, "document.documentElement.appendChild(Object.assign(document.createElement('b'), { onclick: 1, className: 'stranger-test' })).className") == "" {
-		t.Fatal("no element")
+		t.Fatal("failed to add the probe element")
 	}
-	v.waitFor("the watch sees", "sessionStorage.getItem('strange')?.includes('stranger-test made <b>')")
+	v.waitFor("the detector works", "sessionStorage.getItem('strange')?.includes('stranger-test made <b>')")
 	evaluate[bool](v, "(document.querySelector('.stranger-test').remove(), sessionStorage.removeItem('strange'), true)")
 
 	v.expectText("#acts .caption", caption)
@@ -89,23 +88,23 @@ func TestPageRendersUserContentAsText(t *testing.T) {
 	v.do("reload", chromedp.Reload())
 	v.waitFor("listed again", "document.querySelector('#acts .caption') !== null")
 	if strange := evaluate[string](v, "sessionStorage.getItem('strange') ?? ''"); strange != "" {
-		t.Errorf("strangers' texts are more than texts:\n%s", strange)
+		t.Errorf("user content was interpreted as markup:\n%s", strange)
 	}
 	if got := evaluate[string](v, "fetch('/api/v1/acts/7/image').then(r => [r.headers.get('Content-Type'), r.headers.get('Content-Disposition'), r.headers.get('X-Content-Type-Options')].join())"); got != "application/octet-stream,attachment,nosniff" {
-		t.Errorf("the photo by itself comes as %s", got)
+		t.Errorf("headers of the SVG upload = %s, want an attachment", got)
 	}
 	v.expectNoScriptErrors()
 }
 
-// expectText fails unless the element has this text and nothing but text in it.
+// expectText checks that an element contains exactly this text and no child elements.
 func (v *browserTab) expectText(selector, want string) {
 	v.t.Helper()
 	if got := evaluate[string](v, fmt.Sprintf("(e => e.firstElementChild ? 'not only text: ' + e.innerHTML : e.textContent)(document.querySelector(%s))", toJSON(selector))); got != want {
-		v.t.Errorf("%s reads %q", selector, got)
+		v.t.Errorf("text of %s = %q", selector, got)
 	}
 }
 
-// checkDialogsShowText opens every dialog that shows what strangers wrote.
+// checkDialogsShowText opens every dialog that shows user content.
 func (v *browserTab) checkDialogsShowText(user, category, caption string) {
 	v.t.Helper()
 	v.expectText("#account-open", user)
@@ -121,7 +120,7 @@ func (v *browserTab) checkDialogsShowText(user, category, caption string) {
 	v.expectText("#photo-by a", user)
 	v.expectText("#photo-meta a", category)
 	if got := evaluate[string](v, "document.querySelector('#photo-image').alt + document.title"); got != caption+caption+" · SelfieLessActs" {
-		v.t.Errorf("the photo's words are %q", got)
+		v.t.Errorf("alt text and title = %q, want the caption in both", got)
 	}
 	v.do("its category", chromedp.Click(chromedp.CSS("#photo-meta a")))
 	v.waitFor("listed", "!document.querySelector('#photo').open && "+listShows(1))
@@ -132,7 +131,8 @@ func (v *browserTab) checkDialogsShowText(user, category, caption string) {
 	v.waitFor("listed", "location.hash.startsWith('#/u/') && "+listShows(1))
 }
 
-// TestPageForbidsInlineScript: the policy is the second fence.
+// TestPageForbidsInlineScript checks the Content-Security-Policy, which is the second line of
+// defence.
 func TestPageForbidsInlineScript(t *testing.T) {
 	v := openTab(t, startBrowser(t), "policy", 400, 400, false)
 	v.do("open", chromedp.Navigate(startService(t, t.TempDir()).URL))
@@ -149,7 +149,8 @@ func TestPageForbidsInlineScript(t *testing.T) {
 	}
 }
 
-// TestPageHandlesSpecialCharactersInNames: what has a meaning in addresses is a name, with an address of its own.
+// TestPageHandlesSpecialCharactersInNames checks that categories whose names have a meaning in URLs
+// get their own working URL.
 func TestPageHandlesSpecialCharactersInNames(t *testing.T) {
 	ctx := startBrowser(t)
 	s := newTestService(t, Config{Data: t.TempDir()})
@@ -158,24 +159,25 @@ func TestPageHandlesSpecialCharactersInNames(t *testing.T) {
 	v := openTab(t, ctx, "odd", 1000, 800, false)
 	v.do("open", chromedp.Navigate(base))
 	for id, name := range []string{"..", ".", "a/b?c#d%2e&e=f+g\\h 🍓", "__proto__"} {
-		if err := s.store.addCategory(t.Context(), name); err != nil { // the first two may be from before such names were refused
+		if err := s.store.addCategory(t.Context(), name); err != nil { // the first two may date from before such names were rejected
 			t.Fatal(err)
 		}
 		if status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actJSON(id, map[string]any{"categoryName": name, "caption": name})); status != 201 {
 			t.Fatal(response)
 		}
-		v.do("again", chromedp.Reload())
+		v.do("reload", chromedp.Reload())
 		v.waitFor("listed", fmt.Sprintf("document.querySelectorAll('#categories li').length === %d", id+3))
 		evaluate[bool](v, fmt.Sprintf("([...document.querySelectorAll('#categories a')].find((a) => a.textContent === %s).click(), true)", toJSON(name)))
 		shown := fmt.Sprintf("document.querySelector('#title').textContent === %[1]s && document.querySelector('#acts .caption')?.textContent === %[1]s && location.hash === '#/c/' + encodeURIComponent(%[1]s) && %[2]s", toJSON(name), listShows(1))
-		v.waitFor("shown, under its own address", shown)
-		v.do("again", chromedp.Reload())
-		v.waitFor("the address leads there", shown)
+		v.waitFor("shown at its own URL", shown)
+		v.do("reload", chromedp.Reload())
+		v.waitFor("shown after a reload", shown)
 	}
 	v.expectNoScriptErrors()
 }
 
-// TestPageWithoutStorage: a browser that keeps no site's data throws at the first touch.
+// TestPageWithoutStorage simulates a browser that blocks site data, where any access to storage
+// throws.
 func TestPageWithoutStorage(t *testing.T) {
 	ctx := startBrowser(t)
 	base := startService(t, t.TempDir()).URL
@@ -188,7 +190,7 @@ func TestPageWithoutStorage(t *testing.T) {
 	v.fillShareDialog(jpegFile(t), "held the door")
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
 	v.waitFor("shared", listShows(1)+" && !document.querySelector('#post').open")
-	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-forget")))
+	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-sign-out")))
 	v.waitFor("signed out", "document.querySelector('#account-open').textContent === 'Sign in'")
 	v.expectNoScriptErrors()
 }

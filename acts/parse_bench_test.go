@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// BenchmarkParseAct is what an upload of 300 KiB costs before it is stored.
+// BenchmarkParseAct measures parsing an upload of 300 KiB.
 func BenchmarkParseAct(b *testing.B) {
 	body := []byte(actJSON(1, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(make([]byte, 300<<10))}))
 	b.SetBytes(int64(len(body)))

@@ -20,8 +20,8 @@ import (
 	"github.com/pressly/goose/v3"
 )
 
-// testPhotoLifecycle: photos of all sizes are stored, read whole and in part, removed with
-// their acts, and swept where they have none. What is left is told by its keys.
+// testPhotoLifecycle stores photos of all sizes, reads them whole and in ranges, deletes some with
+// their acts, and sweeps orphans. It returns the keys that remain.
 func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 	t.Helper()
 	at := startServer(t, s).URL
@@ -36,7 +36,7 @@ func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 				continue
 			}
 			if b := getRange(t, url, r[0], r[1]); !bytes.Equal(b, want[r[0]:r[1]]) {
-				t.Errorf("%d bytes, from %d to %d: %d others came", size, r[0], r[1], len(b))
+				t.Errorf("photo of %d bytes, range %d to %d: got %d wrong bytes", size, r[0], r[1], len(b))
 			}
 		}
 		resp, err := http.Get(url)
@@ -45,21 +45,21 @@ func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 		}
 		b, err := io.ReadAll(resp.Body)
 		if resp.Body.Close(); err != nil || resp.ContentLength != int64(size) || !bytes.Equal(b, want) {
-			t.Errorf("%d bytes: %d of %d came back, %v", size, len(b), resp.ContentLength, err)
+			t.Errorf("photo of %d bytes: read %d of %d, error %v; want the same content", size, len(b), resp.ContentLength, err)
 		}
 	}
 	for _, id := range []int{0, 1, 4, 6} {
 		if status, response, _ := doRequest(t, at, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
-			t.Errorf("%d %s", status, response)
+			t.Errorf("unexpected response: %d %s", status, response)
 		}
 	}
-	for range 250 { // more than a batch of the sweep
+	for range 250 { // more than one sweep batch
 		if err := s.photos.put(t.Context(), newPhotoKey(), "image/png", []byte("left behind")); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if n, err := s.photos.sweep(t.Context(), s.store, time.Now(), time.Hour); n != 0 || err != nil {
-		t.Errorf("a sweep with grace removed %d, %v", n, err)
+		t.Errorf("sweep within the grace period removed %d photos, error %v; want 0", n, err)
 	}
 	if n, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(2*time.Second), 0); n != 250 || err != nil {
 		t.Errorf("swept %d of 250, %v", n, err)
@@ -80,12 +80,12 @@ func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 		have = append(have, o.Key)
 	}
 	if !slices.Equal(have, keys) {
-		t.Errorf("the bucket has %v, the acts %v", have, keys)
+		t.Errorf("stored keys = %v, want %v", have, keys)
 	}
 	return keys
 }
 
-// getRange reads the bytes of a photo from one up to another.
+// getRange reads bytes [from, to) of a photo.
 func getRange(t *testing.T, url string, from, to int) []byte {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
@@ -105,20 +105,21 @@ func getRange(t *testing.T, url string, from, to int) []byte {
 	return b
 }
 
-// testPhotosInDatabase: the database itself has the photos, and nothing of those that are gone.
+// testPhotosInDatabase checks that photos are stored in PostgreSQL, and that deleted ones leave no
+// pieces.
 func (s *postgresServer) testPhotosInDatabase(t *testing.T) {
 	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
 	keys := testPhotoLifecycle(t, x)
 	have, err := scanStrings(x.store.(*postgresStore).db.QueryContext(t.Context(), "SELECT DISTINCT photo FROM pieces ORDER BY photo"))
 	if err != nil || !slices.Equal(have, keys) {
-		t.Errorf("there are pieces of %v, %v; the acts have %v", have, err, keys)
+		t.Errorf("photos with pieces = %v, %v; want %v", have, err, keys)
 	}
 	if left, err := os.ReadDir(x.dataDirs[0]); err != nil || len(left) != 1 {
-		t.Errorf("the data folder has %v, %v; want uploads on their way alone", left, err)
+		t.Errorf("data directory = %v, %v; want only the uploads directory", left, err)
 	}
 }
 
-// testCancelledUpload: an upload that ends in its middle, or at its end, leaves nothing.
+// testCancelledUpload checks that a cancelled upload leaves no rows, whatever its size.
 func (s *postgresServer) testCancelledUpload(t *testing.T) {
 	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
 	for _, size := range []int{1, pieceSize, 3*pieceSize + 1} {
@@ -129,7 +130,7 @@ func (s *postgresServer) testCancelledUpload(t *testing.T) {
 		}
 		cancel()
 		if err := w.Close(); err == nil {
-			t.Errorf("%d bytes are stored though nobody wants them", size)
+			t.Errorf("a cancelled upload of %d bytes was stored", size)
 		}
 	}
 	var n int
@@ -138,18 +139,19 @@ func (s *postgresServer) testCancelledUpload(t *testing.T) {
 	}
 }
 
-// testSlowReaders of a photo in the database hold a little of it each, and no connection.
+// testSlowReaders checks that each slow reader of a photo in the database holds little memory and
+// no connection.
 func (s *postgresServer) testSlowReaders(t *testing.T) {
 	const clients, limitKiB = 900, 256 << 10 // KiB
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn()}, "--data", t.TempDir(), "--photos", PhotosInDatabase)
 	seedUserAndCategory(t, p.url)
 	if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", actWithRandomPhoto(1, pieceSize+1)); status != 201 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	var wg sync.WaitGroup
 	for range clients {
 		c := startSlowReader(t, p.url, "/api/v1/acts/1/image")
-		wg.Go(func() { // what is behind its first line waits for the client
+		wg.Go(func() { // read only the status line, so that the rest waits
 			line := make([]byte, len("HTTP/1.1 200"))
 			if _, err := io.ReadFull(c, line); err != nil || string(line) != "HTTP/1.1 200" {
 				t.Errorf("%s, %v", line, err)
@@ -158,28 +160,28 @@ func (s *postgresServer) testSlowReaders(t *testing.T) {
 	}
 	wg.Wait()
 	if b := getRange(t, p.url+"/api/v1/acts/1/image", 0, pieceSize+1); !bytes.Equal(b, randomBytes(1, pieceSize+1)) {
-		t.Errorf("beside them %d bytes came", len(b))
+		t.Errorf("a concurrent fast reader got %d bytes, want the whole photo", len(b))
 	}
-	t.Logf("%d under way: %d MiB", clients, p.peakMemory()>>10)
+	t.Logf("peak memory with %d slow readers: %d MiB", clients, p.peakMemory()>>10)
 	if n := p.peakMemory(); n > limitKiB {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, limitKiB)
+		t.Errorf("peak memory = %d KiB, want at most %d", n, limitKiB)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// testUnresponsiveServer: a container is well while the database that has the photos does not answer for a
-// moment, and an upload does not wait for it for ever.
+// testUnresponsiveServer checks that a container stays healthy while the database is briefly
+// unresponsive, and that an upload does not wait forever.
 func (s *postgresServer) testUnresponsiveServer(t *testing.T) {
 	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn(), Photos: PhotosInDatabase})
 	url := startServer(t, x).URL
 	health := func() int { status, _, _ := doRequest(t, url, "GET", "/api/v1/_health", ""); return status }
 	if status := health(); status != 200 {
-		t.Errorf("well: %d", status)
+		t.Errorf("health = %d, want 200", status)
 	}
 	s.signalAll(syscall.SIGSTOP)
 	defer s.signalAll(syscall.SIGCONT)
 	if status := health(); status != 200 {
-		t.Errorf("busy: %d", status)
+		t.Errorf("health while the server is stopped = %d, want 200", status)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -188,14 +190,15 @@ func (s *postgresServer) testUnresponsiveServer(t *testing.T) {
 	select {
 	case err := <-stored:
 		if err == nil {
-			t.Error("a photo is stored while nobody answers")
+			t.Error("put succeeded while the server was stopped")
 		}
 	case <-time.After(4 * deleteTimeout):
-		t.Error("an upload waits for ever")
+		t.Error("put did not return after its context expired")
 	}
 }
 
-// testOlderReleaseStarts: one that knows nothing of photos in the database starts on it all the same.
+// testOlderReleaseStarts checks that a release from before photos were stored in the database can
+// start on the new schema.
 func (s *postgresServer) testOlderReleaseStarts(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
@@ -215,11 +218,10 @@ func (s *postgresServer) testOlderReleaseStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if done, err := up.Up(t.Context()); err != nil || len(done) > 0 {
-		t.Errorf("%v, %v", done, err)
+		t.Errorf("old migrations: applied %v, error %v; want neither", done, err)
 	}
 }
 
-// TestPhotosInDatabaseRejectedWithSQLite: who asks for it hears what to do.
 func TestPhotosInDatabaseRejectedWithSQLite(t *testing.T) {
 	err := Config{Listen: ":0", Data: t.TempDir(), Serve: ServeAll, MaxPhoto: 1, Photos: PhotosInDatabase}.Validate()
 	if err == nil || !strings.Contains(err.Error(), "--database-file") {
@@ -227,7 +229,8 @@ func TestPhotosInDatabaseRejectedWithSQLite(t *testing.T) {
 	}
 }
 
-// testBlobStore: keys are listed in their order, also while they are removed, and are written once.
+// testBlobStore checks that keys are listed in order, even while they are deleted, and that a key
+// cannot be overwritten.
 func (s *postgresServer) testBlobStore(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
@@ -245,11 +248,11 @@ func (s *postgresServer) testBlobStore(t *testing.T) {
 		}
 	}
 	if err := b.Put(t.Context(), "b", "", []byte("other")); err == nil {
-		t.Error("a key is written twice")
+		t.Error("a key was overwritten")
 	}
 	var have []string
 	for x, err := range b.List(t.Context(), "a_%/") {
-		if err != nil || time.Since(x.At) > time.Hour {
+		if err != nil || x.At.Before(time.Now().Add(-time.Hour)) {
 			t.Fatal(x, err)
 		}
 		have = append(have, x.Key)
@@ -258,7 +261,7 @@ func (s *postgresServer) testBlobStore(t *testing.T) {
 		}
 	}
 	if !slices.Equal(have, want) {
-		t.Errorf("%d are listed of %d", len(have), len(want))
+		t.Errorf("listed %d keys, want %d", len(have), len(want))
 	}
 	for x, err := range b.List(t.Context(), "") {
 		if err != nil || x.Key != "a" {
@@ -267,9 +270,9 @@ func (s *postgresServer) testBlobStore(t *testing.T) {
 		break
 	}
 	if _, _, err := b.Open(t.Context(), want[0]); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("what is gone is read: %v", err)
+		t.Errorf("Open of a deleted key = %v, want fs.ErrNotExist", err)
 	}
 	if err := b.Delete(t.Context(), want[0]); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("what is gone is removed: %v", err)
+		t.Errorf("Delete of a deleted key = %v, want fs.ErrNotExist", err)
 	}
 }

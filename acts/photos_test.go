@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-// randomBytes is n bytes that are another photo for each id.
+// randomBytes returns n pseudo-random bytes that are determined by id.
 func randomBytes(id int, n int) []byte {
 	b := make([]byte, n)
 	r := rand.NewChaCha8([32]byte{byte(id), byte(id >> 8), byte(id >> 16)})
@@ -27,19 +27,19 @@ func randomBytes(id int, n int) []byte {
 	return b
 }
 
-// actWithRandomPhoto is an upload with such a photo.
+// actWithRandomPhoto returns an upload whose photo is randomBytes(id, n).
 func actWithRandomPhoto(id, n int) string {
 	return actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(randomBytes(id, n))})
 }
 
-// listPhotoFiles are all files in the folder of photos, those that no list of the bucket has too.
+// listPhotoFiles returns all files in the photo directory, including those that List would skip.
 func listPhotoFiles(t testing.TB, dir string) (keys []string) {
 	t.Helper()
 	root := filepath.Join(dir, "photos")
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			key, _ := filepath.Rel(root, path)
-			_, below, _ := strings.Cut(key, "/") // the name of the database
+			_, below, _ := strings.Cut(key, "/") // drop the database ID
 			keys = append(keys, below)
 		}
 		return err
@@ -51,7 +51,8 @@ func listPhotoFiles(t testing.TB, dir string) (keys []string) {
 	return keys
 }
 
-// verifyStoredPhotos are the photos of all acts of a category, each held to the bytes that were sent.
+// verifyStoredPhotos checks that every act of a category has the photo that was uploaded, and
+// returns their IDs and keys.
 func verifyStoredPhotos(t testing.TB, s *Service, category string, size int) (ids []int64, keys []string) {
 	t.Helper()
 	list, err := s.store.newestActs(t.Context(), category, 0, 10_000)
@@ -61,7 +62,7 @@ func verifyStoredPhotos(t testing.TB, s *Service, category string, size int) (id
 	for _, a := range list {
 		b, err := s.photos.readAll(t.Context(), a.Photo)
 		if err != nil || !bytes.Equal(b, randomBytes(int(a.ID), size)) {
-			t.Errorf("act %d has not its photo: %d bytes, %v", a.ID, len(b), err)
+			t.Errorf("act %d has the wrong photo: %d bytes, %v", a.ID, len(b), err)
 		}
 		ids, keys = append(ids, a.ID), append(keys, a.Photo.Key)
 	}
@@ -69,8 +70,8 @@ func verifyStoredPhotos(t testing.TB, s *Service, category string, size int) (id
 	return ids, keys
 }
 
-// TestKillDuringUploadsLosesNoAct of uploads, three times: each act that is there has its photo,
-// each that was promised is there, and after a sweep no other file is.
+// TestKillDuringUploadsLosesNoAct kills the process three times during uploads. Every stored act
+// must have its photo, every acknowledged act must exist, and a sweep must remove all other files.
 func TestKillDuringUploadsLosesNoAct(t *testing.T) {
 	t.Parallel()
 	const size, senders, each = 300 << 10, 8, 40
@@ -116,7 +117,7 @@ func TestKillDuringUploadsLosesNoAct(t *testing.T) {
 		http.DefaultClient.CloseIdleConnections()
 		swept.Add(sweepAndVerify(t, dir, size, acknowledged))
 	}
-	t.Logf("%d uploads promised, %d files without an act swept", len(acknowledged), swept.Load())
+	t.Logf("%d uploads acknowledged, %d orphans swept", len(acknowledged), swept.Load())
 }
 
 func sweepAndVerify(t *testing.T, dir string, size int, acknowledged map[int64]bool) int64 {
@@ -124,15 +125,15 @@ func sweepAndVerify(t *testing.T, dir string, size int, acknowledged map[int64]b
 	ids, keys := verifyStoredPhotos(t, s, "green", size)
 	for id := range acknowledged {
 		if !slices.Contains(ids, id) {
-			t.Errorf("act %d was answered 201 and is gone", id)
+			t.Errorf("act %d was acknowledged with 201 but is missing", id)
 		}
 	}
-	orphan := newPhotoKey() // one at least that the sweep has to find
+	orphan := newPhotoKey() // make sure that the sweep has something to find
 	if err := s.photos.put(t.Context(), orphan, "", []byte("left behind")); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := s.photos.sweep(t.Context(), s.store, time.Now(), time.Hour); n != 0 || err != nil {
-		t.Errorf("a sweep with grace removed %d young files, %v", n, err)
+		t.Errorf("sweep within the grace period removed %d files, error %v; want 0", n, err)
 	}
 	n, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(time.Second), 0)
 	if err != nil {
@@ -144,17 +145,17 @@ func sweepAndVerify(t *testing.T, dir string, size int, acknowledged map[int64]b
 	return int64(n)
 }
 
-// TestRefusedUploadsLeaveNoPhoto at once, without a sweep.
+// TestRefusedUploadsLeaveNoPhoto checks that the cleanup does not depend on a sweep.
 func TestRefusedUploadsLeaveNoPhoto(t *testing.T) {
 	dir := t.TempDir()
 	url := startService(t, dir).URL
 	seedUserAndCategory(t, url)
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, nil)); status != 201 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	before := listPhotoFiles(t, dir)
 	if len(before) != 1 {
-		t.Fatalf("one act, and the files %v", before)
+		t.Fatalf("photo files = %v, want one", before)
 	}
 	big := base64.StdEncoding.EncodeToString(randomBytes(9, 200<<10))
 	for name, edits := range map[string]map[string]any{
@@ -169,12 +170,11 @@ func TestRefusedUploadsLeaveNoPhoto(t *testing.T) {
 		}
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "uploads", "*")); len(left) > 0 {
-		t.Errorf("bodies left: %v", left)
+		t.Errorf("spooled bodies left behind: %v", left)
 	}
 }
 
-// TestReusedActIDNeverServesOldPhoto under one number: the photo before is never served, by
-// neither of two processes with caches of their own.
+// TestReusedActIDNeverServesOldPhoto uses two processes, each with its own cache.
 func TestReusedActIDNeverServesOldPhoto(t *testing.T) {
 	dir := t.TempDir()
 	urls := []string{startService(t, dir).URL, startService(t, dir).URL}
@@ -183,7 +183,7 @@ func TestReusedActIDNeverServesOldPhoto(t *testing.T) {
 	for i := range 10 {
 		photo := fmt.Sprintf("photo %d", i)
 		if status, response, _ := doRequest(t, urls[i%2], "POST", "/api/v1/acts", actJSON(7, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(photo))})); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 		for _, url := range urls {
 			req, err := http.NewRequestWithContext(t.Context(), "GET", url+"/api/v1/acts/7/image", nil)
@@ -208,21 +208,21 @@ func TestReusedActIDNeverServesOldPhoto(t *testing.T) {
 			}
 		}
 		if status, response, _ := doRequest(t, urls[(i+1)%2], "DELETE", "/api/v1/acts/7", ""); status != 200 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 		for _, url := range urls {
 			if status, _, _ := doRequest(t, url, "GET", "/api/v1/acts/7/image", ""); status != 404 {
-				t.Errorf("removed: %d", status)
+				t.Errorf("photo of a deleted act = %d, want 404", status)
 			}
 		}
 	}
 	if left := listPhotoFiles(t, dir); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("files left behind: %v", left)
 	}
 }
 
-// TestDisconnectedUploadsLeaveOnlyOrphans: who hangs up in the middle leaves nothing that a sweep does not take,
-// and no act without a photo.
+// TestDisconnectedUploadsLeaveOnlyOrphans checks that a client that disconnects mid-upload leaves
+// no act without a photo, and no file that a sweep does not remove.
 func TestDisconnectedUploadsLeaveOnlyOrphans(t *testing.T) {
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: dir})
@@ -245,7 +245,7 @@ func TestDisconnectedUploadsLeaveOnlyOrphans(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	server.Close() // waits for those that are still being answered: a sweep without grace would take their photos
+	server.Close() // wait for in-flight requests, whose photos a sweep without grace would delete
 	if _, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(time.Second), 0); err != nil {
 		t.Fatal(err)
 	}

@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// TestUnreadablePhotosFailOrAbort are an answer of 500 as long as nothing has been sent; then
-// the answer is cut off, and counted as such.
+// TestUnreadablePhotosFailOrAbort checks that an unreadable photo causes a 500 if nothing has been
+// sent yet. Otherwise the response is aborted and counted as 599.
 func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 	const acts, size = 20, 300 << 10
 	s := newTestService(t, Config{Data: t.TempDir()})
@@ -24,7 +24,7 @@ func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 	paths := make([]string, acts)
 	for id := range acts {
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(id, size)); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 		p, err := s.store.photo(t.Context(), int64(id))
 		if err != nil {
@@ -54,10 +54,10 @@ func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := io.Copy(io.Discard, resp.Body); resp.StatusCode != 200 || !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("GET %s: %s, %d bytes, %v; want an answer that is cut off", path, resp.Status, n, err)
+			t.Errorf("GET %s: %s, %d bytes, %v; want an aborted response", path, resp.Status, n, err)
 		}
 		if n := counterValue(t, s, "acts_requests_total", "code=599") - before; n != 1 {
-			t.Errorf("GET %s: %v are counted as cut off", path, n)
+			t.Errorf("GET %s: requests counted as 599 = %v, want 1", path, n)
 		}
 	}
 	replace := func(path string, by func(string) error) {
@@ -66,14 +66,14 @@ func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	loop := func(path string) error { return os.Symlink(path, path) }                   // can not be opened, and is there
-	unreadable := func(path string) error { return os.Symlink("/proc/self/mem", path) } // can be opened, and not read
+	loop := func(path string) error { return os.Symlink(path, path) }                   // exists, but cannot be opened
+	unreadable := func(path string) error { return os.Symlink("/proc/self/mem", path) } // can be opened, but not read
 	expectAbort(fmt.Sprintf(image, acts-1), func() {
 		if err := os.Truncate(paths[acts-1], 0); err != nil {
 			t.Fatal(err)
 		}
 	})
-	expect500(fmt.Sprintf(image, acts-1)) // too short from the start
+	expect500(fmt.Sprintf(image, acts-1)) // already truncated when opened
 	expect500(list)
 	restore := func() {
 		if err := os.WriteFile(paths[acts-1], randomBytes(acts-1, size), 0o600); err != nil {
@@ -87,7 +87,7 @@ func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 		}
 	})
 	restore()
-	for _, path := range paths[:acts-2] { // the latest come first
+	for _, path := range paths[:acts-2] { // the newest are listed first
 		replace(path, loop)
 	}
 	expectAbort(list, func() {})
@@ -103,12 +103,12 @@ func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 		t.Errorf("without photos: %d %s", status, response)
 	}
 	if n := counterValue(t, s, "acts_requests_total", "code=500"); n != 6 {
-		t.Errorf("%v are counted as 500", n)
+		t.Errorf("requests counted as 500 = %v, want 6", n)
 	}
 }
 
-// TestTemporarilyMissingPhotoIsNotCached are not given in part, and what was given without them is
-// not kept.
+// TestTemporarilyMissingPhotoIsNotCached checks that a truncated photo is not served, and that a
+// page rendered without a photo is not cached.
 func TestTemporarilyMissingPhotoIsNotCached(t *testing.T) {
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: dir})
@@ -117,7 +117,7 @@ func TestTemporarilyMissingPhotoIsNotCached(t *testing.T) {
 	const acts, size, list, image = 2, 10 << 10, "/api/v1/categories/green/acts", "/api/v1/acts/1/image"
 	for id := range acts {
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(id, size)); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 	}
 	p, err := s.store.photo(t.Context(), 1)
@@ -144,9 +144,9 @@ func TestTemporarilyMissingPhotoIsNotCached(t *testing.T) {
 		t.Fatal(err)
 	}
 	if status, response, _ := doRequest(t, url, "GET", list, ""); status != 200 || strings.Count(response, "actId") != acts || !strings.Contains(response, base64.StdEncoding.EncodeToString(data)) {
-		t.Errorf("with the photo back: %d, %d bytes", status, len(response))
+		t.Errorf("list after the photo is restored: %d, %d bytes; want both acts", status, len(response))
 	}
-	if status, response, _ := doRequest(t, url, "GET", image, ""); status != 200 || len(response) < size-100 { // ask trims it
-		t.Errorf("the photo that is back: %d, %d bytes", status, len(response))
+	if status, response, _ := doRequest(t, url, "GET", image, ""); status != 200 || len(response) < size-100 { // doRequest trims whitespace
+		t.Errorf("restored photo: %d, %d bytes; want all of it", status, len(response))
 	}
 }

@@ -15,12 +15,13 @@ import (
 	"github.com/pressly/goose/v3"
 )
 
-// testNameLengthLimit: a category that is made can have acts, however long its name is.
+// testNameLengthLimit checks that any category that can be created can also hold acts, however long
+// its name is.
 func (s *postgresServer) testNameLengthLimit(t *testing.T) {
 	url := startServer(t, newTestService(t, Config{Data: t.TempDir(), Database: s.dsn()})).URL
 	seedUserAndCategory(t, url)
 	taken, refused := 0, 0
-	for n := 2600; n <= 2720; n++ { // about a third of a page is what an index takes
+	for n := 2600; n <= 2720; n++ { // an index entry is limited to about a third of a page
 		name := base64.RawURLEncoding.EncodeToString(randomBytes(n, n))[:n] // does not compress
 		status, response, _ := doRequest(t, url, "POST", "/api/v1/categories", fmt.Sprintf("[%q]", name))
 		switch {
@@ -41,14 +42,14 @@ func (s *postgresServer) testNameLengthLimit(t *testing.T) {
 			t.Errorf("remove a category of %d bytes: %d", n, status)
 		}
 	}
-	t.Logf("%d bytes are taken, %d are not", taken, refused)
+	t.Logf("%d bytes accepted, %d rejected", taken, refused)
 	if refused == 0 {
-		t.Error("no name is too long")
+		t.Error("no name was rejected as too long")
 	}
 }
 
-// testRollingUpdate: the rows of processes that run when the table learns of time are not taken for
-// those of processes that are gone.
+// testRollingUpdate checks that the migration that adds timestamps to the counts table does not
+// make running processes look expired.
 func (s *postgresServer) testRollingUpdate(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
@@ -71,12 +72,11 @@ func (s *postgresServer) testRollingUpdate(t *testing.T) {
 	defer c.Close()
 	var n int
 	if err := p.db.QueryRowContext(t.Context(), "SELECT n FROM counts WHERE process = 'runs'").Scan(&n); n != 7 || err != nil {
-		t.Errorf("the row of a process that runs: %d, %v", n, err)
+		t.Errorf("count of the running process = %d, %v; want 7", n, err)
 	}
 }
 
-// testServerCrash: what was reset stays so when the server ends without a word, and reads its log
-// when it starts again.
+// testServerCrash checks that a reset of the counter survives a server crash and recovery.
 func (s *postgresServer) testServerCrash(t *testing.T) {
 	p, err := openPostgres(t.Context(), s.dsn())
 	if err != nil {
@@ -92,26 +92,26 @@ func (s *postgresServer) testServerCrash(t *testing.T) {
 		c.add()
 	}
 	if n, err := c.read(t.Context()); n != 1000 || err != nil {
-		t.Fatalf("%d requests of 1000, %v", n, err)
+		t.Fatalf("count = %d, %v; want 1000", n, err)
 	}
 	if err := c.reset(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.Cmd.Process.Signal(syscall.SIGQUIT) // immediate shutdown: every process of it is killed where it stands
+	s.Cmd.Process.Signal(syscall.SIGQUIT) // immediate shutdown, without a checkpoint
 	s.Wait()
 	s.Start(t)
 	s.waitReady(t)
 	c.add()
 	n, err := c.read(t.Context())
-	for deadline := time.Now().Add(10 * time.Second); err != nil && time.Now().Before(deadline); { // over connections that are gone
+	for deadline := time.Now().Add(10 * time.Second); err != nil && time.Now().Before(deadline); { // retry until the dead connections are replaced
 		n, err = c.read(t.Context())
 	}
 	if n != 1 || err != nil {
-		t.Errorf("%d requests after a reset, a crash and one more, %v", n, err)
+		t.Errorf("count after a reset, a crash and one request = %d, %v; want 1", n, err)
 	}
 }
 
-// migrateToVersion brings a new database to an old version, and runs a statement of that.
+// migrateToVersion migrates a new database to an old schema version, and runs a statement in it.
 func migrateToVersion(t *testing.T, dsn string, version int64, statement string) {
 	t.Helper()
 	pool, err := pgxpool.New(t.Context(), dsn)

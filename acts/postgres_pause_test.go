@@ -29,8 +29,8 @@ func execAll(t *testing.T, conn *pgx.Conn, statements ...string) {
 	}
 }
 
-// testPausedWrites: a database that finishes no write, as during a backup of RDS, fails the health
-// check only when that has lasted.
+// testPausedWrites checks that a database that completes no writes, as during an RDS backup, fails
+// the health check only after maxDatabasePause.
 func (s *postgresServer) testPausedWrites(t *testing.T) {
 	x := newTestService(t, Config{Data: t.TempDir(), Database: s.dsn()})
 	url := startServer(t, x).URL
@@ -42,13 +42,14 @@ func (s *postgresServer) testPausedWrites(t *testing.T) {
 		x.stall.mu.Lock()
 		x.stall.since = time.Now().Add(-c.later)
 		x.stall.mu.Unlock()
-		if status, _ := getHealth(t, url); status != c.want {
+		if status := getHealth(t, url); status != c.want {
 			t.Errorf("health after a pause of %s = %d, want %d", c.later, status, c.want)
 		}
 	}
 }
 
-// testConnectionLimit: a new container would get no connection either, so a full server is a pause too.
+// testConnectionLimit checks that a server without free connections counts as paused, because a new
+// container would not get one either.
 func (s *postgresServer) testConnectionLimit(t *testing.T) {
 	admin := s.connect(t)
 	execAll(t, admin, "CREATE ROLE limited LOGIN", "CREATE DATABASE limited OWNER limited")

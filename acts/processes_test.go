@@ -16,7 +16,7 @@ import (
 	"orch/scripts/local"
 )
 
-// buildBinary is the real program, compiled once for all tests into the folder of TestMain.
+// buildBinary compiles the acts binary into sharedTempDir, once for all tests.
 var buildBinary = sync.OnceValues(func() (string, error) {
 	path := filepath.Join(sharedTempDir, "acts")
 	cmd := exec.Command("go", "build", "-o", path, "../cmd/acts")
@@ -27,7 +27,7 @@ var buildBinary = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// actsBinary is the path of the real one.
+// actsBinary returns the path of the acts binary.
 func actsBinary(t testing.TB) string {
 	t.Helper()
 	skipUnderRace(t)
@@ -38,8 +38,8 @@ func actsBinary(t testing.TB) string {
 	return path
 }
 
-// skipUnderRace is called by tests of other programs, a process of acts or a browser: the race
-// detector sees nothing of those, and would only make the test's own half slow.
+// skipUnderRace skips tests that exercise another process, such as acts or a browser. The race
+// detector cannot see into those, and would only slow the test down.
 func skipUnderRace(t testing.TB) {
 	t.Helper()
 	if raceDetector {
@@ -47,17 +47,18 @@ func skipUnderRace(t testing.TB) {
 	}
 }
 
-// actsProcess is the real program, running.
+// actsProcess is a running acts binary.
 type actsProcess struct {
 	t          testing.TB
 	cmd        *exec.Cmd
 	url        string
-	outputDone chan struct{} // closed when it has said its last
+	outputDone chan struct{} // closed when its standard error has been read to the end
+	problems   []string      // messages logged above INFO; read only after outputDone is closed
 	exited     bool
 }
 
-// startProcess runs the program on a port of its own; when the test ends it gets SIGINT and
-// must exit with 0.
+// startProcess runs the binary on a free port. When the test ends, it gets SIGINT and must exit
+// with status 0.
 func startProcess(t testing.TB, path string, env []string, args ...string) *actsProcess {
 	t.Helper()
 	p := &actsProcess{t: t, cmd: exec.Command(path, append([]string{"--listen", "127.0.0.1:0"}, args...)...), outputDone: make(chan struct{})}
@@ -80,11 +81,12 @@ func startProcess(t testing.TB, path string, env []string, args ...string) *acts
 		defer close(p.outputDone)
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			var entry struct{ Addr, Level, Msg, Reason string }
-			json.Unmarshal(lines.Bytes(), &entry) // a panic is none, and its status is seen
+			json.Unmarshal(lines.Bytes(), &entry) // a panic is not JSON, but shows in the exit status
 			if entry.Addr != "" {
 				addr <- entry.Addr
 			} else if entry.Level != "INFO" {
 				t.Logf("%s", lines.Bytes())
+				p.problems = append(p.problems, entry.Msg)
 			}
 		}
 	}()
@@ -92,22 +94,22 @@ func startProcess(t testing.TB, path string, env []string, args ...string) *acts
 	case a := <-addr:
 		p.url = "http://" + a
 	case <-p.outputDone:
-		t.Fatalf("%v ended: %v", p.cmd.Args, p.cmd.Wait())
+		t.Fatalf("%v exited: %v", p.cmd.Args, p.cmd.Wait())
 	}
 	return p
 }
 
-// wait for it to end with 0.
+// wait waits for the process to exit, and expects status 0.
 func (p *actsProcess) wait() {
 	p.t.Helper()
 	<-p.outputDone
 	p.exited = true
 	if err := p.cmd.Wait(); err != nil {
-		p.t.Errorf("after a signal: %v", err)
+		p.t.Errorf("exit after a signal: %v", err)
 	}
 }
 
-// kill ends it in the middle of whatever it does.
+// kill kills the process with SIGKILL.
 func (p *actsProcess) kill() {
 	p.cmd.Process.Kill()
 	<-p.outputDone
@@ -115,8 +117,8 @@ func (p *actsProcess) kill() {
 	p.cmd.Wait()
 }
 
-// TestEightProcessesWriteAtOnce over one folder, started at once: nothing is lost,
-// nothing is locked, and the count is that of all of them.
+// TestEightProcessesWriteAtOnce starts eight processes concurrently on one data directory. No write
+// may be lost or fail on a lock, and the request count must cover all of them.
 func TestEightProcessesWriteAtOnce(t *testing.T) {
 	t.Parallel()
 	path := actsBinary(t)

@@ -10,8 +10,8 @@ import (
 	"orch/scripts/local"
 )
 
-// TestCancelledQueriesDoNotFailOthers: the questions of clients that hang up are cut short, to PostgreSQL
-// with their connections; nobody else's question fails for that.
+// When a client disconnects, its query is cancelled, which with PostgreSQL also closes its
+// connection. That must not make other clients' queries fail.
 func TestCancelledQueriesDoNotFailOthers(t *testing.T) {
 	t.Run("sqlite", func(t *testing.T) { testCancelledQueries(t, newTestService(t, Config{Data: t.TempDir()}).store) })
 	t.Run("postgres", func(t *testing.T) {
@@ -35,7 +35,7 @@ func testCancelledQueries(t *testing.T, p store) {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				queryCtx, cancel := context.WithTimeout(ctx, time.Duration(rand.IntN(2000))*time.Microsecond)
-				p.countActs(queryCtx) // what becomes of it nobody hears
+				p.countActs(queryCtx) // the result does not matter
 				cancel()
 			}
 		})
@@ -44,7 +44,7 @@ func testCancelledQueries(t *testing.T, p store) {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				if _, err := p.countActs(t.Context()); err != nil {
-					t.Errorf("question %d: %v", n, err)
+					t.Errorf("query %d: %v", n, err)
 					return
 				}
 			}

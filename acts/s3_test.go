@@ -8,22 +8,22 @@ import (
 	"orch/scripts/local"
 )
 
-// TestPhotosInS3 over a real server: stored, read, removed, swept, and all of the
-// contract by two processes.
+// TestPhotosInS3 runs the photo lifecycle and the contract, with two processes, against a real S3
+// server.
 func TestPhotosInS3(t *testing.T) {
 	url, bucketDir := local.S3(t)
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: dir, Photos: url})
 	keys := testPhotoLifecycle(t, s)
 	if _, err := os.Stat(filepath.Join(dir, "photos")); err == nil {
-		t.Error("there are photos in the data folder too")
+		t.Error("the data directory has a photos directory, want none")
 	}
 	name, err := s.store.databaseID(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(bucketDir, name, filepath.FromSlash(keys[0]))); err != nil {
-		t.Errorf("it is not the server's: %v", err)
+		t.Errorf("the photo is not on the S3 server: %v", err)
 	}
 	t.Run("contract", func(t *testing.T) {
 		dir := t.TempDir()

@@ -15,8 +15,7 @@ import (
 	"time"
 )
 
-// TestPanicIsLoggedAndReturns500 is logged with its stack and answered as any error; an answer that has begun
-// is cut off.
+// TestPanicIsLoggedAndReturns500 also checks that a response that has already started is aborted.
 func TestPanicIsLoggedAndReturns500(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	var log bytes.Buffer
@@ -27,15 +26,15 @@ func TestPanicIsLoggedAndReturns500(t *testing.T) {
 		if startResponse {
 			fmt.Fprint(w, strings.Repeat("x", 10_000))
 		}
-		panic("a fault of ours")
+		panic("test panic")
 	})
 	url := startServer(t, s).URL
 	status, response, h := doRequest(t, url, "GET", "/api/v1/panics", "")
-	if status != 500 || !strings.Contains(response, `"code":500`) || strings.Contains(response, "a fault of ours") || h.Get("Content-Type") != "application/json" || h.Get("Access-Control-Allow-Origin") != "*" || h.Get("ETag") != "" {
+	if status != 500 || !strings.Contains(response, `"code":500`) || strings.Contains(response, "test panic") || h.Get("Content-Type") != "application/json" || h.Get("Access-Control-Allow-Origin") != "*" || h.Get("ETag") != "" {
 		t.Errorf("%d %s %v", status, response, h)
 	}
 	var entry struct{ Level, Reason, Path, Stack string }
-	if err := json.Unmarshal(log.Bytes(), &entry); err != nil || entry.Level != "ERROR" || entry.Reason != "a fault of ours" || entry.Path != "/api/v1/panics" || !strings.Contains(entry.Stack, "fault_test.go") {
+	if err := json.Unmarshal(log.Bytes(), &entry); err != nil || entry.Level != "ERROR" || entry.Reason != "test panic" || entry.Path != "/api/v1/panics" || !strings.Contains(entry.Stack, "service_test.go") {
 		t.Errorf("logged %s, %v", log.Bytes(), err)
 	}
 	startResponse = true
@@ -45,15 +44,15 @@ func TestPanicIsLoggedAndReturns500(t *testing.T) {
 		resp.Body.Close()
 	}
 	if err == nil {
-		t.Error("an answer that broke off looks whole")
+		t.Error("an aborted response looks complete")
 	}
 	if status, _, _ := doRequest(t, url, "GET", "/api/v1/_health", ""); status != 200 {
-		t.Errorf("afterwards: %d", status)
+		t.Errorf("health after the panics = %d, want 200", status)
 	}
 }
 
-// TestShutdownAbortsRequestsAfterGracePeriod: a request that takes longer than the grace is cut off, which is told
-// and is no failure of the process.
+// TestShutdownAbortsRequestsAfterGracePeriod checks that aborting a request is logged as a warning,
+// and is not an error.
 func TestShutdownAbortsRequestsAfterGracePeriod(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	var log bytes.Buffer
@@ -62,7 +61,7 @@ func TestShutdownAbortsRequestsAfterGracePeriod(t *testing.T) {
 	s.mux.handle("GET", "/api/v1/waits", func(_ http.ResponseWriter, r *http.Request) {
 		close(arrived)
 		<-r.Context().Done()
-		for deadline := time.Now().Add(abortTimeout / 2); s.inFlight.TryAcquire(1) && time.Now().Before(deadline); { // until it is waited for
+		for deadline := time.Now().Add(abortTimeout / 2); s.inFlight.TryAcquire(1) && time.Now().Before(deadline); { // until shutdown waits for this handler
 			s.inFlight.Release(1)
 		}
 		close(left)
@@ -79,24 +78,24 @@ func TestShutdownAbortsRequestsAfterGracePeriod(t *testing.T) {
 	<-arrived
 	cancel()
 	if err := <-done; err != nil {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("run = %v, want nil", err)
 	}
-	late := httptest.NewRecorder() // a request whose head was read when the container ended
+	late := httptest.NewRecorder() // a request whose header was read just as shutdown began
 	s.ServeHTTP(late, httptest.NewRequest("GET", "/api/v1/categories", nil))
-	if late.Code != 503 || late.Header().Get("Retry-After") == "" || late.Header().Get("Connection") != "close" || !strings.Contains(late.Body.String(), "this container ends") {
-		t.Errorf("a late request: %d %s %v", late.Code, late.Body, late.Header())
+	if late.Code != 503 || late.Header().Get("Retry-After") == "" || late.Header().Get("Connection") != "close" || !strings.Contains(late.Body.String(), "this container is shutting down") {
+		t.Errorf("request after shutdown: %d %s %v; want 503", late.Code, late.Body, late.Header())
 	}
 	select {
 	case <-left:
 	default:
-		t.Error("it ended before what it was doing")
+		t.Error("run returned before the handler did")
 	}
-	if !strings.Contains(log.String(), `"WARN"`) || !strings.Contains(log.String(), "cut off") {
+	if !strings.Contains(log.String(), `"WARN"`) || !strings.Contains(log.String(), "aborting in-flight requests") {
 		t.Errorf("logged %s", log.String())
 	}
 }
 
-// TestCacheIsBounded by all that it holds, not by bodies alone.
+// TestCacheIsBounded checks that the limit covers keys and overhead, not only bodies.
 func TestCacheIsBounded(t *testing.T) {
 	c := newLRUCache(1 << 20)
 	for i := range 100_000 {
@@ -106,6 +105,6 @@ func TestCacheIsBounded(t *testing.T) {
 		t.Errorf("%d entries, %d keys, %d bytes of %d", n, len(c.items), c.size, c.limit)
 	}
 	if _, ok := c.get("photo without a byte 99999"); !ok {
-		t.Error("the last one is not there")
+		t.Error("the newest entry was evicted")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// testStoreSessions end with their time and with their user, whoever removes that.
+// testStoreSessions checks that a session ends when it expires or its user is deleted.
 func testStoreSessions(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Unix(1_000_000, 0)
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
@@ -23,7 +23,7 @@ func testStoreSessions(t *testing.T, s store) {
 		t.Helper()
 		name, err := s.sessionUser(ctx, key, at)
 		if expectError(t, key, err, want); err == nil && name != "ann" {
-			t.Errorf("%s is of %q", key, name)
+			t.Errorf("session %s belongs to %q, want ann", key, name)
 		}
 	}
 	has("short", now, nil)
@@ -36,8 +36,8 @@ func testStoreSessions(t *testing.T, s store) {
 	has("long", now, errNotFound)
 }
 
-// testStoreSignIns: of many guesses at once no more are tried than are allowed, and the
-// owner is let in when the window is over.
+// testStoreSignIns checks that concurrent guesses cannot exceed the limit, and that the owner can
+// sign in after the window.
 func testStoreSignIns(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Unix(1_000_000, 0)
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
@@ -60,23 +60,24 @@ func testStoreSignIns(t *testing.T, s store) {
 	}
 	wg.Wait()
 	if wrong.Load() != 3 || blocked.Load() != 9 {
-		t.Errorf("%d guesses were tried, and %d not", wrong.Load(), blocked.Load())
+		t.Errorf("%d guesses checked and %d blocked, want 3 and 9", wrong.Load(), blocked.Load())
 	}
 	if wait, err := try(ctx, testPassword, "in", now.Add(20*time.Second)); wait != 40*time.Second || err != nil {
-		t.Errorf("the owner meanwhile: %v, %v", wait, err)
+		t.Errorf("sign-in while blocked: wait %v, error %v; want 40s", wait, err)
 	}
 	later := now.Add(time.Minute)
-	for i := range 8 { // which are no failures
+	for i := range 8 { // successes do not count toward the limits
 		if wait, err := try(ctx, strings.ToLower(testPassword), fmt.Sprint(i), later); wait != 0 || err != nil {
-			t.Errorf("the owner afterwards: %v, %v", wait, err)
+			t.Errorf("sign-in after the window: wait %v, error %v; want neither", wait, err)
 		}
 	}
 	if name, err := s.sessionUser(ctx, "7", later); name != "ann" || err != nil {
-		t.Errorf("session of %q, %v", name, err)
+		t.Errorf("session user = %q, %v; want ann", name, err)
 	}
 }
 
-// TestSignInsAreLimitedPerAddress, but not where one address is everybody's.
+// TestSignInsAreLimitedPerAddress also checks that a separate users service, which sees only one
+// address, has no such limit.
 func TestSignInsAreLimitedPerAddress(t *testing.T) {
 	for serve, want := range map[string]int{ServeAll: 429, ServeUsers: 403} {
 		url := startServer(t, newTestService(t, Config{Data: t.TempDir(), Serve: serve})).URL
@@ -93,13 +94,14 @@ func TestSignInsAreLimitedPerAddress(t *testing.T) {
 	}
 }
 
-// testStoreVotes are one each, however many come at once, and go with their act.
+// testStoreVotes checks that each user has one vote even with concurrent requests, and that votes
+// are deleted with their act.
 func testStoreVotes(t *testing.T, s store) {
 	ctx := t.Context()
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	expectError(t, "category", s.addCategory(ctx, "green"), nil)
 	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
-	expectError(t, "the open one", s.upvote(ctx, 1), nil)
+	expectError(t, "anonymous vote", s.upvote(ctx, 1), nil)
 	vote := func(up bool, want int64) {
 		t.Helper()
 		var wg sync.WaitGroup
@@ -116,17 +118,18 @@ func testStoreVotes(t *testing.T, s store) {
 	vote(false, 1)
 	vote(true, 2)
 	_, err := s.removeAct(ctx, 1, "bob")
-	expectError(t, "remove somebody else's", err, errNotOwner)
+	expectError(t, "remove another user's act", err, errNotOwner)
 	_, err = s.removeCategory(ctx, "green", "bob", 1)
-	expectError(t, "remove a category with it", err, errNotOwner)
-	expectError(t, "change somebody else's", s.setCaption(ctx, 1, "bob", "x"), errNotOwner)
+	expectError(t, "remove a category with another user's act", err, errNotOwner)
+	expectError(t, "edit another user's act", s.setCaption(ctx, 1, "bob", "x"), errNotOwner)
 	_, err = s.removeAct(ctx, 1, "ann")
 	expectError(t, "remove", err, nil)
 	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
 	vote(true, 1)
 }
 
-// testStoreFeedOrder: the place of an act is its time, or when it came.
+// testStoreFeedOrder checks that acts are ordered by timestamp, or by upload time if the timestamp
+// is in the future.
 func testStoreFeedOrder(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Now().Unix()
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
@@ -137,11 +140,11 @@ func testStoreFeedOrder(t *testing.T, s store) {
 	var ids []int64
 	err := s.feed(ctx, feedQuery{before: feedCursor{1 << 62, 0}, limit: 10}, func(a feedAct) error {
 		if ids = append(ids, a.ID); a.ID == 1 && (a.since < now || a.since > now+600) {
-			t.Errorf("what lies ahead stands at %d, now is %d", a.since, now)
+			t.Errorf("future-dated act is at %d, want about now (%d)", a.since, now)
 		}
 		return nil
 	})
 	if err != nil || !slices.Equal(ids, []int64{1, 0, 2, 3}) {
-		t.Errorf("%v, %v", ids, err)
+		t.Errorf("feed = %v, %v; want [1 0 2 3]", ids, err)
 	}
 }

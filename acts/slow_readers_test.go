@@ -30,8 +30,8 @@ import (
 	"orch/scripts/local"
 )
 
-// startSlowReader is a connection of a client far away that asks and does not read on: what it is
-// sent fills small buffers, not the megabytes that the loopback device has.
+// startSlowReader sends a GET request and does not read the response. Its socket buffers are small,
+// like those of a distant client, instead of the megabytes that loopback has.
 func startSlowReader(t testing.TB, url, path string) net.Conn {
 	t.Helper()
 	d := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
@@ -56,8 +56,7 @@ func startSlowReader(t testing.TB, url, path string) net.Conn {
 	return c
 }
 
-// noisyPNG is a PNG of noise through which one can see: it shrinks to what no encoder makes
-// small.
+// noisyPNG returns a PNG of translucent noise, whose thumbnails do not compress.
 func noisyPNG(t testing.TB, w, h int) []byte {
 	t.Helper()
 	palette := make(color.Palette, 16)
@@ -76,7 +75,7 @@ func noisyPNG(t testing.TB, w, h int) []byte {
 	return b.Bytes()
 }
 
-// padPNG is a PNG with a chunk of zeros that makes it so long.
+// padPNG pads a PNG to size bytes with a chunk of zeros.
 func padPNG(png []byte, size int) []byte {
 	const chunkOverhead = 12
 	zeros := make([]byte, size-len(png))
@@ -87,8 +86,7 @@ func padPNG(png []byte, size int) []byte {
 	return bytes.Join([][]byte{png[:pngHeaderSize], zeros, png[pngHeaderSize:]}, nil)
 }
 
-// addLinkedActs adds n acts whose photos are one file under many keys; it returns where they are
-// to be seen.
+// addLinkedActs adds n acts whose photos are hard links to one file, and returns their image paths.
 func addLinkedActs(t testing.TB, s *Service, n int, photo []byte, caption string) (paths []string) {
 	t.Helper()
 	pathOf := func(key string) string { return filepath.Join(s.photos.dir, filepath.FromSlash(key)) }
@@ -114,9 +112,9 @@ func addLinkedActs(t testing.TB, s *Service, n int, photo []byte, caption string
 	return paths
 }
 
-// TestSlowReadersStayUnderMemoryLimit of every kind at once, in a process with the limit that a
-// container of 256 MiB gives it: photos that are their own thumbnails, originals, lists
-// with photos and lists with texts. Any kind alone would be too much if it were held.
+// TestSlowReadersStayUnderMemoryLimit runs a process with the memory limit of a 256 MiB container,
+// with all kinds of slow reader at once: photos that are their own thumbnails, originals, lists
+// with photos and lists with texts. Buffering any one kind would exceed the limit.
 func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
 	const limitKiB = 256 << 10 // KiB
 	const narrow, originals, lists = 20, 300, 300
@@ -132,19 +130,19 @@ func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
 	}
 	paths = append(paths, addLinkedActs(t, s, originals, randomBytes(1, 500<<10), "")...)
 	addLinkedActs(t, s, pageLimit, []byte("hello"), strings.Repeat("x", longTextThreshold-len("ann")))
-	for range lists { // the latest come first
+	for range lists { // newest first
 		paths = append(paths, "/api/v1/categories/green/acts?start=1&end=100", "/api/v1/categories/green/acts?start=101&end=200")
 	}
 	for w := 2048; w > 2044; w-- {
 		if resp, _ := getWithHeader(t, fmt.Sprintf("%s%s?w=%d", p.url, large, w), "Range", "bytes=0-0"); resp.Header.Get("Content-Range") != fmt.Sprintf("bytes 0-0/%d", len(unshrunk)) {
-			t.Errorf("a thumbnail that is larger than may be is not the photo: %s %v", resp.Status, resp.Header)
+			t.Errorf("oversized thumbnail: %s %v; want the original", resp.Status, resp.Header)
 		}
 	}
-	t.Logf("before they come: %d MiB", p.peakMemory()>>10)
+	t.Logf("peak memory before the readers: %d MiB", p.peakMemory()>>10)
 	var wg sync.WaitGroup
 	for _, path := range paths {
 		c := startSlowReader(t, p.url, path)
-		wg.Go(func() { // what is behind its first line waits for the client
+		wg.Go(func() { // read only the status line, so that the rest waits
 			line := make([]byte, len("HTTP/1.1 200"))
 			if _, err := io.ReadFull(c, line); err != nil || string(line) != "HTTP/1.1 200" {
 				t.Errorf("GET %s: %s, %v", path, line, err)
@@ -155,29 +153,29 @@ func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
 	_, exposition, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", "")
 	for _, want := range []string{fmt.Sprintf("\nacts_requests_in_flight %d\n", len(paths)), fmt.Sprintf("\nacts_thumbnails_total %d\n", narrow+1)} {
 		if !strings.Contains(exposition, want) {
-			t.Errorf("the metrics have no %q", want)
+			t.Errorf("the metrics do not contain %q", want)
 		}
 	}
-	t.Logf("%d under way: %d MiB", len(paths), p.peakMemory()>>10)
+	t.Logf("peak memory with %d slow readers: %d MiB", len(paths), p.peakMemory()>>10)
 	if n := p.peakMemory(); n > limitKiB {
-		t.Errorf("at its peak it had %d KiB, more than %d", n, limitKiB)
+		t.Errorf("peak memory = %d KiB, want at most %d", n, limitKiB)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// acquireBudget takes n of what a service has to give, when all of it has come back: a client may
-// have its answer a moment before that.
+// acquireBudget acquires n units of a budget. It waits, because a client may receive its response
+// just before the handler releases its share.
 func acquireBudget(t testing.TB, what string, from *semaphore.Weighted, n int64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := from.Acquire(ctx, n); err != nil {
-		t.Fatalf("%s: it has not come back: %v", what, err)
+		t.Fatalf("%s was not released: %v", what, err)
 	}
 }
 
-// TestReservedMemoryIsLimited: beyond it thumbnails come from disk and pages act by act, to
-// the byte what they are otherwise, and what was lent comes back.
+// TestReservedMemoryIsLimited checks that without memory to reserve, thumbnails are served from
+// disk and pages are streamed, with identical content, and that all reservations are released.
 func TestReservedMemoryIsLimited(t *testing.T) {
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: dir})
@@ -185,7 +183,7 @@ func TestReservedMemoryIsLimited(t *testing.T) {
 	seedUserAndCategory(t, url)
 	photo := base64.StdEncoding.EncodeToString(noisyPNG(t, 420, 320))
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"imgB64": photo})); status != 201 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	for i, path := range []string{"/api/v1/acts/1/image?w=320", "/api/v1/categories/green/acts"} {
 		status, want, h := doRequest(t, url, "GET", path, "")
@@ -200,54 +198,54 @@ func TestReservedMemoryIsLimited(t *testing.T) {
 		}
 		content, done, err := s.bufferResponse(make([]byte, maxInMemory+1))
 		if _, ok := content.(*os.File); !ok || err != nil {
-			t.Errorf("a body that may not be lent: %T, %v", content, err)
+			t.Errorf("bufferResponse without memory = %T, %v; want a file", content, err)
 		}
-		acquireBudget(t, "room on disk beside the body", s.responseDiskBudget, maxSpooledResponses-maxInMemory-1)
-		if status, response, h := doRequest(t, url, "GET", path, ""); status != map[bool]int{true: 503, false: 200}[i == 0] || status == 503 && (h.Get("Retry-After") == "" || !strings.Contains(response, "read slowly")) {
-			t.Errorf("%s without room on disk either: %d %.200q", path, status, response)
+		acquireBudget(t, "disk budget apart from the body", s.responseDiskBudget, maxSpooledResponses-maxInMemory-1)
+		if status, response, h := doRequest(t, url, "GET", path, ""); status != map[bool]int{true: 503, false: 200}[i == 0] || status == 503 && (h.Get("Retry-After") == "" || !strings.Contains(response, "slow clients")) {
+			t.Errorf("%s without memory or disk budget: %d %.200q", path, status, response)
 		}
 		done()
 		s.responseDiskBudget.Release(maxSpooledResponses - maxInMemory - 1)
-		acquireBudget(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+		acquireBudget(t, "disk budget", s.responseDiskBudget, maxSpooledResponses)
 		s.responseDiskBudget.Release(maxSpooledResponses)
 		content, done, err = s.bufferResponse(make([]byte, maxInMemory))
 		if _, ok := content.(*bytes.Reader); !ok || err != nil {
-			t.Errorf("a small one: %T, %v", content, err)
+			t.Errorf("bufferResponse of a small body = %T, %v; want it in memory", content, err)
 		}
 		done()
 		s.memoryBudget.Release(maxReservedMemory)
 	}
-	acquireBudget(t, "what was lent", s.memoryBudget, maxReservedMemory)
+	acquireBudget(t, "memory budget", s.memoryBudget, maxReservedMemory)
 	p, err := s.store.photo(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.photos.remove(t.Context(), s.log, p.Key)
-	if status, response, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts", ""); status != 200 || response != "[]" { // what is kept has it yet
-		t.Errorf("a page without memory: %d, %d bytes; it was not made anew", status, len(response))
+	if status, response, _ := doRequest(t, url, "GET", "/api/v1/categories/green/acts", ""); status != 200 || response != "[]" { // the cached page still has the act
+		t.Errorf("page without memory: %d, %d bytes; want it rebuilt instead of cached", status, len(response))
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "uploads", "*")); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("files left behind: %v", left)
 	}
 }
 
-// TestMemoryIsReleasedWhenPageOverflows: a page that was to be made in memory, and is
-// longer than it seemed, is then read at its client's pace with nothing lent.
+// TestMemoryIsReleasedWhenPageOverflows checks that a page that turns out larger than its estimate
+// is streamed without holding a memory reservation.
 func TestMemoryIsReleasedWhenPageOverflows(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
 	seedUserAndCategory(t, url)
-	addLinkedActs(t, s, 60, []byte("hello"), strings.Repeat("\x01", 3500)) // each is six bytes in JSON
+	addLinkedActs(t, s, 60, []byte("hello"), strings.Repeat("\x01", 3500)) // each byte takes six in JSON
 	const list = "/api/v1/categories/green/acts"
-	acquireBudget(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
-	if status, response, h := doRequest(t, url, "GET", list, ""); status != 503 || h.Get("Retry-After") == "" || !strings.Contains(response, "read slowly") {
-		t.Errorf("without room on disk for its texts: %d %.200q", status, response)
+	acquireBudget(t, "disk budget", s.responseDiskBudget, maxSpooledResponses)
+	if status, response, h := doRequest(t, url, "GET", list, ""); status != 503 || h.Get("Retry-After") == "" || !strings.Contains(response, "slow clients") {
+		t.Errorf("list without disk budget: %d %.200q; want 503", status, response)
 	}
 	s.responseDiskBudget.Release(maxSpooledResponses)
 	if status, response, _ := doRequest(t, url, "GET", list, ""); status != 200 {
-		t.Errorf("with room: %d %.200q", status, response)
+		t.Errorf("list with disk budget: %d %.200q; want 200", status, response)
 	}
-	acquireBudget(t, "room on disk", s.responseDiskBudget, maxSpooledResponses)
+	acquireBudget(t, "disk budget", s.responseDiskBudget, maxSpooledResponses)
 	s.responseDiskBudget.Release(maxSpooledResponses)
 	before := counterValue(t, s, "acts_requests_total", "code=200")
 	c := startSlowReader(t, url, list)
@@ -256,14 +254,14 @@ func TestMemoryIsReleasedWhenPageOverflows(t *testing.T) {
 		t.Fatalf("%s, %v", line, err)
 	}
 	if !s.memoryBudget.TryAcquire(maxReservedMemory) {
-		t.Error("it is lent to who reads slowly")
+		t.Error("memory is still reserved for the slow reader")
 	}
 	if n := counterValue(t, s, "acts_requests_total", "code=200") - before; n != 0 {
-		t.Error("it does not read slowly: the answer is out")
+		t.Error("the response completed, so the reader was not slow")
 	}
 }
 
-// TestLongTextsWaitOnDisk while a list of them is sent: they are listed as ever.
+// TestLongTextsWaitOnDisk checks that a list whose texts are spooled to disk is unchanged.
 func TestLongTextsWaitOnDisk(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	seedUserAndCategory(t, url)
@@ -275,7 +273,7 @@ func TestLongTextsWaitOnDisk(t *testing.T) {
 			want[id] = strings.Repeat("longer than a list holds ", 1000)
 		}
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, map[string]any{"caption": want[id]})); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 	}
 	for _, query := range []string{"", "?images=0"} {
@@ -290,7 +288,7 @@ func TestLongTextsWaitOnDisk(t *testing.T) {
 		}
 		for i, a := range list {
 			if a.ActID != acts-1-i || a.Caption != want[a.ActID] || (a.ImgB64 == "aGVsbG8=") != (query == "") {
-				t.Errorf("%s: the %dth is %d, %.40q with %q", query, i, a.ActID, a.Caption, a.ImgB64)
+				t.Errorf("%s: act at index %d = %d, %.40q with %q", query, i, a.ActID, a.Caption, a.ImgB64)
 			}
 		}
 	}

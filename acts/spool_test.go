@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestSpoolErrorIsPermanent fails until its end, though there be room again: something is
-// missing from what it has.
+// TestSpoolErrorIsPermanent checks that a spool keeps failing after space is freed, because its
+// content is incomplete.
 func TestSpoolErrorIsPermanent(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
@@ -19,9 +19,9 @@ func TestSpoolErrorIsPermanent(t *testing.T) {
 	}
 	defer full.Close()
 	for name, write := range map[string]func(x *spool) error{
-		"a piece": func(x *spool) error { _, err := x.Write([]byte("x")); return err },
-		"an item": func(x *spool) error { x.items = 1; return x.writeItem("x", ":1") },
-		"a text":  func(x *spool) error { return x.writeString("x") },
+		"Write":       func(x *spool) error { _, err := x.Write([]byte("x")); return err },
+		"writeItem":   func(x *spool) error { x.items = 1; return x.writeItem("x", ":1") },
+		"writeString": func(x *spool) error { return x.writeString("x") },
 	} {
 		x := &spool{dir: t.TempDir(), buf: bytes.Repeat([]byte{' '}, spoolInMemory), file: full}
 		first := write(x)
@@ -32,24 +32,24 @@ func TestSpoolErrorIsPermanent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := write(x); !errors.Is(err, errStorage) {
-			t.Errorf("%s, with room again: %v", name, err)
+			t.Errorf("%s after space was freed = %v, want errStorage", name, err)
 		}
 		var out bytes.Buffer
 		if n, err := x.WriteTo(&out); n != 0 || out.Len() != 0 || !errors.Is(err, errStorage) {
-			t.Errorf("%s: %d bytes of it came, %v", name, n, err)
+			t.Errorf("%s: WriteTo = %d, %v; want 0 and errStorage", name, n, err)
 		}
 		x.Close()
 	}
 }
 
-// TestListsReturn503WithoutDiskSpace are 503, not cut off, where nothing of them has been sent yet.
+// TestListsReturn503WithoutDiskSpace checks that the error is reported before the response starts.
 func TestListsReturn503WithoutDiskSpace(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
 	seedUserAndCategory(t, url)
 	long := strings.Repeat("x", 2*spoolInMemory)
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"caption": long})); status != 201 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	for path, body := range map[string]any{"/api/v1/categories": []string{long}, "/api/v1/users": map[string]string{"username": long, "password": testPassword}} {
 		b, err := json.Marshal(body)
@@ -57,7 +57,7 @@ func TestListsReturn503WithoutDiskSpace(t *testing.T) {
 			t.Fatal(err)
 		}
 		if status, response, _ := doRequest(t, url, "POST", path, string(b)); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 	}
 	existing := s.spoolDir
@@ -74,7 +74,7 @@ func TestListsReturn503WithoutDiskSpace(t *testing.T) {
 	}
 }
 
-// TestUploadsReturn503WithoutDiskSpace to wait in are 503, and read when there is room again.
+// TestUploadsReturn503WithoutDiskSpace also checks that bodies are read again once there is space.
 func TestUploadsReturn503WithoutDiskSpace(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
@@ -83,7 +83,7 @@ func TestUploadsReturn503WithoutDiskSpace(t *testing.T) {
 		dir    string
 		status int
 		says   string
-	}{{filepath.Join(existing, "none"), 503, "no room"}, {existing, 400, "body: is empty"}} {
+	}{{filepath.Join(existing, "none"), 503, "out of disk space"}, {existing, 400, "body: empty"}} {
 		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
 			if status, response, h := doRequest(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status || !strings.Contains(response, x.says) || status == 503 && h.Get("Retry-After") == "" {

@@ -16,12 +16,12 @@ import (
 	"orch/acts/contract"
 )
 
-// runContract holds processes to the contract, request by request in turn.
+// runContract runs the contract against several processes in round robin.
 func runContract(t *testing.T, configs ...Config) {
 	t.Helper()
 	var processes []http.Handler
 	for _, c := range configs {
-		c.Photos = cmp.Or(c.Photos, "file://"+configs[0].Data+"/shared") // of one cluster
+		c.Photos = cmp.Or(c.Photos, "file://"+configs[0].Data+"/shared") // all processes share the photos
 		processes = append(processes, newTestService(t, c))
 	}
 	var turn atomic.Uint64
@@ -31,8 +31,9 @@ func runContract(t *testing.T, configs ...Config) {
 	contract.Run(t, front.URL, contract.Options{Internals: true})
 }
 
-// testLongNames of 100 KB that do not compress are taken or refused, never a fault of ours;
-// names with a NUL are refused, and those beyond the basic plane are kept.
+// testLongNames checks that incompressible names of 100 KB are accepted or rejected without a
+// server error, that names with a NUL are rejected, and that characters outside the Basic
+// Multilingual Plane are kept.
 func testLongNames(t *testing.T, c Config, status int) {
 	url := startServer(t, newTestService(t, c)).URL
 	long := fmt.Sprintf("%x", randomBytes(1, 50<<10))
@@ -56,7 +57,7 @@ func testLongNames(t *testing.T, c Config, status int) {
 	}
 }
 
-// testInvalidPaths name nothing that there can be: that is no fault of ours.
+// testInvalidPaths checks that path values that cannot be names get 400, not a server error.
 func testInvalidPaths(t *testing.T, c Config) {
 	url := startServer(t, newTestService(t, c)).URL
 	for _, x := range []struct{ method, path, field string }{
@@ -69,12 +70,12 @@ func testInvalidPaths(t *testing.T, c Config) {
 		}
 	}
 	if status, _, _ := doRequest(t, url, "PUT", "/api/v1/users/%00", ""); status != 405 {
-		t.Errorf("a method before the path's name: %d", status)
+		t.Errorf("unsupported method with an invalid name = %d, want 405", status)
 	}
 }
 
 func TestSQLite(t *testing.T) {
-	t.Run("strange paths", func(t *testing.T) { testInvalidPaths(t, Config{Data: t.TempDir()}) })
+	t.Run("invalid paths", func(t *testing.T) { testInvalidPaths(t, Config{Data: t.TempDir()}) })
 	t.Run("long names", func(t *testing.T) { testLongNames(t, Config{Data: t.TempDir()}, 201) })
 	t.Run("store", func(t *testing.T) {
 		runStoreTests(t, func(t *testing.T) store {
@@ -99,7 +100,7 @@ func TestSQLite(t *testing.T) {
 	})
 }
 
-// expectIndexScan fails where a page is not read from an index, in its order.
+// expectIndexScan checks that a query reads from the index, without sorting.
 func expectIndexScan(t *testing.T, s *sqliteStore, index, statement string, args ...any) {
 	t.Helper()
 	rows, err := s.db.QueryContext(t.Context(), "EXPLAIN QUERY PLAN "+statement, args...)
@@ -114,11 +115,12 @@ func expectIndexScan(t *testing.T, s *sqliteStore, index, statement string, args
 	}
 }
 
-// runStoreTests is what both databases promise.
+// runStoreTests runs the tests that both databases must pass.
 func runStoreTests(t *testing.T, open func(t *testing.T) store) {
 	for name, run := range map[string]func(t *testing.T, s store){
-		"users": testStoreUsers, "acts": testStoreActs, "categories": testStoreCategories, "at once": testStoreConcurrentWrites, "adding to what goes": testStoreAddDuringDelete, "versions": testStoreVersions, "one number": testStoreContendedAct,
-		"sessions": testStoreSessions, "sign-ins": testStoreSignIns, "votes": testStoreVotes, "recent": testStoreFeedOrder,
+		"users": testStoreUsers, "acts": testStoreActs, "categories": testStoreCategories, "concurrent writes": testStoreConcurrentWrites,
+		"add during delete": testStoreAddDuringDelete, "versions": testStoreVersions, "contended act": testStoreContendedAct,
+		"sessions": testStoreSessions, "sign-ins": testStoreSignIns, "votes": testStoreVotes, "feed order": testStoreFeedOrder,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := open(t)
@@ -135,7 +137,7 @@ func runStoreTests(t *testing.T, open func(t *testing.T) store) {
 	}
 }
 
-// expectError fails where an error is not the one that is wanted.
+// expectError fails the test unless err matches want.
 func expectError(t *testing.T, what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) || want == nil && err != nil {
@@ -154,7 +156,7 @@ func testStoreUsers(t *testing.T, s store) {
 	var names []string
 	err := s.visitUsers(ctx, func(name string) error { names = append(names, name); return nil })
 	if want := []string{"B", "a' OR 1=1 --", "b", "ü"}; err != nil || !slices.Equal(names, want) {
-		t.Errorf("users %q, %v; want them by their bytes, %q", names, err, want)
+		t.Errorf("users = %q, %v; want %q, in byte order", names, err, want)
 	}
 }
 
@@ -181,8 +183,8 @@ func testStoreActs(t *testing.T, s store) {
 	stranger := newTestAct(2, "green", 100)
 	stranger.Username = "bob"
 	expectAddAct(t, s, stranger, "username", errNotFound)
-	if field, err := s.addAct(ctx, stranger, true); err != nil || field != "" { // known elsewhere
-		t.Errorf("%q, %v", field, err)
+	if field, err := s.addAct(ctx, stranger, true); err != nil || field != "" { // confirmed by a users service
+		t.Errorf("addAct = %q, %v; want success", field, err)
 	}
 	expectAddAct(t, s, newTestAct(1<<62, "green", 300), "", nil)
 	expectAddAct(t, s, newTestAct(4, "green", 100), "", nil)
@@ -195,31 +197,31 @@ func testStoreActs(t *testing.T, s store) {
 		t.Errorf("newest first: %v, %v; want %v", ids, err, want)
 	}
 	if a := list[0]; a.Caption != "helped ☺" || a.Photo != (photo{fmt.Sprintf("aa/%d", a.ID), "image/png", 7, false}) || a.Upvotes != 0 || a.Category != "green" {
-		t.Errorf("%+v", a)
+		t.Errorf("newest act = %+v, want it as it was added", a)
 	}
 	if list, err := s.newestActs(ctx, "green", 1, 2); err != nil || len(list) != 2 || list[0].ID != 4 {
-		t.Errorf("a part: %+v, %v", list, err)
+		t.Errorf("acts at offset 1 = %+v, %v; want two, starting with 4", list, err)
 	}
 	expectError(t, "vote", s.upvote(ctx, 4), nil)
-	expectError(t, "vote for none", s.upvote(ctx, 5), errNotFound)
+	expectError(t, "vote for an unknown act", s.upvote(ctx, 5), errNotFound)
 	if n, _, err := s.categorySize(ctx, "green"); n != 4 || err != nil {
-		t.Errorf("size %d, %v", n, err)
+		t.Errorf("size = %d, %v; want 4", n, err)
 	}
 	_, _, err = s.categorySize(ctx, "none")
-	expectError(t, "size of none", err, errNotFound)
+	expectError(t, "size of an unknown category", err, errNotFound)
 	if key, err := s.removeAct(ctx, 4, ""); key != "aa/4" || err != nil {
-		t.Errorf("removed %q, %v", key, err)
+		t.Errorf("removeAct = %q, %v; want aa/4", key, err)
 	}
 	_, err = s.removeAct(ctx, 4, "")
 	expectError(t, "remove twice", err, errNotFound)
 	_, err = s.photo(ctx, 4)
-	expectError(t, "photo of none", err, errNotFound)
+	expectError(t, "photo of a deleted act", err, errNotFound)
 	have, err := s.referencedPhotos(ctx, []string{"aa/1", "aa/4", "aa/9"})
 	if err != nil || len(have) != 1 || !have["aa/1"] {
-		t.Errorf("referenced %v, %v", have, err)
+		t.Errorf("referenced photos = %v, %v; want only aa/1", have, err)
 	}
 	if n, err := s.countActs(ctx); n != 3 || err != nil {
-		t.Errorf("count %d, %v", n, err)
+		t.Errorf("count = %d, %v; want 3", n, err)
 	}
 }
 
@@ -246,13 +248,13 @@ func testStoreCategories(t *testing.T, s store) {
 	_, err = s.removeCategory(ctx, "green", "", 10)
 	expectError(t, "remove twice", err, errNotFound)
 	if n, err := s.countActs(ctx); n != 1 || err != nil {
-		t.Errorf("count %d, %v", n, err)
+		t.Errorf("count = %d, %v; want 1", n, err)
 	}
-	expectError(t, "its number is free", s.addCategory(ctx, "green"), nil)
+	expectError(t, "recreate the category", s.addCategory(ctx, "green"), nil)
 	expectAddAct(t, s, newTestAct(1, "green", 1), "", nil)
 }
 
-// testStoreConcurrentWrites: nothing is lost and nothing fails, whoever writes beside.
+// testStoreConcurrentWrites checks that concurrent writes neither fail nor get lost.
 func testStoreConcurrentWrites(t *testing.T, s store) {
 	ctx := t.Context()
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
@@ -286,7 +288,8 @@ func testStoreConcurrentWrites(t *testing.T, s store) {
 	}
 }
 
-// testStoreVersions: each change of what a list shows is seen, and nothing comes back.
+// testStoreVersions checks that every change to a category's list gives it a version that was never
+// used before.
 func testStoreVersions(t *testing.T, s store) {
 	ctx := t.Context()
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
@@ -297,7 +300,7 @@ func testStoreVersions(t *testing.T, s store) {
 		_, version, err := s.categorySize(ctx, "green")
 		expectError(t, "size", err, nil)
 		if before, ok := seen[version]; ok {
-			t.Errorf("%s: the version is that after %s", what, before)
+			t.Errorf("%s: same version as after %s", what, before)
 		}
 		seen[version] = what
 	}
@@ -312,8 +315,8 @@ func testStoreVersions(t *testing.T, s store) {
 	step("add category again", s.addCategory(ctx, "green"))
 }
 
-// testStoreContendedAct: one number is added, voted for and removed by all at once; nobody waits
-// for ever, and the number of acts is right.
+// testStoreContendedAct adds, votes for and deletes one act ID concurrently. There must be no
+// deadlock, and the counts must stay right.
 func testStoreContendedAct(t *testing.T, s store) {
 	ctx := t.Context()
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
@@ -352,11 +355,12 @@ func testStoreContendedAct(t *testing.T, s store) {
 		sum += len(list)
 	}
 	if sum > 1 {
-		t.Errorf("%d acts have one number", sum)
+		t.Errorf("%d acts have the same ID", sum)
 	}
 }
 
-// testStoreAddDuringDelete: acts are added to a category while it goes; each is in it, or refused.
+// testStoreAddDuringDelete adds acts to a category while it is deleted. Each act must be deleted
+// with it or rejected.
 func testStoreAddDuringDelete(t *testing.T, s store) {
 	ctx := t.Context()
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
@@ -383,7 +387,7 @@ func testStoreAddDuringDelete(t *testing.T, s store) {
 	})
 	wg.Wait()
 	if n, err := s.countActs(ctx); n != 0 || err != nil {
-		t.Errorf("%d acts are in no category, %v", n, err)
+		t.Errorf("count = %d, %v; want no act without a category", n, err)
 	}
 	expectError(t, "category", s.addCategory(ctx, "green"), nil)
 	if n, _, err := s.categorySize(ctx, "green"); n != 0 || err != nil {

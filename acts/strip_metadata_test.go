@@ -14,18 +14,18 @@ import (
 	"testing"
 )
 
-// privateData is in every place of a photo that nobody sees.
+// privateData is written to every place where a photo can hold metadata.
 const privateData = "Exif\x00\x0052.5200,13.4050 Elm Street 7"
 
-// photosWithMetadata are photos of each format with what cameras and programs add, and how many bytes
-// of each remain.
+// photosWithMetadata returns a photo of each format, by content type, with the metadata that
+// cameras and editors add.
 func photosWithMetadata(t testing.TB) map[string][]byte {
 	t.Helper()
 	segment := func(marker byte, body string) string {
 		return "\xff" + string([]byte{marker, byte((len(body) + 2) >> 8), byte(len(body) + 2)}) + body
 	}
 	tiff := "MM\x00\x2a\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00\x06\x00\x00\x00\x00\x00\x00" + privateData
-	jpeg := string(orientedJPEG(t, 40, 30, 1)[38:]) // without its own
+	jpeg := string(orientedJPEG(t, 40, 30, 1)[38:]) // drop its own EXIF segment
 	jpeg = "\xff\xd8" + segment(0xe0, "JFIF\x00\x01\x01\x00\x00\x01\x00\x01\x01\x01rgb") + segment(0xe1, "Exif\x00\x00"+tiff) + segment(0xe1, "http://ns.adobe.com/xap/1.0/\x00"+privateData) +
 		segment(0xe2, "ICC_PROFILE\x00\x01\x01colours") + segment(0xe2, "MPF\x00"+privateData) + segment(0xed, "Photoshop 3.0\x00"+privateData) + segment(0xfe, privateData) + jpeg + privateData + "\xff\xd8\xff\xe1"
 
@@ -48,7 +48,7 @@ func photosWithMetadata(t testing.TB) map[string][]byte {
 	}
 	before, after, ok := strings.Cut(b.String(), "!\xf9")
 	if !ok {
-		t.Fatal("a GIF without a control block")
+		t.Fatal("the GIF has no graphic control extension")
 	}
 	gifs := before + "!\xfe" + string([]byte{byte(len(privateData))}) + privateData + "\x00" + "!\xff\x0bXMP DataXMP" + string([]byte{byte(len(privateData))}) + privateData + "\x00!\xf9" + after + privateData
 
@@ -60,7 +60,7 @@ func photosWithMetadata(t testing.TB) map[string][]byte {
 	return map[string][]byte{"image/jpeg": []byte(jpeg), "image/png": []byte(pngs), "image/gif": []byte(gifs), "image/webp": []byte(webp)}
 }
 
-// pixelWebP is the chunk of a lossless one.
+// pixelWebP returns the image chunk of a one-pixel lossless WebP.
 func pixelWebP(t testing.TB) string {
 	b, err := base64.StdEncoding.DecodeString("UklGRhoAAABXRUJQVlA4TA0AAAAvAAAAEAcQERGIiP4HAA==")
 	if err != nil {
@@ -69,7 +69,8 @@ func pixelWebP(t testing.TB) string {
 	return string(b[12:])
 }
 
-// TestStripMetadataKeepsOnlyDisplayData photos say how they were held and what their colours mean, and nothing else.
+// TestStripMetadataKeepsOnlyDisplayData checks that orientation, colour information and animation
+// are kept, and nothing else.
 func TestStripMetadataKeepsOnlyDisplayData(t *testing.T) {
 	for kind, data := range photosWithMetadata(t) {
 		was, format, err := image.DecodeConfig(bytes.NewReader(data))
@@ -80,41 +81,41 @@ func TestStripMetadataKeepsOnlyDisplayData(t *testing.T) {
 		out, complete := stripMetadata(bytes.Clone(data), kind)
 		is, _, err := image.DecodeConfig(bytes.NewReader(out))
 		if err != nil || is.Width != was.Width || is.Height != was.Height || !complete || bytes.Contains(out, []byte("Elm")) || bytes.Contains(out, []byte("Comment")) {
-			t.Errorf("%s: %v of %v, %v, %t: %.400q", kind, is, was, err, complete, out)
+			t.Errorf("%s: config = %v, want %v; error %v, complete %t: %.400q", kind, is, was, err, complete, out)
 		}
 		if _, _, err := image.Decode(bytes.NewReader(out)); err != nil {
 			t.Errorf("%s: %v", kind, err)
 		}
 		if want := map[string]int{"gif": 1}[format]; want != readOrientation(out) && (readOrientation(out) != orientation || orientation != 6) {
-			t.Errorf("%s: held as %d, was %d", kind, readOrientation(out), orientation)
+			t.Errorf("%s: orientation = %d, want %d", kind, readOrientation(out), orientation)
 		}
 		keeps := map[string]string{"gif": "NETSCAPE", "png": "gAMA", "jpeg": "ICC_PROFILE\x00\x01\x01colours", "webp": "ICCP"}[format]
 		if !bytes.Contains(out, []byte(keeps)) {
 			t.Errorf("%s lost %s", kind, keeps)
 		}
 		if again, _ := stripMetadata(bytes.Clone(out), kind); !bytes.Equal(again, out) {
-			t.Errorf("%s: another %d bytes the second time, of %d", kind, len(again), len(out))
+			t.Errorf("%s: stripping again gave %d bytes, want the same %d", kind, len(again), len(out))
 		}
 		if _, complete := stripMetadata(bytes.Clone(data[:len(data)*2/5]), kind); complete {
-			t.Errorf("%s: a part of it has an end", kind)
+			t.Errorf("%s: a truncated file is reported as complete", kind)
 		}
 	}
 }
 
-// TestPrivateMetadataIsNeverServed, whoever stored the photo, by no route.
+// TestPrivateMetadataIsNeverServed covers every route, and photos that older releases stored.
 func TestPrivateMetadataIsNeverServed(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
 	seedUserAndCategory(t, url)
 	id := 0
 	for kind, data := range photosWithMetadata(t) {
-		for _, how := range []string{"came now", "was there"} {
+		for _, how := range []string{"new upload", "old upload"} {
 			id++
-			if how == "came now" {
+			if how == "new upload" {
 				if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(data)})); status != 201 {
-					t.Fatalf("%d %s", status, response)
+					t.Fatalf("unexpected response: %d %s", status, response)
 				}
-			} else { // as a release before has stored it
+			} else { // as an older release stored it
 				a := newTestAct(int64(id), "green", 1)
 				a.Photo = photo{newPhotoKey(), kind, int64(len(data)), false}
 				if err := s.photos.put(t.Context(), a.Photo.Key, kind, data); err != nil {
@@ -124,12 +125,12 @@ func TestPrivateMetadataIsNeverServed(t *testing.T) {
 			}
 			path := fmt.Sprintf("/api/v1/acts/%d/image", id)
 			_, body, h := doRequest(t, url, "GET", path, "")
-			if status, _, _ := doRequest(t, url, "GET", path+"?w=16", ""); status != 200 { // whatever its kind
-				t.Errorf("%s that %s has no thumbnail: %d", kind, how, status)
+			if status, _, _ := doRequest(t, url, "GET", path+"?w=16", ""); status != 200 { // for every format
+				t.Errorf("%s, %s: thumbnail status = %d, want 200", kind, how, status)
 			}
 			resp, part := getWithHeader(t, url+path, "Range", "bytes=2-11")
 			if strings.Contains(body, "Elm") || h.Get("Content-Type") != kind || resp.StatusCode != 206 || part != body[2:12] || resp.Header.Get("ETag") != h.Get("ETag") {
-				t.Errorf("%s that %s: %v, a part of it %s", kind, how, h, resp.Status)
+				t.Errorf("%s, %s: header %v, range request %s; want the same stripped photo in both", kind, how, h, resp.Status)
 			}
 		}
 	}
@@ -137,12 +138,13 @@ func TestPrivateMetadataIsNeverServed(t *testing.T) {
 	for _, text := range strings.Split(list, `"imgB64":"`)[1:] {
 		text, _, _ = strings.Cut(text, `"`)
 		if b, err := base64.StdEncoding.DecodeString(text); err != nil || len(b) == 0 || bytes.Contains(b, []byte("Elm")) {
-			t.Errorf("listed with it: %v, %.100q", err, b)
+			t.Errorf("listed photo is invalid or has private data: %v, %.100q", err, b)
 		}
 	}
 }
 
-// FuzzStripMetadata: what can be shown can be shown afterwards, and a second time changes nothing.
+// FuzzStripMetadata checks that a decodable photo stays decodable, and that stripping is
+// idempotent.
 func FuzzStripMetadata(f *testing.F) {
 	for _, data := range photosWithMetadata(f) {
 		f.Add(data)
@@ -151,15 +153,15 @@ func FuzzStripMetadata(f *testing.F) {
 		kind := imageType(data)
 		was, _, before := image.DecodeConfig(bytes.NewReader(data))
 		if before != nil || was.Width < 1 || was.Height < 1 {
-			return // it is left as it is
+			return // not decodable, so there is nothing to preserve
 		}
 		out, _ := stripMetadata(bytes.Clone(data), kind)
 		is, _, after := image.DecodeConfig(bytes.NewReader(out))
 		if after != nil || is.Width != was.Width || is.Height != was.Height {
-			t.Errorf("%v, was %v: %v", is, was, after)
+			t.Errorf("config = %v, want %v; error %v", is, was, after)
 		}
 		if again, _ := stripMetadata(bytes.Clone(out), kind); imageType(out) == kind && !bytes.Equal(again, out) {
-			t.Errorf("the second time it is %q, and was %q", again, out)
+			t.Errorf("stripping again gave %q, want %q", again, out)
 		}
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/local"
 )
 
 // writeOldFile writes a file that is two hours old.
@@ -19,7 +21,7 @@ func writeOldFile(t *testing.T, path string) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, []byte("somebody's"), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte("content"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if then := time.Now().Add(-2 * time.Hour); os.Chtimes(path, then, then) != nil {
@@ -27,7 +29,7 @@ func writeOldFile(t *testing.T, path string) {
 	}
 }
 
-// createOrphan is the path of an old photo without an act, among those of s.
+// createOrphan creates an old photo without an act in the storage of s, and returns its path.
 func createOrphan(t *testing.T, s *Service) string {
 	t.Helper()
 	path := filepath.Join(s.photos.dir, filepath.FromSlash(newPhotoKey()))
@@ -35,13 +37,13 @@ func createOrphan(t *testing.T, s *Service) string {
 	return path
 }
 
-// TestSweepDeletesOnlyOwnPhotos: two databases and somebody else keep photos in one folder, all
-// of them old; each database sweeps its own alone.
+// TestSweepDeletesOnlyOwnPhotos puts old files of two databases and of a third party in one
+// directory.
 func TestSweepDeletesOnlyOwnPhotos(t *testing.T) {
 	dir := t.TempDir()
 	one, other := newTestService(t, Config{Data: t.TempDir(), Photos: "file://" + dir}), newTestService(t, Config{Data: t.TempDir(), Photos: "file://" + dir})
 	if one.photos.dir == other.photos.dir {
-		t.Fatalf("two databases have one name: %s", one.photos.dir)
+		t.Fatalf("two databases have the same ID: %s", one.photos.dir)
 	}
 	foreignFiles := []string{createOrphan(t, other), filepath.Join(dir, "holiday.jpg"), filepath.Join(dir, "aa", "deadbeef"), filepath.Join(one.photos.dir, "read me"), filepath.Join(one.photos.dir, "lost+found", "aa", "x")}
 	for _, path := range foreignFiles[1:] {
@@ -49,38 +51,37 @@ func TestSweepDeletesOnlyOwnPhotos(t *testing.T) {
 	}
 	own := createOrphan(t, one)
 	if n, err := one.photos.sweep(t.Context(), one.store, time.Now(), sweepGrace); n != 1 || err != nil {
-		t.Errorf("swept %d, %v; want its own one", n, err)
+		t.Errorf("swept %d, %v; want 1", n, err)
 	}
 	if _, err := os.Stat(own); !os.IsNotExist(err) {
-		t.Errorf("its own orphan: %v", err)
+		t.Errorf("the orphan was not deleted: %v", err)
 	}
 	for _, path := range foreignFiles {
 		if _, err := os.Stat(path); err != nil {
-			t.Errorf("what is not its own: %v", err)
+			t.Errorf("a foreign file was deleted: %v", err)
 		}
 	}
 }
 
-// TestProcessesShareDatabaseID processes of a database, and for ever.
 func TestProcessesShareDatabaseID(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newTestService(t, Config{Data: dir}), newTestService(t, Config{Data: dir})
 	if a.photos.dir != b.photos.dir || len(filepath.Base(a.photos.dir)) != 32 {
-		t.Errorf("%s and %s", a.photos.dir, b.photos.dir)
+		t.Errorf("photo directories = %s and %s, want the same 32-digit ID", a.photos.dir, b.photos.dir)
 	}
 }
 
-// TestSweepReadsEachDirectoryOnce however many photos there are, takes all that no act has,
-// and leaves the one that has an act.
+// TestSweepReadsEachDirectoryOnce also checks that a sweep deletes all orphans and keeps the photo
+// of an act.
 func TestSweepReadsEachDirectoryOnce(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
 	seedUserAndCategory(t, url)
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, nil)); status != 201 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	const each = 300
-	dirs := []string{"00", "7f", "a0", "ff"} // more than a page of a list in all
+	dirs := []string{"00", "7f", "a0", "ff"} // more than one page of photos in total
 	for i := range each * len(dirs) {
 		path := filepath.Join(s.photos.dir, dirs[i%len(dirs)], newPhotoKey()[3:])
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -109,12 +110,12 @@ func TestSweepReadsEachDirectoryOnce(t *testing.T) {
 	opens := map[string]int{}
 	for events := make([]byte, 64<<10); ; {
 		n, err := unix.Read(watch, events)
-		if err != nil { // all have been read
+		if err != nil { // no more events
 			break
 		}
 		for e := events[:n]; len(e) >= unix.SizeofInotifyEvent; { // struct inotify_event, inotify(7)
 			length := int(binary.NativeEndian.Uint32(e[12:]))
-			if length == 0 { // the folder itself, and nothing in it
+			if length == 0 { // an event for the directory itself, not for an entry
 				opens[of[int32(binary.NativeEndian.Uint32(e))]]++
 			}
 			e = e[unix.SizeofInotifyEvent+length:]
@@ -122,19 +123,18 @@ func TestSweepReadsEachDirectoryOnce(t *testing.T) {
 	}
 	for _, name := range dirs {
 		if opens[name] != 1 {
-			t.Errorf("folder %s was read %d times", name, opens[name])
+			t.Errorf("directory %s was read %d times, want 1", name, opens[name])
 		}
 	}
 	if status, photo, _ := doRequest(t, url, "GET", "/api/v1/acts/1/image", ""); status != 200 || photo != "hello" {
-		t.Errorf("the photo of an act: %d %q", status, photo)
+		t.Errorf("photo of the act after the sweep: %d %q; want 200", status, photo)
 	}
 }
 
-// TestServiceSweepsAfterStart by itself, soon after its start.
 func TestServiceSweepsAfterStart(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	if s.maxFirstSweepDelay > sweepGrace/2 {
-		t.Errorf("the first sweep comes %s after the start", s.maxFirstSweepDelay)
+		t.Errorf("the first sweep may be delayed by %s, want at most half of sweepGrace", s.maxFirstSweepDelay)
 	}
 	s.maxFirstSweepDelay = time.Millisecond
 	path := createOrphan(t, s)
@@ -151,38 +151,34 @@ func TestServiceSweepsAfterStart(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	for deadline := time.Now().Add(20 * time.Second); ; {
-		if _, err := os.Stat(path); os.IsNotExist(err) {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("nobody sweeps")
-		}
-	}
+	local.Until(t, "the orphan is swept", func() bool {
+		_, err := os.Stat(path)
+		return os.IsNotExist(err)
+	})
 }
 
-// TestDeletingCategoryDeletesPhotos along, at once and not by a sweep.
+// TestDeletingCategoryDeletesPhotos checks that this does not depend on a sweep.
 func TestDeletingCategoryDeletesPhotos(t *testing.T) {
 	dir := t.TempDir()
 	url := startService(t, dir).URL
 	seedUserAndCategory(t, url)
 	for id := range 5 {
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(id, 100)); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 	}
 	if n := len(listPhotoFiles(t, dir)); n != 5 {
-		t.Fatalf("%d photos of 5", n)
+		t.Fatalf("%d photo files, want 5", n)
 	}
 	if status, response, _ := doRequest(t, url, "DELETE", "/api/v1/categories/green", ""); status != 200 {
-		t.Fatalf("%d %s", status, response)
+		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	if left := listPhotoFiles(t, dir); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("files left behind: %v", left)
 	}
 	for id := range 5 {
 		if status, _, _ := doRequest(t, url, "GET", fmt.Sprintf("/api/v1/acts/%d/image", id), ""); status != 404 {
-			t.Errorf("the photo of act %d: %d", id, status)
+			t.Errorf("photo of act %d = %d, want 404", id, status)
 		}
 	}
 }

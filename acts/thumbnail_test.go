@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// counterValue is what a metric of s has come to, with such a label where one is given.
+// counterValue returns the sum of a counter's series, restricted to those with label ("name=value")
+// if it is set.
 func counterValue(t testing.TB, s *Service, name, label string) (n float64) {
 	t.Helper()
 	families, err := s.metrics.registry.Gather()
@@ -32,7 +33,7 @@ func counterValue(t testing.TB, s *Service, name, label string) (n float64) {
 	return n
 }
 
-// getWithHeader is an answer to a GET with a header.
+// getWithHeader sends a GET request with one header, and returns the response and its body.
 func getWithHeader(t testing.TB, url, key, value string) (*http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
@@ -52,8 +53,8 @@ func getWithHeader(t testing.TB, url, key, value string) (*http.Response, string
 	return resp, string(b)
 }
 
-// TestThumbnailsAreMadeOnce, however many ask for one at once, in whatever width is near,
-// and where it came to nothing too; not at all for who has it.
+// TestThumbnailsAreMadeOnce checks that concurrent requests for similar widths process a photo
+// once, even if that fails, and that a conditional request does not process it at all.
 func TestThumbnailsAreMadeOnce(t *testing.T) {
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: dir})
@@ -63,13 +64,13 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 	bomb := setJPEGFrame(orientedJPEG(t, 16, 16, 1), 60_000, 1000, 0xc2)
 	for id, photo := range [][]byte{data, data[:len(data)/2], bomb, orientedJPEG(t, 100, 75, 1)} {
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)})); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 	}
 	for _, x := range []struct {
 		act, status, width int
 		said               string
-	}{{0, 200, 320, ""}, {1, 422, 0, "can not be decoded"}, {2, 200, 60_000, ""}, {3, 200, 100, ""}} {
+	}{{0, 200, 320, ""}, {1, 422, 0, "cannot be decoded"}, {2, 200, 60_000, ""}, {3, 200, 100, ""}} {
 		before := counterValue(t, s, "acts_thumbnails_total", "")
 		var wg sync.WaitGroup
 		for i := range 50 {
@@ -90,33 +91,33 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 		}
 		wg.Wait()
 		if n := counterValue(t, s, "acts_thumbnails_total", "") - before; n != 1 {
-			t.Errorf("act %d was worked through %v times", x.act, n)
+			t.Errorf("act %d was processed %v times, want 1", x.act, n)
 		}
 	}
-	fresh := newTestService(t, Config{Data: dir}) // with nothing in memory
+	fresh := newTestService(t, Config{Data: dir}) // with an empty cache
 	existing := startServer(t, fresh).URL
 	for _, path := range []string{"/api/v1/acts/0/image?w=320", "/api/v1/acts/0/image"} {
 		_, _, h := doRequest(t, url, "GET", path, "")
 		tag := h.Get("ETag")
 		for _, have := range []string{tag, `"other", W/` + tag} {
 			if resp, b := getWithHeader(t, existing+path, "If-None-Match", have); resp.StatusCode != http.StatusNotModified || b != "" || resp.Header.Get("ETag") != tag || resp.Header.Get("Cache-Control") != "no-cache" {
-				t.Errorf("%s for who has %s: %s %v", path, have, resp.Status, resp.Header)
+				t.Errorf("%s with If-None-Match %s: %s %v; want 304", path, have, resp.Status, resp.Header)
 			}
 		}
 		if n, kept := counterValue(t, fresh, "acts_thumbnails_total", ""), fresh.photos.cache.order.Len(); n != 0 || kept != 0 {
-			t.Errorf("%s: %v were made and %d read for who has it", path, n, kept)
+			t.Errorf("%s: conditional requests made %v thumbnails and cached %d entries, want none", path, n, kept)
 		}
 	}
 	if resp, _ := getWithHeader(t, existing+"/api/v1/acts/0/image?w=320", "If-None-Match", `"other"`); resp.StatusCode != 200 || counterValue(t, fresh, "acts_thumbnails_total", "") != 1 {
-		t.Errorf("for who has another: %s", resp.Status)
+		t.Errorf("request with another ETag: %s, want 200 and one thumbnail made", resp.Status)
 	}
 }
 
-// TestPixelCountIsLimited when a photo is uploaded, whatever its format, and when it is given
-// for its thumbnail.
+// TestPixelCountIsLimited checks the limit on upload for every format, and that a photo too large
+// to scale is served unchanged.
 func TestPixelCountIsLimited(t *testing.T) {
 	url, strict := startService(t, t.TempDir()).URL, startServer(t, newTestService(t, Config{Data: t.TempDir(), Strict: true})).URL
-	png := func(w, h int) string { // its head alone
+	png := func(w, h int) string { // only the header
 		size := []byte{byte(w >> 24), byte(w >> 16), byte(w >> 8), byte(w), byte(h >> 24), byte(h >> 16), byte(h >> 8), byte(h)}
 		return "\x89PNG\r\n\x1a\n" + makePNGChunk("IHDR", string(size)+"\x08\x00\x00\x00\x01") + makePNGChunk("IEND", "")
 	}
@@ -141,19 +142,19 @@ func TestPixelCountIsLimited(t *testing.T) {
 		}
 		for what, of := range map[string]func(w, h int) string{"PNG": png, "GIF": gif, "JPEG": jpeg, "WebP": webp} {
 			post(what+" of 8192 by 8192", of(8192, 8192), 201, "")
-			post(what+" of a line more", of(8192, 8193), 400, "imgB64: the photo has 8192 by 8193 pixels")
-			if what != "WebP" { // which has 24 bits of each
-				post(what+" of the largest", of(65535, 65535), 400, "imgB64: the photo has 65535 by 65535 pixels")
+			post(what+" with one more row", of(8192, 8193), 400, "imgB64: the photo has 8192 by 8193 pixels")
+			if what != "WebP" { // WebP has 24 bits per dimension
+				post(what+" of the maximum size", of(65535, 65535), 400, "imgB64: the photo has 65535 by 65535 pixels")
 			}
 		}
 		stub := map[bool]int{false: 201, true: 400}[base == strict]
-		post("noise behind the first bytes of a JPEG", "\xff\xd8\xff"+string(randomBytes(1, 1000)), stub, "")
-		post("a GIF without a pixel", gif(0, 0), stub, "")
-		post("a PNG that is cut off", png(1, 1)[:20], stub, "")
-		post("a tall one", png(640, 100_000), 201, "")
+		post("JPEG signature followed by noise", "\xff\xd8\xff"+string(randomBytes(1, 1000)), stub, "")
+		post("GIF without pixels", gif(0, 0), stub, "")
+		post("truncated PNG", png(1, 1)[:20], stub, "")
+		post("tall PNG", png(640, 100_000), 201, "")
 		for _, w := range []int{320, 640, 2048} {
-			if status, response, _ := doRequest(t, base, "GET", fmt.Sprintf("/api/v1/acts/%d/image?w=%d", id, w), ""); status != 200 || !strings.HasPrefix(response, "\x89PNG") { // it is shown as it is
-				t.Errorf("a tall one for %d: %d %.200q", w, status, response)
+			if status, response, _ := doRequest(t, base, "GET", fmt.Sprintf("/api/v1/acts/%d/image?w=%d", id, w), ""); status != 200 || !strings.HasPrefix(response, "\x89PNG") { // the original is served
+				t.Errorf("tall PNG at width %d: %d %.200q; want the original", w, status, response)
 			}
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"orch/scripts/local"
 )
 
-// dialServer is a connection on which a request is written by hand.
+// dialServer opens a connection for writing raw requests.
 func dialServer(t testing.TB, url string) *net.TCPConn {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
@@ -28,12 +28,12 @@ func dialServer(t testing.TB, url string) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// uploadHeader of an upload of n bytes.
+// uploadHeader returns the request header for an upload of n bytes.
 func uploadHeader(n int) string {
 	return fmt.Sprintf("POST /api/v1/acts HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n", n)
 }
 
-// TestStalledBodyTimesOut is answered 408 and its connection ends, small or large.
+// TestStalledBodyTimesOut checks for a 408 and a closed connection, for small and large bodies.
 func TestStalledBodyTimesOut(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -56,10 +56,10 @@ func TestStalledBodyTimesOut(t *testing.T) {
 			t.Errorf("%s, %d bytes: %s %s, closed: %t", x.path, x.n, resp.Status, b, resp.Close)
 		}
 		if _, err := from.ReadByte(); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("%s, %d bytes: the connection goes on: %v", x.path, x.n, err)
+			t.Errorf("%s, %d bytes: the connection is still open: %v", x.path, x.n, err)
 		}
 	}
-	for _, start := range []string{"POST /nothing", "PUT /api/v1/acts", "GET /api/v1/categories", "DELETE /api/v1/acts/1", "POST /api/v1/_crash", "GET /"} { // nobody reads these bodies
+	for _, start := range []string{"POST /nothing", "PUT /api/v1/acts", "GET /api/v1/categories", "DELETE /api/v1/acts/1", "POST /api/v1/_crash", "GET /"} { // no handler reads these bodies
 		c := dialServer(t, url)
 		fmt.Fprint(c, start+" HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\n")
 		from := bufio.NewReader(c)
@@ -67,16 +67,16 @@ func TestStalledBodyTimesOut(t *testing.T) {
 			io.Copy(io.Discard, resp.Body)
 		}
 		if _, err := from.ReadByte(); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("%s: the connection goes on: %v", start, err)
+			t.Errorf("%s: the connection is still open: %v", start, err)
 		}
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "uploads", "*")); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("files left behind: %v", left)
 	}
 }
 
-// TestStalledReaderIsDisconnected a list or a photo is cut off; the next request of the connection
-// before it had time of its own.
+// TestStalledReaderIsDisconnected covers lists and photos. Each request on a connection gets its
+// own deadline.
 func TestStalledReaderIsDisconnected(t *testing.T) {
 	t.Parallel()
 	s := newTestService(t, Config{Data: t.TempDir()})
@@ -94,7 +94,7 @@ func TestStalledReaderIsDisconnected(t *testing.T) {
 	seedUserAndCategory(t, url)
 	for id := range 3 {
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(id, maxPhoto)); status != 201 {
-			t.Fatalf("%d %s", status, response)
+			t.Fatalf("unexpected response: %d %s", status, response)
 		}
 	}
 	for len(done) > 0 {
@@ -103,7 +103,7 @@ func TestStalledReaderIsDisconnected(t *testing.T) {
 	for _, path := range []string{"/api/v1/categories/green/acts", "/api/v1/acts/1/image"} {
 		c := dialServer(t, url)
 		from := bufio.NewReader(c)
-		for range 2 { // the deadline of one is not that of the next
+		for range 2 { // a deadline must not carry over to the next request
 			fmt.Fprint(c, "GET /api/v1/_health HTTP/1.1\r\nHost: a\r\n\r\n")
 			if resp, err := http.ReadResponse(from, nil); err != nil || resp.StatusCode != 200 {
 				t.Fatalf("%v, %v", resp, err)
@@ -114,44 +114,39 @@ func TestStalledReaderIsDisconnected(t *testing.T) {
 		select {
 		case <-done:
 		case <-time.After(20 * time.Second):
-			t.Fatalf("%s: who does not read is waited for", path)
+			t.Fatalf("%s: the handler is still waiting for the stalled client", path)
 		}
 		resp, err := http.ReadResponse(from, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if n, err := io.Copy(io.Discard, resp.Body); !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("%s: %d bytes came, then %v", path, n, err)
+			t.Errorf("%s: read %d bytes, then %v; want a truncated response", path, n, err)
 		}
 	}
 	if n := counterValue(t, s, "acts_requests_total", "code=499"); n != 2 {
-		t.Errorf("%v are counted as not read", n)
+		t.Errorf("requests counted as 499 = %v, want 2", n)
 	}
 }
 
-// TestClientDisconnectCountsAs499 is no failure of the service.
 func TestClientDisconnectCountsAs499(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
 	seedUserAndCategory(t, url)
 	path := addLinkedActs(t, s, 1, orientedJPEG(t, 80, 60, 1), "")[0] + "?w=64"
-	s.imageSlot <- struct{}{} // another is being made all the time
+	s.imageSlot <- struct{}{} // block all thumbnails
 	c := dialServer(t, url)
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: a\r\n\r\n", path)
 	c.Close()
 	const route = "route=/api/v1/acts/{actId}/image"
-	for deadline := time.Now().Add(10 * time.Second); counterValue(t, s, "acts_requests_total", route) < 1; {
-		if time.Now().After(deadline) {
-			t.Fatal("who has left is waited for")
-		}
-	}
+	local.Until(t, "the request is counted", func() bool { return counterValue(t, s, "acts_requests_total", route) >= 1 })
 	if n := counterValue(t, s, "acts_requests_total", "code=499"); n != 1 {
-		t.Errorf("%v are counted as gone", n)
+		t.Errorf("requests counted as 499 = %v, want 1", n)
 	}
 }
 
-// TestSIGTERMFinishesInFlightRequests: SIGTERM lets the request in flight finish, takes no more, and ends
-// the process with 0.
+// TestSIGTERMFinishesInFlightRequests also checks that the process stops accepting connections, and
+// exits with status 0 without waiting out the grace period.
 func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
 	metrics := local.FreeAddr(t)
 	p := startProcess(t, actsBinary(t), nil, "--data", t.TempDir(), "--metrics", metrics)
@@ -160,38 +155,31 @@ func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
 	body := actWithRandomPhoto(1, 500<<10)
 	c := dialServer(t, p.url)
 	fmt.Fprint(c, uploadHeader(len(body))+body[:len(body)/2])
-	for deadline := time.Now().Add(5 * time.Second); ; { // net/http drops a request whose head it has not read when it is told to end
-		if _, text, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", ""); strings.Contains(text, "\nacts_requests_in_flight 1\n") {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the request is not in flight")
-		}
-	}
+	// At shutdown, net/http drops a request whose header it has not read yet.
+	local.Until(t, "the request is in flight", func() bool {
+		_, text, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", "")
+		return strings.Contains(text, "\nacts_requests_in_flight 1\n")
+	})
 	p.cmd.Process.Signal(syscall.SIGTERM)
-	for deadline := time.Now().Add(5 * time.Second); ; { // until it listens no more
+	local.Until(t, "the process stops listening", func() bool {
 		x, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
-		if err != nil {
-			break
+		if err == nil {
+			x.Close()
 		}
-		x.Close()
-		if time.Now().After(deadline) {
-			t.Fatal("it goes on listening")
-		}
-	}
+		return err != nil
+	})
 	fmt.Fprint(c, body[len(body)/2:])
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil || resp.StatusCode != 201 {
-		t.Errorf("the request in flight: %v, %v", resp, err)
+		t.Errorf("in-flight request: %v, %v; want 201", resp, err)
 	}
-	begin := time.Now()
 	p.wait()
-	if took := time.Since(begin); took > shutdownTimeout-time.Second {
-		t.Errorf("it ended %s after its last answer", took)
+	if len(p.problems) > 0 { // the end of the grace period is logged as a warning
+		t.Errorf("shutdown logged %q, want no warnings", p.problems)
 	}
 }
 
-// TestMetricsAreLabelledByRoute are on a port of their own and name routes, not paths.
+// TestMetricsAreLabelledByRoute also checks that metrics are served only on their own port.
 func TestMetricsAreLabelledByRoute(t *testing.T) {
 	t.Parallel()
 	addr := local.FreeAddr(t)
@@ -216,14 +204,14 @@ func TestMetricsAreLabelledByRoute(t *testing.T) {
 		`acts_requests_in_flight 0`, "go_goroutines ", "process_resident_memory_bytes ",
 	} {
 		if !strings.Contains(text, "\n"+want) {
-			t.Errorf("there is no %s", want)
+			t.Errorf("the metrics do not contain %s", want)
 		}
 	}
 	if t.Failed() {
 		t.Log(text)
 	}
 	if status, _, _ := doRequest(t, "http://"+addr, "GET", "/api/v1/users", ""); status != 404 {
-		t.Errorf("the API is served there: %d", status)
+		t.Errorf("API request on the metrics port = %d, want 404", status)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }

@@ -5,7 +5,6 @@ import (
 	"testing"
 )
 
-// TestUnicodeEquivalentNamesAreEqual are one name, whichever way they are composed.
 func TestUnicodeEquivalentNamesAreEqual(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	const one, other = "Ren\u00e9", "Rene\u0301"

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// blockingStore is a store that is busy: what is added waits until it may leave.
+// blockingStore simulates a busy database: each insert blocks until the test lets it proceed.
 type blockingStore struct {
 	store
 	arrived, proceed chan struct{}
@@ -35,7 +35,8 @@ func (q *blockingStore) addCategory(ctx context.Context, name string) error {
 	return q.store.addCategory(ctx, name)
 }
 
-// TestLongNamesHoldDecodeBudget in what may be decoded at once while they wait for the database.
+// TestLongNamesHoldDecodeBudget checks that a request keeps its share of the budget while it waits
+// for the database.
 func TestLongNamesHoldDecodeBudget(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	q := &blockingStore{s.store, make(chan struct{}), make(chan struct{})}
@@ -61,23 +62,23 @@ func TestLongNamesHoldDecodeBudget(t *testing.T) {
 		<-q.arrived
 		if s.decodeBudget.TryAcquire(maxDecoding) {
 			s.decodeBudget.Release(maxDecoding)
-			t.Errorf("%s: its place is free while it waits", path)
+			t.Errorf("%s: the budget was released while the request waited", path)
 		}
 		q.proceed <- struct{}{}
 		if status := <-done; status != http.StatusCreated {
 			t.Errorf("%s: %d", path, status)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout) // the answer comes before
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout) // the response arrives before the release
 		if err := s.decodeBudget.Acquire(ctx, maxDecoding); err != nil {
-			t.Fatalf("%s: its place is never free again", path)
+			t.Fatalf("%s: the budget was never released", path)
 		}
 		s.decodeBudget.Release(maxDecoding)
 		cancel()
 	}
 }
 
-// TestUnusedBodyIsNotAwaited is not waited for, and its connection ends soon after the
-// answer; a short one does no harm.
+// TestUnusedBodyIsNotAwaited checks that a long body on GET or DELETE does not delay the response,
+// and that the connection is then closed. A short body keeps the connection open.
 func TestUnusedBodyIsNotAwaited(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	s.bodyIdleTimeout = 2 * time.Second
@@ -86,11 +87,11 @@ func TestUnusedBodyIsNotAwaited(t *testing.T) {
 		fields, body string
 		closes       bool
 	}{
-		"its length, and a part": {"Content-Length: 100000", strings.Repeat(" ", maxInMemory), true},
-		"its length, and all":    {"Content-Length: 100000", strings.Repeat(" ", 100000), true},
-		"chunks without an end":  {"Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s", maxInMemory+1, strings.Repeat(" ", maxInMemory+1)), true},
-		"as long as is taken":    {fmt.Sprintf("Content-Length: %d", maxInMemory), strings.Repeat(" ", maxInMemory), false},
-		"short, in chunks":       {"Transfer-Encoding: chunked", "2\r\n{}\r\n0\r\n\r\n", false},
+		"long, partly sent":   {"Content-Length: 100000", strings.Repeat(" ", maxInMemory), true},
+		"long, fully sent":    {"Content-Length: 100000", strings.Repeat(" ", 100000), true},
+		"unterminated chunks": {"Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s", maxInMemory+1, strings.Repeat(" ", maxInMemory+1)), true},
+		"exactly the limit":   {fmt.Sprintf("Content-Length: %d", maxInMemory), strings.Repeat(" ", maxInMemory), false},
+		"short, in chunks":    {"Transfer-Encoding: chunked", "2\r\n{}\r\n0\r\n\r\n", false},
 	} {
 		for _, method := range []string{"GET", "DELETE"} {
 			t.Run(method+" with "+name, func(t *testing.T) {
@@ -105,13 +106,13 @@ func TestUnusedBodyIsNotAwaited(t *testing.T) {
 					}
 					io.Copy(io.Discard, resp.Body)
 					if resp.Close != x.closes {
-						t.Errorf("%s, closes: %t", resp.Status, resp.Close)
+						t.Errorf("%s, Connection: close = %t", resp.Status, resp.Close)
 					}
 					if !x.closes {
-						continue // with another one
+						continue // send another request on the connection
 					}
 					if _, err := from.ReadByte(); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-						t.Errorf("the connection goes on: %v", err)
+						t.Errorf("the connection is still open: %v", err)
 					}
 					return
 				}

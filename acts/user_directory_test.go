@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// TestListContains finds names in a list however it is written, and nothing in what is none.
+// TestListContains covers whitespace, escapes and invalid lists.
 func TestListContains(t *testing.T) {
 	for _, x := range []struct {
 		list, name string
@@ -32,7 +32,7 @@ func TestListContains(t *testing.T) {
 	}
 }
 
-// FuzzListContains agrees with the decoder on every list of names.
+// FuzzListContains compares listContains with encoding/json.
 func FuzzListContains(f *testing.F) {
 	f.Add([]byte(`["ann","b\u00fc\ud83c\udf33"]`), "bü🌳")
 	f.Add([]byte(`["a", "\\\"/"]`), `\"/`)
@@ -48,9 +48,9 @@ func FuzzListContains(f *testing.F) {
 	})
 }
 
-// startLargeUsersService is a users service with a list of n MiB, and ann at its end.
+// startLargeUsersService starts a users service whose list is about mib MiB long and ends with ann.
 func startLargeUsersService(t *testing.T, mib int, origins chan<- string) string {
-	names := strings.Repeat(`"0123456789abcde",`, 1<<16) // 18 times 64 Ki
+	names := strings.Repeat(`"0123456789abcde",`, 1<<16) // 18 times 64 KiB
 	return startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		origins <- r.Header.Get("Origin")
 		io.WriteString(w, "[")
@@ -61,8 +61,8 @@ func startLargeUsersService(t *testing.T, mib int, origins chan<- string) string
 	})).URL
 }
 
-// TestLargeUserListIsStreamed: a list of users that is longer than any buffer costs an upload none, and
-// the users service is told who asks.
+// TestLargeUserListIsStreamed checks that a lookup does not buffer the list, and that it sends the
+// Origin header.
 func TestLargeUserListIsStreamed(t *testing.T) {
 	origins := make(chan string, 10)
 	p := newRemoteUsers(startLargeUsersService(t, 4, origins))
@@ -77,14 +77,15 @@ func TestLargeUserListIsStreamed(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if n := after.TotalAlloc - before.TotalAlloc; n > 4<<20 {
-		t.Errorf("two questions to a list of 4.7 MB took %d bytes of memory", n)
+		t.Errorf("two lookups in a list of 4.7 MB allocated %d bytes, want at most 4 MiB", n)
 	}
 	if o := <-origins; o != "http://acts.example" {
 		t.Errorf("Origin %q", o)
 	}
 }
 
-// TestOriginIsSentToUsersService is told always: what is given, or the address that a client came to.
+// TestOriginIsSentToUsersService checks that the origin is the configured one, or else the address
+// that the client used.
 func TestOriginIsSentToUsersService(t *testing.T) {
 	origins := make(chan string, 10)
 	users := startLargeUsersService(t, 1, origins)
@@ -108,7 +109,6 @@ func TestOriginIsSentToUsersService(t *testing.T) {
 	}
 }
 
-// TestServeModeFollowsFlags follows from the flags.
 func TestServeModeFollowsFlags(t *testing.T) {
 	valid := Config{Listen: ":0", Data: t.TempDir(), MaxPhoto: DefaultMaxPhoto}
 	for _, x := range []struct{ serve, users, origin, want, fault string }{

@@ -11,7 +11,7 @@ import (
 	"orch/acts/contract"
 )
 
-// proxyTo is a proxy to another server.
+// proxyTo returns a reverse proxy to another server.
 func proxyTo(t testing.TB, at string) *httputil.ReverseProxy {
 	t.Helper()
 	u, err := url.Parse(at)
@@ -22,11 +22,12 @@ func proxyTo(t testing.TB, at string) *httputil.ReverseProxy {
 	t.Cleanup(transport.CloseIdleConnections)
 	return &httputil.ReverseProxy{Transport: transport, Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(u)
-		r.Out.URL.RawQuery = r.In.URL.RawQuery // as it came, what can not be read in it too
+		r.Out.URL.RawQuery = r.In.URL.RawQuery // pass it on unchanged, even if it is invalid
 	}}
 }
 
-// TestSeparateUsersService: two processes that share nothing, and a front that routes by path.
+// TestSeparateUsersService runs the contract against two processes that share nothing, behind a
+// proxy that routes by path.
 func TestSeparateUsersService(t *testing.T) {
 	t.Parallel()
 	path, dir := actsBinary(t), t.TempDir()
@@ -34,7 +35,7 @@ func TestSeparateUsersService(t *testing.T) {
 	toUsers := proxyTo(t, users.url)
 	var lookups, unexpected atomic.Int64
 	usersProxy := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == usersSessionsPath { // which are where the users are
+		if r.URL.Path == usersSessionsPath { // sessions are stored in the users service
 			toUsers.ServeHTTP(w, r)
 			return
 		}
@@ -54,7 +55,7 @@ func TestSeparateUsersService(t *testing.T) {
 	}))
 	contract.Run(t, front.URL, contract.Options{Internals: true, Users: users.url})
 	if n := lookups.Load(); n == 0 || unexpected.Load() > 0 {
-		t.Errorf("asked %d times, %d without the origin", n, unexpected.Load())
+		t.Errorf("%d user lookups, %d of them malformed; want at least one, and none malformed", n, unexpected.Load())
 	}
 	seedUserAndCategory(t, front.URL)
 	for at, want := range map[string]int{users.url + "/api/v1/categories": 404, actsService.url + "/api/v1/users": 404, users.url + "/api/v1/_health": 200, actsService.url + "/api/v1/_health": 200} {
@@ -72,14 +73,14 @@ func TestSeparateUsersService(t *testing.T) {
 	bob.expect(t, "GET", "/api/v1/feed", "", "", 200, `"voted":false`)
 	bob.expect(t, "PUT", "/api/v1/feed/2/vote", "", "http://acts.example", 503, "users service")
 	if status, response, _ := doRequest(t, front.URL, "DELETE", "/api/v1/acts/2", ""); status != 200 {
-		t.Errorf("%d %s", status, response)
+		t.Errorf("unexpected response: %d %s", status, response)
 	}
 	status, response, header := doRequest(t, front.URL, "POST", "/api/v1/acts", actJSON(1, nil))
 	if status != 503 || header.Get("Retry-After") == "" || !strings.Contains(response, "users service") || strings.Contains(response, "127.0.0.1") {
-		t.Errorf("users gone: %d %s, %v", status, response, header)
+		t.Errorf("users service down: %d %s, %v; want 503 without its address", status, response, header)
 	}
 	if left := listPhotoFiles(t, dir); len(left) > 0 {
-		t.Errorf("photos of refused uploads: %v", left)
+		t.Errorf("rejected uploads left photos: %v", left)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }

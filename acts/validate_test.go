@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestUnambiguousInputIsAccepted: what can only mean one thing is taken.
+// TestUnambiguousInputIsAccepted covers byte order marks, and IDs that are sent as strings or with
+// ".0".
 func TestUnambiguousInputIsAccepted(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	seedUserAndCategory(t, url)
@@ -29,14 +30,13 @@ func TestUnambiguousInputIsAccepted(t *testing.T) {
 	}
 }
 
-// TestStrictModeExplainsUnsupportedFiles each have a sentence of their own where only images are taken.
 func TestStrictModeExplainsUnsupportedFiles(t *testing.T) {
 	url := startServer(t, newTestService(t, Config{Data: t.TempDir(), Strict: true})).URL
 	seedUserAndCategory(t, url)
 	photo := string(orientedJPEG(t, 40, 30, 1))
 	for file, wantText := range map[string]string{
-		"": "is empty", "\x00\x00\x00\x18ftypheic\x00\x00\x00\x00": "Most Compatible", "\x00\x00\x00\x18ftypmif1": "Most Compatible", "\x00\x00\x00\x18ftypavif": "AVIF", "\x00\x00\x00\x14ftypqt  ": "a film", "%PDF-1.7": "a PDF",
-		"II*\x00\x08\x00": "a TIFF", "MM\x00*\x00": "a TIFF", "hello": "is no image", photo[:12]: "damaged", photo[:len(photo)-20]: "damaged",
+		"": "is empty", "\x00\x00\x00\x18ftypheic\x00\x00\x00\x00": "Most Compatible", "\x00\x00\x00\x18ftypmif1": "Most Compatible", "\x00\x00\x00\x18ftypavif": "AVIF", "\x00\x00\x00\x14ftypqt  ": "a video", "%PDF-1.7": "a PDF",
+		"II*\x00\x08\x00": "a TIFF", "MM\x00*\x00": "a TIFF", "hello": "is not an image", photo[:12]: "damaged", photo[:len(photo)-20]: "damaged",
 		strings.Replace(photo, "\xff\xc0", "\xff\xc9", 1): "arithmetic coding",
 	} {
 		status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(file))}))

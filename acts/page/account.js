@@ -1,59 +1,59 @@
-// Who one is to the service: the browser keeps the session, and gives it to no script.
+// The signed-in user and the account dialog. The session is in a cookie that scripts cannot read.
 import * as api from "./api.js";
 import { sha1 } from "./sha1.js";
-import { $, confirm, open, say } from "./ui.js";
-import { toPerson } from "./address.js";
+import { $, confirm, open, showToast } from "./ui.js";
+import { userURL } from "./address.js";
 
-export const me = { name: "", accounts: false }; // accounts: only owners may change what is theirs
+export const me = { name: "", accounts: false }; // accounts: only owners may change their data
 
-let changed = () => {};
-let then = null; // what one wanted to do before one had a name
+let notifyChange = () => {};
+let pendingAction = null; // the action to resume after signing in
 
-// The name that was used here last is no proof, but it saves typing it.
-const last = {
+// The last username that was used in this browser, to prefill the form.
+const lastUser = {
   get name() { try { return localStorage.getItem("acts.user") ?? ""; } catch { return ""; } },
-  set name(v) { try { localStorage.setItem("acts.user", v); } catch { /* it is typed, then */ } },
+  set name(v) { try { localStorage.setItem("acts.user", v); } catch { /* the user will have to type it */ } },
 };
-let isNew = last.name === ""; // who comes has no name yet
+let signingUp = lastUser.name === ""; // a first-time visitor has no account yet
 
-const whyAccount = "Your username appears next to the photos you share.";
+const accountHint = "Your username appears next to the photos you share.";
 const minPassword = 8; // characters; only the page can check this, because the API gets a hash
 
-export function onAccount(f) { changed = f; }
+export function onAccountChange(f) { notifyChange = f; }
 
-let asked; // the question who one is; none while nobody could tell
+let sessionPromise; // reset after a failure, so that the next call retries
 
-// learn asks the service who one is, unless that is known.
-export const learn = () => asked ??= api.session().then((s) => { me.name = s.username ?? ""; me.accounts = s.accounts; }, () => { asked = undefined; }).then(() => { draw(); changed(); });
+// loadSession fetches the current session, unless it is already known.
+export const loadSession = () => sessionPromise ??= api.session().then((s) => { me.name = s.username ?? ""; me.accounts = s.accounts; }, () => { sessionPromise = undefined; }).then(() => { draw(); notifyChange(); });
 
 function draw() {
-  const sign = isNew ? "Sign up" : "Sign in";
+  const signLabel = signingUp ? "Sign up" : "Sign in";
   $("account-open").textContent = me.name || "Sign in";
   if (me.name && document.activeElement === $("account-new")) $("account-open").focus();
   $("account-new").hidden = me.name !== "";
   $("account-open").setAttribute("aria-label", me.name ? `Account: ${me.name}` : "Sign in");
-  $("account-title").textContent = me.name ? "Account" : sign;
+  $("account-title").textContent = me.name ? "Account" : signLabel;
   $("signing").hidden = me.name !== "";
   $("signed").hidden = me.name === "";
   $("me").textContent = me.name;
-  $("account-acts").href = toPerson(me.name);
-  $("account-send").textContent = sign;
-  $("account-switch").textContent = isNew ? "I already have an account" : "Create an account";
-  $("password").autocomplete = isNew ? "new-password" : "current-password";
+  $("account-acts").href = userURL(me.name);
+  $("account-send").textContent = signLabel;
+  $("account-switch").textContent = signingUp ? "I already have an account" : "Create an account";
+  $("password").autocomplete = signingUp ? "new-password" : "current-password";
 }
 
-function openAccount(why) {
-  $("account-why").textContent = why;
+function openAccount(hint) {
+  $("account-why").textContent = hint;
   $("account-error").textContent = $("signed-error").textContent = "";
-  $("username").value ||= last.name;
+  $("username").value ||= lastUser.name;
   draw();
   open($("account"));
 }
 
-// needName does something in one's name; who has none yet, or whose session has ended, gives
-// it first. Whether it was done is what it returns.
-export async function needName(why, action) {
-  await learn();
+// requireSignIn runs an action as the signed-in user and returns its result. If the user is not
+// signed in or the session has expired, it opens the account dialog and runs the action afterwards.
+export async function requireSignIn(hint, action) {
+  await loadSession();
   if (me.name) {
     try {
       return await action();
@@ -62,27 +62,27 @@ export async function needName(why, action) {
       me.name = "";
     }
   }
-  then = action;
-  openAccount(why);
+  pendingAction = action;
+  openAccount(hint);
 }
 
-async function iAm(name) {
+async function setUser(name) {
   me.name = name;
-  if (name) last.name = name;
-  isNew = false;
+  if (name) lastUser.name = name;
+  signingUp = false;
   $("password").value = "";
-  const action = then;
-  then = null;
+  const action = pendingAction;
+  pendingAction = null;
   $("account").close();
   draw();
-  if (action) await needName("Please sign in again.", action);
-  changed(true);
+  if (action) await requireSignIn("Please sign in again.", action);
+  notifyChange(true);
 }
 
-function explain(e, name) {
-  if (api.nameTaken(e)) return `The name ${name} is taken. If it’s yours, sign in instead.`;
+function errorText(e, name) {
+  if (api.isUsernameTaken(e)) return `The name ${name} is taken. If it’s yours, sign in instead.`;
   if (e.status === 403) return "Incorrect username or password.";
-  if (e.status === 429) return `Too many attempts. Please wait ${e.after > 90 ? `${Math.ceil(e.after / 60)} minutes` : "a minute"}.`;
+  if (e.status === 429) return `Too many attempts. Please wait ${e.retryAfter > 90 ? `${Math.ceil(e.retryAfter / 60)} minutes` : "a minute"}.`;
   return e.message;
 }
 
@@ -96,37 +96,37 @@ $("account-form").addEventListener("submit", async (e) => {
     $(name ? "password" : "username").focus();
     return;
   }
-  if (isNew && [...password].length < minPassword) {
+  if (signingUp && [...password].length < minPassword) {
     $("account-error").textContent = `Choose a password with at least ${minPassword} characters.`;
     $("password").focus();
     return;
   }
   $("account-send").disabled = true;
   try {
-    // A sign-up whose answer was lost has made the user, but no session here.
-    if (!isNew || await api.addUser(name, sha1(password)) === null) await api.signIn(name, sha1(password));
-    say(isNew ? `Welcome, ${name}.` : `Welcome back, ${name}.`);
+    // If the response to a sign-up was lost, the user exists but this browser has no session.
+    if (!signingUp || await api.addUser(name, sha1(password)) === null) await api.signIn(name, sha1(password));
+    showToast(signingUp ? `Welcome, ${name}.` : `Welcome back, ${name}.`);
     $("account-send").disabled = false;
-    await iAm(name);
+    await setUser(name);
   } catch (err) {
-    $("account-error").textContent = explain(err, name);
+    $("account-error").textContent = errorText(err, name);
   } finally {
     $("account-send").disabled = false;
   }
 });
 
-$("account").addEventListener("close", () => { if (!$("account").open) then = null; });
-$("account-switch").addEventListener("click", () => { isNew = !isNew; $("account-error").textContent = ""; draw(); $("username").focus(); });
-$("account-open").addEventListener("click", () => { isNew = false; openAccount(whyAccount); });
-$("account-new").addEventListener("click", () => { isNew = true; openAccount(whyAccount); });
+$("account").addEventListener("close", () => { if (!$("account").open) pendingAction = null; });
+$("account-switch").addEventListener("click", () => { signingUp = !signingUp; $("account-error").textContent = ""; draw(); $("username").focus(); });
+$("account-open").addEventListener("click", () => { signingUp = false; openAccount(accountHint); });
+$("account-new").addEventListener("click", () => { signingUp = true; openAccount(accountHint); });
 $("account-acts").addEventListener("click", () => $("account").close());
-$("account-forget").addEventListener("click", () => signOut("You’ve been signed out."));
+$("account-sign-out").addEventListener("click", () => signOut("You’ve been signed out."));
 
 async function signOut(text) {
   try {
     await api.signOut();
-    await iAm("");
-    say(text);
+    await setUser("");
+    showToast(text);
   } catch (err) {
     $("signed-error").textContent = err.message;
   }
@@ -137,7 +137,7 @@ $("account-remove").addEventListener("click", async () => {
   try {
     await api.removeUser(me.name);
   } catch (err) {
-    if (!api.isGone(err)) {
+    if (!api.isNotFound(err)) {
       $("signed-error").textContent = err.message;
       return;
     }

@@ -1,42 +1,44 @@
-// What the address names: a list of acts, and perhaps one act over it. "Back" works as on
-// any page, and each address can be sent to somebody.
-let arrive = () => {};
+// Client-side routing. A URL identifies a list of acts, and optionally one act that is shown over
+// it. Back works as on any page, and every URL can be shared.
+let notifyNavigation = () => {};
 
-const text = (part) => { try { return decodeURIComponent(part); } catch { return part; } };
+const decode = (part) => { try { return decodeURIComponent(part); } catch { return part; } };
 
-export const toCategory = (name) => `/#/c/${encodeURIComponent(name)}`;
-export const toPerson = (name) => `/#/u/${encodeURIComponent(name)}`;
-export const toAct = (id) => `/acts/${id}`;
+export const categoryURL = (name) => `/#/c/${encodeURIComponent(name)}`;
+export const userURL = (name) => `/#/u/${encodeURIComponent(name)}`;
+export const actURL = (id) => `/acts/${id}`;
 
-// here is {category | user, act}. Below an act stays the list that it was chosen from.
-export function here() {
+// currentRoute returns {category | user, act}. The list that an act was opened from stays behind
+// it.
+export function currentRoute() {
   const act = /^\/acts\/([^/]+)$/.exec(location.pathname)?.[1] ?? "";
   const [, kind, name] = /#\/([cu])\/(.+)$/.exec(act ? history.state?.below ?? "" : location.hash) ?? [];
-  const list = kind === "c" ? { category: text(name) } : kind === "u" ? { user: text(name) } : {};
+  const list = kind === "c" ? { category: decode(name) } : kind === "u" ? { user: decode(name) } : {};
   return { ...list, act };
 }
 
-// go shows what an address names, without loading the page again.
-export function go(href) {
-  const below = href.startsWith("/acts/") ? (here().act ? history.state?.below : location.pathname + location.hash) : undefined;
+// navigate goes to a URL without reloading the page.
+export function navigate(href) {
+  const below = href.startsWith("/acts/") ? (currentRoute().act ? history.state?.below : location.pathname + location.hash) : undefined;
   if (new URL(href, location).href !== location.href) history.pushState({ below }, "", href);
-  arrive(false);
+  notifyNavigation(false);
 }
 
-// leaveAct goes back to the list below, or to the newest where somebody came by a link.
+// leaveAct returns to the list behind the act, or to the newest acts if the user came by a link.
 export function leaveAct() {
-  if (!here().act) return;
+  if (!currentRoute().act) return;
   if (history.state?.below !== undefined) {
     history.back();
     return;
   }
   history.pushState({}, "", "/");
-  arrive(true);
+  notifyNavigation(true);
 }
 
-// onArrive is told of each new address, and whether it is one that was left before.
-export function onArrive(f) {
-  arrive = f;
+// onNavigate registers a callback for each navigation. Its argument is true when returning to an
+// earlier URL.
+export function onNavigate(f) {
+  notifyNavigation = f;
   history.scrollRestoration = "manual";
   addEventListener("popstate", () => f(true));
   document.addEventListener("click", (e) => {
@@ -45,6 +47,6 @@ export function onArrive(f) {
     const href = a.getAttribute("href");
     if (href !== "/" && !/^\/(#\/|acts\/)/.test(href)) return;
     e.preventDefault();
-    go(href);
+    navigate(href);
   });
 }

@@ -1,62 +1,63 @@
-// The categories, and how their names are shown.
+// The categories, and how their names are displayed.
 import { me } from "./account.js";
-import { toCategory } from "./address.js";
+import { categoryURL } from "./address.js";
 import * as api from "./api.js";
-import { $, confirm, make, say } from "./ui.js";
+import { $, confirm, createElement, showToast } from "./ui.js";
 
 let sizes = {}; // name → number of acts
 
 export const names = () => Object.keys(sizes).sort((a, b) => a.localeCompare(b, "en") || (a < b ? -1 : 1));
 export const size = (name) => (Object.hasOwn(sizes, name) ? sizes[name] : undefined);
 
-// fullest is the category that a photo belongs to most often.
-export const fullest = () => names().sort((a, b) => sizes[b] - sizes[a])[0];
+// largestCategory returns the category with the most photos.
+export const largestCategory = () => names().sort((a, b) => sizes[b] - sizes[a])[0];
 
-const plain = (name) => name.normalize("NFC").trim().replace(/\s+/g, " ");
+const normalize = (name) => name.normalize("NFC").trim().replace(/\s+/g, " ");
 
-// shownAs makes blanks visible where two names differ by nothing else.
-export function shownAs(name) {
-  if (plain(name) === "") return "␣".repeat(name.length);
-  if (names().filter((n) => plain(n) === plain(name)).length < 2) return name;
+// displayName makes whitespace visible if it is the only difference between two names.
+export function displayName(name) {
+  if (normalize(name) === "") return "␣".repeat(name.length);
+  if (names().filter((n) => normalize(n) === normalize(name)).length < 2) return name;
   return name.replace(/^\s+|\s+$|\s{2,}|[^\S ]/g, (blanks) => "␣".repeat(blanks.length));
 }
 
-// meant is the category that a typed name stands for: one that differs by a blank or a capital
-// is the one that is there.
-export function meant(typed) {
-  const same = (n) => plain(n).toLowerCase() === plain(typed).toLowerCase();
+// resolveCategory returns the existing category that a typed name matches, ignoring whitespace and
+// case, or else the typed name.
+export function resolveCategory(typed) {
+  const same = (n) => normalize(n).toLowerCase() === normalize(typed).toLowerCase();
   return names().includes(typed) ? typed : names().find(same) ?? typed;
 }
 
 export async function loadCategories() { sizes = await api.categories(); }
 
-// drawCategories links to each; current is the one that is shown, "" for the newest of all.
+// drawCategories draws the category links. current is the selected category, or "" for the newest
+// acts.
 export function drawCategories(current) {
   const focused = $("categories").contains(document.activeElement) ? document.activeElement.getAttribute("href") : undefined;
-  const link = (href, name, is) => make("li", {}, make("a", { href, "aria-current": is ? "page" : null, class: "words-short", dir: "auto" }, name));
-  $("categories").replaceChildren(link("/", "Newest", current === ""), ...names().map((n) => link(toCategory(n), shownAs(n), n === current)));
+  const link = (href, name, isCurrent) => createElement("li", {}, createElement("a", { href, "aria-current": isCurrent ? "page" : null, class: "truncate", dir: "auto" }, name));
+  $("categories").replaceChildren(link("/", "Newest", current === ""), ...names().map((n) => link(categoryURL(n), displayName(n), n === current)));
   const links = [...$("categories").querySelectorAll("a")];
   links.find((a) => a.getAttribute("href") === focused)?.focus();
   const now = links.find((a) => a.hasAttribute("aria-current"));
   if (now) $("categories").scrollLeft = now.offsetLeft - ($("categories").clientWidth - now.offsetWidth) / 2;
 }
 
-// mayRemove a category: anybody with a name, or where acts belong to their owners, who has
-// all that are in it.
+// mayRemove reports whether the user may delete a category. Any signed-in user may, but with
+// accounts only one who owns all its acts.
 export const mayRemove = (acts, complete) => me.name !== "" && (!me.accounts || (complete && acts.every((a) => a.username === me.name)));
 
-// removeCategory asks, and says whether it is gone.
+// removeCategory asks for confirmation, deletes the category, and returns whether it is gone.
 export async function removeCategory(name) {
   const n = size(name) ?? 0;
-  const too = n === 0 ? "This category is empty." : `${n === 1 ? "The photo" : `All ${n} photos`} in it will be deleted too.`;
-  if (!await confirm(`Delete “${name}”?`, `${too} This can’t be undone.`, "Delete")) return false;
+  const consequence = n === 0 ? "This category is empty." : `${n === 1 ? "The photo" : `All ${n} photos`} in it will be deleted too.`;
+  if (!await confirm(`Delete “${name}”?`, `${consequence} This can’t be undone.`, "Delete")) return false;
   try {
     await api.removeCategory(name);
-    say(`Deleted “${name}”.`);
+    showToast(`Deleted “${name}”.`);
     return true;
   } catch (err) {
-    if (api.isGone(err)) return true;
-    say(`Couldn’t delete the category. ${err.message}`);
+    if (api.isNotFound(err)) return true;
+    showToast(`Couldn’t delete the category. ${err.message}`);
     return false;
   }
 }

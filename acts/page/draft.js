@@ -1,17 +1,17 @@
-// What is being shared survives a reload, in this tab alone. Where a browser stores nothing,
-// or no more, it lasts as long as the page.
-const kept = {};
+// The draft of a post, which survives a reload of this tab. If storage is unavailable or full, it
+// lasts only as long as the page.
+const fallback = {};
 
 function get(key) {
-  try { return sessionStorage.getItem(`acts.${key}`) ?? kept[key] ?? ""; } catch { return kept[key] ?? ""; }
+  try { return sessionStorage.getItem(`acts.${key}`) ?? fallback[key] ?? ""; } catch { return fallback[key] ?? ""; }
 }
 
 function set(key, value) {
-  kept[key] = value;
+  fallback[key] = value;
   try {
     sessionStorage.removeItem(`acts.${key}`);
     if (value) sessionStorage.setItem(`acts.${key}`, value);
-  } catch { /* kept */ }
+  } catch { /* the fallback has it */ }
 }
 
 export const draft = {};

@@ -1,112 +1,112 @@
-// The list of acts, newest first: of all, of a category or of a person.
-import { find, know, voteButton, words } from "./acts.js";
-import { toAct, toPerson } from "./address.js";
+// The list of acts, newest first: all of them, or those of one category or user.
+import { altText, cacheAct, cachedAct, voteButton } from "./acts.js";
+import { actURL, userURL } from "./address.js";
 import * as api from "./api.js";
-import { when } from "./time.js";
-import { $, make, say } from "./ui.js";
+import { describeTime } from "./time.js";
+import { $, createElement, showToast } from "./ui.js";
 
-const patience = 2000; // ms, that a list waits for the shapes of its first photos
-const first = 6; // photos that may be on the first screen
-const again = 10000; // ms, until a list that could not be had is asked for by itself
-const kept = new Map(); // lists that were left, by their key: "Back" finds them as they were
-const keep = 8;
+const imageWait = 2000; // ms that a list waits for the dimensions of its first photos
+const eagerCount = 6; // photos that may be visible without scrolling
+const retryInterval = 10000; // ms until a list that failed to load is retried
+const savedLists = new Map(); // previously shown lists by key, so that Back can restore them
+const maxSavedLists = 8;
 
 let list = {}; // category or user
-let next; // cursor of what is older
-let run = 0; // a load that was overtaken stops
-let whole = false; // the list has come, as far as it was asked for
+let next; // cursor of the next page
+let currentLoad = 0; // incremented for each load, so that superseded loads stop
+let loaded = false; // the requested pages have loaded
 let timer;
 
 const key = (l) => JSON.stringify([l.category, l.user]);
 export const current = () => list;
-export const isShown = (l) => run > 0 && key(l) === key(list);
-export const items = () => [...$("acts").querySelectorAll("[data-act]")].map((e) => find(e.dataset.act)).filter(Boolean);
-export const complete = () => whole && next === undefined;
+export const isShown = (l) => currentLoad > 0 && key(l) === key(list);
+export const items = () => [...$("acts").querySelectorAll("[data-act]")].map((e) => cachedAct(e.dataset.act)).filter(Boolean);
+export const complete = () => loaded && next === undefined;
 
-const ghosts = () => Array.from({ length: 6 }, () => make("li", { class: "card ghost", "aria-hidden": "true" }, make("div", { class: "shot" })));
+const skeletonCards = () => Array.from({ length: 6 }, () => createElement("li", { class: "card skeleton", "aria-hidden": "true" }, createElement("div", { class: "shot" })));
 
-// leave remembers the list that is shown, and where one stands in it.
-function leave() {
+// saveList saves the current list and its scroll position.
+function saveList() {
   clearTimeout(timer);
-  if (!whole) return;
-  kept.delete(key(list));
-  kept.set(key(list), { cards: [...$("acts").children], next, y: scrollY });
-  if (kept.size > keep) kept.delete(kept.keys().next().value);
+  if (!loaded) return;
+  savedLists.delete(key(list));
+  savedLists.set(key(list), { cards: [...$("acts").children], next, y: scrollY });
+  if (savedLists.size > maxSavedLists) savedLists.delete(savedLists.keys().next().value);
 }
 
-// forget what was left: somebody else looks now, or something is gone.
-export const forget = () => kept.clear();
+// clearSavedLists is called when the user changes, or when something is added or deleted.
+export const clearSavedLists = () => savedLists.clear();
 
-function empty({ title, text, label, act, picture = false }) {
+function showEmpty({ title, text, label, act, picture = false }) {
   $("acts").replaceChildren();
   $("acts").setAttribute("aria-busy", "false");
   $("empty-title").textContent = title;
   $("empty-text").textContent = text;
-  $("empty-do").textContent = label;
-  $("empty-do").onclick = act;
+  $("empty-action").textContent = label;
+  $("empty-action").onclick = act;
   $("empty-picture").hidden = !picture;
   $("empty").hidden = false;
   $("more").hidden = true;
 }
 
-async function sayNothing(nothing) {
-  const mine = run;
-  const what = await nothing();
-  if (mine === run) empty(what);
+async function showEmptyState(emptyState) {
+  const loadId = currentLoad;
+  const what = await emptyState();
+  if (loadId === currentLoad) showEmpty(what);
 }
 
-// show lists the acts of a category, of a person or of all. nothing says what stands there
-// when there are none; gone, when there is no such category or person.
-export async function show(l, { back = false, nothing, gone, drawn }) {
-  if (run > 0) leave();
-  const mine = ++run;
+// show lists the acts of a category, of a user or of everyone. emptyState describes what to show if
+// there are none, and notFoundState what to show if the category or user does not exist.
+export async function show(l, { back = false, emptyState, notFoundState, onDrawn }) {
+  if (currentLoad > 0) saveList();
+  const loadId = ++currentLoad;
   list = l;
   next = undefined;
-  whole = false;
+  loaded = false;
   $("empty").hidden = $("more").hidden = true;
-  const old = back && kept.get(key(l));
+  const old = back && savedLists.get(key(l));
   if (old) {
     next = old.next;
-    whole = true;
+    loaded = true;
     $("acts").setAttribute("aria-busy", "false");
     $("acts").replaceChildren(...old.cards);
     $("more").hidden = next === undefined;
-    if (old.cards.length === 0) sayNothing(nothing);
-    drawn(); // its height counts
+    if (old.cards.length === 0) showEmptyState(emptyState);
+    onDrawn(); // affects the page height, so do it before scrolling
     scrollTo(0, old.y);
     return;
   }
   $("acts").setAttribute("aria-busy", "true");
-  $("acts").replaceChildren(...ghosts());
+  $("acts").replaceChildren(...skeletonCards());
   scrollTo(0, 0);
   try {
-    await load(mine);
-    if (mine === run && $("acts").children.length === 0) await sayNothing(nothing);
+    await load(loadId);
+    if (loadId === currentLoad && $("acts").children.length === 0) await showEmptyState(emptyState);
   } catch (e) {
-    if (mine !== run) return;
-    const retry = () => { if (mine === run) show(l, { nothing, gone, drawn }); };
-    if (e instanceof api.Refused) {
-      empty(gone(e));
+    if (loadId !== currentLoad) return;
+    const retry = () => { if (loadId === currentLoad) show(l, { emptyState, notFoundState, onDrawn }); };
+    if (e instanceof api.RequestError) {
+      showEmpty(notFoundState(e));
     } else {
-      empty({ title: "Couldn’t load the photos", text: `${e.why ?? e.message} We’ll keep trying.`, label: "Try again", act: retry });
-      timer = setTimeout(retry, again);
+      showEmpty({ title: "Couldn’t load the photos", text: `${e.reason ?? e.message} We’ll keep trying.`, label: "Try again", act: retry });
+      timer = setTimeout(retry, retryInterval);
     }
   }
-  if (mine === run) drawn();
+  if (loadId === currentLoad) onDrawn();
 }
 
-async function load(mine) {
-  const answer = await api.feed(list, next);
-  const have = new Set(next === undefined ? [] : [...$("acts").children].map((e) => e.dataset.act));
-  const cards = answer.acts.filter((a) => !have.has(a.actId)).map((a, i) => card(know(a), next === undefined && i < first));
+async function load(loadId) {
+  const response = await api.feed(list, next);
+  const listedIds = new Set(next === undefined ? [] : [...$("acts").children].map((e) => e.dataset.act));
+  const cards = response.acts.filter((a) => !listedIds.has(a.actId)).map((a, i) => createCard(cacheAct(a), next === undefined && i < eagerCount));
   if (next === undefined) {
-    await shaped(cards.slice(0, first));
-    if (mine !== run) return;
+    await waitForImages(cards.slice(0, eagerCount));
+    if (loadId !== currentLoad) return;
     $("acts").replaceChildren();
   }
-  if (mine !== run) return;
-  next = answer.next;
-  whole = true;
+  if (loadId !== currentLoad) return;
+  next = response.next;
+  loaded = true;
   $("acts").append(...cards);
   $("acts").setAttribute("aria-busy", "false");
   $("more").hidden = next === undefined;
@@ -116,17 +116,18 @@ $("more").addEventListener("click", async () => {
   $("more").disabled = true;
   const last = $("acts").lastElementChild;
   try {
-    await load(run);
+    await load(currentLoad);
     last?.nextElementSibling?.querySelector("a")?.focus({ preventScroll: true });
   } catch (e) {
-    say(e.message);
+    showToast(e.message);
   } finally {
     $("more").disabled = false;
   }
 });
 
-// patient asks again for a picture that did not come: the next container may have it.
-export function patient(img, giveUp) {
+// retryImage retries an image that failed to load, because the next container may be able to serve
+// it.
+export function retryImage(img, giveUp) {
   let n = 0;
   img.addEventListener("load", () => { n = 0; });
   img.addEventListener("error", () => {
@@ -136,66 +137,67 @@ export function patient(img, giveUp) {
   });
 }
 
-// shaped waits until photos have come far enough to be shown in their own shape.
-function shaped(cards) {
-  const come = cards.map((c) => new Promise((done) => {
+// waitForImages waits until the photos have loaded, so that cards can be shown in the right aspect
+// ratio.
+function waitForImages(cards) {
+  const loads = cards.map((c) => new Promise((done) => {
     const img = c.querySelector("img");
     for (const kind of ["load", "error"]) img.addEventListener(kind, done, { once: true });
   }));
-  return Promise.race([Promise.all(come), new Promise((done) => setTimeout(done, patience))]);
+  return Promise.race([Promise.all(loads), new Promise((done) => setTimeout(done, imageWait))]);
 }
 
-// fit gives the frame the photo's shape, unless that is on the screen already: nothing moves
-// under the eyes of who reads.
-function fit(frame, img) {
+// fitFrame gives the frame the photo's aspect ratio, unless it is already on screen, so that the
+// layout does not shift while the user reads.
+function fitFrame(frame, img) {
   const box = frame.getBoundingClientRect();
   if (frame.isConnected && box.bottom > 0 && box.top < innerHeight) return;
   const ratio = Math.min(2, Math.max(0.66, img.naturalWidth / img.naturalHeight));
   frame.parentElement.style.setProperty("--ratio", ratio.toFixed(3));
 }
 
-// card of an act; its photo is asked for now, or when somebody comes near.
-function card(a, now) {
-  const t = when(a.timestamp);
-  const img = make("img", { alt: words(a), loading: now ? "eager" : "lazy" });
-  const frame = make("a", { class: "shot", href: toAct(a.actId) }, img);
-  patient(img, () => img.replaceWith(make("span", { class: "none" }, "Photo unavailable")));
-  img.addEventListener("load", () => fit(frame, img));
+// createCard creates the card of an act. Unless eager is set, its photo is loaded lazily.
+function createCard(a, eager) {
+  const t = describeTime(a.timestamp);
+  const img = createElement("img", { alt: altText(a), loading: eager ? "eager" : "lazy" });
+  const frame = createElement("a", { class: "shot", href: actURL(a.actId) }, img);
+  retryImage(img, () => img.replaceWith(createElement("span", { class: "none" }, "Photo unavailable")));
+  img.addEventListener("load", () => fitFrame(frame, img));
   img.srcset = `${api.image(a.actId, 640)} 1x, ${api.image(a.actId, 1280)} 2x`; // 1280 also fills a phone at 3x
   img.src = api.image(a.actId, 640);
-  return make("li", { class: "card", "data-act": a.actId },
+  return createElement("li", { class: "card", "data-act": a.actId },
     frame,
-    make("div", { class: "under" },
-      make("div", { class: "words" },
-        make("p", { class: "caption", dir: "auto", "data-caption": a.actId }, a.caption),
-        make("p", { class: "meta" }, make("a", { href: toPerson(a.username), dir: "auto" }, a.username), " · ", make("time", { datetime: t.iso, title: t.exact }, t.words))),
+    createElement("div", { class: "card-footer" },
+      createElement("div", { class: "card-text" },
+        createElement("p", { class: "caption", dir: "auto", "data-caption": a.actId }, a.caption),
+        createElement("p", { class: "meta" }, createElement("a", { href: userURL(a.username), dir: "auto" }, a.username), " · ", createElement("time", { datetime: t.iso, title: t.exact }, t.relative))),
       voteButton(a)));
 }
 
-// added puts one's own new act in front, where it belongs to what is shown.
-export async function added(a) {
-  if (!whole || (list.category ?? a.categoryName) !== a.categoryName || (list.user ?? a.username) !== a.username) return false;
-  const mine = run;
-  const c = card(know({ ...a, actId: String(a.actId), upvotes: 0, voted: false }), true);
-  await shaped([c]);
-  if (mine !== run) return true;
+// prependAct adds the user's new act to the top of the list, if it belongs there.
+export async function prependAct(a) {
+  if (!loaded || (list.category ?? a.categoryName) !== a.categoryName || (list.user ?? a.username) !== a.username) return false;
+  const loadId = currentLoad;
+  const c = createCard(cacheAct({ ...a, actId: String(a.actId), upvotes: 0, voted: false }), true);
+  await waitForImages([c]);
+  if (loadId !== currentLoad) return true;
   $("empty").hidden = true;
   $("acts").prepend(c);
   scrollTo(0, 0);
   return true;
 }
 
-// removed takes an act out of the list.
-export function removed(id, nothing) {
+// dropAct removes an act from the list.
+export function dropAct(id, emptyState) {
   $("acts").querySelector(`[data-act="${id}"]`)?.remove();
-  if (complete() && $("acts").children.length === 0) sayNothing(nothing);
+  if (complete() && $("acts").children.length === 0) showEmptyState(emptyState);
 }
 
-// refresh asks what the acts that are listed are to who has just signed in or out.
+// refresh reloads the vote state of the listed acts after the user has signed in or out.
 export async function refresh() {
-  forget();
-  for (const a of items()) know({ actId: a.actId, voted: false });
+  clearSavedLists();
+  for (const a of items()) cacheAct({ actId: a.actId, voted: false });
   try {
-    for (const a of (await api.feed(list, undefined, 100)).acts) if (find(a.actId)) know(a);
-  } catch { /* the next look will tell */ }
+    for (const a of (await api.feed(list, undefined, 100)).acts) if (cachedAct(a.actId)) cacheAct(a);
+  } catch { /* the next load will correct it */ }
 }

@@ -1,9 +1,9 @@
-// Reading a file that somebody has chosen: a picture becomes a JPEG that is small enough to
-// send, anything else an error that says what it is and what helps.
+// Reads a file that the user has chosen. An image is converted to a JPEG that is small enough to
+// upload. Any other file causes an error that says what it is and what to do.
 const longestSide = 1600; // pixels
 const quality = 0.85;
 
-const sentences = {
+const errorMessages = {
   empty: "This file is empty. If the photo is stored in the cloud, download it first and try again.",
   pdf: "This is a PDF, not a photo. Take a screenshot of the page and use that instead.",
   tiff: "This is a TIFF, which browsers can’t display. Save it as a JPEG and try again.",
@@ -14,21 +14,22 @@ const sentences = {
   gone: "This file can’t be opened. It may have been moved, so try choosing it again.",
 };
 
-// kindOf a file, by its first bytes: names and types lie.
-function kindOf(bytes) {
-  const head = String.fromCharCode(...bytes.subarray(0, 16));
-  if (head === "") return "empty";
-  if (head.startsWith("%PDF")) return "pdf";
-  if (/^(II\*\0|MM\0\*|II\+\0|MM\0\+)/.test(head)) return "tiff";
-  if (/^....ftyp(hei|hev|mif1|msf1)/s.test(head)) return "heic";
-  if (/^....ftypavi/s.test(head)) return "damaged"; // AVIF
-  if (/^(....ftyp|\x1a\x45\xdf\xa3|RIFF....AVI )/s.test(head)) return "video";
-  if (/^(\xff\xd8\xff|\x89PNG|GIF8|RIFF....WEBP|BM)/s.test(head)) return "damaged";
+// detectKind identifies a file by its first bytes, because names and MIME types are unreliable.
+function detectKind(bytes) {
+  const header = String.fromCharCode(...bytes.subarray(0, 16));
+  if (header === "") return "empty";
+  if (header.startsWith("%PDF")) return "pdf";
+  if (/^(II\*\0|MM\0\*|II\+\0|MM\0\+)/.test(header)) return "tiff";
+  if (/^....ftyp(hei|hev|mif1|msf1)/s.test(header)) return "heic";
+  if (/^....ftypavi/s.test(header)) return "damaged"; // AVIF
+  if (/^(....ftyp|\x1a\x45\xdf\xa3|RIFF....AVI )/s.test(header)) return "video";
+  if (/^(\xff\xd8\xff|\x89PNG|GIF8|RIFF....WEBP|BM)/s.test(header)) return "damaged";
   return "other";
 }
 
-// cutOff: browsers show the upper part of such a JPEG (ITU T.81, annex B) or PNG, and grey below.
-function cutOff(b) {
+// isTruncated detects an incomplete JPEG (ITU T.81, annex B) or PNG, which browsers would decode
+// with a grey lower part.
+function isTruncated(b) {
   if (b[0] === 0x89) return !String.fromCharCode(...b.subarray(-4096)).includes("IEND");
   if (b[0] !== 0xff) return false;
   let at = 2;
@@ -37,7 +38,7 @@ function cutOff(b) {
   return true;
 }
 
-// decode also by an img, with which Safari reads more kinds.
+// decode falls back to an img element, through which Safari supports more formats.
 async function decode(file) {
   try {
     return await createImageBitmap(file, { imageOrientation: "from-image" });
@@ -61,25 +62,25 @@ function draw(picture) {
   canvas.height = Math.max(1, Math.round(height * scale));
   const c = canvas.getContext("2d");
   c.imageSmoothingQuality = "high";
-  c.fillStyle = "#fff"; // JPEG has no holes
+  c.fillStyle = "#fff"; // JPEG has no transparency
   c.fillRect(0, 0, canvas.width, canvas.height);
   c.drawImage(picture, 0, 0, canvas.width, canvas.height);
   return canvas.toDataURL("image/jpeg", quality);
 }
 
-// read returns the photo as a data URL. An error's message is for people.
+// read returns the photo as a data URL. Error messages are suitable for users.
 export async function read(file) {
   let bytes;
   try {
     bytes = new Uint8Array(await file.arrayBuffer());
   } catch {
-    throw new Error(sentences.gone);
+    throw new Error(errorMessages.gone);
   }
-  const kind = kindOf(bytes);
-  if (kind === "damaged" && cutOff(bytes)) throw new Error(sentences.damaged);
+  const kind = detectKind(bytes);
+  if (kind === "damaged" && isTruncated(bytes)) throw new Error(errorMessages.damaged);
   try {
     const url = draw(await decode(file));
-    if (url.length > 100) return url; // "data:," where there was no memory for it
-  } catch { /* it is none, or none that can be read here */ }
-  throw new Error(sentences[kind]);
+    if (url.length > 100) return url; // the URL is "data:," if the browser ran out of memory
+  } catch { /* not an image that this browser can decode */ }
+  throw new Error(errorMessages[kind]);
 }

@@ -1,26 +1,26 @@
-// Sharing a photo from a file, a drop, the clipboard or the camera. What was written stays
-// until it is shared, or thrown away.
-import { needName, me } from "./account.js";
+// The dialog for sharing a photo from a file, drag and drop, the clipboard or the camera. The draft
+// is kept until it is shared or discarded.
+import { me, requireSignIn } from "./account.js";
 import * as api from "./api.js";
-import { meant, names, shownAs } from "./categories.js";
+import { displayName, names, resolveCategory } from "./categories.js";
 import { draft } from "./draft.js";
 import { read } from "./picture.js";
-import { stamp } from "./time.js";
-import { $, choose, open, say } from "./ui.js";
+import { formatTimestamp } from "./time.js";
+import { $, choose, open, showToast } from "./ui.js";
 
-let coming = null; // the promise of the photo that was chosen last, until it has been read
+let pendingRead = null; // promise for the most recently chosen photo, until it has been read
 let sending = false;
-let sent = () => {};
+let notifySent = () => {};
 
-export function onSent(f) { sent = f; }
+export function onSent(f) { notifySent = f; }
 
-// openPost goes on with what was begun.
+// openPost opens the dialog with the current draft.
 export function openPost(category) {
   fillCategories(draft.category || category);
   $("caption").value = draft.caption;
   drawPhoto();
   draft.open = "yes";
-  addEventListener("beforeunload", hold);
+  addEventListener("beforeunload", warnBeforeUnload);
   open($("post"));
 }
 
@@ -28,7 +28,7 @@ export const resume = () => { if (draft.open) openPost(); };
 
 function fillCategories(chosen) {
   const isNew = chosen && !names().includes(chosen);
-  $("category").replaceChildren(...names().map((c) => new Option(shownAs(c), c, false, c === chosen)), new Option("New category…", "", false, isNew));
+  $("category").replaceChildren(...names().map((c) => new Option(displayName(c), c, false, c === chosen)), new Option("New category…", "", false, isNew));
   $("category-new").value = isNew ? chosen : "";
   drawCategory();
 }
@@ -41,25 +41,26 @@ function drawCategory() {
 
 function drawPhoto() {
   const focused = $("drop").contains(document.activeElement);
-  $("preview").hidden = $("another").hidden = !draft.photo || coming !== null;
-  $("reading").hidden = coming === null;
-  $("choose").hidden = draft.photo !== "" || coming !== null;
+  $("preview").hidden = $("another").hidden = !draft.photo || pendingRead !== null;
+  $("reading").hidden = pendingRead === null;
+  $("choose").hidden = draft.photo !== "" || pendingRead !== null;
   if (draft.photo) $("preview").src = draft.photo;
   else $("preview").removeAttribute("src");
-  if (focused) $(coming ? "drop" : draft.photo ? "another" : "file").focus();
+  if (focused) $(pendingRead ? "drop" : draft.photo ? "another" : "file").focus();
 }
 
-// take reads a photo; the one before is gone, and one that comes meanwhile wins.
-export async function take(file) {
+// loadPhoto reads a photo and replaces the previous one. If another is chosen in the meantime, the
+// later one wins.
+export async function loadPhoto(file) {
   $("post-error").textContent = "";
   draft.photo = "";
-  const mine = coming = read(file);
+  const thisRead = pendingRead = read(file);
   drawPhoto();
   let photo = "";
   let error = "";
-  try { photo = await mine; } catch (e) { error = e.message; }
-  if (mine !== coming) return;
-  coming = null;
+  try { photo = await thisRead; } catch (e) { error = e.message; }
+  if (thisRead !== pendingRead) return;
+  pendingRead = null;
   draft.photo = photo;
   showError(error, "drop");
   drawPhoto();
@@ -76,7 +77,7 @@ function showError(text, below) {
 }
 
 function clear() {
-  coming = null;
+  pendingRead = null;
   draft.photo = draft.caption = draft.category = "";
   $("caption").value = $("file").value = $("camera").value = "";
   drawPhoto();
@@ -85,8 +86,8 @@ function clear() {
 for (const id of ["file", "camera"]) {
   $(id).addEventListener("change", (e) => {
     const [file] = e.target.files;
-    if (file) take(file);
-    e.target.value = ""; // the same one may be chosen again
+    if (file) loadPhoto(file);
+    e.target.value = ""; // allow choosing the same file again
   });
 }
 $("another").addEventListener("click", () => { draft.photo = ""; drawPhoto(); });
@@ -96,19 +97,20 @@ $("post-form").addEventListener("input", () => {
   draft.category = $("category").value || $("category-new").value.trim();
 });
 
-// Leaving. The browser asks where the page goes; what waits here is asked for by this page.
-const hold = (e) => { if (sending || coming || draft.photo || draft.caption.trim()) e.preventDefault(); };
+// With an unsent draft, the browser confirms leaving the page, and leave confirms closing the
+// dialog.
+const warnBeforeUnload = (e) => { if (sending || pendingRead || draft.photo || draft.caption.trim()) e.preventDefault(); };
 
 async function leave() {
-  if (!sending && (coming || draft.photo || draft.caption.trim())) {
-    const answer = await choose("Leave without sharing?", "You can save your photo and caption as a draft until you close this tab.", { no: "Keep editing", other: "Save draft", yes: "Discard" });
-    if (answer === "no") return;
-    if (answer === "yes") clear();
+  if (!sending && (pendingRead || draft.photo || draft.caption.trim())) {
+    const choice = await choose("Leave without sharing?", "You can save your photo and caption as a draft until you close this tab.", { no: "Keep editing", other: "Save draft", yes: "Discard" });
+    if (choice === "no") return;
+    if (choice === "yes") clear();
   }
   close();
 }
 
-// The dialog tells of its end only with the next frame. A reload before that would open it again.
+// The dialog fires its close event only with the next frame. A reload before that would reopen it.
 function close() {
   draft.open = "";
   $("post").close();
@@ -117,65 +119,63 @@ function close() {
 $("post").addEventListener("close", () => {
   if ($("post").open) return;
   draft.open = "";
-  if (!sending) removeEventListener("beforeunload", hold);
+  if (!sending) removeEventListener("beforeunload", warnBeforeUnload);
 });
 $("post").addEventListener("cancel", (e) => { if (e.target === $("post") && e.cancelable) { e.preventDefault(); leave(); } });
 addEventListener("popstate", close); // Back leaves the form too, and keeps the draft
 for (const b of $("post").querySelectorAll("[data-leave]")) b.addEventListener("click", leave);
 
-// Dropped anywhere a picture opens the dialog: beside it the browser would leave the page
-// for the file.
-const files = (e) => e.dataTransfer?.types.includes("Files");
-for (const kind of ["dragenter", "dragover"]) document.addEventListener(kind, (e) => { if (files(e)) { e.preventDefault(); $("drop").classList.add("over"); } });
+// Dropping a photo anywhere opens the dialog. Otherwise the browser would navigate to the file.
+const hasFiles = (e) => e.dataTransfer?.types.includes("Files");
+for (const kind of ["dragenter", "dragover"]) document.addEventListener(kind, (e) => { if (hasFiles(e)) { e.preventDefault(); $("drop").classList.add("over"); } });
 document.addEventListener("dragleave", (e) => { if (!e.relatedTarget) $("drop").classList.remove("over"); });
 document.addEventListener("drop", (e) => {
-  if (!files(e)) return;
+  if (!hasFiles(e)) return;
   e.preventDefault();
   $("drop").classList.remove("over");
-  bring(e.dataTransfer.files[0]);
+  acceptFile(e.dataTransfer.files[0]);
 });
 document.addEventListener("paste", (e) => {
   const [file] = e.clipboardData?.files ?? [];
   if (!file) return;
   e.preventDefault();
-  bring(file);
+  acceptFile(file);
 });
 
-function bring(file) {
+function acceptFile(file) {
   if (!file || sending) return;
   if (!$("post").open) $("post-open").click();
-  take(file);
+  loadPhoto(file);
 }
 
-function busy(is) {
-  sending = is;
-  $("sending").hidden = !is;
-  $("post-send").disabled = is;
-  $("post-form").setAttribute("aria-busy", is);
+function setBusy(busy) {
+  sending = busy;
+  $("sending").hidden = !busy;
+  $("post-send").disabled = busy;
+  $("post-form").setAttribute("aria-busy", busy);
 }
 
-function progress(share) {
-  const percent = Math.round(share * 100);
+function progress(fraction) {
+  const percent = Math.round(fraction * 100);
   $("progress").value = percent;
   $("progress-label").textContent = percent < 100 ? `Uploading, ${percent}%` : "Finishing up…";
 }
 
-// newest number first: a number is the time in ms, and if two share one the next is
-// free soon.
-async function store(act) {
+// An act's ID is the time in milliseconds. If it is taken, uploadAct tries the following ones.
+async function uploadAct(act) {
   for (let n = 0; ; n++) {
     try {
       await api.addAct(act, progress);
       return act;
     } catch (e) {
-      if (!api.isTaken(e) || n === 20) throw e;
+      if (!api.isActIdTaken(e) || n === 20) throw e;
       act = { ...act, actId: act.actId + 1 };
     }
   }
 }
 
-// missing names what is not there yet, and leads to it.
-function missing(category) {
+// findMissingInput focuses the first missing input and returns a message for it, or "".
+function findMissingInput(category) {
   if (!draft.photo) {
     $("file").focus();
     return "Choose a photo first.";
@@ -190,35 +190,35 @@ function missing(category) {
 $("post-form").addEventListener("submit", async (e) => {
   e.preventDefault();
   if (sending) return;
-  while (coming) await coming.catch(() => {});
-  const category = $("category").value || meant($("category-new").value.trim());
-  const lacks = missing(category);
-  if (lacks) {
-    if (draft.photo) showError(lacks, "sending");
-    else showError($("post-error").textContent || lacks, "drop");
+  while (pendingRead) await pendingRead.catch(() => {});
+  const category = $("category").value || resolveCategory($("category-new").value.trim());
+  const problem = findMissingInput(category);
+  if (problem) {
+    if (draft.photo) showError(problem, "sending");
+    else showError($("post-error").textContent || problem, "drop");
     return;
   }
   $("post-error").textContent = "";
-  needName("You need an account to share. Your username will appear next to your photo.", () => send(category));
+  requireSignIn("You need an account to share. Your username will appear next to your photo.", () => send(category));
 });
 
 async function send(category) {
-  busy(true);
+  setBusy(true);
   progress(0);
   const now = new Date();
   try {
-    if (!names().includes(category)) await api.addCategory(category).catch((e) => { if (!api.isThere(e)) throw e; });
-    const act = await store({ actId: now.getTime(), username: me.name, timestamp: stamp(now), caption: draft.caption.trim(), categoryName: category, imgB64: draft.photo.slice(draft.photo.indexOf(",") + 1) });
-    busy(false);
+    if (!names().includes(category)) await api.addCategory(category).catch((e) => { if (!api.isAlreadyExists(e)) throw e; });
+    const act = await uploadAct({ actId: now.getTime(), username: me.name, timestamp: formatTimestamp(now), caption: draft.caption.trim(), categoryName: category, imgB64: draft.photo.slice(draft.photo.indexOf(",") + 1) });
+    setBusy(false);
     clear();
     close();
-    say("Shared. Thank you!");
-    sent(act);
+    showToast("Shared. Thank you!");
+    notifySent(act);
   } catch (err) {
-    if (err.status === 401) throw err; // asked for again
+    if (err.status === 401) throw err; // requireSignIn asks the user to sign in again
     showError(`Couldn’t share your photo. ${err.message} Your photo and caption are still here.`, "sending");
-    if (!$("post").open) say($("post-error").textContent);
+    if (!$("post").open) showToast($("post-error").textContent);
   } finally {
-    busy(false);
+    setBusy(false);
   }
 }

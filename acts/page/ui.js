@@ -1,7 +1,7 @@
-// Small helpers of the page. Text from people goes in as text, never as markup.
+// DOM helpers. User content is always inserted as text, never as markup.
 export const $ = (id) => document.getElementById(id);
 
-export function make(tag, attributes = {}, ...children) {
+export function createElement(tag, attributes = {}, ...children) {
   const e = document.createElement(tag);
   for (const [k, v] of Object.entries(attributes)) {
     if (k.startsWith("on")) e.addEventListener(k.slice(2), v);
@@ -12,37 +12,36 @@ export function make(tag, attributes = {}, ...children) {
   return e;
 }
 
-// reach puts a live region where it is seen and read out: what is outside an open dialog
-// is neither.
-export function reach(region) {
+// placeLiveRegion moves a live region into the topmost open dialog. Outside it, the region would be
+// neither visible nor announced.
+export function placeLiveRegion(region) {
   const dialog = [...document.querySelectorAll("dialog[open]")].pop();
   if (dialog) dialog.append(region);
-  else home(region);
+  else restoreLiveRegion(region);
 }
 
-function home(region) {
+function restoreLiveRegion(region) {
   if (region.id === "net") $("feed").before(region);
   else document.body.append(region);
 }
 
-for (const d of document.querySelectorAll("dialog")) d.addEventListener("close", () => { for (const id of ["net", "toast"]) if (d.contains($(id))) reach($(id)); });
+for (const d of document.querySelectorAll("dialog")) d.addEventListener("close", () => { for (const id of ["net", "toast"]) if (d.contains($(id))) placeLiveRegion($(id)); });
 
-let fading;
+let toastTimer;
 
-// say tells something in passing, also to a screen reader.
-export function say(text) {
-  clearTimeout(fading);
-  reach($("toast"));
+// showToast shows a brief message, which screen readers also announce.
+export function showToast(text) {
+  clearTimeout(toastTimer);
+  placeLiveRegion($("toast"));
   $("toast").textContent = text;
-  fading = setTimeout(() => { $("toast").textContent = ""; }, 6000);
+  toastTimer = setTimeout(() => { $("toast").textContent = ""; }, 6000);
 }
 
-// open shows a dialog; the browser gives the focus back when it closes, and Escape
-// closes it.
+// open shows a modal dialog. The browser closes it on Escape, and restores the focus afterwards.
 export function open(dialog) {
   if (dialog.open) return;
   dialog.showModal();
-  if ($("net").textContent) reach($("net"));
+  if ($("net").textContent) placeLiveRegion($("net"));
 }
 
 for (const b of document.querySelectorAll("[data-close]")) b.addEventListener("click", () => b.closest("dialog").close());
@@ -69,20 +68,20 @@ export function choose(title, text, labels) {
   $("confirm-text").textContent = text;
   const d = $("confirm");
   /** @type {"yes" | "no" | "other"} */
-  let answer = "no";
+  let choice = "no";
   for (const key of /** @type {const} */ (["yes", "no", "other"])) {
     const button = $(`confirm-${key}`);
     button.textContent = labels[key] ?? "";
     button.hidden = !labels[key];
-    button.onclick = () => { answer = key; d.close(); };
+    button.onclick = () => { choice = key; d.close(); };
   }
   open(d);
   $("confirm-no").focus();
   return new Promise((done) => {
     const closed = () => {
-      if (d.open) return; // an earlier closing is told late: the dialog is open again
+      if (d.open) return; // a late event from an earlier close; the dialog is open again
       d.removeEventListener("close", closed);
-      done(answer);
+      done(choice);
     };
     d.addEventListener("close", closed);
   });

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// samplePNGs of every kind that image/png writes.
+// samplePNGs returns a PNG of every kind that image/png writes.
 func samplePNGs(t testing.TB) map[string][]byte {
 	t.Helper()
 	r := image.Rect(0, 0, 37, 23)
@@ -53,7 +53,7 @@ func samplePNGs(t testing.TB) map[string][]byte {
 	return all
 }
 
-// TestPNGMatchesStandardDecoder, whole and as the mean of squares.
+// TestPNGMatchesStandardDecoder compares with image/png, at full size and averaged over squares.
 func TestPNGMatchesStandardDecoder(t *testing.T) {
 	for name, data := range samplePNGs(t) {
 		want, err := png.Decode(bytes.NewReader(data))
@@ -77,16 +77,16 @@ func TestPNGMatchesStandardDecoder(t *testing.T) {
 				}
 			}
 		}
-		for i := range len(data) - 12 { // IEND
+		for i := range len(data) - 12 { // truncate anywhere before IEND
 			if _, err := PNG(data[:i], 3); err == nil {
-				t.Errorf("%s: %d bytes of %d are one", name, i, len(data))
+				t.Errorf("%s: decoded although truncated to %d of %d bytes", name, i, len(data))
 				break
 			}
 		}
 	}
 }
 
-// FuzzPNG: nothing breaks it, and what image/png reads it reads.
+// FuzzPNG checks that no input causes a panic, and that PNG accepts what image/png accepts.
 func FuzzPNG(f *testing.F) {
 	for _, data := range samplePNGs(f) {
 		f.Add(data)
@@ -98,7 +98,7 @@ func FuzzPNG(f *testing.F) {
 		}
 		_, want := png.Decode(bytes.NewReader(data))
 		if _, err := PNG(data, 3); want == nil && err != nil && err != ErrUnsupported {
-			t.Errorf("%v, and image/png reads it", err)
+			t.Errorf("error %v, but image/png decodes it", err)
 		}
 	})
 }

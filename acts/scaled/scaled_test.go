@@ -10,14 +10,15 @@ import (
 	"testing"
 )
 
-// sampleJPEGs of each kind, as cjpeg of libjpeg-turbo 2.1.5 makes them of one picture.
+// sampleJPEGs returns a JPEG of each kind. The files were made from one image by cjpeg of
+// libjpeg-turbo 2.1.5.
 func sampleJPEGs(t testing.TB) map[string][]byte {
 	t.Helper()
 	files, err := filepath.Glob("testdata/*.jpg")
 	if err != nil || len(files) < 9 {
 		t.Fatalf("%v, %v", files, err)
 	}
-	all := map[string][]byte{"inks.jpg": cmykJPEG(2), "inks as colours.jpg": cmykJPEG(0)}
+	all := map[string][]byte{"ycck.jpg": cmykJPEG(2), "cmyk.jpg": cmykJPEG(0)}
 	for _, f := range files {
 		b, err := os.ReadFile(f)
 		if err != nil {
@@ -28,15 +29,15 @@ func sampleJPEGs(t testing.TB) map[string][]byte {
 	return all
 }
 
-// cmykJPEG is a JPEG of four components and one shade for each block of 16 by 8 pixels.
+// cmykJPEG returns a four-component JPEG of 16 by 8 pixels, with one flat colour per block.
 func cmykJPEG(transform byte) []byte {
 	var b bytes.Buffer
 	b.WriteString("\xff\xd8\xff\xee\x00\x0eAdobe\x00\x64\x00\x00\x00\x00")
 	b.WriteByte(transform)
 	b.WriteString("\xff\xdb\x00\x43\x00" + string(bytes.Repeat([]byte{8}, 64)))
 	b.WriteString("\xff\xc0\x00\x14\x08\x00\x08\x00\x10\x04\x01\x11\x00\x02\x11\x00\x03\x11\x00\x04\x11\x00")
-	b.WriteString("\xff\xc4\x00\x14\x00\x01" + string(make([]byte, 15)) + "\x06") // 0: 6 bits follow
-	b.WriteString("\xff\xc4\x00\x14\x10\x01" + string(make([]byte, 15)) + "\x00") // 0: nothing more
+	b.WriteString("\xff\xc4\x00\x14\x00\x01" + string(make([]byte, 15)) + "\x06") // code 0: six bits follow
+	b.WriteString("\xff\xc4\x00\x14\x10\x01" + string(make([]byte, 15)) + "\x00") // code 0: end of block
 	b.WriteString("\xff\xda\x00\x0e\x04\x01\x00\x02\x00\x03\x00\x04\x00\x00\x3f\x00")
 	bits, n := uint64(0), 0
 	for _, value := range []uint64{60, 10, 35, 50, 3, 40, 33, 20} {
@@ -54,7 +55,6 @@ func cmykJPEG(transform byte) []byte {
 
 func channelDiff(a, b uint32) int { return max(int(a>>8)-int(b>>8), int(b>>8)-int(a>>8)) }
 
-// TestJPEGMatchesStandardDecoder: all samples give the picture of image/jpeg.
 func TestJPEGMatchesStandardDecoder(t *testing.T) {
 	for name, data := range sampleJPEGs(t) {
 		want, err := jpeg.Decode(bytes.NewReader(data))
@@ -78,12 +78,13 @@ func TestJPEGMatchesStandardDecoder(t *testing.T) {
 			}
 		}
 		if worst > 5 {
-			t.Errorf("%s: as much as %d of 255 apart", name, worst)
+			t.Errorf("%s: differs by up to %d of 255, want at most 5", name, worst)
 		}
 	}
 }
 
-// TestScaledJPEGApproximatesMean of the pixels that each sample stands for, nearly.
+// TestScaledJPEGApproximatesMean checks that each sample is close to the mean of the pixels that it
+// covers.
 func TestScaledJPEGApproximatesMean(t *testing.T) {
 	for name, data := range sampleJPEGs(t) {
 		all, err := jpeg.Decode(bytes.NewReader(data))
@@ -97,7 +98,7 @@ func TestScaledJPEGApproximatesMean(t *testing.T) {
 				t.Errorf("%s at %d: %v, %v", name, n, m, err)
 				continue
 			}
-			sum, count := 0, 0 // of the brightness: a finer one than that of the colours
+			sum, count := 0, 0 // compare brightness, which has a higher resolution than colour
 			for y := range h * n / 8 {
 				for x := range w * n / 8 {
 					r, g, b, _ := m.At(x, y).RGBA()
@@ -106,7 +107,7 @@ func TestScaledJPEGApproximatesMean(t *testing.T) {
 				}
 			}
 			if sum > 6*count {
-				t.Errorf("%s at %d: %d of 255 apart in the mean", name, n, sum/count)
+				t.Errorf("%s at %d: mean difference = %d of 255, want at most 6", name, n, sum/count)
 			}
 		}
 	}
@@ -125,8 +126,8 @@ func meanColor(m image.Image, x0, y0, x1, y1 int) (r, g, b uint32) {
 	return r / n, g / n, b / n
 }
 
-// TestProgressiveRestartMarkers in the scans of a progressive one, which image/jpeg does not read, change
-// nothing.
+// TestProgressiveRestartMarkers checks that restart markers do not change the result. image/jpeg
+// cannot decode this file.
 func TestProgressiveRestartMarkers(t *testing.T) {
 	data, err := os.ReadFile("testdata/restarts/progressive-422.jpg")
 	if err != nil {
@@ -140,13 +141,12 @@ func TestProgressiveRestartMarkers(t *testing.T) {
 		}
 		for i, c := range want.components {
 			if !bytes.Equal(c.plane, got.components[i].plane) {
-				t.Errorf("at %d component %d is another one", n, i)
+				t.Errorf("at %d: component %d differs", n, i)
 			}
 		}
 	}
 }
 
-// TestCostCountsSamplesAndCoefficients is what the samples of a photo take, and its coefficients where they wait.
 func TestCostCountsSamplesAndCoefficients(t *testing.T) {
 	all := sampleJPEGs(t)
 	for name, want := range map[string][2]int64{"baseline-420.jpg": {120, 480}, "baseline-444.jpg": {210, 840}, "progressive-444.jpg": {630, 4200}, "grey.jpg": {70, 280}} {
@@ -158,13 +158,12 @@ func TestCostCountsSamplesAndCoefficients(t *testing.T) {
 	}
 }
 
-// TestTruncatedOrUnsupportedJPEGFails photos are errors, wherever they end.
 func TestTruncatedOrUnsupportedJPEGFails(t *testing.T) {
 	for name, data := range sampleJPEGs(t) {
 		for i := 0; i < len(data)-2; i += 7 {
 			for _, n := range []int{1, 4} {
 				if m, err := JPEG(data[:i], n); err == nil {
-					t.Fatalf("%s: %d bytes of %d are %v", name, i, len(data), m.Bounds())
+					t.Fatalf("%s truncated to %d of %d bytes: decoded as %v, want an error", name, i, len(data), m.Bounds())
 				}
 			}
 		}
@@ -178,7 +177,7 @@ func TestTruncatedOrUnsupportedJPEGFails(t *testing.T) {
 	}
 }
 
-// FuzzJPEG: nothing breaks it, and a picture is as large as its head says.
+// FuzzJPEG checks that no input causes a panic, and that the result has the size in the header.
 func FuzzJPEG(f *testing.F) {
 	for _, data := range sampleJPEGs(f) {
 		f.Add(data, byte(3))
@@ -193,8 +192,8 @@ func FuzzJPEG(f *testing.F) {
 			return
 		}
 		c, err := jpeg.DecodeConfig(bytes.NewReader(data))
-		if err == nil && m.Bounds() != image.Rect(0, 0, ceilDiv(c.Width*side, 8), ceilDiv(c.Height*side, 8)) { // an error is of a kind that it does not read
-			t.Errorf("%v of %v", m.Bounds(), c)
+		if err == nil && m.Bounds() != image.Rect(0, 0, ceilDiv(c.Width*side, 8), ceilDiv(c.Height*side, 8)) { // image/jpeg fails on variants that it does not support
+			t.Errorf("bounds = %v, want them to match %v", m.Bounds(), c)
 		}
 		m.At(m.Bounds().Dx()-1, m.Bounds().Dy()-1)
 	})

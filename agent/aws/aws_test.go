@@ -13,16 +13,16 @@ import (
 	"orch/scripts/local"
 )
 
-// TestOnlyOneConcurrentCreateSucceeds, of many at once, on a real server of S3.
+// TestOnlyOneConcurrentCreateSucceeds uses a real S3 server.
 func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	to, _ := local.S3(t) // it sets the credentials
+	to, _ := local.S3(t) // also sets the credentials
 	b, err := OpenBucket(t.Context(), to+"&prefix=notices/")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.Read(t.Context(), 1); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("nothing was written, and it reads %v", err)
+		t.Fatalf("Read in an empty bucket = %v, want fs.ErrNotExist", err)
 	}
 	for number := range 5 {
 		var mu sync.Mutex
@@ -36,7 +36,7 @@ func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 				defer mu.Unlock()
 				switch {
 				case err == nil && won != "":
-					t.Errorf("%s and %s have made number %d", won, body, number)
+					t.Errorf("both %s and %s created object %d", won, body, number)
 				case err == nil:
 					won = body
 				case !errors.Is(err, fs.ErrExist):
@@ -46,7 +46,7 @@ func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 		}
 		all.Wait()
 		if body, err := b.Read(t.Context(), number); err != nil || string(body) != won {
-			t.Errorf("%q was made and %q is read, %v", won, body, err)
+			t.Errorf("created %q, but read %q, %v", won, body, err)
 		}
 	}
 	other, err := OpenBucket(t.Context(), strings.Replace(to, "s3://", "s3://no-such-", 1))
@@ -54,13 +54,13 @@ func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := other.Create(t.Context(), 1, nil); err == nil || !strings.Contains(err.Error(), "NoSuchBucket: ") || strings.Contains(err.Error(), "RequestID") {
-		t.Errorf("no bucket: %v", err)
+		t.Errorf("Create in a missing bucket = %v, want NoSuchBucket without a request ID", err)
 	}
 	if err := b.Replace(t.Context(), 1, []byte("new")); err != nil {
 		t.Error(err)
 	}
 	if body, err := b.Read(t.Context(), 1); err != nil || string(body) != "new" {
-		t.Errorf("%q, %v", body, err)
+		t.Errorf("Read after Replace = %q, %v; want new", body, err)
 	}
 }
 
@@ -71,20 +71,21 @@ func TestCheckBucket(t *testing.T) {
 		}
 	}
 	if region, err := CheckBucket("s3://b?region=eu-west-1&prefix=x/"); err != nil || region != "eu-west-1" {
-		t.Errorf("%q, %v", region, err)
+		t.Errorf("region = %q, %v; want eu-west-1", region, err)
 	}
 }
 
-// TestFateReportsTerminatedInstances asks a stand-in, which answers as the reference of DescribeInstances shows.
+// TestFateReportsTerminatedInstances uses a fake server that responds as in the DescribeInstances
+// reference.
 func TestFateReportsTerminatedInstances(t *testing.T) {
 	var queries []string
 	status, response := http.StatusOK, ""
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := r.ParseForm(); err != nil || r.Form.Get("Action") != "DescribeInstances" || r.Form.Get("Filter.1.Name") != "instance-id" {
-			t.Errorf("asked %v, %v", r.Form, err)
+			t.Errorf("unexpected request %v, %v", r.Form, err)
 		}
 		if by := r.Header.Get("Authorization"); !strings.HasPrefix(by, "AWS4-HMAC-SHA256 Credential=tester/") || !strings.Contains(by, "/eu-west-1/ec2/aws4_request") {
-			t.Errorf("signed %q", by)
+			t.Errorf("Authorization = %q, want a signature for EC2 in eu-west-1", by)
 		}
 		queries = append(queries, r.Form.Get("Filter.1.Value.1")+" "+r.Form.Get("Filter.1.Value.2"))
 		w.WriteHeader(status)
@@ -101,13 +102,13 @@ func TestFateReportsTerminatedInstances(t *testing.T) {
 		t.Errorf("%v, %v; want %s", gone, err, want)
 	}
 	if len(queries) != 1 || queries[0] != "i-0123456789abcdef0 i-0123456789abcdef1" {
-		t.Errorf("asked for %q", queries)
+		t.Errorf("queries = %q, want one with only instance IDs", queries)
 	}
 	status, response = http.StatusForbidden, `<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You may not.</Message></Error></Errors></Response>`
 	if _, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0"}); err == nil || err.Error() != "describe instances: UnauthorizedOperation: You may not." {
 		t.Error(err)
 	}
 	if gone, err := x.Fate(t.Context(), []string{"n1"}); err != nil || gone["n1"] {
-		t.Errorf("%v, %v", gone, err)
+		t.Errorf("result for a non-EC2 ID = %v, %v; want not terminated", gone, err)
 	}
 }

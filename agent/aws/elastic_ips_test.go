@@ -12,7 +12,7 @@ import (
 
 func openTestInstances(t *testing.T, url string) *Instances {
 	t.Helper()
-	for name, value := range map[string]string{ // nothing is left that the SDK would look for elsewhere
+	for name, value := range map[string]string{ // keep the SDK from looking anywhere else
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL_EC2": url, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SESSION_TOKEN": "",
 		"AWS_CONFIG_FILE": "/dev/null", "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
 	} {
@@ -23,12 +23,13 @@ func openTestInstances(t *testing.T, url string) *Instances {
 		t.Fatal(err)
 	}
 	if x.endpoint != url {
-		t.Fatalf("would ask %s", x.endpoint)
+		t.Fatalf("endpoint = %s, want the test server", x.endpoint)
 	}
 	return x
 }
 
-// TestElasticIPsMoveOnlyFromLostInstances: one that is at a lost machine, or nowhere, goes to a free one; the others stay.
+// TestElasticIPsMoveOnlyFromLostInstances checks that an address on a lost instance, or on none,
+// moves to a free one, and that the others stay.
 func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	var ec2 local.EC2
 	s := httptest.NewServer(&ec2)
@@ -47,28 +48,28 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 		did, err := a.Point(t.Context(), to)
 		got := strings.Join([]string{ec2.At("192.0.2.1"), ec2.At("192.0.2.2"), ec2.At("192.0.2.3")}, " ")
 		if err != nil || did != changed || got != want {
-			t.Errorf("to %q: %t, %v: %q, want %q", to, did, err, got, want)
+			t.Errorf("Point(%q) = %t, %v; addresses at %q, want %q", to, did, err, got, want)
 		}
 	}
 	point(id(1)+" "+id(2)+" ", true, id(1), id(2), id(3))
 	point(id(1)+" "+id(2)+" ", false, id(1), id(2), id(3))
 	point(id(3)+" "+id(2)+" ", true, id(2), id(3))
-	point(id(3)+" "+id(2)+" ", false, id(1), id(2), id(3)) // it is back, and nobody is moved for that
+	point(id(3)+" "+id(2)+" ", false, id(1), id(2), id(3)) // the instance is back, but no address moves for that
 	ec2.Terminate(id(2))
 	point(id(3)+" "+id(1)+" ", true, id(1), id(3))
 	if at, err := a.Points(t.Context()); err != nil || !slices.Equal(at, []string{id(3), id(1)}) {
-		t.Errorf("%q, %v", at, err)
+		t.Errorf("Points = %q, %v; want instances 3 and 1", at, err)
 	}
 	if did, err := a.Point(t.Context(), []string{id(1)}); did || err != nil {
-		t.Errorf("one machine for two addresses: %t, %v", did, err)
+		t.Errorf("one instance for two addresses: %t, %v; want no change", did, err)
 	}
 	ec2.Refuse("AssociateAddress", true)
-	if did, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); did || err == nil || !strings.Contains(err.Error(), "free for 192.0.2.1") {
-		t.Errorf("an instance without a second address: %t, %v", did, err)
+	if did, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); did || err == nil || !strings.Contains(err.Error(), "free secondary private address for 192.0.2.1") {
+		t.Errorf("instance without a secondary address: %t, %v; want an error", did, err)
 	}
-	ec2.Attach(local.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the new machine
+	ec2.Attach(local.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the replacement instance
 	if did, err := a.Point(t.Context(), []string{id(1), id(4)}); did || err == nil || !strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
-		t.Errorf("may not: %t, %v", did, err)
+		t.Errorf("without permission: %t, %v; want UnauthorizedOperation", did, err)
 	}
 	ec2.Refuse("DescribeAddresses", true)
 	if _, err := a.Points(t.Context()); err == nil || !strings.Contains(err.Error(), "describe addresses: UnauthorizedOperation") {

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const clusterID = "0123456789abcdef0123456789abcdef"
 
-// testState is a small real one.
+// testState returns a small but real state.
 func testState(t testing.TB) *fsm.State {
 	t.Helper()
 	s := fsm.NewStore()
@@ -69,11 +69,11 @@ func TestRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(a.Bytes(), b.Bytes()) {
-		t.Error("the state has changed on its way")
+		t.Error("the state changed in the round trip")
 	}
 }
 
-// Whatever is cut off or changed is refused, but for the padding that tar ignores.
+// Any truncation or change is rejected, except in the padding that tar ignores.
 func TestCorruptFilesAreRejected(t *testing.T) {
 	data := snapshotFile(t, time.Unix(1, 0))
 	_, want, err := Read(bytes.NewReader(data))
@@ -91,7 +91,7 @@ func TestCorruptFilesAreRejected(t *testing.T) {
 		if err == nil {
 			var b bytes.Buffer
 			if err := fsm.WriteSnapshot(&b, v); err != nil || !bytes.Equal(b.Bytes(), good.Bytes()) {
-				t.Fatalf("byte %d changed, and another state was read", i)
+				t.Fatalf("byte %d changed, and a different state was read", i)
 			}
 		} else if !errors.Is(err, ErrArchive) {
 			t.Fatalf("byte %d changed: %v", i, err)
@@ -99,7 +99,7 @@ func TestCorruptFilesAreRejected(t *testing.T) {
 	}
 	for n := 0; n < len(data)-1536; n += 97 { // tar ends with up to three blocks of zeroes
 		if _, _, err := Read(bytes.NewReader(data[:n])); !errors.Is(err, ErrArchive) {
-			t.Fatalf("cut off at %d of %d: %v", n, len(data), err)
+			t.Fatalf("truncated to %d of %d bytes: %v, want ErrArchive", n, len(data), err)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestForeignFilesAreRejected(t *testing.T) {
 		file []byte
 		says string
 	}{
-		"empty":           {nil, "is missing"},
+		"empty":           {nil, "missing meta.json"},
 		"text":            {[]byte(strings.Repeat("hello ", 200)), ""},
 		"another tar":     {pack("passwd", "x"), `"passwd"`},
 		"twice":           {pack(metaFile, "{}", metaFile, "{}"), metaFile},
@@ -155,8 +155,8 @@ func TestPruneKeepsNewestFiles(t *testing.T) {
 	}
 }
 
-// testPrune puts five files into an empty place, beside some of others, and has all
-// but the newest two removed, which it returns.
+// testPrune writes five snapshots and some unrelated files to an empty destination, prunes all but
+// the newest two snapshots, and returns their names.
 func testPrune(t *testing.T, to string) []string {
 	t.Helper()
 	p, err := OpenPlace(t.Context(), to)
@@ -165,10 +165,10 @@ func testPrune(t *testing.T, to string) []string {
 	}
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	if at, err := p.Newest(t.Context(), clusterID, start.Add(5*time.Hour)); err != nil || !at.IsZero() {
-		t.Errorf("newest of none: %v, %v", at, err)
+		t.Errorf("Newest in an empty destination = %v, %v; want the zero time", at, err)
 	}
 	for i := range 5 {
-		m := Meta{ClusterID: clusterID, TakenAt: start.Add(time.Duration(i) * time.Hour), Index: uint64(100 - i)} // time counts, not the index
+		m := Meta{ClusterID: clusterID, TakenAt: start.Add(time.Duration(i) * time.Hour), Index: uint64(100 - i)} // the order follows the time, not the index
 		if err := p.Put(t.Context(), m.Name(), []byte(m.Name())); err != nil {
 			t.Fatal(err)
 		}
@@ -196,14 +196,14 @@ func testPrune(t *testing.T, to string) []string {
 	}
 	for _, name := range foreign {
 		if _, err := p.read(t, name); err != nil {
-			t.Errorf("%s, which is of somebody else, is gone: %v", name, err)
+			t.Errorf("the unrelated file %s was deleted: %v", name, err)
 		}
 	}
 	return names
 }
 
-// TestFilesArePrivateFromCreation at any moment, whatever the umask: it is made with its mode,
-// and not given it afterwards.
+// TestFilesArePrivateFromCreation checks that a file is created with its final mode, whatever the
+// umask, rather than changed afterwards.
 func TestFilesArePrivateFromCreation(t *testing.T) {
 	defer unix.Umask(unix.Umask(0))
 	dir := t.TempDir()
@@ -231,10 +231,10 @@ func TestFilesArePrivateFromCreation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(filepath.Join(dir, m.Name())); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("stat = %v, %v; want mode 0600", info, err)
 	}
 	if _, err := os.Stat(leftover); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("what was cut off stays: %v", err)
+		t.Errorf("the leftover temporary file was not removed: %v", err)
 	}
 	buf, events := make([]byte, 4096), 0
 	n, err := unix.Read(watch, buf)
@@ -250,23 +250,23 @@ func TestFilesArePrivateFromCreation(t *testing.T) {
 		e = e[unix.SizeofInotifyEvent+length:]
 	}
 	if events == 0 {
-		t.Error("no file was made")
+		t.Error("no file was created")
 	}
 	if err := os.Chmod(dir, 0o770); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := OpenPlace(t.Context(), dir); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), "chmod go-w "+dir) {
-		t.Errorf("a folder that others may write to: %v", err)
+		t.Errorf("group-writable directory: %v, want a chmod hint", err)
 	}
 }
 
-// TestDirectoryOfAnotherUserIsRejected is no place for files: its owner may put others in theirs.
+// A directory's owner could replace the files in it.
 func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
 		if os.Getenv("CI") == "true" {
-			t.Fatal("only root may give folders away")
+			t.Fatal("changing a directory's owner needs root")
 		}
-		t.Skip("only root may give folders away")
+		t.Skip("changing a directory's owner needs root")
 	}
 	for _, mode := range []os.FileMode{0o700, 0o777 | os.ModeSticky} {
 		dir := t.TempDir()

@@ -15,25 +15,25 @@ import (
 	"orch/scripts/local"
 )
 
-// TestS3Destination as a folder is, on a real server of S3.
+// TestS3Destination uses a real S3 server.
 func TestS3Destination(t *testing.T) {
 	url, bucketDir := local.S3(t)
 	t.Run("keeps the newest", func(t *testing.T) {
 		before := testPrune(t, url)
-		testPrune(t, url+"&prefix=others/") // of the same cluster, though in a folder of its own
+		testPrune(t, url+"&prefix=others/") // the same cluster under another prefix
 		if at, err := filepath.Glob(filepath.Join(bucketDir, "orch-"+clusterID+"-*.snap")); err != nil || len(at) != len(before) {
-			t.Errorf("without a prefix %v was kept, and with one that became %v, %v", before, at, err)
+			t.Errorf("pruning under a prefix changed the files outside it from %v to %v, %v", before, at, err)
 		}
 		if at, err := filepath.Glob(filepath.Join(bucketDir, "others", "orch-"+clusterID+"-*.snap")); err != nil || len(at) != len(before) {
-			t.Errorf("below the prefix is %v, %v", at, err)
+			t.Errorf("files under the prefix = %v, %v; want two", at, err)
 		}
 	})
 	t.Run("lists more than a page", func(t *testing.T) { testPaginatedList(t, url+"&prefix=many/", filepath.Join(bucketDir, "many")) })
 	t.Run("schedule", func(t *testing.T) { testScheduleAcrossLeaders(t, url+"&prefix=nightly/") })
-	t.Run("refusals", func(t *testing.T) { testServerErrors(t, url) })
+	t.Run("server errors", func(t *testing.T) { testServerErrors(t, url) })
 }
 
-// testPaginatedList: the server answers with at most 1000 names at a time.
+// testPaginatedList exceeds the 1000 names that the server returns per page.
 func testPaginatedList(t *testing.T, to, bucketDir string) {
 	const files = 1003
 	now := time.Now()
@@ -59,7 +59,8 @@ func testPaginatedList(t *testing.T, to, bucketDir string) {
 	}
 }
 
-// testScheduleAcrossLeaders has one leader write into a place and the next one find that nothing is due.
+// testScheduleAcrossLeaders checks that after one leader writes a snapshot, the next one finds that
+// none is due.
 func testScheduleAcrossLeaders(t *testing.T, to string) {
 	p, err := OpenPlace(t.Context(), to)
 	if err != nil {
@@ -75,14 +76,14 @@ func testScheduleAcrossLeaders(t *testing.T, to string) {
 	}
 	n := &fakeSource{v: testState(t)}
 	later := *n.v
-	later.Applied++ // so that a second file would have a name of its own
+	later.Applied++ // so that a second file would have a different name
 	one, next := newTestSchedule(n, to), newTestSchedule(&fakeSource{v: &later}, to)
 	if err := one.writeIfDue(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	names, err := p.List(t.Context(), clusterID, time.Now())
 	if err != nil || len(names) != 3 || !slices.Equal(names[:2], old[1:]) {
-		t.Fatalf("of %v and one more is left %v, %v", old, names, err)
+		t.Fatalf("after writing one snapshot next to %v: %v, %v; want the newest three", old, names, err)
 	}
 	b, err := p.read(t, names[2])
 	if err != nil {
@@ -95,14 +96,14 @@ func testScheduleAcrossLeaders(t *testing.T, to string) {
 		t.Error(err)
 	}
 	if what, in, ok := next.Next(); !ok || in < 50*time.Minute || what != "write a snapshot file to "+to {
-		t.Errorf("the next leader: %q in %s, %t", what, in, ok)
+		t.Errorf("Next on the new leader = %q in %s, %t; want about an hour", what, in, ok)
 	}
 	if again, err := p.List(t.Context(), clusterID, time.Now()); err != nil || !slices.Equal(again, names) {
-		t.Errorf("the next leader wrote, though nothing was due: %v, %v", again, err)
+		t.Errorf("the new leader wrote a snapshot that was not due: %v, %v", again, err)
 	}
 }
 
-// testServerErrors of the server are told with what it says, until it takes files again.
+// testServerErrors checks that the server's errors are reported until it accepts files again.
 func testServerErrors(t *testing.T, url string) {
 	x := newTestSchedule(&fakeSource{v: testState(t)}, strings.Replace(url, "s3://", "s3://no-such-", 1))
 	refused := func(why string) {
@@ -126,7 +127,7 @@ func testServerErrors(t *testing.T, url string) {
 	}
 }
 
-// read returns a file of a place.
+// read returns the content of a file in the destination.
 func (p *Place) read(t *testing.T, name string) ([]byte, error) {
 	r, _, err := p.store.(interface {
 		Open(context.Context, string) (io.ReadSeekCloser, int64, error)

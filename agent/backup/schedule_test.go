@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// The leader alone writes, at the interval, and a new leader goes on where the one
-// before it stopped.
+// Only the leader writes, and a new leader continues the schedule of the previous one.
 func TestLeaderWritesAtTheInterval(t *testing.T) {
 	dir := t.TempDir()
 	v := testState(t)
@@ -30,18 +29,18 @@ func TestLeaderWritesAtTheInterval(t *testing.T) {
 		n.leads.Store(true)
 		advance(2 * time.Second)
 		if got := listSnapshots(t, dir); len(got) != 1 {
-			t.Fatalf("a new leader without a file wrote %v", got)
+			t.Fatalf("a new leader without a previous snapshot wrote %v, want one file", got)
 		}
 		if what, in, ok := x.Next(); !ok || in < 59*time.Minute || what != "write a snapshot file to "+dir {
 			t.Errorf("next: %q in %s, %t", what, in, ok)
 		}
 		advance(30 * time.Minute)
-		n.leads.Store(false) // and another one takes over, half an hour before it is due
+		n.leads.Store(false) // another node takes over half an hour before the next snapshot
 		advance(2 * time.Second)
 		n.leads.Store(true)
 		advance(10 * time.Minute)
 		if got := listSnapshots(t, dir); len(got) != 1 {
-			t.Fatalf("the next leader did not look when the last one was written: %v", got)
+			t.Fatalf("the new leader ignored the time of the last snapshot: %v", got)
 		}
 		advance(21 * time.Minute)
 		if got := listSnapshots(t, dir); len(got) != 2 {
@@ -57,7 +56,7 @@ func TestLeaderWritesAtTheInterval(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m, _, err := Read(bytes.NewReader(b)); err != nil || m.Index != 4 || m.Name() != filepath.Base(got[2]) {
-			t.Errorf("%+v, %v", m, err)
+			t.Errorf("newest snapshot = %+v, %v; want index 4 and a matching name", m, err)
 		}
 		cancel()
 		if err := <-ended; err != nil {
@@ -66,8 +65,8 @@ func TestLeaderWritesAtTheInterval(t *testing.T) {
 	})
 }
 
-// A place that can not be written to is told, with since when, and is used again as
-// soon as it can be.
+// An unwritable destination is reported with the time of the first failure, and is used again once
+// it is writable.
 func TestFailureIsReportedUntilFixed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "in-the-way")
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
@@ -101,8 +100,8 @@ func TestFailureIsReportedUntilFixed(t *testing.T) {
 	})
 }
 
-// TestFutureDatedFilesDoNotBlockSnapshots is one of a clock that was wrong: files are written all the same,
-// and kept, also when this node's own clock is set back.
+// TestFutureDatedFilesDoNotBlockSnapshots checks that snapshots are still written and kept if a
+// wrong clock dated files in the future, or if this node's clock is set back.
 func TestFutureDatedFilesDoNotBlockSnapshots(t *testing.T) {
 	dir := t.TempDir()
 	v := testState(t)
@@ -131,11 +130,11 @@ func TestFutureDatedFilesDoNotBlockSnapshots(t *testing.T) {
 		for want := 1; want <= 3; want++ {
 			advance(2 * time.Second)
 			if got := current(); len(got) != want || len(listSnapshots(t, dir)) != 3 {
-				t.Fatalf("of now %v, of %v", got, listSnapshots(t, dir))
+				t.Fatalf("current files = %v, all files = %v", got, listSnapshots(t, dir))
 			}
 			advance(time.Hour)
 		}
-		x.recordResult(time.Now().Add(48*time.Hour), nil) // as it was by the clock before
+		x.recordResult(time.Now().Add(48*time.Hour), nil) // as recorded before the clock was set back
 		before := current()
 		advance(2 * time.Second)
 		if got := current(); len(got) != 3 || got[2] == before[2] {

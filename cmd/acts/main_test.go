@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// TestRootCertificatesAreEmbedded: the image is FROM scratch, where no certificate is found; an
-// https:// S3 and PostgreSQL with verify-full are believed by those in the program.
+// The image is FROM scratch and has no root certificates, so S3 over HTTPS and PostgreSQL with
+// verify-full rely on those in the binary.
 func TestRootCertificatesAreEmbedded(t *testing.T) {
 	const child = "ACTS_TEST_ROOTS"
 	if os.Getenv(child) != "" {
 		pool, err := x509.SystemCertPool()
 		if err != nil || pool.Equal(x509.NewCertPool()) {
-			t.Fatalf("there are no roots: %v", err)
+			t.Fatalf("no root certificates: %v", err)
 		}
 		return
 	}
@@ -27,11 +27,11 @@ func TestRootCertificatesAreEmbedded(t *testing.T) {
 	}
 }
 
-// TestUsersURLImpliesServeActs is enough to ask elsewhere; to serve users here too is refused.
+// TestUsersURLImpliesServeActs also checks that --users-url with --serve all is rejected.
 func TestUsersURLImpliesServeActs(t *testing.T) {
 	env := func(string) string { return "" }
 	cancelled, cancel := context.WithCancel(t.Context())
-	cancel() // it ends as soon as it serves
+	cancel() // stop as soon as it starts serving
 	args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir(), "--users-url", "http://users.example"}
 	var output strings.Builder
 	if err := run(context.WithoutCancel(cancelled), append(args, "--serve", "all"), env, &output, &output); err == nil || !strings.Contains(err.Error(), "--users-url") {

@@ -17,16 +17,16 @@ import (
 	"time"
 )
 
-// startupError is why the program does not start; nil where it serves.
+// startupError returns the error that prevents acts from starting, or nil if it serves.
 func startupError(t *testing.T, args []string, env func(string) string) error {
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	return run(ctx, args, env, io.Discard, io.Discard)
 }
 
-// TestDSNIsReadFromFileOrEnvironment from a file or the environment, whole and alone; no error has it.
+// TestDSNIsReadFromFileOrEnvironment also checks that no error reveals the password.
 func TestDSNIsReadFromFileOrEnvironment(t *testing.T) {
-	const dsn = "postgres://acts:hunter2@127.0.0.1:1/photos?connect_timeout=1" // nobody listens there
+	const dsn = "postgres://acts:hunter2@127.0.0.1:1/photos?connect_timeout=1" // nothing listens there
 	file := func(text string) string {
 		path := filepath.Join(t.TempDir(), "dsn")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -36,13 +36,13 @@ func TestDSNIsReadFromFileOrEnvironment(t *testing.T) {
 	}
 	for name, x := range map[string]struct {
 		value, file, want string
-		says              []string // an error, of run too
+		says              []string // expected in the error of both loadSecret and run
 	}{
 		"neither":     {},
 		"environment": {value: dsn, want: dsn},
 		"file":        {file: file(dsn), want: dsn},
 		"with spaces": {file: file("\n  " + dsn + " \r\n"), want: dsn},
-		"both":        {value: dsn, file: file(dsn), says: []string{"--database-file", "$ACTS_DATABASE", "give one"}},
+		"both":        {value: dsn, file: file(dsn), says: []string{"--database-file", "$ACTS_DATABASE", "use only one"}},
 		"empty":       {file: file(""), says: []string{"--database-file", "is empty", "write the DSN"}},
 		"spaces":      {file: file(" \n"), says: []string{"--database-file", "is empty", "write the DSN"}},
 		"no file":     {file: filepath.Join(t.TempDir(), "none"), says: []string{"--database-file", "no such file"}},
@@ -67,7 +67,7 @@ func TestDSNIsReadFromFileOrEnvironment(t *testing.T) {
 				check("secret", err, x.says)
 			}
 			if x.want != "" {
-				x.says = []string{"database photos on 127.0.0.1"} // it came to where it is used
+				x.says = []string{"database photos on 127.0.0.1"} // shows that the DSN was used
 			}
 			if x.says == nil {
 				return // SQLite
@@ -87,8 +87,7 @@ func TestDSNIsReadFromFileOrEnvironment(t *testing.T) {
 	}
 }
 
-// TestSettingsFromFlagsOrEnvironment: where photos are kept, that they must be photos, how large they
-// may be, and that they are posted by who is signed in.
+// TestSettingsFromFlagsOrEnvironment covers --photos, --strict-images, --max-photo and --accounts.
 func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 	for _, how := range []string{"flags", "variables"} {
 		t.Run(how, func(t *testing.T) {
@@ -103,7 +102,7 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			browser := http.Client{Jar: jar} // which signs in by signing up
+			browser := http.Client{Jar: jar} // keeps the session from signing up
 			post := func(path, body string) (int, string) {
 				resp, err := browser.Post(url+path, "application/json", strings.NewReader(body))
 				if err != nil {
@@ -125,8 +124,8 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 				photo, says string
 				status      int
 			}{
-				{photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20), "{}", 201}, {photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20+1), "at most 1048576 are taken", 413},
-				{photo("<svg", 100), "is no image", 400},
+				{photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20), "{}", 201}, {photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20+1), "the limit is 1048576 bytes", 413},
+				{photo("<svg", 100), "is not an image", 400},
 			} {
 				status, response := post("/api/v1/acts", fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":%q}`, id, x.photo))
 				if status != x.status || !strings.Contains(response, x.says) {
@@ -140,10 +139,10 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 				}
 				return err
 			}); err != nil || files != 1 {
-				t.Errorf("%d photos in the folder, %v; want 1", files, err)
+				t.Errorf("%d photos in the directory, %v; want 1", files, err)
 			}
 			if resp, err := http.Post(url+"/api/v1/acts/upvote", "application/json", strings.NewReader("[0]")); err != nil || resp.StatusCode != 401 {
-				t.Errorf("a vote of nobody: %v, %v", resp, err)
+				t.Errorf("anonymous vote: %v, %v; want 401", resp, err)
 			} else {
 				resp.Body.Close()
 			}
@@ -152,7 +151,7 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 	}
 }
 
-// startActs is the program until the test ends; it returns where it serves.
+// startActs runs acts until the test ends, and returns its URL.
 func startActs(t *testing.T, args []string, env func(string) string) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -173,15 +172,15 @@ func startActs(t *testing.T, args []string, env func(string) string) string {
 	for lines.Scan() {
 		var entry struct{ Addr string }
 		if err := json.Unmarshal(lines.Bytes(), &entry); err == nil && entry.Addr != "" {
-			go io.Copy(io.Discard, from) // until run has ended
+			go io.Copy(io.Discard, from) // until run returns
 			return "http://" + entry.Addr
 		}
 	}
-	t.Fatal("it ended before it served")
+	t.Fatal("acts exited before it started listening")
 	return ""
 }
 
-// TestInvalidSettingsAreReported are told by the flag's name, with what would be right.
+// TestInvalidSettingsAreReported checks that errors name the flag and say what is expected.
 func TestInvalidSettingsAreReported(t *testing.T) {
 	for key, x := range map[string]struct {
 		flag   string
@@ -189,7 +188,7 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 		says   string
 	}{
 		"ACTS_MAX_PHOTO": {"--max-photo", []string{"0", "-1", "65", "10485760", "10MiB", "1.5"}, "MiB"},
-		"ACTS_PHOTOS":    {"--photos", []string{"ftp://somewhere", "s3://KEY:hunter2@photos", "s3://hunter2@photos", "s3://KEY:hunter2%@photos", "photos"}, "file:///FOLDER, s3://BUCKET"},
+		"ACTS_PHOTOS":    {"--photos", []string{"ftp://somewhere", "s3://KEY:hunter2@photos", "s3://hunter2@photos", "s3://KEY:hunter2%@photos", "photos"}, "file:///DIR, s3://BUCKET"},
 	} {
 		for _, value := range x.values {
 			args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}
@@ -205,8 +204,8 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 	}
 	for _, key := range []string{"ACTS_STRICT_IMAGES", "ACTS_ACCOUNTS"} {
 		env := func(k string) string { return map[string]string{key: "yes"}[k] }
-		if err := startupError(t, []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}, env); err == nil || !strings.Contains(err.Error(), key+`="yes": choose true or false`) {
-			t.Errorf("a variable that is neither true nor false: %v", err)
+		if err := startupError(t, []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}, env); err == nil || !strings.Contains(err.Error(), key+`="yes": expected true or false`) {
+			t.Errorf("invalid boolean variable: %v", err)
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"orch/scripts/local"
 )
 
-// TestApplyActs asks docker and orchctl, which note it here, for what a person would type; the
-// file of the service, which has passwords, is there for nobody else and gone afterwards.
+// TestApplyActs checks the commands that are run, using fake docker and orchctl scripts. The spec
+// file contains passwords, so it must be private and be deleted afterwards.
 func TestApplyActs(t *testing.T) {
 	bin := t.TempDir()
 	applied := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/asked'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/asked'; cat \"$f\";; esac; done\n"
-	// As buildx does where the home directory is hidden.
+	// Like buildx, fail if the configuration directory is not writable.
 	buildx := "#!/bin/sh\ncase $DOCKER_CONFIG in \"$TMPDIR\"/*) mkdir -p \"$DOCKER_CONFIG\";; *) exit 1;; esac\n"
 	for name, script := range map[string]string{"docker": buildx + applied, "orchctl": applied} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte(script), 0o755); err != nil {
@@ -34,10 +34,10 @@ func TestApplyActs(t *testing.T) {
 	file := []byte("image: acts:latest\n")
 	output, err := p.adopt(t.Context(), file, "letsencrypt")
 	if err != nil || !strings.Contains(output, "image: acts:latest") {
-		t.Errorf("%q, %v", output, err)
+		t.Errorf("adopt = %q, %v; want the output of orchctl", output, err)
 	}
 	if applied, err := p.bucket.ReadName(t.Context(), actsAppliedFile); err != nil || string(applied) != specDigest(file, "letsencrypt") {
-		t.Errorf("noted is %q, %v: a change of the file would be left to a person", applied, err)
+		t.Errorf("applied digest = %q, %v; without the right one, changes to the spec would not be applied", applied, err)
 	}
 	b, err := os.ReadFile(filepath.Join(bin, "asked"))
 	if err != nil {
@@ -47,14 +47,14 @@ func TestApplyActs(t *testing.T) {
 	for _, want := range []string{"docker build -q -t acts:latest /lib/acts\n", "orchctl --addr /s apply -f ", "600\n", "orchctl --addr /s cert auto letsencrypt --agree\n"} {
 		at := strings.Index(commands, want)
 		if at < 0 {
-			t.Fatalf("%q is not asked in its turn:\n%s", want, b)
+			t.Fatalf("%q is missing or out of order:\n%s", want, b)
 		}
 		commands = commands[at:]
 	}
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
-	if _, err := p.apply(t.Context(), []byte("<html>"), ""); err == nil || !strings.Contains(err.Error(), "no file of a service") {
-		t.Errorf("a strange file: %v", err)
+	if _, err := p.apply(t.Context(), []byte("<html>"), ""); err == nil || !strings.Contains(err.Error(), "not a valid service spec") {
+		t.Errorf("apply of an invalid spec = %v, want an error", err)
 	}
 }

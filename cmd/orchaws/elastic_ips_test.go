@@ -12,7 +12,7 @@ import (
 	"orch/scripts/local"
 )
 
-// TestOrchdIsNotPolledWithoutSecondaryAddress, which is what deploy/aws makes unless it is told otherwise.
+// This is the default configuration of deploy/aws.
 func TestOrchdIsNotPolledWithoutSecondaryAddress(t *testing.T) {
 	socket := filepath.Join(local.Folder(t), "s")
 	l, err := net.Listen("unix", socket)
@@ -31,7 +31,7 @@ func TestOrchdIsNotPolledWithoutSecondaryAddress(t *testing.T) {
 	for want, hasSecondary := range []bool{false, true} {
 		c.hasSecondary.Store(hasSecondary)
 		if _, leads, err := c.Nodes(t.Context()); leads || err != nil || int(requests.Load()) != want {
-			t.Errorf("room %t: orchd was asked %d times, want %d; leads %t, %v", hasSecondary, requests.Load(), want, leads, err)
+			t.Errorf("hasSecondary %t: %d requests to orchd, want %d; leader %t, error %v", hasSecondary, requests.Load(), want, leads, err)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestSettingsFromFlagsAndFile: flags win over the file, which a person has too who types a command; what is
-// wrong is told before anybody is asked.
+// TestSettingsFromFlagsAndFile checks that flags override the file, and that every command reports
+// invalid settings before making any request.
 func TestSettingsFromFlagsAndFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "aws.yaml")
 	write := func(text string) {
@@ -23,16 +23,16 @@ func TestSettingsFromFlagsAndFile(t *testing.T) {
 	s := defaultSettings()
 	s.File, s.Snapshots = file, "/backups"
 	if err := s.loadAndValidate(true); err != nil || s.Notices != "s3://n?region=eu-west-1" || s.Snapshots != "/backups" || s.region != "eu-west-1" {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("settings = %+v, %v; want notices from the file and snapshots from the flag", s, err)
 	}
 	for _, c := range []struct {
 		text string
 		args []string
 		want []string
 	}{
-		{"", nil, []string{"--notices: name the bucket", "notices: s3://BUCKET?region=REGION"}},
+		{"", nil, []string{"--notices is required: name the bucket", "notices: s3://BUCKET?region=REGION"}},
 		{"notice: x\n", nil, []string{"--config " + file, "notice"}},
-		{"notices: n\nsnapshots: s\n", []string{"--patience=1s"}, []string{`--notices "n": write it as s3://BUCKET?region=REGION`, `--snapshots "s"`, "--patience 1s: give at least 40s"}},
+		{"notices: n\nsnapshots: s\n", []string{"--patience=1s"}, []string{`--notices "n": expected s3://BUCKET?region=REGION`, `--snapshots "s"`, "--patience 1s: must be at least 40s"}},
 		{"", []string{"--config=" + file + ".not"}, []string{"--config: open", "no such file"}},
 	} {
 		write(c.text)
@@ -51,8 +51,8 @@ func TestSettingsFromFlagsAndFile(t *testing.T) {
 	}
 }
 
-// TestMoveClusterDataAsideKeepsNodeFiles leaves what is not the cluster's: volumes, the node's own key, and what was set
-// aside before.
+// TestMoveClusterDataAsideKeepsNodeFiles checks that volumes, the node key and previously moved
+// data stay in place.
 func TestMoveClusterDataAsideKeepsNodeFiles(t *testing.T) {
 	dir := t.TempDir()
 	stay := []string{"left-12345678-1", "lock", "node.key", "set-aside-1", "volumes"}
@@ -79,6 +79,6 @@ func TestMoveClusterDataAsideKeepsNodeFiles(t *testing.T) {
 		return all
 	}
 	if left, gone := names(dir), names(to); !slices.Equal(left, stay) || !slices.Equal(gone, goes) {
-		t.Errorf("left %q, set aside %q", left, gone)
+		t.Errorf("kept %q, moved %q", left, gone)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"orch/agent/aws"
 )
 
-// natNetwork makes the test's own network namespace a machine with a container, in a VPC. The
-// secondary address comes first, as when netplan sets it before DHCP has answered.
+// natNetwork sets up the test's network namespace as an instance in a VPC, with one container. The
+// secondary address comes first, as when netplan sets it before DHCP has responded.
 const natNetwork = `
 mount -t tmpfs tmpfs /run
 ip netns add vpc
@@ -38,7 +38,7 @@ echo 1 >/proc/sys/net/ipv4/ip_forward`
 
 const dockerRule = " POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE"
 
-// serveClientAddress answers HTTP requests with the address that they came from.
+// serveClientAddress responds to HTTP requests with their source address.
 func serveClientAddress(t *testing.T, namespace, address string) {
 	t.Helper()
 	var listener net.Listener

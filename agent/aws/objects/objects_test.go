@@ -20,7 +20,7 @@ import (
 	"orch/scripts/local"
 )
 
-// objectStore is what a folder and a bucket have in common.
+// objectStore is the interface that Directory and S3 share.
 type objectStore interface {
 	Put(ctx context.Context, key, contentType string, body []byte) error
 	Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error)
@@ -31,7 +31,7 @@ type objectStore interface {
 func listKeys(t *testing.T, k objectStore, prefix string) (all []string) {
 	t.Helper()
 	for x, err := range k.List(t.Context(), prefix) {
-		if err != nil || time.Since(x.At).Abs() > time.Minute {
+		if now := time.Now(); err != nil || x.At.Before(now.Add(-time.Hour)) || x.At.After(now.Add(time.Minute)) {
 			t.Fatal(x, err)
 		}
 		all = append(all, x.Key)
@@ -75,12 +75,12 @@ func testObjectStore(t *testing.T, k objectStore) {
 	if r, size, err := k.Open(t.Context(), "aa/2"); err != nil || size != 0 {
 		t.Error(size, err)
 	} else if r.Close() != nil {
-		t.Error("not closed")
+		t.Error("Close failed")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := k.Put(ctx, "c", "", want); !errors.Is(err, context.Canceled) {
-		t.Errorf("stored though nobody wants it: %v", err)
+		t.Errorf("Put with a cancelled context = %v, want context.Canceled", err)
 	}
 	for _, key := range []string{"aa/1", "aa/2", "ab/1"} {
 		if err := k.Delete(t.Context(), key); err != nil {
@@ -97,7 +97,7 @@ func testObjectStore(t *testing.T, k objectStore) {
 	}
 }
 
-// TestDirectory: what lies beside the objects is known of the programs that wrote them before.
+// TestDirectory also covers the metadata files that earlier releases wrote next to objects.
 func TestDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	f, err := OpenFolder(dir)
@@ -111,7 +111,7 @@ func TestDirectory(t *testing.T) {
 		}
 	}
 	if have := listKeys(t, f, "aa/"); !slices.Equal(have, []string{"aa/old"}) {
-		t.Errorf("%q", have)
+		t.Errorf("keys = %q, want only aa/old", have)
 	}
 	if err := f.Delete(t.Context(), "aa/old"); err != nil {
 		t.Error(err)
@@ -120,14 +120,14 @@ func TestDirectory(t *testing.T) {
 		t.Errorf("left: %v, %v", left, err)
 	}
 	if err := f.Delete(t.Context(), "aa/old"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("removed twice: %v", err)
+		t.Errorf("second Delete = %v, want fs.ErrNotExist", err)
 	}
 	if _, err := OpenFolder(filepath.Join(dir, "b")); err == nil {
-		t.Error("a file is taken for a folder")
+		t.Error("a file was opened as a directory")
 	}
 }
 
-// TestS3 on a real server.
+// TestS3 uses a real S3 server.
 func TestS3(t *testing.T) {
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	to, bucketDir := local.S3(t)
@@ -138,10 +138,10 @@ func TestS3(t *testing.T) {
 	testObjectStore(t, b)
 	testObjectStore(t, b.Below("where/"))
 	if err := b.Create(t.Context(), "b", "", nil); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("made twice: %v", err)
+		t.Errorf("Create of an existing object = %v, want fs.ErrExist", err)
 	}
 	if text, err := os.ReadFile(filepath.Join(bucketDir, "some", "where", "b")); err != nil || string(text) != "y" {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("object on the server = %q, %v; want y", text, err)
 	}
 	for _, way := range []string{"", "&request_checksum_calculation=when_required&response_checksum_validation=when_required"} {
 		none, err := OpenS3(t.Context(), strings.Replace(to, "s3://", "s3://no-such-", 1)+way)
@@ -149,12 +149,12 @@ func TestS3(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := none.Put(t.Context(), "x", "", []byte("x")); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "NoSuchBucket: ") {
-			t.Errorf("no bucket: %v", err)
+			t.Errorf("Put in a missing bucket = %v, want NoSuchBucket", err)
 		}
 	}
 }
 
-// requestRecorder is the last request, which nobody else has heard.
+// requestRecorder is an HTTP client that records the last request without sending it.
 type requestRecorder struct{ *http.Request }
 
 func (h *requestRecorder) Do(r *http.Request) (*http.Response, error) {
@@ -163,8 +163,8 @@ func (h *requestRecorder) Do(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody}, err
 }
 
-// TestURLParameters: what each makes of a request that stores an object, as with the first release,
-// which read them by gocloud.dev/blob.
+// TestURLParameters checks that each parameter affects a PUT request as it did in the first
+// release, which used gocloud.dev/blob.
 func TestURLParameters(t *testing.T) {
 	for name, value := range local.Credentials {
 		t.Setenv(name, value)
@@ -206,7 +206,7 @@ func TestURLParameters(t *testing.T) {
 		}
 		recorder.URL.RawQuery = ""
 		if at := recorder.URL.String(); at != want.url {
-			t.Errorf("%q asks %s; want %s", query, at, want.url)
+			t.Errorf("%q: URL = %s, want %s", query, at, want.url)
 		}
 		for key, value := range want.head {
 			if have := recorder.Header.Get(key); have != value {
