@@ -15,10 +15,10 @@ func TestThumbnailsKeepColorProfile(t *testing.T) {
 		return []byte(strings.Repeat("\x00", 16) + space + strings.Repeat("\x00", 108) + name)
 	}
 	wide := profile("RGB ", "Display P3")
-	through := image.NewNRGBA(image.Rect(0, 0, 80, 60))
-	through.Set(1, 1, color.NRGBA{200, 0, 0, 100})
+	translucent := image.NewNRGBA(image.Rect(0, 0, 80, 60))
+	translucent.Set(1, 1, color.NRGBA{200, 0, 0, 100})
 	var png bytes.Buffer
-	if err := encodePNG(&png, through); err != nil {
+	if err := encodePNG(&png, translucent); err != nil {
 		t.Fatal(err)
 	}
 	for name, data := range map[string][]byte{"JPEG": orientedJPEG(t, 80, 60, 6), "PNG": png.Bytes()} {

@@ -67,12 +67,12 @@ func TestPNGCostCoversDecoder(t *testing.T) {
 			t.Fatal(err)
 		}
 		data := b.String()
-		head := 8 + 25 // signature, IHDR
+		headerSize := 8 + 25 // signature, IHDR
 		if x.interlaced {
-			data = data[:8] + makePNGChunk("IHDR", data[16:28]+"\x01") + data[head:]
+			data = data[:8] + makePNGChunk("IHDR", data[16:28]+"\x01") + data[headerSize:]
 		}
 		if x.transparent != "" {
-			data = data[:head] + makePNGChunk("tRNS", x.transparent) + data[head:]
+			data = data[:headerSize] + makePNGChunk("tRNS", x.transparent) + data[headerSize:]
 		}
 		c, err := png.DecodeConfig(bytes.NewReader([]byte(data)))
 		if err != nil {

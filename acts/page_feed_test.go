@@ -79,22 +79,22 @@ func TestPageLoadsThumbnailsLazily(t *testing.T) {
 		}
 	}
 	v := openTab(t, ctx, "lazy", 390, 844, false)
-	var asked sync.Map // act ID → rest of the requested image path
+	var requested sync.Map // act ID → rest of the requested image path
 	err = chromedp.Listen(v.ctx, func(e any) {
 		if x, ok := e.(*network.EventRequestWillBeSent); ok {
 			if _, rest, ok := strings.Cut(x.Request.URL, "/api/v1/acts/"); ok {
-				id, how, _ := strings.Cut(rest, "/")
-				asked.Store(id, how)
+				id, path, _ := strings.Cut(rest, "/")
+				requested.Store(id, path)
 			}
 		}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	wanted := func() (n int) {
-		asked.Range(func(_, how any) bool {
-			if n++; how != "image?w=640" {
-				t.Errorf("requested %s, want image?w=640", how)
+	countRequested := func() (n int) {
+		requested.Range(func(_, path any) bool {
+			if n++; path != "image?w=640" {
+				t.Errorf("requested %s, want image?w=640", path)
 			}
 			return true
 		})
@@ -102,10 +102,10 @@ func TestPageLoadsThumbnailsLazily(t *testing.T) {
 	}
 	v.do("open", chromedp.Navigate(base))
 	v.waitFor("the first thumbnail has loaded", "document.querySelectorAll('#acts [data-act]').length === 20 && document.querySelector('#acts img').naturalWidth === 640")
-	if n := wanted(); n == 0 || n >= 12 {
+	if n := countRequested(); n == 0 || n >= 12 {
 		t.Errorf("%d of 20 thumbnails were requested before scrolling, want 1 to 11", n)
 	}
-	if _, ok := asked.Load("1"); ok || evaluate[bool](v, "document.querySelector('#acts li:last-child img').complete") {
+	if _, ok := requested.Load("1"); ok || evaluate[bool](v, "document.querySelector('#acts li:last-child img').complete") {
 		t.Error("the last thumbnail was requested before scrolling")
 	}
 	evaluate[bool](v, "(document.querySelector('#acts li:last-child').scrollIntoView(), true)")

@@ -49,10 +49,10 @@ func TestPageExplainsUnsupportedFiles(t *testing.T) {
 // one takes longer to read, that leaving asks for confirmation, and that a reload loses nothing.
 func TestPageKeepsADraft(t *testing.T) {
 	v, s := openSignedInTab(t, "draft")
-	asked := make(chan string, 10)
+	dialogs := make(chan string, 10)
 	err := chromedp.Listen(v.ctx, func(e any) {
 		if x, ok := e.(*page.EventJavascriptDialogOpening); ok {
-			asked <- string(x.Type)
+			dialogs <- string(x.Type)
 			go chromedp.Call(v.ctx, page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{Accept: true})
 		}
 	})
@@ -101,7 +101,7 @@ func TestPageKeepsADraft(t *testing.T) {
 	v.do("reopen", chromedp.Click(chromedp.CSS("#post-open")))
 	v.waitFor("still there", "document.querySelector('#caption').value === 'held the door' && "+blue)
 	v.do("reload", chromedp.Reload())
-	if kind := <-asked; kind != "beforeunload" {
+	if kind := <-dialogs; kind != "beforeunload" {
 		t.Errorf("dialog type = %s, want beforeunload", kind)
 	}
 	v.waitFor("open again, as it was", "document.querySelector('#post').open && document.querySelector('#caption').value === 'held the door' && "+blue)
@@ -114,8 +114,8 @@ func TestPageKeepsADraft(t *testing.T) {
 	}
 	v.do("reload", chromedp.Reload())
 	v.waitFor("the draft is cleared", listShows(1)+" && !document.querySelector('#post').open && document.querySelector('#caption').value === ''")
-	if len(asked) > 0 {
-		t.Errorf("unexpected dialog: %s", <-asked)
+	if len(dialogs) > 0 {
+		t.Errorf("unexpected dialog: %s", <-dialogs)
 	}
 	v.expectNoScriptErrors()
 }

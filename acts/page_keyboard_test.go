@@ -47,7 +47,7 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.do("open", chromedp.Navigate(startServer(t, s).URL))
 	v.waitFor("empty", listShows(0))
 
-	v.press(kb.Tab, "the first stop leads past the header", focusMatches+"('.skip')")
+	v.press(kb.Tab, "the first stop is the skip link", focusMatches+"('.skip')")
 	v.press(kb.Enter, "to the photos", focusMatches+"('#feed')")
 	v.tabTo("#account-new")
 	v.press(" ", "sign up", "document.querySelector('#account').open")
@@ -55,7 +55,7 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.typeText("kay")
 	v.tabTo("#password")
 	v.typeText("correct horse")
-	v.press(kb.Enter, "signed up, and back", "!document.querySelector('#account').open && "+focusMatches+"('#account-open')")
+	v.press(kb.Enter, "signed up, focus restored", "!document.querySelector('#account').open && "+focusMatches+"('#account-open')")
 
 	v.tabTo("#post-open")
 	v.press(kb.Enter, "the dialog opens", "document.querySelector('#post').open")
@@ -70,13 +70,13 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.typeText("held the door")
 	v.tabTo("#category-new")
 	v.typeText("Neighbours")
-	v.press(kb.Enter, "shared, and back", "!document.querySelector('#post').open && document.querySelectorAll('#acts [data-act]').length === 1 && "+focusMatches+"('#post-open')")
+	v.press(kb.Enter, "shared, focus restored", "!document.querySelector('#post').open && document.querySelectorAll('#acts [data-act]').length === 1 && "+focusMatches+"('#post-open')")
 
 	v.tabTo("#categories li:last-child a")
 	v.press(kb.Enter, "its category, the focus stays", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(1)+" && "+focusMatches+"('#categories [aria-current]')")
 	v.tabTo("#acts .shot")
 	v.press(kb.Enter, "photo opened", "document.querySelector('#photo').open")
-	v.press(kb.Escape, "closed, and back", "!document.querySelector('#photo').open && "+focusMatches+"('.shot')")
+	v.press(kb.Escape, "closed, focus restored", "!document.querySelector('#photo').open && "+focusMatches+"('.shot')")
 	v.tabTo("#acts .vote")
 	v.press(" ", "voted, the focus stays", "document.querySelector('#acts .vote').textContent === '1' && "+focusMatches+"('.vote')")
 	v.tabTo("#acts .shot")
@@ -84,7 +84,7 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.tabTo("#photo .remove")
 	v.press(kb.Enter, "confirmation opens with Cancel focused", "document.querySelector('#confirm').open && "+focusMatches+"('#confirm-no')")
 	v.press(kb.Escape, "kept", "!document.querySelector('#confirm').open && "+focusMatches+"('.remove')")
-	v.press(kb.Enter, "asked again", "document.querySelector('#confirm').open")
+	v.press(kb.Enter, "confirmation opens again", "document.querySelector('#confirm').open")
 	v.tabTo("#confirm-yes")
 	v.press(kb.Enter, "deleted", "!document.querySelector('#photo').open && !document.querySelector('#empty').hidden && "+focusMatches+"('#feed')")
 	if n, err := s.store.countActs(t.Context()); n != 0 || err != nil {

@@ -116,12 +116,12 @@ func TestPageVotesOnce(t *testing.T) {
 	ctx := startBrowser(t)
 	x, _ := startFaultProxy(t)
 	var sent atomic.Int64
-	held := make(chan struct{})
+	release := make(chan struct{})
 	base := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/vote") {
 			switch sent.Add(1) {
 			case 1:
-				<-held
+				<-release
 				http.Error(w, "busy", http.StatusServiceUnavailable)
 				return
 			case 2:
@@ -151,7 +151,7 @@ func TestPageVotesOnce(t *testing.T) {
 	}
 	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
 	v.waitFor("shown before the response", shows(1))
-	close(held)
+	close(release)
 	v.waitFor("retry status shown", "!document.querySelector('#net').hidden")
 	v.waitFor("counted once", counted(1)+" && document.querySelector('#net').hidden")
 	if n := sent.Load(); n != 4 {

@@ -103,12 +103,12 @@ func TestPageAcceptsCameraPhotos(t *testing.T) {
 	v, _ := openSignedInTab(t, "camera")
 	callBrowser(v, page.SetInterceptFileChooserDialog, page.SetInterceptFileChooserDialogParams{Enabled: true})
 	v.do("open the dialog", chromedp.Click(chromedp.CSS("#post-open")))
-	evaluate[bool](v, "(window.asked = [], addEventListener('click', (e) => { if (e.target.type === 'file') asked.push([e.target.id, e.target.accept, e.target.getAttribute('capture')].join()) }, true), true)")
+	evaluate[bool](v, "(window.clicked = [], addEventListener('click', (e) => { if (e.target.type === 'file') clicked.push([e.target.id, e.target.accept, e.target.getAttribute('capture')].join()) }, true), true)")
 	for n, label := range []string{"camera", "file"} {
 		v.do(label, chromedp.Click(chromedp.CSS("label[for="+label+"]")))
-		v.waitFor("asked", fmt.Sprintf("asked.length === %d", n+1))
+		v.waitFor("file input clicked", fmt.Sprintf("clicked.length === %d", n+1))
 	}
-	if got := evaluate[[]string](v, "asked"); !slices.Equal(got, []string{"camera,image/*,environment", "file,image/*,"}) {
+	if got := evaluate[[]string](v, "clicked"); !slices.Equal(got, []string{"camera,image/*,environment", "file,image/*,"}) {
 		t.Errorf("file inputs = %q", got)
 	}
 	v.do("take it", chromedp.SetUploadFiles(chromedp.CSS("#camera"), []string{jpegFile(t)}))

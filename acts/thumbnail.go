@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"image"
-	_ "image/gif" // decoders of what is taken for an image
+	_ "image/gif" // register the decoders of all supported formats
 	"image/jpeg"
 	"image/png"
 

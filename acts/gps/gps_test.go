@@ -99,8 +99,8 @@ func zipped(t testing.TB, content string) string {
 	return b.String()
 }
 
-// wrappings returns content inside each kind of file that can carry another.
-func wrappings(t testing.TB, content string) map[string]string {
+// wrapInContainers returns content inside each kind of file that can carry another.
+func wrapInContainers(t testing.TB, content string) map[string]string {
 	return map[string]string{
 		"unknown format": "FUJIFILMCCD-RAW " + content,
 		"gzip":           compressed(gzip.NewWriter, content),
@@ -114,7 +114,7 @@ func wrappings(t testing.TB, content string) map[string]string {
 func TestFilesWithoutMetadataAreUnchanged(t *testing.T) {
 	noise := make([]byte, 4<<20)
 	rand.NewChaCha8([32]byte{}).Read(noise)
-	files := wrappings(t, string(readSample(t, "plain.tiff")))
+	files := wrapInContainers(t, string(readSample(t, "plain.tiff")))
 	for _, text := range []string{"", "hello", "Latitude and longitude are angles.", "2019-02-28 +1.25-3.50", "II*\x00", "II*\x00\x08\x00", "\x00\x00\x00\x18ftypheic", "%PDF-1.7", "PK\x03\x04", "\x1f\x8b\x08"} {
 		files[text] = text
 	}
@@ -143,7 +143,7 @@ func TestPositionThatCannotBeRemovedIsReported(t *testing.T) {
 		"GPX":           `<trkpt lat="52.5163" lon="13.3777">`,
 		"NMEA":          "$GPRMC,120000.00,A,5230.978,N,01322.662,E",
 	} {
-		for wrapping, file := range wrappings(t, content) {
+		for wrapping, file := range wrapInContainers(t, content) {
 			if _, err := Remove([]byte(file), testLimit); !errors.Is(err, ErrPosition) {
 				t.Errorf("%s in %s: error %v, want ErrPosition", name, wrapping, err)
 			}
@@ -182,7 +182,7 @@ func FuzzRemove(f *testing.F) {
 		f.Add(readSample(f, "plain."+format))
 		f.Add(readSample(f, "located."+format))
 	}
-	for _, file := range wrappings(f, "hello") {
+	for _, file := range wrapInContainers(f, "hello") {
 		f.Add([]byte(file))
 	}
 	f.Add([]byte("II+\x00\x08\x00\x00\x00\x10\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x25\x88\x12\x00\x01\x00\x00\x00\x00\x00\x00\x00\x10\x00\x00\x00\x00\x00\x00\x00"))

@@ -87,7 +87,7 @@ func areNeighbours(order binary.ByteOrder, a, b []byte) bool {
 	return a != nil && b != nil && valueSize <= distance && distance <= maxDistance
 }
 
-// containsGPSDirectory looks for EXIF's entry for a latitude, which is three fractions, beside
+// containsGPSDirectory looks for EXIF's entry for a latitude, which is three fractions, next to
 // the entry for its hemisphere or the one for the longitude. That works whichever format the
 // EXIF data is wrapped in.
 func containsGPSDirectory(b []byte, order byteOrder) bool {

@@ -10,7 +10,7 @@ import (
 func TestMetadataWithoutAPositionIsUnchanged(t *testing.T) {
 	for _, format := range []string{"tiff", "heic", "avif", "jxl"} {
 		photo := string(readSample(t, "camera."+format))
-		files := wrappings(t, photo)
+		files := wrapInContainers(t, photo)
 		files["no wrapping"] = photo
 		for wrapping, file := range files {
 			if got, err := Remove([]byte(file), testLimit); err != nil || string(got) != file {

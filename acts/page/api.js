@@ -146,7 +146,8 @@ export const signOut = () => request("DELETE", "/api/v1/sessions", { idempotent:
 export const addUser = (username, password) => request("POST", "/api/v1/users", { body: { username, password }, idempotent: true, alreadyDone: alreadyExists });
 export const removeUser = async (name) => request("DELETE", `/api/v1/users/${pathSegment(name)}`, { idempotent: true, alreadyDone: notFound });
 
-// After an attempt with an unknown outcome, these errors mean that it succeeded.
+// After an attempt with an unknown outcome, these errors mean that it succeeded. The service keeps
+// the wording of both phrases (see writeError in handlers.go).
 const alreadyExists = (response) => response.status === 400 && /exists already/.test(response.text);
 const notFound = (response) => response.status === 400 && /there is no/.test(response.text);
 

@@ -57,7 +57,7 @@ for (const d of document.querySelectorAll("dialog")) d.addEventListener("click",
 export const confirm = async (title, text, yes) => await choose(title, text, { yes, no: "Cancel" }) === "yes";
 
 /**
- * Asks a question with two or three answers. Escape answers "no".
+ * Shows a prompt with two or three choices. Escape chooses "no".
  * @param {string} title
  * @param {string} text
  * @param {{yes: string, no: string, other?: string}} labels

@@ -288,11 +288,11 @@ func TestInvalidDestinationsAreRejected(t *testing.T) {
 }
 
 type fakeSource struct {
-	leads atomic.Bool
-	v     *fsm.State
+	isLeader atomic.Bool
+	v        *fsm.State
 }
 
-func (n *fakeSource) Leads() bool                              { return n.leads.Load() }
+func (n *fakeSource) Leads() bool                              { return n.isLeader.Load() }
 func (n *fakeSource) View(context.Context) (*fsm.State, error) { return n.v, nil }
 
 func listSnapshots(t *testing.T, dir string) []string {

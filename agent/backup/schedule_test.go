@@ -26,7 +26,7 @@ func TestLeaderWritesAtTheInterval(t *testing.T) {
 		if got := listSnapshots(t, dir); len(got) != 0 {
 			t.Fatalf("a follower wrote %v", got)
 		}
-		n.leads.Store(true)
+		n.isLeader.Store(true)
 		advance(2 * time.Second)
 		if got := listSnapshots(t, dir); len(got) != 1 {
 			t.Fatalf("a new leader without a previous snapshot wrote %v, want one file", got)
@@ -35,9 +35,9 @@ func TestLeaderWritesAtTheInterval(t *testing.T) {
 			t.Errorf("next: %q in %s, %t", what, in, ok)
 		}
 		advance(30 * time.Minute)
-		n.leads.Store(false) // another node takes over half an hour before the next snapshot
+		n.isLeader.Store(false) // another node takes over half an hour before the next snapshot
 		advance(2 * time.Second)
-		n.leads.Store(true)
+		n.isLeader.Store(true)
 		advance(10 * time.Minute)
 		if got := listSnapshots(t, dir); len(got) != 1 {
 			t.Fatalf("the new leader ignored the time of the last snapshot: %v", got)
@@ -75,7 +75,7 @@ func TestFailureIsReportedUntilFixed(t *testing.T) {
 	v := testState(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeSource{v: v}
-		n.leads.Store(true)
+		n.isLeader.Store(true)
 		x := newTestSchedule(n, dir)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
@@ -113,7 +113,7 @@ func TestFutureDatedFilesDoNotBlockSnapshots(t *testing.T) {
 			}
 		}
 		n := &fakeSource{v: v}
-		n.leads.Store(true)
+		n.isLeader.Store(true)
 		x := newTestSchedule(n, dir)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)

@@ -15,10 +15,10 @@ import (
 // file contains passwords, so it must be private and be deleted afterwards.
 func TestApplyActs(t *testing.T) {
 	bin := t.TempDir()
-	applied := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/asked'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/asked'; cat \"$f\";; esac; done\n"
+	recordArgs := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/asked'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/asked'; cat \"$f\";; esac; done\n"
 	// Like buildx, fail if the configuration directory is not writable.
 	buildx := "#!/bin/sh\ncase $DOCKER_CONFIG in \"$TMPDIR\"/*) mkdir -p \"$DOCKER_CONFIG\";; *) exit 1;; esac\n"
-	for name, script := range map[string]string{"docker": buildx + applied, "orchctl": applied} {
+	for name, script := range map[string]string{"docker": buildx + recordArgs, "orchctl": recordArgs} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -36,8 +36,8 @@ func TestApplyActs(t *testing.T) {
 	if err != nil || !strings.Contains(output, "image: acts:latest") {
 		t.Errorf("adopt = %q, %v; want the output of orchctl", output, err)
 	}
-	if applied, err := p.bucket.ReadName(t.Context(), actsAppliedFile); err != nil || string(applied) != specDigest(file, "letsencrypt") {
-		t.Errorf("applied digest = %q, %v; without the right one, changes to the spec would not be applied", applied, err)
+	if recordArgs, err := p.bucket.ReadName(t.Context(), actsAppliedFile); err != nil || string(recordArgs) != specDigest(file, "letsencrypt") {
+		t.Errorf("applied digest = %q, %v; without the right one, changes to the spec would not be applied", recordArgs, err)
 	}
 	b, err := os.ReadFile(filepath.Join(bin, "asked"))
 	if err != nil {

@@ -20,7 +20,7 @@ type failoverCluster struct {
 }
 
 // Nodes implements failover.Cluster. An unresponsive orchd is treated as not being the leader.
-func (c failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads bool, err error) {
+func (c failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, isLeader bool, err error) {
 	if !c.hasSecondary.Load() { // avoid polling orchd twice a second for nothing
 		return nil, false, nil
 	}

@@ -30,8 +30,8 @@ func TestOrchdIsNotPolledWithoutSecondaryAddress(t *testing.T) {
 	defer c.Close()
 	for want, hasSecondary := range []bool{false, true} {
 		c.hasSecondary.Store(hasSecondary)
-		if _, leads, err := c.Nodes(t.Context()); leads || err != nil || int(requests.Load()) != want {
-			t.Errorf("hasSecondary %t: %d requests to orchd, want %d; leader %t, error %v", hasSecondary, requests.Load(), want, leads, err)
+		if _, isLeader, err := c.Nodes(t.Context()); isLeader || err != nil || int(requests.Load()) != want {
+			t.Errorf("hasSecondary %t: %d requests to orchd, want %d; leader %t, error %v", hasSecondary, requests.Load(), want, isLeader, err)
 		}
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"orch/agent/aws"
 )
 
-// natComment marks the rules of this program.
+// natComment marks the iptables rules that orchaws owns.
 const natComment = "orchaws"
 
-// ensureNAT makes a machine with a secondary private address behave as if it had only its primary.
+// ensureNAT makes an instance with a secondary private address behave as if it had only a primary.
 func ensureNAT(ctx context.Context, secondary aws.Seat) error {
 	// orchd listens on the primary address alone.
 	inbound := []string{"PREROUTING", "-d", secondary.Private + "/32", "-m", "comment", "--comment", natComment, "-j", "DNAT", "--to-destination", secondary.Primary}

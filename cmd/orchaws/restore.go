@@ -75,7 +75,7 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 	if err != nil {
 		return err
 	}
-	if begun := old.Number > 0 && (newest.Cluster == local.Cluster || newest.Maker == local.Node); !begun {
+	if resuming := old.Number > 0 && (newest.Cluster == local.Cluster || newest.Maker == local.Node); !resuming {
 		if local.Cluster != "" {
 			return fmt.Errorf("this node is already in cluster %s: run 'orchctl snapshot restore FILE' to restore into it", local.Cluster)
 		}
