@@ -59,24 +59,24 @@ func newDocker(c Config) (containerEngine, error) {
 	return docker, nil
 }
 
-// workerEngine gives an engine to the worker.
-type workerEngine struct{ containerEngine }
+// workerEngineAdapter gives an engine to the worker.
+type workerEngineAdapter struct{ containerEngine }
 
-func (e workerEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (e workerEngineAdapter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	c, err := e.containerEngine.Run(ctx, engineSpec(s))
 	return workerContainer(c), err
 }
 
 // AdoptVolumes does nothing for processes, which have no anonymous volumes.
-func (e workerEngine) AdoptVolumes(ctx context.Context, id string) error {
+func (e workerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error {
 	if docker, is := e.containerEngine.(*engine.Docker); is {
 		return docker.AdoptVolumes(ctx, id)
 	}
 	return nil
 }
 
-// spares is nil for processes, which are not created before they start.
-func spares(eng containerEngine) func(context.Context, string, worker.Spec) error {
+// spareCreator is nil for processes, which are not created before they start.
+func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec) error {
 	docker, is := eng.(*engine.Docker)
 	if !is {
 		return nil
@@ -108,7 +108,7 @@ func engineSpec(s worker.Spec) engine.Spec {
 
 func workerContainer(c engine.Container) worker.Container { return worker.Container(c) }
 
-func (e workerEngine) List(ctx context.Context, labels map[string]string) ([]worker.Container, error) {
+func (e workerEngineAdapter) List(ctx context.Context, labels map[string]string) ([]worker.Container, error) {
 	list, err := e.containerEngine.List(ctx, labels)
 	out := make([]worker.Container, len(list))
 	for i, c := range list {
@@ -117,11 +117,11 @@ func (e workerEngine) List(ctx context.Context, labels map[string]string) ([]wor
 	return out, err
 }
 
-func (e workerEngine) Logs(ctx context.Context, id string, o worker.Output, w io.Writer) error {
+func (e workerEngineAdapter) Logs(ctx context.Context, id string, o worker.Output, w io.Writer) error {
 	return e.containerEngine.Logs(ctx, id, engine.Output(o), w)
 }
 
-func (e workerEngine) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
+func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
 	out := make(chan worker.Event)
 	events := e.containerEngine.Events(ctx, labels)
 	go func() { // ends with events, which end with ctx
@@ -136,8 +136,8 @@ func (e workerEngine) Events(ctx context.Context, labels map[string]string) <-ch
 	return out
 }
 
-// commands runs the health commands of this node's containers.
-func commands(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.Ended, error) {
+// healthCommandRunner runs the health commands of this node's containers.
+func healthCommandRunner(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.Ended, error) {
 	return func(ctx context.Context, row fsm.Container, command []string) (control.Ended, error) {
 		end, err := eng.Exec(ctx, worker.Name(clusterID(), row), command)
 		if err != nil && !errors.Is(err, engine.ErrUnavailable) && !errors.Is(err, engine.ErrNotFound) {
@@ -147,7 +147,7 @@ func commands(eng containerEngine, clusterID func() string) func(context.Context
 	}
 }
 
-func classify(err error) worker.Cause {
+func classifyEngineError(err error) worker.Cause {
 	switch {
 	case errors.Is(err, engine.ErrPortTaken):
 		return worker.PortTaken
@@ -161,10 +161,10 @@ func classify(err error) worker.Cause {
 	return worker.Other
 }
 
-// voters gives Raft's configuration to control.
-type voters struct{ *consensus.Node }
+// raftVoters gives Raft's configuration to control.
+type raftVoters struct{ *consensus.Node }
 
-func (v voters) Voters() ([]control.Voter, error) {
+func (v raftVoters) Voters() ([]control.Voter, error) {
 	list, err := v.Members()
 	out := make([]control.Voter, len(list))
 	for i, m := range list {
@@ -173,9 +173,9 @@ func (v voters) Voters() ([]control.Voter, error) {
 	return out, err
 }
 
-// leaderOnly proposes for control, which must not act through another leader.
-type leaderOnly struct{ *proposals }
+// leaderOnlyProposer proposes for control, which must not act through another leader.
+type leaderOnlyProposer struct{ *Proposer }
 
-func (l leaderOnly) Propose(ctx context.Context, c fsm.Command) (any, error) {
+func (l leaderOnlyProposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return l.ProposeHere(ctx, c)
 }

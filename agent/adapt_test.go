@@ -10,19 +10,19 @@ import (
 	"orch/fsm"
 )
 
-// asked is an engine that keeps what it is asked to run.
-type asked struct {
+// recordingEngine is an engine that keeps what it is asked to run.
+type recordingEngine struct {
 	containerEngine
 	spec engine.Spec
 }
 
-func (a *asked) Run(_ context.Context, s engine.Spec) (engine.Container, error) {
+func (a *recordingEngine) Run(_ context.Context, s engine.Spec) (engine.Container, error) {
 	a.spec = s
 	return engine.Container{}, nil
 }
 
-// TestEngineIsAskedAllOfIt: no key of a spec is lost between the worker and the engine.
-func TestEngineIsAskedAllOfIt(t *testing.T) {
+// TestEveryWorkerSpecFieldReachesTheEngine: no key of a spec is lost between the worker and the engine.
+func TestEveryWorkerSpecFieldReachesTheEngine(t *testing.T) {
 	s := worker.Spec{
 		Name: "a", Image: "b", ImageID: "c", Labels: map[string]string{"d": "e"}, Env: []string{"F=g"}, Entrypoint: []string{"h"}, Command: []string{"i"},
 		WorkingDir: "j", StopSignal: "k", Tmpfs: []string{"l"}, Writable: true, Capabilities: []string{"m"}, HostIP: "n", HostPort: 1, ContainerPort: 2, Unpublished: true,
@@ -30,8 +30,8 @@ func TestEngineIsAskedAllOfIt(t *testing.T) {
 		Room: func() error { return nil }, Heir: true,
 		Hostname: "v", Init: true, InitOptional: true, ShmBytes: 7, Ulimits: map[string]fsm.Ulimit{"w": {}}, OwnedFiles: []worker.OwnedFile{{Path: "x"}},
 	}
-	e := &asked{}
-	if _, err := (workerEngine{e}).Run(t.Context(), s); err != nil {
+	e := &recordingEngine{}
+	if _, err := (workerEngineAdapter{e}).Run(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	want, got := reflect.ValueOf(s), reflect.ValueOf(e.spec)

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestAddrAuto: of a machine's addresses it is that of the interface with the default route,
+// TestAddrAutoUsesTheDefaultRoute: of a machine's addresses it is that of the interface with the default route,
 // not the one that stands first, as that of a container engine may.
-func TestAddrAuto(t *testing.T) {
+func TestAddrAutoUsesTheDefaultRoute(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("a network of its own needs root")
 	}

@@ -16,36 +16,36 @@ import (
 // the release before would not understand; two that are one apart work together.
 const Protocol = 1
 
-// admission lets other nodes in, by a token.
-type admission struct {
-	cfg       Config
-	seat      *seat
-	views     *views
-	peers     *peers
-	proposals *proposals
-	ballot    *ballot
-	trust     *trust
-	refusals  *refusals
-	clock     *clock
-	log       *slog.Logger
+// Admitter lets other nodes in, by a token.
+type Admitter struct {
+	cfg        Config
+	identity   *IdentityStore
+	views      *Views
+	peers      *Peers
+	proposer   *Proposer
+	quorum     *Quorum
+	auth       *Manager
+	rejections *Rejections
+	clock      *Clock
+	log        *slog.Logger
 }
 
 // Admit implements api.Truster: into the table first, whence the leader takes the node
 // into Raft, and only then does it get its certificate.
-func (a *admission) Admit(ctx context.Context, q api.AdmitRequest, key string) (api.Admitted, error) {
-	public, err := a.mayJoin(q, key)
+func (a *Admitter) Admit(ctx context.Context, q api.AdmitRequest, key string) (api.Admitted, error) {
+	public, err := a.checkJoinRequest(q, key)
 	if err != nil {
 		return api.Admitted{}, err
 	}
 	q.Node.Key = key
-	if _, err := a.proposals.Propose(ctx, fsm.Admit{Node: q.Node, Token: pki.SecretDigest(q.Secret)}); err != nil {
-		return api.Admitted{}, a.orSilent(ctx, q.Node, err)
+	if _, err := a.proposer.Propose(ctx, fsm.Admit{Node: q.Node, Token: pki.SecretDigest(q.Secret)}); err != nil {
+		return api.Admitted{}, a.explainAddrInUse(ctx, q.Node, err)
 	}
-	if err := a.ballot.withoutVote(ctx, q.Node.ID); err != nil {
+	if err := a.quorum.removeVoterViaLeader(ctx, q.Node.ID); err != nil {
 		return api.Admitted{}, err
 	}
 	var v *fsm.State
-	err = a.views.until(ctx, func(now *fsm.State) bool {
+	err = a.views.WaitFor(ctx, func(now *fsm.State) bool {
 		x, ok := now.Node(q.Node.ID)
 		v = now
 		return ok && x.Key == key
@@ -54,19 +54,19 @@ func (a *admission) Admit(ctx context.Context, q api.AdmitRequest, key string) (
 		return api.Admitted{}, fmt.Errorf("admit %s: %w", q.Node.ID, err)
 	}
 	a.log.Info("node admitted", "joiner", q.Node.ID, "addr", q.Node.RaftAddr)
-	return a.admitted(v, q.Node.ID, public)
+	return a.buildAdmission(v, q.Node.ID, public)
 }
 
-// orSilent is err or, where that says that others hold an address of x and none of them
+// explainAddrInUse is err or, where that says that others hold an address of x and none of them
 // answers, api.ErrUnreachable: the address is free as soon as they are called dead.
-func (a *admission) orSilent(ctx context.Context, x fsm.Node, err error) error {
+func (a *Admitter) explainAddrInUse(ctx context.Context, x fsm.Node, err error) error {
 	if !errors.Is(err, fsm.ErrAddrInUse) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, judgeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
-	for _, o := range a.views.committed().Holders(x) {
-		if _, silent := a.peers.report(ctx, o.ID); silent == nil {
+	for _, o := range a.views.Committed().Holders(x) {
+		if _, unreachable := a.peers.fetchReport(ctx, o.ID); unreachable == nil {
 			return err
 		}
 	}
@@ -74,26 +74,26 @@ func (a *admission) orSilent(ctx context.Context, x fsm.Node, err error) error {
 }
 
 // MayTry implements api.Truster.
-func (a *admission) MayTry(from string) (ended func(error), err error) {
-	ended, wait, crowded := a.refusals.tries(from)
+func (a *Admitter) MayTry(from string) (ended func(error), err error) {
+	ended, wait, tooConcurrent := a.rejections.beginJoin(from)
 	switch {
 	case wait == 0:
 		return ended, nil
-	case crowded:
-		return nil, fmt.Errorf("%w: %d joins from this address are under way: wait %s, then give the same line again", api.ErrTooMany, maxJoinsAtOnce, wait)
+	case tooConcurrent:
+		return nil, fmt.Errorf("%w: %d joins from this address are under way: wait %s, then give the same line again", api.ErrTooMany, maxConcurrentJoins, wait)
 	}
 	return nil, fmt.Errorf("%w: %d joins from this address have failed within %s: wait %s, then try with the line that 'orchctl token show' prints",
 		api.ErrTooMany, maxFailedJoins, joinWindow, wait)
 }
 
-// mayJoin refuses what needs no leader to be refused, so that who guesses costs the
+// checkJoinRequest refuses what needs no leader to be refused, so that who guesses costs the
 // cluster nothing. It returns the joiner's public key.
-func (a *admission) mayJoin(q api.AdmitRequest, key string) (public any, err error) {
-	if a.seat.clusterID() == "" {
+func (a *Admitter) checkJoinRequest(q api.AdmitRequest, key string) (public any, err error) {
+	if a.identity.ClusterID() == "" {
 		return nil, fmt.Errorf("%w: run 'orchctl init' there, or name a node that is in one", api.ErrNotMember)
 	}
-	v := a.views.committed()
-	if err := v.Trust.Admits(v, q.Node.ID, key, pki.SecretDigest(q.Secret), a.clock.now()); err != nil {
+	v := a.views.Committed()
+	if err := v.Trust.Admits(v, q.Node.ID, key, pki.SecretDigest(q.Secret), a.clock.Now()); err != nil {
 		return nil, err
 	}
 	public, digest, err := pki.ReadRequest(q.Request)
@@ -116,30 +116,30 @@ func (a *admission) mayJoin(q api.AdmitRequest, key string) (public any, err err
 	return public, nil
 }
 
-// admitted is what the node gets that is in the table now.
-func (a *admission) admitted(v *fsm.State, id string, public any) (api.Admitted, error) {
-	out := api.Admitted{Admission: api.Admission{ClusterID: a.seat.clusterID(), Nodes: v.Nodes, Epoch: a.seat.epoch()}}
-	cert, err := a.trust.sign(v, pki.Identity{Cluster: out.ClusterID, Node: id}, public, pki.LifeNode)
+// buildAdmission is what the node gets that is in the table now.
+func (a *Admitter) buildAdmission(v *fsm.State, id string, public any) (api.Admitted, error) {
+	out := api.Admitted{Admission: api.Admission{ClusterID: a.identity.ClusterID(), Nodes: v.Nodes, Epoch: a.identity.Epoch()}}
+	cert, err := a.auth.Sign(v, pki.Identity{Cluster: out.ClusterID, Node: id}, public, pki.LifeNode)
 	if err != nil {
 		return out, err
 	}
-	cas, err := authorities(v)
+	cas, err := Authorities(v)
 	if err != nil {
 		return out, err
 	}
 	out.Certificate, out.Authorities = pki.EncodeCerts(cert), pki.EncodeCerts(cas...)
-	out.ClusterKey, out.GossipKeys = a.trust.clusterKey(), a.trust.gossipKeys()
+	out.ClusterKey, out.GossipKeys = a.auth.ClusterKey(), a.auth.GossipKeys()
 	return out, nil
 }
 
 // JoinToken implements api.Truster: the token as a whole, for an admin's eyes.
-func (a *admission) JoinToken(context.Context) (api.JoinToken, error) {
+func (a *Admitter) JoinToken(context.Context) (api.JoinToken, error) {
 	v := a.views.view()
 	t := v.Trust.Token
-	if a.seat.clusterID() == "" {
+	if a.identity.ClusterID() == "" {
 		return api.JoinToken{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
-	secret, err := pki.Open(a.trust.clusterKey(), tokenPurpose(t.Digest), t.Secret)
+	secret, err := pki.Open(a.auth.ClusterKey(), TokenPurpose(t.Digest), t.Secret)
 	if err != nil {
 		return api.JoinToken{}, fmt.Errorf("join token: %w: 'orchctl token rotate' makes a new one", err)
 	}
@@ -151,18 +151,18 @@ func (a *admission) JoinToken(context.Context) (api.JoinToken, error) {
 }
 
 // NewJoinToken implements api.Truster.
-func (a *admission) NewJoinToken(ctx context.Context, o api.TokenOrder, by string) (api.JoinToken, error) {
-	if a.seat.clusterID() == "" {
+func (a *Admitter) NewJoinToken(ctx context.Context, o api.TokenOrder, by string) (api.JoinToken, error) {
+	if a.identity.ClusterID() == "" {
 		return api.JoinToken{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
-	t, err := newToken(a.views.view().Trust.Signer, a.trust.clusterKey(), a.clock.now()+o.TTLMS, o.Uses)
+	t, err := NewJoinToken(a.views.view().Trust.Signer, a.auth.ClusterKey(), a.clock.Now()+o.TTLMS, o.Uses)
 	if err != nil {
 		return api.JoinToken{}, err
 	}
-	if _, err := a.proposals.Propose(ctx, fsm.PutToken{Token: t, By: by}); err != nil {
+	if _, err := a.proposer.Propose(ctx, fsm.PutToken{Token: t, By: by}); err != nil {
 		return api.JoinToken{}, err
 	}
-	if err := a.views.until(ctx, func(v *fsm.State) bool { return v.Trust.Token.Digest == t.Digest }); err != nil {
+	if err := a.views.WaitFor(ctx, func(v *fsm.State) bool { return v.Trust.Token.Digest == t.Digest }); err != nil {
 		return api.JoinToken{}, err
 	}
 	return a.JoinToken(ctx)

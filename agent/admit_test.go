@@ -18,19 +18,19 @@ import (
 	"orch/fsm"
 )
 
-// TestWhoMayJoin: what is wrong is named, with what to do; only the right token gets as
+// TestJoinRequestsAreChecked: what is wrong is named, with what to do; only the right token gets as
 // far as the leader.
-func TestWhoMayJoin(t *testing.T) {
-	r := newRealm(t)
-	n := bare(Config{NodeID: "n1", Version: "v1.0", APIAddr: "10.0.0.1:7480"}, r.store).admission
-	n.seat.remember(func(at *identity) { at.ClusterID = r.store.View().ClusterID })
+func TestJoinRequestsAreChecked(t *testing.T) {
+	r := newTestCluster(t)
+	n := newStoppedMember(Config{NodeID: "n1", Version: "v1.0", APIAddr: "10.0.0.1:7480"}, r.store).Admitter
+	n.identity.UpdateInMemory(func(at *Identity) { at.ClusterID = r.store.View().ClusterID })
 	n.clock.observe(time.Now().UnixMilli(), true, time.Now())
-	n.trust = r.node("n1")
-	held, err := n.JoinToken(t.Context())
+	n.auth = r.addNode("n1")
+	inherited, err := n.JoinToken(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, err := pki.ParseToken(held.Token)
+	token, err := pki.ParseToken(inherited.Token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestWhoMayJoin(t *testing.T) {
 	good := func() api.AdmitRequest {
 		return api.AdmitRequest{Node: fsm.Node{ID: "n2", Version: "v1.0"}, Secret: token.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: Protocol, Level: fsm.NewestLevel}
 	}
-	if _, err := n.mayJoin(good(), digest); err != nil {
+	if _, err := n.checkJoinRequest(good(), digest); err != nil {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {
@@ -67,33 +67,33 @@ func TestWhoMayJoin(t *testing.T) {
 	} {
 		q := good()
 		c.edit(&q)
-		if _, err := n.mayJoin(q, c.key); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := n.checkJoinRequest(q, c.key); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
 	n.clock = newClock(time.Now().Add(-3 * time.Hour)) // stamps stand still while a machine sleeps
 	n.clock.observe(time.Now().Add(-3*time.Hour).UnixMilli(), true, time.Now())
-	if _, err := n.mayJoin(good(), digest); err != nil {
+	if _, err := n.checkJoinRequest(good(), digest); err != nil {
 		t.Errorf("after a sleep of all machines: %v", err)
 	}
-	n.seat.remember(func(at *identity) { *at = identity{} })
-	if _, err := n.mayJoin(good(), digest); !errors.Is(err, api.ErrNotMember) {
+	n.identity.UpdateInMemory(func(at *Identity) { *at = Identity{} })
+	if _, err := n.checkJoinRequest(good(), digest); !errors.Is(err, api.ErrNotMember) {
 		t.Errorf("of a node in no cluster: %v", err)
 	}
-	if strings.Contains(fmt.Sprint(n.mayJoin(good(), digest)), held.Token[10:40]) {
+	if strings.Contains(fmt.Sprint(n.checkJoinRequest(good(), digest)), inherited.Token[10:40]) {
 		t.Error("an error shows the token")
 	}
 }
 
-// TestRattling at the door is logged once a minute, and who guesses has to wait: what
+// TestFailedJoinsAreRateLimited at the door is logged once a minute, and who guesses has to wait: what
 // comes then is not looked at, be it right or wrong.
-func TestRattling(t *testing.T) {
+func TestFailedJoinsAreRateLimited(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Unix(1e9, 0)
-	r := newRefusals(slog.New(slog.NewTextHandler(&out, nil)), func() time.Time { return now })
+	r := NewRejections(slog.New(slog.NewTextHandler(&out, nil)), func() time.Time { return now })
 	wrong := fmt.Errorf("%w: the token", fsm.ErrRefused)
 	try := func(from string, how error) time.Duration {
-		ended, wait, _ := r.tries(from)
+		ended, wait, _ := r.beginJoin(from)
 		if ended != nil {
 			ended(how)
 		}
@@ -144,12 +144,12 @@ func TestRattling(t *testing.T) {
 	}
 }
 
-// TestJoinsUnderWay are bounded by themselves, so that many at once are no way around the
+// TestConcurrentJoinsAreLimited are bounded by themselves, so that many at once are no way around the
 // limit, and a rack that starts together is not taken for one who guesses.
-func TestJoinsUnderWay(t *testing.T) {
-	n := &admission{refusals: newRefusals(slog.New(slog.DiscardHandler), time.Now)}
+func TestConcurrentJoinsAreLimited(t *testing.T) {
+	n := &Admitter{rejections: NewRejections(slog.New(slog.DiscardHandler), time.Now)}
 	var under []func(error)
-	for range maxJoinsAtOnce {
+	for range maxConcurrentJoins {
 		ended, err := n.MayTry("192.0.2.7:1")
 		if err != nil {
 			t.Fatal(err)
@@ -179,10 +179,10 @@ func TestJoinsUnderWay(t *testing.T) {
 	}
 }
 
-// TestSecretValues are sealed for one name of one service, equal ones alike.
-func TestSecretValues(t *testing.T) {
-	r := newRealm(t)
-	n := &keyring{trust: r.node("n1")}
+// TestSecretsAreSealedPerService are sealed for one name of one service, equal ones alike.
+func TestSecretsAreSealedPerService(t *testing.T) {
+	r := newTestCluster(t)
+	n := &Keyring{auth: r.addNode("n1")}
 	spec := fsm.Spec{Name: "acts", Image: "acts:1", SecretEnv: map[string]string{"DSN": "postgres://secret", "EMPTY": ""}}
 	spec.Files = []fsm.File{{Target: "/run/secrets/dsn", Content: "postgres://secret", Secret: true}, {Target: "/etc/app.conf", Content: "plain"}}
 	one, err := n.Seal(spec)
@@ -199,7 +199,7 @@ func TestSecretValues(t *testing.T) {
 	if again, err := n.Seal(one); err != nil || again.SecretEnv["DSN"] != one.SecretEnv["DSN"] {
 		t.Errorf("what is sealed: %v", err)
 	}
-	got, err := n.reveal(one)
+	got, err := n.Unseal(one)
 	if err != nil || !reflect.DeepEqual(got, spec) {
 		t.Errorf("%v, %v", got, err)
 	}
@@ -208,34 +208,34 @@ func TestSecretValues(t *testing.T) {
 	if _, err := n.Seal(other); err == nil || !strings.Contains(err.Error(), "secret_env.") {
 		t.Errorf("for another service: %v", err)
 	}
-	stranger := &keyring{trust: newRealm(t).node("n1")}
-	if _, err := stranger.reveal(one); err == nil {
+	stranger := &Keyring{auth: newTestCluster(t).addNode("n1")}
+	if _, err := stranger.Unseal(one); err == nil {
 		t.Error("another cluster opens it")
 	}
-	if _, err := n.reveal(spec); err == nil || strings.Contains(err.Error(), "postgres") {
+	if _, err := n.Unseal(spec); err == nil || strings.Contains(err.Error(), "postgres") {
 		t.Errorf("a value that is not sealed: %v", err)
 	}
 }
 
-// TestKeysOthersCanRead are refused, and a key that is none is named and left alone.
-func TestKeysOthersCanRead(t *testing.T) {
-	for _, name := range append([]string{identityFile}, secretFiles...) {
-		f := open(t, filepath.Join(t.TempDir(), "d"))
-		path := filepath.Join(f.dir, name)
+// TestReadableOrInvalidKeyFilesAreRejected are refused, and a key that is none is named and left alone.
+func TestReadableOrInvalidKeyFilesAreRejected(t *testing.T) {
+	for _, name := range append([]string{IdentityFile}, secretFiles...) {
+		f := openDir(t, filepath.Join(t.TempDir(), "d"))
+		path := filepath.Join(f.Path, name)
 		if err := os.WriteFile(path, []byte("x"), 0o640); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.checkSecrets(); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "chmod") || !strings.Contains(err.Error(), name) {
+		if err := f.CheckPermissions(); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "chmod") || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := os.Chmod(path, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.checkSecrets(); err != nil {
+		if err := f.CheckPermissions(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		tr := newTrust("n1", f, fsm.NewStore().View, slog.New(slog.DiscardHandler))
-		if err := tr.load(identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "orchctl remove n1") {
+		tr := NewManager("n1", f, fsm.NewStore().View, slog.New(slog.DiscardHandler))
+		if err := tr.Load(Identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "orchctl remove n1") {
 			t.Errorf("%s alone: %v", name, err)
 		}
 		if b, err := os.ReadFile(path); err != nil || string(b) != "x" {
@@ -245,58 +245,58 @@ func TestKeysOthersCanRead(t *testing.T) {
 	}
 }
 
-// TestRestart reads the keys that were written, of this node and no other.
-func TestRestart(t *testing.T) {
-	r := newRealm(t)
-	n := r.node("n1")
+// TestKeysAreLoadedAfterRestart reads the keys that were written, of this node and no other.
+func TestKeysAreLoadedAfterRestart(t *testing.T) {
+	r := newTestCluster(t)
+	n := r.addNode("n1")
 	v := r.store.View()
-	if err := errors.Join(n.folder.saveCredentials(n.live.Get()), n.folder.saveClusterKey(r.key), n.folder.saveGossipKeys(n.gossipKeys())); err != nil {
+	if err := errors.Join(n.dir.SaveCredentials(n.live.Get()), n.dir.SaveClusterKey(r.key), n.dir.SaveGossipKeys(n.GossipKeys())); err != nil {
 		t.Fatal(err)
 	}
-	again := newTrust("n1", n.folder, r.store.View, n.log)
-	if err := again.load(identity{ClusterID: v.ClusterID, NodeID: "n1"}); err != nil {
+	again := NewManager("n1", n.dir, r.store.View, n.log)
+	if err := again.Load(Identity{ClusterID: v.ClusterID, NodeID: "n1"}); err != nil {
 		t.Fatal(err)
 	}
-	if again.key() != n.key() || shake(again, n) != nil {
+	if again.KeyDigest() != n.KeyDigest() || handshake(again, n) != nil {
 		t.Error("it is another one after a restart")
 	}
-	for name, id := range map[string]identity{"another node's": {ClusterID: v.ClusterID, NodeID: "n2"}, "another cluster's": {ClusterID: newClusterID(), NodeID: "n1"}} {
-		if err := newTrust(id.NodeID, n.folder, r.store.View, n.log).load(id); !errors.Is(err, ErrFolder) {
+	for name, id := range map[string]Identity{"another node's": {ClusterID: v.ClusterID, NodeID: "n2"}, "another cluster's": {ClusterID: newClusterID(), NodeID: "n1"}} {
+		if err := NewManager(id.NodeID, n.dir, r.store.View, n.log).Load(id); !errors.Is(err, ErrFolder) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// TestNewKeyOfAJoinThatWasCutOff is the one it began with.
-func TestNewKeyOfAJoinThatWasCutOff(t *testing.T) {
-	f := open(t, filepath.Join(t.TempDir(), "d"))
+// TestNodeKeySurvivesAnInterruptedJoin is the one it began with.
+func TestNodeKeySurvivesAnInterruptedJoin(t *testing.T) {
+	f := openDir(t, filepath.Join(t.TempDir(), "d"))
 	defer f.Close()
-	one, err := f.nodeKey()
+	one, err := f.NodeKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	two, err := f.nodeKey()
+	two, err := f.NodeKey()
 	if err != nil || !one.Equal(two) {
 		t.Errorf("another key: %v", err)
 	}
-	if info, err := os.Stat(filepath.Join(f.dir, keyFile)); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(filepath.Join(f.Path, keyFile)); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}
-	if err := os.WriteFile(filepath.Join(f.dir, keyFile), []byte("garbage"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(f.Path, keyFile), []byte("garbage"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.nodeKey(); !errors.Is(err, ErrFolder) || strings.Contains(err.Error(), "garbage") {
+	if _, err := f.NodeKey(); !errors.Is(err, ErrFolder) || strings.Contains(err.Error(), "garbage") {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestUntilAllIsBounded: what is handed out is worth a second's wait, not more.
-func TestUntilAllIsBounded(t *testing.T) {
-	r := newRealm(t)
-	n := bare(Config{}, r.store)
+// TestWaitForAllNodesTimesOut: what is handed out is worth a second's wait, not more.
+func TestWaitForAllNodesTimesOut(t *testing.T) {
+	r := newTestCluster(t)
+	n := newStoppedMember(Config{}, r.store)
 	began := time.Now()
-	n.untilAll(context.Background(), func(*fsm.State) bool { return false })
-	if took := time.Since(began); took > 10*knownWithin {
+	n.waitForAllNodes(context.Background(), func(*fsm.State) bool { return false })
+	if took := time.Since(began); took > 10*propagationTimeout {
 		t.Errorf("%s", took)
 	}
 }

@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestAnew: whoever types it on one node too many loses nothing.
-func TestAnew(t *testing.T) {
-	all := together(t, "n1", "n2", "n3")
+// TestResetStateNeedsALeader: whoever types it on one node too many loses nothing.
+func TestResetStateNeedsALeader(t *testing.T) {
+	all := startCluster(t, "n1", "n2", "n3")
 	hit := all[2]
 	hit.stop()
 	all[1].stop()
-	identity := filepath.Join(hit.cfg.DataDir, identityFile)
+	identity := filepath.Join(hit.cfg.DataDir, IdentityFile)
 	if _, _, err := Anew(t.Context(), hit.cfg); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
 		t.Errorf("one of three nodes is left, and this one gives its data up: %v", err)
 	}
@@ -25,7 +25,7 @@ func TestAnew(t *testing.T) {
 	if err != nil || via != all[0].cfg.APIAddr && via != all[1].cfg.APIAddr {
 		t.Fatalf("by %q: %v", via, err)
 	}
-	if _, err := os.Stat(filepath.Join(aside, identityFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(aside, IdentityFile)); err != nil {
 		t.Error(err)
 	}
 	hit.start()

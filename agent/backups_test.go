@@ -11,38 +11,38 @@ import (
 	"orch/fsm"
 )
 
-// held is a state that waits before it applies anything.
-type held struct {
+// blockedStore is a state that waits before it applies anything.
+type blockedStore struct {
 	*fsm.Store
-	until chan struct{}
+	release chan struct{}
 }
 
-func (h held) Apply(index, term uint64, data []byte) any {
-	<-h.until
+func (h blockedStore) Apply(index, term uint64, data []byte) any {
+	<-h.release
 	return h.Store.Apply(index, term, data)
 }
 
-// TestNewLeaderKeepsNothingOld: it leads before it has applied what is in its log, and a
+// TestNewLeaderBacksUpOnlyAppliedState: it leads before it has applied what is in its log, and a
 // snapshot file of then would be one of an older state, or of none.
-func TestNewLeaderKeepsNothingOld(t *testing.T) {
+func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 	timings, err := consensus.Profile("lan")
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := bare(Config{NodeID: "n1"}, fsm.NewStore())
-	h := held{n.store, make(chan struct{})}
+	n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
+	h := blockedStore{n.Store, make(chan struct{})}
 	if n.raft, err = consensus.Open(consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: filepath.Join(t.TempDir(), "n1"), Timings: timings}, h); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closeLog(t, n.raft) })
-	n.views.raft = n.raft
-	t.Cleanup(n.peers.close)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	n.Views.Raft = n.raft
+	t.Cleanup(n.peers.Close)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := n.raft.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
-	s := source{n.archives}
+	s := backupSource{n.snapshotService}
 	for !s.Leads() {
 		select {
 		case <-ctx.Done():
@@ -70,7 +70,7 @@ func TestNewLeaderKeepsNothingOld(t *testing.T) {
 	if v, err := s.View(short); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("before anything is applied: %+v, %v", v, err)
 	}
-	close(h.until)
+	close(h.release)
 	if v, err := s.View(ctx); err != nil || v.ClusterID != "c" {
 		t.Errorf("%+v, %v", v, err)
 	}

@@ -7,14 +7,14 @@ import (
 	"orch/fsm"
 )
 
-// bare is a node that is not run, with a table, and without containers, keys and a log.
-func bare(c Config, store *fsm.Store) *Node {
+// newStoppedMember is a node that is not run, with a table, and without containers, keys and a log.
+func newStoppedMember(c Config, store *fsm.Store) *Node {
 	log := slog.New(slog.DiscardHandler)
 	n := &Node{cfg: c, log: log, clock: newClock(time.Now())}
-	n.refusals = newRefusals(log, time.Now)
-	n.seat = newSeat(nil, store.Poke)
-	n.views = &views{self: c.NodeID, seat: n.seat, store: store}
-	n.trust = newTrust(c.NodeID, nil, n.view, log)
+	n.rejections = NewRejections(log, time.Now)
+	n.identity = NewIdentityStore(nil, store.Poke)
+	n.Views = &Views{Self: c.NodeID, identity: n.identity, Store: store}
+	n.auth = NewManager(c.NodeID, nil, n.view, log)
 	n.wireMembers()
 	return n
 }

@@ -11,38 +11,40 @@ import (
 
 // A cluster that has enough to do, or could not stand in for what is hit, refuses and says what to
 // type.
-func TestBears(t *testing.T) {
+func TestUnsafeFaultsAreRejected(t *testing.T) {
 	crash := api.ChaosOrder{Fault: api.ContainerCrashed}
 	for name, c := range map[string]struct {
-		change func(b *bearing)
+		change func(b *safetyCheck)
 		order  api.ChaosOrder
 		want   string // of the refusal; empty: it is borne
 	}{
-		"well":             {func(*bearing) {}, crash, ""},
-		"the second":       {func(*bearing) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 2}, ""},
-		"no such one":      {func(*bearing) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 9}, "no such container"},
-		"no such service":  {func(*bearing) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "shop"}, "no such service"},
-		"no service":       {func(b *bearing) { b.v.Services, b.v.Containers = nil, nil }, crash, "orchctl apply"},
-		"drained":          {func(b *bearing) { b.v.Nodes[1].DrainDeadline = 1 }, crash, "orchctl undrain n2"},
-		"leaving":          {func(b *bearing) { b.v.Nodes[1].Status = fsm.NodeDraining }, crash, "orchctl nodes"},
-		"dead":             {func(b *bearing) { b.v.Nodes[1].Status = fsm.NodeDead }, crash, "orchctl remove n2"},
-		"upgraded":         {func(b *bearing) { b.upgrade.To = b.upgrade.Level + 1 }, crash, "orchctl upgrade"},
-		"rolled out":       {func(b *bearing) { b.v.Services[0].Revisions[0].Outcome = fsm.Rolling }, crash, "rolled out"},
-		"one is down":      {func(b *bearing) { b.v.Containers[0].Status = false }, crash, "2 healthy containers of 3"},
-		"one wanted":       {func(b *bearing) { b.v.Containers, b.v.Services[0].Decision.Desired = b.v.Containers[:1], 1 }, crash, "orchctl scale acts 2"},
-		"waits for data":   {func(b *bearing) { b.v.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", IfLost: fsm.Wait}} }, crash, "volume db"},
-		"leader":           {func(*bearing) {}, api.ChaosOrder{Fault: api.LeaderKilled}, ""},
-		"the quorum's all": {func(b *bearing) { b.votes = api.Votes{All: 2, Able: 2} }, api.ChaosOrder{Fault: api.LeaderKilled}, "2 of 2 votes"},
+		"well":            {func(*safetyCheck) {}, crash, ""},
+		"the second":      {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 2}, ""},
+		"no such one":     {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 9}, "no such container"},
+		"no such service": {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "shop"}, "no such service"},
+		"no service":      {func(b *safetyCheck) { b.state.Services, b.state.Containers = nil, nil }, crash, "orchctl apply"},
+		"drained":         {func(b *safetyCheck) { b.state.Nodes[1].DrainDeadline = 1 }, crash, "orchctl undrain n2"},
+		"leaving":         {func(b *safetyCheck) { b.state.Nodes[1].Status = fsm.NodeDraining }, crash, "orchctl nodes"},
+		"dead":            {func(b *safetyCheck) { b.state.Nodes[1].Status = fsm.NodeDead }, crash, "orchctl remove n2"},
+		"upgraded":        {func(b *safetyCheck) { b.upgrade.To = b.upgrade.Level + 1 }, crash, "orchctl upgrade"},
+		"rolled out":      {func(b *safetyCheck) { b.state.Services[0].Revisions[0].Outcome = fsm.Rolling }, crash, "rolled out"},
+		"one is down":     {func(b *safetyCheck) { b.state.Containers[0].Status = false }, crash, "2 healthy containers of 3"},
+		"one wanted": {func(b *safetyCheck) {
+			b.state.Containers, b.state.Services[0].Decision.Desired = b.state.Containers[:1], 1
+		}, crash, "orchctl scale acts 2"},
+		"waits for data":   {func(b *safetyCheck) { b.state.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", IfLost: fsm.Wait}} }, crash, "volume db"},
+		"leader":           {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.LeaderKilled}, ""},
+		"the quorum's all": {func(b *safetyCheck) { b.votes = api.Votes{All: 2, Able: 2} }, api.ChaosOrder{Fault: api.LeaderKilled}, "2 of 2 votes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := wellCluster()
+			b := healthyCluster()
 			c.change(&b)
-			err := b.settled()
+			err := b.checkStable()
 			if err == nil && c.order.Fault == api.LeaderKilled {
-				err = b.leaderless()
+				err = b.checkLeaderLoss()
 			} else if err == nil {
 				var row fsm.Container
-				if row, err = b.choose(c.order); err == nil && row.Number != max(1, c.order.Number) {
+				if row, err = b.chooseContainer(c.order); err == nil && row.Number != max(1, c.order.Number) {
 					t.Errorf("it hits %s/%d", row.Service, row.Number)
 				}
 			}
@@ -56,8 +58,8 @@ func TestBears(t *testing.T) {
 	}
 }
 
-// wellCluster has three nodes and a healthy container on each.
-func wellCluster() bearing {
+// healthyCluster has three nodes and a healthy container on each.
+func healthyCluster() safetyCheck {
 	v := &fsm.State{Level: fsm.NewestLevel, Services: []fsm.Service{{
 		Name: "acts", Revisions: []fsm.Revision{{Number: 1, Build: 1, Outcome: fsm.Good}}, Decision: fsm.Decision{Desired: 3},
 	}}}
@@ -65,5 +67,5 @@ func wellCluster() bearing {
 		v.Nodes = append(v.Nodes, fsm.Node{ID: id, Status: fsm.NodeAlive})
 		v.Containers = append(v.Containers, fsm.Container{Service: "acts", Number: i + 1, Node: id, Status: true, Desired: fsm.Running, Observed: fsm.Running, Build: 1})
 	}
-	return bearing{v: v, votes: api.Votes{All: 3, Able: 3, MayLose: 1}, upgrade: api.Upgrade{Level: v.Level, To: v.Level}}
+	return safetyCheck{state: v, votes: api.Votes{All: 3, Able: 3, MayLose: 1}, upgrade: api.Upgrade{Level: v.Level, To: v.Level}}
 }

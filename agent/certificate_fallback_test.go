@@ -10,9 +10,9 @@ import (
 )
 
 func TestProxyGetsPriorityAndFallback(t *testing.T) {
-	c, v := certificateKeeper()
-	v.Certificates = []fsm.Certificate{{Names: []string{"a.example"}, Own: true, Priority: 7, Pair: own(t, c, "a.example").Pair, Fallback: own(t, c, "a.example").Pair}}
-	got := c.of(v).Certificates
+	c, v := newTestCertificateService()
+	v.Certificates = []fsm.Certificate{{Names: []string{"a.example"}, Own: true, Priority: 7, Pair: ownCertificate(t, c, "a.example").Pair, Fallback: ownCertificate(t, c, "a.example").Pair}}
+	got := c.proxyCertificates(v).Certificates
 	if len(got) != 2 || !got[0].Own || got[0].Priority != 7 || got[1].Own {
 		t.Errorf("certificates = %+v, want an own one with priority 7, and one from ACME", got)
 	}

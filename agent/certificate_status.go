@@ -16,12 +16,12 @@ func impairedCertificates(v *fsm.State, now time.Time) (out []api.Impairment) {
 	for _, c := range v.Certificates {
 		name, pair := strings.Join(c.Names, ", "), c.ACMEPair()
 		until := time.UnixMilli(pair.Until)
-		wanted, asked := len(c.Names) == 1 && slices.Contains(ordered, name), v.ACME.Directory != ""
+		wanted, hasACME := len(c.Names) == 1 && slices.Contains(ordered, name), v.ACME.Directory != ""
 		switch {
-		case wanted && !asked && pair.Until > 0 && now.UnixMilli() > pair.ExpiringAt():
+		case wanted && !hasACME && pair.Until > 0 && now.UnixMilli() > pair.ExpiringAt():
 			out = append(out, api.Impairment{What: "https", Reason: fmt.Sprintf("the certificate for %s ends at %s, and no ACME server is asked for another", name, until.Format(time.DateTime)), Since: time.UnixMilli(pair.ExpiringAt()),
 				Meaning: "'orchctl cert auto letsencrypt' has one made, 'orchctl cert put' takes your own"})
-		case wanted && asked && c.Reason != "":
+		case wanted && hasACME && c.Reason != "":
 			what := "there is none for " + name
 			if until.After(now) {
 				what = fmt.Sprintf("that for %s ends at %s and is not renewed", name, until.Format(time.DateTime))

@@ -21,48 +21,48 @@ import (
 	"orch/proxy"
 )
 
-// certificates are those that this node shows on its public port: it opens and seals their
+// certificateService are those that this node shows on its public port: it opens and seals their
 // keys, and speaks to the server that makes them.
-type certificates struct {
-	version string
-	table   func() *fsm.State
-	key     func() []byte // the cluster's
-	log     *slog.Logger
+type certificateService struct {
+	version    string
+	state      func() *fsm.State
+	clusterKey func() []byte // the cluster's
+	log        *slog.Logger
 
 	// What is shown, and what it was made from: the table's rows, and certificates by sealed key.
-	shown  *proxy.Names
-	rows   []fsm.Certificate
-	opened map[string]proxy.Certificate
+	served    *proxy.Names
+	rows      []fsm.Certificate
+	decrypted map[string]proxy.Certificate
 }
 
-func newCertificates(n *Node) *certificates {
-	return &certificates{version: n.cfg.Version, table: n.committed, key: n.trust.clusterKey, log: n.log}
+func newCertificateService(n *Node) *certificateService {
+	return &certificateService{version: n.cfg.Version, state: n.Committed, clusterKey: n.auth.ClusterKey, log: n.log}
 }
 
-// of is what the proxy has for TLS by a table: the same pointer as long as nothing has changed.
+// proxyCertificates is what the proxy has for TLS by a table: the same pointer as long as nothing has changed.
 // One goroutine asks it.
-func (c *certificates) of(v *fsm.State) *proxy.Names {
+func (c *certificateService) proxyCertificates(v *fsm.State) *proxy.Names {
 	if next := v.Certificates; len(next) == len(c.rows) && (len(next) == 0 || &next[0] == &c.rows[0]) {
-		return c.shown
+		return c.served
 	}
-	opened := map[string]proxy.Certificate{}
+	decrypted := map[string]proxy.Certificate{}
 	names := &proxy.Names{Answers: map[string]string{}}
 	add := func(x fsm.Certificate) {
 		if x.Pair.Key == "" {
 			return
 		}
-		shown, ok := c.opened[x.Pair.Key]
+		served, ok := c.decrypted[x.Pair.Key]
 		if !ok {
-			pair, err := c.open(x)
+			pair, err := c.decryptPair(x)
 			if err != nil {
 				c.log.Warn("a certificate can not be shown", "names", x.Names, "reason", err)
 				return
 			}
-			shown = proxy.Certificate{Names: x.Names, Own: x.Own, Certificate: pair}
+			served = proxy.Certificate{Names: x.Names, Own: x.Own, Certificate: pair}
 		}
-		shown.Priority = x.Priority
-		opened[x.Pair.Key] = shown
-		names.Certificates = append(names.Certificates, shown)
+		served.Priority = x.Priority
+		decrypted[x.Pair.Key] = served
+		names.Certificates = append(names.Certificates, served)
 	}
 	for _, x := range v.Certificates {
 		if x.Token != "" {
@@ -71,17 +71,17 @@ func (c *certificates) of(v *fsm.State) *proxy.Names {
 		add(x)
 		add(fsm.Certificate{Names: x.Names, Pair: x.Fallback})
 	}
-	c.rows, c.opened, c.shown = v.Certificates, opened, names
+	c.rows, c.decrypted, c.served = v.Certificates, decrypted, names
 	if len(v.Certificates) == 0 {
-		c.shown = nil
+		c.served = nil
 	}
-	return c.shown
+	return c.served
 }
 
 func certificatePurpose(names []string) string { return "certificate " + strings.Join(names, ",") }
 func accountPurpose(directory string) string   { return "acme " + directory }
 
-func (c *certificates) open(x fsm.Certificate) (out tls.Certificate, err error) {
+func (c *certificateService) decryptPair(x fsm.Certificate) (out tls.Certificate, err error) {
 	chain, err := x509.ParseCertificates(x.Pair.Chain)
 	if err != nil || len(chain) == 0 {
 		return out, fmt.Errorf("it is damaged: %w", err)
@@ -90,12 +90,12 @@ func (c *certificates) open(x fsm.Certificate) (out tls.Certificate, err error) 
 	for _, link := range chain {
 		out.Certificate = append(out.Certificate, link.Raw)
 	}
-	out.PrivateKey, err = c.openKey(certificatePurpose(x.Names), x.Pair.Key)
+	out.PrivateKey, err = c.decryptKey(certificatePurpose(x.Names), x.Pair.Key)
 	return out, err
 }
 
-func (c *certificates) openKey(purpose, sealed string) (crypto.Signer, error) {
-	der, err := pki.OpenText(c.key(), purpose, sealed)
+func (c *certificateService) decryptKey(purpose, sealed string) (crypto.Signer, error) {
+	der, err := pki.OpenText(c.clusterKey(), purpose, sealed)
 	if err != nil {
 		return nil, err
 	}
@@ -106,19 +106,19 @@ func (c *certificates) openKey(purpose, sealed string) (crypto.Signer, error) {
 	return nil, fmt.Errorf("%s: its key can not be used: %w", purpose, err)
 }
 
-func (c *certificates) sealKey(purpose string, k crypto.Signer) (string, error) {
-	if c.key() == nil {
+func (c *certificateService) encryptKey(purpose string, k crypto.Signer) (string, error) {
+	if c.clusterKey() == nil {
 		return "", fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
 	der, err := x509.MarshalPKCS8PrivateKey(k)
 	if err != nil {
 		return "", err
 	}
-	return pki.SealText(c.key(), purpose, string(der))
+	return pki.SealText(c.clusterKey(), purpose, string(der))
 }
 
-// seal makes a pair as the table has it.
-func (c *certificates) seal(names []string, chain []*x509.Certificate, k crypto.Signer) (p fsm.Pair, err error) {
+// encryptPair makes a pair as the table has it.
+func (c *certificateService) encryptPair(names []string, chain []*x509.Certificate, k crypto.Signer) (p fsm.Pair, err error) {
 	leaf := chain[0]
 	p = fsm.Pair{Issuer: leaf.Issuer.CommonName, From: leaf.NotBefore.UnixMilli(), Until: leaf.NotAfter.UnixMilli()}
 	if p.Issuer == "" {
@@ -127,12 +127,12 @@ func (c *certificates) seal(names []string, chain []*x509.Certificate, k crypto.
 	for _, link := range chain {
 		p.Chain = append(p.Chain, link.Raw...)
 	}
-	p.Key, err = c.sealKey(certificatePurpose(names), k)
+	p.Key, err = c.encryptKey(certificatePurpose(names), k)
 	return p, err
 }
 
 // Pair implements api.Certifier.
-func (c *certificates) Pair(files [][]byte) (fsm.PutCertificate, error) {
+func (c *certificateService) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	pair, err := pki.ReadPair(time.Now(), files...)
 	if err != nil {
 		return fsm.PutCertificate{}, fmt.Errorf("%w: %w", api.ErrBad, err)
@@ -148,17 +148,17 @@ func (c *certificates) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	if len(names) == 0 {
 		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, which no service can have", api.ErrBad, pair.Chain[0].DNSNames)
 	}
-	p, err := c.seal(names, pair.Chain, pair.Key)
+	p, err := c.encryptPair(names, pair.Chain, pair.Key)
 	return fsm.PutCertificate{Names: names, Pair: p}, err
 }
 
-// server is the ACME server of an account.
-func (c *certificates) server(a fsm.ACME, k crypto.Signer) acme.Server {
+// acmeServer is the ACME server of an account.
+func (c *certificateService) acmeServer(a fsm.ACME, k crypto.Signer) acme.Server {
 	return acme.Server{Directory: a.Directory, Roots: a.Roots, Key: k, Agent: "orchd/" + c.version}
 }
 
 // Account implements api.Certifier. The key of an account that the cluster has stays.
-func (c *certificates) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetACME, terms string, err error) {
+func (c *certificateService) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetACME, terms string, err error) {
 	bad := func(err error) (fsm.SetACME, string, error) { return set, "", fmt.Errorf("%w: %w", api.ErrBad, err) }
 	set.ACME = fsm.ACME{Mail: a.Mail}
 	if set.ACME.Directory, err = acme.Directory(a.Server); err != nil {
@@ -177,16 +177,16 @@ func (c *certificates) Account(ctx context.Context, a api.ACMEAccount) (set fsm.
 		return bad(err)
 	}
 	k, err := acme.NewKey()
-	if old := c.table().ACME; old.Directory == set.ACME.Directory {
+	if old := c.state().ACME; old.Directory == set.ACME.Directory {
 		set.ACME.Key = old.Key
-		k, err = c.openKey(accountPurpose(old.Directory), old.Key)
+		k, err = c.decryptKey(accountPurpose(old.Directory), old.Key)
 	} else if err == nil {
-		set.ACME.Key, err = c.sealKey(accountPurpose(set.ACME.Directory), k)
+		set.ACME.Key, err = c.encryptKey(accountPurpose(set.ACME.Directory), k)
 	}
 	if err != nil {
 		return set, "", err
 	}
-	s := c.server(set.ACME, k)
+	s := c.acmeServer(set.ACME, k)
 	s.Binding = binding // used once, and never stored
 	if !a.Agree {
 		terms, err = s.Terms(ctx)
@@ -200,12 +200,12 @@ func (c *certificates) Account(ctx context.Context, a api.ACMEAccount) (set fsm.
 }
 
 // Issue implements control.Issuer.
-func (c *certificates) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (p fsm.Pair, wait time.Duration, err error) {
-	k, err := c.openKey(accountPurpose(a.Directory), a.Key)
+func (c *certificateService) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (p fsm.Pair, wait time.Duration, err error) {
+	k, err := c.decryptKey(accountPurpose(a.Directory), a.Key)
 	if err != nil {
 		return p, 0, err
 	}
-	made, err := c.server(a, k).Obtain(ctx, name, present)
+	issued, err := c.acmeServer(a, k).Obtain(ctx, name, present)
 	if l := (*acme.Limited)(nil); errors.As(err, &l) {
 		wait = l.Wait
 	}
@@ -213,13 +213,13 @@ func (c *certificates) Issue(ctx context.Context, a fsm.ACME, name string, prese
 		return p, wait, err
 	}
 	var chain []*x509.Certificate
-	for _, der := range made.Chain {
+	for _, der := range issued.Chain {
 		link, err := x509.ParseCertificate(der)
 		if err != nil {
 			return p, 0, fmt.Errorf("the server has made none that can be read: %w", err)
 		}
 		chain = append(chain, link)
 	}
-	p, err = c.seal([]string{name}, chain, made.Key)
+	p, err = c.encryptPair([]string{name}, chain, issued.Key)
 	return p, 0, err
 }

@@ -18,12 +18,12 @@ import (
 )
 
 // keeper of certificates, with a table of its own.
-func certificateKeeper() (c *certificates, table *fsm.State) {
+func newTestCertificateService() (c *certificateService, table *fsm.State) {
 	table, key := &fsm.State{Level: fsm.NewestLevel}, pki.NewSealKey()
-	return &certificates{version: "test", table: func() *fsm.State { return table }, key: func() []byte { return key }, log: slog.New(slog.DiscardHandler)}, table
+	return &certificateService{version: "test", state: func() *fsm.State { return table }, clusterKey: func() []byte { return key }, log: slog.New(slog.DiscardHandler)}, table
 }
 
-func own(t *testing.T, c *certificates, hosts ...string) fsm.PutCertificate {
+func ownCertificate(t *testing.T, c *certificateService, hosts ...string) fsm.PutCertificate {
 	t.Helper()
 	cert, key := local.Certificate(t, t.TempDir(), hosts...)
 	var files [][]byte
@@ -44,14 +44,14 @@ func own(t *testing.T, c *certificates, hosts ...string) fsm.PutCertificate {
 	return put
 }
 
-// TestCertificatesAreShown as the table has them; one that does not open holds up no other, and
+// TestProxyGetsTheStoredCertificates as the table has them; one that does not open holds up no other, and
 // nothing is opened twice.
-func TestCertificatesAreShown(t *testing.T) {
-	c, v := certificateKeeper()
-	if c.of(v) != nil {
+func TestProxyGetsTheStoredCertificates(t *testing.T) {
+	c, v := newTestCertificateService()
+	if c.proxyCertificates(v) != nil {
 		t.Error("names without a certificate")
 	}
-	put := own(t, c, "Shop.example", "*.shop.example")
+	put := ownCertificate(t, c, "Shop.example", "*.shop.example")
 	if put.Names[0] != "*.shop.example" || put.Names[1] != "shop.example" || put.Pair.Issuer != "its own" {
 		t.Errorf("%+v", put)
 	}
@@ -64,26 +64,26 @@ func TestCertificatesAreShown(t *testing.T) {
 		v = next
 	}
 	apply(put)
-	foreign := own(t, c, "other.example")
+	foreign := ownCertificate(t, c, "other.example")
 	foreign.Names = []string{"foreign.example"}
 	apply(foreign)
 	apply(fsm.BeginOrder{Name: "www.example", Tries: 1, Token: "tok", Answer: "tok.thumb"})
-	names := c.of(v)
+	names := c.proxyCertificates(v)
 	if len(names.Certificates) != 1 || !names.Certificates[0].Own || names.Certificates[0].PrivateKey == nil || names.Answers["tok"] != "tok.thumb" {
 		t.Fatalf("%+v", names)
 	}
 	key := names.Certificates[0].PrivateKey
-	if c.of(v) != names {
+	if c.proxyCertificates(v) != names {
 		t.Error("the same table gives other names")
 	}
 	apply(fsm.EndOrder{Name: "www.example", RetryAt: 1, Reason: "refused"})
-	if next := c.of(v); next == names || len(next.Answers) != 0 || next.Certificates[0].PrivateKey != key {
+	if next := c.proxyCertificates(v); next == names || len(next.Answers) != 0 || next.Certificates[0].PrivateKey != key {
 		t.Errorf("%+v", next)
 	}
 }
 
-// TestCertificatesThatNeedAPerson stand in status.
-func TestCertificatesThatNeedAPerson(t *testing.T) {
+// TestStatusReportsCertificateProblems stand in status.
+func TestStatusReportsCertificateProblems(t *testing.T) {
 	now := time.Now()
 	at := func(d time.Duration) int64 { return now.Add(d).UnixMilli() }
 	const day = 24 * time.Hour
@@ -122,10 +122,10 @@ func TestCertificatesThatNeedAPerson(t *testing.T) {
 	}
 }
 
-// TestPortOfTLSIsTaken: status says so, and it is tried for as long as the node runs.
-func TestPortOfTLSIsTaken(t *testing.T) {
+// TestTLSPortInUseIsReported: status says so, and it is tried for as long as the node runs.
+func TestTLSPortInUseIsReported(t *testing.T) {
 	store := fsm.NewStore()
-	h := &https{cfg: Default().Complete(), views: &views{store: store, last: &fsm.State{Changed: 1, Certificates: make([]fsm.Certificate, 1)}}, log: slog.New(slog.DiscardHandler)}
+	h := &httpsListener{cfg: Default().Complete(), views: &Views{Store: store, Saved: &fsm.State{Changed: 1, Certificates: make([]fsm.Certificate, 1)}}, log: slog.New(slog.DiscardHandler)}
 	ctx, cancel := context.WithCancel(t.Context())
 	tried := make(chan string, 1)
 	ended := make(chan error)
@@ -135,18 +135,18 @@ func TestPortOfTLSIsTaken(t *testing.T) {
 	if addr := <-tried; addr != "127.0.0.1:443" {
 		t.Errorf("TLS at %s", addr)
 	}
-	for len(h.impaired()) == 0 {
+	for len(h.impairments()) == 0 {
 		runtime.Gosched()
 	}
 	cancel()
-	if err := <-ended; err != nil || !strings.Contains(h.impaired()[0].Reason, "in use") {
-		t.Errorf("%v, %+v", err, h.impaired())
+	if err := <-ended; err != nil || !strings.Contains(h.impairments()[0].Reason, "in use") {
+		t.Errorf("%v, %+v", err, h.impairments())
 	}
 }
 
-// TestAccountIsRefusedEarly, before any server is asked.
-func TestAccountIsRefusedEarly(t *testing.T) {
-	c, _ := certificateKeeper()
+// TestInvalidACMEAccountIsRejected, before any server is asked.
+func TestInvalidACMEAccountIsRejected(t *testing.T) {
+	c, _ := newTestCertificateService()
 	for want, a := range map[string]api.ACMEAccount{
 		"is no ACME server": {Server: "http://127.0.0.1:1/dir"},
 		"--mail":            {Server: "https://127.0.0.1:1/dir", Mail: "nobody"},

@@ -19,31 +19,31 @@ import (
 	"orch/fsm"
 )
 
-// breaker makes faults on purpose, for people who want to see what they cost. Nothing of them
+// faultInjector makes faults on purpose, for people who want to see what they cost. Nothing of them
 // is written to the log of the cluster: it finds them like any other.
-type breaker struct {
-	self   string
-	seat   *seat
-	views  *views
-	peers  *peers
-	ballot *ballot
-	engine containerEngine
-	log    *slog.Logger
+type faultInjector struct {
+	self     string
+	identity *IdentityStore
+	views    *Views
+	peers    *Peers
+	quorum   *Quorum
+	engine   containerEngine
+	log      *slog.Logger
 }
 
 const (
-	// lastWord is for the answer to an order that ends this process.
-	lastWord = 50 * time.Millisecond
-	// resumeTime bounds the end of a pause.
-	resumeTime = 10 * time.Second
+	// selfKillDelay is for the answer to an order that ends this process.
+	selfKillDelay = 50 * time.Millisecond
+	// resumeTimeout bounds the end of a pause.
+	resumeTimeout = 10 * time.Second
 )
 
 // Chaos implements api.Breaker. The node that is asked judges, the one that is hit acts.
-func (b *breaker) Chaos(ctx context.Context, o api.ChaosOrder, by string) (t api.ChaosTarget, err error) {
+func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosOrder, by string) (t api.ChaosTarget, err error) {
 	if o.Local {
-		return t, b.hit(ctx, o)
+		return t, b.injectLocally(ctx, o)
 	}
-	t, err = b.target(ctx, o)
+	t, err = b.chooseTarget(ctx, o)
 	if err != nil {
 		return t, err
 	}
@@ -51,15 +51,15 @@ func (b *breaker) Chaos(ctx context.Context, o api.ChaosOrder, by string) (t api
 		b.log.Warn("a fault is made on purpose", "fault", string(o.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
 	}
 	if t.From != "" && !o.Try {
-		if err := b.handOver(ctx, t.Node); err != nil {
+		if err := b.transferLeadership(ctx, t.Node); err != nil {
 			return t, err
 		}
 	}
 	o.Local, o.Service, o.Number = true, t.Service, t.Number
 	if t.Node == b.self {
-		return t, b.hit(ctx, o)
+		return t, b.injectLocally(ctx, o)
 	}
-	c, err := b.peers.of(t.Node)
+	c, err := b.peers.Client(t.Node)
 	if err == nil {
 		_, err = c.Chaos(ctx, o)
 	}
@@ -69,43 +69,43 @@ func (b *breaker) Chaos(ctx context.Context, o api.ChaosOrder, by string) (t api
 	return t, err
 }
 
-// target says what an order hits, or why the cluster does not bear it.
-func (b *breaker) target(ctx context.Context, o api.ChaosOrder) (t api.ChaosTarget, err error) {
-	if err := b.peers.caughtUp(ctx); err != nil {
+// chooseTarget says what an order hits, or why the cluster does not bear it.
+func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosOrder) (t api.ChaosTarget, err error) {
+	if err := b.peers.WaitCaughtUp(ctx); err != nil {
 		return t, err
 	}
-	v := b.views.committed()
-	reports := b.peers.askAll(ctx, v)
-	voters, unable, err := b.ballot.unable(v, reports)
+	v := b.views.Committed()
+	reports := b.peers.Reports(ctx, v)
+	voters, unhealthy, err := b.quorum.UnhealthyVoters(v, reports)
 	if err != nil {
 		return t, err
 	}
-	now := bearing{v, mayLose(voters, unable), api.UpgradeOf(v, reports)}
-	if err := now.settled(); err != nil {
+	safety := safetyCheck{v, CountVotes(voters, unhealthy), api.UpgradeOf(v, reports)}
+	if err := safety.checkStable(); err != nil {
 		return t, err
 	}
 	t.Fault = o.Fault
 	if o.Fault == api.LeaderKilled {
-		if err := now.leaderless(); err != nil {
+		if err := safety.checkLeaderLoss(); err != nil {
 			return t, err
 		}
-		if t.Node = b.views.leader(); t.Node == b.self {
-			t.From, t.Node = b.self, another(voters, b.self)
+		if t.Node = b.views.Leader(); t.Node == b.self {
+			t.From, t.Node = b.self, otherVoter(voters, b.self)
 		}
-		t.Host, t.Path = visited(v, "")
+		t.Host, t.Path = publicRoute(v, "")
 		return t, nil
 	}
-	row, err := now.choose(o)
+	row, err := safety.chooseContainer(o)
 	if err != nil {
 		return t, err
 	}
 	t.Node, t.Service, t.Number = row.Node, row.Service, row.Number
-	t.Host, t.Path = visited(v, row.Service)
+	t.Host, t.Path = publicRoute(v, row.Service)
 	return t, nil
 }
 
-// another is a voter that is not self.
-func another(voters []string, self string) string {
+// otherVoter is a voter that is not self.
+func otherVoter(voters []string, self string) string {
 	for _, id := range voters {
 		if id != self {
 			return id
@@ -114,8 +114,8 @@ func another(voters []string, self string) string {
 	return ""
 }
 
-// visited is where requests reach a service, or the first that takes some; empty where none does.
-func visited(v *fsm.State, service string) (host, path string) {
+// publicRoute is where requests reach a service, or the first that takes some; empty where none does.
+func publicRoute(v *fsm.State, service string) (host, path string) {
 	for _, sv := range v.Services {
 		if s := sv.Spec; s.Public() && len(s.Routes) > 0 && (service == "" || sv.Name == service) {
 			if len(s.Hosts) > 0 {
@@ -127,16 +127,16 @@ func visited(v *fsm.State, service string) (host, path string) {
 	return "", ""
 }
 
-// handOver makes another node the leader.
-func (b *breaker) handOver(ctx context.Context, to string) error {
-	if err := b.ballot.Transfer(ctx, to, ""); err != nil {
+// transferLeadership makes another node the leader.
+func (b *faultInjector) transferLeadership(ctx context.Context, to string) error {
+	if err := b.quorum.Transfer(ctx, to, ""); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, handOver)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for b.views.leader() != to {
+	for b.views.Leader() != to {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -146,19 +146,19 @@ func (b *breaker) handOver(ctx context.Context, to string) error {
 	return nil
 }
 
-// hit makes a fault of this node, or only says why it can not.
-func (b *breaker) hit(ctx context.Context, o api.ChaosOrder) error {
+// injectLocally makes a fault of this node, or only says why it can not.
+func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosOrder) error {
 	if o.Fault == api.LeaderKilled {
-		return b.die(ctx, o.Try)
+		return b.killSelf(ctx, o.Try)
 	}
-	row, ok := b.views.committed().Container(o.Service, o.Number)
+	row, ok := b.views.Committed().Container(o.Service, o.Number)
 	if !ok || row.Node != b.self {
 		return fmt.Errorf("%w: %s/%d is not on node %s any more", fsm.ErrStale, o.Service, o.Number, b.self)
 	}
 	if o.Try {
 		return nil
 	}
-	name := worker.Name(b.seat.clusterID(), row)
+	name := worker.Name(b.identity.ClusterID(), row)
 	if o.Fault == api.ContainerCrashed {
 		return b.engine.Crash(ctx, name)
 	}
@@ -169,7 +169,7 @@ func (b *breaker) hit(ctx context.Context, o api.ChaosOrder) error {
 	case <-ctx.Done():
 	case <-time.After(time.Duration(o.PauseMS) * time.Millisecond):
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
 	if err := b.engine.Resume(ctx, name); err != nil && !errors.Is(err, engine.ErrNotFound) { // it may have been replaced
 		return err
@@ -177,26 +177,26 @@ func (b *breaker) hit(ctx context.Context, o api.ChaosOrder) error {
 	return nil
 }
 
-// die ends this process as a crash would, where something starts it again.
-func (b *breaker) die(ctx context.Context, try bool) error {
-	next := func() error { return nil } // the service manager's
+// killSelf ends this process as a crash would, where something starts it again.
+func (b *faultInjector) killSelf(ctx context.Context, try bool) error {
+	restart := func() error { return nil } // the service manager's
 	switch {
 	case systemd.Watched():
 		if err := systemd.Restarts(ctx); err != nil {
 			return fmt.Errorf("%w: nothing would start orchd on node %s again: %w", api.ErrUnborne, b.self, err)
 		}
 	case beside.Lasts():
-		next = beside.Again
+		restart = beside.Again
 	default:
 		return fmt.Errorf("%w: nothing would start orchd on node %s again: run it as a service there ('systemctl enable --now orchd')", api.ErrUnborne, b.self)
 	}
 	if try {
 		return nil
 	}
-	if err := next(); err != nil {
+	if err := restart(); err != nil {
 		return err
 	}
 	b.log.Warn("this process kills itself, as it was told")
-	time.AfterFunc(lastWord, func() { syscall.Kill(os.Getpid(), syscall.SIGKILL) })
+	time.AfterFunc(selfKillDelay, func() { syscall.Kill(os.Getpid(), syscall.SIGKILL) })
 	return nil
 }

@@ -17,37 +17,37 @@ func TestClockFollowsTheLogNotTheMachine(t *testing.T) {
 	c := newClock(start)
 
 	c.observe(wall-3_600_000, false, start) // replay of an hour ago
-	if got := c.at(start); got != wall {
+	if got := c.timestampAt(start); got != wall {
 		t.Errorf("after a replay: stamp %d, want the machine's %d", got, wall)
 	}
 	// A leader whose clock is an hour behind keeps the time of the cluster.
 	c.observe(wall-3_600_000, true, start)
-	if got, want := c.at(start.Add(1500*time.Millisecond)), wall-3_600_000+1500; got != want {
+	if got, want := c.timestampAt(start.Add(1500*time.Millisecond)), wall-3_600_000+1500; got != want {
 		t.Errorf("after a live entry: stamp %d, want %d", got, want)
 	}
 	// Entries arrive as late as their commit took: the clock does not go back by that.
-	stamp := c.at(start)
+	stamp := c.timestampAt(start)
 	now := start
 	for range 1000 {
 		now = now.Add(20 * time.Millisecond)
-		c.observe(c.at(now.Add(-5*time.Millisecond)), true, now)
+		c.observe(c.timestampAt(now.Add(-5*time.Millisecond)), true, now)
 	}
-	if got, want := c.at(now), stamp+20_000; got != want {
+	if got, want := c.timestampAt(now), stamp+20_000; got != want {
 		t.Errorf("after 1,000 late entries the clock is at %d, want %d", got, want)
 	}
 	// A leader that is ahead takes it along.
 	c.observe(stamp+60_000, true, now)
-	if got := c.at(now); got != stamp+60_000 {
+	if got := c.timestampAt(now); got != stamp+60_000 {
 		t.Errorf("stamp %d, want the leader's %d", got, stamp+60_000)
 	}
 }
 
-func TestClockOfAClusterThatWasAheadGoesOn(t *testing.T) {
+func TestClockNeverGoesBackAfterReplay(t *testing.T) {
 	start := time.Now()
 	c := newClock(start)
 	ahead := start.UnixMilli() + 60_000
 	c.observe(ahead, false, start)
-	if got := c.at(start); got != ahead {
+	if got := c.timestampAt(start); got != ahead {
 		t.Errorf("stamp %d, want %d: time must not go back", got, ahead)
 	}
 }
@@ -56,7 +56,7 @@ func TestClockOfAClusterThatWasAheadGoesOn(t *testing.T) {
 // the window of requests would be empty.
 func TestRestartedNodeTakesTheClustersTime(t *testing.T) {
 	now := time.Now()
-	m := &machine{Store: cluster(t), clock: newClock(now)}
+	m := &stateMachine{Store: newTestStore(t), clock: newClock(now)}
 	last, theirs := m.View().Applied+1, now.Add(-5*time.Minute).UnixMilli()
 	m.lastTerm.Store(1)
 	m.lastIndex.Store(last)
@@ -64,34 +64,34 @@ func TestRestartedNodeTakesTheClustersTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.Apply(last, 1, data); m.clock.now() < now.UnixMilli() {
+	if m.Apply(last, 1, data); m.clock.Now() < now.UnixMilli() {
 		t.Error("an entry from before the start has set the time")
 	}
-	if m.Apply(last+1, 1, data); m.clock.now()-theirs > time.Minute.Milliseconds() {
-		t.Errorf("%d ms ahead of the cluster", m.clock.now()-theirs)
+	if m.Apply(last+1, 1, data); m.clock.Now()-theirs > time.Minute.Milliseconds() {
+		t.Errorf("%d ms ahead of the cluster", m.clock.Now()-theirs)
 	}
 }
 
-// TestLeaderTellsTheTime to a node that starts in a quiet cluster.
-func TestLeaderTellsTheTime(t *testing.T) {
-	leader, now := together(t, "n1")[0], time.Now()
+// TestLeaderReportsTheClusterTime to a node that starts in a quiet cluster.
+func TestLeaderReportsTheClusterTime(t *testing.T) {
+	leader, now := startCluster(t, "n1")[0], time.Now()
 	behind := newClock(now)
 	behind.observe(now.Add(-time.Hour).UnixMilli(), true, now)
-	for name, c := range map[string]*clock{
+	for name, c := range map[string]*Clock{
 		"its newest entry is old": behind,
-		"its machine is ahead":    {stamp: now.Add(time.Hour).UnixMilli(), since: now},
+		"its machine is ahead":    {timestamp: now.Add(time.Hour).UnixMilli(), since: now},
 	} {
-		if index, err := (&peers{clock: c}).appliedBy(t.Context(), leader.Client); err != nil || index == 0 {
+		if index, err := (&Peers{clock: c}).queryAppliedIndex(t.Context(), leader.Client); err != nil || index == 0 {
 			t.Fatalf("index %d, %v", index, err)
 		}
-		if off := time.Since(time.UnixMilli(c.now())); off.Abs() > time.Minute {
+		if off := time.Since(time.UnixMilli(c.Now())); off.Abs() > time.Minute {
 			t.Errorf("%s: off by %s", name, off)
 		}
 	}
 }
 
-// TestOlderLeaderTellsNoTime, which must not be taken for 1970.
-func TestOlderLeaderTellsNoTime(t *testing.T) {
+// TestMissingLeaderTimeIsIgnored, which must not be taken for 1970.
+func TestMissingLeaderTimeIsIgnored(t *testing.T) {
 	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, `{"node": "n1", "applied_index": 7}`)
 	}))
@@ -99,11 +99,11 @@ func TestOlderLeaderTellsNoTime(t *testing.T) {
 	leader := api.NewClient(older.Listener.Addr().String(), nil)
 	defer leader.Close()
 	now := time.Now()
-	p := &peers{clock: newClock(now)}
-	if index, err := p.appliedBy(t.Context(), leader); err != nil || index != 7 {
+	p := &Peers{clock: newClock(now)}
+	if index, err := p.queryAppliedIndex(t.Context(), leader); err != nil || index != 7 {
 		t.Fatalf("index %d, %v", index, err)
 	}
-	if got := p.clock.at(now); got != now.UnixMilli() {
+	if got := p.clock.timestampAt(now); got != now.UnixMilli() {
 		t.Errorf("stamp %d, want the machine's %d", got, now.UnixMilli())
 	}
 }

@@ -88,26 +88,26 @@ func Default() Config {
 		NodeID: strings.ToLower(host), DataDir: "/var/lib/orchd", Addr: "127.0.0.1",
 		Socket: "/run/orchd/orchd.sock", SocketGroup: "orch", Engine: "docker", Firewall: firewallAuto, Registries: registriesAuto, Profile: "lan",
 		MetricsAddr: fmt.Sprintf("127.0.0.1:%d", PortMetrics), SnapshotEvery: time.Hour, SnapshotKeep: 48,
-		Requests: defaultRequests(),
+		Requests: defaultProxyConfig(),
 	}
 }
 
 // Complete fills the addresses that follow from others.
 func (c Config) Complete() Config {
 	if c.Addr == addrAuto {
-		c.Addr = cmp.Or(outward(), addrAuto)
+		c.Addr = cmp.Or(defaultRouteAddr(), addrAuto)
 	}
-	at := func(p *string, port int) {
+	setDefault := func(p *string, port int) {
 		if *p == "" {
 			*p = net.JoinHostPort(c.Addr, fmt.Sprint(port))
 		}
 	}
-	at(&c.ProxyAddr, PortProxy)
-	at(&c.APIAddr, PortAPI)
-	at(&c.RaftAddr, PortRaft)
-	at(&c.GossipAddr, PortGossip)
+	setDefault(&c.ProxyAddr, PortProxy)
+	setDefault(&c.APIAddr, PortAPI)
+	setDefault(&c.RaftAddr, PortRaft)
+	setDefault(&c.GossipAddr, PortGossip)
 	if c.Requests.TLSCert != "" {
-		at(&c.Requests.TLSAddr, PortTLS)
+		setDefault(&c.Requests.TLSAddr, PortTLS)
 	}
 	if host, _, err := net.SplitHostPort(c.ProxyAddr); err == nil && c.Requests.TLSAddr == "" {
 		c.Requests.TLSAddr = net.JoinHostPort(host, fmt.Sprint(PortTLS))
@@ -116,8 +116,8 @@ func (c Config) Complete() Config {
 		c.VolumeDir = filepath.Join(c.DataDir, "volumes")
 	}
 	for _, dir := range []*string{&c.DataDir, &c.VolumeDir} { // an engine mounts by whole paths alone
-		if whole, err := filepath.Abs(*dir); err == nil && *dir != "" {
-			*dir = whole
+		if abs, err := filepath.Abs(*dir); err == nil && *dir != "" {
+			*dir = abs
 		}
 	}
 	return c
@@ -126,9 +126,9 @@ func (c Config) Complete() Config {
 // minSnapshotEvery keeps a place from being flooded: a file is up to 2 MiB.
 const minSnapshotEvery = 10 * time.Second
 
-// ownProxy is where the containers of this machine reach its proxy, which may listen
+// localProxyAddr is where the containers of this machine reach its proxy, which may listen
 // on every address.
-func (c Config) ownProxy() string {
+func (c Config) localProxyAddr() string {
 	host, port, err := net.SplitHostPort(c.ProxyAddr)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
 		return net.JoinHostPort(c.Addr, port)
@@ -136,85 +136,85 @@ func (c Config) ownProxy() string {
 	return c.ProxyAddr
 }
 
-// public are the addresses at which requests are served.
-func (c Config) public() []string { return []string{c.ProxyAddr, c.Requests.TLSAddr} }
+// publicAddrs are the addresses at which requests are served.
+func (c Config) publicAddrs() []string { return []string{c.ProxyAddr, c.Requests.TLSAddr} }
 
 var nodeRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
 
 // Validate says everything that is wrong, one line a fault: the flag, its value
 // and what would be right.
 func (c Config) Validate() error {
-	var faults []error
-	fault := func(flag, value, want string) {
-		faults = append(faults, fmt.Errorf("--%s %q: %s", flag, value, want))
+	var problems []error
+	report := func(flag, value, want string) {
+		problems = append(problems, fmt.Errorf("--%s %q: %s", flag, value, want))
 	}
 	if !nodeRE.MatchString(c.NodeID) {
-		fault("node-id", c.NodeID, "use 1 to 63 lower-case letters, digits, dots and dashes")
+		report("node-id", c.NodeID, "use 1 to 63 lower-case letters, digits, dots and dashes")
 	}
 	if c.DataDir == "" {
-		fault("data-dir", c.DataDir, "name a folder that only this node uses")
+		report("data-dir", c.DataDir, "name a folder that only this node uses")
 	}
 	if c.Addr == addrAuto {
-		fault("addr", c.Addr, "no default route says which address this machine has: give the one IP address at which the other nodes reach it")
-		return errors.Join(faults...) // the other addresses follow from it
+		report("addr", c.Addr, "no default route says which address this machine has: give the one IP address at which the other nodes reach it")
+		return errors.Join(problems...) // the other addresses follow from it
 	}
 	// A container's port is published on this address; every address of the
 	// machine would go past the host's firewall.
 	if ip := net.ParseIP(c.Addr); ip == nil || ip.IsUnspecified() {
-		fault("addr", c.Addr, "give the one IP address at which the other nodes reach this machine")
+		report("addr", c.Addr, "give the one IP address at which the other nodes reach this machine")
 	}
 	for _, a := range []struct{ flag, value string }{
 		{"proxy-addr", c.ProxyAddr}, {"api-addr", c.APIAddr}, {"raft-addr", c.RaftAddr}, {"gossip-addr", c.GossipAddr}, {"metrics-addr", c.MetricsAddr},
 	} {
 		host, port, err := net.SplitHostPort(a.value)
 		if _, perr := net.LookupPort("tcp", port); err != nil || perr != nil {
-			fault(a.flag, a.value, "write it as IP:PORT")
+			report(a.flag, a.value, "write it as IP:PORT")
 			continue
 		}
 		switch ip := net.ParseIP(host); {
 		case a.flag == "proxy-addr" && (host == "" || ip != nil):
 		case ip == nil || ip.IsUnspecified():
-			fault(a.flag, a.value, "name one IP address of this machine")
+			report(a.flag, a.value, "name one IP address of this machine")
 		case ip.IsLoopback():
 		case a.flag == "metrics-addr":
-			fault(a.flag, a.value, "metrics are served on loopback only, for example 127.0.0.1:7483")
+			report(a.flag, a.value, "metrics are served on loopback only, for example 127.0.0.1:7483")
 		}
 	}
 	if c.Socket == "" || len(c.Socket) > 100 {
-		fault("socket", c.Socket, "give a path of at most 100 bytes (a limit of unix sockets)")
+		report("socket", c.Socket, "give a path of at most 100 bytes (a limit of unix sockets)")
 	}
 	if c.Engine != "docker" && c.Engine != "process" {
-		fault("engine", c.Engine, `choose "docker" or "process"`)
+		report("engine", c.Engine, `choose "docker" or "process"`)
 	}
 	if c.Engine == "process" && len(c.ProcessImages) == 0 {
-		fault("process-image", "", "the process engine needs at least one IMAGE=PATH")
+		report("process-image", "", "the process engine needs at least one IMAGE=PATH")
 	}
 	for _, path := range c.AllowMounts {
 		if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
-			fault("allow-mount", path, "name one folder or file by its whole path, for example /srv/pictures")
+			report("allow-mount", path, "name one folder or file by its whole path, for example /srv/pictures")
 		}
 	}
 	if c.Registries != registriesAuto && c.Registries != registriesOff {
-		fault("registries", c.Registries, `choose "auto" or "off"`)
+		report("registries", c.Registries, `choose "auto" or "off"`)
 	}
 	if c.Firewall != firewallAuto && c.Firewall != firewallOff {
-		fault("firewall", c.Firewall, `choose "auto" or "off"`)
+		report("firewall", c.Firewall, `choose "auto" or "off"`)
 	}
 	if c.SnapshotTo != "" {
 		if err := backup.CheckPlace(c.SnapshotTo); err != nil {
-			fault("snapshot-to", c.SnapshotTo, "give the absolute path of a folder, or s3://BUCKET?region=REGION")
+			report("snapshot-to", c.SnapshotTo, "give the absolute path of a folder, or s3://BUCKET?region=REGION")
 		}
 		if c.SnapshotEvery < minSnapshotEvery {
-			fault("snapshot-every", c.SnapshotEvery.String(), fmt.Sprintf("choose %s or more", minSnapshotEvery))
+			report("snapshot-every", c.SnapshotEvery.String(), fmt.Sprintf("choose %s or more", minSnapshotEvery))
 		}
 		if c.SnapshotKeep < 1 {
-			fault("snapshot-keep", fmt.Sprint(c.SnapshotKeep), "keep at least 1 file")
+			report("snapshot-keep", fmt.Sprint(c.SnapshotKeep), "keep at least 1 file")
 		}
 	}
-	c.validateName(fault)
+	c.validateDNSFailover(report)
 	if c.Profile != "lan" && c.Profile != "cloud" && c.Profile != "wan" {
-		fault("profile", c.Profile, `choose "lan", "cloud" or "wan"`)
+		report("profile", c.Profile, `choose "lan", "cloud" or "wan"`)
 	}
-	c.Requests.validate(fault)
-	return errors.Join(faults...)
+	c.Requests.validate(report)
+	return errors.Join(problems...)
 }

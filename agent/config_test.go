@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestConfigNamesEveryFault(t *testing.T) {
+func TestValidateNamesEveryInvalidFlag(t *testing.T) {
 	good := Default()
 	good.NodeID = "n1"
 	if err := good.Complete().Validate(); err != nil {
@@ -48,23 +48,23 @@ func TestConfigNamesEveryFault(t *testing.T) {
 
 func TestSocketOfAKilledDaemonIsReplaced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
-	l, err := listenSocket(path, "")
+	l, err := ListenSocket(path, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenSocket(path, ""); err == nil || !strings.Contains(err.Error(), "another orchd") {
+	if _, err := ListenSocket(path, ""); err == nil || !strings.Contains(err.Error(), "another orchd") {
 		t.Errorf("a socket that answers: %v", err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false)
 	l.Close()
-	again, err := listenSocket(path, "")
+	again, err := ListenSocket(path, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	again.Close()
 }
 
-func TestLogLinesStayWhole(t *testing.T) {
+func TestLogLinesAreNotInterleaved(t *testing.T) {
 	var out bytes.Buffer
 	lines := &lineWriter{w: &out}
 	a, b := lines.prefixed("acts/1 | "), lines.prefixed("acts/2 | ")
@@ -83,8 +83,8 @@ func TestLogLinesStayWhole(t *testing.T) {
 	}
 }
 
-// TestFoldersAreWhole: a container engine mounts by whole paths alone.
-func TestFoldersAreWhole(t *testing.T) {
+// TestDirectoriesBecomeAbsolute: a container engine mounts by whole paths alone.
+func TestDirectoriesBecomeAbsolute(t *testing.T) {
 	t.Chdir(t.TempDir())
 	here, err := os.Getwd()
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"orch/scripts/local"
 )
 
-// daemon is a whole node in this process, on a loopback address of its own.
-type daemon struct {
+// testNode is a whole node in this process, on a loopback address of its own.
+type testNode struct {
 	*api.Client // of its socket
 	t           *testing.T
 	cfg         Config
@@ -30,13 +30,13 @@ type daemon struct {
 // loopbacks counts the addresses given away: every 127.x.y.z is this machine.
 var loopbacks atomic.Uint32
 
-func loopback() string {
+func nextLoopback() string {
 	n := loopbacks.Add(1)
 	return fmt.Sprintf("127.%d.%d.%d", 20+os.Getpid()%200, 1+n/200, 1+n%200)
 }
 
-// begin starts a node with an empty folder, and more in its configuration.
-func begin(t *testing.T, id, ip string, more ...func(*Config)) *daemon {
+// startNode starts a node with an empty folder, and more in its configuration.
+func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
 	t.Helper()
 	dir := local.Folder(t)
 	c := Default()
@@ -46,21 +46,21 @@ func begin(t *testing.T, id, ip string, more ...func(*Config)) *daemon {
 	for _, f := range more {
 		f(&c)
 	}
-	d := &daemon{t: t, cfg: c.Complete()}
+	d := &testNode{t: t, cfg: c.Complete()}
 	d.start()
 	return d
 }
 
-// life is the configuration of one run.
-func (d *daemon) life() Config {
+// runConfig is the configuration of one run.
+func (d *testNode) runConfig() Config {
 	cfg := d.cfg
 	cfg.Registry, cfg.Logger = prometheus.NewRegistry(), local.Logger(d.t, slog.LevelError+1)
 	return cfg
 }
 
-func (d *daemon) start() {
+func (d *testNode) start() {
 	d.t.Helper()
-	cfg := d.life()
+	cfg := d.runConfig()
 	d.metrics = cfg.Registry
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -77,7 +77,7 @@ func (d *daemon) start() {
 			if err != nil {
 				d.t.Errorf("%s: %v", cfg.NodeID, err)
 			}
-		case <-time.After(4 * patience):
+		case <-time.After(4 * testTimeout):
 			d.t.Errorf("%s does not end", cfg.NodeID)
 		}
 		client.Close()
@@ -85,16 +85,16 @@ func (d *daemon) start() {
 	d.wait = wait
 	d.stop = func() { cancel(); wait() }
 	d.t.Cleanup(d.stop)
-	d.until("it runs", func(ctx context.Context) error { return d.Healthy(ctx) })
+	d.waitFor("it runs", func(ctx context.Context) error { return d.Healthy(ctx) })
 }
 
-// patience is how long a condition may take on a machine that others use too.
-const patience = 30 * time.Second
+// testTimeout is how long a condition may take on a machine that others use too.
+const testTimeout = 30 * time.Second
 
-// until waits until is gives nil.
-func (d *daemon) until(what string, is func(ctx context.Context) error) {
+// waitFor waits until is gives nil.
+func (d *testNode) waitFor(what string, is func(ctx context.Context) error) {
 	d.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -105,14 +105,14 @@ func (d *daemon) until(what string, is func(ctx context.Context) error) {
 		}
 		select {
 		case <-ctx.Done():
-			d.t.Fatalf("%s: not within %s: %s: %v", d.cfg.NodeID, patience, what, err)
+			d.t.Fatalf("%s: not within %s: %s: %v", d.cfg.NodeID, testTimeout, what, err)
 		case <-tick.C:
 		}
 	}
 }
 
-// ready asks as a load balancer would.
-func (d *daemon) ready(ctx context.Context) error {
+// checkReady asks as a load balancer would.
+func (d *testNode) checkReady(ctx context.Context) error {
 	q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+d.cfg.MetricsAddr+"/-/ready", nil)
 	if err != nil {
 		return err
@@ -129,17 +129,17 @@ func (d *daemon) ready(ctx context.Context) error {
 	return nil
 }
 
-// together makes a cluster of voters; the first leads.
-func together(t *testing.T, ids ...string) []*daemon {
+// startCluster makes a cluster of voters; the first leads.
+func startCluster(t *testing.T, ids ...string) []*testNode {
 	t.Helper()
-	first := begin(t, ids[0], loopback())
+	first := startNode(t, ids[0], nextLoopback())
 	a, err := first.Init(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := []*daemon{first}
+	all := []*testNode{first}
 	for _, id := range ids[1:] {
-		d := begin(t, id, loopback())
+		d := startNode(t, id, nextLoopback())
 		if _, err := d.Join(t.Context(), first.cfg.APIAddr, a.Token.Token); err != nil {
 			t.Fatal(err)
 		}
@@ -148,8 +148,8 @@ func together(t *testing.T, ids ...string) []*daemon {
 	return all
 }
 
-// node is another node as this one shows it.
-func (d *daemon) node(ctx context.Context, id string) (api.NodeInfo, error) {
+// nodeInfo is another node as this one shows it.
+func (d *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, error) {
 	nodes, err := d.Nodes(ctx)
 	for _, n := range nodes {
 		if n.ID == id {
@@ -159,11 +159,11 @@ func (d *daemon) node(ctx context.Context, id string) (api.NodeInfo, error) {
 	return api.NodeInfo{}, err
 }
 
-// shows waits until this node shows another one so.
-func (d *daemon) shows(id string, is func(api.NodeInfo) bool) {
+// waitForNode waits until this node shows another one so.
+func (d *testNode) waitForNode(id string, is func(api.NodeInfo) bool) {
 	d.t.Helper()
-	d.until("how it shows "+id, func(ctx context.Context) error {
-		n, err := d.node(ctx, id)
+	d.waitFor("how it shows "+id, func(ctx context.Context) error {
+		n, err := d.nodeInfo(ctx, id)
 		if err == nil && !is(n) {
 			err = fmt.Errorf("%+v", n)
 		}

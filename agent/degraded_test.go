@@ -9,13 +9,13 @@ import (
 )
 
 func TestContainerOfADeadNodeIsDegraded(t *testing.T) {
-	store := cluster(t)
+	store := newTestStore(t)
 	applied := store.View().Applied
-	apply(t, store, applied+1, fsm.SetNodeStatus{ID: "n1", Seen: applied, Status: fsm.NodeDead})
+	applyCommand(t, store, applied+1, fsm.SetNodeStatus{ID: "n1", Seen: applied, Status: fsm.NodeDead})
 	v := store.View()
 
 	for self, want := range map[string]bool{"n2": true, "n1": false} {
-		rows := table(v, self, newMoved(func() {})).Services[0].Rows
+		rows := routingTable(v, self, newLocalRestarts(func() {})).Services[0].Rows
 		if rows[0].Fallback != want || rows[1].Fallback {
 			t.Errorf("rows of %s's proxy = %+v, want fallback %t for the first and false for the second", self, rows, want)
 		}

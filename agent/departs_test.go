@@ -14,9 +14,9 @@ import (
 	"orch/fsm"
 )
 
-// TestLeavesOnlyWhenTheOthersSaySo: a node that joins anew reads in the log that it had
+// TestNodeLeavesOnlyWhenPeersConfirm: a node that joins anew reads in the log that it had
 // left once; what the others say now is what counts.
-func TestLeavesOnlyWhenTheOthersSaySo(t *testing.T) {
+func TestNodeLeavesOnlyWhenPeersConfirm(t *testing.T) {
 	for name, c := range map[string]struct {
 		say  []fsm.NodeStatus // what each other node says of n1
 		want bool
@@ -28,11 +28,11 @@ func TestLeavesOnlyWhenTheOthersSaySo(t *testing.T) {
 		"nobody is there":        {nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := bare(Config{NodeID: "n1"}, fsm.NewStore())
+			n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
 			n.peers.transport.DialContext = (&net.Dialer{}).DialContext
-			defer n.peers.close()
+			defer n.peers.Close()
 			index := uint64(0)
-			do := func(c fsm.Command) { index++; apply(t, n.store, index, c) }
+			do := func(c fsm.Command) { index++; applyCommand(t, n.Store, index, c) }
 			do(fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}})
 			for i, status := range c.say {
 				s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -42,30 +42,30 @@ func TestLeavesOnlyWhenTheOthersSaySo(t *testing.T) {
 				addr := strings.TrimPrefix(s.URL, "http://")
 				do(fsm.PutNode{Node: fsm.Node{ID: "n" + string(rune('2'+i)), RaftAddr: addr + "0", APIAddr: addr}})
 			}
-			self, _ := n.store.View().Node("n1")
+			self, _ := n.Store.View().Node("n1")
 			do(fsm.SetNodeStatus{ID: "n1", Seen: self.Index, Status: fsm.NodeLeft})
-			if got := n.exit.othersSay(context.Background()) == saidGone; got != c.want {
+			if got := n.Leaver.checkWithPeers(context.Background()) == verdictLeft; got != c.want {
 				t.Errorf("once in its own table, says left: %t, want %t", got, c.want)
 			}
 			do(fsm.RemoveNode{ID: "n1"})
-			if got := n.exit.othersSay(context.Background()) == saidGone; got != c.want {
+			if got := n.Leaver.checkWithPeers(context.Background()) == verdictLeft; got != c.want {
 				t.Errorf("removed from its own table, says left: %t, want %t", got, c.want)
 			}
-			if got := n.hear(context.Background(), true) == saidGone; got != c.want {
+			if got := n.queryPeers(context.Background(), true) == verdictLeft; got != c.want {
 				t.Errorf("says left: %t, want %t", got, c.want)
 			}
 		})
 	}
 }
 
-// TestALeaveWithoutAnAnswer is done if any other node has seen it, also once this node's run ends.
-func TestALeaveWithoutAnAnswer(t *testing.T) {
-	shows := func(s fsm.NodeStatus) http.HandlerFunc {
+// TestLeaveWithLostResponse is done if any other node has seen it, also once this node's run ends.
+func TestLeaveWithLostResponse(t *testing.T) {
+	reports := func(s fsm.NodeStatus) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			json.NewEncoder(w).Encode([]api.NodeInfo{{ID: "n1", Status: s}})
 		}
 	}
-	shutsOut := func(w http.ResponseWriter, _ *http.Request) {
+	rejects := func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		fmt.Fprint(w, `{"error": {"code": "removed", "message": "node n1 was told to leave, and has left"}}`)
 	}
@@ -74,25 +74,25 @@ func TestALeaveWithoutAnAnswer(t *testing.T) {
 		others []http.HandlerFunc
 		want   bool
 	}{
-		"it is shut out":    {[]http.HandlerFunc{shows(fsm.NodeAlive), shutsOut}, true},
-		"it drains":         {[]http.HandlerFunc{hangsUp, shows(fsm.NodeDraining)}, true},
-		"nobody has seen":   {[]http.HandlerFunc{shows(fsm.NodeAlive), shows(fsm.NodeAlive)}, false},
+		"it is shut out":    {[]http.HandlerFunc{reports(fsm.NodeAlive), rejects}, true},
+		"it drains":         {[]http.HandlerFunc{hangsUp, reports(fsm.NodeDraining)}, true},
+		"nobody has seen":   {[]http.HandlerFunc{reports(fsm.NodeAlive), reports(fsm.NodeAlive)}, false},
 		"nobody will speak": {[]http.HandlerFunc{hangsUp}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := bare(Config{NodeID: "n1"}, fsm.NewStore())
+			n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
 			n.peers.transport.DialContext = (&net.Dialer{}).DialContext
-			defer n.peers.close()
-			apply(t, n.store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}})
+			defer n.peers.Close()
+			applyCommand(t, n.Store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}})
 			for i, other := range c.others {
 				s := httptest.NewServer(other)
 				defer s.Close()
 				addr := strings.TrimPrefix(s.URL, "http://")
-				apply(t, n.store, uint64(2+i), fsm.PutNode{Node: fsm.Node{ID: fmt.Sprint("n", 2+i), RaftAddr: addr + "0", APIAddr: addr}})
+				applyCommand(t, n.Store, uint64(2+i), fsm.PutNode{Node: fsm.Node{ID: fmt.Sprint("n", 2+i), RaftAddr: addr + "0", APIAddr: addr}})
 			}
 			ended, end := context.WithCancel(t.Context())
 			end()
-			if got := n.exit.onItsWay(ended); got != c.want {
+			if got := n.Leaver.leaveAccepted(ended); got != c.want {
 				t.Errorf("on its way: %t, want %t", got, c.want)
 			}
 		})

@@ -7,12 +7,12 @@ import "context"
 //
 // Deprecated: Use Image, which also returns the fingerprint and the digest.
 func (n *Node) ImageID(ctx context.Context, image string) string {
-	if n.stock.docker == nil {
+	if n.imageService.docker == nil {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, imageTimeout)
 	defer cancel()
-	local, err := n.stock.docker.Image(ctx, image)
+	local, err := n.imageService.docker.Image(ctx, image)
 	if err != nil {
 		n.log.Warn("cannot look up the image ID", "image", image, "reason", err)
 	}

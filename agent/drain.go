@@ -10,8 +10,8 @@ import (
 )
 
 // DrainNode implements api.Operator: the will is in the table, the leader does it.
-func (e *exit) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
-	v := e.views.committed()
+func (e *Leaver) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
+	v := e.views.Committed()
 	x, ok := v.Node(id)
 	if !ok {
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
@@ -28,6 +28,6 @@ func (e *exit) DrainNode(ctx context.Context, id string, within time.Duration, b
 	case others == 0:
 		return fmt.Errorf("%w: no other node is alive and free to take the containers of %s: start or join one first, or 'orchctl undrain' one", api.ErrBad, id)
 	}
-	_, err := e.proposals.Propose(ctx, fsm.DrainNode{ID: id, Deadline: e.clock.now() + max(1, within.Milliseconds()), By: by})
+	_, err := e.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: e.clock.Now() + max(1, within.Milliseconds()), By: by})
 	return err
 }

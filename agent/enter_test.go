@@ -8,9 +8,9 @@ import (
 	"orch/agent/api"
 )
 
-// TestJoinsWithTheTableOfNow: whoever joins never shows, nor goes by, what its log says of the past.
-func TestJoinsWithTheTableOfNow(t *testing.T) {
-	first := begin(t, "n1", loopback())
+// TestJoinerStartsFromTheCurrentState: whoever joins never shows, nor goes by, what its log says of the past.
+func TestJoinerStartsFromTheCurrentState(t *testing.T) {
+	first := startNode(t, "n1", nextLoopback())
 	a, err := first.Init(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -21,14 +21,14 @@ func TestJoinsWithTheTableOfNow(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	late := begin(t, "n2", loopback())
+	late := startNode(t, "n2", nextLoopback())
 	joined := make(chan error, 1)
 	go func() {
 		_, err := late.Join(context.WithoutCancel(t.Context()), first.cfg.APIAddr, a.Token.Token)
 		joined <- err
 	}()
 	for {
-		if n, err := late.node(t.Context(), "n1"); err == nil && n.ID != "" && n.Labels["at"] != last {
+		if n, err := late.nodeInfo(t.Context(), "n1"); err == nil && n.ID != "" && n.Labels["at"] != last {
 			t.Fatalf("n2 goes by a table in which n1 is at %q, not %s", n.Labels["at"], last)
 		}
 		select {

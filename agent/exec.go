@@ -12,27 +12,27 @@ import (
 	"orch/fsm"
 )
 
-// hands run commands in containers for people.
-type hands struct {
-	self   string
-	seat   *seat
-	views  *views
-	peers  *peers
-	engine containerEngine
-	worker *worker.Worker
+// execService run commands in containers for people.
+type execService struct {
+	self     string
+	identity *IdentityStore
+	views    *Views
+	peers    *Peers
+	engine   containerEngine
+	worker   *worker.Worker
 
 	oneOffs oneOffCounter
 }
 
 // Exec implements api.Self: the node that has the container runs the command, also where it gets
 // one of its own: there are the image and the data.
-func (h *hands) Exec(ctx context.Context, o api.ExecOrder, talk api.ExecTalk) (int, error) {
+func (h *execService) Exec(ctx context.Context, o api.ExecOrder, streams api.ExecTalk) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
 	}
-	v := h.views.committed()
+	v := h.views.Committed()
 	sv, _ := v.Service(o.Service)
-	row, err := chosen(v, o)
+	row, err := execTarget(v, o)
 	if o.Own && sv.Stopped && errors.Is(err, fsm.ErrNoSuchRow) {
 		row, err = stoppedRow(v, sv, o.Number, h.self)
 	}
@@ -43,12 +43,12 @@ func (h *hands) Exec(ctx context.Context, o api.ExecOrder, talk api.ExecTalk) (i
 		if o.Local {
 			return 0, fmt.Errorf("%w: %s/%d has just moved from %s to %s", fsm.ErrStale, row.Service, row.Number, h.self, row.Node)
 		}
-		c, err := h.peers.of(row.Node)
+		c, err := h.peers.Client(row.Node)
 		if err != nil {
 			return 0, err
 		}
 		o.Number, o.Local = row.Number, true
-		return c.Exec(ctx, o, talk)
+		return c.Exec(ctx, o, streams)
 	}
 	resized := make(chan engine.Size)
 	ctx, cancel := context.WithCancel(ctx)
@@ -56,7 +56,7 @@ func (h *hands) Exec(ctx context.Context, o api.ExecOrder, talk api.ExecTalk) (i
 	go func() {
 		for {
 			select {
-			case size := <-talk.Resized:
+			case size := <-streams.Resized:
 				select {
 				case resized <- engine.Size(size):
 				case <-ctx.Done():
@@ -67,13 +67,13 @@ func (h *hands) Exec(ctx context.Context, o api.ExecOrder, talk api.ExecTalk) (i
 		}
 	}()
 	session := engine.Session{
-		Command: o.Command, Terminal: o.Terminal, Size: engine.Size(o.Size), Resized: resized, In: talk.In, Out: talk.Out, Err: talk.Err,
+		Command: o.Command, Terminal: o.Terminal, Size: engine.Size(o.Size), Resized: resized, In: streams.In, Out: streams.Out, Err: streams.Err,
 	}
 	if !o.Own {
-		return h.engine.Attach(ctx, worker.Name(h.seat.clusterID(), row), session)
+		return h.engine.Attach(ctx, worker.Name(h.identity.ClusterID(), row), session)
 	}
-	h.oneOffs.note(sv.SpecOf(row))
-	defer h.oneOffs.note(sv.SpecOf(row))
+	h.oneOffs.count(sv.SpecOf(row))
+	defer h.oneOffs.count(sv.SpecOf(row))
 	return h.worker.Errand(ctx, row, o.Command, func(s worker.Spec) (int, error) {
 		spec := engineSpec(s)
 		spec.Talks = &session
@@ -81,9 +81,9 @@ func (h *hands) Exec(ctx context.Context, o api.ExecOrder, talk api.ExecTalk) (i
 	})
 }
 
-// chosen is the row that an order names, or the first that serves. Beside one that does not run a
+// execTarget is the row that an order names, or the first that serves. Beside one that does not run a
 // command may have a container of its own.
-func chosen(v *fsm.State, o api.ExecOrder) (fsm.Container, error) {
+func execTarget(v *fsm.State, o api.ExecOrder) (fsm.Container, error) {
 	if _, ok := v.Service(o.Service); !ok {
 		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
 	}

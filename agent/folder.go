@@ -21,11 +21,11 @@ import (
 // has been touched.
 var ErrFolder = errors.New("data folder refused")
 
-var errInUse = errors.New("in use by another orchd")
+var ErrInUse = errors.New("in use by another orchd")
 
-// identity is who this node is in which cluster: DataDir/node.json, written
+// Identity is who this node is in which cluster: DataDir/node.json, written
 // once, when it makes or joins a cluster.
-type identity struct {
+type Identity struct {
 	ClusterID string     `json:"cluster_id"`
 	NodeID    string     `json:"node_id"`
 	Peers     []fsm.Node `json:"peers"` // those known when it joined: where to ask first
@@ -37,20 +37,20 @@ type identity struct {
 	Recovering uint64 `json:"recovering,omitempty"`
 }
 
-// folder is the data folder of one node, locked against a second daemon.
-type folder struct {
-	dir  string
+// Dir is the data folder of one node, locked against a second daemon.
+type Dir struct {
+	Path string
 	lock *os.File
 }
 
 const (
-	identityFile = "node.json"
-	viewFile     = "view.snap"
+	IdentityFile = "node.json"
+	ViewFile     = "view.snap"
 	lockFile     = "lock"
 )
 
-// openFolder makes or opens dir and locks it. It refuses what others can read or own.
-func openFolder(dir string) (*folder, error) {
+// Open makes or opens dir and locks it. It refuses what others can read or own.
+func Open(dir string) (*Dir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make data folder: %w; choose another with --data-dir", err)
 	}
@@ -70,17 +70,17 @@ func openFolder(dir string) (*folder, error) {
 	}
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		lock.Close()
-		return nil, fmt.Errorf("%w: %s is %w: stop that one, or choose another folder with --data-dir", ErrFolder, lock.Name(), errInUse)
+		return nil, fmt.Errorf("%w: %s is %w: stop that one, or choose another folder with --data-dir", ErrFolder, lock.Name(), ErrInUse)
 	}
-	return &folder{dir: dir, lock: lock}, nil
+	return &Dir{Path: dir, lock: lock}, nil
 }
 
-func (f *folder) Close() error { return f.lock.Close() }
+func (f *Dir) Close() error { return f.lock.Close() }
 
-// identity reads node.json; ok is false where this node is in no cluster yet. An empty
+// ReadIdentity reads node.json; ok is false where this node is in no cluster yet. An empty
 // nodeID is whichever node the folder is of.
-func (f *folder) identity(nodeID string) (id identity, ok bool, err error) {
-	path := filepath.Join(f.dir, identityFile)
+func (f *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
+	path := filepath.Join(f.Path, IdentityFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, false, nil
@@ -97,17 +97,17 @@ func (f *folder) identity(nodeID string) (id identity, ok bool, err error) {
 	return id, true, nil
 }
 
-func (f *folder) saveIdentity(id identity) error {
+func (f *Dir) SaveIdentity(id Identity) error {
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
-	return f.replace(identityFile, append(b, '\n'))
+	return f.writeFile(IdentityFile, append(b, '\n'))
 }
 
-// replace writes a file as a whole or not at all, also when the power fails.
-func (f *folder) replace(name string, content []byte) error {
-	path := filepath.Join(f.dir, name)
+// writeFile writes a file as a whole or not at all, also when the power fails.
+func (f *Dir) writeFile(name string, content []byte) error {
+	path := filepath.Join(f.Path, name)
 	if err := whole.Write(path, content); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
@@ -121,26 +121,26 @@ func newClusterID() string {
 	return hex.EncodeToString(b)
 }
 
-// setAside moves what this node kept of a cluster it has left into a folder beside,
+// SetAside moves what this node kept of a cluster it has left into a folder beside,
 // so that it can join anew and nothing is lost.
-func (f *folder) setAside(clusterID string) (string, error) {
-	if err := os.RemoveAll(filepath.Join(f.dir, filesFolder)); err != nil { // its containers have gone
+func (f *Dir) SetAside(clusterID string) (string, error) {
+	if err := os.RemoveAll(filepath.Join(f.Path, FilesDir)); err != nil { // its containers have gone
 		return "", fmt.Errorf("remove the files of the left cluster's containers: %w", err)
 	}
-	return f.moveAside(clusterID, ofCluster)
+	return f.moveAside(clusterID, clusterFiles)
 }
 
-// ofCluster is what a node keeps of its cluster. Who it is goes first: cut off after that, it is a
+// clusterFiles is what a node keeps of its cluster. Who it is goes first: cut off after that, it is a
 // node that is in no cluster yet.
-var ofCluster = append([]string{identityFile, viewFile, wordsFolder, "raft.db", "snapshots"}, secretFiles...)
+var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, "raft.db", "snapshots"}, secretFiles...)
 
-func (f *folder) moveAside(clusterID string, names []string) (string, error) {
-	to, err := os.MkdirTemp(f.dir, "left-"+clusterID[:min(8, len(clusterID))]+"-")
+func (f *Dir) moveAside(clusterID string, names []string) (string, error) {
+	to, err := os.MkdirTemp(f.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")
 	if err != nil {
 		return "", fmt.Errorf("set the cluster's data aside: %w", err)
 	}
 	for _, name := range names {
-		err := os.Rename(filepath.Join(f.dir, name), filepath.Join(to, name))
+		err := os.Rename(filepath.Join(f.Path, name), filepath.Join(to, name))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", fmt.Errorf("set the cluster's data aside: %w", err)
 		}

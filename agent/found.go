@@ -12,27 +12,27 @@ import (
 // What the first token allows: the nodes of a cluster are set up within a day, and
 // fifteen are as many as have a say in any.
 const (
-	tokenLife = 24 * time.Hour
-	tokenUses = 16
+	firstTokenTTL  = 24 * time.Hour
+	firstTokenUses = 16
 )
 
-// newCluster chooses everything that chance decides in a new cluster.
-func newCluster(clusterKey []byte, now int64, by string) (fsm.InitCluster, error) {
+// NewCluster chooses everything that chance decides in a new cluster.
+func NewCluster(clusterKey []byte, now int64, by string) (fsm.InitCluster, error) {
 	c := fsm.InitCluster{ClusterID: newClusterID(), Level: fsm.NewestLevel, By: by}
-	a, err := newAuthority(c.ClusterID, clusterKey)
+	a, err := NewAuthority(c.ClusterID, clusterKey)
 	if err != nil {
 		return c, err
 	}
-	g, err := newGossipKey(clusterKey)
+	g, err := NewGossipKey(clusterKey)
 	if err != nil {
 		return c, err
 	}
-	t, err := newToken(a.Digest, clusterKey, now+tokenLife.Milliseconds(), tokenUses)
+	t, err := NewJoinToken(a.Digest, clusterKey, now+firstTokenTTL.Milliseconds(), firstTokenUses)
 	c.Authority, c.Gossip, c.Token = &a, &g, &t
 	return c, err
 }
 
-func newAuthority(cluster string, clusterKey []byte) (fsm.Authority, error) {
+func NewAuthority(cluster string, clusterKey []byte) (fsm.Authority, error) {
 	ca, err := pki.NewCA(cluster, time.Now())
 	if err != nil {
 		return fsm.Authority{}, err
@@ -46,8 +46,8 @@ func newAuthority(cluster string, clusterKey []byte) (fsm.Authority, error) {
 	return a, err
 }
 
-func newGossipKey(clusterKey []byte) (fsm.GossipKey, error) {
-	key, id := make([]byte, gossipKeyLen), make([]byte, 8)
+func NewGossipKey(clusterKey []byte) (fsm.GossipKey, error) {
+	key, id := make([]byte, GossipKeyLen), make([]byte, 8)
 	rand.Read(key) // never fails (crypto/rand)
 	rand.Read(id)
 	k := fsm.GossipKey{ID: hex.EncodeToString(id)}
@@ -56,12 +56,12 @@ func newGossipKey(clusterKey []byte) (fsm.GossipKey, error) {
 	return k, err
 }
 
-func newToken(ca string, clusterKey []byte, expires int64, uses int) (fsm.JoinToken, error) {
+func NewJoinToken(ca string, clusterKey []byte, expires int64, uses int) (fsm.JoinToken, error) {
 	t, err := pki.NewToken(ca)
 	if err != nil {
 		return fsm.JoinToken{}, err
 	}
 	out := fsm.JoinToken{Digest: t.Digest(), Expires: expires, Uses: uses}
-	out.Secret, err = pki.Seal(clusterKey, tokenPurpose(out.Digest), t.Secret[:])
+	out.Secret, err = pki.Seal(clusterKey, TokenPurpose(out.Digest), t.Secret[:])
 	return out, err
 }

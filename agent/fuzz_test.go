@@ -19,7 +19,7 @@ import (
 func FuzzJoin(f *testing.F) {
 	store := fsm.NewStore()
 	sealKey := pki.NewSealKey()
-	begin, err := newCluster(sealKey, time.Now().UnixMilli(), "root on n1")
+	begin, err := NewCluster(sealKey, time.Now().UnixMilli(), "root on n1")
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -28,8 +28,8 @@ func FuzzJoin(f *testing.F) {
 		f.Fatal(err)
 	}
 	store.Apply(1, 1, data)
-	n := bare(Config{NodeID: "n1"}, store)
-	n.seat.remember(func(at *identity) { at.ClusterID = begin.ClusterID })
+	n := newStoppedMember(Config{NodeID: "n1"}, store)
+	n.identity.UpdateInMemory(func(at *Identity) { at.ClusterID = begin.ClusterID })
 	key, err := pki.NewKey()
 	if err != nil {
 		f.Fatal(err)
@@ -58,7 +58,7 @@ func FuzzJoin(f *testing.F) {
 			return
 		}
 		for _, shown := range []string{"", digest, q.Node.Key} {
-			if _, err := n.mayJoin(q, shown); err == nil && pki.SecretDigest(q.Secret) != begin.Token.Digest {
+			if _, err := n.checkJoinRequest(q, shown); err == nil && pki.SecretDigest(q.Secret) != begin.Token.Digest {
 				t.Fatalf("%s is let in", body)
 			}
 		}
@@ -71,30 +71,30 @@ func FuzzKeyFiles(f *testing.F) {
 	f.Add([]byte("BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=\nCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQk=\n"))
 	f.Add([]byte("=\n\n"))
 	dir := f.TempDir()
-	folder, err := openFolder(filepath.Join(dir, "d"))
+	folder, err := Open(filepath.Join(dir, "d"))
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Cleanup(func() { folder.Close() })
 	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, name := range []string{clusterKeyFile, gossipFile, keyFile, certFile} {
-			if err := os.WriteFile(filepath.Join(folder.dir, name), data, 0o600); err != nil {
+		for _, name := range []string{ClusterKeyFile, gossipFile, keyFile, CertFile} {
+			if err := os.WriteFile(filepath.Join(folder.Path, name), data, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if key, err := folder.clusterKey(false); err == nil && len(key) != 32 {
+		if key, err := folder.ClusterKey(false); err == nil && len(key) != 32 {
 			t.Fatalf("a key of %d bytes", len(key))
 		}
-		if keys, err := folder.gossipKeys(); err == nil {
-			if err := folder.saveGossipKeys(keys); err != nil {
+		if keys, err := folder.GossipKeys(); err == nil {
+			if err := folder.SaveGossipKeys(keys); err != nil {
 				t.Fatal(err)
 			}
-			again, err := folder.gossipKeys()
+			again, err := folder.GossipKeys()
 			if err != nil || len(again) != len(keys) {
 				t.Fatalf("%d keys, then %d: %v", len(keys), len(again), err)
 			}
 		}
-		folder.nodeKey()
-		folder.credentials("c")
+		folder.NodeKey()
+		folder.Credentials("c")
 	})
 }

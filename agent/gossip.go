@@ -13,18 +13,18 @@ import (
 	"orch/fsm"
 )
 
-// gossip is this node's part in the talk of who is there. It begins once there is a cluster.
-type gossip struct {
-	cfg   Config
-	seat  *seat
-	views *views
-	trust *trust
-	log   *slog.Logger
-	list  atomic.Pointer[membership.List] // nil until then
+// Gossip is this node's part in the talk of who is there. It begins once there is a cluster.
+type Gossip struct {
+	cfg      Config
+	identity *IdentityStore
+	views    *Views
+	auth     *Manager
+	log      *slog.Logger
+	list     atomic.Pointer[membership.List] // nil until then
 }
 
-func (g *gossip) run(ctx context.Context) error {
-	if !g.seat.untilJoined(ctx) {
+func (g *Gossip) Run(ctx context.Context) error {
+	if !g.identity.WaitJoined(ctx) {
 		return nil
 	}
 	timings, err := membership.Profile(g.cfg.Profile)
@@ -36,73 +36,73 @@ func (g *gossip) run(ctx context.Context) error {
 		return fmt.Errorf("--gossip-addr %q: %w", g.cfg.GossipAddr, err)
 	}
 	list, err := membership.New(membership.Config{
-		ID: g.cfg.NodeID, BindAddr: at.Addr().String(), BindPort: int(at.Port()), ClusterID: g.seat.clusterID(),
-		Keys: g.trust.gossipKeys(), Timings: timings, Allow: g.welcome, Logger: g.cfg.Logger, Registry: g.cfg.Registry,
-		Meta: g.meta(), Gone: g.goneFrom,
+		ID: g.cfg.NodeID, BindAddr: at.Addr().String(), BindPort: int(at.Port()), ClusterID: g.identity.ClusterID(),
+		Keys: g.auth.GossipKeys(), Timings: timings, Allow: g.allowMember, Logger: g.cfg.Logger, Registry: g.cfg.Registry,
+		Meta: g.nodeMeta(), Gone: g.isAddrAbandoned,
 	})
 	if err != nil {
 		return err
 	}
 	g.list.Store(list)
-	if err := list.SetKeys(g.trust.gossipKeys()); err != nil { // those of the table may have come between
+	if err := list.SetKeys(g.auth.GossipKeys()); err != nil { // those of the table may have come between
 		return err
 	}
 	return list.Run(ctx, func() []string {
 		var addrs []string
-		for _, o := range g.views.known() {
+		for _, o := range g.views.KnownNodes() {
 			addrs = append(addrs, o.GossipAddr)
 		}
 		return addrs
 	})
 }
 
-// setKeys has gossip use other keys. Gossip that has not begun takes them then.
-func (g *gossip) setKeys(keys [][]byte) error {
+// SetKeys has gossip use other keys. Gossip that has not begun takes them then.
+func (g *Gossip) SetKeys(keys [][]byte) error {
 	if list := g.list.Load(); list != nil {
 		return list.SetKeys(keys)
 	}
 	return nil
 }
 
-// meta is what this node tells the others of itself.
-func (g *gossip) meta() membership.Meta {
-	return membership.Meta{API: g.cfg.APIAddr, Raft: g.cfg.RaftAddr, Proxy: g.cfg.ProxyAddr, Version: g.cfg.Version, Epoch: g.seat.epoch()}
+// nodeMeta is what this node tells the others of itself.
+func (g *Gossip) nodeMeta() membership.Meta {
+	return membership.Meta{API: g.cfg.APIAddr, Raft: g.cfg.RaftAddr, Proxy: g.cfg.ProxyAddr, Version: g.cfg.Version, Epoch: g.identity.Epoch()}
 }
 
-// welcome says why a node has no place in this cluster's gossip: it is not in the
+// allowMember says why a node has no place in this cluster's gossip: it is not in the
 // table. A node that knows no table yet lets in everybody.
-func (g *gossip) welcome(id, _ string) error {
-	v := g.views.store.View()
+func (g *Gossip) allowMember(id, _ string) error {
+	v := g.views.Store.View()
 	if _, ok := v.Node(id); !ok && len(v.Nodes) > 0 {
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
 	}
 	return nil
 }
 
-// goneFrom says whether nobody is expected to gossip at an address: who has been there has
+// isAddrAbandoned says whether nobody is expected to gossip at an address: who has been there has
 // left, or is dead, which the table says better.
-func (g *gossip) goneFrom(addr string) bool {
-	there := slices.ContainsFunc(g.views.known(), func(o fsm.Node) bool {
+func (g *Gossip) isAddrAbandoned(addr string) bool {
+	inUse := slices.ContainsFunc(g.views.KnownNodes(), func(o fsm.Node) bool {
 		return o.GossipAddr == addr && o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead
 	})
-	return !there
+	return !inUse
 }
 
-// announce tells which recovery this node is of, so that one that was left behind stands aside.
-func (g *gossip) announce(epoch uint64) {
+// announceEpoch tells which recovery this node is of, so that one that was left behind stands aside.
+func (g *Gossip) announceEpoch(epoch uint64) {
 	list := g.list.Load()
 	if list == nil {
 		return
 	}
-	meta := g.meta()
+	meta := g.nodeMeta()
 	meta.Epoch = epoch
 	if err := list.SetMeta(meta); err != nil {
 		g.log.Warn("others do not hear of the recovery", "reason", err)
 	}
 }
 
-// recovery is the newest one that gossip tells of, and who is of it.
-func (g *gossip) recovery() (who string, epoch uint64) {
+// newestEpoch is the newest one that gossip tells of, and who is of it.
+func (g *Gossip) newestEpoch() (peer string, epoch uint64) {
 	list := g.list.Load()
 	if list == nil {
 		return "", 0
@@ -117,7 +117,7 @@ func (g *gossip) recovery() (who string, epoch uint64) {
 }
 
 // leave has the others call this node left rather than dead.
-func (g *gossip) leave(ctx context.Context) error {
+func (g *Gossip) leave(ctx context.Context) error {
 	if list := g.list.Load(); list != nil {
 		return list.Leave(ctx)
 	}
@@ -125,7 +125,7 @@ func (g *gossip) leave(ctx context.Context) error {
 }
 
 // Members implements control.Members.
-func (g *gossip) Members() []control.Member {
+func (g *Gossip) Members() []control.Member {
 	list := g.list.Load()
 	if list == nil {
 		return nil
@@ -139,7 +139,7 @@ func (g *gossip) Members() []control.Member {
 }
 
 // Kick implements control.Members.
-func (g *gossip) Kick() <-chan struct{} {
+func (g *Gossip) Kick() <-chan struct{} {
 	if list := g.list.Load(); list != nil {
 		return list.Kick()
 	}

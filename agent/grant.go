@@ -10,19 +10,19 @@ import (
 	"orch/fsm"
 )
 
-// keyring is what people may do with the cluster's keys: grant, revoke, exchange.
-type keyring struct {
-	self      string
-	seat      *seat
-	views     *views
-	peers     *peers
-	proposals *proposals
-	trust     *trust
-	clock     *clock
+// Keyring is what people may do with the cluster's keys: grant, revoke, exchange.
+type Keyring struct {
+	self     string
+	identity *IdentityStore
+	views    *Views
+	peers    *Peers
+	proposer *Proposer
+	auth     *Manager
+	clock    *Clock
 }
 
 // Grant implements api.Truster.
-func (k *keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.Granted, error) {
+func (k *Keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.Granted, error) {
 	if !pki.ValidName(g.Name) {
 		return api.Granted{}, fmt.Errorf("%w: name %q: use 1 to 63 lower-case letters, digits, dots, dashes and underscores", api.ErrBad, g.Name)
 	}
@@ -30,23 +30,23 @@ func (k *keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.G
 	if err != nil {
 		return api.Granted{}, fmt.Errorf("%w: %w", api.ErrBad, err)
 	}
-	life := time.Duration(g.TTLMS) * time.Millisecond // which the API has bounded
-	until := time.Now().Add(life)
+	ttl := time.Duration(g.TTLMS) * time.Millisecond // which the API has bounded
+	until := time.Now().Add(ttl)
 	p := fsm.Person{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by}
-	if _, err := k.proposals.Propose(ctx, fsm.Grant{Person: p}); err != nil {
+	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: p}); err != nil {
 		return api.Granted{}, err
 	}
-	k.proposals.untilAll(ctx, func(v *fsm.State) bool { x, ok := v.Trust.Person(p.Name); return ok && x.Key == key })
+	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.Person(p.Name); return ok && x.Key == key })
 	v := k.views.view()
-	cert, err := k.trust.sign(v, pki.Identity{Cluster: k.seat.clusterID(), Person: g.Name}, public, life)
+	cert, err := k.auth.Sign(v, pki.Identity{Cluster: k.identity.ClusterID(), Person: g.Name}, public, ttl)
 	if err != nil {
 		return api.Granted{}, err
 	}
-	cas, err := authorities(v)
+	cas, err := Authorities(v)
 	if err != nil {
 		return api.Granted{}, err
 	}
-	out := api.Granted{ClusterID: k.seat.clusterID(), Name: g.Name, Role: g.Role, Certificate: pki.EncodeCerts(cert), Authorities: pki.EncodeCerts(cas...), Until: cert.NotAfter}
+	out := api.Granted{ClusterID: k.identity.ClusterID(), Name: g.Name, Role: g.Role, Certificate: pki.EncodeCerts(cert), Authorities: pki.EncodeCerts(cas...), Until: cert.NotAfter}
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
 			out.Addrs = append(out.Addrs, o.APIAddr)
@@ -56,10 +56,10 @@ func (k *keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.G
 }
 
 // Revoke implements api.Truster.
-func (k *keyring) Revoke(ctx context.Context, name, by string) error {
-	if _, err := k.proposals.Propose(ctx, fsm.Revoke{Name: name, By: by}); err != nil {
+func (k *Keyring) Revoke(ctx context.Context, name, by string) error {
+	if _, err := k.proposer.Propose(ctx, fsm.Revoke{Name: name, By: by}); err != nil {
 		return err
 	}
-	k.proposals.untilAll(ctx, func(v *fsm.State) bool { _, ok := v.Trust.Person(name); return !ok })
+	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { _, ok := v.Trust.Person(name); return !ok })
 	return nil
 }

@@ -22,26 +22,26 @@ const (
 	firewallOff  = "off"
 )
 
-// unguardLimit bounds the removal of the rules of a node that has left.
-const unguardLimit = 15 * time.Second
+// removeRulesTimeout bounds the removal of the rules of a node that has left.
+const removeRulesTimeout = 15 * time.Second
 
-// guard keeps others from this node's containers, past the proxy.
-type guard struct {
-	cfg    Config
-	seat   *seat
-	views  *views
-	inside netip.Prefix
-	log    *slog.Logger
-	rules  atomic.Pointer[firewall.Firewall] // nil until this node is in a cluster, and where it is off
+// firewallSync keeps others from this node's containers, past the proxy.
+type firewallSync struct {
+	cfg            Config
+	identity       *IdentityStore
+	views          *Views
+	discoveryBlock netip.Prefix
+	log            *slog.Logger
+	rules          atomic.Pointer[firewall.Firewall] // nil until this node is in a cluster, and where it is off
 }
 
 // run shuts the containers' ports to all but the nodes, once there is a cluster,
 // or takes the rules of an earlier run away where they are not wanted any more.
-func (g *guard) run(ctx context.Context) error {
-	if !g.seat.untilJoined(ctx) {
+func (g *firewallSync) run(ctx context.Context) error {
+	if !g.identity.WaitJoined(ctx) {
 		return nil
 	}
-	fw, err := newFirewall(g.cfg, g.seat.clusterID(), g.inside, g.ownContainers)
+	fw, err := newFirewall(g.cfg, g.identity.ClusterID(), g.discoveryBlock, g.containerAddrs)
 	if err != nil {
 		return err
 	}
@@ -52,18 +52,18 @@ func (g *guard) run(ctx context.Context) error {
 		return nil
 	}
 	g.rules.Store(fw)
-	poke, end := g.views.store.Subscribe()
+	changed, end := g.views.Store.Subscribe()
 	defer end()
-	return fw.Run(ctx, g.peerAddrs, poke)
+	return fw.Run(ctx, g.peerAddrs, changed)
 }
 
 // remove takes the rules away when this node has left and has no containers any more.
-func (g *guard) remove() {
+func (g *firewallSync) remove() {
 	fw := g.rules.Load()
 	if fw == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), unguardLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), removeRulesTimeout)
 	defer cancel()
 	if err := removeRules(ctx, fw); err != nil {
 		g.log.Warn("rules of the container ports left behind", "chain", fw.Chain(), "reason", err)
@@ -79,33 +79,33 @@ func removeRules(ctx context.Context, fw *firewall.Firewall) error {
 	return nil
 }
 
-func newFirewall(c Config, cluster string, inside netip.Prefix, containers func() []netip.Addr) (*firewall.Firewall, error) {
+func newFirewall(c Config, cluster string, discoveryBlock netip.Prefix, containers func() []netip.Addr) (*firewall.Firewall, error) {
 	addr, err := netip.ParseAddr(c.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("--addr: %w", err)
 	}
 	return firewall.New(firewall.Config{
-		Cluster: cluster, Node: c.NodeID, Address: addr, Open: c.ownPorts(), Containers: containers, Shut: c.shut(), Inside: inside, Logger: c.Logger.With("node", c.NodeID),
+		Cluster: cluster, Node: c.NodeID, Address: addr, Open: c.daemonPorts(), Containers: containers, Shut: c.blockedAddrs(), Inside: discoveryBlock, Logger: c.Logger.With("node", c.NodeID),
 	})
 }
 
-// metadata are the addresses at which a cloud machine is told its secrets, those of its role
+// metadataAddrs are the addresses at which a cloud machine is told its secrets, those of its role
 // among them: https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/instancedata-data-retrieval.html;
 // the first is that of most other clouds too, the last is Alibaba's
 // (https://www.alibabacloud.com/help/en/ecs/user-guide/view-instance-metadata/).
-var metadata = []netip.Addr{netip.MustParseAddr("169.254.169.254"), netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("100.100.100.200")}
+var metadataAddrs = []netip.Addr{netip.MustParseAddr("169.254.169.254"), netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("100.100.100.200")}
 
-// shut are the addresses that containers do not reach.
-func (c Config) shut() []netip.Addr {
+// blockedAddrs are the addresses that containers do not reach.
+func (c Config) blockedAddrs() []netip.Addr {
 	if c.AllowMetadata {
 		return nil
 	}
-	return metadata
+	return metadataAddrs
 }
 
-// ownPorts are those that this daemon answers on: they are protected as
+// daemonPorts are those that this daemon answers on: they are protected as
 // docs/operate.md says, or meant for everybody.
-func (c Config) ownPorts() (ports []uint16) {
+func (c Config) daemonPorts() (ports []uint16) {
 	for _, a := range []string{c.ProxyAddr, c.Requests.TLSAddr, c.APIAddr, c.RaftAddr, c.GossipAddr} {
 		_, port, err := net.SplitHostPort(a)
 		if p, perr := strconv.ParseUint(port, 10, 16); err == nil && perr == nil {
@@ -116,8 +116,8 @@ func (c Config) ownPorts() (ports []uint16) {
 }
 
 // peerAddrs are the addresses of all nodes that may be or come back.
-func (g *guard) peerAddrs() (addrs []netip.Addr) {
-	for _, o := range g.views.known() {
+func (g *firewallSync) peerAddrs() (addrs []netip.Addr) {
+	for _, o := range g.views.KnownNodes() {
 		if a, err := netip.ParseAddr(o.Addr); err == nil && o.Status != fsm.NodeLeft {
 			addrs = append(addrs, a)
 		}
@@ -125,8 +125,8 @@ func (g *guard) peerAddrs() (addrs []netip.Addr) {
 	return addrs
 }
 
-// ownContainers are the bridge addresses of this node's containers.
-func (g *guard) ownContainers() (addrs []netip.Addr) {
+// containerAddrs are the bridge addresses of this node's containers.
+func (g *firewallSync) containerAddrs() (addrs []netip.Addr) {
 	for _, c := range g.views.view().Containers {
 		if c.Node != g.cfg.NodeID || c.LocalAddr == "" {
 			continue
@@ -138,8 +138,8 @@ func (g *guard) ownContainers() (addrs []netip.Addr) {
 	return addrs
 }
 
-// unguarded is what status shows while the ports may be open.
-func (g *guard) unguarded() []api.Impairment {
+// impairments is what status shows while the ports may be open.
+func (g *firewallSync) impairments() []api.Impairment {
 	fw := g.rules.Load()
 	if fw == nil {
 		return nil

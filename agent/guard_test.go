@@ -14,35 +14,35 @@ import (
 	"orch/fsm"
 )
 
-func TestWhoReachesContainers(t *testing.T) {
-	store := cluster(t)
-	seat := newSeat(nil, store.Poke)
-	n := &guard{cfg: Config{NodeID: "n2", Addr: "10.0.0.2"}, seat: seat, views: &views{self: "n2", seat: seat, store: store}}
+func TestFirewallAllowsPeers(t *testing.T) {
+	store := newTestStore(t)
+	seat := NewIdentityStore(nil, store.Poke)
+	n := &firewallSync{cfg: Config{NodeID: "n2", Addr: "10.0.0.2"}, identity: seat, views: &Views{Self: "n2", identity: seat, Store: store}}
 	if got := fmt.Sprint(n.peerAddrs()); got != "[10.0.0.1 10.0.0.2]" {
 		t.Errorf("peers %s", got)
 	}
-	if got := n.ownContainers(); len(got) != 2 || got[0] != netip.MustParseAddr("172.17.0.9") {
+	if got := n.containerAddrs(); len(got) != 2 || got[0] != netip.MustParseAddr("172.17.0.9") {
 		t.Errorf("containers %v", got)
 	}
 	n1, _ := store.View().Node("n1")
-	apply(t, store, 100, fsm.SetNodeStatus{ID: "n1", Seen: n1.Index, Status: fsm.NodeDead})
+	applyCommand(t, store, 100, fsm.SetNodeStatus{ID: "n1", Seen: n1.Index, Status: fsm.NodeDead})
 	if got := fmt.Sprint(n.peerAddrs()); got != "[10.0.0.1 10.0.0.2]" {
 		t.Errorf("peers while one is dead, which may come back: %s", got)
 	}
 	n1, _ = store.View().Node("n1")
-	apply(t, store, 101, fsm.SetNodeStatus{ID: "n1", Seen: n1.Index, Status: fsm.NodeLeft})
+	applyCommand(t, store, 101, fsm.SetNodeStatus{ID: "n1", Seen: n1.Index, Status: fsm.NodeLeft})
 	if got := fmt.Sprint(n.peerAddrs()); got != "[10.0.0.2]" {
 		t.Errorf("peers after one has left: %s", got)
 	}
 	c := Config{Addr: "10.0.0.2", ProxyAddr: ":8080", APIAddr: "10.0.0.2:8480"}.Complete()
-	if got := fmt.Sprint(c.ownPorts()); got != "[8080 443 8480 7481 7482]" {
+	if got := fmt.Sprint(c.daemonPorts()); got != "[8080 443 8480 7481 7482]" {
 		t.Errorf("the daemon's own ports: %s", got)
 	}
 }
 
-// TestUnguardedPortsAreImpaired: what keeps the ports open stands in status, unless the
+// TestOpenContainerPortsAreReported: what keeps the ports open stands in status, unless the
 // operator has said that it is his business, or nobody else reaches the address.
-func TestUnguardedPortsAreImpaired(t *testing.T) {
+func TestOpenContainerPortsAreReported(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	for name, c := range map[string]struct {
 		addr, firewall string
@@ -54,19 +54,19 @@ func TestUnguardedPortsAreImpaired(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		logger := slog.New(slog.NewTextHandler(&log, nil))
-		store := cluster(t)
-		seat := newSeat(nil, store.Poke)
-		n := &guard{cfg: Config{NodeID: "n2", Addr: c.addr, Firewall: c.firewall, Logger: logger}, seat: seat, views: &views{self: "n2", seat: seat, store: store}, log: logger}
+		store := newTestStore(t)
+		seat := NewIdentityStore(nil, store.Poke)
+		n := &firewallSync{cfg: Config{NodeID: "n2", Addr: c.addr, Firewall: c.firewall, Logger: logger}, identity: seat, views: &Views{Self: "n2", identity: seat, Store: store}, log: logger}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- n.run(ctx) }()
-		if n.unguarded() != nil {
+		if n.impairments() != nil {
 			t.Errorf("%s: impaired in no cluster", name)
 		}
-		seat.resume(identity{ClusterID: "c"})
+		seat.Restore(Identity{ClusterID: "c"})
 		if c.want {
 			tick := time.NewTicker(5 * time.Millisecond)
-			for deadline := time.Now().Add(time.Minute); len(n.unguarded()) == 0 && time.Now().Before(deadline); {
+			for deadline := time.Now().Add(time.Minute); len(n.impairments()) == 0 && time.Now().Before(deadline); {
 				<-tick.C
 			}
 			tick.Stop()
@@ -75,7 +75,7 @@ func TestUnguardedPortsAreImpaired(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		got := n.unguarded()
+		got := n.impairments()
 		if (len(got) == 1) != c.want || c.want && !strings.Contains(got[0].Reason, "container ports 8000-8999 are open to everybody who reaches 10.0.0.2: not installed") {
 			t.Errorf("%s: %+v\n%s", name, got, log.String())
 		}
@@ -83,14 +83,14 @@ func TestUnguardedPortsAreImpaired(t *testing.T) {
 	}
 }
 
-// TestMetadataAreShut to containers, unless the node says otherwise.
-func TestMetadataAreShut(t *testing.T) {
+// TestMetadataServiceIsBlockedByDefault to containers, unless the node says otherwise.
+func TestMetadataServiceIsBlockedByDefault(t *testing.T) {
 	for _, addr := range []string{"169.254.169.254", "fd00:ec2::254", "100.100.100.200"} {
-		if shut := Default().shut(); !slices.Contains(shut, netip.MustParseAddr(addr)) {
+		if shut := Default().blockedAddrs(); !slices.Contains(shut, netip.MustParseAddr(addr)) {
 			t.Errorf("by default %v is shut, and not %s", shut, addr)
 		}
 	}
-	if shut := (Config{AllowMetadata: true}).shut(); len(shut) > 0 {
+	if shut := (Config{AllowMetadata: true}).blockedAddrs(); len(shut) > 0 {
 		t.Errorf("--allow-metadata: %v is shut", shut)
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"orch/proxy"
 )
 
-// https opens the port of TLS as soon as the cluster has a certificate to show there, where
+// httpsListener opens the port of TLS as soon as the cluster has a certificate to show there, where
 // none is open by the files that the node was told of.
-type https struct {
+type httpsListener struct {
 	cfg   Config
-	views *views
+	views *Views
 	proxy *proxy.Proxy
 	log   *slog.Logger
 
@@ -25,43 +25,43 @@ type https struct {
 	since  time.Time
 }
 
-// openAgain is the wait between two tries to open a port that somebody else has.
-const openAgain = 5 * time.Second
+// listenRetryInterval is the wait between two tries to open a port that somebody else has.
+const listenRetryInterval = 5 * time.Second
 
 // run opens the port by open, and returns when the proxy has it.
-func (h *https) run(ctx context.Context, open func(addr string) (net.Listener, error)) error {
+func (h *httpsListener) run(ctx context.Context, open func(addr string) (net.Listener, error)) error {
 	addr := h.cfg.Requests.TLSAddr
 	if h.cfg.Requests.TLSCert != "" || addr == tlsOff {
 		return nil
 	}
-	poke, end := h.views.Subscribe()
+	changed, end := h.views.Subscribe()
 	defer end()
-	held, err := h.cfg.Sockets.Listen(addr) // by the service manager, and then whoever connects is answered
-	if held != nil && err == nil {
-		held.Close()
+	inherited, err := h.cfg.Sockets.Listen(addr) // by the service manager, and then whoever connects is answered
+	if inherited != nil && err == nil {
+		inherited.Close()
 	}
-	for held == nil && len(h.views.view().Certificates) == 0 {
+	for inherited == nil && len(h.views.view().Certificates) == 0 {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-poke:
+		case <-changed:
 		}
 	}
 	for {
 		l, err := open(addr)
-		h.note(err)
+		h.recordResult(err)
 		if err == nil {
-			return h.give(ctx, l)
+			return h.addToProxy(ctx, l)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(openAgain):
+		case <-time.After(listenRetryInterval):
 		}
 	}
 }
 
-func (h *https) give(ctx context.Context, l net.Listener) error {
+func (h *httpsListener) addToProxy(ctx context.Context, l net.Listener) error {
 	secure, err := proxy.Secure(l, "", "")
 	if err != nil {
 		return errors.Join(err, l.Close())
@@ -73,7 +73,7 @@ func (h *https) give(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
-func (h *https) note(err error) {
+func (h *httpsListener) recordResult(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
@@ -85,8 +85,8 @@ func (h *https) note(err error) {
 	}
 }
 
-// impaired says that the port can not be had.
-func (h *https) impaired() []api.Impairment {
+// impairments says that the port can not be had.
+func (h *httpsListener) impairments() []api.Impairment {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.reason == "" {

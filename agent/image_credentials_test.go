@@ -24,7 +24,7 @@ func TestMissingCredentialHelperBlocksOnlyPrivateImages(t *testing.T) {
 		t.Fatalf("a public image resolves to %+v, want digest %s and no note", m, digest)
 	}
 	c.apply(n, tag)
-	if _, err := n.keys.ImageVolumes(t.Context(), tag); err != nil {
+	if _, err := n.credentials.ImageVolumes(t.Context(), tag); err != nil {
 		t.Errorf("read the configuration of a public image: %v", err)
 	}
 

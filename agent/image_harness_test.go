@@ -44,7 +44,7 @@ type imageCluster struct {
 }
 
 type imageNode struct {
-	*stock
+	*imageService
 	engine   *local.Engine
 	password atomic.Value // of the user "ann" at every registry; empty for no credentials
 }
@@ -82,12 +82,12 @@ func (c *imageCluster) node(id string) *imageNode {
 }
 
 func (c *imageCluster) About(ctx context.Context, node, key string) (images.Local, error) {
-	return c.node(node).keeper.About(ctx, key)
+	return c.node(node).store.About(ctx, key)
 }
 
 func (c *imageCluster) Fetch(ctx context.Context, node, key string, without int) (io.ReadCloser, error) {
 	var archive bytes.Buffer
-	return io.NopCloser(&archive), c.node(node).keeper.Send(ctx, key, without, &archive)
+	return io.NopCloser(&archive), c.node(node).store.Send(ctx, key, without, &archive)
 }
 
 func (c *imageCluster) addNode(id string, kind local.EngineKind) *imageNode {
@@ -101,23 +101,23 @@ func (c *imageCluster) addNode(id string, kind local.EngineKind) *imageNode {
 		t.Fatal(err)
 	}
 	n.password.Store("secret")
-	n.stock = &stock{node: id, asks: true, table: c.View, log: slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", id)}
-	n.keys = registry.NewKeys(func(string) (string, string, bool, error) {
+	n.imageService = &imageService{node: id, useRegistries: true, state: c.View, log: slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", id)}
+	n.credentials = registry.NewKeys(func(string) (string, string, bool, error) {
 		password := n.password.Load().(string)
 		return "ann", password, password != "", nil
 	})
 	cfg := images.Config{
 		Node: id, Dir: t.TempDir(), Logger: n.log, Life: t.Context(), Disks: func() []string { return nil },
-		Settled: func() bool { return true }, Repository: func() string { return repository("c1") },
+		Settled: func() bool { return true }, Repository: func() string { return clusterRepository("c1") },
 	}
 	store := n.useDocker(d, &cfg)
-	n.keeper = images.New(cfg, c, c, store, n.stock, c)
+	n.store = images.New(cfg, c, c, store, n.imageService, c)
 	c.mu.Lock()
 	c.nodes[id] = n
 	c.mu.Unlock()
 	c.commit(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: id, RaftAddr: id}})
 	stopped := make(chan error)
-	go func() { stopped <- n.keeper.Run(t.Context()) }()
+	go func() { stopped <- n.store.Run(t.Context()) }()
 	t.Cleanup(func() {
 		if err := <-stopped; err != nil {
 			t.Error(err)

@@ -20,7 +20,7 @@ const actsRepository = registry.Hub + "/library/acts"
 // knownAsPulled reports whether the state shows that the spec's local image is not a new local
 // build: either the cluster got the same image from a registry, or the service got a later one under
 // that name. Without the second rule a tag left over from a 'docker pull' would roll a service back.
-func (s *stock) knownAsPulled(ctx context.Context, v *fsm.State, spec fsm.Spec, id string) bool {
+func (s *imageService) knownAsPulled(ctx context.Context, v *fsm.State, spec fsm.Spec, id string) bool {
 	if _, kept := v.Image(id); kept {
 		return true
 	}
@@ -53,13 +53,13 @@ func fromRegistrySince(v *fsm.State, spec fsm.Spec) time.Time {
 // digestIfPulled returns the digest that a name has at its registry now, if that registry also has
 // the image with this ID. Otherwise the image counts as built here, and the note says so if that
 // is in doubt.
-func (s *stock) digestIfPulled(ctx context.Context, image string, name registry.Name, id string) (digest, note string) {
+func (s *imageService) digestIfPulled(ctx context.Context, image string, name registry.Name, id string) (digest, note string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	if name.Repository == actsRepository || s.docker.NeverPulled(ctx, id) {
 		return "", ""
 	}
-	auth, err := s.keys.For(ctx, name)
+	auth, err := s.credentials.For(ctx, name)
 	if err == nil {
 		digest, err = s.docker.Resolve(ctx, image, auth)
 		err = registry.Said(name.Registry, err)

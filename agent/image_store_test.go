@@ -119,7 +119,7 @@ func TestPulledImageWithLoadedBaseReachesPeer(t *testing.T) {
 			if copied := c.waitForCopy(n1, pulled); !strings.Contains(copied.Reason, "from n2") {
 				t.Errorf("n1 got the image %s, want from n2", copied.Reason)
 			}
-			if err := n1.keeper.Send(t.Context(), pulled.Digest, 0, io.Discard); err != nil {
+			if err := n1.store.Send(t.Context(), pulled.Digest, 0, io.Discard); err != nil {
 				t.Errorf("n1 cannot pass the image on: %v", err)
 			}
 		})
@@ -134,12 +134,12 @@ func TestPulledImagesAreDeleted(t *testing.T) {
 			r := startRegistry(t)
 			tag := r.host + "/shop:1"
 			r.publish(t, tag, withRandomLayer(t, nil))
-			id, _, err := n.keeper.ID(t.Context(), c.apply(n, tag))
+			id, _, err := n.store.ID(t.Context(), c.apply(n, tag))
 			if err != nil {
 				t.Fatal(err)
 			}
 			container := n.run(t, "create", id)
-			names, err := n.docker.Names(t.Context(), repository("c1"))
+			names, err := n.docker.Names(t.Context(), clusterRepository("c1"))
 			if err != nil || len(names) != 1 {
 				t.Fatalf("names = %q, %v; want one", names, err)
 			}
@@ -214,7 +214,7 @@ func TestLocalImageIsNotReplacedForAnotherService(t *testing.T) {
 func TestNoRegistryIsAskedForActs(t *testing.T) {
 	c := newImageCluster(t)
 	n := c.addNode("n1", local.ContainerdStore)
-	n.keys = registry.NewKeys(func(host string) (string, string, bool, error) {
+	n.credentials = registry.NewKeys(func(host string) (string, string, bool, error) {
 		t.Errorf("registry %s was about to be asked", host)
 		return "", "", false, errors.New("stopped before any request")
 	})

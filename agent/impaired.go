@@ -57,9 +57,9 @@ func impairedRoutes(v *fsm.State) (out []api.Impairment) {
 	return out
 }
 
-// leaderless says what is wrong where Raft knows no leader; leader is one that the API
+// impairedLeadership says what is wrong where Raft knows no leader; leader is one that the API
 // has found all the same.
-func leaderless(since time.Time, leader string, voters []string, unable map[string]string) []api.Impairment {
+func impairedLeadership(since time.Time, leader string, voters []string, unhealthy map[string]string) []api.Impairment {
 	if leader != "" {
 		return []api.Impairment{{
 			What: "cut off", Since: since, Reason: fmt.Sprintf("%s leads, and Raft does not hear of it here", leader),
@@ -67,7 +67,7 @@ func leaderless(since time.Time, leader string, voters []string, unable map[stri
 		}}
 	}
 	reason := "an election is under way"
-	if lost := lacking(voters, unable, ""); lost != "" {
+	if lost := QuorumObstacle(voters, unhealthy, ""); lost != "" {
 		reason = "no majority of the voters can acknowledge: " + lost
 	}
 	return []api.Impairment{{
@@ -76,8 +76,8 @@ func leaderless(since time.Time, leader string, voters []string, unable map[stri
 	}}
 }
 
-// impairedRooms says what else of this node does not work as it should.
-func (c *condition) impairedRooms() (out []api.Impairment) {
+// impairedComponents says what else of this node does not work as it should.
+func (c *statusReporter) impairedComponents() (out []api.Impairment) {
 	if list := c.gossip.list.Load(); list != nil {
 		if reason, since := list.Impaired(); reason != "" {
 			out = append(out, api.Impairment{
@@ -92,14 +92,14 @@ func (c *condition) impairedRooms() (out []api.Impairment) {
 			Meaning: "containers that run go on and are served; none is started or stopped here until the engine answers (systemctl status docker)",
 		})
 	}
-	if reason, since := c.keeper.Short(); reason != "" {
+	if reason, since := c.images.Short(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "disk", Reason: reason, Since: since,
 			Meaning: "all goes on until it is full; make room ('docker system df' shows what images take). Images of former revisions go by themselves, and a rollback to those fetches them again",
 		})
 	}
-	out = append(out, c.guard.unguarded()...)
-	out = append(out, unnamed(c.names, c.views.view())...)
+	out = append(out, c.firewall.impairments()...)
+	out = append(out, impairedDiscovery(c.discovery, c.views.view())...)
 	if c.backups == nil {
 		return out
 	}
@@ -112,8 +112,8 @@ func (c *condition) impairedRooms() (out []api.Impairment) {
 	return out
 }
 
-// meaning says what goes on although consensus is impaired, and what to do.
-func meaning(what string) string {
+// consensusAdvice says what goes on although consensus is impaired, and what to do.
+func consensusAdvice(what string) string {
 	switch what {
 	case "restarted":
 		return "it has cured itself, and nothing is to be done; it is shown for an hour"
@@ -128,28 +128,28 @@ func meaning(what string) string {
 // Warnings of what ends: early enough for a person, late enough to be no noise, since
 // certificates renew themselves a month before.
 const (
-	warnCertificate = 15 * 24 * time.Hour
-	warnCA          = 365 * 24 * time.Hour
+	certificateWarningPeriod = 15 * 24 * time.Hour
+	caWarningPeriod          = 365 * 24 * time.Hour
 )
 
 // impairedKeys says which keys need a person.
-func (c *condition) impairedKeys(v *fsm.State, now time.Time) (out []api.Impairment) {
-	own := c.trust.live.Get()
+func (c *statusReporter) impairedKeys(v *fsm.State, now time.Time) (out []api.Impairment) {
+	own := c.auth.live.Get()
 	if own == nil {
 		return nil
 	}
-	if _, since, trouble := c.trust.state(); trouble != nil {
-		out = append(out, api.Impairment{What: "keys", Reason: trouble.Error(), Since: since,
+	if _, since, syncErr := c.auth.SyncStatus(); syncErr != nil {
+		out = append(out, api.Impairment{What: "keys", Reason: syncErr.Error(), Since: since,
 			Meaning: fmt.Sprintf("this node keeps the keys that it has, and its certificate ends at %s; docs/operate.md, 'Expired certificate'", own.Cert.NotAfter.Format(time.RFC3339))})
 	}
-	if left := own.Cert.NotAfter.Sub(now); left < warnCertificate {
-		out = append(out, api.Impairment{What: "certificate", Reason: fmt.Sprintf("it ends at %s", own.Cert.NotAfter.Format(time.RFC3339)), Since: own.Cert.NotAfter.Add(-warnCertificate),
+	if left := own.Cert.NotAfter.Sub(now); left < certificateWarningPeriod {
+		out = append(out, api.Impairment{What: "certificate", Reason: fmt.Sprintf("it ends at %s", own.Cert.NotAfter.Format(time.RFC3339)), Since: own.Cert.NotAfter.Add(-certificateWarningPeriod),
 			Meaning: "after that no node speaks to this one; it renews by itself once this node has caught up: docs/operate.md, 'Expired certificate'"})
 	}
-	cas, err := authorities(v)
+	cas, err := Authorities(v)
 	for i, ca := range cas {
-		if err == nil && v.Trust.Authorities[i].Digest == v.Trust.Signer && ca.NotAfter.Sub(now) < warnCA {
-			out = append(out, api.Impairment{What: "CA", Reason: fmt.Sprintf("it ends at %s", ca.NotAfter.Format(time.RFC3339)), Since: ca.NotAfter.Add(-warnCA),
+		if err == nil && v.Trust.Authorities[i].Digest == v.Trust.Signer && ca.NotAfter.Sub(now) < caWarningPeriod {
+			out = append(out, api.Impairment{What: "CA", Reason: fmt.Sprintf("it ends at %s", ca.NotAfter.Format(time.RFC3339)), Since: ca.NotAfter.Add(-caWarningPeriod),
 				Meaning: "'orchctl ca rotate' makes a new one while everything goes on"})
 		}
 	}

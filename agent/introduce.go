@@ -10,37 +10,37 @@ import (
 	"orch/fsm"
 )
 
-// introduction keeps this node's own line of the table.
-type introduction struct {
-	cfg       Config
-	trust     *trust
-	views     *views
-	peers     *peers
-	proposals *proposals
-	log       *slog.Logger
+// registration keeps this node's own line of the table.
+type registration struct {
+	cfg      Config
+	auth     *Manager
+	views    *Views
+	peers    *Peers
+	proposer *Proposer
+	log      *slog.Logger
 }
 
 // run brings this node's own line of the table up to date after a start with
 // another address or another release: a machine that comes back with a new IP is found
 // again by nobody else. It ends when the table says what is.
-func (i *introduction) run(ctx context.Context) error {
-	if !i.views.seat.untilJoined(ctx) {
+func (i *registration) run(ctx context.Context) error {
+	if !i.views.identity.WaitJoined(ctx) {
 		return nil
 	}
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
-	var told error
+	var logged error
 	for {
-		if old, ok := i.known(); ok {
-			if !i.differs(old) {
+		if old, ok := i.currentRecord(); ok {
+			if !i.isOutdated(old) {
 				return nil
 			}
-			err := i.tell(ctx)
+			err := i.proposeUpdate(ctx)
 			// While the table takes its old self for alive a move is refused: this might be
 			// a second node of one name. Gossip ends that within seconds.
-			if err != nil && !errors.Is(told, err) && ctx.Err() == nil {
+			if err != nil && !errors.Is(logged, err) && ctx.Err() == nil {
 				i.log.Info("the table has another address or version of this node; telling it", "reason", err)
-				told = err
+				logged = err
 			}
 		}
 		select {
@@ -51,17 +51,17 @@ func (i *introduction) run(ctx context.Context) error {
 	}
 }
 
-// self is this node as the table shall show it.
-func (i *introduction) self() fsm.Node { return i.cfg.row(i.trust.key()) }
+// desiredRecord is this node as the table shall show it.
+func (i *registration) desiredRecord() fsm.Node { return i.cfg.nodeRecord(i.auth.KeyDigest()) }
 
-// differs says whether this node is another than the table has it, in what is its own to
+// isOutdated says whether this node is another than the table has it, in what is its own to
 // tell.
-func (i *introduction) differs(old fsm.Node) bool { return i.self().Keeping(old) != old }
+func (i *registration) isOutdated(old fsm.Node) bool { return i.desiredRecord().Keeping(old) != old }
 
-// known is what the table says of this node or, until there is one, what it said
+// currentRecord is what the table says of this node or, until there is one, what it said
 // when this node joined.
-func (i *introduction) known() (fsm.Node, bool) {
-	all := i.views.known()
+func (i *registration) currentRecord() (fsm.Node, bool) {
+	all := i.views.KnownNodes()
 	at := slices.IndexFunc(all, func(x fsm.Node) bool { return x.ID == i.cfg.NodeID })
 	if at < 0 {
 		return fsm.Node{}, false
@@ -69,22 +69,22 @@ func (i *introduction) known() (fsm.Node, bool) {
 	return all[at], true
 }
 
-// tell proposes through the leader or, where this node can know none since the
+// proposeUpdate proposes through the leader or, where this node can know none since the
 // leader does not know its address, through whoever of the others leads.
-func (i *introduction) tell(ctx context.Context) error {
+func (i *registration) proposeUpdate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeInterval)
 	defer cancel()
-	c := fsm.PutNode{Node: i.self()}
-	if id, _ := i.views.raft.Leader(); id != "" {
-		_, err := i.proposals.Propose(ctx, c)
+	c := fsm.PutNode{Node: i.desiredRecord()}
+	if id, _ := i.views.Raft.Leader(); id != "" {
+		_, err := i.proposer.Propose(ctx, c)
 		return err
 	}
 	err := errors.New("no other node is known")
-	for _, o := range i.views.known() {
+	for _, o := range i.views.KnownNodes() {
 		if o.ID == i.cfg.NodeID || o.Status == fsm.NodeLeft {
 			continue
 		}
-		if _, err = i.peers.at(o.APIAddr).Propose(ctx, c); err == nil {
+		if _, err = i.peers.clientAt(o.APIAddr).Propose(ctx, c); err == nil {
 			return nil
 		}
 	}

@@ -7,15 +7,15 @@ import (
 	"orch/fsm"
 )
 
-// TestIntroductionEnds: each column of a node is either its own to tell, and news where
+// TestRegistrationConverges: each column of a node is either its own to tell, and news where
 // the table has another, or kept as the table has it. One that were neither would have
 // the node propose itself every second for ever.
-func TestIntroductionEnds(t *testing.T) {
-	n := &introduction{trust: newRealm(t).node("n1"), cfg: Config{
+func TestRegistrationConverges(t *testing.T) {
+	n := &registration{auth: newTestCluster(t).addNode("n1"), cfg: Config{
 		NodeID: "n1", Addr: "10.0.0.1", APIAddr: "10.0.0.1:7480", RaftAddr: "10.0.0.1:7481", GossipAddr: "10.0.0.1:7482", ProxyAddr: "10.0.0.1:80", Version: "v1",
 	}}
-	told := n.self()
-	old := told
+	desired := n.desiredRecord()
+	old := desired
 	columns := reflect.ValueOf(&old).Elem()
 	set := func(c reflect.Value) {
 		switch c.Kind() {
@@ -36,22 +36,22 @@ func TestIntroductionEnds(t *testing.T) {
 			set(c)
 		}
 	}
-	if n.differs(old) {
+	if n.isOutdated(old) {
 		t.Errorf("a node that the table has so introduces itself: %+v", old)
 	}
 	table := &fsm.State{Applied: 9, Nodes: []fsm.Node{old}}
-	next, _, err := fsm.Apply(table, 10, 1, 8, fsm.PutNode{Node: told})
+	next, _, err := fsm.Apply(table, 10, 1, 8, fsm.PutNode{Node: desired})
 	if err != nil || next.Nodes[0] != old || next.Changed != table.Changed {
 		t.Errorf("its word changes what is not its own to tell: %+v, %v", next.Nodes, err)
 	}
 	for i := range columns.NumField() {
 		name := columns.Type().Field(i).Name
-		if reflect.ValueOf(told).Field(i).IsZero() || name == "ID" {
+		if reflect.ValueOf(desired).Field(i).IsZero() || name == "ID" {
 			continue
 		}
 		was := columns.Field(i).Interface()
 		set(columns.Field(i))
-		if !n.differs(old) {
+		if !n.isOutdated(old) {
 			t.Errorf("another %s is no news", name)
 		}
 		columns.Field(i).Set(reflect.ValueOf(was))

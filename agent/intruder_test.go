@@ -17,21 +17,21 @@ import (
 	"orch/fsm"
 )
 
-// forged are the keys of a node that there is not, made with the CA's key.
-func (r *realm) forged(id string) *trust {
+// forgeNode are the keys of a node that there is not, made with the CA's key.
+func (r *testCluster) forgeNode(id string) *Manager {
 	r.t.Helper()
 	v := r.store.View()
 	key, err := pki.NewKey()
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	out := newTrust(id, nil, func() *fsm.State { return &fsm.State{} }, nil)
-	out.cluster = r.key
-	cert, err := out.sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.LifeNode)
+	out := NewManager(id, nil, func() *fsm.State { return &fsm.State{} }, nil)
+	out.clusterSecret = r.key
+	cert, err := out.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.LifeNode)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	cas, err := authorities(v)
+	cas, err := Authorities(v)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -43,8 +43,8 @@ func (r *realm) forged(id string) *trust {
 	return out
 }
 
-// door is a listener of a node that follows its table.
-func (r *realm) door(n *trust, check pki.Check) *pki.Listener {
+// listen is a listener of a node that follows its table.
+func (r *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
 	r.t.Helper()
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,7 +53,7 @@ func (r *realm) door(n *trust, check pki.Check) *pki.Listener {
 	l := pki.Listen(raw, n.live.Server(false, check), n.conns, nil)
 	ctx, cancel := context.WithCancel(context.Background())
 	followed, taken := make(chan error, 1), make(chan struct{})
-	go func() { followed <- n.follow(ctx, r.store.Subscribe, func([][]byte) error { return nil }) }()
+	go func() { followed <- n.Run(ctx, r.store.Subscribe, func([][]byte) error { return nil }) }()
 	go func() {
 		defer close(taken)
 		for {
@@ -76,8 +76,8 @@ func (r *realm) door(n *trust, check pki.Check) *pki.Listener {
 	return l
 }
 
-// enters says whether one is let in at a door, and its connection.
-func enters(t *testing.T, from *trust, l *pki.Listener) (net.Conn, bool) {
+// tryConnect says whether one is let in at a door, and its connection.
+func tryConnect(t *testing.T, from *Manager, l *pki.Listener) (net.Conn, bool) {
 	t.Helper()
 	c, err := from.conns.Dial(t.Context(), l.Addr().String(), from.live.Client("", nil))
 	if err != nil {
@@ -89,8 +89,8 @@ func enters(t *testing.T, from *trust, l *pki.Listener) (net.Conn, bool) {
 	return c, err == nil
 }
 
-// isCut waits until a connection ends.
-func isCut(t *testing.T, c net.Conn) {
+// waitForClose waits until a connection ends.
+func waitForClose(t *testing.T, c net.Conn) {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(20 * time.Second))
 	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -98,86 +98,86 @@ func isCut(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestNewcomersSpeakRaftOnly, and only to a node that follows nobody of its table: it may
+// TestUnknownNodesMayOnlyUseRaft, and only to a node that follows nobody of its table: it may
 // have been away when they joined.
-func TestNewcomersSpeakRaftOnly(t *testing.T) {
-	r := newRealm(t)
-	n1, n2 := r.node("n1"), r.node("n2")
+func TestUnknownNodesMayOnlyUseRaft(t *testing.T) {
+	r := newTestCluster(t)
+	n1, n2 := r.addNode("n1"), r.addNode("n2")
 	leads := ""
 	leader := func() string { return leads }
 	n1.leader.Store(&leader)
-	l := r.door(n1, n1.checkRaft)
-	early, in := enters(t, r.forged("n99"), l)
+	l := r.listen(n1, n1.checkRaft)
+	early, in := tryConnect(t, r.forgeNode("n99"), l)
 	if !in {
 		t.Fatal("a new leader does not reach a node that was away")
 	}
 	leads = "n2" // by Raft; it has not been heard of yet
-	if _, in := enters(t, r.forged("n98"), l); !in {
+	if _, in := tryConnect(t, r.forgeNode("n98"), l); !in {
 		t.Error("another one with the leader's name could be the leader, with a new key")
 	}
-	if _, in := enters(t, n2, l); !in {
+	if _, in := tryConnect(t, n2, l); !in {
 		t.Fatal("n2 is not let in")
 	}
-	r.do(fsm.Note{What: "poke"})
-	isCut(t, early)
+	r.mustApply(fsm.Note{What: "poke"})
+	waitForClose(t, early)
 	for _, id := range []string{"n99", "n2"} {
-		if _, in := enters(t, r.forged(id), l); in {
+		if _, in := tryConnect(t, r.forgeNode(id), l); in {
 			t.Errorf("%s of another key is let in beside the leader", id)
 		}
 	}
 	// At the API, it asks for nothing.
-	for _, x := range []*trust{r.forged("n99"), r.forged("n2")} {
-		who := n1.identify(shown(x))
-		if who.Node != "" || who.Role != "" || !errors.Is(who.Refused, api.ErrForbidden) {
-			t.Errorf("%s: %+v", x.id, who)
+	for _, x := range []*Manager{r.forgeNode("n99"), r.forgeNode("n2")} {
+		peer := n1.Identify(requestFrom(x))
+		if peer.Node != "" || peer.Role != "" || !errors.Is(peer.Refused, api.ErrForbidden) {
+			t.Errorf("%s: %+v", x.id, peer)
 		}
 	}
-	if who := n1.identify(shown(n2)); who.Node != "n2" || who.Refused != nil {
-		t.Errorf("%+v", who)
+	if peer := n1.Identify(requestFrom(n2)); peer.Node != "n2" || peer.Refused != nil {
+		t.Errorf("%+v", peer)
 	}
 }
 
-// shown is a request over a connection of somebody's.
-func shown(x *trust) *http.Request {
+// requestFrom is a request over a connection of somebody's.
+func requestFrom(x *Manager) *http.Request {
 	return &http.Request{TLS: &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{x.live.Get().Cert}}}
 }
 
-// TestDroppedCAShutsOut who has got its key: what connected before goes, and each request
+// TestDroppedCAClosesConnections who has got its key: what connected before goes, and each request
 // is refused.
-func TestDroppedCAShutsOut(t *testing.T) {
-	r := newRealm(t)
-	n1, n2 := r.node("n1"), r.node("n2")
+func TestDroppedCAClosesConnections(t *testing.T) {
+	r := newTestCluster(t)
+	n1, n2 := r.addNode("n1"), r.addNode("n2")
 	leader := func() string { return "" }
 	n1.leader.Store(&leader)
-	l := r.door(n1, n1.checkRaft)
-	intruder := r.forged("n99")
-	key := intruder.key()
-	r.do(fsm.PutNode{Node: fsm.Node{ID: "n99", Addr: "10.0.0.99", RaftAddr: "10.0.0.99:1", APIAddr: "10.0.0.99:2", Key: key}}) // even so
-	conn, in := enters(t, intruder, l)
+	l := r.listen(n1, n1.checkRaft)
+	intruder := r.forgeNode("n99")
+	key := intruder.KeyDigest()
+	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: "n99", Addr: "10.0.0.99", RaftAddr: "10.0.0.99:1", APIAddr: "10.0.0.99:2", Key: key}}) // even so
+	conn, in := tryConnect(t, intruder, l)
 	if !in {
 		t.Fatal("it is not let in")
 	}
-	a, err := newAuthority(r.store.View().ClusterID, r.key)
+	a, err := NewAuthority(r.store.View().ClusterID, r.key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	old := r.store.View().Trust.Signer
-	r.do(fsm.AddAuthority{Seen: r.store.View().Trust.Index, Authority: a})
-	r.do(fsm.SetSigner{Seen: r.store.View().Trust.Index, Digest: a.Digest})
-	n2.keepUp(time.Now(), func([][]byte) error { return nil })
-	honest, in := enters(t, n2, l)
+	r.mustApply(fsm.AddAuthority{Seen: r.store.View().Trust.Index, Authority: a})
+	r.mustApply(fsm.SetSigner{Seen: r.store.View().Trust.Index, Digest: a.Digest})
+	n2.syncKeys(time.Now(), func([][]byte) error { return nil })
+	honest, in := tryConnect(t, n2, l)
 	if !in {
 		t.Fatal("n2 is not let in")
 	}
-	if who := n1.identify(shown(intruder)); who.Node != "n99" {
-		t.Errorf("before: %+v", who)
+	if peer := n1.Identify(requestFrom(intruder)); peer.Node != "n99" {
+		t.Errorf("before: %+v", peer)
 	}
-	r.do(fsm.DropAuthority{Seen: r.store.View().Trust.Index, Digest: old})
-	isCut(t, conn)
-	if who := n1.identify(shown(intruder)); who.Node != "" || !errors.Is(who.Refused, api.ErrForbidden) || !strings.Contains(who.Refused.Error(), "certificate") {
-		t.Errorf("after: %+v", who)
+	r.mustApply(fsm.DropAuthority{Seen: r.store.View().Trust.Index, Digest: old})
+	waitForClose(t, conn)
+	if peer := n1.Identify(requestFrom(intruder)); peer.Node != "" || !errors.Is(peer.Refused, api.ErrForbidden) || !strings.Contains(peer.Refused.Error(), "certificate") {
+		t.Errorf("after: %+v", peer)
 	}
-	if _, in := enters(t, intruder, l); in {
+	if _, in := tryConnect(t, intruder, l); in {
 		t.Error("it is let in again")
 	}
 	honest.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
@@ -189,16 +189,16 @@ func TestDroppedCAShutsOut(t *testing.T) {
 // TestDroppedCAWithAFullDisk is trusted no more; the new keys are written when they can
 // be, and until then the exchange waits for this node.
 func TestDroppedCAWithAFullDisk(t *testing.T) {
-	r := newRealm(t)
-	n := r.node("n1")
+	r := newTestCluster(t)
+	n := r.addNode("n1")
 	none := func([][]byte) error { return nil }
-	n.keepUp(time.Now(), none)
-	intruder := r.forged("n99")
-	away := n.folder.dir + ".away"
-	if err := os.Rename(n.folder.dir, away); err != nil {
+	n.syncKeys(time.Now(), none)
+	intruder := r.forgeNode("n99")
+	away := n.dir.Path + ".away"
+	if err := os.Rename(n.dir.Path, away); err != nil {
 		t.Fatal(err)
 	}
-	a, err := newAuthority(r.store.View().ClusterID, r.key)
+	a, err := NewAuthority(r.store.View().ClusterID, r.key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,21 +208,21 @@ func TestDroppedCAWithAFullDisk(t *testing.T) {
 		func(seen uint64) fsm.Command { return fsm.SetSigner{Seen: seen, Digest: a.Digest} },
 		func(seen uint64) fsm.Command { return fsm.DropAuthority{Seen: seen, Digest: old} },
 	} {
-		r.do(c(r.store.View().Trust.Index))
-		n.keepUp(time.Now(), none)
+		r.mustApply(c(r.store.View().Trust.Index))
+		n.syncKeys(time.Now(), none)
 	}
-	if err := n.live.Again(shown(intruder).TLS); err == nil {
+	if err := n.live.Again(requestFrom(intruder).TLS); err == nil {
 		t.Error("the old CA is trusted")
 	}
-	if followed, _, trouble := n.state(); trouble == nil || followed == r.store.View().Trust.Index {
-		t.Errorf("followed %d, %v", followed, trouble)
+	if followed, _, syncErr := n.SyncStatus(); syncErr == nil || followed == r.store.View().Trust.Index {
+		t.Errorf("followed %d, %v", followed, syncErr)
 	}
-	if err := os.Rename(away, n.folder.dir); err != nil {
+	if err := os.Rename(away, n.dir.Path); err != nil {
 		t.Fatal(err)
 	}
-	n.keepUp(time.Now(), none)
-	kept, err := n.folder.credentials(r.store.View().ClusterID)
-	if followed, _, trouble := n.state(); trouble != nil || followed != r.store.View().Trust.Index || err != nil || kept.Issuer() != a.Digest {
-		t.Errorf("followed %d, %v; on disk: %v", followed, trouble, err)
+	n.syncKeys(time.Now(), none)
+	kept, err := n.dir.Credentials(r.store.View().ClusterID)
+	if followed, _, syncErr := n.SyncStatus(); syncErr != nil || followed != r.store.View().Trust.Index || err != nil || kept.Issuer() != a.Digest {
+		t.Errorf("followed %d, %v; on disk: %v", followed, syncErr, err)
 	}
 }

@@ -17,18 +17,18 @@ import (
 // says what each is for and how to exchange it.
 const (
 	keyFile        = "node.key"    // PEM, made once
-	certFile       = "node.crt"    // PEM
+	CertFile       = "node.crt"    // PEM
 	authorityFile  = "ca.crt"      // PEM, one CA or two
-	clusterKeyFile = "cluster.key" // hex: opens what is sealed in the log
+	ClusterKeyFile = "cluster.key" // hex: opens what is sealed in the log
 	gossipFile     = "gossip.keys" // base64, a line each; the first is written with
 )
 
 // secretFiles go where the cluster that they are of goes.
-var secretFiles = []string{keyFile, certFile, authorityFile, clusterKeyFile, gossipFile}
+var secretFiles = []string{keyFile, CertFile, authorityFile, ClusterKeyFile, gossipFile}
 
-// secret reads a file that nobody else may read or replace.
-func (f *folder) secret(name string) ([]byte, error) {
-	path := filepath.Join(f.dir, name)
+// readPrivateFile reads a file that nobody else may read or replace.
+func (f *Dir) readPrivateFile(name string) ([]byte, error) {
+	path := filepath.Join(f.Path, name)
 	err := pki.CheckPrivate(path)
 	if err == nil {
 		err = pki.CheckOwner(path)
@@ -42,24 +42,24 @@ func (f *folder) secret(name string) ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-// checkSecrets refuses a folder whose keys others can read or own.
-func (f *folder) checkSecrets() error {
-	for _, name := range append([]string{identityFile}, secretFiles...) {
-		if _, err := f.secret(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// CheckPermissions refuses a folder whose keys others can read or own.
+func (f *Dir) CheckPermissions() error {
+	for _, name := range append([]string{IdentityFile}, secretFiles...) {
+		if _, err := f.readPrivateFile(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-// nodeKey is this node's key: the one that a join which was cut off has made, or a new
+// NodeKey is this node's key: the one that a join which was cut off has made, or a new
 // one.
-func (f *folder) nodeKey() (*ecdsa.PrivateKey, error) {
-	b, err := f.secret(keyFile)
+func (f *Dir) NodeKey() (*ecdsa.PrivateKey, error) {
+	b, err := f.readPrivateFile(keyFile)
 	if err == nil {
 		key, err := pki.DecodeKey(b)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %s: %w: move it away, and a new one is made", ErrFolder, filepath.Join(f.dir, keyFile), err)
+			return nil, fmt.Errorf("%w: %s: %w: move it away, and a new one is made", ErrFolder, filepath.Join(f.Path, keyFile), err)
 		}
 		return key, nil
 	}
@@ -74,21 +74,21 @@ func (f *folder) nodeKey() (*ecdsa.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	return key, f.replace(keyFile, b)
+	return key, f.writeFile(keyFile, b)
 }
 
-// clusterKey reads the key of the cluster, or makes one where make is true and there is
+// ClusterKey reads the key of the cluster, or makes one where make is true and there is
 // none.
-func (f *folder) clusterKey(make bool) ([]byte, error) {
-	b, err := f.secret(clusterKeyFile)
-	if make && errors.Is(err, fs.ErrNotExist) {
+func (f *Dir) ClusterKey(create bool) ([]byte, error) {
+	b, err := f.readPrivateFile(ClusterKeyFile)
+	if create && errors.Is(err, fs.ErrNotExist) {
 		key := pki.NewSealKey()
-		return key, f.saveClusterKey(key)
+		return key, f.SaveClusterKey(key)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return decodeClusterKey(b, filepath.Join(f.dir, clusterKeyFile))
+	return decodeClusterKey(b, filepath.Join(f.Path, ClusterKeyFile))
 }
 
 func decodeClusterKey(b []byte, path string) ([]byte, error) {
@@ -99,55 +99,55 @@ func decodeClusterKey(b []byte, path string) ([]byte, error) {
 	return key, nil
 }
 
-func (f *folder) saveClusterKey(key []byte) error {
-	return f.replace(clusterKeyFile, pki.EncodeSealKey(key))
+func (f *Dir) SaveClusterKey(key []byte) error {
+	return f.writeFile(ClusterKeyFile, pki.EncodeSealKey(key))
 }
 
-func (f *folder) gossipKeys() ([][]byte, error) {
-	b, err := f.secret(gossipFile)
+func (f *Dir) GossipKeys() ([][]byte, error) {
+	b, err := f.readPrivateFile(gossipFile)
 	if err != nil {
 		return nil, err
 	}
 	var keys [][]byte
 	for _, line := range bytes.Fields(b) {
 		k, err := base64.StdEncoding.DecodeString(string(line))
-		if err != nil || len(k) != gossipKeyLen {
-			return nil, fmt.Errorf("%w: %s has a line that is no key: copy it from another node of this cluster, mode 0600", ErrFolder, filepath.Join(f.dir, gossipFile))
+		if err != nil || len(k) != GossipKeyLen {
+			return nil, fmt.Errorf("%w: %s has a line that is no key: copy it from another node of this cluster, mode 0600", ErrFolder, filepath.Join(f.Path, gossipFile))
 		}
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, mode 0600", ErrFolder, filepath.Join(f.dir, gossipFile))
+		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, mode 0600", ErrFolder, filepath.Join(f.Path, gossipFile))
 	}
 	return keys, nil
 }
 
-func (f *folder) saveGossipKeys(keys [][]byte) error {
+func (f *Dir) SaveGossipKeys(keys [][]byte) error {
 	var b []byte
 	for _, k := range keys {
 		b = base64.StdEncoding.AppendEncode(b, k)
 		b = append(b, '\n')
 	}
-	return f.replace(gossipFile, b)
+	return f.writeFile(gossipFile, b)
 }
 
-// gossipKeyLen asks for AES-256.
-const gossipKeyLen = 32
+// GossipKeyLen asks for AES-256.
+const GossipKeyLen = 32
 
-// saveCredentials writes a certificate and the CAs that are trusted. A node that ends
+// SaveCredentials writes a certificate and the CAs that are trusted. A node that ends
 // between the two starts with the old ones of either, and follows the table anew.
-func (f *folder) saveCredentials(c *pki.Credentials) error {
-	if err := f.replace(authorityFile, pki.EncodeCerts(c.CAs...)); err != nil {
+func (f *Dir) SaveCredentials(c *pki.Credentials) error {
+	if err := f.writeFile(authorityFile, pki.EncodeCerts(c.CAs...)); err != nil {
 		return err
 	}
-	return f.replace(certFile, pki.EncodeCerts(c.Cert))
+	return f.writeFile(CertFile, pki.EncodeCerts(c.Cert))
 }
 
-// credentials reads what saveCredentials wrote.
-func (f *folder) credentials(cluster string) (*pki.Credentials, error) {
+// Credentials reads what saveCredentials wrote.
+func (f *Dir) Credentials(cluster string) (*pki.Credentials, error) {
 	parts := map[string][]byte{}
-	for _, name := range []string{keyFile, certFile, authorityFile} {
-		b, err := f.secret(name)
+	for _, name := range []string{keyFile, CertFile, authorityFile} {
+		b, err := f.readPrivateFile(name)
 		if err != nil {
 			return nil, err
 		}
@@ -157,9 +157,9 @@ func (f *folder) credentials(cluster string) (*pki.Credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", keyFile, err)
 	}
-	certs, err := pki.DecodeCerts(parts[certFile])
+	certs, err := pki.DecodeCerts(parts[CertFile])
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", certFile, err)
+		return nil, fmt.Errorf("%s: %w", CertFile, err)
 	}
 	cas, err := pki.DecodeCerts(parts[authorityFile])
 	if err != nil {

@@ -18,9 +18,9 @@ import (
 // for the rest of the log is not known to be committed. So the last view is kept
 // beside it, and the proxy serves from that until the log has caught up.
 
-// loadView returns the last view that was saved, or nil where there is none.
-func (f *folder) loadView() (*fsm.State, error) {
-	path := filepath.Join(f.dir, viewFile)
+// LoadView returns the last view that was saved, or nil where there is none.
+func (f *Dir) LoadView() (*fsm.State, error) {
+	path := filepath.Join(f.Path, ViewFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -35,12 +35,12 @@ func (f *folder) loadView() (*fsm.State, error) {
 	return v, nil
 }
 
-func (f *folder) saveView(v *fsm.State) error {
+func (f *Dir) SaveView(v *fsm.State) error {
 	var b bytes.Buffer
 	if err := fsm.WriteSnapshot(&b, v); err != nil {
 		return err
 	}
-	return f.replace(viewFile, b.Bytes())
+	return f.writeFile(ViewFile, b.Bytes())
 }
 
 // viewSaveInterval bounds how often the view is written: a roll-out changes the
@@ -50,24 +50,24 @@ const viewSaveInterval = time.Second
 // viewRetryInterval is the wait after a write that failed (a full disk, mostly).
 const viewRetryInterval = 5 * time.Second
 
-// tables is where the newest table is read. While the log is read again that is the saved one: a
+// ViewSource is where the newest table is read. While the log is read again that is the saved one: a
 // table from the middle of the log must not take its place.
-type tables interface {
-	Subscribe() (poke <-chan struct{}, end func())
+type ViewSource interface {
+	Subscribe() (changed <-chan struct{}, end func())
 	View() *fsm.State
 }
 
-// keepView saves the view whenever the table has changed, until ctx ends. A full
+// PersistViews saves the view whenever the table has changed, until ctx ends. A full
 // disk is logged once and costs nothing else.
-func (f *folder) keepView(ctx context.Context, table tables, log *slog.Logger) error {
-	poke, end := table.Subscribe()
+func (f *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Logger) error {
+	changed, end := source.Subscribe()
 	defer end()
 	var saved uint64
 	failing := false
 	for {
 		var retry <-chan time.Time
-		if v := table.View(); v.Changed > saved {
-			err := f.saveView(v)
+		if v := source.View(); v.Changed > saved {
+			err := f.SaveView(v)
 			if err == nil {
 				saved = v.Changed
 			} else {
@@ -86,7 +86,7 @@ func (f *folder) keepView(ctx context.Context, table tables, log *slog.Logger) e
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-poke:
+		case <-changed:
 		case <-retry:
 		}
 	}

@@ -10,17 +10,17 @@ import (
 
 // TestLastViewDoesNotGoBack while the log has not come as far as it.
 func TestLastViewDoesNotGoBack(t *testing.T) {
-	d := together(t, "n1")[0]
-	f, path := &folder{dir: d.cfg.DataDir}, filepath.Join(d.cfg.DataDir, viewFile)
-	local.Until(t, "a view is saved", func() bool { v, _ := f.loadView(); return v != nil && len(v.Nodes) > 0 })
+	d := startCluster(t, "n1")[0]
+	f, path := &Dir{Path: d.cfg.DataDir}, filepath.Join(d.cfg.DataDir, ViewFile)
+	local.Until(t, "a view is saved", func() bool { v, _ := f.LoadView(); return v != nil && len(v.Nodes) > 0 })
 	d.stop()
-	ahead, err := f.loadView()
+	ahead, err := f.LoadView()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ahead.Applied += 1000
 	ahead.Changed = ahead.Applied
-	if err := f.saveView(ahead); err != nil {
+	if err := f.SaveView(ahead); err != nil {
 		t.Fatal(err)
 	}
 	before, err := os.Stat(path)
@@ -30,7 +30,7 @@ func TestLastViewDoesNotGoBack(t *testing.T) {
 	d.start()
 	local.Until(t, "it is saved again", func() bool { now, err := os.Stat(path); return err == nil && !os.SameFile(before, now) })
 	d.stop()
-	v, err := f.loadView()
+	v, err := f.LoadView()
 	if err != nil {
 		t.Fatal(err)
 	}

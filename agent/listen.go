@@ -24,63 +24,63 @@ import (
 // raftLayer carries Raft between nodes that have shown who they are.
 type raftLayer struct {
 	*pki.Listener
-	trust *trust
+	auth *Manager
 }
 
-// listenRaft opens Raft's port for the nodes of the table; heard is told of who is refused.
-func (t *trust) listenRaft(addr string, heard func(net.Addr, error)) (consensus.Layer, error) {
+// ListenRaft opens Raft's port for the nodes of the table; heard is told of who is refused.
+func (t *Manager) ListenRaft(addr string, onReject func(net.Addr, error)) (consensus.Layer, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("--raft-addr: %w; stop what uses it, or choose another address", err)
 	}
-	return raftLayer{pki.Listen(l, t.live.Server(false, t.checkRaft), t.conns, heard), t}, nil
+	return raftLayer{pki.Listen(l, t.live.Server(false, t.checkRaft), t.conns, onReject), t}, nil
 }
 
 // Dial implements consensus.Layer.
 func (l raftLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) {
-	return l.trust.dialRaft(ctx, addr, id)
+	return l.auth.DialRaft(ctx, addr, id)
 }
 
-// secureAPI opens the API for nodes and people, and for strangers who may do nothing but
+// SecureAPI opens the API for nodes and people, and for strangers who may do nothing but
 // join.
-func (t *trust) secureAPI(l net.Listener, heard func(net.Addr, error)) net.Listener {
-	return pki.Listen(l, t.live.Server(true, nil), t.conns, heard)
+func (t *Manager) SecureAPI(l net.Listener, onReject func(net.Addr, error)) net.Listener {
+	return pki.Listen(l, t.live.Server(true, nil), t.conns, onReject)
 }
 
-// identify says who sends a request, by the table of this moment: who has been shut out
+// Identify says who sends a request, by the table of this moment: who has been shut out
 // since the connection was made is so at once.
-func (t *trust) identify(r *http.Request) api.Identity {
+func (t *Manager) Identify(r *http.Request) api.Identity {
 	if r.TLS == nil {
-		name, _ := r.Context().Value(peerKey{}).(string)
+		name, _ := r.Context().Value(socketUserKey{}).(string)
 		return api.Identity{Name: name + " on " + t.id, Role: fsm.RoleAdmin}
 	}
-	who, ok := pki.PeerOf(r.TLS)
-	if !ok || who.Stranger() {
-		return api.Identity{Key: who.Key}
+	peer, ok := pki.PeerOf(r.TLS)
+	if !ok || peer.Stranger() {
+		return api.Identity{Key: peer.Key}
 	}
-	refused := func(err error) api.Identity { return api.Identity{Name: who.String(), Key: who.Key, Refused: err} }
+	refused := func(err error) api.Identity { return api.Identity{Name: peer.String(), Key: peer.Key, Refused: err} }
 	if err := t.live.Again(r.TLS); err != nil {
 		return refused(fmt.Errorf("%w: %w", api.ErrForbidden, err))
 	}
-	if err := t.check(who); err != nil {
+	if err := t.CheckRevoked(peer); err != nil {
 		return refused(err)
 	}
-	out := api.Identity{Name: who.String(), Key: who.Key, Node: who.Node}
-	if who.Node != "" {
-		if err := t.member(who); err != nil {
+	out := api.Identity{Name: peer.String(), Key: peer.Key, Node: peer.Node}
+	if peer.Node != "" {
+		if err := t.checkKnownNode(peer); err != nil {
 			return refused(err)
 		}
 	}
-	if p, ok := t.table().Trust.Person(who.Person); ok {
+	if p, ok := t.state().Trust.Person(peer.Person); ok {
 		out.Role = p.Role
 	}
 	return out
 }
 
-type peerKey struct{}
+type socketUserKey struct{}
 
-// peerName notes who is at the other end of the operator's socket.
-func peerName(ctx context.Context, c net.Conn) context.Context {
+// WithSocketUser notes who is at the other end of the operator's socket.
+func WithSocketUser(ctx context.Context, c net.Conn) context.Context {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
 		return ctx
@@ -100,13 +100,13 @@ func peerName(ctx context.Context, c net.Conn) context.Context {
 			name = account.Username
 		}
 	})
-	return context.WithValue(ctx, peerKey{}, name)
+	return context.WithValue(ctx, socketUserKey{}, name)
 }
 
-// listenSocket opens the operator's socket for this user and for a group, where there is
+// ListenSocket opens the operator's socket for this user and for a group, where there is
 // one of that name. One that is left over from a daemon that was killed is replaced; one
 // that answers is not.
-func listenSocket(path, group string) (net.Listener, error) {
+func ListenSocket(path, group string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("--socket: %w", err)
 	}
@@ -125,7 +125,7 @@ func listenSocket(path, group string) (net.Listener, error) {
 		return nil, fmt.Errorf("--socket: %w", err)
 	}
 	// Until here the umask keeps others out: connecting needs the right to write.
-	if err := cmp.Or(os.Chmod(path, 0o600), openTo(path, group)); err != nil {
+	if err := cmp.Or(os.Chmod(path, 0o600), grantGroupAccess(path, group)); err != nil {
 		l.Close()
 		return nil, fmt.Errorf("--socket: %w", err)
 	}
@@ -137,9 +137,9 @@ func isSocket(path string) bool {
 	return err == nil && info.Mode()&os.ModeSocket != 0
 }
 
-// openTo lets a group use the socket. A group that there is not is no fault: then it is
+// grantGroupAccess lets a group use the socket. A group that there is not is no fault: then it is
 // for this user alone.
-func openTo(path, group string) error {
+func grantGroupAccess(path, group string) error {
 	g, err := user.LookupGroup(group)
 	if group == "" || err != nil {
 		return nil

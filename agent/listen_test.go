@@ -63,7 +63,7 @@ func TestSocketIsForTheGroup(t *testing.T) {
 		member, anyone bool
 	}{{group, 0o660, true, false}, {"", 0o600, false, false}, {"no-such-group", 0o600, false, false}} {
 		path := filepath.Join(dir, "s")
-		l, err := listenSocket(path, c.group)
+		l, err := ListenSocket(path, c.group)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,13 +80,13 @@ func TestSocketIsForTheGroup(t *testing.T) {
 	}
 }
 
-// TestSocketPathOfSomethingElse is left alone.
-func TestSocketPathOfSomethingElse(t *testing.T) {
+// TestOtherFileAtSocketPathIsKept is left alone.
+func TestOtherFileAtSocketPathIsKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenSocket(path, ""); err == nil || !strings.Contains(err.Error(), "--socket") {
+	if _, err := ListenSocket(path, ""); err == nil || !strings.Contains(err.Error(), "--socket") {
 		t.Errorf("%v", err)
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "mine" {

@@ -13,32 +13,32 @@ import (
 )
 
 const (
-	// busyInterval is how often the requests in flight are counted: a short one is seen by
+	// inFlightSampleInterval is how often the requests in flight are counted: a short one is seen by
 	// some of the looks, and as many short ones as that are worth.
-	busyInterval = 100 * time.Millisecond
-	// workInterval is how often an engine is asked what its containers have used of the processors.
-	workInterval = time.Second
-	// workTimeout bounds one such question.
-	workTimeout = 5 * time.Second
+	inFlightSampleInterval = 100 * time.Millisecond
+	// cpuSampleInterval is how often an engine is asked what its containers have used of the processors.
+	cpuSampleInterval = time.Second
+	// cpuSampleTimeout bounds one such question.
+	cpuSampleTimeout = 5 * time.Second
 )
 
-// load measures what goes on in services that are scaled by it, and has the proxy report it.
-type load struct {
-	self    string
-	cluster func() string
-	views   *views
-	proxy   *proxy.Proxy
-	before  *forerunner
-	engine  interface {
+// loadSampler measures what goes on in services that are scaled by it, and has the proxy report it.
+type loadSampler struct {
+	self        string
+	clusterID   func() string
+	views       *Views
+	proxy       *proxy.Proxy
+	predecessor *Predecessor
+	engine      interface {
 		Used(ctx context.Context, id string) (time.Duration, error)
 	}
 	log *slog.Logger
 }
 
-// countBusy adds up for how long requests are in flight.
-func (l *load) countBusy(ctx context.Context) error {
-	return l.whileWanted(ctx, busyInterval, func(s fsm.Scale) bool { return s.InFlight > 0 }, func(services map[string]bool, span time.Duration) {
-		_, rows := l.before.merge(0, l.proxy.InFlight())
+// sampleInFlight adds up for how long requests are in flight.
+func (l *loadSampler) sampleInFlight(ctx context.Context) error {
+	return l.sampleWhileNeeded(ctx, inFlightSampleInterval, func(s fsm.Scale) bool { return s.InFlight > 0 }, func(services map[string]bool, span time.Duration) {
+		_, rows := l.predecessor.MergeLoads(0, l.proxy.InFlight())
 		sum := map[string]int{}
 		for _, r := range rows {
 			if services[r.Service] {
@@ -51,24 +51,24 @@ func (l *load) countBusy(ctx context.Context) error {
 	})
 }
 
-// countWork adds up what containers of this node use of its processors.
-func (l *load) countWork(ctx context.Context) error {
+// sampleCPU adds up what containers of this node use of its processors.
+func (l *loadSampler) sampleCPU(ctx context.Context) error {
 	used := map[string]time.Duration{} // by the name of a container
 	failing := false
-	return l.whileWanted(ctx, workInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services map[string]bool, _ time.Duration) {
+	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services map[string]bool, _ time.Duration) {
 		now := map[string]time.Duration{}
-		var faults error
-		for _, row := range l.views.committed().RowsOn(l.self) {
+		var errs error
+		for _, row := range l.views.Committed().RowsOn(l.self) {
 			if !services[row.Service] || row.Observed != fsm.Running {
 				continue
 			}
-			name := worker.Name(l.cluster(), row)
-			limited, cancel := context.WithTimeout(ctx, workTimeout)
+			name := worker.Name(l.clusterID(), row)
+			limited, cancel := context.WithTimeout(ctx, cpuSampleTimeout)
 			sum, err := l.engine.Used(limited, name)
 			cancel()
 			if err != nil {
 				if !errors.Is(err, engine.ErrNotFound) { // it has just ended
-					faults = errors.Join(faults, err)
+					errs = errors.Join(errs, err)
 				}
 				continue
 			}
@@ -81,24 +81,24 @@ func (l *load) countWork(ctx context.Context) error {
 		used = now
 		switch {
 		case ctx.Err() != nil:
-		case faults != nil && !failing:
-			l.log.Warn("what containers use of the processors is not known, and services are not scaled by it", "reason", faults)
-		case faults == nil && failing:
+		case errs != nil && !failing:
+			l.log.Warn("what containers use of the processors is not known, and services are not scaled by it", "reason", errs)
+		case errs == nil && failing:
 			l.log.Info("what containers use of the processors is known again")
 		}
-		failing = faults != nil
+		failing = errs != nil
 	})
 }
 
-// whileWanted calls f at each interval while there are services whose scale wants it, and sleeps
+// sampleWhileNeeded calls f at each interval while there are services whose scale wants it, and sleeps
 // while there are none. span is the time since the last call, 0 after a sleep.
-func (l *load) whileWanted(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services map[string]bool, span time.Duration)) error {
-	poke, end := l.views.store.Subscribe()
+func (l *loadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services map[string]bool, span time.Duration)) error {
+	changed, end := l.views.Store.Subscribe()
 	defer end()
 	var last time.Time
 	for {
 		services := map[string]bool{}
-		for _, sv := range l.views.committed().Services {
+		for _, sv := range l.views.Committed().Services {
 			if wants(sv.Spec.Scale) {
 				services[sv.Name] = true
 			}
@@ -108,7 +108,7 @@ func (l *load) whileWanted(ctx context.Context, interval time.Duration, wants fu
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-poke:
+			case <-changed:
 			}
 			continue
 		}

@@ -16,76 +16,76 @@ import (
 	"orch/fsm"
 )
 
-// output is what containers print, on this node and, asked for there, on the others.
-type output struct {
+// logService is what containers print, on this node and, asked for there, on the others.
+type logService struct {
 	self   string
-	views  *views
-	peers  *peers
+	views  *Views
+	peers  *Peers
 	worker *worker.Worker
 }
 
 // Logs implements api.Self: those of this node's containers, and by asking their owners
 // those of the others. Who follows them gets also what begins later: a successor of one
 // that has ended, or one container more.
-func (o *output) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
-	if q.Before && q.Local && q.Follow && !o.views.leads() {
+func (o *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
+	if q.Before && q.Local && q.Follow && !o.views.IsLeader() {
 		// The node that asks may have seen the command begin before this one.
-		limited, cancel := context.WithTimeout(ctx, catchUpWithin)
-		_ = o.peers.caughtUp(limited) // logs need no leader
+		limited, cancel := context.WithTimeout(ctx, CatchUpTimeout)
+		_ = o.peers.WaitCaughtUp(limited) // logs need no leader
 		cancel()
 	}
-	poke, end := o.views.store.Subscribe()
+	changed, end := o.views.Store.Subscribe()
 	defer end()
-	r := &readings{output: o, query: q, lines: &lineWriter{w: w}, seen: map[generation]bool{}}
-	defer r.reading.Wait()
+	r := &logStreams{service: o, query: q, lines: &lineWriter{w: w}, seen: map[logSource]bool{}}
+	defer r.running.Wait()
 	for first := true; ; first = false {
-		v := o.views.committed()
+		v := o.views.Committed()
 		if q.Before || q.Number == 0 && !q.Local {
-			r.beginTask(ctx, v, first)
+			r.startTask(ctx, v, first)
 		}
 		for _, row := range v.Rows(q.Service) {
 			if !q.Before && (q.Number == 0 || q.Number == row.Number) && (!q.Local || row.Node == o.self) {
-				r.begin(ctx, row, first)
+				r.startRow(ctx, row, first)
 			}
 		}
-		if _, there := v.Service(q.Service); !q.Follow || q.Local || !there {
-			r.reading.Wait()
+		if _, exists := v.Service(q.Service); !q.Follow || q.Local || !exists {
+			r.running.Wait()
 			return errors.Join(r.errs...)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-poke:
+		case <-changed:
 		}
 	}
 }
 
-// generation is one container of a row, or with number 0 one attempt at a before command.
-type generation struct {
+// logSource is one container of a row, or with number 0 one attempt at a before command.
+type logSource struct {
 	number     int
 	created    uint64
 	generation uint64
 }
 
-// readings are the containers whose output is being copied for one query.
-type readings struct {
-	output  *output
+// logStreams are the containers whose output is being copied for one query.
+type logStreams struct {
+	service *logService
 	query   api.LogQuery
 	lines   *lineWriter
-	seen    map[generation]bool
-	reading sync.WaitGroup
+	seen    map[logSource]bool
+	running sync.WaitGroup
 
 	mu   sync.Mutex
 	errs []error
 }
 
-// begin copies the output of a row, once for each of its generations: from the end of what
+// startRow copies the output of a row, once for each of its generations: from the end of what
 // it has said where it was there first, else all.
-func (r *readings) begin(ctx context.Context, row fsm.Container, first bool) {
-	g := generation{row.Number, row.Created, row.Generation}
+func (r *logStreams) startRow(ctx context.Context, row fsm.Container, first bool) {
+	g := logSource{row.Number, row.Created, row.Generation}
 	follows := r.query.Follow && !r.query.Local
-	comes := follows && (row.Observed == fsm.Pending || row.Observed == fsm.Starting)
-	if r.seen[g] || comes || !first && row.Observed != fsm.Running {
+	starting := follows && (row.Observed == fsm.Pending || row.Observed == fsm.Starting)
+	if r.seen[g] || starting || !first && row.Observed != fsm.Running {
 		return
 	}
 	r.seen[g] = true
@@ -93,31 +93,31 @@ func (r *readings) begin(ctx context.Context, row fsm.Container, first bool) {
 	if !first {
 		q.Tail = 0
 	}
-	r.read(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error { return r.output.rowLogs(ctx, q, row, r.lines) })
+	r.copyInBackground(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error { return r.service.rowLogs(ctx, q, row, r.lines) })
 }
 
-// beginTask copies the output of the service's last before command, once for each attempt.
-func (r *readings) beginTask(ctx context.Context, v *fsm.State, first bool) {
+// startTask copies the output of the service's last before command, once for each attempt.
+func (r *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
 	q := r.query
 	sv, _ := v.Service(q.Service)
 	node, _ := v.Node(sv.Task.Node)
-	g := generation{0, sv.Task.Build, uint64(sv.Task.Attempt)}
+	g := logSource{0, sv.Task.Build, uint64(sv.Task.Attempt)}
 	// A node of an older release would respond with the output of its other containers.
 	reachable := !q.Local && node.ID != "" && node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft && v.AtLevel() >= fsm.TaskLevel
-	if r.seen[g] || sv.Task.Node != r.output.self && !reachable {
+	if r.seen[g] || sv.Task.Node != r.service.self && !reachable {
 		return
 	}
 	r.seen[g] = true
 	if !first {
 		q.Tail = 0
 	}
-	r.read(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error { return r.output.taskLogs(ctx, q, sv.Task.Node, r.lines) })
+	r.copyInBackground(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error { return r.service.taskLogs(ctx, q, sv.Task.Node, r.lines) })
 }
 
-// read runs copyOutput in the background and reports its error.
-func (r *readings) read(ctx context.Context, source string, copyOutput func() error) {
+// copyInBackground runs copyOutput in the background and reports its error.
+func (r *logStreams) copyInBackground(ctx context.Context, source string, copyOutput func() error) {
 	follows := r.query.Follow && !r.query.Local
-	r.reading.Go(func() {
+	r.running.Go(func() {
 		err := copyOutput()
 		if err == nil || ctx.Err() != nil {
 			return
@@ -134,13 +134,13 @@ func (r *readings) read(ctx context.Context, source string, copyOutput func() er
 	})
 }
 
-func (o *output) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container, lines *lineWriter) error {
+func (o *logService) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container, lines *lineWriter) error {
 	if row.Node == o.self {
 		out := lines.prefixed(fmt.Sprintf("%s/%d | ", row.Service, row.Number))
 		defer out.flush()
 		return o.worker.Logs(ctx, row.Service, row.Number, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
-	c, err := o.peers.of(row.Node)
+	c, err := o.peers.Client(row.Node)
 	if err != nil {
 		return err
 	}
@@ -150,13 +150,13 @@ func (o *output) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container,
 	return c.Logs(ctx, q, out)
 }
 
-func (o *output) taskLogs(ctx context.Context, q api.LogQuery, node string, lines *lineWriter) error {
+func (o *logService) taskLogs(ctx context.Context, q api.LogQuery, node string, lines *lineWriter) error {
 	if node == o.self {
 		out := lines.prefixed(q.Service + "/before | ")
 		defer out.flush()
 		return o.worker.TaskLogs(ctx, q.Service, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
-	c, err := o.peers.of(node)
+	c, err := o.peers.Client(node)
 	if err != nil {
 		return err
 	}
@@ -166,19 +166,19 @@ func (o *output) taskLogs(ctx context.Context, q api.LogQuery, node string, line
 	return c.Logs(ctx, q, out)
 }
 
-// wordsFolder has the last words of dead containers, below the data folder.
-const wordsFolder = "last-words"
+// CrashLogDir has the last words of dead containers, below the data folder.
+const CrashLogDir = "last-words"
 
-// filesFolder has the files of the containers that there are, below the data folder.
-const filesFolder = "files"
+// FilesDir has the files of the containers that there are, below the data folder.
+const FilesDir = "files"
 
-// wordsTimeout bounds the question to one node: one that hangs must not hide what the others
+// crashLogTimeout bounds the question to one node: one that hangs must not hide what the others
 // know.
-const wordsTimeout = 3 * time.Second
+const crashLogTimeout = 3 * time.Second
 
 // LastWords implements api.Self: what dead containers printed at last stays on the nodes that
 // ran them, and is asked for there.
-func (o *output) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastWords, error) {
+func (o *logService) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastWords, error) {
 	own, err := o.worker.LastWords(q.Service, q.Number, q.Tail)
 	if err != nil {
 		return nil, err
@@ -191,25 +191,25 @@ func (o *output) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastWords
 		return out, nil
 	}
 	var mu sync.Mutex
-	var asking sync.WaitGroup
+	var requests sync.WaitGroup
 	q.Local = true
-	for _, x := range o.views.committed().Nodes {
+	for _, x := range o.views.Committed().Nodes {
 		if x.ID == o.self || x.Status == fsm.NodeLeft {
 			continue
 		}
-		asking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, wordsTimeout)
+		requests.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 			defer cancel()
-			words, err := o.peers.at(x.APIAddr).LastWords(ctx, q)
+			crashLogs, err := o.peers.clientAt(x.APIAddr).LastWords(ctx, q)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				words = []api.LastWords{{Service: q.Service, Node: x.ID, How: "not known: " + err.Error()}}
+				crashLogs = []api.LastWords{{Service: q.Service, Node: x.ID, How: "not known: " + err.Error()}}
 			}
-			out = append(out, words...)
+			out = append(out, crashLogs...)
 		})
 	}
-	asking.Wait()
+	requests.Wait()
 	slices.SortFunc(out, func(a, b api.LastWords) int {
 		return cmp.Or(cmp.Compare(a.Number, b.Number), a.Ended.Compare(b.Ended), cmp.Compare(a.Node, b.Node))
 	})
@@ -245,14 +245,14 @@ func (p *prefixWriter) Write(b []byte) (int, error) {
 		if i < 0 {
 			i = len(p.rest) - 1
 		}
-		if err := p.line(p.rest[:i+1]); err != nil {
+		if err := p.writeLine(p.rest[:i+1]); err != nil {
 			return 0, err
 		}
 		p.rest = p.rest[i+1:]
 	}
 }
 
-func (p *prefixWriter) line(b []byte) error {
+func (p *prefixWriter) writeLine(b []byte) error {
 	p.to.mu.Lock()
 	defer p.to.mu.Unlock()
 	_, err := p.to.w.Write(append([]byte(p.prefix), b...))
@@ -261,6 +261,6 @@ func (p *prefixWriter) line(b []byte) error {
 
 func (p *prefixWriter) flush() {
 	if len(p.rest) > 0 {
-		p.line(append(p.rest, '\n')) // the reader is gone where this fails
+		p.writeLine(append(p.rest, '\n')) // the reader is gone where this fails
 	}
 }

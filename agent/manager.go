@@ -12,16 +12,16 @@ import (
 	"orch/agent/systemd"
 )
 
-// readyAnyway is how long the service manager waits for a node that finds no quorum: who
+// readyTimeout is how long the service manager waits for a node that finds no quorum: who
 // starts one machine after the other must come to the next.
-const readyAnyway = 30 * time.Second
+const readyTimeout = 30 * time.Second
 
-// manager is what the service manager hears of this node, and keeps for it.
-type manager struct {
+// systemdNotifier is what the service manager hears of this node, and keeps for it.
+type systemdNotifier struct {
 	cfg       Config
-	seat      *seat
+	identity  *IdentityStore
 	ready     func() error
-	successor *successor
+	successor *Successor
 	log       *slog.Logger
 
 	mu     sync.Mutex
@@ -30,18 +30,18 @@ type manager struct {
 
 // run tells the service manager when this node has started, how it is, and that it does
 // not hang.
-func (m *manager) run(ctx context.Context) error {
+func (m *systemdNotifier) run(ctx context.Context) error {
 	defer func() {
-		if !m.successor.came() { // then the service goes on
+		if !m.successor.TookOver() { // then the service goes on
 			systemd.Stopping()
 		}
 	}()
 	client := api.NewClient(m.cfg.Socket, nil)
 	defer client.Close()
-	watch := systemd.Watch()
+	watchdog := systemd.Watch()
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
-	ready, said, began, alive := false, "", time.Now(), time.Now()
+	ready, lastStatus, began, alive := false, "", time.Now(), time.Now()
 	for {
 		now, status := time.Now(), "takes requests"
 		err := m.ready()
@@ -49,17 +49,17 @@ func (m *manager) run(ctx context.Context) error {
 			status = err.Error()
 		}
 		switch {
-		case !ready && (err == nil || m.seat.clusterID() == "" || now.Sub(began) >= readyAnyway):
-			ready, said = true, status
+		case !ready && (err == nil || m.identity.ClusterID() == "" || now.Sub(began) >= readyTimeout):
+			ready, lastStatus = true, status
 			systemd.Ready(status)
 			if m.cfg.Started != nil {
 				m.cfg.Started()
 			}
-		case status != said:
-			said = status
+		case status != lastStatus:
+			lastStatus = status
 			systemd.Status(status)
 		}
-		if watch > 0 && now.Sub(alive) >= watch/4 && answers(ctx, client, watch/4) {
+		if watchdog > 0 && now.Sub(alive) >= watchdog/4 && apiResponds(ctx, client, watchdog/4) {
 			alive = now
 			systemd.Alive()
 		}
@@ -71,17 +71,17 @@ func (m *manager) run(ctx context.Context) error {
 	}
 }
 
-// answers says whether this node's own API does.
-func answers(ctx context.Context, c *api.Client, limit time.Duration) bool {
+// apiResponds says whether this node's own API does.
+func apiResponds(ctx context.Context, c *api.Client, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return c.Healthy(ctx) == nil
 }
 
-// open opens a public port that the service manager holds from then on: whoever connects
+// listenPublic opens a public port that the service manager holds from then on: whoever connects
 // while this node is restarted waits for it.
-func (m *manager) open(addr string) (net.Listener, error) {
-	l, err := openPublic(m.cfg.Sockets, addr)
+func (m *systemdNotifier) listenPublic(addr string) (net.Listener, error) {
+	l, err := listenPublic(m.cfg.Sockets, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -94,8 +94,8 @@ func (m *manager) open(addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// public are the ports that open has opened.
-func (m *manager) public() []net.Listener {
+// publicListeners are the ports that open has opened.
+func (m *systemdNotifier) publicListeners() []net.Listener {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.opened)

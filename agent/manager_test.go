@@ -15,8 +15,8 @@ import (
 	"orch/scripts/local"
 )
 
-// managed has the nodes of a test started by a service manager that wants to hear of them.
-func managed(t *testing.T) *local.Manager {
+// startServiceManager has the nodes of a test started by a service manager that wants to hear of them.
+func startServiceManager(t *testing.T) *local.Manager {
 	t.Helper()
 	m, err := local.NewManager(local.Folder(t))
 	if err != nil {
@@ -29,8 +29,8 @@ func managed(t *testing.T) *local.Manager {
 	return m
 }
 
-// kept is what the next process gets of the manager.
-func kept(t *testing.T, m *local.Manager) systemd.Sockets {
+// storedSockets is what the next process gets of the manager.
+func storedSockets(t *testing.T, m *local.Manager) systemd.Sockets {
 	t.Helper()
 	files, err := m.Kept()
 	if err != nil {
@@ -44,8 +44,8 @@ func kept(t *testing.T, m *local.Manager) systemd.Sockets {
 	return files
 }
 
-// asks is a condition: the node says of itself what is wanted.
-func asks(ip string, want int) func(context.Context) error {
+// respondsWith is a condition: the node says of itself what is wanted.
+func respondsWith(ip string, want int) func(context.Context) error {
 	return func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, "GET", "http://"+ip+":8480/-/alive", nil)
 		if err != nil {
@@ -64,49 +64,49 @@ func asks(ip string, want int) func(context.Context) error {
 	}
 }
 
-// TestRestartIsNotFelt: the service manager keeps the public port open over a restart, and who
+// TestRestartDropsNoConnection: the service manager keeps the public port open over a restart, and who
 // connects meanwhile waits and is answered. It hears how the node is.
-func TestRestartIsNotFelt(t *testing.T) {
-	m := managed(t)
-	d := begin(t, "n1", loopback())
-	heard := func(line string) {
+func TestRestartDropsNoConnection(t *testing.T) {
+	m := startServiceManager(t)
+	d := startNode(t, "n1", nextLoopback())
+	waitForNotification := func(line string) {
 		t.Helper()
-		d.until("the manager hears "+line, func(context.Context) error { return m.Heard(line) })
+		d.waitFor("the manager hears "+line, func(context.Context) error { return m.Heard(line) })
 	}
-	heard("READY=1")
-	heard("STATUS=in no cluster yet: 'orchctl init' or 'orchctl join ADDR'")
-	heard("WATCHDOG=1")
+	waitForNotification("READY=1")
+	waitForNotification("STATUS=in no cluster yet: 'orchctl init' or 'orchctl join ADDR'")
+	waitForNotification("WATCHDOG=1")
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d.until("it takes requests", asks(d.cfg.Addr, 200))
-	heard("STATUS=takes requests")
-	heard("FDSTORE=1")
-	again := func(held systemd.Sockets) {
+	d.waitFor("it takes requests", respondsWith(d.cfg.Addr, 200))
+	waitForNotification("STATUS=takes requests")
+	waitForNotification("FDSTORE=1")
+	again := func(inherited systemd.Sockets) {
 		for _, f := range d.cfg.Sockets { // they would have ended with the process
 			f.Close()
 		}
-		d.cfg.Sockets = held
+		d.cfg.Sockets = inherited
 		d.start()
 	}
 	for range 2 { // the second one begins with what the first has kept
 		d.stop()
-		heard("STOPPING=1")
+		waitForNotification("STOPPING=1")
 		conn, err := net.DialTimeout("tcp", d.cfg.ProxyAddr, time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
 		fmt.Fprint(conn, "GET /-/alive HTTP/1.0\r\n\r\n")
-		again(kept(t, m))
-		conn.SetReadDeadline(time.Now().Add(patience))
+		again(storedSockets(t, m))
+		conn.SetReadDeadline(time.Now().Add(testTimeout))
 		b := make([]byte, 100)
 		if n, err := conn.Read(b); err != nil || !strings.HasPrefix(string(b[:n]), "HTTP/1.1 200") {
 			t.Errorf("who came in between: %q, %v", b[:n], err)
 		}
 	}
 	d.stop()
-	last := kept(t, m)
+	last := storedSockets(t, m)
 	if len(last) != 1 {
 		t.Errorf("%d sockets are kept, want the one", len(last))
 	}
@@ -118,10 +118,10 @@ func TestRestartIsNotFelt(t *testing.T) {
 	}
 }
 
-// TestHeldPortBeforeACluster: where a socket unit has opened the port, who comes is told that
+// TestInheritedPortRespondsBeforeJoin: where a socket unit has opened the port, who comes is told that
 // the node is in no cluster.
-func TestHeldPortBeforeACluster(t *testing.T) {
-	ip := loopback()
+func TestInheritedPortRespondsBeforeJoin(t *testing.T) {
+	ip := nextLoopback()
 	l, err := net.Listen("tcp", ip+":8480")
 	if err != nil {
 		t.Fatal(err)
@@ -132,10 +132,10 @@ func TestHeldPortBeforeACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	d := begin(t, "n1", ip, func(c *Config) { c.Sockets = systemd.Sockets{file} })
-	d.until("it says so", asks(ip, 503))
+	d := startNode(t, "n1", ip, func(c *Config) { c.Sockets = systemd.Sockets{file} })
+	d.waitFor("it says so", respondsWith(ip, 503))
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d.until("it takes requests", asks(ip, 200))
+	d.waitFor("it takes requests", respondsWith(ip, 200))
 }

@@ -27,17 +27,17 @@ var digestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // Image implements api.Operator. Where the engine does not answer nothing is known, and
 // applying a spec goes on without.
-func (s *stock) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.Meaning, err error) {
+func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.Meaning, err error) {
 	if s.docker == nil {
 		return m, nil
 	}
-	v := s.table()
+	v := s.state()
 	name, err := registry.Parse(spec.Image)
 	if err != nil && v.AtLevel() >= 5 {
 		return m, fmt.Errorf("%w: %w", api.ErrBad, err)
 	}
-	asked, cancel := context.WithTimeout(ctx, imageTimeout)
-	local, err := s.docker.Image(asked, spec.Image)
+	limited, cancel := context.WithTimeout(ctx, imageTimeout)
+	local, err := s.docker.Image(limited, spec.Image)
 	cancel()
 	if err != nil {
 		s.log.Warn("what the image means here is not known: one that was built again under its tag looks like the one before", "image", spec.Image, "reason", err)
@@ -61,12 +61,12 @@ func (s *stock) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.
 		if containerd && local.ID != "" && (local.Platform == "" || s.knownAsPulled(ctx, v, spec, local.ID)) {
 			local.Digest = local.ID
 		}
-		own, note, ok := s.own(v, spec.Image, local)
+		own, note, ok := s.clusterImage(v, spec.Image, local)
 		_, pushed := v.PushedImage(spec.Image)
 		switch {
 		case !ok || spec.Pull == fsm.PullAlways:
-			digest, m.Note, err = s.resolve(ctx, v, spec, name, local.Digest)
-		case !containerd || pushed || own.ID == "" || !s.asks || spec.Pull == fsm.PullNever:
+			digest, m.Note, err = s.resolveDigest(ctx, v, spec, name, local.Digest)
+		case !containerd || pushed || own.ID == "" || !s.useRegistries || spec.Pull == fsm.PullNever:
 			return api.Meaning{Image: own, Note: note}, nil
 		default:
 			if digest, note = s.digestIfPulled(ctx, spec.Image, name, own.ID); digest == "" {
@@ -86,12 +86,12 @@ func (s *stock) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.
 
 // ImageVolumes returns the VOLUMEs of an image for a plan: from this node's engine if it has the
 // image, otherwise from the registry that has just resolved its name.
-func (s *stock) ImageVolumes(ctx context.Context, name string, image api.Meaning) ([]string, error) {
+func (s *imageService) ImageVolumes(ctx context.Context, name string, image api.Meaning) ([]string, error) {
 	if s.docker == nil || image.Image == (fsm.Image{}) {
 		return nil, nil
 	}
 	here := []string{image.ID}
-	if kept, err := s.keeper.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); err == nil {
+	if kept, err := s.store.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); err == nil {
 		here = append(here, kept.ID)
 	}
 	for _, id := range here {
@@ -102,25 +102,25 @@ func (s *stock) ImageVolumes(ctx context.Context, name string, image api.Meaning
 			return paths, err
 		}
 	}
-	if image.Digest == "" || !s.asks || image.Note != "" { // a note says that the registry has not answered
+	if image.Digest == "" || !s.useRegistries || image.Note != "" { // a note says that the registry has not answered
 		return nil, nil
 	}
-	return s.keys.ImageVolumes(ctx, s.Pinned(name, image.Digest))
+	return s.credentials.ImageVolumes(ctx, s.Pinned(name, image.Digest))
 }
 
-// own is an image that belongs to the cluster, so that no registry is asked for its name: it
+// clusterImage is an image that belongs to the cluster, so that no registry is asked for its name: it
 // was pushed, or built or loaded on the nodes by hand.
-func (s *stock) own(v *fsm.State, name string, local engine.Image) (i fsm.Image, note string, ok bool) {
-	byHand := local.ID != "" && local.Digest == ""
+func (s *imageService) clusterImage(v *fsm.State, name string, local engine.Image) (i fsm.Image, note string, ok bool) {
+	builtLocally := local.ID != "" && local.Digest == ""
 	if pushed, ok := v.PushedImage(name); ok {
-		if byHand && local.Fingerprint != pushed.Key {
+		if builtLocally && local.Fingerprint != pushed.Key {
 			note = fmt.Sprintf("the image that was pushed as %s is taken, not the one that %s has by that name: 'orchctl push %s' there changes that", name, s.node, name)
 			local.ID = ""
 		}
 		return fsm.Image{ID: local.ID, Fingerprint: pushed.Key}, note, true
 	}
 	if local.ID != "" {
-		return fsm.Image{ID: local.ID, Fingerprint: local.Fingerprint}, "", byHand
+		return fsm.Image{ID: local.ID, Fingerprint: local.Fingerprint}, "", builtLocally
 	}
 	for _, sv := range v.Services {
 		if r := sv.Newest(); r.Spec.Image == name && r.Digest == "" && r.Fingerprint != "" {
@@ -130,11 +130,11 @@ func (s *stock) own(v *fsm.State, name string, local engine.Image) (i fsm.Image,
 	return i, "", false
 }
 
-// resolve asks the registry what a name means, as the spec's pull says. Where that is silent
+// resolveDigest asks the registry what a name means, as the spec's pull says. Where that is silent
 // the name goes on meaning what it did. Rejected credentials are an error, because otherwise a
 // deployment would succeed with the old image.
-func (s *stock) resolve(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, here string) (digest, note string, err error) {
-	known := here
+func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, localDigest string) (digest, note string, err error) {
+	known := localDigest
 	for _, sv := range v.Services {
 		if r := sv.Newest(); r.Spec.Image == spec.Image && r.Digest != "" {
 			known = r.Digest
@@ -143,16 +143,16 @@ func (s *stock) resolve(ctx context.Context, v *fsm.State, spec fsm.Spec, name r
 	switch {
 	case spec.Pull == fsm.PullNever: // by what is in it, so that nobody is asked for it later either
 		return "", "", nil
-	case !s.asks && spec.Pull != fsm.PullAlways:
+	case !s.useRegistries && spec.Pull != fsm.PullAlways:
 		return known, "", nil
 	}
-	if !s.asks {
+	if !s.useRegistries {
 		return "", "", fmt.Errorf("%w: pull: always asks registry %s, and %s asks none (--registries=off)", api.ErrBad, name.Registry, s.node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	var requested, authenticated bool
-	err = s.keys.WithAuth(ctx, name, func(auth string) (err error) {
+	err = s.credentials.WithAuth(ctx, name, func(auth string) (err error) {
 		requested, authenticated = true, auth != ""
 		digest, err = s.docker.Resolve(ctx, spec.Image, auth)
 		return registry.Said(name.Registry, err)

@@ -22,14 +22,14 @@ import (
 // TestReadyOnlyWhenCaughtUp: a node without a quorum serves from its last view, says what
 // is impaired since when, and is ready when it has its cluster again.
 func TestReadyOnlyWhenCaughtUp(t *testing.T) {
-	nodes := together(t, "n1", "n2")
+	nodes := startCluster(t, "n1", "n2")
 	one, two := nodes[0], nodes[1]
-	one.until("ready", one.ready)
-	two.until("ready", two.ready)
+	one.waitFor("ready", one.checkReady)
+	two.waitFor("ready", two.checkReady)
 	two.stop()
 	one.stop()
 	one.start()
-	one.until("it serves from its last view", func(context.Context) error {
+	one.waitFor("it serves from its last view", func(context.Context) error {
 		c, err := net.Dial("tcp", one.cfg.ProxyAddr)
 		if err == nil {
 			c.Close()
@@ -39,24 +39,24 @@ func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 	// On a busy machine n2 lives long enough, without gossip, to agree that it is dead.
 	var s api.Status
 	missing := func() api.Impairment {
-		if i := impairment(s, "gossip"); i.What != "" {
+		if i := findImpairment(s, "gossip"); i.What != "" {
 			return i
 		}
-		return impairment(s, "node")
+		return findImpairment(s, "node")
 	}
-	one.until("it says what is impaired", func(ctx context.Context) (err error) {
+	one.waitFor("it says what is impaired", func(ctx context.Context) (err error) {
 		if s, err = one.Status(ctx); err == nil && missing().What == "" {
 			err = fmt.Errorf("n2 is missing, and it says %+v", s.Impaired)
 		}
 		return err
 	})
-	if i := impairment(s, "no leader"); i.Since.IsZero() || !strings.Contains(i.Reason, "n2 ") {
+	if i := findImpairment(s, "no leader"); i.Since.IsZero() || !strings.Contains(i.Reason, "n2 ") {
 		t.Errorf("%+v", s.Impaired)
 	}
 	if i := missing(); i.Since.IsZero() {
 		t.Errorf("%+v", i)
 	}
-	one.until("it reports that it hears no leader", func(ctx context.Context) error {
+	one.waitFor("it reports that it hears no leader", func(ctx context.Context) error {
 		if r, err := one.Report(ctx); err != nil || !r.NoLeader {
 			return fmt.Errorf("%+v, %v", r, err)
 		}
@@ -67,13 +67,13 @@ func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 			t.Errorf("without a leader: %+v", p)
 		}
 	}
-	if err := one.ready(t.Context()); err == nil {
+	if err := one.checkReady(t.Context()); err == nil {
 		t.Error("ready before it has caught up")
 	}
 	two.start()
-	one.until("ready", one.ready)
-	two.until("ready", two.ready)
-	if s, err := one.Status(t.Context()); err != nil || impairment(s, "no leader").What != "" {
+	one.waitFor("ready", one.checkReady)
+	two.waitFor("ready", two.checkReady)
+	if s, err := one.Status(t.Context()); err != nil || findImpairment(s, "no leader").What != "" {
 		t.Errorf("%v: %+v", err, s.Impaired)
 	}
 	if r, err := one.Report(t.Context()); err != nil || r.NoLeader {
@@ -81,7 +81,7 @@ func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 	}
 }
 
-func impairment(s api.Status, what string) api.Impairment {
+func findImpairment(s api.Status, what string) api.Impairment {
 	for _, i := range s.Impaired {
 		if i.What == what {
 			return i
@@ -94,7 +94,7 @@ func impairment(s api.Status, what string) api.Impairment {
 // before anybody has removed the old one, or knows that it is dead; while it is alive its
 // address is refused at once. The new name is first by the alphabet, and last.
 func TestNewNameAtAnOldAddress(t *testing.T) {
-	nodes := together(t, "n1", "n2", "n3")
+	nodes := startCluster(t, "n1", "n2", "n3")
 	one, old := nodes[0], nodes[2]
 	token, err := one.JoinToken(t.Context())
 	if err != nil {
@@ -106,31 +106,31 @@ func TestNewNameAtAnOldAddress(t *testing.T) {
 			t.Errorf("%s at the address of %s, which is alive: %v", fresh, id, err)
 		}
 		old.stop()
-		d := begin(t, fresh, old.cfg.Addr)
+		d := startNode(t, fresh, old.cfg.Addr)
 		if _, err := d.Join(t.Context(), one.cfg.APIAddr, token.Token); err != nil {
 			t.Fatal(err)
 		}
-		d.until("ready", d.ready)
-		one.shows(fresh, func(n api.NodeInfo) bool { return n.Role == "voter" && n.Status == fsm.NodeAlive && n.AppliedIndex > 0 })
-		one.shows(id, func(n api.NodeInfo) bool { return n.Role == "nonvoter" && n.Status == fsm.NodeDead })
-		nodes[1].shows(fresh, func(n api.NodeInfo) bool { return n.Role == "voter" })
+		d.waitFor("ready", d.checkReady)
+		one.waitForNode(fresh, func(n api.NodeInfo) bool { return n.Role == "voter" && n.Status == fsm.NodeAlive && n.AppliedIndex > 0 })
+		one.waitForNode(id, func(n api.NodeInfo) bool { return n.Role == "nonvoter" && n.Status == fsm.NodeDead })
+		nodes[1].waitForNode(fresh, func(n api.NodeInfo) bool { return n.Role == "voter" })
 		old = d
 	}
 }
 
 // claimant asks to be let in at an address that it can not even listen on.
 type claimant struct {
-	*entrance
+	*Joiner
 	t *testing.T
 }
 
 func claims(t *testing.T, id string, at Config) claimant {
 	t.Helper()
-	f := open(t, filepath.Join(t.TempDir(), "d"))
+	f := openDir(t, filepath.Join(t.TempDir(), "d"))
 	t.Cleanup(func() { f.Close() })
 	at.NodeID = id
 	log := slog.New(slog.DiscardHandler)
-	return claimant{&entrance{cfg: at, seat: newSeat(f, nil), log: log, trust: newTrust(id, f, fsm.NewStore().View, log)}, t}
+	return claimant{&Joiner{cfg: at, identity: NewIdentityStore(f, nil), log: log, auth: NewManager(id, f, fsm.NewStore().View, log)}, t}
 }
 
 func (c claimant) admitted(addr, token string) error {
@@ -139,28 +139,28 @@ func (c claimant) admitted(addr, token string) error {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	defer cancel()
-	_, err = c.untilAdmitted(ctx, addr, k)
+	_, err = c.waitForAdmission(ctx, addr, k)
 	return err
 }
 
-// TestLeaveOutlivesARestart: a node that was down while it was to leave goes on with that
+// TestLeaveContinuesAfterRestart: a node that was down while it was to leave goes on with that
 // when it is up again, and ends, also where it has left meanwhile and knows nothing of it.
-func TestLeaveOutlivesARestart(t *testing.T) {
-	nodes := together(t, "n1", "n2", "n3")
+func TestLeaveContinuesAfterRestart(t *testing.T) {
+	nodes := startCluster(t, "n1", "n2", "n3")
 	one, three := nodes[0], nodes[2]
-	ask := three.asNodes(one, nodes[1])
+	ask := three.peerProposer(one, nodes[1])
 	three.stop()
-	one.shows("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
-	one.until("it is to leave", func(ctx context.Context) error {
+	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
+	one.waitFor("it is to leave", func(ctx context.Context) error {
 		return ask(ctx, fsm.SetNodeStatus{ID: "n3", Seen: math.MaxInt64, Status: fsm.NodeDraining, Reason: "it was told to leave", By: "root on n3"})
 	})
 	// It is called dead before the leader looks for who may go, unless both looks fall apart.
-	one.shows("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft })
+	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft })
 	for _, when := range []string{"on its way", "when it has left"} {
-		three.ends(when)
-		if n, err := one.node(t.Context(), "n3"); err != nil || n.Status != fsm.NodeLeft {
+		three.runUntilExit(when)
+		if n, err := one.nodeInfo(t.Context(), "n3"); err != nil || n.Status != fsm.NodeLeft {
 			t.Errorf("%s: %+v, %v", when, n, err)
 		}
 		aside, err := filepath.Glob(filepath.Join(three.cfg.DataDir, "left-*", "*"))
@@ -175,12 +175,12 @@ func TestLeaveOutlivesARestart(t *testing.T) {
 	}
 }
 
-// ends runs a node that is stopped, until it ends by itself.
-func (d *daemon) ends(when string) {
+// runUntilExit runs a node that is stopped, until it ends by itself.
+func (d *testNode) runUntilExit(when string) {
 	d.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	if err := Run(ctx, d.life()); err != nil || ctx.Err() != nil {
+	if err := Run(ctx, d.runConfig()); err != nil || ctx.Err() != nil {
 		d.t.Fatalf("%s: %s it does not end by itself: %v, %v", d.cfg.NodeID, when, err, ctx.Err())
 	}
 }
@@ -188,10 +188,10 @@ func (d *daemon) ends(when string) {
 // TestRemoveByForce of the leader of a pair goes through, for the other can decide alone
 // then; it is refused where the others are no majority.
 func TestRemoveByForce(t *testing.T) {
-	nodes := together(t, "n1", "n2", "n3")
+	nodes := startCluster(t, "n1", "n2", "n3")
 	one, two, three := nodes[0], nodes[1], nodes[2]
 	three.stop()
-	one.shows("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
+	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
 	_, err := one.RemoveNode(t.Context(), "n2", true)
 	if err == nil || !strings.Contains(err.Error(), "n3 is dead") || !strings.Contains(err.Error(), "orchctl recover") {
 		t.Fatalf("%v", err)
@@ -199,24 +199,24 @@ func TestRemoveByForce(t *testing.T) {
 	if _, err := one.RemoveNode(t.Context(), "n3", false); err != nil {
 		t.Fatal(err)
 	}
-	one.until("two are left", func(ctx context.Context) error {
+	one.waitFor("two are left", func(ctx context.Context) error {
 		nodes, err := one.Nodes(ctx)
 		if err == nil && len(nodes) != 2 {
 			err = fmt.Errorf("%+v", nodes)
 		}
 		return err
 	})
-	one.until("the other leads", func(ctx context.Context) error {
+	one.waitFor("the other leads", func(ctx context.Context) error {
 		if err := one.Transfer(ctx, "n2"); err != nil {
 			return err
 		}
-		n, err := one.node(ctx, "n2")
+		n, err := one.nodeInfo(ctx, "n2")
 		if err == nil && n.Role != "leader" {
 			err = fmt.Errorf("%+v", n)
 		}
 		return err
 	})
-	one.until("n2 is out, once Raft has let n3 go", func(ctx context.Context) error {
+	one.waitFor("n2 is out, once Raft has let n3 go", func(ctx context.Context) error {
 		_, err := one.RemoveNode(ctx, "n2", true)
 		return err
 	})
@@ -225,27 +225,27 @@ func TestRemoveByForce(t *testing.T) {
 	if _, err := one.NewJoinToken(ctx, time.Hour, 1); err != nil {
 		t.Errorf("it decides nothing any more: %v", err)
 	}
-	two.until("it has gone", func(ctx context.Context) error {
+	two.waitFor("it has gone", func(ctx context.Context) error {
 		if two.Healthy(ctx) == nil {
 			return errors.New("it runs")
 		}
 		return nil
 	})
 	// One that was removed while it was down takes its data with it, as if it had been told.
-	three.ends("removed while it was down")
-	if aside, err := filepath.Glob(filepath.Join(three.cfg.DataDir, "left-*", identityFile)); err != nil || len(aside) != 1 {
+	three.runUntilExit("removed while it was down")
+	if aside, err := filepath.Glob(filepath.Join(three.cfg.DataDir, "left-*", IdentityFile)); err != nil || len(aside) != 1 {
 		t.Errorf("its data are not set aside: %v, %v", aside, err)
 	}
 }
 
-// TestLeftBehind: one that the others took for one that had left, and that knows nothing of
+// TestNodeLeftOutOfRecoveryIsExcluded: one that the others took for one that had left, and that knows nothing of
 // it, says so when it is back, keeps its data, and is not recovered against those who go on.
-func TestLeftBehind(t *testing.T) {
-	nodes := together(t, "n1", "n2", "n3")
+func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
+	nodes := startCluster(t, "n1", "n2", "n3")
 	one, three := nodes[0], nodes[2]
 	three.stop()
 	nodes[1].stop()
-	one.until("it goes on alone", func(ctx context.Context) error {
+	one.waitFor("it goes on alone", func(ctx context.Context) error {
 		p, err := one.Recovery(ctx)
 		if err == nil && p.Refused != "" {
 			err = errors.New(p.Refused)
@@ -255,11 +255,11 @@ func TestLeftBehind(t *testing.T) {
 		}
 		return err
 	})
-	one.shows("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeLeft })
+	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeLeft })
 	three.start()
-	three.until("it says that it is out", func(ctx context.Context) error {
+	three.waitFor("it says that it is out", func(ctx context.Context) error {
 		s, err := three.Status(ctx)
-		if err == nil && impairment(s, "excluded").Since.IsZero() {
+		if err == nil && findImpairment(s, "excluded").Since.IsZero() {
 			err = fmt.Errorf("%+v", s.Impaired)
 		}
 		return err
@@ -270,18 +270,18 @@ func TestLeftBehind(t *testing.T) {
 	}
 }
 
-// asNode asks another node as this one does.
-func (d *daemon) asNode(other *daemon) *api.Client {
+// peerClient asks another node as this one does.
+func (d *testNode) peerClient(other *testNode) *api.Client {
 	d.t.Helper()
 	s, err := d.Status(d.t.Context())
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	c, err := (&folder{dir: d.cfg.DataDir}).credentials(s.ClusterID)
+	c, err := (&Dir{Path: d.cfg.DataDir}).Credentials(s.ClusterID)
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	keys := newTrust(d.cfg.NodeID, nil, func() *fsm.State { return &fsm.State{} }, nil)
+	keys := NewManager(d.cfg.NodeID, nil, func() *fsm.State { return &fsm.State{} }, nil)
 	keys.live.Set(c)
 	client := api.NewClient(other.cfg.APIAddr, &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return keys.conns.Dial(ctx, addr, keys.live.Client(other.cfg.NodeID, nil))
@@ -290,11 +290,11 @@ func (d *daemon) asNode(other *daemon) *api.Client {
 	return client
 }
 
-// asNodes proposes as this node does, to whichever of the others leads.
-func (d *daemon) asNodes(others ...*daemon) func(context.Context, fsm.Command) error {
+// peerProposer proposes as this node does, to whichever of the others leads.
+func (d *testNode) peerProposer(others ...*testNode) func(context.Context, fsm.Command) error {
 	var clients []*api.Client
 	for _, o := range others {
-		clients = append(clients, d.asNode(o))
+		clients = append(clients, d.peerClient(o))
 	}
 	return func(ctx context.Context, command fsm.Command) error {
 		var all error
@@ -311,19 +311,19 @@ func (d *daemon) asNodes(others ...*daemon) func(context.Context, fsm.Command) e
 	}
 }
 
-// TestRemoveByForceCutShort between the vote and the table: the same command finishes it,
+// TestInterruptedForcedRemovalCanBeRepeated between the vote and the table: the same command finishes it,
 // also where the roll has taken the node in again meanwhile.
-func TestRemoveByForceCutShort(t *testing.T) {
+func TestInterruptedForcedRemovalCanBeRepeated(t *testing.T) {
 	for name, wait := range map[string]bool{"at once": false, "after the roll": true} {
 		t.Run(name, func(t *testing.T) {
-			nodes := together(t, "n1", "n2", "n3")
+			nodes := startCluster(t, "n1", "n2", "n3")
 			one, two := nodes[0], nodes[1]
-			one.until("the vote is taken, and no more", func(ctx context.Context) error { return two.asNode(one).TakeVote(ctx, "n3") })
+			one.waitFor("the vote is taken, and no more", func(ctx context.Context) error { return two.peerClient(one).TakeVote(ctx, "n3") })
 			if wait {
-				one.shows("n3", func(n api.NodeInfo) bool { return n.Role == "voter" })
+				one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Role == "voter" })
 			}
-			two.until("it is finished", func(ctx context.Context) error { _, err := two.RemoveNode(ctx, "n3", true); return err })
-			one.until("two are left, who can decide", func(ctx context.Context) error {
+			two.waitFor("it is finished", func(ctx context.Context) error { _, err := two.RemoveNode(ctx, "n3", true); return err })
+			one.waitFor("two are left, who can decide", func(ctx context.Context) error {
 				nodes, err := one.Nodes(ctx)
 				if err == nil && len(nodes) != 2 {
 					return fmt.Errorf("%+v", nodes)

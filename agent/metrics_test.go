@@ -16,8 +16,8 @@ import (
 
 var describedRE = regexp.MustCompile(`fqName: "([^"]+)".*constLabels: \{(?:([a-z]+)=[^}]*)?\}, variableLabels: \{([^}]*)\}`)
 
-// TestManualOfMetrics: docs/metrics.md has each metric of a node with its labels, and no other.
-func TestManualOfMetrics(t *testing.T) {
+// TestMetricsMatchTheDocs: docs/metrics.md has each metric of a node with its labels, and no other.
+func TestMetricsMatchTheDocs(t *testing.T) {
 	page, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {
 		t.Fatal(err)
@@ -29,20 +29,20 @@ func TestManualOfMetrics(t *testing.T) {
 		}
 	}
 	slices.Sort(want)
-	d := begin(t, "n1", loopback(), func(c *Config) { c.SnapshotTo = local.Folder(t) })
+	d := startNode(t, "n1", nextLoopback(), func(c *Config) { c.SnapshotTo = local.Folder(t) })
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d.until("its metrics are those of docs/metrics.md", func(context.Context) error {
-		if got := described(d.metrics); !slices.Equal(got, want) {
+	d.waitFor("its metrics are those of docs/metrics.md", func(context.Context) error {
+		if got := describeMetrics(d.metrics); !slices.Equal(got, want) {
 			return fmt.Errorf("it has\n%s\nthe page has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 		return nil
 	})
 }
 
-// described are the metrics of a registry, each with its labels.
-func described(r *prometheus.Registry) (all []string) {
+// describeMetrics are the metrics of a registry, each with its labels.
+func describeMetrics(r *prometheus.Registry) (all []string) {
 	c := make(chan *prometheus.Desc)
 	go func() { defer close(c); r.Describe(c) }()
 	for d := range c {

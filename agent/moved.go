@@ -10,57 +10,59 @@ import (
 // Without a leader a node starts its own dead containers again, and the table can not say
 // where they answer: this node's proxy asks here.
 
-// aloneAfter is how long nobody leads until then: some elections of the lan profile, so
+// leaderlessGrace is how long nobody leads until then: some elections of the lan profile, so
 // that the leader heals wherever there is one.
-const aloneAfter = 3 * time.Second
+const leaderlessGrace = 3 * time.Second
 
-// alone implements worker.Config.Alone.
-func (t *views) alone() bool {
-	since := t.raft.Leaderless()
-	return !since.IsZero() && time.Since(since) >= aloneAfter && t.leader() == "" && !t.seat.outcast.Load()
+// LeaderLost implements worker.Config.Alone.
+func (t *Views) LeaderLost() bool {
+	since := t.Raft.Leaderless()
+	return !since.IsZero() && time.Since(since) >= leaderlessGrace && t.Leader() == "" && !t.identity.Excluded.Load()
 }
 
-// moved are the addresses of containers that were started again without a leader.
-type moved struct {
-	poke func()
+// localRestarts are the addresses of containers that were started again without a leader.
+type localRestarts struct {
+	notify func()
 
-	mu  sync.Mutex
-	now map[rowOf]address
+	mu    sync.Mutex
+	addrs map[rowKey]restartedAddr
 }
 
-type rowOf struct {
+type rowKey struct {
 	service string
 	number  int
 }
 
-// address is where a generation answers, and where it did.
-type address struct {
+// restartedAddr is where a generation answers, and where it did.
+type restartedAddr struct {
 	created, generation uint64
-	was, is             string
+	oldAddr, newAddr    string
 }
 
-func newMoved(poke func()) *moved { return &moved{poke: poke, now: map[rowOf]address{}} }
+func newLocalRestarts(notify func()) *localRestarts {
+	return &localRestarts{notify: notify, addrs: map[rowKey]restartedAddr{}}
+}
 
-// note implements worker.Config.Moved.
-func (m *moved) note(row fsm.Container, addr string) {
+// record implements worker.Config.Moved.
+func (m *localRestarts) record(row fsm.Container, addr string) {
 	m.mu.Lock()
-	m.now[rowOf{row.Service, row.Number}] = address{row.Created, row.Generation, row.LocalAddr, addr}
+	m.addrs[rowKey{row.Service, row.Number}] = restartedAddr{row.Created, row.Generation, row.LocalAddr, addr}
 	m.mu.Unlock()
-	m.poke()
+	m.notify()
 }
 
-// addr is where a container of this node answers on its bridge. What the table has learnt
+// localAddr is where a container of this node answers on its bridge. What the table has learnt
 // since then counts.
-func (m *moved) addr(row fsm.Container) string {
+func (m *localRestarts) localAddr(row fsm.Container) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	a, ok := m.now[rowOf{row.Service, row.Number}]
+	a, ok := m.addrs[rowKey{row.Service, row.Number}]
 	switch {
 	case !ok:
 		return row.LocalAddr
-	case a.created == row.Created && a.generation == row.Generation && a.was == row.LocalAddr:
-		return a.is
+	case a.created == row.Created && a.generation == row.Generation && a.oldAddr == row.LocalAddr:
+		return a.newAddr
 	}
-	delete(m.now, rowOf{row.Service, row.Number})
+	delete(m.addrs, rowKey{row.Service, row.Number})
 	return row.LocalAddr
 }

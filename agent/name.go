@@ -14,11 +14,11 @@ import (
 	"orch/fsm"
 )
 
-// validateName says what is wrong with the flags of the name that the cluster keeps.
-func (c Config) validateName(fault func(flag, value, want string)) {
+// validateDNSFailover says what is wrong with the flags of the name that the cluster keeps.
+func (c Config) validateDNSFailover(report func(flag, value, want string)) {
 	for _, a := range c.PublicAddrs {
 		if ip, err := netip.ParseAddr(a); err != nil || ip.IsUnspecified() {
-			fault("public-addr", a, "give an IP address that clients reach this node at")
+			report("public-addr", a, "give an IP address that clients reach this node at")
 		}
 	}
 	given := c.DNSName != "" || c.DNSServer != "" || c.DNSKey != ""
@@ -28,78 +28,78 @@ func (c Config) validateName(fault func(flag, value, want string)) {
 		{"dns-key", c.DNSKey, "name the file of the key that the server takes updates by"},
 	} {
 		if given && f.value == "" {
-			fault(f.flag, f.value, f.want)
+			report(f.flag, f.value, f.want)
 		}
 	}
 	if c.DNSName != "" {
 		if _, err := dns.New(c.DNSName, c.DNSServer, c.DNSKey); err != nil {
-			fault("dns-name", c.DNSName, "write it as acts.example.com")
+			report("dns-name", c.DNSName, "write it as acts.example.com")
 		}
 	}
 }
 
-// reached is where clients reach this node.
-func (c Config) reached() []string {
+// clientAddrs is where clients reach this node.
+func (c Config) clientAddrs() []string {
 	if len(c.PublicAddrs) > 0 {
 		return c.PublicAddrs
 	}
 	return []string{c.Addr}
 }
 
-// nodesOfName is the cluster as the keeper of its name sees it.
-type nodesOfName struct {
-	views *views
-	peers *peers
+// failoverCluster is the cluster as the keeper of its name sees it.
+type failoverCluster struct {
+	views *Views
+	peers *Peers
 
-	said  map[string][]string // where clients reach each node, as it has said
-	asked time.Time
+	publicAddrs map[string][]string // where clients reach each node, as it has said
+	lastRefresh time.Time
 }
 
-// publicInterval is how often nodes are asked where clients reach them: it changes with their
+// publicAddrInterval is how often nodes are asked where clients reach them: it changes with their
 // flags.
-const publicInterval = 10 * time.Second
+const publicAddrInterval = 10 * time.Second
 
 // Nodes implements signpost.Cluster.
-func (n *nodesOfName) Nodes(ctx context.Context) (out []signpost.Node, leads bool, err error) {
-	v := n.views.committed()
-	if !n.views.leads() || len(v.Nodes) == 0 {
+func (n *failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads bool, err error) {
+	v := n.views.Committed()
+	if !n.views.IsLeader() || len(v.Nodes) == 0 {
 		return nil, false, nil
 	}
-	n.ask(ctx, v)
+	n.refreshAddrs(ctx, v)
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
-			out = append(out, signpost.Node{ID: o.ID, Public: signpost.PublicPort(o.Addr, o.ProxyAddr), To: n.said[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
+			out = append(out, signpost.Node{ID: o.ID, Public: signpost.PublicPort(o.Addr, o.ProxyAddr), To: n.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
 		}
 	}
 	return out, true, nil
 }
 
-// ask has those say where clients reach them of whom it is not known, and all from time to time.
-func (n *nodesOfName) ask(ctx context.Context, v *fsm.State) {
+// refreshAddrs has those say where clients reach them of whom it is not known, and all from time to time.
+func (n *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 	missing := slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool {
-		return o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead && n.said[o.ID] == nil
+		return o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead && n.publicAddrs[o.ID] == nil
 	})
-	if !missing && time.Since(n.asked) < publicInterval {
+	if !missing && time.Since(n.lastRefresh) < publicAddrInterval {
 		return
 	}
-	n.asked = time.Now()
-	for id, r := range n.peers.askAll(ctx, v) {
-		n.said[id] = r.Public
+	n.lastRefresh = time.Now()
+	for id, r := range n.peers.Reports(ctx, v) {
+		n.publicAddrs[id] = r.Public
 		if o, ok := v.Node(id); ok && len(r.Public) == 0 { // of a release that does not say
-			n.said[id] = []string{o.Addr}
+			n.publicAddrs[id] = []string{o.Addr}
 		}
 	}
 }
 
 // Leads implements signpost.Cluster.
-func (n *nodesOfName) Leads(ctx context.Context) error { return n.views.raft.Barrier(ctx) }
+func (n *failoverCluster) Leads(ctx context.Context) error { return n.views.Raft.Barrier(ctx) }
 
-// namePause is how long a node that is back takes requests before its address is in the name
+// failbackDelay is how long a node that is back takes requests before its address is in the name
 // again.
-const namePause = 5 * time.Second
+const failbackDelay = 5 * time.Second
 
-// newName returns nil where the cluster has no name to keep.
-func newName(cfg Config, v *views, p *peers, log *slog.Logger) *signpost.Keeper {
+// newDNSFailover returns nil where the cluster has no name to keep.
+func newDNSFailover(cfg Config, v *Views, p *Peers, log *slog.Logger) *signpost.Keeper {
 	if cfg.DNSName == "" {
 		return nil
 	}
@@ -107,16 +107,16 @@ func newName(cfg Config, v *views, p *peers, log *slog.Logger) *signpost.Keeper 
 	if err != nil {
 		return nil // Validate has said so
 	}
-	nodes := &nodesOfName{views: v, peers: p, said: map[string][]string{}}
-	return signpost.New(signpost.Config{Name: cfg.DNSName, Logger: log, Pause: namePause}, nodes, name)
+	nodes := &failoverCluster{views: v, peers: p, publicAddrs: map[string][]string{}}
+	return signpost.New(signpost.Config{Name: cfg.DNSName, Logger: log, Pause: failbackDelay}, nodes, name)
 }
 
-// impairedName says why this node can not keep the name, if so.
-func (c *condition) impairedName() []api.Impairment {
-	if c.name == nil {
+// impairedDNSFailover says why this node can not keep the name, if so.
+func (c *statusReporter) impairedDNSFailover() []api.Impairment {
+	if c.failover == nil {
 		return nil
 	}
-	reason, since := c.name.Impaired()
+	reason, since := c.failover.Impaired()
 	if reason == "" {
 		return nil
 	}

@@ -14,18 +14,18 @@ import (
 	"orch/proxy"
 )
 
-// openNames makes services known by name to the containers of this machine. Processes have none
+// openDiscovery makes services known by name to the containers of this machine. Processes have none
 // of that: they share the machine's resolvers.
-func openNames(n *Node) *inside.Names {
+func openDiscovery(n *Node) *inside.Names {
 	if n.cfg.Engine != "docker" {
 		return nil
 	}
 	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // Validate has looked
 	var names *inside.Names
 	names = inside.Open(inside.Config{
-		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.everywhere(), Logger: n.log,
-		Services: func() []inside.Service { return named(n.views.view()) },
-		Changed:  n.views.Subscribe,
+		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.wildcardProxyPort(), Logger: n.log,
+		Services: func() []inside.Service { return discoveryServices(n.Views.view()) },
+		Changed:  n.Views.Subscribe,
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
 			if service == "" {
 				return n.proxy.Also(ctx, l)
@@ -42,8 +42,8 @@ func openNames(n *Node) *inside.Names {
 	return names
 }
 
-// everywhere is the port of requests where that is open on every address of the machine; else 0.
-func (c Config) everywhere() int {
+// wildcardProxyPort is the port of requests where that is open on every address of the machine; else 0.
+func (c Config) wildcardProxyPort() int {
 	host, port, err := net.SplitHostPort(c.ProxyAddr)
 	if a, aerr := netip.ParseAddr(host); err != nil || host != "" && (aerr != nil || !a.IsUnspecified()) {
 		return 0
@@ -52,9 +52,9 @@ func (c Config) everywhere() int {
 	return number
 }
 
-// named are the services and where each is found: at the port of its containers, and where it
+// discoveryServices are the services and where each is found: at the port of its containers, and where it
 // speaks HTTP at port 80 too.
-func named(v *fsm.State) []inside.Service {
+func discoveryServices(v *fsm.State) []inside.Service {
 	out := make([]inside.Service, 0, len(v.Services))
 	for _, s := range v.Services {
 		x := inside.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}}
@@ -74,28 +74,28 @@ func named(v *fsm.State) []inside.Service {
 	return out
 }
 
-// lookup is how a container of this node finds names: by DNS servers, with ends that it may leave
+// containerDNS is how a container of this node finds names: by DNS servers, with ends that it may leave
 // out, and by hosts; nothing where there are none of ours.
-func (n *Node) lookup(spec fsm.Spec) (servers, search, hosts []string) {
-	if !n.names.Block().IsValid() {
+func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
+	if !n.discovery.Block().IsValid() {
 		return nil, nil, nil
 	}
-	servers, search = dns.Machine(n.names.Resolver(spec.Name, spec.Separated.Services)).For(inside.Zone)
-	return servers, search, n.names.HostsFor(spec.Separated.Services)
+	servers, search = dns.Machine(n.discovery.Resolver(spec.Name, spec.Separated.Services)).For(inside.Zone)
+	return servers, search, n.discovery.HostsFor(spec.Separated.Services)
 }
 
-// insideProxy is where containers of this machine reach its proxy. A public address on loopback is
+// containerProxyAddr is where containers of this machine reach its proxy. A public address on loopback is
 // none of theirs.
-func (n *Node) insideProxy() string {
-	own := n.cfg.ownProxy()
-	if a, err := netip.ParseAddrPort(own); err == nil && a.Addr().IsLoopback() && n.names.Entry() != "" {
-		return n.names.Entry()
+func (n *Node) containerProxyAddr() string {
+	own := n.cfg.localProxyAddr()
+	if a, err := netip.ParseAddrPort(own); err == nil && a.Addr().IsLoopback() && n.discovery.Entry() != "" {
+		return n.discovery.Entry()
 	}
 	return own
 }
 
-// unnamed is what status shows while a service can not be found that has no other way to it.
-func unnamed(names *inside.Names, v *fsm.State) []api.Impairment {
+// impairedDiscovery is what status shows while a service can not be found that has no other way to it.
+func impairedDiscovery(names *inside.Names, v *fsm.State) []api.Impairment {
 	reason, since := names.State()
 	if reason == "" || !slices.ContainsFunc(v.Services, func(s fsm.Service) bool { return !s.Spec.Public() }) {
 		return nil
@@ -104,11 +104,11 @@ func unnamed(names *inside.Names, v *fsm.State) []api.Impairment {
 		Meaning: "a service that is private or speaks TCP is not reached through this node; the routes of others are served"}}
 }
 
-// runNames answers for names and serves their doors. Another orchd of this node does so too before
+// runDiscovery answers for names and serves their doors. Another orchd of this node does so too before
 // this one ends, at the same addresses.
-func (n *Node) runNames(ctx context.Context) error {
-	if n.names == nil {
+func (n *Node) runDiscovery(ctx context.Context) error {
+	if n.discovery == nil {
 		return nil
 	}
-	return n.successor.beside(ctx, func(on context.Context) error { return n.names.Run(on, ctx) })
+	return n.successor.RunUntilReplaced(ctx, func(on context.Context) error { return n.discovery.Run(on, ctx) })
 }

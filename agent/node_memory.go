@@ -23,22 +23,22 @@ func machineMemoryMiB() (int64, error) {
 	return kiB >> 10, nil
 }
 
-// reportMemory keeps this node's memory in the state until ctx ends. It goes on after the first
+// ReportMemory keeps this node's memory in the state until ctx ends. It goes on after the first
 // report, because the level may be raised, or the node may join again, at any time.
-func (n *Node) reportMemory(ctx context.Context) error {
+func (n *Node) ReportMemory(ctx context.Context) error {
 	total, err := machineMemoryMiB()
 	if err != nil {
 		n.log.Warn("memory unknown; placement assumes that this node has room", "reason", err)
 		return nil
 	}
-	changed, unsubscribe := n.views.Subscribe()
+	changed, unsubscribe := n.Views.Subscribe()
 	defer unsubscribe()
 	for {
 		wake, retry := changed, (<-chan time.Time)(nil)
-		v := n.views.committed()
+		v := n.Views.Committed()
 		if self, member := v.Node(n.cfg.NodeID); member && v.AtLevel() >= fsm.MemoryLevel && self.MemoryMiB != total {
 			limited, cancel := context.WithTimeout(ctx, probeInterval)
-			if _, err := n.proposals.Propose(limited, fsm.ReportMemory{Node: self.ID, MemoryMiB: total}); err != nil {
+			if _, err := n.Proposer.Propose(limited, fsm.ReportMemory{Node: self.ID, MemoryMiB: total}); err != nil {
 				n.log.Debug("memory not reported; retrying", "reason", err)
 			}
 			cancel()

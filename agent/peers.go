@@ -13,33 +13,33 @@ import (
 	"orch/fsm"
 )
 
-// peers asks other nodes, over one connection pool. A node's address is that of the
+// Peers asks other nodes, over one connection pool. A node's address is that of the
 // table, so a node that moved is found again.
-type peers struct {
-	views     *views
-	trust     *trust
-	clock     *clock
-	own       func() api.Report // what this node says of itself
-	transport *http.Transport
+type Peers struct {
+	views       *Views
+	auth        *Manager
+	clock       *Clock
+	localReport func() api.Report // what this node says of itself
+	transport   *http.Transport
 
 	mu      sync.Mutex
 	clients map[string]*api.Client // by API address
 }
 
-// peerDial bounds a connection to another node, handshake and all: a lost host answers nothing at all.
-const peerDial = 500 * time.Millisecond
+// peerDialTimeout bounds a connection to another node, handshake and all: a lost host answers nothing at all.
+const peerDialTimeout = 500 * time.Millisecond
 
-func newPeers(v *views, t *trust, c *clock, own func() api.Report) *peers {
-	p := &peers{views: v, trust: t, clock: c, own: own, clients: map[string]*api.Client{}}
+func newPeers(v *Views, t *Manager, c *Clock, own func() api.Report) *Peers {
+	p := &Peers{views: v, auth: t, clock: c, localReport: own, clients: map[string]*api.Client{}}
 	p.transport = &http.Transport{DialContext: p.dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second}
 	return p
 }
 
 // dial connects to the node that the table has at an address, by TLS.
-func (p *peers) dial(ctx context.Context, _, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerDial)
+func (p *Peers) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
 	defer cancel()
-	c, err := p.trust.dial(ctx, addr, nodeAt(p.views.known(), addr))
+	c, err := p.auth.Dial(ctx, addr, nodeAt(p.views.KnownNodes(), addr))
 	if err != nil { // a handshake that fails too: nothing has been asked yet
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
@@ -62,9 +62,9 @@ func nodeAt(nodes []fsm.Node, addr string) string {
 	return id
 }
 
-func (p *peers) close() { p.transport.CloseIdleConnections() }
+func (p *Peers) Close() { p.transport.CloseIdleConnections() }
 
-func (p *peers) at(addr string) *api.Client {
+func (p *Peers) clientAt(addr string) *api.Client {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := p.clients[addr]
@@ -75,38 +75,38 @@ func (p *peers) at(addr string) *api.Client {
 	return c
 }
 
-func (p *peers) of(id string) (*api.Client, error) {
+func (p *Peers) Client(id string) (*api.Client, error) {
 	n, ok := p.views.view().Node(id)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
 	}
-	return p.at(n.APIAddr), nil
+	return p.clientAt(n.APIAddr), nil
 }
 
-// leader returns a client of the leader, when that is another node.
-func (p *peers) leader() (*api.Client, error) {
-	id := p.views.leader()
+// LeaderClient returns a client of the leader, when that is another node.
+func (p *Peers) LeaderClient() (*api.Client, error) {
+	id := p.views.Leader()
 	if id == "" {
-		return nil, fmt.Errorf("%w is known to node %s", api.ErrNoLeader, p.views.self)
+		return nil, fmt.Errorf("%w is known to node %s", api.ErrNoLeader, p.views.Self)
 	}
-	if id == p.views.self {
+	if id == p.views.Self {
 		return nil, fmt.Errorf("%w: node %s has just become it; try again", api.ErrNoLeader, id)
 	}
-	if c, err := p.of(id); err == nil {
+	if c, err := p.Client(id); err == nil {
 		return c, nil
 	}
 	// This node has not caught up with its own table yet: those it was told of when
 	// it joined will do.
-	for _, n := range p.views.known() {
+	for _, n := range p.views.KnownNodes() {
 		if n.ID == id {
-			return p.at(n.APIAddr), nil
+			return p.clientAt(n.APIAddr), nil
 		}
 	}
 	return nil, fmt.Errorf("%w: the address of node %s is not known here yet", api.ErrNoLeader, id)
 }
 
-func (p *peers) propose(ctx context.Context, c fsm.Command) (any, error) {
-	leader, err := p.leader()
+func (p *Peers) forwardProposal(ctx context.Context, c fsm.Command) (any, error) {
+	leader, err := p.LeaderClient()
 	if err != nil {
 		return nil, err
 	}
@@ -118,23 +118,23 @@ func (p *peers) propose(ctx context.Context, c fsm.Command) (any, error) {
 }
 
 // leaderApplied is the index that the leader has applied.
-func (p *peers) leaderApplied(ctx context.Context) (uint64, error) {
-	if p.views.leads() {
-		if err := p.views.raft.Barrier(ctx); err != nil {
+func (p *Peers) leaderApplied(ctx context.Context) (uint64, error) {
+	if p.views.IsLeader() {
+		if err := p.views.Raft.Barrier(ctx); err != nil {
 			return 0, err
 		}
-		return p.views.store.View().Applied, nil
+		return p.views.Store.View().Applied, nil
 	}
-	leader, err := p.leader()
+	leader, err := p.LeaderClient()
 	if err != nil {
 		return 0, err
 	}
-	return p.appliedBy(ctx, leader)
+	return p.queryAppliedIndex(ctx, leader)
 }
 
-// appliedBy asks the leader, and takes the cluster's time from it. After a start the log does not
+// queryAppliedIndex asks the leader, and takes the cluster's time from it. After a start the log does not
 // tell that: its newest entry may be of any age.
-func (p *peers) appliedBy(ctx context.Context, leader *api.Client) (uint64, error) {
+func (p *Peers) queryAppliedIndex(ctx context.Context, leader *api.Client) (uint64, error) {
 	r, err := leader.Committed(ctx)
 	if err == nil && r.Now != 0 {
 		p.clock.observe(r.Now, true, time.Now())
@@ -142,32 +142,32 @@ func (p *peers) appliedBy(ctx context.Context, leader *api.Client) (uint64, erro
 	return r.AppliedIndex, err
 }
 
-// caughtUp waits until this node has applied all that was committed when it
+// WaitCaughtUp waits until this node has applied all that was committed when it
 // asked the leader.
-func (p *peers) caughtUp(ctx context.Context) error {
+func (p *Peers) WaitCaughtUp(ctx context.Context) error {
 	for {
 		index, err := p.leaderApplied(ctx)
 		if err == nil {
-			return p.views.until(ctx, func(v *fsm.State) bool { return v.Applied >= index })
+			return p.views.WaitFor(ctx, func(v *fsm.State) bool { return v.Applied >= index })
 		}
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("catch up with the leader: %w", context.Cause(ctx))
-		case <-time.After(caughtUpInterval):
+		case <-time.After(leaderRetryInterval):
 		}
 	}
 }
 
-// caughtUpInterval is the wait between questions to a leader that is not there
+// leaderRetryInterval is the wait between questions to a leader that is not there
 // yet: a third of the lan profile's election.
-const caughtUpInterval = 100 * time.Millisecond
+const leaderRetryInterval = 100 * time.Millisecond
 
-// report is what a node says of itself.
-func (p *peers) report(ctx context.Context, id string) (api.Report, error) {
-	if id == p.views.self {
-		return p.own(), nil
+// fetchReport is what a node says of itself.
+func (p *Peers) fetchReport(ctx context.Context, id string) (api.Report, error) {
+	if id == p.views.Self {
+		return p.localReport(), nil
 	}
-	c, err := p.of(id)
+	c, err := p.Client(id)
 	if err != nil {
 		return api.Report{}, err
 	}
@@ -178,19 +178,19 @@ func (p *peers) report(ctx context.Context, id string) (api.Report, error) {
 	return r, err
 }
 
-// askTimeout bounds the question how far another node has applied.
-const askTimeout = 300 * time.Millisecond
+// reportTimeout bounds the question how far another node has applied.
+const reportTimeout = 300 * time.Millisecond
 
-// askAll is reports for one who waits.
-func (p *peers) askAll(ctx context.Context, v *fsm.State) map[string]api.Report {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// Reports is reports for one who waits.
+func (p *Peers) Reports(ctx context.Context, v *fsm.State) map[string]api.Report {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	return p.reports(ctx, v)
+	return p.fetchReports(ctx, v)
 }
 
-// reports asks every node that has not left at once; one that does not answer in time is
+// fetchReports asks every node that has not left at once; one that does not answer in time is
 // not among them.
-func (p *peers) reports(ctx context.Context, v *fsm.State) map[string]api.Report {
+func (p *Peers) fetchReports(ctx context.Context, v *fsm.State) map[string]api.Report {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := map[string]api.Report{}
@@ -199,7 +199,7 @@ func (p *peers) reports(ctx context.Context, v *fsm.State) map[string]api.Report
 			continue
 		}
 		wg.Go(func() {
-			r, err := p.report(ctx, o.ID)
+			r, err := p.fetchReport(ctx, o.ID)
 			if err != nil {
 				return
 			}
@@ -213,8 +213,8 @@ func (p *peers) reports(ctx context.Context, v *fsm.State) map[string]api.Report
 }
 
 // Report implements control.Peers.
-func (p *peers) Report(ctx context.Context, id string) (control.Report, error) {
-	r, err := p.report(ctx, id)
+func (p *Peers) Report(ctx context.Context, id string) (control.Report, error) {
+	r, err := p.fetchReport(ctx, id)
 	out := control.Report{Applied: r.AppliedIndex, Serving: r.ServingIndex, Fenced: r.Fenced, NoLeader: r.NoLeader, Trust: r.TrustIndex}
 	for _, l := range r.InFlight {
 		out.Loads = append(out.Loads, control.Load(l))
@@ -223,8 +223,8 @@ func (p *peers) Report(ctx context.Context, id string) (control.Report, error) {
 }
 
 // ProbeFrom implements control.Peers.
-func (p *peers) ProbeFrom(ctx context.Context, id string, row fsm.Container) error {
-	c, err := p.of(id)
+func (p *Peers) ProbeFrom(ctx context.Context, id string, row fsm.Container) error {
+	c, err := p.Client(id)
 	if err != nil {
 		return err
 	}

@@ -13,25 +13,25 @@ import (
 	"orch/fsm"
 )
 
-// proposals commit what this node asks for, wherever the leader is.
-type proposals struct {
-	views *views
-	peers *peers
-	clock *clock
+// Proposer commit what this node asks for, wherever the leader is.
+type Proposer struct {
+	views *Views
+	peers *Peers
+	clock *Clock
 	log   *slog.Logger
 }
 
 // Understood implements api.Upgrader: it refuses a command that a node of an older release
 // could not read. A node that has not caught up asks the leader first.
-func (p *proposals) Understood(ctx context.Context, c fsm.Command) error {
+func (p *Proposer) Understood(ctx context.Context, c fsm.Command) error {
 	level, key := fsm.Needs(c)
-	if level <= p.views.committed().AtLevel() {
+	if level <= p.views.Committed().AtLevel() {
 		return nil
 	}
-	if err := p.peers.caughtUp(ctx); err != nil {
+	if err := p.peers.WaitCaughtUp(ctx); err != nil {
 		return err
 	}
-	have := p.views.committed().AtLevel()
+	have := p.views.Committed().AtLevel()
 	if level <= have {
 		return nil
 	}
@@ -41,35 +41,35 @@ func (p *proposals) Understood(ctx context.Context, c fsm.Command) error {
 
 // Propose commits a command: here when this node leads, else through the leader,
 // in one hop. It retries nothing; commands may be proposed again.
-func (p *proposals) Propose(ctx context.Context, c fsm.Command) (any, error) {
+func (p *Proposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if err := p.Understood(ctx, c); err != nil {
 		return nil, err
 	}
-	if p.views.leads() {
+	if p.views.IsLeader() {
 		return p.commit(ctx, c)
 	}
-	return p.peers.propose(ctx, c)
+	return p.peers.forwardProposal(ctx, c)
 }
 
 // ProposeHere commits a command only if this node leads.
-func (p *proposals) ProposeHere(ctx context.Context, c fsm.Command) (any, error) {
+func (p *Proposer) ProposeHere(ctx context.Context, c fsm.Command) (any, error) {
 	if err := p.Understood(ctx, c); err != nil {
 		return nil, err
 	}
 	return p.commit(ctx, c)
 }
 
-func (p *proposals) commit(ctx context.Context, c fsm.Command) (any, error) {
-	data, err := fsm.Encode(p.clock.now(), c)
+func (p *Proposer) commit(ctx context.Context, c fsm.Command) (any, error) {
+	data, err := fsm.Encode(p.clock.Now(), c)
 	if err != nil {
 		return nil, err
 	}
-	result, _, err := p.views.raft.Propose(ctx, data)
-	return result, byConsensus(err)
+	result, _, err := p.views.Raft.Propose(ctx, data)
+	return result, toAPIError(err)
 }
 
-// byConsensus gives an error of consensus its meaning for who asks.
-func byConsensus(err error) error {
+// toAPIError gives an error of consensus its meaning for who asks.
+func toAPIError(err error) error {
 	switch {
 	case errors.Is(err, consensus.ErrNotLeader), errors.Is(err, consensus.ErrFenced), errors.Is(err, consensus.ErrBusy), errors.Is(err, consensus.ErrClosed):
 		return fmt.Errorf("%w: %w", api.ErrNoLeader, err)
@@ -82,10 +82,10 @@ func byConsensus(err error) error {
 }
 
 // Barrier returns once every command committed before has been applied here.
-func (p *proposals) Barrier(ctx context.Context) error { return p.views.raft.Barrier(ctx) }
+func (p *Proposer) Barrier(ctx context.Context) error { return p.views.Raft.Barrier(ctx) }
 
-// untilLeading commits a command as the leader that this node is about to be.
-func (p *proposals) untilLeading(ctx context.Context, c fsm.Command) error {
+// proposeOnceLeader commits a command as the leader that this node is about to be.
+func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
 	for {
 		_, err := p.ProposeHere(ctx, c)
 		if !errors.Is(err, api.ErrNoLeader) {
@@ -101,16 +101,16 @@ func (p *proposals) untilLeading(ctx context.Context, c fsm.Command) error {
 
 // CatchUp implements api.Writer. A leader has applied what it has committed; a node that does
 // not get there in time goes on with what it knows.
-func (p *proposals) CatchUp(ctx context.Context) {
-	if p.views.leads() {
+func (p *Proposer) CatchUp(ctx context.Context) {
+	if p.views.IsLeader() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
+	ctx, cancel := context.WithTimeout(ctx, CatchUpTimeout)
 	defer cancel()
-	if err := p.peers.caughtUp(ctx); err != nil {
+	if err := p.peers.WaitCaughtUp(ctx); err != nil {
 		p.log.Info("a command was committed, and this node does not show it yet", "reason", err)
 	}
 }
 
-// catchUpWithin is four elections of the lan profile: the leader may be lost just then.
-const catchUpWithin = 2 * time.Second
+// CatchUpTimeout is four elections of the lan profile: the leader may be lost just then.
+const CatchUpTimeout = 2 * time.Second

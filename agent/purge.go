@@ -36,21 +36,21 @@ func CheckEngine(ctx context.Context, cfg Config) error {
 // daemon runs, which would start them again, and another node's folder than that of
 // cfg.NodeID, where that is given.
 func Purge(ctx context.Context, cfg Config) (node string, removed int, err error) {
-	f, err := openFolder(cfg.DataDir)
+	f, err := Open(cfg.DataDir)
 	if err != nil {
 		return "", 0, err
 	}
 	defer f.Close()
-	id, ok, err := f.identity(cfg.NodeID)
+	id, ok, err := f.ReadIdentity(cfg.NodeID)
 	if err != nil || !ok {
 		return "", 0, err
 	}
-	if in := rejoined(f.dir, id); in != "" {
-		above, err := openFolder(in)
+	if in := rejoinedParent(f.Path, id); in != "" {
+		parent, err := Open(in)
 		if err != nil {
-			return id.NodeID, 0, fmt.Errorf("%s was set aside, and node %s is in that cluster again: the containers that run are its, and nothing was removed: %w", f.dir, id.NodeID, err)
+			return id.NodeID, 0, fmt.Errorf("%s was set aside, and node %s is in that cluster again: the containers that run are its, and nothing was removed: %w", f.Path, id.NodeID, err)
 		}
-		defer above.Close()
+		defer parent.Close()
 	}
 	cfg.NodeID = id.NodeID
 	e, err := newEngine(cfg)
@@ -67,13 +67,13 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			return id.NodeID, i, fmt.Errorf("remove %s: %w", c.Name, err)
 		}
 	}
-	if err := os.RemoveAll(filepath.Join(f.dir, filesFolder)); err != nil {
+	if err := os.RemoveAll(filepath.Join(f.Path, FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
 	if err := removeImages(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
-	inside.Remove(f.dir)
+	inside.Remove(f.Path)
 	if cfg.Firewall == firewallOff {
 		return id.NodeID, len(list), nil
 	}
@@ -82,7 +82,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	}
 	// The address of its last run says whether it is a failure that rules can not be
 	// listed: on loopback there never were any.
-	if v, err := f.loadView(); err == nil && v != nil {
+	if v, err := f.LoadView(); err == nil && v != nil {
 		if self, ok := v.Node(id.NodeID); ok {
 			cfg.Addr = self.Addr
 		}
@@ -94,17 +94,17 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	return id.NodeID, len(list), err
 }
 
-// rejoined is the folder that a folder was set aside in, where the same node is in the same
+// rejoinedParent is the folder that a folder was set aside in, where the same node is in the same
 // cluster again: containers and rules bear the marks of both, and are that one's.
-func rejoined(dir string, id identity) string {
+func rejoinedParent(dir string, id Identity) string {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return ""
 	}
-	above := &folder{dir: filepath.Dir(dir)}
-	now, ok, err := above.identity("")
+	parent := &Dir{Path: filepath.Dir(dir)}
+	now, ok, err := parent.ReadIdentity("")
 	if err != nil || !ok || now.ClusterID != id.ClusterID || now.NodeID != id.NodeID {
 		return ""
 	}
-	return above.dir
+	return parent.Path
 }

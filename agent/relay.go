@@ -16,16 +16,16 @@ import (
 // would send requests to what is to stop, and would end nothing. So it asks the leader for
 // the table, and goes by that until its log has caught up.
 
-// relayed is a table that a leader has given.
-type relayed struct {
+// relayedState is a table that a leader has given.
+type relayedState struct {
 	leader string
 	view   *fsm.State
 }
 
 const (
-	// relayAfter is how long no leader is heard of before one is asked: elections of the
+	// RelayAfter is how long no leader is heard of before one is asked: elections of the
 	// lan profile are over by then.
-	relayAfter = time.Second
+	RelayAfter = time.Second
 	// relayInterval is the time between two questions: a drain waits for it, and the table
 	// of a busy cluster is under 2 MiB.
 	relayInterval = 250 * time.Millisecond
@@ -33,15 +33,15 @@ const (
 	relayTimeout = time.Second
 )
 
-// relay asks the leader for its table while the log does not bring it.
-type relay struct {
-	views *views
-	peers *peers
+// stateRelay asks the leader for its table while the log does not bring it.
+type stateRelay struct {
+	views *Views
+	peers *Peers
 	log   *slog.Logger
 }
 
-func (r *relay) run(ctx context.Context) error {
-	if !r.views.seat.untilJoined(ctx) {
+func (r *stateRelay) run(ctx context.Context) error {
+	if !r.views.identity.WaitJoined(ctx) {
 		return nil
 	}
 	for wait := relayInterval; ; {
@@ -51,27 +51,27 @@ func (r *relay) run(ctx context.Context) error {
 		case <-time.After(wait):
 		}
 		next := time.Now().Add(relayInterval)
-		at := r.views.store.View().Applied
-		switch since, old := r.views.raft.Leaderless(), r.views.relayed.Load(); {
+		at := r.views.Store.View().Applied
+		switch since, old := r.views.Raft.Leaderless(), r.views.relayed.Load(); {
 		case since.IsZero() && old != nil && at >= old.view.Applied:
 			if r.views.relayed.CompareAndSwap(old, nil) {
 				r.log.Info("the log has caught up; the leader's table is asked for no more", "index", at)
 			}
-		case old != nil, !since.IsZero() && time.Since(since) >= relayAfter: // also while the log catches up
-			r.ask(ctx)
+		case old != nil, !since.IsZero() && time.Since(since) >= RelayAfter: // also while the log catches up
+			r.refresh(ctx)
 		case since.IsZero(): // a leader that is lost now is not asked for sooner
-			next = time.Now().Add(relayAfter)
+			next = time.Now().Add(RelayAfter)
 		}
 		wait = time.Until(next)
 	}
 }
 
-// leaders are the nodes that may lead, in the order in which they are asked.
-func (r *relay) leaders(old *relayed) []fsm.Node {
+// leaderCandidates are the nodes that may lead, in the order in which they are asked.
+func (r *stateRelay) leaderCandidates(old *relayedState) []fsm.Node {
 	var out []fsm.Node
-	for _, o := range r.views.known() {
+	for _, o := range r.views.KnownNodes() {
 		switch {
-		case o.ID == r.views.self || o.Status == fsm.NodeLeft:
+		case o.ID == r.views.Self || o.Status == fsm.NodeLeft:
 		case old != nil && o.ID == old.leader:
 			out = append([]fsm.Node{o}, out...)
 		default:
@@ -81,9 +81,9 @@ func (r *relay) leaders(old *relayed) []fsm.Node {
 	return out
 }
 
-// leadersTable asks nodes, one after the other: only the one that leads gives its table, and only
+// fetchLeaderState asks nodes, one after the other: only the one that leads gives its table, and only
 // while a majority follows it.
-func leadersTable(ctx context.Context, nodes []fsm.Node, cluster string, at func(addr string) *api.Client) (*relayed, error) {
+func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, at func(addr string) *api.Client) (*relayedState, error) {
 	failed := errors.New("no node that leads gives its table")
 	for _, o := range nodes {
 		limited, cancel := context.WithTimeout(ctx, relayTimeout)
@@ -93,29 +93,29 @@ func leadersTable(ctx context.Context, nodes []fsm.Node, cluster string, at func
 		case err != nil:
 			failed = errors.Join(failed, fmt.Errorf("node %s: %w", o.ID, err))
 		case v.ClusterID == cluster:
-			return &relayed{o.ID, v}, nil
+			return &relayedState{o.ID, v}, nil
 		}
 	}
 	return nil, failed
 }
 
-// ask takes the table of whoever leads: the one that did a moment ago is asked first.
-func (r *relay) ask(ctx context.Context) {
-	old, epoch := r.views.relayed.Load(), r.views.seat.epoch()
-	now, err := leadersTable(ctx, r.leaders(old), r.views.seat.clusterID(), r.peers.at)
+// refresh takes the table of whoever leads: the one that did a moment ago is asked first.
+func (r *stateRelay) refresh(ctx context.Context) {
+	old, epoch := r.views.relayed.Load(), r.views.identity.Epoch()
+	now, err := fetchLeaderState(ctx, r.leaderCandidates(old), r.views.identity.ClusterID(), r.peers.clientAt)
 	if err != nil {
 		if old != nil && old.leader != "" {
-			r.views.relayed.CompareAndSwap(old, &relayed{"", old.view}) // its word still counts, but it leads no more
+			r.views.relayed.CompareAndSwap(old, &relayedState{"", old.view}) // its word still counts, but it leads no more
 		}
 		return
 	}
-	if r.views.seat.epoch() != epoch || !r.views.relayed.CompareAndSwap(old, now) {
+	if r.views.identity.Epoch() != epoch || !r.views.relayed.CompareAndSwap(old, now) {
 		return // the cluster was recovered meanwhile: that table may be of before
 	}
 	if old == nil {
 		r.log.Warn("no leader is heard by Raft; going by the table that it gives over the API", "leader", now.leader, "index", now.view.Applied)
 	}
 	if old == nil || now.view.Applied != old.view.Applied {
-		r.views.store.Poke()
+		r.views.Store.Poke()
 	}
 }

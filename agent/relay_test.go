@@ -11,13 +11,13 @@ import (
 	"orch/fsm"
 )
 
-// TestRelay: a node that hears no leader by Raft goes by the table that the leader gives,
+// TestStateIsRelayedWithoutRaft: a node that hears no leader by Raft goes by the table that the leader gives,
 // and by its own log again when that has caught up.
-func TestRelay(t *testing.T) {
-	n := bare(Config{NodeID: "n1"}, fsm.NewStore())
-	n.seat.remember(func(at *identity) { at.ClusterID = "c" })
+func TestStateIsRelayedWithoutRaft(t *testing.T) {
+	n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
+	n.identity.UpdateInMemory(func(at *Identity) { at.ClusterID = "c" })
 	n.peers.transport.DialContext = (&net.Dialer{}).DialContext
-	defer n.peers.close()
+	defer n.peers.Close()
 	there := fsm.NewStore() // what the leader has
 	leads := false
 	follower := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
@@ -39,45 +39,45 @@ func TestRelay(t *testing.T) {
 		fsm.DrainNode{ID: "n1", Deadline: 1},
 	}
 	for i, c := range log {
-		apply(t, there, uint64(i+1), c)
+		applyCommand(t, there, uint64(i+1), c)
 		if i < 4 { // the last one does not arrive
-			apply(t, n.store, uint64(i+1), c)
+			applyCommand(t, n.Store, uint64(i+1), c)
 		}
 	}
 	drained := func(v *fsm.State) bool { self, _ := v.Node("n1"); return self.Leaving() }
-	poke, end := n.store.Subscribe()
+	changed, end := n.Store.Subscribe()
 	defer end()
-	n.relay.ask(t.Context())
+	n.relay.refresh(t.Context())
 	if n.relayed.Load() != nil {
 		t.Error("a table of one that does not lead")
 	}
 	leads = true
-	n.relay.ask(t.Context())
+	n.relay.refresh(t.Context())
 	select {
-	case <-poke:
+	case <-changed:
 	default:
 		t.Error("nobody was told")
 	}
-	if r := n.relayed.Load(); r == nil || r.leader != "n3" || !drained(n.view()) || !drained(n.committed()) {
+	if r := n.relayed.Load(); r == nil || r.leader != "n3" || !drained(n.view()) || !drained(n.Committed()) {
 		t.Fatalf("%+v", r)
 	}
-	soon, cancel := context.WithTimeout(t.Context(), patience)
+	soon, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := n.until(soon, func(v *fsm.State) bool { return v.Applied >= there.View().Applied && drained(v) }); err != nil {
+	if err := n.WaitFor(soon, func(v *fsm.State) bool { return v.Applied >= there.View().Applied && drained(v) }); err != nil {
 		t.Errorf("who waits for the table is not told by the leader's: %v", err)
 	}
-	if v := (orders{n.views}).View(); !drained(v) {
+	if v := (CommittedViews{n.Views}).View(); !drained(v) {
 		t.Error("what is kept on disk is the old table")
 	}
-	n.relay.ask(t.Context())
+	n.relay.refresh(t.Context())
 	select {
-	case <-poke:
+	case <-changed:
 		t.Error("told of nothing new")
 	default:
 	}
 	leads = false
-	n.relay.ask(t.Context())
-	if r := n.relayed.Load(); r.leader != "" || !drained(n.committed()) {
+	n.relay.refresh(t.Context())
+	if r := n.relayed.Load(); r.leader != "" || !drained(n.Committed()) {
 		t.Errorf("what was committed counts, whoever leads: %+v", r)
 	}
 }

@@ -16,18 +16,18 @@ import (
 
 var update = flag.Bool("update", false, "write the folder of this release anew; never once it is released")
 
-// released is the data folder of a node of the first release: a snapshot, entries of the
+// releaseFixture is the data folder of a node of the first release: a snapshot, entries of the
 // log behind it, and the state that both together make.
-const released = "testdata/release-1"
+const releaseFixture = "testdata/release-1"
 
-// TestReadsTheFolderOfARelease: what an earlier release has written is read, and means
+// TestReadsTheDataDirOfARelease: what an earlier release has written is read, and means
 // the same.
-func TestReadsTheFolderOfARelease(t *testing.T) {
+func TestReadsTheDataDirOfARelease(t *testing.T) {
 	if *update {
 		writeRelease(t)
 	}
 	dir := t.TempDir()
-	if err := os.CopyFS(filepath.Join(dir, "raft"), os.DirFS(released)); err != nil {
+	if err := os.CopyFS(filepath.Join(dir, "raft"), os.DirFS(releaseFixture)); err != nil {
 		t.Fatal(err)
 	}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error { // git keeps no modes
@@ -39,7 +39,7 @@ func TestReadsTheFolderOfARelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, err := os.ReadFile(filepath.Join(released, "state.golden"))
+	want, err := os.ReadFile(filepath.Join(releaseFixture, "state.golden"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,13 +149,13 @@ func writeRelease(t *testing.T) {
 	}
 	golden := stateBytes(t, store.View())
 	closeLog(t, n)
-	if err := os.RemoveAll(released); err != nil {
+	if err := os.RemoveAll(releaseFixture); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(released, os.DirFS(dir)); err != nil {
+	if err := os.CopyFS(releaseFixture, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(released, "state.golden"), golden, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(releaseFixture, "state.golden"), golden, 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

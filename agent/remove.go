@@ -10,8 +10,8 @@ import (
 
 // RemoveNode implements api.Operator: a node that is lost loses its vote now rather
 // than after a day, and one without containers is forgotten.
-func (e *exit) RemoveNode(ctx context.Context, id string, force bool, by string) error {
-	v := e.views.committed()
+func (e *Leaver) RemoveNode(ctx context.Context, id string, force bool, by string) error {
+	v := e.views.Committed()
 	x, ok := v.Node(id)
 	switch {
 	case !ok:
@@ -19,7 +19,7 @@ func (e *exit) RemoveNode(ctx context.Context, id string, force bool, by string)
 	case force && id == e.cfg.NodeID:
 		return fmt.Errorf("%w: node %s can not shut itself out: run this on another node, or 'orchctl leave'", api.ErrBad, id)
 	case force:
-		if err := e.ballot.disarm(ctx, v, id); err != nil {
+		if err := e.quorum.demoteVoter(ctx, v, id); err != nil {
 			return err
 		}
 	case x.Status == fsm.NodeDraining:
@@ -31,9 +31,9 @@ func (e *exit) RemoveNode(ctx context.Context, id string, force bool, by string)
 	if len(v.RowsOn(id)) == 0 {
 		c = fsm.RemoveNode{ID: id, By: by}
 	}
-	if _, err := e.proposals.Propose(ctx, c); err != nil {
+	if _, err := e.proposer.Propose(ctx, c); err != nil {
 		return err
 	}
-	e.proposals.untilAll(ctx, func(v *fsm.State) bool { now, ok := v.Node(id); return !ok || now.Status == fsm.NodeLeft })
+	e.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { now, ok := v.Node(id); return !ok || now.Status == fsm.NodeLeft })
 	return nil
 }

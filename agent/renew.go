@@ -11,86 +11,86 @@ import (
 	"orch/fsm"
 )
 
-// follow keeps the keys in step with the table and renews the certificate, and cuts off
+// Run keeps the keys in step with the table and renews the certificate, and cuts off
 // whoever the table shuts out. setGossip is told of new gossip keys.
-func (t *trust) follow(ctx context.Context, changes func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
-	poke, end := changes()
+func (t *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
+	changed, end := changes()
 	defer end()
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
 		before := t.live.Get()
-		t.cut()
-		t.keepUp(time.Now(), setGossip)
+		t.closeRevokedConns()
+		t.syncKeys(time.Now(), setGossip)
 		if t.live.Get() != before { // a CA may have gone
-			t.cut()
+			t.closeRevokedConns()
 		}
-		due.Reset(t.wait(time.Now()))
+		due.Reset(t.nextCheckIn(time.Now()))
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-poke:
+		case <-changed:
 		case <-due.C:
 		}
 	}
 }
 
-// cut closes the connections of those who would not be let in now.
-func (t *trust) cut() {
-	for _, who := range t.conns.Recheck(t.check) {
-		t.log.Info("connections cut: the table shuts them out, or their certificate has ended or is of a CA that is gone", "peer", who.String())
+// closeRevokedConns closes the connections of those who would not be let in now.
+func (t *Manager) closeRevokedConns() {
+	for _, peer := range t.conns.Recheck(t.CheckRevoked) {
+		t.log.Info("connections cut: the table shuts them out, or their certificate has ended or is of a CA that is gone", "peer", peer.String())
 	}
 }
 
 const (
-	// lookAgain is the longest time between two looks at certificates that may have
+	// recheckInterval is the longest time between two looks at certificates that may have
 	// ended; a change of the table is looked at at once.
-	lookAgain = time.Hour
-	// tryAgain is the time until what failed is tried again.
-	tryAgain = 5 * time.Second
+	recheckInterval = time.Hour
+	// retryInterval is the time until what failed is tried again.
+	retryInterval = 5 * time.Second
 )
 
-func (t *trust) wait(now time.Time) time.Duration {
+func (t *Manager) nextCheckIn(now time.Time) time.Duration {
 	c := t.live.Get()
 	if c == nil {
-		return lookAgain
+		return recheckInterval
 	}
-	wait := min(pki.Next(c.Cert, t.chance, now), lookAgain)
-	if _, _, trouble := t.state(); trouble != nil {
-		wait = min(wait, tryAgain)
+	wait := min(pki.Next(c.Cert, t.jitter, now), recheckInterval)
+	if _, _, syncErr := t.SyncStatus(); syncErr != nil {
+		wait = min(wait, retryInterval)
 	}
 	return max(wait, time.Second)
 }
 
-// keepUp follows the table once.
-func (t *trust) keepUp(now time.Time, setGossip func([][]byte) error) {
-	v := t.table()
-	if c := t.live.Get(); c == nil || len(v.Trust.Authorities) == 0 || outdated(v, c) {
+// syncKeys follows the table once.
+func (t *Manager) syncKeys(now time.Time, setGossip func([][]byte) error) {
+	v := t.state()
+	if c := t.live.Get(); c == nil || len(v.Trust.Authorities) == 0 || isOutdatedState(v, c) {
 		return
 	}
-	err := t.keepCertificate(v, now)
+	err := t.syncCertificate(v, now)
 	if err == nil {
-		err = t.keepGossip(v, setGossip)
+		err = t.syncGossipKeys(v, setGossip)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err == nil {
-		t.followed = v.Trust.Index
+		t.syncedIndex = v.Trust.Index
 	}
 	switch {
-	case err != nil && t.trouble == nil:
-		t.since = now
+	case err != nil && t.syncErr == nil:
+		t.failingSince = now
 		t.log.Error("keys of this node are not up to date", "reason", err)
-	case err == nil && t.trouble != nil:
+	case err == nil && t.syncErr != nil:
 		t.log.Info("keys of this node are up to date again")
 	}
-	t.trouble = err
+	t.syncErr = err
 }
 
-// outdated says that a table is from before the CA of this node's certificate began to sign, as when
+// isOutdatedState says that a table is from before the CA of this node's certificate began to sign, as when
 // the log is read again and the last view is lost. With the keys of that table the node would be shut
 // out, and so could never catch up.
-func outdated(v *fsm.State, c *pki.Credentials) bool {
+func isOutdatedState(v *fsm.State, c *pki.Credentials) bool {
 	issuer := c.Issuer()
 	if issuer == v.Trust.Signer {
 		return false
@@ -98,27 +98,27 @@ func outdated(v *fsm.State, c *pki.Credentials) bool {
 	if _, ok := v.Trust.Authority(issuer); ok {
 		return v.Trust.Authorities[0].Digest != issuer // the older one is the first
 	}
-	cas, err := authorities(v)
+	cas, err := Authorities(v)
 	own := slices.IndexFunc(c.CAs, func(ca *x509.Certificate) bool { return c.Cert.CheckSignatureFrom(ca) == nil })
 	return err == nil && own >= 0 && c.CAs[own].NotBefore.After(cas[len(cas)-1].NotBefore)
 }
 
-// keepCertificate has this node trust the CAs of the table and show a certificate of the
+// syncCertificate has this node trust the CAs of the table and show a certificate of the
 // one that signs, made anew after two thirds of its life.
-func (t *trust) keepCertificate(v *fsm.State, now time.Time) error {
+func (t *Manager) syncCertificate(v *fsm.State, now time.Time) error {
 	c := t.live.Get()
-	cas, err := authorities(v)
+	cas, err := Authorities(v)
 	if err != nil {
 		return err
 	}
 	same := slices.EqualFunc(cas, c.CAs, (*x509.Certificate).Equal)
-	ours := c.Issuer() == v.Trust.Signer && !pki.Due(c.Cert, t.chance, now)
+	ours := c.Issuer() == v.Trust.Signer && !pki.Due(c.Cert, t.jitter, now)
 	if same && ours && !t.unsaved {
 		return nil
 	}
 	next := pki.Credentials{Cluster: c.Cluster, Key: c.Key, Cert: c.Cert, CAs: cas}
 	if self, ok := v.Node(t.id); !ours && ok && self.Status != fsm.NodeLeft {
-		if next.Cert, err = t.sign(v, pki.Identity{Cluster: c.Cluster, Node: t.id}, c.Key.Public(), pki.LifeNode); err != nil {
+		if next.Cert, err = t.Sign(v, pki.Identity{Cluster: c.Cluster, Node: t.id}, c.Key.Public(), pki.LifeNode); err != nil {
 			return fmt.Errorf("renew the certificate: %w", err)
 		}
 	}
@@ -130,17 +130,17 @@ func (t *trust) keepCertificate(v *fsm.State, now time.Time) error {
 	if !ours {
 		t.log.Info("certificate renewed", "until", done.Cert.NotAfter)
 	}
-	err = t.folder.saveCredentials(done)
+	err = t.dir.SaveCredentials(done)
 	t.unsaved = err != nil
 	return err
 }
 
-func (t *trust) keepGossip(v *fsm.State, setGossip func([][]byte) error) error {
-	keys, err := t.openGossip(v)
-	if err != nil || len(keys) == 0 || slices.EqualFunc(keys, t.gossipKeys(), slices.Equal[[]byte]) {
+func (t *Manager) syncGossipKeys(v *fsm.State, setGossip func([][]byte) error) error {
+	keys, err := t.UnsealGossipKeys(v)
+	if err != nil || len(keys) == 0 || slices.EqualFunc(keys, t.GossipKeys(), slices.Equal[[]byte]) {
 		return err
 	}
-	if err := t.folder.saveGossipKeys(keys); err != nil {
+	if err := t.dir.SaveGossipKeys(keys); err != nil {
 		return err
 	}
 	if err := setGossip(keys); err != nil {

@@ -14,18 +14,18 @@ import (
 	"orch/fsm"
 )
 
-// TestCertificateThatHasEnded, or that has not begun because it was made by a clock that
+// TestInvalidCertificateIsRenewedAtStart, or that has not begun because it was made by a clock that
 // was ahead, is made anew by a node at its start, from its own table and before it has
 // spoken to anybody.
-func TestCertificateThatHasEnded(t *testing.T) {
+func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
 	for name, away := range map[string]time.Duration{"ended": -pki.LifeNode - time.Hour, "not begun": 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRealm(t)
-				n1, n2 := r.node("n1"), r.node("n2")
+				r := newTestCluster(t)
+				n1, n2 := r.addNode("n1"), r.addNode("n2")
 				c := n1.live.Get()
 				a, _ := r.store.View().Trust.Authority(r.store.View().Trust.Signer)
-				ca, err := n1.authority(a)
+				ca, err := n1.openCA(a)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -37,38 +37,38 @@ func TestCertificateThatHasEnded(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				for _, err := range []error{n1.folder.saveCredentials(done), n1.folder.saveClusterKey(r.key), n1.folder.saveGossipKeys(n1.gossipKeys())} {
+				for _, err := range []error{n1.dir.SaveCredentials(done), n1.dir.SaveClusterKey(r.key), n1.dir.SaveGossipKeys(n1.GossipKeys())} {
 					if err != nil {
 						t.Fatal(err)
 					}
 				}
-				again := newTrust("n1", n1.folder, r.store.View, slog.New(slog.DiscardHandler))
-				if err := again.load(identity{ClusterID: c.Cluster, NodeID: "n1"}); err != nil {
+				again := NewManager("n1", n1.dir, r.store.View, slog.New(slog.DiscardHandler))
+				if err := again.Load(Identity{ClusterID: c.Cluster, NodeID: "n1"}); err != nil {
 					t.Fatal(err)
 				}
-				if err := shake(again, n2); err == nil {
+				if err := handshake(again, n2); err == nil {
 					t.Fatal("nobody minds the certificate")
 				}
 				registry := prometheus.NewRegistry()
-				unmeasure, err := again.measure(registry)
+				unmeasure, err := again.RegisterMetrics(registry)
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer unmeasure()
-				if got := gauges(t, registry); got["orch_trust_certificate_end_seconds"] != done.Cert.NotAfter.Unix() || got["orch_trust_ca_end_seconds"] != done.CAs[0].NotAfter.Unix() {
+				if got := readGauges(t, registry); got["orch_trust_certificate_end_seconds"] != done.Cert.NotAfter.Unix() || got["orch_trust_ca_end_seconds"] != done.CAs[0].NotAfter.Unix() {
 					t.Errorf("metrics: %v", got)
 				}
-				again.keepUp(time.Now(), func([][]byte) error { return nil })
-				if err := shake(again, n2); err != nil {
+				again.syncKeys(time.Now(), func([][]byte) error { return nil })
+				if err := handshake(again, n2); err != nil {
 					t.Error(err)
 				}
-				if err := shake(n2, again); err != nil {
+				if err := handshake(n2, again); err != nil {
 					t.Error(err)
 				}
-				if got := gauges(t, registry); got["orch_trust_certificate_end_seconds"] != time.Now().Add(pki.LifeNode).Unix() || got["orch_trust_behind"] != 0 {
+				if got := readGauges(t, registry); got["orch_trust_certificate_end_seconds"] != time.Now().Add(pki.LifeNode).Unix() || got["orch_trust_behind"] != 0 {
 					t.Errorf("metrics: %v", got)
 				}
-				kept, err := n1.folder.credentials(c.Cluster)
+				kept, err := n1.dir.Credentials(c.Cluster)
 				if err != nil || !kept.Cert.Equal(again.live.Get().Cert) {
 					t.Errorf("on disk: %v", err)
 				}
@@ -77,12 +77,12 @@ func TestCertificateThatHasEnded(t *testing.T) {
 	}
 }
 
-// TestWarningsSaySinceWhen of what ends.
-func TestWarningsSaySinceWhen(t *testing.T) {
-	r := newRealm(t)
-	n := &condition{trust: r.node("n1")}
-	cert := n.trust.live.Get().Cert.NotAfter
-	cas, err := authorities(r.store.View())
+// TestExpiryWarningsHaveAStartTime of what ends.
+func TestExpiryWarningsHaveAStartTime(t *testing.T) {
+	r := newTestCluster(t)
+	n := &statusReporter{auth: r.addNode("n1")}
+	cert := n.auth.live.Get().Cert.NotAfter
+	cas, err := Authorities(r.store.View())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,9 +91,9 @@ func TestWarningsSaySinceWhen(t *testing.T) {
 		now  time.Time
 		want map[string]time.Time
 	}{
-		{cert.Add(-warnCertificate), nil},
-		{cert.Add(-warnCertificate + time.Hour), map[string]time.Time{"certificate": cert.Add(-warnCertificate)}},
-		{ca.Add(-warnCA + time.Hour), map[string]time.Time{"certificate": cert.Add(-warnCertificate), "CA": ca.Add(-warnCA)}},
+		{cert.Add(-certificateWarningPeriod), nil},
+		{cert.Add(-certificateWarningPeriod + time.Hour), map[string]time.Time{"certificate": cert.Add(-certificateWarningPeriod)}},
+		{ca.Add(-caWarningPeriod + time.Hour), map[string]time.Time{"certificate": cert.Add(-certificateWarningPeriod), "CA": ca.Add(-caWarningPeriod)}},
 	} {
 		got := map[string]time.Time{}
 		for _, i := range n.impairedKeys(r.store.View(), c.now) {
@@ -105,7 +105,7 @@ func TestWarningsSaySinceWhen(t *testing.T) {
 	}
 }
 
-func gauges(t *testing.T, r *prometheus.Registry) map[string]int64 {
+func readGauges(t *testing.T, r *prometheus.Registry) map[string]int64 {
 	t.Helper()
 	families, err := r.Gather()
 	if err != nil {
@@ -122,20 +122,20 @@ func gauges(t *testing.T, r *prometheus.Registry) map[string]int64 {
 // of them it ends at, the others still let it in.
 func TestKeysDoNotGoBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRealm(t)
-		n1, n2, late := r.node("n1"), r.node("n2"), r.node("n3")
+		r := newTestCluster(t)
+		n1, n2, late := r.addNode("n1"), r.addNode("n2"), r.addNode("n3")
 		none := func([][]byte) error { return nil }
 		var past []*fsm.State
 		do := func(c fsm.Command) {
 			past = append(past, r.store.View())
-			r.do(c)
-			n1.keepUp(time.Now(), none)
-			n2.keepUp(time.Now(), none)
+			r.mustApply(c)
+			n1.syncKeys(time.Now(), none)
+			n2.syncKeys(time.Now(), none)
 		}
 		for range 2 {
 			<-time.After(time.Minute)
 			old := r.store.View().Trust.Signer
-			a, err := newAuthority(r.store.View().ClusterID, r.key)
+			a, err := NewAuthority(r.store.View().ClusterID, r.key)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -144,14 +144,14 @@ func TestKeysDoNotGoBack(t *testing.T) {
 			do(fsm.DropAuthority{Seen: r.index, Digest: old})
 		}
 		for i, v := range past {
-			n1.table = func() *fsm.State { return v }
-			n1.keepUp(time.Now(), none)
-			if err := errors.Join(shake(n1, n2), shake(n2, n1)); err != nil {
+			n1.state = func() *fsm.State { return v }
+			n1.syncKeys(time.Now(), none)
+			if err := errors.Join(handshake(n1, n2), handshake(n2, n1)); err != nil {
 				t.Fatalf("table %d: %v", i, err)
 			}
 		}
-		late.keepUp(time.Now(), none)
-		if err := shake(late, n2); err != nil {
+		late.syncKeys(time.Now(), none)
+		if err := handshake(late, n2); err != nil {
 			t.Errorf("a node that has seen the last table only: %v", err)
 		}
 	})

@@ -42,8 +42,8 @@ type Requests struct {
 	MinBodyAfter time.Duration // min-body-after
 }
 
-// defaultRequests are the proxy's own defaults.
-func defaultRequests() Requests {
+// defaultProxyConfig are the proxy's own defaults.
+func defaultProxyConfig() Requests {
 	p := proxy.Default()
 	return Requests{
 		RedirectHTTP: string(p.Redirects),
@@ -52,9 +52,9 @@ func defaultRequests() Requests {
 	}
 }
 
-// config is what the proxy is told.
-func (r *Requests) config() proxy.Config {
-	trusted, err := r.trusted()
+// proxyConfig is what the proxy is told.
+func (r *Requests) proxyConfig() proxy.Config {
+	trusted, err := r.trustedPrefixes()
 	if err != nil {
 		panic(err) // Validate has looked
 	}
@@ -65,8 +65,8 @@ func (r *Requests) config() proxy.Config {
 	}
 }
 
-// trusted reads addresses and prefixes.
-func (r *Requests) trusted() (out []netip.Prefix, err error) {
+// trustedPrefixes reads addresses and prefixes.
+func (r *Requests) trustedPrefixes() (out []netip.Prefix, err error) {
 	for _, s := range r.TrustedProxies {
 		p, perr := netip.ParsePrefix(s)
 		if a, aerr := netip.ParseAddr(s); aerr == nil {
@@ -82,58 +82,58 @@ func (r *Requests) trusted() (out []netip.Prefix, err error) {
 }
 
 // validate says everything that is wrong.
-func (r *Requests) validate(fault func(flag, value, want string)) {
-	if _, err := r.trusted(); err != nil {
-		fault("trusted-proxies", err.Error(), "write addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
+func (r *Requests) validate(report func(flag, value, want string)) {
+	if _, err := r.trustedPrefixes(); err != nil {
+		report("trusted-proxies", err.Error(), "write addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
 	}
 	if !slices.Contains([]string{string(proxy.RedirectNames), string(proxy.RedirectAll), string(proxy.RedirectNobody)}, r.RedirectHTTP) {
-		fault("redirect-http", r.RedirectHTTP, `choose "auto", "always" or "off"`)
+		report("redirect-http", r.RedirectHTTP, `choose "auto", "always" or "off"`)
 	}
-	whole := func(flag string, v, least, most int) {
-		if v < least || v > most {
-			fault(flag, strconv.Itoa(v), fmt.Sprintf("choose %d to %d", least, most))
+	checkInt := func(flag string, v, lowest, highest int) {
+		if v < lowest || v > highest {
+			report(flag, strconv.Itoa(v), fmt.Sprintf("choose %d to %d", lowest, highest))
 		}
 	}
-	whole("access-log", r.AccessLog, 0, 1_000_000_000)
-	whole("max-connections", r.MaxConns, 1, 1_000_000)
-	whole("max-in-flight", r.MaxInFlight, 1, 1_000_000)
-	whole("max-queue", r.MaxQueue, 1, 1_000_000)
-	whole("max-head", r.MaxHead, 1<<10, 1<<20)
-	whole("max-fields", r.MaxFields, 8, 10_000)
-	whole("max-target", r.MaxTarget, 256, 1<<20)
-	whole("min-body-rate", r.MinBodyRate, 1, 1<<30)
+	checkInt("access-log", r.AccessLog, 0, 1_000_000_000)
+	checkInt("max-connections", r.MaxConns, 1, 1_000_000)
+	checkInt("max-in-flight", r.MaxInFlight, 1, 1_000_000)
+	checkInt("max-queue", r.MaxQueue, 1, 1_000_000)
+	checkInt("max-head", r.MaxHead, 1<<10, 1<<20)
+	checkInt("max-fields", r.MaxFields, 8, 10_000)
+	checkInt("max-target", r.MaxTarget, 256, 1<<20)
+	checkInt("min-body-rate", r.MinBodyRate, 1, 1<<30)
 	if r.MaxTarget > r.MaxHead {
-		fault("max-target", strconv.Itoa(r.MaxTarget), fmt.Sprintf("a target is part of a head: choose at most --max-head (%d)", r.MaxHead))
+		report("max-target", strconv.Itoa(r.MaxTarget), fmt.Sprintf("a target is part of a head: choose at most --max-head (%d)", r.MaxHead))
 	}
-	span := func(flag string, v, least, most time.Duration) {
-		if v < least || v > most {
-			fault(flag, v.String(), fmt.Sprintf("choose %v to %v", least, most))
+	checkDuration := func(flag string, v, lowest, highest time.Duration) {
+		if v < lowest || v > highest {
+			report(flag, v.String(), fmt.Sprintf("choose %v to %v", lowest, highest))
 		}
 	}
-	span("hold", r.Hold, time.Millisecond, time.Minute)
-	span("dial-timeout", r.DialTimeout, 10*time.Millisecond, time.Minute)
-	span("head-timeout", r.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
-	span("body-timeout", r.BodyTimeout, 100*time.Millisecond, time.Hour)
-	span("idle-timeout", r.IdleTimeout, 100*time.Millisecond, time.Hour)
-	span("quiet-timeout", r.QuietTimeout, time.Second, 24*time.Hour)
-	span("gone-after", r.GoneAfter, 100*time.Millisecond, time.Hour)
-	span("min-body-after", r.MinBodyAfter, time.Second, time.Hour)
-	r.validateTLS(fault)
+	checkDuration("hold", r.Hold, time.Millisecond, time.Minute)
+	checkDuration("dial-timeout", r.DialTimeout, 10*time.Millisecond, time.Minute)
+	checkDuration("head-timeout", r.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
+	checkDuration("body-timeout", r.BodyTimeout, 100*time.Millisecond, time.Hour)
+	checkDuration("idle-timeout", r.IdleTimeout, 100*time.Millisecond, time.Hour)
+	checkDuration("quiet-timeout", r.QuietTimeout, time.Second, 24*time.Hour)
+	checkDuration("gone-after", r.GoneAfter, 100*time.Millisecond, time.Hour)
+	checkDuration("min-body-after", r.MinBodyAfter, time.Second, time.Hour)
+	r.validateTLS(report)
 }
 
-func (r *Requests) validateTLS(fault func(flag, value, want string)) {
+func (r *Requests) validateTLS(report func(flag, value, want string)) {
 	if r.TLSAddr == tlsOff && r.TLSCert == "" && r.TLSKey == "" {
 		return
 	}
 	if host, port, err := net.SplitHostPort(r.TLSAddr); err != nil || host != "" && net.ParseIP(host) == nil || !isPort(port) {
-		fault("tls-addr", r.TLSAddr, "write it as IP:PORT, or off for no TLS at all")
+		report("tls-addr", r.TLSAddr, "write it as IP:PORT, or off for no TLS at all")
 	}
 	if r.TLSCert == "" && r.TLSKey == "" { // then the cluster's certificates are shown
 		return
 	}
 	for _, f := range []struct{ flag, path string }{{"tls-cert", r.TLSCert}, {"tls-key", r.TLSKey}} {
 		if file, err := os.Open(f.path); err != nil {
-			fault(f.flag, f.path, "name a PEM file that orchd can read; --tls-cert and --tls-key go together")
+			report(f.flag, f.path, "name a PEM file that orchd can read; --tls-cert and --tls-key go together")
 		} else {
 			file.Close()
 		}
@@ -148,27 +148,27 @@ func isPort(s string) bool {
 	return err == nil && n >= 0 && n <= 65535
 }
 
-// probe says now, not at the first request, that a port is not to be had, or that the
+// checkPorts says now, not at the first request, that a port is not to be had, or that the
 // certificate and its key do not belong together.
-func (r *Requests) probe(plain string, held systemd.Sockets) error {
-	public, err := r.listen(plain, func(addr string) (net.Listener, error) { return openPublic(held, addr) })
+func (r *Requests) checkPorts(httpAddr string, inherited systemd.Sockets) error {
+	public, err := r.listen(httpAddr, func(addr string) (net.Listener, error) { return listenPublic(inherited, addr) })
 	for _, l := range public {
 		err = errors.Join(err, l.Close())
 	}
 	return err
 }
 
-// openPublic opens a public port, or takes it where the service manager has held it open.
-func openPublic(held systemd.Sockets, addr string) (net.Listener, error) {
-	if l, err := held.Listen(addr); l != nil || err != nil {
+// listenPublic opens a public port, or takes it where the service manager has held it open.
+func listenPublic(inherited systemd.Sockets, addr string) (net.Listener, error) {
+	if l, err := inherited.Listen(addr); l != nil || err != nil {
 		return proxy.Kept{Listener: l}, err
 	}
 	return proxy.Listen(context.Background(), addr)
 }
 
 // listen opens the public ports by open.
-func (r *Requests) listen(plain string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
-	l, err := open(plain)
+func (r *Requests) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
+	l, err := open(httpAddr)
 	if err != nil {
 		return nil, fmt.Errorf("--proxy-addr: %w; stop what uses it, or choose another address", err)
 	}

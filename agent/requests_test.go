@@ -8,7 +8,7 @@ import (
 	"orch/proxy"
 )
 
-func TestRequestsNameEveryFault(t *testing.T) {
+func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 	for flag, edit := range map[string]func(*Requests){
 		"trusted-proxies": func(r *Requests) { r.TrustedProxies = []string{"10.0.0.0/8", "here"} },
 		"access-log":      func(r *Requests) { r.AccessLog = -1 },
@@ -40,26 +40,26 @@ func TestRequestsNameEveryFault(t *testing.T) {
 	}
 }
 
-// TestRequestsReachTheProxy: what is configured is what the proxy is told, and the
+// TestProxyFlagsReachTheProxy: what is configured is what the proxy is told, and the
 // defaults are the proxy's own.
-func TestRequestsReachTheProxy(t *testing.T) {
-	usual := defaultRequests()
-	if d, want := usual.config(), proxy.Default(); d.Hold != 2*time.Second || d.Hold != want.Hold || d.GoneAfter != want.GoneAfter || d.MinBodyAfter != want.MinBodyAfter || d.AccessLog != 0 {
+func TestProxyFlagsReachTheProxy(t *testing.T) {
+	usual := defaultProxyConfig()
+	if d, want := usual.proxyConfig(), proxy.Default(); d.Hold != 2*time.Second || d.Hold != want.Hold || d.GoneAfter != want.GoneAfter || d.MinBodyAfter != want.MinBodyAfter || d.AccessLog != 0 {
 		t.Errorf("by default %+v", d)
 	}
-	r := defaultRequests()
+	r := defaultProxyConfig()
 	r.TrustedProxies = []string{"10.1.2.3/8", "::1"}
 	r.MaxConns, r.Hold = 7, time.Second
-	p := r.config()
+	p := r.proxyConfig()
 	if len(p.TrustedProxies) != 2 || p.TrustedProxies[0].String() != "10.0.0.0/8" || p.TrustedProxies[1].String() != "::1/128" || p.MaxConns != 7 || p.Hold != time.Second {
 		t.Errorf("%+v", p)
 	}
 }
 
-// TestCertificateThatIsNone: it is found at the start.
-func TestCertificateThatIsNone(t *testing.T) {
+// TestInvalidTLSFilesFailAtStart: it is found at the start.
+func TestInvalidTLSFilesFailAtStart(t *testing.T) {
 	r := Requests{TLSAddr: "127.0.0.1:0", TLSCert: "requests_test.go", TLSKey: "requests_test.go"}
-	if err := r.probe("127.0.0.1:0", nil); err == nil || !strings.Contains(err.Error(), "--tls-cert") {
+	if err := r.checkPorts("127.0.0.1:0", nil); err == nil || !strings.Contains(err.Error(), "--tls-cert") {
 		t.Errorf("%v", err)
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"orch/fsm"
 )
 
-// TestExchangeAfterANodeHasGone: who was removed, or has left, knew the gossip key.
-func TestExchangeAfterANodeHasGone(t *testing.T) {
-	r := newRealm(t)
+// TestGossipKeyRotatesAfterANodeLeaves: who was removed, or has left, knew the gossip key.
+func TestGossipKeyRotatesAfterANodeLeaves(t *testing.T) {
+	r := newTestCluster(t)
 	for _, id := range []string{"n1", "n2", "n3"} {
-		r.node(id)
+		r.addNode(id)
 	}
-	x := control.Keys{Now: time.Now().UnixMilli(), Followed: map[string]uint64{}, Fresh: func() (fsm.GossipKey, error) { return newGossipKey(r.key) }}
+	x := control.Keys{Now: time.Now().UnixMilli(), Followed: map[string]uint64{}, Fresh: func() (fsm.GossipKey, error) { return NewGossipKey(r.key) }}
 	plan := func() fsm.Command {
 		t.Helper()
 		for _, n := range r.store.View().Nodes {
@@ -27,20 +27,20 @@ func TestExchangeAfterANodeHasGone(t *testing.T) {
 		return c
 	}
 	seen := func(id string) uint64 { n, _ := r.store.View().Node(id); return n.Index }
-	r.do(fsm.SetNodeStatus{ID: "n2", Seen: seen("n2"), Status: fsm.NodeLeft})
+	r.mustApply(fsm.SetNodeStatus{ID: "n2", Seen: seen("n2"), Status: fsm.NodeLeft})
 	if c := plan(); c != nil {
 		t.Errorf("a node that was lost does not hear what it needs to hear: %+v", c)
 	}
-	r.do(fsm.SetNodeStatus{ID: "n3", Seen: seen("n3"), Status: fsm.NodeDraining})
+	r.mustApply(fsm.SetNodeStatus{ID: "n3", Seen: seen("n3"), Status: fsm.NodeDraining})
 	for _, gone := range []fsm.Command{fsm.RemoveNode{ID: "n2"}, fsm.SetNodeStatus{ID: "n3", Seen: seen("n3"), Status: fsm.NodeLeft}} {
-		r.do(gone)
+		r.mustApply(gone)
 		r.ahead += 1000 // a look a second
 		for _, want := range []int{2, 2, 1} {
 			c := plan()
 			if c == nil {
 				t.Fatalf("%T: the gossip key stays", gone)
 			}
-			r.do(c)
+			r.mustApply(c)
 			if got := len(r.store.View().Trust.Gossip); got != want {
 				t.Errorf("%d gossip keys, want %d", got, want)
 			}

@@ -8,84 +8,84 @@ import (
 	"orch/fsm"
 )
 
-// seat is this node's place in a cluster: who it is there, on disk first.
-type seat struct {
-	folder *folder
-	poke   func()        // tells who follows the table: what this node answers follows from its place too
+// IdentityStore is this node's place in a cluster: who it is there, on disk first.
+type IdentityStore struct {
+	Dir    *Dir
+	Notify func()        // tells who follows the table: what this node answers follows from its place too
 	joined chan struct{} // closed when it is in a cluster
-	// outcast: the cluster goes on without it.
-	outcast atomic.Bool
-	// changing is held by an init, a join and a recovery: one at a time.
-	changing sync.Mutex
+	// Excluded: the cluster goes on without it.
+	Excluded atomic.Bool
+	// Transition is held by an init, a join and a recovery: one at a time.
+	Transition sync.Mutex
 
-	mu     sync.Mutex
-	member identity // zero until this node is in a cluster
+	mu      sync.Mutex
+	current Identity // zero until this node is in a cluster
 }
 
-func newSeat(f *folder, poke func()) *seat {
-	return &seat{folder: f, poke: poke, joined: make(chan struct{})}
+func NewIdentityStore(f *Dir, notify func()) *IdentityStore {
+	return &IdentityStore{Dir: f, Notify: notify, joined: make(chan struct{})}
 }
 
-// resume takes the place that the folder has.
-func (s *seat) resume(id identity) {
+// Restore takes the place that the folder has.
+func (s *IdentityStore) Restore(id Identity) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.member = id
+	s.current = id
 	close(s.joined)
 }
 
-// become makes this node a member for good: identity on disk first.
-func (s *seat) become(id identity) error {
-	if err := s.folder.saveIdentity(id); err != nil {
+// Save makes this node a member for good: identity on disk first.
+func (s *IdentityStore) Save(id Identity) error {
+	if err := s.Dir.SaveIdentity(id); err != nil {
 		return err
 	}
-	s.resume(id)
-	s.poke()
+	s.Restore(id)
+	s.Notify()
 	return nil
 }
 
-// amend changes what this node knows itself by, on disk first.
-func (s *seat) amend(change func(*identity)) error {
+// Update changes what this node knows itself by, on disk first.
+func (s *IdentityStore) Update(change func(*Identity)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := s.member
+	next := s.current
 	change(&next)
-	if err := s.folder.saveIdentity(next); err != nil {
+	if err := s.Dir.SaveIdentity(next); err != nil {
 		return err
 	}
-	s.member = next
+	s.current = next
 	return nil
 }
 
-// remember is amend where the disk takes no writes.
-func (s *seat) remember(change func(*identity)) {
+// UpdateInMemory is amend where the disk takes no writes.
+func (s *IdentityStore) UpdateInMemory(change func(*Identity)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change(&s.member)
+	change(&s.current)
 }
 
-func (s *seat) who() identity {
+func (s *IdentityStore) Get() Identity {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.member
+	return s.current
 }
 
-// clusterID is empty until this node is in a cluster.
-func (s *seat) clusterID() string { return s.who().ClusterID }
+// ClusterID is empty until this node is in a cluster.
+func (s *IdentityStore) ClusterID() string { return s.Get().ClusterID }
 
-// peers are the nodes that it was told of when it joined.
-func (s *seat) peers() []fsm.Node { return s.who().Peers }
+// InitialPeers are the nodes that it was told of when it joined.
+func (s *IdentityStore) InitialPeers() []fsm.Node { return s.Get().Peers }
 
-// epoch is the recovery of the cluster that this node is of.
-func (s *seat) epoch() uint64 { return s.who().Epoch }
+// Epoch is the recovery of the cluster that this node is of.
+func (s *IdentityStore) Epoch() uint64 { return s.Get().Epoch }
 
-// enterEpoch writes down which recovery this node is of.
-func (s *seat) enterEpoch(epoch uint64) error {
-	return s.amend(func(id *identity) { id.Epoch, id.Recovering = epoch, 0 })
+// SetEpoch writes down which recovery this node is of.
+func (s *IdentityStore) SetEpoch(epoch uint64) error {
+	return s.Update(func(id *Identity) { id.Epoch, id.Recovering = epoch, 0 })
 }
 
-// untilJoined waits for a cluster; it is false where ctx ends before.
-func (s *seat) untilJoined(ctx context.Context) bool {
+// WaitJoined waits for a cluster; it is false where ctx ends before.
+func (s *IdentityStore) WaitJoined(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false

@@ -9,11 +9,11 @@ import (
 )
 
 // Seal implements api.Truster.
-func (k *keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
+func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 	if !s.HasSecrets() {
 		return s, nil
 	}
-	sealKey := k.trust.clusterKey()
+	sealKey := k.auth.ClusterKey()
 	if sealKey == nil {
 		return s, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
@@ -28,13 +28,13 @@ func (k *keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 	})
 }
 
-// reveal opens the secret values of a spec for a container of this node.
-func (k *keyring) reveal(s fsm.Spec) (fsm.Spec, error) {
+// Unseal opens the secret values of a spec for a container of this node.
+func (k *Keyring) Unseal(s fsm.Spec) (fsm.Spec, error) {
 	return s.Secrets(func(key, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
 			return "", fmt.Errorf("%s is not sealed: apply the service's spec again", key)
 		}
-		text, err := pki.OpenEnv(k.trust.clusterKey(), s.Name, name, v)
+		text, err := pki.OpenEnv(k.auth.ClusterKey(), s.Name, name, v)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w: apply the service's spec with its value again", key, err)
 		}

@@ -8,9 +8,9 @@ import (
 	"orch/fsm"
 )
 
-// TestOwnImages: a name that was pushed, or built or loaded on the nodes, is the cluster's, and
+// TestClusterImagesNeedNoRegistry: a name that was pushed, or built or loaded on the nodes, is the cluster's, and
 // no registry is asked for it.
-func TestOwnImages(t *testing.T) {
+func TestClusterImagesNeedNoRegistry(t *testing.T) {
 	revision := func(image, fingerprint, digest string) fsm.Service {
 		return fsm.Service{Name: "shop", Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: fsm.Spec{Image: image}, ImageID: "i1", Fingerprint: fingerprint, Digest: digest}}}
 	}
@@ -30,7 +30,7 @@ func TestOwnImages(t *testing.T) {
 		"pushed":                    {v: pushed, want: fsm.Image{Fingerprint: "1:pushed"}, own: true},
 		"pushed, and built here":    {v: pushed, local: engine.Image{ID: "i2", Fingerprint: "1:f2"}, want: fsm.Image{Fingerprint: "1:pushed"}, own: true, note: "orchctl push shop:7"},
 	} {
-		got, note, own := (&stock{node: "n1"}).own(c.v, "shop:7", c.local)
+		got, note, own := (&imageService{node: "n1"}).clusterImage(c.v, "shop:7", c.local)
 		if got != c.want || own != c.own || !strings.Contains(note, c.note) || (note == "") != (c.note == "") {
 			t.Errorf("%s: %+v, %q, %v; want %+v", what, got, note, own, c)
 		}

@@ -18,41 +18,41 @@ import (
 	"orch/proxy"
 )
 
-// errRelieved ends a node's work, but not yet its service.
-var errRelieved = errors.New("another orchd takes over")
+// ErrTakenOver ends a node's work, but not yet its service.
+var ErrTakenOver = errors.New("another orchd takes over")
 
-// successor is the orchd that takes over from this one, once it has come. This one gives up
+// Successor is the orchd that takes over from this one, once it has come. This one gives up
 // its log, its folder and all ports but the public ones, where it serves on until the successor
 // does, and ends with its last connection.
-type successor struct {
-	cfg     Config
-	log     *slog.Logger
-	proxy   *proxy.Proxy
-	turns   *turns
-	before  *forerunner           // who may still end connections too
-	life    context.Context       // of this node's work
-	relieve func(cause error)     // ends it
-	open    func() []net.Listener // the public ones
-	drain   func() time.Duration  // what connections get
+type Successor struct {
+	cfg          Config
+	log          *slog.Logger
+	proxy        *proxy.Proxy
+	turns        *turnSource
+	predecessor  *Predecessor          // who may still end connections too
+	nodeCtx      context.Context       // of this node's work
+	stopNode     func(cause error)     // ends it
+	listeners    func() []net.Listener // the public ones
+	longestDrain func() time.Duration  // what connections get
 
-	pid   atomic.Int64 // of its process; 0 until it has come
-	line  *beside.Line
-	going errgroup.Group // what goes on beside it
-	on    context.Context
-	end   context.CancelCauseFunc // of on
+	pid         atomic.Int64 // of its process; 0 until it has come
+	conn        *beside.Line
+	tasks       errgroup.Group // what goes on beside it
+	servingCtx  context.Context
+	stopServing context.CancelCauseFunc // of on
 }
 
-func newSuccessor(n *Node, t *turns) *successor {
-	s := &successor{cfg: n.cfg, log: n.log, proxy: n.proxy, turns: t, before: n.before, life: n.life, relieve: n.leaving, drain: n.longestDrain}
-	if s.before != nil {
-		s.before.proxy = n.proxy
+func newSuccessor(n *Node, t *turnSource) *Successor {
+	s := &Successor{cfg: n.cfg, log: n.log, proxy: n.proxy, turns: t, predecessor: n.predecessor, nodeCtx: n.ctx, stopNode: n.stop, longestDrain: n.longestDrain}
+	if s.predecessor != nil {
+		s.predecessor.proxy = n.proxy
 	}
-	s.on, s.end = context.WithCancelCause(context.WithoutCancel(n.life))
+	s.servingCtx, s.stopServing = context.WithCancelCause(context.WithoutCancel(n.ctx))
 	return s
 }
 
-// await waits for the successor, and closes l.
-func (s *successor) await(ctx context.Context, l net.Listener) error {
+// Wait waits for the successor, and closes l.
+func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	for {
@@ -66,56 +66,56 @@ func (s *successor) await(ctx context.Context, l net.Listener) error {
 		case err != nil:
 			return fmt.Errorf("wait for the next orchd: %w", err)
 		}
-		line := beside.NewLine(conn.(*net.UnixConn))
-		pid, err := s.greet(line)
+		peer := beside.NewLine(conn.(*net.UnixConn))
+		pid, err := s.offerSockets(peer)
 		if err != nil {
-			line.Close()
+			peer.Close()
 			s.log.Warn("another orchd did not take over", "reason", err)
 			continue
 		}
-		s.relieve(errRelieved)
-		if !errors.Is(context.Cause(s.life), errRelieved) { // it was told to end just before
-			return line.Close()
+		s.stopNode(ErrTakenOver)
+		if !errors.Is(context.Cause(s.nodeCtx), ErrTakenOver) { // it was told to end just before
+			return peer.Close()
 		}
 		s.log.Info("another orchd takes over", "pid", pid)
-		s.line = line
+		s.conn = peer
 		s.pid.Store(int64(pid))
 		return nil
 	}
 }
 
-// greet shows a process what there is to take, and returns its number if it does.
-func (s *successor) greet(line *beside.Line) (pid int, err error) {
-	sockets, done, err := s.cfg.Sockets.With(s.open()...)
+// offerSockets shows a process what there is to take, and returns its number if it does.
+func (s *Successor) offerSockets(conn *beside.Line) (pid int, err error) {
+	sockets, done, err := s.cfg.Sockets.With(s.listeners()...)
 	defer done()
 	if err != nil {
 		return 0, err
 	}
-	if err := line.Greet(word{Names: sockets.Names(), Manager: systemd.Told()}, sockets); err != nil {
+	if err := conn.Greet(message{SocketNames: sockets.Names(), SystemdEnv: systemd.Told()}, sockets); err != nil {
 		return 0, err
 	}
-	var w word
-	if err := line.Hear(&w, time.Now().Add(answerTime)); err != nil {
+	var w message
+	if err := conn.Hear(&w, time.Now().Add(takeOverTimeout)); err != nil {
 		return 0, err
 	}
-	if w.Take == 0 {
+	if w.TakeOverPID == 0 {
 		return 0, errors.New("it says something else")
 	}
-	return w.Take, nil
+	return w.TakeOverPID, nil
 }
 
-// answerTime is what a process gets to say whether it takes over: it has only to look.
-const answerTime = 5 * time.Second
+// takeOverTimeout is what a process gets to say whether it takes over: it has only to look.
+const takeOverTimeout = 5 * time.Second
 
-// came says whether this node has been relieved.
-func (s *successor) came() bool { return s.pid.Load() != 0 }
+// TookOver says whether this node has been relieved.
+func (s *Successor) TookOver() bool { return s.pid.Load() != 0 }
 
-// beside runs what outlives this node's work where it is relieved: f ends with ctx, or then
+// RunUntilReplaced runs what outlives this node's work where it is relieved: f ends with ctx, or then
 // when the successor serves.
-func (s *successor) beside(ctx context.Context, f func(context.Context) error) error {
+func (s *Successor) RunUntilReplaced(ctx context.Context, f func(context.Context) error) error {
 	done := make(chan error, 1)
-	s.going.Go(func() error {
-		err := f(s.on)
+	s.tasks.Go(func() error {
+		err := f(s.servingCtx)
 		done <- err
 		return err
 	})
@@ -124,81 +124,81 @@ func (s *successor) beside(ctx context.Context, f func(context.Context) error) e
 		return err
 	case <-ctx.Done():
 	}
-	if errors.Is(context.Cause(ctx), errRelieved) {
+	if errors.Is(context.Cause(ctx), ErrTakenOver) {
 		return nil
 	}
-	s.end(context.Cause(ctx))
+	s.stopServing(context.Cause(ctx))
 	return <-done
 }
 
-// finish leaves this node to the successor, and returns when the last connection has ended:
+// Finish leaves this node to the successor, and returns when the last connection has ended:
 // soon, where the successor ends or told does.
-func (s *successor) finish(told context.Context) error {
+func (s *Successor) Finish(ctx context.Context) error {
 	systemd.HandOver(int(s.pid.Load()))
-	last := s.held()
-	s.line.Say(word{Yours: true, Held: &last}) // who does not hear it has ended, as heed finds
+	last := s.currentInFlight()
+	s.conn.Say(message{Released: true, InFlight: &last}) // who does not hear it has ended, as heed finds
 	until, cut := context.WithCancel(context.Background())
 	defer cut()
-	soon := func() { time.AfterFunc(drainTimeout, cut) }
-	var heeding sync.WaitGroup
-	heeding.Go(func() {
-		s.heed(until, cut)
-		soon() // nobody speaks for this process any more
+	cutAfterDrain := func() { time.AfterFunc(drainTimeout, cut) }
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		s.readMessages(until, cut)
+		cutAfterDrain() // nobody speaks for this process any more
 	})
-	defer context.AfterFunc(told, func() {
-		if s.on.Err() == nil { // the successor does not serve yet, and is to end too
-			s.line.Close()
+	defer context.AfterFunc(ctx, func() {
+		if s.servingCtx.Err() == nil { // the successor does not serve yet, and is to end too
+			s.conn.Close()
 		}
-		soon()
+		cutAfterDrain()
 	})()
 	ended := make(chan error, 1)
-	go func() { ended <- s.going.Wait() }()
-	tick := time.NewTicker(heldInterval)
+	go func() { ended <- s.tasks.Wait() }()
+	tick := time.NewTicker(inFlightInterval)
 	defer tick.Stop()
 	for {
 		var err error
-		going := true
+		running := true
 		select {
 		case err = <-ended:
-			going = false
+			running = false
 		case <-tick.C:
 		}
-		if now := s.held(); !now.equal(last) {
+		if now := s.currentInFlight(); !now.equal(last) {
 			last = now
-			s.line.Say(word{Held: &now})
+			s.conn.Say(message{InFlight: &now})
 		}
-		if !going {
+		if !running {
 			s.log.Info("the last connection of before has ended")
-			s.line.Close()
-			heeding.Wait()
+			s.conn.Close()
+			reader.Wait()
 			return err
 		}
 	}
 }
 
-// heed does what the successor says, until it has ended.
-func (s *successor) heed(until context.Context, cut func()) {
-	defer s.end(proxy.Relieved{Until: until})
+// readMessages does what the successor says, until it has ended.
+func (s *Successor) readMessages(until context.Context, cut func()) {
+	defer s.stopServing(proxy.Relieved{Until: until})
 	for {
-		var w word
-		if s.line.Hear(&w, time.Time{}) != nil {
+		var w message
+		if s.conn.Hear(&w, time.Time{}) != nil {
 			return
 		}
 		if w.Table != nil && w.Table.Index > s.proxy.Serving() { // a log is read from its beginning
 			s.proxy.Follow(*w.Table)
-			s.before.serveFrom(*w.Table)
+			s.predecessor.SetTable(*w.Table)
 		}
-		if w.Serves {
-			time.AfterFunc(s.drain(), cut)
-			s.end(proxy.Relieved{Until: until})
+		if w.Serving {
+			time.AfterFunc(s.longestDrain(), cut)
+			s.stopServing(proxy.Relieved{Until: until})
 		}
 	}
 }
 
-// held is what this process still has, and the one before it.
-func (s *successor) held() remains {
-	now := remains{Index: s.proxy.Serving(), Loads: s.proxy.InFlight(), Served: s.turns.left()}
-	now.Index, now.Loads = s.before.merge(now.Index, now.Loads)
+// currentInFlight is what this process still has, and the one before it.
+func (s *Successor) currentInFlight() inFlight {
+	now := inFlight{Index: s.proxy.Serving(), Loads: s.proxy.InFlight(), Served: s.turns.unreportedCounts()}
+	now.Index, now.Loads = s.predecessor.MergeLoads(now.Index, now.Loads)
 	slices.SortFunc(now.Loads, compareLoads)
 	return now
 }

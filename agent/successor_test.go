@@ -15,8 +15,8 @@ import (
 	"orch/proxy"
 )
 
-// relieved has another run take over from this one, which ends by itself then.
-func (d *daemon) relieved() {
+// handOver has another run take over from this one, which ends by itself then.
+func (d *testNode) handOver() {
 	d.t.Helper()
 	ended := d.wait
 	d.cfg.Relieve = true
@@ -25,13 +25,13 @@ func (d *daemon) relieved() {
 	ended()
 }
 
-// TestMayBeRelievedAtOnce: the way for the next run is open when a node says that it has started.
-func TestMayBeRelievedAtOnce(t *testing.T) {
+// TestHandoverSocketIsOpenAtStart: the way for the next run is open when a node says that it has started.
+func TestHandoverSocketIsOpenAtStart(t *testing.T) {
 	for range 10 {
 		open := make(chan error, 1)
-		d := begin(t, "n1", loopback(), func(c *Config) {
+		d := startNode(t, "n1", nextLoopback(), func(c *Config) {
 			c.Started = func() {
-				_, err := os.Stat(c.Socket + nextSocket)
+				_, err := os.Stat(c.Socket + SocketSuffix)
 				open <- err
 			}
 		})
@@ -42,17 +42,17 @@ func TestMayBeRelievedAtOnce(t *testing.T) {
 	}
 }
 
-// TestRelieved: a node's next run takes over from the one that serves, as often as one likes,
+// TestHandoverFailsNoRequest: a node's next run takes over from the one that serves, as often as one likes,
 // and nobody who asks meanwhile waits for it or is refused. One that would serve elsewhere
 // does not.
-func TestRelieved(t *testing.T) {
-	m := managed(t)
-	d := begin(t, "n1", loopback())
-	d.relieved() // in no cluster yet
+func TestHandoverFailsNoRequest(t *testing.T) {
+	m := startServiceManager(t)
+	d := startNode(t, "n1", nextLoopback())
+	d.handOver() // in no cluster yet
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d.until("it takes requests", asks(d.cfg.Addr, 200))
+	d.waitFor("it takes requests", respondsWith(d.cfg.Addr, 200))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var asked atomic.Int64
@@ -79,8 +79,8 @@ func TestRelieved(t *testing.T) {
 	}
 	for range 3 {
 		before := asked.Load()
-		d.relieved()
-		d.until("it takes requests", d.ready)
+		d.handOver()
+		d.waitFor("it takes requests", d.checkReady)
 		if asked.Load() == before {
 			t.Error("nobody was answered meanwhile")
 		}
@@ -98,26 +98,26 @@ func TestRelieved(t *testing.T) {
 		t.Error("the service manager heard that the service ends")
 	}
 
-	elsewhere := d.life()
+	elsewhere := d.runConfig()
 	elsewhere.Relieve, elsewhere.ProxyAddr = true, d.cfg.Addr+":8481"
 	if err := Run(t.Context(), elsewhere); err == nil || !strings.Contains(err.Error(), "systemctl restart orchd") {
 		t.Errorf("one with another address: %v", err)
 	}
-	d.until("it goes on", asks(d.cfg.Addr, 200))
+	d.waitFor("it goes on", respondsWith(d.cfg.Addr, 200))
 }
 
-// TestWordsOfARelease: the next release talks to this one while it takes over, so that what the
+// TestMessagesKeepTheirReleasedFormat: the next release talks to this one while it takes over, so that what the
 // words are called stays.
-func TestWordsOfARelease(t *testing.T) {
+func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 	table := proxy.Table{Index: 7, Away: true, Names: &proxy.Names{}, Services: []proxy.Service{{
 		Name: "acts", Routes: []string{"/"}, Mode: "leased", HealthPath: "/h", HealthHost: "x", HealthTimeout: 1, StripPrefix: true, ExposeInternal: true, DebugHeaders: true,
 		Uncounted: []string{"/u"}, MaxBody: 2, Timeout: 3,
 		Rows: []proxy.Row{{Number: 1, Generation: 2, Node: "n1", Addr: "a", Direct: true, HealthPath: "/i", HealthHost: "y", Draining: true}},
 	}}}
 	later := proxy.Table{Index: 8, Services: []proxy.Service{{Name: "db", TCP: true, CountAll: true, Page: "<p>", Headers: []proxy.Header{{Name: "a", Value: "b"}}, Redirects: []proxy.Redirect{{From: "/c", To: "/d"}}, Inside: netip.MustParseAddr("169.254.32.2"), Rows: []proxy.Row{{Number: 1, HTTP2: true}}}}}
-	held := remains{Index: 8, Loads: []proxy.RowLoad{{Service: "acts", Number: 1, Generation: 2, InFlight: 3}}, Served: map[string]uint64{"acts": 4}}
-	for file, said := range map[string]word{
-		"words.json":       {Names: []string{"a"}, Manager: []string{"b"}, Take: 5, Yours: true, Table: &table, Serves: true, Held: &held},
+	inherited := inFlight{Index: 8, Loads: []proxy.RowLoad{{Service: "acts", Number: 1, Generation: 2, InFlight: 3}}, Served: map[string]uint64{"acts": 4}}
+	for file, said := range map[string]message{
+		"words.json":       {SocketNames: []string{"a"}, SystemdEnv: []string{"b"}, TakeOverPID: 5, Released: true, Table: &table, Serving: true, InFlight: &inherited},
 		"words-names.json": {Table: &later},
 	} {
 		got, err := json.MarshalIndent(said, "", "  ")

@@ -15,14 +15,14 @@ import (
 	"orch/proxy"
 )
 
-// table turns a view into what this node's proxy serves from.
-func table(v *fsm.State, self string, m *moved) proxy.Table {
+// routingTable turns a view into what this node's proxy serves from.
+func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
 	owners := v.RouteOwners()
 	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
 	for _, s := range v.Services {
 		p := proxy.Service{
-			Name: s.Name, Routes: ownRoutes(s, owners), Mode: s.Spec.Turn, HealthPath: healthPath(s.Spec), HealthHost: s.Spec.Health.Host, HealthTimeout: time.Duration(s.Spec.Health.Timeout),
-			StripPrefix: s.Spec.StripPrefix, TCP: s.Spec.Protocol == fsm.TCP, ExposeInternal: s.Spec.ExposeInternal, DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page, Headers: headers(s.Spec), Redirects: redirects(s.Spec), Uncounted: s.Spec.Uncounted,
+			Name: s.Name, Routes: ownedRoutes(s, owners), Mode: s.Spec.Turn, HealthPath: healthPath(s.Spec), HealthHost: s.Spec.Health.Host, HealthTimeout: time.Duration(s.Spec.Health.Timeout),
+			StripPrefix: s.Spec.StripPrefix, TCP: s.Spec.Protocol == fsm.TCP, ExposeInternal: s.Spec.ExposeInternal, DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page, Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
 		}
 		for _, c := range v.Rows(s.Name) {
@@ -30,7 +30,7 @@ func table(v *fsm.State, self string, m *moved) proxy.Table {
 			if !draining && !v.InRotation(c) {
 				continue
 			}
-			c.LocalAddr = m.addr(c)
+			c.LocalAddr = m.localAddr(c)
 			addr, direct := dialAddr(v, c, self)
 			if addr == "" {
 				continue
@@ -58,15 +58,15 @@ func healthPath(s fsm.Spec) string {
 	return s.Health.Path
 }
 
-// headers and redirects stand in one order: a table that says the same is no other.
-func headers(s fsm.Spec) (out []proxy.Header) {
+// responseHeaders and redirects stand in one order: a table that says the same is no other.
+func responseHeaders(s fsm.Spec) (out []proxy.Header) {
 	for _, name := range slices.Sorted(maps.Keys(s.Headers)) {
 		out = append(out, proxy.Header{Name: name, Value: s.Headers[name]})
 	}
 	return out
 }
 
-func redirects(s fsm.Spec) (out []proxy.Redirect) {
+func redirectRules(s fsm.Spec) (out []proxy.Redirect) {
 	for _, from := range slices.Sorted(maps.Keys(s.Redirect)) {
 		r := proxy.Redirect{From: fsm.NormalHost(from), To: s.Redirect[from]}
 		if strings.HasPrefix(from, "/") {
@@ -77,9 +77,9 @@ func redirects(s fsm.Spec) (out []proxy.Redirect) {
 	return out
 }
 
-// ownRoutes are the routes of a service that are its own, in every way in which the path of
+// ownedRoutes are the routes of a service that are its own, in every way in which the path of
 // a request has them: a client may escape a letter or not.
-func ownRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
+func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 	routes := make([]string, 0, len(s.Spec.Routes))
 	for _, host := range s.Spec.Names() {
 		first := len(routes)
@@ -88,11 +88,11 @@ func ownRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 			if owners[own] != s.Name {
 				continue
 			}
-			plain := own.Path
-			if plain != "/" && strings.HasSuffix(r, "/") {
-				plain += "/" // what is below it, and not itself
+			unescaped := own.Path
+			if unescaped != "/" && strings.HasSuffix(r, "/") {
+				unescaped += "/" // what is below it, and not itself
 			}
-			for _, form := range [...]string{r, plain, (&url.URL{Path: plain}).EscapedPath()} {
+			for _, form := range [...]string{r, unescaped, (&url.URL{Path: unescaped}).EscapedPath()} {
 				if form = own.Host + form; !slices.Contains(routes[first:], form) {
 					routes = append(routes, form)
 				}
@@ -115,30 +115,30 @@ func dialAddr(v *fsm.State, c fsm.Container, self string) (addr string, direct b
 	return net.JoinHostPort(n.Addr, strconv.Itoa(c.Port)), false
 }
 
-// away says whether new clients should go to other nodes.
-func (t *views) away() bool {
-	self, _ := t.view().Node(t.self)
-	return t.seat.clusterID() == "" || t.seat.outcast.Load() || self.ToldToLeave() || self.Status == fsm.NodeLeft
+// Unavailable says whether new clients should go to other nodes.
+func (t *Views) Unavailable() bool {
+	self, _ := t.view().Node(t.Self)
+	return t.identity.ClusterID() == "" || t.identity.Excluded.Load() || self.ToldToLeave() || self.Status == fsm.NodeLeft
 }
 
 // serve gives each new version of the table to the proxy until ctx ends, and to the one that
 // was before it.
-func (t *views) serve(ctx context.Context, p *proxy.Proxy, before *forerunner, m *moved, c *certificates, names *inside.Names) error {
-	poke, end := t.Subscribe()
+func (t *Views) serve(ctx context.Context, p *proxy.Proxy, before *Predecessor, m *localRestarts, c *certificateService, names *inside.Names) error {
+	changed, end := t.Subscribe()
 	defer end()
 	for {
 		v := t.view()
-		next := table(v, t.self, m)
-		next.Away, next.Names = t.away(), c.of(v)
+		next := routingTable(v, t.Self, m)
+		next.Away, next.Names = t.Unavailable(), c.proxyCertificates(v)
 		for i, s := range v.Services {
 			next.Services[i].Inside = names.Address(s.Inside)
 		}
 		p.SetTable(next)
-		before.serveFrom(next)
+		before.SetTable(next)
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-poke:
+		case <-changed:
 		}
 	}
 }

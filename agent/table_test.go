@@ -14,13 +14,13 @@ import (
 	"orch/proxy"
 )
 
-// cluster is a store with two nodes and three rows of acts: one healthy on each node
+// newTestStore is a store with two nodes and three rows of acts: one healthy on each node
 // and one that drains on n2.
-func cluster(t *testing.T) *fsm.Store {
+func newTestStore(t *testing.T) *fsm.Store {
 	t.Helper()
 	s := fsm.NewStore()
 	index := uint64(0)
-	do := func(c fsm.Command) { index++; apply(t, s, index, c) }
+	do := func(c fsm.Command) { index++; applyCommand(t, s, index, c) }
 	for _, n := range []fsm.Node{{ID: "n1", Addr: "10.0.0.1", RaftAddr: "r1", APIAddr: "a1"}, {ID: "n2", Addr: "10.0.0.2", RaftAddr: "r2", APIAddr: "a2"}} {
 		do(fsm.PutNode{Node: n})
 	}
@@ -37,8 +37,8 @@ func cluster(t *testing.T) *fsm.Store {
 }
 
 func TestTableDialsOwnContainersDirectly(t *testing.T) {
-	v := cluster(t).View()
-	got := table(v, "n2", newMoved(func() {}))
+	v := newTestStore(t).View()
+	got := routingTable(v, "n2", newLocalRestarts(func() {}))
 	if got.Index != v.Applied || len(got.Services) != 1 {
 		t.Fatalf("table %+v", got)
 	}
@@ -60,15 +60,15 @@ func TestTableDialsOwnContainersDirectly(t *testing.T) {
 
 // TestTableHasWhatTheSpecSays of requests.
 func TestTableHasWhatTheSpecSays(t *testing.T) {
-	s := cluster(t)
-	apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
+	s := newTestStore(t)
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
 	said := fsm.Spec{
 		Name: "shop", Image: "x", Routes: []string{"/shop"}, StripPrefix: true, Hosts: []string{"www.shop.example"}, Page: "<p>Soon", Scale: fsm.Scale{Count: fsm.AllRequests},
 		Headers: map[string]string{"B": "2", "A": ""}, Redirect: map[string]string{"WWW.shop.example": "https://shop.example", "/Old/": "/new"},
 	}
-	apply(t, s, s.View().Applied+1, fsm.PutService{Spec: said.WithDefaults()})
-	apply(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP}.WithDefaults()})
-	for _, sv := range table(s.View(), "n1", newMoved(func() {})).Services {
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: said.WithDefaults()})
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP}.WithDefaults()})
+	for _, sv := range routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services {
 		if is := sv.Name == "shop"; sv.StripPrefix != is || sv.CountAll != is || (sv.Page == "<p>Soon") != is || sv.TCP != (sv.Name == "db") {
 			t.Errorf("%+v", sv)
 		}
@@ -79,16 +79,16 @@ func TestTableHasWhatTheSpecSays(t *testing.T) {
 	}
 }
 
-// TestTableHasWhatContainersSpeak: in the middle of a roll-out not all speak the same.
-func TestTableHasWhatContainersSpeak(t *testing.T) {
-	s := cluster(t)
-	apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
-	apply(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts", Protocol: fsm.HTTP2}.WithDefaults()})
-	apply(t, s, s.View().Applied+1, fsm.Place{Service: "acts", Number: 4, Node: "n1", Port: 8003})
-	apply(t, s, s.View().Applied+1, fsm.Observe{Node: "n1", Service: "acts", Number: 4, Generation: 1, Phase: fsm.Running})
+// TestTableHasEachContainersProtocol: in the middle of a roll-out not all speak the same.
+func TestTableHasEachContainersProtocol(t *testing.T) {
+	s := newTestStore(t)
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts", Protocol: fsm.HTTP2}.WithDefaults()})
+	applyCommand(t, s, s.View().Applied+1, fsm.Place{Service: "acts", Number: 4, Node: "n1", Port: 8003})
+	applyCommand(t, s, s.View().Applied+1, fsm.Observe{Node: "n1", Service: "acts", Number: 4, Generation: 1, Phase: fsm.Running})
 	row, _ := s.View().Container("acts", 4)
-	apply(t, s, s.View().Applied+1, fsm.SetStatus{Row: row.Row(), Status: true})
-	rows := table(s.View(), "n1", newMoved(func() {})).Services[0].Rows
+	applyCommand(t, s, s.View().Applied+1, fsm.SetStatus{Row: row.Row(), Status: true})
+	rows := routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0].Rows
 	if len(rows) != 4 {
 		t.Fatalf("%+v", rows)
 	}
@@ -101,13 +101,13 @@ func TestTableHasWhatContainersSpeak(t *testing.T) {
 
 // TestTableHasEachRouteOnce, in the ways in which clients write it.
 func TestTableHasEachRouteOnce(t *testing.T) {
-	s := cluster(t)
+	s := newTestStore(t)
 	for _, sv := range []fsm.Spec{{Name: "late"}, {Name: "cafe", Routes: []string{"/caf%C3%A9", "/menu/"}}} {
 		sv.Image = "x"
-		apply(t, s, s.View().Applied+1, fsm.PutService{Spec: sv.WithDefaults()})
+		applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: sv.WithDefaults()})
 	}
 	got := map[string][]string{}
-	for _, sv := range table(s.View(), "n1", newMoved(func() {})).Services {
+	for _, sv := range routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services {
 		got[sv.Name] = sv.Routes
 	}
 	want := map[string][]string{"acts": {"/"}, "late": {}, "cafe": {"/caf%C3%A9", "/café", "/menu/"}}
@@ -121,18 +121,18 @@ func TestTableHasEachRouteOnce(t *testing.T) {
 
 // TestTableHasHosts, each with each route that is the service's own.
 func TestTableHasHosts(t *testing.T) {
-	s := cluster(t)
-	apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: 6, Seen: 1 << 20})
+	s := newTestStore(t)
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 6, Seen: 1 << 20})
 	for _, c := range []fsm.PutService{
 		{Spec: fsm.Spec{Name: "shop", Hosts: []string{"Shop.example.", "*.example"}, Routes: []string{"/", "/menu/"}}},
 		{Spec: fsm.Spec{Name: "late", Hosts: []string{"shop.example"}, Routes: []string{"/", "/late"}}, Shadowed: true},
 	} {
 		c.Spec.Image = "x"
 		c.Spec = c.Spec.WithDefaults()
-		apply(t, s, s.View().Applied+1, c)
+		applyCommand(t, s, s.View().Applied+1, c)
 	}
 	got := map[string][]string{}
-	for _, sv := range table(s.View(), "n1", newMoved(func() {})).Services {
+	for _, sv := range routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services {
 		got[sv.Name] = sv.Routes
 	}
 	want := map[string][]string{"acts": {"/"}, "shop": {"shop.example/", "shop.example/menu/", "*.example/", "*.example/menu/"}, "late": {"shop.example/late"}}
@@ -144,28 +144,28 @@ func TestTableHasHosts(t *testing.T) {
 	}
 }
 
-// TestTableInTheMiddleOfARollOut: rows of the build before are asked where they answer.
-func TestTableInTheMiddleOfARollOut(t *testing.T) {
-	s := cluster(t)
+// TestTableKeepsOldHealthPathDuringRollout: rows of the build before are asked where they answer.
+func TestTableKeepsOldHealthPathDuringRollout(t *testing.T) {
+	s := newTestStore(t)
 	spec := fsm.Spec{Name: "acts", Image: "acts", Health: fsm.Health{Path: "/new"}}.WithDefaults()
-	apply(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
-	got := table(s.View(), "n1", newMoved(func() {})).Services[0]
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
+	got := routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0]
 	if got.HealthPath != "/new" || got.Rows[0].HealthPath != "/api/v1/_health" {
 		t.Errorf("asked at %q, row 1 at %q", got.HealthPath, got.Rows[0].HealthPath)
 	}
-	apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
 	for _, kind := range []string{fsm.AskNothing, fsm.AskHTTP} {
 		spec.Health.Type = kind
-		apply(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
-		got = table(s.View(), "n1", newMoved(func() {})).Services[0]
+		applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
+		got = routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0]
 		if asked := kind == fsm.AskHTTP; (got.HealthPath != "") != asked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
 			t.Errorf("with type %s: asked at %q, row 1 %+v", kind, got.HealthPath, got.Rows[0])
 		}
 	}
 }
 
-func TestTurnsOfALifeAfterTheClockWentBack(t *testing.T) {
-	s := cluster(t)
+func TestTurnsResumeAfterTheClockWentBack(t *testing.T) {
+	s := newTestStore(t)
 	index := s.View().Applied
 	propose := func(_ context.Context, c fsm.Command) (any, error) {
 		index++
@@ -180,14 +180,14 @@ func TestTurnsOfALifeAfterTheClockWentBack(t *testing.T) {
 		return result, nil
 	}
 	now := time.Now()
-	first := newTurns("n1", now, propose, s.View)
+	first := newTurnSource("n1", now, propose, s.View)
 	if from, err := first.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 0 {
 		t.Fatalf("first run from %d: %v", from, err)
 	}
 	if from, err := first.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 0 {
 		t.Errorf("the same again from %d: %v", from, err)
 	}
-	reborn := newTurns("n1", now.Add(-time.Hour), propose, s.View)
+	reborn := newTurnSource("n1", now.Add(-time.Hour), propose, s.View)
 	_, err := reborn.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1})
 	if !errors.Is(err, fsm.ErrStale) {
 		t.Fatalf("an older epoch took turns: %v", err)
@@ -203,10 +203,10 @@ func TestLateRequests(t *testing.T) {
 		9:  {{Second: 100, Count: 12}},
 		10: {{Second: 70, Count: 6}, {Second: 95, Count: 3}, {Second: 100, Count: 3}},
 	} {
-		s := cluster(t)
-		apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: level, Seen: 1 << 20})
+		s := newTestStore(t)
+		applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: level, Seen: 1 << 20})
 		v := s.View()
-		turns := newTurns("n1", time.Now(), func(_ context.Context, c fsm.Command) (result any, err error) {
+		turns := newTurnSource("n1", time.Now(), func(_ context.Context, c fsm.Command) (result any, err error) {
 			v, result, err = fsm.Apply(v, v.Applied+1, 1, 100_000, c)
 			return result, err
 		}, s.View)
@@ -221,19 +221,19 @@ func TestLateRequests(t *testing.T) {
 	}
 }
 
-// TestCaughtUpByTurns: a node has caught up with a leader whose newest entries are turns.
-func TestCaughtUpByTurns(t *testing.T) {
+// TestWaitForSeesTurnEntries: a node has caught up with a leader whose newest entries are turns.
+func TestWaitForSeesTurnEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := cluster(t)
-		n := &views{store: s}
+		s := newTestStore(t)
+		n := &Views{Store: s}
 		index := s.View().Applied + 2
 		done := make(chan error, 1)
 		go func() {
-			done <- n.until(t.Context(), func(v *fsm.State) bool { return v.Applied >= index })
+			done <- n.WaitFor(t.Context(), func(v *fsm.State) bool { return v.Applied >= index })
 		}()
 		for i := index - 1; i <= index; i++ {
 			synctest.Wait()
-			apply(t, s, i, fsm.TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Count: 1, Seq: i})
+			applyCommand(t, s, i, fsm.TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Count: 1, Seq: i})
 		}
 		synctest.Wait()
 		select {

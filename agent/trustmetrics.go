@@ -8,9 +8,9 @@ import (
 	"orch/agent/pki"
 )
 
-// measure adds gauges of what ends, for an alarm long before it does, and returns how to
+// RegisterMetrics adds gauges of what ends, for an alarm long before it does, and returns how to
 // take them away. Until this node is in a cluster they are 0.
-func (t *trust) measure(r prometheus.Registerer) (remove func(), err error) {
+func (t *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err error) {
 	gauge := func(name, help string, read func(*pki.Credentials) time.Time) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: name, Help: help}, func() float64 {
 			if c := t.live.Get(); c != nil {
@@ -30,7 +30,7 @@ func (t *trust) measure(r prometheus.Registerer) (remove func(), err error) {
 			return time.Unix(0, 0)
 		}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: "behind", Help: "1 while this node can not keep its keys up to date."}, func() float64 {
-			if _, _, trouble := t.state(); trouble != nil {
+			if _, _, syncErr := t.SyncStatus(); syncErr != nil {
 				return 1
 			}
 			return 0

@@ -17,8 +17,8 @@ import (
 // proxy goes on by local turns long before that.
 const takeTimeout = 2 * time.Second
 
-// turns takes turns for this node's proxy from the replicated counter.
-type turns struct {
+// turnSource takes turns for this node's proxy from the replicated counter.
+type turnSource struct {
 	node    string
 	propose func(context.Context, fsm.Command) (any, error)
 	view    func() *fsm.State
@@ -26,29 +26,29 @@ type turns struct {
 	// sequence number that begins anew is not taken for a repeat.
 	epoch atomic.Uint64
 
-	asking   sync.RWMutex // held for reading while a command is on its way
-	relieved *leftovers   // nil until then; guarded by asking
+	mu         sync.RWMutex        // held for reading while a command is on its way
+	unreported *unreportedRequests // nil until then; guarded by asking
 }
 
-// leftovers are the requests that a node has served and can not report any more.
-type leftovers struct {
+// unreportedRequests are the requests that a node has served and can not report any more.
+type unreportedRequests struct {
 	mu     sync.Mutex
 	seqs   map[string]uint64 // the last report, by service
 	served map[string]uint64
 }
 
-func newTurns(node string, now time.Time, propose func(context.Context, fsm.Command) (any, error), view func() *fsm.State) *turns {
-	t := &turns{node: node, propose: propose, view: view}
+func newTurnSource(node string, now time.Time, propose func(context.Context, fsm.Command) (any, error), view func() *fsm.State) *turnSource {
+	t := &turnSource{node: node, propose: propose, view: view}
 	t.epoch.Store(uint64(now.UnixNano()))
 	return t
 }
 
 // Take implements proxy.Turns.
-func (t *turns) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
-	t.asking.RLock()
-	defer t.asking.RUnlock()
-	if t.relieved != nil {
-		return 0, t.relieved.keep(r)
+func (t *turnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if t.unreported != nil {
+		return 0, t.unreported.record(r)
 	}
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
@@ -74,28 +74,28 @@ func (t *turns) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
 	return from, nil
 }
 
-// relieve has another process of this node take turns from now on. What is served here until
+// handOver has another process of this node take turns from now on. What is served here until
 // the end is left to it, by left.
-func (t *turns) relieve() {
-	t.asking.Lock()
-	defer t.asking.Unlock()
-	t.relieved = &leftovers{seqs: map[string]uint64{}, served: map[string]uint64{}}
+func (t *turnSource) handOver() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unreported = &unreportedRequests{seqs: map[string]uint64{}, served: map[string]uint64{}}
 }
 
-func (t *turns) left() map[string]uint64 {
-	t.asking.RLock()
-	defer t.asking.RUnlock()
-	if t.relieved == nil {
+func (t *turnSource) unreportedCounts() map[string]uint64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if t.unreported == nil {
 		return nil
 	}
-	t.relieved.mu.Lock()
-	defer t.relieved.mu.Unlock()
-	return maps.Clone(t.relieved.served)
+	t.unreported.mu.Lock()
+	defer t.unreported.mu.Unlock()
+	return maps.Clone(t.unreported.served)
 }
 
-// keep notes what was served; there are no turns here any more, and the proxy goes on by local
+// record notes what was served; there are no turns here any more, and the proxy goes on by local
 // ones. A repeat counts once.
-func (l *leftovers) keep(r proxy.TakeRequest) error {
+func (l *unreportedRequests) record(r proxy.TakeRequest) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if r.Seq > l.seqs[r.Service] {
@@ -103,7 +103,7 @@ func (l *leftovers) keep(r proxy.TakeRequest) error {
 		l.served[r.Service] += r.Served
 	}
 	if r.Count > 0 {
-		return errRelieved
+		return ErrTakenOver
 	}
 	return nil
 }

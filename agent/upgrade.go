@@ -11,13 +11,13 @@ import (
 )
 
 // FinishUpgrade implements api.Upgrader.
-func (p *proposals) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, error) {
+func (p *Proposer) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, error) {
 	for {
-		if err := p.peers.caughtUp(ctx); err != nil {
+		if err := p.peers.WaitCaughtUp(ctx); err != nil {
 			return api.Upgrade{}, err
 		}
-		v := p.views.committed()
-		u := api.UpgradeOf(v, p.peers.askAll(ctx, v))
+		v := p.views.Committed()
+		u := api.UpgradeOf(v, p.peers.Reports(ctx, v))
 		switch {
 		case len(u.Waits) > 0:
 			return u, fmt.Errorf("%w: %s", api.ErrBad, strings.Join(u.Waits, "; "))
@@ -31,7 +31,7 @@ func (p *proposals) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, 
 		if err != nil {
 			return u, err
 		}
-		err = p.views.until(ctx, func(v *fsm.State) bool { return v.AtLevel() >= u.To })
+		err = p.views.WaitFor(ctx, func(v *fsm.State) bool { return v.AtLevel() >= u.To })
 		u.Level = u.To
 		return u, err
 	}

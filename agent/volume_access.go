@@ -15,8 +15,8 @@ import (
 func (n *Node) volumeAccess() api.VolumeAccess {
 	copier := volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket}
 	return api.VolumeAccess{
-		Node: n.cfg.NodeID, Store: volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID}, Peer: n.peers.of,
-		InUse: n.worker.VolumeInUse, OneOffs: n.hands.oneOffs.changes, Usage: volumecopy.Usage,
+		Node: n.cfg.NodeID, Store: volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID}, Peer: n.peers.Client,
+		InUse: n.worker.VolumeInUse, OneOffs: n.execService.oneOffs.changes, Usage: volumecopy.Usage,
 		Export: func(ctx context.Context, w io.Writer, dir string) error {
 			_, err := copier.Export(ctx, w, dir)
 			return err
@@ -35,7 +35,7 @@ type oneOffCounter struct {
 	counts map[string]uint64
 }
 
-func (o *oneOffCounter) note(spec fsm.Spec) {
+func (o *oneOffCounter) count(spec fsm.Spec) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.counts == nil {

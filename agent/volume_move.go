@@ -31,13 +31,13 @@ const (
 
 // receiveMoves runs the target's side of each move to this node, until the move or ctx ends.
 func (nv *nodeVolumes) receiveMoves(ctx context.Context) error {
-	poke, end := nv.views.Subscribe()
+	changed, end := nv.views.Subscribe()
 	defer end()
 	var receivers sync.WaitGroup
 	defer receivers.Wait()
 	active := map[uint64]context.CancelFunc{}
 	for {
-		v := nv.views.committed()
+		v := nv.views.Committed()
 		for id, cancel := range active {
 			if len(v.MoveOf(id)) == 0 {
 				cancel()
@@ -54,7 +54,7 @@ func (nv *nodeVolumes) receiveMoves(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-poke:
+		case <-changed:
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (nv *nodeVolumes) receiveMove(ctx context.Context, m fsm.VolumeMove) {
 	}
 	nv.log.Warn("volume move failed; the volume stays where it is", "move", m.ID, "reason", err)
 	// The staged copy is deleted only when the state no longer names it.
-	_ = nv.insist(ctx, fsm.AbortMove{ID: m.ID, Node: nv.store.Node, Reason: fsm.Brief(err.Error(), 0)})
+	_ = nv.proposeUntilDecided(ctx, fsm.AbortMove{ID: m.ID, Node: nv.store.Node, Reason: fsm.Brief(err.Error(), 0)})
 }
 
 func (nv *nodeVolumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {
@@ -81,13 +81,13 @@ func (nv *nodeVolumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) erro
 			return err
 		}
 		if time.Since(began) < shortRound || round == maxLiveRounds {
-			if err := nv.insist(ctx, fsm.ReportMove{ID: m.ID, Node: nv.store.Node, Copied: true}); err != nil {
+			if err := nv.proposeUntilDecided(ctx, fsm.ReportMove{ID: m.ID, Node: nv.store.Node, Copied: true}); err != nil {
 				return err
 			}
 			break
 		}
 	}
-	if err := nv.views.until(ctx, func(v *fsm.State) bool { return v.MoveIdle(m.ID) }); err != nil {
+	if err := nv.views.WaitFor(ctx, func(v *fsm.State) bool { return v.MoveIdle(m.ID) }); err != nil {
 		return err
 	}
 	copied, err := nv.copyRound(ctx, m, true)
@@ -97,14 +97,14 @@ func (nv *nodeVolumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) erro
 	if err := nv.store.Sync(m.Incoming()); err != nil {
 		return err
 	}
-	return nv.insist(ctx, fsm.FinishMove{ID: m.ID, Node: nv.store.Node, Copied: copied})
+	return nv.proposeUntilDecided(ctx, fsm.FinishMove{ID: m.ID, Node: nv.store.Node, Copied: copied})
 }
 
 // copyRound copies each volume of a move once, and returns the keys of those that have a directory.
 func (nv *nodeVolumes) copyRound(ctx context.Context, m fsm.VolumeMove, final bool) (copied []string, err error) {
 	var progress atomic.Pointer[volumecopy.Stats]
 	defer nv.reportProgress(ctx, m, &progress)()
-	for _, r := range nv.views.committed().MoveOf(m.ID) {
+	for _, r := range nv.views.Committed().MoveOf(m.ID) {
 		stream, err := nv.openCopy(ctx, r, final)
 		if errors.Is(err, fsm.ErrNoSuchVolume) { // no container has run on it yet
 			continue
@@ -127,7 +127,7 @@ func (nv *nodeVolumes) copyRound(ctx context.Context, m fsm.VolumeMove, final bo
 }
 
 func (nv *nodeVolumes) openCopy(ctx context.Context, r fsm.VolumeRecord, final bool) (io.ReadWriteCloser, error) {
-	source, err := nv.peers.of(r.Node)
+	source, err := nv.peers.Client(r.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -157,8 +157,8 @@ func (nv *nodeVolumes) reportProgress(ctx context.Context, m fsm.VolumeMove, pro
 	return func() { cancel(); reporter.Wait() }
 }
 
-// insist proposes a command until the state has accepted or refused it.
-func (nv *nodeVolumes) insist(ctx context.Context, c fsm.Command) error {
+// proposeUntilDecided proposes a command until the state has accepted or refused it.
+func (nv *nodeVolumes) proposeUntilDecided(ctx context.Context, c fsm.Command) error {
 	for {
 		err := nv.propose(ctx, c)
 		if err == nil || errors.Is(err, fsm.ErrStale) || errors.Is(err, fsm.ErrVolumeConflict) {
@@ -191,10 +191,10 @@ func (nv *nodeVolumes) checkCopy(ctx context.Context, target string, c api.CopyR
 	// This node's own table has to show the phase: its worker goes by that.
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
-	if nv.views.until(wait, func(v *fsm.State) bool { return len(v.MoveOf(c.Move)) > 0 && (!c.Final || v.MoveIdle(c.Move)) }) != nil {
+	if nv.views.WaitFor(wait, func(v *fsm.State) bool { return len(v.MoveOf(c.Move)) > 0 && (!c.Final || v.MoveIdle(c.Move)) }) != nil {
 		return fmt.Errorf("%w: this node's table does not show that phase of move %d", fsm.ErrVolumeConflict, c.Move)
 	}
-	v := nv.views.committed()
+	v := nv.views.Committed()
 	r, _ := v.Volume(c.Key)
 	if r.Node != nv.store.Node || r.Move.ID != c.Move || r.Move.To != target {
 		return fmt.Errorf("%w: %q does not move from %s to %s", api.ErrForbidden, c.Key, nv.store.Node, target)

@@ -23,33 +23,33 @@ const (
 	volumePassGap = 50 * time.Millisecond
 	// volumeRequestTimeout bounds one proposal, or one question to another node.
 	volumeRequestTimeout = 5 * time.Second
-	// probeAgain is the time between two tests of whether a node shares the volume directory.
-	probeAgain = time.Minute
+	// shareProbeInterval is the time between two tests of whether a node shares the volume directory.
+	shareProbeInterval = time.Minute
 )
 
 // nodeVolumes makes this node's volume directory match the state, reports what is in it, and takes
 // part in moves.
 type nodeVolumes struct {
-	store     volumes.Store
-	copier    volumecopy.Copier
-	views     *views
-	peers     *peers
-	proposals *proposals
-	worker    *worker.Worker
-	log       *slog.Logger
+	store    volumes.Store
+	copier   volumecopy.Copier
+	views    *Views
+	peers    *Peers
+	proposer *Proposer
+	worker   *worker.Worker
+	log      *slog.Logger
 }
 
 func newNodeVolumes(n *Node) *nodeVolumes {
 	return &nodeVolumes{
 		store:  volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID},
 		copier: volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket},
-		views:  n.views, peers: n.peers, proposals: n.proposals, log: n.log,
+		views:  n.Views, peers: n.peers, proposer: n.Proposer, log: n.log,
 	}
 }
 
 // prepare is the worker's check before it mounts the volumes of a container.
 func (nv *nodeVolumes) prepare(spec fsm.Spec, number int) error {
-	return nv.store.Prepare(nv.views.committed(), spec, number)
+	return nv.store.Prepare(nv.views.Committed(), spec, number)
 }
 
 // run returns when ctx has ended. It touches nothing before the node has the newest table, because
@@ -59,30 +59,30 @@ func (nv *nodeVolumes) run(ctx context.Context) error {
 		_, member := v.Node(nv.store.Node)
 		return member && v.AtLevel() >= fsm.VolumeLevel
 	}
-	if nv.views.until(ctx, tracked) != nil || nv.peers.caughtUp(ctx) != nil {
+	if nv.views.WaitFor(ctx, tracked) != nil || nv.peers.WaitCaughtUp(ctx) != nil {
 		return nil
 	}
 	probed := map[string]time.Time{}
 	var g errgroup.Group
-	g.Go(func() error { return nv.repeat(ctx, "reconcile volumes", nv.reconcile) })
+	g.Go(func() error { return nv.runPeriodically(ctx, "reconcile volumes", nv.reconcile) })
 	g.Go(func() error {
-		return nv.repeat(ctx, "test for a shared volume directory", func(ctx context.Context, v *fsm.State) error { return nv.probe(ctx, v, probed) })
+		return nv.runPeriodically(ctx, "test for a shared volume directory", func(ctx context.Context, v *fsm.State) error { return nv.probeSharing(ctx, v, probed) })
 	})
 	g.Go(func() error {
-		return nv.repeat(ctx, "delete old copies of volumes", func(_ context.Context, v *fsm.State) error { return nv.store.Sweep(v, time.Now()) })
+		return nv.runPeriodically(ctx, "delete old copies of volumes", func(_ context.Context, v *fsm.State) error { return nv.store.Sweep(v, time.Now()) })
 	})
 	g.Go(func() error { return nv.receiveMoves(ctx) })
 	return g.Wait()
 }
 
-// repeat calls pass after each change of the table and each interval. It logs when passes begin to fail.
-func (nv *nodeVolumes) repeat(ctx context.Context, what string, pass func(context.Context, *fsm.State) error) error {
-	poke, end := nv.views.Subscribe()
+// runPeriodically calls pass after each change of the table and each interval. It logs when passes begin to fail.
+func (nv *nodeVolumes) runPeriodically(ctx context.Context, what string, pass func(context.Context, *fsm.State) error) error {
+	changed, end := nv.views.Subscribe()
 	defer end()
 	tick := time.NewTicker(volumeInterval)
 	defer tick.Stop()
 	for failing := false; ; {
-		err := pass(ctx, nv.views.committed())
+		err := pass(ctx, nv.views.Committed())
 		if err != nil && !failing && ctx.Err() == nil {
 			nv.log.Warn("failed to "+what+"; retrying", "reason", err)
 		}
@@ -95,7 +95,7 @@ func (nv *nodeVolumes) repeat(ctx context.Context, what string, pass func(contex
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-poke:
+		case <-changed:
 		case <-tick.C:
 		}
 	}
@@ -103,8 +103,8 @@ func (nv *nodeVolumes) repeat(ctx context.Context, what string, pass func(contex
 
 func (nv *nodeVolumes) reconcile(ctx context.Context, v *fsm.State) error {
 	failed := nv.store.Reconcile(v)
-	report, news, err := nv.store.Report(v)
-	if err == nil && news {
+	report, changed, err := nv.store.Report(v)
+	if err == nil && changed {
 		err = nv.propose(ctx, report)
 	}
 	return errors.Join(failed, err)
@@ -113,13 +113,13 @@ func (nv *nodeVolumes) reconcile(ctx context.Context, v *fsm.State) error {
 func (nv *nodeVolumes) propose(ctx context.Context, c fsm.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
-	_, err := nv.proposals.Propose(ctx, c)
+	_, err := nv.proposer.Propose(ctx, c)
 	return err
 }
 
-// probe tests which nodes share the volume directory. Only a node that has left its nonce here, or
+// probeSharing tests which nodes share the volume directory. Only a node that has left its nonce here, or
 // is recorded as sharing it, is asked. probed holds the time of each last answer.
-func (nv *nodeVolumes) probe(ctx context.Context, v *fsm.State, probed map[string]time.Time) error {
+func (nv *nodeVolumes) probeSharing(ctx context.Context, v *fsm.State, probed map[string]time.Time) error {
 	self, _ := v.Node(nv.store.Node)
 	if own, err := nv.store.ReadNonce(self.ID); err != nil || own == "" {
 		if _, err := nv.store.WriteNonce(); err != nil {
@@ -128,7 +128,7 @@ func (nv *nodeVolumes) probe(ctx context.Context, v *fsm.State, probed map[strin
 	}
 	var errs []error
 	for _, other := range v.Nodes {
-		if other.ID == self.ID || other.Status != fsm.NodeAlive || time.Since(probed[other.ID]) < probeAgain {
+		if other.ID == self.ID || other.Status != fsm.NodeAlive || time.Since(probed[other.ID]) < shareProbeInterval {
 			continue
 		}
 		recorded := slices.Contains(self.SharedWith(), other.ID)
@@ -151,7 +151,7 @@ func (nv *nodeVolumes) probe(ctx context.Context, v *fsm.State, probed map[strin
 func (nv *nodeVolumes) sharesWith(ctx context.Context, node string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
-	peer, err := nv.peers.of(node)
+	peer, err := nv.peers.Client(node)
 	if err != nil {
 		return false, err
 	}

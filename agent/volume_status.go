@@ -13,19 +13,19 @@ import (
 func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 	for _, r := range v.Volumes {
 		owner, member := v.Node(r.Node)
-		var reason, cure string
+		var reason, remedy string
 		switch {
 		case r.Missing:
-			reason, cure = fmt.Sprintf("the data of %s are missing on %s", r.Key, r.Node), "put that node's volume directory back"
+			reason, remedy = fmt.Sprintf("the data of %s are missing on %s", r.Key, r.Node), "put that node's volume directory back"
 		case r.Node != "" && (!member || owner.Status == fsm.NodeLeft):
-			reason, cure = fmt.Sprintf("%s is on %s, which is no longer in the cluster", r.Key, r.Node), "join that node again under its name"
+			reason, remedy = fmt.Sprintf("%s is on %s, which is no longer in the cluster", r.Key, r.Node), "join that node again under its name"
 		case r.Node == "" && r.State == fsm.VolumeExpected:
-			reason, cure = fmt.Sprintf("the data of %s have not been found on exactly one node", r.Key), "join the node that has them"
+			reason, remedy = fmt.Sprintf("the data of %s have not been found on exactly one node", r.Key), "join the node that has them"
 		default:
 			continue
 		}
 		out = append(out, api.Impairment{What: "volume", Reason: reason, Meaning: fmt.Sprintf(
-			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s NODE --abandon-data'", cure, r.Key)})
+			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s NODE --abandon-data'", remedy, r.Key)})
 	}
 	return out
 }

@@ -13,7 +13,7 @@ import (
 // TestACommandSeesWhatItWrote through a node that does not lead, also while the leader
 // changes: what was committed is in the next answer of the node that was asked.
 func TestACommandSeesWhatItWrote(t *testing.T) {
-	nodes := together(t, "n1", "n2", "n3")
+	nodes := startCluster(t, "n1", "n2", "n3")
 	two := nodes[1]
 	has := func(i int) error {
 		name := fmt.Sprintf("s%d", i)
@@ -38,7 +38,7 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 		if err := <-moved; err != nil && !errors.Is(err, api.ErrUnknown) { // a machine may be too busy for it
 			t.Errorf("to %s: %v", to, err)
 		}
-		two.until(to+" leads", func(ctx context.Context) error {
+		two.waitFor(to+" leads", func(ctx context.Context) error {
 			s, err := two.Status(ctx)
 			if err == nil && s.Leader != to {
 				err = errors.Join(errors.New(s.Leader), nodes[2].Transfer(ctx, to))
@@ -51,23 +51,23 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 // TestACommandLooksAgain: a node that does not lead hears a moment later what the leader has
 // committed. A command that is typed there in that moment is not refused as stale.
 func TestACommandLooksAgain(t *testing.T) {
-	type command func(context.Context, *daemon) error
-	ca := func(ctx context.Context, d *daemon) error { _, err := d.RotateCA(ctx); return err }
-	gossip := func(ctx context.Context, d *daemon) error { return d.RotateGossip(ctx) }
+	type command func(context.Context, *testNode) error
+	ca := func(ctx context.Context, d *testNode) error { _, err := d.RotateCA(ctx); return err }
+	gossip := func(ctx context.Context, d *testNode) error { return d.RotateGossip(ctx) }
 	label := func(id string) command {
-		return func(ctx context.Context, d *daemon) error {
+		return func(ctx context.Context, d *testNode) error {
 			return d.LabelNode(ctx, id, api.Labels{Set: map[string]string{"disk": "ssd"}})
 		}
 	}
 	for name, c := range map[string]struct{ atLeader, atOther command }{
 		"gossip rotate": {ca, gossip},
 		"ca rotate":     {gossip, ca},
-		"leave":         {label("n2"), func(ctx context.Context, d *daemon) error { return d.Leave(ctx) }},
+		"leave":         {label("n2"), func(ctx context.Context, d *testNode) error { return d.Leave(ctx) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			nodes := together(t, "n1", "n2")
+			nodes := startCluster(t, "n1", "n2")
 			one, two := nodes[0], nodes[1]
-			two.shows("n2", func(n api.NodeInfo) bool { return n.Status == fsm.NodeAlive })
+			two.waitForNode("n2", func(n api.NodeInfo) bool { return n.Status == fsm.NodeAlive })
 			if err := c.atLeader(t.Context(), one); err != nil {
 				t.Fatal(err)
 			}
