@@ -16,9 +16,9 @@ import (
 	"orch/fsm"
 )
 
-// The rooms below agent do not know each other; here one's words become another's.
+// The packages below agent do not import each other. This file converts between their types.
 
-// containerEngine is what both engines are.
+// containerEngine is the interface that the Docker and process engines share.
 type containerEngine interface {
 	Name() string
 	Ping(ctx context.Context) error
@@ -45,7 +45,7 @@ func newEngine(c Config) (containerEngine, error) {
 	}
 	dir, err := filepath.Abs(filepath.Join(c.DataDir, "processes"))
 	if err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	return engine.OpenProcess(engine.ProcessConfig{Dir: dir, Binaries: c.ProcessImages, KeepUser: true})
 }
@@ -59,7 +59,7 @@ func newDocker(c Config) (containerEngine, error) {
 	return docker, nil
 }
 
-// workerEngineAdapter gives an engine to the worker.
+// workerEngineAdapter adapts an engine to worker.Engine.
 type workerEngineAdapter struct{ containerEngine }
 
 func (e workerEngineAdapter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
@@ -75,7 +75,7 @@ func (e workerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error 
 	return nil
 }
 
-// spareCreator is nil for processes, which are not created before they start.
+// spareCreator returns nil for the process engine, which cannot create a container ahead of time.
 func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec) error {
 	docker, is := eng.(*engine.Docker)
 	if !is {
@@ -124,7 +124,7 @@ func (e workerEngineAdapter) Logs(ctx context.Context, id string, o worker.Outpu
 func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
 	out := make(chan worker.Event)
 	events := e.containerEngine.Events(ctx, labels)
-	go func() { // ends with events, which end with ctx
+	go func() { // exits when events is closed, which happens when ctx is done
 		defer close(out)
 		for e := range events {
 			select {
@@ -136,12 +136,12 @@ func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]strin
 	return out
 }
 
-// healthCommandRunner runs the health commands of this node's containers.
+// healthCommandRunner returns a function that runs health check commands in this node's containers.
 func healthCommandRunner(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.Ended, error) {
 	return func(ctx context.Context, row fsm.Container, command []string) (control.Ended, error) {
 		end, err := eng.Exec(ctx, worker.Name(clusterID(), row), command)
 		if err != nil && !errors.Is(err, engine.ErrUnavailable) && !errors.Is(err, engine.ErrNotFound) {
-			end, err = engine.Ended{Code: 1, Output: err.Error()}, nil // it is paused, or ends
+			end, err = engine.Ended{Code: 1, Output: err.Error()}, nil // the container is paused or exiting
 		}
 		return control.Ended(end), err
 	}
@@ -161,7 +161,7 @@ func classifyEngineError(err error) worker.Cause {
 	return worker.Other
 }
 
-// raftVoters gives Raft's configuration to control.
+// raftVoters exposes the Raft configuration to package control.
 type raftVoters struct{ *consensus.Node }
 
 func (v raftVoters) Voters() ([]control.Voter, error) {
@@ -173,7 +173,8 @@ func (v raftVoters) Voters() ([]control.Voter, error) {
 	return out, err
 }
 
-// leaderOnlyProposer proposes for control, which must not act through another leader.
+// leaderOnlyProposer never forwards a proposal: the control loops must not act through another
+// leader.
 type leaderOnlyProposer struct{ *Proposer }
 
 func (l leaderOnlyProposer) Propose(ctx context.Context, c fsm.Command) (any, error) {

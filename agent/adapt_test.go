@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// recordingEngine is an engine that keeps what it is asked to run.
+// recordingEngine records the spec that it is asked to run.
 type recordingEngine struct {
 	containerEngine
 	spec engine.Spec
@@ -21,7 +21,6 @@ func (a *recordingEngine) Run(_ context.Context, s engine.Spec) (engine.Containe
 	return engine.Container{}, nil
 }
 
-// TestEveryWorkerSpecFieldReachesTheEngine: no key of a spec is lost between the worker and the engine.
 func TestEveryWorkerSpecFieldReachesTheEngine(t *testing.T) {
 	s := worker.Spec{
 		Name: "a", Image: "b", ImageID: "c", Labels: map[string]string{"d": "e"}, Env: []string{"F=g"}, Entrypoint: []string{"h"}, Command: []string{"i"},
@@ -38,7 +37,7 @@ func TestEveryWorkerSpecFieldReachesTheEngine(t *testing.T) {
 	for i := range want.NumField() {
 		name := want.Type().Field(i).Name
 		if want.Field(i).IsZero() || got.FieldByName(name).IsZero() {
-			t.Errorf("%s: asked for is %v, and the engine gets %v", name, want.Field(i), got.FieldByName(name))
+			t.Errorf("%s: the worker passed %v, but the engine got %v", name, want.Field(i), got.FieldByName(name))
 		}
 	}
 }

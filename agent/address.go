@@ -2,12 +2,12 @@ package agent
 
 import "net"
 
-// addrAuto has a node look up its own address.
+// addrAuto makes a node detect its own address.
 const addrAuto = "auto"
 
-// defaultRouteAddr is the address from which this machine speaks to others, that of the interface with
-// the default route; empty where there is none. Nothing is sent: the addresses asked for are
-// those of examples (RFC 5737 and 3849), to which only the default route leads.
+// defaultRouteAddr returns the address of the interface with the default route, or "" if there is
+// none. It sends no packets. The destinations are documentation addresses (RFC 5737 and 3849),
+// which only a default route matches.
 func defaultRouteAddr() string {
 	for _, to := range [...]string{"192.0.2.1:9", "[2001:db8::1]:9"} {
 		c, err := net.Dial("udp", to)

@@ -10,16 +10,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestAddrAutoUsesTheDefaultRoute: of a machine's addresses it is that of the interface with the default route,
-// not the one that stands first, as that of a container engine may.
+// The first address may belong to a container engine's bridge.
 func TestAddrAutoUsesTheDefaultRoute(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("a network of its own needs root")
+		t.Skip("a network namespace needs root")
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // and never back: the thread ends with its network
+		runtime.LockOSThread() // never unlocked, so the thread exits with its namespace
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			t.Error(err)
 			return
@@ -42,10 +41,10 @@ func TestAddrAutoUsesTheDefaultRoute(t *testing.T) {
 		ip("link set eth0 up")
 		ip("route add default via 10.9.8.1")
 		if c = c.Complete(); c.Addr != "10.9.8.7" {
-			t.Errorf("addr %q", c.Addr)
+			t.Errorf("Addr = %q, want 10.9.8.7", c.Addr)
 		}
 		if c = (Config{Addr: addrAuto}).Complete(); c.APIAddr != "10.9.8.7:7480" {
-			t.Errorf("the API is at %q", c.APIAddr)
+			t.Errorf("APIAddr = %q, want 10.9.8.7:7480", c.APIAddr)
 		}
 	}()
 	<-done

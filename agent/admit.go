@@ -12,11 +12,11 @@ import (
 	"orch/fsm"
 )
 
-// Protocol numbers what nodes say to each other. It rises with a change that a node of
-// the release before would not understand; two that are one apart work together.
+// Protocol is the version of the node-to-node protocol. Increase it for a change that the previous
+// release would not understand. Nodes whose versions differ by one work together.
 const Protocol = 1
 
-// Admitter lets other nodes in, by a token.
+// Admitter handles join requests from other nodes.
 type Admitter struct {
 	cfg        Config
 	identity   *IdentityStore
@@ -30,8 +30,8 @@ type Admitter struct {
 	log        *slog.Logger
 }
 
-// Admit implements api.Truster: into the table first, whence the leader takes the node
-// into Raft, and only then does it get its certificate.
+// Admit adds a node to the state, from which the leader adds it to Raft, and then issues its
+// certificate.
 func (a *Admitter) Admit(ctx context.Context, q api.AdmitRequest, key string) (api.Admitted, error) {
 	public, err := a.checkJoinRequest(q, key)
 	if err != nil {
@@ -57,8 +57,9 @@ func (a *Admitter) Admit(ctx context.Context, q api.AdmitRequest, key string) (a
 	return a.buildAdmission(v, q.Node.ID, public)
 }
 
-// explainAddrInUse is err or, where that says that others hold an address of x and none of them
-// answers, api.ErrUnreachable: the address is free as soon as they are called dead.
+// explainAddrInUse turns an address conflict into api.ErrUnreachable if none of the nodes that hold
+// the address responds. The joiner then retries, because the address is free once they are declared
+// dead.
 func (a *Admitter) explainAddrInUse(ctx context.Context, x fsm.Node, err error) error {
 	if !errors.Is(err, fsm.ErrAddrInUse) {
 		return err
@@ -70,53 +71,53 @@ func (a *Admitter) explainAddrInUse(ctx context.Context, x fsm.Node, err error) 
 			return err
 		}
 	}
-	return fmt.Errorf("%w of the node that has this address, which is free once 'orchctl nodes' calls that node dead; then give the same line again (%v)", api.ErrUnreachable, err)
+	return fmt.Errorf("%w from the node that has this address; the address is free once 'orchctl nodes' shows that node as dead, then run the command again (%v)", api.ErrUnreachable, err)
 }
 
-// MayTry implements api.Truster.
+// MayTry applies the per-address rate limit to a join. The caller reports the result to ended.
 func (a *Admitter) MayTry(from string) (ended func(error), err error) {
 	ended, wait, tooConcurrent := a.rejections.beginJoin(from)
 	switch {
 	case wait == 0:
 		return ended, nil
 	case tooConcurrent:
-		return nil, fmt.Errorf("%w: %d joins from this address are under way: wait %s, then give the same line again", api.ErrTooMany, maxConcurrentJoins, wait)
+		return nil, fmt.Errorf("%w: %d joins from this address are in progress: wait %s, then run the command again", api.ErrTooMany, maxConcurrentJoins, wait)
 	}
-	return nil, fmt.Errorf("%w: %d joins from this address have failed within %s: wait %s, then try with the line that 'orchctl token show' prints",
+	return nil, fmt.Errorf("%w: %d joins from this address have failed within %s: wait %s, then use the command that 'orchctl token show' prints",
 		api.ErrTooMany, maxFailedJoins, joinWindow, wait)
 }
 
-// checkJoinRequest refuses what needs no leader to be refused, so that who guesses costs the
-// cluster nothing. It returns the joiner's public key.
+// checkJoinRequest runs the checks that need no leader, so that guessing tokens costs the cluster
+// nothing. It returns the joiner's public key.
 func (a *Admitter) checkJoinRequest(q api.AdmitRequest, key string) (public any, err error) {
 	if a.identity.ClusterID() == "" {
-		return nil, fmt.Errorf("%w: run 'orchctl init' there, or name a node that is in one", api.ErrNotMember)
+		return nil, fmt.Errorf("%w: run 'orchctl init' there, or give the address of a cluster member", api.ErrNotMember)
 	}
 	v := a.views.Committed()
 	if err := v.Trust.Admits(v, q.Node.ID, key, pki.SecretDigest(q.Secret), a.clock.Now()); err != nil {
 		return nil, err
 	}
 	public, digest, err := pki.ReadRequest(q.Request)
-	switch skew := time.Since(time.UnixMilli(q.Now)); { // by the machine's clock, which certificates are made by
+	switch skew := time.Since(time.UnixMilli(q.Now)); { // certificates use the system clock, not the cluster's
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", api.ErrBad, err)
 	case key == "" || digest != key:
-		return nil, fmt.Errorf("%w: the key of the request is not that of the connection", api.ErrBad)
+		return nil, fmt.Errorf("%w: the key in the request does not match the key of the connection", api.ErrBad)
 	case !pki.ValidName(q.Node.ID):
 		return nil, fmt.Errorf("%w: node ID %q: use 1 to 63 lower-case letters, digits, dots and dashes (--node-id)", api.ErrBad, q.Node.ID)
 	case skew.Abs() > pki.MaxSkew:
-		return nil, fmt.Errorf("%w: the clock of %s is %s away from the one here, and %s is the most: set it ('timedatectl set-ntp true') and join again", api.ErrBad, q.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
+		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again", api.ErrBad, q.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
 	case q.Level < v.AtLevel():
-		return nil, fmt.Errorf("%w: %s runs orchd %s, which knows level %d of the cluster's state, and the cluster is at level %d: install the release there that the other nodes run (%s here), then join again",
+		return nil, fmt.Errorf("%w: %s runs orchd %s, which supports state level %d, but the cluster is at level %d: install the release that the other nodes run (%s here), then join again",
 			api.ErrBad, q.Node.ID, q.Node.Version, q.Level, v.AtLevel(), a.cfg.Version)
 	case q.Protocol < Protocol-1 || q.Protocol > Protocol+1:
-		return nil, fmt.Errorf("%w: %s (version %s) speaks protocol %d with other nodes, this one (version %s) protocol %d, and one apart is the most: install a version on it that is nearer, or upgrade this cluster first",
+		return nil, fmt.Errorf("%w: %s (version %s) uses node protocol %d and this node (version %s) uses protocol %d, but they may differ by at most one: install a closer version there, or upgrade this cluster first",
 			api.ErrBad, q.Node.ID, q.Node.Version, q.Protocol, a.cfg.Version, Protocol)
 	}
 	return public, nil
 }
 
-// buildAdmission is what the node gets that is in the table now.
+// buildAdmission returns the certificate and keys for a node that was added to the state.
 func (a *Admitter) buildAdmission(v *fsm.State, id string, public any) (api.Admitted, error) {
 	out := api.Admitted{Admission: api.Admission{ClusterID: a.identity.ClusterID(), Nodes: v.Nodes, Epoch: a.identity.Epoch()}}
 	cert, err := a.auth.Sign(v, pki.Identity{Cluster: out.ClusterID, Node: id}, public, pki.LifeNode)
@@ -132,16 +133,16 @@ func (a *Admitter) buildAdmission(v *fsm.State, id string, public any) (api.Admi
 	return out, nil
 }
 
-// JoinToken implements api.Truster: the token as a whole, for an admin's eyes.
+// JoinToken returns the current join token, including its secret. It is for admins only.
 func (a *Admitter) JoinToken(context.Context) (api.JoinToken, error) {
-	v := a.views.view()
+	v := a.views.View()
 	t := v.Trust.Token
 	if a.identity.ClusterID() == "" {
 		return api.JoinToken{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
 	secret, err := pki.Open(a.auth.ClusterKey(), TokenPurpose(t.Digest), t.Secret)
 	if err != nil {
-		return api.JoinToken{}, fmt.Errorf("join token: %w: 'orchctl token rotate' makes a new one", err)
+		return api.JoinToken{}, fmt.Errorf("join token: %w: create a new one with 'orchctl token rotate'", err)
 	}
 	token, err := pki.TokenOf(v.Trust.Signer, secret)
 	if err != nil {
@@ -150,12 +151,12 @@ func (a *Admitter) JoinToken(context.Context) (api.JoinToken, error) {
 	return api.JoinToken{Token: token.String(), Addr: a.cfg.APIAddr, Expires: time.UnixMilli(t.Expires).UTC(), Uses: t.Uses}, nil
 }
 
-// NewJoinToken implements api.Truster.
+// NewJoinToken replaces the join token and returns the new one.
 func (a *Admitter) NewJoinToken(ctx context.Context, o api.TokenOrder, by string) (api.JoinToken, error) {
 	if a.identity.ClusterID() == "" {
 		return api.JoinToken{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
-	t, err := NewJoinToken(a.views.view().Trust.Signer, a.auth.ClusterKey(), a.clock.Now()+o.TTLMS, o.Uses)
+	t, err := NewJoinToken(a.views.View().Trust.Signer, a.auth.ClusterKey(), a.clock.Now()+o.TTLMS, o.Uses)
 	if err != nil {
 		return api.JoinToken{}, err
 	}

@@ -18,8 +18,7 @@ import (
 	"orch/fsm"
 )
 
-// TestJoinRequestsAreChecked: what is wrong is named, with what to do; only the right token gets as
-// far as the leader.
+// Each error says what to do, and only a valid token reaches the leader.
 func TestJoinRequestsAreChecked(t *testing.T) {
 	r := newTestCluster(t)
 	n := newStoppedMember(Config{NodeID: "n1", Version: "v1.0", APIAddr: "10.0.0.1:7480"}, r.store).Admitter
@@ -56,13 +55,13 @@ func TestJoinRequestsAreChecked(t *testing.T) {
 	}{
 		"a forged token":        {func(q *api.AdmitRequest) { q.Secret = bytes.Repeat([]byte{1}, 16) }, digest, "orchctl token show"},
 		"no token":              {func(q *api.AdmitRequest) { q.Secret = nil }, digest, "orchctl token show"},
-		"the key of another":    {func(*api.AdmitRequest) {}, "0000", "not that of the connection"},
+		"key mismatch":          {func(*api.AdmitRequest) {}, "0000", "does not match the key of the connection"},
 		"no request":            {func(q *api.AdmitRequest) { q.Request = nil }, digest, "signing request"},
 		"a clock behind":        {func(q *api.AdmitRequest) { q.Now -= 6 * 60_000 }, digest, "timedatectl"},
 		"a clock ahead":         {func(q *api.AdmitRequest) { q.Now += 6 * 60_000 }, digest, "timedatectl"},
-		"a release too far":     {func(q *api.AdmitRequest) { q.Protocol += 2; q.Node.Version = "v9" }, digest, "version v9"},
-		"a release too old":     {func(q *api.AdmitRequest) { q.Level = 1 }, digest, "install the release there that the other nodes run (v1.0 here)"},
-		"a name that is none":   {func(q *api.AdmitRequest) { q.Node.ID = "N 2" }, digest, "--node-id"},
+		"a protocol too new":    {func(q *api.AdmitRequest) { q.Protocol += 2; q.Node.Version = "v9" }, digest, "version v9"},
+		"a release too old":     {func(q *api.AdmitRequest) { q.Level = 1 }, digest, "install the release that the other nodes run (v1.0 here)"},
+		"an invalid name":       {func(q *api.AdmitRequest) { q.Node.ID = "N 2" }, digest, "--node-id"},
 		"a name that is in use": {func(q *api.AdmitRequest) { q.Node.ID = "n1" }, digest, "another --node-id"},
 	} {
 		q := good()
@@ -71,22 +70,21 @@ func TestJoinRequestsAreChecked(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
-	n.clock = newClock(time.Now().Add(-3 * time.Hour)) // stamps stand still while a machine sleeps
+	n.clock = newClock(time.Now().Add(-3 * time.Hour)) // cluster time stands still while all machines sleep
 	n.clock.observe(time.Now().Add(-3*time.Hour).UnixMilli(), true, time.Now())
 	if _, err := n.checkJoinRequest(good(), digest); err != nil {
 		t.Errorf("after a sleep of all machines: %v", err)
 	}
 	n.identity.UpdateInMemory(func(at *Identity) { *at = Identity{} })
 	if _, err := n.checkJoinRequest(good(), digest); !errors.Is(err, api.ErrNotMember) {
-		t.Errorf("of a node in no cluster: %v", err)
+		t.Errorf("node not in a cluster: %v", err)
 	}
 	if strings.Contains(fmt.Sprint(n.checkJoinRequest(good(), digest)), inherited.Token[10:40]) {
 		t.Error("an error shows the token")
 	}
 }
 
-// TestFailedJoinsAreRateLimited at the door is logged once a minute, and who guesses has to wait: what
-// comes then is not looked at, be it right or wrong.
+// Failures are logged once a minute. Past the limit, even a valid token has to wait.
 func TestFailedJoinsAreRateLimited(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Unix(1e9, 0)
@@ -106,7 +104,7 @@ func TestFailedJoinsAreRateLimited(t *testing.T) {
 	}
 	now = now.Add(20 * time.Second)
 	if wait := try("192.0.2.7:1", nil); wait != 40*time.Second {
-		t.Errorf("the right token of that address waits %s", wait)
+		t.Errorf("a valid token from that address waits %s, want 40s", wait)
 	}
 	if wait := try("192.0.2.8:1234", nil); wait != 0 {
 		t.Errorf("another address waits %s", wait)
@@ -116,25 +114,25 @@ func TestFailedJoinsAreRateLimited(t *testing.T) {
 	}
 	now = now.Add(40 * time.Second)
 	if wait := try("192.0.2.7:1234", wrong); wait != 0 {
-		t.Errorf("it has waited as long as it was told, and waits %s", wait)
+		t.Errorf("still waits %s after the announced time", wait)
 	}
 	if n := strings.Count(out.String(), "\n"); n != 2 || !strings.Contains(out.String(), "count=10001") {
 		t.Errorf("%d lines:\n%s", n, out.String())
 	}
-	for range 10 * maxFailedJoins { // what is nobody's fault, and what goes well
+	for range 10 * maxFailedJoins { // successes, and failures that the client did not cause
 		for _, how := range []error{nil, api.ErrNoLeader, api.ErrUnknown, api.ErrUnreachable} {
 			if wait := try("192.0.2.9:1", how); wait != 0 {
 				t.Fatalf("%v costs %s", how, wait)
 			}
 		}
 	}
-	for i := range maxFailedJoins { // one IPv6 network is one
+	for i := range maxFailedJoins { // one IPv6 network counts as one address
 		try(fmt.Sprintf("[2001:db8::%d]:1", i), wrong)
 	}
 	if try("[2001:db8::ffff]:1", wrong) == 0 || try("[2001:db8:0:1::1]:1", wrong) != 0 || try("[::ffff:192.0.2.8]:1", nil) != 0 {
-		t.Error("networks are told apart wrongly")
+		t.Error("addresses are grouped into the wrong networks")
 	}
-	for i := range 3 * maxAddresses { // memory is bounded, whoever comes, and nobody is kept out
+	for i := range 3 * maxAddresses { // memory is bounded, and no new address is locked out
 		if wait := try(fmt.Sprintf("10.%d.%d.%d:1", i>>16, i>>8&255, i&255), wrong); wait != 0 {
 			t.Fatalf("address %d waits %s", i, wait)
 		}
@@ -144,8 +142,8 @@ func TestFailedJoinsAreRateLimited(t *testing.T) {
 	}
 }
 
-// TestConcurrentJoinsAreLimited are bounded by themselves, so that many at once are no way around the
-// limit, and a rack that starts together is not taken for one who guesses.
+// Concurrent joins have their own limit, so that they cannot bypass the one on failures, and a rack
+// that starts together does not count as guessing.
 func TestConcurrentJoinsAreLimited(t *testing.T) {
 	n := &Admitter{rejections: NewRejections(slog.New(slog.DiscardHandler), time.Now)}
 	var under []func(error)
@@ -156,7 +154,7 @@ func TestConcurrentJoinsAreLimited(t *testing.T) {
 		}
 		under = append(under, ended)
 	}
-	if _, err := n.MayTry("192.0.2.7:2"); !errors.Is(err, api.ErrTooMany) || !strings.Contains(err.Error(), "under way: wait 1s") {
+	if _, err := n.MayTry("192.0.2.7:2"); !errors.Is(err, api.ErrTooMany) || !strings.Contains(err.Error(), "in progress: wait 1s") {
 		t.Errorf("one more at once: %v", err)
 	}
 	for i, ended := range under {
@@ -179,7 +177,7 @@ func TestConcurrentJoinsAreLimited(t *testing.T) {
 	}
 }
 
-// TestSecretsAreSealedPerService are sealed for one name of one service, equal ones alike.
+// Equal values are sealed to equal bytes.
 func TestSecretsAreSealedPerService(t *testing.T) {
 	r := newTestCluster(t)
 	n := &Keyring{auth: r.addNode("n1")}
@@ -191,17 +189,17 @@ func TestSecretsAreSealedPerService(t *testing.T) {
 	}
 	two, err := n.Seal(spec)
 	if err != nil || !reflect.DeepEqual(two, one) {
-		t.Errorf("the same value is another change: %v", err)
+		t.Errorf("sealing the same spec twice gave different results: %v", err)
 	}
 	if strings.Contains(fmt.Sprint(one), "postgres") || spec.SecretEnv["DSN"] != "postgres://secret" {
-		t.Errorf("%+v", one)
+		t.Errorf("sealed spec = %+v, want no plaintext and the input unchanged", one)
 	}
 	if again, err := n.Seal(one); err != nil || again.SecretEnv["DSN"] != one.SecretEnv["DSN"] {
-		t.Errorf("what is sealed: %v", err)
+		t.Errorf("sealing a sealed spec changed it: %v", err)
 	}
 	got, err := n.Unseal(one)
 	if err != nil || !reflect.DeepEqual(got, spec) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("Unseal = %v, %v; want the original spec", got, err)
 	}
 	other := one
 	other.Name = "users"
@@ -210,14 +208,14 @@ func TestSecretsAreSealedPerService(t *testing.T) {
 	}
 	stranger := &Keyring{auth: newTestCluster(t).addNode("n1")}
 	if _, err := stranger.Unseal(one); err == nil {
-		t.Error("another cluster opens it")
+		t.Error("another cluster can unseal the spec")
 	}
 	if _, err := n.Unseal(spec); err == nil || strings.Contains(err.Error(), "postgres") {
 		t.Errorf("a value that is not sealed: %v", err)
 	}
 }
 
-// TestReadableOrInvalidKeyFilesAreRejected are refused, and a key that is none is named and left alone.
+// An invalid key file is named in the error and left unchanged.
 func TestReadableOrInvalidKeyFilesAreRejected(t *testing.T) {
 	for _, name := range append([]string{IdentityFile}, secretFiles...) {
 		f := openDir(t, filepath.Join(t.TempDir(), "d"))
@@ -225,7 +223,7 @@ func TestReadableOrInvalidKeyFilesAreRejected(t *testing.T) {
 		if err := os.WriteFile(path, []byte("x"), 0o640); err != nil {
 			t.Fatal(err)
 		}
-		if err := f.CheckPermissions(); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "chmod") || !strings.Contains(err.Error(), name) {
+		if err := f.CheckPermissions(); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "chmod") || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if err := os.Chmod(path, 0o600); err != nil {
@@ -235,7 +233,7 @@ func TestReadableOrInvalidKeyFilesAreRejected(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		tr := NewManager("n1", f, fsm.NewStore().View, slog.New(slog.DiscardHandler))
-		if err := tr.Load(Identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "orchctl remove n1") {
+		if err := tr.Load(Identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "orchctl remove n1") {
 			t.Errorf("%s alone: %v", name, err)
 		}
 		if b, err := os.ReadFile(path); err != nil || string(b) != "x" {
@@ -245,7 +243,7 @@ func TestReadableOrInvalidKeyFilesAreRejected(t *testing.T) {
 	}
 }
 
-// TestKeysAreLoadedAfterRestart reads the keys that were written, of this node and no other.
+// The keys load only for the node and cluster that they belong to.
 func TestKeysAreLoadedAfterRestart(t *testing.T) {
 	r := newTestCluster(t)
 	n := r.addNode("n1")
@@ -258,16 +256,15 @@ func TestKeysAreLoadedAfterRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again.KeyDigest() != n.KeyDigest() || handshake(again, n) != nil {
-		t.Error("it is another one after a restart")
+		t.Error("the credentials differ after a restart")
 	}
 	for name, id := range map[string]Identity{"another node's": {ClusterID: v.ClusterID, NodeID: "n2"}, "another cluster's": {ClusterID: newClusterID(), NodeID: "n1"}} {
-		if err := NewManager(id.NodeID, n.dir, r.store.View, n.log).Load(id); !errors.Is(err, ErrFolder) {
+		if err := NewManager(id.NodeID, n.dir, r.store.View, n.log).Load(id); !errors.Is(err, ErrUnusable) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// TestNodeKeySurvivesAnInterruptedJoin is the one it began with.
 func TestNodeKeySurvivesAnInterruptedJoin(t *testing.T) {
 	f := openDir(t, filepath.Join(t.TempDir(), "d"))
 	defer f.Close()
@@ -280,23 +277,23 @@ func TestNodeKeySurvivesAnInterruptedJoin(t *testing.T) {
 		t.Errorf("another key: %v", err)
 	}
 	if info, err := os.Stat(filepath.Join(f.Path, keyFile)); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("key file = %v, %v; want mode 0600", info, err)
 	}
 	if err := os.WriteFile(filepath.Join(f.Path, keyFile), []byte("garbage"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.NodeKey(); !errors.Is(err, ErrFolder) || strings.Contains(err.Error(), "garbage") {
-		t.Errorf("%v", err)
+	if _, err := f.NodeKey(); !errors.Is(err, ErrUnusable) || strings.Contains(err.Error(), "garbage") {
+		t.Errorf("invalid key file: error = %v, want ErrUnusable without the content", err)
 	}
 }
 
-// TestWaitForAllNodesTimesOut: what is handed out is worth a second's wait, not more.
 func TestWaitForAllNodesTimesOut(t *testing.T) {
-	r := newTestCluster(t)
-	n := newStoppedMember(Config{}, r.store)
-	began := time.Now()
-	n.waitForAllNodes(context.Background(), func(*fsm.State) bool { return false })
-	if took := time.Since(began); took > 10*propagationTimeout {
-		t.Errorf("%s", took)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newStoppedMember(Config{}, fsm.NewStore())
+		began := time.Now()
+		n.Proposer.waitForAllNodes(t.Context(), func(*fsm.State) bool { return false })
+		if took := time.Since(began); took != propagationTimeout {
+			t.Errorf("waited %s, want %s", took, propagationTimeout)
+		}
+	})
 }

@@ -35,7 +35,7 @@ func Anew(ctx context.Context, cfg Config) (aside, via string, err error) {
 		return "", "", err
 	}
 	if !ok {
-		return "", "", fmt.Errorf("%w: %s is of no cluster: start orchd, and type 'orchctl join'", ErrFolder, f.Path)
+		return "", "", fmt.Errorf("%w: %s is of no cluster: start orchd, and type 'orchctl join'", ErrUnusable, f.Path)
 	}
 	view, err := f.LoadView()
 	if err != nil || view == nil { // damaged too, perhaps

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestResetStateNeedsALeader: whoever types it on one node too many loses nothing.
+// Running the reset on one node too many must lose nothing.
 func TestResetStateNeedsALeader(t *testing.T) {
 	all := startCluster(t, "n1", "n2", "n3")
 	hit := all[2]
@@ -15,7 +15,7 @@ func TestResetStateNeedsALeader(t *testing.T) {
 	all[1].stop()
 	identity := filepath.Join(hit.cfg.DataDir, IdentityFile)
 	if _, _, err := Anew(t.Context(), hit.cfg); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
-		t.Errorf("one of three nodes is left, and this one gives its data up: %v", err)
+		t.Errorf("reset without a quorum: error = %v, want a refusal", err)
 	}
 	if _, err := os.Stat(identity); err != nil {
 		t.Error(err)
@@ -23,7 +23,7 @@ func TestResetStateNeedsALeader(t *testing.T) {
 	all[1].start()
 	aside, via, err := Anew(t.Context(), hit.cfg)
 	if err != nil || via != all[0].cfg.APIAddr && via != all[1].cfg.APIAddr {
-		t.Fatalf("by %q: %v", via, err)
+		t.Fatalf("via = %q, error = %v; want the address of n1 or n2", via, err)
 	}
 	if _, err := os.Stat(filepath.Join(aside, IdentityFile)); err != nil {
 		t.Error(err)
@@ -34,6 +34,6 @@ func TestResetStateNeedsALeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := hit.Join(t.Context(), via, token.Token); err != nil {
-		t.Errorf("it is not known by its key any more: %v", err)
+		t.Errorf("rejoin with the old key: %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-// snapshotService are files of the whole state.
+// snapshotService writes the whole state as a snapshot file.
 type snapshotService struct {
 	cfg      Config
 	identity *IdentityStore
@@ -20,16 +20,16 @@ type snapshotService struct {
 	peers    *Peers
 }
 
-// Archive implements api.Self: the state of now as one file. A stale one is what this
-// node holds, whatever the others have committed since.
+// Archive returns the current state as a snapshot file. With stale set it returns this node's copy
+// without catching up with the leader.
 func (a *snapshotService) Archive(ctx context.Context, stale bool) ([]byte, error) {
 	if a.identity.ClusterID() == "" {
 		return nil, api.ErrNotMember
 	}
-	v := a.views.view()
+	v := a.views.View()
 	if !stale {
 		if id, _ := a.views.Raft.Leader(); id == "" {
-			return nil, fmt.Errorf("%w is known, so this node may be behind: --stale takes what it holds", api.ErrNoLeader)
+			return nil, fmt.Errorf("%w is known, so this node may be behind: use --stale to save its local copy", api.ErrNoLeader)
 		}
 		if err := a.peers.WaitCaughtUp(ctx); err != nil {
 			return nil, err
@@ -41,7 +41,7 @@ func (a *snapshotService) Archive(ctx context.Context, stale bool) ([]byte, erro
 	return b.Bytes(), err
 }
 
-// backupSource is this node as the schedule of snapshot files sees it.
+// backupSource adapts this node to the snapshot schedule.
 type backupSource struct{ *snapshotService }
 
 func (s backupSource) Leads() bool { return s.views.IsLeader() }
@@ -53,7 +53,7 @@ func (s backupSource) View(ctx context.Context) (*fsm.State, error) {
 	return s.views.Store.View(), nil
 }
 
-// newBackupSchedule returns nil where no place for files is configured.
+// newBackupSchedule returns nil if --snapshot-to is not set.
 func newBackupSchedule(a *snapshotService, log *slog.Logger) *backup.Schedule {
 	if a.cfg.SnapshotTo == "" {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// blockedStore is a state that waits before it applies anything.
+// blockedStore applies nothing until release is closed.
 type blockedStore struct {
 	*fsm.Store
 	release chan struct{}
@@ -22,8 +22,8 @@ func (h blockedStore) Apply(index, term uint64, data []byte) any {
 	return h.Store.Apply(index, term, data)
 }
 
-// TestNewLeaderBacksUpOnlyAppliedState: it leads before it has applied what is in its log, and a
-// snapshot file of then would be one of an older state, or of none.
+// A node is the leader before it has applied its log. A snapshot taken then would be outdated or
+// empty.
 func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 	timings, err := consensus.Profile("lan")
 	if err != nil {
@@ -43,13 +43,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := backupSource{n.snapshotService}
-	for !s.Leads() {
-		select {
-		case <-ctx.Done():
-			t.Fatal("it does not lead")
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+	local.Until(t, "the node is the leader", s.Leads)
 	if err := n.raft.Barrier(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -58,13 +52,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 		_, err := n.commit(ctx, fsm.InitCluster{ClusterID: "c"})
 		done <- err
 	}()
-	for n.raft.Status().Commit == before {
-		select {
-		case <-ctx.Done():
-			t.Fatal("nothing is committed")
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+	local.Until(t, "the command is committed", func() bool { return n.raft.Status().Commit != before })
 	short, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer stop()
 	if v, err := s.View(short); !errors.Is(err, context.DeadlineExceeded) {
@@ -72,7 +60,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 	}
 	close(h.release)
 	if v, err := s.View(ctx); err != nil || v.ClusterID != "c" {
-		t.Errorf("%+v, %v", v, err)
+		t.Errorf("View = %+v, %v; want cluster c", v, err)
 	}
 	if err := <-done; err != nil {
 		t.Error(err)

@@ -14,7 +14,7 @@ func newStoppedMember(c Config, store *fsm.Store) *Node {
 	n.rejections = NewRejections(log, time.Now)
 	n.identity = NewIdentityStore(nil, store.Poke)
 	n.Views = &Views{Self: c.NodeID, identity: n.identity, Store: store}
-	n.auth = NewManager(c.NodeID, nil, n.view, log)
+	n.auth = NewManager(c.NodeID, nil, n.View, log)
 	n.wireMembers()
 	return n
 }

@@ -7,32 +7,33 @@ import (
 	"orch/fsm"
 )
 
-// safetyCheck is what is known of a cluster when it is asked whether it bears a fault.
+// safetyCheck decides whether the cluster can tolerate an injected fault.
 type safetyCheck struct {
 	state   *fsm.State
 	votes   api.Votes
 	upgrade api.Upgrade
 }
 
-// checkStable says why the cluster has enough to do already, and what ends that, or nil.
+// checkStable returns an error, with what to do, if the cluster is degraded or a change is in
+// progress.
 func (b safetyCheck) checkStable() error {
 	for _, n := range b.state.Nodes {
 		switch {
 		case n.Status == fsm.NodeLeft:
 		case n.ToldToLeave():
-			return fmt.Errorf("%w: node %s is leaving: wait until 'orchctl nodes' shows it no more", api.ErrUnborne, n.ID)
+			return fmt.Errorf("%w: node %s is leaving: wait until it is gone from 'orchctl nodes'", api.ErrUnborne, n.ID)
 		case n.Leaving():
-			return fmt.Errorf("%w: node %s is drained: 'orchctl undrain %s' first", api.ErrUnborne, n.ID, n.ID)
+			return fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %s' first", api.ErrUnborne, n.ID, n.ID)
 		case n.Status != fsm.NodeAlive:
-			return fmt.Errorf("%w: node %s is %s: start it, or 'orchctl remove %s' if it is lost for good", api.ErrUnborne, n.ID, n.Status, n.ID)
+			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl remove %s' if it is permanently lost", api.ErrUnborne, n.ID, n.Status, n.ID)
 		}
 	}
 	if !b.upgrade.Finished() {
-		return fmt.Errorf("%w: an upgrade is under way: 'orchctl upgrade' says what is left to do", api.ErrUnborne)
+		return fmt.Errorf("%w: an upgrade is in progress: 'orchctl upgrade' shows what remains", api.ErrUnborne)
 	}
 	for _, sv := range b.state.Services {
 		if newest := sv.Newest(); sv.Removing || newest.Outcome == fsm.Rolling {
-			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service removed: wait until 'orchctl status' shows nothing of it", api.ErrUnborne, newest.Number, sv.Name)
+			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service is being removed: wait until 'orchctl status' shows that it is done", api.ErrUnborne, newest.Number, sv.Name)
 		}
 		if healthy := len(b.state.Rotation(sv.Name)); healthy < sv.Decision.Desired || healthy < len(b.state.Rows(sv.Name)) {
 			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'", api.ErrUnborne, sv.Name, healthy, max(sv.Decision.Desired, len(b.state.Rows(sv.Name))), sv.Name)
@@ -41,27 +42,27 @@ func (b safetyCheck) checkStable() error {
 	return nil
 }
 
-// checkLeaderLoss says why the cluster does not bear the loss of its leader, or nil.
+// checkLeaderLoss returns an error if the cluster cannot tolerate losing its leader.
 func (b safetyCheck) checkLeaderLoss() error {
 	if b.votes.MayLose < 1 {
-		return fmt.Errorf("%w: %d of %d votes can be given, and none may be lost: without a quorum nothing heals. 'orchctl join' a third node, or mend what 'orchctl status' names", api.ErrUnborne, b.votes.Able, b.votes.All)
+		return fmt.Errorf("%w: stopping the leader would lose quorum (%d of %d voters healthy): add a third node with 'orchctl join', or fix what 'orchctl status' reports", api.ErrUnborne, b.votes.Able, b.votes.All)
 	}
 	return nil
 }
 
-// checkContainerLoss says why a service does not bear the loss of a container, or nil.
+// checkContainerLoss returns an error if a service cannot tolerate losing a container.
 func (b safetyCheck) checkContainerLoss(sv fsm.Service) error {
 	if volume, waits := b.state.Awaits(sv.Spec); waits {
-		return fmt.Errorf("%w: nothing can stand in for a container of %s, for the data of its volume %s are in one place: choose another service (--service)", api.ErrUnborne, sv.Name, volume)
+		return fmt.Errorf("%w: a container of %s cannot be replaced on another node, because its volume %s is on one node only: choose another service (--service)", api.ErrUnborne, sv.Name, volume)
 	}
 	if len(b.state.Rotation(sv.Name)) < 2 {
-		return fmt.Errorf("%w: %s has one healthy container: 'orchctl scale %s 2' first, or choose another service (--service)", api.ErrUnborne, sv.Name, sv.Name)
+		return fmt.Errorf("%w: %s has only one healthy container: run 'orchctl scale %s 2' first, or choose another service (--service)", api.ErrUnborne, sv.Name, sv.Name)
 	}
 	return nil
 }
 
-// chooseContainer finds the container that is hit: of the service that is named, or else of the first that
-// bears it.
+// chooseContainer picks the target in the requested service, or in the first service that can
+// tolerate the fault.
 func (b safetyCheck) chooseContainer(o api.ChaosOrder) (fsm.Container, error) {
 	var why error
 	for _, sv := range b.state.Services {
@@ -87,5 +88,5 @@ func (b safetyCheck) chooseContainer(o api.ChaosOrder) (fsm.Container, error) {
 	case o.Service != "":
 		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
 	}
-	return fsm.Container{}, fmt.Errorf("%w: no service runs: 'orchctl apply -f FILE' adds one", api.ErrUnborne)
+	return fsm.Container{}, fmt.Errorf("%w: no service is running: deploy one with 'orchctl apply -f FILE'", api.ErrUnborne)
 }

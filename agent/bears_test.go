@@ -9,16 +9,15 @@ import (
 	"orch/fsm"
 )
 
-// A cluster that has enough to do, or could not stand in for what is hit, refuses and says what to
-// type.
+// A degraded or changing cluster rejects a fault, and the error says what to run.
 func TestUnsafeFaultsAreRejected(t *testing.T) {
 	crash := api.ChaosOrder{Fault: api.ContainerCrashed}
 	for name, c := range map[string]struct {
 		change func(b *safetyCheck)
 		order  api.ChaosOrder
-		want   string // of the refusal; empty: it is borne
+		want   string // in the error; empty if the fault is safe
 	}{
-		"well":            {func(*safetyCheck) {}, crash, ""},
+		"healthy":         {func(*safetyCheck) {}, crash, ""},
 		"the second":      {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 2}, ""},
 		"no such one":     {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 9}, "no such container"},
 		"no such service": {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "shop"}, "no such service"},
@@ -32,9 +31,9 @@ func TestUnsafeFaultsAreRejected(t *testing.T) {
 		"one wanted": {func(b *safetyCheck) {
 			b.state.Containers, b.state.Services[0].Decision.Desired = b.state.Containers[:1], 1
 		}, crash, "orchctl scale acts 2"},
-		"waits for data":   {func(b *safetyCheck) { b.state.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", IfLost: fsm.Wait}} }, crash, "volume db"},
-		"leader":           {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.LeaderKilled}, ""},
-		"the quorum's all": {func(b *safetyCheck) { b.votes = api.Votes{All: 2, Able: 2} }, api.ChaosOrder{Fault: api.LeaderKilled}, "2 of 2 votes"},
+		"waits for data": {func(b *safetyCheck) { b.state.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", IfLost: fsm.Wait}} }, crash, "volume db"},
+		"leader":         {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.LeaderKilled}, ""},
+		"no spare voter": {func(b *safetyCheck) { b.votes = api.Votes{All: 2, Able: 2} }, api.ChaosOrder{Fault: api.LeaderKilled}, "2 of 2 voters"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := healthyCluster()
@@ -45,20 +44,20 @@ func TestUnsafeFaultsAreRejected(t *testing.T) {
 			} else if err == nil {
 				var row fsm.Container
 				if row, err = b.chooseContainer(c.order); err == nil && row.Number != max(1, c.order.Number) {
-					t.Errorf("it hits %s/%d", row.Service, row.Number)
+					t.Errorf("chose the wrong container %s/%d", row.Service, row.Number)
 				}
 			}
 			if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
 			if err != nil && !errors.Is(err, api.ErrUnborne) && !errors.Is(err, fsm.ErrNoSuchRow) && !errors.Is(err, fsm.ErrNoSuchService) {
-				t.Errorf("it is of no known kind: %v", err)
+				t.Errorf("unexpected kind of error: %v", err)
 			}
 		})
 	}
 }
 
-// healthyCluster has three nodes and a healthy container on each.
+// healthyCluster has three nodes with one healthy container each.
 func healthyCluster() safetyCheck {
 	v := &fsm.State{Level: fsm.NewestLevel, Services: []fsm.Service{{
 		Name: "acts", Revisions: []fsm.Revision{{Number: 1, Build: 1, Outcome: fsm.Good}}, Decision: fsm.Decision{Desired: 3},

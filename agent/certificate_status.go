@@ -19,21 +19,21 @@ func impairedCertificates(v *fsm.State, now time.Time) (out []api.Impairment) {
 		wanted, hasACME := len(c.Names) == 1 && slices.Contains(ordered, name), v.ACME.Directory != ""
 		switch {
 		case wanted && !hasACME && pair.Until > 0 && now.UnixMilli() > pair.ExpiringAt():
-			out = append(out, api.Impairment{What: "https", Reason: fmt.Sprintf("the certificate for %s ends at %s, and no ACME server is asked for another", name, until.Format(time.DateTime)), Since: time.UnixMilli(pair.ExpiringAt()),
-				Meaning: "'orchctl cert auto letsencrypt' has one made, 'orchctl cert put' takes your own"})
+			out = append(out, api.Impairment{What: "https", Reason: fmt.Sprintf("the certificate for %s expires at %s, and no ACME server is configured to renew it", name, until.Format(time.DateTime)), Since: time.UnixMilli(pair.ExpiringAt()),
+				Meaning: "enable ACME with 'orchctl cert auto letsencrypt', or upload your own certificate with 'orchctl cert put'"})
 		case wanted && hasACME && c.Reason != "":
-			what := "there is none for " + name
+			what := "no certificate for " + name
 			if until.After(now) {
-				what = fmt.Sprintf("that for %s ends at %s and is not renewed", name, until.Format(time.DateTime))
+				what = fmt.Sprintf("the certificate for %s expires at %s and could not be renewed", name, until.Format(time.DateTime))
 			} else if c.Own {
 				what = "no replacement for your own certificate for " + name
 			}
 			out = append(out, api.Impairment{What: "https", Reason: what + ": " + c.Reason, Since: time.UnixMilli(c.TriedAt),
-				Meaning: fmt.Sprintf("it is ordered again by itself at %s; %s has to lead to these nodes, with port 80 open to all. 'orchctl cert order %s' tries at once", time.UnixMilli(v.ACME.NextOrder(c)).Format(time.DateTime), name, c.Names[0])})
+				Meaning: fmt.Sprintf("the order is retried at %s; %s must resolve to these nodes, and port 80 must be publicly reachable. To retry now, run 'orchctl cert order %s'", time.UnixMilli(v.ACME.NextOrder(c)).Format(time.DateTime), name, c.Names[0])})
 		}
 		if c.Own && now.UnixMilli() > c.Pair.ExpiringAt() && !hasReplacement(v, c, now.UnixMilli()) {
-			out = append(out, api.Impairment{What: "https", Reason: fmt.Sprintf("your own certificate for %s ends at %s", name, time.UnixMilli(c.Pair.Until).Format(time.DateTime)), Since: time.UnixMilli(c.Pair.ExpiringAt()),
-				Meaning: "'orchctl cert put' takes its successor; without one, 'orchctl cert rm' lets an ACME server make one, where one is named"})
+			out = append(out, api.Impairment{What: "https", Reason: fmt.Sprintf("your own certificate for %s expires at %s", name, time.UnixMilli(c.Pair.Until).Format(time.DateTime)), Since: time.UnixMilli(c.Pair.ExpiringAt()),
+				Meaning: "upload a new one with 'orchctl cert put', or remove it with 'orchctl cert rm' so that the ACME server, if one is configured, issues one"})
 		}
 	}
 	return out

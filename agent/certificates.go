@@ -21,15 +21,16 @@ import (
 	"orch/proxy"
 )
 
-// certificateService are those that this node shows on its public port: it opens and seals their
-// keys, and speaks to the server that makes them.
+// certificateService manages the TLS certificates of the public port. It encrypts and decrypts
+// their private keys and talks to the ACME server.
 type certificateService struct {
 	version    string
 	state      func() *fsm.State
-	clusterKey func() []byte // the cluster's
+	clusterKey func() []byte
 	log        *slog.Logger
 
-	// What is shown, and what it was made from: the table's rows, and certificates by sealed key.
+	// A cache of the last result of proxyCertificates: the result, its input, and the decrypted
+	// certificates by encrypted key.
 	served    *proxy.Names
 	rows      []fsm.Certificate
 	decrypted map[string]proxy.Certificate
@@ -39,8 +40,8 @@ func newCertificateService(n *Node) *certificateService {
 	return &certificateService{version: n.cfg.Version, state: n.Committed, clusterKey: n.auth.ClusterKey, log: n.log}
 }
 
-// proxyCertificates is what the proxy has for TLS by a table: the same pointer as long as nothing has changed.
-// One goroutine asks it.
+// proxyCertificates returns the proxy's TLS configuration for a state. It returns the same pointer
+// until the certificates change. It is not safe for concurrent use.
 func (c *certificateService) proxyCertificates(v *fsm.State) *proxy.Names {
 	if next := v.Certificates; len(next) == len(c.rows) && (len(next) == 0 || &next[0] == &c.rows[0]) {
 		return c.served
@@ -55,7 +56,7 @@ func (c *certificateService) proxyCertificates(v *fsm.State) *proxy.Names {
 		if !ok {
 			pair, err := c.decryptPair(x)
 			if err != nil {
-				c.log.Warn("a certificate can not be shown", "names", x.Names, "reason", err)
+				c.log.Warn("failed to load a TLS certificate", "names", x.Names, "reason", err)
 				return
 			}
 			served = proxy.Certificate{Names: x.Names, Own: x.Own, Certificate: pair}
@@ -84,7 +85,7 @@ func accountPurpose(directory string) string   { return "acme " + directory }
 func (c *certificateService) decryptPair(x fsm.Certificate) (out tls.Certificate, err error) {
 	chain, err := x509.ParseCertificates(x.Pair.Chain)
 	if err != nil || len(chain) == 0 {
-		return out, fmt.Errorf("it is damaged: %w", err)
+		return out, fmt.Errorf("corrupt certificate: %w", err)
 	}
 	out.Leaf = chain[0]
 	for _, link := range chain {
@@ -103,7 +104,7 @@ func (c *certificateService) decryptKey(purpose, sealed string) (crypto.Signer, 
 	if s, ok := k.(crypto.Signer); ok {
 		return s, nil
 	}
-	return nil, fmt.Errorf("%s: its key can not be used: %w", purpose, err)
+	return nil, fmt.Errorf("%s: unusable private key: %w", purpose, err)
 }
 
 func (c *certificateService) encryptKey(purpose string, k crypto.Signer) (string, error) {
@@ -117,7 +118,7 @@ func (c *certificateService) encryptKey(purpose string, k crypto.Signer) (string
 	return pki.SealText(c.clusterKey(), purpose, string(der))
 }
 
-// encryptPair makes a pair as the table has it.
+// encryptPair converts a certificate chain and its key to the form that the state stores.
 func (c *certificateService) encryptPair(names []string, chain []*x509.Certificate, k crypto.Signer) (p fsm.Pair, err error) {
 	leaf := chain[0]
 	p = fsm.Pair{Issuer: leaf.Issuer.CommonName, From: leaf.NotBefore.UnixMilli(), Until: leaf.NotAfter.UnixMilli()}
@@ -131,7 +132,7 @@ func (c *certificateService) encryptPair(names []string, chain []*x509.Certifica
 	return p, err
 }
 
-// Pair implements api.Certifier.
+// Pair parses an uploaded certificate and key, and returns the command that stores them.
 func (c *certificateService) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	pair, err := pki.ReadPair(time.Now(), files...)
 	if err != nil {
@@ -146,18 +147,19 @@ func (c *certificateService) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	if len(names) == 0 {
-		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, which no service can have", api.ErrBad, pair.Chain[0].DNSNames)
+		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, but no service can have such a host name", api.ErrBad, pair.Chain[0].DNSNames)
 	}
 	p, err := c.encryptPair(names, pair.Chain, pair.Key)
 	return fsm.PutCertificate{Names: names, Pair: p}, err
 }
 
-// acmeServer is the ACME server of an account.
+// acmeServer returns a client for the ACME server of an account.
 func (c *certificateService) acmeServer(a fsm.ACME, k crypto.Signer) acme.Server {
 	return acme.Server{Directory: a.Directory, Roots: a.Roots, Key: k, Agent: "orchd/" + c.version}
 }
 
-// Account implements api.Certifier. The key of an account that the cluster has stays.
+// Account registers an ACME account, or returns the terms of service if they have not been
+// accepted. An existing account keeps its key.
 func (c *certificateService) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetACME, terms string, err error) {
 	bad := func(err error) (fsm.SetACME, string, error) { return set, "", fmt.Errorf("%w: %w", api.ErrBad, err) }
 	set.ACME = fsm.ACME{Mail: a.Mail}
@@ -165,7 +167,7 @@ func (c *certificateService) Account(ctx context.Context, a api.ACMEAccount) (se
 		return bad(err)
 	}
 	if _, err := mail.ParseAddress(a.Mail); a.Mail != "" && err != nil {
-		return bad(fmt.Errorf("--mail %q: write it as name@example.com", a.Mail))
+		return bad(fmt.Errorf("--mail %q: expected an address like name@example.com", a.Mail))
 	}
 	if len(a.Roots) > 0 {
 		if set.ACME.Roots, err = pki.ReadRoots(a.Roots); err != nil {
@@ -216,7 +218,7 @@ func (c *certificateService) Issue(ctx context.Context, a fsm.ACME, name string,
 	for _, der := range issued.Chain {
 		link, err := x509.ParseCertificate(der)
 		if err != nil {
-			return p, 0, fmt.Errorf("the server has made none that can be read: %w", err)
+			return p, 0, fmt.Errorf("the ACME server returned an invalid certificate: %w", err)
 		}
 		chain = append(chain, link)
 	}

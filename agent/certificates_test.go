@@ -17,7 +17,7 @@ import (
 	"orch/scripts/local"
 )
 
-// keeper of certificates, with a table of its own.
+// newTestCertificateService returns a service with a state of its own.
 func newTestCertificateService() (c *certificateService, table *fsm.State) {
 	table, key := &fsm.State{Level: fsm.NewestLevel}, pki.NewSealKey()
 	return &certificateService{version: "test", state: func() *fsm.State { return table }, clusterKey: func() []byte { return key }, log: slog.New(slog.DiscardHandler)}, table
@@ -44,16 +44,15 @@ func ownCertificate(t *testing.T, c *certificateService, hosts ...string) fsm.Pu
 	return put
 }
 
-// TestProxyGetsTheStoredCertificates as the table has them; one that does not open holds up no other, and
-// nothing is opened twice.
+// A certificate that cannot be decrypted does not block the others, and none is decrypted twice.
 func TestProxyGetsTheStoredCertificates(t *testing.T) {
 	c, v := newTestCertificateService()
 	if c.proxyCertificates(v) != nil {
-		t.Error("names without a certificate")
+		t.Error("got a TLS configuration without any certificate")
 	}
 	put := ownCertificate(t, c, "Shop.example", "*.shop.example")
 	if put.Names[0] != "*.shop.example" || put.Names[1] != "shop.example" || put.Pair.Issuer != "its own" {
-		t.Errorf("%+v", put)
+		t.Errorf("command = %+v, want normalized names and the issuer", put)
 	}
 	apply := func(cmd fsm.Command) {
 		t.Helper()
@@ -70,19 +69,18 @@ func TestProxyGetsTheStoredCertificates(t *testing.T) {
 	apply(fsm.BeginOrder{Name: "www.example", Tries: 1, Token: "tok", Answer: "tok.thumb"})
 	names := c.proxyCertificates(v)
 	if len(names.Certificates) != 1 || !names.Certificates[0].Own || names.Certificates[0].PrivateKey == nil || names.Answers["tok"] != "tok.thumb" {
-		t.Fatalf("%+v", names)
+		t.Fatalf("TLS configuration = %+v, want one own certificate and the challenge", names)
 	}
 	key := names.Certificates[0].PrivateKey
 	if c.proxyCertificates(v) != names {
-		t.Error("the same table gives other names")
+		t.Error("an unchanged state gave a new configuration")
 	}
 	apply(fsm.EndOrder{Name: "www.example", RetryAt: 1, Reason: "refused"})
 	if next := c.proxyCertificates(v); next == names || len(next.Answers) != 0 || next.Certificates[0].PrivateKey != key {
-		t.Errorf("%+v", next)
+		t.Errorf("after the order = %+v, want no challenge and the cached key", next)
 	}
 }
 
-// TestStatusReportsCertificateProblems stand in status.
 func TestStatusReportsCertificateProblems(t *testing.T) {
 	now := time.Now()
 	at := func(d time.Duration) int64 { return now.Add(d).UnixMilli() }
@@ -95,23 +93,23 @@ func TestStatusReportsCertificateProblems(t *testing.T) {
 			{Names: []string{"b.example"}, Pair: fsm.Pair{From: at(-60 * day), Until: at(30 * day)}},
 			{Names: []string{"c.example"}, Pair: fsm.Pair{From: at(-80 * day), Until: at(10 * day)}, Reason: "refused"},
 			{Names: []string{"fresh.example"}, Own: true, Pair: fsm.Pair{From: at(-day), Until: at(6 * day)}},
-			{Names: []string{"gone.example"}, Reason: "no such host"}, // nobody needs it
+			{Names: []string{"gone.example"}, Reason: "no such host"}, // no service uses it
 			{Names: []string{"old.example"}, Own: true, Pair: fsm.Pair{From: at(-80 * day), Until: at(10 * day)}},
 		},
 	}
 	unasked := *v
 	unasked.ACME = fsm.ACME{}
-	if i := impairedCertificates(&unasked, now); len(i) != 2 || !strings.HasPrefix(i[0].Reason, "the certificate for c.example ends at") {
-		t.Errorf("no server is asked: %+v", i)
+	if i := impairedCertificates(&unasked, now); len(i) != 2 || !strings.HasPrefix(i[0].Reason, "the certificate for c.example expires at") {
+		t.Errorf("without an ACME server: %+v", i)
 	}
 	var got []string
 	for _, i := range impairedCertificates(v, now) {
 		if i.What != "https" || !strings.Contains(i.Meaning, "orchctl cert") {
-			t.Errorf("%+v", i)
+			t.Errorf("impairment = %+v, want kind https and a command to run", i)
 		}
 		got = append(got, i.Reason)
 	}
-	want := []string{"there is none for a.example: no such host", "that for c.example ends at", "your own certificate for old.example ends at"}
+	want := []string{"no certificate for a.example: no such host", "the certificate for c.example expires at", "your own certificate for old.example expires at"}
 	if len(got) != len(want) {
 		t.Fatalf("%q", got)
 	}
@@ -122,7 +120,6 @@ func TestStatusReportsCertificateProblems(t *testing.T) {
 	}
 }
 
-// TestTLSPortInUseIsReported: status says so, and it is tried for as long as the node runs.
 func TestTLSPortInUseIsReported(t *testing.T) {
 	store := fsm.NewStore()
 	h := &httpsListener{cfg: Default().Complete(), views: &Views{Store: store, Saved: &fsm.State{Changed: 1, Certificates: make([]fsm.Certificate, 1)}}, log: slog.New(slog.DiscardHandler)}
@@ -144,7 +141,7 @@ func TestTLSPortInUseIsReported(t *testing.T) {
 	}
 }
 
-// TestInvalidACMEAccountIsRejected, before any server is asked.
+// Invalid settings are rejected before any server is contacted.
 func TestInvalidACMEAccountIsRejected(t *testing.T) {
 	c, _ := newTestCertificateService()
 	for want, a := range map[string]api.ACMEAccount{
@@ -157,6 +154,6 @@ func TestInvalidACMEAccountIsRejected(t *testing.T) {
 		}
 	}
 	if _, err := c.Pair([][]byte{[]byte("hello")}); err == nil {
-		t.Error("no certificate at all is taken")
+		t.Error("a file without a certificate was accepted")
 	}
 }

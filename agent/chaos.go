@@ -19,8 +19,8 @@ import (
 	"orch/fsm"
 )
 
-// faultInjector makes faults on purpose, for people who want to see what they cost. Nothing of them
-// is written to the log of the cluster: it finds them like any other.
+// faultInjector injects faults for 'orchctl chaos'. It writes nothing to the Raft log: the cluster
+// must detect them like real faults.
 type faultInjector struct {
 	self     string
 	identity *IdentityStore
@@ -32,13 +32,14 @@ type faultInjector struct {
 }
 
 const (
-	// selfKillDelay is for the answer to an order that ends this process.
+	// selfKillDelay leaves time to send the response before this process kills itself.
 	selfKillDelay = 50 * time.Millisecond
-	// resumeTimeout bounds the end of a pause.
+	// resumeTimeout bounds resuming a paused container.
 	resumeTimeout = 10 * time.Second
 )
 
-// Chaos implements api.Breaker. The node that is asked judges, the one that is hit acts.
+// Chaos injects a fault. The node that receives the request runs the safety checks and forwards it
+// to the target node.
 func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosOrder, by string) (t api.ChaosTarget, err error) {
 	if o.Local {
 		return t, b.injectLocally(ctx, o)
@@ -48,7 +49,7 @@ func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosOrder, by string) 
 		return t, err
 	}
 	if !o.Try {
-		b.log.Warn("a fault is made on purpose", "fault", string(o.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
+		b.log.Warn("injecting a fault", "fault", string(o.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
 	}
 	if t.From != "" && !o.Try {
 		if err := b.transferLeadership(ctx, t.Node); err != nil {
@@ -64,12 +65,12 @@ func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosOrder, by string) 
 		_, err = c.Chaos(ctx, o)
 	}
 	if o.Fault == api.LeaderKilled && !o.Try && errors.Is(api.Reached(err), api.ErrUnknown) {
-		return t, nil // it died before its answer had left
+		return t, nil // the leader died before it sent its response
 	}
 	return t, err
 }
 
-// chooseTarget says what an order hits, or why the cluster does not bear it.
+// chooseTarget picks the target of a fault, or returns why the fault is unsafe.
 func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosOrder) (t api.ChaosTarget, err error) {
 	if err := b.peers.WaitCaughtUp(ctx); err != nil {
 		return t, err
@@ -104,7 +105,7 @@ func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosOrder) (t a
 	return t, nil
 }
 
-// otherVoter is a voter that is not self.
+// otherVoter returns a voter other than self.
 func otherVoter(voters []string, self string) string {
 	for _, id := range voters {
 		if id != self {
@@ -114,7 +115,8 @@ func otherVoter(voters []string, self string) string {
 	return ""
 }
 
-// publicRoute is where requests reach a service, or the first that takes some; empty where none does.
+// publicRoute returns a host and path that reach a service, or the first public service if service
+// is empty. Both are empty if there is none.
 func publicRoute(v *fsm.State, service string) (host, path string) {
 	for _, sv := range v.Services {
 		if s := sv.Spec; s.Public() && len(s.Routes) > 0 && (service == "" || sv.Name == service) {
@@ -127,7 +129,7 @@ func publicRoute(v *fsm.State, service string) (host, path string) {
 	return "", ""
 }
 
-// transferLeadership makes another node the leader.
+// transferLeadership makes another node the leader and waits until this node sees that.
 func (b *faultInjector) transferLeadership(ctx context.Context, to string) error {
 	if err := b.quorum.Transfer(ctx, to, ""); err != nil {
 		return err
@@ -140,20 +142,20 @@ func (b *faultInjector) transferLeadership(ctx context.Context, to string) error
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %s does not lead yet: nothing was killed", api.ErrNoLeader, to)
+			return fmt.Errorf("%w: %s has not become the leader yet: nothing was killed", api.ErrNoLeader, to)
 		}
 	}
 	return nil
 }
 
-// injectLocally makes a fault of this node, or only says why it can not.
+// injectLocally injects a fault on this node. With o.Try set it only checks that it could.
 func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosOrder) error {
 	if o.Fault == api.LeaderKilled {
 		return b.killSelf(ctx, o.Try)
 	}
 	row, ok := b.views.Committed().Container(o.Service, o.Number)
 	if !ok || row.Node != b.self {
-		return fmt.Errorf("%w: %s/%d is not on node %s any more", fsm.ErrStale, o.Service, o.Number, b.self)
+		return fmt.Errorf("%w: %s/%d is no longer on node %s", fsm.ErrStale, o.Service, o.Number, b.self)
 	}
 	if o.Try {
 		return nil
@@ -177,18 +179,18 @@ func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosOrder) err
 	return nil
 }
 
-// killSelf ends this process as a crash would, where something starts it again.
+// killSelf kills this process as a crash would, provided that something will restart it.
 func (b *faultInjector) killSelf(ctx context.Context, try bool) error {
-	restart := func() error { return nil } // the service manager's
+	restart := func() error { return nil } // systemd restarts the process
 	switch {
 	case systemd.Watched():
 		if err := systemd.Restarts(ctx); err != nil {
-			return fmt.Errorf("%w: nothing would start orchd on node %s again: %w", api.ErrUnborne, b.self, err)
+			return fmt.Errorf("%w: nothing would restart orchd on node %s: %w", api.ErrUnborne, b.self, err)
 		}
 	case beside.Lasts():
 		restart = beside.Again
 	default:
-		return fmt.Errorf("%w: nothing would start orchd on node %s again: run it as a service there ('systemctl enable --now orchd')", api.ErrUnborne, b.self)
+		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')", api.ErrUnborne, b.self)
 	}
 	if try {
 		return nil
@@ -196,7 +198,7 @@ func (b *faultInjector) killSelf(ctx context.Context, try bool) error {
 	if err := restart(); err != nil {
 		return err
 	}
-	b.log.Warn("this process kills itself, as it was told")
+	b.log.Warn("killing this process as requested")
 	time.AfterFunc(selfKillDelay, func() { syscall.Kill(os.Getpid(), syscall.SIGKILL) })
 	return nil
 }

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Clock makes the stamps of commands: the newest stamp applied plus the time
-// since, measured by the monotonic clock. A jump of the machine's clock or a
-// change of leader neither stretches nor shortens the window of requests.
+// Clock provides the timestamps of commands: the newest applied timestamp plus the monotonic time
+// since then. A jump of the system clock or a change of leader therefore does not stretch or
+// shorten the autoscaling window.
 //
-// Only before the first entry of this life of the cluster (nobody else kept the
-// time while all were down) does the machine's clock move it, and only forward.
+// The system clock counts only until the first entry after a start, because no node kept the time
+// if all were down, and it only moves the clock forward.
 type Clock struct {
 	mu        sync.Mutex
 	timestamp int64 // ms since the Unix epoch
@@ -20,8 +20,8 @@ type Clock struct {
 
 func newClock(now time.Time) *Clock { return &Clock{timestamp: now.UnixMilli(), since: now} }
 
-// observe takes the stamp of an applied entry, or the time that the leader tells; live is false
-// while the entries of an earlier life are replayed.
+// observe advances the clock to the timestamp of an applied entry, or to the time that the leader
+// reports. live is false while entries from before the start are replayed.
 func (c *Clock) observe(stamp int64, live bool, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -31,15 +31,15 @@ func (c *Clock) observe(stamp int64, live bool, now time.Time) {
 		}
 		return
 	}
-	// The first live entry sets the time. After it a stamp only ever moves the clock
-	// forward: it is as old as its commit took, and to go back by that much with each
-	// entry would slow the cluster's time down.
+	// The first live entry sets the clock. Later ones only move it forward: a timestamp is as old
+	// as its commit took, and going back by that much for each entry would slow the cluster's time
+	// down.
 	if !c.live || stamp > c.timestampAt(now) {
 		c.timestamp, c.since, c.live = stamp, now, true
 	}
 }
 
-// Now returns the stamp for a command proposed at this moment.
+// Now returns the timestamp for a command that is proposed now.
 func (c *Clock) Now() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -20,12 +20,12 @@ func TestClockFollowsTheLogNotTheMachine(t *testing.T) {
 	if got := c.timestampAt(start); got != wall {
 		t.Errorf("after a replay: stamp %d, want the machine's %d", got, wall)
 	}
-	// A leader whose clock is an hour behind keeps the time of the cluster.
+	// A leader whose system clock is an hour behind still sets the cluster's time.
 	c.observe(wall-3_600_000, true, start)
 	if got, want := c.timestampAt(start.Add(1500*time.Millisecond)), wall-3_600_000+1500; got != want {
 		t.Errorf("after a live entry: stamp %d, want %d", got, want)
 	}
-	// Entries arrive as late as their commit took: the clock does not go back by that.
+	// Entries arrive late by the time that their commit took. That must not set the clock back.
 	stamp := c.timestampAt(start)
 	now := start
 	for range 1000 {
@@ -35,7 +35,7 @@ func TestClockFollowsTheLogNotTheMachine(t *testing.T) {
 	if got, want := c.timestampAt(now), stamp+20_000; got != want {
 		t.Errorf("after 1,000 late entries the clock is at %d, want %d", got, want)
 	}
-	// A leader that is ahead takes it along.
+	// A leader that is ahead moves the clock forward.
 	c.observe(stamp+60_000, true, now)
 	if got := c.timestampAt(now); got != stamp+60_000 {
 		t.Errorf("stamp %d, want the leader's %d", got, stamp+60_000)
@@ -52,8 +52,8 @@ func TestClockNeverGoesBackAfterReplay(t *testing.T) {
 	}
 }
 
-// A node whose clock is ahead is restarted, and the term goes on. Were it to lead by its own time,
-// the window of requests would be empty.
+// A node whose system clock is ahead restarts within the same term. If it became the leader with
+// its own time, the autoscaling window would be empty.
 func TestRestartedNodeTakesTheClustersTime(t *testing.T) {
 	now := time.Now()
 	m := &stateMachine{Store: newTestStore(t), clock: newClock(now)}
@@ -72,7 +72,7 @@ func TestRestartedNodeTakesTheClustersTime(t *testing.T) {
 	}
 }
 
-// TestLeaderReportsTheClusterTime to a node that starts in a quiet cluster.
+// A node that starts in an idle cluster gets no new entry to set its clock by.
 func TestLeaderReportsTheClusterTime(t *testing.T) {
 	leader, now := startCluster(t, "n1")[0], time.Now()
 	behind := newClock(now)
@@ -90,7 +90,7 @@ func TestLeaderReportsTheClusterTime(t *testing.T) {
 	}
 }
 
-// TestMissingLeaderTimeIsIgnored, which must not be taken for 1970.
+// An older leader reports no time, which must not be read as 1970.
 func TestMissingLeaderTimeIsIgnored(t *testing.T) {
 	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, `{"node": "n1", "applied_index": 7}`)

@@ -1,10 +1,9 @@
-// Package agent is one node of the cluster: it wires consensus, membership,
-// control, worker, proxy and API together, starts them in order and stops them
-// in reverse. It owns the data folder and what of it outlives a restart.
+// Package agent runs one node of the cluster. It reads the configuration, wires cluster membership,
+// the control loops, the worker, the proxy and the API together, starts them in order and stops
+// them in reverse.
 //
-// It promises that Run returns only when everything it started has ended, and
-// that containers go on running when it does. It decides nothing: plans are made
-// in control, requests are picked in proxy.
+// Run returns only when everything that it started has stopped. Containers keep running after that.
+// The package makes no decisions: package control plans changes, and package proxy routes requests.
 package agent
 
 import (
@@ -25,7 +24,7 @@ import (
 	"orch/agent/systemd"
 )
 
-// Ports of a node, as docs/operate.md lists them.
+// The default ports of a node, as listed in docs/reference.md.
 const (
 	PortProxy   = 80
 	PortTLS     = 443
@@ -35,19 +34,18 @@ const (
 	PortMetrics = 7483
 )
 
-// Config is everything a node is told at its start. Fields bear the names of
-// orchd's flags.
+// Config is the configuration of a node. The comments give the corresponding orchd flags.
 type Config struct {
 	NodeID      string // node-id
 	DataDir     string // data-dir: raft.db, snapshots, identity; mode 0700
-	VolumeDir   string // volume-dir: folders that containers share
+	VolumeDir   string // volume-dir: parent of the volume directories
 	Addr        string // addr: host that peers reach and that containers are published on
 	ProxyAddr   string // proxy-addr: host:port, public
 	APIAddr     string // api-addr: host:port
 	RaftAddr    string // raft-addr: host:port
 	GossipAddr  string // gossip-addr: host:port
 	MetricsAddr string // metrics-addr: host:port, loopback only
-	Socket      string // socket: path of the operator's unix socket
+	Socket      string // socket: path of the admin Unix socket
 	Engine      string // engine: docker or process
 	// ProcessImages maps an image to the executable that the process engine
 	// runs for it (process-image IMAGE=PATH).
@@ -56,29 +54,29 @@ type Config struct {
 	AllowMetadata bool          // allow-metadata
 	AllowMounts   []string      // allow-mount: paths that specs may name under mounts
 	Registries    string        // registries: auto or off
-	SocketGroup   string        // socket-group: who besides this user may use the socket; empty for nobody
+	SocketGroup   string        // socket-group: group that may also use the socket; empty for none
 	Profile       string        // profile: lan, cloud or wan
-	Version       string        // of this program, told to the others
-	SnapshotTo    string        // snapshot-to: folder or s3:// that the leader keeps files of the state in; empty for none
+	Version       string        // version of this binary, reported to the other nodes
+	SnapshotTo    string        // snapshot-to: directory or s3:// URL for scheduled snapshots; empty for none
 	SnapshotEvery time.Duration // snapshot-every
 	SnapshotKeep  int           // snapshot-keep: files
 
-	PublicAddrs []string // public-addr: IP addresses that the name has for this node; none is Addr
-	DNSName     string   // dns-name: the name that the leader keeps; empty for none
-	DNSServer   string   // dns-server: host or host:port that takes updates of it
-	DNSKey      string   // dns-key: file of the key that they are signed with
+	PublicAddrs []string // public-addr: this node's IP addresses in DNSName; defaults to Addr
+	DNSName     string   // dns-name: DNS name to keep pointed at healthy nodes; empty for none
+	DNSServer   string   // dns-server: host or host:port that accepts the updates
+	DNSKey      string   // dns-key: file with the TSIG key that signs the updates
 
-	Requests Requests        // how requests are served
-	Sockets  systemd.Sockets // public ports that are open already
+	Requests Requests        // proxy settings
+	Sockets  systemd.Sockets // public ports inherited from systemd
 
-	Relieve bool   // relieve: take over from the orchd that runs as this node
-	Started func() // is called once the service manager has been told so; may be nil
+	Relieve bool   // relieve: take over from the running orchd of this node
+	Started func() // called after systemd was notified of the start; may be nil
 
 	Logger   *slog.Logger
 	Registry *prometheus.Registry
 }
 
-// Default returns the configuration of a node alone on its machine.
+// Default returns the configuration of a node that has the machine to itself.
 func Default() Config {
 	host, err := os.Hostname()
 	if err != nil || !nodeRE.MatchString(strings.ToLower(host)) {
@@ -92,7 +90,7 @@ func Default() Config {
 	}
 }
 
-// Complete fills the addresses that follow from others.
+// Complete fills in the settings that derive from others.
 func (c Config) Complete() Config {
 	if c.Addr == addrAuto {
 		c.Addr = cmp.Or(defaultRouteAddr(), addrAuto)
@@ -115,7 +113,7 @@ func (c Config) Complete() Config {
 	if c.VolumeDir == "" && c.DataDir != "" {
 		c.VolumeDir = filepath.Join(c.DataDir, "volumes")
 	}
-	for _, dir := range []*string{&c.DataDir, &c.VolumeDir} { // an engine mounts by whole paths alone
+	for _, dir := range []*string{&c.DataDir, &c.VolumeDir} { // bind mounts need absolute paths
 		if abs, err := filepath.Abs(*dir); err == nil && *dir != "" {
 			*dir = abs
 		}
@@ -123,11 +121,11 @@ func (c Config) Complete() Config {
 	return c
 }
 
-// minSnapshotEvery keeps a place from being flooded: a file is up to 2 MiB.
+// minSnapshotEvery protects the destination from a flood: a snapshot is up to 2 MiB.
 const minSnapshotEvery = 10 * time.Second
 
-// localProxyAddr is where the containers of this machine reach its proxy, which may listen
-// on every address.
+// localProxyAddr returns the address at which local containers reach the proxy, which may listen on
+// a wildcard address.
 func (c Config) localProxyAddr() string {
 	host, port, err := net.SplitHostPort(c.ProxyAddr)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
@@ -136,13 +134,12 @@ func (c Config) localProxyAddr() string {
 	return c.ProxyAddr
 }
 
-// publicAddrs are the addresses at which requests are served.
+// publicAddrs returns the addresses that the proxy listens on.
 func (c Config) publicAddrs() []string { return []string{c.ProxyAddr, c.Requests.TLSAddr} }
 
 var nodeRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
 
-// Validate says everything that is wrong, one line a fault: the flag, its value
-// and what would be right.
+// Validate reports all problems, one per line, each with the flag, its value and what is expected.
 func (c Config) Validate() error {
 	var problems []error
 	report := func(flag, value, want string) {
@@ -152,68 +149,68 @@ func (c Config) Validate() error {
 		report("node-id", c.NodeID, "use 1 to 63 lower-case letters, digits, dots and dashes")
 	}
 	if c.DataDir == "" {
-		report("data-dir", c.DataDir, "name a folder that only this node uses")
+		report("data-dir", c.DataDir, "expected a directory that only this node uses")
 	}
 	if c.Addr == addrAuto {
-		report("addr", c.Addr, "no default route says which address this machine has: give the one IP address at which the other nodes reach it")
-		return errors.Join(problems...) // the other addresses follow from it
+		report("addr", c.Addr, "no default route to detect the address from: give the IP address at which the other nodes reach this machine")
+		return errors.Join(problems...) // the other addresses derive from it
 	}
-	// A container's port is published on this address; every address of the
-	// machine would go past the host's firewall.
+	// Container ports are published on this address. A wildcard address would bypass the host's
+	// firewall.
 	if ip := net.ParseIP(c.Addr); ip == nil || ip.IsUnspecified() {
-		report("addr", c.Addr, "give the one IP address at which the other nodes reach this machine")
+		report("addr", c.Addr, "expected the IP address at which the other nodes reach this machine")
 	}
 	for _, a := range []struct{ flag, value string }{
 		{"proxy-addr", c.ProxyAddr}, {"api-addr", c.APIAddr}, {"raft-addr", c.RaftAddr}, {"gossip-addr", c.GossipAddr}, {"metrics-addr", c.MetricsAddr},
 	} {
 		host, port, err := net.SplitHostPort(a.value)
 		if _, perr := net.LookupPort("tcp", port); err != nil || perr != nil {
-			report(a.flag, a.value, "write it as IP:PORT")
+			report(a.flag, a.value, "expected IP:PORT")
 			continue
 		}
 		switch ip := net.ParseIP(host); {
 		case a.flag == "proxy-addr" && (host == "" || ip != nil):
 		case ip == nil || ip.IsUnspecified():
-			report(a.flag, a.value, "name one IP address of this machine")
+			report(a.flag, a.value, "expected a specific IP address of this machine")
 		case ip.IsLoopback():
 		case a.flag == "metrics-addr":
 			report(a.flag, a.value, "metrics are served on loopback only, for example 127.0.0.1:7483")
 		}
 	}
 	if c.Socket == "" || len(c.Socket) > 100 {
-		report("socket", c.Socket, "give a path of at most 100 bytes (a limit of unix sockets)")
+		report("socket", c.Socket, "expected a path of at most 100 bytes (the limit for Unix sockets)")
 	}
 	if c.Engine != "docker" && c.Engine != "process" {
-		report("engine", c.Engine, `choose "docker" or "process"`)
+		report("engine", c.Engine, `expected "docker" or "process"`)
 	}
 	if c.Engine == "process" && len(c.ProcessImages) == 0 {
 		report("process-image", "", "the process engine needs at least one IMAGE=PATH")
 	}
 	for _, path := range c.AllowMounts {
 		if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
-			report("allow-mount", path, "name one folder or file by its whole path, for example /srv/pictures")
+			report("allow-mount", path, "expected the absolute path of a directory or file, for example /srv/pictures")
 		}
 	}
 	if c.Registries != registriesAuto && c.Registries != registriesOff {
-		report("registries", c.Registries, `choose "auto" or "off"`)
+		report("registries", c.Registries, `expected "auto" or "off"`)
 	}
 	if c.Firewall != firewallAuto && c.Firewall != firewallOff {
-		report("firewall", c.Firewall, `choose "auto" or "off"`)
+		report("firewall", c.Firewall, `expected "auto" or "off"`)
 	}
 	if c.SnapshotTo != "" {
 		if err := backup.CheckPlace(c.SnapshotTo); err != nil {
-			report("snapshot-to", c.SnapshotTo, "give the absolute path of a folder, or s3://BUCKET?region=REGION")
+			report("snapshot-to", c.SnapshotTo, "expected the absolute path of a directory, or s3://BUCKET?region=REGION")
 		}
 		if c.SnapshotEvery < minSnapshotEvery {
-			report("snapshot-every", c.SnapshotEvery.String(), fmt.Sprintf("choose %s or more", minSnapshotEvery))
+			report("snapshot-every", c.SnapshotEvery.String(), fmt.Sprintf("expected at least %s", minSnapshotEvery))
 		}
 		if c.SnapshotKeep < 1 {
-			report("snapshot-keep", fmt.Sprint(c.SnapshotKeep), "keep at least 1 file")
+			report("snapshot-keep", fmt.Sprint(c.SnapshotKeep), "expected at least 1")
 		}
 	}
 	c.validateDNSFailover(report)
 	if c.Profile != "lan" && c.Profile != "cloud" && c.Profile != "wan" {
-		report("profile", c.Profile, `choose "lan", "cloud" or "wan"`)
+		report("profile", c.Profile, `expected "lan", "cloud" or "wan"`)
 	}
 	c.Requests.validate(report)
 	return errors.Join(problems...)

@@ -42,7 +42,7 @@ func TestValidateNamesEveryInvalidFlag(t *testing.T) {
 	bad := good
 	bad.NodeID, bad.Engine = "?", "?"
 	if err := bad.Complete().Validate(); err == nil || strings.Count(err.Error(), "\n") != 1 {
-		t.Errorf("two faults: %v", err)
+		t.Errorf("two invalid flags: error = %v, want two lines", err)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestSocketOfAKilledDaemonIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := ListenSocket(path, ""); err == nil || !strings.Contains(err.Error(), "another orchd") {
-		t.Errorf("a socket that answers: %v", err)
+		t.Errorf("a socket in use: %v", err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false)
 	l.Close()
@@ -83,7 +83,7 @@ func TestLogLinesAreNotInterleaved(t *testing.T) {
 	}
 }
 
-// TestDirectoriesBecomeAbsolute: a container engine mounts by whole paths alone.
+// Bind mounts need absolute paths.
 func TestDirectoriesBecomeAbsolute(t *testing.T) {
 	t.Chdir(t.TempDir())
 	here, err := os.Getwd()
@@ -94,6 +94,6 @@ func TestDirectoriesBecomeAbsolute(t *testing.T) {
 		t.Errorf("%q, %q", c.DataDir, c.VolumeDir)
 	}
 	if c := (Config{}).Complete(); c.DataDir != "" {
-		t.Errorf("no folder became %q", c.DataDir)
+		t.Errorf("an empty DataDir became %q", c.DataDir)
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"orch/fsm"
 )
 
-// propagationTimeout bounds the wait until every node knows: two commits of the lan profile and
-// a slow disk.
+// propagationTimeout bounds the wait for a change to reach every node. It allows for two commits in
+// the lan profile and a slow disk.
 const propagationTimeout = time.Second
 
-// waitForAllNodes waits until this node's table says so, and every node that answers is as far:
-// what is handed out then works at once, everywhere.
+// waitForAllNodes waits until this node's state meets the condition and every reachable node has
+// caught up, so that a credential that is returned afterwards works on all nodes.
 func (p *Proposer) waitForAllNodes(ctx context.Context, condition func(*fsm.State) bool) {
 	until, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
@@ -22,15 +22,14 @@ func (p *Proposer) waitForAllNodes(ctx context.Context, condition func(*fsm.Stat
 	}
 }
 
-// Unconfirmed implements api.Truster: the nodes that do not answer, and those that do not
-// say within a second that they have applied what the leader has; this one is none of the
-// exceptions.
+// Unconfirmed returns the nodes, including this one, that are unreachable or have not applied the
+// leader's latest entry within propagationTimeout.
 func (p *Proposer) Unconfirmed(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	goal, err := p.peers.leaderApplied(ctx)
 	if err != nil {
-		goal = p.views.Committed().Applied // the leader has just died: what is known here
+		goal = p.views.Committed().Applied // the leader has just died: use the local index
 	}
 	for {
 		v := p.views.Committed()

@@ -17,17 +17,17 @@ import (
 	"orch/scripts/local"
 )
 
-// testNode is a whole node in this process, on a loopback address of its own.
+// testNode is a complete node in this process, on its own loopback address.
 type testNode struct {
-	*api.Client // of its socket
+	*api.Client // for its admin socket
 	t           *testing.T
 	cfg         Config
-	metrics     *prometheus.Registry // of this run
-	stop        func()               // and wait; it may be called twice
-	wait        func()               // until it has ended by itself
+	metrics     *prometheus.Registry // of the current run
+	stop        func()               // stops the node and waits; may be called twice
+	wait        func()               // waits until the node exits
 }
 
-// loopbacks counts the addresses given away: every 127.x.y.z is this machine.
+// loopbacks counts the addresses handed out. All of 127.0.0.0/8 is local.
 var loopbacks atomic.Uint32
 
 func nextLoopback() string {
@@ -35,7 +35,7 @@ func nextLoopback() string {
 	return fmt.Sprintf("127.%d.%d.%d", 20+os.Getpid()%200, 1+n/200, 1+n%200)
 }
 
-// startNode starts a node with an empty folder, and more in its configuration.
+// startNode starts a node with an empty data directory. more modifies its configuration.
 func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
 	t.Helper()
 	dir := local.Folder(t)
@@ -51,7 +51,7 @@ func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
 	return d
 }
 
-// runConfig is the configuration of one run.
+// runConfig returns the configuration for one run.
 func (d *testNode) runConfig() Config {
 	cfg := d.cfg
 	cfg.Registry, cfg.Logger = prometheus.NewRegistry(), local.Logger(d.t, slog.LevelError+1)
@@ -78,7 +78,7 @@ func (d *testNode) start() {
 				d.t.Errorf("%s: %v", cfg.NodeID, err)
 			}
 		case <-time.After(4 * testTimeout):
-			d.t.Errorf("%s does not end", cfg.NodeID)
+			d.t.Errorf("%s did not stop", cfg.NodeID)
 		}
 		client.Close()
 	}
@@ -88,10 +88,10 @@ func (d *testNode) start() {
 	d.waitFor("it runs", func(ctx context.Context) error { return d.Healthy(ctx) })
 }
 
-// testTimeout is how long a condition may take on a machine that others use too.
+// testTimeout allows for a busy machine.
 const testTimeout = 30 * time.Second
 
-// waitFor waits until is gives nil.
+// waitFor polls until the check returns nil.
 func (d *testNode) waitFor(what string, is func(ctx context.Context) error) {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -111,7 +111,7 @@ func (d *testNode) waitFor(what string, is func(ctx context.Context) error) {
 	}
 }
 
-// checkReady asks as a load balancer would.
+// checkReady queries the readiness endpoint, as a load balancer would.
 func (d *testNode) checkReady(ctx context.Context) error {
 	q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+d.cfg.MetricsAddr+"/-/ready", nil)
 	if err != nil {
@@ -129,7 +129,7 @@ func (d *testNode) checkReady(ctx context.Context) error {
 	return nil
 }
 
-// startCluster makes a cluster of voters; the first leads.
+// startCluster starts a cluster of voters. The first node is the leader.
 func startCluster(t *testing.T, ids ...string) []*testNode {
 	t.Helper()
 	first := startNode(t, ids[0], nextLoopback())
@@ -148,7 +148,7 @@ func startCluster(t *testing.T, ids ...string) []*testNode {
 	return all
 }
 
-// nodeInfo is another node as this one shows it.
+// nodeInfo returns this node's view of another.
 func (d *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, error) {
 	nodes, err := d.Nodes(ctx)
 	for _, n := range nodes {
@@ -159,10 +159,10 @@ func (d *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, error
 	return api.NodeInfo{}, err
 }
 
-// waitForNode waits until this node shows another one so.
+// waitForNode waits until this node's view of another meets a condition.
 func (d *testNode) waitForNode(id string, is func(api.NodeInfo) bool) {
 	d.t.Helper()
-	d.waitFor("how it shows "+id, func(ctx context.Context) error {
+	d.waitFor("the expected state of "+id, func(ctx context.Context) error {
 		n, err := d.nodeInfo(ctx, id)
 		if err == nil && !is(n) {
 			err = fmt.Errorf("%+v", n)

@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// Leaver is how nodes go: this one by leaving, others by being drained or removed.
+// Leaver takes nodes out of the cluster: this one by leaving, others by draining or removing them.
 type Leaver struct {
 	cfg       Config
 	identity  *IdentityStore
@@ -22,11 +22,11 @@ type Leaver struct {
 	gossip    *Gossip
 	clock     *Clock
 	log       *slog.Logger
-	stopNode  context.CancelCauseFunc // ends the node's run after it has left the cluster
-	wasMember bool                    // its own table has had this node; of departs alone
+	stopNode  context.CancelCauseFunc // stops this node after it has left
+	wasMember bool                    // the local state has listed this node; used by WaitUntilRemoved only
 }
 
-// WaitUntilRemoved waits until the cluster has let this node go, then ends its run.
+// WaitUntilRemoved waits until this node has left the cluster or was removed, and then stops it.
 func (e *Leaver) WaitUntilRemoved(ctx context.Context) error {
 	changed, end := e.views.Store.Subscribe()
 	defer end()
@@ -41,7 +41,7 @@ func (e *Leaver) WaitUntilRemoved(ctx context.Context) error {
 		case verdictExcluded:
 			e.identity.Excluded.Store(true)
 			e.identity.Notify()
-			e.views.Raft.Exclude(fmt.Sprintf("the others take this node for one that has left (it was lost for too long, or left behind by a recovery): stop orchd, move %s away, start it and join anew", e.cfg.DataDir))
+			e.views.Raft.Exclude(fmt.Sprintf("the other nodes consider this node to have left (it was down for too long, or left out of a recovery): stop orchd, move %s away, start it and join again", e.cfg.DataDir))
 			return nil
 		}
 		select {
@@ -53,33 +53,32 @@ func (e *Leaver) WaitUntilRemoved(ctx context.Context) error {
 	}
 }
 
-// peerVerdict is what the other nodes say of this one.
+// peerVerdict is the other nodes' view of this node's membership.
 type peerVerdict int
 
 const (
 	verdictNone     peerVerdict = iota
-	verdictLeft                 // it has left as it was to, or was removed: it ends
-	verdictExcluded             // it has left, and knows nothing of it: a person must look
+	verdictLeft                 // it left on request or was removed, so it stops
+	verdictExcluded             // it was dropped without its knowledge, so an operator must act
 )
 
-// announceLeave has gossip call this node left rather than dead.
+// announceLeave makes gossip report this node as left instead of dead.
 func (e *Leaver) announceLeave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := e.gossip.leave(ctx); err != nil {
-		e.log.Warn("the others will take this node for dead before they call it left", "reason", err)
+		e.log.Warn("failed to announce the leave; other nodes will first see this node as dead", "reason", err)
 	}
 }
 
-// checkWithPeers asks the other nodes whether this one has left, where that may be: its own
-// table says so, or it knows no leader. That table may be old: the last word does not
-// reach one that has no vote any more, nor one that was removed by hand, and one that
-// joins anew first reads that it had left. So it takes the word of at least one other,
-// and of every one that answers.
+// checkWithPeers asks the other nodes whether this one has left, if its own state says so or it
+// knows no leader. The local state is not enough: the last entries do not reach a node that lost
+// its vote or was removed, and a node that rejoins first replays its earlier leave. So at least one
+// peer must confirm, and no reachable peer may disagree.
 func (e *Leaver) checkWithPeers(ctx context.Context) peerVerdict {
 	self, ok := e.views.Committed().Node(e.cfg.NodeID)
 	expected := ok && (self.Status == fsm.NodeLeft || self.Status == fsm.NodeDraining)
-	if e.wasMember = e.wasMember || ok; e.wasMember && !ok { // removed, whoever may be heard by Raft still
+	if e.wasMember = e.wasMember || ok; e.wasMember && !ok { // removed, even if Raft still hears from a leader
 		expected = true
 	}
 	if !expected {
@@ -114,7 +113,7 @@ func (e *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
 	return verdict
 }
 
-// hasNodeWithStatus says whether a list has a node whose status is so.
+// hasNodeWithStatus reports whether the list has the node with a matching status.
 func hasNodeWithStatus(nodes []api.NodeInfo, id string, is func(fsm.NodeStatus) bool) bool {
 	for _, x := range nodes {
 		if x.ID == id && is(x.Status) {
@@ -124,8 +123,8 @@ func hasNodeWithStatus(nodes []api.NodeInfo, id string, is func(fsm.NodeStatus) 
 	return false
 }
 
-// Leave has this node's containers made elsewhere, then takes it out of the cluster
-// and ends its daemon.
+// Leave starts moving this node's containers away. When they are gone, the node leaves the cluster
+// and its daemon stops.
 func (e *Leaver) Leave(ctx context.Context, by string) error {
 	v := e.views.Committed()
 	self, ok := v.Node(e.cfg.NodeID)
@@ -146,18 +145,18 @@ func (e *Leaver) Leave(ctx context.Context, by string) error {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, self.ID); lost != "" {
-		return fmt.Errorf("%w: without this node's vote the others would have no majority, for %s: start or mend what is lost, or take it out with 'orchctl remove', then leave", api.ErrBad, lost)
+		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave", api.ErrBad, lost)
 	}
-	_, err = e.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was told to leave", By: by})
+	_, err = e.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by})
 	if errors.Is(err, api.ErrUnknown) && e.leaveAccepted(ctx) {
 		return nil
 	}
 	return err
 }
 
-// leaveAccepted asks the others whether this node leaves, or has left. One without containers is let go
-// so soon that the leader may shut it out before it has answered, and its run may end before it
-// has asked: so the question outlasts ctx.
+// leaveAccepted asks the other nodes whether this one is leaving or has left. A node without
+// containers leaves so quickly that the leader may disconnect it before responding, and the node
+// may be stopping already. The query therefore outlives ctx.
 func (e *Leaver) leaveAccepted(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeInterval)
 	defer cancel()

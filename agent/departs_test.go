@@ -14,18 +14,18 @@ import (
 	"orch/fsm"
 )
 
-// TestNodeLeavesOnlyWhenPeersConfirm: a node that joins anew reads in the log that it had
-// left once; what the others say now is what counts.
+// A node that rejoins replays its earlier leave from the log, so only the peers' current view
+// counts.
 func TestNodeLeavesOnlyWhenPeersConfirm(t *testing.T) {
 	for name, c := range map[string]struct {
-		say  []fsm.NodeStatus // what each other node says of n1
+		say  []fsm.NodeStatus // the status of n1 according to each peer
 		want bool
 	}{
-		"all say left":           {[]fsm.NodeStatus{fsm.NodeLeft, fsm.NodeLeft}, true},
-		"one that lags does":     {[]fsm.NodeStatus{fsm.NodeLeft, fsm.NodeAlive}, false},
-		"nobody does":            {[]fsm.NodeStatus{fsm.NodeAlive, fsm.NodeAlive}, false},
-		"it is still on its way": {[]fsm.NodeStatus{fsm.NodeDraining, fsm.NodeLeft}, false},
-		"nobody is there":        {nil, false},
+		"all report left":   {[]fsm.NodeStatus{fsm.NodeLeft, fsm.NodeLeft}, true},
+		"one disagrees":     {[]fsm.NodeStatus{fsm.NodeLeft, fsm.NodeAlive}, false},
+		"none reports left": {[]fsm.NodeStatus{fsm.NodeAlive, fsm.NodeAlive}, false},
+		"still draining":    {[]fsm.NodeStatus{fsm.NodeDraining, fsm.NodeLeft}, false},
+		"no peers":          {nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
@@ -45,20 +45,20 @@ func TestNodeLeavesOnlyWhenPeersConfirm(t *testing.T) {
 			self, _ := n.Store.View().Node("n1")
 			do(fsm.SetNodeStatus{ID: "n1", Seen: self.Index, Status: fsm.NodeLeft})
 			if got := n.Leaver.checkWithPeers(context.Background()) == verdictLeft; got != c.want {
-				t.Errorf("once in its own table, says left: %t, want %t", got, c.want)
+				t.Errorf("left in its own state: confirmed = %t, want %t", got, c.want)
 			}
 			do(fsm.RemoveNode{ID: "n1"})
 			if got := n.Leaver.checkWithPeers(context.Background()) == verdictLeft; got != c.want {
-				t.Errorf("removed from its own table, says left: %t, want %t", got, c.want)
+				t.Errorf("removed from its own state: confirmed = %t, want %t", got, c.want)
 			}
 			if got := n.queryPeers(context.Background(), true) == verdictLeft; got != c.want {
-				t.Errorf("says left: %t, want %t", got, c.want)
+				t.Errorf("confirmed = %t, want %t", got, c.want)
 			}
 		})
 	}
 }
 
-// TestLeaveWithLostResponse is done if any other node has seen it, also once this node's run ends.
+// The leave succeeded if any peer has seen it, even when this node is already stopping.
 func TestLeaveWithLostResponse(t *testing.T) {
 	reports := func(s fsm.NodeStatus) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
@@ -74,10 +74,10 @@ func TestLeaveWithLostResponse(t *testing.T) {
 		others []http.HandlerFunc
 		want   bool
 	}{
-		"it is shut out":    {[]http.HandlerFunc{reports(fsm.NodeAlive), rejects}, true},
-		"it drains":         {[]http.HandlerFunc{hangsUp, reports(fsm.NodeDraining)}, true},
-		"nobody has seen":   {[]http.HandlerFunc{reports(fsm.NodeAlive), reports(fsm.NodeAlive)}, false},
-		"nobody will speak": {[]http.HandlerFunc{hangsUp}, false},
+		"a peer rejects the node": {[]http.HandlerFunc{reports(fsm.NodeAlive), rejects}, true},
+		"a peer sees it draining": {[]http.HandlerFunc{hangsUp, reports(fsm.NodeDraining)}, true},
+		"no peer has seen it":     {[]http.HandlerFunc{reports(fsm.NodeAlive), reports(fsm.NodeAlive)}, false},
+		"no peer responds":        {[]http.HandlerFunc{hangsUp}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
@@ -93,7 +93,7 @@ func TestLeaveWithLostResponse(t *testing.T) {
 			ended, end := context.WithCancel(t.Context())
 			end()
 			if got := n.Leaver.leaveAccepted(ended); got != c.want {
-				t.Errorf("on its way: %t, want %t", got, c.want)
+				t.Errorf("leaveAccepted = %t, want %t", got, c.want)
 			}
 		})
 	}

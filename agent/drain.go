@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-// DrainNode implements api.Operator: the will is in the table, the leader does it.
+// DrainNode marks a node as drained. The leader then moves its containers.
 func (e *Leaver) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
 	v := e.views.Committed()
 	x, ok := v.Node(id)
@@ -24,9 +24,9 @@ func (e *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 	}
 	switch {
 	case x.Status == fsm.NodeDraining:
-		return fmt.Errorf("%w: node %s is leaving already, which moves its containers too; 'orchctl status' shows how far it is", api.ErrBad, id)
+		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress", api.ErrBad, id)
 	case others == 0:
-		return fmt.Errorf("%w: no other node is alive and free to take the containers of %s: start or join one first, or 'orchctl undrain' one", api.ErrBad, id)
+		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first", api.ErrBad, id)
 	}
 	_, err := e.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: e.clock.Now() + max(1, within.Milliseconds()), By: by})
 	return err

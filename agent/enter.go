@@ -15,7 +15,7 @@ import (
 	"orch/fsm"
 )
 
-// Joiner is how this node gets into a cluster: it makes one, or joins.
+// Joiner makes this node a cluster member, by creating a cluster or joining one.
 type Joiner struct {
 	cfg      Config
 	identity *IdentityStore
@@ -27,15 +27,15 @@ type Joiner struct {
 	log      *slog.Logger
 }
 
-// Init makes a cluster of this one node. It may be repeated until it has succeeded.
+// Init creates a cluster of this node alone. It can be retried until it succeeds.
 func (e *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
 	e.identity.Transition.Lock()
 	defer e.identity.Transition.Unlock()
 	if id := e.identity.ClusterID(); id != "" {
-		return api.Admission{}, fmt.Errorf("%w: %s; 'orchctl nodes' shows who is in it", api.ErrMember, id)
+		return api.Admission{}, fmt.Errorf("%w: %s; 'orchctl nodes' lists its members", api.ErrMember, id)
 	}
 	failed := func(err error) (api.Admission, error) {
-		return api.Admission{}, fmt.Errorf("make the cluster: %w", err)
+		return api.Admission{}, fmt.Errorf("create the cluster: %w", err)
 	}
 	key, err := e.identity.Dir.NodeKey()
 	if err != nil {
@@ -45,7 +45,7 @@ func (e *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
 	if err != nil {
 		return failed(err)
 	}
-	if !e.views.Raft.HasState() { // else an init that was cut off is finished
+	if !e.views.Raft.HasState() { // otherwise this continues an interrupted init
 		if err := e.views.Raft.Bootstrap(ctx); err != nil {
 			return failed(err)
 		}
@@ -54,7 +54,7 @@ func (e *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
 	if err != nil {
 		return failed(err)
 	}
-	if err := e.proposer.proposeOnceLeader(ctx, initCluster); err != nil && !errors.Is(err, fsm.ErrForeign) { // the ID of the init that was cut off counts
+	if err := e.proposer.proposeOnceLeader(ctx, initCluster); err != nil && !errors.Is(err, fsm.ErrForeign) { // an interrupted init has chosen the ID already
 		return failed(err)
 	}
 	self := e.cfg.nodeRecord(e.auth.KeyDigest())
@@ -70,7 +70,7 @@ func (e *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
 	e.auth.mu.Unlock()
 	cert, err := e.auth.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: e.cfg.NodeID}, key.Public(), pki.LifeNode)
 	if err != nil {
-		return failed(fmt.Errorf("%w; if an init was cut off here long ago, move %s away and begin anew", err, e.cfg.DataDir))
+		return failed(fmt.Errorf("%w; if an init was interrupted here long ago, move %s away and start over", err, e.cfg.DataDir))
 	}
 	cas, err := Authorities(v)
 	if err != nil {
@@ -88,7 +88,8 @@ func (e *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
 	return api.Admission{ClusterID: v.ClusterID, Nodes: v.Nodes, Token: token}, err
 }
 
-// becomeMember makes this node a member: its keys on disk first, its identity last.
+// becomeMember saves the keys first and the identity last, so that a node with an identity has its
+// keys.
 func (e *Joiner) becomeMember(c pki.Credentials, clusterKey []byte, gossip [][]byte, id Identity) error {
 	done, err := c.Complete()
 	if err != nil {
@@ -107,22 +108,22 @@ func (e *Joiner) becomeMember(c pki.Credentials, clusterKey []byte, gossip [][]b
 	return e.identity.Save(id)
 }
 
-// Join has the cluster of the node at addr take this node in. It may be repeated.
+// Join joins the cluster of the node at addr. It can be retried.
 func (e *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, error) {
 	e.identity.Transition.Lock()
 	defer e.identity.Transition.Unlock()
 	if id := e.identity.ClusterID(); id != "" {
-		return api.Admission{}, fmt.Errorf("%w: %s; to move it, let it leave first ('orchctl leave')", api.ErrMember, id)
+		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first", api.ErrMember, id)
 	}
 	if host, _, err := net.SplitHostPort(addr); err != nil || net.ParseIP(host) == nil {
-		return api.Admission{}, fmt.Errorf("%w: address %q: give the API of a node of the cluster as IP:PORT, for example 10.0.0.1:%d", api.ErrBad, addr, PortAPI)
+		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:%d", api.ErrBad, addr, PortAPI)
 	}
 	t, err := pki.ParseToken(token)
 	if err != nil {
 		return api.Admission{}, fmt.Errorf("%w: %w", api.ErrBad, err)
 	}
 	if alone, err := e.views.isSingleNodeLog(); err != nil || alone {
-		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was cut off here: finish it with 'orchctl init', or stop orchd and move %s away, then join", api.ErrMember, e.cfg.DataDir))
+		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was interrupted here: finish it with 'orchctl init', or stop orchd and move %s away, then join", api.ErrMember, e.cfg.DataDir))
 	}
 	a, err := e.waitForAdmission(ctx, addr, t)
 	if err != nil {
@@ -131,18 +132,17 @@ func (e *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 	return a.Admission, e.waitUntilVoter(ctx, a.ClusterID)
 }
 
-// waitForAdmission asks again while the address of this node is held by one that does not
-// answer: a machine that is set up anew under another name may be faster than the
-// cluster, which takes some seconds to call the old one dead.
+// waitForAdmission retries while an unreachable node holds this node's address. A machine that is
+// reinstalled under a new name may be back before the cluster has declared the old node dead.
 func (e *Joiner) waitForAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
 	var addrInUse error
 	for {
 		a, err := e.requestAdmission(ctx, addr, t)
-		var rejection *api.Error // by the cluster; a cluster that is not reached is not waited for
+		var rejection *api.Error // sent by the cluster; an unreachable cluster is not retried
 		switch {
 		case errors.As(err, &rejection) && errors.Is(rejection, api.ErrUnreachable):
 			if addrInUse == nil {
-				e.log.Info("the address of this node is another's in the table; waiting until that one is called dead", "reason", err)
+				e.log.Info("another node has this node's address; waiting until it is declared dead", "reason", err)
 			}
 			addrInUse = err
 		case addrInUse != nil && ctx.Err() != nil:
@@ -158,11 +158,11 @@ func (e *Joiner) waitForAdmission(ctx context.Context, addr string, t pki.Token)
 	}
 }
 
-// admissionRetryInterval is the time between two requests for an address that is held, each of which
-// is an entry of the cluster's log.
+// admissionRetryInterval spaces the retries, each of which adds an entry to the cluster's log.
 const admissionRetryInterval = 500 * time.Millisecond
 
-// requestAdmission shows the token to the cluster that it names, and takes what it gives.
+// requestAdmission presents the token to the cluster whose CA it pins, and saves the credentials
+// that it gets.
 func (e *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
 	key, err := e.identity.Dir.NodeKey()
 	if err != nil {
@@ -193,30 +193,30 @@ func (e *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 	}
 	certs, err := pki.DecodeCerts(a.Certificate)
 	if err != nil {
-		return a, fmt.Errorf("answer of %s: %w", addr, err)
+		return a, fmt.Errorf("response from %s: %w", addr, err)
 	}
 	cas, err := pki.DecodeCerts(a.Authorities)
 	if err != nil {
-		return a, fmt.Errorf("answer of %s: %w", addr, err)
+		return a, fmt.Errorf("response from %s: %w", addr, err)
 	}
 	if id, err := pki.IdentityOf(certs[0]); err != nil || id.Node != e.cfg.NodeID || id.Cluster != a.ClusterID {
-		return a, fmt.Errorf("answer of %s: its certificate is for %s", addr, id)
+		return a, fmt.Errorf("response from %s: the certificate is for %s", addr, id)
 	}
 	creds := pki.Credentials{Cluster: a.ClusterID, Key: key, Cert: certs[0], CAs: cas}
 	if err := e.fetchInitialState(ctx, creds, a); err != nil {
-		e.log.Warn("this node goes by its log from the first entry on, for no leader gives its table", "reason", err)
+		e.log.Warn("failed to fetch the leader's state; replaying the log from the start", "reason", err)
 	}
 	err = e.becomeMember(creds, a.ClusterKey, a.GossipKeys, Identity{ClusterID: a.ClusterID, NodeID: e.cfg.NodeID, Peers: a.Nodes, Epoch: a.Epoch})
 	if err != nil {
-		e.views.relayed.Store(nil) // it is of a cluster that this node is not in
+		e.views.relayed.Store(nil) // this node is not in that cluster
 	}
 	return a, err
 }
 
-// fetchInitialState has this node begin with the table of now, until its log has caught up. That begins long
-// ago: this node would take up keys that were exchanged since, with which it could not hear the
-// rest, and tell clients that there are no services. The log comes as soon as the keys are in use,
-// so the table is asked for before.
+// fetchInitialState lets this node start from the current state until its log has caught up. With
+// the state of an early log entry it would switch to keys that were rotated since, which would cut
+// it off, and would tell clients that there are no services. Replication starts as soon as the
+// credentials are in use, so the state is fetched first.
 func (e *Joiner) fetchInitialState(ctx context.Context, creds pki.Credentials, a api.Admitted) error {
 	done, err := creds.Complete()
 	if err != nil {
@@ -229,17 +229,17 @@ func (e *Joiner) fetchInitialState(ctx context.Context, creds pki.Credentials, a
 		return err
 	}
 	e.views.relayed.Store(now)
-	return e.identity.Dir.SaveView(now.view) // should this process end before its log has caught up
+	return e.identity.Dir.SaveView(now.view) // in case the process exits before its log has caught up
 }
 
-// newest is the table of the others' leader, for a node that has keys but no table of its own to
-// go by. It waits for an election.
+// waitForLeaderState fetches the leader's state for a node that has credentials but no state of its
+// own. It waits for an election if necessary.
 func (t *Manager) newest(ctx context.Context, nodes []fsm.Node, cluster string) (*relayedState, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderStateTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(nodes), func(o fsm.Node) bool { return o.ID == t.id || o.Status == fsm.NodeLeft })
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return t.DialRaft(ctx, addr, "") // no table says yet who is at an address
+		return t.DialRaft(ctx, addr, "") // without a state, the node at an address is unknown
 	}}
 	for {
 		now, err := fetchLeaderState(ctx, others, cluster, func(addr string) *api.Client { return api.NewClient(addr, transport) })
@@ -254,14 +254,14 @@ func (t *Manager) newest(ctx context.Context, nodes []fsm.Node, cluster string) 
 	}
 }
 
-// leaderStateTimeout is long enough for an election of the cloud profile, and a second one.
+// leaderStateTimeout allows for two elections in the cloud profile.
 const leaderStateTimeout = 5 * time.Second
 
-// joinDialTimeout bounds the connection to the cluster: a person waits, over any network.
+// joinDialTimeout suits any network, and a user who is waiting.
 const joinDialTimeout = 5 * time.Second
 
-// waitUntilVoter waits until the leader, which adds this node to Raft by itself, has given it
-// a vote. Only then does the cluster outlive the loss of one more node.
+// waitUntilVoter waits until the leader has promoted this node. Only then does it add to the
+// cluster's fault tolerance.
 func (e *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -272,10 +272,10 @@ func (e *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("admitted to cluster %s, but without a vote yet: can its leader reach %s? ('orchctl status' there says more; the vote comes by itself when it can)", cluster, e.cfg.RaftAddr)
+			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s ('orchctl status' there has details); the node is promoted automatically once it can", cluster, e.cfg.RaftAddr)
 		}
 	}
 }
 
-// pollInterval is the time between two looks whether this node has a vote.
+// pollInterval is the interval of short waits for a change on this or another node.
 const pollInterval = 20 * time.Millisecond

@@ -8,7 +8,7 @@ import (
 	"orch/agent/api"
 )
 
-// TestJoinerStartsFromTheCurrentState: whoever joins never shows, nor goes by, what its log says of the past.
+// A new node never shows or acts on the old states in the log that it replays.
 func TestJoinerStartsFromTheCurrentState(t *testing.T) {
 	first := startNode(t, "n1", nextLoopback())
 	a, err := first.Init(t.Context())
@@ -16,7 +16,7 @@ func TestJoinerStartsFromTheCurrentState(t *testing.T) {
 		t.Fatal(err)
 	}
 	const last = "1199"
-	for i := range 1_200 { // more than fit one message
+	for i := range 1_200 { // more entries than fit in one message
 		if err := first.LabelNode(t.Context(), "n1", api.Labels{Set: map[string]string{"at": fmt.Sprint(i)}}); err != nil {
 			t.Fatal(err)
 		}
@@ -29,7 +29,7 @@ func TestJoinerStartsFromTheCurrentState(t *testing.T) {
 	}()
 	for {
 		if n, err := late.nodeInfo(t.Context(), "n1"); err == nil && n.ID != "" && n.Labels["at"] != last {
-			t.Fatalf("n2 goes by a table in which n1 is at %q, not %s", n.Labels["at"], last)
+			t.Fatalf("n2 shows an old state: the label of n1 is %q, want %s", n.Labels["at"], last)
 		}
 		select {
 		case err := <-joined:

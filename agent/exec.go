@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-// execService run commands in containers for people.
+// execService runs users' commands in containers.
 type execService struct {
 	self     string
 	identity *IdentityStore
@@ -24,8 +24,8 @@ type execService struct {
 	oneOffs oneOffCounter
 }
 
-// Exec implements api.Self: the node that has the container runs the command, also where it gets
-// one of its own: there are the image and the data.
+// Exec runs a command in a container, or in a one-off container like it. It forwards the request to
+// the container's node, which has the image and the data.
 func (h *execService) Exec(ctx context.Context, o api.ExecOrder, streams api.ExecTalk) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
@@ -81,8 +81,8 @@ func (h *execService) Exec(ctx context.Context, o api.ExecOrder, streams api.Exe
 	})
 }
 
-// execTarget is the row that an order names, or the first that serves. Beside one that does not run a
-// command may have a container of its own.
+// execTarget returns the requested row, or the first healthy one. A one-off container may also be
+// modelled on a row that is not running.
 func execTarget(v *fsm.State, o api.ExecOrder) (fsm.Container, error) {
 	if _, ok := v.Service(o.Service); !ok {
 		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
@@ -95,9 +95,9 @@ func execTarget(v *fsm.State, o api.ExecOrder) (fsm.Container, error) {
 		}
 	}
 	if o.Number == 0 {
-		return fsm.Container{}, fmt.Errorf("%w: none of %s runs", fsm.ErrNoSuchRow, o.Service)
+		return fsm.Container{}, fmt.Errorf("%w: %s has no running container", fsm.ErrNoSuchRow, o.Service)
 	}
-	return fsm.Container{}, fmt.Errorf("%w: %s/%d does not run", fsm.ErrNoSuchRow, o.Service, o.Number)
+	return fsm.Container{}, fmt.Errorf("%w: %s/%d is not running", fsm.ErrNoSuchRow, o.Service, o.Number)
 }
 
 // stoppedRow describes the container that a stopped service would have, for a one-off container

@@ -17,27 +17,26 @@ import (
 	"orch/fsm"
 )
 
-// ErrFolder means that the data folder can not be this node's. Nothing in it
-// has been touched.
-var ErrFolder = errors.New("data folder refused")
+// ErrUnusable means that this node cannot use the data directory. Nothing in it was changed.
+var ErrUnusable = errors.New("cannot use the data directory")
 
+// ErrInUse means that another process has locked the data directory.
 var ErrInUse = errors.New("in use by another orchd")
 
-// Identity is who this node is in which cluster: DataDir/node.json, written
-// once, when it makes or joins a cluster.
+// Identity is the content of node.json, which is written when the node creates or joins a cluster.
 type Identity struct {
 	ClusterID string     `json:"cluster_id"`
 	NodeID    string     `json:"node_id"`
-	Peers     []fsm.Node `json:"peers"` // those known when it joined: where to ask first
-	// Epoch is the number of the newest recovery of the cluster that this node is of: what
-	// is of an older one has been left behind.
+	Peers     []fsm.Node `json:"peers"` // the members when it joined; contacted first
+	// Epoch identifies the latest recovery that this node took part in. Nodes with an older epoch
+	// are excluded from the cluster.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// Recovering is the number of a recovery that this node has begun, and that counts only
-	// if Raft's disk says that it has come to pass. A file without it has none under way.
+	// Recovering is the epoch of a recovery that this node has started, or 0. It takes effect only
+	// if Raft's files show that the recovery was completed.
 	Recovering uint64 `json:"recovering,omitempty"`
 }
 
-// Dir is the data folder of one node, locked against a second daemon.
+// Dir is a node's data directory, locked against a second daemon.
 type Dir struct {
 	Path string
 	lock *os.File
@@ -49,36 +48,38 @@ const (
 	lockFile     = "lock"
 )
 
-// Open makes or opens dir and locks it. It refuses what others can read or own.
+// Open creates the directory if necessary and locks it. It fails if other users own it or can read
+// it.
 func Open(dir string) (*Dir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make data folder: %w; choose another with --data-dir", err)
+		return nil, fmt.Errorf("create data directory: %w; choose another with --data-dir", err)
 	}
 	info, err := os.Stat(dir)
 	if err != nil {
-		return nil, fmt.Errorf("open data folder: %w", err)
+		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("%w: %s has mode %04o and others can read it: chmod 0700 %s", ErrFolder, dir, info.Mode().Perm(), dir)
+		return nil, fmt.Errorf("%w: %s has mode %04o, so other users can read it: run chmod 0700 %s", ErrUnusable, dir, info.Mode().Perm(), dir)
 	}
 	if err := pki.CheckOwner(dir); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrFolder, err)
+		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
 	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("lock data folder: %w", err)
+		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		lock.Close()
-		return nil, fmt.Errorf("%w: %s is %w: stop that one, or choose another folder with --data-dir", ErrFolder, lock.Name(), ErrInUse)
+		return nil, fmt.Errorf("%w: %s is %w: stop it, or choose another directory with --data-dir", ErrUnusable, lock.Name(), ErrInUse)
 	}
 	return &Dir{Path: dir, lock: lock}, nil
 }
 
+// Close releases the lock.
 func (f *Dir) Close() error { return f.lock.Close() }
 
-// ReadIdentity reads node.json; ok is false where this node is in no cluster yet. An empty
-// nodeID is whichever node the folder is of.
+// ReadIdentity reads node.json. ok is false if the node is not in a cluster. It fails if the
+// directory belongs to another node, unless nodeID is empty.
 func (f *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
 	path := filepath.Join(f.Path, IdentityFile)
 	b, err := os.ReadFile(path)
@@ -89,14 +90,15 @@ func (f *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
 		return id, false, fmt.Errorf("read identity: %w", err)
 	}
 	if err := json.Unmarshal(b, &id); err != nil || id.ClusterID == "" || id.NodeID == "" {
-		return id, false, fmt.Errorf("%w: %s is not an identity (%v): restore it from a backup, or move the folder away and join anew", ErrFolder, path, err)
+		return id, false, fmt.Errorf("%w: %s is not a valid identity file (%v): restore it from a backup, or move the directory away and join again", ErrUnusable, path, err)
 	}
 	if nodeID != "" && id.NodeID != nodeID {
-		return id, false, fmt.Errorf("%w: %s belongs to node %q, this is node %q: start with --node-id %s, or use another --data-dir", ErrFolder, path, id.NodeID, nodeID, id.NodeID)
+		return id, false, fmt.Errorf("%w: %s belongs to node %q, but this is node %q: start with --node-id %s, or use another --data-dir", ErrUnusable, path, id.NodeID, nodeID, id.NodeID)
 	}
 	return id, true, nil
 }
 
+// SaveIdentity writes node.json.
 func (f *Dir) SaveIdentity(id Identity) error {
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
@@ -105,7 +107,7 @@ func (f *Dir) SaveIdentity(id Identity) error {
 	return f.writeFile(IdentityFile, append(b, '\n'))
 }
 
-// writeFile writes a file as a whole or not at all, also when the power fails.
+// writeFile replaces a file atomically, even if the power fails.
 func (f *Dir) writeFile(name string, content []byte) error {
 	path := filepath.Join(f.Path, name)
 	if err := whole.Write(path, content); err != nil {
@@ -121,28 +123,28 @@ func newClusterID() string {
 	return hex.EncodeToString(b)
 }
 
-// SetAside moves what this node kept of a cluster it has left into a folder beside,
-// so that it can join anew and nothing is lost.
+// SetAside moves the data of a cluster that this node has left into a new subdirectory, and returns
+// its path. The node can then join again, and nothing is lost.
 func (f *Dir) SetAside(clusterID string) (string, error) {
-	if err := os.RemoveAll(filepath.Join(f.Path, FilesDir)); err != nil { // its containers have gone
-		return "", fmt.Errorf("remove the files of the left cluster's containers: %w", err)
+	if err := os.RemoveAll(filepath.Join(f.Path, FilesDir)); err != nil { // its containers are gone
+		return "", fmt.Errorf("remove the config files of old containers: %w", err)
 	}
 	return f.moveAside(clusterID, clusterFiles)
 }
 
-// clusterFiles is what a node keeps of its cluster. Who it is goes first: cut off after that, it is a
-// node that is in no cluster yet.
+// clusterFiles are the files that belong to a cluster. The identity comes first, so that an
+// interrupted move leaves a node that is not in a cluster.
 var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, "raft.db", "snapshots"}, secretFiles...)
 
 func (f *Dir) moveAside(clusterID string, names []string) (string, error) {
 	to, err := os.MkdirTemp(f.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")
 	if err != nil {
-		return "", fmt.Errorf("set the cluster's data aside: %w", err)
+		return "", fmt.Errorf("move the cluster's data aside: %w", err)
 	}
 	for _, name := range names {
 		err := os.Rename(filepath.Join(f.Path, name), filepath.Join(to, name))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return "", fmt.Errorf("set the cluster's data aside: %w", err)
+			return "", fmt.Errorf("move the cluster's data aside: %w", err)
 		}
 	}
 	return to, nil

@@ -29,16 +29,16 @@ func TestUnusableDirectoryIsRejected(t *testing.T) {
 	if err := os.Mkdir(loose, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(loose); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "chmod 0700") {
-		t.Errorf("a folder that others can read: %v", err)
+	if _, err := Open(loose); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "chmod 0700") {
+		t.Errorf("a directory that others can read: %v", err)
 	}
 	dir := filepath.Join(t.TempDir(), "data")
 	f := openDir(t, dir)
-	if _, err := Open(dir); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "another orchd") {
-		t.Errorf("a folder in use: %v", err)
+	if _, err := Open(dir); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "another orchd") {
+		t.Errorf("a directory in use: %v", err)
 	}
 	if _, ok, err := f.ReadIdentity("n1"); ok || err != nil {
-		t.Errorf("a new folder has an identity: %v, %v", ok, err)
+		t.Errorf("a new directory has an identity: %v, %v", ok, err)
 	}
 	if err := f.SaveIdentity(Identity{ClusterID: "c", NodeID: "n1"}); err != nil {
 		t.Fatal(err)
@@ -46,25 +46,24 @@ func TestUnusableDirectoryIsRejected(t *testing.T) {
 	if id, ok, err := f.ReadIdentity("n1"); !ok || err != nil || id.ClusterID != "c" {
 		t.Errorf("identity %+v, %v, %v", id, ok, err)
 	}
-	if _, _, err := f.ReadIdentity("n2"); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "--node-id n1") {
-		t.Errorf("another node's folder: %v", err)
+	if _, _, err := f.ReadIdentity("n2"); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "--node-id n1") {
+		t.Errorf("another node's directory: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := f.ReadIdentity("n1"); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), IdentityFile) {
+	if _, _, err := f.ReadIdentity("n1"); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), IdentityFile) {
 		t.Errorf("a broken identity: %v", err)
 	}
 }
 
-// TestDirectoryOfAnotherUserIsRejected is refused, and so are keys in it: their owner may put others
-// in their place.
+// The owner of the directory or of a key file could replace the keys.
 func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 	if os.Geteuid() != 0 {
 		if os.Getenv("CI") == "true" {
-			t.Fatal("only root may give files away")
+			t.Fatal("chown needs root")
 		}
-		t.Skip("only root may give files away")
+		t.Skip("chown needs root")
 	}
 	dir := filepath.Join(t.TempDir(), "data")
 	f := openDir(t, dir)
@@ -81,14 +80,14 @@ func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 	}
 	owned(key, 65534)
 	f = openDir(t, dir)
-	if err := f.CheckPermissions(); !errors.Is(err, ErrFolder) || !strings.Contains(fmt.Sprint(err), "chown 0 "+key) {
+	if err := f.CheckPermissions(); !errors.Is(err, ErrUnusable) || !strings.Contains(fmt.Sprint(err), "chown 0 "+key) {
 		t.Errorf("a key of another user: %v", err)
 	}
 	f.Close()
 	owned(key, 0)
 	owned(dir, 65534)
-	if _, err := Open(dir); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "chown 0 "+dir) {
-		t.Errorf("a folder of another user: %v", err)
+	if _, err := Open(dir); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "chown 0 "+dir) {
+		t.Errorf("a directory of another user: %v", err)
 	}
 	owned(dir, 0)
 	if err := openDir(t, dir).CheckPermissions(); err != nil {
@@ -100,23 +99,17 @@ func TestViewIsPersisted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	f := openDir(t, dir)
 	if v, err := f.LoadView(); v != nil || err != nil {
-		t.Fatalf("a new folder has a view: %v, %v", v, err)
+		t.Fatalf("a new directory has a view: %v, %v", v, err)
 	}
 	store := fsm.NewStore()
 	ctx, cancel := context.WithCancel(t.Context())
 	kept := make(chan error, 1)
 	go func() { kept <- f.PersistViews(ctx, store, slog.New(slog.DiscardHandler)) }()
 	applyCommand(t, store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}})
-	deadline := time.Now().Add(10 * time.Second)
-	for {
-		if v, err := f.LoadView(); err == nil && v != nil && len(v.Nodes) == 1 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the view was not saved")
-		}
-		<-time.After(10 * time.Millisecond)
-	}
+	local.Until(t, "the view is saved", func() bool {
+		v, err := f.LoadView()
+		return err == nil && v != nil && len(v.Nodes) == 1
+	})
 	cancel()
 	if err := <-kept; err != nil {
 		t.Error(err)

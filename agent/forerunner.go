@@ -17,29 +17,31 @@ import (
 	"orch/proxy"
 )
 
-// SocketSuffix is where the next orchd of a node asks, beside the operator's socket.
+// SocketSuffix is appended to the path of the admin socket to name the socket for handovers.
 const SocketSuffix = ".next"
 
-// message is what two processes of one node say to each other. They may be of two releases: a
-// field keeps its name and its meaning. The older one greets; of other words each has one field.
+// message is exchanged between the two processes of a node. They may be of different releases, so
+// the JSON keys and their meanings never change. The old process sends the greeting; every other
+// message has one purpose.
 type message struct {
-	SocketNames []string     `json:"names,omitempty"`   // greeting: of the public sockets that come with it
-	SystemdEnv  []string     `json:"manager,omitempty"` // greeting: systemd.Told
-	TakeOverPID int          `json:"take,omitempty"`    // the newer one takes over; the number of its process
-	Released    bool         `json:"yours,omitempty"`   // all but the public ports is free for it
-	Table       *proxy.Table `json:"table,omitempty"`   // which the older one is to serve from
-	Serving     bool         `json:"serves,omitempty"`  // the newer one takes requests
-	InFlight    *inFlight    `json:"held,omitempty"`    // by the older one
+	SocketNames []string     `json:"names,omitempty"`   // greeting: names of the attached public sockets
+	SystemdEnv  []string     `json:"manager,omitempty"` // greeting: the variables set by systemd
+	TakeOverPID int          `json:"take,omitempty"`    // the new process takes over
+	Released    bool         `json:"yours,omitempty"`   // the old process has released all but the public ports
+	Table       *proxy.Table `json:"table,omitempty"`   // the routing table for the old process
+	Serving     bool         `json:"serves,omitempty"`  // the new process accepts connections
+	InFlight    *inFlight    `json:"held,omitempty"`    // what the old process is still serving
 }
 
-// inFlight are what the older process still has. Drains wait for it as for the node's own.
+// inFlight is what the old process is still serving. Drains wait for it as for the node's own
+// requests.
 type inFlight struct {
-	Index  uint64            `json:"index"` // of the table that it serves from
+	Index  uint64            `json:"index"` // of its routing table
 	Loads  []proxy.RowLoad   `json:"loads,omitempty"`
-	Served map[string]uint64 `json:"served,omitempty"` // requests that it has not reported, by service
+	Served map[string]uint64 `json:"served,omitempty"` // unreported requests, by service
 }
 
-// inFlightInterval is how often the older process looks whether it holds something else.
+// inFlightInterval is how often the old process checks whether its inFlight has changed.
 const inFlightInterval = 50 * time.Millisecond
 
 func (h inFlight) equal(o inFlight) bool {
@@ -50,33 +52,33 @@ func compareLoads(a, b proxy.RowLoad) int {
 	return cmp.Or(strings.Compare(a.Service, b.Service), cmp.Compare(a.Number, b.Number), cmp.Compare(a.Generation, b.Generation))
 }
 
-// Predecessor is the orchd that this one has relieved, and that still ends its connections; nil
-// where there was none.
+// Predecessor is the old orchd process, which this one has taken over from and which is still
+// finishing its connections. StopAccepting, SetTable and MergeLoads accept a nil Predecessor.
 type Predecessor struct {
 	conn      *beside.Line
-	proxy     *proxy.Proxy // this node's; set before run
 	remaining atomic.Pointer[inFlight]
-	serving   atomic.Bool // this node
+	serving   atomic.Bool // this process accepts connections
 }
 
-// TakeOver relieves the orchd that runs as this node, and returns when it has given up all but
-// its connections. Where that is refused it goes on as if nothing had been.
+// TakeOver takes over from the running orchd of this node. It returns when that process has
+// released everything but its connections. If the handover is rejected, the old process continues
+// unchanged.
 func TakeOver(ctx context.Context, cfg *Config) (*Predecessor, error) {
 	conn, err := beside.Dial(cfg.Socket + SocketSuffix)
 	if err != nil {
-		return nil, fmt.Errorf("no orchd runs that can be relieved: %w; 'systemctl restart orchd' starts it anew", err)
+		return nil, fmt.Errorf("no running orchd to take over from: %w; start it with 'systemctl restart orchd'", err)
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var offer, w message
 	fds, err := conn.Greeted(&offer)
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("relieve the orchd that runs: %w", err)
+		return nil, fmt.Errorf("take over from the running orchd: %w", err)
 	}
 	sockets := systemd.Given(fds, offer.SocketNames)
 	if strays := sockets.Strays(cfg.publicAddrs()...); len(strays) > 0 {
 		conn.Close()
-		return nil, fmt.Errorf("the orchd that runs serves requests at %s, and this one would not: 'systemctl restart orchd' changes addresses", strings.Join(strays, ", "))
+		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses", strings.Join(strays, ", "))
 	}
 	if err = conn.Say(message{TakeOverPID: os.Getpid()}); err == nil {
 		err = conn.Hear(&w, time.Time{})
@@ -92,10 +94,11 @@ func TakeOver(ctx context.Context, cfg *Config) (*Predecessor, error) {
 	return f, nil
 }
 
-var errPredecessorExited = errors.New("the orchd that was to be relieved has ended first")
+var errPredecessorExited = errors.New("the old orchd exited during the handover")
 
-// Run hears what the forerunner still has until that has ended. With ctx it is told to end soon,
-// unless this node is relieved itself: then its connections get their time.
+// Run receives the predecessor's reports until it exits, and passes the requests that it served to
+// p. When ctx is done it asks the predecessor to exit soon. If this process is itself being
+// replaced, the predecessor's connections get the full drain time.
 func (f *Predecessor) Run(ctx context.Context) error {
 	defer f.conn.Close()
 	hangUp := func() {
@@ -115,7 +118,7 @@ func (f *Predecessor) Run(ctx context.Context) error {
 		if err := f.conn.Hear(&w, time.Time{}); err != nil {
 			f.remaining.Store(nil)
 			if !f.serving.Load() && ctx.Err() == nil {
-				return errPredecessorExited // its service manager may have ended it, and knows only one of the two
+				return errPredecessorExited // systemd may have stopped it, and tracks only one of the two processes
 			}
 			return nil
 		}
@@ -130,7 +133,7 @@ func (f *Predecessor) Run(ctx context.Context) error {
 	}
 }
 
-// StopAccepting says that this node serves: no new connection goes to the forerunner.
+// StopAccepting tells the predecessor that this process now accepts the connections.
 func (f *Predecessor) StopAccepting() {
 	if f != nil {
 		f.serving.Store(true)
@@ -138,7 +141,8 @@ func (f *Predecessor) StopAccepting() {
 	}
 }
 
-// SetTable gives the forerunner a table, so that a row which drains gets nothing of it either.
+// SetTable sends the predecessor a routing table, so that it too stops sending requests to draining
+// rows.
 func (f *Predecessor) SetTable(t proxy.Table) {
 	if f != nil && f.remaining.Load() != nil {
 		f.send(message{Table: &t})
@@ -147,12 +151,12 @@ func (f *Predecessor) SetTable(t proxy.Table) {
 
 func (f *Predecessor) send(w message) {
 	if f.conn.Say(w) != nil {
-		f.conn.Close() // it has ended, or hangs
+		f.conn.Close() // it has exited or hangs
 	}
 }
 
-// MergeLoads adds what the forerunner has to what this process has: the older table, and all
-// requests in flight.
+// MergeLoads combines this process's routing table index and in-flight requests with the
+// predecessor's. It returns the older index and the requests of both.
 func (f *Predecessor) MergeLoads(index uint64, loads []proxy.RowLoad) (uint64, []proxy.RowLoad) {
 	if f == nil {
 		return index, loads

@@ -9,14 +9,15 @@ import (
 	"orch/fsm"
 )
 
-// What the first token allows: the nodes of a cluster are set up within a day, and
-// fifteen are as many as have a say in any.
+// The limits of the first join token. A cluster's nodes are set up within a day, and no cluster has
+// more than fifteen voters.
 const (
 	firstTokenTTL  = 24 * time.Hour
 	firstTokenUses = 16
 )
 
-// NewCluster chooses everything that chance decides in a new cluster.
+// NewCluster returns the command that creates a cluster, with a random ID, CA, gossip key and join
+// token.
 func NewCluster(clusterKey []byte, now int64, by string) (fsm.InitCluster, error) {
 	c := fsm.InitCluster{ClusterID: newClusterID(), Level: fsm.NewestLevel, By: by}
 	a, err := NewAuthority(c.ClusterID, clusterKey)
@@ -32,6 +33,7 @@ func NewCluster(clusterKey []byte, now int64, by string) (fsm.InitCluster, error
 	return c, err
 }
 
+// NewAuthority creates a CA whose private key is sealed with the cluster key.
 func NewAuthority(cluster string, clusterKey []byte) (fsm.Authority, error) {
 	ca, err := pki.NewCA(cluster, time.Now())
 	if err != nil {
@@ -46,6 +48,7 @@ func NewAuthority(cluster string, clusterKey []byte) (fsm.Authority, error) {
 	return a, err
 }
 
+// NewGossipKey creates a gossip key that is sealed with the cluster key.
 func NewGossipKey(clusterKey []byte) (fsm.GossipKey, error) {
 	key, id := make([]byte, GossipKeyLen), make([]byte, 8)
 	rand.Read(key) // never fails (crypto/rand)
@@ -56,6 +59,7 @@ func NewGossipKey(clusterKey []byte) (fsm.GossipKey, error) {
 	return k, err
 }
 
+// NewJoinToken creates a join token that pins a CA. Its secret is sealed with the cluster key.
 func NewJoinToken(ca string, clusterKey []byte, expires int64, uses int) (fsm.JoinToken, error) {
 	t, err := pki.NewToken(ca)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"orch/fsm"
 )
 
-// FuzzJoin: no request of a stranger is good without the token's secret, whatever else
-// stands in it, and none is a panic.
+// FuzzJoin checks that no join request is accepted without the token's secret, and that none
+// panics.
 func FuzzJoin(f *testing.F) {
 	store := fsm.NewStore()
 	sealKey := pki.NewSealKey()
@@ -59,13 +59,13 @@ func FuzzJoin(f *testing.F) {
 		}
 		for _, shown := range []string{"", digest, q.Node.Key} {
 			if _, err := n.checkJoinRequest(q, shown); err == nil && pki.SecretDigest(q.Secret) != begin.Token.Digest {
-				t.Fatalf("%s is let in", body)
+				t.Fatalf("%s was accepted", body)
 			}
 		}
 	})
 }
 
-// FuzzKeyFiles: what is no key is refused, and what is accepted is written as it was read.
+// FuzzKeyFiles checks that invalid key files are rejected and that valid ones survive a round trip.
 func FuzzKeyFiles(f *testing.F) {
 	f.Add([]byte(hex.EncodeToString(bytes.Repeat([]byte{7}, 32)) + "\n"))
 	f.Add([]byte("BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=\nCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQk=\n"))

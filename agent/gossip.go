@@ -13,16 +13,17 @@ import (
 	"orch/fsm"
 )
 
-// Gossip is this node's part in the talk of who is there. It begins once there is a cluster.
+// Gossip is this node's part in the gossip protocol.
 type Gossip struct {
 	cfg      Config
 	identity *IdentityStore
 	views    *Views
 	auth     *Manager
 	log      *slog.Logger
-	list     atomic.Pointer[membership.List] // nil until then
+	list     atomic.Pointer[membership.List] // nil until the node is in a cluster
 }
 
+// Run waits until the node is in a cluster, and then gossips until ctx is done.
 func (g *Gossip) Run(ctx context.Context) error {
 	if !g.identity.WaitJoined(ctx) {
 		return nil
@@ -44,7 +45,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		return err
 	}
 	g.list.Store(list)
-	if err := list.SetKeys(g.auth.GossipKeys()); err != nil { // those of the table may have come between
+	if err := list.SetKeys(g.auth.GossipKeys()); err != nil { // the keys may have changed in the meantime
 		return err
 	}
 	return list.Run(ctx, func() []string {
@@ -56,7 +57,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 	})
 }
 
-// SetKeys has gossip use other keys. Gossip that has not begun takes them then.
+// SetKeys changes the gossip keys. Before gossip has started it does nothing, because Run reads the
+// keys then.
 func (g *Gossip) SetKeys(keys [][]byte) error {
 	if list := g.list.Load(); list != nil {
 		return list.SetKeys(keys)
@@ -64,13 +66,12 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-// nodeMeta is what this node tells the others of itself.
+// nodeMeta returns the metadata that this node advertises.
 func (g *Gossip) nodeMeta() membership.Meta {
 	return membership.Meta{API: g.cfg.APIAddr, Raft: g.cfg.RaftAddr, Proxy: g.cfg.ProxyAddr, Version: g.cfg.Version, Epoch: g.identity.Epoch()}
 }
 
-// allowMember says why a node has no place in this cluster's gossip: it is not in the
-// table. A node that knows no table yet lets in everybody.
+// allowMember rejects nodes that are not in the state. A node without a state allows all.
 func (g *Gossip) allowMember(id, _ string) error {
 	v := g.views.Store.View()
 	if _, ok := v.Node(id); !ok && len(v.Nodes) > 0 {
@@ -79,8 +80,8 @@ func (g *Gossip) allowMember(id, _ string) error {
 	return nil
 }
 
-// isAddrAbandoned says whether nobody is expected to gossip at an address: who has been there has
-// left, or is dead, which the table says better.
+// isAddrAbandoned reports whether no live node has this gossip address. Gossip need not report such
+// an address as unreachable, since the state shows the node as left or dead.
 func (g *Gossip) isAddrAbandoned(addr string) bool {
 	inUse := slices.ContainsFunc(g.views.KnownNodes(), func(o fsm.Node) bool {
 		return o.GossipAddr == addr && o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead
@@ -88,7 +89,8 @@ func (g *Gossip) isAddrAbandoned(addr string) bool {
 	return !inUse
 }
 
-// announceEpoch tells which recovery this node is of, so that one that was left behind stands aside.
+// announceEpoch advertises this node's recovery epoch, so that nodes with an older one exclude
+// themselves.
 func (g *Gossip) announceEpoch(epoch uint64) {
 	list := g.list.Load()
 	if list == nil {
@@ -97,11 +99,11 @@ func (g *Gossip) announceEpoch(epoch uint64) {
 	meta := g.nodeMeta()
 	meta.Epoch = epoch
 	if err := list.SetMeta(meta); err != nil {
-		g.log.Warn("others do not hear of the recovery", "reason", err)
+		g.log.Warn("failed to announce the recovery", "reason", err)
 	}
 }
 
-// newestEpoch is the newest one that gossip tells of, and who is of it.
+// newestEpoch returns the newest recovery epoch in gossip, and a node that has it.
 func (g *Gossip) newestEpoch() (peer string, epoch uint64) {
 	list := g.list.Load()
 	if list == nil {
@@ -116,7 +118,7 @@ func (g *Gossip) newestEpoch() (peer string, epoch uint64) {
 	return newest.ID, newest.Meta.Epoch
 }
 
-// leave has the others call this node left rather than dead.
+// leave makes the other nodes see this one as left instead of dead.
 func (g *Gossip) leave(ctx context.Context) error {
 	if list := g.list.Load(); list != nil {
 		return list.Leave(ctx)

@@ -10,7 +10,8 @@ import (
 	"orch/fsm"
 )
 
-// Keyring is what people may do with the cluster's keys: grant, revoke, exchange.
+// Keyring implements the operations that use the cluster's keys: granting and revoking access,
+// sealing secrets and rotating keys.
 type Keyring struct {
 	self     string
 	identity *IdentityStore
@@ -21,7 +22,7 @@ type Keyring struct {
 	clock    *Clock
 }
 
-// Grant implements api.Truster.
+// Grant gives a user a role and issues a certificate for the user's key.
 func (k *Keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.Granted, error) {
 	if !pki.ValidName(g.Name) {
 		return api.Granted{}, fmt.Errorf("%w: name %q: use 1 to 63 lower-case letters, digits, dots, dashes and underscores", api.ErrBad, g.Name)
@@ -30,14 +31,14 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.G
 	if err != nil {
 		return api.Granted{}, fmt.Errorf("%w: %w", api.ErrBad, err)
 	}
-	ttl := time.Duration(g.TTLMS) * time.Millisecond // which the API has bounded
+	ttl := time.Duration(g.TTLMS) * time.Millisecond // the API has checked the range
 	until := time.Now().Add(ttl)
 	p := fsm.Person{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by}
 	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: p}); err != nil {
 		return api.Granted{}, err
 	}
 	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.Person(p.Name); return ok && x.Key == key })
-	v := k.views.view()
+	v := k.views.View()
 	cert, err := k.auth.Sign(v, pki.Identity{Cluster: k.identity.ClusterID(), Person: g.Name}, public, ttl)
 	if err != nil {
 		return api.Granted{}, err
@@ -55,7 +56,7 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.G
 	return out, nil
 }
 
-// Revoke implements api.Truster.
+// Revoke removes a user's access, and waits briefly until all nodes enforce that.
 func (k *Keyring) Revoke(ctx context.Context, name, by string) error {
 	if _, err := k.proposer.Propose(ctx, fsm.Revoke{Name: name, By: by}); err != nil {
 		return err

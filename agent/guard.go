@@ -22,21 +22,22 @@ const (
 	firewallOff  = "off"
 )
 
-// removeRulesTimeout bounds the removal of the rules of a node that has left.
+// removeRulesTimeout bounds the removal of the rules after the node has left.
 const removeRulesTimeout = 15 * time.Second
 
-// firewallSync keeps others from this node's containers, past the proxy.
+// firewallSync maintains the firewall rules that stop clients from bypassing the proxy and reaching
+// containers directly.
 type firewallSync struct {
 	cfg            Config
 	identity       *IdentityStore
 	views          *Views
 	discoveryBlock netip.Prefix
 	log            *slog.Logger
-	rules          atomic.Pointer[firewall.Firewall] // nil until this node is in a cluster, and where it is off
+	rules          atomic.Pointer[firewall.Firewall] // nil until the node is in a cluster, and with --firewall off
 }
 
-// run shuts the containers' ports to all but the nodes, once there is a cluster,
-// or takes the rules of an earlier run away where they are not wanted any more.
+// run restricts the container ports to cluster members once the node is in a cluster. With
+// --firewall off it removes the rules of an earlier run.
 func (g *firewallSync) run(ctx context.Context) error {
 	if !g.identity.WaitJoined(ctx) {
 		return nil
@@ -47,7 +48,7 @@ func (g *firewallSync) run(ctx context.Context) error {
 	}
 	if g.cfg.Firewall == firewallOff {
 		if err := removeRules(ctx, fw); err != nil {
-			g.log.Warn("rules of an earlier run may be in force", "reason", err)
+			g.log.Warn("failed to remove the firewall rules of an earlier run", "reason", err)
 		}
 		return nil
 	}
@@ -57,7 +58,7 @@ func (g *firewallSync) run(ctx context.Context) error {
 	return fw.Run(ctx, g.peerAddrs, changed)
 }
 
-// remove takes the rules away when this node has left and has no containers any more.
+// remove deletes the rules after the node has left and has no containers.
 func (g *firewallSync) remove() {
 	fw := g.rules.Load()
 	if fw == nil {
@@ -66,12 +67,11 @@ func (g *firewallSync) remove() {
 	ctx, cancel := context.WithTimeout(context.Background(), removeRulesTimeout)
 	defer cancel()
 	if err := removeRules(ctx, fw); err != nil {
-		g.log.Warn("rules of the container ports left behind", "chain", fw.Chain(), "reason", err)
+		g.log.Warn("failed to remove the firewall rules", "chain", fw.Chain(), "reason", err)
 	}
 }
 
-// removeRules takes no refusal for a failure where this is not root: such a daemon has
-// made no rules.
+// removeRules ignores errors unless it runs as root, because any other daemon has created no rules.
 func removeRules(ctx context.Context, fw *firewall.Firewall) error {
 	if err := fw.Remove(ctx); err != nil && os.Geteuid() == 0 {
 		return err
@@ -89,13 +89,14 @@ func newFirewall(c Config, cluster string, discoveryBlock netip.Prefix, containe
 	})
 }
 
-// metadataAddrs are the addresses at which a cloud machine is told its secrets, those of its role
-// among them: https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/instancedata-data-retrieval.html;
-// the first is that of most other clouds too, the last is Alibaba's
+// metadataAddrs are the addresses of cloud metadata services, which hand out the machine's
+// credentials. The first two are those of AWS
+// (https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/instancedata-data-retrieval.html), and most
+// other clouds use the first. The last is Alibaba's
 // (https://www.alibabacloud.com/help/en/ecs/user-guide/view-instance-metadata/).
 var metadataAddrs = []netip.Addr{netip.MustParseAddr("169.254.169.254"), netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("100.100.100.200")}
 
-// blockedAddrs are the addresses that containers do not reach.
+// blockedAddrs returns the addresses that containers must not reach.
 func (c Config) blockedAddrs() []netip.Addr {
 	if c.AllowMetadata {
 		return nil
@@ -103,8 +104,8 @@ func (c Config) blockedAddrs() []netip.Addr {
 	return metadataAddrs
 }
 
-// daemonPorts are those that this daemon answers on: they are protected as
-// docs/operate.md says, or meant for everybody.
+// daemonPorts returns the ports that orchd listens on. They are public or have their own protection
+// (docs/reference.md).
 func (c Config) daemonPorts() (ports []uint16) {
 	for _, a := range []string{c.ProxyAddr, c.Requests.TLSAddr, c.APIAddr, c.RaftAddr, c.GossipAddr} {
 		_, port, err := net.SplitHostPort(a)
@@ -115,7 +116,7 @@ func (c Config) daemonPorts() (ports []uint16) {
 	return ports
 }
 
-// peerAddrs are the addresses of all nodes that may be or come back.
+// peerAddrs returns the addresses of all nodes that have not left, including dead ones.
 func (g *firewallSync) peerAddrs() (addrs []netip.Addr) {
 	for _, o := range g.views.KnownNodes() {
 		if a, err := netip.ParseAddr(o.Addr); err == nil && o.Status != fsm.NodeLeft {
@@ -125,9 +126,9 @@ func (g *firewallSync) peerAddrs() (addrs []netip.Addr) {
 	return addrs
 }
 
-// containerAddrs are the bridge addresses of this node's containers.
+// containerAddrs returns the bridge addresses of this node's containers.
 func (g *firewallSync) containerAddrs() (addrs []netip.Addr) {
-	for _, c := range g.views.view().Containers {
+	for _, c := range g.views.View().Containers {
 		if c.Node != g.cfg.NodeID || c.LocalAddr == "" {
 			continue
 		}
@@ -138,7 +139,7 @@ func (g *firewallSync) containerAddrs() (addrs []netip.Addr) {
 	return addrs
 }
 
-// impairments is what status shows while the ports may be open.
+// impairments reports if the container ports may be open.
 func (g *firewallSync) impairments() []api.Impairment {
 	fw := g.rules.Load()
 	if fw == nil {
@@ -150,6 +151,6 @@ func (g *firewallSync) impairments() []api.Impairment {
 	}
 	return []api.Impairment{{
 		What: "firewall", Reason: s.Reason, Since: s.Since,
-		Meaning: "all is served, but what the proxy refuses on its port can be asked of a container directly; shut the ports in DOCKER-USER, or mend what stops orchd from it (--firewall off if others see to it)",
+		Meaning: "requests are served, but clients can bypass the proxy and reach containers directly; block the ports in DOCKER-USER, or fix what prevents orchd from doing so (use --firewall off if something else manages the firewall)",
 	}}
 }

@@ -40,8 +40,7 @@ func TestFirewallAllowsPeers(t *testing.T) {
 	}
 }
 
-// TestOpenContainerPortsAreReported: what keeps the ports open stands in status, unless the
-// operator has said that it is his business, or nobody else reaches the address.
+// Open ports are reported, except with --firewall off or on a loopback address.
 func TestOpenContainerPortsAreReported(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	for name, c := range map[string]struct {
@@ -61,15 +60,11 @@ func TestOpenContainerPortsAreReported(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- n.run(ctx) }()
 		if n.impairments() != nil {
-			t.Errorf("%s: impaired in no cluster", name)
+			t.Errorf("%s: impaired before the node is in a cluster", name)
 		}
 		seat.Restore(Identity{ClusterID: "c"})
 		if c.want {
-			tick := time.NewTicker(5 * time.Millisecond)
-			for deadline := time.Now().Add(time.Minute); len(n.impairments()) == 0 && time.Now().Before(deadline); {
-				<-tick.C
-			}
-			tick.Stop()
+			local.Until(t, "the open ports are reported", func() bool { return len(n.impairments()) > 0 })
 		}
 		cancel()
 		if err := <-done; err != nil {
@@ -83,14 +78,13 @@ func TestOpenContainerPortsAreReported(t *testing.T) {
 	}
 }
 
-// TestMetadataServiceIsBlockedByDefault to containers, unless the node says otherwise.
 func TestMetadataServiceIsBlockedByDefault(t *testing.T) {
 	for _, addr := range []string{"169.254.169.254", "fd00:ec2::254", "100.100.100.200"} {
 		if shut := Default().blockedAddrs(); !slices.Contains(shut, netip.MustParseAddr(addr)) {
-			t.Errorf("by default %v is shut, and not %s", shut, addr)
+			t.Errorf("blocked by default: %v, want %s too", shut, addr)
 		}
 	}
 	if shut := (Config{AllowMetadata: true}).blockedAddrs(); len(shut) > 0 {
-		t.Errorf("--allow-metadata: %v is shut", shut)
+		t.Errorf("--allow-metadata: %v is blocked", shut)
 	}
 }

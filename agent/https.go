@@ -12,8 +12,8 @@ import (
 	"orch/proxy"
 )
 
-// httpsListener opens the port of TLS as soon as the cluster has a certificate to show there, where
-// none is open by the files that the node was told of.
+// httpsListener opens the TLS port as soon as the cluster has a certificate, unless --tls-cert has
+// opened it already.
 type httpsListener struct {
 	cfg   Config
 	views *Views
@@ -21,14 +21,14 @@ type httpsListener struct {
 	log   *slog.Logger
 
 	mu     sync.Mutex
-	reason string // why the port can not be opened
+	reason string // why the port cannot be opened
 	since  time.Time
 }
 
-// listenRetryInterval is the wait between two tries to open a port that somebody else has.
+// listenRetryInterval is the wait before another attempt to open a port that is in use.
 const listenRetryInterval = 5 * time.Second
 
-// run opens the port by open, and returns when the proxy has it.
+// run opens the port with open, and returns when the proxy serves it.
 func (h *httpsListener) run(ctx context.Context, open func(addr string) (net.Listener, error)) error {
 	addr := h.cfg.Requests.TLSAddr
 	if h.cfg.Requests.TLSCert != "" || addr == tlsOff {
@@ -36,11 +36,11 @@ func (h *httpsListener) run(ctx context.Context, open func(addr string) (net.Lis
 	}
 	changed, end := h.views.Subscribe()
 	defer end()
-	inherited, err := h.cfg.Sockets.Listen(addr) // by the service manager, and then whoever connects is answered
+	inherited, err := h.cfg.Sockets.Listen(addr) // a port that systemd has opened is served at once, so that clients do not hang
 	if inherited != nil && err == nil {
 		inherited.Close()
 	}
-	for inherited == nil && len(h.views.view().Certificates) == 0 {
+	for inherited == nil && len(h.views.View().Certificates) == 0 {
 		select {
 		case <-ctx.Done():
 			return nil
@@ -67,7 +67,7 @@ func (h *httpsListener) addToProxy(ctx context.Context, l net.Listener) error {
 		return errors.Join(err, l.Close())
 	}
 	if err := h.proxy.Also(ctx, secure); err != nil {
-		return nil // the node ends
+		return nil // the node is stopping
 	}
 	h.log.Info("serving requests over TLS", "addr", l.Addr())
 	return nil
@@ -81,11 +81,11 @@ func (h *httpsListener) recordResult(err error) {
 		h.reason = ""
 	case h.reason == "":
 		h.reason, h.since = err.Error(), time.Now()
-		h.log.Warn("TLS is not served; it is tried again", "reason", err)
+		h.log.Warn("failed to open the TLS port; retrying", "reason", err)
 	}
 }
 
-// impairments says that the port can not be had.
+// impairments reports if the port cannot be opened.
 func (h *httpsListener) impairments() []api.Impairment {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,5 +93,5 @@ func (h *httpsListener) impairments() []api.Impairment {
 		return nil
 	}
 	return []api.Impairment{{What: "https", Reason: h.reason, Since: h.since,
-		Meaning: "requests over http are served, and nobody is sent to https here; stop what uses the port, choose another with --tls-addr, or have none with --tls-addr off"}}
+		Meaning: "HTTP requests are served, and this node does not redirect them to HTTPS; stop what uses the port, choose another with --tls-addr, or disable TLS with --tls-addr off"}}
 }

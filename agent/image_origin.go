@@ -74,7 +74,7 @@ func (s *imageService) digestIfPulled(ctx context.Context, image string, name re
 	case errors.Is(err, registry.ErrNotFound):
 		return "", ""
 	case name.Registry == registry.Hub && (errors.Is(err, registry.ErrDenied) || errors.Is(err, registry.ErrUnauthorized)):
-		return "", "" // Docker Hub's answer for a name like shop:7, which it does not have
+		return "", "" // Docker Hub's response for a name like shop:7, which it does not have
 	case err != nil:
 		return "", fmt.Sprintf("%s is used as a locally built image, because the registry could not be checked: %v", image, err)
 	}

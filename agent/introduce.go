@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// registration keeps this node's own line of the table.
+// registration keeps this node's record in the state up to date.
 type registration struct {
 	cfg      Config
 	auth     *Manager
@@ -20,9 +20,8 @@ type registration struct {
 	log      *slog.Logger
 }
 
-// run brings this node's own line of the table up to date after a start with
-// another address or another release: a machine that comes back with a new IP is found
-// again by nobody else. It ends when the table says what is.
+// run updates the record after a start with a new address or version, and returns when it is
+// current. The other nodes cannot find a machine that comes back with a new IP address.
 func (i *registration) run(ctx context.Context) error {
 	if !i.views.identity.WaitJoined(ctx) {
 		return nil
@@ -36,10 +35,10 @@ func (i *registration) run(ctx context.Context) error {
 				return nil
 			}
 			err := i.proposeUpdate(ctx)
-			// While the table takes its old self for alive a move is refused: this might be
-			// a second node of one name. Gossip ends that within seconds.
+			// A new address is rejected while the state shows the node as alive, because this could
+			// be a second node with the same name. Gossip resolves that within seconds.
 			if err != nil && !errors.Is(logged, err) && ctx.Err() == nil {
-				i.log.Info("the table has another address or version of this node; telling it", "reason", err)
+				i.log.Info("failed to update this node's address or version; retrying", "reason", err)
 				logged = err
 			}
 		}
@@ -51,15 +50,14 @@ func (i *registration) run(ctx context.Context) error {
 	}
 }
 
-// desiredRecord is this node as the table shall show it.
+// desiredRecord returns the record that the state should have for this node.
 func (i *registration) desiredRecord() fsm.Node { return i.cfg.nodeRecord(i.auth.KeyDigest()) }
 
-// isOutdated says whether this node is another than the table has it, in what is its own to
-// tell.
+// isOutdated reports whether a record differs in the fields that the node itself reports.
 func (i *registration) isOutdated(old fsm.Node) bool { return i.desiredRecord().Keeping(old) != old }
 
-// currentRecord is what the table says of this node or, until there is one, what it said
-// when this node joined.
+// currentRecord returns this node's record in the state or, until there is a state, the one from
+// when it joined.
 func (i *registration) currentRecord() (fsm.Node, bool) {
 	all := i.views.KnownNodes()
 	at := slices.IndexFunc(all, func(x fsm.Node) bool { return x.ID == i.cfg.NodeID })
@@ -69,8 +67,8 @@ func (i *registration) currentRecord() (fsm.Node, bool) {
 	return all[at], true
 }
 
-// proposeUpdate proposes through the leader or, where this node can know none since the
-// leader does not know its address, through whoever of the others leads.
+// proposeUpdate proposes the new record. A leader that has the old address cannot reach this node,
+// so if no leader is known it tries each of the other nodes.
 func (i *registration) proposeUpdate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeInterval)
 	defer cancel()

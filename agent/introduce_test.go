@@ -7,9 +7,8 @@ import (
 	"orch/fsm"
 )
 
-// TestRegistrationConverges: each column of a node is either its own to tell, and news where
-// the table has another, or kept as the table has it. One that were neither would have
-// the node propose itself every second for ever.
+// Each field of a node's record is either reported by the node or kept from the state. With a field
+// that is neither, the node would propose an update every second forever.
 func TestRegistrationConverges(t *testing.T) {
 	n := &registration{auth: newTestCluster(t).addNode("n1"), cfg: Config{
 		NodeID: "n1", Addr: "10.0.0.1", APIAddr: "10.0.0.1:7480", RaftAddr: "10.0.0.1:7481", GossipAddr: "10.0.0.1:7482", ProxyAddr: "10.0.0.1:80", Version: "v1",
@@ -20,7 +19,7 @@ func TestRegistrationConverges(t *testing.T) {
 	set := func(c reflect.Value) {
 		switch c.Kind() {
 		case reflect.String:
-			c.SetString(string(fsm.NodeDead)) // a status, and a word like any other
+			c.SetString(string(fsm.NodeDead)) // valid as a status and as any other string
 		case reflect.Bool:
 			c.SetBool(true)
 		case reflect.Int64:
@@ -28,7 +27,7 @@ func TestRegistrationConverges(t *testing.T) {
 		case reflect.Uint64:
 			c.SetUint(7)
 		default:
-			t.Fatalf("a column of kind %s: say here what is not its zero", c.Kind())
+			t.Fatalf("a field of kind %s: add a nonzero value for it here", c.Kind())
 		}
 	}
 	for i := range columns.NumField() {
@@ -37,12 +36,12 @@ func TestRegistrationConverges(t *testing.T) {
 		}
 	}
 	if n.isOutdated(old) {
-		t.Errorf("a node that the table has so introduces itself: %+v", old)
+		t.Errorf("a current record counts as outdated: %+v", old)
 	}
 	table := &fsm.State{Applied: 9, Nodes: []fsm.Node{old}}
 	next, _, err := fsm.Apply(table, 10, 1, 8, fsm.PutNode{Node: desired})
 	if err != nil || next.Nodes[0] != old || next.Changed != table.Changed {
-		t.Errorf("its word changes what is not its own to tell: %+v, %v", next.Nodes, err)
+		t.Errorf("the update changed fields that the node does not report: %+v, %v", next.Nodes, err)
 	}
 	for i := range columns.NumField() {
 		name := columns.Type().Field(i).Name
@@ -52,7 +51,7 @@ func TestRegistrationConverges(t *testing.T) {
 		was := columns.Field(i).Interface()
 		set(columns.Field(i))
 		if !n.isOutdated(old) {
-			t.Errorf("another %s is no news", name)
+			t.Errorf("a change of %s was not detected", name)
 		}
 		columns.Field(i).Set(reflect.ValueOf(was))
 	}

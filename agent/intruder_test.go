@@ -17,7 +17,7 @@ import (
 	"orch/fsm"
 )
 
-// forgeNode are the keys of a node that there is not, made with the CA's key.
+// forgeNode returns credentials, signed by the real CA, for a node that is not in the state.
 func (r *testCluster) forgeNode(id string) *Manager {
 	r.t.Helper()
 	v := r.store.View()
@@ -43,7 +43,7 @@ func (r *testCluster) forgeNode(id string) *Manager {
 	return out
 }
 
-// listen is a listener of a node that follows its table.
+// listen starts a listener for a node, and keeps the node in sync with the state.
 func (r *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
 	r.t.Helper()
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
@@ -61,7 +61,7 @@ func (r *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
 			if err != nil {
 				return
 			}
-			c.Write([]byte("x")) // it is let in
+			c.Write([]byte("x")) // shows the client that it was accepted
 			r.t.Cleanup(func() { c.Close() })
 		}
 	}()
@@ -76,7 +76,7 @@ func (r *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
 	return l
 }
 
-// tryConnect says whether one is let in at a door, and its connection.
+// tryConnect returns a connection, and whether the listener accepted it.
 func tryConnect(t *testing.T, from *Manager, l *pki.Listener) (net.Conn, bool) {
 	t.Helper()
 	c, err := from.conns.Dial(t.Context(), l.Addr().String(), from.live.Client("", nil))
@@ -89,7 +89,7 @@ func tryConnect(t *testing.T, from *Manager, l *pki.Listener) (net.Conn, bool) {
 	return c, err == nil
 }
 
-// waitForClose waits until a connection ends.
+// waitForClose waits until the other side closes a connection.
 func waitForClose(t *testing.T, c net.Conn) {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(20 * time.Second))
@@ -98,8 +98,8 @@ func waitForClose(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestUnknownNodesMayOnlyUseRaft, and only to a node that follows nobody of its table: it may
-// have been away when they joined.
+// Unknown nodes are accepted only while this node follows no known leader: they may have joined
+// while it was down.
 func TestUnknownNodesMayOnlyUseRaft(t *testing.T) {
 	r := newTestCluster(t)
 	n1, n2 := r.addNode("n1"), r.addNode("n2")
@@ -109,23 +109,23 @@ func TestUnknownNodesMayOnlyUseRaft(t *testing.T) {
 	l := r.listen(n1, n1.checkRaft)
 	early, in := tryConnect(t, r.forgeNode("n99"), l)
 	if !in {
-		t.Fatal("a new leader does not reach a node that was away")
+		t.Fatal("a new leader cannot reach a node that was down")
 	}
-	leads = "n2" // by Raft; it has not been heard of yet
+	leads = "n2" // the Raft leader, but not connected yet
 	if _, in := tryConnect(t, r.forgeNode("n98"), l); !in {
-		t.Error("another one with the leader's name could be the leader, with a new key")
+		t.Error("an unknown node was rejected before the leader connected")
 	}
 	if _, in := tryConnect(t, n2, l); !in {
-		t.Fatal("n2 is not let in")
+		t.Fatal("n2 was rejected")
 	}
 	r.mustApply(fsm.Note{What: "poke"})
 	waitForClose(t, early)
 	for _, id := range []string{"n99", "n2"} {
 		if _, in := tryConnect(t, r.forgeNode(id), l); in {
-			t.Errorf("%s of another key is let in beside the leader", id)
+			t.Errorf("%s with another key was accepted while the leader is connected", id)
 		}
 	}
-	// At the API, it asks for nothing.
+	// The API rejects them.
 	for _, x := range []*Manager{r.forgeNode("n99"), r.forgeNode("n2")} {
 		peer := n1.Identify(requestFrom(x))
 		if peer.Node != "" || peer.Role != "" || !errors.Is(peer.Refused, api.ErrForbidden) {
@@ -133,17 +133,16 @@ func TestUnknownNodesMayOnlyUseRaft(t *testing.T) {
 		}
 	}
 	if peer := n1.Identify(requestFrom(n2)); peer.Node != "n2" || peer.Refused != nil {
-		t.Errorf("%+v", peer)
+		t.Errorf("identity = %+v, want node n2", peer)
 	}
 }
 
-// requestFrom is a request over a connection of somebody's.
+// requestFrom returns a request that is authenticated with x's certificate.
 func requestFrom(x *Manager) *http.Request {
 	return &http.Request{TLS: &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{x.live.Get().Cert}}}
 }
 
-// TestDroppedCAClosesConnections who has got its key: what connected before goes, and each request
-// is refused.
+// An intruder who has the old CA's key loses open connections, and each new request is rejected.
 func TestDroppedCAClosesConnections(t *testing.T) {
 	r := newTestCluster(t)
 	n1, n2 := r.addNode("n1"), r.addNode("n2")
@@ -152,10 +151,10 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 	l := r.listen(n1, n1.checkRaft)
 	intruder := r.forgeNode("n99")
 	key := intruder.KeyDigest()
-	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: "n99", Addr: "10.0.0.99", RaftAddr: "10.0.0.99:1", APIAddr: "10.0.0.99:2", Key: key}}) // even so
+	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: "n99", Addr: "10.0.0.99", RaftAddr: "10.0.0.99:1", APIAddr: "10.0.0.99:2", Key: key}}) // even with a record in the state
 	conn, in := tryConnect(t, intruder, l)
 	if !in {
-		t.Fatal("it is not let in")
+		t.Fatal("the intruder was rejected before the rotation")
 	}
 	a, err := NewAuthority(r.store.View().ClusterID, r.key)
 	if err != nil {
@@ -167,7 +166,7 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 	n2.syncKeys(time.Now(), func([][]byte) error { return nil })
 	honest, in := tryConnect(t, n2, l)
 	if !in {
-		t.Fatal("n2 is not let in")
+		t.Fatal("n2 was rejected")
 	}
 	if peer := n1.Identify(requestFrom(intruder)); peer.Node != "n99" {
 		t.Errorf("before: %+v", peer)
@@ -178,7 +177,7 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 		t.Errorf("after: %+v", peer)
 	}
 	if _, in := tryConnect(t, intruder, l); in {
-		t.Error("it is let in again")
+		t.Error("the intruder was accepted after the rotation")
 	}
 	honest.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if _, err := honest.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -186,8 +185,8 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 	}
 }
 
-// TestDroppedCAWithAFullDisk is trusted no more; the new keys are written when they can
-// be, and until then the exchange waits for this node.
+// The old CA is distrusted at once. The rotation waits for this node until it has saved the new
+// keys.
 func TestDroppedCAWithAFullDisk(t *testing.T) {
 	r := newTestCluster(t)
 	n := r.addNode("n1")

@@ -13,20 +13,19 @@ import (
 	"orch/agent/pki"
 )
 
-// The files of a node's keys in its data folder, each of mode 0600. docs/security.md
-// says what each is for and how to exchange it.
+// The key files, each with mode 0600. docs/security.md explains their purpose and rotation.
 const (
-	keyFile        = "node.key"    // PEM, made once
+	keyFile        = "node.key"    // PEM, created once
 	CertFile       = "node.crt"    // PEM
-	authorityFile  = "ca.crt"      // PEM, one CA or two
-	ClusterKeyFile = "cluster.key" // hex: opens what is sealed in the log
-	gossipFile     = "gossip.keys" // base64, a line each; the first is written with
+	authorityFile  = "ca.crt"      // PEM, one or two CAs
+	ClusterKeyFile = "cluster.key" // hex; decrypts the sealed values in the log
+	gossipFile     = "gossip.keys" // base64, one per line; the first one encrypts
 )
 
-// secretFiles go where the cluster that they are of goes.
+// secretFiles are moved aside together with the rest of a cluster's data.
 var secretFiles = []string{keyFile, CertFile, authorityFile, ClusterKeyFile, gossipFile}
 
-// readPrivateFile reads a file that nobody else may read or replace.
+// readPrivateFile reads a file, provided that no other user can read or replace it.
 func (f *Dir) readPrivateFile(name string) ([]byte, error) {
 	path := filepath.Join(f.Path, name)
 	err := pki.CheckPrivate(path)
@@ -37,12 +36,12 @@ func (f *Dir) readPrivateFile(name string) ([]byte, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		return nil, fmt.Errorf("%w: %w", ErrFolder, err)
+		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
 	return os.ReadFile(path)
 }
 
-// CheckPermissions refuses a folder whose keys others can read or own.
+// CheckPermissions fails if another user owns or can read a key file.
 func (f *Dir) CheckPermissions() error {
 	for _, name := range append([]string{IdentityFile}, secretFiles...) {
 		if _, err := f.readPrivateFile(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -52,14 +51,14 @@ func (f *Dir) CheckPermissions() error {
 	return nil
 }
 
-// NodeKey is this node's key: the one that a join which was cut off has made, or a new
-// one.
+// NodeKey returns this node's private key. It creates one unless there is one, for example from an
+// interrupted join.
 func (f *Dir) NodeKey() (*ecdsa.PrivateKey, error) {
 	b, err := f.readPrivateFile(keyFile)
 	if err == nil {
 		key, err := pki.DecodeKey(b)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %s: %w: move it away, and a new one is made", ErrFolder, filepath.Join(f.Path, keyFile), err)
+			return nil, fmt.Errorf("%w: %s: %w: move it away, and a new key is created", ErrUnusable, filepath.Join(f.Path, keyFile), err)
 		}
 		return key, nil
 	}
@@ -77,8 +76,7 @@ func (f *Dir) NodeKey() (*ecdsa.PrivateKey, error) {
 	return key, f.writeFile(keyFile, b)
 }
 
-// ClusterKey reads the key of the cluster, or makes one where make is true and there is
-// none.
+// ClusterKey reads the cluster key. With create set, it creates one if there is none.
 func (f *Dir) ClusterKey(create bool) ([]byte, error) {
 	b, err := f.readPrivateFile(ClusterKeyFile)
 	if create && errors.Is(err, fs.ErrNotExist) {
@@ -94,15 +92,17 @@ func (f *Dir) ClusterKey(create bool) ([]byte, error) {
 func decodeClusterKey(b []byte, path string) ([]byte, error) {
 	key, err := pki.DecodeSealKey(b)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s is not the key of a cluster: copy it from another node of this cluster, mode 0600", ErrFolder, path)
+		return nil, fmt.Errorf("%w: %s is not a valid cluster key: copy it from another node of this cluster, with mode 0600", ErrUnusable, path)
 	}
 	return key, nil
 }
 
+// SaveClusterKey writes the cluster key.
 func (f *Dir) SaveClusterKey(key []byte) error {
 	return f.writeFile(ClusterKeyFile, pki.EncodeSealKey(key))
 }
 
+// GossipKeys reads the gossip keys. The first one encrypts outgoing messages.
 func (f *Dir) GossipKeys() ([][]byte, error) {
 	b, err := f.readPrivateFile(gossipFile)
 	if err != nil {
@@ -112,16 +112,17 @@ func (f *Dir) GossipKeys() ([][]byte, error) {
 	for _, line := range bytes.Fields(b) {
 		k, err := base64.StdEncoding.DecodeString(string(line))
 		if err != nil || len(k) != GossipKeyLen {
-			return nil, fmt.Errorf("%w: %s has a line that is no key: copy it from another node of this cluster, mode 0600", ErrFolder, filepath.Join(f.Path, gossipFile))
+			return nil, fmt.Errorf("%w: %s contains an invalid key: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(f.Path, gossipFile))
 		}
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, mode 0600", ErrFolder, filepath.Join(f.Path, gossipFile))
+		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(f.Path, gossipFile))
 	}
 	return keys, nil
 }
 
+// SaveGossipKeys writes the gossip keys.
 func (f *Dir) SaveGossipKeys(keys [][]byte) error {
 	var b []byte
 	for _, k := range keys {
@@ -131,11 +132,11 @@ func (f *Dir) SaveGossipKeys(keys [][]byte) error {
 	return f.writeFile(gossipFile, b)
 }
 
-// GossipKeyLen asks for AES-256.
+// GossipKeyLen selects AES-256.
 const GossipKeyLen = 32
 
-// SaveCredentials writes a certificate and the CAs that are trusted. A node that ends
-// between the two starts with the old ones of either, and follows the table anew.
+// SaveCredentials writes the trusted CAs and the node's certificate. After a crash between the two
+// writes, the node starts with the old certificate and syncs with the state again.
 func (f *Dir) SaveCredentials(c *pki.Credentials) error {
 	if err := f.writeFile(authorityFile, pki.EncodeCerts(c.CAs...)); err != nil {
 		return err
@@ -143,7 +144,7 @@ func (f *Dir) SaveCredentials(c *pki.Credentials) error {
 	return f.writeFile(CertFile, pki.EncodeCerts(c.Cert))
 }
 
-// Credentials reads what saveCredentials wrote.
+// Credentials reads what SaveCredentials wrote, and the node's key.
 func (f *Dir) Credentials(cluster string) (*pki.Credentials, error) {
 	parts := map[string][]byte{}
 	for _, name := range []string{keyFile, CertFile, authorityFile} {

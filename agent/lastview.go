@@ -14,11 +14,11 @@ import (
 	"orch/fsm"
 )
 
-// After a power cut without a quorum Raft gives back its last snapshot only,
-// for the rest of the log is not known to be committed. So the last view is kept
-// beside it, and the proxy serves from that until the log has caught up.
+// After a power failure without a quorum, Raft restores only its last snapshot, because the rest of
+// the log is not known to be committed. So the last view of the state is saved too, and the proxy
+// serves from it until the log has caught up.
 
-// LoadView returns the last view that was saved, or nil where there is none.
+// LoadView returns the saved view, or nil if there is none.
 func (f *Dir) LoadView() (*fsm.State, error) {
 	path := filepath.Join(f.Path, ViewFile)
 	b, err := os.ReadFile(path)
@@ -35,6 +35,7 @@ func (f *Dir) LoadView() (*fsm.State, error) {
 	return v, nil
 }
 
+// SaveView writes a view of the state.
 func (f *Dir) SaveView(v *fsm.State) error {
 	var b bytes.Buffer
 	if err := fsm.WriteSnapshot(&b, v); err != nil {
@@ -43,22 +44,22 @@ func (f *Dir) SaveView(v *fsm.State) error {
 	return f.writeFile(ViewFile, b.Bytes())
 }
 
-// viewSaveInterval bounds how often the view is written: a roll-out changes the
-// table many times a second, and one fsync a second is enough to lose little.
+// viewSaveInterval limits how often the view is written. A rolling update changes the state many
+// times a second, and one fsync a second loses little.
 const viewSaveInterval = time.Second
 
-// viewRetryInterval is the wait after a write that failed (a full disk, mostly).
+// viewRetryInterval is the wait after a failed write, usually caused by a full disk.
 const viewRetryInterval = 5 * time.Second
 
-// ViewSource is where the newest table is read. While the log is read again that is the saved one: a
-// table from the middle of the log must not take its place.
+// ViewSource provides the newest state. While the log is replayed, it must return the saved view,
+// so that a state from the middle of the log does not overwrite it.
 type ViewSource interface {
 	Subscribe() (changed <-chan struct{}, end func())
 	View() *fsm.State
 }
 
-// PersistViews saves the view whenever the table has changed, until ctx ends. A full
-// disk is logged once and costs nothing else.
+// PersistViews saves the view whenever the state changes, until ctx is done. A full disk is logged
+// once and has no other effect.
 func (f *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Logger) error {
 	changed, end := source.Subscribe()
 	defer end()
@@ -75,7 +76,7 @@ func (f *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Log
 			}
 			if (err != nil) != failing {
 				failing = err != nil
-				log.Warn("last view on disk", "ok", !failing, "err", err)
+				log.Warn("saving the last view", "ok", !failing, "err", err)
 			}
 		}
 		select {

@@ -8,7 +8,7 @@ import (
 	"orch/scripts/local"
 )
 
-// TestLastViewDoesNotGoBack while the log has not come as far as it.
+// The saved view must not be overwritten while the log is behind it.
 func TestLastViewDoesNotGoBack(t *testing.T) {
 	d := startCluster(t, "n1")[0]
 	f, path := &Dir{Path: d.cfg.DataDir}, filepath.Join(d.cfg.DataDir, ViewFile)

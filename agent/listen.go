@@ -21,13 +21,13 @@ import (
 	"orch/fsm"
 )
 
-// raftLayer carries Raft between nodes that have shown who they are.
+// raftLayer carries Raft traffic over mutual TLS.
 type raftLayer struct {
 	*pki.Listener
 	auth *Manager
 }
 
-// ListenRaft opens Raft's port for the nodes of the table; heard is told of who is refused.
+// ListenRaft opens the Raft port for cluster members. It reports failed handshakes to onReject.
 func (t *Manager) ListenRaft(addr string, onReject func(net.Addr, error)) (consensus.Layer, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -41,14 +41,14 @@ func (l raftLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) 
 	return l.auth.DialRaft(ctx, addr, id)
 }
 
-// SecureAPI opens the API for nodes and people, and for strangers who may do nothing but
-// join.
+// SecureAPI wraps the API listener in TLS. It admits nodes and users, and clients without a signed
+// certificate, which may only join.
 func (t *Manager) SecureAPI(l net.Listener, onReject func(net.Addr, error)) net.Listener {
 	return pki.Listen(l, t.live.Server(true, nil), t.conns, onReject)
 }
 
-// Identify says who sends a request, by the table of this moment: who has been shut out
-// since the connection was made is so at once.
+// Identify authenticates a request against the current state, so a revocation also applies to
+// connections that are already open.
 func (t *Manager) Identify(r *http.Request) api.Identity {
 	if r.TLS == nil {
 		name, _ := r.Context().Value(socketUserKey{}).(string)
@@ -79,13 +79,13 @@ func (t *Manager) Identify(r *http.Request) api.Identity {
 
 type socketUserKey struct{}
 
-// WithSocketUser notes who is at the other end of the operator's socket.
+// WithSocketUser adds the name of the user at the other end of the admin socket to ctx.
 func WithSocketUser(ctx context.Context, c net.Conn) context.Context {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
 		return ctx
 	}
-	name := "somebody"
+	name := "unknown user"
 	raw, err := u.SyscallConn()
 	if err != nil {
 		return ctx
@@ -103,9 +103,8 @@ func WithSocketUser(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, socketUserKey{}, name)
 }
 
-// ListenSocket opens the operator's socket for this user and for a group, where there is
-// one of that name. One that is left over from a daemon that was killed is replaced; one
-// that answers is not.
+// ListenSocket opens the admin socket for this user and, if it exists, a group. It replaces a
+// socket left by a killed daemon, but not one that is in use.
 func ListenSocket(path, group string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("--socket: %w", err)
@@ -114,8 +113,8 @@ func ListenSocket(path, group string) (net.Listener, error) {
 	switch {
 	case err == nil:
 		c.Close()
-		return nil, fmt.Errorf("--socket %q: another orchd answers there: stop it, or choose another path", path)
-	case errors.Is(err, syscall.ECONNREFUSED) && isSocket(path): // nobody listens any more
+		return nil, fmt.Errorf("--socket %q: another orchd is listening there: stop it, or choose another path", path)
+	case errors.Is(err, syscall.ECONNREFUSED) && isSocket(path): // left by a killed daemon
 		if err := os.Remove(path); err != nil {
 			return nil, fmt.Errorf("--socket: %w", err)
 		}
@@ -124,7 +123,7 @@ func ListenSocket(path, group string) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--socket: %w", err)
 	}
-	// Until here the umask keeps others out: connecting needs the right to write.
+	// Until the chmod, the umask keeps other users out: connecting needs write permission.
 	if err := cmp.Or(os.Chmod(path, 0o600), grantGroupAccess(path, group)); err != nil {
 		l.Close()
 		return nil, fmt.Errorf("--socket: %w", err)
@@ -137,8 +136,7 @@ func isSocket(path string) bool {
 	return err == nil && info.Mode()&os.ModeSocket != 0
 }
 
-// grantGroupAccess lets a group use the socket. A group that there is not is no fault: then it is
-// for this user alone.
+// grantGroupAccess lets a group use the socket. If the group does not exist, only this user can.
 func grantGroupAccess(path, group string) error {
 	g, err := user.LookupGroup(group)
 	if group == "" || err != nil {
@@ -149,7 +147,7 @@ func grantGroupAccess(path, group string) error {
 		return err
 	}
 	if err := os.Chown(path, -1, gid); err != nil {
-		return fmt.Errorf("give it to group %s: %w; choose another with --socket-group, or none with --socket-group ''", group, err)
+		return fmt.Errorf("change its group to %s: %w; choose another with --socket-group, or none with --socket-group ''", group, err)
 	}
 	return os.Chmod(path, 0o660)
 }

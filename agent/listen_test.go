@@ -10,10 +10,9 @@ import (
 	"testing"
 )
 
-// TestMain's child: connects to a socket as another user.
+// dialEnv makes the test binary connect to a socket, so that it can do so as another user.
 const dialEnv = "AGENT_TEST_DIAL"
 
-// TestSocketIsForTheGroup: root and the members of the group get in, others do not.
 func TestSocketIsForTheGroup(t *testing.T) {
 	if path := os.Getenv(dialEnv); path != "" {
 		c, err := net.Dial("unix", path)
@@ -25,12 +24,12 @@ func TestSocketIsForTheGroup(t *testing.T) {
 	}
 	if os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {
-			t.Fatal("only root may act as others")
+			t.Fatal("switching users needs root")
 		}
-		t.Skip("only root may act as others")
+		t.Skip("switching users needs root")
 	}
-	const group, gid, nobody = "daemon", 1, 65534 // Debian's, and everybody's
-	// Below a folder that others may enter.
+	const group, gid, nobody = "daemon", 1, 65534 // the same on Debian and most other systems
+	// Other users must be able to enter the directory.
 	dir, err := os.MkdirTemp("", "sock")
 	if err != nil {
 		t.Fatal(err)
@@ -80,14 +79,13 @@ func TestSocketIsForTheGroup(t *testing.T) {
 	}
 }
 
-// TestOtherFileAtSocketPathIsKept is left alone.
 func TestOtherFileAtSocketPathIsKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := ListenSocket(path, ""); err == nil || !strings.Contains(err.Error(), "--socket") {
-		t.Errorf("%v", err)
+		t.Errorf("error = %v, want one that names --socket", err)
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "mine" {
 		t.Errorf("it was touched: %q, %v", b, err)

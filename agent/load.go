@@ -13,16 +13,17 @@ import (
 )
 
 const (
-	// inFlightSampleInterval is how often the requests in flight are counted: a short one is seen by
-	// some of the looks, and as many short ones as that are worth.
+	// inFlightSampleInterval is how often in-flight requests are counted. Most samples miss a short
+	// request, but the sum is right on average.
 	inFlightSampleInterval = 100 * time.Millisecond
-	// cpuSampleInterval is how often an engine is asked what its containers have used of the processors.
+	// cpuSampleInterval is how often the engine is queried for the containers' CPU time.
 	cpuSampleInterval = time.Second
-	// cpuSampleTimeout bounds one such question.
+	// cpuSampleTimeout bounds one such query.
 	cpuSampleTimeout = 5 * time.Second
 )
 
-// loadSampler measures what goes on in services that are scaled by it, and has the proxy report it.
+// loadSampler measures concurrency and CPU use for services that autoscale on them. The proxy
+// reports the results.
 type loadSampler struct {
 	self        string
 	clusterID   func() string
@@ -35,7 +36,7 @@ type loadSampler struct {
 	log *slog.Logger
 }
 
-// sampleInFlight adds up for how long requests are in flight.
+// sampleInFlight adds up the time that requests are in flight.
 func (l *loadSampler) sampleInFlight(ctx context.Context) error {
 	return l.sampleWhileNeeded(ctx, inFlightSampleInterval, func(s fsm.Scale) bool { return s.InFlight > 0 }, func(services map[string]bool, span time.Duration) {
 		_, rows := l.predecessor.MergeLoads(0, l.proxy.InFlight())
@@ -51,9 +52,9 @@ func (l *loadSampler) sampleInFlight(ctx context.Context) error {
 	})
 }
 
-// sampleCPU adds up what containers of this node use of its processors.
+// sampleCPU adds up the CPU time of this node's containers.
 func (l *loadSampler) sampleCPU(ctx context.Context) error {
-	used := map[string]time.Duration{} // by the name of a container
+	used := map[string]time.Duration{} // by container name
 	failing := false
 	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services map[string]bool, _ time.Duration) {
 		now := map[string]time.Duration{}
@@ -67,7 +68,7 @@ func (l *loadSampler) sampleCPU(ctx context.Context) error {
 			sum, err := l.engine.Used(limited, name)
 			cancel()
 			if err != nil {
-				if !errors.Is(err, engine.ErrNotFound) { // it has just ended
+				if !errors.Is(err, engine.ErrNotFound) { // it has just exited
 					errs = errors.Join(errs, err)
 				}
 				continue
@@ -82,16 +83,16 @@ func (l *loadSampler) sampleCPU(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 		case errs != nil && !failing:
-			l.log.Warn("what containers use of the processors is not known, and services are not scaled by it", "reason", errs)
+			l.log.Warn("failed to read container CPU usage; autoscaling ignores it", "reason", errs)
 		case errs == nil && failing:
-			l.log.Info("what containers use of the processors is known again")
+			l.log.Info("container CPU usage is available again")
 		}
 		failing = errs != nil
 	})
 }
 
-// sampleWhileNeeded calls f at each interval while there are services whose scale wants it, and sleeps
-// while there are none. span is the time since the last call, 0 after a sleep.
+// sampleWhileNeeded calls f at each interval while a service autoscales on this metric, and sleeps
+// otherwise. span is the time since the last call, or 0 after a sleep.
 func (l *loadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services map[string]bool, span time.Duration)) error {
 	changed, end := l.views.Store.Subscribe()
 	defer end()

@@ -16,7 +16,7 @@ import (
 	"orch/fsm"
 )
 
-// logService is what containers print, on this node and, asked for there, on the others.
+// logService streams the logs of containers on this node and, by querying them, on other nodes.
 type logService struct {
 	self   string
 	views  *Views
@@ -24,12 +24,11 @@ type logService struct {
 	worker *worker.Worker
 }
 
-// Logs implements api.Self: those of this node's containers, and by asking their owners
-// those of the others. Who follows them gets also what begins later: a successor of one
-// that has ended, or one container more.
+// Logs writes the logs of the matching containers to w. With q.Follow it also includes containers
+// that start later, as replacements or new replicas.
 func (o *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 	if q.Before && q.Local && q.Follow && !o.views.IsLeader() {
-		// The node that asks may have seen the command begin before this one.
+		// The requesting node may have seen the command start before this one.
 		limited, cancel := context.WithTimeout(ctx, CatchUpTimeout)
 		_ = o.peers.WaitCaughtUp(limited) // logs need no leader
 		cancel()
@@ -60,14 +59,14 @@ func (o *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) erro
 	}
 }
 
-// logSource is one container of a row, or with number 0 one attempt at a before command.
+// logSource identifies one generation of a row or, with number 0, one attempt at a before command.
 type logSource struct {
 	number     int
 	created    uint64
 	generation uint64
 }
 
-// logStreams are the containers whose output is being copied for one query.
+// logStreams are the logs that are being copied for one query.
 type logStreams struct {
 	service *logService
 	query   api.LogQuery
@@ -79,8 +78,8 @@ type logStreams struct {
 	errs []error
 }
 
-// startRow copies the output of a row, once for each of its generations: from the end of what
-// it has said where it was there first, else all.
+// startRow starts copying a row's log, once for each generation. The query's tail applies only to
+// containers that existed when it began.
 func (r *logStreams) startRow(ctx context.Context, row fsm.Container, first bool) {
 	g := logSource{row.Number, row.Created, row.Generation}
 	follows := r.query.Follow && !r.query.Local
@@ -96,7 +95,7 @@ func (r *logStreams) startRow(ctx context.Context, row fsm.Container, first bool
 	r.copyInBackground(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error { return r.service.rowLogs(ctx, q, row, r.lines) })
 }
 
-// startTask copies the output of the service's last before command, once for each attempt.
+// startTask starts copying the log of the service's last before command, once for each attempt.
 func (r *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
 	q := r.query
 	sv, _ := v.Service(q.Service)
@@ -114,7 +113,7 @@ func (r *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
 	r.copyInBackground(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error { return r.service.taskLogs(ctx, q, sv.Task.Node, r.lines) })
 }
 
-// copyInBackground runs copyOutput in the background and reports its error.
+// copyInBackground runs copyOutput in a goroutine and reports its error.
 func (r *logStreams) copyInBackground(ctx context.Context, source string, copyOutput func() error) {
 	follows := r.query.Follow && !r.query.Local
 	r.running.Go(func() {
@@ -123,7 +122,7 @@ func (r *logStreams) copyInBackground(ctx context.Context, source string, copyOu
 			return
 		}
 		err = fmt.Errorf("%s: %w", source, err)
-		if follows { // there is no end at which it could be said
+		if follows { // the stream has no end at which to report the error
 			out := r.lines.prefixed("orchd: ")
 			fmt.Fprintln(out, err)
 			return
@@ -166,18 +165,12 @@ func (o *logService) taskLogs(ctx context.Context, q api.LogQuery, node string, 
 	return c.Logs(ctx, q, out)
 }
 
-// CrashLogDir has the last words of dead containers, below the data folder.
-const CrashLogDir = "last-words"
-
-// FilesDir has the files of the containers that there are, below the data folder.
-const FilesDir = "files"
-
-// crashLogTimeout bounds the question to one node: one that hangs must not hide what the others
-// know.
+// crashLogTimeout bounds the query to one node, so that a hanging node does not hide the others'
+// results.
 const crashLogTimeout = 3 * time.Second
 
-// LastWords implements api.Self: what dead containers printed at last stays on the nodes that
-// ran them, and is asked for there.
+// LastWords returns the last output of dead containers. It is stored on the nodes that ran them, so
+// each node is queried.
 func (o *logService) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastWords, error) {
 	own, err := o.worker.LastWords(q.Service, q.Number, q.Tail)
 	if err != nil {
@@ -204,7 +197,7 @@ func (o *logService) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastW
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				crashLogs = []api.LastWords{{Service: q.Service, Node: x.ID, How: "not known: " + err.Error()}}
+				crashLogs = []api.LastWords{{Service: q.Service, Node: x.ID, How: "unknown: " + err.Error()}}
 			}
 			out = append(out, crashLogs...)
 		})
@@ -216,7 +209,7 @@ func (o *logService) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastW
 	return out, nil
 }
 
-// lineWriter writes whole lines of several sources to one writer.
+// lineWriter merges several sources into one writer, a whole line at a time.
 type lineWriter struct {
 	mu sync.Mutex
 	w  io.Writer
@@ -226,7 +219,7 @@ func (l *lineWriter) prefixed(prefix string) *prefixWriter {
 	return &prefixWriter{to: l, prefix: prefix}
 }
 
-// maxLine is the longest line that is kept together, in bytes.
+// maxLine is the longest line that is not split, in bytes.
 const maxLine = 64 << 10
 
 type prefixWriter struct {
@@ -261,6 +254,6 @@ func (p *prefixWriter) writeLine(b []byte) error {
 
 func (p *prefixWriter) flush() {
 	if len(p.rest) > 0 {
-		p.writeLine(append(p.rest, '\n')) // the reader is gone where this fails
+		p.writeLine(append(p.rest, '\n')) // a failure means that the reader is gone
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"orch/agent/systemd"
 )
 
-// readyTimeout is how long the service manager waits for a node that finds no quorum: who
-// starts one machine after the other must come to the next.
+// readyTimeout is how long systemd waits for a node that finds no quorum. A script that starts one
+// machine after another must get to the next.
 const readyTimeout = 30 * time.Second
 
-// systemdNotifier is what the service manager hears of this node, and keeps for it.
+// systemdNotifier reports this node's state to systemd, and stores its public sockets there.
 type systemdNotifier struct {
 	cfg       Config
 	identity  *IdentityStore
@@ -25,14 +25,13 @@ type systemdNotifier struct {
 	log       *slog.Logger
 
 	mu     sync.Mutex
-	opened []net.Listener // by open
+	opened []net.Listener // by listenPublic
 }
 
-// run tells the service manager when this node has started, how it is, and that it does
-// not hang.
+// run sends systemd the readiness, status and watchdog notifications.
 func (m *systemdNotifier) run(ctx context.Context) error {
 	defer func() {
-		if !m.successor.TookOver() { // then the service goes on
+		if !m.successor.TookOver() { // after a handover the service keeps running
 			systemd.Stopping()
 		}
 	}()
@@ -43,7 +42,7 @@ func (m *systemdNotifier) run(ctx context.Context) error {
 	defer tick.Stop()
 	ready, lastStatus, began, alive := false, "", time.Now(), time.Now()
 	for {
-		now, status := time.Now(), "takes requests"
+		now, status := time.Now(), "serving requests"
 		err := m.ready()
 		if err != nil {
 			status = err.Error()
@@ -71,22 +70,22 @@ func (m *systemdNotifier) run(ctx context.Context) error {
 	}
 }
 
-// apiResponds says whether this node's own API does.
+// apiResponds reports whether this node's own API responds.
 func apiResponds(ctx context.Context, c *api.Client, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return c.Healthy(ctx) == nil
 }
 
-// listenPublic opens a public port that the service manager holds from then on: whoever connects
-// while this node is restarted waits for it.
+// listenPublic opens a public port and stores it with systemd, so that clients that connect during
+// a restart wait instead of being refused.
 func (m *systemdNotifier) listenPublic(addr string) (net.Listener, error) {
 	l, err := listenPublic(m.cfg.Sockets, addr)
 	if err != nil {
 		return nil, err
 	}
 	if err := systemd.Keep(l, m.cfg.Sockets); err != nil {
-		m.log.Warn("the next restart will be felt", "addr", addr, "reason", err)
+		m.log.Warn("failed to store the socket with systemd; the next restart will refuse connections", "addr", addr, "reason", err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,7 +93,7 @@ func (m *systemdNotifier) listenPublic(addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// publicListeners are the ports that open has opened.
+// publicListeners returns the listeners that listenPublic has opened.
 func (m *systemdNotifier) publicListeners() []net.Listener {
 	m.mu.Lock()
 	defer m.mu.Unlock()

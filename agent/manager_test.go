@@ -15,7 +15,7 @@ import (
 	"orch/scripts/local"
 )
 
-// startServiceManager has the nodes of a test started by a service manager that wants to hear of them.
+// startServiceManager makes the test's nodes notify a stand-in for systemd.
 func startServiceManager(t *testing.T) *local.Manager {
 	t.Helper()
 	m, err := local.NewManager(local.Folder(t))
@@ -29,7 +29,7 @@ func startServiceManager(t *testing.T) *local.Manager {
 	return m
 }
 
-// storedSockets is what the next process gets of the manager.
+// storedSockets returns the sockets that the next process would inherit.
 func storedSockets(t *testing.T, m *local.Manager) systemd.Sockets {
 	t.Helper()
 	files, err := m.Kept()
@@ -44,7 +44,7 @@ func storedSockets(t *testing.T, m *local.Manager) systemd.Sockets {
 	return files
 }
 
-// respondsWith is a condition: the node says of itself what is wanted.
+// respondsWith returns a check that the node's liveness endpoint has this status.
 func respondsWith(ip string, want int) func(context.Context) error {
 	return func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, "GET", "http://"+ip+":8480/-/alive", nil)
@@ -64,35 +64,35 @@ func respondsWith(ip string, want int) func(context.Context) error {
 	}
 }
 
-// TestRestartDropsNoConnection: the service manager keeps the public port open over a restart, and who
-// connects meanwhile waits and is answered. It hears how the node is.
+// The service manager holds the public port during a restart, so a client that connects meanwhile
+// waits and gets a response.
 func TestRestartDropsNoConnection(t *testing.T) {
 	m := startServiceManager(t)
 	d := startNode(t, "n1", nextLoopback())
 	waitForNotification := func(line string) {
 		t.Helper()
-		d.waitFor("the manager hears "+line, func(context.Context) error { return m.Heard(line) })
+		d.waitFor("the service manager receives "+line, func(context.Context) error { return m.Heard(line) })
 	}
 	waitForNotification("READY=1")
-	waitForNotification("STATUS=in no cluster yet: 'orchctl init' or 'orchctl join ADDR'")
+	waitForNotification("STATUS=not in a cluster yet: run 'orchctl init' or 'orchctl join ADDR'")
 	waitForNotification("WATCHDOG=1")
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d.waitFor("it takes requests", respondsWith(d.cfg.Addr, 200))
-	waitForNotification("STATUS=takes requests")
+	d.waitFor("it serves requests", respondsWith(d.cfg.Addr, 200))
+	waitForNotification("STATUS=serving requests")
 	waitForNotification("FDSTORE=1")
 	again := func(inherited systemd.Sockets) {
-		for _, f := range d.cfg.Sockets { // they would have ended with the process
+		for _, f := range d.cfg.Sockets { // a process exit would have closed them
 			f.Close()
 		}
 		d.cfg.Sockets = inherited
 		d.start()
 	}
-	for range 2 { // the second one begins with what the first has kept
+	for range 2 { // the second start inherits what the first one stored
 		d.stop()
 		waitForNotification("STOPPING=1")
-		conn, err := net.DialTimeout("tcp", d.cfg.ProxyAddr, time.Second)
+		conn, err := net.DialTimeout("tcp", d.cfg.ProxyAddr, testTimeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,24 +102,23 @@ func TestRestartDropsNoConnection(t *testing.T) {
 		conn.SetReadDeadline(time.Now().Add(testTimeout))
 		b := make([]byte, 100)
 		if n, err := conn.Read(b); err != nil || !strings.HasPrefix(string(b[:n]), "HTTP/1.1 200") {
-			t.Errorf("who came in between: %q, %v", b[:n], err)
+			t.Errorf("response to the client that connected during the restart: %q, %v", b[:n], err)
 		}
 	}
 	d.stop()
 	last := storedSockets(t, m)
 	if len(last) != 1 {
-		t.Errorf("%d sockets are kept, want the one", len(last))
+		t.Errorf("%d sockets are stored, want 1", len(last))
 	}
 	d.cfg.ProxyAddr = d.cfg.Addr + ":8481"
 	again(last)
 	if conn, err := net.Dial("tcp", d.cfg.Addr+":8480"); err == nil {
 		conn.Close()
-		t.Error("the old port is open, and nobody answers there")
+		t.Error("the old port is still open")
 	}
 }
 
-// TestInheritedPortRespondsBeforeJoin: where a socket unit has opened the port, who comes is told that
-// the node is in no cluster.
+// With a socket unit, a node that is not in a cluster responds with 503.
 func TestInheritedPortRespondsBeforeJoin(t *testing.T) {
 	ip := nextLoopback()
 	l, err := net.Listen("tcp", ip+":8480")
@@ -133,9 +132,9 @@ func TestInheritedPortRespondsBeforeJoin(t *testing.T) {
 	}
 	defer file.Close()
 	d := startNode(t, "n1", ip, func(c *Config) { c.Sockets = systemd.Sockets{file} })
-	d.waitFor("it says so", respondsWith(ip, 503))
+	d.waitFor("it responds with 503", respondsWith(ip, 503))
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d.waitFor("it takes requests", respondsWith(ip, 200))
+	d.waitFor("it serves requests", respondsWith(ip, 200))
 }

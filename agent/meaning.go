@@ -15,18 +15,18 @@ import (
 	"orch/fsm"
 )
 
-// Limits of what the engine and a registry are asked when a spec is applied.
+// Timeouts for the queries to the engine and the registry when a spec is applied.
 const (
-	// imageTimeout: the engine answers within milliseconds, or is in trouble.
+	// imageTimeout is short because a healthy engine responds within milliseconds.
 	imageTimeout = time.Second
-	// resolveTimeout is below that of orchctl, which is to show what is said.
+	// resolveTimeout is below orchctl's own timeout, so that the user sees the error.
 	resolveTimeout = 4 * time.Second
 )
 
 var digestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// Image implements api.Operator. Where the engine does not answer nothing is known, and
-// applying a spec goes on without.
+// Image resolves a spec's image name to an ID, a fingerprint and a digest. If the engine does not
+// respond, the result is empty and the spec can still be applied.
 func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.Meaning, err error) {
 	if s.docker == nil {
 		return m, nil
@@ -40,7 +40,7 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 	local, err := s.docker.Image(limited, spec.Image)
 	cancel()
 	if err != nil {
-		s.log.Warn("what the image means here is not known: one that was built again under its tag looks like the one before", "image", spec.Image, "reason", err)
+		s.log.Warn("failed to inspect the image; a rebuild under the same tag will not be detected", "image", spec.Image, "reason", err)
 		return m, nil
 	}
 	m.ID, m.Fingerprint = local.ID, local.Fingerprint
@@ -52,7 +52,7 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 		return m, nil
 	}
 	if digest != "" && !digestRE.MatchString(digest) {
-		return m, fmt.Errorf("%w: digest=%.80q: give it as the plan does, or leave it out", api.ErrBad, digest)
+		return m, fmt.Errorf("%w: digest=%.80q: expected the digest from the plan, or none", api.ErrBad, digest)
 	}
 	digest = cmp.Or(name.Digest, digest)
 	containerd := s.docker.UsesContainerdStore()
@@ -79,7 +79,7 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 	}
 	m.Digest = digest
 	if m.Missing = m.Image == (fsm.Image{}) && err == nil; m.Missing {
-		m.Note = strings.TrimPrefix(m.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node does, 'orchctl push %s' brings it from where it was built", s.node, spec.Image, spec.Image)
+		m.Note = strings.TrimPrefix(m.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built", s.node, spec.Image, spec.Image)
 	}
 	return m, err
 }
@@ -102,19 +102,19 @@ func (s *imageService) ImageVolumes(ctx context.Context, name string, image api.
 			return paths, err
 		}
 	}
-	if image.Digest == "" || !s.useRegistries || image.Note != "" { // a note says that the registry has not answered
+	if image.Digest == "" || !s.useRegistries || image.Note != "" { // a note means that the registry did not respond
 		return nil, nil
 	}
 	return s.credentials.ImageVolumes(ctx, s.Pinned(name, image.Digest))
 }
 
-// clusterImage is an image that belongs to the cluster, so that no registry is asked for its name: it
-// was pushed, or built or loaded on the nodes by hand.
+// clusterImage returns the image if it belongs to the cluster: it was pushed, or built or loaded on
+// a node. No registry is queried for such a name.
 func (s *imageService) clusterImage(v *fsm.State, name string, local engine.Image) (i fsm.Image, note string, ok bool) {
 	builtLocally := local.ID != "" && local.Digest == ""
 	if pushed, ok := v.PushedImage(name); ok {
 		if builtLocally && local.Fingerprint != pushed.Key {
-			note = fmt.Sprintf("the image that was pushed as %s is taken, not the one that %s has by that name: 'orchctl push %s' there changes that", name, s.node, name)
+			note = fmt.Sprintf("using the image that was pushed as %s, not the one that %s has under that name: run 'orchctl push %s' there to change that", name, s.node, name)
 			local.ID = ""
 		}
 		return fsm.Image{ID: local.ID, Fingerprint: pushed.Key}, note, true
@@ -130,9 +130,9 @@ func (s *imageService) clusterImage(v *fsm.State, name string, local engine.Imag
 	return i, "", false
 }
 
-// resolveDigest asks the registry what a name means, as the spec's pull says. Where that is silent
-// the name goes on meaning what it did. Rejected credentials are an error, because otherwise a
-// deployment would succeed with the old image.
+// resolveDigest resolves a name at its registry, according to the spec's pull policy. If the
+// registry does not respond, the name keeps its previous digest. Rejected credentials are an error,
+// because otherwise a deployment would succeed with the old image.
 func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, localDigest string) (digest, note string, err error) {
 	known := localDigest
 	for _, sv := range v.Services {
@@ -141,13 +141,13 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 		}
 	}
 	switch {
-	case spec.Pull == fsm.PullNever: // by what is in it, so that nobody is asked for it later either
+	case spec.Pull == fsm.PullNever: // identified by content, so no registry is queried later either
 		return "", "", nil
 	case !s.useRegistries && spec.Pull != fsm.PullAlways:
 		return known, "", nil
 	}
 	if !s.useRegistries {
-		return "", "", fmt.Errorf("%w: pull: always asks registry %s, and %s asks none (--registries=off)", api.ErrBad, name.Registry, s.node)
+		return "", "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)", api.ErrBad, name.Registry, s.node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -163,13 +163,13 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 	case err == nil:
 		return digest, "", nil
 	case spec.Pull == fsm.PullAlways:
-		return "", "", fmt.Errorf("%w: %w; or say 'pull: missing' to go on with what the cluster has", api.ErrBad, err)
+		return "", "", fmt.Errorf("%w: %w; or set 'pull: missing' to continue with the image that the cluster has", api.ErrBad, err)
 	// For an image that is new to the cluster, a refusal may only mean that the registry does not
 	// have it. Unless a password was rejected, the plan goes on and offers a push.
 	case refused && known != "", authenticated && errors.Is(err, registry.ErrUnauthorized):
 		return "", "", fmt.Errorf("%w: %w %s: %w", api.ErrBad, api.ErrRegistryAccess, spec.Image, err)
 	case known != "":
-		return known, fmt.Sprintf("%v; %s goes on meaning what it did", err, spec.Image), nil
+		return known, fmt.Sprintf("%v; %s keeps its previous digest", err, spec.Image), nil
 	}
 	return "", err.Error(), nil
 }

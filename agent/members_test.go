@@ -19,8 +19,8 @@ import (
 	"orch/fsm"
 )
 
-// TestReadyOnlyWhenCaughtUp: a node without a quorum serves from its last view, says what
-// is impaired since when, and is ready when it has its cluster again.
+// Without a quorum a node serves from its saved view and reports what is impaired. It is ready only
+// when the quorum is back.
 func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2")
 	one, two := nodes[0], nodes[1]
@@ -36,7 +36,7 @@ func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 		}
 		return err
 	})
-	// On a busy machine n2 lives long enough, without gossip, to agree that it is dead.
+	// On a busy machine n2 may run long enough without gossip to be declared dead.
 	var s api.Status
 	missing := func() api.Impairment {
 		if i := findImpairment(s, "gossip"); i.What != "" {
@@ -44,9 +44,9 @@ func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 		}
 		return findImpairment(s, "node")
 	}
-	one.waitFor("it says what is impaired", func(ctx context.Context) (err error) {
+	one.waitFor("it reports the missing node", func(ctx context.Context) (err error) {
 		if s, err = one.Status(ctx); err == nil && missing().What == "" {
-			err = fmt.Errorf("n2 is missing, and it says %+v", s.Impaired)
+			err = fmt.Errorf("n2 is not reported: %+v", s.Impaired)
 		}
 		return err
 	})
@@ -56,7 +56,7 @@ func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 	if i := missing(); i.Since.IsZero() {
 		t.Errorf("%+v", i)
 	}
-	one.waitFor("it reports that it hears no leader", func(ctx context.Context) error {
+	one.waitFor("it reports that it has no leader", func(ctx context.Context) error {
 		if r, err := one.Report(ctx); err != nil || !r.NoLeader {
 			return fmt.Errorf("%+v, %v", r, err)
 		}
@@ -90,9 +90,8 @@ func findImpairment(s api.Status, what string) api.Impairment {
 	return api.Impairment{}
 }
 
-// TestNewNameAtAnOldAddress: a machine that was lost is set up anew under another name,
-// before anybody has removed the old one, or knows that it is dead; while it is alive its
-// address is refused at once. The new name is first by the alphabet, and last.
+// A lost machine is reinstalled under a new name before the old node is removed or declared dead.
+// While the old node is alive, its address is rejected. The new names sort first and last.
 func TestNewNameAtAnOldAddress(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, old := nodes[0], nodes[2]
@@ -145,20 +144,21 @@ func (c claimant) admitted(addr, token string) error {
 	return err
 }
 
-// TestLeaveContinuesAfterRestart: a node that was down while it was to leave goes on with that
-// when it is up again, and ends, also where it has left meanwhile and knows nothing of it.
+// A node that was down while it was leaving finishes the leave at its next start, even if it does
+// not know that it has left.
 func TestLeaveContinuesAfterRestart(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, three := nodes[0], nodes[2]
 	ask := three.peerProposer(one, nodes[1])
 	three.stop()
 	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
-	one.waitFor("it is to leave", func(ctx context.Context) error {
-		return ask(ctx, fsm.SetNodeStatus{ID: "n3", Seen: math.MaxInt64, Status: fsm.NodeDraining, Reason: "it was told to leave", By: "root on n3"})
+	one.waitFor("n3 is marked as leaving", func(ctx context.Context) error {
+		return ask(ctx, fsm.SetNodeStatus{ID: "n3", Seen: math.MaxInt64, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: "root on n3"})
 	})
-	// It is called dead before the leader looks for who may go, unless both looks fall apart.
+	// It is declared dead before the leader checks which nodes can leave, unless a pass runs in
+	// between.
 	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft })
-	for _, when := range []string{"on its way", "when it has left"} {
+	for _, when := range []string{"while leaving", "after leaving"} {
 		three.runUntilExit(when)
 		if n, err := one.nodeInfo(t.Context(), "n3"); err != nil || n.Status != fsm.NodeLeft {
 			t.Errorf("%s: %+v, %v", when, n, err)
@@ -167,7 +167,7 @@ func TestLeaveContinuesAfterRestart(t *testing.T) {
 		if err != nil || len(aside) < 2 {
 			t.Fatalf("%s: its data are not set aside: %v, %v", when, aside, err)
 		}
-		for _, path := range aside { // as if it had not heard of it
+		for _, path := range aside { // as if it had not learned that it left
 			if err := os.Rename(path, filepath.Join(three.cfg.DataDir, filepath.Base(path))); err != nil {
 				t.Fatal(err)
 			}
@@ -175,18 +175,18 @@ func TestLeaveContinuesAfterRestart(t *testing.T) {
 	}
 }
 
-// runUntilExit runs a node that is stopped, until it ends by itself.
+// runUntilExit runs a stopped node until it exits on its own.
 func (d *testNode) runUntilExit(when string) {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := Run(ctx, d.runConfig()); err != nil || ctx.Err() != nil {
-		d.t.Fatalf("%s: %s it does not end by itself: %v, %v", d.cfg.NodeID, when, err, ctx.Err())
+		d.t.Fatalf("%s did not exit %s: %v, %v", d.cfg.NodeID, when, err, ctx.Err())
 	}
 }
 
-// TestRemoveByForce of the leader of a pair goes through, for the other can decide alone
-// then; it is refused where the others are no majority.
+// The leader of two nodes can be removed by force, because the other is then a quorum. The removal
+// is rejected if the others have no quorum.
 func TestRemoveByForce(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, two, three := nodes[0], nodes[1], nodes[2]
@@ -206,7 +206,7 @@ func TestRemoveByForce(t *testing.T) {
 		}
 		return err
 	})
-	one.waitFor("the other leads", func(ctx context.Context) error {
+	one.waitFor("n2 is the leader", func(ctx context.Context) error {
 		if err := one.Transfer(ctx, "n2"); err != nil {
 			return err
 		}
@@ -216,36 +216,36 @@ func TestRemoveByForce(t *testing.T) {
 		}
 		return err
 	})
-	one.waitFor("n2 is out, once Raft has let n3 go", func(ctx context.Context) error {
+	one.waitFor("n2 is removed, once n3 is out of Raft", func(ctx context.Context) error {
 		_, err := one.RemoveNode(ctx, "n2", true)
 		return err
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	if _, err := one.NewJoinToken(ctx, time.Hour, 1); err != nil {
-		t.Errorf("it decides nothing any more: %v", err)
+		t.Errorf("the remaining node cannot commit: %v", err)
 	}
-	two.waitFor("it has gone", func(ctx context.Context) error {
+	two.waitFor("n2 has stopped", func(ctx context.Context) error {
 		if two.Healthy(ctx) == nil {
-			return errors.New("it runs")
+			return errors.New("still running")
 		}
 		return nil
 	})
-	// One that was removed while it was down takes its data with it, as if it had been told.
+	// A node that was removed while it was down sets its data aside too.
 	three.runUntilExit("removed while it was down")
 	if aside, err := filepath.Glob(filepath.Join(three.cfg.DataDir, "left-*", IdentityFile)); err != nil || len(aside) != 1 {
 		t.Errorf("its data are not set aside: %v, %v", aside, err)
 	}
 }
 
-// TestNodeLeftOutOfRecoveryIsExcluded: one that the others took for one that had left, and that knows nothing of
-// it, says so when it is back, keeps its data, and is not recovered against those who go on.
+// The node reports its exclusion, keeps its data, and cannot be recovered while the others are
+// running.
 func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, three := nodes[0], nodes[2]
 	three.stop()
 	nodes[1].stop()
-	one.waitFor("it goes on alone", func(ctx context.Context) error {
+	one.waitFor("n1 recovers alone", func(ctx context.Context) error {
 		p, err := one.Recovery(ctx)
 		if err == nil && p.Refused != "" {
 			err = errors.New(p.Refused)
@@ -257,7 +257,7 @@ func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
 	})
 	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeLeft })
 	three.start()
-	three.waitFor("it says that it is out", func(ctx context.Context) error {
+	three.waitFor("n3 reports its exclusion", func(ctx context.Context) error {
 		s, err := three.Status(ctx)
 		if err == nil && findImpairment(s, "excluded").Since.IsZero() {
 			err = fmt.Errorf("%+v", s.Impaired)
@@ -265,12 +265,12 @@ func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
 		return err
 	})
 	p, err := three.Recovery(t.Context())
-	if err != nil || !strings.Contains(p.Refused, "answers that this node has left") {
+	if err != nil || !strings.Contains(p.Refused, "reports that this node has left") {
 		t.Errorf("%q, %v", p.Refused, err)
 	}
 }
 
-// peerClient asks another node as this one does.
+// peerClient returns a client for another node that uses this node's credentials.
 func (d *testNode) peerClient(other *testNode) *api.Client {
 	d.t.Helper()
 	s, err := d.Status(d.t.Context())
@@ -290,7 +290,8 @@ func (d *testNode) peerClient(other *testNode) *api.Client {
 	return client
 }
 
-// peerProposer proposes as this node does, to whichever of the others leads.
+// peerProposer returns a function that proposes, with this node's credentials, to whichever of the
+// others is the leader.
 func (d *testNode) peerProposer(others ...*testNode) func(context.Context, fsm.Command) error {
 	var clients []*api.Client
 	for _, o := range others {
@@ -311,19 +312,19 @@ func (d *testNode) peerProposer(others ...*testNode) func(context.Context, fsm.C
 	}
 }
 
-// TestInterruptedForcedRemovalCanBeRepeated between the vote and the table: the same command finishes it,
-// also where the roll has taken the node in again meanwhile.
+// A removal is interrupted after the voter was removed. The same command finishes it, even if the
+// leader has made the node a voter again.
 func TestInterruptedForcedRemovalCanBeRepeated(t *testing.T) {
-	for name, wait := range map[string]bool{"at once": false, "after the roll": true} {
+	for name, wait := range map[string]bool{"at once": false, "after it is a voter again": true} {
 		t.Run(name, func(t *testing.T) {
 			nodes := startCluster(t, "n1", "n2", "n3")
 			one, two := nodes[0], nodes[1]
-			one.waitFor("the vote is taken, and no more", func(ctx context.Context) error { return two.peerClient(one).TakeVote(ctx, "n3") })
+			one.waitFor("only the voter is removed", func(ctx context.Context) error { return two.peerClient(one).TakeVote(ctx, "n3") })
 			if wait {
 				one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Role == "voter" })
 			}
 			two.waitFor("it is finished", func(ctx context.Context) error { _, err := two.RemoveNode(ctx, "n3", true); return err })
-			one.waitFor("two are left, who can decide", func(ctx context.Context) error {
+			one.waitFor("two nodes are left, and can commit", func(ctx context.Context) error {
 				nodes, err := one.Nodes(ctx)
 				if err == nil && len(nodes) != 2 {
 					return fmt.Errorf("%+v", nodes)

@@ -16,7 +16,7 @@ import (
 
 var describedRE = regexp.MustCompile(`fqName: "([^"]+)".*constLabels: \{(?:([a-z]+)=[^}]*)?\}, variableLabels: \{([^}]*)\}`)
 
-// TestMetricsMatchTheDocs: docs/metrics.md has each metric of a node with its labels, and no other.
+// docs/metrics.md must list exactly the metrics of a node, with their labels.
 func TestMetricsMatchTheDocs(t *testing.T) {
 	page, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {
@@ -35,13 +35,13 @@ func TestMetricsMatchTheDocs(t *testing.T) {
 	}
 	d.waitFor("its metrics are those of docs/metrics.md", func(context.Context) error {
 		if got := describeMetrics(d.metrics); !slices.Equal(got, want) {
-			return fmt.Errorf("it has\n%s\nthe page has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+			return fmt.Errorf("the node has\n%s\nthe page has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 		return nil
 	})
 }
 
-// describeMetrics are the metrics of a registry, each with its labels.
+// describeMetrics returns the metrics of a registry, each with its labels.
 func describeMetrics(r *prometheus.Registry) (all []string) {
 	c := make(chan *prometheus.Desc)
 	go func() { defer close(c); r.Describe(c) }()

@@ -7,20 +7,21 @@ import (
 	"orch/fsm"
 )
 
-// Without a leader a node starts its own dead containers again, and the table can not say
-// where they answer: this node's proxy asks here.
+// Without a leader, a node restarts its own dead containers, and their new addresses cannot be
+// written to the state. The local proxy finds them here.
 
-// leaderlessGrace is how long nobody leads until then: some elections of the lan profile, so
-// that the leader heals wherever there is one.
+// leaderlessGrace allows for several elections in the lan profile, so that a node restarts
+// containers on its own only if there is no leader to do it.
 const leaderlessGrace = 3 * time.Second
 
-// LeaderLost implements worker.Config.Alone.
+// LeaderLost reports whether the cluster has had no leader for so long that this node should
+// restart its containers on its own.
 func (t *Views) LeaderLost() bool {
 	since := t.Raft.Leaderless()
 	return !since.IsZero() && time.Since(since) >= leaderlessGrace && t.Leader() == "" && !t.identity.Excluded.Load()
 }
 
-// localRestarts are the addresses of containers that were started again without a leader.
+// localRestarts holds the addresses of containers that were restarted without a leader.
 type localRestarts struct {
 	notify func()
 
@@ -33,7 +34,7 @@ type rowKey struct {
 	number  int
 }
 
-// restartedAddr is where a generation answers, and where it did.
+// restartedAddr is the old and the new address of one generation of a row.
 type restartedAddr struct {
 	created, generation uint64
 	oldAddr, newAddr    string
@@ -51,8 +52,8 @@ func (m *localRestarts) record(row fsm.Container, addr string) {
 	m.notify()
 }
 
-// localAddr is where a container of this node answers on its bridge. What the table has learnt
-// since then counts.
+// localAddr returns the bridge address of a container on this node. A newer address in the state
+// takes precedence.
 func (m *localRestarts) localAddr(row fsm.Container) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

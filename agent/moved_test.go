@@ -6,8 +6,7 @@ import (
 	"orch/fsm"
 )
 
-// TestProxyFindsLocallyRestartedContainer by this node's proxy where it answers now, until the table has
-// learnt of it or the row has begun anew.
+// The new address applies until the state has a newer one or the row has a new generation.
 func TestProxyFindsLocallyRestartedContainer(t *testing.T) {
 	s := newTestStore(t)
 	row := s.View().Containers[0]
@@ -24,10 +23,10 @@ func TestProxyFindsLocallyRestartedContainer(t *testing.T) {
 	was := dialed()
 	m.record(row, "172.17.0.99:8000")
 	if got := dialed(); got != "172.17.0.99:8000" || poked != 1 {
-		t.Errorf("dialed at %s, it was %s; the proxy was poked %d times", got, was, poked)
+		t.Errorf("dialed at %s, before at %s; the proxy was notified %d times", got, was, poked)
 	}
 	if got := routingTable(s.View(), "another", m).Services[0].Rows[0].Addr; got == "172.17.0.99:8000" {
-		t.Errorf("another node dials %s, which is this machine's own", got)
+		t.Errorf("another node dials the local address %s", got)
 	}
 	for _, newer := range []func(*fsm.Container){func(r *fsm.Container) { r.LocalAddr = "172.17.0.5:8000" }, func(r *fsm.Container) { r.Generation++ }} {
 		m.record(row, "172.17.0.99:8000")

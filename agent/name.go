@@ -14,18 +14,18 @@ import (
 	"orch/fsm"
 )
 
-// validateDNSFailover says what is wrong with the flags of the name that the cluster keeps.
+// validateDNSFailover checks the flags for DNS failover.
 func (c Config) validateDNSFailover(report func(flag, value, want string)) {
 	for _, a := range c.PublicAddrs {
 		if ip, err := netip.ParseAddr(a); err != nil || ip.IsUnspecified() {
-			report("public-addr", a, "give an IP address that clients reach this node at")
+			report("public-addr", a, "expected an IP address at which clients reach this node")
 		}
 	}
 	given := c.DNSName != "" || c.DNSServer != "" || c.DNSKey != ""
 	for _, f := range []struct{ flag, value, want string }{
-		{"dns-name", c.DNSName, "name what the cluster shall be called, for example acts.example.com"},
-		{"dns-server", c.DNSServer, "name the DNS server that takes updates of --dns-name, as IP or IP:PORT"},
-		{"dns-key", c.DNSKey, "name the file of the key that the server takes updates by"},
+		{"dns-name", c.DNSName, "expected the cluster's public name, for example acts.example.com"},
+		{"dns-server", c.DNSServer, "expected the DNS server that accepts updates for --dns-name, as IP or IP:PORT"},
+		{"dns-key", c.DNSKey, "expected the file with the key that signs the updates"},
 	} {
 		if given && f.value == "" {
 			report(f.flag, f.value, f.want)
@@ -33,12 +33,12 @@ func (c Config) validateDNSFailover(report func(flag, value, want string)) {
 	}
 	if c.DNSName != "" {
 		if _, err := dns.New(c.DNSName, c.DNSServer, c.DNSKey); err != nil {
-			report("dns-name", c.DNSName, "write it as acts.example.com")
+			report("dns-name", c.DNSName, "expected a name like acts.example.com")
 		}
 	}
 }
 
-// clientAddrs is where clients reach this node.
+// clientAddrs returns the addresses at which clients reach this node.
 func (c Config) clientAddrs() []string {
 	if len(c.PublicAddrs) > 0 {
 		return c.PublicAddrs
@@ -46,17 +46,17 @@ func (c Config) clientAddrs() []string {
 	return []string{c.Addr}
 }
 
-// failoverCluster is the cluster as the keeper of its name sees it.
+// failoverCluster adapts the cluster to package failover.
 type failoverCluster struct {
 	views *Views
 	peers *Peers
 
-	publicAddrs map[string][]string // where clients reach each node, as it has said
+	publicAddrs map[string][]string // by node, as each has reported them
 	lastRefresh time.Time
 }
 
-// publicAddrInterval is how often nodes are asked where clients reach them: it changes with their
-// flags.
+// publicAddrInterval is how often nodes are queried for their public addresses, which change with
+// their flags.
 const publicAddrInterval = 10 * time.Second
 
 // Nodes implements signpost.Cluster.
@@ -74,7 +74,7 @@ func (n *failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads
 	return out, true, nil
 }
 
-// refreshAddrs has those say where clients reach them of whom it is not known, and all from time to time.
+// refreshAddrs queries the nodes if an address is missing or the last query is old.
 func (n *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 	missing := slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool {
 		return o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead && n.publicAddrs[o.ID] == nil
@@ -85,7 +85,7 @@ func (n *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 	n.lastRefresh = time.Now()
 	for id, r := range n.peers.Reports(ctx, v) {
 		n.publicAddrs[id] = r.Public
-		if o, ok := v.Node(id); ok && len(r.Public) == 0 { // of a release that does not say
+		if o, ok := v.Node(id); ok && len(r.Public) == 0 { // an older release, which does not report them
 			n.publicAddrs[id] = []string{o.Addr}
 		}
 	}
@@ -94,24 +94,23 @@ func (n *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 // Leads implements signpost.Cluster.
 func (n *failoverCluster) Leads(ctx context.Context) error { return n.views.Raft.Barrier(ctx) }
 
-// failbackDelay is how long a node that is back takes requests before its address is in the name
-// again.
+// failbackDelay is how long a recovered node must serve requests before its address returns to DNS.
 const failbackDelay = 5 * time.Second
 
-// newDNSFailover returns nil where the cluster has no name to keep.
+// newDNSFailover returns nil if --dns-name is not set.
 func newDNSFailover(cfg Config, v *Views, p *Peers, log *slog.Logger) *signpost.Keeper {
 	if cfg.DNSName == "" {
 		return nil
 	}
 	name, err := dns.New(cfg.DNSName, cfg.DNSServer, cfg.DNSKey)
 	if err != nil {
-		return nil // Validate has said so
+		return nil // Validate has rejected this
 	}
 	nodes := &failoverCluster{views: v, peers: p, publicAddrs: map[string][]string{}}
 	return signpost.New(signpost.Config{Name: cfg.DNSName, Logger: log, Pause: failbackDelay}, nodes, name)
 }
 
-// impairedDNSFailover says why this node can not keep the name, if so.
+// impairedDNSFailover reports if this node cannot update the DNS name.
 func (c *statusReporter) impairedDNSFailover() []api.Impairment {
 	if c.failover == nil {
 		return nil
@@ -122,12 +121,12 @@ func (c *statusReporter) impairedDNSFailover() []api.Impairment {
 	}
 	return []api.Impairment{{
 		What: "name", Reason: c.cfg.DNSName + ": " + reason, Since: since,
-		Meaning: "requests are served, but clients go on to be led to nodes that are lost; mend the server or the key of --dns-name",
+		Meaning: "requests are served, but DNS keeps sending clients to failed nodes; fix the server or the key for --dns-name",
 	}}
 }
 
-// impairedReports is what nodes can not do for the cluster: of one kind what the leader says,
-// else what another says that may lead next.
+// impairedReports returns one impairment of each kind from the nodes' reports. It prefers the
+// leader's, but any other node may be the next leader.
 func impairedReports(reports map[string]api.Report, leader string) (out []api.Impairment) {
 	ids := append([]string{leader}, slices.Sorted(maps.Keys(reports))...)
 	for _, id := range ids {

@@ -14,17 +14,17 @@ import (
 	"orch/proxy"
 )
 
-// openDiscovery makes services known by name to the containers of this machine. Processes have none
-// of that: they share the machine's resolvers.
+// openDiscovery sets up service discovery for the containers on this machine. It returns nil for
+// the process engine, whose processes use the machine's resolver.
 func openDiscovery(n *Node) *inside.Names {
 	if n.cfg.Engine != "docker" {
 		return nil
 	}
-	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // Validate has looked
+	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
 	var names *inside.Names
 	names = inside.Open(inside.Config{
 		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.wildcardProxyPort(), Logger: n.log,
-		Services: func() []inside.Service { return discoveryServices(n.Views.view()) },
+		Services: func() []inside.Service { return discoveryServices(n.Views.View()) },
 		Changed:  n.Views.Subscribe,
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
 			if service == "" {
@@ -42,18 +42,18 @@ func openDiscovery(n *Node) *inside.Names {
 	return names
 }
 
-// wildcardProxyPort is the port of requests where that is open on every address of the machine; else 0.
+// wildcardProxyPort returns the proxy's port if it listens on all addresses, and 0 otherwise.
 func (c Config) wildcardProxyPort() int {
 	host, port, err := net.SplitHostPort(c.ProxyAddr)
 	if a, aerr := netip.ParseAddr(host); err != nil || host != "" && (aerr != nil || !a.IsUnspecified()) {
 		return 0
 	}
-	number, _ := strconv.Atoi(port) // Validate has looked
+	number, _ := strconv.Atoi(port) // checked by Validate
 	return number
 }
 
-// discoveryServices are the services and where each is found: at the port of its containers, and where it
-// speaks HTTP at port 80 too.
+// discoveryServices lists the services with their ports: the container port and, for HTTP services,
+// port 80.
 func discoveryServices(v *fsm.State) []inside.Service {
 	out := make([]inside.Service, 0, len(v.Services))
 	for _, s := range v.Services {
@@ -74,8 +74,8 @@ func discoveryServices(v *fsm.State) []inside.Service {
 	return out
 }
 
-// containerDNS is how a container of this node finds names: by DNS servers, with ends that it may leave
-// out, and by hosts; nothing where there are none of ours.
+// containerDNS returns the DNS servers, search domains and hosts entries for a container, or
+// nothing without service discovery.
 func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
 	if !n.discovery.Block().IsValid() {
 		return nil, nil, nil
@@ -84,8 +84,8 @@ func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
 	return servers, search, n.discovery.HostsFor(spec.Separated.Services)
 }
 
-// containerProxyAddr is where containers of this machine reach its proxy. A public address on loopback is
-// none of theirs.
+// containerProxyAddr returns the address at which local containers reach the proxy. They cannot
+// reach a loopback address.
 func (n *Node) containerProxyAddr() string {
 	own := n.cfg.localProxyAddr()
 	if a, err := netip.ParseAddrPort(own); err == nil && a.Addr().IsLoopback() && n.discovery.Entry() != "" {
@@ -94,18 +94,18 @@ func (n *Node) containerProxyAddr() string {
 	return own
 }
 
-// impairedDiscovery is what status shows while a service can not be found that has no other way to it.
+// impairedDiscovery reports if service discovery is down and a service depends on it.
 func impairedDiscovery(names *inside.Names, v *fsm.State) []api.Impairment {
 	reason, since := names.State()
 	if reason == "" || !slices.ContainsFunc(v.Services, func(s fsm.Service) bool { return !s.Spec.Public() }) {
 		return nil
 	}
 	return []api.Impairment{{What: "names", Reason: reason, Since: since,
-		Meaning: "a service that is private or speaks TCP is not reached through this node; the routes of others are served"}}
+		Meaning: "private and TCP services cannot be reached through this node; the routes of other services are served"}}
 }
 
-// runDiscovery answers for names and serves their doors. Another orchd of this node does so too before
-// this one ends, at the same addresses.
+// runDiscovery serves DNS and the services' listeners. During a handover both processes do so, on
+// the same addresses.
 func (n *Node) runDiscovery(ctx context.Context) error {
 	if n.discovery == nil {
 		return nil

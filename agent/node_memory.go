@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-// machineMemoryMiB is the memory that the kernel can give to programs.
+// machineMemoryMiB returns the memory that the kernel can give to processes.
 func machineMemoryMiB() (int64, error) {
 	f, err := os.Open("/proc/meminfo")
 	if err != nil {
@@ -23,12 +23,12 @@ func machineMemoryMiB() (int64, error) {
 	return kiB >> 10, nil
 }
 
-// ReportMemory keeps this node's memory in the state until ctx ends. It goes on after the first
-// report, because the level may be raised, or the node may join again, at any time.
+// ReportMemory keeps this node's memory size in the state until ctx is done. It continues after the
+// first report, because the level may be raised, or the node may join again, at any time.
 func (n *Node) ReportMemory(ctx context.Context) error {
 	total, err := machineMemoryMiB()
 	if err != nil {
-		n.log.Warn("memory unknown; placement assumes that this node has room", "reason", err)
+		n.log.Warn("memory size unknown; placement assumes that this node has enough", "reason", err)
 		return nil
 	}
 	changed, unsubscribe := n.Views.Subscribe()

@@ -13,20 +13,21 @@ import (
 	"orch/fsm"
 )
 
-// Peers asks other nodes, over one connection pool. A node's address is that of the
-// table, so a node that moved is found again.
+// Peers provides API clients for the other nodes, over one connection pool. It looks addresses up
+// in the state, so it finds a node that has moved.
 type Peers struct {
 	views       *Views
 	auth        *Manager
 	clock       *Clock
-	localReport func() api.Report // what this node says of itself
+	localReport func() api.Report // this node's own report
 	transport   *http.Transport
 
 	mu      sync.Mutex
 	clients map[string]*api.Client // by API address
 }
 
-// peerDialTimeout bounds a connection to another node, handshake and all: a lost host answers nothing at all.
+// peerDialTimeout bounds a connection to another node, including the handshake. A lost host never
+// responds.
 const peerDialTimeout = 500 * time.Millisecond
 
 func newPeers(v *Views, t *Manager, c *Clock, own func() api.Report) *Peers {
@@ -35,19 +36,19 @@ func newPeers(v *Views, t *Manager, c *Clock, own func() api.Report) *Peers {
 	return p
 }
 
-// dial connects to the node that the table has at an address, by TLS.
+// dial opens a TLS connection to the node that has this address in the state.
 func (p *Peers) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
 	defer cancel()
 	c, err := p.auth.Dial(ctx, addr, nodeAt(p.views.KnownNodes(), addr))
-	if err != nil { // a handshake that fails too: nothing has been asked yet
+	if err != nil { // a failed handshake counts as a dial error too: no request was sent
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	return c, nil
 }
 
-// nodeAt is the node that the table has at an API address, or empty. One that is dead may
-// have lost its address to another, and is meant only where there is no other.
+// nodeAt returns the ID of the node with an API address, or "". A dead node may have lost its
+// address to another, so it is returned only if no other node has it.
 func nodeAt(nodes []fsm.Node, addr string) string {
 	id := ""
 	for _, o := range nodes {
@@ -62,6 +63,7 @@ func nodeAt(nodes []fsm.Node, addr string) string {
 	return id
 }
 
+// Close closes the idle connections.
 func (p *Peers) Close() { p.transport.CloseIdleConnections() }
 
 func (p *Peers) clientAt(addr string) *api.Client {
@@ -75,28 +77,28 @@ func (p *Peers) clientAt(addr string) *api.Client {
 	return c
 }
 
+// Client returns a client for a node.
 func (p *Peers) Client(id string) (*api.Client, error) {
-	n, ok := p.views.view().Node(id)
+	n, ok := p.views.View().Node(id)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
 	}
 	return p.clientAt(n.APIAddr), nil
 }
 
-// LeaderClient returns a client of the leader, when that is another node.
+// LeaderClient returns a client for the leader. It fails if this node is the leader.
 func (p *Peers) LeaderClient() (*api.Client, error) {
 	id := p.views.Leader()
 	if id == "" {
 		return nil, fmt.Errorf("%w is known to node %s", api.ErrNoLeader, p.views.Self)
 	}
 	if id == p.views.Self {
-		return nil, fmt.Errorf("%w: node %s has just become it; try again", api.ErrNoLeader, id)
+		return nil, fmt.Errorf("%w: node %s has just become the leader; try again", api.ErrNoLeader, id)
 	}
 	if c, err := p.Client(id); err == nil {
 		return c, nil
 	}
-	// This node has not caught up with its own table yet: those it was told of when
-	// it joined will do.
+	// The state has not caught up yet, so use the members from when this node joined.
 	for _, n := range p.views.KnownNodes() {
 		if n.ID == id {
 			return p.clientAt(n.APIAddr), nil
@@ -117,7 +119,7 @@ func (p *Peers) forwardProposal(ctx context.Context, c fsm.Command) (any, error)
 	return turn, nil
 }
 
-// leaderApplied is the index that the leader has applied.
+// leaderApplied returns the index that the leader has applied.
 func (p *Peers) leaderApplied(ctx context.Context) (uint64, error) {
 	if p.views.IsLeader() {
 		if err := p.views.Raft.Barrier(ctx); err != nil {
@@ -132,8 +134,8 @@ func (p *Peers) leaderApplied(ctx context.Context) (uint64, error) {
 	return p.queryAppliedIndex(ctx, leader)
 }
 
-// queryAppliedIndex asks the leader, and takes the cluster's time from it. After a start the log does not
-// tell that: its newest entry may be of any age.
+// queryAppliedIndex queries the leader, and also sets the clock from its response. After a start
+// the log cannot do that, because its newest entry may be of any age.
 func (p *Peers) queryAppliedIndex(ctx context.Context, leader *api.Client) (uint64, error) {
 	r, err := leader.Committed(ctx)
 	if err == nil && r.Now != 0 {
@@ -142,8 +144,7 @@ func (p *Peers) queryAppliedIndex(ctx context.Context, leader *api.Client) (uint
 	return r.AppliedIndex, err
 }
 
-// WaitCaughtUp waits until this node has applied all that was committed when it
-// asked the leader.
+// WaitCaughtUp waits until this node has applied everything that was committed before the call.
 func (p *Peers) WaitCaughtUp(ctx context.Context) error {
 	for {
 		index, err := p.leaderApplied(ctx)
@@ -158,11 +159,11 @@ func (p *Peers) WaitCaughtUp(ctx context.Context) error {
 	}
 }
 
-// leaderRetryInterval is the wait between questions to a leader that is not there
-// yet: a third of the lan profile's election.
+// leaderRetryInterval is the wait for a leader between attempts, a third of an election in the lan
+// profile.
 const leaderRetryInterval = 100 * time.Millisecond
 
-// fetchReport is what a node says of itself.
+// fetchReport returns a node's report about itself.
 func (p *Peers) fetchReport(ctx context.Context, id string) (api.Report, error) {
 	if id == p.views.Self {
 		return p.localReport(), nil
@@ -173,23 +174,23 @@ func (p *Peers) fetchReport(ctx context.Context, id string) (api.Report, error) 
 	}
 	r, err := c.Report(ctx)
 	if err == nil && r.Node != id {
-		err = fmt.Errorf("node %q answers at the address of %q", r.Node, id)
+		err = fmt.Errorf("node %q responded at the address of %q", r.Node, id)
 	}
 	return r, err
 }
 
-// reportTimeout bounds the question how far another node has applied.
+// reportTimeout bounds a query for reports while a user is waiting.
 const reportTimeout = 300 * time.Millisecond
 
-// Reports is reports for one who waits.
+// Reports returns the reports of the nodes that respond within reportTimeout.
 func (p *Peers) Reports(ctx context.Context, v *fsm.State) map[string]api.Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	return p.fetchReports(ctx, v)
 }
 
-// fetchReports asks every node that has not left at once; one that does not answer in time is
-// not among them.
+// fetchReports queries all nodes that have not left, concurrently. It omits those that do not
+// respond in time.
 func (p *Peers) fetchReports(ctx context.Context, v *fsm.State) map[string]api.Report {
 	var mu sync.Mutex
 	var wg sync.WaitGroup

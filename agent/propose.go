@@ -13,7 +13,7 @@ import (
 	"orch/fsm"
 )
 
-// Proposer commit what this node asks for, wherever the leader is.
+// Proposer commits commands through the leader.
 type Proposer struct {
 	views *Views
 	peers *Peers
@@ -21,8 +21,8 @@ type Proposer struct {
 	log   *slog.Logger
 }
 
-// Understood implements api.Upgrader: it refuses a command that a node of an older release
-// could not read. A node that has not caught up asks the leader first.
+// Understood rejects a command that needs a higher level than the cluster has, because a node of an
+// older release could not apply it. It catches up with the leader before it rejects one.
 func (p *Proposer) Understood(ctx context.Context, c fsm.Command) error {
 	level, key := fsm.Needs(c)
 	if level <= p.views.Committed().AtLevel() {
@@ -35,12 +35,12 @@ func (p *Proposer) Understood(ctx context.Context, c fsm.Command) error {
 	if level <= have {
 		return nil
 	}
-	return fmt.Errorf("%w: %s came with level %d, and the cluster is at level %d: 'orchctl upgrade' says what is missing, 'orchctl upgrade --finish' raises the level",
+	return fmt.Errorf("%w: %s needs state level %d, but the cluster is at level %d: 'orchctl upgrade' shows what is missing, and 'orchctl upgrade --finish' raises the level",
 		fsm.ErrLevel, strings.TrimPrefix(key, "spec."), level, have)
 }
 
-// Propose commits a command: here when this node leads, else through the leader,
-// in one hop. It retries nothing; commands may be proposed again.
+// Propose commits a command, locally on the leader and otherwise by forwarding it once. It does not
+// retry, but the caller may propose the same command again.
 func (p *Proposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if err := p.Understood(ctx, c); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (p *Proposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return p.peers.forwardProposal(ctx, c)
 }
 
-// ProposeHere commits a command only if this node leads.
+// ProposeHere commits a command only if this node is the leader.
 func (p *Proposer) ProposeHere(ctx context.Context, c fsm.Command) (any, error) {
 	if err := p.Understood(ctx, c); err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (p *Proposer) commit(ctx context.Context, c fsm.Command) (any, error) {
 	return result, toAPIError(err)
 }
 
-// toAPIError gives an error of consensus its meaning for who asks.
+// toAPIError maps an error of package consensus to one of the API.
 func toAPIError(err error) error {
 	switch {
 	case errors.Is(err, consensus.ErrNotLeader), errors.Is(err, consensus.ErrFenced), errors.Is(err, consensus.ErrBusy), errors.Is(err, consensus.ErrClosed):
@@ -84,7 +84,7 @@ func toAPIError(err error) error {
 // Barrier returns once every command committed before has been applied here.
 func (p *Proposer) Barrier(ctx context.Context) error { return p.views.Raft.Barrier(ctx) }
 
-// proposeOnceLeader commits a command as the leader that this node is about to be.
+// proposeOnceLeader retries a command until this node, which is about to be elected, is the leader.
 func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
 	for {
 		_, err := p.ProposeHere(ctx, c)
@@ -99,8 +99,8 @@ func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
 	}
 }
 
-// CatchUp implements api.Writer. A leader has applied what it has committed; a node that does
-// not get there in time goes on with what it knows.
+// CatchUp waits until this node shows what it has just committed. The leader does already. A
+// follower that takes too long continues with the state that it has.
 func (p *Proposer) CatchUp(ctx context.Context) {
 	if p.views.IsLeader() {
 		return
@@ -108,9 +108,9 @@ func (p *Proposer) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, CatchUpTimeout)
 	defer cancel()
 	if err := p.peers.WaitCaughtUp(ctx); err != nil {
-		p.log.Info("a command was committed, and this node does not show it yet", "reason", err)
+		p.log.Info("a command was committed, but this node has not applied it yet", "reason", err)
 	}
 }
 
-// CatchUpTimeout is four elections of the lan profile: the leader may be lost just then.
+// CatchUpTimeout allows for four elections in the lan profile, in case the leader has just failed.
 const CatchUpTimeout = 2 * time.Second

@@ -11,13 +11,13 @@ import (
 	"orch/agent/inside"
 )
 
-// Labels of a container, as the worker sets them.
+// The container labels that the worker sets.
 const (
 	labelCluster = "orch.cluster"
 	labelNode    = "orch.node"
 )
 
-// CheckEngine returns nil where the container engine answers.
+// CheckEngine returns an error if the container engine does not respond.
 func CheckEngine(ctx context.Context, cfg Config) error {
 	if cfg.Engine != "docker" {
 		return nil
@@ -30,11 +30,10 @@ func CheckEngine(ctx context.Context, cfg Config) error {
 	return e.Ping(ctx)
 }
 
-// Purge kills and removes every container of the node that the data folder is of, and
-// the rules that guard their ports. It returns that node's ID, which is empty where the
-// folder is of none, and how many containers there were. It refuses while the node's
-// daemon runs, which would start them again, and another node's folder than that of
-// cfg.NodeID, where that is given.
+// Purge kills and removes all containers of the node that owns the data directory, and its firewall
+// rules. It returns the node's ID, or "" if the directory belongs to none, and the number of
+// containers. It fails while the node's daemon runs, which would restart them, and if cfg.NodeID is
+// set to another node.
 func Purge(ctx context.Context, cfg Config) (node string, removed int, err error) {
 	f, err := Open(cfg.DataDir)
 	if err != nil {
@@ -48,7 +47,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if in := rejoinedParent(f.Path, id); in != "" {
 		parent, err := Open(in)
 		if err != nil {
-			return id.NodeID, 0, fmt.Errorf("%s was set aside, and node %s is in that cluster again: the containers that run are its, and nothing was removed: %w", f.Path, id.NodeID, err)
+			return id.NodeID, 0, fmt.Errorf("%s was set aside, but node %s has rejoined that cluster and owns the running containers; nothing was removed: %w", f.Path, id.NodeID, err)
 		}
 		defer parent.Close()
 	}
@@ -80,8 +79,8 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	// The address of its last run says whether it is a failure that rules can not be
-	// listed: on loopback there never were any.
+	// The node's last address decides whether unreadable rules are an error: on loopback there
+	// never were any.
 	if v, err := f.LoadView(); err == nil && v != nil {
 		if self, ok := v.Node(id.NodeID); ok {
 			cfg.Addr = self.Addr
@@ -94,8 +93,9 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	return id.NodeID, len(list), err
 }
 
-// rejoinedParent is the folder that a folder was set aside in, where the same node is in the same
-// cluster again: containers and rules bear the marks of both, and are that one's.
+// rejoinedParent returns the parent of a set-aside directory if the same node has rejoined the same
+// cluster there, and "" otherwise. Containers and rules then match both directories, but belong to
+// the parent.
 func rejoinedParent(dir string, id Identity) string {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"orch/fsm"
 )
 
-// purgeConfig is what 'orchd purge --data-dir DIR --engine process' is told. DIR is that of n1,
-// whose table says that it has that address, or which has no table where addr is empty.
+// purgeConfig returns the configuration of 'orchd purge --data-dir DIR --engine process'. DIR
+// belongs to n1 and has a saved view with this address, or none if addr is empty.
 func purgeConfig(t *testing.T, addr string) Config {
 	t.Helper()
 	cfg := Default()
@@ -38,7 +38,7 @@ func purgeConfig(t *testing.T, addr string) Config {
 	return cfg.Complete()
 }
 
-// TestPurge asks for nothing but what the command has: no node ID, no logger, no registry.
+// Purge must work without a node ID, a logger or a metrics registry.
 func TestPurge(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	cfg := purgeConfig(t, "127.0.0.1")
@@ -46,7 +46,7 @@ func TestPurge(t *testing.T) {
 		t.Errorf("%q, %d, %v", node, n, err)
 	}
 	cfg.NodeID = "n2"
-	if _, _, err := Purge(t.Context(), cfg); !errors.Is(err, ErrFolder) || !strings.Contains(err.Error(), "--node-id n1") {
+	if _, _, err := Purge(t.Context(), cfg); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "--node-id n1") {
 		t.Errorf("as another node: %v", err)
 	}
 	cfg.NodeID = ""
@@ -60,7 +60,7 @@ func TestPurge(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := Purge(t.Context(), aside); again != errors.Is(err, ErrFolder) || again == (err == nil) {
+		if _, _, err := Purge(t.Context(), aside); again != errors.Is(err, ErrUnusable) || again == (err == nil) {
 			t.Errorf("set aside, and in cluster c again: of %s: %v", cluster, err)
 		}
 	}
@@ -72,12 +72,12 @@ func TestPurge(t *testing.T) {
 	}
 	cfg.DataDir = filepath.Join(cfg.DataDir, "none")
 	if node, n, err := Purge(t.Context(), cfg); node != "" || n != 0 || err != nil {
-		t.Errorf("an empty folder: %q, %d, %v", node, n, err)
+		t.Errorf("an empty directory: %q, %d, %v", node, n, err)
 	}
 }
 
-// TestPurgeReportsUnreadableFirewall where the node's last address may have had rules, and is
-// quiet where it can have had none: on loopback, or with a daemon that was not root.
+// Unreadable rules are an error only if there can be any: not on loopback, and not for a daemon
+// without root.
 func TestPurgeReportsUnreadableFirewall(t *testing.T) {
 	path := t.TempDir()
 	if err := os.WriteFile(filepath.Join(path, "iptables-save"), []byte("#!/bin/sh\necho denied >&2; exit 4\n"), 0o755); err != nil {
@@ -91,7 +91,7 @@ func TestPurgeReportsUnreadableFirewall(t *testing.T) {
 	}
 }
 
-// TestPurgeRemovesFirewallRules that the daemon has made for an address that purge is not told.
+// Purge is not given the address that the daemon created the rules for.
 func TestPurgeRemovesFirewallRules(t *testing.T) {
 	need := func(err error) {
 		if err == nil {
@@ -109,7 +109,7 @@ func TestPurgeRemovesFirewallRules(t *testing.T) {
 	need(err)
 	const addr = "10.77.0.1"
 	cfg := purgeConfig(t, "")
-	// All in a network namespace of this thread's, which ends with it.
+	// Everything runs in a network namespace that ends with this thread.
 	var unshared, failed error
 	var before, after []byte
 	done := make(chan struct{})
@@ -140,7 +140,7 @@ func TestPurgeRemovesFirewallRules(t *testing.T) {
 	}
 }
 
-// installRules makes the rules of a node as its daemon does, and ends as that does.
+// installRules creates a node's rules as the daemon does, and leaves them in place.
 func installRules(ctx context.Context, cfg Config, cluster string) error {
 	fw, err := newFirewall(cfg, cluster, netip.Prefix{}, nil)
 	if err != nil {
@@ -151,7 +151,7 @@ func installRules(ctx context.Context, cfg Config, cluster string) error {
 	changed, looks := make(chan struct{}, 1), 0
 	changed <- struct{}{}
 	err = fw.Run(ctx, func() []netip.Addr {
-		if looks++; looks > 1 { // the poke comes after the first look
+		if looks++; looks > 1 { // the second pass starts after the first has installed the rules
 			cancel()
 		}
 		return nil

@@ -15,8 +15,8 @@ import (
 	"orch/fsm"
 )
 
-// Recoverer makes a cluster of what is left of one that has lost its majority, and has this
-// node follow where another does.
+// Recoverer rebuilds a cluster that has lost its quorum from this node, or makes this node follow
+// another that does.
 type Recoverer struct {
 	cfg      Config
 	identity *IdentityStore
@@ -26,16 +26,17 @@ type Recoverer struct {
 	gossip   *Gossip
 	clock    *Clock
 	log      *slog.Logger
-	nodeCtx  context.Context // ends when this node is to stop
+	nodeCtx  context.Context // done when the node stops
 }
 
-// Recovery implements api.Recoverer: what this disk holds, and who else answers.
+// Recovery reports this node's log position, the other members' positions, and what prevents a
+// recovery here.
 func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 	me := r.identity.Get()
 	if me.ClusterID == "" {
 		return api.Recovery{}, fmt.Errorf("%w: there is nothing to recover", api.ErrNotMember)
 	}
-	v := r.views.view()
+	v := r.views.View()
 	p := api.Recovery{ClusterID: me.ClusterID, Node: me.NodeID, Epoch: me.Epoch, Services: len(v.Services), Rows: len(v.Containers), Members: []api.Survivor{}}
 	p.Leader, _ = r.views.Raft.Leader()
 	p.Holds = r.logPosition()
@@ -52,12 +53,12 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 	self := slices.IndexFunc(members, func(m consensus.Member) bool { return m.ID == me.NodeID })
 	switch {
 	case rejectedBy != "":
-		p.Refused = fmt.Sprintf("node %s answers that this node has left: the cluster goes on without it; move the data folder away and join anew", rejectedBy)
+		p.Refused = fmt.Sprintf("node %s reports that this node has left, so the cluster continues without it: move the data directory away and join again", rejectedBy)
 	default:
 		p.Refused = recoveryObstacle(p, r.views.Raft.Fenced(), self >= 0 && members[self].Voter)
 	}
 	if self < 0 && p.Refused == "" {
-		p.Refused = "this node is not in the configuration that it holds: recover one that is, and this one is taken in again"
+		p.Refused = "this node is not in its own Raft configuration: recover a node that is, and this one will be added again"
 	}
 	return p, nil
 }
@@ -67,8 +68,8 @@ func (r *Recoverer) logPosition() api.Holding {
 	return api.Holding{Term: term, Index: index, Applied: r.views.Raft.Status().Applied}
 }
 
-// querySurvivors fills in what the other members hold; one that does not answer is lost. One that
-// answers that this node is out of the cluster is not lost at all: its ID is returned.
+// querySurvivors fills in the other members' log positions. A member that does not respond counts
+// as lost. If one responds that this node is out of the cluster, its ID is returned.
 func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) (rejectedBy string) {
 	var mu sync.Mutex
 	ctx, cancel := context.WithTimeout(ctx, probeInterval)
@@ -95,14 +96,14 @@ func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) 
 	return rejectedBy
 }
 
-// recoveryObstacle says why a cluster must not be recovered here; fenced: this node's disk takes
-// no writes; votes: it is a voter.
+// recoveryObstacle returns why the cluster must not be recovered from this node, or "". fenced
+// means that this node's disk rejects writes.
 func recoveryObstacle(p api.Recovery, fenced, isVoter bool) string {
 	switch {
 	case p.Leader != "":
-		return fmt.Sprintf("node %s leads: the cluster has its quorum, and nothing is to be recovered", p.Leader)
+		return fmt.Sprintf("node %s is the leader: the cluster has a quorum and needs no recovery", p.Leader)
 	case fenced:
-		return fmt.Sprintf("the disk of node %s takes no writes, as 'orchctl status' there says: free space on it or mend it, then run 'orchctl recover' again", p.Node)
+		return fmt.Sprintf("the disk of node %s is not writable (see 'orchctl status' there): free space on it or repair it, then run 'orchctl recover' again", p.Node)
 	}
 	voters, responding := 0, 0
 	if isVoter {
@@ -120,30 +121,31 @@ func recoveryObstacle(p api.Recovery, fenced, isVoter bool) string {
 		if m.Answers && best.Less(m.Holds) {
 			best, where = m.Holds, m.ID
 		}
-		if m.Answers && m.Leader != "" && m.Leader != p.Node { // that this node leads it has not noticed to be over
+		if m.Answers && m.Leader != "" && m.Leader != p.Node { // a member that still follows this node has only not noticed the failure
 			follower = m
 		}
 	}
 	switch {
 	case fsm.Majority(responding, voters):
-		return fmt.Sprintf("%d of %d voters answer, which is a quorum: they elect a leader by themselves; 'orchctl status' on each says what hinders them", responding, voters)
+		return fmt.Sprintf("%d of %d voters respond, which is a quorum, so they can elect a leader; 'orchctl status' on each shows what prevents that", responding, voters)
 	case follower.ID != "":
-		return fmt.Sprintf("node %s follows node %s, which leads: the cluster may have its quorum where this node does not hear it; if node %s was lost a moment ago, look again with 'orchctl recover'", follower.ID, follower.Leader, follower.Leader)
+		return fmt.Sprintf("node %s follows the leader %s, so the cluster may have a quorum that this node cannot reach; if node %s failed only a moment ago, run 'orchctl recover' again", follower.ID, follower.Leader, follower.Leader)
 	case where != p.Node:
-		return fmt.Sprintf("node %s holds more (term %d, index %d): run 'orchctl recover' there", where, best.Term, best.Index)
+		return fmt.Sprintf("node %s has a newer log (term %d, index %d): run 'orchctl recover' there", where, best.Term, best.Index)
 	}
 	return ""
 }
 
-// recordTimeout bounds what is written to the table after a recovery: an election of one
-// node, and an entry for each node that was lost.
+// recordTimeout bounds the writes after a recovery: a single-node election and one entry for each
+// lost node.
 const recordTimeout = 20 * time.Second
 
-// Recover implements api.Recoverer. It begins with a note on this node's disk that says
-// what is meant, and counts from the moment at which Raft's own disk says the same.
-// Cut off before that it has changed nothing, and the old cluster goes on where its
-// majority comes back; cut off after it, this node is the cluster, and says so to
-// everybody, from its next start on at the latest.
+// Recover makes this node a cluster of its own, and asks the survivors to follow.
+//
+// It first records its intent in node.json, and takes effect when Raft's files are rewritten. If it
+// is interrupted before that, nothing has changed, and the old cluster continues if its majority
+// returns. If it is interrupted afterwards, this node is the cluster, and announces that at its
+// next start at the latest.
 func (r *Recoverer) Recover(ctx context.Context, o api.RecoverOrder, by string) (api.Recovery, error) {
 	r.identity.Transition.Lock()
 	defer r.identity.Transition.Unlock()
@@ -151,18 +153,18 @@ func (r *Recoverer) Recover(ctx context.Context, o api.RecoverOrder, by string) 
 	switch {
 	case err != nil:
 		return p, err
-	case ctx.Err() != nil: // those that were not asked in time are not lost
+	case ctx.Err() != nil: // members that could not be queried in time are not lost
 		return p, fmt.Errorf("nothing was recovered: %w", context.Cause(ctx))
 	case p.Refused != "":
 		return p, fmt.Errorf("%w: %s", api.ErrBad, p.Refused)
 	case o.ClusterID != p.ClusterID || o.Term != p.Holds.Term || o.Index != p.Holds.Index:
-		return p, fmt.Errorf("%w: cluster %s, term %d, index %d is not what this node holds (cluster %s, term %d, index %d): look again with 'orchctl recover'",
+		return p, fmt.Errorf("%w: cluster %s, term %d, index %d does not match this node (cluster %s, term %d, index %d): run 'orchctl recover' again",
 			api.ErrBad, o.ClusterID, o.Term, o.Index, p.ClusterID, p.Holds.Term, p.Holds.Index)
 	}
 	ctx, cancel := r.detachContext(ctx)
 	defer cancel()
 	p.Epoch = nextEpoch(p.Epoch, r.clock.Now())
-	const next = "nothing was changed, and a majority that comes back goes on as before: mend this, then give 'orchctl recover' again"
+	const next = "nothing was changed, and the cluster continues as before if a majority returns: fix this, then run 'orchctl recover' again"
 	if err := r.identity.Update(func(id *Identity) { id.Recovering = p.Epoch }); err != nil {
 		return p, fmt.Errorf("%w; %s", err, next)
 	}
@@ -171,12 +173,12 @@ func (r *Recoverer) Recover(ctx context.Context, o api.RecoverOrder, by string) 
 	err = r.views.Raft.Recover(ctx, fsm.NewStore(), func() {
 		recovered = true
 		r.commitEpoch(p.Epoch)
-		// There must not be a leader yet who could give them a vote.
+		// This must happen before there is a leader that could make them voters.
 		r.makeSurvivorsFollow(ctx, p)
 	})
 	if !recovered {
 		if left := r.identity.Update(func(id *Identity) { id.Recovering = 0 }); left != nil {
-			r.log.Warn("the note of a recovery that did not come to pass stays until the next start", "reason", left)
+			r.log.Warn("failed to clear the marker of an aborted recovery; the next start clears it", "reason", left)
 		}
 		return p, fmt.Errorf("%w; %s", err, next)
 	}
@@ -184,8 +186,8 @@ func (r *Recoverer) Recover(ctx context.Context, o api.RecoverOrder, by string) 
 	return p, r.recordRecovery(ctx, p, by, err)
 }
 
-// recordRecovery writes into the table what was recovered, and who is lost; err is what went
-// wrong before.
+// recordRecovery writes the recovery and the lost nodes to the state. err is an earlier error to
+// include.
 func (r *Recoverer) recordRecovery(ctx context.Context, p api.Recovery, by string, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
@@ -199,36 +201,36 @@ func (r *Recoverer) recordRecovery(ctx context.Context, p api.Recovery, by strin
 	what := fmt.Sprintf("recovered on %s from term %d, index %d; left behind: %s", p.Node, p.Holds.Term, p.Holds.Index, strings.Join(lost, ", "))
 	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{ID: fmt.Sprintf("recover-%d", p.Epoch), What: "cluster-recovered", Node: p.Node, Reason: what, By: by}))
 	if err != nil {
-		return fmt.Errorf("node %s is the cluster now, but not all of that is in its table: %w; when 'orchctl status' there names it as the leader, 'orchctl remove' takes out each node that is lost", p.Node, err)
+		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl remove'", p.Node, err)
 	}
 	return nil
 }
 
-// nextEpoch is the number of a recovery at a time in ms. Two survivors that are recovered
-// without each other start from one number: of the two clusters the later one's is higher,
-// and the other stands aside when they hear of each other.
+// nextEpoch returns the epoch of a recovery at a time in milliseconds. If two survivors are
+// recovered separately, the later one gets the higher epoch, and the other excludes itself when
+// they meet.
 func nextEpoch(last uint64, now int64) uint64 { return max(last+1, uint64(now)) }
 
-// detachContext is for work that must not stop half-way: it goes on when the request that asked
-// for it has ended, and ends with this node.
+// detachContext returns a context for work that must not stop halfway. It outlives the request and
+// is done when the node stops.
 func (r *Recoverer) detachContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(r.nodeCtx, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
-// commitEpoch notes that Raft's disk is of this recovery. Where node.json takes no writes it
-// is so all the same, and the next start finds it out.
+// commitEpoch records that Raft's files belong to this recovery. That holds even if node.json
+// cannot be written, and the next start detects it.
 func (r *Recoverer) commitEpoch(epoch uint64) {
 	if err := r.identity.SetEpoch(epoch); err != nil {
-		r.log.Error("the recovery is not in "+IdentityFile+" yet; writing it is tried again each second", "reason", err)
-		r.identity.UpdateInMemory(func(id *Identity) { id.Epoch = epoch }) // with Recovering as it is: see rewrite
+		r.log.Error("failed to record the recovery in "+IdentityFile+"; retrying every second", "reason", err)
+		r.identity.UpdateInMemory(func(id *Identity) { id.Epoch = epoch }) // Recovering stays set for retrySaveEpoch
 	}
 	r.views.relayed.Store(nil)
 }
 
-// FinishInterrupted decides, before anybody is spoken to, about a recovery that was cut off:
-// Raft is on its disk alone if, and only if, it had come to pass.
+// FinishInterrupted resolves an interrupted recovery, and must run before the node talks to others.
+// The recovery was completed if and only if this node is alone in its Raft configuration.
 func (r *Recoverer) FinishInterrupted() error {
 	me := r.identity.Get()
 	if me.Recovering == 0 {
@@ -241,35 +243,35 @@ func (r *Recoverer) FinishInterrupted() error {
 	epoch := me.Epoch
 	if alone {
 		epoch = me.Recovering
-		r.log.Warn("a recovery was cut off when this node had become the cluster; 'orchctl remove' takes out each node that is lost", "epoch", epoch)
+		r.log.Warn("an interrupted recovery had already made this node the cluster; remove each lost node with 'orchctl remove'", "epoch", epoch)
 	} else {
-		r.log.Warn("a recovery was cut off before it had changed anything; where the majority is still lost, give 'orchctl recover' again")
+		r.log.Warn("an interrupted recovery changed nothing; if the quorum is still lost, run 'orchctl recover' again")
 	}
 	if err := r.identity.SetEpoch(epoch); err != nil {
-		r.log.Warn("what became of a recovery that was cut off is not written down yet; that is tried again", "reason", err)
+		r.log.Warn("failed to record the result of an interrupted recovery; retrying", "reason", err)
 		r.identity.UpdateInMemory(func(id *Identity) { id.Epoch, id.Recovering = epoch, epoch })
 	}
 	return nil
 }
 
-// retrySaveEpoch writes down a recovery that has come to pass, where the disk did not take it: when
-// this node starts anew it may not be alone any more, and would take it for one that had not.
+// retrySaveEpoch records a completed recovery that could not be written before. Otherwise the next
+// start would find other members in the configuration and conclude that it was aborted.
 func (r *Recoverer) retrySaveEpoch() {
 	me := r.identity.Get()
 	if me.Recovering != 0 && me.Recovering == me.Epoch && r.identity.SetEpoch(me.Epoch) == nil {
-		r.log.Info("the recovery is in "+IdentityFile+" now", "epoch", me.Epoch)
+		r.log.Info("recorded the recovery in "+IdentityFile, "epoch", me.Epoch)
 	}
 }
 
 const (
-	// followAttempts: an answer that was lost is no reason to leave a survivor behind.
+	// followAttempts is above one so that a lost response does not leave a survivor behind.
 	followAttempts = 3
-	// followTimeout bounds all tries at one survivor, of which none may keep the others
-	// waiting for ever. To stop its Raft may take a message's time-out, 10 s in the wan profile.
+	// followTimeout bounds all attempts for one survivor, so that it cannot block the others.
+	// Stopping its Raft may take one RPC timeout, which is 10 s in the wan profile.
 	followTimeout = 15 * time.Second
 )
 
-// makeSurvivorsFollow has the survivors follow, all at once. One that does not is lost as well.
+// makeSurvivorsFollow asks all survivors concurrently. One that does not follow counts as lost.
 func (r *Recoverer) makeSurvivorsFollow(ctx context.Context, p api.Recovery) {
 	var wg sync.WaitGroup
 	for i := range p.Members {
@@ -290,11 +292,11 @@ func (r *Recoverer) requestFollow(ctx context.Context, id string, o api.FollowOr
 			return true
 		}
 	}
-	r.log.Warn("a survivor does not follow, and is left behind", "member", id, "reason", err)
+	r.log.Warn("a survivor did not follow the recovery and is left behind", "member", id, "reason", err)
 	return false
 }
 
-// markLeft notes a lost member as left: it may come back as a new one only.
+// markLeft records a lost member as left. It can return only by joining again.
 func (r *Recoverer) markLeft(ctx context.Context, id string) error {
 	for {
 		m, ok := r.views.Store.View().Node(id)

@@ -15,8 +15,7 @@ import (
 	"orch/fsm"
 )
 
-// Where a cluster may be recovered: never beside a quorum, never from less than
-// another survivor holds.
+// A cluster is never recovered while it has a quorum, or from an older log than another survivor's.
 func TestRecoveryObstacles(t *testing.T) {
 	at := func(term, index uint64) api.Holding { return api.Holding{Term: term, Index: index} }
 	lost := func(id string) api.Survivor { return api.Survivor{ID: id, Voter: true} }
@@ -25,37 +24,37 @@ func TestRecoveryObstacles(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		p    api.Recovery
-		says string // "" is allowed
+		says string // empty if the recovery is allowed
 	}{
-		"the only one of three":         {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}, ""},
-		"a leader":                      {api.Recovery{Leader: "n2", Members: []api.Survivor{lost("n2"), lost("n3")}}, "node n2 leads"},
-		"two of three":                  {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(1, 1)), lost("n3")}}, "2 of 3 voters answer"},
-		"two of four are no majority":   {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 8)), lost("n3"), lost("n4")}}, ""},
-		"another holds a later index":   {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 10)), lost("n3"), lost("n4")}}, "node n2 holds more (term 2, index 10)"},
-		"another holds a later term":    {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(3, 4)), lost("n3"), lost("n4")}}, "node n2 holds more"},
-		"one that is lost holds more":   {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Voter: true, Holds: at(9, 99)}, lost("n3")}}, ""},
-		"a non-voter holds more":        {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 10)}, lost("n3")}}, "node n2 holds more"},
-		"a non-voter makes no majority": {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9)}, lost("n3")}}, ""},
-		"another one has a leader":      {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9), Leader: "n4"}, lost("n3"), lost("n4")}}, "node n2 follows node n4"},
-		"another one had this for one":  {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9), Leader: "n1"}, lost("n3"), lost("n4")}}, ""},
-		"alone in its cluster":          {api.Recovery{Holds: at(2, 9)}, "1 of 1 voters answer"},
+		"the only one of three":               {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}, ""},
+		"a leader":                            {api.Recovery{Leader: "n2", Members: []api.Survivor{lost("n2"), lost("n3")}}, "node n2 is the leader"},
+		"two of three":                        {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(1, 1)), lost("n3")}}, "2 of 3 voters respond"},
+		"two of four are no majority":         {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 8)), lost("n3"), lost("n4")}}, ""},
+		"another holds a later index":         {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 10)), lost("n3"), lost("n4")}}, "node n2 has a newer log (term 2, index 10)"},
+		"another holds a later term":          {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(3, 4)), lost("n3"), lost("n4")}}, "node n2 has a newer log"},
+		"one that is lost has a newer log":    {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Voter: true, Holds: at(9, 99)}, lost("n3")}}, ""},
+		"a non-voter has a newer log":         {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 10)}, lost("n3")}}, "node n2 has a newer log"},
+		"a non-voter makes no majority":       {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9)}, lost("n3")}}, ""},
+		"another one has a leader":            {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9), Leader: "n4"}, lost("n3"), lost("n4")}}, "node n2 follows the leader n4"},
+		"another one still follows this node": {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9), Leader: "n1"}, lost("n3"), lost("n4")}}, ""},
+		"alone in its cluster":                {api.Recovery{Holds: at(2, 9)}, "1 of 1 voters respond"},
 	} {
 		if got := recoveryObstacle(c.p, false, true); !strings.Contains(got, c.says) || (c.says == "") != (got == "") {
 			t.Errorf("%s: %q, want %q", name, got, c.says)
 		}
 	}
 	p := api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}
-	if got := recoveryObstacle(p, true, true); !strings.Contains(got, "the disk of node n1 takes no writes") {
+	if got := recoveryObstacle(p, true, true); !strings.Contains(got, "the disk of node n1 is not writable") {
 		t.Errorf("its disk is full: %q", got)
 	}
 	p = api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 9)), lost("n3")}}
 	if got := recoveryObstacle(p, false, false); got != "" {
-		t.Errorf("one of two voters answers, and this node has no vote: %q", got)
+		t.Errorf("one of two voters responds, and this node is not a voter: %q", got)
 	}
 }
 
-// newSurvivor is a member of a cluster with no more of orchd than a recovery needs: its
-// folder, its log and its table.
+// newSurvivor returns a member with only what a recovery needs: a data directory, a log and a
+// state.
 func newSurvivor(t *testing.T) *Node {
 	t.Helper()
 	c := Config{NodeID: "n1", DataDir: filepath.Join(t.TempDir(), "data")}
@@ -78,7 +77,7 @@ func newSurvivor(t *testing.T) *Node {
 	return n
 }
 
-// loseQuorum gives a vote to a node that is not there.
+// loseQuorum adds a voter that does not exist.
 func (n *Node) loseQuorum(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -98,16 +97,11 @@ func (n *Node) loseQuorum(t *testing.T) {
 	if err := n.raft.AddVoter(ctx, "n2", "127.0.0.1:3"); err != nil && !errors.Is(err, consensus.ErrUnknown) {
 		t.Fatal(err)
 	}
-	for n.recoverOrder(t).Index == 0 {
-		select {
-		case <-ctx.Done():
-			t.Fatal("it leads on")
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+	local.Until(t, "the node has lost leadership", func() bool { return n.recoverOrder(t).Index != 0 })
 }
 
-// recoverOrder is to recover what there is, or nothing where that is refused.
+// recoverOrder returns the request to recover the current log, or a zero one if that is not
+// allowed.
 func (n *Node) recoverOrder(t *testing.T) api.RecoverOrder {
 	t.Helper()
 	p, err := n.Recovery(t.Context())
@@ -120,25 +114,24 @@ func (n *Node) recoverOrder(t *testing.T) api.RecoverOrder {
 	return api.RecoverOrder{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index}
 }
 
-// checkEpoch checks what this node is of, in memory and on disk.
+// checkEpoch checks the node's epoch in memory and on disk.
 func (n *Node) checkEpoch(t *testing.T, epoch uint64) {
 	t.Helper()
 	id, _, err := n.identity.Dir.ReadIdentity("n1")
 	if err != nil || id.Epoch != epoch || id.Recovering != 0 || n.identity.Epoch() != epoch || n.identity.Get().Recovering != 0 {
-		t.Errorf("recovery %d is known, want %d; on disk %+v, %v", n.identity.Epoch(), epoch, id, err)
+		t.Errorf("epoch = %d, want %d; on disk %+v, %v", n.identity.Epoch(), epoch, id, err)
 	}
 }
 
-// TestInterruptedRecovery: before its log says so nothing is told to anybody, and a majority
-// that comes back finds a member as before; after it the recovery ends, also without the
-// one who has asked for it.
+// Until Raft's files are rewritten, an interruption changes nothing. Afterwards the recovery
+// completes even if the client has gone.
 func TestInterruptedRecovery(t *testing.T) {
 	n := newSurvivor(t)
 	n.loseQuorum(t)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := n.Recover(gone, n.recoverOrder(t), "ann"); !errors.Is(err, context.Canceled) {
-		t.Errorf("nobody asks for it any more: %v", err)
+		t.Errorf("with a cancelled request: %v", err)
 	}
 	n.checkEpoch(t, 0)
 
@@ -154,7 +147,7 @@ func TestInterruptedRecovery(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// As a power cut leaves it before the log is of the recovery.
+	// A power failure before Raft's files are rewritten.
 	if err := errors.Join(n.identity.Update(func(id *Identity) { id.Recovering = 9 }), n.Recoverer.FinishInterrupted()); err != nil {
 		t.Fatal(err)
 	}
@@ -163,12 +156,11 @@ func TestInterruptedRecovery(t *testing.T) {
 	asks, hangsUp := context.WithCancel(t.Context())
 	defer hangsUp()
 	go func() {
-		for {
+		for tick := time.Tick(time.Millisecond); ; <-tick {
 			if id, _, err := n.identity.Dir.ReadIdentity("n1"); err != nil || id.Epoch > 0 || asks.Err() != nil {
 				hangsUp()
 				return
 			}
-			<-time.After(time.Millisecond)
 		}
 	}()
 	p, err := n.Recover(asks, n.recoverOrder(t), "ann")
@@ -184,7 +176,7 @@ func TestInterruptedRecovery(t *testing.T) {
 		t.Errorf("events %+v", v.Events)
 	}
 
-	// As a power cut leaves it after that.
+	// A power failure after that.
 	if err := n.identity.Update(func(id *Identity) { id.Epoch, id.Recovering = 0, p.Epoch }); err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +185,7 @@ func TestInterruptedRecovery(t *testing.T) {
 	}
 	n.checkEpoch(t, p.Epoch)
 
-	// The disk takes no node.json when it has come to pass, and later it does.
+	// node.json cannot be written at first, and can later.
 	kept := n.identity.Dir
 	n.identity.Dir = &Dir{Path: filepath.Join(n.cfg.DataDir, "none")}
 	if err := kept.SaveIdentity(Identity{ClusterID: n.identity.ClusterID(), NodeID: "n1", Epoch: p.Epoch, Recovering: p.Epoch + 1}); err != nil {
@@ -203,16 +195,16 @@ func TestInterruptedRecovery(t *testing.T) {
 	n.commitEpoch(p.Epoch + 1)
 	n.retrySaveEpoch()
 	if n.identity.Epoch() != p.Epoch+1 {
-		t.Errorf("it is of recovery %d in memory", n.identity.Epoch())
+		t.Errorf("epoch in memory = %d, want the new one", n.identity.Epoch())
 	}
 	n.identity.Dir = kept
 	n.retrySaveEpoch()
 	n.checkEpoch(t, p.Epoch+1)
 }
 
-// TestSurvivorIsExcludedUntilItFollows: a survivor hears of it from another one that
-// follows already. It stands aside until it follows too, and not because nobody speaks of
-// it any more; and never in the middle of following.
+// A survivor learns of the recovery from another that already follows. It stays excluded until it
+// follows too, even if gossip stops reporting the epoch, and is never excluded while it is
+// switching.
 func TestSurvivorIsExcludedUntilItFollows(t *testing.T) {
 	n := newSurvivor(t)
 	excluded := func() bool {
@@ -223,22 +215,22 @@ func TestSurvivorIsExcludedUntilItFollows(t *testing.T) {
 	}
 	n.identity.Transition.Lock()
 	if aside := n.applyEpoch(0, "n3", 5); aside != 0 || excluded() {
-		t.Errorf("in the middle of following: stands aside for %d", aside)
+		t.Errorf("while switching: excluded by epoch %d", aside)
 	}
 	n.identity.Transition.Unlock()
 	aside := n.applyEpoch(0, "n3", 5)
 	if aside != 5 || !excluded() || !n.identity.Excluded.Load() {
-		t.Errorf("left behind: stands aside for %d", aside)
+		t.Errorf("left behind: excluded by epoch %d", aside)
 	}
 	if aside = n.applyEpoch(aside, "", 0); aside != 5 || !excluded() {
-		t.Errorf("nobody speaks of it any more: stands aside for %d", aside)
+		t.Errorf("epoch gone from gossip: excluded by epoch %d", aside)
 	}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := follow(gone, 5); !errors.Is(err, context.Canceled) {
-		t.Errorf("follows one that has left it behind: %v", err)
+		t.Errorf("Follow with a cancelled request: %v", err)
 	}
-	for range 2 { // the answer may be lost
+	for range 2 { // the response may be lost
 		if err := follow(t.Context(), 5); err != nil {
 			t.Fatal(err)
 		}
@@ -248,14 +240,13 @@ func TestSurvivorIsExcludedUntilItFollows(t *testing.T) {
 	}
 	n.checkEpoch(t, 5)
 	if aside = n.applyEpoch(aside, "n3", 5); aside != 0 || excluded() || n.identity.Excluded.Load() {
-		t.Errorf("follows: stands aside for %d", aside)
+		t.Errorf("after following: excluded by epoch %d", aside)
 	}
 	if aside = n.applyEpoch(aside, "n3", 6); aside != 6 || !excluded() {
-		t.Errorf("left behind by the next one: stands aside for %d", aside)
+		t.Errorf("left behind by the next recovery: excluded by epoch %d", aside)
 	}
 }
 
-// TestRecoveryOutlivesItsRequest, and not its node.
 func TestRecoveryOutlivesItsRequest(t *testing.T) {
 	life, stops := context.WithCancel(t.Context())
 	asked, hangsUp := context.WithCancel(t.Context())
@@ -263,17 +254,17 @@ func TestRecoveryOutlivesItsRequest(t *testing.T) {
 	defer cancel()
 	hangsUp()
 	if ctx.Err() != nil {
-		t.Error("it ends with its request")
+		t.Error("the context was cancelled with the request")
 	}
 	stops()
 	select {
 	case <-ctx.Done():
 	case <-time.After(testTimeout):
-		t.Error("it goes on when its node stops")
+		t.Error("the context was not cancelled with the node")
 	}
 }
 
-// TestEpochs: what an earlier release has written counts as done, and later is higher.
+// An epoch written by an earlier release counts as completed, and later epochs are higher.
 func TestEpochs(t *testing.T) {
 	f := openDir(t, filepath.Join(t.TempDir(), "data"))
 	if err := f.writeFile(IdentityFile, []byte(`{"cluster_id": "c", "node_id": "n1", "peers": null, "epoch": 1}`)); err != nil {

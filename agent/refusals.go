@@ -13,9 +13,8 @@ import (
 	"orch/agent/pki"
 )
 
-// Rejections counts those who are not let in, and logs them once a minute: a door that
-// somebody rattles at must not fill the log. Joins of an address that fail too often are
-// refused unseen.
+// Rejections counts rejected connections and logs them once a minute, so that a client cannot flood
+// the log. It also rate-limits the joins from each address.
 type Rejections struct {
 	log *slog.Logger
 	now func() time.Time
@@ -24,10 +23,10 @@ type Rejections struct {
 	logged time.Time
 	count  int
 	joins  map[netip.Addr]*joinAttempts
-	order  []netip.Addr // of joins, the oldest window first
+	order  []netip.Addr // keys of joins, oldest window first
 }
 
-// joinAttempts of one address within a window that began with the first of them.
+// joinAttempts counts the joins from one address, in a window that starts with the first.
 type joinAttempts struct {
 	began      time.Time
 	failed     int
@@ -35,36 +34,37 @@ type joinAttempts struct {
 }
 
 const (
-	// rejectionLogInterval is how often refusals are logged.
+	// rejectionLogInterval is how often rejections are logged.
 	rejectionLogInterval = time.Minute
-	// maxFailedJoins of one address within joinWindow are looked at: more than the nodes
-	// of a cluster behind one address, and nothing for who guesses at 128 bits.
+	// maxFailedJoins is the limit for one address within joinWindow. It exceeds the nodes of a
+	// cluster behind one address, and is useless for guessing 128 bits.
 	maxFailedJoins = 30
 	joinWindow     = time.Minute
-	// maxConcurrentJoins of one address are under way: whole racks start together, and each
+	// maxConcurrentJoins is the limit for one address. Whole racks start together, and each join
 	// costs a signature and a commit.
 	maxConcurrentJoins = 30
-	// concurrentJoinWait is what one more than that is asked to wait: a join takes a fraction.
+	// concurrentJoinWait is the wait that is suggested beyond that. A join takes a fraction of it.
 	concurrentJoinWait = time.Second
-	// maxAddresses are remembered; with one more the oldest is forgotten. It could then
-	// try again, but nobody is kept out for it.
+	// maxAddresses bounds the memory. Beyond it the oldest address is forgotten, which resets its
+	// limit but locks no client out.
 	maxAddresses = 4096
 )
 
+// NewRejections returns an empty counter that reads the time from now.
 func NewRejections(log *slog.Logger, now func() time.Time) *Rejections {
 	return &Rejections{log: log, now: now, joins: map[netip.Addr]*joinAttempts{}}
 }
 
-// HandshakeReporter returns what a listener tells of handshakes that failed.
+// HandshakeReporter returns the function that a listener calls for failed handshakes.
 func (r *Rejections) HandshakeReporter(port string) func(net.Addr, error) {
 	return func(from net.Addr, err error) {
-		if !errors.Is(err, pki.ErrNoCertificate) { // this node is in no cluster yet: there is nothing to guard
+		if !errors.Is(err, pki.ErrNoCertificate) { // a node that is not in a cluster has nothing to protect
 			r.logRejection(port, from.String(), err)
 		}
 	}
 }
 
-// logRejection logs the first refusal, then one line a minute with how many there were.
+// logRejection logs the first rejection, and then one line a minute with their count.
 func (r *Rejections) logRejection(port, from string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,9 +75,9 @@ func (r *Rejections) logRejection(port, from string, err error) {
 	}
 }
 
-// beginJoin counts a join that an address begins, and says how long it has to wait where too
-// many have failed, or (crowded) are under way. ended takes the join off again, and counts
-// it as failed where that was its own fault.
+// beginJoin counts a join from an address. If too many have failed or are in progress, it returns
+// how long to wait. Otherwise the caller passes the result to ended, which counts a failure only if
+// the client caused it.
 func (r *Rejections) beginJoin(from string) (ended func(error), wait time.Duration, tooConcurrent bool) {
 	client := clientNetwork(from)
 	r.mu.Lock()
@@ -127,7 +127,7 @@ func (r *Rejections) forgetOldest() {
 	r.order = r.order[1:]
 }
 
-// clientNetwork is who counts as one: an IPv4 address, or the IPv6 network that one has whole.
+// clientNetwork returns the unit of the rate limit: an IPv4 address, or an IPv6 /64 network.
 func clientNetwork(from string) netip.Addr {
 	a, err := netip.ParseAddrPort(from)
 	if err != nil {

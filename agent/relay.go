@@ -11,29 +11,29 @@ import (
 	"orch/fsm"
 )
 
-// A node whose disk takes no writes, or whose Raft port is shut, hears of no change by the
-// log. It has no vote then, but it proxies, and it owns containers: from an old table it
-// would send requests to what is to stop, and would end nothing. So it asks the leader for
-// the table, and goes by that until its log has caught up.
+// A node whose disk is not writable, or whose Raft port is blocked, receives no log entries. It
+// still proxies requests and owns containers, and with an old state it would route to containers
+// that should stop and never stop them. So it fetches the state from the leader's API and uses that
+// until its log has caught up.
 
-// relayedState is a table that a leader has given.
+// relayedState is a state that was fetched from a leader.
 type relayedState struct {
 	leader string
 	view   *fsm.State
 }
 
 const (
-	// RelayAfter is how long no leader is heard of before one is asked: elections of the
-	// lan profile are over by then.
+	// RelayAfter is how long Raft must have had no leader before the state is fetched. An election
+	// in the lan profile is over by then.
 	RelayAfter = time.Second
-	// relayInterval is the time between two questions: a drain waits for it, and the table
-	// of a busy cluster is under 2 MiB.
+	// relayInterval is the time between two fetches. Drains wait for it, and the state of a busy
+	// cluster is under 2 MiB.
 	relayInterval = 250 * time.Millisecond
-	// relayTimeout bounds one of them.
+	// relayTimeout bounds one fetch.
 	relayTimeout = time.Second
 )
 
-// stateRelay asks the leader for its table while the log does not bring it.
+// stateRelay fetches the leader's state while the log does not deliver it.
 type stateRelay struct {
 	views *Views
 	peers *Peers
@@ -55,18 +55,18 @@ func (r *stateRelay) run(ctx context.Context) error {
 		switch since, old := r.views.Raft.Leaderless(), r.views.relayed.Load(); {
 		case since.IsZero() && old != nil && at >= old.view.Applied:
 			if r.views.relayed.CompareAndSwap(old, nil) {
-				r.log.Info("the log has caught up; the leader's table is asked for no more", "index", at)
+				r.log.Info("the log has caught up; no longer fetching the state from the leader", "index", at)
 			}
 		case old != nil, !since.IsZero() && time.Since(since) >= RelayAfter: // also while the log catches up
 			r.refresh(ctx)
-		case since.IsZero(): // a leader that is lost now is not asked for sooner
+		case since.IsZero(): // even if the leader fails now, no fetch is due before then
 			next = time.Now().Add(RelayAfter)
 		}
 		wait = time.Until(next)
 	}
 }
 
-// leaderCandidates are the nodes that may lead, in the order in which they are asked.
+// leaderCandidates returns the nodes that may be the leader, the last known one first.
 func (r *stateRelay) leaderCandidates(old *relayedState) []fsm.Node {
 	var out []fsm.Node
 	for _, o := range r.views.KnownNodes() {
@@ -81,10 +81,9 @@ func (r *stateRelay) leaderCandidates(old *relayedState) []fsm.Node {
 	return out
 }
 
-// fetchLeaderState asks nodes, one after the other: only the one that leads gives its table, and only
-// while a majority follows it.
+// fetchLeaderState tries the nodes in turn. Only a leader that has a quorum returns its state.
 func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, at func(addr string) *api.Client) (*relayedState, error) {
-	failed := errors.New("no node that leads gives its table")
+	failed := errors.New("no leader returned its state")
 	for _, o := range nodes {
 		limited, cancel := context.WithTimeout(ctx, relayTimeout)
 		v, err := at(o.APIAddr).Table(limited)
@@ -99,21 +98,21 @@ func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, at 
 	return nil, failed
 }
 
-// refresh takes the table of whoever leads: the one that did a moment ago is asked first.
+// refresh fetches the state from the current leader.
 func (r *stateRelay) refresh(ctx context.Context) {
 	old, epoch := r.views.relayed.Load(), r.views.identity.Epoch()
 	now, err := fetchLeaderState(ctx, r.leaderCandidates(old), r.views.identity.ClusterID(), r.peers.clientAt)
 	if err != nil {
 		if old != nil && old.leader != "" {
-			r.views.relayed.CompareAndSwap(old, &relayedState{"", old.view}) // its word still counts, but it leads no more
+			r.views.relayed.CompareAndSwap(old, &relayedState{"", old.view}) // the state stays valid, but its source is no longer the leader
 		}
 		return
 	}
 	if r.views.identity.Epoch() != epoch || !r.views.relayed.CompareAndSwap(old, now) {
-		return // the cluster was recovered meanwhile: that table may be of before
+		return // the cluster was recovered meanwhile, so the state may be obsolete
 	}
 	if old == nil {
-		r.log.Warn("no leader is heard by Raft; going by the table that it gives over the API", "leader", now.leader, "index", now.view.Applied)
+		r.log.Warn("no Raft contact with the leader; using the state from its API", "leader", now.leader, "index", now.view.Applied)
 	}
 	if old == nil || now.view.Applied != old.view.Applied {
 		r.views.Store.Poke()

@@ -11,14 +11,13 @@ import (
 	"orch/fsm"
 )
 
-// TestStateIsRelayedWithoutRaft: a node that hears no leader by Raft goes by the table that the leader gives,
-// and by its own log again when that has caught up.
+// A node without Raft contact uses the state from the leader's API until its log has caught up.
 func TestStateIsRelayedWithoutRaft(t *testing.T) {
 	n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
 	n.identity.UpdateInMemory(func(at *Identity) { at.ClusterID = "c" })
 	n.peers.transport.DialContext = (&net.Dialer{}).DialContext
 	defer n.peers.Close()
-	there := fsm.NewStore() // what the leader has
+	there := fsm.NewStore() // the leader's state
 	leads := false
 	follower := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer follower.Close()
@@ -49,35 +48,35 @@ func TestStateIsRelayedWithoutRaft(t *testing.T) {
 	defer end()
 	n.relay.refresh(t.Context())
 	if n.relayed.Load() != nil {
-		t.Error("a table of one that does not lead")
+		t.Error("got a state from a node that is not the leader")
 	}
 	leads = true
 	n.relay.refresh(t.Context())
 	select {
 	case <-changed:
 	default:
-		t.Error("nobody was told")
+		t.Error("subscribers were not notified")
 	}
-	if r := n.relayed.Load(); r == nil || r.leader != "n3" || !drained(n.view()) || !drained(n.Committed()) {
+	if r := n.relayed.Load(); r == nil || r.leader != "n3" || !drained(n.View()) || !drained(n.Committed()) {
 		t.Fatalf("%+v", r)
 	}
 	soon, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := n.WaitFor(soon, func(v *fsm.State) bool { return v.Applied >= there.View().Applied && drained(v) }); err != nil {
-		t.Errorf("who waits for the table is not told by the leader's: %v", err)
+		t.Errorf("WaitFor did not see the relayed state: %v", err)
 	}
 	if v := (CommittedViews{n.Views}).View(); !drained(v) {
-		t.Error("what is kept on disk is the old table")
+		t.Error("CommittedViews returns the old state")
 	}
 	n.relay.refresh(t.Context())
 	select {
 	case <-changed:
-		t.Error("told of nothing new")
+		t.Error("subscribers were notified without a change")
 	default:
 	}
 	leads = false
 	n.relay.refresh(t.Context())
 	if r := n.relayed.Load(); r.leader != "" || !drained(n.Committed()) {
-		t.Errorf("what was committed counts, whoever leads: %+v", r)
+		t.Errorf("without a leader: relayed = %+v, want the committed state and no leader", r)
 	}
 }

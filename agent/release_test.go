@@ -14,14 +14,12 @@ import (
 	"orch/fsm"
 )
 
-var update = flag.Bool("update", false, "write the folder of this release anew; never once it is released")
+var update = flag.Bool("update", false, "rewrite the data directory fixture; never for a released one")
 
-// releaseFixture is the data folder of a node of the first release: a snapshot, entries of the
-// log behind it, and the state that both together make.
+// releaseFixture is a data directory of the first release: a snapshot, later log entries, and the
+// state that they produce.
 const releaseFixture = "testdata/release-1"
 
-// TestReadsTheDataDirOfARelease: what an earlier release has written is read, and means
-// the same.
 func TestReadsTheDataDirOfARelease(t *testing.T) {
 	if *update {
 		writeRelease(t)
@@ -30,7 +28,7 @@ func TestReadsTheDataDirOfARelease(t *testing.T) {
 	if err := os.CopyFS(filepath.Join(dir, "raft"), os.DirFS(releaseFixture)); err != nil {
 		t.Fatal(err)
 	}
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error { // git keeps no modes
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error { // git does not store directory modes
 		if err == nil && d.IsDir() {
 			return os.Chmod(path, 0o700)
 		}
@@ -45,20 +43,15 @@ func TestReadsTheDataDirOfARelease(t *testing.T) {
 	}
 	store := fsm.NewStore()
 	node := openLog(t, filepath.Join(dir, "raft"), store)
-	deadline := time.After(20 * time.Second)
-	for store.View().Applied < wantIndex(t, want) {
+	local.Until(t, "the log is applied", func() bool {
 		if err := store.Fatal(); err != nil {
 			t.Fatal(err)
 		}
-		select {
-		case <-deadline:
-			t.Fatalf("only index %d of %d was read", store.View().Applied, wantIndex(t, want))
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+		return store.View().Applied >= wantIndex(t, want)
+	})
 	closeLog(t, node)
 	if got := stateBytes(t, store.View()); !bytes.Equal(got, want) {
-		t.Errorf("the state has changed its meaning:\n%s\nwas\n%s", got, want)
+		t.Errorf("state =\n%s\nwant\n%s", got, want)
 	}
 }
 
@@ -103,7 +96,7 @@ func wantIndex(t *testing.T, golden []byte) uint64 {
 	return v.Applied
 }
 
-// writeRelease makes the folder: enough commands for a snapshot, and some behind it.
+// writeRelease writes the fixture: enough commands for a snapshot, and some more.
 func writeRelease(t *testing.T) {
 	t.Helper()
 	dir := t.TempDir()
@@ -136,7 +129,7 @@ func writeRelease(t *testing.T) {
 		if _, _, err := n.Propose(ctx, data); err != nil {
 			t.Fatalf("%T: %v", c, err)
 		}
-		if i == len(commands)-3 { // a snapshot is made between, the rest stays in the log
+		if i == len(commands)-3 { // wait for a snapshot, so that the rest stays in the log
 			for {
 				if found, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*", "meta.json")); len(found) > 0 {
 					break

@@ -11,8 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// Run keeps the keys in step with the table and renews the certificate, and cuts off
-// whoever the table shuts out. setGossip is told of new gossip keys.
+// Run keeps the keys in sync with the state, renews the certificate and closes revoked connections,
+// until ctx is done. It passes new gossip keys to setGossip.
 func (t *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
 	changed, end := changes()
 	defer end()
@@ -22,7 +22,7 @@ func (t *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func
 		before := t.live.Get()
 		t.closeRevokedConns()
 		t.syncKeys(time.Now(), setGossip)
-		if t.live.Get() != before { // a CA may have gone
+		if t.live.Get() != before { // a CA may have been dropped
 			t.closeRevokedConns()
 		}
 		due.Reset(t.nextCheckIn(time.Now()))
@@ -35,18 +35,18 @@ func (t *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func
 	}
 }
 
-// closeRevokedConns closes the connections of those who would not be let in now.
+// closeRevokedConns closes the connections that would be rejected now.
 func (t *Manager) closeRevokedConns() {
 	for _, peer := range t.conns.Recheck(t.CheckRevoked) {
-		t.log.Info("connections cut: the table shuts them out, or their certificate has ended or is of a CA that is gone", "peer", peer.String())
+		t.log.Info("closed connections: the peer was revoked, or its certificate has expired or its CA was dropped", "peer", peer.String())
 	}
 }
 
 const (
-	// recheckInterval is the longest time between two looks at certificates that may have
-	// ended; a change of the table is looked at at once.
+	// recheckInterval is the longest time between two checks for expired certificates. A change of
+	// the state is checked immediately.
 	recheckInterval = time.Hour
-	// retryInterval is the time until what failed is tried again.
+	// retryInterval is the wait after a failed sync.
 	retryInterval = 5 * time.Second
 )
 
@@ -62,7 +62,7 @@ func (t *Manager) nextCheckIn(now time.Time) time.Duration {
 	return max(wait, time.Second)
 }
 
-// syncKeys follows the table once.
+// syncKeys brings the certificate and the gossip keys in line with the state.
 func (t *Manager) syncKeys(now time.Time, setGossip func([][]byte) error) {
 	v := t.state()
 	if c := t.live.Get(); c == nil || len(v.Trust.Authorities) == 0 || isOutdatedState(v, c) {
@@ -80,31 +80,31 @@ func (t *Manager) syncKeys(now time.Time, setGossip func([][]byte) error) {
 	switch {
 	case err != nil && t.syncErr == nil:
 		t.failingSince = now
-		t.log.Error("keys of this node are not up to date", "reason", err)
+		t.log.Error("failed to update this node's keys", "reason", err)
 	case err == nil && t.syncErr != nil:
-		t.log.Info("keys of this node are up to date again")
+		t.log.Info("this node's keys are up to date again")
 	}
 	t.syncErr = err
 }
 
-// isOutdatedState says that a table is from before the CA of this node's certificate began to sign, as when
-// the log is read again and the last view is lost. With the keys of that table the node would be shut
-// out, and so could never catch up.
+// isOutdatedState reports whether a state predates the CA of this node's certificate, as happens
+// when the log is replayed without a saved view. With the keys of that state the node would be
+// locked out and could never catch up.
 func isOutdatedState(v *fsm.State, c *pki.Credentials) bool {
 	issuer := c.Issuer()
 	if issuer == v.Trust.Signer {
 		return false
 	}
 	if _, ok := v.Trust.Authority(issuer); ok {
-		return v.Trust.Authorities[0].Digest != issuer // the older one is the first
+		return v.Trust.Authorities[0].Digest != issuer // the older CA comes first
 	}
 	cas, err := Authorities(v)
 	own := slices.IndexFunc(c.CAs, func(ca *x509.Certificate) bool { return c.Cert.CheckSignatureFrom(ca) == nil })
 	return err == nil && own >= 0 && c.CAs[own].NotBefore.After(cas[len(cas)-1].NotBefore)
 }
 
-// syncCertificate has this node trust the CAs of the table and show a certificate of the
-// one that signs, made anew after two thirds of its life.
+// syncCertificate makes this node trust the CAs in the state and use a certificate from the signing
+// one. The certificate is renewed after two thirds of its lifetime.
 func (t *Manager) syncCertificate(v *fsm.State, now time.Time) error {
 	c := t.live.Get()
 	cas, err := Authorities(v)
@@ -126,7 +126,7 @@ func (t *Manager) syncCertificate(v *fsm.State, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	t.live.Set(done) // first: a CA that is gone is so with a full disk too
+	t.live.Set(done) // before saving, so that a full disk does not keep a dropped CA trusted
 	if !ours {
 		t.log.Info("certificate renewed", "until", done.Cert.NotAfter)
 	}

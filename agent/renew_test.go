@@ -14,11 +14,10 @@ import (
 	"orch/fsm"
 )
 
-// TestInvalidCertificateIsRenewedAtStart, or that has not begun because it was made by a clock that
-// was ahead, is made anew by a node at its start, from its own table and before it has
-// spoken to anybody.
+// A certificate that has expired, or was issued by a clock that ran ahead, is renewed from the
+// local state before the node contacts another.
 func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
-	for name, away := range map[string]time.Duration{"ended": -pki.LifeNode - time.Hour, "not begun": 365 * 24 * time.Hour} {
+	for name, away := range map[string]time.Duration{"expired": -pki.LifeNode - time.Hour, "not begun": 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestCluster(t)
@@ -47,7 +46,7 @@ func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
 					t.Fatal(err)
 				}
 				if err := handshake(again, n2); err == nil {
-					t.Fatal("nobody minds the certificate")
+					t.Fatal("the invalid certificate was accepted")
 				}
 				registry := prometheus.NewRegistry()
 				unmeasure, err := again.RegisterMetrics(registry)
@@ -77,7 +76,6 @@ func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
 	}
 }
 
-// TestExpiryWarningsHaveAStartTime of what ends.
 func TestExpiryWarningsHaveAStartTime(t *testing.T) {
 	r := newTestCluster(t)
 	n := &statusReporter{auth: r.addNode("n1")}
@@ -118,8 +116,8 @@ func readGauges(t *testing.T, r *prometheus.Registry) map[string]int64 {
 	return out
 }
 
-// TestKeysDoNotGoBack: a node that reads its log again passes the tables of before a new CA. Whichever
-// of them it ends at, the others still let it in.
+// A node that replays its log passes states from before a CA rotation. Wherever it stops, the
+// others must still accept it.
 func TestKeysDoNotGoBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
@@ -133,7 +131,7 @@ func TestKeysDoNotGoBack(t *testing.T) {
 			n2.syncKeys(time.Now(), none)
 		}
 		for range 2 {
-			<-time.After(time.Minute)
+			time.Sleep(time.Minute)
 			old := r.store.View().Trust.Signer
 			a, err := NewAuthority(r.store.View().ClusterID, r.key)
 			if err != nil {
@@ -147,12 +145,12 @@ func TestKeysDoNotGoBack(t *testing.T) {
 			n1.state = func() *fsm.State { return v }
 			n1.syncKeys(time.Now(), none)
 			if err := errors.Join(handshake(n1, n2), handshake(n2, n1)); err != nil {
-				t.Fatalf("table %d: %v", i, err)
+				t.Fatalf("state %d: %v", i, err)
 			}
 		}
 		late.syncKeys(time.Now(), none)
 		if err := handshake(late, n2); err != nil {
-			t.Errorf("a node that has seen the last table only: %v", err)
+			t.Errorf("a node that has seen only the last state: %v", err)
 		}
 	})
 }

@@ -15,19 +15,19 @@ import (
 	"orch/proxy"
 )
 
-// Requests is how a node serves requests. Fields bear the names of orchd's flags;
-// docs/operate.md says what each is for.
+// ProxyConfig holds the proxy's settings. The comments give the corresponding orchd flags, which
+// docs/reference.md explains.
 type Requests struct {
 	TLSAddr        string   // tls-addr: host:port, public; or off
-	TLSCert        string   // tls-cert: PEM file, read again when it changes
-	TLSKey         string   // tls-key: PEM file, read again when it changes
+	TLSCert        string   // tls-cert: PEM file, reloaded when it changes
+	TLSKey         string   // tls-key: PEM file, reloaded when it changes
 	TrustedProxies []string // trusted-proxies: addresses and prefixes
 	RedirectHTTP   string   // redirect-http: auto, always or off
-	AccessLog      int      // access-log: one of so many requests is logged; 0 is none
+	AccessLog      int      // access-log: log one in this many requests; 0 for none
 
 	MaxConns     int           // max-connections
-	MaxInFlight  int           // max-in-flight, of a container, from this node
-	MaxQueue     int           // max-queue, of a service
+	MaxInFlight  int           // max-in-flight, per container, from this node
+	MaxQueue     int           // max-queue, per service
 	MaxHead      int           // max-head, bytes
 	MaxFields    int           // max-fields
 	MaxTarget    int           // max-target, bytes
@@ -42,7 +42,7 @@ type Requests struct {
 	MinBodyAfter time.Duration // min-body-after
 }
 
-// defaultProxyConfig are the proxy's own defaults.
+// defaultProxyConfig returns the defaults of package proxy.
 func defaultProxyConfig() Requests {
 	p := proxy.Default()
 	return Requests{
@@ -52,11 +52,11 @@ func defaultProxyConfig() Requests {
 	}
 }
 
-// proxyConfig is what the proxy is told.
+// proxyConfig converts the settings for package proxy.
 func (r *Requests) proxyConfig() proxy.Config {
 	trusted, err := r.trustedPrefixes()
 	if err != nil {
-		panic(err) // Validate has looked
+		panic(err) // checked by Validate
 	}
 	return proxy.Config{
 		Redirects: proxy.Redirects(r.RedirectHTTP), TrustedProxies: trusted, AccessLog: r.AccessLog, DrainTimeout: drainTimeout,
@@ -65,7 +65,7 @@ func (r *Requests) proxyConfig() proxy.Config {
 	}
 }
 
-// trustedPrefixes reads addresses and prefixes.
+// trustedPrefixes parses TrustedProxies.
 func (r *Requests) trustedPrefixes() (out []netip.Prefix, err error) {
 	for _, s := range r.TrustedProxies {
 		p, perr := netip.ParsePrefix(s)
@@ -81,17 +81,17 @@ func (r *Requests) trustedPrefixes() (out []netip.Prefix, err error) {
 	return out, err
 }
 
-// validate says everything that is wrong.
+// validate reports every invalid setting.
 func (r *Requests) validate(report func(flag, value, want string)) {
 	if _, err := r.trustedPrefixes(); err != nil {
-		report("trusted-proxies", err.Error(), "write addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
+		report("trusted-proxies", err.Error(), "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
 	}
 	if !slices.Contains([]string{string(proxy.RedirectNames), string(proxy.RedirectAll), string(proxy.RedirectNobody)}, r.RedirectHTTP) {
-		report("redirect-http", r.RedirectHTTP, `choose "auto", "always" or "off"`)
+		report("redirect-http", r.RedirectHTTP, `expected "auto", "always" or "off"`)
 	}
 	checkInt := func(flag string, v, lowest, highest int) {
 		if v < lowest || v > highest {
-			report(flag, strconv.Itoa(v), fmt.Sprintf("choose %d to %d", lowest, highest))
+			report(flag, strconv.Itoa(v), fmt.Sprintf("expected %d to %d", lowest, highest))
 		}
 	}
 	checkInt("access-log", r.AccessLog, 0, 1_000_000_000)
@@ -103,11 +103,11 @@ func (r *Requests) validate(report func(flag, value, want string)) {
 	checkInt("max-target", r.MaxTarget, 256, 1<<20)
 	checkInt("min-body-rate", r.MinBodyRate, 1, 1<<30)
 	if r.MaxTarget > r.MaxHead {
-		report("max-target", strconv.Itoa(r.MaxTarget), fmt.Sprintf("a target is part of a head: choose at most --max-head (%d)", r.MaxHead))
+		report("max-target", strconv.Itoa(r.MaxTarget), fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", r.MaxHead))
 	}
 	checkDuration := func(flag string, v, lowest, highest time.Duration) {
 		if v < lowest || v > highest {
-			report(flag, v.String(), fmt.Sprintf("choose %v to %v", lowest, highest))
+			report(flag, v.String(), fmt.Sprintf("expected %v to %v", lowest, highest))
 		}
 	}
 	checkDuration("hold", r.Hold, time.Millisecond, time.Minute)
@@ -126,21 +126,21 @@ func (r *Requests) validateTLS(report func(flag, value, want string)) {
 		return
 	}
 	if host, port, err := net.SplitHostPort(r.TLSAddr); err != nil || host != "" && net.ParseIP(host) == nil || !isPort(port) {
-		report("tls-addr", r.TLSAddr, "write it as IP:PORT, or off for no TLS at all")
+		report("tls-addr", r.TLSAddr, "expected IP:PORT, or off to disable TLS")
 	}
-	if r.TLSCert == "" && r.TLSKey == "" { // then the cluster's certificates are shown
+	if r.TLSCert == "" && r.TLSKey == "" { // the cluster's certificates are served
 		return
 	}
 	for _, f := range []struct{ flag, path string }{{"tls-cert", r.TLSCert}, {"tls-key", r.TLSKey}} {
 		if file, err := os.Open(f.path); err != nil {
-			report(f.flag, f.path, "name a PEM file that orchd can read; --tls-cert and --tls-key go together")
+			report(f.flag, f.path, "expected a PEM file that orchd can read; --tls-cert and --tls-key must be given together")
 		} else {
 			file.Close()
 		}
 	}
 }
 
-// tlsOff in place of an address means that TLS is spoken nowhere.
+// tlsOff as the address disables TLS.
 const tlsOff = "off"
 
 func isPort(s string) bool {
@@ -148,8 +148,8 @@ func isPort(s string) bool {
 	return err == nil && n >= 0 && n <= 65535
 }
 
-// checkPorts says now, not at the first request, that a port is not to be had, or that the
-// certificate and its key do not belong together.
+// checkPorts fails at startup, not at the first request, if a port is in use or the certificate
+// does not match its key.
 func (r *Requests) checkPorts(httpAddr string, inherited systemd.Sockets) error {
 	public, err := r.listen(httpAddr, func(addr string) (net.Listener, error) { return listenPublic(inherited, addr) })
 	for _, l := range public {
@@ -158,7 +158,7 @@ func (r *Requests) checkPorts(httpAddr string, inherited systemd.Sockets) error 
 	return err
 }
 
-// listenPublic opens a public port, or takes it where the service manager has held it open.
+// listenPublic opens a public port, or uses the socket inherited from systemd.
 func listenPublic(inherited systemd.Sockets, addr string) (net.Listener, error) {
 	if l, err := inherited.Listen(addr); l != nil || err != nil {
 		return proxy.Kept{Listener: l}, err
@@ -166,7 +166,7 @@ func listenPublic(inherited systemd.Sockets, addr string) (net.Listener, error) 
 	return proxy.Listen(context.Background(), addr)
 }
 
-// listen opens the public ports by open.
+// listen opens the public ports with open.
 func (r *Requests) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
 	l, err := open(httpAddr)
 	if err != nil {

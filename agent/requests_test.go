@@ -40,8 +40,6 @@ func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 	}
 }
 
-// TestProxyFlagsReachTheProxy: what is configured is what the proxy is told, and the
-// defaults are the proxy's own.
 func TestProxyFlagsReachTheProxy(t *testing.T) {
 	usual := defaultProxyConfig()
 	if d, want := usual.proxyConfig(), proxy.Default(); d.Hold != 2*time.Second || d.Hold != want.Hold || d.GoneAfter != want.GoneAfter || d.MinBodyAfter != want.MinBodyAfter || d.AccessLog != 0 {
@@ -52,14 +50,13 @@ func TestProxyFlagsReachTheProxy(t *testing.T) {
 	r.MaxConns, r.Hold = 7, time.Second
 	p := r.proxyConfig()
 	if len(p.TrustedProxies) != 2 || p.TrustedProxies[0].String() != "10.0.0.0/8" || p.TrustedProxies[1].String() != "::1/128" || p.MaxConns != 7 || p.Hold != time.Second {
-		t.Errorf("%+v", p)
+		t.Errorf("proxy configuration = %+v, want the values of the flags", p)
 	}
 }
 
-// TestInvalidTLSFilesFailAtStart: it is found at the start.
 func TestInvalidTLSFilesFailAtStart(t *testing.T) {
 	r := Requests{TLSAddr: "127.0.0.1:0", TLSCert: "requests_test.go", TLSKey: "requests_test.go"}
 	if err := r.checkPorts("127.0.0.1:0", nil); err == nil || !strings.Contains(err.Error(), "--tls-cert") {
-		t.Errorf("%v", err)
+		t.Errorf("error = %v, want one that names --tls-cert", err)
 	}
 }

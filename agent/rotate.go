@@ -13,7 +13,8 @@ import (
 	"orch/fsm"
 )
 
-// RotationProgress asks the nodes how far they follow, where there is something to wait for.
+// RotationProgress returns the input for planning key rotation. It queries the nodes only while a
+// rotation is in progress.
 func (k *Keyring) RotationProgress(ctx context.Context) control.Keys {
 	v := k.views.Store.View()
 	x := control.Keys{Now: k.clock.Now(), Followed: map[string]uint64{}, Fresh: k.NewGossipKey}
@@ -28,11 +29,13 @@ func (k *Keyring) RotationProgress(ctx context.Context) control.Keys {
 	return x
 }
 
+// NewGossipKey creates a sealed gossip key.
 func (k *Keyring) NewGossipKey() (fsm.GossipKey, error) { return NewGossipKey(k.auth.ClusterKey()) }
 
-// RotateCA implements api.Truster: a new CA is trusted; the leader does the rest.
+// RotateCA adds a new CA, and the leader completes the rotation. If key is set, it also reissues
+// the caller's certificate.
 func (k *Keyring) RotateCA(ctx context.Context, by string, key crypto.PublicKey) (api.Rotated, error) {
-	v := k.views.view()
+	v := k.views.View()
 	if k.identity.ClusterID() == "" {
 		return api.Rotated{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
@@ -52,11 +55,11 @@ func (k *Keyring) RotateCA(ctx context.Context, by string, key crypto.PublicKey)
 	return out, err
 }
 
-// reissueCertificate makes a person who has a grant a certificate of the newest CA, for the same
-// key and until the same day. Every node that answers trusts it by then.
+// reissueCertificate issues a user a certificate from the newest CA, with the same key and expiry.
+// It first waits until the reachable nodes trust that CA.
 func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypto.PublicKey) (cert, cas []byte, err error) {
 	if err := k.peers.WaitCaughtUp(ctx); err != nil {
-		return nil, nil, fmt.Errorf("%w: type the command again", err)
+		return nil, nil, fmt.Errorf("%w: run the command again", err)
 	}
 	v := k.views.Committed()
 	peer := pki.Identity{Cluster: k.identity.ClusterID(), Person: name}
@@ -64,7 +67,7 @@ func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypt
 		return nil, nil, fmt.Errorf("%w: %w", api.ErrBad, err)
 	}
 	p, ok := v.Trust.Person(name)
-	if !ok || p.Key != peer.Key { // revoked since the request came
+	if !ok || p.Key != peer.Key { // revoked since the request arrived
 		return nil, nil, k.auth.CheckRevoked(peer)
 	}
 	k.waitForKeyRollout(ctx, v.Trust.Index)
@@ -79,8 +82,8 @@ func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypt
 	return pki.EncodeCerts(issued), pki.EncodeCerts(trusted...), nil
 }
 
-// waitForKeyRollout waits until every node that answers uses the keys of a Trust.Index, for
-// propagationTimeout at the most.
+// waitForKeyRollout waits, for at most propagationTimeout, until every reachable node uses the keys
+// of a Trust.Index.
 func (k *Keyring) waitForKeyRollout(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
@@ -100,37 +103,37 @@ func (k *Keyring) waitForKeyRollout(ctx context.Context, index uint64) {
 	}
 }
 
-// RotateGossip implements api.Truster.
+// RotateGossip adds a new gossip key, and the leader completes the rotation.
 func (k *Keyring) RotateGossip(ctx context.Context, by string) error {
-	t := k.views.view().Trust
+	t := k.views.View().Trust
 	switch {
 	case k.identity.ClusterID() == "" || len(t.Gossip) == 0:
 		return fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	case len(t.Gossip) > 1:
-		return fmt.Errorf("%w: an exchange of the gossip key is under way: 'orchctl trust' shows what it waits for", fsm.ErrExists)
+		return fmt.Errorf("%w: a gossip key rotation is in progress: 'orchctl trust' shows what it is waiting for", fsm.ErrExists)
 	}
 	fresh, err := NewGossipKey(k.auth.ClusterKey())
 	if err != nil {
 		return err
 	}
-	_, err = k.proposer.Propose(ctx, fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], fresh}, Reason: "a new gossip key is known to all", By: by})
+	_, err = k.proposer.Propose(ctx, fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], fresh}, Reason: "a new gossip key was added", By: by})
 	return err
 }
 
-// Trust implements api.Truster.
+// Trust describes the cluster's CAs, keys, users and revocations.
 func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 	c := k.auth.live.Get()
 	if c == nil {
 		return api.Trust{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
-	t := k.views.view().Trust
+	t := k.views.View().Trust
 	at := func(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 	out := api.Trust{
 		Node:  api.CertInfo{Node: k.self, CA: c.Issuer(), Until: c.Cert.NotAfter, Renew: pki.RenewAt(c.Cert, k.auth.jitter)},
 		Token: api.TokenInfo{Expires: at(t.Token.Expires), Uses: t.Token.Uses}, Authorities: []api.AuthorityInfo{},
 		Gossip: []api.KeyInfo{}, People: []api.PersonInfo{}, Revoked: []api.RevokedInfo{},
 	}
-	cas, err := Authorities(k.views.view())
+	cas, err := Authorities(k.views.View())
 	if err != nil {
 		return out, err
 	}

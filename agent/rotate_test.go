@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// TestGossipKeyRotatesAfterANodeLeaves: who was removed, or has left, knew the gossip key.
+// A node that was removed or has left knows the gossip key.
 func TestGossipKeyRotatesAfterANodeLeaves(t *testing.T) {
 	r := newTestCluster(t)
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -29,16 +29,16 @@ func TestGossipKeyRotatesAfterANodeLeaves(t *testing.T) {
 	seen := func(id string) uint64 { n, _ := r.store.View().Node(id); return n.Index }
 	r.mustApply(fsm.SetNodeStatus{ID: "n2", Seen: seen("n2"), Status: fsm.NodeLeft})
 	if c := plan(); c != nil {
-		t.Errorf("a node that was lost does not hear what it needs to hear: %+v", c)
+		t.Errorf("rotated for a lost node, which must still learn that it has left: %+v", c)
 	}
 	r.mustApply(fsm.SetNodeStatus{ID: "n3", Seen: seen("n3"), Status: fsm.NodeDraining})
 	for _, gone := range []fsm.Command{fsm.RemoveNode{ID: "n2"}, fsm.SetNodeStatus{ID: "n3", Seen: seen("n3"), Status: fsm.NodeLeft}} {
 		r.mustApply(gone)
-		r.ahead += 1000 // a look a second
+		r.ahead += 1000 // the leader checks once a second
 		for _, want := range []int{2, 2, 1} {
 			c := plan()
 			if c == nil {
-				t.Fatalf("%T: the gossip key stays", gone)
+				t.Fatalf("%T: the gossip key was not rotated", gone)
 			}
 			r.mustApply(c)
 			if got := len(r.store.View().Trust.Gossip); got != want {
@@ -46,7 +46,7 @@ func TestGossipKeyRotatesAfterANodeLeaves(t *testing.T) {
 			}
 		}
 		if c := plan(); c != nil {
-			t.Errorf("it does not end: %+v", c)
+			t.Errorf("the rotation did not finish: %+v", c)
 		}
 	}
 }

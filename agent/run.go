@@ -111,7 +111,7 @@ func (n *Node) load(data *Dir) error {
 	n.rejections, n.restarts = NewRejections(n.log, time.Now), newLocalRestarts(store.Poke)
 	n.identity = NewIdentityStore(data, store.Poke)
 	n.Views = &Views{Self: n.cfg.NodeID, identity: n.identity, Store: store}
-	n.auth = NewManager(n.cfg.NodeID, data, n.view, n.log)
+	n.auth = NewManager(n.cfg.NodeID, data, n.View, n.log)
 	n.auth.KnownNodes = n.KnownNodes
 	if err := data.CheckPermissions(); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.suspects = newSuspectReporter(n.probeService, n.peers, log)
 	requests := cfg.Requests.proxyConfig()
 	requests.Node, requests.Logger, requests.Registry = cfg.NodeID, log, cfg.Registry
-	turns := newTurnSource(cfg.NodeID, time.Now(), n.Propose, n.view)
+	turns := newTurnSource(cfg.NodeID, time.Now(), n.Propose, n.View)
 	n.proxy = proxy.New(requests, turns, n.suspects)
 	n.successor = newSuccessor(n, turns)
 	n.volumes = newNodeVolumes(n)

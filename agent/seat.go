@@ -8,25 +8,26 @@ import (
 	"orch/fsm"
 )
 
-// IdentityStore is this node's place in a cluster: who it is there, on disk first.
+// IdentityStore holds this node's Identity in memory. It writes each change to disk first.
 type IdentityStore struct {
 	Dir    *Dir
-	Notify func()        // tells who follows the table: what this node answers follows from its place too
-	joined chan struct{} // closed when it is in a cluster
-	// Excluded: the cluster goes on without it.
+	Notify func()        // wakes the state's subscribers, whose results also depend on the identity
+	joined chan struct{} // closed once the node is in a cluster
+	// Excluded is set when the cluster continues without this node.
 	Excluded atomic.Bool
-	// Transition is held by an init, a join and a recovery: one at a time.
+	// Transition is held during an init, a join or a recovery, so that only one runs at a time.
 	Transition sync.Mutex
 
 	mu      sync.Mutex
-	current Identity // zero until this node is in a cluster
+	current Identity // zero until the node is in a cluster
 }
 
+// NewIdentityStore returns the store of a node that is not in a cluster yet.
 func NewIdentityStore(f *Dir, notify func()) *IdentityStore {
 	return &IdentityStore{Dir: f, Notify: notify, joined: make(chan struct{})}
 }
 
-// Restore takes the place that the folder has.
+// Restore sets an identity that is already on disk.
 func (s *IdentityStore) Restore(id Identity) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,7 +35,7 @@ func (s *IdentityStore) Restore(id Identity) {
 	close(s.joined)
 }
 
-// Save makes this node a member for good: identity on disk first.
+// Save makes this node a cluster member.
 func (s *IdentityStore) Save(id Identity) error {
 	if err := s.Dir.SaveIdentity(id); err != nil {
 		return err
@@ -44,7 +45,7 @@ func (s *IdentityStore) Save(id Identity) error {
 	return nil
 }
 
-// Update changes what this node knows itself by, on disk first.
+// Update changes the identity on disk, and then in memory.
 func (s *IdentityStore) Update(change func(*Identity)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,34 +58,35 @@ func (s *IdentityStore) Update(change func(*Identity)) error {
 	return nil
 }
 
-// UpdateInMemory is amend where the disk takes no writes.
+// UpdateInMemory is Update for when the disk is not writable.
 func (s *IdentityStore) UpdateInMemory(change func(*Identity)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(&s.current)
 }
 
+// Get returns the identity, which is zero until the node is in a cluster.
 func (s *IdentityStore) Get() Identity {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.current
 }
 
-// ClusterID is empty until this node is in a cluster.
+// ClusterID returns "" until the node is in a cluster.
 func (s *IdentityStore) ClusterID() string { return s.Get().ClusterID }
 
-// InitialPeers are the nodes that it was told of when it joined.
+// InitialPeers returns the cluster's members at the time this node joined.
 func (s *IdentityStore) InitialPeers() []fsm.Node { return s.Get().Peers }
 
-// Epoch is the recovery of the cluster that this node is of.
+// Epoch returns the recovery epoch of this node.
 func (s *IdentityStore) Epoch() uint64 { return s.Get().Epoch }
 
-// SetEpoch writes down which recovery this node is of.
+// SetEpoch records a recovery epoch and clears the marker of a recovery in progress.
 func (s *IdentityStore) SetEpoch(epoch uint64) error {
 	return s.Update(func(id *Identity) { id.Epoch, id.Recovering = epoch, 0 })
 }
 
-// WaitJoined waits for a cluster; it is false where ctx ends before.
+// WaitJoined waits until the node is in a cluster. It returns false if ctx is done first.
 func (s *IdentityStore) WaitJoined(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():

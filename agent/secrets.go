@@ -8,7 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// Seal implements api.Truster.
+// Seal encrypts the secret values of a spec. Values that are sealed already must belong to this
+// cluster and service.
 func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 	if !s.HasSecrets() {
 		return s, nil
@@ -22,13 +23,13 @@ func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 			return pki.SealEnv(sealKey, s.Name, name, v)
 		}
 		if _, err := pki.OpenEnv(sealKey, s.Name, name, v); err != nil {
-			return "", fmt.Errorf("%w: %s was sealed by another cluster or for another service: give its plain value", api.ErrBad, key)
+			return "", fmt.Errorf("%w: %s was sealed by another cluster or for another service: give the plaintext value", api.ErrBad, key)
 		}
 		return v, nil
 	})
 }
 
-// Unseal opens the secret values of a spec for a container of this node.
+// Unseal decrypts the secret values of a spec for a container on this node.
 func (k *Keyring) Unseal(s fsm.Spec) (fsm.Spec, error) {
 	return s.Secrets(func(key, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
@@ -36,7 +37,7 @@ func (k *Keyring) Unseal(s fsm.Spec) (fsm.Spec, error) {
 		}
 		text, err := pki.OpenEnv(k.auth.ClusterKey(), s.Name, name, v)
 		if err != nil {
-			return "", fmt.Errorf("%s: %w: apply the service's spec with its value again", key, err)
+			return "", fmt.Errorf("%s: %w: apply the service's spec again with the plaintext value", key, err)
 		}
 		return text, nil
 	})

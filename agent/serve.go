@@ -146,7 +146,7 @@ func (n *Node) watchFatalErrors(ctx context.Context) error {
 			return n.explainCorruptLog(err)
 		}
 		if have, want := n.Store.View().ClusterID, n.identity.ClusterID(); have != "" && want != "" && have != want {
-			return fmt.Errorf("%w: %s is of cluster %s, the log in it of cluster %s: move the folder away and join anew", ErrFolder, n.cfg.DataDir, want, have)
+			return fmt.Errorf("%w: %s is of cluster %s, the log in it of cluster %s: move the folder away and join anew", ErrUnusable, n.cfg.DataDir, want, have)
 		}
 		select {
 		case <-ctx.Done():

@@ -17,7 +17,7 @@ import (
 	"orch/proxy"
 )
 
-// statusReporter is how this node is, and what it knows of the cluster's.
+// statusReporter reports the health of this node and of the cluster.
 type statusReporter struct {
 	cfg         Config
 	identity    *IdentityStore
@@ -30,40 +30,40 @@ type statusReporter struct {
 	gossip      *Gossip
 	firewall    *firewallSync
 	https       *httpsListener
-	discovery   *inside.Names // nil where containers do not find services by name
+	discovery   *inside.Names // nil without service discovery
 	worker      *worker.Worker
 	proxy       *proxy.Proxy
 	predecessor *Predecessor
 	images      *images.Keeper
-	backups     *backup.Schedule // nil where no place for snapshot files is configured
-	failover    *signpost.Keeper // nil where the cluster keeps no name
+	backups     *backup.Schedule // nil without --snapshot-to
+	failover    *signpost.Keeper // nil without --dns-name
 
-	serving  atomic.Bool // its public port is open
+	serving  atomic.Bool // the public port is open
 	stopping atomic.Bool
 }
 
-// Ready says why this node should get no requests, or nil. Once it is, the loss of its
-// leader, quorum or disk is no reason: it serves on, as every other node would.
+// Ready returns an error if this node should get no requests. Once it is ready, losing the leader,
+// the quorum or its disk does not change that: it serves as well as any other node would.
 func (c *statusReporter) Ready() error {
 	switch {
 	case c.identity.ClusterID() == "":
-		return errors.New("in no cluster yet: 'orchctl init' or 'orchctl join ADDR'")
+		return errors.New("not in a cluster yet: run 'orchctl init' or 'orchctl join ADDR'")
 	case c.identity.Excluded.Load():
-		return errors.New("the cluster goes on without this node: 'orchctl status' says what to do")
+		return errors.New("the cluster continues without this node: 'orchctl status' shows what to do")
 	case c.stopping.Load():
 		return errors.New("stopping")
 	case !c.worker.Ready():
 		return errors.New(c.notReadyReason())
 	case !c.serving.Load():
-		return errors.New("its public port is not open yet")
+		return errors.New("the public port is not open yet")
 	}
 	return nil
 }
 
-// notReadyReason says what a node waits for that has not reconciled yet.
+// notReadyReason explains what a node that has not reconciled is waiting for.
 func (c *statusReporter) notReadyReason() string {
 	if reason, _ := c.worker.Impaired(); reason != "" {
-		return "not reconciled yet: the container engine does not answer: " + reason
+		return "not reconciled yet: the container engine does not respond: " + reason
 	}
 	if id, _ := c.views.Raft.Leader(); id == "" {
 		return "not caught up yet: no leader is known"
@@ -71,12 +71,12 @@ func (c *statusReporter) notReadyReason() string {
 	return "catching up with the cluster"
 }
 
-// Report implements api.Self.
+// Report returns what other nodes need to know about this one.
 func (c *statusReporter) Report() api.Report {
 	r := api.Report{Node: c.cfg.NodeID, AppliedIndex: c.views.Store.View().Applied, Fenced: c.views.Raft.Fenced(), Version: c.cfg.Version, Level: fsm.NewestLevel, Now: c.clock.Now(), InFlight: []api.Load{}}
 	r.LastTerm, r.LastIndex = c.views.Raft.Holds()
 	since := c.views.Raft.Leaderless()
-	r.NoLeader = !since.IsZero() && time.Since(since) >= RelayAfter // no mere election
+	r.NoLeader = !since.IsZero() && time.Since(since) >= RelayAfter // longer than an election
 	if since.IsZero() {
 		r.Leader, _ = c.views.Raft.Leader()
 	}
@@ -90,17 +90,17 @@ func (c *statusReporter) Report() api.Report {
 	return r
 }
 
-// Status implements api.Self.
+// Status returns the cluster status as this node sees it.
 func (c *statusReporter) Status(ctx context.Context) api.Status {
-	v, raft := c.views.view(), c.views.Raft.Status()
+	v, raft := c.views.View(), c.views.Raft.Status()
 	now, leader, reports := c.clock.Now(), c.views.Leader(), c.peers.Reports(ctx, v)
-	voters, unhealthy, _ := c.quorum.UnhealthyVoters(v, reports) // what is not known is not shown; no vote goes by it
+	voters, unhealthy, _ := c.quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
 	s := api.Status{
 		ClusterID: c.identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
 		TurnMode: c.turnMode(), Services: api.Services(v, now), Nodes: c.nodeInfos(v, leader, reports), Votes: CountVotes(voters, unhealthy),
 		Pending: c.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
-	for i, sv := range v.Services { // by the requests of now, not of the last decision
+	for i, sv := range v.Services { // use the current request count, not that of the last decision
 		s.Services[i].ScaleReason = control.Wanted(sv, now)
 	}
 	for _, i := range raft.Impaired {
@@ -108,7 +108,7 @@ func (c *statusReporter) Status(ctx context.Context) api.Status {
 			What: i.What, Reason: i.Reason, Since: i.Since, Meaning: consensusAdvice(i.What),
 		})
 	}
-	explained := leader != "" && raft.Fenced // why, above
+	explained := leader != "" && raft.Fenced // the loop above has reported the cause
 	if since := raft.Leaderless; !since.IsZero() && s.ClusterID != "" && !c.identity.Excluded.Load() && !explained {
 		s.Impaired = append(s.Impaired, impairedLeadership(since, leader, voters, unhealthy)...)
 	}
@@ -123,11 +123,12 @@ func (c *statusReporter) Status(ctx context.Context) api.Status {
 	return s
 }
 
-// pendingActions says what will happen by itself. Without a leader nothing of it has a time.
+// pendingActions lists the automatic actions that are coming. Without a leader they have no due
+// time.
 func (c *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now int64, hasLeader bool, unhealthy map[string]string) []api.Pending {
 	list := control.Upcoming(v, now, unhealthy)
 	if _, waits, _ := c.keyring.RotationProgress(ctx).Plan(v); waits != "" {
-		list = append(list, control.Pending{What: "exchange keys", Reason: waits})
+		list = append(list, control.Pending{What: "rotate keys", Reason: waits})
 	}
 	if c.backups != nil {
 		if what, in, ok := c.backups.Next(); ok {
@@ -144,8 +145,8 @@ func (c *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now i
 	return out
 }
 
-// turnMode is leased or exact as the services ask, or local as soon as one has to go
-// on without the cluster.
+// turnMode returns "leased" or "exact", as the services request, or "local" if any service is
+// running without the cluster.
 func (c *statusReporter) turnMode() string {
 	mode := "leased"
 	for _, m := range c.proxy.Status() {
@@ -159,8 +160,8 @@ func (c *statusReporter) turnMode() string {
 	return mode
 }
 
-// nodeInfos is the table of nodes with the roles of Raft's configuration and how far each
-// has applied; one that does not answer shows 0.
+// nodeInfos lists the nodes with their Raft roles and applied indexes. The index of an unreachable
+// node is 0.
 func (c *statusReporter) nodeInfos(v *fsm.State, leader string, reports map[string]api.Report) []api.NodeInfo {
 	role := map[string]string{}
 	if members, err := c.views.Raft.Members(); err == nil {
@@ -188,7 +189,7 @@ func (c *statusReporter) nodeInfos(v *fsm.State, leader string, reports map[stri
 	return out
 }
 
-// displayStatus is a node's status as `nodes` shows it: one that is drained says so.
+// displayStatus returns the status that 'orchctl nodes' shows: a drained node appears as draining.
 func displayStatus(n fsm.Node) fsm.NodeStatus {
 	if n.Status == fsm.NodeAlive && n.Leaving() {
 		return fsm.NodeDraining

@@ -9,7 +9,8 @@ import (
 	"orch/agent/api"
 )
 
-// TestStatusReportsADeadNode, and no fault of gossip, and says how many more may be lost.
+// A dead node is not reported as a gossip problem, and the status shows how many more voters may
+// fail.
 func TestStatusReportsADeadNode(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one := nodes[0]

@@ -18,7 +18,7 @@ import (
 	"orch/fsm"
 )
 
-// imageStagingDir is where images are that are on their way, in the data folder.
+// imageStagingDir holds partly transferred images, in the data directory.
 const imageStagingDir = "images"
 
 // The values of --registries.
@@ -27,18 +27,19 @@ const (
 	registriesOff  = "off"
 )
 
-// loginTimeout bounds the question whether a registry knows a password.
+// loginTimeout bounds the check of a registry password.
 const loginTimeout = 15 * time.Second
 
-// imageService is what a node knows of images: what they mean, and where they are.
+// imageService resolves image names, and connects the image store to the engine, the registries and
+// the other nodes.
 type imageService struct {
 	node          string
-	useRegistries bool           // registries may be asked
-	docker        *engine.Docker // nil where the engine runs programs
+	useRegistries bool           // false with --registries=off
+	docker        *engine.Docker // nil with the process engine
 	credentials   *registry.Keys
 	store         *images.Keeper
 	state         func() *fsm.State
-	clusterKey    func() []byte // the cluster's
+	clusterKey    func() []byte
 	peers         *Peers
 	log           *slog.Logger
 }
@@ -63,7 +64,7 @@ func newImageService(n *Node, eng containerEngine) *imageService {
 	return s
 }
 
-// useDocker adds what depends on a Docker Engine to the keeper's configuration.
+// useDocker adds what depends on a Docker Engine to the image store's configuration.
 func (s *imageService) useDocker(d *engine.Docker, cfg *images.Config) images.Engine {
 	s.docker = d
 	ownDisks := cfg.Disks
@@ -72,11 +73,11 @@ func (s *imageService) useDocker(d *engine.Docker, cfg *images.Config) images.En
 	return dockerImages{d}
 }
 
-// clusterRepository begins the names that an engine keeps images of a cluster by.
+// clusterRepository returns the repository name under which the engine keeps a cluster's images.
 func clusterRepository(cluster string) string { return "orch/" + cluster[:min(6, len(cluster))] }
 
-// removeImages takes away what was brought for a cluster that this node is in no more. What a
-// container has stays.
+// removeImages removes the images of a cluster that this node has left, except those that a
+// container uses.
 func removeImages(ctx context.Context, eng containerEngine, cluster string) error {
 	docker, ok := eng.(*engine.Docker)
 	if !ok {
@@ -89,7 +90,7 @@ func removeImages(ctx context.Context, eng containerEngine, cluster string) erro
 	return err
 }
 
-// dockerImages gives the images of a Docker Engine to their keeper.
+// dockerImages adapts a Docker Engine to images.Engine.
 type dockerImages struct{ *engine.Docker }
 
 func (d dockerImages) Image(ctx context.Context, name string) (images.Local, error) {
@@ -115,10 +116,11 @@ func (d dockerImages) Untag(ctx context.Context, name string) error {
 	return nil
 }
 
-// processImages stand for images, and can not be moved.
+// processImages adapts the process engine to images.Engine. Its images are executables, which
+// cannot be transferred.
 type processImages struct{ *engine.Process }
 
-var errProcessEngine = errors.New("this node runs programs, and has no images")
+var errProcessEngine = errors.New("this node uses the process engine, which has no images")
 
 func (p processImages) Image(ctx context.Context, name string) (i images.Local, err error) {
 	if exists, err := p.HasImage(ctx, name); !exists {
@@ -137,7 +139,7 @@ func (processImages) Load(context.Context, io.Reader) error        { return errP
 func (processImages) Stack(context.Context, []string) (int, error) { return 0, errProcessEngine }
 func (processImages) Platform(context.Context) (string, error)     { return "", errProcessEngine }
 
-// registryPassword is that of a registry, where the cluster knows one.
+// registryPassword returns the stored credentials for a registry, if there are any.
 func (s *imageService) registryPassword(host string) (user, password string, ok bool, err error) {
 	r, ok := s.state().Registry(host)
 	if !ok {
@@ -145,12 +147,12 @@ func (s *imageService) registryPassword(host string) (user, password string, ok 
 	}
 	text, err := pki.OpenText(s.clusterKey(), registryPurpose(host), r.Secret)
 	if err != nil {
-		return "", "", false, fmt.Errorf("password of registry %s: %w: give it again with 'orchctl registry login %s -u %s'", host, err, host, r.User)
+		return "", "", false, fmt.Errorf("password for registry %s: %w: log in again with 'orchctl registry login %s -u %s'", host, err, host, r.User)
 	}
 	return r.User, text, true, nil
 }
 
-// loginServer is what the engine calls a registry when it logs in.
+// loginServer returns the name under which the engine logs in to a registry.
 func loginServer(host string) string {
 	if host == registry.Hub {
 		return "https://index.docker.io/v1/"
@@ -160,7 +162,8 @@ func loginServer(host string) string {
 
 func registryPurpose(host string) string { return "registry " + host }
 
-// Login implements api.Imager. Where this node asks no registry the password is taken as it is.
+// Login checks a registry password and returns the command that stores it. With --registries=off it
+// skips the check.
 func (s *imageService) Login(ctx context.Context, text, user, password string) (fsm.PutRegistry, error) {
 	host, err := registry.ParseHost(text)
 	if err != nil {
@@ -196,7 +199,7 @@ func (s *imageService) Pull(ctx context.Context, name, digest string, progress f
 		return err
 	}
 	if !s.useRegistries {
-		return fmt.Errorf("registry %s is not asked by %s (--registries=off)", n.Registry, s.node)
+		return fmt.Errorf("cannot pull from %s: %s contacts no registry (--registries=off)", n.Registry, s.node)
 	}
 	err = s.credentials.WithAuth(ctx, n, func(auth string) error {
 		return s.credentials.Limit(ctx, n.Pinned(digest), registry.Said(n.Registry, s.docker.Pull(ctx, n.Pinned(digest), auth, progress)))
@@ -238,18 +241,18 @@ func (s *imageService) Fetch(ctx context.Context, node, key string, without int)
 	return c.ImageArchive(ctx, key, without)
 }
 
-// AboutImage implements api.Imager.
+// AboutImage describes a stored image to another node.
 func (s *imageService) AboutImage(ctx context.Context, key string) (api.ImageAbout, error) {
 	about, err := s.store.About(ctx, key)
 	return api.ImageAbout(about), imageAPIError(err)
 }
 
-// SendImage implements api.Imager.
+// SendImage writes an image archive to w, leaving out the first without layers.
 func (s *imageService) SendImage(ctx context.Context, key string, without int, w io.Writer) error {
 	return imageAPIError(s.store.Send(ctx, key, without, w))
 }
 
-// Machine implements api.Imager.
+// Machine reports this node's platform and which of the layers it has.
 func (s *imageService) Machine(ctx context.Context, layers []string) (api.ImageMachine, error) {
 	m, err := s.store.Machine(ctx, layers)
 	return api.ImageMachine(m), imageAPIError(err)
@@ -259,7 +262,7 @@ func toImageOffer(o api.ImageOffer) images.Offer {
 	return images.Offer{Name: o.Name, Key: o.Key, Layers: o.Layers, Platform: o.Platform, Size: o.Size}
 }
 
-// OfferImage implements api.Imager.
+// OfferImage starts a push, and returns what has to be uploaded.
 func (s *imageService) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageWants, error) {
 	if _, err := registry.Parse(o.Name); err != nil {
 		return api.ImageWants{}, fmt.Errorf("%w: %w", api.ErrBad, err)
@@ -275,12 +278,12 @@ func (s *imageService) OfferImage(ctx context.Context, o api.ImageOffer) (api.Im
 	return api.ImageWants(wants), imageAPIError(err)
 }
 
-// TakeLayer implements api.Imager.
+// TakeLayer receives a layer of a push.
 func (s *imageService) TakeLayer(_ context.Context, key, layer string, from, size int64, r io.Reader) error {
 	return imageAPIError(s.store.Layer(key, layer, from, size, r))
 }
 
-// PushImage implements api.Imager.
+// PushImage completes a push.
 func (s *imageService) PushImage(ctx context.Context, o api.ImageOffer) error {
 	return imageAPIError(s.store.Pushed(ctx, toImageOffer(o), o.Config))
 }

@@ -8,8 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// TestClusterImagesNeedNoRegistry: a name that was pushed, or built or loaded on the nodes, is the cluster's, and
-// no registry is asked for it.
+// An image that was pushed, or built or loaded on a node, belongs to the cluster.
 func TestClusterImagesNeedNoRegistry(t *testing.T) {
 	revision := func(image, fingerprint, digest string) fsm.Service {
 		return fsm.Service{Name: "shop", Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: fsm.Spec{Image: image}, ImageID: "i1", Fingerprint: fingerprint, Digest: digest}}}
@@ -22,7 +21,7 @@ func TestClusterImagesNeedNoRegistry(t *testing.T) {
 		own   bool
 		note  string
 	}{
-		"nobody knows it":           {v: &fsm.State{}},
+		"unknown":                   {v: &fsm.State{}},
 		"built here":                {v: &fsm.State{}, local: engine.Image{ID: "i2", Fingerprint: "1:f2"}, want: fsm.Image{ID: "i2", Fingerprint: "1:f2"}, own: true},
 		"pulled here":               {v: &fsm.State{}, local: engine.Image{ID: "i2", Fingerprint: "1:f2", Digest: "sha256:d2"}, want: fsm.Image{ID: "i2", Fingerprint: "1:f2"}},
 		"built on another node":     {v: &fsm.State{Services: []fsm.Service{revision("shop:7", "1:f1", "")}}, want: fsm.Image{ID: "i1", Fingerprint: "1:f1"}, own: true},

@@ -18,12 +18,13 @@ import (
 	"orch/proxy"
 )
 
-// ErrTakenOver ends a node's work, but not yet its service.
-var ErrTakenOver = errors.New("another orchd takes over")
+// ErrTakenOver is the cause with which a node's work is cancelled for a handover. The proxy keeps
+// serving.
+var ErrTakenOver = errors.New("another orchd is taking over")
 
-// Successor is the orchd that takes over from this one, once it has come. This one gives up
-// its log, its folder and all ports but the public ones, where it serves on until the successor
-// does, and ends with its last connection.
+// Successor is the new orchd process that may take over from this one. In a handover this process
+// releases its Raft log, its data directory and all but the public ports. It serves those until the
+// successor does, and exits after its last connection.
 type Successor struct {
 	cfg          Config
 	log          *slog.Logger
@@ -35,11 +36,11 @@ type Successor struct {
 	listeners    func() []net.Listener // the public ones
 	longestDrain func() time.Duration  // what connections get
 
-	pid         atomic.Int64 // of its process; 0 until it has come
+	pid         atomic.Int64 // 0 until a successor has taken over
 	conn        *beside.Line
-	tasks       errgroup.Group // what goes on beside it
+	tasks       errgroup.Group // what keeps running during the handover
 	servingCtx  context.Context
-	stopServing context.CancelCauseFunc // of on
+	stopServing context.CancelCauseFunc // cancels servingCtx
 }
 
 func newSuccessor(n *Node, t *turnSource) *Successor {
@@ -51,7 +52,7 @@ func newSuccessor(n *Node, t *turnSource) *Successor {
 	return s
 }
 
-// Wait waits for the successor, and closes l.
+// Wait accepts connections on l until a successor takes over or ctx is done. It closes l.
 func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
@@ -70,21 +71,21 @@ func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 		pid, err := s.offerSockets(peer)
 		if err != nil {
 			peer.Close()
-			s.log.Warn("another orchd did not take over", "reason", err)
+			s.log.Warn("handover to another orchd failed", "reason", err)
 			continue
 		}
 		s.stopNode(ErrTakenOver)
-		if !errors.Is(context.Cause(s.nodeCtx), ErrTakenOver) { // it was told to end just before
+		if !errors.Is(context.Cause(s.nodeCtx), ErrTakenOver) { // the node was already stopping
 			return peer.Close()
 		}
-		s.log.Info("another orchd takes over", "pid", pid)
+		s.log.Info("handing over to another orchd", "pid", pid)
 		s.conn = peer
 		s.pid.Store(int64(pid))
 		return nil
 	}
 }
 
-// offerSockets shows a process what there is to take, and returns its number if it does.
+// offerSockets sends the public sockets to a new process, and returns its PID if it takes over.
 func (s *Successor) offerSockets(conn *beside.Line) (pid int, err error) {
 	sockets, done, err := s.cfg.Sockets.With(s.listeners()...)
 	defer done()
@@ -99,19 +100,19 @@ func (s *Successor) offerSockets(conn *beside.Line) (pid int, err error) {
 		return 0, err
 	}
 	if w.TakeOverPID == 0 {
-		return 0, errors.New("it says something else")
+		return 0, errors.New("unexpected handover message")
 	}
 	return w.TakeOverPID, nil
 }
 
-// takeOverTimeout is what a process gets to say whether it takes over: it has only to look.
+// takeOverTimeout bounds the new process's response. It only has to compare addresses.
 const takeOverTimeout = 5 * time.Second
 
-// TookOver says whether this node has been relieved.
+// TookOver reports whether a successor has taken over.
 func (s *Successor) TookOver() bool { return s.pid.Load() != 0 }
 
-// RunUntilReplaced runs what outlives this node's work where it is relieved: f ends with ctx, or then
-// when the successor serves.
+// RunUntilReplaced runs f until ctx is done. In a handover it returns early and leaves f running
+// until the successor serves.
 func (s *Successor) RunUntilReplaced(ctx context.Context, f func(context.Context) error) error {
 	done := make(chan error, 1)
 	s.tasks.Go(func() error {
@@ -131,22 +132,22 @@ func (s *Successor) RunUntilReplaced(ctx context.Context, f func(context.Context
 	return <-done
 }
 
-// Finish leaves this node to the successor, and returns when the last connection has ended:
-// soon, where the successor ends or told does.
+// Finish completes the handover and returns when the last connection has closed. It cuts the drain
+// short if the successor exits or ctx is done.
 func (s *Successor) Finish(ctx context.Context) error {
 	systemd.HandOver(int(s.pid.Load()))
 	last := s.currentInFlight()
-	s.conn.Say(message{Released: true, InFlight: &last}) // who does not hear it has ended, as heed finds
+	s.conn.Say(message{Released: true, InFlight: &last}) // if this fails the successor has exited, which readMessages detects
 	until, cut := context.WithCancel(context.Background())
 	defer cut()
 	cutAfterDrain := func() { time.AfterFunc(drainTimeout, cut) }
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		s.readMessages(until, cut)
-		cutAfterDrain() // nobody speaks for this process any more
+		cutAfterDrain() // nothing supervises this process any longer
 	})
 	defer context.AfterFunc(ctx, func() {
-		if s.servingCtx.Err() == nil { // the successor does not serve yet, and is to end too
+		if s.servingCtx.Err() == nil { // the successor is not serving yet, and must stop too
 			s.conn.Close()
 		}
 		cutAfterDrain()
@@ -168,7 +169,7 @@ func (s *Successor) Finish(ctx context.Context) error {
 			s.conn.Say(message{InFlight: &now})
 		}
 		if !running {
-			s.log.Info("the last connection of before has ended")
+			s.log.Info("handover complete: old connections drained")
 			s.conn.Close()
 			reader.Wait()
 			return err
@@ -176,7 +177,7 @@ func (s *Successor) Finish(ctx context.Context) error {
 	}
 }
 
-// readMessages does what the successor says, until it has ended.
+// readMessages acts on the successor's messages until it exits.
 func (s *Successor) readMessages(until context.Context, cut func()) {
 	defer s.stopServing(proxy.Relieved{Until: until})
 	for {
@@ -184,7 +185,7 @@ func (s *Successor) readMessages(until context.Context, cut func()) {
 		if s.conn.Hear(&w, time.Time{}) != nil {
 			return
 		}
-		if w.Table != nil && w.Table.Index > s.proxy.Serving() { // a log is read from its beginning
+		if w.Table != nil && w.Table.Index > s.proxy.Serving() { // the successor may still be replaying its log
 			s.proxy.Follow(*w.Table)
 			s.predecessor.SetTable(*w.Table)
 		}
@@ -195,7 +196,7 @@ func (s *Successor) readMessages(until context.Context, cut func()) {
 	}
 }
 
-// currentInFlight is what this process still has, and the one before it.
+// currentInFlight returns what this process and its own predecessor are still serving.
 func (s *Successor) currentInFlight() inFlight {
 	now := inFlight{Index: s.proxy.Serving(), Loads: s.proxy.InFlight(), Served: s.turns.unreportedCounts()}
 	now.Index, now.Loads = s.predecessor.MergeLoads(now.Index, now.Loads)

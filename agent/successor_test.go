@@ -15,7 +15,7 @@ import (
 	"orch/proxy"
 )
 
-// handOver has another run take over from this one, which ends by itself then.
+// handOver starts a new run that takes over from the current one, and waits until that has exited.
 func (d *testNode) handOver() {
 	d.t.Helper()
 	ended := d.wait
@@ -25,7 +25,6 @@ func (d *testNode) handOver() {
 	ended()
 }
 
-// TestHandoverSocketIsOpenAtStart: the way for the next run is open when a node says that it has started.
 func TestHandoverSocketIsOpenAtStart(t *testing.T) {
 	for range 10 {
 		open := make(chan error, 1)
@@ -42,17 +41,16 @@ func TestHandoverSocketIsOpenAtStart(t *testing.T) {
 	}
 }
 
-// TestHandoverFailsNoRequest: a node's next run takes over from the one that serves, as often as one likes,
-// and nobody who asks meanwhile waits for it or is refused. One that would serve elsewhere
-// does not.
+// Handovers can be repeated, and no client waits or is refused. A new run with other addresses is
+// rejected.
 func TestHandoverFailsNoRequest(t *testing.T) {
 	m := startServiceManager(t)
 	d := startNode(t, "n1", nextLoopback())
-	d.handOver() // in no cluster yet
+	d.handOver() // not in a cluster yet
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d.waitFor("it takes requests", respondsWith(d.cfg.Addr, 200))
+	d.waitFor("it serves requests", respondsWith(d.cfg.Addr, 200))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var asked atomic.Int64
@@ -80,9 +78,9 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	for range 3 {
 		before := asked.Load()
 		d.handOver()
-		d.waitFor("it takes requests", d.checkReady)
+		d.waitFor("it serves requests", d.checkReady)
 		if asked.Load() == before {
-			t.Error("nobody was answered meanwhile")
+			t.Error("no request was served during the handover")
 		}
 	}
 	stop()
@@ -95,7 +93,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 		t.Error(err)
 	}
 	if m.Heard("STOPPING=1") == nil {
-		t.Error("the service manager heard that the service ends")
+		t.Error("the service manager was told that the service is stopping")
 	}
 
 	elsewhere := d.runConfig()
@@ -103,11 +101,10 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	if err := Run(t.Context(), elsewhere); err == nil || !strings.Contains(err.Error(), "systemctl restart orchd") {
 		t.Errorf("one with another address: %v", err)
 	}
-	d.waitFor("it goes on", respondsWith(d.cfg.Addr, 200))
+	d.waitFor("it still serves", respondsWith(d.cfg.Addr, 200))
 }
 
-// TestMessagesKeepTheirReleasedFormat: the next release talks to this one while it takes over, so that what the
-// words are called stays.
+// The next release reads these messages when it takes over.
 func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 	table := proxy.Table{Index: 7, Away: true, Names: &proxy.Names{}, Services: []proxy.Service{{
 		Name: "acts", Routes: []string{"/"}, Mode: "leased", HealthPath: "/h", HealthHost: "x", HealthTimeout: 1, StripPrefix: true, ExposeInternal: true, DebugHeaders: true,
@@ -126,7 +123,7 @@ func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 		}
 		want, err := os.ReadFile(filepath.Join("testdata", file))
 		if err != nil || string(got)+"\n" != string(want) {
-			t.Errorf("%s: %v; said is\n%s", file, err, got)
+			t.Errorf("%s: %v; got\n%s", file, err, got)
 		}
 	}
 }

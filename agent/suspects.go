@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-// suspectReporter tells the leader of rows that failed a request, in the background.
+// suspectReporter notifies the leader, in the background, of rows that failed a request.
 type suspectReporter struct {
 	*probeService
 	peers *Peers
@@ -20,7 +20,7 @@ type suspectReporter struct {
 	queue chan api.RowRef
 }
 
-// maxSuspects waiting to be told; what is dropped is found by the leader's own poll.
+// maxSuspects bounds the queue. The leader's own health checks find what is dropped.
 const maxSuspects = 64
 
 func newSuspectReporter(p *probeService, others *Peers, log *slog.Logger) *suspectReporter {
@@ -36,7 +36,7 @@ func (s *suspectReporter) Suspect(service string, number int, generation uint64,
 	}
 }
 
-// suspectTimeout bounds one word to the leader; after a second its poll has been there.
+// suspectTimeout bounds one notification. After a second the leader's health check has run anyway.
 const suspectTimeout = time.Second
 
 func (s *suspectReporter) run(ctx context.Context) error {
@@ -51,23 +51,23 @@ func (s *suspectReporter) run(ctx context.Context) error {
 			}
 			if leader, err := s.peers.LeaderClient(); err == nil {
 				ctx, cancel := context.WithTimeout(ctx, suspectTimeout)
-				leader.Suspect(ctx, ref) // a hint: nothing is lost without it
+				leader.Suspect(ctx, ref) // only a hint, so errors are ignored
 				cancel()
 			}
 		}
 	}
 }
 
-// probeService are what other nodes ask of containers' health here.
+// probeService handles the health check requests of other nodes.
 type probeService struct {
 	views   *Views
 	control *control.Control
 }
 
-// Suspect implements api.Peer.
+// Suspect makes the leader check a row now.
 func (p *probeService) Suspect(r api.RowRef) { p.control.Suspect(r.Service, r.Number, r.Generation) }
 
-// Probe implements api.Peer.
+// Probe checks the health of a container on this node.
 func (p *probeService) Probe(ctx context.Context, r api.RowRef) (api.Verdict, error) {
 	row, ok := p.views.Committed().Container(r.Service, r.Number)
 	if !ok || row.Generation != r.Generation || row.Node != p.views.Self {

@@ -15,7 +15,7 @@ import (
 	"orch/proxy"
 )
 
-// routingTable turns a view into what this node's proxy serves from.
+// routingTable builds the proxy's routing table from a state.
 func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
 	owners := v.RouteOwners()
 	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
@@ -36,7 +36,7 @@ func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
 				continue
 			}
 			row := proxy.Row{Number: c.Number, Generation: c.Generation, Node: c.Node, Addr: addr, Direct: direct, Draining: draining}
-			row.Fallback = c.Node != self && v.Degraded(c) // this orchd runs, whatever the others think
+			row.Fallback = c.Node != self && v.Degraded(c) // this node is up, whatever the others believe
 			own := s.SpecOf(c)
 			row.HTTP2 = own.Protocol == fsm.HTTP2
 			if healthPath(own) != p.HealthPath || own.Health.Host != p.HealthHost {
@@ -50,7 +50,7 @@ func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
 	return t
 }
 
-// healthPath is where containers are asked by HTTP for their health; empty where they are not.
+// healthPath returns the path of the HTTP health check, or "" if there is none.
 func healthPath(s fsm.Spec) string {
 	if s.HealthType() != fsm.AskHTTP {
 		return ""
@@ -58,7 +58,7 @@ func healthPath(s fsm.Spec) string {
 	return s.Health.Path
 }
 
-// responseHeaders and redirects stand in one order: a table that says the same is no other.
+// responseHeaders and redirectRules sort their results, so that equal specs give equal tables.
 func responseHeaders(s fsm.Spec) (out []proxy.Header) {
 	for _, name := range slices.Sorted(maps.Keys(s.Headers)) {
 		out = append(out, proxy.Header{Name: name, Value: s.Headers[name]})
@@ -77,8 +77,8 @@ func redirectRules(s fsm.Spec) (out []proxy.Redirect) {
 	return out
 }
 
-// ownedRoutes are the routes of a service that are its own, in every way in which the path of
-// a request has them: a client may escape a letter or not.
+// ownedRoutes returns the routes that a service owns, in each form that a request path may have:
+// clients may or may not escape a character.
 func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 	routes := make([]string, 0, len(s.Spec.Routes))
 	for _, host := range s.Spec.Names() {
@@ -90,7 +90,7 @@ func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 			}
 			unescaped := own.Path
 			if unescaped != "/" && strings.HasSuffix(r, "/") {
-				unescaped += "/" // what is below it, and not itself
+				unescaped += "/" // matches what is below the path, not the path itself
 			}
 			for _, form := range [...]string{r, unescaped, (&url.URL{Path: unescaped}).EscapedPath()} {
 				if form = own.Host + form; !slices.Contains(routes[first:], form) {
@@ -102,8 +102,8 @@ func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 	return routes
 }
 
-// dialAddr is where node self reaches a container: its bridge address when it is
-// on the same machine (no proxy of Docker's between), else the published port.
+// dialAddr returns the address at which node self reaches a container: the bridge address on the
+// same machine, which bypasses docker-proxy, and otherwise the published port.
 func dialAddr(v *fsm.State, c fsm.Container, self string) (addr string, direct bool) {
 	if c.Node == self && c.LocalAddr != "" {
 		return c.LocalAddr, true
@@ -115,19 +115,19 @@ func dialAddr(v *fsm.State, c fsm.Container, self string) (addr string, direct b
 	return net.JoinHostPort(n.Addr, strconv.Itoa(c.Port)), false
 }
 
-// Unavailable says whether new clients should go to other nodes.
+// Unavailable reports whether new clients should use other nodes.
 func (t *Views) Unavailable() bool {
-	self, _ := t.view().Node(t.Self)
+	self, _ := t.View().Node(t.Self)
 	return t.identity.ClusterID() == "" || t.identity.Excluded.Load() || self.ToldToLeave() || self.Status == fsm.NodeLeft
 }
 
-// serve gives each new version of the table to the proxy until ctx ends, and to the one that
-// was before it.
+// updateRouting passes each new routing table to the proxy and to the predecessor's, until ctx is
+// done.
 func (t *Views) serve(ctx context.Context, p *proxy.Proxy, before *Predecessor, m *localRestarts, c *certificateService, names *inside.Names) error {
 	changed, end := t.Subscribe()
 	defer end()
 	for {
-		v := t.view()
+		v := t.View()
 		next := routingTable(v, t.Self, m)
 		next.Away, next.Names = t.Unavailable(), c.proxyCertificates(v)
 		for i, s := range v.Services {

@@ -14,8 +14,8 @@ import (
 	"orch/proxy"
 )
 
-// newTestStore is a store with two nodes and three rows of acts: one healthy on each node
-// and one that drains on n2.
+// newTestStore returns two nodes with three rows of acts: a healthy one on each node, and a
+// draining one on n2.
 func newTestStore(t *testing.T) *fsm.Store {
 	t.Helper()
 	s := fsm.NewStore()
@@ -58,7 +58,6 @@ func TestTableDialsOwnContainersDirectly(t *testing.T) {
 	}
 }
 
-// TestTableHasWhatTheSpecSays of requests.
 func TestTableHasWhatTheSpecSays(t *testing.T) {
 	s := newTestStore(t)
 	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
@@ -79,7 +78,7 @@ func TestTableHasWhatTheSpecSays(t *testing.T) {
 	}
 }
 
-// TestTableHasEachContainersProtocol: in the middle of a roll-out not all speak the same.
+// During a rolling update the containers may use different protocols.
 func TestTableHasEachContainersProtocol(t *testing.T) {
 	s := newTestStore(t)
 	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
@@ -99,7 +98,7 @@ func TestTableHasEachContainersProtocol(t *testing.T) {
 	}
 }
 
-// TestTableHasEachRouteOnce, in the ways in which clients write it.
+// A route appears once in each form that clients send.
 func TestTableHasEachRouteOnce(t *testing.T) {
 	s := newTestStore(t)
 	for _, sv := range []fsm.Spec{{Name: "late"}, {Name: "cafe", Routes: []string{"/caf%C3%A9", "/menu/"}}} {
@@ -114,12 +113,11 @@ func TestTableHasEachRouteOnce(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late names /, which belongs to acts: that has been there longer" {
+	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late declares /, which acts declared first" {
 		t.Errorf("status says %+v", i)
 	}
 }
 
-// TestTableHasHosts, each with each route that is the service's own.
 func TestTableHasHosts(t *testing.T) {
 	s := newTestStore(t)
 	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 6, Seen: 1 << 20})
@@ -139,12 +137,11 @@ func TestTableHasHosts(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late names shop.example/, which belongs to shop: that has been there longer" || !strings.Contains(i[0].Meaning, "give late routes or hosts of its own") {
+	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late declares shop.example/, which shop declared first" || !strings.Contains(i[0].Meaning, "give late routes or hosts of its own") {
 		t.Errorf("status says %+v", i)
 	}
 }
 
-// TestTableKeepsOldHealthPathDuringRollout: rows of the build before are asked where they answer.
 func TestTableKeepsOldHealthPathDuringRollout(t *testing.T) {
 	s := newTestStore(t)
 	spec := fsm.Spec{Name: "acts", Image: "acts", Health: fsm.Health{Path: "/new"}}.WithDefaults()
@@ -197,7 +194,7 @@ func TestTurnsResumeAfterTheClockWentBack(t *testing.T) {
 	}
 }
 
-// Requests that are told late count in their own second, once every node knows how.
+// Requests that are reported late count in the second in which they were served, from level 10 on.
 func TestLateRequests(t *testing.T) {
 	for level, want := range map[int][]fsm.Bucket{
 		9:  {{Second: 100, Count: 12}},
@@ -221,7 +218,7 @@ func TestLateRequests(t *testing.T) {
 	}
 }
 
-// TestWaitForSeesTurnEntries: a node has caught up with a leader whose newest entries are turns.
+// The leader's newest entries may all be turns.
 func TestWaitForSeesTurnEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestStore(t)
@@ -242,7 +239,7 @@ func TestWaitForSeesTurnEntries(t *testing.T) {
 				t.Error(err)
 			}
 		default:
-			t.Error("it waits on")
+			t.Error("WaitFor is still waiting")
 			s.Poke()
 		}
 	})

@@ -17,8 +17,8 @@ import (
 	"orch/fsm"
 )
 
-// Manager is what this node knows others by, and is known by: its keys, kept in step with
-// the table, and the check of whoever connects.
+// Manager holds this node's TLS credentials and keys, keeps them in sync with the state, and
+// authenticates peers and users.
 type Manager struct {
 	id     string // of this node
 	dir    *Dir
@@ -27,37 +27,38 @@ type Manager struct {
 	live   pki.Live
 	conns  *pki.Conns
 	jitter float64 // spreads renewals over the nodes
-	// KnownNodes are the nodes of the table or, until there is one, of the admission.
+	// KnownNodes returns the cluster's members. It defaults to the nodes in the state.
 	KnownNodes func() []fsm.Node
-	leader     atomic.Pointer[func() string] // whom Raft follows; nil until Raft runs
+	leader     atomic.Pointer[func() string] // returns the Raft leader; nil until Raft runs
 
-	unsaved bool // credentials in use are not on disk; keepUp's alone
+	unsaved bool // the credentials in use are not on disk; used by syncKeys only
 
 	mu            sync.Mutex
-	clusterSecret []byte   // key of the cluster; nil until this node is in one
-	gossip        [][]byte // keys of gossip
-	syncedIndex   uint64   // Trust.Index that this node uses
-	syncErr       error    // why it does not follow
+	clusterSecret []byte // the cluster key; nil until the node is in a cluster
+	gossip        [][]byte
+	syncedIndex   uint64 // the Trust.Index whose keys are in use
+	syncErr       error  // why the last sync failed
 	failingSince  time.Time
 }
 
+// NewManager returns a Manager without credentials. state returns the current state.
 func NewManager(id string, f *Dir, state func() *fsm.State, log *slog.Logger) *Manager {
 	known := func() []fsm.Node { return state().Nodes }
 	return &Manager{id: id, dir: f, state: state, KnownNodes: known, log: log, conns: pki.NewConns(), jitter: rand.Float64()}
 }
 
-// Load reads the keys of a member.
+// Load reads a member's credentials and keys from the data directory.
 func (t *Manager) Load(member Identity) error {
 	hint := func(err error) error {
-		return fmt.Errorf("%w: the keys of %s are not complete: %w; restore them from a backup of this node, or run 'orchctl remove %s' on another node, move the folder away and join anew",
-			ErrFolder, t.dir.Path, err, member.NodeID)
+		return fmt.Errorf("%w: the keys in %s are incomplete: %w; restore them from a backup of this node, or run 'orchctl remove %s' on another node, move the directory away and join again",
+			ErrUnusable, t.dir.Path, err, member.NodeID)
 	}
 	c, err := t.dir.Credentials(member.ClusterID)
 	if err != nil {
 		return hint(err)
 	}
 	if id, err := c.Identity(); err != nil || id.Node != member.NodeID || id.Cluster != member.ClusterID {
-		return hint(fmt.Errorf("%s is of %s in cluster %s", CertFile, id, id.Cluster))
+		return hint(fmt.Errorf("%s belongs to %s in cluster %s", CertFile, id, id.Cluster))
 	}
 	key, err := t.dir.ClusterKey(false)
 	if err != nil {
@@ -71,6 +72,7 @@ func (t *Manager) Load(member Identity) error {
 	return nil
 }
 
+// SetCredentials starts using a certificate, a cluster key and gossip keys.
 func (t *Manager) SetCredentials(c *pki.Credentials, cluster []byte, gossip [][]byte) {
 	t.live.Set(c)
 	t.mu.Lock()
@@ -78,7 +80,7 @@ func (t *Manager) SetCredentials(c *pki.Credentials, cluster []byte, gossip [][]
 	t.clusterSecret, t.gossip = cluster, gossip
 }
 
-// KeyDigest is the digest of this node's public key, empty until it has a certificate.
+// KeyDigest returns the digest of this node's public key, or "" until it has a certificate.
 func (t *Manager) KeyDigest() string {
 	c := t.live.Get()
 	if c == nil {
@@ -91,24 +93,26 @@ func (t *Manager) KeyDigest() string {
 	return id.Key
 }
 
+// ClusterKey returns the key that seals secrets, or nil until the node is in a cluster.
 func (t *Manager) ClusterKey() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.clusterSecret
 }
 
+// GossipKeys returns the gossip keys in use.
 func (t *Manager) GossipKeys() [][]byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.gossip
 }
 
-// CheckRevoked says why one whose certificate is in order is shut out all the same.
+// CheckRevoked returns an error if the holder of a valid certificate has lost access.
 func (t *Manager) CheckRevoked(peer pki.Identity) error {
 	v := t.state()
 	if peer.Person != "" {
 		if p, ok := v.Trust.Person(peer.Person); !ok || p.Key != peer.Key {
-			return fmt.Errorf("%w: %s has no grant, or a newer one: an admin makes a new bundle with 'orchctl grant %s --role ROLE'", api.ErrRemoved, peer.Person, peer.Person)
+			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE'", api.ErrRemoved, peer.Person, peer.Person)
 		}
 		return nil
 	}
@@ -116,27 +120,27 @@ func (t *Manager) CheckRevoked(peer pki.Identity) error {
 	n, ok := v.Node(peer.Node)
 	switch {
 	case gone && r.Left && !r.Lost:
-		return fmt.Errorf("%w: node %s was told to leave, and has left: it may join anew with an empty data folder", api.ErrRemoved, peer.Node)
+		return fmt.Errorf("%w: node %s was asked to leave and has left: it can join again with an empty data directory", api.ErrRemoved, peer.Node)
 	case gone && r.Left, !gone && ok && n.Key == peer.Key && n.Status == fsm.NodeLeft:
-		return fmt.Errorf("node %s %w: stop orchd there, move its data folder away and join anew", peer.Node, api.ErrLeft)
+		return fmt.Errorf("node %s %w: stop orchd there, move its data directory away and join again", peer.Node, api.ErrLeft)
 	case gone:
-		return fmt.Errorf("%w: node %s was removed from this cluster, its key with it: it may join anew with an empty data folder", api.ErrRemoved, peer.Node)
+		return fmt.Errorf("%w: node %s was removed from this cluster and its key was revoked: it can join again with an empty data directory", api.ErrRemoved, peer.Node)
 	}
 	return nil
 }
 
-// checkKnownNode refuses a node that the table does not have with that key. It may have been let
-// in while this node was away; then the table will say so when it has caught up.
+// checkKnownNode rejects a node that is not in the state with that key. If it joined while this
+// node was down, it is accepted once the state has caught up.
 func (t *Manager) checkKnownNode(peer pki.Identity) error {
 	for _, n := range t.KnownNodes() {
 		if n.ID == peer.Node && n.Key == peer.Key {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: node %s with that key is not in the table of node %s, or not yet", api.ErrForbidden, peer.Node, t.id)
+	return fmt.Errorf("%w: node %s with that key is not, or not yet, known to node %s", api.ErrForbidden, peer.Node, t.id)
 }
 
-// checkNode lets nodes in and nobody else.
+// checkNode accepts any node that is not revoked, and rejects users.
 func (t *Manager) checkNode(peer pki.Identity) error {
 	if peer.Node == "" {
 		return fmt.Errorf("%s is not a node", peer)
@@ -144,7 +148,7 @@ func (t *Manager) checkNode(peer pki.Identity) error {
 	return t.CheckRevoked(peer)
 }
 
-// checkMember lets in the nodes of the table.
+// checkMember accepts the nodes in the state.
 func (t *Manager) checkMember(peer pki.Identity) error {
 	if err := t.checkNode(peer); err != nil {
 		return err
@@ -152,9 +156,9 @@ func (t *Manager) checkMember(peer pki.Identity) error {
 	return t.checkKnownNode(peer)
 }
 
-// checkRaft lets in the nodes of the table and, while this node follows none of them, any
-// other that has not been shut out: who leads now may have joined while this node was
-// away, and the table comes from the leader.
+// checkRaft accepts the nodes in the state. While this node follows none of them, it also accepts
+// any other node that is not revoked: the leader may have joined while this node was down, and only
+// the leader can update the state.
 func (t *Manager) checkRaft(peer pki.Identity) error {
 	err := t.checkMember(peer)
 	if errors.Is(err, api.ErrForbidden) && !t.hasKnownLeader() {
@@ -163,7 +167,8 @@ func (t *Manager) checkRaft(peer pki.Identity) error {
 	return err
 }
 
-// hasKnownLeader says whether this node leads, or hears from a leader that its table has.
+// hasKnownLeader reports whether this node is the leader, or is connected to a leader that is in
+// its state.
 func (t *Manager) hasKnownLeader() bool {
 	f := t.leader.Load()
 	if f == nil {
@@ -175,19 +180,19 @@ func (t *Manager) hasKnownLeader() bool {
 	return ok && c != nil && (id == t.id || t.conns.Up(pki.Identity{Cluster: c.Cluster, Node: id, Key: n.Key}))
 }
 
-// Dial connects to a node of the table; expected is its ID, or empty for whichever.
+// Dial connects to a node in the state. expected is its ID, or "" for any.
 func (t *Manager) Dial(ctx context.Context, addr, expected string) (net.Conn, error) {
 	return t.conns.Dial(ctx, addr, t.live.Client(expected, t.checkMember))
 }
 
-// DialRaft connects to a node that Raft's configuration has. The table may be behind that:
-// a new leader has to reach the others before it knows that they are in it.
+// DialRaft connects to a node in the Raft configuration, which may be ahead of the state: a new
+// leader must reach the others before it has applied their records.
 func (t *Manager) DialRaft(ctx context.Context, addr, expected string) (net.Conn, error) {
 	return t.conns.Dial(ctx, addr, t.live.Client(expected, t.checkNode))
 }
 
-// Sign makes a certificate with the CA that signs. A person's is of the newest CA: nobody
-// makes it anew, and one of the old CA would end with the exchange that is under way.
+// Sign issues a certificate from the signing CA. A user's certificate comes from the newest CA
+// instead, because it is never renewed and the rotation in progress would invalidate it.
 func (t *Manager) Sign(v *fsm.State, peer pki.Identity, public any, ttl time.Duration) (*x509.Certificate, error) {
 	signer := v.Trust.Signer
 	if n := len(v.Trust.Authorities); peer.Person != "" && n > 0 {
@@ -207,34 +212,35 @@ func (t *Manager) Sign(v *fsm.State, peer pki.Identity, public any, ttl time.Dur
 func (t *Manager) openCA(a fsm.Authority) (*pki.CA, error) {
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
-		return nil, fmt.Errorf("CA in the table: %w", err)
+		return nil, fmt.Errorf("parse the cluster CA: %w", err)
 	}
 	key, err := pki.Open(t.ClusterKey(), caPurpose(a.Digest), a.Key)
 	if err != nil {
-		return nil, fmt.Errorf("%w: is %s that of this cluster? copy it from another node, mode 0600, and start orchd again", err, ClusterKeyFile)
+		return nil, fmt.Errorf("%w: check that %s belongs to this cluster: copy it from another node, with mode 0600, and restart orchd", err, ClusterKeyFile)
 	}
 	return pki.OpenCA(cert, key)
 }
 
-// What sealed values are for; each opens for nothing else.
+// The purposes of sealed values. A value can be decrypted only for the purpose that it was sealed
+// for.
 func caPurpose(digest string) string    { return "ca " + digest }
 func TokenPurpose(digest string) string { return "token " + digest }
 func gossipPurpose(id string) string    { return "gossip " + id }
 
-// Authorities are the CAs of the table.
+// Authorities returns the CA certificates in the state.
 func Authorities(v *fsm.State) ([]*x509.Certificate, error) {
 	var out []*x509.Certificate
 	for _, a := range v.Trust.Authorities {
 		c, err := x509.ParseCertificate(a.Cert)
 		if err != nil {
-			return nil, fmt.Errorf("CA in the table: %w", err)
+			return nil, fmt.Errorf("parse the cluster CA: %w", err)
 		}
 		out = append(out, c)
 	}
 	return out, nil
 }
 
-// UnsealGossipKeys opens the gossip keys of the table.
+// UnsealGossipKeys decrypts the gossip keys in the state.
 func (t *Manager) UnsealGossipKeys(v *fsm.State) ([][]byte, error) {
 	var keys [][]byte
 	for _, k := range v.Trust.Gossip {
@@ -247,7 +253,8 @@ func (t *Manager) UnsealGossipKeys(v *fsm.State) ([][]byte, error) {
 	return keys, nil
 }
 
-// SyncStatus says how far this node follows, and what hinders it.
+// SyncStatus returns the Trust.Index whose keys are in use and, if syncing fails, since when and
+// why.
 func (t *Manager) SyncStatus() (followed uint64, since time.Time, syncErr error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

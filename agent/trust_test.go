@@ -22,13 +22,13 @@ import (
 	"orch/fsm"
 )
 
-// testCluster is a cluster's table with keys, and the key that opens them.
+// testCluster is a cluster's state with its sealed keys, and the cluster key.
 type testCluster struct {
 	t     *testing.T
 	store *fsm.Store
 	key   []byte
 	index uint64
-	ahead int64 // of the clock, ms
+	ahead int64 // offset of the clock, in ms
 }
 
 func newTestCluster(t *testing.T) *testCluster {
@@ -59,7 +59,7 @@ func (r *testCluster) apply(c fsm.Command) error {
 	return err
 }
 
-// addNode admits a node and gives it its keys.
+// addNode admits a node and returns its credentials.
 func (r *testCluster) addNode(id string) *Manager {
 	r.t.Helper()
 	f := openDir(r.t, r.t.TempDir()+"/"+id)
@@ -103,7 +103,7 @@ func digestOf(t *testing.T, key *ecdsa.PrivateKey) string {
 	return d
 }
 
-// TestAccessFollowsTheState by the table of this moment, whose certificate is in order.
+// All certificates here are valid.
 func TestAccessFollowsTheState(t *testing.T) {
 	r := newTestCluster(t)
 	n1 := r.addNode("n1")
@@ -125,21 +125,21 @@ func TestAccessFollowsTheState(t *testing.T) {
 	r.mustApply(fsm.Grant{Person: fsm.Person{Name: "bob", Role: fsm.RoleRead, Key: "kb"}})
 	for name, c := range map[string]struct {
 		who  pki.Identity
-		want error // nil: let in
-		api  error // as one who asks for something
+		want error // nil if accepted
+		api  error // the error for an API request
 	}{
-		"a node":                         {pki.Identity{Node: "n2", Key: k2}, nil, nil},
-		"one that this table has not":    {pki.Identity{Node: "n9", Key: "k9"}, nil, api.ErrForbidden},
-		"one with another key":           {pki.Identity{Node: "n2", Key: "k9"}, nil, api.ErrForbidden},
-		"one that has left":              {pki.Identity{Node: "n3", Key: k3}, api.ErrLeft, api.ErrLeft},
-		"one that was told to leave":     {pki.Identity{Node: "n6", Key: k6}, api.ErrRemoved, api.ErrRemoved},
-		"one that joined anew after":     {pki.Identity{Node: "n3", Key: "k9"}, nil, api.ErrForbidden},
-		"one that was removed":           {pki.Identity{Node: "n4", Key: k4}, api.ErrRemoved, api.ErrRemoved},
-		"one whose containers go yet":    {pki.Identity{Node: "n5", Key: k5}, api.ErrRemoved, api.ErrRemoved},
-		"the same by another name":       {pki.Identity{Node: "n7", Key: k4}, api.ErrRemoved, api.ErrRemoved},
-		"a person":                       {pki.Identity{Person: "bob", Key: "kb"}, nil, nil},
-		"with the bundle before":         {pki.Identity{Person: "bob", Key: "ka"}, api.ErrRemoved, api.ErrRemoved},
-		"a person that nobody has named": {pki.Identity{Person: "eve", Key: "ke"}, api.ErrRemoved, api.ErrRemoved},
+		"a node":                           {pki.Identity{Node: "n2", Key: k2}, nil, nil},
+		"an unknown node":                  {pki.Identity{Node: "n9", Key: "k9"}, nil, api.ErrForbidden},
+		"one with another key":             {pki.Identity{Node: "n2", Key: "k9"}, nil, api.ErrForbidden},
+		"one that has left":                {pki.Identity{Node: "n3", Key: k3}, api.ErrLeft, api.ErrLeft},
+		"one that was asked to leave":      {pki.Identity{Node: "n6", Key: k6}, api.ErrRemoved, api.ErrRemoved},
+		"one that rejoined with a new key": {pki.Identity{Node: "n3", Key: "k9"}, nil, api.ErrForbidden},
+		"one that was removed":             {pki.Identity{Node: "n4", Key: k4}, api.ErrRemoved, api.ErrRemoved},
+		"one removed with containers left": {pki.Identity{Node: "n5", Key: k5}, api.ErrRemoved, api.ErrRemoved},
+		"the same by another name":         {pki.Identity{Node: "n7", Key: k4}, api.ErrRemoved, api.ErrRemoved},
+		"a user":                           {pki.Identity{Person: "bob", Key: "kb"}, nil, nil},
+		"a user with an old bundle":        {pki.Identity{Person: "bob", Key: "ka"}, api.ErrRemoved, api.ErrRemoved},
+		"an unknown user":                  {pki.Identity{Person: "eve", Key: "ke"}, api.ErrRemoved, api.ErrRemoved},
 	} {
 		if err := n1.CheckRevoked(c.who); !errors.Is(err, c.want) || c.want == nil && err != nil {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
@@ -148,7 +148,7 @@ func TestAccessFollowsTheState(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.api)
 		}
 	}
-	// The key of one that has left and has joined anew.
+	// A node that has left rejoins with a new key.
 	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: "n3", Addr: "10.0.0.3", RaftAddr: "10.0.0.3:1", APIAddr: "10.0.0.3:2", Key: "k9"}})
 	if err := n1.CheckRevoked(pki.Identity{Node: "n3", Key: k3}); !errors.Is(err, api.ErrLeft) {
 		t.Errorf("with the key before: %v", err)
@@ -157,11 +157,11 @@ func TestAccessFollowsTheState(t *testing.T) {
 		t.Error(err)
 	}
 	if err := n1.checkNode(pki.Identity{Person: "bob", Key: "kb"}); err == nil {
-		t.Error("a person may speak Raft")
+		t.Error("a user may connect to Raft")
 	}
 }
 
-// handshake has two nodes speak to each other over a pipe.
+// handshake runs a TLS handshake between two nodes over a pipe.
 func handshake(a, b *Manager) error {
 	left, right := net.Pipe()
 	defer left.Close()
@@ -178,9 +178,8 @@ func handshake(a, b *Manager) error {
 	return errors.Join(err, <-ended)
 }
 
-// TestKeysRotateForThreeYears without a restart: certificates renew themselves, the gossip key and,
-// once a year, the CA are exchanged, and on no day do two nodes fail to speak to each
-// other.
+// Without a restart, certificates are renewed, the gossip key is rotated, and the CA is rotated
+// once a year. Two nodes can connect on every day.
 func TestKeysRotateForThreeYears(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
@@ -249,7 +248,7 @@ func TestKeysRotateForThreeYears(t *testing.T) {
 	})
 }
 
-// TestRotationWaitsForEveryNode for every node that has not left, whatever gossip thinks of it.
+// A rotation also waits for dead nodes.
 func TestRotationWaitsForEveryNode(t *testing.T) {
 	r := newTestCluster(t)
 	r.addNode("n1")
@@ -291,16 +290,15 @@ func TestRotationWaitsForEveryNode(t *testing.T) {
 		}
 		r.mustApply(c)
 		if c, _ := plan(); c != nil && c.Kind() != fsm.KindSetGossipKeys {
-			t.Errorf("it goes on before all follow: %+v", c)
+			t.Errorf("the rotation continued before all nodes had synced: %+v", c)
 		}
 		all()
 	}
 	if c, _ := plan(); c != nil {
-		t.Errorf("it does not end: %+v", c)
+		t.Errorf("the rotation did not finish: %+v", c)
 	}
 }
 
-// TestKeysAreKeptWhenSyncFails where it can not follow, and says so.
 func TestKeysAreKeptWhenSyncFails(t *testing.T) {
 	r := newTestCluster(t)
 	n := r.addNode("n1")
@@ -310,7 +308,7 @@ func TestKeysAreKeptWhenSyncFails(t *testing.T) {
 		t.Fatal(syncErr)
 	}
 	before := n.live.Get()
-	a, err := NewAuthority(r.store.View().ClusterID, pki.NewSealKey()) // of another cluster key
+	a, err := NewAuthority(r.store.View().ClusterID, pki.NewSealKey()) // sealed with another cluster key
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,12 +325,11 @@ func TestKeysAreKeptWhenSyncFails(t *testing.T) {
 		t.Errorf("metrics: %v, %v", readGauges(t, registry), err)
 	}
 	if err := handshake(n, n); err != nil {
-		t.Errorf("it does not go on with what it has: %v", err)
+		t.Errorf("the old credentials no longer work: %v", err)
 	}
 }
 
-// TestRevokedConnectionsAreClosed when the table shuts their owner out, a node's and a
-// person's, and nobody else's.
+// Only the connections of the revoked node and user are closed.
 func TestRevokedConnectionsAreClosed(t *testing.T) {
 	r := newTestCluster(t)
 	n1, n2, n3 := r.addNode("n1"), r.addNode("n2"), r.addNode("n3")
@@ -385,7 +382,7 @@ func TestRevokedConnectionsAreClosed(t *testing.T) {
 	removed, person, stays := dial(n2), dial(bob), dial(n3)
 	r.mustApply(fsm.RemoveNode{ID: "n2"})
 	r.mustApply(fsm.Revoke{Name: "bob"})
-	for name, c := range map[string]net.Conn{"the removed node": removed, "the person": person} {
+	for name, c := range map[string]net.Conn{"the removed node": removed, "the revoked user": person} {
 		c.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s is still connected: %v", name, err)
@@ -398,11 +395,11 @@ func TestRevokedConnectionsAreClosed(t *testing.T) {
 	if c, err := n2.Dial(t.Context(), raw.Addr().String(), "n1"); err == nil {
 		c.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("the removed node is let in again: %v", err)
+			t.Errorf("the removed node was accepted again: %v", err)
 		}
 		c.Close()
 	}
-	// One that answers where another is expected is not spoken to.
+	// A connection to another node than the expected one fails.
 	if c, err := n3.Dial(t.Context(), raw.Addr().String(), "n2"); !errors.Is(err, pki.ErrUntrusted) {
 		t.Errorf("n1 in the place of n2: %v", err)
 		if c != nil {

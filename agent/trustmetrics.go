@@ -8,8 +8,8 @@ import (
 	"orch/agent/pki"
 )
 
-// RegisterMetrics adds gauges of what ends, for an alarm long before it does, and returns how to
-// take them away. Until this node is in a cluster they are 0.
+// RegisterMetrics adds gauges for alerting on expiry, and returns a function that removes them.
+// They are 0 until the node is in a cluster.
 func (t *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err error) {
 	gauge := func(name, help string, read func(*pki.Credentials) time.Time) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: name, Help: help}, func() float64 {
@@ -20,8 +20,8 @@ func (t *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err e
 		})
 	}
 	all := []prometheus.Collector{
-		gauge("certificate_end_seconds", "When the certificate of this node ends, in Unix time; it is renewed a month before.", func(c *pki.Credentials) time.Time { return c.Cert.NotAfter }),
-		gauge("ca_end_seconds", "When the CA that signed it ends, in Unix time.", func(c *pki.Credentials) time.Time {
+		gauge("certificate_end_seconds", "Expiry of this node's certificate, in Unix time. It is renewed a month earlier.", func(c *pki.Credentials) time.Time { return c.Cert.NotAfter }),
+		gauge("ca_end_seconds", "Expiry of the CA that signed this node's certificate, in Unix time.", func(c *pki.Credentials) time.Time {
 			for _, ca := range c.CAs {
 				if pki.Digest(ca) == c.Issuer() {
 					return ca.NotAfter
@@ -29,7 +29,7 @@ func (t *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err e
 			}
 			return time.Unix(0, 0)
 		}),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: "behind", Help: "1 while this node can not keep its keys up to date."}, func() float64 {
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: "behind", Help: "1 while this node cannot update its keys."}, func() float64 {
 			if _, _, syncErr := t.SyncStatus(); syncErr != nil {
 				return 1
 			}

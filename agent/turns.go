@@ -13,8 +13,8 @@ import (
 	"orch/proxy"
 )
 
-// takeTimeout bounds one command of turns: two elections of the lan profile. The
-// proxy goes on by local turns long before that.
+// takeTimeout bounds one TakeTurns command at two elections in the lan profile. The proxy falls
+// back to local turns long before that.
 const takeTimeout = 2 * time.Second
 
 // turnSource takes turns for this node's proxy from the replicated counter.
@@ -22,15 +22,16 @@ type turnSource struct {
 	node    string
 	propose func(context.Context, fsm.Command) (any, error)
 	view    func() *fsm.State
-	// epoch tells this life of the daemon from the one before, so that a
-	// sequence number that begins anew is not taken for a repeat.
+	// epoch distinguishes this run of the daemon from the previous one, so that a restarted
+	// sequence number is not mistaken for a duplicate.
 	epoch atomic.Uint64
 
-	mu         sync.RWMutex        // held for reading while a command is on its way
-	unreported *unreportedRequests // nil until then; guarded by asking
+	mu         sync.RWMutex        // read-locked while a command is in flight
+	unreported *unreportedRequests // nil until a handover; guarded by mu
 }
 
-// unreportedRequests are the requests that a node has served and can not report any more.
+// unreportedRequests counts the requests that a process serves after it has handed over the Raft
+// log.
 type unreportedRequests struct {
 	mu     sync.Mutex
 	seqs   map[string]uint64 // the last report, by service
@@ -53,14 +54,14 @@ func (t *turnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
 	c := fsm.TakeTurns{Service: r.Service, Node: t.node, Epoch: t.epoch.Load(), Seq: r.Seq, Count: uint64(r.Count), Served: r.Served, Busy: r.Busy, Worked: r.Worked}
-	if t.view().AtLevel() >= 10 { // below it they count as of now
+	if t.View().AtLevel() >= 10 { // at lower levels the requests count as current
 		c.Ago = uint32(r.Ago / time.Second)
 	}
 	result, err := t.propose(ctx, c)
 	if errors.Is(err, fsm.ErrStale) {
-		// The machine's clock went back over a restart: an older life of this
-		// node has a higher epoch. Begin after it.
-		if l, ok := t.view().Lease(r.Service, t.node); ok && l.Epoch > c.Epoch {
+		// The system clock went back across a restart, so an earlier run has a higher epoch.
+		// Continue after that one.
+		if l, ok := t.View().Lease(r.Service, t.node); ok && l.Epoch > c.Epoch {
 			t.epoch.CompareAndSwap(c.Epoch, l.Epoch+1)
 		}
 	}
@@ -69,13 +70,13 @@ func (t *turnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 	}
 	from, ok := result.(uint64)
 	if !ok {
-		return 0, fmt.Errorf("take turns: the leader answered %T, not a turn", result)
+		return 0, fmt.Errorf("take turns: expected a turn from the leader, got %T", result)
 	}
 	return from, nil
 }
 
-// handOver has another process of this node take turns from now on. What is served here until
-// the end is left to it, by left.
+// handOver stops proposing. The successor gets the remaining request counts through
+// unreportedCounts.
 func (t *turnSource) handOver() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,8 +94,8 @@ func (t *turnSource) unreportedCounts() map[string]uint64 {
 	return maps.Clone(t.unreported.served)
 }
 
-// record notes what was served; there are no turns here any more, and the proxy goes on by local
-// ones. A repeat counts once.
+// record counts served requests, and a repeated report only once. It grants no turns, so the proxy
+// falls back to local ones.
 func (l *unreportedRequests) record(r proxy.TakeRequest) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

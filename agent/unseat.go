@@ -12,8 +12,8 @@ import (
 	"orch/fsm"
 )
 
-// removeVoterViaLeader takes away the vote of a node that joins although it has one: it has lost
-// its data, and with them what it voted for and what it had acknowledged.
+// removeVoterViaLeader removes a node from the Raft configuration, if it is in it. A member that
+// joins again has lost its data, and with it the votes and entries that it had acknowledged.
 func (b *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
 	members, err := b.views.Raft.Members()
 	if err != nil || !slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == id }) {
@@ -29,43 +29,42 @@ func (b *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
 	return api.Reached(c.TakeVote(ctx, id))
 }
 
-// TakeVote implements api.Peer. The leader judges, whoever has judged before: a vote that
-// the others need would stay, and they would have a configuration that never commits.
+// TakeVote removes a voter. The leader checks the quorum again, whatever the caller has checked:
+// without one, the new configuration would never commit.
 func (b *Quorum) TakeVote(ctx context.Context, id string) error {
 	if leader, _ := b.views.Raft.Leader(); leader != b.views.Self || id == leader {
-		return fmt.Errorf("%w: another than node %s takes the vote of node %s, when it leads", api.ErrNoLeader, b.views.Self, id)
+		return fmt.Errorf("%w: node %s cannot remove voter %s; a different leader has to do that", api.ErrNoLeader, b.views.Self, id)
 	}
 	voters, why, err := b.checkVoters(ctx, b.views.Committed())
 	if err != nil {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, id); lost != "" {
-		return fmt.Errorf("%w: without the vote of node %s the others would have no majority, for %s: start or mend those first, then give this command again; 'orchctl status' shows when", api.ErrBad, id, lost)
+		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first, check 'orchctl status', then run the command again", api.ErrBad, id, lost)
 	}
-	b.log.Warn("a vote is taken: its node joins anew, or is removed by force", "member", id)
+	b.log.Warn("removing Raft voter: the node is rejoining or being removed by force", "member", id)
 	return toAPIError(b.views.Raft.Remove(ctx, id))
 }
 
-// demoteVoter takes leadership and vote from a node that is to be shut out while it is alive,
-// before the others refuse to speak to it: afterwards they need nothing of it. Where they
-// are no majority without it, nothing is done, for they could decide nothing any more.
+// demoteVoter takes leadership and the vote from a live node before its key is revoked, so that the
+// others no longer depend on it. It does nothing if they would have no quorum without it.
 func (b *Quorum) demoteVoter(ctx context.Context, v *fsm.State, id string) error {
 	voters, why, err := b.checkVoters(ctx, v)
 	if err != nil {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, id); lost != "" {
-		return fmt.Errorf("%w: without node %s the others would have no majority, for %s: start or mend those first; if they are lost for good, stop orchd on %s or cut its network off, then 'orchctl recover' here makes a cluster of what is left", api.ErrBad, id, lost, id)
+		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first; if they are permanently lost, stop orchd on %s or disconnect it, then run 'orchctl recover' here", api.ErrBad, id, lost, id)
 	}
 	if b.views.Leader() == id {
 		if err := b.forceStepDown(ctx, id, transferTarget(voters, why, id, b.views.Self)); err != nil {
-			return fmt.Errorf("%w: node %s leads and does not hand over (%w): stop orchd there or cut its network off; when 'orchctl status' names another leader, give this command again", api.ErrBad, id, err)
+			return fmt.Errorf("%w: node %s is the leader and does not step down (%w): stop orchd there or disconnect it; once 'orchctl status' shows another leader, run the command again", api.ErrBad, id, err)
 		}
 	}
 	return b.removeVoterViaLeader(ctx, id)
 }
 
-// transferTarget is the voter that shall lead instead of id: this node, where it can.
+// transferTarget picks the healthy voter to replace id as the leader, preferring this node.
 func transferTarget(voters []string, why map[string]string, id, self string) string {
 	best := ""
 	for _, m := range voters {
@@ -76,12 +75,13 @@ func transferTarget(voters []string, why map[string]string, id, self string) str
 	return best
 }
 
-// stepDownTimeout bounds the handing over by a node that may be in other hands.
+// stepDownTimeout bounds the leadership transfer by a node that may be compromised.
 const stepDownTimeout = 3 * time.Second
 
-// forceStepDown has a node hand leadership to another, and waits until that is known here.
+// forceStepDown asks a leader to transfer leadership, and waits until this node sees another
+// leader.
 func (b *Quorum) forceStepDown(ctx context.Context, id, to string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, stepDownTimeout, errors.New("it took too long"))
+	ctx, cancel := context.WithTimeoutCause(ctx, stepDownTimeout, errors.New("timed out"))
 	defer cancel()
 	if err := b.Transfer(ctx, to, ""); err != nil {
 		return err
@@ -98,13 +98,13 @@ func (b *Quorum) forceStepDown(ctx context.Context, id, to string) error {
 	}
 }
 
-// Transfer moves leadership.
+// Transfer transfers leadership to a node, or to any voter if to is empty.
 func (b *Quorum) Transfer(ctx context.Context, to, by string) error {
-	if by != "" { // first, for the leader that could commit it goes
-		c := fsm.Note{What: "transfer-asked", Node: to, Reason: "leadership is to move", By: by}
+	if by != "" { // record the event first, while the current leader can commit it
+		c := fsm.Note{What: "transfer-asked", Node: to, Reason: "leadership transfer requested", By: by}
 		_, err := b.proposer.Propose(ctx, c)
-		if errors.Is(err, api.ErrUnknown) { // the line may stand twice, but leadership was not touched
-			return fmt.Errorf("%w: it changes just now: %v", api.ErrNoLeader, err)
+		if errors.Is(err, api.ErrUnknown) { // a retry may duplicate the event, but leadership is untouched
+			return fmt.Errorf("%w: leadership is changing: %v", api.ErrNoLeader, err)
 		}
 		if err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// FinishUpgrade implements api.Upgrader.
+// FinishUpgrade raises the state level to the highest that all nodes support.
 func (p *Proposer) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, error) {
 	for {
 		if err := p.peers.WaitCaughtUp(ctx); err != nil {
@@ -26,7 +26,7 @@ func (p *Proposer) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, e
 		}
 		_, err := p.Propose(ctx, fsm.SetLevel{Level: u.To, Seen: v.Applied, By: by})
 		if errors.Is(err, fsm.ErrStale) && ctx.Err() == nil {
-			continue // a node came, or changed: it is asked too
+			continue // a node joined or changed, so check again
 		}
 		if err != nil {
 			return u, err

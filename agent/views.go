@@ -11,26 +11,25 @@ import (
 	"orch/fsm"
 )
 
-// Views are the tables that a node can ask, each newer or older than the others:
+// Views gives access to the versions of the state that a node has:
 //
-//   - store: what its own log has brought. Commands of this node's are judged by it.
-//   - committed: that, or where the log stands still (a full disk, a shut port) what the
-//     leader has given over the API. The worker and every decision go by it.
-//   - view: that, or until the log has caught up after a restart the table that this node
-//     served last. The proxy and `orchctl ps` go by it.
-//   - known: the nodes of it, or before there is one those that it was told of when it joined.
+//   - Store is what the node's own log has delivered. Its commands are checked against it.
+//   - Committed is the same or, while the log is stalled by a full disk or a blocked port, the
+//     state fetched from the leader. The worker and all decisions use it.
+//   - View is the same or, until the log has caught up after a restart, the saved view. The proxy
+//     and 'orchctl ps' use it.
 type Views struct {
 	Self     string
 	identity *IdentityStore
 	Store    *fsm.Store
 	Raft     *consensus.Node // nil until the log is open
-	Saved    *fsm.State      // what this node served before its restart, or nil
-	// relayed is the leader's table while the log does not bring it, else nil.
+	Saved    *fsm.State      // the view from before the restart, or nil
+	// relayed is the leader's state while the log does not deliver it, and otherwise nil.
 	relayed atomic.Pointer[relayedState]
 }
 
-// Committed is the newest table that was committed, by the log or by the leader's word;
-// unlike view, never what this node served before a restart.
+// Committed returns the newest committed state, from the log or from the leader. Unlike View, it
+// never returns the saved view.
 func (t *Views) Committed() *fsm.State {
 	v := t.Store.View()
 	if r := t.relayed.Load(); r != nil && r.view.Changed > v.Changed {
@@ -39,9 +38,9 @@ func (t *Views) Committed() *fsm.State {
 	return v
 }
 
-// view is the newest table this node knows: the replicated one, or until that
-// has caught up the one it served before its restart.
-func (t *Views) view() *fsm.State {
+// View returns the newest state that this node knows, which may be the view saved before its
+// restart.
+func (t *Views) View() *fsm.State {
 	v := t.Committed()
 	if t.Saved != nil && t.Saved.Changed > v.Changed {
 		return t.Saved
@@ -49,24 +48,25 @@ func (t *Views) view() *fsm.State {
 	return v
 }
 
-// KnownNodes are the nodes of the table, or until there is one those of the admission.
+// KnownNodes returns the nodes in the state or, until there is one, the members from when this node
+// joined.
 func (t *Views) KnownNodes() []fsm.Node {
-	if v := t.view(); len(v.Nodes) > 0 {
+	if v := t.View(); len(v.Nodes) > 0 {
 		return v.Nodes
 	}
 	return t.identity.InitialPeers()
 }
 
-// longestDrain is what connections get that this process ends for another one of its node.
+// longestDrain returns how long open connections get to finish after a handover.
 func (t *Views) longestDrain() time.Duration {
 	longest := drainTimeout
-	for _, s := range t.view().Services {
+	for _, s := range t.View().Services {
 		longest = max(longest, time.Duration(s.Spec.Drain))
 	}
 	return longest
 }
 
-// Leader is who leads, as far as this node knows by Raft or else by the API.
+// Leader returns the leader's ID as known from Raft or else from the API, or "".
 func (t *Views) Leader() string {
 	id, _ := t.Raft.Leader()
 	since, r := t.Raft.Leaderless(), t.relayed.Load()
@@ -76,20 +76,20 @@ func (t *Views) Leader() string {
 	case r != nil:
 		return r.leader
 	case time.Since(since) < RelayAfter:
-		return id // the last one; most likely it leads on
+		return id // the last known leader, which most likely still is
 	}
 	return ""
 }
 
-// IsLeader says whether this node does, by Raft.
+// IsLeader reports whether this node is the Raft leader.
 func (t *Views) IsLeader() bool {
 	id, _ := t.Raft.Leader()
 	return id == t.Self
 }
 
-// isSingleNodeLog says whether this node's log is that of a cluster of its own, which
-// begins with a configuration of this node alone: in another cluster its entries would
-// be taken for that one's. A log that has come from a leader names that leader.
+// isSingleNodeLog reports whether the Raft configuration has this node alone. Such a log belongs to
+// a cluster of its own and must not be carried into another. A log that came from a leader lists
+// that leader.
 func (t *Views) isSingleNodeLog() (bool, error) {
 	members, err := t.Raft.Members()
 	if err != nil {
@@ -98,16 +98,14 @@ func (t *Views) isSingleNodeLog() (bool, error) {
 	return t.Raft.HasState() && len(members) == 1 && members[0].ID == t.Self, nil
 }
 
-// View implements api.Table: the newest table this node knows.
-func (t *Views) View() *fsm.State { return t.view() }
-
-// Subscribe implements api.Table.
+// Subscribe returns a channel that signals changes of the state, and a function that unsubscribes.
 func (t *Views) Subscribe() (<-chan struct{}, func()) { return t.Store.Subscribe() }
 
-// LeaderView implements api.Peer.
+// LeaderView returns the state with all committed entries applied. It fails unless this node is the
+// leader.
 func (t *Views) LeaderView(ctx context.Context) (*fsm.State, error) {
 	if !t.IsLeader() {
-		return nil, fmt.Errorf("%w: node %s does not lead", api.ErrNoLeader, t.Self)
+		return nil, fmt.Errorf("%w: node %s is not the leader", api.ErrNoLeader, t.Self)
 	}
 	if err := t.Raft.Barrier(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", api.ErrNoLeader, err)
@@ -115,8 +113,8 @@ func (t *Views) LeaderView(ctx context.Context) (*fsm.State, error) {
 	return t.Store.View(), nil
 }
 
-// WaitFor waits until the table says so: the log's, or where that does not come the
-// leader's. Turns count, which poke no subscriber: a busy cluster may write nothing else.
+// WaitFor waits until the committed state meets a condition. Unlike Subscribe it also wakes for
+// turns, which may be all that a busy cluster writes.
 func (t *Views) WaitFor(ctx context.Context, condition func(*fsm.State) bool) error {
 	for {
 		next := t.Store.Next()
@@ -131,7 +129,8 @@ func (t *Views) WaitFor(ctx context.Context, condition func(*fsm.State) bool) er
 	}
 }
 
-// CommittedViews is the table by which this node's worker goes.
+// CommittedViews is a Views whose View method never returns the saved view.
 type CommittedViews struct{ *Views }
 
+// View returns the committed state.
 func (o CommittedViews) View() *fsm.State { return o.Committed() }

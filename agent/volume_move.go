@@ -157,7 +157,7 @@ func (nv *nodeVolumes) reportProgress(ctx context.Context, m fsm.VolumeMove, pro
 	return func() { cancel(); reporter.Wait() }
 }
 
-// proposeUntilDecided proposes a command until the state has accepted or refused it.
+// proposeUntilDecided retries a command until the state has accepted or rejected it.
 func (nv *nodeVolumes) proposeUntilDecided(ctx context.Context, c fsm.Command) error {
 	for {
 		err := nv.propose(ctx, c)
@@ -188,11 +188,11 @@ func (nv *nodeVolumes) checkCopy(ctx context.Context, target string, c api.CopyR
 	if c.Arch != runtime.GOARCH {
 		return fmt.Errorf("%w: data written on %s may not work on %s: use 'orchctl volume export' and 'import' if they do", fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
 	}
-	// This node's own table has to show the phase: its worker goes by that.
+	// This node's own state has to show the phase, because its worker acts on that.
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
 	if nv.views.WaitFor(wait, func(v *fsm.State) bool { return len(v.MoveOf(c.Move)) > 0 && (!c.Final || v.MoveIdle(c.Move)) }) != nil {
-		return fmt.Errorf("%w: this node's table does not show that phase of move %d", fsm.ErrVolumeConflict, c.Move)
+		return fmt.Errorf("%w: this node has not seen that phase of move %d yet", fsm.ErrVolumeConflict, c.Move)
 	}
 	v := nv.views.Committed()
 	r, _ := v.Volume(c.Key)

@@ -19,9 +19,9 @@ import (
 const (
 	// volumeInterval is the time between two full passes over the volume directory.
 	volumeInterval = 2 * time.Second
-	// volumePassGap keeps a burst of changes in the table from causing a pass each.
+	// volumePassGap keeps a burst of state changes from causing a pass each.
 	volumePassGap = 50 * time.Millisecond
-	// volumeRequestTimeout bounds one proposal, or one question to another node.
+	// volumeRequestTimeout bounds one proposal, or one request to another node.
 	volumeRequestTimeout = 5 * time.Second
 	// shareProbeInterval is the time between two tests of whether a node shares the volume directory.
 	shareProbeInterval = time.Minute
@@ -52,8 +52,8 @@ func (nv *nodeVolumes) prepare(spec fsm.Spec, number int) error {
 	return nv.store.Prepare(nv.views.Committed(), spec, number)
 }
 
-// run returns when ctx has ended. It touches nothing before the node has the newest table, because
-// an older one may name it as the owner of a volume that has moved.
+// run returns when ctx is done. It touches nothing before the node has the newest state, because an
+// older one may name it as the owner of a volume that has moved.
 func (nv *nodeVolumes) run(ctx context.Context) error {
 	tracked := func(v *fsm.State) bool {
 		_, member := v.Node(nv.store.Node)
@@ -75,7 +75,8 @@ func (nv *nodeVolumes) run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// runPeriodically calls pass after each change of the table and each interval. It logs when passes begin to fail.
+// runPeriodically calls pass after each state change and each interval. It logs when passes start
+// to fail.
 func (nv *nodeVolumes) runPeriodically(ctx context.Context, what string, pass func(context.Context, *fsm.State) error) error {
 	changed, end := nv.views.Subscribe()
 	defer end()
@@ -117,8 +118,9 @@ func (nv *nodeVolumes) propose(ctx context.Context, c fsm.Command) error {
 	return err
 }
 
-// probeSharing tests which nodes share the volume directory. Only a node that has left its nonce here, or
-// is recorded as sharing it, is asked. probed holds the time of each last answer.
+// probeSharing tests which nodes share the volume directory. It queries only nodes that have left
+// their nonce here or are recorded as sharing it. probed holds the time of each node's last
+// response.
 func (nv *nodeVolumes) probeSharing(ctx context.Context, v *fsm.State, probed map[string]time.Time) error {
 	self, _ := v.Node(nv.store.Node)
 	if own, err := nv.store.ReadNonce(self.ID); err != nil || own == "" {

@@ -9,7 +9,8 @@ import (
 	"orch/fsm"
 )
 
-// impairedVolumes lists the volumes whose data cannot be reached. A dead node is reported by itself.
+// impairedVolumes lists the volumes whose data cannot be reached. A dead node is reported
+// separately.
 func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 	for _, r := range v.Volumes {
 		owner, member := v.Node(r.Node)

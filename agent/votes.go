@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-// Quorum is who votes in Raft: who can, who must go on to, and who leads.
+// Quorum checks the health of the Raft voters, removes voters and transfers leadership.
 type Quorum struct {
 	views    *Views
 	peers    *Peers
@@ -20,20 +20,20 @@ type Quorum struct {
 	log      *slog.Logger
 }
 
-// voterCheckTimeout bounds the questions that are asked before a vote goes: who is slow is not
-// lost, and a connection alone may take half of it.
+// voterCheckTimeout bounds the queries before a voter is removed. A slow node is not a lost one,
+// and connecting alone may take half of it.
 const voterCheckTimeout = time.Second
 
-// checkVoters is unable of reports that are asked for now.
+// checkVoters calls UnhealthyVoters with fresh reports.
 func (b *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string, why map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
 	return b.UnhealthyVoters(v, b.peers.fetchReports(ctx, v))
 }
 
-// UnhealthyVoters says of each voter that can acknowledge nothing why, as far as its report and, on
-// the leader, its own heartbeats tell; voters are all of them. The roll of the leader judges
-// by what it sees over time, too. Where nobody leads, that one hears no leader says nothing.
+// UnhealthyVoters returns all voters, and a reason for each that cannot acknowledge entries. It
+// uses their reports and, on the leader, its heartbeats; the leader's node reconciler also uses
+// history. A voter that sees no leader counts as unhealthy only if there is one.
 func (b *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (voters []string, why map[string]string, err error) {
 	why = map[string]string{}
 	members, err := b.views.Raft.Members()
@@ -51,19 +51,19 @@ func (b *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (v
 		_, heartbeatFails := failedHeartbeats[m.ID]
 		switch {
 		case !ok || x.Status == fsm.NodeDead || x.Status == fsm.NodeLeft:
-			why[m.ID] = "is " + cmp.Or(string(x.Status), "not in the table")
+			why[m.ID] = "is " + cmp.Or(string(x.Status), "not a member")
 		case !responded:
-			why[m.ID] = "does not answer"
+			why[m.ID] = "does not respond"
 		case r.Fenced:
-			why[m.ID] = "is fenced (its disk takes no writes)"
+			why[m.ID] = "is fenced (its disk is not writable)"
 		case heartbeatFails, r.NoLeader && hasLeader:
-			why[m.ID] = "does not hear the leader (is its Raft port, 7481, open?)"
+			why[m.ID] = "has no contact with the leader (is its Raft port, 7481, open?)"
 		}
 	}
 	return voters, why, nil
 }
 
-// CountVotes says how many more voters may be lost.
+// CountVotes counts the healthy voters, and how many more can fail without losing quorum.
 func CountVotes(voters []string, why map[string]string) api.Votes {
 	v := api.Votes{All: len(voters)}
 	for _, m := range voters {
@@ -77,8 +77,8 @@ func CountVotes(voters []string, why map[string]string) api.Votes {
 	return v
 }
 
-// QuorumObstacle names the voters besides id that can acknowledge nothing, where the others are
-// no majority without it; empty where they are.
+// QuorumObstacle lists the unhealthy voters if the voters other than id have no quorum, and returns
+// "" otherwise.
 func QuorumObstacle(voters []string, why map[string]string, id string) string {
 	all, able := 0, 0
 	var lost []string

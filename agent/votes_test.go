@@ -20,11 +20,11 @@ import (
 	"orch/scripts/local"
 )
 
-// testQuorum is three voters of Raft, each with an API that says what the test has it say, and
-// a node beside each that is not run.
+// testQuorum is three Raft voters, each with a stopped Member and an API whose report the test
+// sets.
 type testQuorum struct {
 	t       *testing.T
-	nodes   []*Node // the first leads
+	nodes   []*Node // the first is the leader
 	mu      sync.Mutex
 	reports map[string]api.Report
 }
@@ -62,14 +62,14 @@ func newTestQuorum(t *testing.T) *testQuorum {
 	if err := one.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
-	q.waitFor("it leads", func() bool { return one.Barrier(ctx) == nil })
+	local.Until(q.t, "n1 is the leader", func() bool { return one.Barrier(ctx) == nil })
 	for _, n := range q.nodes[1:] {
 		if err := one.AddVoter(ctx, n.cfg.NodeID, n.raft.Addr()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, n := range q.nodes {
-		q.waitFor("it follows, and knows who votes", func() bool {
+		local.Until(q.t, "the node knows the leader and the voters", func() bool {
 			members, err := n.raft.Members()
 			return err == nil && len(members) == 3 && n.Leader() == "n1"
 		})
@@ -77,7 +77,8 @@ func newTestQuorum(t *testing.T) *testQuorum {
 	return q
 }
 
-// serveReports is the address of an API that gives a node's report, and refuses to without one.
+// serveReports starts an API that returns a node's report, or 503 if it has none, and returns its
+// address.
 func (q *testQuorum) serveReports(id string) string {
 	q.setReport(api.Report{Node: id})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -99,25 +100,14 @@ func (q *testQuorum) setReport(r api.Report) {
 	q.reports[r.Node] = r
 }
 
-func (q *testQuorum) waitFor(what string, is func() bool) {
-	q.t.Helper()
-	deadline := time.After(testTimeout)
-	for !is() {
-		select {
-		case <-deadline:
-			q.t.Fatalf("not within %s: %s", testTimeout, what)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-}
-
-// checkVoterKept has the leader keep a vote, for that reason, and decide on.
+// checkVoterKept checks that the leader refuses to remove a voter for this reason, and can still
+// commit.
 func (q *testQuorum) checkVoterKept(id, why string) {
 	q.t.Helper()
 	ctx, cancel := context.WithTimeout(q.t.Context(), testTimeout)
 	defer cancel()
 	err := q.nodes[0].TakeVote(ctx, id)
-	if !errors.Is(err, api.ErrBad) || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "start or mend") {
+	if !errors.Is(err, api.ErrBad) || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "start or repair") {
 		q.t.Errorf("%v, want %q", err, why)
 	}
 	if err := q.nodes[0].raft.Barrier(ctx); err != nil {
@@ -125,34 +115,33 @@ func (q *testQuorum) checkVoterKept(id, why string) {
 	}
 }
 
-// TestVoterNeededForQuorumIsKept: the leader takes none that the others need, whatever whoever
-// asks it knows; and takes it when they do not need it any more.
+// The leader removes a voter only if the others have a quorum without it.
 func TestVoterNeededForQuorumIsKept(t *testing.T) {
 	q := newTestQuorum(t)
 	one, two, three := q.nodes[0], q.nodes[1], q.nodes[2]
 	q.setReport(api.Report{Node: "n2", Fenced: true})
 	q.checkVoterKept("n3", "n2 is fenced")
 	q.setReport(api.Report{Node: "n2", NoLeader: true})
-	q.checkVoterKept("n3", "n2 does not hear the leader")
+	q.checkVoterKept("n3", "n2 has no contact with the leader")
 	q.mu.Lock()
 	q.reports["n2"] = api.Report{}
 	q.mu.Unlock()
-	q.checkVoterKept("n3", "n2 does not answer")
+	q.checkVoterKept("n3", "n2 does not respond")
 	q.setReport(api.Report{Node: "n2"})
 	for _, c := range []struct {
 		at *Node
 		id string
 	}{{three, "n2"}, {one, "n1"}} {
 		if err := c.at.TakeVote(t.Context(), c.id); !errors.Is(err, api.ErrNoLeader) {
-			t.Errorf("%s takes the vote of %s: %v", c.at.cfg.NodeID, c.id, err)
+			t.Errorf("%s removed voter %s: %v", c.at.cfg.NodeID, c.id, err)
 		}
 	}
-	closeLog(t, two.raft) // its Raft port is shut; its API answers as before
-	q.waitFor("heartbeats fail", func() bool { return len(one.raft.Silent()) == 1 })
-	q.checkVoterKept("n3", "n2 does not hear the leader")
+	closeLog(t, two.raft) // its Raft port is closed, but its API still responds
+	local.Until(q.t, "heartbeats fail", func() bool { return len(one.raft.Silent()) == 1 })
+	q.checkVoterKept("n3", "n2 has no contact with the leader")
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := one.TakeVote(ctx, "n2"); err != nil { // whose own vote no majority is made of
+	if err := one.TakeVote(ctx, "n2"); err != nil { // the quorum does not need n2
 		t.Fatal(err)
 	}
 	if err := one.TakeVote(ctx, "n3"); err != nil {
@@ -163,7 +152,7 @@ func TestVoterNeededForQuorumIsKept(t *testing.T) {
 	}
 }
 
-// TestVoterCutOffFromLeaderIsUnhealthy where there is one: it is no heir, and none of a majority.
+// Such a voter is neither a transfer target nor part of a quorum, as long as there is a leader.
 func TestVoterCutOffFromLeaderIsUnhealthy(t *testing.T) {
 	q := newTestQuorum(t)
 	one, three := q.nodes[0], q.nodes[2]
@@ -172,17 +161,17 @@ func TestVoterCutOffFromLeaderIsUnhealthy(t *testing.T) {
 	if err != nil || len(voters) != 3 || len(why) != 1 || !strings.Contains(why["n2"], "7481") {
 		t.Fatalf("%v, %v, %v", voters, why, err)
 	}
-	if lost := QuorumObstacle(voters, why, "n1"); !strings.Contains(lost, "n2 does not hear the leader") {
-		t.Errorf("%q is lacking without the leader", lost)
+	if lost := QuorumObstacle(voters, why, "n1"); !strings.Contains(lost, "n2 has no contact with the leader") {
+		t.Errorf("QuorumObstacle without the leader = %q, want n2", lost)
 	}
 	if to := transferTarget(voters, why, "n1", "n2"); to != "n3" {
-		t.Errorf("%q shall lead, asked at n2", to)
+		t.Errorf("transferTarget on n2 = %q, want n3", to)
 	}
 	closeLog(t, one.raft)
 	closeLog(t, q.nodes[1].raft)
-	q.waitFor("nobody leads", func() bool { return three.Leader() == "" })
+	local.Until(q.t, "there is no leader", func() bool { return three.Leader() == "" })
 	reports["n3"] = api.Report{Node: "n3", NoLeader: true}
 	if _, why, err := three.UnhealthyVoters(three.Store.View(), reports); err != nil || len(why) != 0 {
-		t.Errorf("nobody leads, and who hears nobody is to blame: %v, %v", why, err)
+		t.Errorf("without a leader: unhealthy = %v, %v; want none", why, err)
 	}
 }

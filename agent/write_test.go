@@ -10,8 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// TestACommandSeesWhatItWrote through a node that does not lead, also while the leader
-// changes: what was committed is in the next answer of the node that was asked.
+// A follower's next response includes what was committed through it, even while the leader changes.
 func TestACommandSeesWhatItWrote(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	two := nodes[1]
@@ -28,17 +27,17 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 			t.Errorf("n2 does not show what it wrote: %v", err)
 		}
 	}
-	// Each command is given while the transfer before it goes on.
+	// Each command runs during a leadership transfer.
 	for i, to := range []string{"n3", "n1", "n3", "n1"} {
 		moved := make(chan error, 1)
 		go func() { moved <- nodes[2].Transfer(t.Context(), to) }()
 		if err := has(10 + i); err != nil {
 			t.Errorf("while %s takes over: %v", to, err)
 		}
-		if err := <-moved; err != nil && !errors.Is(err, api.ErrUnknown) { // a machine may be too busy for it
+		if err := <-moved; err != nil && !errors.Is(err, api.ErrUnknown) { // the transfer may time out on a busy machine
 			t.Errorf("to %s: %v", to, err)
 		}
-		two.waitFor(to+" leads", func(ctx context.Context) error {
+		two.waitFor(to+" is the leader", func(ctx context.Context) error {
 			s, err := two.Status(ctx)
 			if err == nil && s.Leader != to {
 				err = errors.Join(errors.New(s.Leader), nodes[2].Transfer(ctx, to))
@@ -48,8 +47,8 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 	}
 }
 
-// TestACommandLooksAgain: a node that does not lead hears a moment later what the leader has
-// committed. A command that is typed there in that moment is not refused as stale.
+// A follower learns of a commit a moment after the leader. A command that it receives in that
+// moment must not be rejected as stale.
 func TestACommandLooksAgain(t *testing.T) {
 	type command func(context.Context, *testNode) error
 	ca := func(ctx context.Context, d *testNode) error { _, err := d.RotateCA(ctx); return err }

@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// mayEnv is set by who starts this program without a service manager, and has it start itself
-	// again. It is the path of the file that has its number.
+	// reexecEnv allows a process that runs without a service manager to restart itself. Its value
+	// is the path of the PID file.
 	mayEnv = "ORCHD_STARTS_AGAIN"
-	// afterEnv names the process whose end a new one waits for.
+	// waitForEnv holds the PID of the process that must exit before the new one starts.
 	afterEnv = "ORCHD_AFTER"
 )
 
-// Lasting is what a process that may use Again is started with, beside its environment; file is
-// to have its number.
+// AllowReexec returns the environment entry that allows a process to call Reexec. The new process
+// writes its PID to file.
 func Lasting(file string) string { return mayEnv + "=" + file }
 
-// Lasts says whether this process may.
+// CanReexec reports whether this process was started with AllowReexec.
 func Lasts() bool { return os.Getenv(mayEnv) != "" }
 
-// Again starts this program once more, with the same words. The new process begins when this one
-// has ended, however that comes.
+// Reexec starts this binary again with the same arguments. The new process waits until this one has
+// exited, for whatever reason.
 func Again() error {
 	program, err := os.Executable()
 	if err != nil {
@@ -42,7 +42,8 @@ func Again() error {
 	return cmd.Process.Release()
 }
 
-// Await returns at once, but in a process that Again has started.
+// WaitForParent waits for the old process if this one was started by Reexec, and otherwise returns
+// at once.
 func Await() {
 	before, err := strconv.Atoi(os.Getenv(afterEnv))
 	os.Unsetenv(afterEnv)
@@ -50,17 +51,17 @@ func Await() {
 		return
 	}
 	awaitParent(before)
-	// For people alone: who can not write it goes on.
+	// The PID file is only for operators, so a failure to write it is ignored.
 	_ = os.WriteFile(os.Getenv(mayEnv), []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600)
 }
 
 func awaitParent(pid int) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
-		return // it has ended
+		return // it has exited
 	}
 	defer unix.Close(fd)
-	for os.Getppid() == pid { // else the number is another's by now
+	for os.Getppid() == pid { // otherwise the PID has been reused
 		_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, -1)
 		if err != unix.EINTR {
 			return

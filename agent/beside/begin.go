@@ -1,7 +1,8 @@
-// Package beside has a new process of a service start while the old one still serves: how the
-// new one is started, and the line that the two talk over until the old one has ended.
+// Package handover replaces a running orchd with a new process without refusing or dropping a
+// connection. The new process inherits the public sockets and takes over the data directory, while
+// the old one finishes its open connections.
 //
-// What they say to each other is their users' matter.
+// The two processes may be of different releases, so their messages never change.
 package beside
 
 import (
@@ -17,15 +18,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wayEnv names the file over which a process that Begin has started says that it is ready.
+// readyFDEnv names the file descriptor on which a spawned process reports that it is ready.
 const wayEnv = "ORCHD_BEGUN_BY"
 
-// errEnded has no reason: the process has said that itself.
-var errEnded = errors.New("the new process has ended before it was ready: its last lines say why")
+// errExited has no cause, because the process has logged that itself.
+var errEnded = errors.New("the new process exited before it was ready: see its log")
 
-// Begin starts this program once more, with the same words, and returns when that one is
-// ready, with an error when it has ended instead. It is to be a child of whoever started this
-// process: a service manager, which then hears of its end.
+// Spawn starts this binary again with the same arguments. It returns when the new process is ready,
+// or with an error if that exits. The process becomes a child of this one's parent, so that the
+// service manager sees it exit.
 func Begin(ctx context.Context) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -41,7 +42,7 @@ func Begin(ctx context.Context) error {
 	cmd.ExtraFiles = []*os.File{way}
 	cmd.Env = append(os.Environ(), wayEnv+"=3")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_PARENT, Setsid: true}
-	err = cmd.Start() // nobody waits for it here: it is another's child
+	err = cmd.Start() // no Wait, because it is not this process's child
 	way.Close()
 	if err != nil {
 		return fmt.Errorf("start the new process: %w", err)
@@ -57,8 +58,8 @@ func Begin(ctx context.Context) error {
 	return nil
 }
 
-// Begun says whether Begin has started this process, and gives the way to say that it is
-// ready, once. It is asked once.
+// Spawned reports whether Spawn started this process, and returns the function that reports
+// readiness. Call it only once.
 func Begun() (ready func(), ok bool) {
 	fd, err := strconv.Atoi(os.Getenv(wayEnv))
 	os.Unsetenv(wayEnv)
@@ -66,9 +67,9 @@ func Begun() (ready func(), ok bool) {
 		return func() {}, false
 	}
 	unix.CloseOnExec(fd)
-	way := os.NewFile(uintptr(fd), "way")
+	way := os.NewFile(uintptr(fd), "ready")
 	return sync.OnceFunc(func() {
-		way.Write([]byte{1}) // who has waited may have given up
+		way.Write([]byte{1}) // the parent may have stopped waiting
 		way.Close()
 	}), true
 }

@@ -14,20 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Line is what the two processes of a node talk over, in words of JSON.
+// Conn carries JSON messages between the two processes of a node.
 type Line struct {
 	conn *net.UnixConn
 	in   *json.Decoder
-	mu   sync.Mutex // of who says something
+	mu   sync.Mutex // serializes Send
 }
 
-// wordTime bounds the saying of a word: who does not listen for so long does not live.
+// messageTimeout bounds sending a message. A process that does not read for so long counts as dead.
 const wordTime = 5 * time.Second
 
-// NewLine speaks over a connection, and owns it.
+// NewConn wraps a connection and takes ownership of it.
 func NewLine(conn *net.UnixConn) *Line { return &Line{conn: conn, in: json.NewDecoder(conn)} }
 
-// Dial calls the process that listens at path.
+// Dial connects to the process that listens at path.
 func Dial(path string) (*Line, error) {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
@@ -36,7 +36,7 @@ func Dial(path string) (*Line, error) {
 	return NewLine(conn), nil
 }
 
-// Say sends a word. After an error the line is of no more use.
+// Send sends a message. After an error the connection is unusable.
 func (l *Line) Say(word any) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -51,8 +51,8 @@ func (l *Line) Say(word any) error {
 	return err
 }
 
-// Hear waits for the next word, until end where that is not zero. io.EOF: the other process
-// has ended, or has hung up.
+// Receive waits for the next message, until the deadline unless that is zero. It returns io.EOF if
+// the other process has exited or closed its side.
 func (l *Line) Hear(word any, end time.Time) error {
 	if err := l.conn.SetReadDeadline(end); err != nil {
 		return err
@@ -64,23 +64,23 @@ func (l *Line) Hear(word any, end time.Time) error {
 	return err
 }
 
-// HangUp says that nothing more will be said here. The other one may go on.
+// CloseWrite signals that this side sends nothing more. The other side may continue.
 func (l *Line) HangUp() error { return l.conn.CloseWrite() }
 
-// Close ends the line for both.
+// Close closes both directions.
 func (l *Line) Close() error { return l.conn.Close() }
 
-// greeting bounds the first word, in bytes. It is the only one that files come with.
+// maxGreeting bounds the first message, in bytes. Only that one carries files.
 const greeting = 32 << 10
 
-// Greet sends the first word, with files.
+// SendGreeting sends the first message, with files.
 func (l *Line) Greet(word any, files []*os.File) error {
 	b, err := json.Marshal(word)
 	if err != nil {
 		return err
 	}
 	if len(b) > greeting {
-		return fmt.Errorf("a greeting of %d bytes", len(b))
+		return fmt.Errorf("greeting too large: %d bytes", len(b))
 	}
 	fds := make([]int, len(files))
 	for i, f := range files {
@@ -90,7 +90,7 @@ func (l *Line) Greet(word any, files []*os.File) error {
 	return err
 }
 
-// Greeted waits for the first word and its files.
+// ReceiveGreeting waits for the first message and its file descriptors.
 func (l *Line) Greeted(word any) (fds []int, err error) {
 	if err := l.conn.SetReadDeadline(time.Now().Add(wordTime)); err != nil {
 		return nil, err
