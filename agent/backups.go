@@ -9,15 +9,17 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/backup"
+	"orch/agent/cluster"
+	"orch/agent/datadir"
 	"orch/fsm"
 )
 
 // snapshotService writes the whole state as a snapshot file.
 type snapshotService struct {
 	cfg      Config
-	identity *IdentityStore
-	views    *Views
-	peers    *Peers
+	identity *datadir.IdentityStore
+	views    *cluster.Views
+	peers    *cluster.Peers
 }
 
 // Archive returns the current state as a snapshot file. With stale set it returns this node's copy

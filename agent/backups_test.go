@@ -3,12 +3,15 @@ package agent
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"orch/agent/cluster"
 	"orch/agent/consensus"
 	"orch/fsm"
+	"orch/scripts/local"
 )
 
 // blockedStore applies nothing until release is closed.
@@ -29,30 +32,33 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := newStoppedMember(Config{NodeID: "n1"}, fsm.NewStore())
-	h := blockedStore{n.Store, make(chan struct{})}
-	if n.raft, err = consensus.Open(consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: filepath.Join(t.TempDir(), "n1"), Timings: timings}, h); err != nil {
+	dir := openDir(t, filepath.Join(t.TempDir(), "data"))
+	n, err := cluster.Load(t.Context(), dir, cluster.Config{NodeID: "n1", Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closeLog(t, n.raft) })
-	n.Views.Raft = n.raft
-	t.Cleanup(n.peers.Close)
+	h := blockedStore{n.Views.Store, make(chan struct{})}
+	if n.Views.Raft, err = consensus.Open(consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir.Path, Timings: timings}, h); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { closeLog(t, n.Views.Raft) })
+	t.Cleanup(n.Peers.Close)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := n.raft.Bootstrap(ctx); err != nil {
+	if err := n.Views.Raft.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
-	s := backupSource{n.snapshotService}
+	s := backupSource{&snapshotService{views: n.Views, peers: n.Peers}}
 	local.Until(t, "the node is the leader", s.Leads)
-	if err := n.raft.Barrier(ctx); err != nil {
+	if err := n.Views.Raft.Barrier(ctx); err != nil {
 		t.Fatal(err)
 	}
-	before, done := n.raft.Status().Commit, make(chan error)
+	before, done := n.Views.Raft.Status().Commit, make(chan error)
 	go func() {
-		_, err := n.commit(ctx, fsm.InitCluster{ClusterID: "c"})
+		_, err := n.Proposer.ProposeHere(ctx, fsm.InitCluster{ClusterID: "c"})
 		done <- err
 	}()
-	local.Until(t, "the command is committed", func() bool { return n.raft.Status().Commit != before })
+	local.Until(t, "the command is committed", func() bool { return n.Views.Raft.Status().Commit != before })
 	short, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer stop()
 	if v, err := s.View(short); !errors.Is(err, context.DeadlineExceeded) {

@@ -37,7 +37,7 @@ type certificateService struct {
 }
 
 func newCertificateService(n *Node) *certificateService {
-	return &certificateService{version: n.cfg.Version, state: n.Committed, clusterKey: n.auth.ClusterKey, log: n.log}
+	return &certificateService{version: n.cfg.Version, state: n.member.Views.Committed, clusterKey: n.member.Auth.ClusterKey, log: n.log}
 }
 
 // proxyCertificates returns the proxy's TLS configuration for a state. It returns the same pointer

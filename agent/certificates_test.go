@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/cluster"
 	"orch/agent/pki"
 	"orch/fsm"
 	"orch/scripts/local"
@@ -122,7 +123,7 @@ func TestStatusReportsCertificateProblems(t *testing.T) {
 
 func TestTLSPortInUseIsReported(t *testing.T) {
 	store := fsm.NewStore()
-	h := &httpsListener{cfg: Default().Complete(), views: &Views{Store: store, Saved: &fsm.State{Changed: 1, Certificates: make([]fsm.Certificate, 1)}}, log: slog.New(slog.DiscardHandler)}
+	h := &httpsListener{cfg: Default().Complete(), views: &cluster.Views{Store: store, Saved: &fsm.State{Changed: 1, Certificates: make([]fsm.Certificate, 1)}}, log: slog.New(slog.DiscardHandler)}
 	ctx, cancel := context.WithCancel(t.Context())
 	tried := make(chan string, 1)
 	ended := make(chan error)

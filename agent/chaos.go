@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/beside"
+	"orch/agent/cluster"
+	"orch/agent/datadir"
 	"orch/agent/engine"
+	"orch/agent/handover"
 	"orch/agent/systemd"
 	"orch/agent/worker"
 	"orch/fsm"
@@ -23,10 +25,10 @@ import (
 // must detect them like real faults.
 type faultInjector struct {
 	self     string
-	identity *IdentityStore
-	views    *Views
-	peers    *Peers
-	quorum   *Quorum
+	identity *datadir.IdentityStore
+	views    *cluster.Views
+	peers    *cluster.Peers
+	quorum   *cluster.Quorum
 	engine   containerEngine
 	log      *slog.Logger
 }
@@ -81,7 +83,7 @@ func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosOrder) (t a
 	if err != nil {
 		return t, err
 	}
-	safety := safetyCheck{v, CountVotes(voters, unhealthy), api.UpgradeOf(v, reports)}
+	safety := safetyCheck{v, cluster.CountVotes(voters, unhealthy), api.UpgradeOf(v, reports)}
 	if err := safety.checkStable(); err != nil {
 		return t, err
 	}
@@ -187,8 +189,8 @@ func (b *faultInjector) killSelf(ctx context.Context, try bool) error {
 		if err := systemd.Restarts(ctx); err != nil {
 			return fmt.Errorf("%w: nothing would restart orchd on node %s: %w", api.ErrUnborne, b.self, err)
 		}
-	case beside.Lasts():
-		restart = beside.Again
+	case handover.CanReexec():
+		restart = handover.Reexec
 	default:
 		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')", api.ErrUnborne, b.self)
 	}

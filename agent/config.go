@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/backup"
+	"orch/agent/cluster"
 	"orch/agent/systemd"
 )
 
@@ -33,6 +34,9 @@ const (
 	PortGossip  = 7482
 	PortMetrics = 7483
 )
+
+// Protocol is the version of the node-to-node protocol.
+const Protocol = cluster.Protocol
 
 // Config is the configuration of a node. The comments give the corresponding orchd flags.
 type Config struct {

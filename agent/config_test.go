@@ -1,10 +1,7 @@
 package agent
 
 import (
-	"bytes"
-	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -43,43 +40,6 @@ func TestValidateNamesEveryInvalidFlag(t *testing.T) {
 	bad.NodeID, bad.Engine = "?", "?"
 	if err := bad.Complete().Validate(); err == nil || strings.Count(err.Error(), "\n") != 1 {
 		t.Errorf("two invalid flags: error = %v, want two lines", err)
-	}
-}
-
-func TestSocketOfAKilledDaemonIsReplaced(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
-	l, err := ListenSocket(path, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := ListenSocket(path, ""); err == nil || !strings.Contains(err.Error(), "another orchd") {
-		t.Errorf("a socket in use: %v", err)
-	}
-	l.(*net.UnixListener).SetUnlinkOnClose(false)
-	l.Close()
-	again, err := ListenSocket(path, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	again.Close()
-}
-
-func TestLogLinesAreNotInterleaved(t *testing.T) {
-	var out bytes.Buffer
-	lines := &lineWriter{w: &out}
-	a, b := lines.prefixed("acts/1 | "), lines.prefixed("acts/2 | ")
-	for _, w := range []struct {
-		to   *prefixWriter
-		text string
-	}{{a, "one\ntw"}, {b, "three\n"}, {a, "o\n"}, {b, "end"}} {
-		if _, err := w.to.Write([]byte(w.text)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	a.flush()
-	b.flush()
-	if got, want := out.String(), "acts/1 | one\nacts/2 | three\nacts/1 | two\nacts/2 | end\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

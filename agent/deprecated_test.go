@@ -12,7 +12,7 @@ import (
 )
 
 func TestImageIDAsksTheEngine(t *testing.T) {
-	n := &Node{imageService: &imageService{}, log: slog.New(slog.DiscardHandler)}
+	n := &Node{images: &imageService{}, log: slog.New(slog.DiscardHandler)}
 	image := "orch-agent-test:" + rand.Text()
 	if got := n.ImageID(t.Context(), image); got != "" {
 		t.Errorf("ImageID with the process engine = %q, want none", got)
@@ -27,10 +27,10 @@ func TestImageIDAsksTheEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer exec.Command("docker", "rmi", image).Run()
-	if n.imageService.docker, err = engine.NewDocker(""); err != nil {
+	if n.images.docker, err = engine.NewDocker(""); err != nil {
 		t.Fatal(err)
 	}
-	defer n.imageService.docker.Close()
+	defer n.images.docker.Close()
 	for name, want := range map[string]string{image: strings.TrimSpace(string(id)), image + "-missing": ""} {
 		if got := n.ImageID(t.Context(), name); got != want {
 			t.Errorf("ImageID(%s) = %q, want %q", name, got, want)

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/datadir"
 	"orch/agent/engine"
 	"orch/agent/worker"
 	"orch/fsm"
@@ -15,9 +17,9 @@ import (
 // execService runs users' commands in containers.
 type execService struct {
 	self     string
-	identity *IdentityStore
-	views    *Views
-	peers    *Peers
+	identity *datadir.IdentityStore
+	views    *cluster.Views
+	peers    *cluster.Peers
 	engine   containerEngine
 	worker   *worker.Worker
 
@@ -76,7 +78,7 @@ func (h *execService) Exec(ctx context.Context, o api.ExecOrder, streams api.Exe
 	defer h.oneOffs.count(sv.SpecOf(row))
 	return h.worker.Errand(ctx, row, o.Command, func(s worker.Spec) (int, error) {
 		spec := engineSpec(s)
-		spec.Talks = &session
+		spec.Attach = &session
 		return h.engine.RunOnce(ctx, spec)
 	})
 }

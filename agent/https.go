@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/cluster"
 	"orch/proxy"
 )
 
@@ -16,7 +17,7 @@ import (
 // opened it already.
 type httpsListener struct {
 	cfg   Config
-	views *Views
+	views *cluster.Views
 	proxy *proxy.Proxy
 	log   *slog.Logger
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/cluster"
 	"orch/agent/worker"
 	"orch/fsm"
 )
@@ -19,8 +20,8 @@ import (
 // logService streams the logs of containers on this node and, by querying them, on other nodes.
 type logService struct {
 	self   string
-	views  *Views
-	peers  *Peers
+	views  *cluster.Views
+	peers  *cluster.Peers
 	worker *worker.Worker
 }
 
@@ -29,7 +30,7 @@ type logService struct {
 func (o *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 	if q.Before && q.Local && q.Follow && !o.views.IsLeader() {
 		// The requesting node may have seen the command start before this one.
-		limited, cancel := context.WithTimeout(ctx, CatchUpTimeout)
+		limited, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
 		_ = o.peers.WaitCaughtUp(limited) // logs need no leader
 		cancel()
 	}
@@ -193,7 +194,7 @@ func (o *logService) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastW
 		requests.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 			defer cancel()
-			crashLogs, err := o.peers.clientAt(x.APIAddr).LastWords(ctx, q)
+			crashLogs, err := o.peers.ClientAt(x.APIAddr).LastWords(ctx, q)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

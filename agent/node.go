@@ -2,14 +2,18 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"sync/atomic"
+	"math/rand/v2"
+	"path/filepath"
 	"time"
 
+	"orch/agent/api"
+	"orch/agent/auth"
 	"orch/agent/backup"
-	"orch/agent/consensus"
+	"orch/agent/cluster"
 	"orch/agent/control"
+	"orch/agent/datadir"
+	"orch/agent/handover"
 	"orch/agent/inside"
 	"orch/agent/signpost"
 	"orch/agent/worker"
@@ -17,80 +21,144 @@ import (
 	"orch/proxy"
 )
 
-// Node is one running orchd: it makes every room, gives each what it needs of the others,
-// starts and stops them. What others and people ask of it is answered by the rooms that it
-// embeds.
+// healthCheckInterval is how often the leader checks each container's health.
+const healthCheckInterval = time.Second
+
+// Node is one running orchd: its components, and what connects them.
 type Node struct {
-	*Views
-	*Proposer
-	*Quorum
-	*Joiner
-	*Admitter
-	*Leaver
-	*Keyring
-	*Recoverer
-	*statusReporter
-	*logService
-	*execService
-	*faultInjector
-	*snapshotService
-	*probeService
-	*imageService
-	*certificateService
-
-	cfg      Config
-	log      *slog.Logger
-	clock    *Clock
-	auth     *Manager
-	identity *IdentityStore
-	restarts *localRestarts
-
-	raft              *consensus.Node
-	stabilizationTime time.Duration // of the profile: how long a new member keeps up before it votes
-	peers             *Peers
-	relay             *stateRelay
-	gossip            *Gossip
-	firewall          *firewallSync
-	https             *httpsListener
-	discovery         *inside.Names // nil where containers do not find services by name
-	control           *control.Control
-	worker            *worker.Worker
-	volumes           *nodeVolumes
-	sampler           *loadSampler
-	proxy             *proxy.Proxy
-	suspects          *suspectReporter
-	rejections        *Rejections
-	predecessor       *Predecessor // the orchd that this one has relieved, or nil
-	successor         *Successor
-	backups           *backup.Schedule // nil where no place for snapshot files is configured
-	failover          *signpost.Keeper // nil where the cluster keeps no name
-
-	// stop ends the node's run after it has left the cluster.
+	cfg Config
+	log *slog.Logger
+	// ctx is done when the node stops. It is for work that outlives a request.
+	ctx  context.Context
 	stop context.CancelCauseFunc
-	// ctx ends when this node is to stop: for work that outlives the request for it.
-	ctx context.Context
+
+	member *cluster.Member
+
+	// Containers.
+	control  *control.Control
+	worker   *worker.Worker
+	images   *imageService
+	volumes  *nodeVolumes
+	restarts *localRestarts
+	firewall *firewallSync
+
+	// Requests.
+	proxy        *proxy.Proxy
+	turns        *turnSource
+	https        *httpsListener
+	certificates *certificateService
+	suspects     *suspectReporter
+	sampler      *loadSampler
+	discovery    *inside.Names    // nil with the process engine
+	failover     *signpost.Keeper // nil without --dns-name
+
+	// The API.
+	status    *statusReporter
+	logs      *logService
+	exec      *execService
+	probes    *probeService
+	faults    *faultInjector
+	snapshots *snapshotService
+	backups   *backup.Schedule // nil without --snapshot-to
+
+	// The process.
+	systemd     *systemdNotifier
+	predecessor *handover.Predecessor // nil unless this process took over from another
+	successor   *handover.Successor
 }
 
-// ErrLeft ends Run without an error: the node has left its cluster.
-var ErrLeft = errors.New("this node has left its cluster")
-
-// stateMachine is the replicated state as consensus drives it: the store, and the
-// clock that follows the stamps.
-type stateMachine struct {
-	*fsm.Store
-	clock *Clock
-	// Where the log ended at the start: entries up to there are of an earlier life. A node that is
-	// restarted beside its leader sees no new term, and one whose log is cut back no new index.
-	lastTerm, lastIndex atomic.Uint64
+// wire creates the components and connects them. It starts none.
+func (n *Node) wire(eng containerEngine) {
+	n.wireContainers(eng)
+	n.wireRequests(eng)
+	n.wireAPI(eng)
+	n.wireProcess()
 }
 
-func (m *stateMachine) Apply(index, term uint64, data []byte) any {
-	result := m.Store.Apply(index, term, data)
-	m.clock.observe(m.View().Stamp, term > m.lastTerm.Load() || index > m.lastIndex.Load(), time.Now())
-	return result
+func (n *Node) wireContainers(eng containerEngine) {
+	cfg, m := n.cfg, n.member
+	n.images = newImageService(n, eng)
+	n.certificates = newCertificateService(n)
+	n.restarts = newLocalRestarts(m.Views.Store.Poke)
+	n.firewall = &firewallSync{cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.discovery.Block(), log: n.log}
+	n.control = control.New(control.Config{
+		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
+		GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
+		DialAddr: func(v *fsm.State, row fsm.Container) string {
+			addr, _ := dialAddr(v, row, cfg.NodeID)
+			return addr
+		},
+		Exec: healthCommandRunner(eng, m.Identity.ClusterID),
+	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
+	n.volumes = newNodeVolumes(n)
+	n.worker = worker.New(worker.Config{
+		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.containerDNS, Allowed: cfg.AllowMounts,
+		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
+		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
+		CaughtUp: m.Peers.WaitCaughtUp, Reveal: m.Keyring.Unseal, Image: n.images.store.ID, Spare: spareCreator(eng),
+		Classify: classifyEngineError, PrepareVolumes: n.volumes.prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.record,
+		Logger: cfg.Logger, Registry: cfg.Registry,
+	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngineAdapter{eng})
+	n.volumes.worker = n.worker
 }
 
-// nodeRecord is this node as the table shows it; key is the digest of its public key.
-func (c Config) nodeRecord(key string) fsm.Node {
-	return fsm.Node{ID: c.NodeID, Addr: c.Addr, APIAddr: c.APIAddr, RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, ProxyAddr: c.ProxyAddr, Version: c.Version, Key: key}
+func (n *Node) wireRequests(eng containerEngine) {
+	cfg, m := n.cfg, n.member
+	n.probes = &probeService{views: m.Views, control: n.control}
+	n.suspects = newSuspectReporter(n.probes, m.Peers, n.log)
+	n.turns = newTurnSource(cfg.NodeID, time.Now(), m.Proposer.Propose, m.Views.View)
+	proxyConfig := cfg.Requests.proxyConfig()
+	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
+	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
+	n.https = &httpsListener{cfg: cfg, views: m.Views, proxy: n.proxy, log: n.log}
+	n.failover = newDNSFailover(cfg, m.Views, m.Peers, n.log)
+	n.sampler = &loadSampler{
+		self: cfg.NodeID, clusterID: m.Identity.ClusterID, views: m.Views, proxy: n.proxy, predecessor: n.predecessor, engine: eng, log: n.log,
+	}
+}
+
+func (n *Node) wireAPI(eng containerEngine) {
+	cfg, m := n.cfg, n.member
+	n.snapshots = &snapshotService{cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers}
+	n.backups = newBackupSchedule(n.snapshots, n.log)
+	n.logs = &logService{self: cfg.NodeID, views: m.Views, peers: m.Peers, worker: n.worker}
+	n.exec = &execService{self: cfg.NodeID, identity: m.Identity, views: m.Views, peers: m.Peers, engine: eng, worker: n.worker}
+	n.faults = &faultInjector{self: cfg.NodeID, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, engine: eng, log: n.log}
+	n.status = &statusReporter{
+		cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, keyring: m.Keyring, auth: m.Auth,
+		clock: m.Clock, gossip: m.Gossip, firewall: n.firewall, discovery: n.discovery, https: n.https, worker: n.worker,
+		proxy: n.proxy, predecessor: n.predecessor, images: n.images.store, backups: n.backups, failover: n.failover,
+	}
+}
+
+func (n *Node) wireProcess() {
+	n.systemd = &systemdNotifier{cfg: n.cfg, identity: n.member.Identity, ready: n.status.Ready, log: n.log}
+	n.successor = handover.NewSuccessor(n.ctx, handover.Config{
+		Proxy: n.proxy, Predecessor: n.predecessor, Sockets: n.cfg.Sockets, Listeners: n.systemd.publicListeners,
+		StopNode: n.stop, LongestDrain: n.longestDrain, Unreported: n.turns.unreportedCounts, Logger: n.log,
+	})
+	n.systemd.successor = n.successor
+}
+
+// newAPIServer returns the API server, with each group of routes connected to its component.
+func (n *Node) newAPIServer() *api.Server {
+	m := n.member
+	backend := api.Backend{
+		State: m.Views, Proposer: m.Proposer, Upgrader: m.Proposer,
+		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer,
+		Status: n.status, Logs: n.logs, Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
+		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates,
+		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
+	}
+	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
+		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()))
+}
+
+// longestDrain returns how long open connections get to finish after a handover.
+func (n *Node) longestDrain() time.Duration {
+	longest := handover.DrainTimeout
+	for _, s := range n.member.Views.View().Services {
+		longest = max(longest, time.Duration(s.Spec.Drain))
+	}
+	return longest
 }

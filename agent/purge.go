@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"orch/agent/datadir"
 	"orch/agent/inside"
 )
 
@@ -35,7 +36,7 @@ func CheckEngine(ctx context.Context, cfg Config) error {
 // containers. It fails while the node's daemon runs, which would restart them, and if cfg.NodeID is
 // set to another node.
 func Purge(ctx context.Context, cfg Config) (node string, removed int, err error) {
-	f, err := Open(cfg.DataDir)
+	f, err := datadir.Open(cfg.DataDir)
 	if err != nil {
 		return "", 0, err
 	}
@@ -45,7 +46,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 		return "", 0, err
 	}
 	if in := rejoinedParent(f.Path, id); in != "" {
-		parent, err := Open(in)
+		parent, err := datadir.Open(in)
 		if err != nil {
 			return id.NodeID, 0, fmt.Errorf("%s was set aside, but node %s has rejoined that cluster and owns the running containers; nothing was removed: %w", f.Path, id.NodeID, err)
 		}
@@ -66,7 +67,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			return id.NodeID, i, fmt.Errorf("remove %s: %w", c.Name, err)
 		}
 	}
-	if err := os.RemoveAll(filepath.Join(f.Path, FilesDir)); err != nil {
+	if err := os.RemoveAll(filepath.Join(f.Path, datadir.FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
 	if err := removeImages(ctx, e, id.ClusterID); err != nil {
@@ -96,12 +97,12 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 // rejoinedParent returns the parent of a set-aside directory if the same node has rejoined the same
 // cluster there, and "" otherwise. Containers and rules then match both directories, but belong to
 // the parent.
-func rejoinedParent(dir string, id Identity) string {
+func rejoinedParent(dir string, id datadir.Identity) string {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return ""
 	}
-	parent := &Dir{Path: filepath.Dir(dir)}
+	parent := &datadir.Dir{Path: filepath.Dir(dir)}
 	now, ok, err := parent.ReadIdentity("")
 	if err != nil || !ok || now.ClusterID != id.ClusterID || now.NodeID != id.NodeID {
 		return ""

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"orch/agent/datadir"
 	"orch/fsm"
 )
 
@@ -26,7 +27,7 @@ func purgeConfig(t *testing.T, addr string) Config {
 	cfg.ProcessImages = map[string]string{"acts": "/bin/true"}
 	f := openDir(t, cfg.DataDir)
 	defer f.Close()
-	err := f.SaveIdentity(Identity{ClusterID: "c", NodeID: "n1"})
+	err := f.SaveIdentity(datadir.Identity{ClusterID: "c", NodeID: "n1"})
 	if addr != "" {
 		store := fsm.NewStore()
 		applyCommand(t, store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: addr, RaftAddr: "r", APIAddr: "a"}})
@@ -46,7 +47,7 @@ func TestPurge(t *testing.T) {
 		t.Errorf("%q, %d, %v", node, n, err)
 	}
 	cfg.NodeID = "n2"
-	if _, _, err := Purge(t.Context(), cfg); !errors.Is(err, ErrUnusable) || !strings.Contains(err.Error(), "--node-id n1") {
+	if _, _, err := Purge(t.Context(), cfg); !errors.Is(err, datadir.ErrUnusable) || !strings.Contains(err.Error(), "--node-id n1") {
 		t.Errorf("as another node: %v", err)
 	}
 	cfg.NodeID = ""
@@ -55,12 +56,12 @@ func TestPurge(t *testing.T) {
 		aside := cfg
 		aside.DataDir = filepath.Join(cfg.DataDir, "left-"+cluster)
 		f := openDir(t, aside.DataDir)
-		err := f.SaveIdentity(Identity{ClusterID: cluster, NodeID: "n1"})
+		err := f.SaveIdentity(datadir.Identity{ClusterID: cluster, NodeID: "n1"})
 		f.Close()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := Purge(t.Context(), aside); again != errors.Is(err, ErrUnusable) || again == (err == nil) {
+		if _, _, err := Purge(t.Context(), aside); again != errors.Is(err, datadir.ErrUnusable) || again == (err == nil) {
 			t.Errorf("set aside, and in cluster c again: of %s: %v", cluster, err)
 		}
 	}

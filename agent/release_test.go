@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/consensus"
 	"orch/fsm"
+	"orch/scripts/local"
 )
 
 var update = flag.Bool("update", false, "rewrite the data directory fixture; never for a released one")

@@ -7,8 +7,12 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/auth"
 	"orch/agent/backup"
+	"orch/agent/cluster"
 	"orch/agent/control"
+	"orch/agent/datadir"
+	"orch/agent/handover"
 	"orch/agent/images"
 	"orch/agent/inside"
 	"orch/agent/signpost"
@@ -20,20 +24,20 @@ import (
 // statusReporter reports the health of this node and of the cluster.
 type statusReporter struct {
 	cfg         Config
-	identity    *IdentityStore
-	views       *Views
-	peers       *Peers
-	quorum      *Quorum
-	keyring     *Keyring
-	auth        *Manager
-	clock       *Clock
-	gossip      *Gossip
+	identity    *datadir.IdentityStore
+	views       *cluster.Views
+	peers       *cluster.Peers
+	quorum      *cluster.Quorum
+	keyring     *cluster.Keyring
+	auth        *auth.Manager
+	clock       *cluster.Clock
+	gossip      *cluster.Gossip
 	firewall    *firewallSync
 	https       *httpsListener
 	discovery   *inside.Names // nil without service discovery
 	worker      *worker.Worker
 	proxy       *proxy.Proxy
-	predecessor *Predecessor
+	predecessor *handover.Predecessor
 	images      *images.Keeper
 	backups     *backup.Schedule // nil without --snapshot-to
 	failover    *signpost.Keeper // nil without --dns-name
@@ -76,7 +80,7 @@ func (c *statusReporter) Report() api.Report {
 	r := api.Report{Node: c.cfg.NodeID, AppliedIndex: c.views.Store.View().Applied, Fenced: c.views.Raft.Fenced(), Version: c.cfg.Version, Level: fsm.NewestLevel, Now: c.clock.Now(), InFlight: []api.Load{}}
 	r.LastTerm, r.LastIndex = c.views.Raft.Holds()
 	since := c.views.Raft.Leaderless()
-	r.NoLeader = !since.IsZero() && time.Since(since) >= RelayAfter // longer than an election
+	r.NoLeader = !since.IsZero() && time.Since(since) >= cluster.RelayAfter // longer than an election
 	if since.IsZero() {
 		r.Leader, _ = c.views.Raft.Leader()
 	}
@@ -97,7 +101,7 @@ func (c *statusReporter) Status(ctx context.Context) api.Status {
 	voters, unhealthy, _ := c.quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
 	s := api.Status{
 		ClusterID: c.identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
-		TurnMode: c.turnMode(), Services: api.Services(v, now), Nodes: c.nodeInfos(v, leader, reports), Votes: CountVotes(voters, unhealthy),
+		TurnMode: c.turnMode(), Services: api.Services(v, now), Nodes: c.nodeInfos(v, leader, reports), Votes: cluster.CountVotes(voters, unhealthy),
 		Pending: c.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
 	for i, sv := range v.Services { // use the current request count, not that of the last decision
@@ -113,7 +117,7 @@ func (c *statusReporter) Status(ctx context.Context) api.Status {
 		s.Impaired = append(s.Impaired, impairedLeadership(since, leader, voters, unhealthy)...)
 	}
 	s.Impaired = append(s.Impaired, deadNodes(v)...)
-	s.Impaired = append(s.Impaired, c.impairedKeys(v, time.Now())...)
+	s.Impaired = append(s.Impaired, c.auth.Impairments(v, time.Now())...)
 	s.Impaired = append(s.Impaired, c.impairedComponents()...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, impairedRoutes(v)...)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"orch/agent/api"
 )
@@ -30,4 +31,12 @@ func TestStatusReportsADeadNode(t *testing.T) {
 		i := findImpairment(s, "node")
 		return strings.Contains(i.Reason, "n3 is dead") && !i.Since.IsZero() && findImpairment(s, "gossip").What == ""
 	})
+}
+
+// Other nodes set their clocks from this report.
+func TestLeaderReportsTheClusterTime(t *testing.T) {
+	r, err := startCluster(t, "n1")[0].Committed(t.Context())
+	if err != nil || r.AppliedIndex == 0 || time.UnixMilli(r.Now).Sub(time.Now()).Abs() > time.Minute {
+		t.Errorf("report = %+v, %v; want an index and the current time", r, err)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"orch/agent/handover"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -54,14 +55,14 @@ func (t *turnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
 	c := fsm.TakeTurns{Service: r.Service, Node: t.node, Epoch: t.epoch.Load(), Seq: r.Seq, Count: uint64(r.Count), Served: r.Served, Busy: r.Busy, Worked: r.Worked}
-	if t.View().AtLevel() >= 10 { // at lower levels the requests count as current
+	if t.view().AtLevel() >= 10 { // at lower levels the requests count as current
 		c.Ago = uint32(r.Ago / time.Second)
 	}
 	result, err := t.propose(ctx, c)
 	if errors.Is(err, fsm.ErrStale) {
 		// The system clock went back across a restart, so an earlier run has a higher epoch.
 		// Continue after that one.
-		if l, ok := t.View().Lease(r.Service, t.node); ok && l.Epoch > c.Epoch {
+		if l, ok := t.view().Lease(r.Service, t.node); ok && l.Epoch > c.Epoch {
 			t.epoch.CompareAndSwap(c.Epoch, l.Epoch+1)
 		}
 	}
@@ -104,7 +105,7 @@ func (l *unreportedRequests) record(r proxy.TakeRequest) error {
 		l.served[r.Service] += r.Served
 	}
 	if r.Count > 0 {
-		return ErrTakenOver
+		return handover.ErrTakenOver
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ import (
 func (n *Node) volumeAccess() api.VolumeAccess {
 	copier := volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket}
 	return api.VolumeAccess{
-		Node: n.cfg.NodeID, Store: volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID}, Peer: n.peers.Client,
-		InUse: n.worker.VolumeInUse, OneOffs: n.execService.oneOffs.changes, Usage: volumecopy.Usage,
+		Node: n.cfg.NodeID, Store: volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID}, Peer: n.member.Peers.Client,
+		InUse: n.worker.VolumeInUse, OneOffs: n.exec.oneOffs.changes, Usage: volumecopy.Usage,
 		Export: func(ctx context.Context, w io.Writer, dir string) error {
 			_, err := copier.Export(ctx, w, dir)
 			return err

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"orch/agent/cluster"
 	"orch/agent/volumecopy"
 	"orch/agent/volumes"
 	"orch/agent/worker"
@@ -32,9 +33,9 @@ const (
 type nodeVolumes struct {
 	store    volumes.Store
 	copier   volumecopy.Copier
-	views    *Views
-	peers    *Peers
-	proposer *Proposer
+	views    *cluster.Views
+	peers    *cluster.Peers
+	proposer *cluster.Proposer
 	worker   *worker.Worker
 	log      *slog.Logger
 }
@@ -43,7 +44,7 @@ func newNodeVolumes(n *Node) *nodeVolumes {
 	return &nodeVolumes{
 		store:  volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID},
 		copier: volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket},
-		views:  n.Views, peers: n.peers, proposer: n.Proposer, log: n.log,
+		views:  n.member.Views, peers: n.member.Peers, proposer: n.member.Proposer, log: n.log,
 	}
 }
 

@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"orch/agent/api"
+	"orch/agent/auth"
+	"orch/agent/datadir"
+	"orch/agent/pki"
+	"orch/fsm"
+)
+
+// Init creates a cluster of this node alone. It can be retried until it succeeds.
+func (e *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
+	e.identity.Transition.Lock()
+	defer e.identity.Transition.Unlock()
+	if id := e.identity.ClusterID(); id != "" {
+		return api.Admission{}, fmt.Errorf("%w: %s; 'orchctl nodes' lists its members", api.ErrMember, id)
+	}
+	failed := func(err error) (api.Admission, error) {
+		return api.Admission{}, fmt.Errorf("create the cluster: %w", err)
+	}
+	key, err := e.identity.Dir.NodeKey()
+	if err != nil {
+		return failed(err)
+	}
+	clusterKey, err := e.identity.Dir.ClusterKey(true)
+	if err != nil {
+		return failed(err)
+	}
+	if !e.views.Raft.HasState() { // otherwise this continues an interrupted init
+		if err := e.views.Raft.Bootstrap(ctx); err != nil {
+			return failed(err)
+		}
+	}
+	initCluster, err := auth.NewCluster(clusterKey, e.clock.Now(), by)
+	if err != nil {
+		return failed(err)
+	}
+	if err := e.proposer.proposeOnceLeader(ctx, initCluster); err != nil && !errors.Is(err, fsm.ErrForeign) { // an interrupted init has chosen the ID already
+		return failed(err)
+	}
+	self := e.cfg.nodeRecord(e.auth.KeyDigest())
+	if self.Key, err = pki.KeyDigest(key.Public()); err != nil {
+		return failed(err)
+	}
+	if err := e.proposer.proposeOnceLeader(ctx, fsm.PutNode{Node: self}); err != nil {
+		return failed(err)
+	}
+	v := e.views.Store.View()
+	e.auth.SetClusterKey(clusterKey)
+	cert, err := e.auth.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: e.cfg.NodeID}, key.Public(), pki.LifeNode)
+	if err != nil {
+		return failed(fmt.Errorf("%w; if an init was interrupted here long ago, move %s away and start over", err, e.cfg.DataDir))
+	}
+	cas, err := auth.Authorities(v)
+	if err != nil {
+		return failed(err)
+	}
+	gossip, err := e.auth.UnsealGossipKeys(v)
+	if err != nil {
+		return failed(err)
+	}
+	c := pki.Credentials{Cluster: v.ClusterID, Key: key, Cert: cert, CAs: cas}
+	if err := e.becomeMember(c, clusterKey, gossip, datadir.Identity{ClusterID: v.ClusterID, NodeID: e.cfg.NodeID, Peers: []fsm.Node{self}}); err != nil {
+		return failed(err)
+	}
+	token, err := e.admitter.JoinToken(ctx)
+	return api.Admission{ClusterID: v.ClusterID, Nodes: v.Nodes, Token: token}, err
+}

@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"orch/fsm"
+)
+
+// Clock provides the timestamps of commands: the newest applied timestamp plus the monotonic time
+// since then. A jump of the system clock or a change of leader therefore does not stretch or
+// shorten the autoscaling window.
+//
+// The system clock counts only until the first entry after a start, because no node kept the time
+// if all were down, and it only moves the clock forward.
+type Clock struct {
+	mu        sync.Mutex
+	timestamp int64 // ms since the Unix epoch
+	since     time.Time
+	live      bool
+}
+
+func newClock(now time.Time) *Clock { return &Clock{timestamp: now.UnixMilli(), since: now} }
+
+// observe advances the clock to the timestamp of an applied entry, or to the time that the leader
+// reports. live is false while entries from before the start are replayed.
+func (c *Clock) observe(stamp int64, live bool, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !live && !c.live {
+		if at := c.timestampAt(now); stamp > at {
+			c.timestamp, c.since = stamp, now
+		}
+		return
+	}
+	// The first live entry sets the clock. Later ones only move it forward: a timestamp is as old
+	// as its commit took, and going back by that much for each entry would slow the cluster's time
+	// down.
+	if !c.live || stamp > c.timestampAt(now) {
+		c.timestamp, c.since, c.live = stamp, now, true
+	}
+}
+
+// Now returns the timestamp for a command that is proposed now.
+func (c *Clock) Now() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.timestampAt(time.Now())
+}
+
+func (c *Clock) timestampAt(now time.Time) int64 {
+	return c.timestamp + now.Sub(c.since).Milliseconds()
+}
+
+// stateMachine applies log entries to the store, and passes their timestamps to the clock.
+type stateMachine struct {
+	*fsm.Store
+	clock *Clock
+	// The end of the log at startup; later entries are live. Both are needed: a restarted follower
+	// sees no new term, and a node whose log is truncated sees no higher index.
+	lastTerm, lastIndex atomic.Uint64
+}
+
+func (m *stateMachine) Apply(index, term uint64, data []byte) any {
+	result := m.Store.Apply(index, term, data)
+	m.clock.observe(m.View().Stamp, term > m.lastTerm.Load() || index > m.lastIndex.Load(), time.Now())
+	return result
+}

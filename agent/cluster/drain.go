@@ -1,0 +1,33 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// DrainNode marks a node as drained. The leader then moves its containers.
+func (e *Leaver) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
+	v := e.views.Committed()
+	x, ok := v.Node(id)
+	if !ok {
+		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
+	}
+	others := 0
+	for _, o := range v.Nodes {
+		if o.ID != id && o.Status == fsm.NodeAlive && !o.Leaving() {
+			others++
+		}
+	}
+	switch {
+	case x.Status == fsm.NodeDraining:
+		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress", api.ErrBad, id)
+	case others == 0:
+		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first", api.ErrBad, id)
+	}
+	_, err := e.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: e.clock.Now() + max(1, within.Milliseconds()), By: by})
+	return err
+}

@@ -1,0 +1,160 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"orch/agent/auth"
+	"orch/agent/control"
+	"orch/agent/datadir"
+	"orch/agent/membership"
+	"orch/fsm"
+)
+
+// Gossip is this node's part in the gossip protocol.
+type Gossip struct {
+	cfg      Config
+	identity *datadir.IdentityStore
+	views    *Views
+	auth     *auth.Manager
+	log      *slog.Logger
+	list     atomic.Pointer[membership.List] // nil until the node is in a cluster
+}
+
+// Run waits until the node is in a cluster, and then gossips until ctx is done.
+func (g *Gossip) Run(ctx context.Context) error {
+	if !g.identity.WaitJoined(ctx) {
+		return nil
+	}
+	timings, err := membership.Profile(g.cfg.Profile)
+	if err != nil {
+		return err
+	}
+	at, err := netip.ParseAddrPort(g.cfg.GossipAddr)
+	if err != nil {
+		return fmt.Errorf("--gossip-addr %q: %w", g.cfg.GossipAddr, err)
+	}
+	list, err := membership.New(membership.Config{
+		ID: g.cfg.NodeID, BindAddr: at.Addr().String(), BindPort: int(at.Port()), ClusterID: g.identity.ClusterID(),
+		Keys: g.auth.GossipKeys(), Timings: timings, Allow: g.allowMember, Logger: g.cfg.Logger, Registry: g.cfg.Registry,
+		Meta: g.nodeMeta(), Gone: g.isAddrAbandoned,
+	})
+	if err != nil {
+		return err
+	}
+	g.list.Store(list)
+	if err := list.SetKeys(g.auth.GossipKeys()); err != nil { // the keys may have changed in the meantime
+		return err
+	}
+	return list.Run(ctx, func() []string {
+		var addrs []string
+		for _, o := range g.views.KnownNodes() {
+			addrs = append(addrs, o.GossipAddr)
+		}
+		return addrs
+	})
+}
+
+// SetKeys changes the gossip keys. Before gossip has started it does nothing, because Run reads the
+// keys then.
+func (g *Gossip) SetKeys(keys [][]byte) error {
+	if list := g.list.Load(); list != nil {
+		return list.SetKeys(keys)
+	}
+	return nil
+}
+
+// nodeMeta returns the metadata that this node advertises.
+func (g *Gossip) nodeMeta() membership.Meta {
+	return membership.Meta{API: g.cfg.APIAddr, Raft: g.cfg.RaftAddr, Proxy: g.cfg.ProxyAddr, Version: g.cfg.Version, Epoch: g.identity.Epoch()}
+}
+
+// allowMember rejects nodes that are not in the state. A node without a state allows all.
+func (g *Gossip) allowMember(id, _ string) error {
+	v := g.views.Store.View()
+	if _, ok := v.Node(id); !ok && len(v.Nodes) > 0 {
+		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
+	}
+	return nil
+}
+
+// isAddrAbandoned reports whether no live node has this gossip address. Gossip need not report such
+// an address as unreachable, since the state shows the node as left or dead.
+func (g *Gossip) isAddrAbandoned(addr string) bool {
+	inUse := slices.ContainsFunc(g.views.KnownNodes(), func(o fsm.Node) bool {
+		return o.GossipAddr == addr && o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead
+	})
+	return !inUse
+}
+
+// announceEpoch advertises this node's recovery epoch, so that nodes with an older one exclude
+// themselves.
+func (g *Gossip) announceEpoch(epoch uint64) {
+	list := g.list.Load()
+	if list == nil {
+		return
+	}
+	meta := g.nodeMeta()
+	meta.Epoch = epoch
+	if err := list.SetMeta(meta); err != nil {
+		g.log.Warn("failed to announce the recovery", "reason", err)
+	}
+}
+
+// newestEpoch returns the newest recovery epoch in gossip, and a node that has it.
+func (g *Gossip) newestEpoch() (peer string, epoch uint64) {
+	list := g.list.Load()
+	if list == nil {
+		return "", 0
+	}
+	var newest membership.Member
+	for _, m := range list.Members() {
+		if m.Meta.Epoch >= newest.Meta.Epoch {
+			newest = m
+		}
+	}
+	return newest.ID, newest.Meta.Epoch
+}
+
+// leave makes the other nodes see this one as left instead of dead.
+func (g *Gossip) leave(ctx context.Context) error {
+	if list := g.list.Load(); list != nil {
+		return list.Leave(ctx)
+	}
+	return nil
+}
+
+// Members implements control.Members.
+func (g *Gossip) Members() []control.Member {
+	list := g.list.Load()
+	if list == nil {
+		return nil
+	}
+	members := list.Members()
+	out := make([]control.Member, len(members))
+	for i, m := range members {
+		out[i] = control.Member{ID: m.ID, Status: m.Status, Since: m.Since}
+	}
+	return out
+}
+
+// Kick implements control.Members.
+func (g *Gossip) Kick() <-chan struct{} {
+	if list := g.list.Load(); list != nil {
+		return list.Kick()
+	}
+	return nil
+}
+
+// Impaired returns why gossip is impaired and since when, or "".
+func (g *Gossip) Impaired() (reason string, since time.Time) {
+	if list := g.list.Load(); list != nil {
+		return list.Impaired()
+	}
+	return "", time.Time{}
+}

@@ -1,0 +1,181 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/datadir"
+	"orch/fsm"
+)
+
+// ErrLeft is the cause with which a node is stopped after it has left the cluster.
+var ErrLeft = errors.New("this node has left its cluster")
+
+// announceTimeout bounds the gossip message that announces a leave.
+const announceTimeout = 2 * time.Second
+
+// Leaver takes nodes out of the cluster: this one by leaving, others by draining or removing them.
+type Leaver struct {
+	cfg       Config
+	identity  *datadir.IdentityStore
+	views     *Views
+	peers     *Peers
+	proposer  *Proposer
+	quorum    *Quorum
+	gossip    *Gossip
+	clock     *Clock
+	log       *slog.Logger
+	stopNode  context.CancelCauseFunc // stops this node after it has left
+	wasMember bool                    // the local state has listed this node; used by WaitUntilRemoved only
+}
+
+// WaitUntilRemoved waits until this node has left the cluster or was removed, and then stops it.
+func (e *Leaver) WaitUntilRemoved(ctx context.Context) error {
+	changed, end := e.views.Store.Subscribe()
+	defer end()
+	tick := time.NewTicker(checkInterval)
+	defer tick.Stop()
+	for {
+		switch e.checkWithPeers(ctx) {
+		case verdictLeft:
+			e.announceLeave(ctx)
+			e.stopNode(ErrLeft)
+			return nil
+		case verdictExcluded:
+			e.identity.Excluded.Store(true)
+			e.identity.Notify()
+			e.views.Raft.Exclude(fmt.Sprintf("the other nodes consider this node to have left (it was down for too long, or left out of a recovery): stop orchd, move %s away, start it and join again", e.cfg.DataDir))
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-tick.C:
+		}
+	}
+}
+
+// peerVerdict is the other nodes' view of this node's membership.
+type peerVerdict int
+
+const (
+	verdictNone     peerVerdict = iota
+	verdictLeft                 // it left on request or was removed, so it stops
+	verdictExcluded             // it was dropped without its knowledge, so an operator must act
+)
+
+// announceLeave makes gossip report this node as left instead of dead.
+func (e *Leaver) announceLeave(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	if err := e.gossip.leave(ctx); err != nil {
+		e.log.Warn("failed to announce the leave; other nodes will first see this node as dead", "reason", err)
+	}
+}
+
+// checkWithPeers asks the other nodes whether this one has left, if its own state says so or it
+// knows no leader. The local state is not enough: the last entries do not reach a node that lost
+// its vote or was removed, and a node that rejoins first replays its earlier leave. So at least one
+// peer must confirm, and no reachable peer may disagree.
+func (e *Leaver) checkWithPeers(ctx context.Context) peerVerdict {
+	self, ok := e.views.Committed().Node(e.cfg.NodeID)
+	expected := ok && (self.Status == fsm.NodeLeft || self.Status == fsm.NodeDraining)
+	if e.wasMember = e.wasMember || ok; e.wasMember && !ok { // removed, even if Raft still hears from a leader
+		expected = true
+	}
+	if !expected {
+		if leader, _ := e.views.Raft.Leader(); leader != "" || e.identity.ClusterID() == "" {
+			return verdictNone
+		}
+	}
+	return e.queryPeers(ctx, expected)
+}
+
+func (e *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
+	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	defer cancel()
+	verdict := verdictNone
+	for _, o := range e.views.KnownNodes() {
+		if o.ID == e.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead && expected {
+			continue
+		}
+		nodes, err := e.peers.ClientAt(o.APIAddr).Nodes(ctx)
+		switch {
+		case errors.Is(err, api.ErrRemoved), errors.Is(err, api.ErrLeft) && expected:
+			verdict = max(verdict, verdictLeft)
+		case errors.Is(err, api.ErrLeft):
+			verdict = verdictExcluded
+		case err != nil:
+		case !expected || hasNodeWithStatus(nodes, e.cfg.NodeID, func(s fsm.NodeStatus) bool { return s != fsm.NodeLeft }):
+			return verdictNone
+		default:
+			verdict = max(verdict, verdictLeft)
+		}
+	}
+	return verdict
+}
+
+// hasNodeWithStatus reports whether the list has the node with a matching status.
+func hasNodeWithStatus(nodes []api.NodeInfo, id string, is func(fsm.NodeStatus) bool) bool {
+	for _, x := range nodes {
+		if x.ID == id && is(x.Status) {
+			return true
+		}
+	}
+	return false
+}
+
+// Leave starts moving this node's containers away. When they are gone, the node leaves the cluster
+// and its daemon stops.
+func (e *Leaver) Leave(ctx context.Context, by string) error {
+	v := e.views.Committed()
+	self, ok := v.Node(e.cfg.NodeID)
+	if !ok {
+		return fmt.Errorf("%w", api.ErrNotMember)
+	}
+	others := 0
+	for _, o := range v.Nodes {
+		if o.ID != self.ID && o.Status == fsm.NodeAlive {
+			others++
+		}
+	}
+	if others == 0 {
+		return fmt.Errorf("%w: no other node is alive to take over its containers: start or join one first", api.ErrBad)
+	}
+	voters, why, err := e.quorum.checkVoters(ctx, v)
+	if err != nil {
+		return err
+	}
+	if lost := QuorumObstacle(voters, why, self.ID); lost != "" {
+		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave", api.ErrBad, lost)
+	}
+	_, err = e.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by})
+	if errors.Is(err, api.ErrUnknown) && e.leaveAccepted(ctx) {
+		return nil
+	}
+	return err
+}
+
+// leaveAccepted asks the other nodes whether this one is leaving or has left. A node without
+// containers leaves so quickly that the leader may disconnect it before responding, and the node
+// may be stopping already. The query therefore outlives ctx.
+func (e *Leaver) leaveAccepted(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkInterval)
+	defer cancel()
+	leaving := func(s fsm.NodeStatus) bool { return s == fsm.NodeDraining || s == fsm.NodeLeft }
+	for _, o := range e.views.KnownNodes() {
+		if o.ID == e.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead {
+			continue
+		}
+		nodes, err := e.peers.ClientAt(o.APIAddr).Nodes(ctx)
+		if errors.Is(err, api.ErrRemoved) || errors.Is(err, api.ErrLeft) || hasNodeWithStatus(nodes, e.cfg.NodeID, leaving) {
+			return true
+		}
+	}
+	return false
+}

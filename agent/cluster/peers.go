@@ -1,0 +1,239 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/auth"
+	"orch/agent/control"
+	"orch/fsm"
+)
+
+// Peers provides API clients for the other nodes, over one connection pool. It looks addresses up
+// in the state, so it finds a node that has moved.
+type Peers struct {
+	views       *Views
+	auth        *auth.Manager
+	clock       *Clock
+	localReport func() api.Report // this node's own report
+	transport   *http.Transport
+
+	mu      sync.Mutex
+	clients map[string]*api.Client // by API address
+}
+
+// peerDialTimeout bounds a connection to another node, including the handshake. A lost host never
+// responds.
+const peerDialTimeout = 500 * time.Millisecond
+
+func newPeers(v *Views, t *auth.Manager, c *Clock, own func() api.Report) *Peers {
+	p := &Peers{views: v, auth: t, clock: c, localReport: own, clients: map[string]*api.Client{}}
+	p.transport = &http.Transport{DialContext: p.dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second}
+	return p
+}
+
+// dial opens a TLS connection to the node that has this address in the state.
+func (p *Peers) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
+	defer cancel()
+	c, err := p.auth.Dial(ctx, addr, nodeAt(p.views.KnownNodes(), addr))
+	if err != nil { // a failed handshake counts as a dial error too: no request was sent
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	return c, nil
+}
+
+// nodeAt returns the ID of the node with an API address, or "". A dead node may have lost its
+// address to another, so it is returned only if no other node has it.
+func nodeAt(nodes []fsm.Node, addr string) string {
+	id := ""
+	for _, o := range nodes {
+		switch {
+		case o.APIAddr != addr || o.Status == fsm.NodeLeft:
+		case o.Status != fsm.NodeDead:
+			return o.ID
+		default:
+			id = o.ID
+		}
+	}
+	return id
+}
+
+// Close closes the idle connections.
+func (p *Peers) Close() { p.transport.CloseIdleConnections() }
+
+// ClientAt returns a client for the node at an API address.
+func (p *Peers) ClientAt(addr string) *api.Client {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := p.clients[addr]
+	if c == nil {
+		c = api.NewClient(addr, p.transport)
+		p.clients[addr] = c
+	}
+	return c
+}
+
+// Client returns a client for a node.
+func (p *Peers) Client(id string) (*api.Client, error) {
+	n, ok := p.views.View().Node(id)
+	if !ok {
+		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
+	}
+	return p.ClientAt(n.APIAddr), nil
+}
+
+// LeaderClient returns a client for the leader. It fails if this node is the leader.
+func (p *Peers) LeaderClient() (*api.Client, error) {
+	id := p.views.Leader()
+	if id == "" {
+		return nil, fmt.Errorf("%w is known to node %s", api.ErrNoLeader, p.views.Self)
+	}
+	if id == p.views.Self {
+		return nil, fmt.Errorf("%w: node %s has just become the leader; try again", api.ErrNoLeader, id)
+	}
+	if c, err := p.Client(id); err == nil {
+		return c, nil
+	}
+	// The state has not caught up yet, so use the members from when this node joined.
+	for _, n := range p.views.KnownNodes() {
+		if n.ID == id {
+			return p.ClientAt(n.APIAddr), nil
+		}
+	}
+	return nil, fmt.Errorf("%w: the address of node %s is not known here yet", api.ErrNoLeader, id)
+}
+
+func (p *Peers) forwardProposal(ctx context.Context, c fsm.Command) (any, error) {
+	leader, err := p.LeaderClient()
+	if err != nil {
+		return nil, err
+	}
+	turn, err := leader.Propose(ctx, c)
+	if _, takes := c.(fsm.TakeTurns); !takes || err != nil {
+		return nil, err
+	}
+	return turn, nil
+}
+
+// leaderApplied returns the index that the leader has applied.
+func (p *Peers) leaderApplied(ctx context.Context) (uint64, error) {
+	if p.views.IsLeader() {
+		if err := p.views.Raft.Barrier(ctx); err != nil {
+			return 0, err
+		}
+		return p.views.Store.View().Applied, nil
+	}
+	leader, err := p.LeaderClient()
+	if err != nil {
+		return 0, err
+	}
+	return p.queryAppliedIndex(ctx, leader)
+}
+
+// queryAppliedIndex queries the leader, and also sets the clock from its response. After a start
+// the log cannot do that, because its newest entry may be of any age.
+func (p *Peers) queryAppliedIndex(ctx context.Context, leader *api.Client) (uint64, error) {
+	r, err := leader.Committed(ctx)
+	if err == nil && r.Now != 0 {
+		p.clock.observe(r.Now, true, time.Now())
+	}
+	return r.AppliedIndex, err
+}
+
+// WaitCaughtUp waits until this node has applied everything that was committed before the call.
+func (p *Peers) WaitCaughtUp(ctx context.Context) error {
+	for {
+		index, err := p.leaderApplied(ctx)
+		if err == nil {
+			return p.views.WaitFor(ctx, func(v *fsm.State) bool { return v.Applied >= index })
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("catch up with the leader: %w", context.Cause(ctx))
+		case <-time.After(leaderRetryInterval):
+		}
+	}
+}
+
+// leaderRetryInterval is the wait for a leader between attempts, a third of an election in the lan
+// profile.
+const leaderRetryInterval = 100 * time.Millisecond
+
+// fetchReport returns a node's report about itself.
+func (p *Peers) fetchReport(ctx context.Context, id string) (api.Report, error) {
+	if id == p.views.Self {
+		return p.localReport(), nil
+	}
+	c, err := p.Client(id)
+	if err != nil {
+		return api.Report{}, err
+	}
+	r, err := c.Report(ctx)
+	if err == nil && r.Node != id {
+		err = fmt.Errorf("node %q responded at the address of %q", r.Node, id)
+	}
+	return r, err
+}
+
+// reportTimeout bounds a query for reports while a user is waiting.
+const reportTimeout = 300 * time.Millisecond
+
+// Reports returns the reports of the nodes that respond within reportTimeout.
+func (p *Peers) Reports(ctx context.Context, v *fsm.State) map[string]api.Report {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	return p.fetchReports(ctx, v)
+}
+
+// fetchReports queries all nodes that have not left, concurrently. It omits those that do not
+// respond in time.
+func (p *Peers) fetchReports(ctx context.Context, v *fsm.State) map[string]api.Report {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	out := map[string]api.Report{}
+	for _, o := range v.Nodes {
+		if o.Status == fsm.NodeLeft {
+			continue
+		}
+		wg.Go(func() {
+			r, err := p.fetchReport(ctx, o.ID)
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			out[o.ID] = r
+		})
+	}
+	wg.Wait()
+	return out
+}
+
+// Report implements control.Peers.
+func (p *Peers) Report(ctx context.Context, id string) (control.Report, error) {
+	r, err := p.fetchReport(ctx, id)
+	out := control.Report{Applied: r.AppliedIndex, Serving: r.ServingIndex, Fenced: r.Fenced, NoLeader: r.NoLeader, Trust: r.TrustIndex}
+	for _, l := range r.InFlight {
+		out.Loads = append(out.Loads, control.Load(l))
+	}
+	return out, err
+}
+
+// ProbeFrom implements control.Peers.
+func (p *Peers) ProbeFrom(ctx context.Context, id string, row fsm.Container) error {
+	c, err := p.Client(id)
+	if err != nil {
+		return err
+	}
+	v, err := c.Probe(ctx, api.RowRef{Service: row.Service, Number: row.Number, Generation: row.Generation})
+	if err == nil && !v.Healthy {
+		err = &control.Unhealthy{Reason: v.Reason, Silent: v.Silent}
+	}
+	return err
+}

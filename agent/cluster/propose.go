@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/consensus"
+	"orch/fsm"
+)
+
+// Proposer commits commands through the leader.
+type Proposer struct {
+	views *Views
+	peers *Peers
+	clock *Clock
+	log   *slog.Logger
+}
+
+// Understood rejects a command that needs a higher level than the cluster has, because a node of an
+// older release could not apply it. It catches up with the leader before it rejects one.
+func (p *Proposer) Understood(ctx context.Context, c fsm.Command) error {
+	level, key := fsm.Needs(c)
+	if level <= p.views.Committed().AtLevel() {
+		return nil
+	}
+	if err := p.peers.WaitCaughtUp(ctx); err != nil {
+		return err
+	}
+	have := p.views.Committed().AtLevel()
+	if level <= have {
+		return nil
+	}
+	return fmt.Errorf("%w: %s needs state level %d, but the cluster is at level %d: 'orchctl upgrade' shows what is missing, and 'orchctl upgrade --finish' raises the level",
+		fsm.ErrLevel, strings.TrimPrefix(key, "spec."), level, have)
+}
+
+// Propose commits a command, locally on the leader and otherwise by forwarding it once. It does not
+// retry, but the caller may propose the same command again.
+func (p *Proposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
+	if err := p.Understood(ctx, c); err != nil {
+		return nil, err
+	}
+	if p.views.IsLeader() {
+		return p.commit(ctx, c)
+	}
+	return p.peers.forwardProposal(ctx, c)
+}
+
+// ProposeHere commits a command only if this node is the leader.
+func (p *Proposer) ProposeHere(ctx context.Context, c fsm.Command) (any, error) {
+	if err := p.Understood(ctx, c); err != nil {
+		return nil, err
+	}
+	return p.commit(ctx, c)
+}
+
+func (p *Proposer) commit(ctx context.Context, c fsm.Command) (any, error) {
+	data, err := fsm.Encode(p.clock.Now(), c)
+	if err != nil {
+		return nil, err
+	}
+	result, _, err := p.views.Raft.Propose(ctx, data)
+	return result, toAPIError(err)
+}
+
+// toAPIError maps an error of package consensus to one of the API.
+func toAPIError(err error) error {
+	switch {
+	case errors.Is(err, consensus.ErrNotLeader), errors.Is(err, consensus.ErrFenced), errors.Is(err, consensus.ErrBusy), errors.Is(err, consensus.ErrClosed):
+		return fmt.Errorf("%w: %w", api.ErrNoLeader, err)
+	case errors.Is(err, consensus.ErrUnknown):
+		return fmt.Errorf("%w: %w", api.ErrUnknown, err)
+	case errors.Is(err, consensus.ErrMember):
+		return fmt.Errorf("%w: %w", api.ErrBad, err)
+	}
+	return err
+}
+
+// Barrier returns once every command committed before has been applied here.
+func (p *Proposer) Barrier(ctx context.Context) error { return p.views.Raft.Barrier(ctx) }
+
+// proposeOnceLeader retries a command until this node, which is about to be elected, is the leader.
+func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
+	for {
+		_, err := p.ProposeHere(ctx, c)
+		if !errors.Is(err, api.ErrNoLeader) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+// CatchUp waits until this node shows what it has just committed. The leader does already. A
+// follower that takes too long continues with the state that it has.
+func (p *Proposer) CatchUp(ctx context.Context) {
+	if p.views.IsLeader() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, CatchUpTimeout)
+	defer cancel()
+	if err := p.peers.WaitCaughtUp(ctx); err != nil {
+		p.log.Info("a command was committed, but this node has not applied it yet", "reason", err)
+	}
+}
+
+// CatchUpTimeout allows for four elections in the lan profile, in case the leader has just failed.
+const CatchUpTimeout = 2 * time.Second

@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// Quorum checks the health of the Raft voters, removes voters and transfers leadership.
+type Quorum struct {
+	views    *Views
+	peers    *Peers
+	proposer *Proposer
+	log      *slog.Logger
+}
+
+// voterCheckTimeout bounds the queries before a voter is removed. A slow node is not a lost one,
+// and connecting alone may take half of it.
+const voterCheckTimeout = time.Second
+
+// checkVoters calls UnhealthyVoters with fresh reports.
+func (b *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string, why map[string]string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
+	defer cancel()
+	return b.UnhealthyVoters(v, b.peers.fetchReports(ctx, v))
+}
+
+// UnhealthyVoters returns all voters, and a reason for each that cannot acknowledge entries. It
+// uses their reports and, on the leader, its heartbeats; the leader's node reconciler also uses
+// history. A voter that sees no leader counts as unhealthy only if there is one.
+func (b *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (voters []string, why map[string]string, err error) {
+	why = map[string]string{}
+	members, err := b.views.Raft.Members()
+	if err != nil {
+		return nil, why, err
+	}
+	hasLeader, failedHeartbeats := b.views.Leader() != "", b.views.Raft.Silent()
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		voters = append(voters, m.ID)
+		x, ok := v.Node(m.ID)
+		r, responded := reports[m.ID]
+		_, heartbeatFails := failedHeartbeats[m.ID]
+		switch {
+		case !ok || x.Status == fsm.NodeDead || x.Status == fsm.NodeLeft:
+			why[m.ID] = "is " + cmp.Or(string(x.Status), "not a member")
+		case !responded:
+			why[m.ID] = "does not respond"
+		case r.Fenced:
+			why[m.ID] = "is fenced (its disk is not writable)"
+		case heartbeatFails, r.NoLeader && hasLeader:
+			why[m.ID] = "has no contact with the leader (is its Raft port, 7481, open?)"
+		}
+	}
+	return voters, why, nil
+}
+
+// CountVotes counts the healthy voters, and how many more can fail without losing quorum.
+func CountVotes(voters []string, why map[string]string) api.Votes {
+	v := api.Votes{All: len(voters)}
+	for _, m := range voters {
+		if _, unhealthy := why[m]; !unhealthy {
+			v.Able++
+		}
+	}
+	for fsm.Majority(v.Able-v.MayLose-1, v.All) {
+		v.MayLose++
+	}
+	return v
+}
+
+// QuorumObstacle lists the unhealthy voters if the voters other than id have no quorum, and returns
+// "" otherwise.
+func QuorumObstacle(voters []string, why map[string]string, id string) string {
+	all, able := 0, 0
+	var lost []string
+	for _, m := range voters {
+		if m == id {
+			continue
+		}
+		all++
+		if reason, unhealthy := why[m]; unhealthy {
+			lost = append(lost, fmt.Sprintf("%s %s", m, reason))
+		} else {
+			able++
+		}
+	}
+	if all == 0 || fsm.Majority(able, all) {
+		return ""
+	}
+	return strings.Join(lost, ", ")
+}

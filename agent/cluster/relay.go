@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/auth"
+	"orch/fsm"
+)
+
+// A node whose disk is not writable, or whose Raft port is blocked, receives no log entries. It
+// still proxies requests and owns containers, and with an old state it would route to containers
+// that should stop and never stop them. So it fetches the state from the leader's API and uses that
+// until its log has caught up.
+
+// relayedState is a state that was fetched from a leader.
+type relayedState struct {
+	leader string
+	view   *fsm.State
+}
+
+const (
+	// RelayAfter is how long Raft must have had no leader before the state is fetched. An election
+	// in the lan profile is over by then.
+	RelayAfter = time.Second
+	// relayInterval is the time between two fetches. Drains wait for it, and the state of a busy
+	// cluster is under 2 MiB.
+	relayInterval = 250 * time.Millisecond
+	// relayTimeout bounds one fetch.
+	relayTimeout = time.Second
+)
+
+// stateRelay fetches the leader's state while the log does not deliver it.
+type stateRelay struct {
+	views *Views
+	peers *Peers
+	log   *slog.Logger
+}
+
+func (r *stateRelay) run(ctx context.Context) error {
+	if !r.views.identity.WaitJoined(ctx) {
+		return nil
+	}
+	for wait := relayInterval; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(wait):
+		}
+		next := time.Now().Add(relayInterval)
+		at := r.views.Store.View().Applied
+		switch since, old := r.views.Raft.Leaderless(), r.views.relayed.Load(); {
+		case since.IsZero() && old != nil && at >= old.view.Applied:
+			if r.views.relayed.CompareAndSwap(old, nil) {
+				r.log.Info("the log has caught up; no longer fetching the state from the leader", "index", at)
+			}
+		case old != nil, !since.IsZero() && time.Since(since) >= RelayAfter: // also while the log catches up
+			r.refresh(ctx)
+		case since.IsZero(): // even if the leader fails now, no fetch is due before then
+			next = time.Now().Add(RelayAfter)
+		}
+		wait = time.Until(next)
+	}
+}
+
+// leaderCandidates returns the nodes that may be the leader, the last known one first.
+func (r *stateRelay) leaderCandidates(old *relayedState) []fsm.Node {
+	var out []fsm.Node
+	for _, o := range r.views.KnownNodes() {
+		switch {
+		case o.ID == r.views.Self || o.Status == fsm.NodeLeft:
+		case old != nil && o.ID == old.leader:
+			out = append([]fsm.Node{o}, out...)
+		default:
+			out = append(out, o)
+		}
+	}
+	return out
+}
+
+// fetchLeaderState tries the nodes in turn. Only a leader that has a quorum returns its state.
+func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, at func(addr string) *api.Client) (*relayedState, error) {
+	failed := errors.New("no leader returned its state")
+	for _, o := range nodes {
+		limited, cancel := context.WithTimeout(ctx, relayTimeout)
+		v, err := at(o.APIAddr).Table(limited)
+		cancel()
+		switch {
+		case err != nil:
+			failed = errors.Join(failed, fmt.Errorf("node %s: %w", o.ID, err))
+		case v.ClusterID == cluster:
+			return &relayedState{o.ID, v}, nil
+		}
+	}
+	return nil, failed
+}
+
+// refresh fetches the state from the current leader.
+func (r *stateRelay) refresh(ctx context.Context) {
+	old, epoch := r.views.relayed.Load(), r.views.identity.Epoch()
+	now, err := fetchLeaderState(ctx, r.leaderCandidates(old), r.views.identity.ClusterID(), r.peers.ClientAt)
+	if err != nil {
+		if old != nil && old.leader != "" {
+			r.views.relayed.CompareAndSwap(old, &relayedState{"", old.view}) // the state stays valid, but its source is no longer the leader
+		}
+		return
+	}
+	if r.views.identity.Epoch() != epoch || !r.views.relayed.CompareAndSwap(old, now) {
+		return // the cluster was recovered meanwhile, so the state may be obsolete
+	}
+	if old == nil {
+		r.log.Warn("no Raft contact with the leader; using the state from its API", "leader", now.leader, "index", now.view.Applied)
+	}
+	if old == nil || now.view.Applied != old.view.Applied {
+		r.views.Store.Poke()
+	}
+}
+
+// waitForLeaderState fetches the leader's state for a node that has credentials but no state of its
+// own. It waits for an election if necessary.
+func waitForLeaderState(ctx context.Context, t *auth.Manager, self string, nodes []fsm.Node, cluster string) (*relayedState, error) {
+	ctx, cancel := context.WithTimeout(ctx, leaderStateTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(slices.Clone(nodes), func(o fsm.Node) bool { return o.ID == self || o.Status == fsm.NodeLeft })
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+		return t.DialRaft(ctx, addr, "") // without a state, the node at an address is unknown
+	}}
+	for {
+		now, err := fetchLeaderState(ctx, others, cluster, func(addr string) *api.Client { return api.NewClient(addr, transport) })
+		if err == nil {
+			return now, nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(relayInterval):
+		}
+	}
+}
+
+// leaderStateTimeout allows for two elections in the cloud profile.
+const leaderStateTimeout = 5 * time.Second

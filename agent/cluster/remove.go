@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// RemoveNode takes a lost node's vote now instead of after a day, and deletes its record if it has
+// no containers. With force it also removes a live node.
+func (e *Leaver) RemoveNode(ctx context.Context, id string, force bool, by string) error {
+	v := e.views.Committed()
+	x, ok := v.Node(id)
+	switch {
+	case !ok:
+		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
+	case force && id == e.cfg.NodeID:
+		return fmt.Errorf("%w: node %s cannot remove itself: run this on another node, or use 'orchctl leave'", api.ErrBad, id)
+	case force:
+		if err := e.quorum.demoteVoter(ctx, v, id); err != nil {
+			return err
+		}
+	case x.Status == fsm.NodeDraining:
+		return fmt.Errorf("%w: node %s is already leaving; 'orchctl status' shows the progress", api.ErrBad, id)
+	case x.Status != fsm.NodeDead && x.Status != fsm.NodeLeft:
+		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force", api.ErrBad, id, x.Status)
+	}
+	var c fsm.Command = fsm.SetNodeStatus{ID: id, Seen: x.Index, Status: fsm.NodeLeft, Reason: "it was removed by an operator", Revoke: true, By: by}
+	if len(v.RowsOn(id)) == 0 {
+		c = fsm.RemoveNode{ID: id, By: by}
+	}
+	if _, err := e.proposer.Propose(ctx, c); err != nil {
+		return err
+	}
+	e.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { now, ok := v.Node(id); return !ok || now.Status == fsm.NodeLeft })
+	return nil
+}

@@ -1,0 +1,145 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/consensus"
+	"orch/agent/datadir"
+	"orch/fsm"
+)
+
+// Views gives access to the versions of the state that a node has:
+//
+//   - Store is what the node's own log has delivered. Its commands are checked against it.
+//   - Committed is the same or, while the log is stalled by a full disk or a blocked port, the
+//     state fetched from the leader. The worker and all decisions use it.
+//   - View is the same or, until the log has caught up after a restart, the saved view. The proxy
+//     and 'orchctl ps' use it.
+type Views struct {
+	Self     string
+	identity *datadir.IdentityStore
+	Store    *fsm.Store
+	Raft     *consensus.Node // nil until the log is open
+	Saved    *fsm.State      // the view from before the restart, or nil
+	// relayed is the leader's state while the log does not deliver it, and otherwise nil.
+	relayed atomic.Pointer[relayedState]
+}
+
+// Committed returns the newest committed state, from the log or from the leader. Unlike View, it
+// never returns the saved view.
+func (t *Views) Committed() *fsm.State {
+	v := t.Store.View()
+	if r := t.relayed.Load(); r != nil && r.view.Changed > v.Changed {
+		return r.view
+	}
+	return v
+}
+
+// View returns the newest state that this node knows, which may be the view saved before its
+// restart.
+func (t *Views) View() *fsm.State {
+	v := t.Committed()
+	if t.Saved != nil && t.Saved.Changed > v.Changed {
+		return t.Saved
+	}
+	return v
+}
+
+// KnownNodes returns the nodes in the state or, until there is one, the members from when this node
+// joined.
+func (t *Views) KnownNodes() []fsm.Node {
+	if v := t.View(); len(v.Nodes) > 0 {
+		return v.Nodes
+	}
+	return t.identity.InitialPeers()
+}
+
+// Leader returns the leader's ID as known from Raft or else from the API, or "".
+func (t *Views) Leader() string {
+	id, _ := t.Raft.Leader()
+	since, r := t.Raft.Leaderless(), t.relayed.Load()
+	switch {
+	case since.IsZero():
+		return id
+	case r != nil:
+		return r.leader
+	case time.Since(since) < RelayAfter:
+		return id // the last known leader, which most likely still is
+	}
+	return ""
+}
+
+// IsLeader reports whether this node is the Raft leader.
+func (t *Views) IsLeader() bool {
+	id, _ := t.Raft.Leader()
+	return id == t.Self
+}
+
+// isSingleNodeLog reports whether the Raft configuration has this node alone. Such a log belongs to
+// a cluster of its own and must not be carried into another. A log that came from a leader lists
+// that leader.
+func (t *Views) isSingleNodeLog() (bool, error) {
+	members, err := t.Raft.Members()
+	if err != nil {
+		return false, err
+	}
+	return t.Raft.HasState() && len(members) == 1 && members[0].ID == t.Self, nil
+}
+
+// Subscribe returns a channel that signals changes of the state, and a function that unsubscribes.
+func (t *Views) Subscribe() (<-chan struct{}, func()) { return t.Store.Subscribe() }
+
+// LeaderView returns the state with all committed entries applied. It fails unless this node is the
+// leader.
+func (t *Views) LeaderView(ctx context.Context) (*fsm.State, error) {
+	if !t.IsLeader() {
+		return nil, fmt.Errorf("%w: node %s is not the leader", api.ErrNoLeader, t.Self)
+	}
+	if err := t.Raft.Barrier(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", api.ErrNoLeader, err)
+	}
+	return t.Store.View(), nil
+}
+
+// WaitFor waits until the committed state meets a condition. Unlike Subscribe it also wakes for
+// turns, which may be all that a busy cluster writes.
+func (t *Views) WaitFor(ctx context.Context, condition func(*fsm.State) bool) error {
+	for {
+		next := t.Store.Next()
+		if condition(t.Committed()) {
+			return nil
+		}
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// CommittedViews is a Views whose View method never returns the saved view.
+type CommittedViews struct{ *Views }
+
+// View returns the committed state.
+func (o CommittedViews) View() *fsm.State { return o.Committed() }
+
+// leaderlessGrace allows for several elections in the lan profile, so that a node restarts
+// containers on its own only if there is no leader to do it.
+const leaderlessGrace = 3 * time.Second
+
+// LeaderLost reports whether the cluster has had no leader for so long that this node should
+// restart its containers on its own.
+func (t *Views) LeaderLost() bool {
+	since := t.Raft.Leaderless()
+	return !since.IsZero() && time.Since(since) >= leaderlessGrace && t.Leader() == "" && !t.identity.Excluded.Load()
+}
+
+// Unavailable reports whether new clients should use other nodes.
+func (t *Views) Unavailable() bool {
+	self, _ := t.View().Node(t.Self)
+	return t.identity.ClusterID() == "" || t.identity.Excluded.Load() || self.ToldToLeave() || self.Status == fsm.NodeLeft
+}

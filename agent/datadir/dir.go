@@ -1,0 +1,162 @@
+// Package datadir owns a node's data directory: its lock, the node's identity, the key files and
+// the saved view of the state. Files are replaced atomically, and a directory or key file that
+// another user could read or replace is rejected. The file names and formats never change.
+package datadir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"orch/agent/pki"
+	"orch/agent/whole"
+	"orch/fsm"
+)
+
+// ErrUnusable means that this node cannot use the data directory. Nothing in it was changed.
+var ErrUnusable = errors.New("cannot use the data directory")
+
+// ErrInUse means that another process has locked the data directory.
+var ErrInUse = errors.New("in use by another orchd")
+
+// Identity is the content of node.json, which is written when the node creates or joins a cluster.
+type Identity struct {
+	ClusterID string     `json:"cluster_id"`
+	NodeID    string     `json:"node_id"`
+	Peers     []fsm.Node `json:"peers"` // the members when it joined; contacted first
+	// Epoch identifies the latest recovery that this node took part in. Nodes with an older epoch
+	// are excluded from the cluster.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Recovering is the epoch of a recovery that this node has started, or 0. It takes effect only
+	// if Raft's files show that the recovery was completed.
+	Recovering uint64 `json:"recovering,omitempty"`
+}
+
+// Dir is a node's data directory, locked against a second daemon.
+type Dir struct {
+	Path string
+	lock *os.File
+}
+
+// Files in the data directory.
+const (
+	IdentityFile = "node.json"
+	ViewFile     = "view.snap"
+	lockFile     = "lock"
+)
+
+// Subdirectories that the worker writes.
+const (
+	// FilesDir holds the config files of the current containers.
+	FilesDir = "files"
+	// CrashLogDir holds the last output of dead containers.
+	CrashLogDir = "last-words"
+)
+
+// Open creates the directory if necessary and locks it. It fails if other users own it or can read
+// it.
+func Open(dir string) (*Dir, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("create data directory: %w; choose another with --data-dir", err)
+	}
+	info, err := os.Stat(dir)
+	if err != nil {
+		return nil, fmt.Errorf("open data directory: %w", err)
+	}
+	if info.Mode().Perm()&0o077 != 0 {
+		return nil, fmt.Errorf("%w: %s has mode %04o, so other users can read it: run chmod 0700 %s", ErrUnusable, dir, info.Mode().Perm(), dir)
+	}
+	if err := pki.CheckOwner(dir); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
+	}
+	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("lock data directory: %w", err)
+	}
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		lock.Close()
+		return nil, fmt.Errorf("%w: %s is %w: stop it, or choose another directory with --data-dir", ErrUnusable, lock.Name(), ErrInUse)
+	}
+	return &Dir{Path: dir, lock: lock}, nil
+}
+
+// Close releases the lock.
+func (f *Dir) Close() error { return f.lock.Close() }
+
+// ReadIdentity reads node.json. ok is false if the node is not in a cluster. It fails if the
+// directory belongs to another node, unless nodeID is empty.
+func (f *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
+	path := filepath.Join(f.Path, IdentityFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return id, false, nil
+	}
+	if err != nil {
+		return id, false, fmt.Errorf("read identity: %w", err)
+	}
+	if err := json.Unmarshal(b, &id); err != nil || id.ClusterID == "" || id.NodeID == "" {
+		return id, false, fmt.Errorf("%w: %s is not a valid identity file (%v): restore it from a backup, or move the directory away and join again", ErrUnusable, path, err)
+	}
+	if nodeID != "" && id.NodeID != nodeID {
+		return id, false, fmt.Errorf("%w: %s belongs to node %q, but this is node %q: start with --node-id %s, or use another --data-dir", ErrUnusable, path, id.NodeID, nodeID, id.NodeID)
+	}
+	return id, true, nil
+}
+
+// SaveIdentity writes node.json.
+func (f *Dir) SaveIdentity(id Identity) error {
+	b, err := json.MarshalIndent(id, "", "  ")
+	if err != nil {
+		return fmt.Errorf("save identity: %w", err)
+	}
+	return f.writeFile(IdentityFile, append(b, '\n'))
+}
+
+// writeFile replaces a file atomically, even if the power fails.
+func (f *Dir) writeFile(name string, content []byte) error {
+	path := filepath.Join(f.Path, name)
+	if err := whole.Write(path, content); err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	return nil
+}
+
+// SetAside moves the data of a cluster that this node has left into a new subdirectory, and returns
+// its path. The node can then join again, and nothing is lost.
+func (f *Dir) SetAside(clusterID string) (string, error) {
+	if err := os.RemoveAll(filepath.Join(f.Path, FilesDir)); err != nil { // its containers are gone
+		return "", fmt.Errorf("remove the config files of old containers: %w", err)
+	}
+	return f.moveAside(clusterID, clusterFiles)
+}
+
+// SetAsideForRejoin is SetAside for a node that will join the same cluster again. It keeps the node
+// key, by which the other nodes know it, and the containers' files.
+func (f *Dir) SetAsideForRejoin(clusterID string) (string, error) {
+	kept := func(name string) bool { return name == keyFile || name == CrashLogDir }
+	return f.moveAside(clusterID, slices.DeleteFunc(slices.Clone(clusterFiles), kept))
+}
+
+// clusterFiles are the files that belong to a cluster. The identity comes first, so that an
+// interrupted move leaves a node that is not in a cluster.
+var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, "raft.db", "snapshots"}, secretFiles...)
+
+func (f *Dir) moveAside(clusterID string, names []string) (string, error) {
+	to, err := os.MkdirTemp(f.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")
+	if err != nil {
+		return "", fmt.Errorf("move the cluster's data aside: %w", err)
+	}
+	for _, name := range names {
+		err := os.Rename(filepath.Join(f.Path, name), filepath.Join(to, name))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return "", fmt.Errorf("move the cluster's data aside: %w", err)
+		}
+	}
+	return to, nil
+}

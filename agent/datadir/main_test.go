@@ -1,0 +1,10 @@
+package datadir
+
+import (
+	"os"
+	"testing"
+
+	"orch/scripts/local"
+)
+
+func TestMain(m *testing.M) { os.Exit(local.Ended(m)) }

@@ -1,0 +1,114 @@
+package agent
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"orch/agent/api"
+	"orch/agent/dns"
+	"orch/agent/inside"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// openDiscovery sets up service discovery for the containers on this machine. It returns nil for
+// the process engine, whose processes use the machine's resolver.
+func openDiscovery(n *Node) *inside.Names {
+	if n.cfg.Engine != "docker" {
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
+	var names *inside.Names
+	names = inside.Open(inside.Config{
+		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.wildcardProxyPort(), Logger: n.log,
+		Services: func() []inside.Service { return discoveryServices(n.member.Views.View()) },
+		Changed:  n.member.Views.Subscribe,
+		Serve: func(ctx context.Context, l net.Listener, service string) error {
+			if service == "" {
+				return n.proxy.Also(ctx, l)
+			}
+			return n.proxy.Also(ctx, proxy.Door{Listener: l, Service: service})
+		},
+		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
+			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+			find := func(name string) (netip.Addr, bool) { return names.FindAt(server, name) }
+			s := dns.Server{Zone: inside.Zone, Find: find, May: names.May, Conf: dns.Machine(names.First())}
+			return s.Serve(ctx, packets, stream)
+		},
+	})
+	return names
+}
+
+// wildcardProxyPort returns the proxy's port if it listens on all addresses, and 0 otherwise.
+func (c Config) wildcardProxyPort() int {
+	host, port, err := net.SplitHostPort(c.ProxyAddr)
+	if a, aerr := netip.ParseAddr(host); err != nil || host != "" && (aerr != nil || !a.IsUnspecified()) {
+		return 0
+	}
+	number, _ := strconv.Atoi(port) // checked by Validate
+	return number
+}
+
+// discoveryServices lists the services with their ports: the container port and, for HTTP services,
+// port 80.
+func discoveryServices(v *fsm.State) []inside.Service {
+	out := make([]inside.Service, 0, len(v.Services))
+	for _, s := range v.Services {
+		x := inside.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}}
+		if s.Spec.Protocol != fsm.TCP && s.Spec.ContainerPort != 80 {
+			x.Ports = append(x.Ports, 80)
+		}
+		if v.PortOwner(s.Spec.PublicPort) == s.Name {
+			x.Public = s.Spec.PublicPort
+		}
+		for _, r := range s.Revisions { // containers of an older revision may still need their DNS server
+			if len(r.Spec.Separated.Services) > 0 {
+				x.Separated = r.Spec.Separated.Services
+			}
+		}
+		out = append(out, x)
+	}
+	return out
+}
+
+// containerDNS returns the DNS servers, search domains and hosts entries for a container, or
+// nothing without service discovery.
+func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
+	if !n.discovery.Block().IsValid() {
+		return nil, nil, nil
+	}
+	servers, search = dns.Machine(n.discovery.Resolver(spec.Name, spec.Separated.Services)).For(inside.Zone)
+	return servers, search, n.discovery.HostsFor(spec.Separated.Services)
+}
+
+// containerProxyAddr returns the address at which local containers reach the proxy. They cannot
+// reach a loopback address.
+func (n *Node) containerProxyAddr() string {
+	own := n.cfg.localProxyAddr()
+	if a, err := netip.ParseAddrPort(own); err == nil && a.Addr().IsLoopback() && n.discovery.Entry() != "" {
+		return n.discovery.Entry()
+	}
+	return own
+}
+
+// impairedDiscovery reports if service discovery is down and a service depends on it.
+func impairedDiscovery(names *inside.Names, v *fsm.State) []api.Impairment {
+	reason, since := names.State()
+	if reason == "" || !slices.ContainsFunc(v.Services, func(s fsm.Service) bool { return !s.Spec.Public() }) {
+		return nil
+	}
+	return []api.Impairment{{What: "names", Reason: reason, Since: since,
+		Meaning: "private and TCP services cannot be reached through this node; the routes of other services are served"}}
+}
+
+// runDiscovery serves DNS and the services' listeners. During a handover both processes do so, on
+// the same addresses.
+func (n *Node) runDiscovery(ctx context.Context) error {
+	if n.discovery == nil {
+		return nil
+	}
+	return n.successor.RunUntilReplaced(ctx, func(on context.Context) error { return n.discovery.Run(on, ctx) })
+}

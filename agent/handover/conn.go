@@ -1,0 +1,118 @@
+package handover
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Conn carries JSON messages between the two processes of a node.
+type Conn struct {
+	conn *net.UnixConn
+	in   *json.Decoder
+	mu   sync.Mutex // serializes Send
+}
+
+// messageTimeout bounds sending a message. A process that does not read for so long counts as dead.
+const messageTimeout = 5 * time.Second
+
+// NewConn wraps a connection and takes ownership of it.
+func NewConn(conn *net.UnixConn) *Conn { return &Conn{conn: conn, in: json.NewDecoder(conn)} }
+
+// Dial connects to the process that listens at path.
+func Dial(path string) (*Conn, error) {
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path, Net: "unix"})
+	if err != nil {
+		return nil, err
+	}
+	return NewConn(conn), nil
+}
+
+// Send sends a message. After an error the connection is unusable.
+func (l *Conn) Send(message any) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b, err := json.Marshal(message)
+	if err != nil {
+		return err
+	}
+	if err := l.conn.SetWriteDeadline(time.Now().Add(messageTimeout)); err != nil {
+		return err
+	}
+	_, err = l.conn.Write(b)
+	return err
+}
+
+// Receive waits for the next message, until the deadline unless that is zero. It returns io.EOF if
+// the other process has exited or closed its side.
+func (l *Conn) Receive(message any, end time.Time) error {
+	if err := l.conn.SetReadDeadline(end); err != nil {
+		return err
+	}
+	err := l.in.Decode(message)
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) {
+		return io.EOF
+	}
+	return err
+}
+
+// CloseWrite signals that this side sends nothing more. The other side may continue.
+func (l *Conn) CloseWrite() error { return l.conn.CloseWrite() }
+
+// Close closes both directions.
+func (l *Conn) Close() error { return l.conn.Close() }
+
+// maxGreeting bounds the first message, in bytes. Only that one carries files.
+const maxGreeting = 32 << 10
+
+// SendGreeting sends the first message, with files.
+func (l *Conn) SendGreeting(message any, files []*os.File) error {
+	b, err := json.Marshal(message)
+	if err != nil {
+		return err
+	}
+	if len(b) > maxGreeting {
+		return fmt.Errorf("greeting too large: %d bytes", len(b))
+	}
+	fds := make([]int, len(files))
+	for i, f := range files {
+		fds[i] = int(f.Fd())
+	}
+	_, _, err = l.conn.WriteMsgUnix(b, unix.UnixRights(fds...), nil)
+	return err
+}
+
+// ReceiveGreeting waits for the first message and its file descriptors.
+func (l *Conn) ReceiveGreeting(message any) (fds []int, err error) {
+	if err := l.conn.SetReadDeadline(time.Now().Add(messageTimeout)); err != nil {
+		return nil, err
+	}
+	b, rights := make([]byte, maxGreeting), make([]byte, 4<<10)
+	n, with, _, _, err := l.conn.ReadMsgUnix(b, rights)
+	if err != nil {
+		return nil, err
+	}
+	list, err := unix.ParseSocketControlMessage(rights[:with])
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range list {
+		some, err := unix.ParseUnixRights(&m)
+		if err != nil {
+			return nil, err
+		}
+		fds = append(fds, some...)
+	}
+	for _, fd := range fds {
+		unix.CloseOnExec(fd)
+	}
+	return fds, json.Unmarshal(b[:n], message)
+}

@@ -1,0 +1,35 @@
+package handover
+
+import (
+	"encoding/json"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"orch/proxy"
+)
+
+// The next release reads these messages when it takes over.
+func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
+	table := proxy.Table{Index: 7, Away: true, Names: &proxy.Names{}, Services: []proxy.Service{{
+		Name: "acts", Routes: []string{"/"}, Mode: "leased", HealthPath: "/h", HealthHost: "x", HealthTimeout: 1, StripPrefix: true, ExposeInternal: true, DebugHeaders: true,
+		Uncounted: []string{"/u"}, MaxBody: 2, Timeout: 3,
+		Rows: []proxy.Row{{Number: 1, Generation: 2, Node: "n1", Addr: "a", Direct: true, HealthPath: "/i", HealthHost: "y", Draining: true}},
+	}}}
+	later := proxy.Table{Index: 8, Services: []proxy.Service{{Name: "db", TCP: true, CountAll: true, Page: "<p>", Headers: []proxy.Header{{Name: "a", Value: "b"}}, Redirects: []proxy.Redirect{{From: "/c", To: "/d"}}, Inside: netip.MustParseAddr("169.254.32.2"), Rows: []proxy.Row{{Number: 1, HTTP2: true}}}}}
+	inherited := inFlight{Index: 8, Loads: []proxy.RowLoad{{Service: "acts", Number: 1, Generation: 2, InFlight: 3}}, Served: map[string]uint64{"acts": 4}}
+	for file, said := range map[string]message{
+		"words.json":       {SocketNames: []string{"a"}, SystemdEnv: []string{"b"}, TakeOverPID: 5, Released: true, Table: &table, Serving: true, InFlight: &inherited},
+		"words-names.json": {Table: &later},
+	} {
+		got, err := json.MarshalIndent(said, "", "  ")
+		if err != nil {
+			t.Fatal(err)
+		}
+		want, err := os.ReadFile(filepath.Join("testdata", file))
+		if err != nil || string(got)+"\n" != string(want) {
+			t.Errorf("%s: %v; got\n%s", file, err, got)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package handover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"orch/agent/systemd"
+	"orch/proxy"
+)
+
+// DrainTimeout is how long requests in flight get when a process has to exit soon. systemd waits
+// 10 s.
+const DrainTimeout = 6 * time.Second
+
+// SocketSuffix is appended to the path of the admin socket to name the socket for handovers.
+const SocketSuffix = ".next"
+
+// inFlightInterval is how often the old process checks whether its inFlight has changed.
+const inFlightInterval = 50 * time.Millisecond
+
+// Predecessor is the old orchd process, which this one has taken over from and which is still
+// finishing its connections. StopAccepting, SetTable and MergeLoads accept a nil Predecessor.
+type Predecessor struct {
+	// Sockets are the public sockets that it has passed on.
+	Sockets systemd.Sockets
+
+	conn      *Conn
+	remaining atomic.Pointer[inFlight]
+	serving   atomic.Bool // this process accepts connections
+}
+
+// TakeOver takes over from the running orchd of this node. It returns when that process has
+// released everything but its connections. If the handover is rejected, the old process continues
+// unchanged.
+func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predecessor, error) {
+	conn, err := Dial(socket + SocketSuffix)
+	if err != nil {
+		return nil, fmt.Errorf("no running orchd to take over from: %w; start it with 'systemctl restart orchd'", err)
+	}
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	var offer, w message
+	fds, err := conn.ReceiveGreeting(&offer)
+	if err != nil {
+		conn.Close()
+		return nil, fmt.Errorf("take over from the running orchd: %w", err)
+	}
+	sockets := systemd.Given(fds, offer.SocketNames)
+	if strays := sockets.Strays(publicAddrs...); len(strays) > 0 {
+		conn.Close()
+		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses", strings.Join(strays, ", "))
+	}
+	if err = conn.Send(message{TakeOverPID: os.Getpid()}); err == nil {
+		err = conn.Receive(&w, time.Time{})
+	}
+	if err != nil || !w.Released {
+		conn.Close()
+		return nil, errors.Join(errPredecessorExited, err)
+	}
+	systemd.Hear(offer.SystemdEnv)
+	f := &Predecessor{Sockets: sockets, conn: conn}
+	f.remaining.Store(w.InFlight)
+	return f, nil
+}
+
+var errPredecessorExited = errors.New("the old orchd exited during the handover")
+
+// Run receives the predecessor's reports until it exits, and passes the requests that it served to
+// p. When ctx is done it asks the predecessor to exit soon. If this process is itself being
+// replaced, the predecessor's connections get the full drain time.
+func (f *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
+	defer f.conn.Close()
+	hangUp := func() {
+		f.conn.CloseWrite()
+		time.AfterFunc(DrainTimeout+time.Second, func() { f.conn.Close() })
+	}
+	defer context.AfterFunc(ctx, func() {
+		if r, ok := context.Cause(ctx).(proxy.Relieved); ok {
+			context.AfterFunc(r.Until, hangUp)
+			return
+		}
+		hangUp()
+	})()
+	counted := map[string]uint64{}
+	for {
+		var w message
+		if err := f.conn.Receive(&w, time.Time{}); err != nil {
+			f.remaining.Store(nil)
+			if !f.serving.Load() && ctx.Err() == nil {
+				return errPredecessorExited // systemd may have stopped it, and tracks only one of the two processes
+			}
+			return nil
+		}
+		if w.InFlight == nil {
+			continue
+		}
+		f.remaining.Store(w.InFlight)
+		for service, n := range w.InFlight.Served {
+			p.AddServed(service, n-min(counted[service], n))
+			counted[service] = n
+		}
+	}
+}
+
+// Close closes the connection to the predecessor.
+func (f *Predecessor) Close() error { return f.conn.Close() }
+
+// StopAccepting tells the predecessor that this process now accepts the connections.
+func (f *Predecessor) StopAccepting() {
+	if f != nil {
+		f.serving.Store(true)
+		f.send(message{Serving: true})
+	}
+}
+
+// SetTable sends the predecessor a routing table, so that it too stops sending requests to draining
+// rows.
+func (f *Predecessor) SetTable(t proxy.Table) {
+	if f != nil && f.remaining.Load() != nil {
+		f.send(message{Table: &t})
+	}
+}
+
+func (f *Predecessor) send(w message) {
+	if f.conn.Send(w) != nil {
+		f.conn.Close() // it has exited or hangs
+	}
+}
+
+// MergeLoads combines this process's routing table index and in-flight requests with the
+// predecessor's. It returns the older index and the requests of both.
+func (f *Predecessor) MergeLoads(index uint64, loads []proxy.RowLoad) (uint64, []proxy.RowLoad) {
+	if f == nil {
+		return index, loads
+	}
+	remaining := f.remaining.Load()
+	if remaining == nil {
+		return index, loads
+	}
+	return min(index, remaining.Index), append(loads, remaining.Loads...)
+}

@@ -1,0 +1,102 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"orch/agent/handover"
+)
+
+// handOver starts a new run that takes over from the current one, and waits until that has exited.
+func (d *testNode) handOver() {
+	d.t.Helper()
+	ended := d.wait
+	d.cfg.Relieve = true
+	d.start()
+	d.cfg.Relieve = false
+	ended()
+}
+
+func TestHandoverSocketIsOpenAtStart(t *testing.T) {
+	for range 10 {
+		open := make(chan error, 1)
+		d := startNode(t, "n1", nextLoopback(), func(c *Config) {
+			c.Started = func() {
+				_, err := os.Stat(c.Socket + handover.SocketSuffix)
+				open <- err
+			}
+		})
+		if err := <-open; err != nil {
+			t.Fatal(err)
+		}
+		d.stop()
+	}
+}
+
+// Handovers can be repeated, and no client waits or is refused. A new run with other addresses is
+// rejected.
+func TestHandoverFailsNoRequest(t *testing.T) {
+	m := startServiceManager(t)
+	d := startNode(t, "n1", nextLoopback())
+	d.handOver() // not in a cluster yet
+	if _, err := d.Init(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	d.waitFor("it serves requests", respondsWith(d.cfg.Addr, 200))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var asked atomic.Int64
+	ended := make(chan error, 2)
+	for _, kept := range []bool{true, false} {
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: !kept}}
+		go func() {
+			for ctx.Err() == nil {
+				resp, err := client.Get("http://" + d.cfg.ProxyAddr + "/-/alive")
+				if err == nil {
+					resp.Body.Close()
+					if resp.StatusCode != 200 {
+						err = fmt.Errorf("%s", resp.Status)
+					}
+				}
+				if err != nil {
+					ended <- fmt.Errorf("kept %v: %w", kept, err)
+					return
+				}
+				asked.Add(1)
+			}
+			ended <- nil
+		}()
+	}
+	for range 3 {
+		before := asked.Load()
+		d.handOver()
+		d.waitFor("it serves requests", d.checkReady)
+		if asked.Load() == before {
+			t.Error("no request was served during the handover")
+		}
+	}
+	stop()
+	for range 2 {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}
+	if err := m.Heard(fmt.Sprintf("MAINPID=%d", os.Getpid())); err != nil {
+		t.Error(err)
+	}
+	if m.Heard("STOPPING=1") == nil {
+		t.Error("the service manager was told that the service is stopping")
+	}
+
+	elsewhere := d.runConfig()
+	elsewhere.Relieve, elsewhere.ProxyAddr = true, d.cfg.Addr+":8481"
+	if err := Run(t.Context(), elsewhere); err == nil || !strings.Contains(err.Error(), "systemctl restart orchd") {
+		t.Errorf("one with another address: %v", err)
+	}
+	d.waitFor("it still serves", respondsWith(d.cfg.Addr, 200))
+}

@@ -1,0 +1,57 @@
+package agent
+
+import (
+	"sync"
+
+	"orch/fsm"
+)
+
+// Without a leader, a node restarts its own dead containers, and their new addresses cannot be
+// written to the state. The local proxy finds them here.
+
+// localRestarts holds the addresses of containers that were restarted without a leader.
+type localRestarts struct {
+	notify func()
+
+	mu    sync.Mutex
+	addrs map[rowKey]restartedAddr
+}
+
+type rowKey struct {
+	service string
+	number  int
+}
+
+// restartedAddr is the old and the new address of one generation of a row.
+type restartedAddr struct {
+	created, generation uint64
+	oldAddr, newAddr    string
+}
+
+func newLocalRestarts(notify func()) *localRestarts {
+	return &localRestarts{notify: notify, addrs: map[rowKey]restartedAddr{}}
+}
+
+// record implements worker.Config.Moved.
+func (m *localRestarts) record(row fsm.Container, addr string) {
+	m.mu.Lock()
+	m.addrs[rowKey{row.Service, row.Number}] = restartedAddr{row.Created, row.Generation, row.LocalAddr, addr}
+	m.mu.Unlock()
+	m.notify()
+}
+
+// localAddr returns the bridge address of a container on this node. A newer address in the state
+// takes precedence.
+func (m *localRestarts) localAddr(row fsm.Container) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	a, ok := m.addrs[rowKey{row.Service, row.Number}]
+	switch {
+	case !ok:
+		return row.LocalAddr
+	case a.created == row.Created && a.generation == row.Generation && a.oldAddr == row.LocalAddr:
+		return a.newAddr
+	}
+	delete(m.addrs, rowKey{row.Service, row.Number})
+	return row.LocalAddr
+}

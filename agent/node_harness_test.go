@@ -1,0 +1,197 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"orch/agent/api"
+	"orch/agent/datadir"
+	"orch/fsm"
+	"orch/scripts/local"
+)
+
+// testNode is a complete node in this process, on its own loopback address.
+type testNode struct {
+	*api.Client // for its admin socket
+	t           *testing.T
+	cfg         Config
+	metrics     *prometheus.Registry // of the current run
+	stop        func()               // stops the node and waits; may be called twice
+	wait        func()               // waits until the node exits
+}
+
+// loopbacks counts the addresses handed out. All of 127.0.0.0/8 is local.
+var loopbacks atomic.Uint32
+
+func nextLoopback() string {
+	n := loopbacks.Add(1)
+	return fmt.Sprintf("127.%d.%d.%d", 20+os.Getpid()%200, 1+n/200, 1+n%200)
+}
+
+// startNode starts a node with an empty data directory. more modifies its configuration.
+func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
+	t.Helper()
+	dir := local.Folder(t)
+	c := Default()
+	c.NodeID, c.Addr, c.DataDir, c.Socket = id, ip, filepath.Join(dir, "data"), filepath.Join(dir, "s")
+	c.ProxyAddr, c.MetricsAddr = ip+":8480", ip+":7483"
+	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, firewallOff, "v1"
+	for _, f := range more {
+		f(&c)
+	}
+	d := &testNode{t: t, cfg: c.Complete()}
+	d.start()
+	return d
+}
+
+// runConfig returns the configuration for one run.
+func (d *testNode) runConfig() Config {
+	cfg := d.cfg
+	cfg.Registry, cfg.Logger = prometheus.NewRegistry(), local.Logger(d.t, slog.LevelError+1)
+	return cfg
+}
+
+func (d *testNode) start() {
+	d.t.Helper()
+	cfg := d.runConfig()
+	d.metrics = cfg.Registry
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- Run(ctx, cfg) }()
+	d.Client = api.NewClient(cfg.Socket, nil)
+	client, stopped := d.Client, false
+	wait := func() {
+		if stopped {
+			return
+		}
+		stopped = true
+		select {
+		case err := <-ended:
+			if err != nil {
+				d.t.Errorf("%s: %v", cfg.NodeID, err)
+			}
+		case <-time.After(4 * testTimeout):
+			d.t.Errorf("%s did not stop", cfg.NodeID)
+		}
+		client.Close()
+	}
+	d.wait = wait
+	d.stop = func() { cancel(); wait() }
+	d.t.Cleanup(d.stop)
+	d.waitFor("it runs", func(ctx context.Context) error { return d.Healthy(ctx) })
+}
+
+// testTimeout allows for a busy machine.
+const testTimeout = 30 * time.Second
+
+// waitFor polls until the check returns nil.
+func (d *testNode) waitFor(what string, is func(ctx context.Context) error) {
+	d.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		err := is(ctx)
+		if err == nil {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			d.t.Fatalf("%s: not within %s: %s: %v", d.cfg.NodeID, testTimeout, what, err)
+		case <-tick.C:
+		}
+	}
+}
+
+// checkReady queries the readiness endpoint, as a load balancer would.
+func (d *testNode) checkReady(ctx context.Context) error {
+	q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+d.cfg.MetricsAddr+"/-/ready", nil)
+	if err != nil {
+		return err
+	}
+	q.Close = true
+	resp, err := http.DefaultClient.Do(q)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("ready: %s", resp.Status)
+	}
+	return nil
+}
+
+// startCluster starts a cluster of voters. The first node is the leader.
+func startCluster(t *testing.T, ids ...string) []*testNode {
+	t.Helper()
+	first := startNode(t, ids[0], nextLoopback())
+	a, err := first.Init(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := []*testNode{first}
+	for _, id := range ids[1:] {
+		d := startNode(t, id, nextLoopback())
+		if _, err := d.Join(t.Context(), first.cfg.APIAddr, a.Token.Token); err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+// nodeInfo returns this node's view of another.
+func (d *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, error) {
+	nodes, err := d.Nodes(ctx)
+	for _, n := range nodes {
+		if n.ID == id {
+			return n, err
+		}
+	}
+	return api.NodeInfo{}, err
+}
+
+// waitForNode waits until this node's view of another meets a condition.
+func (d *testNode) waitForNode(id string, is func(api.NodeInfo) bool) {
+	d.t.Helper()
+	d.waitFor("the expected state of "+id, func(ctx context.Context) error {
+		n, err := d.nodeInfo(ctx, id)
+		if err == nil && !is(n) {
+			err = fmt.Errorf("%+v", n)
+		}
+		return err
+	})
+}
+
+func applyCommand(t *testing.T, s *fsm.Store, index uint64, c fsm.Command) any {
+	t.Helper()
+	data, err := fsm.Encode(int64(index)*1000, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	result := s.Apply(index, 1, data)
+	if err, ok := result.(error); ok {
+		t.Fatalf("%T: %v", c, err)
+	}
+	return result
+}
+
+func openDir(t *testing.T, dir string) *datadir.Dir {
+	t.Helper()
+	f, err := datadir.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	return f
+}

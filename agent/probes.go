@@ -1,0 +1,83 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/control"
+	"orch/fsm"
+)
+
+// suspectReporter notifies the leader, in the background, of rows that failed a request.
+type suspectReporter struct {
+	*probeService
+	peers *cluster.Peers
+	log   *slog.Logger
+	queue chan api.RowRef
+}
+
+// maxSuspects bounds the queue. The leader's own health checks find what is dropped.
+const maxSuspects = 64
+
+func newSuspectReporter(p *probeService, others *cluster.Peers, log *slog.Logger) *suspectReporter {
+	return &suspectReporter{p, others, log, make(chan api.RowRef, maxSuspects)}
+}
+
+// Suspect implements proxy.Suspects.
+func (s *suspectReporter) Suspect(service string, number int, generation uint64, reason string) {
+	select {
+	case s.queue <- api.RowRef{Service: service, Number: number, Generation: generation}:
+		s.log.Debug("container suspected", "service", service, "number", number, "reason", reason)
+	default:
+	}
+}
+
+// suspectTimeout bounds one notification. After a second the leader's health check has run anyway.
+const suspectTimeout = time.Second
+
+func (s *suspectReporter) run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case ref := <-s.queue:
+			if s.views.IsLeader() {
+				s.probeService.Suspect(ref)
+				continue
+			}
+			if leader, err := s.peers.LeaderClient(); err == nil {
+				ctx, cancel := context.WithTimeout(ctx, suspectTimeout)
+				leader.Suspect(ctx, ref) // only a hint, so errors are ignored
+				cancel()
+			}
+		}
+	}
+}
+
+// probeService handles the health check requests of other nodes.
+type probeService struct {
+	views   *cluster.Views
+	control *control.Control
+}
+
+// Suspect makes the leader check a row now.
+func (p *probeService) Suspect(r api.RowRef) { p.control.Suspect(r.Service, r.Number, r.Generation) }
+
+// Probe checks the health of a container on this node.
+func (p *probeService) Probe(ctx context.Context, r api.RowRef) (api.Verdict, error) {
+	row, ok := p.views.Committed().Container(r.Service, r.Number)
+	if !ok || row.Generation != r.Generation || row.Node != p.views.Self {
+		return api.Verdict{}, fmt.Errorf("%w: %s/%d generation %d on node %s", fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.views.Self)
+	}
+	err := p.control.Probe(ctx, row)
+	var unhealthy *control.Unhealthy
+	if errors.As(err, &unhealthy) {
+		return api.Verdict{Reason: unhealthy.Reason, Silent: unhealthy.Silent}, nil
+	}
+	return api.Verdict{Healthy: err == nil}, err
+}

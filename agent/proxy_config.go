@@ -1,0 +1,191 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"orch/agent/handover"
+	"orch/agent/systemd"
+	"orch/proxy"
+)
+
+// ProxyConfig holds the proxy's settings. The comments give the corresponding orchd flags, which
+// docs/reference.md explains.
+type Requests struct {
+	TLSAddr        string   // tls-addr: host:port, public; or off
+	TLSCert        string   // tls-cert: PEM file, reloaded when it changes
+	TLSKey         string   // tls-key: PEM file, reloaded when it changes
+	TrustedProxies []string // trusted-proxies: addresses and prefixes
+	RedirectHTTP   string   // redirect-http: auto, always or off
+	AccessLog      int      // access-log: log one in this many requests; 0 for none
+
+	MaxConns     int           // max-connections
+	MaxInFlight  int           // max-in-flight, per container, from this node
+	MaxQueue     int           // max-queue, per service
+	MaxHead      int           // max-head, bytes
+	MaxFields    int           // max-fields
+	MaxTarget    int           // max-target, bytes
+	MinBodyRate  int           // min-body-rate, bytes a second
+	Hold         time.Duration // hold
+	DialTimeout  time.Duration // dial-timeout
+	HeadTimeout  time.Duration // head-timeout
+	BodyTimeout  time.Duration // body-timeout
+	IdleTimeout  time.Duration // idle-timeout
+	QuietTimeout time.Duration // quiet-timeout
+	GoneAfter    time.Duration // gone-after
+	MinBodyAfter time.Duration // min-body-after
+}
+
+// defaultProxyConfig returns the defaults of package proxy.
+func defaultProxyConfig() Requests {
+	p := proxy.Default()
+	return Requests{
+		RedirectHTTP: string(p.Redirects),
+		MaxConns:     p.MaxConns, MaxInFlight: p.MaxInFlight, MaxQueue: p.MaxQueue, MaxHead: p.MaxHead, MaxFields: p.MaxFields, MaxTarget: p.MaxTarget, MinBodyRate: p.MinBodyRate,
+		Hold: p.Hold, DialTimeout: p.DialTimeout, HeadTimeout: p.HeadTimeout, BodyTimeout: p.BodyTimeout, IdleTimeout: p.IdleTimeout, QuietTimeout: p.QuietTimeout, GoneAfter: p.GoneAfter, MinBodyAfter: p.MinBodyAfter,
+	}
+}
+
+// proxyConfig converts the settings for package proxy.
+func (r *Requests) proxyConfig() proxy.Config {
+	trusted, err := r.trustedPrefixes()
+	if err != nil {
+		panic(err) // checked by Validate
+	}
+	return proxy.Config{
+		Redirects: proxy.Redirects(r.RedirectHTTP), TrustedProxies: trusted, AccessLog: r.AccessLog, DrainTimeout: handover.DrainTimeout,
+		MaxConns: r.MaxConns, MaxInFlight: r.MaxInFlight, MaxQueue: r.MaxQueue, MaxHead: r.MaxHead, MaxFields: r.MaxFields, MaxTarget: r.MaxTarget, MinBodyRate: r.MinBodyRate,
+		Hold: r.Hold, DialTimeout: r.DialTimeout, HeadTimeout: r.HeadTimeout, BodyTimeout: r.BodyTimeout, IdleTimeout: r.IdleTimeout, QuietTimeout: r.QuietTimeout, GoneAfter: r.GoneAfter, MinBodyAfter: r.MinBodyAfter,
+	}
+}
+
+// trustedPrefixes parses TrustedProxies.
+func (r *Requests) trustedPrefixes() (out []netip.Prefix, err error) {
+	for _, s := range r.TrustedProxies {
+		p, perr := netip.ParsePrefix(s)
+		if a, aerr := netip.ParseAddr(s); aerr == nil {
+			p, perr = netip.PrefixFrom(a, a.BitLen()), nil
+		}
+		if perr != nil {
+			err = errors.Join(err, fmt.Errorf("%q", s))
+			continue
+		}
+		out = append(out, p.Masked())
+	}
+	return out, err
+}
+
+// validate reports every invalid setting.
+func (r *Requests) validate(report func(flag, value, want string)) {
+	if _, err := r.trustedPrefixes(); err != nil {
+		report("trusted-proxies", err.Error(), "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
+	}
+	if !slices.Contains([]string{string(proxy.RedirectNames), string(proxy.RedirectAll), string(proxy.RedirectNobody)}, r.RedirectHTTP) {
+		report("redirect-http", r.RedirectHTTP, `expected "auto", "always" or "off"`)
+	}
+	checkInt := func(flag string, v, lowest, highest int) {
+		if v < lowest || v > highest {
+			report(flag, strconv.Itoa(v), fmt.Sprintf("expected %d to %d", lowest, highest))
+		}
+	}
+	checkInt("access-log", r.AccessLog, 0, 1_000_000_000)
+	checkInt("max-connections", r.MaxConns, 1, 1_000_000)
+	checkInt("max-in-flight", r.MaxInFlight, 1, 1_000_000)
+	checkInt("max-queue", r.MaxQueue, 1, 1_000_000)
+	checkInt("max-head", r.MaxHead, 1<<10, 1<<20)
+	checkInt("max-fields", r.MaxFields, 8, 10_000)
+	checkInt("max-target", r.MaxTarget, 256, 1<<20)
+	checkInt("min-body-rate", r.MinBodyRate, 1, 1<<30)
+	if r.MaxTarget > r.MaxHead {
+		report("max-target", strconv.Itoa(r.MaxTarget), fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", r.MaxHead))
+	}
+	checkDuration := func(flag string, v, lowest, highest time.Duration) {
+		if v < lowest || v > highest {
+			report(flag, v.String(), fmt.Sprintf("expected %v to %v", lowest, highest))
+		}
+	}
+	checkDuration("hold", r.Hold, time.Millisecond, time.Minute)
+	checkDuration("dial-timeout", r.DialTimeout, 10*time.Millisecond, time.Minute)
+	checkDuration("head-timeout", r.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
+	checkDuration("body-timeout", r.BodyTimeout, 100*time.Millisecond, time.Hour)
+	checkDuration("idle-timeout", r.IdleTimeout, 100*time.Millisecond, time.Hour)
+	checkDuration("quiet-timeout", r.QuietTimeout, time.Second, 24*time.Hour)
+	checkDuration("gone-after", r.GoneAfter, 100*time.Millisecond, time.Hour)
+	checkDuration("min-body-after", r.MinBodyAfter, time.Second, time.Hour)
+	r.validateTLS(report)
+}
+
+func (r *Requests) validateTLS(report func(flag, value, want string)) {
+	if r.TLSAddr == tlsOff && r.TLSCert == "" && r.TLSKey == "" {
+		return
+	}
+	if host, port, err := net.SplitHostPort(r.TLSAddr); err != nil || host != "" && net.ParseIP(host) == nil || !isPort(port) {
+		report("tls-addr", r.TLSAddr, "expected IP:PORT, or off to disable TLS")
+	}
+	if r.TLSCert == "" && r.TLSKey == "" { // the cluster's certificates are served
+		return
+	}
+	for _, f := range []struct{ flag, path string }{{"tls-cert", r.TLSCert}, {"tls-key", r.TLSKey}} {
+		if file, err := os.Open(f.path); err != nil {
+			report(f.flag, f.path, "expected a PEM file that orchd can read; --tls-cert and --tls-key must be given together")
+		} else {
+			file.Close()
+		}
+	}
+}
+
+// tlsOff as the address disables TLS.
+const tlsOff = "off"
+
+func isPort(s string) bool {
+	n, err := strconv.Atoi(s)
+	return err == nil && n >= 0 && n <= 65535
+}
+
+// checkPorts fails at startup, not at the first request, if a port is in use or the certificate
+// does not match its key.
+func (r *Requests) checkPorts(httpAddr string, inherited systemd.Sockets) error {
+	public, err := r.listen(httpAddr, func(addr string) (net.Listener, error) { return listenPublic(inherited, addr) })
+	for _, l := range public {
+		err = errors.Join(err, l.Close())
+	}
+	return err
+}
+
+// listenPublic opens a public port, or uses the socket inherited from systemd.
+func listenPublic(inherited systemd.Sockets, addr string) (net.Listener, error) {
+	if l, err := inherited.Listen(addr); l != nil || err != nil {
+		return proxy.Kept{Listener: l}, err
+	}
+	return proxy.Listen(context.Background(), addr)
+}
+
+// listen opens the public ports with open.
+func (r *Requests) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
+	l, err := open(httpAddr)
+	if err != nil {
+		return nil, fmt.Errorf("--proxy-addr: %w; stop what uses it, or choose another address", err)
+	}
+	if r.TLSCert == "" {
+		return []net.Listener{l}, nil
+	}
+	t, err := open(r.TLSAddr)
+	if err != nil {
+		l.Close()
+		return nil, fmt.Errorf("--tls-addr: %w; stop what uses it, or choose another address", err)
+	}
+	secure, err := proxy.Secure(t, r.TLSCert, r.TLSKey)
+	if err != nil {
+		l.Close()
+		t.Close()
+		return nil, fmt.Errorf("--tls-cert, --tls-key: %w", err)
+	}
+	return []net.Listener{l, secure}, nil
+}

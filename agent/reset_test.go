@@ -1,0 +1,41 @@
+package agent
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"orch/agent/datadir"
+)
+
+// Running the reset on one node too many must lose nothing.
+func TestResetStateNeedsALeader(t *testing.T) {
+	all := startCluster(t, "n1", "n2", "n3")
+	hit := all[2]
+	hit.stop()
+	all[1].stop()
+	identity := filepath.Join(hit.cfg.DataDir, datadir.IdentityFile)
+	if _, _, err := Anew(t.Context(), hit.cfg); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+		t.Errorf("reset without a quorum: error = %v, want a refusal", err)
+	}
+	if _, err := os.Stat(identity); err != nil {
+		t.Error(err)
+	}
+	all[1].start()
+	aside, via, err := Anew(t.Context(), hit.cfg)
+	if err != nil || via != all[0].cfg.APIAddr && via != all[1].cfg.APIAddr {
+		t.Fatalf("via = %q, error = %v; want the address of n1 or n2", via, err)
+	}
+	if _, err := os.Stat(filepath.Join(aside, datadir.IdentityFile)); err != nil {
+		t.Error(err)
+	}
+	hit.start()
+	token, err := all[0].JoinToken(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := hit.Join(t.Context(), via, token.Token); err != nil {
+		t.Errorf("rejoin with the old key: %v", err)
+	}
+}

@@ -1,0 +1,138 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// routingTable builds the proxy's routing table from a state.
+func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
+	owners := v.RouteOwners()
+	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
+	for _, s := range v.Services {
+		p := proxy.Service{
+			Name: s.Name, Routes: ownedRoutes(s, owners), Mode: s.Spec.Turn, HealthPath: healthPath(s.Spec), HealthHost: s.Spec.Health.Host, HealthTimeout: time.Duration(s.Spec.Health.Timeout),
+			StripPrefix: s.Spec.StripPrefix, TCP: s.Spec.Protocol == fsm.TCP, ExposeInternal: s.Spec.ExposeInternal, DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page, Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
+			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
+		}
+		for _, c := range v.Rows(s.Name) {
+			draining := c.Desired != fsm.Running && c.Observed == fsm.Running
+			if !draining && !v.InRotation(c) {
+				continue
+			}
+			c.LocalAddr = m.localAddr(c)
+			addr, direct := dialAddr(v, c, self)
+			if addr == "" {
+				continue
+			}
+			row := proxy.Row{Number: c.Number, Generation: c.Generation, Node: c.Node, Addr: addr, Direct: direct, Draining: draining}
+			row.Fallback = c.Node != self && v.Degraded(c) // this node is up, whatever the others believe
+			own := s.SpecOf(c)
+			row.HTTP2 = own.Protocol == fsm.HTTP2
+			if healthPath(own) != p.HealthPath || own.Health.Host != p.HealthHost {
+				row.HealthPath, row.HealthHost = healthPath(own), own.Health.Host
+				row.Unasked = row.HealthPath == ""
+			}
+			p.Rows = append(p.Rows, row)
+		}
+		t.Services = append(t.Services, p)
+	}
+	return t
+}
+
+// healthPath returns the path of the HTTP health check, or "" if there is none.
+func healthPath(s fsm.Spec) string {
+	if s.HealthType() != fsm.AskHTTP {
+		return ""
+	}
+	return s.Health.Path
+}
+
+// responseHeaders and redirectRules sort their results, so that equal specs give equal tables.
+func responseHeaders(s fsm.Spec) (out []proxy.Header) {
+	for _, name := range slices.Sorted(maps.Keys(s.Headers)) {
+		out = append(out, proxy.Header{Name: name, Value: s.Headers[name]})
+	}
+	return out
+}
+
+func redirectRules(s fsm.Spec) (out []proxy.Redirect) {
+	for _, from := range slices.Sorted(maps.Keys(s.Redirect)) {
+		r := proxy.Redirect{From: fsm.NormalHost(from), To: s.Redirect[from]}
+		if strings.HasPrefix(from, "/") {
+			r.From = fsm.NormalRoute("", from).Path
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+// ownedRoutes returns the routes that a service owns, in each form that a request path may have:
+// clients may or may not escape a character.
+func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
+	routes := make([]string, 0, len(s.Spec.Routes))
+	for _, host := range s.Spec.Names() {
+		first := len(routes)
+		for _, r := range s.Spec.Routes {
+			own := fsm.NormalRoute(host, r)
+			if owners[own] != s.Name {
+				continue
+			}
+			unescaped := own.Path
+			if unescaped != "/" && strings.HasSuffix(r, "/") {
+				unescaped += "/" // matches what is below the path, not the path itself
+			}
+			for _, form := range [...]string{r, unescaped, (&url.URL{Path: unescaped}).EscapedPath()} {
+				if form = own.Host + form; !slices.Contains(routes[first:], form) {
+					routes = append(routes, form)
+				}
+			}
+		}
+	}
+	return routes
+}
+
+// dialAddr returns the address at which node self reaches a container: the bridge address on the
+// same machine, which bypasses docker-proxy, and otherwise the published port.
+func dialAddr(v *fsm.State, c fsm.Container, self string) (addr string, direct bool) {
+	if c.Node == self && c.LocalAddr != "" {
+		return c.LocalAddr, true
+	}
+	n, ok := v.Node(c.Node)
+	if !ok {
+		return "", false
+	}
+	return net.JoinHostPort(n.Addr, strconv.Itoa(c.Port)), false
+}
+
+// updateRouting passes each new routing table to the proxy and to the predecessor's, until ctx is
+// done.
+func (n *Node) updateRouting(ctx context.Context) error {
+	views := n.member.Views
+	changed, end := views.Subscribe()
+	defer end()
+	for {
+		v := views.View()
+		next := routingTable(v, n.cfg.NodeID, n.restarts)
+		next.Away, next.Names = views.Unavailable(), n.certificates.proxyCertificates(v)
+		for i, s := range v.Services {
+			next.Services[i].Inside = n.discovery.Address(s.Inside)
+		}
+		n.proxy.SetTable(next)
+		n.predecessor.SetTable(next)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}

@@ -1,0 +1,158 @@
+package agent
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// newTestStore returns two nodes with three rows of acts: a healthy one on each node, and a
+// draining one on n2.
+func newTestStore(t *testing.T) *fsm.Store {
+	t.Helper()
+	s := fsm.NewStore()
+	index := uint64(0)
+	do := func(c fsm.Command) { index++; applyCommand(t, s, index, c) }
+	for _, n := range []fsm.Node{{ID: "n1", Addr: "10.0.0.1", RaftAddr: "r1", APIAddr: "a1"}, {ID: "n2", Addr: "10.0.0.2", RaftAddr: "r2", APIAddr: "a2"}} {
+		do(fsm.PutNode{Node: n})
+	}
+	do(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts"}.WithDefaults()})
+	for i, node := range []string{"n1", "n2", "n2"} {
+		do(fsm.Place{Service: "acts", Number: i + 1, Node: node, Port: 8000 + i})
+		do(fsm.Observe{Node: node, Service: "acts", Number: i + 1, Generation: 1, Phase: fsm.Running, LocalAddr: "172.17.0.9:8000"})
+		row, _ := s.View().Container("acts", i+1)
+		do(fsm.SetStatus{Row: row.Row(), Status: true})
+	}
+	row, _ := s.View().Container("acts", 3)
+	do(fsm.Drain{Row: row.Row(), Deadline: 1})
+	return s
+}
+
+func TestTableDialsOwnContainersDirectly(t *testing.T) {
+	v := newTestStore(t).View()
+	got := routingTable(v, "n2", newLocalRestarts(func() {}))
+	if got.Index != v.Applied || len(got.Services) != 1 {
+		t.Fatalf("table %+v", got)
+	}
+	want := []proxy.Row{
+		{Number: 1, Generation: 1, Node: "n1", Addr: "10.0.0.1:8000"},
+		{Number: 2, Generation: 1, Node: "n2", Addr: "172.17.0.9:8000", Direct: true},
+		{Number: 3, Generation: 1, Node: "n2", Addr: "172.17.0.9:8000", Direct: true, Draining: true},
+	}
+	rows := got.Services[0].Rows
+	if len(rows) != len(want) {
+		t.Fatalf("rows %+v, want %+v", rows, want)
+	}
+	for i := range want {
+		if rows[i] != want[i] {
+			t.Errorf("row %+v, want %+v", rows[i], want[i])
+		}
+	}
+}
+
+func TestTableHasWhatTheSpecSays(t *testing.T) {
+	s := newTestStore(t)
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
+	said := fsm.Spec{
+		Name: "shop", Image: "x", Routes: []string{"/shop"}, StripPrefix: true, Hosts: []string{"www.shop.example"}, Page: "<p>Soon", Scale: fsm.Scale{Count: fsm.AllRequests},
+		Headers: map[string]string{"B": "2", "A": ""}, Redirect: map[string]string{"WWW.shop.example": "https://shop.example", "/Old/": "/new"},
+	}
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: said.WithDefaults()})
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP}.WithDefaults()})
+	for _, sv := range routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services {
+		if is := sv.Name == "shop"; sv.StripPrefix != is || sv.CountAll != is || (sv.Page == "<p>Soon") != is || sv.TCP != (sv.Name == "db") {
+			t.Errorf("%+v", sv)
+		}
+		if sv.Name == "shop" && (!slices.Equal(sv.Headers, []proxy.Header{{Name: "A"}, {Name: "B", Value: "2"}}) ||
+			!slices.Equal(sv.Redirects, []proxy.Redirect{{From: "/Old", To: "/new"}, {From: "www.shop.example", To: "https://shop.example"}})) {
+			t.Errorf("headers %v, redirects %v", sv.Headers, sv.Redirects)
+		}
+	}
+}
+
+// During a rolling update the containers may use different protocols.
+func TestTableHasEachContainersProtocol(t *testing.T) {
+	s := newTestStore(t)
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts", Protocol: fsm.HTTP2}.WithDefaults()})
+	applyCommand(t, s, s.View().Applied+1, fsm.Place{Service: "acts", Number: 4, Node: "n1", Port: 8003})
+	applyCommand(t, s, s.View().Applied+1, fsm.Observe{Node: "n1", Service: "acts", Number: 4, Generation: 1, Phase: fsm.Running})
+	row, _ := s.View().Container("acts", 4)
+	applyCommand(t, s, s.View().Applied+1, fsm.SetStatus{Row: row.Row(), Status: true})
+	rows := routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0].Rows
+	if len(rows) != 4 {
+		t.Fatalf("%+v", rows)
+	}
+	for _, r := range rows {
+		if r.HTTP2 != (r.Number == 4) {
+			t.Errorf("%+v", r)
+		}
+	}
+}
+
+// A route appears once in each form that clients send.
+func TestTableHasEachRouteOnce(t *testing.T) {
+	s := newTestStore(t)
+	for _, sv := range []fsm.Spec{{Name: "late"}, {Name: "cafe", Routes: []string{"/caf%C3%A9", "/menu/"}}} {
+		sv.Image = "x"
+		applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: sv.WithDefaults()})
+	}
+	got := map[string][]string{}
+	for _, sv := range routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services {
+		got[sv.Name] = sv.Routes
+	}
+	want := map[string][]string{"acts": {"/"}, "late": {}, "cafe": {"/caf%C3%A9", "/café", "/menu/"}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late declares /, which acts declared first" {
+		t.Errorf("status says %+v", i)
+	}
+}
+
+func TestTableHasHosts(t *testing.T) {
+	s := newTestStore(t)
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 6, Seen: 1 << 20})
+	for _, c := range []fsm.PutService{
+		{Spec: fsm.Spec{Name: "shop", Hosts: []string{"Shop.example.", "*.example"}, Routes: []string{"/", "/menu/"}}},
+		{Spec: fsm.Spec{Name: "late", Hosts: []string{"shop.example"}, Routes: []string{"/", "/late"}}, Shadowed: true},
+	} {
+		c.Spec.Image = "x"
+		c.Spec = c.Spec.WithDefaults()
+		applyCommand(t, s, s.View().Applied+1, c)
+	}
+	got := map[string][]string{}
+	for _, sv := range routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services {
+		got[sv.Name] = sv.Routes
+	}
+	want := map[string][]string{"acts": {"/"}, "shop": {"shop.example/", "shop.example/menu/", "*.example/", "*.example/menu/"}, "late": {"shop.example/late"}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late declares shop.example/, which shop declared first" || !strings.Contains(i[0].Meaning, "give late routes or hosts of its own") {
+		t.Errorf("status says %+v", i)
+	}
+}
+
+func TestTableKeepsOldHealthPathDuringRollout(t *testing.T) {
+	s := newTestStore(t)
+	spec := fsm.Spec{Name: "acts", Image: "acts", Health: fsm.Health{Path: "/new"}}.WithDefaults()
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
+	got := routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0]
+	if got.HealthPath != "/new" || got.Rows[0].HealthPath != "/api/v1/_health" {
+		t.Errorf("asked at %q, row 1 at %q", got.HealthPath, got.Rows[0].HealthPath)
+	}
+	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
+	for _, kind := range []string{fsm.AskNothing, fsm.AskHTTP} {
+		spec.Health.Type = kind
+		applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
+		got = routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0]
+		if asked := kind == fsm.AskHTTP; (got.HealthPath != "") != asked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
+			t.Errorf("with type %s: asked at %q, row 1 %+v", kind, got.HealthPath, got.Rows[0])
+		}
+	}
+}

@@ -1,0 +1,106 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/datadir"
+	"orch/agent/handover"
+	"orch/agent/systemd"
+)
+
+// notifyInterval is how often the status for systemd is checked.
+const notifyInterval = time.Second
+
+// readyTimeout is how long systemd waits for a node that finds no quorum. A script that starts one
+// machine after another must get to the next.
+const readyTimeout = 30 * time.Second
+
+// systemdNotifier reports this node's state to systemd, and stores its public sockets there.
+type systemdNotifier struct {
+	cfg       Config
+	identity  *datadir.IdentityStore
+	ready     func() error
+	successor *handover.Successor
+	log       *slog.Logger
+
+	mu     sync.Mutex
+	opened []net.Listener // by listenPublic
+}
+
+// run sends systemd the readiness, status and watchdog notifications.
+func (m *systemdNotifier) run(ctx context.Context) error {
+	defer func() {
+		if !m.successor.TookOver() { // after a handover the service keeps running
+			systemd.Stopping()
+		}
+	}()
+	client := api.NewClient(m.cfg.Socket, nil)
+	defer client.Close()
+	watchdog := systemd.Watch()
+	tick := time.NewTicker(notifyInterval)
+	defer tick.Stop()
+	ready, lastStatus, began, alive := false, "", time.Now(), time.Now()
+	for {
+		now, status := time.Now(), "serving requests"
+		err := m.ready()
+		if err != nil {
+			status = err.Error()
+		}
+		switch {
+		case !ready && (err == nil || m.identity.ClusterID() == "" || now.Sub(began) >= readyTimeout):
+			ready, lastStatus = true, status
+			systemd.Ready(status)
+			if m.cfg.Started != nil {
+				m.cfg.Started()
+			}
+		case status != lastStatus:
+			lastStatus = status
+			systemd.Status(status)
+		}
+		if watchdog > 0 && now.Sub(alive) >= watchdog/4 && apiResponds(ctx, client, watchdog/4) {
+			alive = now
+			systemd.Alive()
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// apiResponds reports whether this node's own API responds.
+func apiResponds(ctx context.Context, c *api.Client, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return c.Healthy(ctx) == nil
+}
+
+// listenPublic opens a public port and stores it with systemd, so that clients that connect during
+// a restart wait instead of being refused.
+func (m *systemdNotifier) listenPublic(addr string) (net.Listener, error) {
+	l, err := listenPublic(m.cfg.Sockets, addr)
+	if err != nil {
+		return nil, err
+	}
+	if err := systemd.Keep(l, m.cfg.Sockets); err != nil {
+		m.log.Warn("failed to store the socket with systemd; the next restart will refuse connections", "addr", addr, "reason", err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.opened = append(m.opened, l)
+	return l, nil
+}
+
+// publicListeners returns the listeners that listenPublic has opened.
+func (m *systemdNotifier) publicListeners() []net.Listener {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.opened)
+}

@@ -1,0 +1,111 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"runtime/pprof"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// task is a long-running goroutine of a node. An error from any task stops the node.
+type task struct {
+	name string // labels the goroutine in profiles
+	run  func(context.Context) error
+}
+
+// supportTasks returns the tasks that the others depend on. They stop last.
+func (n *Node) supportTasks(l nodeListeners) []task {
+	m := n.member
+	tasks := []task{
+		{"api", func(ctx context.Context) error { return n.newAPIServer().Run(ctx, l.api, l.socket) }},
+		{"metrics", func(ctx context.Context) error { return n.serveMetrics(ctx, l.metrics) }},
+		{"systemd", n.systemd.run},
+		{"saved view", func(ctx context.Context) error { return m.Identity.Dir.PersistViews(ctx, m.Views, n.log) }},
+		{"fatal errors", m.WatchFatalErrors},
+		{"gossip", m.Gossip.Run},
+		{"suspects", n.suspects.run},
+		{"routing table", n.updateRouting},
+		{"recovery epoch", m.Recoverer.WatchEpoch},
+		{"registration", m.Register},
+		{"memory report", m.ReportMemory},
+		{"state relay", m.RelayState},
+		{"firewall", n.firewall.run},
+		{"images", n.images.store.Run},
+		{"key sync", func(ctx context.Context) error { return m.Auth.Run(ctx, m.Views.Subscribe, m.Gossip.SetKeys) }},
+	}
+	if n.backups != nil {
+		tasks = append(tasks, task{"backups", n.backups.Run})
+	}
+	if n.failover != nil {
+		tasks = append(tasks, task{"dns failover", n.failover.Run})
+	}
+	return tasks
+}
+
+// workTasks returns the tasks that lead the cluster, run containers and serve requests. They stop
+// first.
+func (n *Node) workTasks(l nodeListeners) []task {
+	tasks := []task{
+		{"control", func(ctx context.Context) error { return n.control.Run(ctx, n.member.Views.Raft.Leadership()) }},
+		{"worker", n.worker.Run},
+		{"volumes", n.volumes.run},
+		{"in-flight sampling", n.sampler.sampleInFlight},
+		{"cpu sampling", n.sampler.sampleCPU},
+		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},
+		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},
+		{"https", func(ctx context.Context) error { return n.https.run(ctx, n.systemd.listenPublic) }},
+		{"service discovery", n.runDiscovery},
+		{"leave", n.member.Leaver.WaitUntilRemoved},
+		{"step down", n.stepDownOnStop},
+	}
+	if n.predecessor != nil {
+		tasks = append(tasks, task{"predecessor", func(ctx context.Context) error {
+			return n.successor.RunUntilReplaced(ctx, func(ctx context.Context) error { return n.predecessor.Run(ctx, n.proxy) })
+		}})
+	}
+	return tasks
+}
+
+// runTasks runs all tasks until the node stops or one fails. It stops them in dependency order, and
+// closes the Raft log last.
+func (n *Node) runTasks(l nodeListeners) error {
+	uncancelled, stopSupport := context.WithCancel(context.WithoutCancel(n.ctx))
+	defer stopSupport()
+	support, supportCtx := startTasks(uncancelled, n.supportTasks(l))
+	context.AfterFunc(supportCtx, func() { n.stop(context.Cause(supportCtx)) })
+	work, _ := startTasks(n.ctx, n.workTasks(l))
+
+	err := work.Wait()
+	if n.successor.TookOver() {
+		n.turns.handOver()
+	}
+	stopSupport()
+	err = errors.Join(err, support.Wait())
+	n.member.Peers.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
+	defer cancel()
+	return errors.Join(err, n.member.Views.Raft.Close(ctx))
+}
+
+// startTasks starts a group of tasks. The returned context is done when one of them fails.
+func startTasks(ctx context.Context, tasks []task) (*errgroup.Group, context.Context) {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, t := range tasks {
+		group.Go(func() error {
+			pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("task", t.name)))
+			return t.run(ctx)
+		})
+	}
+	return group, ctx
+}
+
+// stepDownOnStop transfers leadership when the node stops, while the support tasks still run.
+func (n *Node) stepDownOnStop(ctx context.Context) error {
+	<-ctx.Done()
+	n.status.stopping.Store(true)
+	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
+	defer cancel()
+	n.member.TransferLeadership(ctx)
+	return nil
+}
