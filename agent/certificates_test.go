@@ -52,7 +52,7 @@ func TestProxyGetsTheStoredCertificates(t *testing.T) {
 		t.Error("got a TLS configuration without any certificate")
 	}
 	put := ownCertificate(t, c, "Shop.example", "*.shop.example")
-	if put.Names[0] != "*.shop.example" || put.Names[1] != "shop.example" || put.Pair.Issuer != "its own" {
+	if put.Names[0] != "*.shop.example" || put.Names[1] != "shop.example" || put.Pair.Issuer != "self-signed" {
 		t.Errorf("command = %+v, want normalized names and the issuer", put)
 	}
 	apply := func(cmd fsm.Command) {
@@ -146,7 +146,7 @@ func TestTLSPortInUseIsReported(t *testing.T) {
 func TestInvalidACMEAccountIsRejected(t *testing.T) {
 	c, _ := newTestCertificateService()
 	for want, a := range map[string]api.ACMEAccount{
-		"is no ACME server": {Server: "http://127.0.0.1:1/dir"},
+		"invalid ACME server": {Server: "http://127.0.0.1:1/dir"},
 		"--mail":            {Server: "https://127.0.0.1:1/dir", Mail: "nobody"},
 		"--ca":              {Server: "https://127.0.0.1:1/dir", Roots: []byte("none")},
 	} {

@@ -49,7 +49,7 @@ func TestOpenContainerPortsAreReported(t *testing.T) {
 		addr, firewall string
 		want           bool
 	}{
-		"guarded":  {"10.0.0.2", firewallAuto, true},
+		"enabled":  {"10.0.0.2", firewallAuto, true},
 		"off":      {"10.0.0.2", firewallOff, false},
 		"loopback": {"127.0.0.2", firewallAuto, false},
 	} {
@@ -73,7 +73,7 @@ func TestOpenContainerPortsAreReported(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		got := n.impairments()
-		if (len(got) == 1) != c.want || c.want && !strings.Contains(got[0].Reason, "container ports 8000-8999 are open to everybody who reaches 10.0.0.2: not installed") {
+		if (len(got) == 1) != c.want || c.want && !strings.Contains(got[0].Reason, "container ports 8000-8999 are open to anyone who can reach 10.0.0.2: not installed") {
 			t.Errorf("%s: %+v\n%s", name, got, log.String())
 		}
 		n.remove()
