@@ -190,7 +190,7 @@ func TestRejectedPasswordFailsApply(t *testing.T) {
 		t.Errorf("a new image without credentials: %+v, want it missing, so that a push is offered", m)
 	}
 	r.Close()
-	if m := c.resolveImage(n, deployed); m.Digest != digest || !strings.Contains(m.Note, "does not respond") {
+	if m := c.resolveImage(n, deployed); m.Digest != digest || !strings.Contains(m.Note, "is unreachable") {
 		t.Errorf("with the registry down: %+v, want digest %s and a note", m, digest)
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"orch/agent/api"
 	"orch/agent/auth"
 	"orch/agent/cluster"
@@ -133,7 +135,8 @@ func openMember(t *testing.T, id, apiAddr string) *cluster.Member {
 	t.Helper()
 	ip, dir := nextLoopback(), openDir(t, filepath.Join(t.TempDir(), "data"))
 	member, err := cluster.Load(t.Context(), dir, cluster.Config{
-		NodeID: id, DataDir: dir.Path, Addr: ip, APIAddr: apiAddr, RaftAddr: ip + ":7481", Profile: "lan", Logger: slog.New(slog.DiscardHandler),
+		NodeID: id, DataDir: dir.Path, Addr: ip, APIAddr: apiAddr, RaftAddr: ip + ":7481", Profile: "lan",
+		Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
 	})
 	if err == nil {
 		err = member.OpenLog()
