@@ -7,47 +7,47 @@ import (
 	"strings"
 )
 
-// bannedCalls are functions that are wrong here, each with its exception.
-func bannedCalls(t *tree) (found []finding) {
+// checkBannedCalls are functions that are wrong here, each with its exception.
+func checkBannedCalls(t *sourceTree) (found []finding) {
 	for _, f := range t.goFiles {
 		bubble := f.test && slices.ContainsFunc(f.ast.Imports, func(s *ast.ImportSpec) bool { return s.Path.Value == `"testing/synctest"` })
 		program := f.ast.Name.Name == "main"
-		prints := below(f.dir, "cmd") || below(f.dir, "scripts")
-		f.calls(func(pkg, name string, call *ast.CallExpr, within string) {
+		prints := isUnder(f.dir, "cmd") || isUnder(f.dir, "scripts")
+		f.forEachCall(func(pkg, name string, call *ast.CallExpr, within string) {
 			switch {
 			case pkg == "time" && name == "Sleep" && !bubble:
-				found = append(found, f.at(call, "time.Sleep settles nothing; wait for the condition with a deadline, or test in a testing/synctest bubble"))
+				found = append(found, f.findingAt(call, "time.Sleep settles nothing; wait for the condition with a deadline, or test in a testing/synctest bubble"))
 			case pkg == "log" && (strings.HasPrefix(name, "Fatal") || strings.HasPrefix(name, "Panic")):
-				found = append(found, f.at(call, "log.%s ends the process below its owner; return an error", name))
+				found = append(found, f.findingAt(call, "log.%s ends the process below its owner; return an error", name))
 			case pkg == "os" && name == "Exit" && !(program && within == "main") && !(f.test && within == "TestMain"):
-				found = append(found, f.at(call, "os.Exit belongs in main and TestMain; return an error"))
+				found = append(found, f.findingAt(call, "os.Exit belongs in main and TestMain; return an error"))
 			case !prints && (pkg == "fmt" && strings.HasPrefix(name, "Print") || pkg == "" && (name == "print" || name == "println")):
-				found = append(found, f.at(call, "%s writes behind the caller's back; log with the logger that was passed in, or write to an io.Writer", name))
+				found = append(found, f.findingAt(call, "%s writes behind the caller's back; log with the logger that was passed in, or write to an io.Writer", name))
 			}
 		})
 	}
 	return found
 }
 
-func noInit(t *tree) (found []finding) {
+func checkNoInit(t *sourceTree) (found []finding) {
 	for _, f := range t.goFiles {
 		for _, d := range f.ast.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil && fn.Name.Name == "init" {
-				found = append(found, f.at(fn, "init has effects that nobody asked for; make it a function that main calls"))
+				found = append(found, f.findingAt(fn, "init has effects that nobody asked for; make it a function that main calls"))
 			}
 		}
 	}
 	return found
 }
 
-func noIota(t *tree) (found []finding) {
+func checkNoIota(t *sourceTree) (found []finding) {
 	for _, f := range t.goFiles {
 		if f.path != "fsm/command.go" {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if id, ok := n.(*ast.Ident); ok && id.Name == "iota" {
-				found = append(found, f.at(id, "number commands by hand; a line put between must not renumber the log"))
+				found = append(found, f.findingAt(id, "number commands by hand; a line put between must not renumber the log"))
 			}
 			return true
 		})
@@ -55,12 +55,12 @@ func noIota(t *tree) (found []finding) {
 	return found
 }
 
-func noReplace(t *tree) (found []finding) {
+func checkNoReplace(t *sourceTree) (found []finding) {
 	for _, f := range t.texts {
 		if f.path != "go.mod" {
 			continue
 		}
-		for n, line := range lines(f.data) {
+		for n, line := range numberedLines(f.data) {
 			if word, _, _ := strings.Cut(strings.TrimSpace(line), " "); word == "replace" || strings.Contains(line, "=>") {
 				found = append(found, finding{f.path, n, "use the released module; a replace is not seen by those who install from here"})
 			}
@@ -69,8 +69,8 @@ func noReplace(t *tree) (found []finding) {
 	return found
 }
 
-// onePropose: raft.Apply and its kin take two arguments; ours take others.
-func onePropose(t *tree) (found []finding) {
+// checkSingleRaftApply: raft.Apply and its kin take two arguments; ours take others.
+func checkSingleRaftApply(t *sourceTree) (found []finding) {
 	var places []finding
 	for _, f := range t.goFiles {
 		if f.test || !slices.ContainsFunc(f.ast.Imports, func(s *ast.ImportSpec) bool { return s.Path.Value == `"github.com/hashicorp/raft"` }) {
@@ -82,7 +82,7 @@ func onePropose(t *tree) (found []finding) {
 				return true
 			}
 			if s, ok := call.Fun.(*ast.SelectorExpr); ok && (s.Sel.Name == "Apply" || s.Sel.Name == "ApplyLog") {
-				places = append(places, f.at(call, "raft.%s is called in Propose alone, where its perhaps is told from its no; call that", s.Sel.Name))
+				places = append(places, f.findingAt(call, "raft.%s is called in Propose alone, where its perhaps is told from its no; call that", s.Sel.Name))
 			}
 			return true
 		})
@@ -96,26 +96,26 @@ func onePropose(t *tree) (found []finding) {
 	return places
 }
 
-// pureState: what fsm computes depends on the log alone.
-func pureState(t *tree) (found []finding) {
+// checkPureFSM: what fsm computes depends on the log alone.
+func checkPureFSM(t *sourceTree) (found []finding) {
 	outside := []string{"os", "net", "math/rand", "crypto/rand", "log", "syscall", "runtime", "unsafe"}
 	clock := []string{"Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep"}
 	for _, f := range t.goFiles {
-		if f.test || !below(f.dir, "fsm") {
+		if f.test || !isUnder(f.dir, "fsm") {
 			continue
 		}
-		f.imports(func(from string, at *ast.ImportSpec) {
-			if slices.ContainsFunc(outside, func(p string) bool { return below(from, p) }) {
-				found = append(found, f.at(at, "the state may not depend on %s; let the proposer look and put it into the command", from))
+		f.forEachImport(func(from string, at *ast.ImportSpec) {
+			if slices.ContainsFunc(outside, func(p string) bool { return isUnder(from, p) }) {
+				found = append(found, f.findingAt(at, "the state may not depend on %s; let the proposer look and put it into the command", from))
 			}
 		})
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.GoStmt:
-				found = append(found, f.at(n, "the state starts nothing; poke a subscriber"))
+				found = append(found, f.findingAt(n, "the state starts nothing; poke a subscriber"))
 			case *ast.SelectorExpr:
 				if x, ok := n.X.(*ast.Ident); ok && f.names[x.Name] == "time" && slices.Contains(clock, n.Sel.Name) {
-					found = append(found, f.at(n, "the state has no clock; use the stamp of the command"))
+					found = append(found, f.findingAt(n, "the state has no clock; use the stamp of the command"))
 				}
 			case *ast.GenDecl:
 				if n.Tok == token.IMPORT {

@@ -7,31 +7,31 @@ import (
 	"strings"
 )
 
-// topFolders are the rooms of the house; docs/architecture.md says what each is for.
-var topFolders = []string{"cmd", "fsm", "proxy", "agent", "acts", "deploy", "scripts", "docs", ".ci", ".github"}
+// topLevelDirs are the rooms of the house; docs/architecture.md says what each is for.
+var topLevelDirs = []string{"cmd", "fsm", "proxy", "agent", "acts", "deploy", "scripts", "docs", ".ci", ".github"}
 
-func folders(t *tree) (found []finding) {
-	for _, f := range t.folders {
-		if !slices.Contains(topFolders, f) {
-			found = append(found, finding{f, 0, "a new folder at the top; put it below one of " + strings.Join(topFolders, ", ")})
+func checkTopLevel(t *sourceTree) (found []finding) {
+	for _, f := range t.topDirs {
+		if !slices.Contains(topLevelDirs, f) {
+			found = append(found, finding{f, 0, "a new folder at the top; put it below one of " + strings.Join(topLevelDirs, ", ")})
 		}
 	}
 	return found
 }
 
-// servers is what the tests of every room may use, and beside them scripts alone: it starts
+// testUtilDir is what the tests of every room may use, and beside them scripts alone: it starts
 // programs of others and imports nothing of ours.
-const servers = "scripts/local"
+const testUtilDir = "scripts/local"
 
-// tools are what every room may use as it may a library: they import nothing of ours.
-var tools = []string{"agent/aws/objects", "agent/whole"}
+// sharedLibraries are what every room may use as it may a library: they import nothing of ours.
+var sharedLibraries = []string{"agent/aws/objects", "agent/whole"}
 
-// room is the part of the tree within which packages import each other freely: a
+// component is the part of the tree within which packages import each other freely: a
 // top folder, and below agent/ and cmd/ each folder of its own.
-func room(dir string) string {
-	for _, own := range append(tools, servers) {
-		if below(dir, own) {
-			return own
+func component(dir string) string {
+	for _, dir2 := range append(sharedLibraries, testUtilDir) {
+		if isUnder(dir, dir2) {
+			return dir2
 		}
 	}
 	parts := strings.Split(dir, "/")
@@ -51,34 +51,34 @@ func mayImport(from string) []string {
 	case strings.HasPrefix(from, "cmd/"):
 		return []string{"fsm", "proxy", "agent", "acts", "cmd/manual"}
 	case from == "scripts":
-		return []string{"fsm", "proxy", "agent", "acts", servers}
+		return []string{"fsm", "proxy", "agent", "acts", testUtilDir}
 	}
 	return nil
 }
 
-func layers(t *tree) (found []finding) {
+func checkImports(t *sourceTree) (found []finding) {
 	for _, f := range t.goFiles {
-		f.imports(func(from string, at *ast.ImportSpec) {
-			if !below(from, module) {
+		f.forEachImport(func(from string, at *ast.ImportSpec) {
+			if !isUnder(from, module) {
 				return
 			}
-			own, theirs := room(f.dir), strings.TrimPrefix(from, module+"/")
-			if room(theirs) == own || slices.Contains(tools, room(theirs)) || f.test && room(theirs) == servers || slices.ContainsFunc(mayImport(own), func(r string) bool { return below(theirs, r) }) {
+			own, theirs := component(f.dir), strings.TrimPrefix(from, module+"/")
+			if component(theirs) == own || slices.Contains(sharedLibraries, component(theirs)) || f.test && component(theirs) == testUtilDir || slices.ContainsFunc(mayImport(own), func(r string) bool { return isUnder(theirs, r) }) {
 				return
 			}
 			allowed := strings.Join(mayImport(own), ", ")
 			if allowed == "" {
 				allowed = "nothing of ours"
 			}
-			found = append(found, f.at(at, "%s may import %s, not %s; declare the interface you need and let agent or cmd pass it in", own, allowed, theirs))
+			found = append(found, f.findingAt(at, "%s may import %s, not %s; declare the interface you need and let agent or cmd pass it in", own, allowed, theirs))
 		})
 	}
 	return found
 }
 
-// libraries stay behind one package each, so that to replace one is to change one.
-func libraries(t *tree) (found []finding) {
-	home := map[string]string{
+// checkLibraries stay behind one package each, so that to replace one is to change one.
+func checkLibraries(t *sourceTree) (found []finding) {
+	owners := map[string]string{
 		"github.com/hashicorp/raft":        "agent/consensus",
 		"github.com/hashicorp/raft-boltdb": "agent/consensus",
 		"go.etcd.io/bbolt":                 "agent/consensus",
@@ -90,13 +90,13 @@ func libraries(t *tree) (found []finding) {
 		"github.com/miekg/dns":             "agent/dns",
 	}
 	for _, f := range t.goFiles {
-		if f.test || below(f.dir, "scripts") {
+		if f.test || isUnder(f.dir, "scripts") {
 			continue
 		}
-		f.imports(func(from string, at *ast.ImportSpec) {
-			for library, only := range home {
-				if below(from, library) && !below(f.dir, only) {
-					found = append(found, f.at(at, "%s is for %s alone; ask that package for what you need", library, only))
+		f.forEachImport(func(from string, at *ast.ImportSpec) {
+			for library, owner := range owners {
+				if isUnder(from, library) && !isUnder(f.dir, owner) {
+					found = append(found, f.findingAt(at, "%s is for %s alone; ask that package for what you need", library, owner))
 				}
 			}
 		})
@@ -104,7 +104,7 @@ func libraries(t *tree) (found []finding) {
 	return found
 }
 
-func packageNames(t *tree) (found []finding) {
+func checkPackageNames(t *sourceTree) (found []finding) {
 	vague := []string{"util", "utils", "common", "types", "internal", "pkg", "helper", "helpers", "misc", "shared"}
 	seen := map[string]bool{}
 	for _, f := range t.goFiles {
@@ -114,14 +114,14 @@ func packageNames(t *tree) (found []finding) {
 		seen[f.dir] = true
 		name := strings.TrimSuffix(f.ast.Name.Name, "_test")
 		if slices.Contains(vague, name) || slices.ContainsFunc(strings.Split(f.dir, "/"), func(s string) bool { return slices.Contains(vague, s) }) {
-			found = append(found, f.at(f.ast.Name, "the name of %s says nothing; name it for what it holds, or put it beside its first user", f.dir))
+			found = append(found, f.findingAt(f.ast.Name, "the name of %s says nothing; name it for what it holds, or put it beside its first user", f.dir))
 		}
 	}
 	return found
 }
 
-// packageComments: "Package x …", "Command x …" for a program, in one file alone.
-func packageComments(t *tree) (found []finding) {
+// checkPackageComments: "Package x …", "Command x …" for a program, in one file alone.
+func checkPackageComments(t *sourceTree) (found []finding) {
 	first := map[string]goFile{}
 	comment := map[string]goFile{}
 	for _, f := range t.goFiles {
@@ -135,7 +135,7 @@ func packageComments(t *tree) (found []finding) {
 			continue
 		}
 		if other, ok := comment[f.dir]; ok {
-			found = append(found, f.at(f.ast.Name, "%s has the package comment already; keep one", other.path))
+			found = append(found, f.findingAt(f.ast.Name, "%s has the package comment already; keep one", other.path))
 		}
 		comment[f.dir] = f
 		want := "Package " + f.ast.Name.Name + " "
@@ -143,12 +143,12 @@ func packageComments(t *tree) (found []finding) {
 			want = "Command " + path.Base(f.dir) + " "
 		}
 		if !strings.HasPrefix(f.ast.Doc.Text(), want) {
-			found = append(found, f.at(f.ast.Doc, "begin the package comment with %q", want))
+			found = append(found, f.findingAt(f.ast.Doc, "begin the package comment with %q", want))
 		}
 	}
 	for _, f := range t.goFiles {
 		if _, ok := comment[f.dir]; !ok && f.path == first[f.dir].path {
-			found = append(found, f.at(f.ast.Name, "package %s has no comment; say what it owns, promises and never does", f.dir))
+			found = append(found, f.findingAt(f.ast.Name, "package %s has no comment; say what it owns, promises and never does", f.dir))
 		}
 	}
 	return found

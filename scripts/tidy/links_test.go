@@ -15,9 +15,9 @@ var (
 	headingRE = regexp.MustCompile(`^#{1,6} +(.+)$`)
 )
 
-// links of pages lead to files of the repository and to headings that are there, and so does
+// checkLinks of pages lead to files of the repository and to headings that are there, and so does
 // what programs say of pages: docs/operate.md, 'Lost quorum'.
-func links(t *tree) (found []finding) {
+func checkLinks(t *sourceTree) (found []finding) {
 	anchors := map[string][]string{}
 	for _, f := range t.texts {
 		if path.Ext(f.path) == ".md" {
@@ -26,17 +26,17 @@ func links(t *tree) (found []finding) {
 	}
 	for _, f := range t.texts {
 		if path.Ext(f.path) == ".go" && !strings.HasSuffix(f.path, "_test.go") {
-			for n, line := range lines(f.data) {
+			for n, line := range numberedLines(f.data) {
 				for _, m := range pageRE.FindAllStringSubmatch(line, -1) {
 					page, _, _ := strings.Cut(m[0], ".md")
-					found = append(found, t.leads(f.path, n, page+".md", anchor(m[1]), anchors)...)
+					found = append(found, t.checkLink(f.path, n, page+".md", anchor(m[1]), anchors)...)
 				}
 			}
 		}
 		if path.Ext(f.path) != ".md" {
 			continue
 		}
-		for n, line := range lines(f.data) {
+		for n, line := range numberedLines(f.data) {
 			if strings.HasPrefix(line, "    ") {
 				continue // what people type
 			}
@@ -49,16 +49,16 @@ func links(t *tree) (found []finding) {
 				if name != "" {
 					page = path.Join(path.Dir(f.path), name)
 				}
-				found = append(found, t.leads(f.path, n, page, to, anchors)...)
+				found = append(found, t.checkLink(f.path, n, page, to, anchors)...)
 			}
 		}
 	}
 	return found
 }
 
-// leads finds what is wrong with a link in line n of a file.
-func (t *tree) leads(from string, n int, page, to string, anchors map[string][]string) []finding {
-	there := slices.ContainsFunc(t.paths, func(p string) bool { return below(p, page) })
+// checkLink finds what is wrong with a link in line n of a file.
+func (t *sourceTree) checkLink(from string, n int, page, to string, anchors map[string][]string) []finding {
+	there := slices.ContainsFunc(t.paths, func(p string) bool { return isUnder(p, page) })
 	switch {
 	case !there:
 		return []finding{{from, n, fmt.Sprintf("there is no %s; name the page that has this now", page)}}
@@ -71,7 +71,7 @@ func (t *tree) leads(from string, n int, page, to string, anchors map[string][]s
 // anchorsOf are the anchors that GitHub gives the headings of a page.
 func anchorsOf(page []byte) (all []string) {
 	times := map[string]int{}
-	for _, line := range lines(page) {
+	for _, line := range numberedLines(page) {
 		m := headingRE.FindStringSubmatch(line)
 		if m == nil {
 			continue

@@ -8,10 +8,10 @@ import (
 	"testing/fstest"
 )
 
-// TestRulesFindWhatBreaksThem: each rule, held against a small tree that breaks
+// TestEachRuleFindsItsViolations: each rule, held against a small tree that breaks
 // it, names the files and lines.
-func TestRulesFindWhatBreaksThem(t *testing.T) {
-	all, shown := rules(), map[string]bool{}
+func TestEachRuleFindsItsViolations(t *testing.T) {
+	all, covered := rules(), map[string]bool{}
 	for _, c := range []struct {
 		rule  string
 		files map[string]string
@@ -95,10 +95,10 @@ func TestRulesFindWhatBreaksThem(t *testing.T) {
 			if i < 0 {
 				t.Fatalf("no rule %q", c.rule)
 			}
-			shown[c.rule] = true
+			covered[c.rule] = true
 			var got []string
 			for _, f := range all[i].find(files) {
-				if f.todo == "" {
+				if f.advice == "" {
 					t.Errorf("%s: it does not say what to do", f)
 				}
 				got = append(got, fmt.Sprintf("%s:%d", f.path, f.line))
@@ -110,7 +110,7 @@ func TestRulesFindWhatBreaksThem(t *testing.T) {
 		})
 	}
 	for _, r := range all {
-		if !shown[r.name] {
+		if !covered[r.name] {
 			t.Errorf("rule %q has no sample that breaks it", r.name)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 // maxLines is the longest a Go file may be: three times the usual 120, and some.
 const maxLines = 450
 
-// lines yields each line with its number, from 1.
-func lines(b []byte) iter.Seq2[int, string] {
+// numberedLines yields each line with its number, from 1.
+func numberedLines(b []byte) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		n := 0
 		for line := range strings.Lines(string(b)) {
@@ -26,7 +26,7 @@ func lines(b []byte) iter.Seq2[int, string] {
 	}
 }
 
-func formatted(t *tree) (found []finding) {
+func checkGofmt(t *sourceTree) (found []finding) {
 	for _, f := range t.texts {
 		if !strings.HasSuffix(f.path, ".go") {
 			continue
@@ -53,7 +53,7 @@ func firstDifference(a, b []byte) int {
 	return len(x)
 }
 
-func smallFiles(t *tree) (found []finding) {
+func checkFileLength(t *sourceTree) (found []finding) {
 	for _, f := range t.texts {
 		if n := bytes.Count(f.data, []byte("\n")); strings.HasSuffix(f.path, ".go") && n > maxLines {
 			found = append(found, finding{f.path, maxLines + 1, fmt.Sprintf("%d lines; split it by noun, %d are the most", n, maxLines)})
@@ -62,29 +62,29 @@ func smallFiles(t *tree) (found []finding) {
 	return found
 }
 
-// leftover matches the marks of unfinished work. It is put together so that it
+// unfinishedMarker matches the marks of unfinished work. It is put together so that it
 // does not find itself.
-var leftover = regexp.MustCompile(`\b(` + strings.Join([]string{"TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"}, "|") + `)\b|^(<{7}|={7}|>{7})( |$)`)
+var unfinishedMarker = regexp.MustCompile(`\b(` + strings.Join([]string{"TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"}, "|") + `)\b|^(<{7}|={7}|>{7})( |$)`)
 
-func noLeftovers(t *tree) []finding {
-	return grep(t, leftover, "unfinished work; finish it, or say what is missing in docs")
+func checkMarkers(t *sourceTree) []finding {
+	return grep(t, unfinishedMarker, "unfinished work; finish it, or say what is missing in docs")
 }
 
-// machinePath matches absolute paths of the machine that somebody works on.
-var machinePath = regexp.MustCompile(`(^|[^A-Za-z0-9_.~/-])/(home|root|Users|work|workspace|builds)/[A-Za-z0-9_.]`)
+// localPath matches absolute paths of the machine that somebody works on.
+var localPath = regexp.MustCompile(`(^|[^A-Za-z0-9_.~/-])/(home|root|Users|work|workspace|builds)/[A-Za-z0-9_.]`)
 
-func noMachinePaths(t *tree) []finding {
-	return grep(t, machinePath, "a path of one machine; write it relative to the repository, or take it as a flag")
+func checkLocalPaths(t *sourceTree) []finding {
+	return grep(t, localPath, "a path of one machine; write it relative to the repository, or take it as a flag")
 }
 
-func grep(t *tree, re *regexp.Regexp, todo string) (found []finding) {
+func grep(t *sourceTree, re *regexp.Regexp, advice string) (found []finding) {
 	for _, f := range t.texts {
 		if path.Base(f.path) == "go.sum" {
 			continue
 		}
-		for n, line := range lines(f.data) {
+		for n, line := range numberedLines(f.data) {
 			if m := re.FindString(line); m != "" {
-				found = append(found, finding{f.path, n, fmt.Sprintf("%q: %s", strings.TrimSpace(m), todo)})
+				found = append(found, finding{f.path, n, fmt.Sprintf("%q: %s", strings.TrimSpace(m), advice)})
 			}
 		}
 	}

@@ -16,48 +16,48 @@ import (
 // rule finds what breaks one habit of this repository.
 type rule struct {
 	name string
-	find func(*tree) []finding
+	find func(*sourceTree) []finding
 }
 
 // finding is one place that breaks a rule. Line 0 is the file or folder as a whole.
 type finding struct {
-	path string
-	line int
-	todo string
+	path   string
+	line   int
+	advice string
 }
 
 func (f finding) String() string {
 	if f.line == 0 {
-		return fmt.Sprintf("%s: %s", f.path, f.todo)
+		return fmt.Sprintf("%s: %s", f.path, f.advice)
 	}
-	return fmt.Sprintf("%s:%d: %s", f.path, f.line, f.todo)
+	return fmt.Sprintf("%s:%d: %s", f.path, f.line, f.advice)
 }
 
 // rules are all of them. Each has a sample in samples_test.go that breaks it.
 func rules() []rule {
 	return []rule{
-		{"folders", folders},
-		{"layers", layers},
-		{"one room a library", libraries},
-		{"package names", packageNames},
-		{"package comments", packageComments},
-		{"banned calls", bannedCalls},
-		{"no init", noInit},
-		{"no iota in the command table", noIota},
-		{"no replace", noReplace},
-		{"one propose", onePropose},
-		{"pure state", pureState},
-		{"gofmt", formatted},
-		{"small files", smallFiles},
-		{"no leftovers", noLeftovers},
-		{"no paths of a machine", noMachinePaths},
-		{"links", links},
+		{"folders", checkTopLevel},
+		{"layers", checkImports},
+		{"one room a library", checkLibraries},
+		{"package names", checkPackageNames},
+		{"package comments", checkPackageComments},
+		{"banned calls", checkBannedCalls},
+		{"no init", checkNoInit},
+		{"no iota in the command table", checkNoIota},
+		{"no replace", checkNoReplace},
+		{"one propose", checkSingleRaftApply},
+		{"pure state", checkPureFSM},
+		{"gofmt", checkGofmt},
+		{"small files", checkFileLength},
+		{"no leftovers", checkMarkers},
+		{"no paths of a machine", checkLocalPaths},
+		{"links", checkLinks},
 	}
 }
 
 // TestTidy holds every rule against this repository.
 func TestTidy(t *testing.T) {
-	top, err := repository()
+	top, err := repositoryRoot()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,8 +77,8 @@ func TestTidy(t *testing.T) {
 	}
 }
 
-// repository is the nearest folder above this test that holds go.mod.
-func repository() (string, error) {
+// repositoryRoot is the nearest folder above this test that holds go.mod.
+func repositoryRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", err

@@ -16,10 +16,10 @@ import (
 // module is the name that our own import paths begin with.
 const module = "orch"
 
-// tree is a repository as the rules see it, sorted by path. What .gitignore names
+// sourceTree is a repository as the rules see it, sorted by path. What .gitignore names
 // at the top is no part of it.
-type tree struct {
-	folders []string // at the top
+type sourceTree struct {
+	topDirs []string // at the top
 	paths   []string // of all files
 	texts   []textFile
 	goFiles []goFile // testdata aside: the Go tool does not build it
@@ -41,8 +41,8 @@ type goFile struct {
 	names map[string]string // local name of each import → its path
 }
 
-func readTree(top fs.FS) (*tree, error) {
-	t := &tree{}
+func readTree(top fs.FS) (*sourceTree, error) {
+	t := &sourceTree{}
 	ignored := ignoredAtTop(top)
 	err := fs.WalkDir(top, ".", func(p string, d fs.DirEntry, err error) error {
 		switch {
@@ -54,7 +54,7 @@ func readTree(top fs.FS) (*tree, error) {
 			return fs.SkipDir
 		case d.IsDir():
 			if !strings.Contains(p, "/") {
-				t.folders = append(t.folders, p)
+				t.topDirs = append(t.topDirs, p)
 			}
 			return nil
 		case !d.Type().IsRegular() || p == ".git": // in a git worktree, .git is a file
@@ -81,7 +81,7 @@ func ignoredAtTop(top fs.FS) []string {
 	return names
 }
 
-func (t *tree) read(top fs.FS, p string) error {
+func (t *sourceTree) read(top fs.FS, p string) error {
 	data, err := fs.ReadFile(top, p)
 	if err != nil {
 		return err
@@ -117,21 +117,21 @@ func (t *tree) read(top fs.FS, p string) error {
 	return nil
 }
 
-func (f goFile) at(n ast.Node, format string, args ...any) finding {
+func (f goFile) findingAt(n ast.Node, format string, args ...any) finding {
 	return finding{f.path, f.set.Position(n.Pos()).Line, fmt.Sprintf(format, args...)}
 }
 
-// imports are the paths a file imports, with where.
-func (f goFile) imports(yield func(from string, at *ast.ImportSpec)) {
+// forEachImport are the paths a file imports, with where.
+func (f goFile) forEachImport(yield func(from string, at *ast.ImportSpec)) {
 	for _, s := range f.ast.Imports {
 		from, _ := strconv.Unquote(s.Path.Value)
 		yield(from, s)
 	}
 }
 
-// calls visits each call of a function of a package, as import path and name, with
+// forEachCall visits each call of a function of a package, as import path and name, with
 // the top-level function it stands in.
-func (f goFile) calls(visit func(pkg, name string, call *ast.CallExpr, within string)) {
+func (f goFile) forEachCall(visit func(pkg, name string, call *ast.CallExpr, within string)) {
 	for _, d := range f.ast.Decls {
 		within := ""
 		if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil {
@@ -157,5 +157,5 @@ func (f goFile) calls(visit func(pkg, name string, call *ast.CallExpr, within st
 	}
 }
 
-// below says whether a path is dir or in it.
-func below(p, dir string) bool { return p == dir || strings.HasPrefix(p, dir+"/") }
+// isUnder says whether a path is dir or in it.
+func isUnder(p, dir string) bool { return p == dir || strings.HasPrefix(p, dir+"/") }
