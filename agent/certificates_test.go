@@ -147,8 +147,8 @@ func TestInvalidACMEAccountIsRejected(t *testing.T) {
 	c, _ := newTestCertificateService()
 	for want, a := range map[string]api.ACMEAccount{
 		"invalid ACME server": {Server: "http://127.0.0.1:1/dir"},
-		"--mail":            {Server: "https://127.0.0.1:1/dir", Mail: "nobody"},
-		"--ca":              {Server: "https://127.0.0.1:1/dir", Roots: []byte("none")},
+		"--mail":              {Server: "https://127.0.0.1:1/dir", Mail: "nobody"},
+		"--ca":                {Server: "https://127.0.0.1:1/dir", Roots: []byte("none")},
 	} {
 		if _, _, err := c.Account(t.Context(), a); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

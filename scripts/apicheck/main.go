@@ -43,6 +43,7 @@ func checkReleases(root string, commits []string, allowList string, out io.Write
 	if err != nil {
 		return err
 	}
+	aliases := findAliases(current)
 	var changes []string
 	for _, commit := range commits {
 		released, err := loadRelease(root, commit, libraries)
@@ -51,7 +52,9 @@ func checkReleases(root string, commits []string, allowList string, out io.Write
 		}
 		for _, change := range apidiff.ModuleChanges(released, current).Changes {
 			if !change.Compatible && !strings.Contains(change.Message, ": value changed from ") {
-				changes = append(changes, commit+" "+change.Message)
+				for _, message := range aliases.recheck(change.Message, released, current) {
+					changes = append(changes, commit+" "+message)
+				}
 			}
 		}
 	}

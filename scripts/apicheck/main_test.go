@@ -24,6 +24,10 @@ type Reader interface{ Read() }
 func Open(name string) error { return nil }
 `
 
+const itemType = `type Item struct{ Name string }
+func (Item) Size() int { return 0 }
+`
+
 func writeFile(t *testing.T, root, name, text string) {
 	t.Helper()
 	path := filepath.Join(root, name)
@@ -41,7 +45,7 @@ func newRepository(t *testing.T) string {
 	}
 	writeFile(t, root, "go.mod", "module orch\n\ngo 1.26\n")
 	writeFile(t, root, "store/store.go", releasedStore)
-	writeFile(t, root, "other/other.go", "package other\n")
+	writeFile(t, root, "other/other.go", "package other\n"+itemType+"func Find(name string) *Item { return nil }\n")
 	writeFile(t, root, "scripts/tool/tool.go", "package tool\nfunc Run() {}\n")
 	for _, args := range [][]string{
 		{"add", "."},
@@ -73,6 +77,32 @@ func TestOnlyIncompatibleChangesFail(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			writeFile(t, root, "store/store.go", strings.Replace(currentStore, c.old, c.new, 1))
 			err := checkReleases(root, []string{"HEAD"}, c.allowList, io.Discard)
+			if (err != nil) != (c.wantError != "") || err != nil && !strings.Contains(err.Error(), c.wantError) {
+				t.Errorf("error = %v, want %q", err, c.wantError)
+			}
+		})
+	}
+}
+
+func TestMovedTypesAreCompared(t *testing.T) {
+	root := newRepository(t)
+	const forwarders = `package other
+import "orch/moved"
+type Item = moved.Item
+func Find(key string) *moved.Item { return nil }
+`
+	for _, c := range []struct{ name, old, new, wantError string }{
+		{name: "only moved"},
+		{name: "added field", old: "Name string", new: "Name, Owner string"},
+		{name: "removed field", old: "Name string", new: "name string", wantError: "./other.Item: moved, and lost field Name"},
+		{name: "not comparable", old: "Name string", new: "Name string; tags []string", wantError: "lost comparability"},
+		{name: "changed method", old: "Size() int", new: "Size() int64", wantError: "lost method Size"},
+		{name: "changed function", old: "key string", new: "key int", wantError: "./other.Find: changed"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			writeFile(t, root, "moved/moved.go", strings.Replace("package moved\n"+itemType, c.old, c.new, 1))
+			writeFile(t, root, "other/other.go", strings.Replace(forwarders, c.old, c.new, 1))
+			err := checkReleases(root, []string{"HEAD"}, "", io.Discard)
 			if (err != nil) != (c.wantError != "") || err != nil && !strings.Contains(err.Error(), c.wantError) {
 				t.Errorf("error = %v, want %q", err, c.wantError)
 			}

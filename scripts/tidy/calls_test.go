@@ -7,22 +7,21 @@ import (
 	"strings"
 )
 
-// checkBannedCalls are functions that are wrong here, each with its exception.
+// checkBannedCalls rejects calls that bypass the caller or the test clock.
 func checkBannedCalls(t *sourceTree) (found []finding) {
 	for _, f := range t.goFiles {
-		bubble := f.test && slices.ContainsFunc(f.ast.Imports, func(s *ast.ImportSpec) bool { return s.Path.Value == `"testing/synctest"` })
 		program := f.ast.Name.Name == "main"
 		prints := isUnder(f.dir, "cmd") || isUnder(f.dir, "scripts")
 		f.forEachCall(func(pkg, name string, call *ast.CallExpr, within string) {
 			switch {
-			case pkg == "time" && name == "Sleep" && !bubble:
-				found = append(found, f.findingAt(call, "time.Sleep settles nothing; wait for the condition with a deadline, or test in a testing/synctest bubble"))
+			case pkg == "time" && name == "Sleep" && !f.usesVirtualTime():
+				found = append(found, f.findingAt(call, "time.Sleep does not synchronize; wait for the condition with a deadline, or test in a testing/synctest bubble"))
 			case pkg == "log" && (strings.HasPrefix(name, "Fatal") || strings.HasPrefix(name, "Panic")):
-				found = append(found, f.findingAt(call, "log.%s ends the process below its owner; return an error", name))
+				found = append(found, f.findingAt(call, "log.%s exits the process without cleanup; return an error", name))
 			case pkg == "os" && name == "Exit" && !(program && within == "main") && !(f.test && within == "TestMain"):
 				found = append(found, f.findingAt(call, "os.Exit belongs in main and TestMain; return an error"))
 			case !prints && (pkg == "fmt" && strings.HasPrefix(name, "Print") || pkg == "" && (name == "print" || name == "println")):
-				found = append(found, f.findingAt(call, "%s writes behind the caller's back; log with the logger that was passed in, or write to an io.Writer", name))
+				found = append(found, f.findingAt(call, "%s writes to standard output; log with the logger that was passed in, or write to an io.Writer", name))
 			}
 		})
 	}
@@ -33,7 +32,7 @@ func checkNoInit(t *sourceTree) (found []finding) {
 	for _, f := range t.goFiles {
 		for _, d := range f.ast.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv == nil && fn.Name.Name == "init" {
-				found = append(found, f.findingAt(fn, "init has effects that nobody asked for; make it a function that main calls"))
+				found = append(found, f.findingAt(fn, "init has hidden side effects; make it a function that main calls"))
 			}
 		}
 	}
@@ -47,7 +46,7 @@ func checkNoIota(t *sourceTree) (found []finding) {
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if id, ok := n.(*ast.Ident); ok && id.Name == "iota" {
-				found = append(found, f.findingAt(id, "number commands by hand; a line put between must not renumber the log"))
+				found = append(found, f.findingAt(id, "number commands explicitly; an inserted line must not renumber the log"))
 			}
 			return true
 		})
@@ -62,14 +61,14 @@ func checkNoReplace(t *sourceTree) (found []finding) {
 		}
 		for n, line := range numberedLines(f.data) {
 			if word, _, _ := strings.Cut(strings.TrimSpace(line), " "); word == "replace" || strings.Contains(line, "=>") {
-				found = append(found, finding{f.path, n, "use the released module; a replace is not seen by those who install from here"})
+				found = append(found, finding{f.path, n, "use the released module; go install ignores replace directives"})
 			}
 		}
 	}
 	return found
 }
 
-// checkSingleRaftApply: raft.Apply and its kin take two arguments; ours take others.
+// checkSingleRaftApply recognizes raft.Apply and ApplyLog by their two arguments.
 func checkSingleRaftApply(t *sourceTree) (found []finding) {
 	var places []finding
 	for _, f := range t.goFiles {
@@ -82,7 +81,7 @@ func checkSingleRaftApply(t *sourceTree) (found []finding) {
 				return true
 			}
 			if s, ok := call.Fun.(*ast.SelectorExpr); ok && (s.Sel.Name == "Apply" || s.Sel.Name == "ApplyLog") {
-				places = append(places, f.findingAt(call, "raft.%s is called in Propose alone, where its perhaps is told from its no; call that", s.Sel.Name))
+				places = append(places, f.findingAt(call, "call Propose instead of raft.%s: it tells an unknown outcome from a failure", s.Sel.Name))
 			}
 			return true
 		})
@@ -91,12 +90,12 @@ func checkSingleRaftApply(t *sourceTree) (found []finding) {
 		return nil
 	}
 	if len(places) == 0 {
-		return []finding{{"agent/consensus", 0, "nothing calls raft.Apply: mend this rule if it has another name now"}}
+		return []finding{{"agent/consensus", 0, "nothing calls raft.Apply: update this rule if it was renamed"}}
 	}
 	return places
 }
 
-// checkPureFSM: what fsm computes depends on the log alone.
+// checkPureFSM makes sure that fsm depends only on the log.
 func checkPureFSM(t *sourceTree) (found []finding) {
 	outside := []string{"os", "net", "math/rand", "crypto/rand", "log", "syscall", "runtime", "unsafe"}
 	clock := []string{"Now", "Since", "Until", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Sleep"}
@@ -106,16 +105,16 @@ func checkPureFSM(t *sourceTree) (found []finding) {
 		}
 		f.forEachImport(func(from string, at *ast.ImportSpec) {
 			if slices.ContainsFunc(outside, func(p string) bool { return isUnder(from, p) }) {
-				found = append(found, f.findingAt(at, "the state may not depend on %s; let the proposer look and put it into the command", from))
+				found = append(found, f.findingAt(at, "the state may not depend on %s; let the proposer put the value into the command", from))
 			}
 		})
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.GoStmt:
-				found = append(found, f.findingAt(n, "the state starts nothing; poke a subscriber"))
+				found = append(found, f.findingAt(n, "the state may not start goroutines; notify a subscriber"))
 			case *ast.SelectorExpr:
 				if x, ok := n.X.(*ast.Ident); ok && f.names[x.Name] == "time" && slices.Contains(clock, n.Sel.Name) {
-					found = append(found, f.findingAt(n, "the state has no clock; use the stamp of the command"))
+					found = append(found, f.findingAt(n, "the state has no clock; use the timestamp of the command"))
 				}
 			case *ast.GenDecl:
 				if n.Tok == token.IMPORT {

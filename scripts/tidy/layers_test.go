@@ -7,31 +7,41 @@ import (
 	"strings"
 )
 
-// topLevelDirs are the rooms of the house; docs/architecture.md says what each is for.
+// topLevelDirs are the only directories at the top. docs/architecture.md describes them.
 var topLevelDirs = []string{"cmd", "fsm", "proxy", "agent", "acts", "deploy", "scripts", "docs", ".ci", ".github"}
 
 func checkTopLevel(t *sourceTree) (found []finding) {
 	for _, f := range t.topDirs {
 		if !slices.Contains(topLevelDirs, f) {
-			found = append(found, finding{f, 0, "a new folder at the top; put it below one of " + strings.Join(topLevelDirs, ", ")})
+			found = append(found, finding{f, 0, "unexpected top-level directory; move it below one of " + strings.Join(topLevelDirs, ", ")})
 		}
 	}
 	return found
 }
 
-// testUtilDir is what the tests of every room may use, and beside them scripts alone: it starts
-// programs of others and imports nothing of ours.
-const testUtilDir = "scripts/local"
+// These packages import nothing from this module. Any code may import a shared library, and any
+// test a test library.
+var (
+	sharedLibraries = []string{"agent/atomicfile", "agent/aws/objects"}
+	testLibraries   = []string{"scripts/memnet", "scripts/testutil"}
+)
 
-// sharedLibraries are what every room may use as it may a library: they import nothing of ours.
-var sharedLibraries = []string{"agent/aws/objects", "agent/whole"}
+// agentTiers are the packages below agent/ that combine others, lowest first. Each may import those
+// before it and the leaf packages, which are all the others and import only fsm.
+var agentTiers = []string{"agent/datadir", "agent/auth", "agent/cluster"}
 
-// component is the part of the tree within which packages import each other freely: a
-// top folder, and below agent/ and cmd/ each folder of its own.
+// extraImports are the exceptions for leaf packages.
+var extraImports = map[string][]string{
+	"agent/api":      {"agent/specfile"},
+	"agent/handover": {"agent/systemd", "proxy"},
+}
+
+// component returns the part of the tree whose packages may import each other freely: a library, a
+// directory in agent/ or cmd/, or another top-level directory.
 func component(dir string) string {
-	for _, dir2 := range append(sharedLibraries, testUtilDir) {
-		if isUnder(dir, dir2) {
-			return dir2
+	for _, library := range slices.Concat(sharedLibraries, testLibraries) {
+		if isUnder(dir, library) {
+			return library
 		}
 	}
 	parts := strings.Split(dir, "/")
@@ -41,42 +51,63 @@ func component(dir string) string {
 	return parts[0]
 }
 
-// mayImport are the other rooms of ours that a room may use.
-func mayImport(from string) []string {
-	switch {
-	case strings.HasPrefix(from, "agent/"):
-		return []string{"fsm"}
-	case from == "agent":
-		return []string{"fsm", "proxy", "agent"}
-	case strings.HasPrefix(from, "cmd/"):
-		return []string{"fsm", "proxy", "agent", "acts", "cmd/manual"}
-	case from == "scripts":
-		return []string{"fsm", "proxy", "agent", "acts", testUtilDir}
+// mayImport reports whether the production code of one component may import another.
+func mayImport(from, to string) bool {
+	underAny := func(dirs ...string) bool {
+		return slices.ContainsFunc(dirs, func(dir string) bool { return isUnder(to, dir) })
 	}
-	return nil
+	switch tier := slices.Index(agentTiers, from); {
+	case from == to:
+		return true
+	case slices.Contains(sharedLibraries, from), slices.Contains(testLibraries, from):
+		return false
+	case slices.Contains(sharedLibraries, to):
+		return true
+	case tier >= 0:
+		return to == "fsm" || strings.HasPrefix(to, "agent/") && slices.Index(agentTiers, to) < tier
+	case strings.HasPrefix(from, "agent/"):
+		return to == "fsm" || slices.Contains(extraImports[from], to)
+	case from == "agent":
+		return underAny("fsm", "proxy", "agent")
+	case strings.HasPrefix(from, "cmd/"):
+		return underAny("fsm", "proxy", "agent", "acts", "cmd/manual")
+	case from == "scripts":
+		return underAny("fsm", "proxy", "agent", "acts", "scripts")
+	}
+	return false
 }
 
 func checkImports(t *sourceTree) (found []finding) {
 	for _, f := range t.goFiles {
-		f.forEachImport(func(from string, at *ast.ImportSpec) {
-			if !isUnder(from, module) {
+		if t.isForwardingPackage(f.dir) {
+			continue
+		}
+		f.forEachImport(func(imported string, at *ast.ImportSpec) {
+			dir, ours := strings.CutPrefix(imported, module+"/")
+			if !ours {
 				return
 			}
-			own, theirs := component(f.dir), strings.TrimPrefix(from, module+"/")
-			if component(theirs) == own || slices.Contains(sharedLibraries, component(theirs)) || f.test && component(theirs) == testUtilDir || slices.ContainsFunc(mayImport(own), func(r string) bool { return isUnder(theirs, r) }) {
-				return
+			from, to := component(f.dir), component(dir)
+			switch {
+			case t.isForwardingPackage(dir) && f.dir != dir:
+				found = append(found, f.findingAt(at, "%s is deprecated; import the package that replaces it", dir))
+			case !mayImport(from, to) && !(f.test && slices.Contains(testLibraries, to)):
+				found = append(found, f.findingAt(at, "%s may not import %s; declare the interface that you need, and let a higher tier pass it in", from, dir))
 			}
-			allowed := strings.Join(mayImport(own), ", ")
-			if allowed == "" {
-				allowed = "nothing of ours"
-			}
-			found = append(found, f.findingAt(at, "%s may import %s, not %s; declare the interface you need and let agent or cmd pass it in", own, allowed, theirs))
 		})
 	}
 	return found
 }
 
-// checkLibraries stay behind one package each, so that to replace one is to change one.
+// isForwardingPackage reports whether dir is the old path of a renamed package.
+func (t *sourceTree) isForwardingPackage(dir string) bool {
+	return slices.Contains(t.paths, dir+"/deprecated.go") && !slices.ContainsFunc(t.goFiles, func(f goFile) bool {
+		return f.dir == dir && !strings.HasPrefix(path.Base(f.path), "deprecated")
+	})
+}
+
+// checkLibraries confines each large dependency to one package, so that replacing it changes only
+// that package.
 func checkLibraries(t *sourceTree) (found []finding) {
 	owners := map[string]string{
 		"github.com/hashicorp/raft":        "agent/consensus",
@@ -96,7 +127,7 @@ func checkLibraries(t *sourceTree) (found []finding) {
 		f.forEachImport(func(from string, at *ast.ImportSpec) {
 			for library, owner := range owners {
 				if isUnder(from, library) && !isUnder(f.dir, owner) {
-					found = append(found, f.findingAt(at, "%s is for %s alone; ask that package for what you need", library, owner))
+					found = append(found, f.findingAt(at, "%s may be imported only by %s; add what you need to that package", library, owner))
 				}
 			}
 		})
@@ -114,13 +145,13 @@ func checkPackageNames(t *sourceTree) (found []finding) {
 		seen[f.dir] = true
 		name := strings.TrimSuffix(f.ast.Name.Name, "_test")
 		if slices.Contains(vague, name) || slices.ContainsFunc(strings.Split(f.dir, "/"), func(s string) bool { return slices.Contains(vague, s) }) {
-			found = append(found, f.findingAt(f.ast.Name, "the name of %s says nothing; name it for what it holds, or put it beside its first user", f.dir))
+			found = append(found, f.findingAt(f.ast.Name, "the name of %s is too vague; name it for its job, or move the code next to its first user", f.dir))
 		}
 	}
 	return found
 }
 
-// checkPackageComments: "Package x …", "Command x …" for a program, in one file alone.
+// checkPackageComments requires exactly one comment per package: "Package x …", or "Command x …".
 func checkPackageComments(t *sourceTree) (found []finding) {
 	first := map[string]goFile{}
 	comment := map[string]goFile{}
@@ -135,7 +166,7 @@ func checkPackageComments(t *sourceTree) (found []finding) {
 			continue
 		}
 		if other, ok := comment[f.dir]; ok {
-			found = append(found, f.findingAt(f.ast.Name, "%s has the package comment already; keep one", other.path))
+			found = append(found, f.findingAt(f.ast.Name, "%s already has the package comment; keep one", other.path))
 		}
 		comment[f.dir] = f
 		want := "Package " + f.ast.Name.Name + " "
@@ -148,7 +179,7 @@ func checkPackageComments(t *sourceTree) (found []finding) {
 	}
 	for _, f := range t.goFiles {
 		if _, ok := comment[f.dir]; !ok && f.path == first[f.dir].path {
-			found = append(found, f.findingAt(f.ast.Name, "package %s has no comment; say what it owns, promises and never does", f.dir))
+			found = append(found, f.findingAt(f.ast.Name, "package %s has no comment; describe what it owns and guarantees", f.dir))
 		}
 	}
 	return found

@@ -15,8 +15,8 @@ var (
 	headingRE = regexp.MustCompile(`^#{1,6} +(.+)$`)
 )
 
-// checkLinks of pages lead to files of the repository and to headings that are there, and so does
-// what programs say of pages: docs/operate.md, 'Lost quorum'.
+// checkLinks verifies that links in the docs point to existing files and headings. It also checks
+// references in the code, such as: docs/troubleshooting.md, 'Lost quorum'.
 func checkLinks(t *sourceTree) (found []finding) {
 	anchors := map[string][]string{}
 	for _, f := range t.texts {
@@ -38,7 +38,7 @@ func checkLinks(t *sourceTree) (found []finding) {
 		}
 		for n, line := range numberedLines(f.data) {
 			if strings.HasPrefix(line, "    ") {
-				continue // what people type
+				continue // a code block
 			}
 			for _, m := range linkRE.FindAllStringSubmatch(line, -1) {
 				if strings.Contains(m[1], "://") {
@@ -56,19 +56,19 @@ func checkLinks(t *sourceTree) (found []finding) {
 	return found
 }
 
-// checkLink finds what is wrong with a link in line n of a file.
+// checkLink checks one link in line n of a file.
 func (t *sourceTree) checkLink(from string, n int, page, to string, anchors map[string][]string) []finding {
-	there := slices.ContainsFunc(t.paths, func(p string) bool { return isUnder(p, page) })
+	exists := slices.ContainsFunc(t.paths, func(p string) bool { return isUnder(p, page) })
 	switch {
-	case !there:
-		return []finding{{from, n, fmt.Sprintf("there is no %s; name the page that has this now", page)}}
+	case !exists:
+		return []finding{{from, n, fmt.Sprintf("there is no %s; update the link", page)}}
 	case to != "" && !slices.Contains(anchors[page], to):
-		return []finding{{from, n, fmt.Sprintf("%s has no heading for #%s; name the one that has this now", page, to)}}
+		return []finding{{from, n, fmt.Sprintf("%s has no heading for #%s; update the link", page, to)}}
 	}
 	return nil
 }
 
-// anchorsOf are the anchors that GitHub gives the headings of a page.
+// anchorsOf returns the anchors that GitHub gives the headings of a page.
 func anchorsOf(page []byte) (all []string) {
 	times := map[string]int{}
 	for _, line := range numberedLines(page) {

@@ -8,8 +8,12 @@ import (
 	"testing/fstest"
 )
 
-// TestEachRuleFindsItsViolations: each rule, held against a small tree that breaks
-// it, names the files and lines.
+// The first three lines of a sample test, with and without virtual time.
+const (
+	timeTest        = "package fsm\nimport \"time\"\nfunc a() {\n"
+	virtualTimeTest = "package fsm\nimport (\"time\"; \"testing/synctest\")\nfunc a() {\n"
+)
+
 func TestEachRuleFindsItsViolations(t *testing.T) {
 	all, covered := rules(), map[string]bool{}
 	for _, c := range []struct {
@@ -17,22 +21,46 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		files map[string]string
 		want  []string // path:line of each finding
 	}{
-		{"folders", map[string]string{"lib/x.txt": "", ".gitignore": "/run/\n", "run/x": "", "docs/x": ""}, []string{"lib:0"}},
+		{"top level", map[string]string{"lib/x.txt": "", ".gitignore": "/run/\n", "run/x": "", "docs/x": ""}, []string{"lib:0"}},
 		{"layers", map[string]string{
-			"fsm/a.go":             "package fsm\n\nimport _ \"orch/proxy\"\n",
-			"agent/control/a.go":   "package control\n\nimport (\n\t_ \"orch/agent/engine\"\n\t_ \"orch/fsm\"\n)\n",
-			"agent/a.go":           "package agent\n\nimport _ \"orch/agent/control\"\nimport _ \"orch/scripts/lab\"\n",
-			"cmd/orchd/main.go":    "package main\n\nimport _ \"orch/agent\"\nimport _ \"orch/cmd/orchctl\"\n",
-			"proxy/x_test.go":      "package proxy_test\n\nimport _ \"orch/proxy\"\n",
-			"scripts/e2e/a.go":     "package e2e\n\nimport _ \"orch/scripts/lab\"\nimport _ \"orchard/x\"\n",
-			"agent/worker/b/b.go":  "package b\n\nimport _ \"orch/agent/worker\"\n",
-			"acts/store/a_test.go": "package store\n\nimport _ \"orch/acts\"\nimport _ \"orch/fsm\"\n",
-			"acts/s3_test.go":      "package acts\n\nimport _ \"orch/scripts/local\"\n",
-			"acts/s3.go":           "package acts\n\nimport _ \"orch/scripts/local\"\n",
-			"scripts/local/s3.go":  "package local\n\nimport _ \"orch/fsm\"\n",
-			"scripts/lab/lab.go":   "package lab\n\nimport _ \"orch/scripts/local\"\n",
-		}, []string{"acts/s3.go:3", "acts/store/a_test.go:4", "agent/a.go:4", "agent/control/a.go:4", "cmd/orchd/main.go:4", "fsm/a.go:3", "scripts/local/s3.go:3"}},
-		{"one room a library", map[string]string{
+			"fsm/a.go":                   "package fsm\n\nimport _ \"orch/proxy\"\n",
+			"agent/control/a.go":         "package control\n\nimport (\n\t_ \"orch/agent/engine\"\n\t_ \"orch/fsm\"\n)\n",
+			"agent/a.go":                 "package agent\n\nimport _ \"orch/agent/control\"\nimport _ \"orch/scripts/testcluster\"\n",
+			"cmd/orchd/main.go":          "package main\n\nimport _ \"orch/agent\"\nimport _ \"orch/cmd/orchctl\"\n",
+			"proxy/x_test.go":            "package proxy_test\n\nimport _ \"orch/proxy\"\n",
+			"scripts/e2e/a.go":           "package e2e\n\nimport _ \"orch/scripts/testcluster\"\nimport _ \"orchard/x\"\n",
+			"agent/worker/b/b.go":        "package b\n\nimport _ \"orch/agent/worker\"\n",
+			"acts/store/a_test.go":       "package store\n\nimport _ \"orch/acts\"\nimport _ \"orch/fsm\"\n",
+			"acts/s3_test.go":            "package acts\n\nimport _ \"orch/scripts/testutil\"\n",
+			"acts/s3.go":                 "package acts\n\nimport _ \"orch/scripts/testutil\"\n",
+			"scripts/testutil/s3.go":     "package testutil\n\nimport _ \"orch/fsm\"\n",
+			"scripts/testcluster/lab.go": "package testcluster\n\nimport _ \"orch/scripts/testutil\"\n",
+		}, []string{"acts/s3.go:3", "acts/store/a_test.go:4", "agent/a.go:4", "agent/control/a.go:4", "cmd/orchd/main.go:4", "fsm/a.go:3", "scripts/testutil/s3.go:3"}},
+		{"layers", map[string]string{
+			"agent/cluster/a.go":        "package cluster\n\nimport _ \"orch/agent/auth\"\nimport _ \"orch/agent/api\"\nimport _ \"orch/proxy\"\n",
+			"agent/auth/a.go":           "package auth\n\nimport _ \"orch/agent/datadir\"\nimport _ \"orch/agent/cluster\"\nimport _ \"orch/agent\"\n",
+			"agent/api/a.go":            "package api\n\nimport _ \"orch/agent/specfile\"\nimport _ \"orch/agent/datadir\"\n",
+			"agent/whole/deprecated.go": "package whole\n\nimport _ \"orch/agent/pki\"\n",
+			"agent/a.go":                "package agent\n\nimport _ \"orch/agent/whole\"\n",
+		}, []string{"agent/a.go:3", "agent/api/a.go:4", "agent/auth/a.go:4", "agent/auth/a.go:5", "agent/cluster/a.go:5"}},
+		{"no sleeps in tests", map[string]string{
+			"fsm/a_test.go": timeTest + "<-time.After(1)\nselect {\ncase <-done:\ncase <-time.After(1):\n}\nselect {\ncase <-time.After(1):\n}\n}\n",
+			"fsm/b_test.go": virtualTimeTest + "<-time.After(1)\n}\n",
+			"fsm/c.go":      timeTest + "<-time.After(1)\n}\n",
+		}, []string{"fsm/a_test.go:10", "fsm/a_test.go:4"}},
+		{"no speed in assertions", map[string]string{
+			"fsm/a_test.go": timeTest + "if time.Since(a) > b { t.Error() }\nif time.Since(a) < b { t.Error() }\nif time.Since(a) > b { return }\n}\n",
+			"fsm/b_test.go": timeTest + "took := time.Since(a)\nif err != nil || b <= took { t.Fatalf(\"\") }\nif n > b { t.Error() }\n}\n",
+			"fsm/c_test.go": timeTest + "select {\ncase <-time.After(2 * time.Second): t.Fatal()\ncase <-time.After(time.Minute): t.Fatal()\ncase <-time.After(time.Second):\n}\n}\n",
+			"fsm/d_test.go": virtualTimeTest + "if time.Since(a) > b { t.Error() }\n}\n",
+		}, []string{"fsm/a_test.go:4", "fsm/b_test.go:5", "fsm/c_test.go:5"}},
+		{"retired words", map[string]string{
+			"agent/a.go":          "package agent\n\n// It Can not start.\nfunc beginAnew() {}\n\n// Their amendment: run 'orchd anew'.\n",
+			"agent/deprecated.go": "package agent\n\nfunc Anew() {}\n",
+			"docs/a.md":           "# A\nMend the disk.\n",
+			"fsm/testdata/a.txt":  "anew\n",
+		}, []string{"agent/a.go:3", "agent/a.go:4", "docs/a.md:2"}},
+		{"one package per library", map[string]string{
 			"agent/control/a.go":      "package control\n\nimport _ \"github.com/hashicorp/raft\"\n",
 			"agent/control/b.go":      "package control\n\nimport _ \"github.com/docker/docker/client\"\n",
 			"agent/consensus/a.go":    "package consensus\n\nimport _ \"github.com/hashicorp/raft\"\n",
@@ -59,11 +87,11 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		{"no init", map[string]string{"fsm/a.go": "package fsm\n\nfunc init() {}\n\ntype t int\n\nfunc (t) init() {}\n"}, []string{"fsm/a.go:3"}},
 		{"no iota in the command table", map[string]string{"fsm/command.go": "package fsm\n\nconst a = iota\n", "fsm/a.go": "package fsm\n\nconst b = iota\n"}, []string{"fsm/command.go:3"}},
 		{"no replace", map[string]string{"go.mod": "module orch\n\nreplace a => ../a\n\nreplace (\n\tb => c v1\n)\n"}, []string{"go.mod:3", "go.mod:5", "go.mod:6"}},
-		{"one propose", map[string]string{
+		{"one caller of raft.Apply", map[string]string{
 			"agent/consensus/a.go": "package consensus\n\nimport \"github.com/hashicorp/raft\"\n\nfunc a(r *raft.Raft) {\n\tr.Apply(nil, 0)\n\tm.Apply(1, 2, nil)\n}\n",
 			"agent/consensus/b.go": "package consensus\n\nimport \"github.com/hashicorp/raft\"\n\nfunc b(r *raft.Raft) { r.ApplyLog(raft.Log{}, 0) }\n",
 		}, []string{"agent/consensus/a.go:6", "agent/consensus/b.go:5"}},
-		{"one propose", map[string]string{"agent/consensus/a.go": "package consensus\n"}, []string{"agent/consensus:0"}},
+		{"one caller of raft.Apply", map[string]string{"agent/consensus/a.go": "package consensus\n"}, []string{"agent/consensus:0"}},
 		{"pure state", map[string]string{
 			"fsm/a.go":      "package fsm\n\nimport (\n\t\"math/rand/v2\"\n\t\"net/http\"\n\t\"os\"\n\t\"time\"\n)\n\nvar now = time.Now\n\nvar d time.Duration\n\nfunc a() { go a() }\n",
 			"fsm/a_test.go": "package fsm\n\nimport _ \"os\"\n",
@@ -71,7 +99,7 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		{"gofmt", map[string]string{"fsm/a.go": "package fsm\n\nvar  a = 1\n"}, []string{"fsm/a.go:3"}},
 		{"small files", map[string]string{"fsm/a.go": "package fsm\n" + strings.Repeat("//\n", maxLines), "fsm/b.go": "package fsm\n" + strings.Repeat("//\n", maxLines-1)}, []string{fmt.Sprintf("fsm/a.go:%d", maxLines+1)}},
 		{"no leftovers", map[string]string{"docs/a.md": "well\n" + "TO" + "DO: more\nXXXXXX\n" + strings.Repeat("<", 7) + " HEAD\n", "go.sum": "X" + "XX\n"}, []string{"docs/a.md:2", "docs/a.md:4"}},
-		{"no paths of a machine", map[string]string{"docs/a.md": "in /var/lib/x\nsee `/" + "home/me/x`\n/" + "root/.ssh\nhttp://h/" + "work/x and ~/" + "work/y\n"}, []string{"docs/a.md:2", "docs/a.md:3"}},
+		{"no local paths", map[string]string{"docs/a.md": "in /var/lib/x\nsee `/" + "home/me/x`\n/" + "root/.ssh\nhttp://h/" + "work/x and ~/" + "work/y\n"}, []string{"docs/a.md:2", "docs/a.md:3"}},
 		{"links", map[string]string{
 			"README.md":        "# A\n[b](docs/b.md#two-words) [c](docs/c.md) [d](docs) [e](#a)\n",
 			"docs/b.md":        "# `Two`, words!\n## Two words\n[a](../README.md#b) [b](b.md#two-words-1) [x](x.png) [y](https://example.com/y)\n\n    [a](b)\n",
@@ -99,7 +127,7 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			var got []string
 			for _, f := range all[i].find(files) {
 				if f.advice == "" {
-					t.Errorf("%s: it does not say what to do", f)
+					t.Errorf("%s: no advice", f)
 				}
 				got = append(got, fmt.Sprintf("%s:%d", f.path, f.line))
 			}

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// maxLines is the longest a Go file may be: three times the usual 120, and some.
+// maxLines is the limit for a Go file.
 const maxLines = 450
 
 // numberedLines yields each line with its number, from 1.
@@ -42,7 +42,7 @@ func checkGofmt(t *sourceTree) (found []finding) {
 	return found
 }
 
-// firstDifference is the line at which a and b part.
+// firstDifference returns the first line in which a and b differ.
 func firstDifference(a, b []byte) int {
 	x, y := bytes.Split(a, []byte("\n")), bytes.Split(b, []byte("\n"))
 	for i := range x {
@@ -56,25 +56,25 @@ func firstDifference(a, b []byte) int {
 func checkFileLength(t *sourceTree) (found []finding) {
 	for _, f := range t.texts {
 		if n := bytes.Count(f.data, []byte("\n")); strings.HasSuffix(f.path, ".go") && n > maxLines {
-			found = append(found, finding{f.path, maxLines + 1, fmt.Sprintf("%d lines; split it by noun, %d are the most", n, maxLines)})
+			found = append(found, finding{f.path, maxLines + 1, fmt.Sprintf("%d lines; split it by job, the limit is %d", n, maxLines)})
 		}
 	}
 	return found
 }
 
-// unfinishedMarker matches the marks of unfinished work. It is put together so that it
-// does not find itself.
+// unfinishedMarker matches the marks of unfinished work. It is built from parts so that it does not
+// match itself.
 var unfinishedMarker = regexp.MustCompile(`\b(` + strings.Join([]string{"TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"}, "|") + `)\b|^(<{7}|={7}|>{7})( |$)`)
 
 func checkMarkers(t *sourceTree) []finding {
-	return grep(t, unfinishedMarker, "unfinished work; finish it, or say what is missing in docs")
+	return grep(t, unfinishedMarker, "unfinished work; finish it, or describe the limit in the docs")
 }
 
-// localPath matches absolute paths of the machine that somebody works on.
+// localPath matches absolute paths on a developer's machine.
 var localPath = regexp.MustCompile(`(^|[^A-Za-z0-9_.~/-])/(home|root|Users|work|workspace|builds)/[A-Za-z0-9_.]`)
 
 func checkLocalPaths(t *sourceTree) []finding {
-	return grep(t, localPath, "a path of one machine; write it relative to the repository, or take it as a flag")
+	return grep(t, localPath, "a local path; write it relative to the repository, or take it as a flag")
 }
 
 func grep(t *sourceTree, re *regexp.Regexp, advice string) (found []finding) {

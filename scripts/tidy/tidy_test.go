@@ -1,9 +1,8 @@
-// Package tidy holds the test that keeps the shape of this repository: who may
-// import whom, which calls have no place where, that each package says what it is
-// for, and that nothing of its making is left in it.
+// Package tidy holds the test that enforces this repository's conventions: which packages may import
+// which, banned calls, tests that do not depend on speed, plain wording and valid links.
 //
-// It promises that a finding names the file, the line and what to do instead. It
-// reads the tree it stands in and nothing else, and it never changes a file.
+// Each finding names the file, the line and what to do instead. The test reads only the repository
+// and changes nothing.
 package tidy
 
 import (
@@ -13,13 +12,13 @@ import (
 	"testing"
 )
 
-// rule finds what breaks one habit of this repository.
+// rule finds the violations of one convention.
 type rule struct {
 	name string
 	find func(*sourceTree) []finding
 }
 
-// finding is one place that breaks a rule. Line 0 is the file or folder as a whole.
+// finding is one violation. Line 0 means the whole file or directory.
 type finding struct {
 	path   string
 	line   int
@@ -33,29 +32,32 @@ func (f finding) String() string {
 	return fmt.Sprintf("%s:%d: %s", f.path, f.line, f.advice)
 }
 
-// rules are all of them. Each has a sample in samples_test.go that breaks it.
+// rules returns all rules. Each has a violating sample in samples_test.go.
 func rules() []rule {
 	return []rule{
-		{"folders", checkTopLevel},
+		{"top level", checkTopLevel},
 		{"layers", checkImports},
-		{"one room a library", checkLibraries},
+		{"one package per library", checkLibraries},
 		{"package names", checkPackageNames},
 		{"package comments", checkPackageComments},
 		{"banned calls", checkBannedCalls},
 		{"no init", checkNoInit},
 		{"no iota in the command table", checkNoIota},
 		{"no replace", checkNoReplace},
-		{"one propose", checkSingleRaftApply},
+		{"one caller of raft.Apply", checkSingleRaftApply},
 		{"pure state", checkPureFSM},
+		{"no sleeps in tests", checkTestSleeps},
+		{"no speed in assertions", checkTestTimeLimits},
+		{"retired words", checkRetiredWords},
 		{"gofmt", checkGofmt},
 		{"small files", checkFileLength},
 		{"no leftovers", checkMarkers},
-		{"no paths of a machine", checkLocalPaths},
+		{"no local paths", checkLocalPaths},
 		{"links", checkLinks},
 	}
 }
 
-// TestTidy holds every rule against this repository.
+// TestTidy checks this repository against every rule.
 func TestTidy(t *testing.T) {
 	top, err := repositoryRoot()
 	if err != nil {
@@ -77,7 +79,7 @@ func TestTidy(t *testing.T) {
 	}
 }
 
-// repositoryRoot is the nearest folder above this test that holds go.mod.
+// repositoryRoot returns the nearest parent directory that has a go.mod.
 func repositoryRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {

@@ -13,16 +13,16 @@ import (
 	"strings"
 )
 
-// module is the name that our own import paths begin with.
+// module is the prefix of our own import paths.
 const module = "orch"
 
-// sourceTree is a repository as the rules see it, sorted by path. What .gitignore names
-// at the top is no part of it.
+// sourceTree is a repository as the rules see it, sorted by path. It omits the top-level
+// directories in .gitignore.
 type sourceTree struct {
-	topDirs []string // at the top
+	topDirs []string
 	paths   []string // of all files
 	texts   []textFile
-	goFiles []goFile // testdata aside: the Go tool does not build it
+	goFiles []goFile // without testdata: the Go tool does not build it
 }
 
 // textFile is a file without zero bytes.
@@ -68,7 +68,7 @@ func readTree(top fs.FS) (*sourceTree, error) {
 	return t, nil
 }
 
-// ignoredAtTop are the folders that .gitignore names as /name/.
+// ignoredAtTop returns the directories that .gitignore lists as /name/.
 func ignoredAtTop(top fs.FS) []string {
 	b, _ := fs.ReadFile(top, ".gitignore")
 	var names []string
@@ -108,7 +108,7 @@ func (t *sourceTree) read(top fs.FS, p string) error {
 		name := path.Base(from)
 		if s.Name != nil {
 			name = s.Name.Name
-		} else if name == "v2" { // math/rand/v2 and its like
+		} else if name == "v2" { // math/rand/v2 and similar
 			name = path.Base(path.Dir(from))
 		}
 		f.names[name] = from
@@ -117,11 +117,16 @@ func (t *sourceTree) read(top fs.FS, p string) error {
 	return nil
 }
 
+// usesVirtualTime reports whether a test file runs its tests in testing/synctest bubbles.
+func (f goFile) usesVirtualTime() bool {
+	return f.test && slices.ContainsFunc(f.ast.Imports, func(s *ast.ImportSpec) bool { return s.Path.Value == `"testing/synctest"` })
+}
+
 func (f goFile) findingAt(n ast.Node, format string, args ...any) finding {
 	return finding{f.path, f.set.Position(n.Pos()).Line, fmt.Sprintf(format, args...)}
 }
 
-// forEachImport are the paths a file imports, with where.
+// forEachImport visits each import of a file.
 func (f goFile) forEachImport(yield func(from string, at *ast.ImportSpec)) {
 	for _, s := range f.ast.Imports {
 		from, _ := strconv.Unquote(s.Path.Value)
@@ -157,5 +162,5 @@ func (f goFile) forEachCall(visit func(pkg, name string, call *ast.CallExpr, wit
 	}
 }
 
-// isUnder says whether a path is dir or in it.
+// isUnder reports whether p is dir or inside it.
 func isUnder(p, dir string) bool { return p == dir || strings.HasPrefix(p, dir+"/") }

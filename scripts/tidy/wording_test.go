@@ -1,0 +1,84 @@
+package tidy
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// retiredWords maps words that this project no longer uses to the standard terms. It applies to
+// names, comments, messages and docs.
+var retiredWords = map[string]string{
+	"anew":         "again, restart or reset",
+	"borne":        "tolerated",
+	"can not":      "cannot",
+	"errand":       "one-off container",
+	"folder":       "directory",
+	"forerunner":   "predecessor",
+	"heir":         "replacement or transfer target",
+	"keeper":       "store or updater",
+	"last words":   "crash log",
+	"let go":       "release or remove",
+	"mend":         "fix or repair",
+	"roll-out":     "rollout or rolling update",
+	"says whether": "reports whether",
+	"shut out":     "reject or revoke",
+	"signpost":     "DNS failover",
+	"somebody":     "a user or a client",
+	"spoilt":       "aborted",
+	"unborne":      "unsafe",
+	"whoever":      "the caller or any client",
+}
+
+// releasedSpellings are formats and exported names that contain a retired word and cannot change.
+var releasedSpellings = []string{
+	"orchd anew", `"anew"`, // the old name of 'orchd reset'
+}
+
+var (
+	wordBoundary = regexp.MustCompile(`([a-z])([A-Z])|_`)
+	wordRun      = regexp.MustCompile(`[a-z]+(?:-out\b)?`)
+)
+
+func checkRetiredWords(t *sourceTree) (found []finding) {
+	for _, f := range t.texts {
+		if keepsOldWording(f.path) {
+			continue
+		}
+		for n, line := range numberedLines(f.data) {
+			if word := findRetiredWord(line); word != "" {
+				found = append(found, finding{f.path, n, fmt.Sprintf("%q is retired; write %s", word, retiredWords[word])})
+			}
+		}
+	}
+	return found
+}
+
+// keepsOldWording reports whether a file is released, generated, or about the old names.
+func keepsOldWording(file string) bool {
+	name, dirs := path.Base(file), strings.Split(path.Dir(file), "/")
+	return strings.HasPrefix(name, "deprecated") || name == "go.sum" || name == "allowed.txt" || isUnder(file, "scripts/tidy") ||
+		slices.Contains(dirs, "testdata") || slices.Contains(dirs, "migrations")
+}
+
+// findRetiredWord also looks inside identifiers, and ignores regular endings.
+func findRetiredWord(line string) string {
+	for _, spelling := range releasedSpellings {
+		line = strings.ReplaceAll(line, spelling, " ")
+	}
+	words := wordRun.FindAllString(strings.ToLower(wordBoundary.ReplaceAllString(line, "$1 $2")), -1)
+	for i, word := range words {
+		candidates := []string{word, strings.TrimSuffix(word, "s"), strings.TrimSuffix(word, "ed"), strings.TrimSuffix(word, "ing")}
+		if i > 0 {
+			candidates = append(candidates, words[i-1]+" "+word)
+		}
+		for _, candidate := range candidates {
+			if retiredWords[candidate] != "" {
+				return candidate
+			}
+		}
+	}
+	return ""
+}
