@@ -98,7 +98,7 @@ func TestLeaderWithFullDiskIsFenced(t *testing.T) {
 			_, _, err = full.Propose(timeoutCtx(t, time.Second), []byte(strings.Repeat("x", MaxCommand)))
 			return full.Status().Fenced
 		})
-		if leads := <-full.Leadership(); leads {
+		if <-full.Leadership() {
 			t.Error("the fenced node reports that it is the leader")
 		}
 		if _, _, err = full.Propose(timeoutCtx(t, time.Second), []byte("refused")); !errors.Is(err, ErrFenced) {

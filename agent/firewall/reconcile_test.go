@@ -45,6 +45,7 @@ func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 			f := testFirewall(t, func(cfg *Config) {
 				cfg.Address, cfg.Logger = netip.MustParseAddr(c.addr), slog.New(slog.NewTextHandler(&log, nil))
 			})
+			start := time.Now()
 			for range 3 {
 				f.reconcile(t.Context(), f.desired(func() []netip.Addr { return nil }))
 			}
@@ -52,8 +53,8 @@ func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 			if !strings.HasPrefix(state.Reason, "container ports 8000-8999 are open to anyone who can reach "+c.addr) || !strings.Contains(state.Reason, c.want) {
 				t.Errorf("state %q, want %q", state.Reason, c.want)
 			}
-			if state.Since.IsZero() || time.Since(state.Since) > time.Hour {
-				t.Errorf("Since = %v, want a recent time", state.Since)
+			if state.Since.Before(start) {
+				t.Errorf("Since = %v, want the time of the first failure", state.Since)
 			}
 			if n := strings.Count(log.String(), "\n"); n != 1 || !strings.Contains(log.String(), "level=WARN") {
 				t.Errorf("logged %d lines, want one warning:\n%s", n, log.String())

@@ -89,8 +89,8 @@ type progressKey struct {
 }
 
 // New returns a Controller. Call Run to start it.
-func New(cfg Config, b Board, o Orchd, d Door, m Machines) *Gatherer {
-	return &Gatherer{cfg: cfg, store: b, orchd: o, joiner: d, cloud: m}
+func New(cfg Config, store Board, o Orchd, d Door, m Machines) *Gatherer {
+	return &Gatherer{cfg: cfg, store: store, orchd: o, joiner: d, cloud: m}
 }
 
 // recordReadInterval is how often a cluster member reads the record. Each read is two billed
@@ -156,9 +156,9 @@ func (g *Gatherer) observe(ctx context.Context) (observation, error) {
 	return s, nil
 }
 
-func (g *Gatherer) anyNodeResponds(ctx context.Context, n Notice) bool {
-	for _, p := range n.Nodes {
-		if g.cloud.Answers(ctx, p.Addr, n.Token) == nil {
+func (g *Gatherer) anyNodeResponds(ctx context.Context, record Notice) bool {
+	for _, p := range record.Nodes {
+		if g.cloud.Answers(ctx, p.Addr, record.Token) == nil {
 			return true
 		}
 	}
@@ -182,10 +182,10 @@ func (g *Gatherer) execute(ctx context.Context, next action, s observation) (mor
 		}
 		return true, g.joiner.GiveUp(ctx)
 	case actionPublish:
-		n, err := g.currentRecord(ctx, s)
-		n.Number = s.record.Number + 1
+		record, err := g.currentRecord(ctx, s)
+		record.Number = s.record.Number + 1
 		if err == nil {
-			err = writeRecord(ctx, g.store.Create, n)
+			err = writeRecord(ctx, g.store.Create, record)
 		}
 		if errors.Is(err, fs.ErrExist) {
 			return true, nil
@@ -200,10 +200,10 @@ func (g *Gatherer) execute(ctx context.Context, next action, s observation) (mor
 }
 
 // join tries every node in the record, because the node that created the cluster may be gone.
-func (g *Gatherer) join(ctx context.Context, n Notice) error {
+func (g *Gatherer) join(ctx context.Context, record Notice) error {
 	var errs []error
-	for _, p := range n.Nodes {
-		err := g.joiner.Join(ctx, p.Addr, n.Token)
+	for _, p := range record.Nodes {
+		err := g.joiner.Join(ctx, p.Addr, record.Token)
 		if errors.Is(err, ErrCutOff) {
 			return g.joiner.GiveUp(ctx)
 		}
@@ -216,12 +216,12 @@ func (g *Gatherer) join(ctx context.Context, n Notice) error {
 }
 
 // reportActivity logs and publishes the current activity when it changes.
-func (g *Gatherer) reportActivity(activity string, n Notice) {
+func (g *Gatherer) reportActivity(activity string, record Notice) {
 	if activity == g.activity {
 		return
 	}
 	g.activity, g.lastError = activity, ""
-	g.cfg.Logger.Info(activity, "notice", n.Number)
+	g.cfg.Logger.Info(activity, "notice", record.Number)
 	g.cfg.Say(activity)
 }
 

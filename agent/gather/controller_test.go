@@ -31,8 +31,8 @@ func runSimulation(t *testing.T, seed uint64, maxDelay time.Duration, f func(t *
 			}
 			if t.Failed() {
 				t.Logf("seed %d", seed)
-				for n := 1; sim.records[n] != nil; n++ {
-					t.Logf("record %d: %s", n, sim.records[n])
+				for record := 1; sim.records[record] != nil; record++ {
+					t.Logf("record %d: %s", record, sim.records[record])
 				}
 				for id, c := range sim.clusters {
 					t.Logf("%s: %+v", id, *c)

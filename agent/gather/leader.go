@@ -8,46 +8,46 @@ import (
 
 // updateRecord keeps the record's nodes and join token up to date.
 func (g *Gatherer) updateRecord(ctx context.Context, s observation) error {
-	n, err := g.currentRecord(ctx, s)
-	if err != nil || n.equivalent(s.record) {
+	record, err := g.currentRecord(ctx, s)
+	if err != nil || record.equivalent(s.record) {
 		return err
 	}
-	if err := writeRecord(ctx, g.store.Replace, n); err != nil {
+	if err := writeRecord(ctx, g.store.Replace, record); err != nil {
 		return err
 	}
-	g.record = n
+	g.record = record
 	return nil
 }
 
 // currentRecord builds the record of this node's cluster, and renews the join token if necessary.
 func (g *Gatherer) currentRecord(ctx context.Context, s observation) (Notice, error) {
-	n := s.record
-	i, err := g.orchd.Invite(ctx, false)
+	record := s.record
+	invitation, err := g.orchd.Invite(ctx, false)
 	if err != nil {
-		return n, err
+		return record, err
 	}
-	if i.Token == n.Token {
-		i.Renew = n.Renew
+	if invitation.Token == record.Token {
+		invitation.Renew = record.Renew
 	} else {
-		i.Renew = renewalTime(i)
+		invitation.Renew = renewalTime(invitation)
 	}
-	if now := time.Now(); i.Uses < 1 || !now.Before(i.Renew) {
-		if i, err = g.orchd.Invite(ctx, true); err != nil {
-			return n, err
+	if now := time.Now(); invitation.Uses < 1 || !now.Before(invitation.Renew) {
+		if invitation, err = g.orchd.Invite(ctx, true); err != nil {
+			return record, err
 		}
-		i.Renew = renewalTime(i)
+		invitation.Renew = renewalTime(invitation)
 	}
 	if !s.ownsRecord() {
-		n.Maker, n.Restores = s.Node, 0
+		record.Maker, record.Restores = s.Node, 0
 	}
-	n.Cluster, n.Nodes, n.Votes, n.Invitation = s.Cluster, nil, s.Votes, i
-	n.Settled = s.isEstablished(g.cfg.Patience)
+	record.Cluster, record.Nodes, record.Votes, record.Invitation = s.Cluster, nil, s.Votes, invitation
+	record.Settled = s.isEstablished(g.cfg.Patience)
 	for _, p := range s.Nodes {
 		if !p.Dead {
-			n.Nodes = append(n.Nodes, p)
+			record.Nodes = append(record.Nodes, p)
 		}
 	}
-	return n, nil
+	return record, nil
 }
 
 // renewalTime returns when three quarters of the token's remaining lifetime will have passed. The

@@ -96,16 +96,16 @@ func TestTokenIsRenewed(t *testing.T) {
 			t.Helper()
 			sim.mu.Lock()
 			defer sim.mu.Unlock()
-			n, err := Newest(t.Context(), lockedStore{sim}, 1)
-			if err != nil || n.Number != 1 || n.Token != l.token.Token {
-				t.Fatalf("record %d has token %q, %v; want %+v", n.Number, n.Token, err, l.token)
+			record, err := Newest(t.Context(), lockedStore{sim}, 1)
+			if err != nil || record.Number != 1 || record.Token != l.token.Token {
+				t.Fatalf("record %d has token %q, %v; want %+v", record.Number, record.Token, err, l.token)
 			}
-			return n
+			return record
 		}
 		for range 10 * 24 {
 			advance(time.Hour)
-			if n := currentRecord(); time.Until(n.Ends) < 5*time.Hour {
-				t.Fatalf("the token expires at %s, in less than 5 hours", n.Ends)
+			if record := currentRecord(); time.Until(record.Ends) < 5*time.Hour {
+				t.Fatalf("the token expires at %s, in less than 5 hours", record.Ends)
 			}
 		}
 		if l.tokensCreated < 4 || l.tokensCreated > 6 {

@@ -56,7 +56,7 @@ func clusterRank(cluster string, voters int, established bool) int {
 	return min(max(1, voters), rankEstablished-1)
 }
 
-func (n Notice) rank() int { return clusterRank(n.Cluster, n.Votes, n.Settled) }
+func (record Notice) rank() int { return clusterRank(record.Cluster, record.Votes, record.Settled) }
 
 // isEstablished reports whether the cluster counts as established from now on. That is the case
 // once it has a service, or has had enough voters to survive a failure for the whole timeout. By
@@ -112,16 +112,16 @@ func plan(s observation, timeout time.Duration) (action, string) {
 }
 
 func planWithoutCluster(s observation, timedOut bool) (action, string) {
-	n := s.record
+	record := s.record
 	switch {
-	case n.Number == 0:
+	case record.Number == 0:
 		return actionClaim, "claiming cluster creation: no other node has claimed it"
-	case n.Cluster == "" && n.Maker == s.Node:
+	case record.Cluster == "" && record.Maker == s.Node:
 		return actionCreate, "creating the cluster"
-	case n.rank() < rankEstablished && timedOut:
-		return actionClaim, fmt.Sprintf("claiming cluster creation: %s did not create its cluster in time", n.Maker)
-	case n.Cluster == "":
-		return actionWait, fmt.Sprintf("waiting for %s to create the cluster", n.Maker)
+	case record.rank() < rankEstablished && timedOut:
+		return actionClaim, fmt.Sprintf("claiming cluster creation: %s did not create its cluster in time", record.Maker)
+	case record.Cluster == "":
+		return actionWait, fmt.Sprintf("waiting for %s to create the cluster", record.Maker)
 	}
-	return actionJoin, fmt.Sprintf("joining cluster %s", n.Cluster)
+	return actionJoin, fmt.Sprintf("joining cluster %s", record.Cluster)
 }

@@ -54,62 +54,62 @@ type Board interface {
 }
 
 // ReadRecord reads the record with the given number. If it does not exist, the result has Number 0.
-func ReadNotice(ctx context.Context, b Board, number int) (Notice, error) {
-	text, err := b.Read(ctx, number)
+func ReadNotice(ctx context.Context, store Board, number int) (Notice, error) {
+	text, err := store.Read(ctx, number)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Notice{}, nil
 	}
 	if err != nil {
 		return Notice{}, fmt.Errorf("read auto-join record %d: %w", number, err)
 	}
-	n := Notice{}
-	if err := json.Unmarshal(text, &n); err != nil || n.Maker == "" {
+	record := Notice{}
+	if err := json.Unmarshal(text, &record); err != nil || record.Maker == "" {
 		return Notice{}, fmt.Errorf("auto-join record %d is invalid (%v); delete it", number, err)
 	}
-	n.Number = number
-	return n, nil
+	record.Number = number
+	return record, nil
 }
 
 // Newest returns the record with the highest number. The search starts at from, the highest number
 // seen so far.
-func Newest(ctx context.Context, b Board, from int) (Notice, error) {
+func Newest(ctx context.Context, store Board, from int) (Notice, error) {
 	newest := Notice{}
 	for number := max(1, from); ; number++ {
-		n, err := ReadNotice(ctx, b, number)
+		record, err := ReadNotice(ctx, store, number)
 		if err != nil {
 			return Notice{}, err
 		}
-		if n.Number == 0 && number == from && from > 1 {
-			return Newest(ctx, b, 1) // the store has been cleared
+		if record.Number == 0 && number == from && from > 1 {
+			return Newest(ctx, store, 1) // the store has been cleared
 		}
-		if n.Number == 0 {
+		if record.Number == 0 {
 			return newest, nil
 		}
-		newest = n
+		newest = record
 	}
 }
 
 // Claim creates the record after newest, which announces that node is about to create a cluster. It
 // returns fs.ErrExist if another node was first.
-func Claim(ctx context.Context, b Board, newest Notice, node string, restores int) error {
-	return writeRecord(ctx, b.Create, Notice{Number: newest.Number + 1, Maker: node, Restores: restores})
+func Claim(ctx context.Context, store Board, newest Notice, node string, restores int) error {
+	return writeRecord(ctx, store.Create, Notice{Number: newest.Number + 1, Maker: node, Restores: restores})
 }
 
-func writeRecord(ctx context.Context, write func(context.Context, int, []byte) error, n Notice) error {
-	text, err := json.MarshalIndent(n, "", "  ")
+func writeRecord(ctx context.Context, write func(context.Context, int, []byte) error, record Notice) error {
+	text, err := json.MarshalIndent(record, "", "  ")
 	if err == nil {
-		err = write(ctx, n.Number, text)
+		err = write(ctx, record.Number, text)
 	}
 	if err != nil {
-		return fmt.Errorf("write auto-join record %d: %w", n.Number, err)
+		return fmt.Errorf("write auto-join record %d: %w", record.Number, err)
 	}
 	return nil
 }
 
 // equivalent reports whether two records describe the same cluster state.
-func (n Notice) equivalent(o Notice) bool {
-	return n.Cluster == o.Cluster && n.Votes == o.Votes && n.Settled == o.Settled && n.Token == o.Token && n.Key == o.Key &&
-		slices.Equal(sortedAddresses(n.Nodes), sortedAddresses(o.Nodes))
+func (record Notice) equivalent(o Notice) bool {
+	return record.Cluster == o.Cluster && record.Votes == o.Votes && record.Settled == o.Settled && record.Token == o.Token && record.Key == o.Key &&
+		slices.Equal(sortedAddresses(record.Nodes), sortedAddresses(o.Nodes))
 }
 
 func sortedAddresses(peers []Peer) (all []string) {

@@ -51,10 +51,10 @@ func newSimulation(seed uint64, maxDelay time.Duration) *simulation {
 }
 
 // randomInt returns a random number in [0, n).
-func (sim *simulation) randomInt(n int) int {
+func (sim *simulation) randomInt(record int) int {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
-	return sim.random.IntN(n)
+	return sim.random.IntN(record)
 }
 
 // call runs f between two random delays, during which the caller may be stopped.
@@ -309,9 +309,9 @@ func (sim *simulation) checkOneCluster() error {
 			break
 		}
 		slices.Sort(c.voters)
-		n, err := Newest(context.Background(), lockedStore{sim}, 1)
-		if err != nil || n.Cluster != id || !slices.Equal(c.voters, up) {
-			return fmt.Errorf("cluster %s has voters %v, want %v; record %d names %q, %v", id, c.voters, up, n.Number, n.Cluster, err)
+		record, err := Newest(context.Background(), lockedStore{sim}, 1)
+		if err != nil || record.Cluster != id || !slices.Equal(c.voters, up) {
+			return fmt.Errorf("cluster %s has voters %v, want %v; record %d names %q, %v", id, c.voters, up, record.Number, record.Cluster, err)
 		}
 		return nil
 	}

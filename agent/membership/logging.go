@@ -57,11 +57,11 @@ func (w *logWriter) Write(p []byte) (int, error) {
 func (w *logWriter) shouldLog(key string, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if at, ok := w.seen[key]; ok && now.Sub(at) < repeatInterval {
+	if loggedAt, ok := w.seen[key]; ok && now.Sub(loggedAt) < repeatInterval {
 		return false
 	}
 	if len(w.seen) >= maxDistinctWarnings {
-		maps.DeleteFunc(w.seen, func(_ string, at time.Time) bool { return now.Sub(at) >= repeatInterval })
+		maps.DeleteFunc(w.seen, func(_ string, loggedAt time.Time) bool { return now.Sub(loggedAt) >= repeatInterval })
 	}
 	if len(w.seen) >= maxDistinctWarnings {
 		return false

@@ -51,8 +51,8 @@ func TestMemberTableTransitions(t *testing.T) {
 	r.recordAlive("b", "127.0.0.2:2", wireMeta{Leaving: true}, true, later(6*time.Second))
 	r.recordGone("b", later(7*time.Second))
 	expect("a=alive b=left")
-	r.recordGone("nobody", now)
-	r.recordAck("nobody", now)
+	r.recordGone("unknown", now)
+	r.recordAck("unknown", now)
 	if since := r.members()[1].Since; !since.Equal(later(7 * time.Second)) {
 		t.Errorf("Since = %v, want the time at which b left", since)
 	}

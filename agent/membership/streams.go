@@ -108,11 +108,11 @@ func evictionIndex(open []*limitedConn) int {
 // sourceNetwork returns the prefix by which streams are grouped: the IPv4 address, or the IPv6 /64,
 // because one host can use a whole /64.
 func sourceNetwork(a net.Addr) netip.Prefix {
-	at, err := netip.ParseAddrPort(a.String())
+	addr, err := netip.ParseAddrPort(a.String())
 	if err != nil {
 		return netip.Prefix{}
 	}
-	ip := at.Addr().Unmap()
+	ip := addr.Addr().Unmap()
 	bits := ip.BitLen()
 	if ip.Is6() {
 		bits = 64

@@ -50,10 +50,10 @@ func listen(n network, c *memberlist.Config) (*transport, error) {
 		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet), stop: make(chan struct{}),
 		closing: make(chan struct{}, maxStreams),
 	}
-	at := &net.TCPAddr{IP: net.ParseIP(c.BindAddr), Port: c.BindPort}
-	err := t.bind(at)
-	for try := 1; err != nil && at.Port == 0 && try < bindAttempts; try++ {
-		err = t.bind(at)
+	addr := &net.TCPAddr{IP: net.ParseIP(c.BindAddr), Port: c.BindPort}
+	err := t.bind(addr)
+	for try := 1; err != nil && addr.Port == 0 && try < bindAttempts; try++ {
+		err = t.bind(addr)
 	}
 	if err != nil {
 		return nil, err
@@ -65,8 +65,8 @@ func listen(n network, c *memberlist.Config) (*transport, error) {
 }
 
 // bind opens one port for both TCP and UDP.
-func (t *transport) bind(at *net.TCPAddr) (err error) {
-	if t.tcp, err = t.network.Listen(at.String()); err != nil {
+func (t *transport) bind(addr *net.TCPAddr) (err error) {
+	if t.tcp, err = t.network.Listen(addr.String()); err != nil {
 		return err
 	}
 	if t.udp, err = t.network.ListenPacket(t.addr().String()); err != nil {
@@ -81,11 +81,11 @@ func (t *transport) addr() *net.TCPAddr { return t.tcp.Addr().(*net.TCPAddr) }
 // FinalAdvertiseAddr implements memberlist.Transport. A node advertises the address that it listens
 // on.
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	at := t.addr()
-	if short := at.IP.To4(); short != nil { // peers compare addresses byte by byte
-		return short, at.Port, nil
+	addr := t.addr()
+	if short := addr.IP.To4(); short != nil { // peers compare addresses byte by byte
+		return short, addr.Port, nil
 	}
-	return at.IP, at.Port, nil
+	return addr.IP, addr.Port, nil
 }
 
 func (t *transport) backOff(operation string, err error) {

@@ -359,11 +359,11 @@ func TestEvictsOldestStreamOfBusiestNetwork(t *testing.T) {
 	} {
 		var open []*limitedConn
 		for ip := range strings.FieldsSeq(c.from) {
-			at, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(ip, "1"))
+			addr, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(ip, "1"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			open = append(open, &limitedConn{source: sourceNetwork(at)})
+			open = append(open, &limitedConn{source: sourceNetwork(addr)})
 		}
 		if got := evictionIndex(open); got != c.want {
 			t.Errorf("evictionIndex(%s) = %d, want %d", c.from, got, c.want)

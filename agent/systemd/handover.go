@@ -32,7 +32,7 @@ func (s Sockets) With(open ...net.Listener) (all Sockets, done func(), err error
 			return all, done, fmt.Errorf("hand over %s: %w", l.Addr(), err)
 		}
 		fd := -1
-		if cerr := raw.Control(func(at uintptr) { fd, err = unix.FcntlInt(at, unix.F_DUPFD_CLOEXEC, 0) }); cerr != nil || err != nil {
+		if cerr := raw.Control(func(src uintptr) { fd, err = unix.FcntlInt(src, unix.F_DUPFD_CLOEXEC, 0) }); cerr != nil || err != nil {
 			return all, done, fmt.Errorf("hand over %s: %w, %w", l.Addr(), cerr, err)
 		}
 		all = append(all, os.NewFile(uintptr(fd), storedFDName))

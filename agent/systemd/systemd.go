@@ -126,12 +126,12 @@ func (s Sockets) hasSocketFor(addr string) bool {
 
 // addrMatches reports whether a listener on have receives the connections to want, a host:port.
 func addrMatches(have net.Addr, want string) bool {
-	at, ok := have.(*net.TCPAddr)
+	addr, ok := have.(*net.TCPAddr)
 	host, port, err := net.SplitHostPort(want)
-	if !ok || err != nil || strconv.Itoa(at.Port) != port {
+	if !ok || err != nil || strconv.Itoa(addr.Port) != port {
 		return false
 	}
-	return at.IP.IsUnspecified() || at.IP.Equal(net.ParseIP(host))
+	return addr.IP.IsUnspecified() || addr.IP.Equal(net.ParseIP(host))
 }
 
 // Ready notifies systemd that the service has started, and sets its status text.

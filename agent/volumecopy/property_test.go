@@ -107,7 +107,7 @@ func (e treeEditor) edit() {
 	}
 }
 
-// awaitClockTick stands in for settleTime: a later change gets another time than an earlier one.
+// awaitClockTick replaces settleTime: a later change gets a different time than an earlier one.
 func awaitClockTick() {
 	for began := time.Now(); ; {
 		var coarse unix.Timespec

@@ -138,7 +138,7 @@ func (s fuzzSandbox) check(t *testing.T) {
 	})
 	must(t, errors.Join(os.RemoveAll(s.dir+"/copy"), os.RemoveAll(s.dir+"/state")))
 	if entries, _ := os.ReadDir(s.dir); len(entries) != 1 {
-		t.Fatalf("%v exist beside the copy, want only the directory outside", entries)
+		t.Fatalf("%v exist next to the copy, want only the directory outside", entries)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // the same directory.
 func Write(path string, content []byte) error {
 	dir, name := filepath.Dir(path), filepath.Base(path)
-	f, err := os.CreateTemp(dir, "."+name+"-*.tmp") // of mode 0600
+	f, err := os.CreateTemp(dir, "."+name+"-*.tmp") // creates the file with mode 0600
 	if err != nil {
 		return err
 	}
