@@ -48,5 +48,5 @@ const (
 // corruptionFault runs a command in the data directory. orchd must then refuse to start, and name
 // both the damaged file and the command that fixes it.
 func corruptionFault(name, what, command string) Fault {
-	return losesMachine(shellFault(name, "systemctl stop orchd; cd /var/lib/orchd\n"+command+"\nsystemctl start orchd && exit 1; "+retryCommand(logContains(what+".*orchd anew")), "orchd anew"))
+	return losesMachine(shellFault(name, "systemctl stop orchd; cd /var/lib/orchd\n"+command+"\nsystemctl start orchd && exit 1; "+retryCommand(logContains(what+".*orchd reset")), "orchd reset"))
 }

@@ -187,8 +187,8 @@ func TestThirdPartyApplications(t *testing.T) {
 		}
 	}
 	checkGitPushAndClone(t, ctx, c)
-	loadUntilScaledUp(t, ctx, c, 5, "/mill/wait", "requests at a time")
-	loadUntilScaledUp(t, ctx, c, 1, "/mill/work", "processors at work")
+	loadUntilScaledUp(t, ctx, c, 5, "/mill/wait", "concurrent requests")
+	loadUntilScaledUp(t, ctx, c, 1, "/mill/work", "CPUs in use")
 	etcdctl := []string{"exec", "web", "--", "etcdctl", "--endpoints", "http://ledger:2379"}
 	next := strings.ReplaceAll(caddySpec, "IMAGE", image) + fastRollout + "\n"
 	applySpec(t, c, c.Nodes[0], "next", strings.Replace(next, "good deeds", "better deeds", 1)+`before: [etcdctl, --endpoints, "http://ledger:2379", put, prepared, "yes"]`)

@@ -79,7 +79,7 @@ func TestRolesAreEnforced(t *testing.T) {
 			}
 		}
 	}
-	for ttl, want := range map[string]string{"8784h": time.Now().Add(8784 * time.Hour).Local().Format(time.DateOnly), "8785h": "give between 1m and 8784h"} {
+	for ttl, want := range map[string]string{"8784h": time.Now().Add(8784 * time.Hour).Local().Format(time.DateOnly), "8785h": "expected 1m to 8784h"} {
 		if out, _ := n1.Ctl(ctx, "grant", "longest", "--role", "read", "--ttl", ttl, "--out", filepath.Join(t.TempDir(), "b")); !strings.Contains(out, want) {
 			t.Errorf("output for --ttl %s = %q, want %q", ttl, out, want)
 		}
@@ -93,7 +93,7 @@ func TestRolesAreEnforced(t *testing.T) {
 	}
 	err := testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error {
 		for _, n := range c.Nodes {
-			if out, err := users["deploy"].ctl(ctx, "--addr", n.IP+":7480", "ps"); err == nil || !strings.Contains(out, "no grant") {
+			if out, err := users["deploy"].ctl(ctx, "--addr", n.IP+":7480", "ps"); err == nil || !strings.Contains(out, "has no access") {
 				return fmt.Errorf("%s accepted a revoked user: %s", n.ID, out)
 			}
 		}
@@ -158,7 +158,7 @@ func TestJoinTokenErrors(t *testing.T) {
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 200*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "token", "show")
-		if err == nil && !strings.Contains(out, "void") {
+		if err == nil && !strings.Contains(out, "no longer valid") {
 			err = fmt.Errorf("the token is still valid: %s", out)
 		}
 		return err
@@ -169,10 +169,10 @@ func TestJoinTokenErrors(t *testing.T) {
 	expectRejected("expired", expired, "expired")
 	good := rotate("--uses", "1")
 	expectRejected("none", "", "orchctl token show")
-	expectRejected("truncated", good[:70], "copy all of the line")
+	expectRejected("truncated", good[:70], "copy the whole line")
 	expectRejected("a wrong letter", good[:40]+differentLetter(good[40])+good[41:], "copy it again")
-	expectRejected("superseded", superseded, "not the one that is valid")
-	expectRejected("from another cluster", foreign, "not of the cluster that made the token")
+	expectRejected("superseded", superseded, "invalid join token: run")
+	expectRejected("from another cluster", foreign, "does not belong to the cluster that issued the token")
 	// The node is admitted but cannot save its identity.
 	block := filepath.Join(joiner.Dir, "data", "node.json")
 	if err := os.MkdirAll(filepath.Join(block, "x"), 0o700); err != nil {
@@ -191,7 +191,7 @@ func TestJoinTokenErrors(t *testing.T) {
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := late.JoinWithToken(ctx, n1, good); err == nil || !strings.Contains(out, "used up") {
+	if out, err := late.JoinWithToken(ctx, n1, good); err == nil || !strings.Contains(out, "has no uses left") {
 		t.Errorf("used up: %v, %s", err, out)
 	}
 	// Join through a follower, with a token that another node created.
@@ -220,7 +220,7 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 	if _, err := n1.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := n1.Ctl(ctx, "transfer", n1.ID); err != nil && !strings.Contains(out, "knows no new leader") {
+	if out, err := n1.Ctl(ctx, "transfer", n1.ID); err != nil && !strings.Contains(out, "saw no new leader") {
 		t.Log(out)
 	}
 	if out, err := n1.Ctl(ctx, "remove", gone.ID); err == nil || !strings.Contains(out, "--force") {
@@ -238,7 +238,7 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if log := gone.Log(20); !strings.Contains(log, "set aside") {
+	if log := gone.Log(20); !strings.Contains(log, "set its data aside") {
 		t.Errorf("the log does not mention the moved data:\n%s", log)
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
@@ -256,7 +256,7 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 	// The gossip key that it knew is rotated automatically.
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {
 		out, err := n1.Ctl(ctx, "events")
-		if err == nil && !strings.Contains(out, "the old gossip key is gone") {
+		if err == nil && !strings.Contains(out, "removed the old gossip key") {
 			err = fmt.Errorf("%s", out)
 		}
 		return err

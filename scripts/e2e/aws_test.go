@@ -285,7 +285,7 @@ func TestAutoJoinAndRestoreOnAWS(t *testing.T) {
 	five, six, seven := a.launch(one.IP), a.launch(two.IP), a.launch(three.IP)
 	a.boot(five, six, seven)
 	out, err := six.command("restore", "--yes").CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "1 services restored") || strings.Contains(string(out), secretValue) {
+	if err != nil || !strings.Contains(string(out), "1 service restored") || strings.Contains(string(out), secretValue) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if again := a.waitForCluster(60*time.Second, five, six, seven); again == id {

@@ -31,7 +31,7 @@ func TestDamagedLogIsReportedAndReset(t *testing.T) {
 	}
 	data := filepath.Join(victim.Dir, "data")
 	reset := func() (string, error) {
-		out, err := exec.CommandContext(ctx, filepath.Join(binaries.Dir, "orchd"), "anew", "--data-dir", data).CombinedOutput()
+		out, err := exec.CommandContext(ctx, filepath.Join(binaries.Dir, "orchd"), "reset", "--data-dir", data).CombinedOutput()
 		return string(out), err
 	}
 	victim.Kill()
@@ -55,7 +55,7 @@ func TestDamagedLogIsReportedAndReset(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if output := victim.Log(3); !strings.Contains(output, data) || !strings.Contains(output, "orchd anew") {
+	if output := victim.Log(3); !strings.Contains(output, data) || !strings.Contains(output, "orchd reset") {
 		t.Errorf("the log does not name the data directory and the reset command:\n%s", output)
 	}
 	if out, err := reset(); err != nil || !strings.Contains(out, "orchctl join "+leader.IP+":7480") {

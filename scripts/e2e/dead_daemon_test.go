@@ -42,7 +42,7 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 			t.Fatalf("want %q in status and requests on %d containers: %v", status, containers, err)
 		}
 	}
-	await("3 of 3 nodes", 3)
+	await("3 of 3 voters", 3)
 
 	victim.Kill()
 	await("2 (+1 degraded)", 2)
@@ -53,7 +53,7 @@ func TestRequestsAvoidADeadDaemon(t *testing.T) {
 	if err := victim.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	await("3 of 3 nodes", 3)
+	await("3 of 3 voters", 3)
 	after, err := via.WaitHealthy(stepContext(t, ctx, time.Minute), 3)
 	if err != nil || !slices.EqualFunc(before, after, func(a, b testcluster.Row) bool { return a.Node == b.Node && a.Generation == b.Generation }) {
 		t.Errorf("containers = %+v, %v; want %+v", after, err, before)

@@ -95,10 +95,10 @@ func (x *devCluster) start() string {
 		}
 		x.t.Fatalf("%v\n%s", err, out)
 	}
-	_, line, _ := strings.Cut(out, "The service answers on ")
+	_, line, _ := strings.Cut(out, "The service is available at ")
 	line, _, _ = strings.Cut(line, "\n")
 	x.urls = strings.Fields(line)
-	if !strings.Contains(out, "Up: ") || len(x.urls) == 0 {
+	if !strings.Contains(out, "Cluster is up: ") || len(x.urls) == 0 {
 		x.t.Fatalf("the output has no summary or URLs:\n%s", out)
 	}
 	for _, url := range x.urls {
@@ -344,7 +344,7 @@ func TestUpAfterRecover(t *testing.T) {
 	}
 	ctl("apply", "--yes", "--wait", "1m", "-f", "own.yaml")
 	out := x.start()
-	for _, want := range []string{"went on without node n1", "acts is not applied: "} {
+	for _, want := range []string{"was recovered without node n1", "acts was not deployed: "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}

@@ -82,7 +82,7 @@ func TestDNSFailover(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitForDNSError(t, ctx, c.Nodes, "the secret of key orch in "+d.Key+" is not the server's")
+	waitForDNSError(t, ctx, c.Nodes, "the secret of key orch in "+d.Key+" does not match the server's")
 }
 
 // waitForDNSError waits until `orchctl status` reports a DNS error on every node.

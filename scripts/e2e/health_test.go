@@ -47,7 +47,7 @@ func TestHealthCheckTypes(t *testing.T) {
 			}
 		}
 	}
-	for name, want := range map[string]string{"failing": "health.command ended with 1: acts: unknown flag: --help-me", "wrong-port": "does it listen on container_port 81?"} {
+	for name, want := range map[string]string{"failing": "health.command exited with code 1: acts: unknown flag: --help-me", "wrong-port": "does it listen on container_port 81?"} {
 		waitForRow(t, c.Nodes[1], stepContext(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
 			if r.Status || !strings.Contains(r.Reason, want) {
 				return fmt.Errorf("row = %+v, want the reason %s", r, want)

@@ -64,7 +64,7 @@ func TestHostBasedRouting(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const noService = `404 {"error":{"code":404,"message":"no service answers to this host name`
+	const noService = `404 {"error":{"code":404,"message":"no service is configured for this host name`
 	sites := []visit{
 		{"shop.example", "/", "shop/1"}, {"SHOP.example.:80", "/", "shop/1"}, {"www.shop.example", "/api/v1/categories", "shop/1"},
 		{"shop.example", "/api/v1/categories", "cart/1"}, {"xn--bcher-kva.example", "/", "blog/1"},
@@ -76,7 +76,7 @@ func TestHostBasedRouting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectRejected(t, ctx, c.Nodes[1], "shop.example/ is shop's; give second routes or hosts of its own", "apply", "--yes", "-f", second)
+	expectRejected(t, ctx, c.Nodes[1], "shop.example/ belongs to service shop; give second its own routes or hosts", "apply", "--yes", "-f", second)
 	applySpec(t, c, c.Nodes[1], "shop", siteSpec("shop", "hosts: [www.shop.example]"))
 	applySpec(t, c, c.Nodes[2], "second", siteSpec("second", "hosts: [new.example, shop.example]"))
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 4); err != nil {
@@ -91,7 +91,7 @@ func TestHostBasedRouting(t *testing.T) {
 	}
 	moved[3].want = "shop/1"
 	expectRoutes(c.Nodes, moved...)
-	if out, err := c.Nodes[1].Ctl(ctx, "events"); err != nil || !strings.Contains(out, "; answers to *.shop.example") {
+	if out, err := c.Nodes[1].Ctl(ctx, "events"); err != nil || !strings.Contains(out, "; serves *.shop.example") {
 		t.Errorf("%v; no event lists the hosts of shop:\n%s", err, out)
 	}
 

@@ -209,7 +209,7 @@ func TestPullFromPrivateRegistry(t *testing.T) {
 		}
 		return n1.Ctl(ctx, "registry", "login", addr, "-u", "ann", "--password-file", file)
 	}
-	if out, err := login("wrong"); err == nil || !strings.Contains(out, "does not know the user or the password") {
+	if out, err := login("wrong"); err == nil || !strings.Contains(out, "rejected the user name or password") {
 		t.Errorf("a wrong password: %v\n%s", err, out)
 	}
 	if out, err := login("pass"); err != nil {
@@ -217,11 +217,11 @@ func TestPullFromPrivateRegistry(t *testing.T) {
 	}
 	apply("sha256:", "--wait", "3m")
 	pushToRegistry(t, imageWithExtraLayer(t, "moved", 1<<20), name)
-	apply("image (moved)", "--wait", "3m")
+	apply("image (new digest)", "--wait", "3m")
 	apply("nothing changes")
 
 	stop()
-	apply("goes on meaning what it did")
+	apply("keeps its previous digest")
 	late := testcluster.AddNode(c, "n4", strings.TrimSuffix(n1.IP, "1")+"4")
 	late.ExtraArgs = n1.ExtraArgs
 	startOwnEngine(t, ctx, late)

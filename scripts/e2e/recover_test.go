@@ -36,7 +36,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 
 	n := findRecoveryNode(t, ctx, survivors)
 	out, err := n.Ctl(ctx, "recover")
-	for _, want := range []string{"nothing was done: give --yes", "WOULD", "set its log aside and follow", "be left behind"} {
+	for _, want := range []string{"nothing was done: there is no terminal to prompt on; pass --yes", "WOULD", "set its log aside and follow", "be excluded"} {
 		if err == nil || !strings.Contains(out, want) {
 			t.Errorf("the preview lacks %q: %v\n%s", want, err, out)
 		}
@@ -80,7 +80,7 @@ func checkExcludedNodeRejoins(t *testing.T, ctx context.Context, old, leader, ot
 	}
 	err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		out, err := old.Ctl(ctx, "status")
-		if err == nil && (!strings.Contains(out, "excluded") || !strings.Contains(out, "join anew")) {
+		if err == nil && (!strings.Contains(out, "excluded") || !strings.Contains(out, "join again")) {
 			err = fmt.Errorf("the node does not report that it is excluded:\n%s", out)
 		}
 		return err
@@ -108,9 +108,9 @@ func checkExcludedNodeRejoins(t *testing.T, ctx context.Context, old, leader, ot
 func findRecoveryNode(t *testing.T, ctx context.Context, survivors []*testcluster.Node) *testcluster.Node {
 	t.Helper()
 	for _, n := range survivors {
-		if out, err := n.Ctl(ctx, "recover"); err != nil && strings.Contains(out, "give --yes") {
+		if out, err := n.Ctl(ctx, "recover"); err != nil && strings.Contains(out, "pass --yes") {
 			return n
-		} else if !strings.Contains(out, "holds more") {
+		} else if !strings.Contains(out, "has a newer log") {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}

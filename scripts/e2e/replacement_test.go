@@ -37,7 +37,7 @@ func TestExternallyStoppedContainerIsReplaced(t *testing.T) {
 			// serves.
 			if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
 				out, err := n.Ctl(ctx, "logs", "acts", "--previous")
-				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": refused)") // a slow engine reports the exit code later
+				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": connection refused)") // a slow engine reports the exit code later
 				if err != nil || !strings.Contains(out, "acts/2 | ") || !ended {
 					return fmt.Errorf("logs of the previous container: %v\n%s", err, out)
 				}

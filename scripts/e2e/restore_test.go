@@ -43,13 +43,13 @@ func TestRestoreSnapshotIntoNewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := runDocumented(ctx, n, "snapshot restore monday.snap")
-	if want := fmt.Sprintf("acts secret_env.ACTS_X: sealed by cluster %s, so that cluster %s can not open it: give that cluster's key with --cluster-key FILE", lost, s.ClusterID); err == nil || !strings.Contains(out, want) {
+	if want := fmt.Sprintf("acts secret_env.ACTS_X: encrypted by cluster %s, so cluster %s cannot decrypt it: pass the original cluster's key with --cluster-key FILE", lost, s.ClusterID); err == nil || !strings.Contains(out, want) {
 		t.Errorf("without the key: %v\n%s\nwant %q", err, out, want)
 	}
 	if s, err = n.Status(ctx); err != nil || len(s.Services) != 0 {
 		t.Fatalf("the rejected restore changed the cluster: %+v, %v", s, err)
 	}
-	for _, want := range []string{"1 services restored", "0 services restored"} {
+	for _, want := range []string{"1 service restored", "0 services restored"} {
 		if out, err = runDocumented(ctx, n, "snapshot restore monday.snap --cluster-key cluster.key"); err != nil || !strings.Contains(out, want) || strings.Contains(out, secretValue) {
 			t.Fatalf("want %q: %v\n%s", want, err, out)
 		}

@@ -425,7 +425,7 @@ func TestRebuiltImageIsNewRevision(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := n.Ctl(ctx, "apply", "--yes", "-f", path)
-	if err != nil || !strings.Contains(out, "built again") {
+	if err != nil || !strings.Contains(out, "image (rebuilt)") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), n, 2, "good")

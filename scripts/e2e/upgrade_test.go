@@ -99,10 +99,10 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectRejected(t, ctx, first, "health.host came with level 2", "apply", "--yes", "-f", path)
+	expectRejected(t, ctx, first, "health.host needs state level 2", "apply", "--yes", "-f", path)
 	expectRejected(t, ctx, first, "node "+old.ID+" still runs orchd", "upgrade", "--finish")
 	expectRejected(t, ctx, old, "this node runs an older release", "upgrade", "--finish")
-	if out, err := first.Ctl(ctx, "status"); err != nil || !strings.Contains(out, "The upgrade waits: node "+old.ID+" still runs orchd") {
+	if out, err := first.Ctl(ctx, "status"); err != nil || !strings.Contains(out, "The upgrade is waiting: node "+old.ID+" still runs orchd") {
 		t.Errorf("status does not report what the upgrade waits for: %v\n%s", err, out)
 	}
 
@@ -139,7 +139,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if log := old.Log(5); err != nil || !strings.Contains(log, "upgrade this node") {
 		t.Errorf("%v; end of the log: %s", err, log)
 	}
-	if out, err := late.Join(ctx, first); err == nil || !strings.Contains(out, "install the release there that the other nodes run") {
+	if out, err := late.Join(ctx, first); err == nil || !strings.Contains(out, "install the release that the other nodes run") {
 		t.Errorf("a node of the first release joined: %v, %s", err, out)
 	}
 	old.Binary = ""

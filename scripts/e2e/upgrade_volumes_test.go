@@ -47,15 +47,15 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 			cache, err := c.WriteSpec("cache", "name: cache\nimage: IMAGE\nroutes: [/cache]\nport_base: 8500\nvolumes: [{name: cache, target: /data, scope: node}]\n")
 			s.must(err)
 			for _, n := range c.Nodes { // a new one and an old one
-				s.expect(n, "scope is left out", "apply", "--dry-run", "-f", cache)
-				s.expect(n, "scope is left out", "apply", "--yes", "-f", s.files["acts"])
+				s.expect(n, "scope is ignored", "apply", "--dry-run", "-f", cache)
+				s.expect(n, "scope is ignored", "apply", "--yes", "-f", s.files["acts"])
 			}
 			s.upgradeNode(c.Nodes[1])
-			s.eventually("the upgrade is finished", "upgrade", "--finish")
+			s.eventually("upgrade finished", "upgrade", "--finish")
 
 			s.checkAdopted("single")
 			s.eventually("service plain: volume plain: it has no scope", "status")
-			s.expect(s.first, "becomes the one directory of the cluster", "apply", "--yes", "--wait", "2m", "-f", s.files["plain"])
+			s.expect(s.first, "becomes the cluster-wide directory", "apply", "--yes", "--wait", "2m", "-f", s.files["plain"])
 			s.checkAdopted("plain")
 			if out := s.expect(s.first, "service acts: volume acts: it has no scope", "status"); strings.Contains(out, "service plain: volume") || strings.Contains(out, "service single: volume") {
 				t.Errorf("status has a note on a cluster volume:\n%s", out)
@@ -69,7 +69,7 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 			s.eventually("the existing directory on "+s.dataOn["deleted"][0], "apply", "--dry-run", "-f", s.files["deleted"])
 			s.expect(s.first, "service deleted applied", "apply", "--yes", "-f", s.files["deleted"])
 			s.awaitService("deleted", s.dataOn["deleted"][0])
-			s.expect(s.first, "the data on n1 are kept", "apply", "--yes", "--data-from", "n2", "-f", s.files["acts"])
+			s.expect(s.first, "the data on n1 is kept", "apply", "--yes", "--data-from", "n2", "-f", s.files["acts"])
 			s.awaitService("acts", "n2", "n2")
 			s.checkDataUntouched()
 		})

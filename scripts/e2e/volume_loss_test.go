@@ -54,7 +54,7 @@ func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
 		return err
 	})
 	c.awaitOutput("store is on "+owner.ID+", which is no longer in the cluster", "status")
-	c.awaitOutput("is lost with the data of volume store", "ps")
+	c.awaitOutput("is down and has the data of volume store", "ps")
 	if running := c.containers("store"); len(running) > 0 {
 		t.Fatalf("containers without their data = %v, want none", running)
 	}
@@ -100,7 +100,7 @@ func powerOffOwner(c *volumeCluster, note string) *testcluster.Node {
 // abandonDeadOwner gives up the data of a node that stays a member, and then starts that node.
 func abandonDeadOwner(c *volumeCluster) {
 	old := powerOffOwner(c, "abandoned")
-	c.awaitOutput("is lost with the data of volume store", "status")
+	c.awaitOutput("is down and has the data of volume store", "status")
 	c.ctl("volume", "move", "store", c.via.ID, "--abandon-data", "--yes")
 	c.wantNotes("store")
 	c.must(old.Start(c.ctx))

@@ -55,8 +55,8 @@ func applyWrite(w *observed.Write) {
 	var failed *exec.ExitError
 	switch {
 	case errors.As(err, &failed):
-		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(failed.Stderr))                                                    // a killed process prints nothing
-		w.Refused = strings.Contains(w.Fault, "the change was made from") || strings.Contains(w.Fault, "no orchd answers here") // a conflict, or orchd was unreachable
+		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(failed.Stderr))                                                              // a killed process prints nothing
+		w.Refused = strings.Contains(w.Fault, "the change is based on revision") || strings.Contains(w.Fault, "no orchd is running here") // a conflict, or orchd was unreachable
 	case err != nil:
 		w.Fault = err.Error()
 	default:
