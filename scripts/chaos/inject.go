@@ -108,7 +108,7 @@ func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error
 		r.mu.Lock()
 		r.record.Injections[i].Reverting, r.record.Injections[i].Reverted = began, nowMicros()
 		r.mu.Unlock()
-		r.logf("%5.1f s %s: reverted%s", r.elapsedSeconds(), m.Instance, errorSuffix(failed))
+		r.logf("%5.1f s  %s: reverted%s", r.elapsedSeconds(), m.Instance, errorSuffix(failed))
 		if f.MachineLost {
 			r.returning.Go(func() { r.resumeClients(m, i) })
 		}

@@ -175,7 +175,7 @@ func (r *caseRun) resumeClients(m *machines.Machine, injection int) {
 		_, err := testcluster.Docker(ctx, "exec", r.Client, "curl", "-fsS", "-m", "1", "-o", "/dev/null", "http://"+m.IP+"/-/alive")
 		return err
 	}); err != nil {
-		r.logf("%5.1f s %s does not accept requests: %v", r.elapsedSeconds(), m.Instance, err)
+		r.logf("%5.1f s  %s does not accept requests: %v", r.elapsedSeconds(), m.Instance, err)
 		return
 	}
 	r.mu.Lock()
@@ -215,11 +215,11 @@ func (r *caseRun) updateClients() {
 func (r *caseRun) waitForRecovery(c Case) {
 	if err := r.waitHealthy(r.ctx, c.RecoveryLimit+recoveryGrace); err != nil {
 		r.record.RecoveryError = err.Error()
-		r.logf("%5.1f s cluster did not recover: %v", r.elapsedSeconds(), err)
+		r.logf("%5.1f s  cluster did not recover: %v", r.elapsedSeconds(), err)
 		return
 	}
 	r.record.Recovered = nowMicros()
-	r.logf("%5.1f s cluster is healthy", r.elapsedSeconds())
+	r.logf("%5.1f s  cluster is healthy", r.elapsedSeconds())
 }
 
 func (r *caseRun) elapsedSeconds() float64 { return float64(nowMicros()-r.record.Began) / 1e6 }

@@ -11,7 +11,7 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// TestRebuildUnderSameTag: on a single node, which has no peer to fetch a lost image from, a crash
+// On a single node, which has no peer to fetch a lost image from, a crash
 // and a rollback still work after a new image has taken the tag.
 func TestRebuildUnderSameTag(t *testing.T) {
 	runParallel(t)
