@@ -84,13 +84,13 @@ func openPhotos(ctx context.Context, location, dbName string) (*photoStore, erro
 	}
 	if u.Scheme == "file" {
 		p.dir = filepath.Join(u.Path, dbName)
-		if p.blobs, err = objects.OpenFolder(p.dir); err == nil {
+		if p.blobs, err = objects.OpenDirectory(p.dir); err == nil {
 			err = syncPath(filepath.Dir(p.dir))
 		}
 	} else {
 		var all *objects.S3
 		if all, err = objects.OpenS3(ctx, location); err == nil {
-			p.blobs = all.Below(dbName + "/")
+			p.blobs = all.WithPrefix(dbName + "/")
 		}
 	}
 	if err != nil {

@@ -40,7 +40,7 @@ func (s *postgresServer) startPgBouncer(t *testing.T) string {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(path, config)
-	cmd.Dir, cmd.SysProcAttr = s.Dir, s.As
+	cmd.Dir, cmd.SysProcAttr = s.Dir, s.ProcAttr
 	wait, err := local.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func (s *postgresServer) startPgBouncer(t *testing.T) string {
 		cmd.Process.Kill()
 		wait()
 	})
-	local.Until(t, "PgBouncer is listening", func() bool {
+	local.WaitFor(t, "PgBouncer is listening", func() bool {
 		_, err := os.Stat(filepath.Join(s.Dir, ".s.PGSQL.6432"))
 		return err == nil
 	})
@@ -301,7 +301,7 @@ func (s *postgresServer) testServerDown(t *testing.T) {
 	if status != 500 {
 		t.Errorf("health while the server is stopped = %d, want 500", status)
 	}
-	local.Until(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
+	local.WaitFor(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
 	s.Cmd.Process.Signal(syscall.SIGINT)
 	s.Wait()
 	if status := getHealth(t, url); status != 500 {

@@ -20,7 +20,7 @@ import (
 var buildBinary = sync.OnceValues(func() (string, error) {
 	path := filepath.Join(sharedTempDir, "acts")
 	cmd := exec.Command("go", "build", "-o", path, "../cmd/acts")
-	cmd.Env = local.Static()
+	cmd.Env = local.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return path, fmt.Errorf("%w\n%s", err, out)
 	}

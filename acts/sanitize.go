@@ -33,7 +33,7 @@ func (s *Service) preparePhoto(a *act, photo []byte) ([]byte, error) {
 		return nil, badRequest("imgB64: the file is damaged: it ends too early; choose the photo again, or a different one")
 	}
 	if clean, err := gps.Remove(photo, 0); err == nil {
-		photo, a.Photo.Bare = clean, true
+		photo, a.Photo.Sanitized = clean, true
 	}
 	a.Photo.Size = int64(len(photo))
 	return photo, nil
@@ -42,7 +42,7 @@ func (s *Service) preparePhoto(a *act, photo []byte) ([]byte, error) {
 // sanitizedPhoto returns an act's photo as it may be served, or a withheldError. A file that is not
 // known to be clean is checked once, and replaced if it has private metadata.
 func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo, error) {
-	if p.Bare {
+	if p.Sanitized {
 		return p, nil
 	}
 	if e, ok := s.photos.cache.get(p.verdictKey()); ok {
@@ -58,7 +58,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 		return p, e.err
 	}
 	p, err := s.store.photo(ctx, id) // another request may have replaced it
-	if err != nil || p.Bare {
+	if err != nil || p.Sanitized {
 		return p, err
 	}
 	stripped, err := s.photos.readAll(ctx, p)
@@ -75,7 +75,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 		return p, withheldError{err}
 	}
 	updated := p
-	updated.Size, updated.Bare = int64(len(clean)), true
+	updated.Size, updated.Sanitized = int64(len(clean)), true
 	if updated.Size != p.Size || !bytes.Equal(clean, stripped) {
 		return s.replacePhoto(ctx, id, p.Key, updated, clean)
 	}
@@ -114,7 +114,7 @@ func (s *Service) readPageActs(ctx context.Context, p pageRequest) ([]act, error
 // photo set.
 func (s *Service) uncheckedPhotos(list []act) (unchecked []act) {
 	for _, a := range list {
-		if a.Photo.Bare {
+		if a.Photo.Sanitized {
 			continue
 		}
 		if _, checked := s.photos.cache.get(a.Photo.verdictKey()); !checked {
@@ -155,7 +155,7 @@ func (s *Service) replacePhoto(ctx context.Context, id int64, oldKey string, upd
 	}
 	s.photos.remove(ctx, s.log, updated.Key)
 	if errors.Is(err, errNotFound) { // another process replaced it first, or the act was deleted
-		if updated, err = s.store.photo(ctx, id); err == nil && !updated.Bare { // a new act has reused the ID
+		if updated, err = s.store.photo(ctx, id); err == nil && !updated.Sanitized { // a new act has reused the ID
 			err = errNotFound
 		}
 		return updated, err

@@ -231,7 +231,7 @@ func (s *sqlStore) newestActs(ctx context.Context, category string, offset, limi
 	err = forEachRow(rows, err, func() error {
 		a := act{Category: category}
 		var username, caption sql.NullString
-		if err := rows.Scan(&a.ID, &a.Timestamp, &a.Upvotes, &a.Photo.Key, &a.Photo.Type, &a.Photo.Size, &a.Photo.Bare, &a.LongText, &username, &caption); err != nil {
+		if err := rows.Scan(&a.ID, &a.Timestamp, &a.Upvotes, &a.Photo.Key, &a.Photo.Type, &a.Photo.Size, &a.Photo.Sanitized, &a.LongText, &username, &caption); err != nil {
 			return err
 		}
 		if caption.Valid {
@@ -283,7 +283,7 @@ func (s *sqlStore) addAct(ctx context.Context, a act, knownUser bool) (field str
 		}
 		r, err = tx.ExecContext(ctx, s.rebind(`INSERT INTO acts (id, username, category, at, timestamp, caption, photo, photo_type, photo_size, photo_bare)
 			VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT (id) DO NOTHING`),
-			a.ID, a.Username, a.Category, a.At.Unix(), a.Timestamp, a.Caption, a.Photo.Key, a.Photo.Type, a.Photo.Size, a.Photo.Bare)
+			a.ID, a.Username, a.Category, a.At.Unix(), a.Timestamp, a.Caption, a.Photo.Key, a.Photo.Type, a.Photo.Size, a.Photo.Sanitized)
 		if err = requireRowAffected(r, err, errExists); err != nil {
 			field = "actId"
 		}
@@ -322,7 +322,7 @@ func (s *sqlStore) upvote(ctx context.Context, id int64) error {
 }
 
 func (s *sqlStore) photo(ctx context.Context, id int64) (p photo, err error) {
-	err = s.db.QueryRowContext(ctx, s.rebind("SELECT photo, photo_type, photo_size, photo_bare FROM acts WHERE id = ?1"), id).Scan(&p.Key, &p.Type, &p.Size, &p.Bare)
+	err = s.db.QueryRowContext(ctx, s.rebind("SELECT photo, photo_type, photo_size, photo_bare FROM acts WHERE id = ?1"), id).Scan(&p.Key, &p.Type, &p.Size, &p.Sanitized)
 	return p, mapNoRows(err)
 }
 
@@ -331,7 +331,7 @@ func (s *sqlStore) setPhoto(ctx context.Context, id int64, old string, p photo) 
 		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil {
 			return err
 		}
-		r, err := tx.ExecContext(ctx, s.rebind("UPDATE acts SET photo = ?3, photo_size = ?4, photo_bare = ?5 WHERE id = ?1 AND photo = ?2"), id, old, p.Key, p.Size, p.Bare)
+		r, err := tx.ExecContext(ctx, s.rebind("UPDATE acts SET photo = ?3, photo_size = ?4, photo_bare = ?5 WHERE id = ?1 AND photo = ?2"), id, old, p.Key, p.Size, p.Sanitized)
 		return requireRowAffected(r, err, errNotFound)
 	})
 }

@@ -39,10 +39,10 @@ type act struct {
 
 // photo describes a stored photo.
 type photo struct {
-	Key  string // blob key; never reused for other content
-	Type string // detected content type
-	Size int64  // bytes
-	Bare bool   // known to have no private metadata
+	Key       string // blob key; never reused for other content
+	Type      string // detected content type
+	Size      int64  // bytes
+	Sanitized bool   // known to have no private metadata
 }
 
 // store is the service's database. It is safe for concurrent use. Several processes can use one

@@ -151,7 +151,7 @@ func TestServiceSweepsAfterStart(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	local.Until(t, "the orphan is swept", func() bool {
+	local.WaitFor(t, "the orphan is swept", func() bool {
 		_, err := os.Stat(path)
 		return os.IsNotExist(err)
 	})

@@ -139,7 +139,7 @@ func TestClientDisconnectCountsAs499(t *testing.T) {
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: a\r\n\r\n", path)
 	c.Close()
 	const route = "route=/api/v1/acts/{actId}/image"
-	local.Until(t, "the request is counted", func() bool { return counterValue(t, s, "acts_requests_total", route) >= 1 })
+	local.WaitFor(t, "the request is counted", func() bool { return counterValue(t, s, "acts_requests_total", route) >= 1 })
 	if n := counterValue(t, s, "acts_requests_total", "code=499"); n != 1 {
 		t.Errorf("requests counted as 499 = %v, want 1", n)
 	}
@@ -156,12 +156,12 @@ func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
 	c := dialServer(t, p.url)
 	fmt.Fprint(c, uploadHeader(len(body))+body[:len(body)/2])
 	// At shutdown, net/http drops a request whose header it has not read yet.
-	local.Until(t, "the request is in flight", func() bool {
+	local.WaitFor(t, "the request is in flight", func() bool {
 		_, text, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", "")
 		return strings.Contains(text, "\nacts_requests_in_flight 1\n")
 	})
 	p.cmd.Process.Signal(syscall.SIGTERM)
-	local.Until(t, "the process stops listening", func() bool {
+	local.WaitFor(t, "the process stops listening", func() bool {
 		x, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err == nil {
 			x.Close()

@@ -30,9 +30,9 @@ type containerEngine interface {
 	Stop(ctx context.Context, id string, grace time.Duration) error
 	Logs(ctx context.Context, id string, o engine.Output, w io.Writer) error
 	Events(ctx context.Context, labels map[string]string) <-chan engine.Event
-	Exec(ctx context.Context, id string, command []string) (engine.Ended, error)
+	Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error)
 	Attach(ctx context.Context, id string, s engine.Session) (int, error)
-	Used(ctx context.Context, id string) (time.Duration, error)
+	CPUTime(ctx context.Context, id string) (time.Duration, error)
 	RunOnce(ctx context.Context, s engine.Spec) (int, error)
 	Pause(ctx context.Context, id string) error
 	Resume(ctx context.Context, id string) error
@@ -83,7 +83,7 @@ func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec
 		return nil
 	}
 	return func(ctx context.Context, name string, s worker.Spec) error {
-		return docker.Spare(ctx, name, engineSpec(s))
+		return docker.CreateSpare(ctx, name, engineSpec(s))
 	}
 }
 
@@ -138,13 +138,13 @@ func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]strin
 }
 
 // healthCommandRunner returns a function that runs health check commands in this node's containers.
-func healthCommandRunner(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.Ended, error) {
-	return func(ctx context.Context, row fsm.Container, command []string) (control.Ended, error) {
+func healthCommandRunner(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.ExecResult, error) {
+	return func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
 		end, err := eng.Exec(ctx, worker.Name(clusterID(), row), command)
 		if err != nil && !errors.Is(err, engine.ErrUnavailable) && !errors.Is(err, engine.ErrNotFound) {
-			end, err = engine.Ended{Code: 1, Output: err.Error()}, nil // the container is paused or exiting
+			end, err = engine.ExecResult{Code: 1, Output: err.Error()}, nil // the container is paused or exiting
 		}
-		return control.Ended(end), err
+		return control.ExecResult(end), err
 	}
 }
 

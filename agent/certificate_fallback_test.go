@@ -24,12 +24,12 @@ func TestStatusOfExpiredOwnCertificate(t *testing.T) {
 	v := &fsm.State{
 		Level: fsm.NewestLevel, ACME: fsm.ACME{Directory: "https://acme.example"},
 		Services:     []fsm.Service{{Name: "shop", Spec: fsm.Spec{Hosts: []string{"a.example"}}}},
-		Certificates: []fsm.Certificate{{Names: []string{"a.example"}, Own: true, Pair: fsm.Pair{From: at(-9), Until: at(-1)}, Reason: "no such host", TriedAt: at(0)}},
+		Certificates: []fsm.Certificate{{Names: []string{"a.example"}, Own: true, Pair: fsm.KeyPair{From: at(-9), Until: at(-1)}, Reason: "no such host", TriedAt: at(0)}},
 	}
 	if got := impairedCertificates(v, now); len(got) != 2 || !strings.HasSuffix(got[0].Reason, ": no such host") {
 		t.Errorf("after a failed order: impairments = %+v, want the failure and the expiry", got)
 	}
-	v.Certificates[0].Reason, v.Certificates[0].Fallback = "", fsm.Pair{From: at(-2), Until: at(90)}
+	v.Certificates[0].Reason, v.Certificates[0].Fallback = "", fsm.KeyPair{From: at(-2), Until: at(90)}
 	if got := impairedCertificates(v, now); len(got) != 0 {
 		t.Errorf("with a fallback: impairments = %+v, want none", got)
 	}

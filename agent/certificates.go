@@ -31,7 +31,7 @@ type certificateService struct {
 
 	// A cache of the last result of proxyCertificates: the result, its input, and the decrypted
 	// certificates by encrypted key.
-	served    *proxy.Names
+	served    *proxy.TLSMaterial
 	rows      []fsm.Certificate
 	decrypted map[string]proxy.Certificate
 }
@@ -42,12 +42,12 @@ func newCertificateService(n *Node) *certificateService {
 
 // proxyCertificates returns the proxy's TLS configuration for a state. It returns the same pointer
 // until the certificates change. It is not safe for concurrent use.
-func (c *certificateService) proxyCertificates(v *fsm.State) *proxy.Names {
+func (c *certificateService) proxyCertificates(v *fsm.State) *proxy.TLSMaterial {
 	if next := v.Certificates; len(next) == len(c.rows) && (len(next) == 0 || &next[0] == &c.rows[0]) {
 		return c.served
 	}
 	decrypted := map[string]proxy.Certificate{}
-	names := &proxy.Names{Answers: map[string]string{}}
+	names := &proxy.TLSMaterial{Answers: map[string]string{}}
 	add := func(x fsm.Certificate) {
 		if x.Pair.Key == "" {
 			return
@@ -119,9 +119,9 @@ func (c *certificateService) encryptKey(purpose string, k crypto.Signer) (string
 }
 
 // encryptPair converts a certificate chain and its key to the form that the state stores.
-func (c *certificateService) encryptPair(names []string, chain []*x509.Certificate, k crypto.Signer) (p fsm.Pair, err error) {
+func (c *certificateService) encryptPair(names []string, chain []*x509.Certificate, k crypto.Signer) (p fsm.KeyPair, err error) {
 	leaf := chain[0]
-	p = fsm.Pair{Issuer: leaf.Issuer.CommonName, From: leaf.NotBefore.UnixMilli(), Until: leaf.NotAfter.UnixMilli()}
+	p = fsm.KeyPair{Issuer: leaf.Issuer.CommonName, From: leaf.NotBefore.UnixMilli(), Until: leaf.NotAfter.UnixMilli()}
 	if p.Issuer == "" {
 		p.Issuer = leaf.Issuer.String()
 	}
@@ -136,7 +136,7 @@ func (c *certificateService) encryptPair(names []string, chain []*x509.Certifica
 func (c *certificateService) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	pair, err := pki.ReadPair(time.Now(), files...)
 	if err != nil {
-		return fsm.PutCertificate{}, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return fsm.PutCertificate{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	var names []string
 	for _, name := range pair.Chain[0].DNSNames {
@@ -147,7 +147,7 @@ func (c *certificateService) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	if len(names) == 0 {
-		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, but no service can have such a host name", api.ErrBad, pair.Chain[0].DNSNames)
+		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, but no service can have such a host name", api.ErrBadRequest, pair.Chain[0].DNSNames)
 	}
 	p, err := c.encryptPair(names, pair.Chain, pair.Key)
 	return fsm.PutCertificate{Names: names, Pair: p}, err
@@ -161,9 +161,11 @@ func (c *certificateService) acmeServer(a fsm.ACME, k crypto.Signer) acme.Server
 // Account registers an ACME account, or returns the terms of service if they have not been
 // accepted. An existing account keeps its key.
 func (c *certificateService) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetACME, terms string, err error) {
-	bad := func(err error) (fsm.SetACME, string, error) { return set, "", fmt.Errorf("%w: %w", api.ErrBad, err) }
+	bad := func(err error) (fsm.SetACME, string, error) {
+		return set, "", fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+	}
 	set.ACME = fsm.ACME{Mail: a.Mail}
-	if set.ACME.Directory, err = acme.Directory(a.Server); err != nil {
+	if set.ACME.Directory, err = acme.DirectoryURL(a.Server); err != nil {
 		return bad(err)
 	}
 	if _, err := mail.ParseAddress(a.Mail); a.Mail != "" && err != nil {
@@ -202,13 +204,13 @@ func (c *certificateService) Account(ctx context.Context, a api.ACMEAccount) (se
 }
 
 // Issue implements control.Issuer.
-func (c *certificateService) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (p fsm.Pair, wait time.Duration, err error) {
+func (c *certificateService) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (p fsm.KeyPair, wait time.Duration, err error) {
 	k, err := c.decryptKey(accountPurpose(a.Directory), a.Key)
 	if err != nil {
 		return p, 0, err
 	}
 	issued, err := c.acmeServer(a, k).Obtain(ctx, name, present)
-	if l := (*acme.Limited)(nil); errors.As(err, &l) {
+	if l := (*acme.RateLimitError)(nil); errors.As(err, &l) {
 		wait = l.Wait
 	}
 	if err != nil {

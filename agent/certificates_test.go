@@ -91,11 +91,11 @@ func TestStatusReportsCertificateProblems(t *testing.T) {
 		Services: []fsm.Service{{Name: "shop", Spec: fsm.Spec{Hosts: []string{"a.example", "b.example", "c.example"}}}},
 		Certificates: []fsm.Certificate{
 			{Names: []string{"a.example"}, Reason: "no such host", RetryAt: at(time.Hour), TriedAt: at(0)},
-			{Names: []string{"b.example"}, Pair: fsm.Pair{From: at(-60 * day), Until: at(30 * day)}},
-			{Names: []string{"c.example"}, Pair: fsm.Pair{From: at(-80 * day), Until: at(10 * day)}, Reason: "refused"},
-			{Names: []string{"fresh.example"}, Own: true, Pair: fsm.Pair{From: at(-day), Until: at(6 * day)}},
+			{Names: []string{"b.example"}, Pair: fsm.KeyPair{From: at(-60 * day), Until: at(30 * day)}},
+			{Names: []string{"c.example"}, Pair: fsm.KeyPair{From: at(-80 * day), Until: at(10 * day)}, Reason: "refused"},
+			{Names: []string{"fresh.example"}, Own: true, Pair: fsm.KeyPair{From: at(-day), Until: at(6 * day)}},
 			{Names: []string{"gone.example"}, Reason: "no such host"}, // no service uses it
-			{Names: []string{"old.example"}, Own: true, Pair: fsm.Pair{From: at(-80 * day), Until: at(10 * day)}},
+			{Names: []string{"old.example"}, Own: true, Pair: fsm.KeyPair{From: at(-80 * day), Until: at(10 * day)}},
 		},
 	}
 	unasked := *v

@@ -42,7 +42,7 @@ const (
 
 // Chaos injects a fault. The node that receives the request runs the safety checks and forwards it
 // to the target node.
-func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosOrder, by string) (t api.ChaosTarget, err error) {
+func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosRequest, by string) (t api.ChaosTarget, err error) {
 	if o.Local {
 		return t, b.injectLocally(ctx, o)
 	}
@@ -66,14 +66,14 @@ func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosOrder, by string) 
 	if err == nil {
 		_, err = c.Chaos(ctx, o)
 	}
-	if o.Fault == api.LeaderKilled && !o.Try && errors.Is(api.Reached(err), api.ErrUnknown) {
+	if o.Fault == api.LeaderKilled && !o.Try && errors.Is(api.ClassifyForwardError(err), api.ErrUnknown) {
 		return t, nil // the leader died before it sent its response
 	}
 	return t, err
 }
 
 // chooseTarget picks the target of a fault, or returns why the fault is unsafe.
-func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosOrder) (t api.ChaosTarget, err error) {
+func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosRequest) (t api.ChaosTarget, err error) {
 	if err := b.peers.WaitCaughtUp(ctx); err != nil {
 		return t, err
 	}
@@ -151,7 +151,7 @@ func (b *faultInjector) transferLeadership(ctx context.Context, to string) error
 }
 
 // injectLocally injects a fault on this node. With o.Try set it only checks that it could.
-func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosOrder) error {
+func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosRequest) error {
 	if o.Fault == api.LeaderKilled {
 		return b.killSelf(ctx, o.Try)
 	}
@@ -185,14 +185,14 @@ func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosOrder) err
 func (b *faultInjector) killSelf(ctx context.Context, try bool) error {
 	restart := func() error { return nil } // systemd restarts the process
 	switch {
-	case systemd.Watched():
-		if err := systemd.Restarts(ctx); err != nil {
-			return fmt.Errorf("%w: nothing would restart orchd on node %s: %w", api.ErrUnborne, b.self, err)
+	case systemd.Supervised():
+		if err := systemd.CheckRestartPolicy(ctx); err != nil {
+			return fmt.Errorf("%w: nothing would restart orchd on node %s: %w", api.ErrUnsafeFault, b.self, err)
 		}
 	case handover.CanReexec():
 		restart = handover.Reexec
 	default:
-		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')", api.ErrUnborne, b.self)
+		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')", api.ErrUnsafeFault, b.self)
 	}
 	if try {
 		return nil

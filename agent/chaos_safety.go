@@ -20,23 +20,23 @@ func (b safetyCheck) checkStable() error {
 	for _, n := range b.state.Nodes {
 		switch {
 		case n.Status == fsm.NodeLeft:
-		case n.ToldToLeave():
-			return fmt.Errorf("%w: node %s is leaving: wait until it is gone from 'orchctl nodes'", api.ErrUnborne, n.ID)
+		case n.LeaveRequested():
+			return fmt.Errorf("%w: node %s is leaving: wait until it is gone from 'orchctl nodes'", api.ErrUnsafeFault, n.ID)
 		case n.Leaving():
-			return fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %s' first", api.ErrUnborne, n.ID, n.ID)
+			return fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %s' first", api.ErrUnsafeFault, n.ID, n.ID)
 		case n.Status != fsm.NodeAlive:
-			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl remove %s' if it is permanently lost", api.ErrUnborne, n.ID, n.Status, n.ID)
+			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl remove %s' if it is permanently lost", api.ErrUnsafeFault, n.ID, n.Status, n.ID)
 		}
 	}
 	if !b.upgrade.Finished() {
-		return fmt.Errorf("%w: an upgrade is in progress: 'orchctl upgrade' shows what remains", api.ErrUnborne)
+		return fmt.Errorf("%w: an upgrade is in progress: 'orchctl upgrade' shows what remains", api.ErrUnsafeFault)
 	}
 	for _, sv := range b.state.Services {
 		if newest := sv.Newest(); sv.Removing || newest.Outcome == fsm.Rolling {
-			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service is being removed: wait until 'orchctl status' shows that it is done", api.ErrUnborne, newest.Number, sv.Name)
+			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service is being removed: wait until 'orchctl status' shows that it is done", api.ErrUnsafeFault, newest.Number, sv.Name)
 		}
 		if healthy := len(b.state.Rotation(sv.Name)); healthy < sv.Decision.Desired || healthy < len(b.state.Rows(sv.Name)) {
-			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'", api.ErrUnborne, sv.Name, healthy, max(sv.Decision.Desired, len(b.state.Rows(sv.Name))), sv.Name)
+			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'", api.ErrUnsafeFault, sv.Name, healthy, max(sv.Decision.Desired, len(b.state.Rows(sv.Name))), sv.Name)
 		}
 	}
 	return nil
@@ -45,25 +45,25 @@ func (b safetyCheck) checkStable() error {
 // checkLeaderLoss returns an error if the cluster cannot tolerate losing its leader.
 func (b safetyCheck) checkLeaderLoss() error {
 	if b.votes.MayLose < 1 {
-		return fmt.Errorf("%w: stopping the leader would lose quorum (%d of %d voters healthy): add a third node with 'orchctl join', or fix what 'orchctl status' reports", api.ErrUnborne, b.votes.Able, b.votes.All)
+		return fmt.Errorf("%w: stopping the leader would lose quorum (%d of %d voters healthy): add a third node with 'orchctl join', or fix what 'orchctl status' reports", api.ErrUnsafeFault, b.votes.Able, b.votes.All)
 	}
 	return nil
 }
 
 // checkContainerLoss returns an error if a service cannot tolerate losing a container.
 func (b safetyCheck) checkContainerLoss(sv fsm.Service) error {
-	if volume, waits := b.state.Awaits(sv.Spec); waits {
-		return fmt.Errorf("%w: a container of %s cannot be replaced on another node, because its volume %s is on one node only: choose another service (--service)", api.ErrUnborne, sv.Name, volume)
+	if volume, waits := b.state.RequiredVolume(sv.Spec); waits {
+		return fmt.Errorf("%w: a container of %s cannot be replaced on another node, because its volume %s is on one node only: choose another service (--service)", api.ErrUnsafeFault, sv.Name, volume)
 	}
 	if len(b.state.Rotation(sv.Name)) < 2 {
-		return fmt.Errorf("%w: %s has only one healthy container: run 'orchctl scale %s 2' first, or choose another service (--service)", api.ErrUnborne, sv.Name, sv.Name)
+		return fmt.Errorf("%w: %s has only one healthy container: run 'orchctl scale %s 2' first, or choose another service (--service)", api.ErrUnsafeFault, sv.Name, sv.Name)
 	}
 	return nil
 }
 
 // chooseContainer picks the target in the requested service, or in the first service that can
 // tolerate the fault.
-func (b safetyCheck) chooseContainer(o api.ChaosOrder) (fsm.Container, error) {
+func (b safetyCheck) chooseContainer(o api.ChaosRequest) (fsm.Container, error) {
 	var why error
 	for _, sv := range b.state.Services {
 		if o.Service != "" && sv.Name != o.Service {
@@ -88,5 +88,5 @@ func (b safetyCheck) chooseContainer(o api.ChaosOrder) (fsm.Container, error) {
 	case o.Service != "":
 		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
 	}
-	return fsm.Container{}, fmt.Errorf("%w: no service is running: deploy one with 'orchctl apply -f FILE'", api.ErrUnborne)
+	return fsm.Container{}, fmt.Errorf("%w: no service is running: deploy one with 'orchctl apply -f FILE'", api.ErrUnsafeFault)
 }

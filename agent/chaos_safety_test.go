@@ -11,16 +11,16 @@ import (
 
 // A degraded or changing cluster rejects a fault, and the error says what to run.
 func TestUnsafeFaultsAreRejected(t *testing.T) {
-	crash := api.ChaosOrder{Fault: api.ContainerCrashed}
+	crash := api.ChaosRequest{Fault: api.ContainerCrashed}
 	for name, c := range map[string]struct {
 		change func(b *safetyCheck)
-		order  api.ChaosOrder
+		order  api.ChaosRequest
 		want   string // in the error; empty if the fault is safe
 	}{
 		"healthy":         {func(*safetyCheck) {}, crash, ""},
-		"the second":      {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 2}, ""},
-		"no such one":     {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "acts", Number: 9}, "no such container"},
-		"no such service": {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.ContainerCrashed, Service: "shop"}, "no such service"},
+		"the second":      {func(*safetyCheck) {}, api.ChaosRequest{Fault: api.ContainerCrashed, Service: "acts", Number: 2}, ""},
+		"no such one":     {func(*safetyCheck) {}, api.ChaosRequest{Fault: api.ContainerCrashed, Service: "acts", Number: 9}, "no such container"},
+		"no such service": {func(*safetyCheck) {}, api.ChaosRequest{Fault: api.ContainerCrashed, Service: "shop"}, "no such service"},
 		"no service":      {func(b *safetyCheck) { b.state.Services, b.state.Containers = nil, nil }, crash, "orchctl apply"},
 		"drained":         {func(b *safetyCheck) { b.state.Nodes[1].DrainDeadline = 1 }, crash, "orchctl undrain n2"},
 		"leaving":         {func(b *safetyCheck) { b.state.Nodes[1].Status = fsm.NodeDraining }, crash, "orchctl nodes"},
@@ -31,9 +31,11 @@ func TestUnsafeFaultsAreRejected(t *testing.T) {
 		"one wanted": {func(b *safetyCheck) {
 			b.state.Containers, b.state.Services[0].Decision.Desired = b.state.Containers[:1], 1
 		}, crash, "orchctl scale acts 2"},
-		"waits for data": {func(b *safetyCheck) { b.state.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", IfLost: fsm.Wait}} }, crash, "volume db"},
-		"leader":         {func(*safetyCheck) {}, api.ChaosOrder{Fault: api.LeaderKilled}, ""},
-		"no spare voter": {func(b *safetyCheck) { b.votes = api.Votes{All: 2, Able: 2} }, api.ChaosOrder{Fault: api.LeaderKilled}, "2 of 2 voters"},
+		"waits for data": {func(b *safetyCheck) {
+			b.state.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", IfLost: fsm.IfLostWait}}
+		}, crash, "volume db"},
+		"leader":         {func(*safetyCheck) {}, api.ChaosRequest{Fault: api.LeaderKilled}, ""},
+		"no spare voter": {func(b *safetyCheck) { b.votes = api.Votes{All: 2, Able: 2} }, api.ChaosRequest{Fault: api.LeaderKilled}, "2 of 2 voters"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := healthyCluster()
@@ -50,7 +52,7 @@ func TestUnsafeFaultsAreRejected(t *testing.T) {
 			if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
-			if err != nil && !errors.Is(err, api.ErrUnborne) && !errors.Is(err, fsm.ErrNoSuchRow) && !errors.Is(err, fsm.ErrNoSuchService) {
+			if err != nil && !errors.Is(err, api.ErrUnsafeFault) && !errors.Is(err, fsm.ErrNoSuchRow) && !errors.Is(err, fsm.ErrNoSuchService) {
 				t.Errorf("unexpected kind of error: %v", err)
 			}
 		})

@@ -70,7 +70,7 @@ type Config struct {
 	DNSServer   string   // dns-server: host or host:port that accepts the updates
 	DNSKey      string   // dns-key: file with the TSIG key that signs the updates
 
-	Requests Requests        // proxy settings
+	Requests ProxyConfig     // proxy settings
 	Sockets  systemd.Sockets // public ports inherited from systemd
 
 	Relieve bool   // relieve: take over from the running orchd of this node
@@ -202,7 +202,7 @@ func (c Config) Validate() error {
 		report("firewall", c.Firewall, `expected "auto" or "off"`)
 	}
 	if c.SnapshotTo != "" {
-		if err := backup.CheckPlace(c.SnapshotTo); err != nil {
+		if err := backup.ValidateDestination(c.SnapshotTo); err != nil {
 			report("snapshot-to", c.SnapshotTo, "expected the absolute path of a directory, or s3://BUCKET?region=REGION")
 		}
 		if c.SnapshotEvery < minSnapshotEvery {

@@ -109,7 +109,7 @@ func (n *Node) JoinToken(ctx context.Context) (api.JoinToken, error) {
 func (n *Node) MayTry(from string) (func(error), error) { return n.member.Admitter.MayTry(from) }
 
 // Deprecated: Use [api.Client].
-func (n *Node) NewJoinToken(ctx context.Context, o api.TokenOrder, by string) (api.JoinToken, error) {
+func (n *Node) NewJoinToken(ctx context.Context, o api.TokenRequest, by string) (api.JoinToken, error) {
 	return n.member.Admitter.NewJoinToken(ctx, o, by)
 }
 
@@ -127,7 +127,7 @@ func (n *Node) RemoveNode(ctx context.Context, id string, force bool, by string)
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Grant(ctx context.Context, g api.GrantOrder, by string) (api.Granted, error) {
+func (n *Node) Grant(ctx context.Context, g api.GrantRequest, by string) (api.Granted, error) {
 	return n.member.Keyring.Grant(ctx, g, by)
 }
 
@@ -153,12 +153,12 @@ func (n *Node) Seal(s fsm.Spec) (fsm.Spec, error) { return n.member.Keyring.Seal
 func (n *Node) Trust(ctx context.Context) (api.Trust, error) { return n.member.Keyring.Trust(ctx) }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Follow(ctx context.Context, o api.FollowOrder) error {
+func (n *Node) Follow(ctx context.Context, o api.FollowRequest) error {
 	return n.member.Recoverer.Follow(ctx, o)
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Recover(ctx context.Context, o api.RecoverOrder, by string) (api.Recovery, error) {
+func (n *Node) Recover(ctx context.Context, o api.RecoverRequest, by string) (api.Recovery, error) {
 	return n.member.Recoverer.Recover(ctx, o, by)
 }
 
@@ -177,8 +177,8 @@ func (n *Node) Report() api.Report { return n.status.Report() }
 func (n *Node) Status(ctx context.Context) api.Status { return n.status.Status(ctx) }
 
 // Deprecated: Use [api.Client].
-func (n *Node) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastWords, error) {
-	return n.logs.LastWords(ctx, q)
+func (n *Node) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
+	return n.logs.CrashLogs(ctx, q)
 }
 
 // Deprecated: Use [api.Client].
@@ -187,12 +187,12 @@ func (n *Node) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Exec(ctx context.Context, o api.ExecOrder, streams api.ExecTalk) (int, error) {
+func (n *Node) Exec(ctx context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
 	return n.exec.Exec(ctx, o, streams)
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Chaos(ctx context.Context, o api.ChaosOrder, by string) (api.ChaosTarget, error) {
+func (n *Node) Chaos(ctx context.Context, o api.ChaosRequest, by string) (api.ChaosTarget, error) {
 	return n.faults.Chaos(ctx, o, by)
 }
 
@@ -202,7 +202,7 @@ func (n *Node) Archive(ctx context.Context, stale bool) ([]byte, error) {
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Probe(ctx context.Context, r api.RowRef) (api.Verdict, error) {
+func (n *Node) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, error) {
 	return n.probes.Probe(ctx, r)
 }
 
@@ -210,12 +210,12 @@ func (n *Node) Probe(ctx context.Context, r api.RowRef) (api.Verdict, error) {
 func (n *Node) Suspect(r api.RowRef) { n.probes.Suspect(r) }
 
 // Deprecated: Use [api.Client].
-func (n *Node) About(ctx context.Context, node string, key string) (images.Local, error) {
+func (n *Node) About(ctx context.Context, node string, key string) (images.LocalImage, error) {
 	return n.images.About(ctx, node, key)
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) AboutImage(ctx context.Context, key string) (api.ImageAbout, error) {
+func (n *Node) AboutImage(ctx context.Context, key string) (api.ImageDetails, error) {
 	return n.images.AboutImage(ctx, key)
 }
 
@@ -225,7 +225,7 @@ func (n *Node) Fetch(ctx context.Context, node string, key string, without int) 
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Image(ctx context.Context, spec fsm.Spec, digest string) (api.Meaning, error) {
+func (n *Node) Image(ctx context.Context, spec fsm.Spec, digest string) (api.ResolvedImage, error) {
 	return n.images.Image(ctx, spec, digest)
 }
 
@@ -235,12 +235,12 @@ func (n *Node) Login(ctx context.Context, text string, user string, password str
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Machine(ctx context.Context, layers []string) (api.ImageMachine, error) {
+func (n *Node) Machine(ctx context.Context, layers []string) (api.NodeImageInfo, error) {
 	return n.images.Machine(ctx, layers)
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageWants, error) {
+func (n *Node) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageUploadPlan, error) {
 	return n.images.OfferImage(ctx, o)
 }
 
@@ -273,9 +273,15 @@ func (n *Node) Account(ctx context.Context, a api.ACMEAccount) (fsm.SetACME, str
 }
 
 // Deprecated: Use [api.Client].
-func (n *Node) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (fsm.Pair, time.Duration, error) {
+func (n *Node) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (fsm.KeyPair, time.Duration, error) {
 	return n.certificates.Issue(ctx, a, name, present)
 }
 
 // Deprecated: Use [api.Client].
 func (n *Node) Pair(files [][]byte) (fsm.PutCertificate, error) { return n.certificates.Pair(files) }
+
+// Deprecated: Use [ResetState].
+func Anew(ctx context.Context, cfg Config) (string, string, error) { return ResetState(ctx, cfg) }
+
+// Deprecated: Use [ProxyConfig].
+type Requests = ProxyConfig

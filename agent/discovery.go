@@ -16,26 +16,26 @@ import (
 
 // openDiscovery sets up service discovery for the containers on this machine. It returns nil for
 // the process engine, whose processes use the machine's resolver.
-func openDiscovery(n *Node) *inside.Names {
+func openDiscovery(n *Node) *inside.Discovery {
 	if n.cfg.Engine != "docker" {
 		return nil
 	}
 	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
-	var names *inside.Names
+	var names *inside.Discovery
 	names = inside.Open(inside.Config{
 		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.wildcardProxyPort(), Logger: n.log,
 		Services: func() []inside.Service { return discoveryServices(n.member.Views.View()) },
 		Changed:  n.member.Views.Subscribe,
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
 			if service == "" {
-				return n.proxy.Also(ctx, l)
+				return n.proxy.AddListener(ctx, l)
 			}
-			return n.proxy.Also(ctx, proxy.Door{Listener: l, Service: service})
+			return n.proxy.AddListener(ctx, proxy.ServiceListener{Listener: l, Service: service})
 		},
 		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 			find := func(name string) (netip.Addr, bool) { return names.FindAt(server, name) }
-			s := dns.Server{Zone: inside.Zone, Find: find, May: names.May, Conf: dns.Machine(names.First())}
+			s := dns.Server{Zone: inside.Zone, Find: find, May: names.Allows, Conf: dns.HostResolvConf(names.DNSAddress())}
 			return s.Serve(ctx, packets, stream)
 		},
 	})
@@ -80,7 +80,7 @@ func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
 	if !n.discovery.Block().IsValid() {
 		return nil, nil, nil
 	}
-	servers, search = dns.Machine(n.discovery.Resolver(spec.Name, spec.Separated.Services)).For(inside.Zone)
+	servers, search = dns.HostResolvConf(n.discovery.Resolver(spec.Name, spec.Separated.Services)).ForContainer(inside.Zone)
 	return servers, search, n.discovery.HostsFor(spec.Separated.Services)
 }
 
@@ -88,14 +88,14 @@ func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
 // reach a loopback address.
 func (n *Node) containerProxyAddr() string {
 	own := n.cfg.localProxyAddr()
-	if a, err := netip.ParseAddrPort(own); err == nil && a.Addr().IsLoopback() && n.discovery.Entry() != "" {
-		return n.discovery.Entry()
+	if a, err := netip.ParseAddrPort(own); err == nil && a.Addr().IsLoopback() && n.discovery.ProxyAddress() != "" {
+		return n.discovery.ProxyAddress()
 	}
 	return own
 }
 
 // impairedDiscovery reports if service discovery is down and a service depends on it.
-func impairedDiscovery(names *inside.Names, v *fsm.State) []api.Impairment {
+func impairedDiscovery(names *inside.Discovery, v *fsm.State) []api.Impairment {
 	reason, since := names.State()
 	if reason == "" || !slices.ContainsFunc(v.Services, func(s fsm.Service) bool { return !s.Spec.Public() }) {
 		return nil

@@ -69,7 +69,7 @@ func (n *failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads
 	n.refreshAddrs(ctx, v)
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
-			out = append(out, signpost.Node{ID: o.ID, Public: signpost.PublicPort(o.Addr, o.ProxyAddr), To: n.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
+			out = append(out, signpost.Node{ID: o.ID, Public: signpost.ProbeAddress(o.Addr, o.ProxyAddr), To: n.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
 		}
 	}
 	return out, true, nil
@@ -99,7 +99,7 @@ func (n *failoverCluster) Leads(ctx context.Context) error { return n.views.Raft
 const failbackDelay = 5 * time.Second
 
 // newDNSFailover returns nil if --dns-name is not set.
-func newDNSFailover(cfg Config, v *cluster.Views, p *cluster.Peers, log *slog.Logger) *signpost.Keeper {
+func newDNSFailover(cfg Config, v *cluster.Views, p *cluster.Peers, log *slog.Logger) *signpost.Updater {
 	if cfg.DNSName == "" {
 		return nil
 	}

@@ -28,7 +28,7 @@ type execService struct {
 
 // Exec runs a command in a container, or in a one-off container like it. It forwards the request to
 // the container's node, which has the image and the data.
-func (h *execService) Exec(ctx context.Context, o api.ExecOrder, streams api.ExecTalk) (int, error) {
+func (h *execService) Exec(ctx context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
 	}
@@ -76,7 +76,7 @@ func (h *execService) Exec(ctx context.Context, o api.ExecOrder, streams api.Exe
 	}
 	h.oneOffs.count(sv.SpecOf(row))
 	defer h.oneOffs.count(sv.SpecOf(row))
-	return h.worker.Errand(ctx, row, o.Command, func(s worker.Spec) (int, error) {
+	return h.worker.RunOneOff(ctx, row, o.Command, func(s worker.Spec) (int, error) {
 		spec := engineSpec(s)
 		spec.Attach = &session
 		return h.engine.RunOnce(ctx, spec)
@@ -85,7 +85,7 @@ func (h *execService) Exec(ctx context.Context, o api.ExecOrder, streams api.Exe
 
 // execTarget returns the requested row, or the first healthy one. A one-off container may also be
 // modelled on a row that is not running.
-func execTarget(v *fsm.State, o api.ExecOrder) (fsm.Container, error) {
+func execTarget(v *fsm.State, o api.ExecRequest) (fsm.Container, error) {
 	if _, ok := v.Service(o.Service); !ok {
 		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
 	}
@@ -126,7 +126,7 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 	for _, id := range candidates {
 		n, member := v.Node(id)
 		hasVolumes := !slices.ContainsFunc(owners, func(owner string) bool { return !v.SameLocation(owner, id) })
-		if member && hasVolumes && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && (len(owners) > 0 || sv.Spec.Takes(n)) {
+		if member && hasVolumes && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && (len(owners) > 0 || sv.Spec.MatchesNode(n)) {
 			row.Node = id
 			return row, nil
 		}

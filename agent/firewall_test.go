@@ -66,7 +66,7 @@ func TestOpenContainerPortsAreReported(t *testing.T) {
 		}
 		identity.Restore(datadir.Identity{ClusterID: "c"})
 		if c.want {
-			local.Until(t, "the open ports are reported", func() bool { return len(n.impairments()) > 0 })
+			local.WaitFor(t, "the open ports are reported", func() bool { return len(n.impairments()) > 0 })
 		}
 		cancel()
 		if err := <-done; err != nil {

@@ -86,10 +86,10 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if err := m.Heard(fmt.Sprintf("MAINPID=%d", os.Getpid())); err != nil {
+	if err := m.CheckNotified(fmt.Sprintf("MAINPID=%d", os.Getpid())); err != nil {
 		t.Error(err)
 	}
-	if m.Heard("STOPPING=1") == nil {
+	if m.CheckNotified("STOPPING=1") == nil {
 		t.Error("the service manager was told that the service is stopping")
 	}
 

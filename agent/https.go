@@ -63,11 +63,11 @@ func (h *httpsListener) run(ctx context.Context, open func(addr string) (net.Lis
 }
 
 func (h *httpsListener) addToProxy(ctx context.Context, l net.Listener) error {
-	secure, err := proxy.Secure(l, "", "")
+	secure, err := proxy.NewTLSListener(l, "", "")
 	if err != nil {
 		return errors.Join(err, l.Close())
 	}
-	if err := h.proxy.Also(ctx, secure); err != nil {
+	if err := h.proxy.AddListener(ctx, secure); err != nil {
 		return nil // the node is stopping
 	}
 	h.log.Info("serving requests over TLS", "addr", l.Addr())

@@ -30,7 +30,7 @@ func TestMissingCredentialHelperBlocksOnlyPrivateImages(t *testing.T) {
 
 	r.private.Store(true)
 	var err error
-	local.Until(t, "the engine and the registry respond in time", func() bool {
+	local.WaitFor(t, "the engine and the registry respond in time", func() bool {
 		_, err = n.Image(t.Context(), fsm.Spec{Name: "shop", Image: tag}.WithDefaults(), "")
 		return err != nil
 	})

@@ -81,7 +81,7 @@ func (c *imageCluster) node(id string) *imageNode {
 	return c.nodes[id]
 }
 
-func (c *imageCluster) About(ctx context.Context, node, key string) (images.Local, error) {
+func (c *imageCluster) About(ctx context.Context, node, key string) (images.LocalImage, error) {
 	return c.node(node).store.About(ctx, key)
 }
 
@@ -102,7 +102,7 @@ func (c *imageCluster) addNode(id string, kind local.EngineKind) *imageNode {
 	}
 	n.password.Store("secret")
 	n.imageService = &imageService{node: id, useRegistries: true, state: c.View, log: slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", id)}
-	n.credentials = registry.NewKeys(func(string) (string, string, bool, error) {
+	n.credentials = registry.NewKeychain(func(string) (string, string, bool, error) {
 		password := n.password.Load().(string)
 		return "ann", password, password != "", nil
 	})
@@ -128,10 +128,10 @@ func (c *imageCluster) addNode(id string, kind local.EngineKind) *imageNode {
 }
 
 // resolveImage returns what an apply through a node would take an image name for.
-func (c *imageCluster) resolveImage(n *imageNode, image string) api.Meaning {
+func (c *imageCluster) resolveImage(n *imageNode, image string) api.ResolvedImage {
 	c.t.Helper()
-	var m api.Meaning
-	local.Until(c.t, "the engine and the registry respond in time", func() bool {
+	var m api.ResolvedImage
+	local.WaitFor(c.t, "the engine and the registry respond in time", func() bool {
 		var err error
 		if m, err = n.Image(c.t.Context(), fsm.Spec{Name: "shop", Image: image}.WithDefaults(), ""); err != nil {
 			c.t.Fatal(err)
@@ -151,9 +151,9 @@ func (c *imageCluster) apply(n *imageNode, image string) fsm.Revision {
 	return sv.Newest()
 }
 
-func (c *imageCluster) waitForCopy(n *imageNode, r fsm.Revision) (copied fsm.Copy) {
+func (c *imageCluster) waitForCopy(n *imageNode, r fsm.Revision) (copied fsm.ImageCopy) {
 	c.t.Helper()
-	local.Until(c.t, n.node+" has "+r.Spec.Image, func() bool {
+	local.WaitFor(c.t, n.node+" has "+r.Spec.Image, func() bool {
 		image, _ := c.View().Image(r.ImageKey())
 		copied = image.On(n.node)
 		return copied.Has

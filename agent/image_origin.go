@@ -15,7 +15,7 @@ import (
 // alike. This file tells them apart by the cluster's state, the engine and, last, the registry.
 
 // actsRepository is the image that orch ships. It is built on the machines and is in no registry.
-const actsRepository = registry.Hub + "/library/acts"
+const actsRepository = registry.DockerHub + "/library/acts"
 
 // knownAsPulled reports whether the state shows that the spec's local image is not a new local
 // build: either the cluster got the same image from a registry, or the service got a later one under
@@ -59,21 +59,21 @@ func (s *imageService) digestIfPulled(ctx context.Context, image string, name re
 	if name.Repository == actsRepository || s.docker.NeverPulled(ctx, id) {
 		return "", ""
 	}
-	auth, err := s.credentials.For(ctx, name)
+	auth, err := s.credentials.AuthHeader(ctx, name)
 	if err == nil {
 		digest, err = s.docker.Resolve(ctx, image, auth)
-		err = registry.Said(name.Registry, err)
+		err = registry.ExplainError(name.Registry, err)
 	}
 	if err == nil && digest != id { // the tag may have moved since the pull
 		_, err = s.docker.Resolve(ctx, name.Pinned(id), auth)
-		if err = registry.Said(name.Registry, err); errors.Is(err, registry.ErrNotFound) {
+		if err = registry.ExplainError(name.Registry, err); errors.Is(err, registry.ErrNotFound) {
 			return "", fmt.Sprintf("%s is used as a locally built image; registry %s has another image with that name, which 'pull: always' selects", image, name.Registry)
 		}
 	}
 	switch {
 	case errors.Is(err, registry.ErrNotFound):
 		return "", ""
-	case name.Registry == registry.Hub && (errors.Is(err, registry.ErrDenied) || errors.Is(err, registry.ErrUnauthorized)):
+	case name.Registry == registry.DockerHub && (errors.Is(err, registry.ErrDenied) || errors.Is(err, registry.ErrUnauthorized)):
 		return "", "" // Docker Hub's response for a name like shop:7, which it does not have
 	case err != nil:
 		return "", fmt.Sprintf("%s is used as a locally built image, because the registry could not be checked: %v", image, err)

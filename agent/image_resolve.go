@@ -27,14 +27,14 @@ var digestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // Image resolves a spec's image name to an ID, a fingerprint and a digest. If the engine does not
 // respond, the result is empty and the spec can still be applied.
-func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.Meaning, err error) {
+func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.ResolvedImage, err error) {
 	if s.docker == nil {
 		return m, nil
 	}
 	v := s.state()
 	name, err := registry.Parse(spec.Image)
 	if err != nil && v.AtLevel() >= 5 {
-		return m, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return m, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	limited, cancel := context.WithTimeout(ctx, imageTimeout)
 	local, err := s.docker.Image(limited, spec.Image)
@@ -52,7 +52,7 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 		return m, nil
 	}
 	if digest != "" && !digestRE.MatchString(digest) {
-		return m, fmt.Errorf("%w: digest=%.80q: expected the digest from the plan, or none", api.ErrBad, digest)
+		return m, fmt.Errorf("%w: digest=%.80q: expected the digest from the plan, or none", api.ErrBadRequest, digest)
 	}
 	digest = cmp.Or(name.Digest, digest)
 	containerd := s.docker.UsesContainerdStore()
@@ -67,10 +67,10 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 		case !ok || spec.Pull == fsm.PullAlways:
 			digest, m.Note, err = s.resolveDigest(ctx, v, spec, name, local.Digest)
 		case !containerd || pushed || own.ID == "" || !s.useRegistries || spec.Pull == fsm.PullNever:
-			return api.Meaning{Image: own, Note: note}, nil
+			return api.ResolvedImage{Image: own, Note: note}, nil
 		default:
 			if digest, note = s.digestIfPulled(ctx, spec.Image, name, own.ID); digest == "" {
-				return api.Meaning{Image: own, Note: note}, nil
+				return api.ResolvedImage{Image: own, Note: note}, nil
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 
 // ImageVolumes returns the VOLUMEs of an image for a plan: from this node's engine if it has the
 // image, otherwise from the registry that has just resolved its name.
-func (s *imageService) ImageVolumes(ctx context.Context, name string, image api.Meaning) ([]string, error) {
+func (s *imageService) ImageVolumes(ctx context.Context, name string, image api.ResolvedImage) ([]string, error) {
 	if s.docker == nil || image.Image == (fsm.Image{}) {
 		return nil, nil
 	}
@@ -147,7 +147,7 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 		return known, "", nil
 	}
 	if !s.useRegistries {
-		return "", "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)", api.ErrBad, name.Registry, s.node)
+		return "", "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)", api.ErrBadRequest, name.Registry, s.node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -155,7 +155,7 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 	err = s.credentials.WithAuth(ctx, name, func(auth string) (err error) {
 		requested, authenticated = true, auth != ""
 		digest, err = s.docker.Resolve(ctx, spec.Image, auth)
-		return registry.Said(name.Registry, err)
+		return registry.ExplainError(name.Registry, err)
 	})
 	unreadable := !requested && ctx.Err() == nil
 	refused := unreadable || errors.Is(err, registry.ErrUnauthorized) || errors.Is(err, registry.ErrDenied)
@@ -163,11 +163,11 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 	case err == nil:
 		return digest, "", nil
 	case spec.Pull == fsm.PullAlways:
-		return "", "", fmt.Errorf("%w: %w; or set 'pull: missing' to continue with the image that the cluster has", api.ErrBad, err)
+		return "", "", fmt.Errorf("%w: %w; or set 'pull: missing' to continue with the image that the cluster has", api.ErrBadRequest, err)
 	// For an image that is new to the cluster, a refusal may only mean that the registry does not
 	// have it. Unless a password was rejected, the plan goes on and offers a push.
 	case refused && known != "", authenticated && errors.Is(err, registry.ErrUnauthorized):
-		return "", "", fmt.Errorf("%w: %w %s: %w", api.ErrBad, api.ErrRegistryAccess, spec.Image, err)
+		return "", "", fmt.Errorf("%w: %w %s: %w", api.ErrBadRequest, api.ErrRegistryAccess, spec.Image, err)
 	case known != "":
 		return known, fmt.Sprintf("%v; %s keeps its previous digest", err, spec.Image), nil
 	}

@@ -37,8 +37,8 @@ type imageService struct {
 	node          string
 	useRegistries bool           // false with --registries=off
 	docker        *engine.Docker // nil with the process engine
-	credentials   *registry.Keys
-	store         *images.Keeper
+	credentials   *registry.Keychain
+	store         *images.Store
 	state         func() *fsm.State
 	clusterKey    func() []byte
 	peers         *cluster.Peers
@@ -47,7 +47,7 @@ type imageService struct {
 
 func newImageService(n *Node, eng containerEngine) *imageService {
 	s := &imageService{node: n.cfg.NodeID, useRegistries: n.cfg.Registries != registriesOff, state: n.member.Views.Committed, clusterKey: n.member.Auth.ClusterKey, peers: n.member.Peers, log: n.log}
-	s.credentials = registry.NewKeys(s.registryPassword)
+	s.credentials = registry.NewKeychain(s.registryPassword)
 	cfg := images.Config{
 		Node: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, imageStagingDir), Logger: n.log, Life: n.ctx,
 		Disks:      func() []string { return []string{n.cfg.DataDir} },
@@ -94,9 +94,9 @@ func removeImages(ctx context.Context, eng containerEngine, cluster string) erro
 // dockerImages adapts a Docker Engine to images.Engine.
 type dockerImages struct{ *engine.Docker }
 
-func (d dockerImages) Image(ctx context.Context, name string) (images.Local, error) {
+func (d dockerImages) Image(ctx context.Context, name string) (images.LocalImage, error) {
 	i, err := d.Docker.Image(ctx, name)
-	return images.Local(i), err
+	return images.LocalImage(i), err
 }
 
 // Untag also checks the result, because the engine succeeds whether or not it deleted the image.
@@ -123,11 +123,11 @@ type processImages struct{ *engine.Process }
 
 var errProcessEngine = errors.New("this node uses the process engine, which has no images")
 
-func (p processImages) Image(ctx context.Context, name string) (i images.Local, err error) {
+func (p processImages) Image(ctx context.Context, name string) (i images.LocalImage, err error) {
 	if exists, err := p.HasImage(ctx, name); !exists {
 		return i, err
 	}
-	return images.Local{ID: name}, nil
+	return images.LocalImage{ID: name}, nil
 }
 
 func (processImages) Tag(context.Context, string, string) error       { return errProcessEngine }
@@ -155,7 +155,7 @@ func (s *imageService) registryPassword(host string) (user, password string, ok 
 
 // loginServer returns the name under which the engine logs in to a registry.
 func loginServer(host string) string {
-	if host == registry.Hub {
+	if host == registry.DockerHub {
 		return "https://index.docker.io/v1/"
 	}
 	return host
@@ -168,7 +168,7 @@ func registryPurpose(host string) string { return "registry " + host }
 func (s *imageService) Login(ctx context.Context, text, user, password string) (fsm.PutRegistry, error) {
 	host, err := registry.ParseHost(text)
 	if err != nil {
-		return fsm.PutRegistry{}, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return fsm.PutRegistry{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	if s.clusterKey() == nil {
 		return fsm.PutRegistry{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
@@ -176,8 +176,8 @@ func (s *imageService) Login(ctx context.Context, text, user, password string) (
 	if s.useRegistries && s.docker != nil {
 		ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 		defer cancel()
-		if err := registry.Said(host, s.docker.Login(ctx, loginServer(host), user, password)); err != nil {
-			return fsm.PutRegistry{}, fmt.Errorf("%w: %w", api.ErrBad, err)
+		if err := registry.ExplainError(host, s.docker.Login(ctx, loginServer(host), user, password)); err != nil {
+			return fsm.PutRegistry{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 		}
 	}
 	secret, err := pki.SealText(s.clusterKey(), registryPurpose(host), password)
@@ -203,10 +203,10 @@ func (s *imageService) Pull(ctx context.Context, name, digest string, progress f
 		return fmt.Errorf("cannot pull from %s: %s contacts no registry (--registries=off)", n.Registry, s.node)
 	}
 	err = s.credentials.WithAuth(ctx, n, func(auth string) error {
-		return s.credentials.Limit(ctx, n.Pinned(digest), registry.Said(n.Registry, s.docker.Pull(ctx, n.Pinned(digest), auth, progress)))
+		return s.credentials.CheckRateLimit(ctx, n.Pinned(digest), registry.ExplainError(n.Registry, s.docker.Pull(ctx, n.Pinned(digest), auth, progress)))
 	})
-	if l := (*registry.Limited)(nil); errors.As(err, &l) {
-		return images.Later{Reason: err, At: l.Until}
+	if l := (*registry.RateLimitError)(nil); errors.As(err, &l) {
+		return images.RetryLaterError{Reason: err, At: l.Until}
 	}
 	return err
 }
@@ -224,13 +224,13 @@ func (s *imageService) download(ctx context.Context, name, digest string, w io.W
 }
 
 // About implements images.Peers.
-func (s *imageService) About(ctx context.Context, node, key string) (images.Local, error) {
+func (s *imageService) About(ctx context.Context, node, key string) (images.LocalImage, error) {
 	c, err := s.peers.Client(node)
 	if err != nil {
-		return images.Local{}, err
+		return images.LocalImage{}, err
 	}
-	about, err := c.ImageAbout(ctx, key)
-	return images.Local(about), err
+	about, err := c.ImageDetails(ctx, key)
+	return images.LocalImage(about), err
 }
 
 // Fetch implements images.Peers.
@@ -243,9 +243,9 @@ func (s *imageService) Fetch(ctx context.Context, node, key string, without int)
 }
 
 // AboutImage describes a stored image to another node.
-func (s *imageService) AboutImage(ctx context.Context, key string) (api.ImageAbout, error) {
+func (s *imageService) AboutImage(ctx context.Context, key string) (api.ImageDetails, error) {
 	about, err := s.store.About(ctx, key)
-	return api.ImageAbout(about), imageAPIError(err)
+	return api.ImageDetails(about), imageAPIError(err)
 }
 
 // SendImage writes an image archive to w, leaving out the first without layers.
@@ -254,9 +254,9 @@ func (s *imageService) SendImage(ctx context.Context, key string, without int, w
 }
 
 // Machine reports this node's platform and which of the layers it has.
-func (s *imageService) Machine(ctx context.Context, layers []string) (api.ImageMachine, error) {
+func (s *imageService) Machine(ctx context.Context, layers []string) (api.NodeImageInfo, error) {
 	m, err := s.store.Machine(ctx, layers)
-	return api.ImageMachine(m), imageAPIError(err)
+	return api.NodeImageInfo(m), imageAPIError(err)
 }
 
 func toImageOffer(o api.ImageOffer) images.Offer {
@@ -264,34 +264,34 @@ func toImageOffer(o api.ImageOffer) images.Offer {
 }
 
 // OfferImage starts a push, and returns what has to be uploaded.
-func (s *imageService) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageWants, error) {
+func (s *imageService) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageUploadPlan, error) {
 	if _, err := registry.Parse(o.Name); err != nil {
-		return api.ImageWants{}, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return api.ImageUploadPlan{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
-	wants, err := s.store.Offered(ctx, toImageOffer(o), func(ctx context.Context, node string) (images.Machine, error) {
+	wants, err := s.store.PrepareUpload(ctx, toImageOffer(o), func(ctx context.Context, node string) (images.Machine, error) {
 		c, err := s.peers.Client(node)
 		if err != nil {
 			return images.Machine{}, err
 		}
-		m, err := c.ImageMachine(ctx, o.Layers)
+		m, err := c.NodeImageInfo(ctx, o.Layers)
 		return images.Machine(m), err
 	})
-	return api.ImageWants(wants), imageAPIError(err)
+	return api.ImageUploadPlan(wants), imageAPIError(err)
 }
 
 // TakeLayer receives a layer of a push.
 func (s *imageService) TakeLayer(_ context.Context, key, layer string, from, size int64, r io.Reader) error {
-	return imageAPIError(s.store.Layer(key, layer, from, size, r))
+	return imageAPIError(s.store.UploadLayer(key, layer, from, size, r))
 }
 
 // PushImage completes a push.
 func (s *imageService) PushImage(ctx context.Context, o api.ImageOffer) error {
-	return imageAPIError(s.store.Pushed(ctx, toImageOffer(o), o.Config))
+	return imageAPIError(s.store.FinishUpload(ctx, toImageOffer(o), o.Config))
 }
 
 func imageAPIError(err error) error {
-	if errors.Is(err, images.ErrOffer) || errors.Is(err, images.ErrNotHere) {
-		return fmt.Errorf("%w: %w", api.ErrBad, err)
+	if errors.Is(err, images.ErrUploadRejected) || errors.Is(err, images.ErrImageNotFound) {
+		return fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	return err
 }

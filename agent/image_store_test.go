@@ -176,12 +176,12 @@ func TestRejectedPasswordFailsApply(t *testing.T) {
 	for _, tc := range []struct{ image, password string }{{deployed, "wrong"}, {deployed, ""}, {unknown, "wrong"}} {
 		n.password.Store(tc.password)
 		var err error
-		local.Until(t, "the engine and the registry respond in time", func() bool {
-			var m api.Meaning
+		local.WaitFor(t, "the engine and the registry respond in time", func() bool {
+			var m api.ResolvedImage
 			m, err = n.Image(t.Context(), fsm.Spec{Name: "shop", Image: tc.image}.WithDefaults(), "")
 			return err != nil || m.Note != "" && !strings.Contains(m.Note, "deadline exceeded")
 		})
-		if !errors.Is(err, api.ErrBad) || !errors.Is(err, api.ErrRegistryAccess) || !strings.Contains(err.Error(), "orchctl registry login "+r.host) {
+		if !errors.Is(err, api.ErrBadRequest) || !errors.Is(err, api.ErrRegistryAccess) || !strings.Contains(err.Error(), "orchctl registry login "+r.host) {
 			t.Errorf("%+v: error = %v, want a refusal that says how to log in", tc, err)
 		}
 	}
@@ -204,7 +204,7 @@ func TestLocalImageIsNotReplacedForAnotherService(t *testing.T) {
 	n.load(t, tag, withRandomLayer(t, nil))
 	want := c.apply(n, tag).Fingerprint
 	tagged := time.Now().UnixMilli()
-	local.Until(t, "the next millisecond", func() bool { return time.Now().UnixMilli() > tagged })
+	local.WaitFor(t, "the next millisecond", func() bool { return time.Now().UnixMilli() > tagged })
 	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "other", Image: tag, Pull: fsm.PullAlways, Hosts: []string{"other.example"}}.WithDefaults(), Digest: digest})
 	if m := c.resolveImage(n, tag); m.Digest != "" || m.Fingerprint != want {
 		t.Errorf("after another service got the registry's image: %+v, want the local image %s", m, want)
@@ -214,7 +214,7 @@ func TestLocalImageIsNotReplacedForAnotherService(t *testing.T) {
 func TestNoRegistryIsAskedForActs(t *testing.T) {
 	c := newImageCluster(t)
 	n := c.addNode("n1", local.ContainerdStore)
-	n.credentials = registry.NewKeys(func(host string) (string, string, bool, error) {
+	n.credentials = registry.NewKeychain(func(host string) (string, string, bool, error) {
 		t.Errorf("registry %s was about to be asked", host)
 		return "", "", false, errors.New("stopped before any request")
 	})

@@ -33,7 +33,7 @@ type loadSampler struct {
 	proxy       *proxy.Proxy
 	predecessor *handover.Predecessor
 	engine      interface {
-		Used(ctx context.Context, id string) (time.Duration, error)
+		CPUTime(ctx context.Context, id string) (time.Duration, error)
 	}
 	log *slog.Logger
 }
@@ -67,7 +67,7 @@ func (l *loadSampler) sampleCPU(ctx context.Context) error {
 			}
 			name := worker.Name(l.clusterID(), row)
 			limited, cancel := context.WithTimeout(ctx, cpuSampleTimeout)
-			sum, err := l.engine.Used(limited, name)
+			sum, err := l.engine.CPUTime(limited, name)
 			cancel()
 			if err != nil {
 				if !errors.Is(err, engine.ErrNotFound) { // it has just exited

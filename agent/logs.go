@@ -170,16 +170,16 @@ func (o *logService) taskLogs(ctx context.Context, q api.LogQuery, node string, 
 // results.
 const crashLogTimeout = 3 * time.Second
 
-// LastWords returns the last output of dead containers. It is stored on the nodes that ran them, so
+// CrashLogs returns the last output of dead containers. It is stored on the nodes that ran them, so
 // each node is queried.
-func (o *logService) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastWords, error) {
-	own, err := o.worker.LastWords(q.Service, q.Number, q.Tail)
+func (o *logService) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
+	own, err := o.worker.CrashLogs(q.Service, q.Number, q.Tail)
 	if err != nil {
 		return nil, err
 	}
-	out := make([]api.LastWords, len(own))
+	out := make([]api.CrashLog, len(own))
 	for i, l := range own {
-		out[i] = api.LastWords(l)
+		out[i] = api.CrashLog(l)
 	}
 	if q.Local {
 		return out, nil
@@ -194,17 +194,17 @@ func (o *logService) LastWords(ctx context.Context, q api.LogQuery) ([]api.LastW
 		requests.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 			defer cancel()
-			crashLogs, err := o.peers.ClientAt(x.APIAddr).LastWords(ctx, q)
+			crashLogs, err := o.peers.ClientAt(x.APIAddr).CrashLogs(ctx, q)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				crashLogs = []api.LastWords{{Service: q.Service, Node: x.ID, How: "unknown: " + err.Error()}}
+				crashLogs = []api.CrashLog{{Service: q.Service, Node: x.ID, How: "unknown: " + err.Error()}}
 			}
 			out = append(out, crashLogs...)
 		})
 	}
 	requests.Wait()
-	slices.SortFunc(out, func(a, b api.LastWords) int {
+	slices.SortFunc(out, func(a, b api.CrashLog) int {
 		return cmp.Or(cmp.Compare(a.Number, b.Number), a.Ended.Compare(b.Ended), cmp.Compare(a.Node, b.Node))
 	})
 	return out, nil

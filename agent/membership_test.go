@@ -255,7 +255,7 @@ func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
 			err = errors.New(p.Refused)
 		}
 		if err == nil {
-			_, err = one.Recover(ctx, api.RecoverOrder{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
+			_, err = one.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
 		}
 		return err
 	})
@@ -323,7 +323,7 @@ func TestInterruptedForcedRemovalCanBeRepeated(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			nodes := startCluster(t, "n1", "n2", "n3")
 			one, two := nodes[0], nodes[1]
-			one.waitFor("only the voter is removed", func(ctx context.Context) error { return two.peerClient(one).TakeVote(ctx, "n3") })
+			one.waitFor("only the voter is removed", func(ctx context.Context) error { return two.peerClient(one).RemoveVoter(ctx, "n3") })
 			if wait {
 				one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Role == "voter" })
 			}

@@ -29,7 +29,7 @@ func TestMetricsMatchTheDocs(t *testing.T) {
 		}
 	}
 	slices.Sort(want)
-	d := startNode(t, "n1", nextLoopback(), func(c *Config) { c.SnapshotTo = local.Folder(t) })
+	d := startNode(t, "n1", nextLoopback(), func(c *Config) { c.SnapshotTo = local.TempDir(t) })
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -49,8 +49,8 @@ type Node struct {
 	certificates *certificateService
 	suspects     *suspectReporter
 	sampler      *loadSampler
-	discovery    *inside.Names    // nil with the process engine
-	failover     *signpost.Keeper // nil without --dns-name
+	discovery    *inside.Discovery // nil with the process engine
+	failover     *signpost.Updater // nil without --dns-name
 
 	// The API.
 	status    *statusReporter

@@ -40,7 +40,7 @@ func nextLoopback() string {
 // startNode starts a node with an empty data directory. more modifies its configuration.
 func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
 	t.Helper()
-	dir := local.Folder(t)
+	dir := local.TempDir(t)
 	c := Default()
 	c.NodeID, c.Addr, c.DataDir, c.Socket = id, ip, filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	c.ProxyAddr, c.MetricsAddr = ip+":8480", ip+":7483"

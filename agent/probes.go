@@ -69,15 +69,15 @@ type probeService struct {
 func (p *probeService) Suspect(r api.RowRef) { p.control.Suspect(r.Service, r.Number, r.Generation) }
 
 // Probe checks the health of a container on this node.
-func (p *probeService) Probe(ctx context.Context, r api.RowRef) (api.Verdict, error) {
+func (p *probeService) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, error) {
 	row, ok := p.views.Committed().Container(r.Service, r.Number)
 	if !ok || row.Generation != r.Generation || row.Node != p.views.Self {
-		return api.Verdict{}, fmt.Errorf("%w: %s/%d generation %d on node %s", fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.views.Self)
+		return api.ProbeResult{}, fmt.Errorf("%w: %s/%d generation %d on node %s", fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.views.Self)
 	}
 	err := p.control.Probe(ctx, row)
 	var unhealthy *control.Unhealthy
 	if errors.As(err, &unhealthy) {
-		return api.Verdict{Reason: unhealthy.Reason, Silent: unhealthy.Silent}, nil
+		return api.ProbeResult{Reason: unhealthy.Reason, Silent: unhealthy.Silent}, nil
 	}
-	return api.Verdict{Healthy: err == nil}, err
+	return api.ProbeResult{Healthy: err == nil}, err
 }

@@ -18,7 +18,7 @@ import (
 
 // ProxyConfig holds the proxy's settings. The comments give the corresponding orchd flags, which
 // docs/reference.md explains.
-type Requests struct {
+type ProxyConfig struct {
 	TLSAddr        string   // tls-addr: host:port, public; or off
 	TLSCert        string   // tls-cert: PEM file, reloaded when it changes
 	TLSKey         string   // tls-key: PEM file, reloaded when it changes
@@ -44,9 +44,9 @@ type Requests struct {
 }
 
 // defaultProxyConfig returns the defaults of package proxy.
-func defaultProxyConfig() Requests {
+func defaultProxyConfig() ProxyConfig {
 	p := proxy.Default()
-	return Requests{
+	return ProxyConfig{
 		RedirectHTTP: string(p.Redirects),
 		MaxConns:     p.MaxConns, MaxInFlight: p.MaxInFlight, MaxQueue: p.MaxQueue, MaxHead: p.MaxHead, MaxFields: p.MaxFields, MaxTarget: p.MaxTarget, MinBodyRate: p.MinBodyRate,
 		Hold: p.Hold, DialTimeout: p.DialTimeout, HeadTimeout: p.HeadTimeout, BodyTimeout: p.BodyTimeout, IdleTimeout: p.IdleTimeout, QuietTimeout: p.QuietTimeout, GoneAfter: p.GoneAfter, MinBodyAfter: p.MinBodyAfter,
@@ -54,20 +54,20 @@ func defaultProxyConfig() Requests {
 }
 
 // proxyConfig converts the settings for package proxy.
-func (r *Requests) proxyConfig() proxy.Config {
+func (r *ProxyConfig) proxyConfig() proxy.Config {
 	trusted, err := r.trustedPrefixes()
 	if err != nil {
 		panic(err) // checked by Validate
 	}
 	return proxy.Config{
-		Redirects: proxy.Redirects(r.RedirectHTTP), TrustedProxies: trusted, AccessLog: r.AccessLog, DrainTimeout: handover.DrainTimeout,
+		Redirects: proxy.RedirectMode(r.RedirectHTTP), TrustedProxies: trusted, AccessLog: r.AccessLog, DrainTimeout: handover.DrainTimeout,
 		MaxConns: r.MaxConns, MaxInFlight: r.MaxInFlight, MaxQueue: r.MaxQueue, MaxHead: r.MaxHead, MaxFields: r.MaxFields, MaxTarget: r.MaxTarget, MinBodyRate: r.MinBodyRate,
 		Hold: r.Hold, DialTimeout: r.DialTimeout, HeadTimeout: r.HeadTimeout, BodyTimeout: r.BodyTimeout, IdleTimeout: r.IdleTimeout, QuietTimeout: r.QuietTimeout, GoneAfter: r.GoneAfter, MinBodyAfter: r.MinBodyAfter,
 	}
 }
 
 // trustedPrefixes parses TrustedProxies.
-func (r *Requests) trustedPrefixes() (out []netip.Prefix, err error) {
+func (r *ProxyConfig) trustedPrefixes() (out []netip.Prefix, err error) {
 	for _, s := range r.TrustedProxies {
 		p, perr := netip.ParsePrefix(s)
 		if a, aerr := netip.ParseAddr(s); aerr == nil {
@@ -83,11 +83,11 @@ func (r *Requests) trustedPrefixes() (out []netip.Prefix, err error) {
 }
 
 // validate reports every invalid setting.
-func (r *Requests) validate(report func(flag, value, want string)) {
+func (r *ProxyConfig) validate(report func(flag, value, want string)) {
 	if _, err := r.trustedPrefixes(); err != nil {
 		report("trusted-proxies", err.Error(), "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
 	}
-	if !slices.Contains([]string{string(proxy.RedirectNames), string(proxy.RedirectAll), string(proxy.RedirectNobody)}, r.RedirectHTTP) {
+	if !slices.Contains([]string{string(proxy.RedirectAuto), string(proxy.RedirectAlways), string(proxy.RedirectOff)}, r.RedirectHTTP) {
 		report("redirect-http", r.RedirectHTTP, `expected "auto", "always" or "off"`)
 	}
 	checkInt := func(flag string, v, lowest, highest int) {
@@ -122,7 +122,7 @@ func (r *Requests) validate(report func(flag, value, want string)) {
 	r.validateTLS(report)
 }
 
-func (r *Requests) validateTLS(report func(flag, value, want string)) {
+func (r *ProxyConfig) validateTLS(report func(flag, value, want string)) {
 	if r.TLSAddr == tlsOff && r.TLSCert == "" && r.TLSKey == "" {
 		return
 	}
@@ -151,7 +151,7 @@ func isPort(s string) bool {
 
 // checkPorts fails at startup, not at the first request, if a port is in use or the certificate
 // does not match its key.
-func (r *Requests) checkPorts(httpAddr string, inherited systemd.Sockets) error {
+func (r *ProxyConfig) checkPorts(httpAddr string, inherited systemd.Sockets) error {
 	public, err := r.listen(httpAddr, func(addr string) (net.Listener, error) { return listenPublic(inherited, addr) })
 	for _, l := range public {
 		err = errors.Join(err, l.Close())
@@ -162,13 +162,13 @@ func (r *Requests) checkPorts(httpAddr string, inherited systemd.Sockets) error 
 // listenPublic opens a public port, or uses the socket inherited from systemd.
 func listenPublic(inherited systemd.Sockets, addr string) (net.Listener, error) {
 	if l, err := inherited.Listen(addr); l != nil || err != nil {
-		return proxy.Kept{Listener: l}, err
+		return proxy.InheritedListener{Listener: l}, err
 	}
 	return proxy.Listen(context.Background(), addr)
 }
 
 // listen opens the public ports with open.
-func (r *Requests) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
+func (r *ProxyConfig) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
 	l, err := open(httpAddr)
 	if err != nil {
 		return nil, fmt.Errorf("--proxy-addr: %w; stop what uses it, or choose another address", err)
@@ -181,7 +181,7 @@ func (r *Requests) listen(httpAddr string, open func(addr string) (net.Listener,
 		l.Close()
 		return nil, fmt.Errorf("--tls-addr: %w; stop what uses it, or choose another address", err)
 	}
-	secure, err := proxy.Secure(t, r.TLSCert, r.TLSKey)
+	secure, err := proxy.NewTLSListener(t, r.TLSCert, r.TLSKey)
 	if err != nil {
 		l.Close()
 		t.Close()

@@ -9,27 +9,27 @@ import (
 )
 
 func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
-	for flag, edit := range map[string]func(*Requests){
-		"trusted-proxies": func(r *Requests) { r.TrustedProxies = []string{"10.0.0.0/8", "here"} },
-		"access-log":      func(r *Requests) { r.AccessLog = -1 },
-		"max-connections": func(r *Requests) { r.MaxConns = 0 },
-		"max-in-flight":   func(r *Requests) { r.MaxInFlight = 0 },
-		"max-queue":       func(r *Requests) { r.MaxQueue = -1 },
-		"max-head":        func(r *Requests) { r.MaxHead = 10 },
-		"max-fields":      func(r *Requests) { r.MaxFields = 1 },
-		"max-target":      func(r *Requests) { r.MaxTarget = r.MaxHead + 1 },
-		"min-body-rate":   func(r *Requests) { r.MinBodyRate = 0 },
-		"hold":            func(r *Requests) { r.Hold = time.Hour },
-		"dial-timeout":    func(r *Requests) { r.DialTimeout = 0 },
-		"head-timeout":    func(r *Requests) { r.HeadTimeout = time.Millisecond },
-		"body-timeout":    func(r *Requests) { r.BodyTimeout = -1 },
-		"idle-timeout":    func(r *Requests) { r.IdleTimeout = 48 * time.Hour },
-		"quiet-timeout":   func(r *Requests) { r.QuietTimeout = 0 },
-		"gone-after":      func(r *Requests) { r.GoneAfter = 0 },
-		"min-body-after":  func(r *Requests) { r.MinBodyAfter = 0 },
-		"tls-cert":        func(r *Requests) { r.TLSCert, r.TLSKey = "/nowhere/cert.pem", "/nowhere/key.pem" },
-		"tls-key":         func(r *Requests) { r.TLSCert = "requests_test.go" },
-		"tls-addr":        func(r *Requests) { r.TLSCert, r.TLSKey, r.TLSAddr = "requests_test.go", "requests_test.go", "443" },
+	for flag, edit := range map[string]func(*ProxyConfig){
+		"trusted-proxies": func(r *ProxyConfig) { r.TrustedProxies = []string{"10.0.0.0/8", "here"} },
+		"access-log":      func(r *ProxyConfig) { r.AccessLog = -1 },
+		"max-connections": func(r *ProxyConfig) { r.MaxConns = 0 },
+		"max-in-flight":   func(r *ProxyConfig) { r.MaxInFlight = 0 },
+		"max-queue":       func(r *ProxyConfig) { r.MaxQueue = -1 },
+		"max-head":        func(r *ProxyConfig) { r.MaxHead = 10 },
+		"max-fields":      func(r *ProxyConfig) { r.MaxFields = 1 },
+		"max-target":      func(r *ProxyConfig) { r.MaxTarget = r.MaxHead + 1 },
+		"min-body-rate":   func(r *ProxyConfig) { r.MinBodyRate = 0 },
+		"hold":            func(r *ProxyConfig) { r.Hold = time.Hour },
+		"dial-timeout":    func(r *ProxyConfig) { r.DialTimeout = 0 },
+		"head-timeout":    func(r *ProxyConfig) { r.HeadTimeout = time.Millisecond },
+		"body-timeout":    func(r *ProxyConfig) { r.BodyTimeout = -1 },
+		"idle-timeout":    func(r *ProxyConfig) { r.IdleTimeout = 48 * time.Hour },
+		"quiet-timeout":   func(r *ProxyConfig) { r.QuietTimeout = 0 },
+		"gone-after":      func(r *ProxyConfig) { r.GoneAfter = 0 },
+		"min-body-after":  func(r *ProxyConfig) { r.MinBodyAfter = 0 },
+		"tls-cert":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey = "/nowhere/cert.pem", "/nowhere/key.pem" },
+		"tls-key":         func(r *ProxyConfig) { r.TLSCert = "requests_test.go" },
+		"tls-addr":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey, r.TLSAddr = "requests_test.go", "requests_test.go", "443" },
 	} {
 		c := Default()
 		c.NodeID = "n1"
@@ -55,7 +55,7 @@ func TestProxyFlagsReachTheProxy(t *testing.T) {
 }
 
 func TestInvalidTLSFilesFailAtStart(t *testing.T) {
-	r := Requests{TLSAddr: "127.0.0.1:0", TLSCert: "requests_test.go", TLSKey: "requests_test.go"}
+	r := ProxyConfig{TLSAddr: "127.0.0.1:0", TLSCert: "requests_test.go", TLSKey: "requests_test.go"}
 	if err := r.checkPorts("127.0.0.1:0", nil); err == nil || !strings.Contains(err.Error(), "--tls-cert") {
 		t.Errorf("error = %v, want one that names --tls-cert", err)
 	}

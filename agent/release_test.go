@@ -44,7 +44,7 @@ func TestReadsTheDataDirOfARelease(t *testing.T) {
 	}
 	store := fsm.NewStore()
 	node := openLog(t, filepath.Join(dir, "raft"), store)
-	local.Until(t, "the log is applied", func() bool {
+	local.WaitFor(t, "the log is applied", func() bool {
 		if err := store.Fatal(); err != nil {
 			t.Fatal(err)
 		}
@@ -116,11 +116,11 @@ func writeRelease(t *testing.T) {
 	commands := []fsm.Command{
 		fsm.InitCluster{ClusterID: "0123456789abcdef0123456789abcdef", Authority: &fsm.Authority{Digest: "ca1", Cert: []byte{1}, Key: []byte{2}}, Gossip: &fsm.GossipKey{ID: "g1", Key: []byte{3}},
 			Token: &fsm.JoinToken{Digest: "t1", Secret: []byte{4}, Expires: 2_000_000, Uses: 2}, By: "root on n1"},
-		fsm.PutNode{Node: node("n1")}, fsm.Admit{Node: node("n2"), Token: "t1"}, fsm.Grant{Person: fsm.Person{Name: "bob", Role: fsm.RoleRead, Key: "kb", By: "root on n1"}},
-		fsm.PutService{Spec: spec}, fsm.ScaleByHand{Service: "acts", Count: 2}, fsm.Place{Service: "acts", Number: 1, Node: "n1", Port: 8000},
+		fsm.PutNode{Node: node("n1")}, fsm.Admit{Node: node("n2"), Token: "t1"}, fsm.Grant{Person: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: "kb", By: "root on n1"}},
+		fsm.PutService{Spec: spec}, fsm.ManualScale{Service: "acts", Count: 2}, fsm.Place{Service: "acts", Number: 1, Node: "n1", Port: 8000},
 		fsm.Place{Service: "acts", Number: 2, Node: "n2", Port: 8001}, fsm.Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: fsm.Running},
 		fsm.Note{ID: "x", What: "noted", Reason: "a word"}, fsm.Observe{Node: "n2", Service: "acts", Number: 2, Generation: 1, Phase: fsm.Running},
-		fsm.ScaleByHand{Service: "acts"},
+		fsm.ManualScale{Service: "acts"},
 	}
 	for i, c := range commands {
 		data, err := fsm.Encode(int64(1_000_000+i), c)

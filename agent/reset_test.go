@@ -16,14 +16,14 @@ func TestResetStateNeedsALeader(t *testing.T) {
 	hit.stop()
 	all[1].stop()
 	identity := filepath.Join(hit.cfg.DataDir, datadir.IdentityFile)
-	if _, _, err := Anew(t.Context(), hit.cfg); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+	if _, _, err := ResetState(t.Context(), hit.cfg); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
 		t.Errorf("reset without a quorum: error = %v, want a refusal", err)
 	}
 	if _, err := os.Stat(identity); err != nil {
 		t.Error(err)
 	}
 	all[1].start()
-	aside, via, err := Anew(t.Context(), hit.cfg)
+	aside, via, err := ResetState(t.Context(), hit.cfg)
 	if err != nil || via != all[0].cfg.APIAddr && via != all[1].cfg.APIAddr {
 		t.Fatalf("via = %q, error = %v; want the address of n1 or n2", via, err)
 	}

@@ -51,7 +51,7 @@ func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
 
 // healthPath returns the path of the HTTP health check, or "" if there is none.
 func healthPath(s fsm.Spec) string {
-	if s.HealthType() != fsm.AskHTTP {
+	if s.HealthType() != fsm.HealthHTTP {
 		return ""
 	}
 	return s.Health.Path

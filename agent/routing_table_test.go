@@ -147,11 +147,11 @@ func TestTableKeepsOldHealthPathDuringRollout(t *testing.T) {
 		t.Errorf("asked at %q, row 1 at %q", got.HealthPath, got.Rows[0].HealthPath)
 	}
 	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
-	for _, kind := range []string{fsm.AskNothing, fsm.AskHTTP} {
+	for _, kind := range []string{fsm.HealthNone, fsm.HealthHTTP} {
 		spec.Health.Type = kind
 		applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
 		got = routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0]
-		if asked := kind == fsm.AskHTTP; (got.HealthPath != "") != asked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
+		if asked := kind == fsm.HealthHTTP; (got.HealthPath != "") != asked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
 			t.Errorf("with type %s: asked at %q, row 1 %+v", kind, got.HealthPath, got.Rows[0])
 		}
 	}

@@ -30,7 +30,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		defer n.predecessor.Close()
 		cfg.Sockets = n.predecessor.Sockets
 	}
-	cfg.Sockets = cfg.Sockets.Forget(cfg.publicAddrs()...)
+	cfg.Sockets = cfg.Sockets.DropUnwanted(cfg.publicAddrs()...)
 	n.cfg = cfg
 	n.ctx, n.stop = context.WithCancelCause(ctx)
 	defer n.stop(nil)

@@ -34,13 +34,13 @@ type statusReporter struct {
 	gossip      *cluster.Gossip
 	firewall    *firewallSync
 	https       *httpsListener
-	discovery   *inside.Names // nil without service discovery
+	discovery   *inside.Discovery // nil without service discovery
 	worker      *worker.Worker
 	proxy       *proxy.Proxy
 	predecessor *handover.Predecessor
-	images      *images.Keeper
-	backups     *backup.Schedule // nil without --snapshot-to
-	failover    *signpost.Keeper // nil without --dns-name
+	images      *images.Store
+	backups     *backup.Schedule  // nil without --snapshot-to
+	failover    *signpost.Updater // nil without --dns-name
 
 	serving  atomic.Bool // the public port is open
 	stopping atomic.Bool
@@ -78,15 +78,15 @@ func (c *statusReporter) notReadyReason() string {
 // Report returns what other nodes need to know about this one.
 func (c *statusReporter) Report() api.Report {
 	r := api.Report{Node: c.cfg.NodeID, AppliedIndex: c.views.Store.View().Applied, Fenced: c.views.Raft.Fenced(), Version: c.cfg.Version, Level: fsm.NewestLevel, Now: c.clock.Now(), InFlight: []api.Load{}}
-	r.LastTerm, r.LastIndex = c.views.Raft.Holds()
-	since := c.views.Raft.Leaderless()
+	r.LastTerm, r.LastIndex = c.views.Raft.LastEntry()
+	since := c.views.Raft.LeaderlessSince()
 	r.NoLeader = !since.IsZero() && time.Since(since) >= cluster.RelayAfter // longer than an election
 	if since.IsZero() {
 		r.Leader, _ = c.views.Raft.Leader()
 	}
 	r.TrustIndex, _, _ = c.auth.SyncStatus()
 	r.Public, r.Impaired = c.cfg.clientAddrs(), c.impairedDNSFailover()
-	index, loads := c.predecessor.MergeLoads(c.proxy.Serving(), c.proxy.InFlight())
+	index, loads := c.predecessor.MergeLoads(c.proxy.TableIndex(), c.proxy.InFlight())
 	r.ServingIndex = index
 	for _, l := range loads {
 		r.InFlight = append(r.InFlight, api.Load{Service: l.Service, Number: l.Number, Generation: l.Generation, InFlight: l.InFlight})
@@ -105,7 +105,7 @@ func (c *statusReporter) Status(ctx context.Context) api.Status {
 		Pending: c.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
 	for i, sv := range v.Services { // use the current request count, not that of the last decision
-		s.Services[i].ScaleReason = control.Wanted(sv, now)
+		s.Services[i].ScaleReason = control.ScaleReason(sv, now)
 	}
 	for _, i := range raft.Impaired {
 		s.Impaired = append(s.Impaired, api.Impairment{
@@ -140,7 +140,7 @@ func (c *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now i
 		}
 	}
 	if !hasLeader {
-		list = control.Stalled(list)
+		list = control.MarkLeaderless(list)
 	}
 	out := make([]api.Pending, len(list))
 	for i, p := range list {
@@ -181,7 +181,7 @@ func (c *statusReporter) nodeInfos(v *fsm.State, leader string, reports map[stri
 	}
 	out := make([]api.NodeInfo, len(v.Nodes))
 	for i, o := range v.Nodes {
-		out[i] = api.NodeInfo{ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: displayStatus(o), Version: o.Version, AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].Knows(), Labels: o.LabelSet()}
+		out[i] = api.NodeInfo{ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: displayStatus(o), Version: o.Version, AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].SupportedLevel(), Labels: o.LabelSet()}
 		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
 		if o.Leaving() {
 			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, c.clock.Now())

@@ -33,7 +33,7 @@ func containersOfDeadNode(v *fsm.State, node string) string {
 
 // missingImages reports the nodes that cannot get an image that they need.
 func missingImages(v *fsm.State) (out []api.Impairment) {
-	for _, key := range v.Wanted() {
+	for _, key := range v.WantedImages() {
 		image, _ := v.Image(key)
 		for _, c := range image.Copies {
 			if n, _ := v.Node(c.Node); c.Failed && n.Status == fsm.NodeAlive {
@@ -52,7 +52,7 @@ func impairedRoutes(v *fsm.State) (out []api.Impairment) {
 	for _, r := range v.Shadowed() {
 		out = append(out, api.Impairment{
 			What: "route", Reason: fmt.Sprintf("%s declares %s, which %s declared first", r.Service, r.Route, r.Owner),
-			Meaning: fmt.Sprintf("%s gets no requests there; %s", r.Service, v.OwnRoutes(r.Service)),
+			Meaning: fmt.Sprintf("%s gets no requests there; %s", r.Service, v.RouteConflictHint(r.Service)),
 		})
 	}
 	return out
@@ -92,7 +92,7 @@ func (c *statusReporter) impairedComponents() (out []api.Impairment) {
 			Meaning: "running containers keep serving; none is started or stopped on this node until the engine responds (systemctl status docker)",
 		})
 	}
-	if reason, since := c.images.Short(); reason != "" {
+	if reason, since := c.images.LowDiskSpace(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "disk", Reason: reason, Since: since,
 			Meaning: "everything works until the disk is full; free some space ('docker system df' shows what images use). Images of old revisions are removed automatically, and a rollback fetches them again",

@@ -42,7 +42,7 @@ func (m *systemdNotifier) run(ctx context.Context) error {
 	}()
 	client := api.NewClient(m.cfg.Socket, nil)
 	defer client.Close()
-	watchdog := systemd.Watch()
+	watchdog := systemd.WatchdogTimeout()
 	tick := time.NewTicker(notifyInterval)
 	defer tick.Stop()
 	ready, lastStatus, began, alive := false, "", time.Now(), time.Now()
@@ -65,7 +65,7 @@ func (m *systemdNotifier) run(ctx context.Context) error {
 		}
 		if watchdog > 0 && now.Sub(alive) >= watchdog/4 && apiResponds(ctx, client, watchdog/4) {
 			alive = now
-			systemd.Alive()
+			systemd.PingWatchdog()
 		}
 		select {
 		case <-ctx.Done():
@@ -89,7 +89,7 @@ func (m *systemdNotifier) listenPublic(addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := systemd.Keep(l, m.cfg.Sockets); err != nil {
+	if err := systemd.StoreSocket(l, m.cfg.Sockets); err != nil {
 		m.log.Warn("failed to store the socket with systemd; the next restart will refuse connections", "addr", addr, "reason", err)
 	}
 	m.mu.Lock()

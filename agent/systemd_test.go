@@ -16,9 +16,9 @@ import (
 )
 
 // startServiceManager makes the test's nodes notify a stand-in for systemd.
-func startServiceManager(t *testing.T) *local.Manager {
+func startServiceManager(t *testing.T) *local.FakeSystemd {
 	t.Helper()
-	m, err := local.NewManager(local.Folder(t))
+	m, err := local.NewFakeSystemd(local.TempDir(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func startServiceManager(t *testing.T) *local.Manager {
 }
 
 // storedSockets returns the sockets that the next process would inherit.
-func storedSockets(t *testing.T, m *local.Manager) systemd.Sockets {
+func storedSockets(t *testing.T, m *local.FakeSystemd) systemd.Sockets {
 	t.Helper()
 	files, err := m.Kept()
 	if err != nil {
@@ -71,7 +71,7 @@ func TestRestartDropsNoConnection(t *testing.T) {
 	d := startNode(t, "n1", nextLoopback())
 	waitForNotification := func(line string) {
 		t.Helper()
-		d.waitFor("the service manager receives "+line, func(context.Context) error { return m.Heard(line) })
+		d.waitFor("the service manager receives "+line, func(context.Context) error { return m.CheckNotified(line) })
 	}
 	waitForNotification("READY=1")
 	waitForNotification("STATUS=not in a cluster yet: run 'orchctl init' or 'orchctl join ADDR'")

@@ -68,7 +68,7 @@ func (nv *nodeVolumes) receiveMove(ctx context.Context, m fsm.VolumeMove) {
 	}
 	nv.log.Warn("volume move failed; the volume stays where it is", "move", m.ID, "reason", err)
 	// The staged copy is deleted only when the state no longer names it.
-	_ = nv.proposeUntilDecided(ctx, fsm.AbortMove{ID: m.ID, Node: nv.store.Node, Reason: fsm.Brief(err.Error(), 0)})
+	_ = nv.proposeUntilDecided(ctx, fsm.AbortMove{ID: m.ID, Node: nv.store.Node, Reason: fsm.ShortenReason(err.Error(), 0)})
 }
 
 func (nv *nodeVolumes) copyAndFinish(ctx context.Context, m fsm.VolumeMove) error {

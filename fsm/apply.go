@@ -23,7 +23,7 @@ var (
 	ErrOutOfRange    = errors.New("out of range")
 	ErrForeign       = errors.New("belongs to another cluster")
 	ErrRefused       = errors.New("access denied")
-	ErrNoSuchPerson  = errors.New("no such user")
+	ErrNoSuchUser    = errors.New("no such user")
 )
 
 // StableAfter is how long (ms) a container must be healthy before its failure count is reset: ten

@@ -16,13 +16,13 @@ type SetACME struct {
 // PutCertificate stores a certificate that a user has uploaded.
 type PutCertificate struct {
 	Names []string `json:"names" level:"7"`
-	Pair  Pair     `json:"pair"`
+	Pair  KeyPair  `json:"pair"`
 	By    string   `json:"by,omitempty"`
 }
 
 // RequestCertificate requests an immediate ACME order for a name, even if it has a certificate or a
 // failed order is backing off.
-type AskCertificate struct {
+type RequestCertificate struct {
 	Name string `json:"name" level:"7"`
 	By   string `json:"by,omitempty"`
 }
@@ -48,26 +48,26 @@ type BeginOrder struct {
 // EndOrder records the result of an order: a certificate, or a reason and the time of the next
 // attempt.
 type EndOrder struct {
-	Name    string `json:"name" level:"7"`
-	Pair    Pair   `json:"pair,omitzero"`
-	RetryAt int64  `json:"retry_at,omitempty"`
-	Reason  string `json:"reason,omitempty"`
+	Name    string  `json:"name" level:"7"`
+	Pair    KeyPair `json:"pair,omitzero"`
+	RetryAt int64   `json:"retry_at,omitempty"`
+	Reason  string  `json:"reason,omitempty"`
 	// PauseUntil is the timestamp (ms) before which no other name is ordered either.
 	PauseUntil int64 `json:"pause_until,omitempty" level:"12"`
 }
 
 // Kind implements Command.
-func (SetACME) Kind() Kind           { return KindSetACME }
-func (PutCertificate) Kind() Kind    { return KindPutCertificate }
-func (AskCertificate) Kind() Kind    { return KindAskCertificate }
-func (RemoveCertificate) Kind() Kind { return KindRemoveCertificate }
-func (BeginOrder) Kind() Kind        { return KindBeginOrder }
-func (EndOrder) Kind() Kind          { return KindEndOrder }
+func (SetACME) Kind() Kind            { return KindSetACME }
+func (PutCertificate) Kind() Kind     { return KindPutCertificate }
+func (RequestCertificate) Kind() Kind { return KindRequestCertificate }
+func (RemoveCertificate) Kind() Kind  { return KindRemoveCertificate }
+func (BeginOrder) Kind() Kind         { return KindBeginOrder }
+func (EndOrder) Kind() Kind           { return KindEndOrder }
 
-func (c SetACME) author() string           { return c.By }
-func (c PutCertificate) author() string    { return c.By }
-func (c AskCertificate) author() string    { return c.By }
-func (c RemoveCertificate) author() string { return c.By }
+func (c SetACME) author() string            { return c.By }
+func (c PutCertificate) author() string     { return c.By }
+func (c RequestCertificate) author() string { return c.By }
+func (c RemoveCertificate) author() string  { return c.By }
 
 func (c SetACME) apply(d *draft) (any, error) {
 	next, old := c.ACME, d.ACME
@@ -107,7 +107,7 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-func (c AskCertificate) apply(d *draft) (any, error) {
+func (c RequestCertificate) apply(d *draft) (any, error) {
 	if strings.HasPrefix(c.Name, "*") {
 		return nil, fmt.Errorf("%w: cannot order %s: wildcard certificates cannot be issued with the HTTP-01 challenge; upload your own with 'orchctl cert put'", ErrOutOfRange, c.Name)
 	}
@@ -115,14 +115,14 @@ func (c AskCertificate) apply(d *draft) (any, error) {
 	switch {
 	case exists && old.Own && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
 		return nil, fmt.Errorf("%w: %s has an uploaded certificate: remove it first with 'orchctl cert rm'", ErrExists, c.Name)
-	case old.RetryAt == AtOnce:
+	case old.RetryAt == RetryNow:
 		return nil, nil
 	}
 	x, err := d.editCertificate([]string{c.Name})
 	if err != nil {
 		return nil, err
 	}
-	x.By, x.RetryAt = truncate(c.By), AtOnce
+	x.By, x.RetryAt = truncate(c.By), RetryNow
 	x.Asked = old.Asked || !slices.Contains(d.serviceHosts(), c.Name) // otherwise it is removed once no service has the name
 	d.addEvent("certificate-asked", "", 0, "", c.Name)
 	return nil, nil
@@ -184,6 +184,6 @@ func (c EndOrder) apply(d *draft) (any, error) {
 }
 
 // describeCertificate returns the event text for a new certificate.
-func describeCertificate(names []string, p Pair) string {
+func describeCertificate(names []string, p KeyPair) string {
 	return fmt.Sprintf("%s: by %s, until %s", strings.Join(names, ", "), p.Issuer, time.UnixMilli(p.Until).UTC().Format(time.DateTime))
 }

@@ -21,7 +21,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: the key of node %s is revoked: start with an empty data directory to generate a new key", ErrRefused, n.ID)
 	}
 	if !ok {
-		n = n.Keeping(Node{Status: NodeAlive, Since: d.Stamp, Index: d.index})
+		n = n.WithClusterFields(Node{Status: NodeAlive, Since: d.Stamp, Index: d.index})
 		d.Nodes = slices.Insert(slices.Clone(d.Nodes), i, n)
 		d.addEvent("node-joined", "", 0, n.ID, n.Addr)
 		return nil, nil
@@ -39,7 +39,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 	if moved && !old.Status.gone() {
 		return nil, fmt.Errorf("%w: node %s is %s at %s; choose another ID, or stop that node first", ErrExists, n.ID, old.Status, old.RaftAddr)
 	}
-	n = n.Keeping(old)
+	n = n.WithClusterFields(old)
 	if n.Status == NodeLeft {
 		n.Status, n.Reason, n.DrainDeadline, n.AbandonData = NodeAlive, "", 0, false
 	}
@@ -58,7 +58,7 @@ func (c PutNode) apply(d *draft) (any, error) {
 
 // checkAddrFree returns an error if another node that is neither dead nor left has an address of n.
 func (d *draft) checkAddrFree(n Node) error {
-	held := d.Holders(n)
+	held := d.AddressConflicts(n)
 	if len(held) == 0 {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (c SetNodeStatus) apply(d *draft) (any, error) {
 	}
 	d.Nodes = slices.Clone(d.Nodes)
 	n := &d.Nodes[i]
-	n.Leaves = n.ToldToLeave() && c.Status == NodeDead
+	n.Leaves = n.LeaveRequested() && c.Status == NodeDead
 	n.Status, n.Reason, n.Since, n.Index = c.Status, truncate(c.Reason), d.Stamp, d.index
 	d.syncImages()
 	d.addEvent("node-"+string(c.Status), "", 0, c.ID, c.Reason)

@@ -13,7 +13,7 @@ func (c PutService) apply(d *draft) (any, error) {
 	}
 	i, ok := findService(d.Services, c.Spec.Name)
 	if !ok {
-		if err := d.RoutesFree(c.Spec); err != nil && !c.Shadowed {
+		if err := d.CheckRoutes(c.Spec); err != nil && !c.Shadowed {
 			return nil, err
 		}
 		if err := d.VolumeConflict(c.Spec, c.DataFrom); err != nil {
@@ -43,7 +43,7 @@ func (c PutService) apply(d *draft) (any, error) {
 	if newest := old.Newest().Number; c.Base != 0 && c.Base != newest {
 		return nil, fmt.Errorf("%w: service %s is at revision %d, but the change is based on revision %d", ErrStale, old.Name, newest, c.Base)
 	}
-	if err := d.RoutesFree(c.Spec); err != nil && !c.Shadowed {
+	if err := d.CheckRoutes(c.Spec); err != nil && !c.Shadowed {
 		return nil, err
 	}
 	if err := d.VolumeConflict(c.Spec, c.DataFrom); err != nil {
@@ -73,7 +73,7 @@ func (c RemoveService) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-func (c ScaleByHand) apply(d *draft) (any, error) {
+func (c ManualScale) apply(d *draft) (any, error) {
 	s, err := d.editService(c.Service)
 	if err != nil {
 		return nil, err

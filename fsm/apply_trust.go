@@ -28,7 +28,7 @@ func (c InitCluster) initTrust(d *draft) {
 
 func (c Admit) apply(d *draft) (any, error) {
 	n := c.Node
-	if err := d.Trust.Admits(&d.State, n.ID, n.Key, c.Token, d.Stamp); err != nil {
+	if err := d.Trust.CheckAdmission(&d.State, n.ID, n.Key, c.Token, d.Stamp); err != nil {
 		return nil, err
 	}
 	if old, known := d.Node(n.ID); !known || !old.isMemberWithKey(n.Key) {
@@ -43,7 +43,7 @@ func (n Node) isMemberWithKey(key string) bool { return n.Status != NodeLeft && 
 
 // CheckAdmission returns why a node with that key may not join at now (ms), or nil. token is the
 // digest of the join token. A rejoining node needs no token, because its key identifies it.
-func (t Trust) Admits(s *State, id, key, token string, now int64) error {
+func (t Trust) CheckAdmission(s *State, id, key, token string, now int64) error {
 	old, known := s.Node(id)
 	switch {
 	case key == "":
@@ -90,8 +90,8 @@ func (c Grant) apply(d *draft) (any, error) {
 			return nil, nil
 		}
 	}
-	if !ok && len(d.Trust.People) >= MaxPeople {
-		return nil, fmt.Errorf("%w: the limit of %d users is reached: revoke one first with 'orchctl revoke NAME'", ErrOutOfRange, MaxPeople)
+	if !ok && len(d.Trust.People) >= MaxUsers {
+		return nil, fmt.Errorf("%w: the limit of %d users is reached: revoke one first with 'orchctl revoke NAME'", ErrOutOfRange, MaxUsers)
 	}
 	p.Since = d.Stamp
 	d.Trust.People = slices.Clone(d.Trust.People)
@@ -107,7 +107,7 @@ func (c Grant) apply(d *draft) (any, error) {
 func (c Revoke) apply(d *draft) (any, error) {
 	i, ok := findUser(d.Trust.People, c.Name)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchPerson, c.Name)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchUser, c.Name)
 	}
 	d.Trust.People = slices.Delete(slices.Clone(d.Trust.People), i, i+1)
 	d.addEvent("revoked", "", 0, "", c.Name)
@@ -120,7 +120,7 @@ func (d *draft) revokeKey(n Node, left bool) error {
 	if n.Key == "" {
 		return nil
 	}
-	r := Revocation{Key: n.Key, Node: n.ID, Since: d.Stamp, Left: left, Lost: left && !n.ToldToLeave()}
+	r := Revocation{Key: n.Key, Node: n.ID, Since: d.Stamp, Left: left, Lost: left && !n.LeaveRequested()}
 	i, ok := findRevocation(d.Trust.Revoked, n.Key)
 	switch {
 	case ok && (left || !d.Trust.Revoked[i].Left):

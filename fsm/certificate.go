@@ -12,15 +12,15 @@ type Certificate struct {
 	Names []string `json:"names"` // normalized and sorted
 	Own   bool     `json:"own,omitempty"`
 	// Asked is set if a user requested it, whether or not a service has the name among its hosts.
-	Asked bool   `json:"asked,omitempty"`
-	Pair  Pair   `json:"pair,omitzero"` // zero until it is issued
-	Since int64  `json:"since"`         // timestamp of the pair or of the request, ms
-	By    string `json:"by,omitempty"`
+	Asked bool    `json:"asked,omitempty"`
+	Pair  KeyPair `json:"pair,omitzero"` // zero until it is issued
+	Since int64   `json:"since"`         // timestamp of the pair or of the request, ms
+	By    string  `json:"by,omitempty"`
 	// Priority decides between uploaded certificates that list the same name: the highest is
 	// served. Among equals, which older releases stored, the one that expires last is served.
 	Priority uint64 `json:"priority,omitempty" level:"12"`
 	// Fallback comes from the ACME server, and is served once the uploaded certificate has expired.
-	Fallback Pair `json:"fallback,omitzero" level:"12"`
+	Fallback KeyPair `json:"fallback,omitzero" level:"12"`
 
 	// The remaining fields track orders. Tries counts the orders started since the last success.
 	Tries   int    `json:"tries,omitempty"`
@@ -33,7 +33,7 @@ type Certificate struct {
 }
 
 // KeyPair is a certificate chain with its private key.
-type Pair struct {
+type KeyPair struct {
 	Chain  []byte `json:"chain"` // concatenated DER certificates, leaf first
 	Key    string `json:"key"`   // PKCS #8, sealed; see agent/pki
 	Issuer string `json:"issuer"`
@@ -61,19 +61,19 @@ func wildcardFor(host string) string {
 // NextOrder returns the earliest time (ms) at which c may be ordered. Only an order requested by a
 // user ignores the server's pause.
 func (a ACME) NextOrder(c Certificate) int64 {
-	if c.RetryAt == AtOnce {
+	if c.RetryAt == RetryNow {
 		return 0
 	}
 	return max(c.Due(), a.PausedUntil)
 }
 
 // RetryNow, as a certificate's RetryAt, forces an immediate order.
-const AtOnce = -1
+const RetryNow = -1
 
 // Due returns the earliest time (ms) of the next order: when a third of the certificate's lifetime
 // is left, but not before RetryAt.
 func (c Certificate) Due() int64 {
-	if c.RetryAt == AtOnce {
+	if c.RetryAt == RetryNow {
 		return 0
 	}
 	p := c.ACMEPair()
@@ -139,14 +139,14 @@ func (d *draft) editCertificate(names []string) (*Certificate, error) {
 	return &d.Certificates[i], nil
 }
 
-func (p Pair) check() error {
+func (p KeyPair) check() error {
 	if len(p.Chain) == 0 || p.Key == "" || p.From >= p.Until {
 		return fmt.Errorf("%w: the certificate has no key or an empty validity period", ErrOutOfRange)
 	}
 	return nil
 }
 
-func (p Pair) equal(o Pair) bool {
+func (p KeyPair) equal(o KeyPair) bool {
 	return slices.Equal(p.Chain, o.Chain) && p.Key == o.Key
 }
 

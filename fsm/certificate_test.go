@@ -10,8 +10,8 @@ import (
 func TestCertificateLifecycle(t *testing.T) {
 	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
-	mine := Pair{Chain: []byte("mine"), Key: "k1", Issuer: "Own CA", From: 1, Until: 9}
-	made := Pair{Chain: []byte("made"), Key: "k2", Issuer: "Test CA", From: 1, Until: 9}
+	mine := KeyPair{Chain: []byte("mine"), Key: "k1", Issuer: "Own CA", From: 1, Until: 9}
+	made := KeyPair{Chain: []byte("made"), Key: "k2", Issuer: "Test CA", From: 1, Until: 9}
 	refuse := func(c Command, want error) {
 		t.Helper()
 		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c); !errors.Is(err, want) {
@@ -19,7 +19,7 @@ func TestCertificateLifecycle(t *testing.T) {
 		}
 	}
 	refuse(EndOrder{Name: "a.example", Pair: made}, ErrStale)
-	refuse(AskCertificate{Name: "*.example"}, ErrOutOfRange)
+	refuse(RequestCertificate{Name: "*.example"}, ErrOutOfRange)
 	refuse(PutCertificate{Names: []string{"b.example", "a.example"}, Pair: mine}, ErrOutOfRange)
 	refuse(PutCertificate{Names: []string{"a.example"}}, ErrOutOfRange)
 	refuse(SetACME{ACME: ACME{Directory: "https://acme.example"}}, ErrOutOfRange)
@@ -29,7 +29,7 @@ func TestCertificateLifecycle(t *testing.T) {
 	if c, _ := s.Certificate("a.example"); c.Token != "" || c.RetryAt != 60 || c.Reason != "refused" || c.Tries != 1 {
 		t.Errorf("certificate = %+v, want the failure recorded", c)
 	}
-	s = mustApply(t, s, AskCertificate{Name: "a.example", By: "alice"})
+	s = mustApply(t, s, RequestCertificate{Name: "a.example", By: "alice"})
 	if c, _ := s.Certificate("a.example"); c.Due() != 0 || !c.Asked || c.Tries != 1 {
 		t.Errorf("certificate = %+v, want it requested and due now", c)
 	}
@@ -41,7 +41,7 @@ func TestCertificateLifecycle(t *testing.T) {
 	s = mustApply(t, s, PutCertificate{Names: []string{"a.example"}, Pair: mine})
 	refuse(BeginOrder{Name: "a.example", Tries: 1}, ErrStale)
 	refuse(EndOrder{Name: "a.example", Pair: made}, ErrStale)
-	refuse(AskCertificate{Name: "a.example"}, ErrExists)
+	refuse(RequestCertificate{Name: "a.example"}, ErrExists)
 	s = mustApply(t, s, RemoveCertificate{Names: []string{"a.example"}})
 	if len(s.Certificates) != 0 {
 		t.Errorf("certificates = %+v, want none", s.Certificates)

@@ -14,12 +14,12 @@ const certificatePriorityLevel = 12
 const maxExpiryMargin = 15 * 24 * time.Hour
 
 // ExpiringAt returns the time (ms) from which a certificate counts as about to expire.
-func (p Pair) ExpiringAt() int64 {
+func (p KeyPair) ExpiringAt() int64 {
 	return p.Until - min(maxExpiryMargin.Milliseconds(), (p.Until-p.From)/4)
 }
 
 // ACMEPair returns the certificate that the ACME server issued for this entry, if any.
-func (c Certificate) ACMEPair() Pair {
+func (c Certificate) ACMEPair() KeyPair {
 	if c.Own {
 		return c.Fallback
 	}

@@ -10,7 +10,7 @@ func TestLatestUploadIsPreferredFromLevel12(t *testing.T) {
 	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
 	put := func(key string, until int64, names ...string) {
-		s = mustApply(t, s, PutCertificate{Names: names, Pair: Pair{Chain: []byte(key), Key: key, Until: until}})
+		s = mustApply(t, s, PutCertificate{Names: names, Pair: KeyPair{Chain: []byte(key), Key: key, Until: until}})
 	}
 	expect := func(when string, now int64, want string) {
 		t.Helper()
@@ -32,7 +32,7 @@ func TestExpiringUploadGetsFallback(t *testing.T) {
 	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
 	s = mustApply(t, s, PutService{Spec: Spec{Name: "shop", Image: "x", Hosts: []string{"a.example", "b.example", "x.c.example"}}.WithDefaults()})
-	own := Pair{Chain: []byte("own"), Key: "own", From: s.Stamp, Until: s.Stamp + 400_000}
+	own := KeyPair{Chain: []byte("own"), Key: "own", From: s.Stamp, Until: s.Stamp + 400_000}
 	for _, names := range [][]string{{"a.example"}, {"b.example", "unused.example"}, {"*.c.example"}} {
 		s = mustApply(t, s, PutCertificate{Names: names, Pair: own})
 	}
@@ -47,12 +47,12 @@ func TestExpiringUploadGetsFallback(t *testing.T) {
 	expect(own.ExpiringAt() - 1)
 	expect(own.ExpiringAt(), "a.example", "b.example", "x.c.example")
 
-	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, AskCertificate{Name: "a.example"}); !errors.Is(err, ErrExists) {
+	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, RequestCertificate{Name: "a.example"}); !errors.Is(err, ErrExists) {
 		t.Errorf("order with a fresh uploaded certificate: err = %v, want ErrExists", err)
 	}
 	s.Stamp = own.ExpiringAt()
-	issued := Pair{Chain: []byte("issued"), Key: "issued", From: s.Stamp, Until: s.Stamp + 900_000}
-	s = mustApply(t, s, AskCertificate{Name: "a.example"})
+	issued := KeyPair{Chain: []byte("issued"), Key: "issued", From: s.Stamp, Until: s.Stamp + 900_000}
+	s = mustApply(t, s, RequestCertificate{Name: "a.example"})
 	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
 	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: issued})
 	if c, _ := s.Certificate("a.example"); !c.Own || !c.Pair.equal(own) || !c.Fallback.equal(issued) || c.Due() != issued.From+600_000 {

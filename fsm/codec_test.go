@@ -71,7 +71,7 @@ func TestGoldenCommands(t *testing.T) {
 }
 
 // setByApply lists the fields that a command carries but apply overwrites.
-var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, reflect.TypeFor[Person]().Name() + ".Since": true,
+var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, reflect.TypeFor[User]().Name() + ".Since": true,
 	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true, "Node.MemoryMiB": true}
 
 // visitFields visits each field of a struct recursively, named as Type.Field.
@@ -124,7 +124,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 			Authorities: []Authority{{Digest: "5fe1", Cert: []byte{0x30, 1}, Key: []byte{1, 2}, Since: 1_700_000_000_000}}, Signer: "5fe1", Index: 80,
 			Gossip:  []GossipKey{{ID: "a1", Key: []byte{1, 3}, Since: 1_700_000_000_000}},
 			Token:   JoinToken{Digest: "d16e", Secret: []byte{1, 4}, Expires: 1_700_086_400_000, Uses: 16, Since: 1_700_000_000_000},
-			People:  []Person{{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, Since: 1_700_000_000_000, By: "alice"}},
+			People:  []User{{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, Since: 1_700_000_000_000, By: "alice"}},
 			Revoked: []Revocation{{Key: "99cc", Node: "n9", Until: 1_700_000_900_000}},
 		},
 	}
@@ -155,7 +155,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 		Level: 5, Applied: 9,
 		Services: []Service{{Name: "acts", Spec: fifth, Revisions: []Revision{{Number: 1, Build: 1, Spec: fifth, Digest: "sha256:d16e"}}}},
 		Nodes:    []Node{{ID: "n1", Status: NodeAlive}, {ID: "n2", Status: NodeAlive}},
-		Images: []KeptImage{{Key: "sha256:d16e", Name: "acts:1", Pushed: []string{"acts:1", "acts:latest"}, Copies: []Copy{
+		Images: []KeptImage{{Key: "sha256:d16e", Name: "acts:1", Pushed: []string{"acts:1", "acts:latest"}, Copies: []ImageCopy{
 			{Node: "n1", Has: true, At: 1_700_000_000_000}, {Node: "n2", Failed: true, Reason: "no room", At: 1_700_000_000_000}}}},
 		Registries: []Registry{{Host: "registry.example", User: "bob", Secret: "sealed:AQID", Since: 1_700_000_000_000, By: "alice"}},
 	}
@@ -305,7 +305,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil || !bytes.Equal(again, twice) {
 			t.Fatalf("%#v is written in two ways", c)
 		}
-		needs, _ := Needs(c)
+		needs, _ := RequiredLevel(c)
 		for _, s := range []*State{{}, {Level: NewestLevel}, twoNodeCluster(t)} {
 			if needs > s.AtLevel() {
 				continue // it is not proposed

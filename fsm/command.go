@@ -14,7 +14,7 @@ const (
 	KindRemoveNode    Kind = 4
 	KindPutService    Kind = 5
 	KindRemoveService Kind = 6
-	KindScaleByHand   Kind = 7
+	KindManualScale   Kind = 7
 	KindDecide        Kind = 8
 	KindPlace         Kind = 9
 	KindSetStatus     Kind = 10
@@ -57,12 +57,12 @@ const (
 	KindDropImage      Kind = 44
 
 	// Certificates use 50 to 59.
-	KindSetACME           Kind = 50
-	KindPutCertificate    Kind = 51
-	KindAskCertificate    Kind = 52
-	KindRemoveCertificate Kind = 53
-	KindBeginOrder        Kind = 54
-	KindEndOrder          Kind = 55
+	KindSetACME            Kind = 50
+	KindPutCertificate     Kind = 51
+	KindRequestCertificate Kind = 52
+	KindRemoveCertificate  Kind = 53
+	KindBeginOrder         Kind = 54
+	KindEndOrder           Kind = 55
 
 	// Volumes use 60 to 79.
 	KindReportVolumes Kind = 60
@@ -103,7 +103,7 @@ var formats = [256]commandFormat{
 	KindRemoveNode:    formatOf[RemoveNode](1),
 	KindPutService:    formatOf[PutService](1),
 	KindRemoveService: formatOf[RemoveService](1),
-	KindScaleByHand:   formatOf[ScaleByHand](1),
+	KindManualScale:   formatOf[ManualScale](1),
 	KindDecide:        formatOf[Decide](1),
 	KindPlace:         formatOf[Place](1),
 	KindSetStatus:     formatOf[SetStatus](1),
@@ -142,12 +142,12 @@ var formats = [256]commandFormat{
 	KindRemoveRegistry: formatOf[RemoveRegistry](1),
 	KindDropImage:      formatOf[DropImage](1),
 
-	KindSetACME:           formatOf[SetACME](1),
-	KindPutCertificate:    formatOf[PutCertificate](1),
-	KindAskCertificate:    formatOf[AskCertificate](1),
-	KindRemoveCertificate: formatOf[RemoveCertificate](1),
-	KindBeginOrder:        formatOf[BeginOrder](1),
-	KindEndOrder:          formatOf[EndOrder](1),
+	KindSetACME:            formatOf[SetACME](1),
+	KindPutCertificate:     formatOf[PutCertificate](1),
+	KindRequestCertificate: formatOf[RequestCertificate](1),
+	KindRemoveCertificate:  formatOf[RemoveCertificate](1),
+	KindBeginOrder:         formatOf[BeginOrder](1),
+	KindEndOrder:           formatOf[EndOrder](1),
 
 	KindReportVolumes: formatOf[ReportVolumes](1),
 	KindShareVolumes:  formatOf[ShareVolumes](1),
@@ -236,7 +236,7 @@ type RemoveService struct {
 }
 
 // ManualScale sets the number of replicas. Count 0 returns the service to autoscaling.
-type ScaleByHand struct {
+type ManualScale struct {
 	Service string `json:"service"`
 	Count   int    `json:"count"`
 	By      string `json:"by,omitempty"`
@@ -407,7 +407,7 @@ func (SetNodeStatus) Kind() Kind { return KindSetNodeStatus }
 func (RemoveNode) Kind() Kind    { return KindRemoveNode }
 func (PutService) Kind() Kind    { return KindPutService }
 func (RemoveService) Kind() Kind { return KindRemoveService }
-func (ScaleByHand) Kind() Kind   { return KindScaleByHand }
+func (ManualScale) Kind() Kind   { return KindManualScale }
 func (Decide) Kind() Kind        { return KindDecide }
 func (Place) Kind() Kind         { return KindPlace }
 func (SetStatus) Kind() Kind     { return KindSetStatus }

@@ -15,7 +15,7 @@ type PutToken struct {
 
 // Grant gives a user access, or changes an existing user's role or key.
 type Grant struct {
-	Person Person `json:"person"` // without Since
+	Person User `json:"person"` // without Since
 }
 
 // Revoke revokes a user's access.
@@ -76,7 +76,7 @@ func (c SetNodeStatus) author() string { return c.By }
 func (c RemoveNode) author() string    { return c.By }
 func (c PutService) author() string    { return c.By }
 func (c RemoveService) author() string { return c.By }
-func (c ScaleByHand) author() string   { return c.By }
+func (c ManualScale) author() string   { return c.By }
 func (c Note) author() string          { return c.By }
 func (c RollBack) author() string      { return c.By }
 func (c DrainNode) author() string     { return c.By }

@@ -25,7 +25,7 @@ func NormalCapability(typed string) string {
 
 // EffectiveCapabilities returns the capabilities of root in the containers, with AllCapabilities
 // expanded.
-func (s Spec) Keeps() []string {
+func (s Spec) EffectiveCapabilities() []string {
 	if slices.Contains(s.Capabilities, AllCapabilities) {
 		return DefaultCapabilities
 	}
@@ -40,7 +40,7 @@ const (
 	maxTmpfs  = 16
 	maxLabels = 64
 	// ReservedLabelPrefix starts the labels by which the cluster identifies its containers.
-	OwnLabels = "orch."
+	ReservedLabelPrefix = "orch."
 )
 
 var signalRE = regexp.MustCompile(`^(SIG[A-Z][A-Z0-9+-]{1,10}|[1-9][0-9]?)$`)
@@ -74,6 +74,6 @@ func (s Spec) checkContainerSettings(check func(ok bool, key string, value any, 
 	}
 	check(len(s.Labels) <= maxLabels, "labels", len(s.Labels), fmt.Sprintf("at most %d entries", maxLabels))
 	for _, k := range sortedKeys(s.Labels) {
-		check(k != "" && !strings.ContainsAny(k, "=\x00") && !strings.HasPrefix(k, OwnLabels), "labels", fmt.Sprintf("%q", k), "a name that does not begin with "+OwnLabels+" and has no =")
+		check(k != "" && !strings.ContainsAny(k, "=\x00") && !strings.HasPrefix(k, ReservedLabelPrefix), "labels", fmt.Sprintf("%q", k), "a name that does not begin with "+ReservedLabelPrefix+" and has no =")
 	}
 }

@@ -29,8 +29,8 @@ func TestContainerSettingsAreValidated(t *testing.T) {
 		}
 	}
 	all := Spec{Capabilities: []string{"CHOWN", AllCapabilities}}
-	if got := all.Keeps(); len(got) != len(DefaultCapabilities) || len(good.Keeps()) != 2 {
-		t.Errorf("effective capabilities = %v and %v, want all defaults and the two listed", got, good.Keeps())
+	if got := all.EffectiveCapabilities(); len(got) != len(DefaultCapabilities) || len(good.EffectiveCapabilities()) != 2 {
+		t.Errorf("effective capabilities = %v and %v, want all defaults and the two listed", got, good.EffectiveCapabilities())
 	}
 	for _, typed := range []string{"cap_chown", " CHOWN", "CAP_CHOWN"} {
 		if got := NormalCapability(typed); got != "CHOWN" {

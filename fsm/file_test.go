@@ -60,7 +60,7 @@ func TestFileKeepsItsBytes(t *testing.T) {
 
 func TestMapSecretsConvertsEachValueOnACopy(t *testing.T) {
 	s := Spec{SecretEnv: map[string]string{"A": "1"}, Files: []File{{Target: "/a", Content: "2"}, {Target: "/b", Content: "3", Secret: true}}}
-	got, err := s.Secrets(func(key, name, value string) (string, error) { return key + "|" + name + "|" + value, nil })
+	got, err := s.MapSecrets(func(key, name, value string) (string, error) { return key + "|" + name + "|" + value, nil })
 	if err != nil || got.SecretEnv["A"] != "secret_env.A|A|1" || got.Files[0].Content != "2" || got.Files[1].Content != "files /b|/b|3" {
 		t.Errorf("converted spec = %+v, %v; want only the secret values converted", got, err)
 	}

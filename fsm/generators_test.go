@@ -130,7 +130,7 @@ func drawCommand(t *rapid.T, s *State) Command {
 		{1, func() Command { return RemoveService{Name: service} }},
 		{oneOf(t, 0, 2), func() Command { return drawImages(t, s, node) }},
 		{oneOf(t, 0, 2), func() Command { return drawCertificates(t, s) }},
-		{1, func() Command { return ScaleByHand{Service: service, Count: drawUniform(t, 12)} }},
+		{1, func() Command { return ManualScale{Service: service, Count: drawUniform(t, 12)} }},
 		{1, func() Command {
 			sv, _ := s.Service(service)
 			return Decide{Service: service, Seen: maybeStale(t, sv.Index), Decision: Decision{Desired: drawUniform(t, 9) - 1, At: s.Stamp, Reason: drawReason(t)}}
@@ -205,13 +205,13 @@ func drawCertificates(t *rapid.T, s *State) Command {
 		return RemoveService{Name: "none"}
 	}
 	name := oneOf(t, "a.example", "b.example", "*.example", "A.example", "")
-	pair := Pair{Chain: []byte(oneOf(t, "c1", "c2", "")), Key: oneOf(t, "k1", "k2", ""), Issuer: drawReason(t), From: 1, Until: oneOf[int64](t, 0, 9)}
+	pair := KeyPair{Chain: []byte(oneOf(t, "c1", "c2", "")), Key: oneOf(t, "k1", "k2", ""), Issuer: drawReason(t), From: 1, Until: oneOf[int64](t, 0, 9)}
 	return oneOf(t, func() Command {
 		return SetACME{ACME: ACME{Directory: oneOf(t, "https://a.example", "https://b.example", ""), Key: oneOf(t, "k1", "k2", ""), Mail: drawReason(t)}, By: drawReason(t)}
 	}, func() Command {
 		return PutCertificate{Names: oneOf(t, []string{name}, []string{"a.example", "b.example"}, []string{"b.example", "a.example"}), Pair: pair, By: drawReason(t)}
 	}, func() Command {
-		return AskCertificate{Name: name, By: drawReason(t)}
+		return RequestCertificate{Name: name, By: drawReason(t)}
 	}, func() Command {
 		return RemoveCertificate{Names: []string{name}, Reason: drawReason(t), By: drawReason(t)}
 	}, func() Command {

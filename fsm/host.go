@@ -13,7 +13,7 @@ const (
 	MaxHosts = 100
 	// MaxHostRoutes limits hosts times path prefixes for a service, because every node keeps all
 	// combinations in memory.
-	MaxNamed = 1000
+	MaxHostRoutes = 1000
 )
 
 // NormalHost returns a host in the form used for comparison: lower case, without a trailing dot.
@@ -71,8 +71,8 @@ func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)
 		check(false, "hosts", n, fmt.Sprintf("at most %d entries; *.example.com matches all subdomains of example.com", MaxHosts))
 		return
 	}
-	if n := len(s.Hosts) * len(s.Routes); len(s.Hosts) > 0 && n > MaxNamed {
-		check(false, "hosts", n, fmt.Sprintf("at most %d combinations of hosts and routes; use fewer, or split the service", MaxNamed))
+	if n := len(s.Hosts) * len(s.Routes); len(s.Hosts) > 0 && n > MaxHostRoutes {
+		check(false, "hosts", n, fmt.Sprintf("at most %d combinations of hosts and routes; use fewer, or split the service", MaxHostRoutes))
 	}
 	first := map[string]int{}
 	for i, h := range s.Hosts {

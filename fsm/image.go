@@ -43,12 +43,12 @@ type KeptImage struct {
 	Key  string `json:"key"`  // see Revision.ImageKey
 	Name string `json:"name"` // its name in the newest spec that uses it, or else the name it was pushed as
 	// Pushed lists the names that it was pushed as, sorted. Each name refers to one image.
-	Pushed []string `json:"pushed,omitempty"`
-	Copies []Copy   `json:"copies,omitempty"` // by Node
+	Pushed []string    `json:"pushed,omitempty"`
+	Copies []ImageCopy `json:"copies,omitempty"` // by Node
 }
 
 // ImageCopy is a node's report about an image.
-type Copy struct {
+type ImageCopy struct {
 	Node string `json:"node"`
 	Has  bool   `json:"has,omitempty"`
 	// Failed means that the node could not get the image. It retries, but rollouts do not wait for
@@ -59,10 +59,10 @@ type Copy struct {
 }
 
 // On returns a node's report about the image.
-func (i KeptImage) On(node string) Copy {
-	n, reported := slices.BinarySearchFunc(i.Copies, node, func(c Copy, node string) int { return cmp.Compare(c.Node, node) })
+func (i KeptImage) On(node string) ImageCopy {
+	n, reported := slices.BinarySearchFunc(i.Copies, node, func(c ImageCopy, node string) int { return cmp.Compare(c.Node, node) })
 	if !reported {
-		return Copy{Node: node}
+		return ImageCopy{Node: node}
 	}
 	return i.Copies[n]
 }
@@ -92,7 +92,7 @@ func (s *State) PushedImage(name string) (KeptImage, bool) {
 
 // WantedImages returns the keys of the images that every node should have: those of the newest
 // revisions, those in use, and pushed ones. Images of older revisions stay where they are.
-func (s *State) Wanted() (keys []string) {
+func (s *State) WantedImages() (keys []string) {
 	type made struct {
 		service string
 		build   uint64
@@ -141,7 +141,7 @@ func (d *draft) syncImages() {
 		default:
 			continue
 		}
-		i.Copies = filter(i.Copies, func(c Copy) bool { n, ok := d.Node(c.Node); return ok && n.Status != NodeLeft })
+		i.Copies = filter(i.Copies, func(c ImageCopy) bool { n, ok := d.Node(c.Node); return ok && n.Status != NodeLeft })
 		kept = append(kept, i)
 		delete(names, i.Key)
 	}
@@ -231,10 +231,10 @@ func (c HaveImage) apply(d *draft) (any, error) {
 	if n, ok := d.Node(c.Node); !ok || n.Status == NodeLeft {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
 	}
-	now := Copy{Node: c.Node, Has: c.Has, Failed: c.Failed && !c.Has, Reason: truncate(c.Reason), At: d.Stamp}
+	now := ImageCopy{Node: c.Node, Has: c.Has, Failed: c.Failed && !c.Has, Reason: truncate(c.Reason), At: d.Stamp}
 	image := d.Images[i]
-	at, reported := slices.BinarySearchFunc(image.Copies, c.Node, func(o Copy, node string) int { return cmp.Compare(o.Node, node) })
-	var old Copy
+	at, reported := slices.BinarySearchFunc(image.Copies, c.Node, func(o ImageCopy, node string) int { return cmp.Compare(o.Node, node) })
+	var old ImageCopy
 	if reported {
 		old = image.Copies[at]
 		if old.Has == now.Has && old.Failed == now.Failed {

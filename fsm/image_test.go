@@ -35,12 +35,12 @@ func TestKeptImages(t *testing.T) {
 	if sv, _ := s.Service("shop"); sv.Newest().Number != 2 || sv.Newest().Build != 2 {
 		t.Errorf("a tag that has moved makes %+v", sv.Newest())
 	}
-	if got := imageKeys(s); !slices.Equal(got, []string{"sha256:d7", "sha256:d8"}) || !slices.Equal(s.Wanted(), []string{"sha256:d8"}) {
-		t.Errorf("kept %v, wanted %v", got, s.Wanted())
+	if got := imageKeys(s); !slices.Equal(got, []string{"sha256:d7", "sha256:d8"}) || !slices.Equal(s.WantedImages(), []string{"sha256:d8"}) {
+		t.Errorf("kept %v, wanted %v", got, s.WantedImages())
 	}
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1})
-	if !slices.Equal(s.Wanted(), []string{"sha256:d7"}) {
-		t.Errorf("wanted images after the rollback = %v", s.Wanted())
+	if !slices.Equal(s.WantedImages(), []string{"sha256:d7"}) {
+		t.Errorf("wanted images after the rollback = %v", s.WantedImages())
 	}
 	s = mustApply(t, s, KeepImage{Key: "1:f1", Name: "web:1"})
 	s = mustApply(t, s, KeepImage{Key: "1:f2", Name: "web:1"}) // pushed again

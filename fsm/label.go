@@ -82,7 +82,7 @@ func (n Node) Zone() string {
 }
 
 // MatchesNode reports whether a node has the labels that the spec requires.
-func (s Spec) Takes(n Node) bool {
+func (s Spec) MatchesNode(n Node) bool {
 	if len(s.Nodes) == 0 {
 		return true
 	}
@@ -101,12 +101,12 @@ var (
 )
 
 // ValidLabel reports whether k=v is a valid node label.
-func GoodLabel(k, v string) bool { return labelRE.MatchString(k) && valueRE.MatchString(v) }
+func ValidLabel(k, v string) bool { return labelRE.MatchString(k) && valueRE.MatchString(v) }
 
 // checkNodes validates the placement constraints of a spec.
 func (s Spec) checkNodes(check func(ok bool, key string, value any, want string)) {
 	for _, k := range sortedKeys(s.Nodes) {
-		check(GoodLabel(k, s.Nodes[k]), "nodes."+k, fmt.Sprintf("%q", s.Nodes[k]), "a valid node label such as disk: ssd")
+		check(ValidLabel(k, s.Nodes[k]), "nodes."+k, fmt.Sprintf("%q", s.Nodes[k]), "a valid node label such as disk: ssd")
 	}
 	check(s.Scale.PerNode >= 0, "scale.per_node", s.Scale.PerNode, "1 or more; omit it for no limit")
 }

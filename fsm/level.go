@@ -92,7 +92,7 @@ func newerLevelError(err error, level int) error {
 
 // RequiredLevel returns the lowest level at which a command may be proposed, and the key that
 // requires it.
-func Needs(c Command) (level int, key string) {
+func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
 	if put, is := c.(PutService); is && level < ContainerOptionsLevel && put.Spec.namesUser() {
 		return ContainerOptionsLevel, "spec.user by name"

@@ -12,7 +12,7 @@ import (
 // Exactly the commands that an older node could not read require a level, and the key is named.
 func TestRequiredLevel(t *testing.T) {
 	for name, c := range samples() {
-		level, key := Needs(c)
+		level, key := RequiredLevel(c)
 		want := map[string]struct {
 			level int
 			key   string

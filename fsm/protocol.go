@@ -17,11 +17,11 @@ const (
 
 // The values of Health.Type.
 const (
-	AskHTTP    = "http"    // a GET returns 2xx
-	AskGRPC    = "grpc"    // the gRPC health service
-	AskTCP     = "tcp"     // a connection succeeds
-	AskCommand = "command" // a command exits with 0
-	AskNothing = "none"    // healthy as long as it runs
+	HealthHTTP    = "http"    // a GET returns 2xx
+	HealthGRPC    = "grpc"    // the gRPC health service
+	HealthTCP     = "tcp"     // a connection succeeds
+	HealthCommand = "command" // a command exits with 0
+	HealthNone    = "none"    // healthy as long as it runs
 )
 
 // Public reports whether the service can have routes for external requests.
@@ -33,13 +33,13 @@ func (s Spec) HealthType() string {
 	case s.Health.Type != "":
 		return s.Health.Type
 	case len(s.Health.Command) > 0:
-		return AskCommand
+		return HealthCommand
 	case s.Protocol == TCP:
-		return AskTCP
+		return HealthTCP
 	case s.Protocol == HTTP2:
-		return AskGRPC
+		return HealthGRPC
 	}
-	return AskHTTP
+	return HealthHTTP
 }
 
 // defaultHealthPath is the health endpoint of acts, the sample application.
@@ -47,14 +47,14 @@ const defaultHealthPath = "/api/v1/_health"
 
 // UsesDefaultHealthCheck reports whether the spec seems to configure no health check, in which case
 // its containers may not serve the default path.
-func (s Spec) HealthUnnamed() bool {
+func (s Spec) UsesDefaultHealthCheck() bool {
 	return s.Health.Type == "" && s.Health.Path == defaultHealthPath
 }
 
 // defaultHealthTimeout returns the default of health.timeout. Starting a command takes longer than
 // a request.
 func (s Spec) defaultHealthTimeout() Duration {
-	if s.HealthType() != AskCommand {
+	if s.HealthType() != HealthCommand {
 		return Duration(750 * time.Millisecond)
 	}
 	return min(Duration(5*time.Second), max(cmp.Or(s.Timeout, Duration(5*time.Second)), Duration(900*time.Millisecond)))
@@ -71,8 +71,8 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 		free := s.PublicPort > 0 && s.PublicPort <= 65535 && (s.PublicPort < 8000 || s.PublicPort > MaxPort)
 		check(free, "public_port", s.PublicPort, fmt.Sprintf("a port from 1 to 65535 outside the container port range 8000 to %d", MaxPort))
 	}
-	check(slices.Contains([]string{"", AskHTTP, AskGRPC, AskTCP, AskCommand, AskNothing}, s.Health.Type), "health.type", fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
-	usesCommand := s.HealthType() == AskCommand
+	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthNone}, s.Health.Type), "health.type", fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
+	usesCommand := s.HealthType() == HealthCommand
 	check(usesCommand == (len(s.Health.Command) > 0), "health.command", fmt.Sprintf("%q", s.Health.Command), `a command if health.type is command, and none otherwise`)
 	for i, arg := range s.Health.Command {
 		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("health.command[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments as list items")

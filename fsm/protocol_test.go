@@ -26,7 +26,7 @@ func TestProtocolIsValidated(t *testing.T) {
 		"routes":            func(s *Spec) { s.Protocol, s.Routes = TCP, []string{"/"} },
 		"public_port":       func(s *Spec) { s.Protocol, s.PublicPort = TCP, 8000 },
 		"health.type":       func(s *Spec) { s.Health.Type = "ping" },
-		"health.command":    func(s *Spec) { s.Health.Type = AskCommand },
+		"health.command":    func(s *Spec) { s.Health.Type = HealthCommand },
 		"health.command[0]": func(s *Spec) { s.Health.Command = []string{""} },
 		"health.interval":   func(s *Spec) { s.Health.Interval = 1 },
 	} {
@@ -38,7 +38,7 @@ func TestProtocolIsValidated(t *testing.T) {
 		}
 	}
 	for want, s := range map[string]Spec{
-		AskHTTP: {}, AskTCP: {Protocol: TCP}, AskGRPC: {Protocol: HTTP2}, AskCommand: {Protocol: TCP, Health: Health{Command: []string{"x"}}}, AskNothing: {Health: Health{Type: AskNothing}},
+		HealthHTTP: {}, HealthTCP: {Protocol: TCP}, HealthGRPC: {Protocol: HTTP2}, HealthCommand: {Protocol: TCP, Health: Health{Command: []string{"x"}}}, HealthNone: {Health: Health{Type: HealthNone}},
 	} {
 		if got := s.HealthType(); got != want {
 			t.Errorf("%+v has health check type %s, want %s", s, got, want)

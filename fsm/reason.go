@@ -7,20 +7,20 @@ import "strings"
 
 // ReasonExposedPort starts the reason of an Observe if the image exposes ports other than
 // container_port, where the container may therefore never respond.
-const Exposes = "the image exposes port "
+const ReasonExposedPort = "the image exposes port "
 
 // ReasonCannotRun starts the reason of an Observe if a container could not be started on its node,
 // whose ID follows. Another node may be able to start it.
-const CanNotRun = "can not run on "
+const ReasonCannotRun = "can not run on "
 
 // ReasonNoEngine starts the reason of a row that is waiting for its node's container engine. The
 // row may be moved to another node.
-const NoEngine = "the container engine does not answer: "
+const ReasonNoEngine = "the container engine does not answer: "
 
 // ShortenReason elides the middle of a reason so that it fits into MaxReason with more bytes to
 // spare. It keeps both ends, because engine errors start with their source and end with their
 // cause.
-func Brief(reason string, more int) string {
+func ShortenReason(reason string, more int) string {
 	const head, gap = 40, " … "
 	limit := max(MaxReason-more, 2*head)
 	if len(reason) <= limit {

@@ -279,7 +279,7 @@ func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
 	to := func(status NodeStatus, leaves bool) {
 		t.Helper()
 		s = mustApply(t, s, SetNodeStatus{ID: "n1", Seen: s.Applied, Status: status})
-		if n, _ := s.Node("n1"); n.ToldToLeave() != leaves || n.Leaving() != leaves || n.Leaves && n.Status != NodeDead {
+		if n, _ := s.Node("n1"); n.LeaveRequested() != leaves || n.Leaving() != leaves || n.Leaves && n.Status != NodeDead {
 			t.Errorf("%s, to leave %t: %+v", status, leaves, n)
 		}
 	}

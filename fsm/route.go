@@ -131,11 +131,11 @@ func (s Spec) routes() []Route {
 
 // CheckRoutes returns an error if spec claims another service's route or public port. A service may
 // keep the routes it already has, because an earlier release allowed duplicates.
-func (s *State) RoutesFree(spec Spec) error {
+func (s *State) CheckRoutes(spec Spec) error {
 	taken := s.routeConflicts(spec.Name)
 	for _, r := range spec.routes() {
 		if owner, conflict := taken(r); conflict {
-			return fmt.Errorf("%w: route %s belongs to service %s; %s", ErrRouteTaken, r, owner, s.OwnRoutes(spec.Name))
+			return fmt.Errorf("%w: route %s belongs to service %s; %s", ErrRouteTaken, r, owner, s.RouteConflictHint(spec.Name))
 		}
 	}
 	if owner := s.PortOwner(spec.PublicPort); owner != "" && owner != spec.Name {
@@ -163,7 +163,7 @@ func (s *State) routeConflicts(service string) func(Route) (owner string, taken 
 }
 
 // RouteConflictHint explains how to give a service routes that do not conflict.
-func (s *State) OwnRoutes(service string) string {
+func (s *State) RouteConflictHint(service string) string {
 	what := "routes"
 	if s.AtLevel() >= 6 {
 		what = "routes or hosts"

@@ -88,7 +88,7 @@ func TestDrainedRowIsRemovedOnceStopped(t *testing.T) {
 // Applying a service that is being deleted keeps it, even with the same spec. Its manual replica
 // count is clamped to the new limits.
 func TestApplyCancelsDeletion(t *testing.T) {
-	s := mustApply(t, twoNodeCluster(t), ScaleByHand{Service: "acts", Count: 9})
+	s := mustApply(t, twoNodeCluster(t), ManualScale{Service: "acts", Count: 9})
 	sv, _ := s.Service("acts")
 	spec := sv.Spec
 	s = mustApply(t, s, RemoveService{Name: "acts"})

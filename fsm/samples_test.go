@@ -13,7 +13,7 @@ func samples() map[string]Command {
 	third := spec // with the fields of level 3
 	third.Health.Silence, third.Rollout.Steady = Duration(45e9), Duration(20e9)
 	fourth := spec // with the fields of level 4
-	fourth.Volumes = []Volume{{Name: "db", Target: "/data", IfLost: Wait}}
+	fourth.Volumes = []Volume{{Name: "db", Target: "/data", IfLost: IfLostWait}}
 	fifth := spec // with the fields of level 5
 	fifth.Pull = PullAlways
 	sixth := spec // with the fields of level 6
@@ -25,7 +25,7 @@ func samples() map[string]Command {
 	seventh.Labels = map[string]string{"team": "photos"}
 	eighth := spec // with the fields of level 8
 	eighth.Protocol, eighth.PublicPort, eighth.Routes = TCP, 5432, nil
-	eighth.Health.Type, eighth.Health.Command, eighth.Health.Interval = AskCommand, []string{"pg_isready"}, Duration(5e9)
+	eighth.Health.Type, eighth.Health.Command, eighth.Health.Interval = HealthCommand, []string{"pg_isready"}, Duration(5e9)
 	eighth.Nodes, eighth.Scale.PerNode, eighth.Scale.Count, eighth.Project = map[string]string{"disk": "ssd"}, 2, AllRequests, "shop"
 	eighth.Files = []File{{Target: "/etc/db.conf", Content: "port = 5432\n"}, {Target: "/run/secrets/key", Content: "sealed:AQID", Encoding: Base64, Secret: true, Executable: true}}
 	eighth.Headers, eighth.Redirect, eighth.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
@@ -37,7 +37,7 @@ func samples() map[string]Command {
 	eleventh.Volumes, eleventh.Rollout.Order = []Volume{{Name: "db", Target: "/data", Scope: ScopeCluster}}, StopFirst
 	hidden := spec
 	hidden.Private, hidden.Routes = true, nil
-	pair := Pair{Chain: []byte{0x30, 2}, Key: "sealed:AQID", Issuer: "Test CA", From: 1_700_000_000_000, Until: 1_707_776_000_000}
+	pair := KeyPair{Chain: []byte{0x30, 2}, Key: "sealed:AQID", Issuer: "Test CA", From: 1_700_000_000_000, Until: 1_707_776_000_000}
 	acme := ACME{Directory: "https://acme.example/dir", Roots: []byte("PEM"), Mail: "ops@shop.example", Key: "sealed:AQIE", Since: 1_700_000_000_000, By: "alice"}
 	secret := spec
 	secret.SecretEnv = map[string]string{"DSN": "sealed:AQID"}
@@ -52,7 +52,7 @@ func samples() map[string]Command {
 		"05-put-service":     PutService{Spec: spec, Seen: 5},
 		"05-put-service-of":  PutService{Spec: spec, Base: 4, Restart: "b1946ac92492d234", ImageID: "sha256:17fd", By: "deploy-1", Why: "release 2"},
 		"06-remove-service":  RemoveService{Name: "acts"},
-		"07-scale-by-hand":   ScaleByHand{Service: "acts", Count: 5},
+		"07-scale-by-hand":   ManualScale{Service: "acts", Count: 5},
 		"08-decide":          Decide{Service: "acts", Seen: 9, Decision: Decision{Desired: 4, Requests: 65, At: 1_700_000_000_000, Reason: "65 requests in 2m0s, 20 a container"}},
 		"09-place":           Place{Service: "acts", Number: 3, Node: "n1", Port: 8002, Reason: "scale"},
 		"09-place-stand-in":  Place{Service: "acts", Number: 4, Node: "n1", Port: 8003, StandIn: true},
@@ -95,7 +95,7 @@ func samples() map[string]Command {
 		"50-set-acme":            SetACME{ACME: acme, By: "alice"},
 		"50-set-acme-paused":     SetACME{ACME: ACME{Directory: "https://acme.example/dir", Key: "sealed:00", PausedUntil: 1_700_000_060_000}, By: "alice"},
 		"51-put-certificate":     PutCertificate{Names: []string{"*.shop.example", "shop.example"}, Pair: pair, By: "alice"},
-		"52-ask-certificate":     AskCertificate{Name: "shop.example", By: "alice"},
+		"52-ask-certificate":     RequestCertificate{Name: "shop.example", By: "alice"},
 		"53-remove-certificate":  RemoveCertificate{Names: []string{"shop.example"}, Reason: "nobody needs it", By: "alice"},
 		"54-begin-order":         BeginOrder{Name: "shop.example", Tries: 2, RetryAt: 1_700_000_060_000, Token: "tok", Answer: "tok.thumb"},
 		"55-end-order":           EndOrder{Name: "shop.example", Pair: pair},
@@ -111,11 +111,11 @@ func samples() map[string]Command {
 		"04-remove-node-by":     RemoveNode{ID: "n1", By: "alice"},
 		"05-put-service-secret": PutService{Spec: secret},
 		"06-remove-service-by":  RemoveService{Name: "acts", By: "alice"},
-		"07-scale-by-hand-by":   ScaleByHand{Service: "acts", Count: 5, By: "alice"},
+		"07-scale-by-hand-by":   ManualScale{Service: "acts", Count: 5, By: "alice"},
 		"18-note-by":            Note{What: "transferred", By: "alice"},
 		"30-admit":              Admit{Node: Node{ID: "n2", Addr: "10.0.0.2", APIAddr: "10.0.0.2:7480", RaftAddr: "10.0.0.2:7481", GossipAddr: "10.0.0.2:7482", ProxyAddr: "10.0.0.2:80", Version: "1.0", Key: "77aa"}, Token: token.Digest},
 		"31-put-token":          PutToken{Token: token, By: "alice"},
-		"32-grant":              Grant{Person: Person{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, By: "alice"}},
+		"32-grant":              Grant{Person: User{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, By: "alice"}},
 		"33-revoke":             Revoke{Name: "bob", By: "alice"},
 		"34-add-authority":      AddAuthority{Seen: 12, Authority: authority, By: "alice"},
 		"35-set-signer":         SetSigner{Seen: 13, Digest: authority.Digest},

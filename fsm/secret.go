@@ -7,7 +7,7 @@ import (
 
 // MapSecrets returns s with each secret value replaced by the result of convert. key is the value's
 // key in the spec, and name is the variable's name or the file's path, which is unique.
-func (s Spec) Secrets(convert func(key, name, value string) (string, error)) (Spec, error) {
+func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) (Spec, error) {
 	var err error
 	s.SecretEnv = maps.Clone(s.SecretEnv)
 	for _, name := range sortedKeys(s.SecretEnv) {

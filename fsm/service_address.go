@@ -4,7 +4,7 @@ import "slices"
 
 // MaxServiceAddress is the highest number of a service's internal address. It equals the number of
 // container ports, which also limits how many services can run.
-const MaxInside = 1000
+const MaxServiceAddress = 1000
 
 // maxReservedAddresses is how many deleted services keep their address.
 const maxReservedAddresses = 256
@@ -51,8 +51,8 @@ func (d *draft) allocateAddress(service string) int {
 	for _, r := range d.ReservedAddresses {
 		taken[r.Number] = true
 	}
-	for range MaxInside {
-		if d.Inside = d.Inside%MaxInside + 1; !taken[d.Inside] {
+	for range MaxServiceAddress {
+		if d.Inside = d.Inside%MaxServiceAddress + 1; !taken[d.Inside] {
 			return d.Inside
 		}
 	}

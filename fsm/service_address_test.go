@@ -30,13 +30,13 @@ func TestReservedAddressIsUsedLast(t *testing.T) {
 	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: 12})
 	s = mustApply(t, mustApply(t, s, putWithRoutes("users", "/u")), RemoveService{Name: "users"})
 	wrapped := *s
-	wrapped.Inside = MaxInside
+	wrapped.Inside = MaxServiceAddress
 	if got := addressOf(t, mustApply(t, &wrapped, putWithRoutes("shop", "/s")), "shop"); got != 2 {
 		t.Errorf("after a full rotation the address = %d, want 2, because 1 is reserved", got)
 	}
 
 	full := draft{State: *s}
-	for n := 2; n <= MaxInside; n++ {
+	for n := 2; n <= MaxServiceAddress; n++ {
 		full.Services = append(full.Services, Service{Inside: n})
 	}
 	if got := full.allocateAddress("shop"); got != 1 {

@@ -143,8 +143,8 @@ type Volume struct {
 
 // The values of Volume.IfLost.
 const (
-	Wait  = "wait"
-	Begin = "begin"
+	IfLostWait  = "wait"
+	IfLostBegin = "begin"
 )
 
 // Health configures the health check.

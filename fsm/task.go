@@ -113,7 +113,7 @@ func (c EndTask) apply(d *draft) (any, error) {
 
 // NeedsBeforeTask reports whether the newest build must wait for its before command to succeed. A
 // rollback does not need it, unless the target version had failed.
-func (sv Service) Unprepared() bool {
+func (sv Service) NeedsBeforeTask() bool {
 	newest := sv.Newest()
 	ran := slices.ContainsFunc(sv.Revisions, func(r Revision) bool {
 		return r.TaskID() == newest.TaskID() && (r.Outcome == Good || r.Outcome == Replaced && r.Number == newest.From)

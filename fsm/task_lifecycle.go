@@ -36,7 +36,7 @@ func (s *State) TaskWanted(sv Service) bool {
 // AwaitsTask reports whether the newest revision has to wait, for its own before command or for
 // the end of a superseded one.
 func (s *State) AwaitsTask(sv Service) bool {
-	return sv.Unprepared() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running
+	return sv.NeedsBeforeTask() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running
 }
 
 // RevisionToPlace returns the revision for a new container of a service. While the newest one
@@ -52,9 +52,9 @@ func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 			switch {
 			case row.Build != r.Build:
 			case r.Outcome == Good:
-				return sv.Made(row), true
+				return sv.RevisionOf(row), true
 			case row.Proven && r.Outcome != Failed && proven.Number == 0:
-				proven = sv.Made(row)
+				proven = sv.RevisionOf(row)
 			}
 		}
 	}
@@ -65,7 +65,7 @@ func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 // keeps its build: an older one might not understand its data.
 func (s *State) nextRevision(sv Service, row Container) Revision {
 	if s.AtLevel() >= TaskLevel && s.AwaitsTask(sv) {
-		return sv.Made(row)
+		return sv.RevisionOf(row)
 	}
 	return sv.Newest()
 }
@@ -76,7 +76,7 @@ func (s *State) withBeforeFrom(sv Service, r Revision) Revision {
 	last := sv.Newest()
 	switch {
 	case s.AtLevel() < TaskLevel || r.Build != last.Build:
-	case !slices.Equal(last.Spec.Before, r.Spec.Before), sv.Unprepared() && sv.Task.Build == last.TaskID() && sv.Task.Failed():
+	case !slices.Equal(last.Spec.Before, r.Spec.Before), sv.NeedsBeforeTask() && sv.Task.Build == last.TaskID() && sv.Task.Failed():
 		r.BeforeFrom = r.Number
 	default:
 		r.BeforeFrom = last.BeforeFrom

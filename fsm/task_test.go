@@ -12,7 +12,7 @@ func TestTask(t *testing.T) {
 	s = mustApply(t, s, PutService{Spec: spec})
 	unprepared := func(want bool) {
 		t.Helper()
-		if sv, _ := s.Service("shop"); sv.Unprepared() != want {
+		if sv, _ := s.Service("shop"); sv.NeedsBeforeTask() != want {
 			t.Errorf("unprepared: %t; the task is %+v", !want, sv.Task)
 		}
 	}

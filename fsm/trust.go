@@ -39,7 +39,7 @@ type Trust struct {
 	Index uint64 `json:"index,omitempty"`
 
 	Token   JoinToken    `json:"token,omitzero"`
-	People  []Person     `json:"people,omitempty"`  // by Name
+	People  []User       `json:"people,omitempty"`  // by Name
 	Revoked []Revocation `json:"revoked,omitempty"` // by Key
 }
 
@@ -68,7 +68,7 @@ type JoinToken struct {
 }
 
 // User has remote access to the API with a client certificate for Key.
-type Person struct {
+type User struct {
 	Name  string `json:"name"`
 	Role  Role   `json:"role"`
 	Key   string `json:"key"`   // digest of the public key
@@ -105,17 +105,17 @@ const revokedFor = 100 * 24 * 3600 * 1000
 const (
 	// MaxUsers limits the number of users. They are the team that operates the cluster, not its
 	// customers.
-	MaxPeople = 200
+	MaxUsers = 200
 	// MaxRevoked allows for one removed node per day over the ten-year lifetime of a CA, after
 	// which the list is cleared. That takes half a megabyte.
 	MaxRevoked = 4000
 )
 
 // User returns the user with that name.
-func (t Trust) Person(name string) (Person, bool) {
+func (t Trust) User(name string) (User, bool) {
 	i, ok := findUser(t.People, name)
 	if !ok {
-		return Person{}, false
+		return User{}, false
 	}
 	return t.People[i], true
 }
@@ -145,8 +145,8 @@ func (t Trust) Authority(digest string) (Authority, bool) {
 	return Authority{}, false
 }
 
-func findUser(s []Person, name string) (int, bool) {
-	return slices.BinarySearchFunc(s, name, func(p Person, n string) int { return cmp.Compare(p.Name, n) })
+func findUser(s []User, name string) (int, bool) {
+	return slices.BinarySearchFunc(s, name, func(p User, n string) int { return cmp.Compare(p.Name, n) })
 }
 
 func findRevocation(s []Revocation, key string) (int, bool) {
@@ -159,7 +159,7 @@ func checkTrust(s *State) error {
 	if _, ok := t.Authority(t.Signer); t.Signer != "" && !ok || t.Signer == "" && len(t.Authorities) > 0 {
 		return fmt.Errorf("signing CA %q is not trusted", t.Signer)
 	}
-	if len(t.People) > MaxPeople || len(t.Authorities) > 2 || len(t.Revoked) > MaxRevoked {
+	if len(t.People) > MaxUsers || len(t.Authorities) > 2 || len(t.Revoked) > MaxRevoked {
 		return fmt.Errorf("limit exceeded: %d users, %d CAs, %d revoked keys", len(t.People), len(t.Authorities), len(t.Revoked))
 	}
 	for i := 1; i < len(t.People); i++ {

@@ -173,19 +173,19 @@ func TestRevocationLastsAsLongAsItsCA(t *testing.T) {
 
 func TestGrants(t *testing.T) {
 	s := clusterWithCA(t)
-	s = mustApply(t, s, Grant{Person{Name: "bob", Role: RoleRead, Key: "kb", By: "alice"}})
+	s = mustApply(t, s, Grant{User{Name: "bob", Role: RoleRead, Key: "kb", By: "alice"}})
 	since := s.Stamp
-	s = mustApply(t, s, Grant{Person{Name: "bob", Role: RoleRead, Key: "kb", By: "alice"}})
-	if p, ok := s.Trust.Person("bob"); !ok || p.Since != since {
+	s = mustApply(t, s, Grant{User{Name: "bob", Role: RoleRead, Key: "kb", By: "alice"}})
+	if p, ok := s.Trust.User("bob"); !ok || p.Since != since {
 		t.Errorf("user = %+v, want Since unchanged", p)
 	}
-	s = mustApply(t, s, Grant{Person{Name: "ann", Role: RoleAdmin, Key: "ka"}})
-	wantRefusal(t, s, Grant{Person{Name: "eve", Role: "root", Key: "ke"}}, ErrOutOfRange, "read, deploy or admin")
+	s = mustApply(t, s, Grant{User{Name: "ann", Role: RoleAdmin, Key: "ka"}})
+	wantRefusal(t, s, Grant{User{Name: "eve", Role: "root", Key: "ke"}}, ErrOutOfRange, "read, deploy or admin")
 	s = mustApply(t, s, Revoke{Name: "bob", By: "ann"})
-	if _, ok := s.Trust.Person("bob"); ok || lastEvent(s).By != "ann" {
+	if _, ok := s.Trust.User("bob"); ok || lastEvent(s).By != "ann" {
 		t.Errorf("users = %+v, want bob revoked by ann", s.Trust.People)
 	}
-	wantRefusal(t, s, Revoke{Name: "bob"}, ErrNoSuchPerson, "bob")
+	wantRefusal(t, s, Revoke{Name: "bob"}, ErrNoSuchUser, "bob")
 	for r, may := range map[Role][]bool{RoleRead: {true, false, false}, RoleDeploy: {true, true, false}, RoleAdmin: {true, true, true}, "": {false, false, false}, "x": {false, false, false}} {
 		for i, least := range []Role{RoleRead, RoleDeploy, RoleAdmin} {
 			if r.Includes(least) != may[i] {

@@ -134,7 +134,7 @@ func (sv Service) LastGood() (Revision, bool) {
 
 // RollbackTarget returns the default target of a manual rollback: the latest good revision that
 // differs from the current one.
-func (sv Service) Before() (Revision, bool) {
+func (sv Service) RollbackTarget() (Revision, bool) {
 	for i := len(sv.Revisions) - 2; i >= 0; i-- {
 		if r := sv.Revisions[i]; r.Outcome == Good && (r.Build != sv.Newest().Build || !sameSpec(r.Spec, sv.Spec)) {
 			return r, true
@@ -144,7 +144,7 @@ func (sv Service) Before() (Revision, bool) {
 }
 
 // RevisionOf returns the revision that a row runs: the newest one of its build.
-func (sv Service) Made(row Container) Revision {
+func (sv Service) RevisionOf(row Container) Revision {
 	for _, r := range slices.Backward(sv.Revisions) {
 		if r.Build == row.Build {
 			return r
@@ -154,12 +154,12 @@ func (sv Service) Made(row Container) Revision {
 }
 
 // SpecOf returns the spec that a row runs.
-func (sv Service) SpecOf(row Container) Spec { return sv.Made(row).Spec }
+func (sv Service) SpecOf(row Container) Spec { return sv.RevisionOf(row).Spec }
 
 // RequiredVolume returns a volume without whose data the spec's containers must not start, whether
 // on another node after a failure or as a stand-in. If a service's only container started empty,
 // its writes could not be merged with the old data.
-func (s *State) Awaits(spec Spec) (volume string, waits bool) {
+func (s *State) RequiredVolume(spec Spec) (volume string, waits bool) {
 	if volume, single := s.SingleWriter(spec); single {
 		return volume, true
 	}
@@ -168,7 +168,7 @@ func (s *State) Awaits(spec Spec) (volume string, waits bool) {
 		case ScopeReplica:
 			return x.Name, true
 		case "":
-			if x.IfLost == Wait || x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4 {
+			if x.IfLost == IfLostWait || x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4 {
 				return x.Name, true
 			}
 		}
@@ -180,14 +180,14 @@ func (s *State) Awaits(spec Spec) (volume string, waits bool) {
 func Majority(able, all int) bool { return able*2 > all }
 
 // Leaving reports whether a node should have no containers, because it is drained or leaving.
-func (n Node) Leaving() bool { return n.ToldToLeave() || n.DrainDeadline != 0 }
+func (n Node) Leaving() bool { return n.LeaveRequested() || n.DrainDeadline != 0 }
 
 // LeaveRequested reports whether a node is leaving the cluster, even if it is currently dead.
-func (n Node) ToldToLeave() bool { return n.Status == NodeDraining || n.Leaves }
+func (n Node) LeaveRequested() bool { return n.Status == NodeDraining || n.Leaves }
 
 // WithClusterFields returns n, a node's report about itself, with the fields that the cluster
 // manages copied from old.
-func (n Node) Keeping(old Node) Node {
+func (n Node) WithClusterFields(old Node) Node {
 	n.Status, n.Reason, n.Since, n.Index = old.Status, old.Reason, old.Since, old.Index
 	n.DrainDeadline, n.Leaves, n.Labels = old.DrainDeadline, old.Leaves, old.Labels
 	n.SharesVolumes, n.VolumesUnknown, n.AbandonData = old.SharesVolumes, old.VolumesUnknown, old.AbandonData
@@ -196,7 +196,7 @@ func (n Node) Keeping(old Node) Node {
 }
 
 // AddressConflicts returns the other nodes that have an address of n and are neither dead nor left.
-func (s *State) Holders(n Node) []Node {
+func (s *State) AddressConflicts(n Node) []Node {
 	return filter(s.Nodes, func(o Node) bool {
 		return o.ID != n.ID && (o.RaftAddr == n.RaftAddr || o.APIAddr == n.APIAddr) && !o.Status.gone()
 	})

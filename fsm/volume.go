@@ -149,11 +149,11 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 		key, scope := fmt.Sprintf("volumes[%d]", i), fmt.Sprintf("%q", v.Scope)
 		check(nameRE.MatchString(v.Name), key+".name", fmt.Sprintf("%q", v.Name), "a name such as acts-data")
 		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), key+".target", fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
-		check(v.IfLost == "" || v.IfLost == Wait || v.IfLost == Begin, key+".if_lost", fmt.Sprintf("%q", v.IfLost), `"wait" or "begin"`)
+		check(v.IfLost == "" || v.IfLost == IfLostWait || v.IfLost == IfLostBegin, key+".if_lost", fmt.Sprintf("%q", v.IfLost), `"wait" or "begin"`)
 		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope, `"cluster", "replica" or "node"`)
-		check(v.IfLost != Begin || v.Scope != ScopeCluster && v.Scope != ScopeReplica, key+".if_lost", "",
+		check(v.IfLost != IfLostBegin || v.Scope != ScopeCluster && v.Scope != ScopeReplica, key+".if_lost", "",
 			fmt.Sprintf("a volume of scope %s never starts empty: remove if_lost, or use scope: node", v.Scope))
-		check(v.IfLost != Wait || v.Scope != ScopeNode, key+".if_lost", "", "containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
+		check(v.IfLost != IfLostWait || v.Scope != ScopeNode, key+".if_lost", "", "containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
 		first, _ := s.Volume(v.Name)
 		check(first.Scope == v.Scope, key+".scope", "", fmt.Sprintf("volume %s is listed twice: give both the same scope", v.Name))
 	}

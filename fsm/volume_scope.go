@@ -8,11 +8,11 @@ import (
 
 // impliesCluster reports whether a volume without a scope is one directory in the cluster.
 func (s Spec) impliesCluster(v Volume) bool {
-	return v.Scope == "" && v.IfLost != Begin && s.Scale.Max == 1
+	return v.Scope == "" && v.IfLost != IfLostBegin && s.Scale.Max == 1
 }
 
 // perNode reports whether a volume explicitly asks for a directory on each node.
-func (v Volume) perNode() bool { return v.Scope == ScopeNode || v.IfLost == Begin }
+func (v Volume) perNode() bool { return v.Scope == ScopeNode || v.IfLost == IfLostBegin }
 
 func (v Volume) declaration() string {
 	if v.Scope == "" {

@@ -50,14 +50,14 @@ func TestVolumeDeclarationsThatConflict(t *testing.T) {
 	}{
 		"cluster and node":            {withVolume("a", 3, node), withVolume("b", 1, cluster), "scope: node in service a"},
 		"node and cluster":            {withVolume("a", 1, cluster), withVolume("b", 3, node), "scope cluster in service a"},
-		"begin and cluster":           {withVolume("a", 1, cluster), withVolume("b", 3, Volume{IfLost: Begin}), "if_lost: begin here"},
+		"begin and cluster":           {withVolume("a", 1, cluster), withVolume("b", 3, Volume{IfLost: IfLostBegin}), "if_lost: begin here"},
 		"replica and cluster":         {withVolume("a", 1, cluster), withVolume("b", 3, replica), "only one of the services"},
 		"cluster becomes replica":     {withVolume("a", 1, cluster), withVolume("a", 3, replica), "cannot change"},
 		"replica becomes cluster":     {withVolume("a", 3, replica), withVolume("a", 1, cluster), "cannot change"},
 		"scaling up without a scope":  {withVolume("a", 1, Volume{}), withVolume("a", 3, Volume{}), "one writer"},
 		"scaling up with a scope":     {withVolume("a", 1, Volume{}), withVolume("a", 3, cluster), ""},
 		"cluster and several":         {withVolume("a", 3, Volume{}), withVolume("b", 1, cluster), "runs several containers"},
-		"the only user says begin":    {withVolume("a", 1, Volume{}), withVolume("a", 1, Volume{IfLost: Begin}), ""},
+		"the only user says begin":    {withVolume("a", 1, Volume{}), withVolume("a", 1, Volume{IfLost: IfLostBegin}), ""},
 		"two users without any scope": {withVolume("a", 3, Volume{}), withVolume("b", 3, Volume{}), ""},
 	} {
 		err := applyError(runOn(t, mustApply(t, threeNodes(t, VolumeLevel), c.first), "a", "n1"), c.second)

@@ -63,7 +63,7 @@ func (s *State) SingleWriter(spec Spec) (volume string, single bool) {
 
 // StopsFirst reports whether each container of a spec ends before its replacement starts.
 func (s *State) StopsFirst(spec Spec) bool {
-	_, waits := s.Awaits(spec)
+	_, waits := s.RequiredVolume(spec)
 	return waits || spec.Rollout.Order == StopFirst
 }
 

@@ -37,7 +37,7 @@ func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, listen
 		case err == nil:
 			dispatch(conn)
 		case ctx.Err() != nil:
-			if _, kept := unwrapTLS(l).(Kept); kept {
+			if _, kept := unwrapTLS(l).(InheritedListener); kept {
 				l.Close() // may be closed already
 				return nil
 			}
@@ -129,7 +129,7 @@ func hasQueuedConn(raw syscall.RawConn) bool {
 
 // InheritedListener is a listener whose socket stays open after Close. Queued connections are left
 // for the next process.
-type Kept struct{ net.Listener }
+type InheritedListener struct{ net.Listener }
 
 // unwrapTLS returns the listener below TLS.
 func unwrapTLS(l net.Listener) net.Listener {
@@ -141,7 +141,7 @@ func unwrapTLS(l net.Listener) net.Listener {
 
 // baseListener returns the innermost listener.
 func baseListener(l net.Listener) net.Listener {
-	if k, ok := unwrapTLS(l).(Kept); ok {
+	if k, ok := unwrapTLS(l).(InheritedListener); ok {
 		return k.Listener
 	}
 	return unwrapTLS(l)

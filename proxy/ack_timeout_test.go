@@ -132,7 +132,7 @@ func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 		if _, err := away.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		local.Until(t, "the packet loss is detected: "+rule, away.ackTimedOut)
+		local.WaitFor(t, "the packet loss is detected: "+rule, away.ackTimedOut)
 	}
 	if slow.ackTimedOut() {
 		t.Error("a row that does not read was treated as unreachable")

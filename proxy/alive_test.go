@@ -51,7 +51,7 @@ func TestAliveEndpoint(t *testing.T) {
 		}
 		stopped := make(chan struct{})
 		go func() { p.stop(); close(stopped) }()
-		local.Until(t, "shutdown starts", p.clients.stopping.Load)
+		local.WaitFor(t, "shutdown starts", p.clients.stopping.Load)
 		io.WriteString(conn, " HTTP/1.1\r\nHost: h\r\n\r\n")
 		if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 503 || !resp.Close {
 			t.Errorf("during shutdown: response = %v, %v, want 503 and close", resp, err)

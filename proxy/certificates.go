@@ -25,20 +25,20 @@ type Certificate struct {
 
 // TLSMaterial holds the certificates and ACME challenges that the proxy serves in addition to its
 // listeners' certificate files. It must not be modified after it is passed to the proxy.
-type Names struct {
+type TLSMaterial struct {
 	Certificates []Certificate
 	// Answers maps ACME HTTP-01 tokens to their key authorizations (RFC 8555, 8.3).
 	Answers map[string]string
 }
 
 // RedirectMode selects when HTTP requests are redirected to HTTPS.
-type Redirects string
+type RedirectMode string
 
 // The redirect modes.
 const (
-	RedirectNames  Redirects = "auto"   // for names that TLSMaterial has a certificate for
-	RedirectAll    Redirects = "always" // also for names in the listener's certificate files
-	RedirectNobody Redirects = "off"
+	RedirectAuto   RedirectMode = "auto"   // for names that TLSMaterial has a certificate for
+	RedirectAlways RedirectMode = "always" // also for names in the listener's certificate files
+	RedirectOff    RedirectMode = "off"
 )
 
 // acmeChallengePath is the prefix of HTTP-01 challenges. Requests for unknown tokens go to the
@@ -51,7 +51,7 @@ type certStore struct {
 	challenges  map[string]string
 }
 
-func newCertStore(n *Names) *certStore {
+func newCertStore(n *TLSMaterial) *certStore {
 	if n == nil {
 		return nil
 	}
@@ -178,7 +178,7 @@ func (n *certStore) challengeResponse(path string) error {
 // not be. Liveness checks and ACME challenges are never redirected.
 func (p *Proxy) httpsOrigin(n *certStore, host, path string) string {
 	at := p.tlsEndpoint.Load()
-	if at == nil || p.cfg.Redirects == RedirectNobody || path == alivePath || strings.HasPrefix(path, acmeChallengePath) {
+	if at == nil || p.cfg.Redirects == RedirectOff || path == alivePath || strings.HasPrefix(path, acmeChallengePath) {
 		return ""
 	}
 	var buf [maxHostLen]byte
@@ -203,7 +203,7 @@ func (p *Proxy) hasCertificateFor(n *certStore, at *tlsEndpoint, name []byte, no
 			}
 		}
 	}
-	if p.cfg.Redirects != RedirectAll || at.files == nil {
+	if p.cfg.Redirects != RedirectAlways || at.files == nil {
 		return false
 	}
 	c, err := at.files.get()
@@ -223,7 +223,7 @@ func redirectResponse(to, target string) error {
 func (c *clientConn) intercept() error {
 	r := &c.w.req
 	n := c.proxy.routing.Load().certs
-	if n == nil && c.proxy.cfg.Redirects != RedirectAll {
+	if n == nil && c.proxy.cfg.Redirects != RedirectAlways {
 		return nil
 	}
 	if a := n.challengeResponse(r.path); a != nil || c.peer.scheme == "https" {

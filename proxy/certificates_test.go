@@ -43,7 +43,7 @@ func TestCertificatePrecedence(t *testing.T) {
 	if serial("a.example", nil) != 0 || serial("a.example", files) != 1 {
 		t.Error("without TLS material, want the certificate from the files or none")
 	}
-	p.SetTable(Table{Names: &Names{Certificates: []Certificate{
+	p.SetTable(Table{Names: &TLSMaterial{Certificates: []Certificate{
 		certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, time.Hour, "both.example"),
 		certificateOf(t, true, 4, time.Hour, "*.own.example"), certificateOf(t, true, 5, time.Hour, "a.own.example"), certificateOf(t, false, 6, time.Hour, "b.own.example"),
 		certificateOf(t, true, 7, -time.Hour, "old.example"), certificateOf(t, false, 8, time.Hour, "old.example"),
@@ -68,7 +68,7 @@ func TestCertificatePrecedence(t *testing.T) {
 func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
 		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
-		table.Names = &Names{
+		table.Names = &TLSMaterial{
 			Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, -time.Hour, "old.example")},
 			Answers:      map[string]string{"tok": "tok.thumb"},
 		}
@@ -100,14 +100,14 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		secure, err := Secure(l, "", "")
+		secure, err := NewTLSListener(l, "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := p.Also(t.Context(), secure); err != nil {
+		if err := p.AddListener(t.Context(), secure); err != nil {
 			t.Fatal(err)
 		}
-		local.Until(t, "the TLS listener is registered", func() bool { return p.tlsEndpoint.Load() != nil })
+		local.WaitFor(t, "the TLS listener is registered", func() bool { return p.tlsEndpoint.Load() != nil })
 		_, port, err := net.SplitHostPort(l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +133,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 			t.Errorf("a name without a certificate: %v", err)
 		}
 		p.SetTable(actsTable(2))
-		local.Until(t, "the last certificate is removed", func() bool {
+		local.WaitFor(t, "the last certificate is removed", func() bool {
 			_, err := p.selectCertificate("made.example", nil)
 			return err == nil && p.routing.Load().certs == nil
 		})
@@ -143,8 +143,8 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 // TestRedirectModes checks that certificate files alone only cause redirects in the always mode.
 func TestRedirectModes(t *testing.T) {
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
-	store := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}})
-	for redirects, want := range map[Redirects][2]string{RedirectNames: {"", "https://made.example"}, RedirectAll: {"https://h", "https://made.example"}, RedirectNobody: {}} {
+	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}})
+	for redirects, want := range map[RedirectMode][2]string{RedirectAuto: {"", "https://made.example"}, RedirectAlways: {"https://h", "https://made.example"}, RedirectOff: {}} {
 		p := New(Config{Node: "n1", Redirects: redirects}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 		p.tlsEndpoint.Store(&tlsEndpoint{443, &certFiles{certFile: cert, keyFile: key}})
 		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(store, "made.example:80", "/")}; got != want {
@@ -161,7 +161,7 @@ func TestPlainHTTPAllocatesNothing(t *testing.T) {
 	}
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.tlsEndpoint.Store(&tlsEndpoint{port: 443})
-	store := newCertStore(&Names{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}, Answers: map[string]string{"tok": "x"}})
+	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}, Answers: map[string]string{"tok": "x"}})
 	if n := allocsPerRun(100_000, func() {
 		if store.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(store, "www.other.example:80", "/api/v1/photos") != "" {
 			t.Fatal("the request was intercepted")

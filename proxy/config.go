@@ -70,7 +70,7 @@ type Config struct {
 	// AccessLog logs one in this many requests. 0 disables the log, and 1 logs every request.
 	AccessLog int
 	// Redirects selects when to redirect HTTP to HTTPS. The default is RedirectAuto.
-	Redirects Redirects
+	Redirects RedirectMode
 	// NetHTTP serves every connection with net/http. That path is the reference that the proxy's
 	// native HTTP/1.1 path is tested against. HTTP/2 always uses it.
 	NetHTTP bool
@@ -120,7 +120,7 @@ func (c Config) withDefaults() Config {
 	number(&c.MaxHead, maxHeaderBytes)
 	number(&c.MaxFields, maxHeaderFields)
 	number(&c.MaxTarget, maxTargetBytes)
-	c.Redirects = cmp.Or(c.Redirects, RedirectNames)
+	c.Redirects = cmp.Or(c.Redirects, RedirectAuto)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -61,5 +61,5 @@ func TestDiscardingIsBounded(t *testing.T) {
 			t.Fatalf("the proxy took %d bytes, want about %d", sent, discardBytes)
 		}
 	}
-	local.Until(t, "both connections close", func() bool { return p.metrics.conns.Load() == 0 })
+	local.WaitFor(t, "both connections close", func() bool { return p.metrics.conns.Load() == 0 })
 }

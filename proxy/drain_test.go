@@ -47,8 +47,8 @@ func (f *fakeLeader) publish() {
 	f.t.Helper()
 	f.index++
 	f.p.SetTable(actsTable(f.index, slices.Clone(f.rows)...)) // the proxy's table must not be modified later
-	if f.p.Serving() != f.index {
-		f.t.Fatalf("TableIndex = %d, want the latest table", f.p.Serving())
+	if f.p.TableIndex() != f.index {
+		f.t.Fatalf("TableIndex = %d, want the latest table", f.p.TableIndex())
 	}
 	deadline := time.Now().Add(testTimeout)
 	for before := f.sent.Load(); f.sent.Load() == before; {

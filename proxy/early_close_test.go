@@ -246,7 +246,7 @@ func testClientDisconnectClosesUpstream(t *testing.T) {
 			}
 			w.Close()
 			await(t, ended, "the upstream connection to close")
-			local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+			local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 			if n := p.suspected.count(); n > 0 {
 				t.Errorf("suspected = %v, want none", p.suspected.rows)
 			}

@@ -40,6 +40,6 @@ func TestHTTP2UpstreamIdleTimeout(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
-	local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+	local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="quiet_time"} 1`)
 }

@@ -26,7 +26,7 @@ func startTLSWithConfig(t *testing.T, cfg Config, table Table) (p *testProxy, ad
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure, err := Secure(l, cert, key)
+	secure, err := NewTLSListener(l, cert, key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestHTTP2Drains(t *testing.T) {
 	<-entered
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
-	local.Until(t, "the drain starts", p.clients.stopping.Load)
+	local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 	close(release)
 	if r := await(t, done, "the response"); r.err != nil || r.body != "late" {
 		t.Errorf("unexpected data %q, %v", r.body, r.err)
@@ -292,7 +292,7 @@ func TestHTTP2WriteTimeout(t *testing.T) {
 	if status := f.readStatus(id); status != http2.ErrCodeInternal.String() {
 		t.Errorf("the stream ended with %s, want INTERNAL_ERROR", status)
 	}
-	local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+	local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 
 	resp, err := http2Client(t).Get("https://" + addr + "/events")
 	if err != nil {

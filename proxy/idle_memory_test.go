@@ -48,5 +48,5 @@ func TestIdleConnectionsStayUnderMemoryLimit(t *testing.T) {
 			n += m
 		}
 	}
-	local.Until(t, "all buffers are released", func() bool { return heap() < before+uint64(len(conns))*limit })
+	local.WaitFor(t, "all buffers are released", func() bool { return heap() < before+uint64(len(conns))*limit })
 }

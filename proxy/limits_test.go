@@ -126,7 +126,7 @@ func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 			c := dialProxy(t, p)
 			tick := time.NewTicker(10 * time.Millisecond)
 			defer tick.Stop()
-			local.Until(t, "the connection is accepted", func() bool { return p.metrics.conns.Load() > 0 })
+			local.WaitFor(t, "the connection is accepted", func() bool { return p.metrics.conns.Load() > 0 })
 			for n := 0; p.metrics.conns.Load() > 0; n++ {
 				if _, err := io.WriteString(c, pieces[n%len(pieces)]); err != nil {
 					break

@@ -34,7 +34,7 @@ func TestLingeringCloseIsBounded(t *testing.T) {
 			if n := more(c); n > lingerBytes+buffers {
 				t.Errorf("the proxy accepted %d more bytes, want about lingerBytes", n)
 			}
-			local.Until(t, "the connection closes", func() bool { return p.metrics.conns.Load() == 0 })
+			local.WaitFor(t, "the connection closes", func() bool { return p.metrics.conns.Load() == 0 })
 		})
 	}
 }

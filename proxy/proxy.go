@@ -134,7 +134,7 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 
 // AddListener makes Run serve on another listener. It waits for Run to start, and closes the
 // listener if ctx is done first.
-func (p *Proxy) Also(ctx context.Context, l net.Listener) error {
+func (p *Proxy) AddListener(ctx context.Context, l net.Listener) error {
 	select {
 	case p.newListeners <- l:
 		return nil
@@ -155,7 +155,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	var own []net.Listener
 	var accepting sync.WaitGroup
 	startListener := func(l net.Listener) {
-		serviceListener, forService := l.(Door)
+		serviceListener, forService := l.(ServiceListener)
 		if forService {
 			l = serviceListener.Listener
 		}
@@ -182,7 +182,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 		case <-ctx.Done():
 		}
 	}
-	takeover, takenOver := context.Cause(ctx).(Relieved)
+	takeover, takenOver := context.Cause(ctx).(TakenOver)
 	p.clients.takenOver.Store(takenOver)
 	p.shuttingDown.Store(!takenOver) // send new clients to other nodes, unless the next process serves them here
 	for _, l := range own {

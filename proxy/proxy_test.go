@@ -432,7 +432,7 @@ func testRequestWaitsForRow(t *testing.T) {
 	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout, NetHTTP: useNetHTTP}, source, untimedTable())
 	conn := dialProxy(t, p)
 	conn.send("GET /api/x HTTP/1.1\r\nHost: h\r\n\r\n")
-	local.Until(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })
+	local.WaitFor(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })
 	p.SetTable(untimedTable(startBackend(t, 1, nil)))
 	if header := conn.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
 		t.Errorf("after a row was added: header = %q, want 200", header)

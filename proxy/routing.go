@@ -173,7 +173,7 @@ func (p *Proxy) statsOf(service string, number int) *rowStats {
 }
 
 // TableIndex returns the index of the table that all new requests use.
-func (p *Proxy) Serving() uint64 { return p.routing.Load().index.Load() }
+func (p *Proxy) TableIndex() uint64 { return p.routing.Load().index.Load() }
 
 // RowLoad is the number of this proxy's in-flight requests on a row.
 type RowLoad struct {

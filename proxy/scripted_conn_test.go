@@ -146,9 +146,9 @@ func await[T any](t *testing.T, c <-chan T, what string) T {
 func awaitSweep(t *testing.T, p *Proxy, d time.Duration) {
 	t.Helper()
 	target := p.clients.elapsedMillis() + d.Milliseconds()
-	local.Until(t, "the proxy's clock advances", func() bool { return p.clients.now.Load() > target })
+	local.WaitFor(t, "the proxy's clock advances", func() bool { return p.clients.now.Load() > target })
 	started := p.clients.now.Load()
-	local.Until(t, "the next sweep starts", func() bool { return p.clients.now.Load() > started })
+	local.WaitFor(t, "the next sweep starts", func() bool { return p.clients.now.Load() > started })
 }
 
 // awaitStop shuts the proxy down, and fails the test if that blocks.

@@ -21,7 +21,7 @@ func addServiceListener(t *testing.T, p *testProxy, service string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Also(t.Context(), Door{l, service}); err != nil {
+	if err := p.AddListener(t.Context(), ServiceListener{l, service}); err != nil {
 		t.Fatal(err)
 	}
 	return l.Addr().String()
@@ -109,7 +109,7 @@ func TestTCPConnectionsAreBalanced(t *testing.T) {
 			t.Errorf("after half-close: read %q, %v, want bye", rest, err)
 		}
 	}
-	local.Until(t, "all rows are released", func() bool { return len(p.InFlight()) == 0 })
+	local.WaitFor(t, "all rows are released", func() bool { return len(p.InFlight()) == 0 })
 	if got["row 1\n"] < 2 || got["row 3\n"] < 2 || len(got) != 2 {
 		t.Errorf("connections per row = %v, want at least 2 each for rows 1 and 3", got)
 	}
@@ -166,7 +166,7 @@ func TestServiceAddressSelectsService(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Also(t.Context(), l); err != nil {
+	if err := p.AddListener(t.Context(), l); err != nil {
 		t.Fatal(err)
 	}
 	_, port, _ := net.SplitHostPort(l.Addr().String())

@@ -103,7 +103,7 @@ func TestPipelinedRequestIsServedDuringShutdown(t *testing.T) {
 	c.expect("2\r\nhi\r\n")
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
-	local.Until(t, "the drain starts", p.clients.stopping.Load)
+	local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 	c.send(postRequest)
 	close(end)
 	c.expect("0\r\n\r\n")
@@ -128,7 +128,7 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 			addr := l.Addr().String()
 			if secure {
 				cert, key := writeCertFiles(t, t.TempDir(), 1)
-				if l, err = Secure(l, cert, key); err != nil {
+				if l, err = NewTLSListener(l, cert, key); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -194,7 +194,7 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					t.Error("a recently used connection was closed, or no recheck was scheduled")
 				}
 				c.proxy.clients.now.Add(defaultLastCall.Milliseconds() + 1) // as after a stall of the process
-				local.Until(t, "the connection may be closed", c.mayCloseIdle)
+				local.WaitFor(t, "the connection may be closed", c.mayCloseIdle)
 				if waited := time.Since(dialled); waited < defaultLastCall-sweepInterval {
 					t.Errorf("closable after %s because the sweep's clock jumped, want the full grace period", waited)
 				}
@@ -216,7 +216,7 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					defer far.Close()
 					far.SetDeadline(time.Now().Add(testTimeout))
 					if secure {
-						if l, err = Secure(l, cert, key); err != nil {
+						if l, err = NewTLSListener(l, cert, key); err != nil {
 							t.Fatal(err)
 						}
 						far = tls.Client(far, &tls.Config{InsecureSkipVerify: true})
@@ -248,7 +248,7 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					c.enterIdle()
 					if comes {
 						io.WriteString(far, strings.Replace(postRequest, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
-						local.Until(t, "the request arrives", c.hasPendingInput)
+						local.WaitFor(t, "the request arrives", c.hasPendingInput)
 					}
 					end(t, c, dialled)
 					conn.SetDeadline(longAgo)
@@ -290,14 +290,14 @@ func TestHandshakeDuringShutdown(t *testing.T) {
 		}
 		defer c.Close()
 		c.SetDeadline(time.Now().Add(testTimeout))
-		local.Until(t, "the connection is accepted", func() bool {
+		local.WaitFor(t, "the connection is accepted", func() bool {
 			n := 0
 			p.clients.each(func(*clientConn) { n++ })
 			return n == 1
 		})
 		stopped := make(chan struct{})
 		go func() { p.stop(); close(stopped) }()
-		local.Until(t, "the drain starts", p.clients.stopping.Load)
+		local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 		if !silent {
 			s := tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 			io.WriteString(s, postRequest)
@@ -320,7 +320,7 @@ func TestHTTP2AfterShutdownGetsGoAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	secure, err := Secure(l, cert, key)
+	secure, err := NewTLSListener(l, cert, key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -373,7 +373,7 @@ func TestLongFinalResponseIsDelivered(t *testing.T) {
 			await(t, entered, "the request")
 			if c.sent == getRequest {
 				go p.stop()
-				local.Until(t, "the drain starts", p.clients.stopping.Load)
+				local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 			}
 			w.send(c.more)
 			close(release)

@@ -23,7 +23,7 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l, err = Secure(l, cert, key); err != nil {
+	if l, err = NewTLSListener(l, cert, key); err != nil {
 		t.Fatal(err)
 	}
 	const grace = 2 * time.Second
@@ -47,9 +47,9 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 		p.clients.each(func(c *clientConn) { found = found || is(c) })
 		return found
 	}
-	local.Until(t, "the handshake has started", func() bool { return some(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
+	local.WaitFor(t, "the handshake has started", func() bool { return some(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
 	stop()
-	local.Until(t, "the grace period has started", func() bool { return some(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
+	local.WaitFor(t, "the grace period has started", func() bool { return some(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
 	c := tls.Client(tcp, &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error {
 		awaitSweep(t, p, defaultLastCall) // so that the node finds no pending input when it checks
 		return nil
@@ -83,7 +83,7 @@ func TestStalledShutdownAcceptsQueuedConnections(t *testing.T) {
 	for range waiting {
 		dial()
 	}
-	local.Until(t, "all connections are queued", func() bool { info, _ := tcpInfo(listenerSocket(l)); return info.Unacked == waiting })
+	local.WaitFor(t, "all connections are queued", func() bool { info, _ := tcpInfo(listenerSocket(l)); return info.Unacked == waiting })
 	taken := 0
 	synctest.Test(t, func(*testing.T) {
 		acceptQueued(l, func(c net.Conn) {

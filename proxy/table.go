@@ -64,7 +64,7 @@ type Table struct {
 	Away     bool // this node should get no new clients
 	// Names holds the TLS material, or nil if there is none. Changes are detected by comparing
 	// pointers.
-	Names *Names `json:"-"` // contains private keys
+	Names *TLSMaterial `json:"-"` // contains private keys
 }
 
 // TakeRequest requests turns and reports usage. A repeated request with the same Seq is counted

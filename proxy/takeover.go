@@ -4,9 +4,9 @@ import "context"
 
 // TakenOver is the cancellation cause for a shutdown that clients should not notice, because
 // another process now serves the same ports. In-flight requests continue until Until is done.
-type Relieved struct{ Until context.Context }
+type TakenOver struct{ Until context.Context }
 
-func (Relieved) Error() string { return "another process has taken over" }
+func (TakenOver) Error() string { return "another process has taken over" }
 
 // AddServed adds requests that another process of this node served for a service, so that they are
 // included in this proxy's reports.

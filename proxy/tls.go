@@ -17,7 +17,7 @@ import (
 // NewTLSListener wraps l with TLS. It serves the certificates of the proxy that it is passed to,
 // and the one in certFile and keyFile, which may both be empty. The files are loaded now, so that
 // errors surface at startup, and reloaded when they change.
-func Secure(l net.Listener, certFile, keyFile string) (net.Listener, error) {
+func NewTLSListener(l net.Listener, certFile, keyFile string) (net.Listener, error) {
 	t := &tlsListener{Listener: l, config: &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}}
 	if certFile == "" && keyFile == "" {
 		return t, nil

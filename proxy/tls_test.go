@@ -61,7 +61,7 @@ func startTLS(t *testing.T, dir string, table Table) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure, err := Secure(l, cert, key)
+	secure, err := NewTLSListener(l, cert, key)
 	if err != nil {
 		t.Fatal(err)
 	}

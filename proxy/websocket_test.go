@@ -146,5 +146,5 @@ func testWebSocketHoldsItsRow(t *testing.T) {
 		t.Error(err)
 	}
 	await(t, closed, "the row to finish")
-	local.Until(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+	local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 }

@@ -128,41 +128,41 @@ func (s Server) Register(ctx context.Context, email string) (err error) {
 }
 
 // IssuedCertificate is a certificate chain with its private key.
-type Made struct {
+type IssuedCertificate struct {
 	Chain [][]byte // DER, leaf first
 	Key   crypto.Signer
 }
 
 // Obtain orders a certificate for name. It calls present before the server validates the challenge;
 // present must return only once keyAuth is being served for token.
-func (s Server) Obtain(ctx context.Context, name string, present func(ctx context.Context, token, keyAuth string) error) (_ Made, err error) {
+func (s Server) Obtain(ctx context.Context, name string, present func(ctx context.Context, token, keyAuth string) error) (_ IssuedCertificate, err error) {
 	c, done, err := s.newClient()
 	if err != nil {
-		return Made{}, err
+		return IssuedCertificate{}, err
 	}
 	defer done(&err)
 	order, err := c.AuthorizeOrder(ctx, acme.DomainIDs(name))
 	if err != nil {
-		return Made{}, explainError(err)
+		return IssuedCertificate{}, explainError(err)
 	}
 	for _, url := range order.AuthzURLs {
 		if err := authorize(ctx, c, url, present); err != nil {
-			return Made{}, explainError(err)
+			return IssuedCertificate{}, explainError(err)
 		}
 	}
 	if order, err = c.WaitOrder(ctx, order.URI); err != nil {
-		return Made{}, explainError(err)
+		return IssuedCertificate{}, explainError(err)
 	}
 	key, err := NewKey()
 	if err != nil {
-		return Made{}, err
+		return IssuedCertificate{}, err
 	}
 	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{name}}, key)
 	if err != nil {
-		return Made{}, err
+		return IssuedCertificate{}, err
 	}
 	chain, _, err := c.CreateCertFromOrder(ctx, order, csr, true)
-	return Made{chain, key}, explainError(err)
+	return IssuedCertificate{chain, key}, explainError(err)
 }
 
 // authorize proves control of a name by completing its HTTP-01 challenge.

@@ -130,7 +130,7 @@ func TestDirectoryURL(t *testing.T) {
 		"letsencrypt-staging": "https://acme-staging-v02.api.letsencrypt.org/directory", " https://ca.example/dir ": "https://ca.example/dir",
 		"": "", "http://ca.example/dir": "", "ca.example": "", "https://": "", "https://a:b@ca.example/": "",
 	} {
-		if got, err := Directory(text); got != want || (err == nil) != (want != "") {
+		if got, err := DirectoryURL(text); got != want || (err == nil) != (want != "") {
 			t.Errorf("DirectoryURL(%q) = %q, %v, want %q", text, got, err, want)
 		}
 	}

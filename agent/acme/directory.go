@@ -10,7 +10,7 @@ import (
 
 // DirectoryURL returns the directory URL of an ACME server, given either that URL or the name of a
 // well-known public server.
-func Directory(text string) (string, error) {
+func DirectoryURL(text string) (string, error) {
 	switch strings.ToLower(strings.ReplaceAll(strings.TrimSpace(text), " ", "")) {
 	case "letsencrypt", "let'sencrypt", "letsencrypt.org":
 		return acme.LetsEncryptURL, nil

@@ -11,7 +11,7 @@ import (
 )
 
 // RateLimitError means that the server asked the client to slow down.
-type Limited struct {
+type RateLimitError struct {
 	Reason string
 	Wait   time.Duration // 0 if the server did not say how long
 	// Unavailable is true if Wait is for the whole server (503) and not for one rate limit (429).
@@ -19,9 +19,9 @@ type Limited struct {
 }
 
 // ServerUnavailable lets callers read Unavailable without importing this package.
-func (l *Limited) ServerUnavailable() bool { return l.Unavailable }
+func (l *RateLimitError) ServerUnavailable() bool { return l.Unavailable }
 
-func (l *Limited) Error() string { return l.Reason }
+func (l *RateLimitError) Error() string { return l.Reason }
 
 // explainError converts an error of the ACME library into the server's own explanation, without
 // protocol details.
@@ -53,7 +53,7 @@ func explainError(err error) error {
 		return err
 	}
 	if wait, limited := acme.RateLimit(err); limited {
-		return &Limited{Reason: problemDetail(problem), Wait: min(max(wait, 0), maxRetryAfter)}
+		return &RateLimitError{Reason: problemDetail(problem), Wait: min(max(wait, 0), maxRetryAfter)}
 	}
 	return errors.New(problemDetail(problem))
 }

@@ -88,7 +88,7 @@ func (t *pacedTransport) withDelay(err error) error {
 	if err == nil || left <= 0 {
 		return err
 	}
-	return &Limited{
+	return &RateLimitError{
 		Reason: fmt.Sprintf("%s (retry after %s)", err, left.Round(time.Second)),
 		Wait:   left, Unavailable: status == http.StatusServiceUnavailable,
 	}

@@ -102,7 +102,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 		for status, header := range map[int]string{429: "7200", 503: time.Now().Add(2 * time.Hour).UTC().Format(http.TimeFormat)} {
 			g.refuseOnce(path, status, header)
 			_, err := s.Obtain(t.Context(), "shop.example", challenges.present)
-			var l *Limited
+			var l *RateLimitError
 			if !errors.As(err, &l) || l.Wait < time.Hour || l.Wait > 2*time.Hour || l.ServerUnavailable() != (status == 503) {
 				t.Errorf("%d for %s: err = %#v, want a wait of two hours", status, path, err)
 			}

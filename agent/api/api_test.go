@@ -45,20 +45,22 @@ type fakeNode struct {
 // noImages is a node without images.
 type noImages struct{}
 
-func (noImages) AboutImage(context.Context, string) (ImageAbout, error)  { return ImageAbout{}, ErrBad }
-func (noImages) SendImage(context.Context, string, int, io.Writer) error { return ErrBad }
-func (noImages) Machine(context.Context, []string) (ImageMachine, error) {
-	return ImageMachine{}, ErrBad
+func (noImages) AboutImage(context.Context, string) (ImageDetails, error) {
+	return ImageDetails{}, ErrBadRequest
 }
-func (noImages) OfferImage(context.Context, ImageOffer) (ImageWants, error) {
-	return ImageWants{}, ErrBad
+func (noImages) SendImage(context.Context, string, int, io.Writer) error { return ErrBadRequest }
+func (noImages) Machine(context.Context, []string) (NodeImageInfo, error) {
+	return NodeImageInfo{}, ErrBadRequest
 }
-func (noImages) PushImage(context.Context, ImageOffer) error { return ErrBad }
+func (noImages) OfferImage(context.Context, ImageOffer) (ImageUploadPlan, error) {
+	return ImageUploadPlan{}, ErrBadRequest
+}
+func (noImages) PushImage(context.Context, ImageOffer) error { return ErrBadRequest }
 func (noImages) TakeLayer(context.Context, string, string, int64, int64, io.Reader) error {
-	return ErrBad
+	return ErrBadRequest
 }
 func (noImages) Login(context.Context, string, string, string) (fsm.PutRegistry, error) {
-	return fsm.PutRegistry{}, ErrBad
+	return fsm.PutRegistry{}, ErrBadRequest
 }
 
 // asAdmin authenticates every caller as both an admin and a node.
@@ -66,8 +68,8 @@ var asAdmin = WithIdentify(func(*http.Request) Identity {
 	return Identity{Name: "root on n1", Role: fsm.RoleAdmin, Node: "n1"}
 })
 
-func (n *fakeNode) Image(context.Context, fsm.Spec, string) (Meaning, error) {
-	return Meaning{Image: fsm.Image{ID: n.image}}, nil
+func (n *fakeNode) Image(context.Context, fsm.Spec, string) (ResolvedImage, error) {
+	return ResolvedImage{Image: fsm.Image{ID: n.image}}, nil
 }
 
 func (n *fakeNode) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
@@ -101,10 +103,10 @@ func (n *fakeNode) Init(context.Context, string) (Admission, error) {
 	return Admission{ClusterID: "c1", Nodes: n.View().Nodes}, nil
 }
 func (n *fakeNode) Join(_ context.Context, addr, _ string) (Admission, error) {
-	return Admission{}, fmt.Errorf("%w: address %q", ErrBad, addr)
+	return Admission{}, fmt.Errorf("%w: address %q", ErrBadRequest, addr)
 }
 func (n *fakeNode) Understood(_ context.Context, c fsm.Command) error {
-	if level, key := fsm.Needs(c); level > n.View().AtLevel() {
+	if level, key := fsm.RequiredLevel(c); level > n.View().AtLevel() {
 		return fmt.Errorf("%w: %s", fsm.ErrLevel, key)
 	}
 	return nil
@@ -144,15 +146,15 @@ func (n *fakeNode) Logs(_ context.Context, q LogQuery, w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s/%d | hello\n", q.Service, q.Number)
 	return err
 }
-func (n *fakeNode) LastWords(_ context.Context, q LogQuery) ([]LastWords, error) {
-	return []LastWords{{Service: q.Service, Number: q.Number, How: "exit code 3"}}, nil
+func (n *fakeNode) CrashLogs(_ context.Context, q LogQuery) ([]CrashLog, error) {
+	return []CrashLog{{Service: q.Service, Number: q.Number, How: "exit code 3"}}, nil
 }
 
-func (n *fakeNode) Probe(_ context.Context, r RowRef) (Verdict, error) {
+func (n *fakeNode) Probe(_ context.Context, r RowRef) (ProbeResult, error) {
 	if r.Number != 1 {
-		return Verdict{}, fsm.ErrNoSuchRow
+		return ProbeResult{}, fsm.ErrNoSuchRow
 	}
-	return Verdict{Reason: "timeout 1s", Silent: true}, nil
+	return ProbeResult{Reason: "timeout 1s", Silent: true}, nil
 }
 func (n *fakeNode) Suspect(r RowRef) {
 	n.mu.Lock()
@@ -248,15 +250,15 @@ func TestForwardingPreservesResultsAndErrors(t *testing.T) {
 		"too many":           {c.Scale(t.Context(), "acts", 99), fsm.ErrOutOfRange},
 		"unknown service":    {c.Scale(t.Context(), "none", 1), fsm.ErrNoSuchService},
 		"unknown to delete":  {c.Delete(t.Context(), "none"), fsm.ErrNoSuchService},
-		"an invalid spec":    {c.Apply(t.Context(), fsm.Spec{Name: "A"}, ApplyOptions{}), ErrBad},
-		"an invalid address": {func() error { _, err := c.Join(t.Context(), "x", "t"); return err }(), ErrBad},
+		"an invalid spec":    {c.Apply(t.Context(), fsm.Spec{Name: "A"}, ApplyOptions{}), ErrBadRequest},
+		"an invalid address": {func() error { _, err := c.Join(t.Context(), "x", "t"); return err }(), ErrBadRequest},
 		"logs of no service": {c.Logs(t.Context(), LogQuery{Service: "none"}, io.Discard), fsm.ErrNoSuchService},
 	} {
 		if !errors.Is(x.err, x.want) {
 			t.Errorf("%s: %v, want %v", name, x.err, x.want)
 		}
 	}
-	if v, err := c.Probe(t.Context(), RowRef{Service: "acts", Number: 1}); v != (Verdict{Reason: "timeout 1s", Silent: true}) || err != nil {
+	if v, err := c.Probe(t.Context(), RowRef{Service: "acts", Number: 1}); v != (ProbeResult{Reason: "timeout 1s", Silent: true}) || err != nil {
 		t.Errorf("probe: %+v %v", v, err)
 	}
 	if v, err := c.Probe(t.Context(), RowRef{Service: "acts", Number: 2}); err == nil {
@@ -384,7 +386,7 @@ func TestScalingDeletedServiceIsRefused(t *testing.T) {
 	if sv, ok := n.View().Service("acts"); !ok || !sv.Removing {
 		t.Fatalf("service = %+v, want it being deleted", sv)
 	}
-	if err := c.Scale(t.Context(), "acts", 3); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "is being deleted") {
+	if err := c.Scale(t.Context(), "acts", 3); !errors.Is(err, ErrBadRequest) || !strings.Contains(err.Error(), "is being deleted") {
 		t.Errorf("error = %v, want a bad request that says why", err)
 	}
 }

@@ -42,13 +42,13 @@ type JoinToken struct {
 }
 
 // TokenRequest requests a new join token.
-type TokenOrder struct {
+type TokenRequest struct {
 	TTLMS int64 `json:"ttl_ms"`
 	Uses  int   `json:"uses"`
 }
 
 // GrantRequest requests a client certificate for a user.
-type GrantOrder struct {
+type GrantRequest struct {
 	Name    string   `json:"name"`
 	Role    fsm.Role `json:"role"`
 	Request []byte   `json:"request"` // PKCS #10
@@ -81,7 +81,7 @@ type Trust struct {
 	Authorities []AuthorityInfo `json:"authorities"`
 	Token       TokenInfo       `json:"token"`
 	Gossip      []KeyInfo       `json:"gossip"`
-	People      []PersonInfo    `json:"people"`
+	People      []UserInfo      `json:"people"`
 	Revoked     []RevokedInfo   `json:"revoked"`
 	Pending     string          `json:"pending"` // what a key rotation is waiting for; empty if there is none
 }
@@ -115,7 +115,7 @@ type KeyInfo struct {
 }
 
 // UserInfo describes a user with remote access to the API.
-type PersonInfo struct {
+type UserInfo struct {
 	Name  string    `json:"name"`
 	Role  fsm.Role  `json:"role"`
 	Until time.Time `json:"until"`
@@ -129,14 +129,14 @@ type RevokedInfo struct {
 }
 
 // RevocationResult reports how far a committed revocation has propagated.
-type ShutOut struct {
+type RevocationResult struct {
 	Unconfirmed []string `json:"unconfirmed"` // nodes that have not confirmed it; each enforces it once it catches up
 }
 
 // replyRevocation responds once all reachable nodes have applied a revocation, and lists the
 // others.
 func (s *Server) replyRevocation(w http.ResponseWriter, r *http.Request, err error) {
-	o := ShutOut{Unconfirmed: []string{}}
+	o := RevocationResult{Unconfirmed: []string{}}
 	if err == nil {
 		o.Unconfirmed = append(o.Unconfirmed, s.backend.Proposer.Unconfirmed(r.Context())...)
 	}
@@ -225,15 +225,15 @@ const (
 )
 
 func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
-	var o TokenOrder
+	var o TokenRequest
 	err := readJSON(w, r, &o)
 	ttl := time.Duration(o.TTLMS) * time.Millisecond
 	switch {
 	case err != nil:
 	case ttl < time.Second || ttl > maxTokenTTL:
-		err = fmt.Errorf("%w: invalid ttl %s: expected 1s to %s, for example 1h", ErrBad, ttl, maxTokenTTL)
+		err = fmt.Errorf("%w: invalid ttl %s: expected 1s to %s, for example 1h", ErrBadRequest, ttl, maxTokenTTL)
 	case o.Uses < 1 || o.Uses > maxTokenUses:
-		err = fmt.Errorf("%w: invalid number of uses %d: expected 1 to %d", ErrBad, o.Uses, maxTokenUses)
+		err = fmt.Errorf("%w: invalid number of uses %d: expected 1 to %d", ErrBadRequest, o.Uses, maxTokenUses)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -248,15 +248,15 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
-	var o GrantOrder
+	var o GrantRequest
 	err := readJSON(w, r, &o)
 	ttl := time.Duration(o.TTLMS) * time.Millisecond
 	switch {
 	case err != nil:
 	case !o.Role.Valid():
-		err = fmt.Errorf("%w: invalid role %q: expected read, deploy or admin", ErrBad, o.Role)
+		err = fmt.Errorf("%w: invalid role %q: expected read, deploy or admin", ErrBadRequest, o.Role)
 	case ttl < time.Minute || ttl > maxGrantTTL:
-		err = fmt.Errorf("%w: invalid ttl %s: expected 1m to %s, for example 720h", ErrBad, ttl, maxGrantTTL)
+		err = fmt.Errorf("%w: invalid ttl %s: expected 1m to %s, for example 720h", ErrBadRequest, ttl, maxGrantTTL)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -287,16 +287,16 @@ func (c *Client) JoinToken(ctx context.Context) (t JoinToken, err error) {
 
 // NewJoinToken creates a join token and invalidates the previous one.
 func (c *Client) NewJoinToken(ctx context.Context, ttl time.Duration, uses int) (t JoinToken, err error) {
-	return t, c.call(ctx, http.MethodPost, "/v1/token", TokenOrder{ttl.Milliseconds(), uses}, &t)
+	return t, c.call(ctx, http.MethodPost, "/v1/token", TokenRequest{ttl.Milliseconds(), uses}, &t)
 }
 
 // Grant issues a client certificate for a user.
-func (c *Client) Grant(ctx context.Context, o GrantOrder) (g Granted, err error) {
+func (c *Client) Grant(ctx context.Context, o GrantRequest) (g Granted, err error) {
 	return g, c.call(ctx, http.MethodPost, "/v1/people", o, &g)
 }
 
 // Revoke revokes a user's access.
-func (c *Client) Revoke(ctx context.Context, name string) (o ShutOut, err error) {
+func (c *Client) Revoke(ctx context.Context, name string) (o RevocationResult, err error) {
 	return o, c.call(ctx, http.MethodDelete, "/v1/people/"+url.PathEscape(name), nil, &o)
 }
 

@@ -103,7 +103,7 @@ func TestRateLimitedJoinIsRefusedBeforeReading(t *testing.T) {
 	if w := post(`{"protocol":1}`); w.Code != http.StatusConflict || len(n.joinResults) != 1 || !errors.Is(n.joinResults[0], ErrNotMember) {
 		t.Errorf("%d %s, %v", w.Code, w.Body, n.joinResults)
 	}
-	if w := post("{"); w.Code != http.StatusBadRequest || len(n.joinResults) != 2 || !errors.Is(n.joinResults[1], ErrBad) {
+	if w := post("{"); w.Code != http.StatusBadRequest || len(n.joinResults) != 2 || !errors.Is(n.joinResults[1], ErrBadRequest) {
 		t.Errorf("%d %s, %v", w.Code, w.Body, n.joinResults)
 	}
 	n.rateLimited = true
@@ -133,7 +133,7 @@ func FuzzJoinBody(f *testing.F) {
 // reserved for the leader.
 func TestProposalAuthorization(t *testing.T) {
 	n, _ := startLeader(t)
-	for _, p := range []fsm.Person{{Name: "ada", Role: fsm.RoleAdmin, Key: "ka"}, {Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}} {
+	for _, p := range []fsm.User{{Name: "ada", Role: fsm.RoleAdmin, Key: "ka"}, {Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}} {
 		if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: p}); err != nil {
 			t.Fatal(err)
 		}
@@ -141,7 +141,7 @@ func TestProposalAuthorization(t *testing.T) {
 	v := n.View()
 	caller := Identity{Name: "node n2", Node: "n2", Key: "k2"}
 	grant := func(by string) fsm.Command {
-		return fsm.Grant{Person: fsm.Person{Name: "eve", Role: fsm.RoleAdmin, By: by}}
+		return fsm.Grant{Person: fsm.User{Name: "eve", Role: fsm.RoleAdmin, By: by}}
 	}
 	for name, x := range map[string]struct {
 		c   fsm.Command
@@ -167,7 +167,7 @@ func TestProposalAuthorization(t *testing.T) {
 		"by another's root":           {grant("root on n1"), false},
 		"by an unknown user":          {grant("eve"), false},
 		"by a deployer":               {grant("dan"), false},
-		"a deployment":                {fsm.ScaleByHand{Service: "acts", By: "dan"}, true},
+		"a deployment":                {fsm.ManualScale{Service: "acts", By: "dan"}, true},
 		"a move by a deployer":        {fsm.MoveVolume{Key: "data", By: "dan"}, true},
 		"abandoning by a deployer":    {fsm.MoveVolume{Key: "data", Abandon: true, By: "dan"}, false},
 		"abandoning by an admin":      {fsm.MoveVolume{Key: "data", Abandon: true, By: "ada"}, true},
@@ -205,7 +205,7 @@ func TestRevocationListsUnconfirmedNodes(t *testing.T) {
 	if o, err := c.RemoveNode(t.Context(), "n8", false); err != nil || len(o.Unconfirmed) != 1 || o.Unconfirmed[0] != "n7" {
 		t.Errorf("result = %+v, %v; want n7 unconfirmed", o, err)
 	}
-	if _, err := c.Revoke(t.Context(), "nobody"); !errors.Is(err, fsm.ErrNoSuchPerson) {
+	if _, err := c.Revoke(t.Context(), "nobody"); !errors.Is(err, fsm.ErrNoSuchUser) {
 		t.Error(err)
 	}
 }
@@ -224,10 +224,10 @@ func TestRefusalNamesTheRole(t *testing.T) {
 }
 
 func (*fakeNode) Recovery(context.Context) (Recovery, error) { return Recovery{}, ErrNotMember }
-func (*fakeNode) Recover(context.Context, RecoverOrder, string) (Recovery, error) {
+func (*fakeNode) Recover(context.Context, RecoverRequest, string) (Recovery, error) {
 	return Recovery{}, ErrNotMember
 }
-func (*fakeNode) Follow(context.Context, FollowOrder) error { return ErrNotMember }
+func (*fakeNode) Follow(context.Context, FollowRequest) error { return ErrNotMember }
 
 // fakeNode has no keys, so most authentication requests fail.
 func (*fakeNode) Admit(context.Context, AdmitRequest, string) (Admitted, error) {
@@ -235,10 +235,10 @@ func (*fakeNode) Admit(context.Context, AdmitRequest, string) (Admitted, error) 
 }
 func (*fakeNode) Trust(context.Context) (Trust, error)         { return Trust{}, ErrNotMember }
 func (*fakeNode) JoinToken(context.Context) (JoinToken, error) { return JoinToken{}, ErrNotMember }
-func (*fakeNode) NewJoinToken(context.Context, TokenOrder, string) (JoinToken, error) {
+func (*fakeNode) NewJoinToken(context.Context, TokenRequest, string) (JoinToken, error) {
 	return JoinToken{}, ErrNotMember
 }
-func (*fakeNode) Grant(context.Context, GrantOrder, string) (Granted, error) {
+func (*fakeNode) Grant(context.Context, GrantRequest, string) (Granted, error) {
 	return Granted{}, ErrNotMember
 }
 func (n *fakeNode) MayTry(string) (func(error), error) {
@@ -248,7 +248,7 @@ func (n *fakeNode) MayTry(string) (func(error), error) {
 	return func(err error) { n.joinResults = append(n.joinResults, err) }, nil
 }
 func (*fakeNode) Unconfirmed(context.Context) []string         { return []string{"n7"} }
-func (*fakeNode) Revoke(context.Context, string, string) error { return fsm.ErrNoSuchPerson }
+func (*fakeNode) Revoke(context.Context, string, string) error { return fsm.ErrNoSuchUser }
 func (*fakeNode) RotateGossip(context.Context, string) error   { return ErrNotMember }
 func (*fakeNode) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
 	return Rotated{}, ErrNotMember
@@ -258,7 +258,7 @@ func (*fakeNode) TakeVote(context.Context, string) error { return ErrNoLeader }
 
 // A page that uses DNS rebinding cannot read anything.
 func TestRequireDirectHost(t *testing.T) {
-	h := OnlyHere(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {}))
+	h := RequireDirectHost(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {}))
 	for host, want := range map[string]int{
 		"127.0.0.1:7483": 200, "[::1]:7483": 200, "localhost:7483": 200, "localhost": 200, "[::1]": 200,
 		"evil.example:7483": 403, "localhost.evil.example": 403, "127.0.0.1.evil.example:80": 403, "": 200, // browsers always send a Host

@@ -100,9 +100,9 @@ type Recoverer interface {
 	Recovery(ctx context.Context) (Recovery, error)
 	// Recover runs its safety checks within ctx. Once started, the recovery completes even if ctx
 	// is done.
-	Recover(ctx context.Context, o RecoverOrder, by string) (Recovery, error)
+	Recover(ctx context.Context, o RecoverRequest, by string) (Recovery, error)
 	// Follow is requested by the recovered node.
-	Follow(ctx context.Context, o FollowOrder) error
+	Follow(ctx context.Context, o FollowRequest) error
 }
 
 // StatusReporter reports on this node and on the cluster as this node sees it.
@@ -116,14 +116,14 @@ type StatusReporter interface {
 // LogReader reads the output of containers.
 type LogReader interface {
 	Logs(ctx context.Context, q LogQuery, w io.Writer) error
-	// LastWords returns the crash logs of dead containers.
-	LastWords(ctx context.Context, q LogQuery) ([]LastWords, error)
+	// CrashLogs returns the crash logs of dead containers.
+	CrashLogs(ctx context.Context, q LogQuery) ([]CrashLog, error)
 }
 
 // Executor runs commands in containers.
 type Executor interface {
 	// Exec runs a command and returns its exit code.
-	Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error)
+	Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (int, error)
 }
 
 // SnapshotExporter exports the replicated state.
@@ -135,7 +135,7 @@ type SnapshotExporter interface {
 // Prober runs health checks for other nodes.
 type Prober interface {
 	// Probe checks the health of a local container. An error means that the check could not run.
-	Probe(ctx context.Context, r RowRef) (Verdict, error)
+	Probe(ctx context.Context, r RowRef) (ProbeResult, error)
 	// Suspect makes the leader check a row immediately. It does not block.
 	Suspect(r RowRef)
 }
@@ -144,7 +144,7 @@ type Prober interface {
 type FaultInjector interface {
 	// Chaos injects a fault if the cluster can tolerate it. For a pause it returns when the pause is
 	// over; canceling ctx ends the pause.
-	Chaos(ctx context.Context, o ChaosOrder, by string) (ChaosTarget, error)
+	Chaos(ctx context.Context, o ChaosRequest, by string) (ChaosTarget, error)
 }
 
 // Admitter admits new nodes and manages the join token.
@@ -156,14 +156,14 @@ type Admitter interface {
 	Admit(ctx context.Context, r AdmitRequest, key string) (Admitted, error)
 	JoinToken(ctx context.Context) (JoinToken, error)
 	// NewJoinToken replaces the join token.
-	NewJoinToken(ctx context.Context, o TokenOrder, by string) (JoinToken, error)
+	NewJoinToken(ctx context.Context, o TokenRequest, by string) (JoinToken, error)
 }
 
 // UserManager lists, grants and revokes access to the API.
 type UserManager interface {
 	// Trust describes the cluster's CAs, keys and users.
 	Trust(ctx context.Context) (Trust, error)
-	Grant(ctx context.Context, g GrantOrder, by string) (Granted, error)
+	Grant(ctx context.Context, g GrantRequest, by string) (Granted, error)
 	Revoke(ctx context.Context, name, by string) error
 }
 
@@ -191,7 +191,7 @@ type CertificateService interface {
 type ImageResolver interface {
 	// Image resolves the image of a spec; the result is empty if the image is unknown. A digest from
 	// an earlier plan is used as is.
-	Image(ctx context.Context, s fsm.Spec, digest string) (Meaning, error)
+	Image(ctx context.Context, s fsm.Spec, digest string) (ResolvedImage, error)
 	// Login verifies registry credentials and seals the password.
 	Login(ctx context.Context, host, user, password string) (fsm.PutRegistry, error)
 }
@@ -199,23 +199,23 @@ type ImageResolver interface {
 // imageVolumeReader is optionally implemented by an ImageResolver.
 type imageVolumeReader interface {
 	// ImageVolumes returns the paths of an image's VOLUME instructions. An unknown image has none.
-	ImageVolumes(ctx context.Context, name string, image Meaning) ([]string, error)
+	ImageVolumes(ctx context.Context, name string, image ResolvedImage) ([]string, error)
 }
 
 // ImageSource serves this node's images to other nodes.
 type ImageSource interface {
 	// AboutImage describes the local image with that key.
-	AboutImage(ctx context.Context, key string) (ImageAbout, error)
+	AboutImage(ctx context.Context, key string) (ImageDetails, error)
 	// SendImage writes an archive of the image without the given number of base layers.
 	SendImage(ctx context.Context, key string, without int, w io.Writer) error
 	// Machine returns how many of an image's base layers this node has, and the node's platform.
-	Machine(ctx context.Context, layers []string) (ImageMachine, error)
+	Machine(ctx context.Context, layers []string) (NodeImageInfo, error)
 }
 
 // ImageReceiver accepts the images that users push.
 type ImageReceiver interface {
 	// OfferImage returns which parts of an image have to be uploaded.
-	OfferImage(ctx context.Context, o ImageOffer) (ImageWants, error)
+	OfferImage(ctx context.Context, o ImageOffer) (ImageUploadPlan, error)
 	// TakeLayer receives a layer, starting at offset from. size is that of the whole layer.
 	TakeLayer(ctx context.Context, key, layer string, from, size int64, r io.Reader) error
 	// PushImage distributes an image to every node after its layers have been uploaded.

@@ -15,8 +15,8 @@ func TestPutReportsNamesThatKeepAnotherCertificate(t *testing.T) {
 		11: {{"a.test", old}, {"www.b.test", old}},
 		12: {{"www.b.test", old}},
 	} {
-		v := &fsm.State{Level: level, Certificates: []fsm.Certificate{{Names: old, Own: true, Pair: fsm.Pair{Key: "old", Until: 365}}}}
-		put := fsm.PutCertificate{Names: []string{"*.b.test", "a.test", "c.test"}, Pair: fsm.Pair{Chain: []byte("new"), Key: "new", Until: 90}}
+		v := &fsm.State{Level: level, Certificates: []fsm.Certificate{{Names: old, Own: true, Pair: fsm.KeyPair{Key: "old", Until: 365}}}}
+		put := fsm.PutCertificate{Names: []string{"*.b.test", "a.test", "c.test"}, Pair: fsm.KeyPair{Chain: []byte("new"), Key: "new", Until: 90}}
 		v, err := stateAfterPut(v, put)
 		if err != nil {
 			t.Fatal(err)

@@ -180,16 +180,16 @@ func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {
 	}
 	err := readJSON(w, r, &body)
 	if err == nil && s.view().ACME.Directory == "" {
-		err = fmt.Errorf("%w: no ACME server is configured: run 'orchctl cert auto letsencrypt' first", ErrBad)
+		err = fmt.Errorf("%w: no ACME server is configured: run 'orchctl cert auto letsencrypt' first", ErrBadRequest)
 	}
 	if err == nil && !fsm.ValidHost(body.Name) {
-		err = fmt.Errorf("%w: invalid certificate name %q: expected a host name such as www.example.com", ErrBad, body.Name)
+		err = fmt.Errorf("%w: invalid certificate name %q: expected a host name such as www.example.com", ErrBadRequest, body.Name)
 	}
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	s.proposeAndReply(w, r, fsm.AskCertificate{Name: fsm.NormalHost(body.Name), By: s.callerName(r)})
+	s.proposeAndReply(w, r, fsm.RequestCertificate{Name: fsm.NormalHost(body.Name), By: s.callerName(r)})
 }
 
 func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
@@ -224,15 +224,15 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 		case len(fit) == 1:
 			return strings.Fields(fit[0]), nil
 		case len(fit) > 1:
-			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'", ErrBad, len(fit), strings.Join(names, ", "), fit[0])
+			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'", ErrBadRequest, len(fit), strings.Join(names, ", "), fit[0])
 		case !exists:
-			return nil, fmt.Errorf("%w: there is no certificate for %s: run 'orchctl cert list' to list them", ErrBad, strings.Join(names, ", "))
+			return nil, fmt.Errorf("%w: there is no certificate for %s: run 'orchctl cert list' to list them", ErrBadRequest, strings.Join(names, ", "))
 		}
 	}
 	if !exact.Own && v.ACME.Directory != "" {
 		for _, s := range v.Services {
 			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return fsm.NormalHost(h) == names[0] }) {
-				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate", ErrBad, s.Name, names[0])
+				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate", ErrBadRequest, s.Name, names[0])
 			}
 		}
 	}
@@ -284,6 +284,6 @@ func (c *Client) SetACME(ctx context.Context, a ACMEAccount) (i ACMEInfo, err er
 }
 
 // DisableACME stops the cluster from ordering certificates.
-func (c *Client) DropACME(ctx context.Context) error {
+func (c *Client) DisableACME(ctx context.Context) error {
 	return c.call(ctx, http.MethodDelete, "/v1/acme", nil, nil)
 }

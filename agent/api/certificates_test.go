@@ -10,8 +10,8 @@ import (
 
 // stateWithCertificates returns a state with a certificate of each kind, and names that have none.
 func stateWithCertificates(now time.Time) *fsm.State {
-	pair := func(life time.Duration) fsm.Pair {
-		return fsm.Pair{Chain: []byte("x"), Key: "sealed:00", Issuer: "Test CA", From: now.Add(-90 * time.Hour).UnixMilli(), Until: now.Add(life).UnixMilli()}
+	pair := func(life time.Duration) fsm.KeyPair {
+		return fsm.KeyPair{Chain: []byte("x"), Key: "sealed:00", Issuer: "Test CA", From: now.Add(-90 * time.Hour).UnixMilli(), Until: now.Add(life).UnixMilli()}
 	}
 	return &fsm.State{
 		Level: fsm.NewestLevel, ACME: fsm.ACME{Directory: "https://acme.example/dir", Key: "sealed:00"},

@@ -26,7 +26,7 @@ var Faults = []Fault{LeaderKilled, ContainerCrashed, ContainerPaused}
 const MaxPause = 60_000
 
 // ChaosRequest describes a fault to inject.
-type ChaosOrder struct {
+type ChaosRequest struct {
 	Fault   Fault  `json:"fault"`
 	Service string `json:"service,omitempty"` // empty selects the first service that can tolerate it
 	Number  int    `json:"number,omitempty"`  // 0 selects any container
@@ -51,10 +51,10 @@ type ChaosTarget struct {
 }
 
 // Check validates the request.
-func (o ChaosOrder) Check() error {
+func (o ChaosRequest) Check() error {
 	switch {
 	case !slices.Contains(Faults, o.Fault):
-		return badRequestf("unknown fault %q: expected %s", o.Fault, Listed(Faults))
+		return badRequestf("unknown fault %q: expected %s", o.Fault, JoinOr(Faults))
 	case o.Number < 0 || o.Number > 0 && o.Service == "":
 		return badRequestf("invalid container %q/%d: expected a service and a number from 1", o.Service, o.Number)
 	case o.Fault == ContainerPaused && (o.PauseMS < 1 || o.PauseMS > MaxPause):
@@ -64,7 +64,7 @@ func (o ChaosOrder) Check() error {
 }
 
 // JoinOr formats words as "a, b or c".
-func Listed[T ~string](words []T) string {
+func JoinOr[T ~string](words []T) string {
 	var out strings.Builder
 	for i, w := range words {
 		switch {
@@ -79,13 +79,13 @@ func Listed[T ~string](words []T) string {
 }
 
 func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
-	var o ChaosOrder
+	var o ChaosRequest
 	err := readJSON(w, r, &o)
 	if err == nil {
 		err = o.Check()
 	}
 	if err == nil && o.Local && s.identify(r).Node == "" {
-		err = fmt.Errorf("%w: local is reserved for requests between nodes: omit it", ErrBad)
+		err = fmt.Errorf("%w: local is reserved for requests between nodes: omit it", ErrBadRequest)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -102,6 +102,6 @@ func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
 
 // Chaos injects a fault. For a pause it returns when the pause is over; canceling ctx ends the
 // pause.
-func (c *Client) Chaos(ctx context.Context, o ChaosOrder) (t ChaosTarget, err error) {
+func (c *Client) Chaos(ctx context.Context, o ChaosRequest) (t ChaosTarget, err error) {
 	return t, c.call(ctx, http.MethodPost, "/v1/chaos", o, &t)
 }

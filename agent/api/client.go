@@ -256,7 +256,7 @@ func (c *Client) Logs(ctx context.Context, q LogQuery, w io.Writer) error {
 }
 
 // CrashLogs returns the last output of a service's dead containers.
-func (c *Client) LastWords(ctx context.Context, q LogQuery) (logs []LastWords, err error) {
+func (c *Client) CrashLogs(ctx context.Context, q LogQuery) (logs []CrashLog, err error) {
 	return logs, c.call(ctx, http.MethodGet, "/v1/last-words?"+q.encode(), nil, &logs)
 }
 
@@ -298,14 +298,14 @@ func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
 	var out proposeResponse
 	err = c.callRaw(ctx, http.MethodPost, "/v1/propose", data, &out)
 	if err != nil || out.Turn == nil {
-		return nil, Reached(err)
+		return nil, ClassifyForwardError(err)
 	}
 	return *out.Turn, nil
 }
 
 // ClassifyForwardError classifies a network error from a request to the leader. A failed dial
 // becomes ErrNoLeader, because nothing was written. Any other failure becomes ErrUnknown.
-func Reached(err error) error {
+func ClassifyForwardError(err error) error {
 	var apiErr *Error
 	if err == nil || errors.As(err, &apiErr) {
 		return err
@@ -318,7 +318,7 @@ func Reached(err error) error {
 }
 
 // RemoveVoter asks the leader to remove a rejoining node from the Raft configuration.
-func (c *Client) TakeVote(ctx context.Context, id string) error {
+func (c *Client) RemoveVoter(ctx context.Context, id string) error {
 	return c.call(ctx, http.MethodDelete, "/v1/node/votes/"+url.PathEscape(id), nil, nil)
 }
 
@@ -335,7 +335,7 @@ func (c *Client) Committed(ctx context.Context) (Report, error) {
 }
 
 // Probe asks a node to check the health of one of its containers.
-func (c *Client) Probe(ctx context.Context, r RowRef) (v Verdict, err error) {
+func (c *Client) Probe(ctx context.Context, r RowRef) (v ProbeResult, err error) {
 	return v, c.call(ctx, http.MethodPost, "/v1/node/probe", r, &v)
 }
 

@@ -47,7 +47,7 @@ func withoutOptions(spec fsm.Spec) fsm.Spec {
 // release accepted keeps working during an upgrade.
 func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (notes []string, err error) {
 	noScopes, err := c.postSpec(ctx, path, spec, o, out)
-	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBad) // an older node does not know the key
+	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBadRequest) // an older node does not know the key
 	if plain := withoutOptions(spec); refused && spec.Source.Compose && !fsm.SameContainers(spec, plain) {
 		if status, statusErr := c.Status(ctx); statusErr == nil && status.Upgrade.Level < fsm.ContainerOptionsLevel {
 			notes = append(notes, optionsIgnored)

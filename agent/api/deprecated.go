@@ -80,7 +80,7 @@ type Operator interface {
 	Joiner
 	NodeManager
 	Transfer(ctx context.Context, to, by string) error
-	Image(ctx context.Context, s fsm.Spec, digest string) (Meaning, error)
+	Image(ctx context.Context, s fsm.Spec, digest string) (ResolvedImage, error)
 }
 
 // Self is a part of Node.
@@ -201,3 +201,93 @@ func ReadBeside(file, name string) (content []byte, executable bool, fault strin
 func Closest(typed string, known []string) (meant string, typos int) {
 	return specfile.Closest(typed, known)
 }
+
+// Deprecated: Use [HealthHandler].
+func Signs(node interface{ Ready() error }) http.Handler { return HealthHandler(node) }
+
+// Deprecated: Use [ResolvedImage].
+type Meaning = ResolvedImage
+
+// Deprecated: Use [ErrUnsafeFault].
+var ErrUnborne = ErrUnsafeFault
+
+// Deprecated: Use [ErrBadRequest].
+var ErrBad = ErrBadRequest
+
+// Deprecated: Use [ChaosRequest].
+type ChaosOrder = ChaosRequest
+
+// Deprecated: Use [ExecRequest].
+type ExecOrder = ExecRequest
+
+// Deprecated: Use [ExecStreams].
+type ExecTalk = ExecStreams
+
+// Deprecated: Use [GrantRequest].
+type GrantOrder = GrantRequest
+
+// Deprecated: Use [TokenRequest].
+type TokenOrder = TokenRequest
+
+// Deprecated: Use [RecoverRequest].
+type RecoverOrder = RecoverRequest
+
+// Deprecated: Use [FollowRequest].
+type FollowOrder = FollowRequest
+
+// Deprecated: Use [CrashLog].
+type LastWords = CrashLog
+
+// Deprecated: Use [Client.CrashLogs].
+func (c *Client) LastWords(ctx context.Context, q LogQuery) ([]CrashLog, error) {
+	return c.CrashLogs(ctx, q)
+}
+
+// Deprecated: Use [Client.RemoveVoter].
+func (c *Client) TakeVote(ctx context.Context, id string) error { return c.RemoveVoter(ctx, id) }
+
+// Deprecated: Use [Client.DisableACME].
+func (c *Client) DropACME(ctx context.Context) error { return c.DisableACME(ctx) }
+
+// Deprecated: Use [Client.ImageDetails].
+func (c *Client) ImageAbout(ctx context.Context, key string) (ImageDetails, error) {
+	return c.ImageDetails(ctx, key)
+}
+
+// Deprecated: Use [Client.NodeImageInfo].
+func (c *Client) ImageMachine(ctx context.Context, layers []string) (NodeImageInfo, error) {
+	return c.NodeImageInfo(ctx, layers)
+}
+
+// Deprecated: Use [RevocationResult].
+type ShutOut = RevocationResult
+
+// Deprecated: Use [RequireDirectHost].
+func OnlyHere(next http.Handler) http.Handler { return RequireDirectHost(next) }
+
+// Deprecated: Use [ClassifyForwardError].
+func Reached(err error) error { return ClassifyForwardError(err) }
+
+// Deprecated: Use [JoinOr].
+func Listed[T ~string](words []T) string { return JoinOr(words) }
+
+// Deprecated: Use [LogPosition].
+type Holding = LogPosition
+
+// Deprecated: Use [ProbeResult].
+type Verdict = ProbeResult
+
+// Deprecated: Use [ImageDetails].
+type ImageAbout = ImageDetails
+
+// Deprecated: Use [ImageUploadPlan].
+type ImageWants = ImageUploadPlan
+
+// Deprecated: Use [NodeImageInfo].
+type ImageMachine = NodeImageInfo
+
+// Deprecated: Use [UserInfo].
+type PersonInfo = UserInfo
+
+// Deprecated: Use [Report.SupportedLevel].
+func (r Report) Knows() int { return r.SupportedLevel() }

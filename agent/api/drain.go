@@ -23,7 +23,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	err := readJSON(w, r, &body)
 	within := time.Duration(body.DeadlineMS) * time.Millisecond
 	if err == nil && (body.DeadlineMS < 1 || within > maxDrainDeadline) {
-		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBad, within, maxDrainDeadline)
+		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBadRequest, within, maxDrainDeadline)
 	}
 	id := r.PathValue("id")
 	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.callerName(r)}
@@ -31,7 +31,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 		err = s.backend.Upgrader.Understood(r.Context(), abandon)
 	}
 	// A leaving node is already being drained; it only needs permission to abandon data.
-	if n, _ := s.view().Node(id); err == nil && !(body.AbandonData && n.ToldToLeave()) {
+	if n, _ := s.view().Node(id); err == nil && !(body.AbandonData && n.LeaveRequested()) {
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
 			return s.backend.Nodes.DrainNode(ctx, id, within, s.callerName(r))
 		})
@@ -48,8 +48,8 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
-	if n, _ := s.view().Node(id); n.ToldToLeave() {
-		reply(w, struct{}{}, fmt.Errorf("%w: cannot undrain node %s because it is leaving the cluster: join it again after it has left", ErrBad, id))
+	if n, _ := s.view().Node(id); n.LeaveRequested() {
+		reply(w, struct{}{}, fmt.Errorf("%w: cannot undrain node %s because it is leaving the cluster: join it again after it has left", ErrBadRequest, id))
 		return
 	}
 	s.proposeAndReply(w, r, fsm.DrainNode{ID: id, By: s.callerName(r)})

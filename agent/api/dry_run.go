@@ -81,7 +81,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 	query, err := url.ParseQuery(c.Query)
 	if err != nil {
-		return nil, fmt.Errorf("%w: invalid query: %w", ErrBad, err)
+		return nil, fmt.Errorf("%w: invalid query: %w", ErrBadRequest, err)
 	}
 	c.Spec.Source = decodeSource(query)
 	spec := specfile.Normalize(c.Spec)

@@ -23,7 +23,7 @@ var (
 	// ErrMember means that this node has already joined a cluster.
 	ErrMember = errors.New("this node is already in a cluster")
 	// ErrBadRequest means that the request is invalid.
-	ErrBad = errors.New("bad request")
+	ErrBadRequest = errors.New("bad request")
 	// ErrTooLarge means that the request body exceeds the limit.
 	ErrTooLarge = errors.New("body too large")
 	// ErrUnreachable means that a required node does not respond.
@@ -35,7 +35,7 @@ var (
 	// ErrLeft means that the caller is a node that has left, or was lost for too long.
 	ErrLeft = errors.New("has left the cluster")
 	// ErrUnsafeFault means that a fault was not injected because the cluster could not tolerate it.
-	ErrUnborne = errors.New("cannot inject the fault safely")
+	ErrUnsafeFault = errors.New("cannot inject the fault safely")
 	// ErrTooMany means that an address is rate-limited after too many failures.
 	ErrTooMany = errors.New("too many attempts")
 	// ErrNoRoute means that the node does not have the API path, most likely because it is older.
@@ -85,7 +85,7 @@ var errorCodes = []struct {
 	{"volume_ambiguous", fsm.ErrVolumeAmbiguous, http.StatusConflict, ""},
 	{"project_conflict", fsm.ErrProjectConflict, http.StatusConflict, ""},
 	{"level", fsm.ErrLevel, http.StatusConflict, ""},
-	{"no_such_person", fsm.ErrNoSuchPerson, http.StatusNotFound, "run 'orchctl trust' to list users"},
+	{"no_such_person", fsm.ErrNoSuchUser, http.StatusNotFound, "run 'orchctl trust' to list users"},
 	{"too_many", ErrTooMany, http.StatusTooManyRequests, ""},
 	{"refused", fsm.ErrRefused, http.StatusForbidden, ""},
 	{"removed", ErrRemoved, http.StatusForbidden, ""},
@@ -94,9 +94,9 @@ var errorCodes = []struct {
 	{"no_leader", ErrNoLeader, http.StatusServiceUnavailable, "see 'orchctl status'"},
 	{"not_member", ErrNotMember, http.StatusConflict, ""},
 	{"member", ErrMember, http.StatusConflict, ""},
-	{"unborne", ErrUnborne, http.StatusConflict, ""},
+	{"unborne", ErrUnsafeFault, http.StatusConflict, ""},
 	{"too_large", ErrTooLarge, http.StatusRequestEntityTooLarge, ""},
-	{"bad_request", ErrBad, http.StatusBadRequest, ""},
+	{"bad_request", ErrBadRequest, http.StatusBadRequest, ""},
 	{"forbidden", ErrForbidden, http.StatusForbidden, ""},
 	{"unreachable", ErrUnreachable, http.StatusBadGateway, ""},
 	{"timeout", context.DeadlineExceeded, http.StatusGatewayTimeout, "run 'orchctl status' to see what is not responding, and try again"},
@@ -114,7 +114,7 @@ func writeError(w http.ResponseWriter, err error) {
 // categoryErrors are sentinels that only select an error code. The text after them is a complete
 // sentence, so users are not shown the sentinel's own text.
 var categoryErrors = []error{
-	ErrBad, ErrTooLarge, fsm.ErrOutOfRange, fsm.ErrExists, fsm.ErrRouteTaken,
+	ErrBadRequest, ErrTooLarge, fsm.ErrOutOfRange, fsm.ErrExists, fsm.ErrRouteTaken,
 	fsm.ErrVolumeConflict, fsm.ErrVolumeAmbiguous, fsm.ErrProjectConflict,
 }
 
@@ -140,7 +140,7 @@ func toAPIError(err error) (e *Error, status int) {
 	e, status, hint := &Error{"internal", userMessage(err)}, http.StatusInternalServerError, "see the orchd log on this node for details"
 	var invalid fsm.SpecError
 	if errors.As(err, &invalid) {
-		err = fmt.Errorf("%w: %w", ErrBad, err)
+		err = fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
 	for _, r := range errorCodes {
 		if errors.Is(err, r.err) {

@@ -13,7 +13,7 @@ import (
 )
 
 // ExecRequest describes a command to run in a container.
-type ExecOrder struct {
+type ExecRequest struct {
 	Service  string   `json:"service"`
 	Number   int      `json:"number,omitempty"` // 0 selects any healthy container
 	Command  []string `json:"command"`
@@ -27,7 +27,7 @@ type ExecOrder struct {
 	Own bool `json:"-"`
 }
 
-func (o ExecOrder) route() string {
+func (o ExecRequest) route() string {
 	if o.Own {
 		return "/v1/run"
 	}
@@ -35,7 +35,7 @@ func (o ExecOrder) route() string {
 }
 
 // program returns the part of the command that is safe to log. Arguments may contain secrets.
-func (o ExecOrder) program() string {
+func (o ExecRequest) program() string {
 	if len(o.Command) == 0 {
 		return ""
 	}
@@ -49,7 +49,7 @@ type ExecSize struct {
 }
 
 // ExecStreams connects to a command's terminal or pipes.
-type ExecTalk struct {
+type ExecStreams struct {
 	In       io.Reader // nil if there is no input
 	Out, Err io.Writer
 	Resized  <-chan ExecSize
@@ -57,11 +57,11 @@ type ExecTalk struct {
 
 // maxExecMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
 type execMessage struct {
-	Order *ExecOrder `json:"order,omitempty"` // first message from the client
-	Size  *ExecSize  `json:"size,omitempty"`
-	End   bool       `json:"end,omitempty"`   // end of input
-	Code  *int       `json:"code,omitempty"`  // last message: the exit code
-	Error *Error     `json:"error,omitempty"` // last message: the command could not be run
+	Order *ExecRequest `json:"order,omitempty"` // first message from the client
+	Size  *ExecSize    `json:"size,omitempty"`
+	End   bool         `json:"end,omitempty"`   // end of input
+	Code  *int         `json:"code,omitempty"`  // last message: the exit code
+	Error *Error       `json:"error,omitempty"` // last message: the command could not be run
 }
 
 const (
@@ -99,7 +99,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 	first.Order.Own = oneOff
 	out := &execWriter{ctx: ctx, c: c}
 	resized := make(chan ExecSize, 1)
-	streams := ExecTalk{Out: out.stream(1), Err: out.stream(2), Resized: resized}
+	streams := ExecStreams{Out: out.stream(1), Err: out.stream(2), Resized: resized}
 	in, feed := io.Pipe()
 	if first.Order.Input {
 		streams.In = in
@@ -212,7 +212,7 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 // Exec runs a command in a container and returns its exit code. A Read of streams.In that is
 // blocked when the command exits stays blocked.
-func (c *Client) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (code int, err error) {
+func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (code int, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	conn, resp, err := websocket.Dial(ctx, "ws"+strings.TrimPrefix(c.base, "http")+o.route(), &websocket.DialOptions{HTTPClient: c.http})
@@ -282,7 +282,7 @@ func (c *Client) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (code 
 }
 
 // Check validates the request.
-func (o ExecOrder) Check() error {
+func (o ExecRequest) Check() error {
 	size := 0
 	for _, word := range o.Command {
 		size += len(word) + 1

@@ -19,7 +19,7 @@ type inputRecorder struct {
 	ended chan error
 }
 
-func (n inputRecorder) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error) {
+func (n inputRecorder) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (int, error) {
 	if n.next != nil {
 		return n.next.Exec(ctx, o, streams)
 	}
@@ -36,9 +36,9 @@ func TestOnlyCompleteInputEndsWithEOF(t *testing.T) {
 	ended := make(chan error, 1)
 	direct := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), isLeader: true}, ended: ended})
 	forwarding := serve(t, inputRecorder{fakeNode: &fakeNode{Store: fsm.NewStore(), isLeader: true}, next: direct})
-	req := ExecOrder{Service: "db", Command: []string{"cat"}, Own: true}
+	req := ExecRequest{Service: "db", Command: []string{"cat"}, Own: true}
 	for name, c := range map[string]*Client{"direct": direct, "through another node": forwarding} {
-		_, err := c.Exec(t.Context(), req, ExecTalk{In: strings.NewReader("all"), Out: io.Discard})
+		_, err := c.Exec(t.Context(), req, ExecStreams{In: strings.NewReader("all"), Out: io.Discard})
 		if got := <-ended; err != nil || got != nil {
 			t.Errorf("%s, complete input: the client got %v and the command %v, want no errors", name, err, got)
 		}
@@ -55,7 +55,7 @@ func TestOnlyCompleteInputEndsWithEOF(t *testing.T) {
 				}
 				return len(b), nil
 			})
-			_, err := c.Exec(ctx, req, ExecTalk{In: io.MultiReader(strings.NewReader("part"), rest), Out: fail})
+			_, err := c.Exec(ctx, req, ExecStreams{In: io.MultiReader(strings.NewReader("part"), rest), Out: fail})
 			if got := <-ended; got == nil {
 				t.Errorf("%s, %s failure: the command saw the end of its input, want an error", name, fault)
 			}

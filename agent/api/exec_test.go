@@ -15,7 +15,7 @@ import (
 
 // Exec echoes its input and then prints the new terminal size. The command "wait" runs until the
 // client disconnects.
-func (n *fakeNode) Exec(ctx context.Context, o ExecOrder, streams ExecTalk) (int, error) {
+func (n *fakeNode) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
 	}
@@ -48,21 +48,21 @@ func TestExecStreamsBothWays(t *testing.T) {
 	var out, errs bytes.Buffer
 	resized := make(chan ExecSize, 1)
 	resized <- ExecSize{132, 43}
-	req := ExecOrder{Service: "acts", Number: 2, Command: []string{"cat", "-"}, Terminal: true, Size: ExecSize{80, 24}}
-	code, err := c.Exec(t.Context(), req, ExecTalk{In: strings.NewReader(input), Out: &out, Err: &errs, Resized: resized})
+	req := ExecRequest{Service: "acts", Number: 2, Command: []string{"cat", "-"}, Terminal: true, Size: ExecSize{80, 24}}
+	code, err := c.Exec(t.Context(), req, ExecStreams{In: strings.NewReader(input), Out: &out, Err: &errs, Resized: resized})
 	if err != nil || code != 3 || out.String() != input+"{132 43}" || errs.String() != `acts/2 ["cat" "-"] {80 24}` {
 		t.Errorf("code %d, %v; %d bytes echoed; stderr = %s", code, err, out.Len(), &errs)
 	}
 	errs.Reset()
-	if _, err := c.Exec(t.Context(), ExecOrder{Service: "acts", Command: []string{"ls"}, Own: true}, ExecTalk{Out: &out, Err: &errs}); err != nil || errs.String() != `alone: acts/0 ["ls"] {0 0}` {
+	if _, err := c.Exec(t.Context(), ExecRequest{Service: "acts", Command: []string{"ls"}, Own: true}, ExecStreams{Out: &out, Err: &errs}); err != nil || errs.String() != `alone: acts/0 ["ls"] {0 0}` {
 		t.Errorf("one-off container: %v; stderr = %s", err, &errs)
 	}
-	for want, o := range map[string]ExecOrder{
+	for want, o := range map[string]ExecRequest{
 		"no_such_service": {Service: "nothing", Command: []string{"ls"}},
 		"bad_request":     {Service: "acts"},
 	} {
 		var refused *Error
-		if _, err := c.Exec(t.Context(), o, ExecTalk{Out: io.Discard, Err: io.Discard}); !errors.As(err, &refused) || refused.Code != want {
+		if _, err := c.Exec(t.Context(), o, ExecStreams{Out: io.Discard, Err: io.Discard}); !errors.As(err, &refused) || refused.Code != want {
 			t.Errorf("%+v: %v, want %s", o, err, want)
 		}
 	}
@@ -73,7 +73,7 @@ func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
 	c := serve(t, n)
 	ctx, leave := context.WithCancel(t.Context())
 	began := writerFunc(func(b []byte) (int, error) { leave(); return len(b), nil })
-	if _, err := c.Exec(ctx, ExecOrder{Service: "acts", Command: []string{"wait"}}, ExecTalk{Out: began, Err: io.Discard}); err == nil {
+	if _, err := c.Exec(ctx, ExecRequest{Service: "acts", Command: []string{"wait"}}, ExecStreams{Out: began, Err: io.Discard}); err == nil {
 		t.Error("Exec succeeded, want an error after the disconnect")
 	}
 	select {

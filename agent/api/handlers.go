@@ -13,7 +13,7 @@ import (
 
 // HealthHandler serves the unauthenticated health endpoints: /-/healthy reports that orchd is
 // running, and /-/ready that this node should receive requests.
-func Signs(node interface{ Ready() error }) http.Handler {
+func HealthHandler(node interface{ Ready() error }) http.Handler {
 	m := http.NewServeMux()
 	m.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, struct{}{}) })
 	m.HandleFunc("GET /-/ready", func(w http.ResponseWriter, _ *http.Request) {
@@ -116,7 +116,7 @@ func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	logs, err := s.backend.Logs.LastWords(r.Context(), q)
+	logs, err := s.backend.Logs.CrashLogs(r.Context(), q)
 	reply(w, logs, err)
 }
 

@@ -17,7 +17,7 @@ const imageVolumesTimeout = 4 * time.Second
 
 // planImage resolves the spec's image, and adds a warning to its note for each VOLUME that is not
 // backed by a volume of the spec.
-func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (Meaning, error) {
+func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (ResolvedImage, error) {
 	image, err := s.backend.ImageResolver.Image(ctx, spec, "")
 	reader, can := s.backend.ImageResolver.(imageVolumeReader)
 	if err != nil || !can {

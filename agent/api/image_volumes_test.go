@@ -30,7 +30,7 @@ type nodeWithImageVolumes struct {
 	err   error
 }
 
-func (n nodeWithImageVolumes) ImageVolumes(context.Context, string, Meaning) ([]string, error) {
+func (n nodeWithImageVolumes) ImageVolumes(context.Context, string, ResolvedImage) ([]string, error) {
 	return n.paths, n.err
 }
 

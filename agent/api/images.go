@@ -19,7 +19,7 @@ import (
 )
 
 // ResolvedImage is the result of resolving a spec's image name, with a note for the user.
-type Meaning struct {
+type ResolvedImage struct {
 	fsm.Image
 	Note string
 	// Missing is set if neither this node nor a registry is known to have the image.
@@ -27,7 +27,7 @@ type Meaning struct {
 }
 
 // ImageDetails describes an image as stored on one node.
-type ImageAbout struct {
+type ImageDetails struct {
 	ID          string   `json:"id"`
 	Fingerprint string   `json:"fingerprint"`
 	Digest      string   `json:"digest"`
@@ -38,7 +38,7 @@ type ImageAbout struct {
 
 // NodeImageInfo is what a node reports before an image transfer: how many of its layers it has, and
 // its platform.
-type ImageMachine struct {
+type NodeImageInfo struct {
 	Layers   int    `json:"layers"`
 	Platform string `json:"platform"`
 }
@@ -54,7 +54,7 @@ type ImageOffer struct {
 }
 
 // ImageUploadPlan says which parts of an image have to be uploaded.
-type ImageWants struct {
+type ImageUploadPlan struct {
 	Has    bool             `json:"has"`    // the node already has the image
 	Layers map[string]int64 `json:"layers"` // the layers that some node lacks, with the offset to resume from
 }
@@ -80,7 +80,7 @@ type ImageCopy struct {
 
 // Images lists the cluster's images, sorted by name.
 func Images(v *fsm.State) []ImageInfo {
-	out, wanted := []ImageInfo{}, v.Wanted()
+	out, wanted := []ImageInfo{}, v.WantedImages()
 	for _, i := range v.Images {
 		info := ImageInfo{Name: i.Name, Key: i.Key, Pushed: len(i.Pushed) > 0, Wanted: slices.Contains(wanted, i.Key), Services: []string{}, Nodes: []ImageCopy{}}
 		for _, sv := range v.Services {
@@ -119,7 +119,7 @@ func (s *Server) imageRoutes(anyRole, deploy, nodesOnly func(string, http.Handle
 	nodesOnly("POST /v1/node/machine", func(w http.ResponseWriter, r *http.Request) {
 		var layers []string
 		err := readJSON(w, r, &layers)
-		var m ImageMachine
+		var m NodeImageInfo
 		if err == nil {
 			m, err = s.backend.ImageSource.Machine(r.Context(), layers)
 		}
@@ -211,7 +211,7 @@ func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {
 	from, err := strconv.ParseInt(q.Get("from"), 10, 64)
 	size, serr := strconv.ParseInt(q.Get("size"), 10, 64)
 	if err != nil || serr != nil || from < 0 || size < from {
-		writeError(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size", ErrBad, q.Get("from"), q.Get("size")))
+		writeError(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size", ErrBadRequest, q.Get("from"), q.Get("size")))
 		return
 	}
 	z, err := zstd.NewReader(idleTimeoutReader{r.Body, http.NewResponseController(w)}, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
@@ -273,7 +273,7 @@ func (c *Client) PruneImages(ctx context.Context, dry bool) (list []ImageInfo, e
 }
 
 // OfferImage returns which parts of an image have to be uploaded.
-func (c *Client) OfferImage(ctx context.Context, o ImageOffer) (wants ImageWants, err error) {
+func (c *Client) OfferImage(ctx context.Context, o ImageOffer) (wants ImageUploadPlan, err error) {
 	return wants, c.call(ctx, http.MethodPost, "/v1/images/offer", o, &wants)
 }
 
@@ -303,7 +303,7 @@ func (c *Client) PushImage(ctx context.Context, o ImageOffer) error {
 }
 
 // ImageDetails describes the node's image with that key.
-func (c *Client) ImageAbout(ctx context.Context, key string) (a ImageAbout, err error) {
+func (c *Client) ImageDetails(ctx context.Context, key string) (a ImageDetails, err error) {
 	return a, c.call(ctx, http.MethodGet, "/v1/node/image?"+url.Values{"key": {key}}.Encode(), nil, &a)
 }
 
@@ -313,6 +313,6 @@ func (c *Client) ImageArchive(ctx context.Context, key string, without int) (io.
 }
 
 // NodeImageInfo queries a node before an image transfer.
-func (c *Client) ImageMachine(ctx context.Context, layers []string) (m ImageMachine, err error) {
+func (c *Client) NodeImageInfo(ctx context.Context, layers []string) (m NodeImageInfo, err error) {
 	return m, c.call(ctx, http.MethodPost, "/v1/node/machine", layers, &m)
 }

@@ -22,8 +22,8 @@ func (s *Server) labelNode(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	for k, v := range l.Set {
-		if !fsm.GoodLabel(k, v) {
-			writeError(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd", ErrBad, k, v))
+		if !fsm.ValidLabel(k, v) {
+			writeError(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd", ErrBadRequest, k, v))
 			return
 		}
 	}

@@ -223,7 +223,7 @@ func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
 			From: r.From, Outcome: r.Outcome, Reason: r.Reason, Changes: []Change{},
 		}
 		image, kept := v.Image(r.ImageKey())
-		info.Lost = kept && len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c fsm.Copy) bool { return c.Has })
+		info.Lost = kept && len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has })
 		if i > 0 {
 			info.Changes = Diff(sv.Revisions[i-1].Spec, r.Spec)
 		}

@@ -37,11 +37,11 @@ func planBefore(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *Pla
 	case len(spec.Before) == 0:
 	case continues:
 		p.Note = fmt.Sprintf("is running on %s, and continues", sv.Task.Node)
-	case sv.Unprepared() && sv.Task.Build == sv.Newest().TaskID() && sv.Task.Failed():
+	case sv.NeedsBeforeTask() && sv.Task.Build == sv.Newest().TaskID() && sv.Task.Failed():
 		p.Note = "has failed and does not run again; --force runs it"
-	case sv.Unprepared() && spec.BeforeTimeout != 0:
+	case sv.NeedsBeforeTask() && spec.BeforeTimeout != 0:
 		p.Runs, p.Note = true, fmt.Sprintf("runs first, for at most %s", time.Duration(spec.BeforeTimeout))
-	case sv.Unprepared():
+	case sv.NeedsBeforeTask():
 		p.Runs, p.Note = true, "runs first, with no time limit"
 	case v.AtLevel() < fsm.TaskLevel:
 		p.Note = "does not run: until 'orchctl upgrade --finish' it runs only for new containers"

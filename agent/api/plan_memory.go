@@ -46,7 +46,7 @@ func mayRun(v *fsm.State, spec fsm.Spec, n fsm.Node) bool {
 			return v.SameLocation(r.Node, n.ID)
 		}
 	}
-	return n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && !n.Leaving() && spec.Takes(n)
+	return n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && !n.Leaving() && spec.MatchesNode(n)
 }
 
 // memoryOfOtherServices adds up their explicit limits by node, in MiB.

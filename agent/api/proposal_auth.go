@@ -10,10 +10,10 @@ import (
 // requiredRoles lists the commands that a node may forward for a user, with the role each requires.
 // Only the leader may propose a command that is neither here nor in authorizeProposal.
 var requiredRoles = map[fsm.Kind]fsm.Role{
-	fsm.KindPutService: fsm.RoleDeploy, fsm.KindRemoveService: fsm.RoleDeploy, fsm.KindScaleByHand: fsm.RoleDeploy, fsm.KindRollBack: fsm.RoleDeploy,
+	fsm.KindPutService: fsm.RoleDeploy, fsm.KindRemoveService: fsm.RoleDeploy, fsm.KindManualScale: fsm.RoleDeploy, fsm.KindRollBack: fsm.RoleDeploy,
 	fsm.KindSetNodeStatus: fsm.RoleAdmin, fsm.KindRemoveNode: fsm.RoleAdmin, fsm.KindDrainNode: fsm.RoleAdmin, fsm.KindLabelNode: fsm.RoleAdmin, fsm.KindNote: fsm.RoleAdmin,
 	fsm.KindKeepImage: fsm.RoleDeploy, fsm.KindDropImage: fsm.RoleDeploy, fsm.KindPutRegistry: fsm.RoleDeploy, fsm.KindRemoveRegistry: fsm.RoleDeploy,
-	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindAskCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
+	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindRequestCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy,
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
@@ -82,7 +82,7 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	if strings.HasSuffix(by, " on "+caller.Node) { // a local user on the node's socket
 		return nil
 	}
-	if p, ok := v.Trust.Person(by); !ok || !p.Role.Includes(minRole) {
+	if p, ok := v.Trust.User(by); !ok || !p.Role.Includes(minRole) {
 		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s", ErrForbidden, by, minRole, c.Kind(), caller.Node)
 	}
 	return nil

@@ -30,7 +30,7 @@ func Registries(v *fsm.State) []RegistryInfo {
 func (s *Server) removeRegistry(w http.ResponseWriter, r *http.Request) {
 	host := r.PathValue("host")
 	if _, ok := s.view().Registry(host); !ok {
-		writeError(w, fmt.Errorf("%w: not logged in to registry %q: run 'orchctl registry list' to list the registries", ErrBad, host))
+		writeError(w, fmt.Errorf("%w: not logged in to registry %q: run 'orchctl registry list' to list the registries", ErrBadRequest, host))
 		return
 	}
 	s.proposeAndReply(w, r, fsm.RemoveRegistry{Host: host, By: s.callerName(r)})
@@ -44,7 +44,7 @@ func (s *Server) putRegistry(w http.ResponseWriter, r *http.Request) {
 	}
 	err := readJSON(w, r, &body)
 	if err == nil && (body.User == "" || body.Password == "") {
-		err = fmt.Errorf("%w: a registry login requires a user and a password", ErrBad)
+		err = fmt.Errorf("%w: a registry login requires a user and a password", ErrBadRequest)
 	}
 	var c fsm.PutRegistry
 	if err == nil {

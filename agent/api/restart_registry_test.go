@@ -12,8 +12,8 @@ import (
 // registryDeniedNode is a node whose registry rejects its password.
 type registryDeniedNode struct{ *fakeNode }
 
-func (registryDeniedNode) Image(_ context.Context, spec fsm.Spec, _ string) (Meaning, error) {
-	return Meaning{}, fmt.Errorf("%w: %w %s", ErrBad, ErrRegistryAccess, spec.Image)
+func (registryDeniedNode) Image(_ context.Context, spec fsm.Spec, _ string) (ResolvedImage, error) {
+	return ResolvedImage{}, fmt.Errorf("%w: %w %s", ErrBadRequest, ErrRegistryAccess, spec.Image)
 }
 
 func TestRejectedPasswordFailsApplyButNotRestart(t *testing.T) {
@@ -23,8 +23,8 @@ func TestRejectedPasswordFailsApplyButNotRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := serve(t, registryDeniedNode{n})
-	if err := c.Apply(t.Context(), spec, ApplyOptions{Shadowed: true}); !errors.Is(err, ErrBad) {
-		t.Errorf("apply = %v, want %v", err, ErrBad)
+	if err := c.Apply(t.Context(), spec, ApplyOptions{Shadowed: true}); !errors.Is(err, ErrBadRequest) {
+		t.Errorf("apply = %v, want %v", err, ErrBadRequest)
 	}
 	if err := c.Restart(t.Context(), "shop", ""); err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func TestUnreachableLeaderIsRetried(t *testing.T) {
 	}
 	gone.Close()
 	toGone := NewClient(gone.Addr().String(), nil)
-	if _, err := toGone.Propose(t.Context(), fsm.ScaleByHand{Service: "acts", Count: 2}); !errors.Is(err, ErrNoLeader) || errors.Is(err, ErrUnknown) {
+	if _, err := toGone.Propose(t.Context(), fsm.ManualScale{Service: "acts", Count: 2}); !errors.Is(err, ErrNoLeader) || errors.Is(err, ErrUnknown) {
 		t.Errorf("%v, want no leader", err)
 	}
 	n := &changingLeaderNode{fakeNode: fakeNode{Store: leader.Store}, leaders: []*Client{toGone, toGone, toLeader}}

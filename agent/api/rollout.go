@@ -45,12 +45,12 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		err = s.backend.Upgrader.Understood(r.Context(), fsm.PutService{Spec: spec})
 	}
 	if err == nil && r.URL.Query().Get("shadowed") != "1" {
-		err = s.view().RoutesFree(spec)
+		err = s.view().CheckRoutes(spec)
 	}
 	if err == nil {
 		err = s.view().VolumeConflict(spec, spec.Source.DataFrom)
 	}
-	var image Meaning
+	var image ResolvedImage
 	if err == nil {
 		image, err = s.planImage(r.Context(), spec)
 	}
@@ -78,7 +78,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	spec, err := s.readSpec(w, r)
 	base, berr := queryInt(r, "base")
-	var image Meaning
+	var image ResolvedImage
 	if err = errors.Join(err, berr); err == nil {
 		image, err = s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
 	}
@@ -107,15 +107,15 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 		err = readJSON(w, r, &body)
 	}
 	if err == nil && sv.Stopped {
-		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBad, sv.Name)
+		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBadRequest, sv.Name)
 	}
-	var image Meaning
+	var image ResolvedImage
 	if err == nil {
 		image, err = s.backend.ImageResolver.Image(r.Context(), sv.Spec, "")
 	}
 	if errors.Is(err, ErrRegistryAccess) { // a restart promises no new image, so it keeps the current one
 		s.log.Warn("restarting with the current image", "service", sv.Name, "reason", err)
-		image, err = Meaning{}, nil
+		image, err = ResolvedImage{}, nil
 	}
 	if err != nil {
 		writeError(w, err)
@@ -160,7 +160,7 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 	}
 	c := fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: body.To, By: s.callerName(r), Reason: body.Why}
 	if c.To == 0 {
-		before, ok := sv.Before()
+		before, ok := sv.RollbackTarget()
 		if !ok {
 			writeError(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to", fsm.ErrOutOfRange, sv.Name, sv.Name))
 			return
@@ -198,5 +198,5 @@ func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBad, sv.Name, revision, sv.Name))
+	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBadRequest, sv.Name, revision, sv.Name))
 }

@@ -31,7 +31,7 @@ type LogQuery struct {
 }
 
 // CrashLog is the last output of a dead container, and how it exited.
-type LastWords struct {
+type CrashLog struct {
 	Service    string    `json:"service"`
 	Number     int       `json:"number"`
 	Generation uint64    `json:"generation"`
@@ -134,7 +134,7 @@ func rejectBrowsers(next http.Handler) http.Handler {
 
 // RequireDirectHost refuses requests whose Host is neither an IP address nor localhost, so that a
 // web page cannot use DNS rebinding to read endpoints on loopback.
-func OnlyHere(next http.Handler) http.Handler {
+func RequireDirectHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r); host != "" && host != "localhost" && net.ParseIP(host) == nil {
 			writeJSON(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "use an IP address or localhost as the host"}})
@@ -166,7 +166,7 @@ func (s *Server) routes() http.Handler {
 	adminOrNode := restrictTo(accessRule{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
 	nodesOnly := restrictTo(accessRule{"", true})
 
-	m.Handle("GET /-/", Signs(s.backend.Status))
+	m.Handle("GET /-/", HealthHandler(s.backend.Status))
 	anyRole("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.view())) })
 	anyRole("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, s.backend.Status.Status(r.Context()))
@@ -243,9 +243,9 @@ func wrapBodyError(err error) error {
 	case errors.As(err, &long):
 		return fmt.Errorf("%w: the request body exceeds the limit of %d bytes", ErrTooLarge, long.Limit)
 	case errors.Is(err, io.EOF):
-		return fmt.Errorf("%w: the request body is empty; see docs/api.md for the expected JSON", ErrBad)
+		return fmt.Errorf("%w: the request body is empty; see docs/api.md for the expected JSON", ErrBadRequest)
 	}
-	return fmt.Errorf("%w: invalid request body: %w; see docs/api.md for the expected JSON", ErrBad, err)
+	return fmt.Errorf("%w: invalid request body: %w; see docs/api.md for the expected JSON", ErrBadRequest, err)
 }
 
 func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
@@ -260,14 +260,14 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 	v := s.view()
 	sv, _ := v.Service(name)
 	if sv.Removing {
-		writeError(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", ErrBad, name))
+		writeError(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", ErrBadRequest, name))
 		return
 	}
 	if err := checkSingleWriter(v, sv, body.Count); err != nil {
 		writeError(w, err)
 		return
 	}
-	s.proposeAndReply(w, r, fsm.ScaleByHand{Service: name, Count: body.Count, By: s.callerName(r)})
+	s.proposeAndReply(w, r, fsm.ManualScale{Service: name, Count: body.Count, By: s.callerName(r)})
 }
 
 // proposeResponse is the result of a command. Only TakeTurns has one: the first turn.
@@ -284,7 +284,7 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 	}
 	_, c, err := fsm.Decode(data)
 	if err != nil {
-		writeError(w, fmt.Errorf("%w: %w", ErrBad, err))
+		writeError(w, fmt.Errorf("%w: %w", ErrBadRequest, err))
 		return
 	}
 	if err := authorizeProposal(s.identify(r), s.view(), c); err != nil {
@@ -312,7 +312,7 @@ func queryInt(r *http.Request, key string) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 {
-		return 0, fmt.Errorf("%w: invalid %s=%q: expected a non-negative integer", ErrBad, key, text)
+		return 0, fmt.Errorf("%w: invalid %s=%q: expected a non-negative integer", ErrBadRequest, key, text)
 	}
 	return n, nil
 }

@@ -70,7 +70,7 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
 
 // RemoveNode removes a permanently lost node from the cluster. With force it also removes a live
 // one.
-func (c *Client) RemoveNode(ctx context.Context, id string, force bool) (o ShutOut, err error) {
+func (c *Client) RemoveNode(ctx context.Context, id string, force bool) (o RevocationResult, err error) {
 	path := "/v1/nodes/" + url.PathEscape(id)
 	if force {
 		path += "?force=1"

@@ -178,7 +178,7 @@ type RowRef struct {
 }
 
 // ProbeResult is the result of a health check by the container's own node.
-type Verdict struct {
+type ProbeResult struct {
 	Healthy bool   `json:"healthy"`
 	Reason  string `json:"reason"`
 	Silent  bool   `json:"silent,omitempty"` // the check timed out

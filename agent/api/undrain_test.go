@@ -14,7 +14,7 @@ func TestUndrainRefusesANodeThatLeaves(t *testing.T) {
 		if _, err := n.Propose(t.Context(), fsm.SetNodeStatus{ID: "n1", Seen: n.View().Applied, Status: status}); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.UndrainNode(t.Context(), "n1"); !errors.Is(err, ErrBad) || !strings.Contains(err.Error(), "is leaving") {
+		if err := c.UndrainNode(t.Context(), "n1"); !errors.Is(err, ErrBadRequest) || !strings.Contains(err.Error(), "is leaving") {
 			t.Errorf("%s: error = %v, want a refusal", status, err)
 		}
 	}

@@ -24,14 +24,14 @@ func (u Upgrade) Finished() bool { return u.To <= u.Level && len(u.Waits) == 0 }
 func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 	u := Upgrade{Level: v.AtLevel(), To: v.AtLevel(), Waits: []string{}}
 	for _, r := range reports {
-		u.To = max(u.To, r.Knows())
+		u.To = max(u.To, r.SupportedLevel())
 	}
 	for _, n := range v.Nodes {
 		r, responded := reports[n.ID]
 		switch {
-		case n.Status == fsm.NodeLeft || responded && r.Knows() >= u.To:
-		case responded && r.Knows() < u.Level:
-			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it supports state level %d, and the cluster is at %d): install the same release as on the other nodes", n.ID, r.Version, r.Knows(), u.Level))
+		case n.Status == fsm.NodeLeft || responded && r.SupportedLevel() >= u.To:
+		case responded && r.SupportedLevel() < u.Level:
+			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it supports state level %d, and the cluster is at %d): install the same release as on the other nodes", n.ID, r.Version, r.SupportedLevel(), u.Level))
 		case responded:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s still runs orchd %s: install the new release there", n.ID, r.Version))
 		case u.To > u.Level:
@@ -43,7 +43,7 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 
 // SupportedLevel returns the newest level that the node supports, or 0 if it did not respond. The
 // first release reports no level and supports 1.
-func (r Report) Knows() int {
+func (r Report) SupportedLevel() int {
 	if r.Node == "" {
 		return 0
 	}

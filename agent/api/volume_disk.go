@@ -98,7 +98,7 @@ func (s *Server) diskRoutes(nodesOnly func(string, http.HandlerFunc)) {
 	})
 }
 
-var errNoVolumeAccess = fmt.Errorf("%w: this server has no volume directory", ErrBad)
+var errNoVolumeAccess = fmt.Errorf("%w: this server has no volume directory", ErrBadRequest)
 
 type remoteDisk struct {
 	node string

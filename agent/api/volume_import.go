@@ -164,7 +164,7 @@ func checkImportNode(v *fsm.State, key, node string) error {
 
 func checkImportName(incoming string) error {
 	if !importName.MatchString(incoming) {
-		return fmt.Errorf("%w: %.80q is not the name of a staged import", ErrBad, incoming)
+		return fmt.Errorf("%w: %.80q is not the name of a staged import", ErrBadRequest, incoming)
 	}
 	return nil
 }
@@ -187,7 +187,7 @@ func (d localDisk) stage(ctx context.Context, incoming, key string, archive io.R
 		return fmt.Errorf("import volume %s: %w", key, err)
 	}
 	if err := d.Import(ctx, archive, d.Store.Staged(incoming, key), d.Store.Reserve()); err != nil {
-		return fmt.Errorf("%w: nothing was imported into %s: %w", ErrBad, key, err)
+		return fmt.Errorf("%w: nothing was imported into %s: %w", ErrBadRequest, key, err)
 	}
 	if err := d.Store.Sync(incoming); err != nil {
 		return fmt.Errorf("import volume %s: %w", key, err)

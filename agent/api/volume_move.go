@@ -156,7 +156,7 @@ func checkLabels(v *fsm.State, volume, node string) error {
 	n, _ := v.Node(node)
 	for _, user := range v.VolumeUsers(volume) {
 		sv, _ := v.Service(user)
-		if sv.Removing || sv.Spec.Takes(n) {
+		if sv.Removing || sv.Spec.MatchesNode(n) {
 			continue
 		}
 		var labels []string

@@ -40,7 +40,7 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 			}
 		case p.Scope == fsm.ScopeReplica:
 			p.Note = "one directory for each container number"
-		case p.Scope == "" && x.IfLost != fsm.Begin:
+		case p.Scope == "" && x.IfLost != fsm.IfLostBegin:
 			p.Note = "a directory on the node of its container"
 		default:
 			p.Note = "one directory on each node; a container on another node does not see this data"
@@ -62,7 +62,7 @@ func clusterVolumeWarning(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeR
 	if had && wasSingle && !single {
 		return fmt.Sprintf("up to %d containers will write to it at once, which corrupts most databases", spec.Scale.Max)
 	}
-	if owner, known := after.Node(r.Node); known && !slices.ContainsFunc(after.Nodes, func(n fsm.Node) bool { return after.SameLocation(owner.ID, n.ID) && spec.Takes(n) }) {
+	if owner, known := after.Node(r.Node); known && !slices.ContainsFunc(after.Nodes, func(n fsm.Node) bool { return after.SameLocation(owner.ID, n.ID) && spec.MatchesNode(n) }) {
 		return fmt.Sprintf("%s lacks the labels under nodes:, but the containers run there until 'orchctl volume move %s NODE'", r.Node, r.Key)
 	}
 	return ""
@@ -134,7 +134,7 @@ func sharedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
 // UnscopedWarning explains how a volume without a scope can get a second writer or a second
 // directory, and how to prevent that. It returns "" if that cannot happen or is intended.
 func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
-	if v.ScopeOf(x) != "" || x.IfLost == fsm.Begin {
+	if v.ScopeOf(x) != "" || x.IfLost == fsm.IfLostBegin {
 		return ""
 	}
 	nodes := v.DataLocations(x.Name)

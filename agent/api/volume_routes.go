@@ -36,7 +36,7 @@ func requireVolumeLevel(v *fsm.State) error {
 
 func checkVolumeName(key string) error {
 	if _, _, ok := fsm.ParseVolumeKey(key); !ok {
-		return fmt.Errorf("%w: invalid volume name %.80q: expected a name such as db-data, or db-data.2 for a replica", ErrBad, key)
+		return fmt.Errorf("%w: invalid volume name %.80q: expected a name such as db-data, or db-data.2 for a replica", ErrBadRequest, key)
 	}
 	return nil
 }

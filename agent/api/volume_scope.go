@@ -73,7 +73,7 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 	return spec
 }
 
-func lacksScope(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.Begin }
+func lacksScope(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.IfLostBegin }
 
 // declaredByOthers returns the scope that another service gives a volume, or "".
 func declaredByOthers(v *fsm.State, service, volume string) string {
@@ -94,7 +94,7 @@ func usedPerNode(v *fsm.State, spec fsm.Spec, volume string) bool {
 	users := v.VolumeUsers(volume)
 	for _, name := range users {
 		sv, _ := v.Service(name)
-		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.Begin || v.Scales(sv)) {
+		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.IfLostBegin || v.Scales(sv)) {
 			return true
 		}
 	}
@@ -110,7 +110,7 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 	for i, x := range spec.Volumes {
 		switch {
 		case x.Scope == fsm.ScopeNode && level >= ifLostLevel:
-			spec.Volumes[i].Scope, spec.Volumes[i].IfLost = "", fsm.Begin
+			spec.Volumes[i].Scope, spec.Volumes[i].IfLost = "", fsm.IfLostBegin
 		case x.Scope == fsm.ScopeNode, x.Scope == fsm.ScopeCluster:
 			spec.Volumes[i].Scope, spec.Source.DefaultScale = "", false
 		}
@@ -131,7 +131,7 @@ func (c *Client) postSpec(ctx context.Context, path string, spec fsm.Spec, o App
 		return c.call(ctx, http.MethodPost, path+"?"+q.Encode(), spec, out)
 	}
 	err = post(spec)
-	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBad) // an older node does not know the key
+	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBadRequest) // an older node does not know the key
 	if !refused || !spec.HasScope(fsm.ScopeCluster) && !spec.HasScope(fsm.ScopeNode) {
 		return false, err
 	}

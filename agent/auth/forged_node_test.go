@@ -27,7 +27,7 @@ func (r *testCluster) forgeNode(id string) *Manager {
 	}
 	out := NewManager(id, nil, func() *fsm.State { return &fsm.State{} }, nil)
 	out.clusterSecret = r.key
-	cert, err := out.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.LifeNode)
+	cert, err := out.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.NodeCertLifetime)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -210,7 +210,7 @@ func TestDroppedCAWithAFullDisk(t *testing.T) {
 		r.mustApply(c(r.store.View().Trust.Index))
 		n.syncKeys(time.Now(), none)
 	}
-	if err := n.live.Again(requestFrom(intruder).TLS); err == nil {
+	if err := n.live.Reverify(requestFrom(intruder).TLS); err == nil {
 		t.Error("the old CA is trusted")
 	}
 	if followed, _, syncErr := n.SyncStatus(); syncErr == nil || followed == r.store.View().Trust.Index {

@@ -46,11 +46,11 @@ func (t *Manager) Identify(r *http.Request) api.Identity {
 		return api.Identity{Name: name + " on " + t.id, Role: fsm.RoleAdmin}
 	}
 	peer, ok := pki.PeerOf(r.TLS)
-	if !ok || peer.Stranger() {
+	if !ok || peer.Anonymous() {
 		return api.Identity{Key: peer.Key}
 	}
 	refused := func(err error) api.Identity { return api.Identity{Name: peer.String(), Key: peer.Key, Refused: err} }
-	if err := t.live.Again(r.TLS); err != nil {
+	if err := t.live.Reverify(r.TLS); err != nil {
 		return refused(fmt.Errorf("%w: %w", api.ErrForbidden, err))
 	}
 	if err := t.CheckRevoked(peer); err != nil {
@@ -62,7 +62,7 @@ func (t *Manager) Identify(r *http.Request) api.Identity {
 			return refused(err)
 		}
 	}
-	if p, ok := t.state().Trust.Person(peer.Person); ok {
+	if p, ok := t.state().Trust.User(peer.Person); ok {
 		out.Role = p.Role
 	}
 	return out

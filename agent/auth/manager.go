@@ -131,7 +131,7 @@ func (t *Manager) GossipKeys() [][]byte {
 func (t *Manager) CheckRevoked(peer pki.Identity) error {
 	v := t.state()
 	if peer.Person != "" {
-		if p, ok := v.Trust.Person(peer.Person); !ok || p.Key != peer.Key {
+		if p, ok := v.Trust.User(peer.Person); !ok || p.Key != peer.Key {
 			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE'", api.ErrRemoved, peer.Person, peer.Person)
 		}
 		return nil
@@ -197,7 +197,7 @@ func (t *Manager) hasKnownLeader() bool {
 	id := (*f)()
 	n, ok := t.state().Node(id)
 	c := t.live.Get()
-	return ok && c != nil && (id == t.id || t.conns.Up(pki.Identity{Cluster: c.Cluster, Node: id, Key: n.Key}))
+	return ok && c != nil && (id == t.id || t.conns.Connected(pki.Identity{Cluster: c.Cluster, Node: id, Key: n.Key}))
 }
 
 // Dial connects to a node in the state. expected is its ID, or "" for any.

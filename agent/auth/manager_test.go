@@ -72,7 +72,7 @@ func (r *testCluster) addNode(id string) *Manager {
 	ip := "10.0.0." + id[1:]
 	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: ip, RaftAddr: ip + ":1", APIAddr: ip + ":2", Key: digestOf(r.t, key)}})
 	v := r.store.View()
-	cert, err := t.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.LifeNode)
+	cert, err := t.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.NodeCertLifetime)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func TestAccessFollowsTheState(t *testing.T) {
 	r.mustApply(fsm.SetNodeStatus{ID: "n5", Seen: seen("n5"), Status: fsm.NodeLeft, Revoke: true})
 	r.mustApply(fsm.SetNodeStatus{ID: "n6", Seen: seen("n6"), Status: fsm.NodeDraining})
 	r.mustApply(fsm.SetNodeStatus{ID: "n6", Seen: seen("n6"), Status: fsm.NodeLeft})
-	r.mustApply(fsm.Grant{Person: fsm.Person{Name: "bob", Role: fsm.RoleRead, Key: "kb"}})
+	r.mustApply(fsm.Grant{Person: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: "kb"}})
 	for name, c := range map[string]struct {
 		who  pki.Identity
 		want error // nil if accepted
@@ -214,7 +214,7 @@ func TestRevokedConnectionsAreClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.mustApply(fsm.Grant{Person: fsm.Person{Name: "bob", Role: fsm.RoleRead, Key: digestOf(t, key)}})
+	r.mustApply(fsm.Grant{Person: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: digestOf(t, key)}})
 	v := r.store.View()
 	cert, err := n1.Sign(v, pki.Identity{Cluster: v.ClusterID, Person: "bob"}, key.Public(), time.Hour)
 	if err != nil {

@@ -55,7 +55,7 @@ func (t *Manager) nextCheckIn(now time.Time) time.Duration {
 	if c == nil {
 		return recheckInterval
 	}
-	wait := min(pki.Next(c.Cert, t.jitter, now), recheckInterval)
+	wait := min(pki.NextRenewalDelay(c.Cert, t.jitter, now), recheckInterval)
 	if _, _, syncErr := t.SyncStatus(); syncErr != nil {
 		wait = min(wait, retryInterval)
 	}
@@ -112,13 +112,13 @@ func (t *Manager) syncCertificate(v *fsm.State, now time.Time) error {
 		return err
 	}
 	same := slices.EqualFunc(cas, c.CAs, (*x509.Certificate).Equal)
-	ours := c.Issuer() == v.Trust.Signer && !pki.Due(c.Cert, t.jitter, now)
+	ours := c.Issuer() == v.Trust.Signer && !pki.RenewalDue(c.Cert, t.jitter, now)
 	if same && ours && !t.unsaved {
 		return nil
 	}
 	next := pki.Credentials{Cluster: c.Cluster, Key: c.Key, Cert: c.Cert, CAs: cas}
 	if self, ok := v.Node(t.id); !ours && ok && self.Status != fsm.NodeLeft {
-		if next.Cert, err = t.Sign(v, pki.Identity{Cluster: c.Cluster, Node: t.id}, c.Key.Public(), pki.LifeNode); err != nil {
+		if next.Cert, err = t.Sign(v, pki.Identity{Cluster: c.Cluster, Node: t.id}, c.Key.Public(), pki.NodeCertLifetime); err != nil {
 			return fmt.Errorf("renew the certificate: %w", err)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // A certificate that has expired, or was issued by a clock that ran ahead, is renewed from the
 // local state before the node contacts another.
 func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
-	for name, away := range map[string]time.Duration{"expired": -pki.LifeNode - time.Hour, "not begun": 365 * 24 * time.Hour} {
+	for name, away := range map[string]time.Duration{"expired": -pki.NodeCertLifetime - time.Hour, "not begun": 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestCluster(t)
@@ -30,7 +30,7 @@ func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
 					t.Fatal(err)
 				}
 				old := *c
-				if old.Cert, err = ca.Sign(pki.Identity{Cluster: c.Cluster, Node: "n1"}, c.Key.Public(), time.Now().Add(away), pki.LifeNode); err != nil {
+				if old.Cert, err = ca.Sign(pki.Identity{Cluster: c.Cluster, Node: "n1"}, c.Key.Public(), time.Now().Add(away), pki.NodeCertLifetime); err != nil {
 					t.Fatal(err)
 				}
 				done, err := old.Complete()
@@ -65,7 +65,7 @@ func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
 				if err := handshake(n2, again); err != nil {
 					t.Error(err)
 				}
-				if got := readGauges(t, registry); got["orch_trust_certificate_end_seconds"] != time.Now().Add(pki.LifeNode).Unix() || got["orch_trust_behind"] != 0 {
+				if got := readGauges(t, registry); got["orch_trust_certificate_end_seconds"] != time.Now().Add(pki.NodeCertLifetime).Unix() || got["orch_trust_behind"] != 0 {
 					t.Errorf("metrics: %v", got)
 				}
 				kept, err := n1.dir.Credentials(c.Cluster)

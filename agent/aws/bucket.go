@@ -45,7 +45,7 @@ func OpenBucket(ctx context.Context, to string) (*Bucket, error) {
 const maxObjectSize = 16 << 20
 
 // ReadObject returns the named object, or fs.ErrNotExist.
-func (b *Bucket) ReadName(ctx context.Context, name string) ([]byte, error) {
+func (b *Bucket) ReadObject(ctx context.Context, name string) ([]byte, error) {
 	r, _, err := b.bucket.Open(ctx, name)
 	if err != nil {
 		return nil, b.wrapError("read", name, err)
@@ -59,7 +59,7 @@ func numberedKey(number int) string { return fmt.Sprintf("%d.json", number) }
 
 // Read returns the numbered object, or fs.ErrNotExist.
 func (b *Bucket) Read(ctx context.Context, number int) ([]byte, error) {
-	return b.ReadName(ctx, numberedKey(number))
+	return b.ReadObject(ctx, numberedKey(number))
 }
 
 // Create writes a numbered object, or returns fs.ErrExist if it already exists. Only one of several
@@ -75,7 +75,7 @@ func (b *Bucket) Replace(ctx context.Context, number int, body []byte) error {
 }
 
 // WriteObject writes a named object, overwriting any existing one.
-func (b *Bucket) ReplaceName(ctx context.Context, name string, body []byte) error {
+func (b *Bucket) WriteObject(ctx context.Context, name string, body []byte) error {
 	return b.wrapError("write", name, b.bucket.Put(ctx, name, "text/plain", body))
 }
 

@@ -33,7 +33,7 @@ type elasticIP struct {
 
 // SecondaryAddress is a secondary private address of an instance, which has no public address of
 // its own.
-type Seat struct{ Instance, Interface, Primary, Private string }
+type SecondaryAddress struct{ Instance, Interface, Primary, Private string }
 
 // Points returns the IDs of the instances that currently have one of the Elastic IPs.
 func (a *Addresses) Points(ctx context.Context) (at []string, err error) {
@@ -53,7 +53,7 @@ func (a *Addresses) Point(ctx context.Context, to []string) (changed bool, err e
 	if err != nil || !slices.ContainsFunc(list, func(x elasticIP) bool { return !slices.Contains(to, x.Instance) }) {
 		return false, err
 	}
-	secondaries, err := a.instances.Seats(ctx, to)
+	secondaries, err := a.instances.SecondaryAddresses(ctx, to)
 	if err != nil {
 		return false, err
 	}
@@ -73,18 +73,18 @@ func (a *Addresses) Point(ctx context.Context, to []string) (changed bool, err e
 // addressMove associates an Elastic IP with a free secondary address.
 type addressMove struct {
 	address elasticIP
-	to      Seat
+	to      SecondaryAddress
 }
 
 // planMoves finds a free secondary address for each Elastic IP that is not on one of the target
 // instances.
-func planMoves(list []elasticIP, secondaries []Seat, to []string) (moves []addressMove, err error) {
+func planMoves(list []elasticIP, secondaries []SecondaryAddress, to []string) (moves []addressMove, err error) {
 	list, secondaries = slices.Clone(list), slices.Clone(secondaries)
 	slices.SortFunc(list, func(a, b elasticIP) int { return cmp.Compare(a.ID, b.ID) })
-	slices.SortFunc(secondaries, func(a, b Seat) int {
+	slices.SortFunc(secondaries, func(a, b SecondaryAddress) int {
 		return cmp.Or(cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.Private, b.Private))
 	})
-	secondaries = slices.DeleteFunc(secondaries, func(s Seat) bool {
+	secondaries = slices.DeleteFunc(secondaries, func(s SecondaryAddress) bool {
 		return slices.ContainsFunc(list, func(x elasticIP) bool { return x.Private == s.Private })
 	})
 	var unplaced []string
@@ -114,7 +114,7 @@ func (a *Addresses) list(ctx context.Context) ([]elasticIP, error) {
 }
 
 // SecondaryAddresses returns the secondary private addresses of the given instances.
-func (x *Instances) Seats(ctx context.Context, ids []string) (secondaries []Seat, err error) {
+func (x *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secondaries []SecondaryAddress, err error) {
 	var response struct {
 		Instances []struct {
 			ID         string `xml:"instanceId"`
@@ -134,7 +134,7 @@ func (x *Instances) Seats(ctx context.Context, ids []string) (secondaries []Seat
 	}
 	for _, i := range response.Instances {
 		for _, n := range i.Interfaces {
-			own := Seat{Instance: i.ID, Interface: n.ID}
+			own := SecondaryAddress{Instance: i.ID, Interface: n.ID}
 			for _, a := range n.Addresses {
 				if a.Primary {
 					own.Primary = a.Private

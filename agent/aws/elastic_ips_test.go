@@ -46,7 +46,7 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	point := func(want string, changed bool, to ...string) {
 		t.Helper()
 		did, err := a.Point(t.Context(), to)
-		got := strings.Join([]string{ec2.At("192.0.2.1"), ec2.At("192.0.2.2"), ec2.At("192.0.2.3")}, " ")
+		got := strings.Join([]string{ec2.InstanceFor("192.0.2.1"), ec2.InstanceFor("192.0.2.2"), ec2.InstanceFor("192.0.2.3")}, " ")
 		if err != nil || did != changed || got != want {
 			t.Errorf("Point(%q) = %t, %v; addresses at %q, want %q", to, did, err, got, want)
 		}

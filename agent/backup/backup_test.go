@@ -159,7 +159,7 @@ func TestPruneKeepsNewestFiles(t *testing.T) {
 // the newest two snapshots, and returns their names.
 func testPrune(t *testing.T, to string) []string {
 	t.Helper()
-	p, err := OpenPlace(t.Context(), to)
+	p, err := OpenDestination(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,7 +222,7 @@ func TestFilesArePrivateFromCreation(t *testing.T) {
 	if _, err := unix.InotifyAddWatch(watch, dir, unix.IN_ATTRIB|unix.IN_CREATE); err != nil {
 		t.Fatal(err)
 	}
-	p, err := OpenPlace(t.Context(), dir)
+	p, err := OpenDestination(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -255,7 +255,7 @@ func TestFilesArePrivateFromCreation(t *testing.T) {
 	if err := os.Chmod(dir, 0o770); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenPlace(t.Context(), dir); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), "chmod go-w "+dir) {
+	if _, err := OpenDestination(t.Context(), dir); !errors.Is(err, ErrInvalidDestination) || !strings.Contains(err.Error(), "chmod go-w "+dir) {
 		t.Errorf("group-writable directory: %v, want a chmod hint", err)
 	}
 }
@@ -273,7 +273,7 @@ func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 		if err := errors.Join(os.Chmod(dir, mode), os.Chown(dir, 65534, 0)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := OpenPlace(t.Context(), dir); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), "chown 0 "+dir) {
+		if _, err := OpenDestination(t.Context(), dir); !errors.Is(err, ErrInvalidDestination) || !strings.Contains(err.Error(), "chown 0 "+dir) {
 			t.Errorf("%s: %v", mode, err)
 		}
 	}
@@ -281,7 +281,7 @@ func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 
 func TestInvalidDestinationsAreRejected(t *testing.T) {
 	for _, to := range []string{"", "snapshots", "../x", "s3://", "ftp://h/x", "s3://key:secret@bucket", "file:///tmp"} {
-		if _, err := OpenPlace(t.Context(), to); !errors.Is(err, ErrPlace) || !strings.Contains(err.Error(), "absolute path") {
+		if _, err := OpenDestination(t.Context(), to); !errors.Is(err, ErrInvalidDestination) || !strings.Contains(err.Error(), "absolute path") {
 			t.Errorf("%q: %v", to, err)
 		}
 	}

@@ -46,7 +46,7 @@ func testPaginatedList(t *testing.T, to, bucketDir string) {
 			t.Fatal(err)
 		}
 	}
-	p, err := OpenPlace(t.Context(), to)
+	p, err := OpenDestination(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func testPaginatedList(t *testing.T, to, bucketDir string) {
 // testScheduleAcrossLeaders checks that after one leader writes a snapshot, the next one finds that
 // none is due.
 func testScheduleAcrossLeaders(t *testing.T, to string) {
-	p, err := OpenPlace(t.Context(), to)
+	p, err := OpenDestination(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func testServerErrors(t *testing.T, url string) {
 }
 
 // read returns the content of a file in the destination.
-func (p *Place) read(t *testing.T, name string) ([]byte, error) {
+func (p *Destination) read(t *testing.T, name string) ([]byte, error) {
 	r, _, err := p.store.(interface {
 		Open(context.Context, string) (io.ReadSeekCloser, int64, error)
 	}).Open(t.Context(), name)

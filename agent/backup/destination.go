@@ -20,7 +20,7 @@ import (
 
 // Destination is a directory or bucket that stores snapshot files. It only touches files whose
 // names follow its own pattern.
-type Place struct {
+type Destination struct {
 	store objectStore
 	url   string
 }
@@ -33,32 +33,32 @@ type objectStore interface {
 }
 
 // ErrInvalidDestination means that a destination is malformed or unsafe.
-var ErrPlace = errors.New("invalid snapshot destination")
+var ErrInvalidDestination = errors.New("invalid snapshot destination")
 
 // OpenDestination opens a directory or a bucket.
 //
 // A directory is given as an absolute path. It is created if it is missing, and must not be
 // writable by other users. A bucket is given as s3://BUCKET?region=REGION&prefix=DIR/. Credentials
 // come from the environment, the AWS configuration files or the instance role.
-func OpenPlace(ctx context.Context, to string) (*Place, error) {
+func OpenDestination(ctx context.Context, to string) (*Destination, error) {
 	if filepath.IsAbs(to) {
-		b, err := objects.OpenFolder(to)
+		b, err := objects.OpenDirectory(to)
 		if err != nil {
 			return nil, fmt.Errorf("open %s: %w", to, err)
 		}
 		if err := checkDirectoryPermissions(to); err != nil {
 			return nil, err
 		}
-		return &Place{b, to}, nil
+		return &Destination{b, to}, nil
 	}
-	if err := CheckPlace(to); err != nil {
+	if err := ValidateDestination(to); err != nil {
 		return nil, err
 	}
 	b, err := objects.OpenS3(ctx, to)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", to, err)
 	}
-	return &Place{b, to}, nil
+	return &Destination{b, to}, nil
 }
 
 // checkDirectoryPermissions rejects a directory in which other users could replace the snapshot
@@ -71,23 +71,23 @@ func checkDirectoryPermissions(dir string) error {
 	}
 	owner, uid := info.Sys().(*syscall.Stat_t).Uid, os.Geteuid() // always a Stat_t on Linux
 	if owner != 0 && int(owner) != uid {
-		return fmt.Errorf("%w: %s is owned by another user (uid %d), who could replace its files: run 'chown %d %s', or choose another directory", ErrPlace, dir, owner, uid, dir)
+		return fmt.Errorf("%w: %s is owned by another user (uid %d), who could replace its files: run 'chown %d %s', or choose another directory", ErrInvalidDestination, dir, owner, uid, dir)
 	}
 	if mode := info.Mode(); mode.Perm()&0o022 != 0 && mode&os.ModeSticky == 0 {
-		return fmt.Errorf("%w: %s is writable by other users (mode %04o): run 'chmod go-w %s'", ErrPlace, dir, mode.Perm(), dir)
+		return fmt.Errorf("%w: %s is writable by other users (mode %04o): run 'chmod go-w %s'", ErrInvalidDestination, dir, mode.Perm(), dir)
 	}
 	return nil
 }
 
 // ValidateDestination checks the syntax of a destination.
-func CheckPlace(to string) error {
+func ValidateDestination(to string) error {
 	if filepath.IsAbs(to) {
 		return nil
 	}
 	if u, err := url.Parse(to); err == nil && u.Scheme == "s3" && u.Host != "" && u.User == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %q: expected the absolute path of a directory, or s3://BUCKET?region=REGION", ErrPlace, to)
+	return fmt.Errorf("%w: %q: expected the absolute path of a directory, or s3://BUCKET?region=REGION", ErrInvalidDestination, to)
 }
 
 // timestampLayout sorts in chronological order.
@@ -101,7 +101,7 @@ func (m Meta) Name() string {
 }
 
 // Put writes a file atomically.
-func (p *Place) Put(ctx context.Context, name string, body []byte) error {
+func (p *Destination) Put(ctx context.Context, name string, body []byte) error {
 	err := error(nil)
 	if filepath.IsAbs(p.url) {
 		err = putFile(p.url, name, body)
@@ -126,7 +126,7 @@ func putFile(dir, name string, body []byte) error {
 			return err
 		}
 	}
-	return whole.Write(filepath.Join(dir, name), body)
+	return whole.WriteFile(filepath.Join(dir, name), body)
 }
 
 // maxClockSkew is how far another node's clock may be ahead. A file dated further in the future was
@@ -135,7 +135,7 @@ const maxClockSkew = 5 * time.Minute
 
 // List returns the names of a cluster's snapshot files, oldest first. Files dated in the future
 // sort before all others.
-func (p *Place) List(ctx context.Context, clusterID string, now time.Time) ([]string, error) {
+func (p *Destination) List(ctx context.Context, clusterID string, now time.Time) ([]string, error) {
 	var names []string
 	for o, err := range p.store.List(ctx, "orch-"+clusterID+"-") {
 		if err != nil {
@@ -163,7 +163,7 @@ func nameTimestamp(name string) string { return nameRE.FindStringSubmatch(name)[
 
 // Newest returns the time of a cluster's newest snapshot file, ignoring files dated in the future.
 // It returns the zero time if there is none.
-func (p *Place) Newest(ctx context.Context, clusterID string, now time.Time) (time.Time, error) {
+func (p *Destination) Newest(ctx context.Context, clusterID string, now time.Time) (time.Time, error) {
 	names, err := p.List(ctx, clusterID, now)
 	if err != nil || len(names) == 0 {
 		return time.Time{}, err
@@ -176,7 +176,7 @@ func (p *Place) Newest(ctx context.Context, clusterID string, now time.Time) (ti
 }
 
 // Prune deletes a cluster's oldest snapshot files until keep are left.
-func (p *Place) Prune(ctx context.Context, clusterID string, keep int, now time.Time) error {
+func (p *Destination) Prune(ctx context.Context, clusterID string, keep int, now time.Time) error {
 	names, err := p.List(ctx, clusterID, now)
 	if err != nil {
 		return err

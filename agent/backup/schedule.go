@@ -120,7 +120,7 @@ func (x *Schedule) isDue(last time.Time) bool {
 }
 
 func (x *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Time, err error) {
-	p, err := OpenPlace(ctx, x.cfg.To)
+	p, err := OpenDestination(ctx, x.cfg.To)
 	if err != nil {
 		return last, err
 	}

@@ -68,7 +68,7 @@ func (a *Admitter) explainAddrInUse(ctx context.Context, x fsm.Node, err error) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
-	for _, o := range a.views.Committed().Holders(x) {
+	for _, o := range a.views.Committed().AddressConflicts(x) {
 		if _, unreachable := a.peers.fetchReport(ctx, o.ID); unreachable == nil {
 			return err
 		}
@@ -83,25 +83,25 @@ func (a *Admitter) checkJoinRequest(q api.AdmitRequest, key string) (public any,
 		return nil, fmt.Errorf("%w: run 'orchctl init' there, or give the address of a cluster member", api.ErrNotMember)
 	}
 	v := a.views.Committed()
-	if err := v.Trust.Admits(v, q.Node.ID, key, pki.SecretDigest(q.Secret), a.clock.Now()); err != nil {
+	if err := v.Trust.CheckAdmission(v, q.Node.ID, key, pki.SecretDigest(q.Secret), a.clock.Now()); err != nil {
 		return nil, err
 	}
-	public, digest, err := pki.ReadRequest(q.Request)
+	public, digest, err := pki.ParseCSR(q.Request)
 	switch skew := time.Since(time.UnixMilli(q.Now)); { // certificates use the system clock, not the cluster's
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	case key == "" || digest != key:
-		return nil, fmt.Errorf("%w: the key in the request does not match the key of the connection", api.ErrBad)
+		return nil, fmt.Errorf("%w: the key in the request does not match the key of the connection", api.ErrBadRequest)
 	case !pki.ValidName(q.Node.ID):
-		return nil, fmt.Errorf("%w: node ID %q: use 1 to 63 lower-case letters, digits, dots and dashes (--node-id)", api.ErrBad, q.Node.ID)
+		return nil, fmt.Errorf("%w: node ID %q: use 1 to 63 lower-case letters, digits, dots and dashes (--node-id)", api.ErrBadRequest, q.Node.ID)
 	case skew.Abs() > pki.MaxSkew:
-		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again", api.ErrBad, q.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
+		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again", api.ErrBadRequest, q.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
 	case q.Level < v.AtLevel():
 		return nil, fmt.Errorf("%w: %s runs orchd %s, which supports state level %d, but the cluster is at level %d: install the release that the other nodes run (%s here), then join again",
-			api.ErrBad, q.Node.ID, q.Node.Version, q.Level, v.AtLevel(), a.cfg.Version)
+			api.ErrBadRequest, q.Node.ID, q.Node.Version, q.Level, v.AtLevel(), a.cfg.Version)
 	case q.Protocol < Protocol-1 || q.Protocol > Protocol+1:
 		return nil, fmt.Errorf("%w: %s (version %s) uses node protocol %d and this node (version %s) uses protocol %d, but they may differ by at most one: install a closer version there, or upgrade this cluster first",
-			api.ErrBad, q.Node.ID, q.Node.Version, q.Protocol, a.cfg.Version, Protocol)
+			api.ErrBadRequest, q.Node.ID, q.Node.Version, q.Protocol, a.cfg.Version, Protocol)
 	}
 	return public, nil
 }
@@ -109,7 +109,7 @@ func (a *Admitter) checkJoinRequest(q api.AdmitRequest, key string) (public any,
 // buildAdmission returns the certificate and keys for a node that was added to the state.
 func (a *Admitter) buildAdmission(v *fsm.State, id string, public any) (api.Admitted, error) {
 	out := api.Admitted{Admission: api.Admission{ClusterID: a.identity.ClusterID(), Nodes: v.Nodes, Epoch: a.identity.Epoch()}}
-	cert, err := a.auth.Sign(v, pki.Identity{Cluster: out.ClusterID, Node: id}, public, pki.LifeNode)
+	cert, err := a.auth.Sign(v, pki.Identity{Cluster: out.ClusterID, Node: id}, public, pki.NodeCertLifetime)
 	if err != nil {
 		return out, err
 	}
@@ -141,7 +141,7 @@ func (a *Admitter) JoinToken(context.Context) (api.JoinToken, error) {
 }
 
 // NewJoinToken replaces the join token and returns the new one.
-func (a *Admitter) NewJoinToken(ctx context.Context, o api.TokenOrder, by string) (api.JoinToken, error) {
+func (a *Admitter) NewJoinToken(ctx context.Context, o api.TokenRequest, by string) (api.JoinToken, error) {
 	if a.identity.ClusterID() == "" {
 		return api.JoinToken{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}

@@ -30,7 +30,7 @@ func TestJoinRequestsAreChecked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request, err := pki.Request(key)
+	request, err := pki.NewCSR(key)
 	if err != nil {
 		t.Fatal(err)
 	}

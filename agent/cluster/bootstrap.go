@@ -51,7 +51,7 @@ func (e *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
 	}
 	v := e.views.Store.View()
 	e.auth.SetClusterKey(clusterKey)
-	cert, err := e.auth.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: e.cfg.NodeID}, key.Public(), pki.LifeNode)
+	cert, err := e.auth.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: e.cfg.NodeID}, key.Public(), pki.NodeCertLifetime)
 	if err != nil {
 		return failed(fmt.Errorf("%w; if an init was interrupted here long ago, move %s away and start over", err, e.cfg.DataDir))
 	}

@@ -26,7 +26,7 @@ func (b *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return api.Reached(c.TakeVote(ctx, id))
+	return api.ClassifyForwardError(c.RemoveVoter(ctx, id))
 }
 
 // TakeVote removes a voter. The leader checks the quorum again, whatever the caller has checked:
@@ -40,7 +40,7 @@ func (b *Quorum) TakeVote(ctx context.Context, id string) error {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, id); lost != "" {
-		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first, check 'orchctl status', then run the command again", api.ErrBad, id, lost)
+		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first, check 'orchctl status', then run the command again", api.ErrBadRequest, id, lost)
 	}
 	b.log.Warn("removing Raft voter: the node is rejoining or being removed by force", "member", id)
 	return toAPIError(b.views.Raft.Remove(ctx, id))
@@ -54,11 +54,11 @@ func (b *Quorum) demoteVoter(ctx context.Context, v *fsm.State, id string) error
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, id); lost != "" {
-		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first; if they are permanently lost, stop orchd on %s or disconnect it, then run 'orchctl recover' here", api.ErrBad, id, lost, id)
+		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first; if they are permanently lost, stop orchd on %s or disconnect it, then run 'orchctl recover' here", api.ErrBadRequest, id, lost, id)
 	}
 	if b.views.Leader() == id {
 		if err := b.forceStepDown(ctx, id, transferTarget(voters, why, id, b.views.Self)); err != nil {
-			return fmt.Errorf("%w: node %s is the leader and does not step down (%w): stop orchd there or disconnect it; once 'orchctl status' shows another leader, run the command again", api.ErrBad, id, err)
+			return fmt.Errorf("%w: node %s is the leader and does not step down (%w): stop orchd there or disconnect it; once 'orchctl status' shows another leader, run the command again", api.ErrBadRequest, id, err)
 		}
 	}
 	return b.removeVoterViaLeader(ctx, id)
@@ -124,5 +124,5 @@ func (b *Quorum) Transfer(ctx context.Context, to, by string) error {
 	if err != nil {
 		return err
 	}
-	return api.Reached(c.Transfer(ctx, to))
+	return api.ClassifyForwardError(c.Transfer(ctx, to))
 }

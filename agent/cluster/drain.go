@@ -24,9 +24,9 @@ func (e *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 	}
 	switch {
 	case x.Status == fsm.NodeDraining:
-		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress", api.ErrBad, id)
+		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress", api.ErrBadRequest, id)
 	case others == 0:
-		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first", api.ErrBad, id)
+		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first", api.ErrBadRequest, id)
 	}
 	_, err := e.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: e.clock.Now() + max(1, within.Milliseconds()), By: by})
 	return err

@@ -33,7 +33,7 @@ func FuzzJoin(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	request, err := pki.Request(key)
+	request, err := pki.NewCSR(key)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -146,7 +146,7 @@ func (g *Gossip) Members() []control.Member {
 // Kick implements control.Members.
 func (g *Gossip) Kick() <-chan struct{} {
 	if list := g.list.Load(); list != nil {
-		return list.Kick()
+		return list.Changed()
 	}
 	return nil
 }

@@ -25,21 +25,21 @@ type Keyring struct {
 }
 
 // Grant gives a user a role and issues a certificate for the user's key.
-func (k *Keyring) Grant(ctx context.Context, g api.GrantOrder, by string) (api.Granted, error) {
+func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api.Granted, error) {
 	if !pki.ValidName(g.Name) {
-		return api.Granted{}, fmt.Errorf("%w: name %q: use 1 to 63 lower-case letters, digits, dots, dashes and underscores", api.ErrBad, g.Name)
+		return api.Granted{}, fmt.Errorf("%w: name %q: use 1 to 63 lower-case letters, digits, dots, dashes and underscores", api.ErrBadRequest, g.Name)
 	}
-	public, key, err := pki.ReadRequest(g.Request)
+	public, key, err := pki.ParseCSR(g.Request)
 	if err != nil {
-		return api.Granted{}, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return api.Granted{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	ttl := time.Duration(g.TTLMS) * time.Millisecond // the API has checked the range
 	until := time.Now().Add(ttl)
-	p := fsm.Person{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by}
+	p := fsm.User{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by}
 	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: p}); err != nil {
 		return api.Granted{}, err
 	}
-	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.Person(p.Name); return ok && x.Key == key })
+	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.User(p.Name); return ok && x.Key == key })
 	v := k.views.View()
 	cert, err := k.auth.Sign(v, pki.Identity{Cluster: k.identity.ClusterID(), Person: g.Name}, public, ttl)
 	if err != nil {
@@ -63,6 +63,6 @@ func (k *Keyring) Revoke(ctx context.Context, name, by string) error {
 	if _, err := k.proposer.Propose(ctx, fsm.Revoke{Name: name, By: by}); err != nil {
 		return err
 	}
-	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { _, ok := v.Trust.Person(name); return !ok })
+	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { _, ok := v.Trust.User(name); return !ok })
 	return nil
 }

@@ -56,11 +56,11 @@ func (e *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first", api.ErrMember, id)
 	}
 	if host, _, err := net.SplitHostPort(addr); err != nil || net.ParseIP(host) == nil {
-		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:7480", api.ErrBad, addr)
+		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:7480", api.ErrBadRequest, addr)
 	}
 	t, err := pki.ParseToken(token)
 	if err != nil {
-		return api.Admission{}, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return api.Admission{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	if alone, err := e.views.isSingleNodeLog(); err != nil || alone {
 		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was interrupted here: finish it with 'orchctl init', or stop orchd and move %s away, then join", api.ErrMember, e.cfg.DataDir))
@@ -108,11 +108,11 @@ func (e *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 	if err != nil {
 		return api.Admitted{}, err
 	}
-	request, err := pki.Request(key)
+	request, err := pki.NewCSR(key)
 	if err != nil {
 		return api.Admitted{}, err
 	}
-	tls, err := pki.Joining(key, t.CA, time.Now)
+	tls, err := pki.JoinTLSConfig(key, t.CA, time.Now)
 	if err != nil {
 		return api.Admitted{}, err
 	}

@@ -145,14 +145,14 @@ func (e *Leaver) Leave(ctx context.Context, by string) error {
 		}
 	}
 	if others == 0 {
-		return fmt.Errorf("%w: no other node is alive to take over its containers: start or join one first", api.ErrBad)
+		return fmt.Errorf("%w: no other node is alive to take over its containers: start or join one first", api.ErrBadRequest)
 	}
 	voters, why, err := e.quorum.checkVoters(ctx, v)
 	if err != nil {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, self.ID); lost != "" {
-		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave", api.ErrBad, lost)
+		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave", api.ErrBadRequest, lost)
 	}
 	_, err = e.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by})
 	if errors.Is(err, api.ErrUnknown) && e.leaveAccepted(ctx) {

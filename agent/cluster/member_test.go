@@ -76,7 +76,7 @@ func newFounder(t *testing.T, c Config) *stoppedMember {
 	n.Identity.UpdateInMemory(func(id *datadir.Identity) { id.ClusterID = initCluster.ClusterID })
 	n.Auth.SetClusterKey(clusterKey)
 	credentials := pki.Credentials{Cluster: initCluster.ClusterID, Key: key}
-	if credentials.Cert, err = n.Auth.Sign(n.View(), pki.Identity{Cluster: initCluster.ClusterID, Node: "n1"}, key.Public(), pki.LifeNode); err != nil {
+	if credentials.Cert, err = n.Auth.Sign(n.View(), pki.Identity{Cluster: initCluster.ClusterID, Node: "n1"}, key.Public(), pki.NodeCertLifetime); err != nil {
 		t.Fatal(err)
 	}
 	if credentials.CAs, err = auth.Authorities(n.View()); err != nil {

@@ -24,7 +24,7 @@ type Proposer struct {
 // Understood rejects a command that needs a higher level than the cluster has, because a node of an
 // older release could not apply it. It catches up with the leader before it rejects one.
 func (p *Proposer) Understood(ctx context.Context, c fsm.Command) error {
-	level, key := fsm.Needs(c)
+	level, key := fsm.RequiredLevel(c)
 	if level <= p.views.Committed().AtLevel() {
 		return nil
 	}
@@ -76,7 +76,7 @@ func toAPIError(err error) error {
 	case errors.Is(err, consensus.ErrUnknown):
 		return fmt.Errorf("%w: %w", api.ErrUnknown, err)
 	case errors.Is(err, consensus.ErrMember):
-		return fmt.Errorf("%w: %w", api.ErrBad, err)
+		return fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	return err
 }

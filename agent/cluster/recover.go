@@ -64,9 +64,9 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 	return p, nil
 }
 
-func (r *Recoverer) logPosition() api.Holding {
-	term, index := r.views.Raft.Holds()
-	return api.Holding{Term: term, Index: index, Applied: r.views.Raft.Status().Applied}
+func (r *Recoverer) logPosition() api.LogPosition {
+	term, index := r.views.Raft.LastEntry()
+	return api.LogPosition{Term: term, Index: index, Applied: r.views.Raft.Status().Applied}
 }
 
 // querySurvivors fills in the other members' log positions. A member that does not respond counts
@@ -90,7 +90,7 @@ func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) 
 				mu.Unlock()
 			}
 			m.Answers, m.Leader = err == nil && report.Node == m.ID, report.Leader
-			m.Holds = api.Holding{Term: report.LastTerm, Index: report.LastIndex, Applied: report.AppliedIndex}
+			m.Holds = api.LogPosition{Term: report.LastTerm, Index: report.LastIndex, Applied: report.AppliedIndex}
 		})
 	}
 	wg.Wait()
@@ -147,7 +147,7 @@ const recordTimeout = 20 * time.Second
 // is interrupted before that, nothing has changed, and the old cluster continues if its majority
 // returns. If it is interrupted afterwards, this node is the cluster, and announces that at its
 // next start at the latest.
-func (r *Recoverer) Recover(ctx context.Context, o api.RecoverOrder, by string) (api.Recovery, error) {
+func (r *Recoverer) Recover(ctx context.Context, o api.RecoverRequest, by string) (api.Recovery, error) {
 	r.identity.Transition.Lock()
 	defer r.identity.Transition.Unlock()
 	p, err := r.Recovery(ctx)
@@ -157,10 +157,10 @@ func (r *Recoverer) Recover(ctx context.Context, o api.RecoverOrder, by string) 
 	case ctx.Err() != nil: // members that could not be queried in time are not lost
 		return p, fmt.Errorf("nothing was recovered: %w", context.Cause(ctx))
 	case p.Refused != "":
-		return p, fmt.Errorf("%w: %s", api.ErrBad, p.Refused)
+		return p, fmt.Errorf("%w: %s", api.ErrBadRequest, p.Refused)
 	case o.ClusterID != p.ClusterID || o.Term != p.Holds.Term || o.Index != p.Holds.Index:
 		return p, fmt.Errorf("%w: cluster %s, term %d, index %d does not match this node (cluster %s, term %d, index %d): run 'orchctl recover' again",
-			api.ErrBad, o.ClusterID, o.Term, o.Index, p.ClusterID, p.Holds.Term, p.Holds.Index)
+			api.ErrBadRequest, o.ClusterID, o.Term, o.Index, p.ClusterID, p.Holds.Term, p.Holds.Index)
 	}
 	ctx, cancel := r.detachContext(ctx)
 	defer cancel()
@@ -278,13 +278,13 @@ func (r *Recoverer) makeSurvivorsFollow(ctx context.Context, p api.Recovery) {
 	for i := range p.Members {
 		m := &p.Members[i]
 		wg.Go(func() {
-			m.Answers = m.Answers && r.requestFollow(ctx, m.ID, api.FollowOrder{ClusterID: p.ClusterID, Node: p.Node, Epoch: p.Epoch})
+			m.Answers = m.Answers && r.requestFollow(ctx, m.ID, api.FollowRequest{ClusterID: p.ClusterID, Node: p.Node, Epoch: p.Epoch})
 		})
 	}
 	wg.Wait()
 }
 
-func (r *Recoverer) requestFollow(ctx context.Context, id string, o api.FollowOrder) bool {
+func (r *Recoverer) requestFollow(ctx context.Context, id string, o api.FollowRequest) bool {
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
 	c, err := r.peers.Client(id)

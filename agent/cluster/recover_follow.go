@@ -10,7 +10,7 @@ import (
 
 // Follow makes this node follow a recovered one. It sets its own log aside, because that may have
 // entries that the recovered log lacks.
-func (r *Recoverer) Follow(ctx context.Context, o api.FollowOrder) error {
+func (r *Recoverer) Follow(ctx context.Context, o api.FollowRequest) error {
 	r.identity.Transition.Lock()
 	defer r.identity.Transition.Unlock()
 	me := r.identity.Get()
@@ -18,16 +18,16 @@ func (r *Recoverer) Follow(ctx context.Context, o api.FollowOrder) error {
 	case ctx.Err() != nil: // the caller has given up on this node
 		return context.Cause(ctx)
 	case o.ClusterID != me.ClusterID:
-		return fmt.Errorf("%w: this node is in cluster %q, not in %q", api.ErrBad, me.ClusterID, o.ClusterID)
+		return fmt.Errorf("%w: this node is in cluster %q, not in %q", api.ErrBadRequest, me.ClusterID, o.ClusterID)
 	case o.Epoch == me.Epoch:
 		return nil // already following
 	case o.Epoch < me.Epoch:
-		return fmt.Errorf("%w: this node belongs to a later recovery of the cluster than node %s: 'orchctl status' here shows the leader", api.ErrBad, o.Node)
+		return fmt.Errorf("%w: this node belongs to a later recovery of the cluster than node %s: 'orchctl status' here shows the leader", api.ErrBadRequest, o.Node)
 	case leader != "" && leader != o.Node: // the caller is no longer the leader, or it would not ask
-		return fmt.Errorf("%w: node %s is the leader here: the cluster has a quorum and needs no recovery", api.ErrBad, leader)
+		return fmt.Errorf("%w: node %s is the leader here: the cluster has a quorum and needs no recovery", api.ErrBadRequest, leader)
 	}
 	r.views.relayed.Store(nil)
-	aside, err := r.views.Raft.Forget(ctx)
+	aside, err := r.views.Raft.ResetLog(ctx)
 	if err != nil {
 		return err
 	}

@@ -19,9 +19,9 @@ import (
 
 // A cluster is never recovered while it has a quorum, or from an older log than another survivor's.
 func TestRecoveryObstacles(t *testing.T) {
-	at := func(term, index uint64) api.Holding { return api.Holding{Term: term, Index: index} }
+	at := func(term, index uint64) api.LogPosition { return api.LogPosition{Term: term, Index: index} }
 	lost := func(id string) api.Survivor { return api.Survivor{ID: id, Voter: true} }
-	alive := func(id string, h api.Holding) api.Survivor {
+	alive := func(id string, h api.LogPosition) api.Survivor {
 		return api.Survivor{ID: id, Voter: true, Answers: true, Holds: h}
 	}
 	for name, c := range map[string]struct {
@@ -98,21 +98,21 @@ func (n *stoppedMember) loseQuorum(t *testing.T) {
 	if err := n.Raft.AddVoter(ctx, "n2", "127.0.0.1:3"); err != nil && !errors.Is(err, consensus.ErrUnknown) {
 		t.Fatal(err)
 	}
-	local.Until(t, "the node has lost leadership", func() bool { return n.recoverOrder(t).Index != 0 })
+	local.WaitFor(t, "the node has lost leadership", func() bool { return n.recoverOrder(t).Index != 0 })
 }
 
 // recoverOrder returns the request to recover the current log, or a zero one if that is not
 // allowed.
-func (n *stoppedMember) recoverOrder(t *testing.T) api.RecoverOrder {
+func (n *stoppedMember) recoverOrder(t *testing.T) api.RecoverRequest {
 	t.Helper()
 	p, err := n.Recovery(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if p.Refused != "" {
-		return api.RecoverOrder{}
+		return api.RecoverRequest{}
 	}
-	return api.RecoverOrder{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index}
+	return api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index}
 }
 
 // checkEpoch checks the node's epoch in memory and on disk.
@@ -212,7 +212,7 @@ func TestSurvivorIsExcludedUntilItFollows(t *testing.T) {
 		return slices.ContainsFunc(n.Raft.Status().Impaired, func(i consensus.Impairment) bool { return i.What == "excluded" })
 	}
 	follow := func(ctx context.Context, epoch uint64) error {
-		return n.Follow(ctx, api.FollowOrder{ClusterID: n.Identity.ClusterID(), Node: "n2", Epoch: epoch})
+		return n.Follow(ctx, api.FollowRequest{ClusterID: n.Identity.ClusterID(), Node: "n2", Epoch: epoch})
 	}
 	n.Identity.Transition.Lock()
 	if aside := n.applyEpoch(0, "n3", 5); aside != 0 || excluded() {
@@ -236,7 +236,7 @@ func TestSurvivorIsExcludedUntilItFollows(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := follow(t.Context(), 4); !errors.Is(err, api.ErrBad) {
+	if err := follow(t.Context(), 4); !errors.Is(err, api.ErrBadRequest) {
 		t.Errorf("follows an older recovery: %v", err)
 	}
 	n.checkEpoch(t, 5)

@@ -55,7 +55,9 @@ func (i *registration) run(ctx context.Context) error {
 func (i *registration) desiredRecord() fsm.Node { return i.cfg.nodeRecord(i.auth.KeyDigest()) }
 
 // isOutdated reports whether a record differs in the fields that the node itself reports.
-func (i *registration) isOutdated(old fsm.Node) bool { return i.desiredRecord().Keeping(old) != old }
+func (i *registration) isOutdated(old fsm.Node) bool {
+	return i.desiredRecord().WithClusterFields(old) != old
+}
 
 // currentRecord returns this node's record in the state or, until there is a state, the one from
 // when it joined.

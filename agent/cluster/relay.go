@@ -56,7 +56,7 @@ func (r *stateRelay) run(ctx context.Context) error {
 		}
 		next := time.Now().Add(relayInterval)
 		at := r.views.Store.View().Applied
-		switch since, old := r.views.Raft.Leaderless(), r.views.relayed.Load(); {
+		switch since, old := r.views.Raft.LeaderlessSince(), r.views.relayed.Load(); {
 		case since.IsZero() && old != nil && at >= old.view.Applied:
 			if r.views.relayed.CompareAndSwap(old, nil) {
 				r.log.Info("the log has caught up; no longer fetching the state from the leader", "index", at)

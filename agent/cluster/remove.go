@@ -17,15 +17,15 @@ func (e *Leaver) RemoveNode(ctx context.Context, id string, force bool, by strin
 	case !ok:
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
 	case force && id == e.cfg.NodeID:
-		return fmt.Errorf("%w: node %s cannot remove itself: run this on another node, or use 'orchctl leave'", api.ErrBad, id)
+		return fmt.Errorf("%w: node %s cannot remove itself: run this on another node, or use 'orchctl leave'", api.ErrBadRequest, id)
 	case force:
 		if err := e.quorum.demoteVoter(ctx, v, id); err != nil {
 			return err
 		}
 	case x.Status == fsm.NodeDraining:
-		return fmt.Errorf("%w: node %s is already leaving; 'orchctl status' shows the progress", api.ErrBad, id)
+		return fmt.Errorf("%w: node %s is already leaving; 'orchctl status' shows the progress", api.ErrBadRequest, id)
 	case x.Status != fsm.NodeDead && x.Status != fsm.NodeLeft:
-		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force", api.ErrBad, id, x.Status)
+		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force", api.ErrBadRequest, id, x.Status)
 	}
 	var c fsm.Command = fsm.SetNodeStatus{ID: id, Seen: x.Index, Status: fsm.NodeLeft, Reason: "it was removed by an operator", Revoke: true, By: by}
 	if len(v.RowsOn(id)) == 0 {

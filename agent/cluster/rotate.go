@@ -67,9 +67,9 @@ func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypt
 	v := k.views.Committed()
 	peer := pki.Identity{Cluster: k.identity.ClusterID(), Person: name}
 	if peer.Key, err = pki.KeyDigest(key); err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", api.ErrBad, err)
+		return nil, nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
-	p, ok := v.Trust.Person(name)
+	p, ok := v.Trust.User(name)
 	if !ok || p.Key != peer.Key { // revoked since the request arrived
 		return nil, nil, k.auth.CheckRevoked(peer)
 	}
@@ -134,7 +134,7 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 	out := api.Trust{
 		Node:  api.CertInfo{Node: k.self, CA: c.Issuer(), Until: c.Cert.NotAfter, Renew: k.auth.RenewAt(c.Cert)},
 		Token: api.TokenInfo{Expires: at(t.Token.Expires), Uses: t.Token.Uses}, Authorities: []api.AuthorityInfo{},
-		Gossip: []api.KeyInfo{}, People: []api.PersonInfo{}, Revoked: []api.RevokedInfo{},
+		Gossip: []api.KeyInfo{}, People: []api.UserInfo{}, Revoked: []api.RevokedInfo{},
 	}
 	cas, err := auth.Authorities(k.views.View())
 	if err != nil {
@@ -147,7 +147,7 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 		out.Gossip = append(out.Gossip, api.KeyInfo{ID: g.ID, Since: at(g.Since)})
 	}
 	for _, p := range t.People {
-		out.People = append(out.People, api.PersonInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By})
+		out.People = append(out.People, api.UserInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By})
 	}
 	for _, r := range t.Revoked {
 		out.Revoked = append(out.Revoked, api.RevokedInfo{Node: r.Node, Since: at(r.At())})

@@ -18,12 +18,12 @@ func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 	if sealKey == nil {
 		return s, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
-	return s.Secrets(func(key, name, v string) (string, error) {
+	return s.MapSecrets(func(key, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
 			return pki.SealEnv(sealKey, s.Name, name, v)
 		}
 		if _, err := pki.OpenEnv(sealKey, s.Name, name, v); err != nil {
-			return "", fmt.Errorf("%w: %s was sealed by another cluster or for another service: give the plaintext value", api.ErrBad, key)
+			return "", fmt.Errorf("%w: %s was sealed by another cluster or for another service: give the plaintext value", api.ErrBadRequest, key)
 		}
 		return v, nil
 	})
@@ -31,7 +31,7 @@ func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 
 // Unseal decrypts the secret values of a spec for a container on this node.
 func (k *Keyring) Unseal(s fsm.Spec) (fsm.Spec, error) {
-	return s.Secrets(func(key, name, v string) (string, error) {
+	return s.MapSecrets(func(key, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
 			return "", fmt.Errorf("%s is not sealed: apply the service's spec again", key)
 		}

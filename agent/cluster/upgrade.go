@@ -20,7 +20,7 @@ func (p *Proposer) FinishUpgrade(ctx context.Context, by string) (api.Upgrade, e
 		u := api.UpgradeOf(v, p.peers.Reports(ctx, v))
 		switch {
 		case len(u.Waits) > 0:
-			return u, fmt.Errorf("%w: %s", api.ErrBad, strings.Join(u.Waits, "; "))
+			return u, fmt.Errorf("%w: %s", api.ErrBadRequest, strings.Join(u.Waits, "; "))
 		case u.To <= u.Level:
 			return u, nil
 		}

@@ -61,7 +61,7 @@ func (t *Views) KnownNodes() []fsm.Node {
 // Leader returns the leader's ID as known from Raft or else from the API, or "".
 func (t *Views) Leader() string {
 	id, _ := t.Raft.Leader()
-	since, r := t.Raft.Leaderless(), t.relayed.Load()
+	since, r := t.Raft.LeaderlessSince(), t.relayed.Load()
 	switch {
 	case since.IsZero():
 		return id
@@ -134,12 +134,12 @@ const leaderlessGrace = 3 * time.Second
 // LeaderLost reports whether the cluster has had no leader for so long that this node should
 // restart its containers on its own.
 func (t *Views) LeaderLost() bool {
-	since := t.Raft.Leaderless()
+	since := t.Raft.LeaderlessSince()
 	return !since.IsZero() && time.Since(since) >= leaderlessGrace && t.Leader() == "" && !t.identity.Excluded.Load()
 }
 
 // Unavailable reports whether new clients should use other nodes.
 func (t *Views) Unavailable() bool {
 	self, _ := t.View().Node(t.Self)
-	return t.identity.ClusterID() == "" || t.identity.Excluded.Load() || self.ToldToLeave() || self.Status == fsm.NodeLeft
+	return t.identity.ClusterID() == "" || t.identity.Excluded.Load() || self.LeaveRequested() || self.Status == fsm.NodeLeft
 }

@@ -128,7 +128,7 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 // again, and no snapshot may be taken during the replay.
 func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
 	l := &listMachine{}
-	m := &fsmAdapter{Machine: l}
+	m := &fsmAdapter{StateMachine: l}
 	for i := uint64(1); i <= 3; i++ {
 		m.Apply(&raft.Log{Index: i, Term: 1, Data: []byte("x")})
 	}
@@ -255,7 +255,7 @@ func TestInboundConnectionsAreLimited(t *testing.T) {
 		if _, err := last.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("Read on a connection beyond the limit = %v, want EOF", err)
 		}
-		local.Until(t, "the number of connections is at the limit", func() bool {
+		local.WaitFor(t, "the number of connections is at the limit", func() bool {
 			s.gate.mu.Lock()
 			defer s.gate.mu.Unlock()
 			return s.gate.inbound == maxInbound
@@ -263,7 +263,7 @@ func TestInboundConnectionsAreLimited(t *testing.T) {
 		for _, conn := range all {
 			conn.Close()
 		}
-		local.Until(t, "closed connections are no longer tracked", func() bool {
+		local.WaitFor(t, "closed connections are no longer tracked", func() bool {
 			s.gate.mu.Lock()
 			defer s.gate.mu.Unlock()
 			return s.gate.inbound == 0 && len(s.gate.conns) == 0

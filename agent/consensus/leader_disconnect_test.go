@@ -30,15 +30,15 @@ func TestFollowersDetectDisconnectedLeaderAfterOneTimeout(t *testing.T) {
 			cfg.Timings.Heartbeat, cfg.Timings.Election = timeout, timeout
 			s := c.open(cfg)
 			c.nodes = append(c.nodes, s)
-			local.Until(t, "the follower is a member", func() bool { return old.AddNonvoter(timeoutCtx(t, testTimeout), cfg.ID, s.Addr()) == nil })
+			local.WaitFor(t, "the follower is a member", func() bool { return old.AddNonvoter(timeoutCtx(t, testTimeout), cfg.ID, s.Addr()) == nil })
 		}
 		allFollow := func(want string) bool {
 			return !slices.ContainsFunc(c.others(old), func(s *testNode) bool { id, _ := s.Leader(); return id != want })
 		}
-		local.Until(t, "all followers know the leader", func() bool { return allFollow(old.cfg.ID) })
+		local.WaitFor(t, "all followers know the leader", func() bool { return allFollow(old.cfg.ID) })
 		old.close(t)
 		closed := time.Now()
-		local.Until(t, "all followers have lost the leader", func() bool { return allFollow("") })
+		local.WaitFor(t, "all followers have lost the leader", func() bool { return allFollow("") })
 		if took := time.Since(closed); took >= timeout*3/2 {
 			t.Errorf("the last follower noticed after %v, want less than 1.5 times the timeout of %v", took, timeout)
 		}

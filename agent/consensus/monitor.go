@@ -164,7 +164,7 @@ func (n *Node) runMonitor(ctx context.Context) {
 // leader was lost even if there is no other caller of LeaderlessSince.
 func (n *Node) needsAttention() bool {
 	w := &n.monitor
-	return !n.Leaderless().IsZero() || w.needsConfirmation || w.transfer.duration(time.Now()) > 0 || len(n.Silent()) > 0
+	return !n.LeaderlessSince().IsZero() || w.needsConfirmation || w.transfer.duration(time.Now()) > 0 || len(n.Silent()) > 0
 }
 
 // publishLeadership sends isLeader on the Leadership channel, replacing an unread older value.
@@ -200,7 +200,7 @@ func (n *Node) confirmLeadership(ctx context.Context) {
 // leader. A fenced node has none, although Raft, whose main loop is blocked on the disk, still
 // reports the last one. Every call checks the current state, so the result is consistent with an
 // earlier value from Leadership.
-func (n *Node) Leaderless() time.Time {
+func (n *Node) LeaderlessSince() time.Time {
 	id, _ := n.Leader()
 	if n.fence.isRaised() {
 		id = ""

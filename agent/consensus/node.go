@@ -92,7 +92,7 @@ type Node struct {
 
 // Open verifies the data directory, restores the state and starts Raft. If the directory is damaged
 // or in use, Open leaves it untouched and returns ErrCorrupt or ErrInUse with the name of the file.
-func Open(cfg Config, m Machine) (_ *Node, err error) {
+func Open(cfg Config, m StateMachine) (_ *Node, err error) {
 	if cfg.StallLimit == 0 {
 		cfg.StallLimit = cfg.Timings.Stall
 	}
@@ -103,7 +103,7 @@ func Open(cfg Config, m Machine) (_ *Node, err error) {
 		return nil, errors.New("open raft: ID, Dir and Timings are required; get Timings from Profile")
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), fsm: &fsmAdapter{Machine: m},
+		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), fsm: &fsmAdapter{StateMachine: m},
 		latency: &diskLatency{}, leadership: make(chan bool, 1), monitorDone: make(chan struct{}), closed: make(chan struct{}),
 		jobs: make(chan monitorJob),
 	}

@@ -50,14 +50,14 @@ func TestShutdownCompletesRequestsWaitingForStateMachine(t *testing.T) {
 				_, _, err := s.Propose(ctx, []byte("waits"))
 				results <- err
 			}()
-			local.Until(t, "the entry is passed to the state machine", func() bool { return r.AppliedIndex() > before })
+			local.WaitFor(t, "the entry is passed to the state machine", func() bool { return r.AppliedIndex() > before })
 		}
 		forgotten := make(chan error, 1)
 		go func() {
-			_, err := s.Forget(ctx)
+			_, err := s.ResetLog(ctx)
 			forgotten <- err
 		}()
-		local.Until(t, "Raft shuts down", func() bool { return r.State() == raft.Shutdown })
+		local.WaitFor(t, "Raft shuts down", func() bool { return r.State() == raft.Shutdown })
 		release()
 		must(t, <-forgotten)
 		for range proposals {

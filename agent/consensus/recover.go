@@ -40,7 +40,7 @@ func (n *Node) runOnMonitor(ctx context.Context, f func() error) error {
 // LastEntry returns the term and index of the last entry on this node's disk, committed or not.
 // Among several survivors, call Recover on the one with the highest term, and then the highest
 // index.
-func (n *Node) Holds() (term, index uint64) {
+func (n *Node) LastEntry() (term, index uint64) {
 	r := n.raft.Load()
 	term, err := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
 	if err != nil {
@@ -59,7 +59,7 @@ func (n *Node) Holds() (term, index uint64) {
 // returns an error.
 //
 // Call Recover on only one node of a cluster. The others must call ResetLog before they reconnect.
-func (n *Node) Recover(ctx context.Context, scratch Machine, onRecovered func()) error {
+func (n *Node) Recover(ctx context.Context, scratch StateMachine, onRecovered func()) error {
 	err := n.runOnMonitor(ctx, func() error {
 		n.gate.block()
 		defer n.gate.unblock()
@@ -74,7 +74,7 @@ func (n *Node) Recover(ctx context.Context, scratch Machine, onRecovered func())
 			// Recovery falls back to an older snapshot if the latest one is unreadable. It then
 			// needs every real entry, so placeholders must not be returned.
 			fullLog := &logStore{diskStore: n.rawStore, fence: n.fence, latency: n.latency, snapshotTerm: func(uint64) (uint64, bool) { return 0, false }}
-			err = raft.RecoverCluster(c, &fsmAdapter{Machine: scratch}, fullLog, n.stable, n.snaps, n.trans, raft.Configuration{Servers: []raft.Server{{
+			err = raft.RecoverCluster(c, &fsmAdapter{StateMachine: scratch}, fullLog, n.stable, n.snaps, n.trans, raft.Configuration{Servers: []raft.Server{{
 				Suffrage: raft.Voter, ID: raft.ServerID(n.cfg.ID), Address: n.trans.LocalAddr(),
 			}}})
 		}
@@ -102,7 +102,7 @@ func (n *Node) recoveredFrom(last uint64) bool {
 // ResetLog moves the log, the votes and the snapshots into a backup directory and returns its path.
 // The node restarts empty and in no cluster, so a leader can add it. The state machine keeps its
 // last state until that leader sends a new one.
-func (n *Node) Forget(ctx context.Context) (backupDir string, err error) {
+func (n *Node) ResetLog(ctx context.Context) (backupDir string, err error) {
 	err = n.runOnMonitor(ctx, func() error {
 		n.gate.block()
 		defer n.gate.unblock()

@@ -30,7 +30,7 @@ func TestRecoverFromSingleSurvivor(t *testing.T) {
 		if err == nil {
 			t.Fatal("Propose succeeded with one of three nodes")
 		}
-		local.Until(t, "the leader has stepped down", func() bool { return !leader.leading.Load() })
+		local.WaitFor(t, "the leader has stepped down", func() bool { return !leader.leading.Load() })
 		checkFailedRecoveryChangesNothing(t, leader)
 		if err := leader.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() {}); err != nil {
 			t.Fatal(err)
@@ -131,7 +131,7 @@ func TestRecoveryTakesEffectEvenIfLogTruncationFails(t *testing.T) {
 		disks[s.cfg.ID].fail(syscall.ENOSPC)
 		recovered, ended := false, make(chan error, 1)
 		go func() { ended <- s.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() { recovered = true }) }()
-		local.Until(t, "the node is fenced", func() bool { return s.Status().Fenced })
+		local.WaitFor(t, "the node is fenced", func() bool { return s.Status().Fenced })
 		s.close(t)
 		if err := <-ended; err == nil {
 			t.Error("Recover succeeded although the log could not be truncated")
@@ -157,7 +157,7 @@ func TestNodeRejoinsAfterLogReset(t *testing.T) {
 		survivors := c.others(leader)
 		leader.close(t)
 		kept, other := survivors[0], survivors[1]
-		aside, err := other.Forget(timeoutCtx(t, testTimeout))
+		aside, err := other.ResetLog(timeoutCtx(t, testTimeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -238,7 +238,7 @@ func TestLastEntryMatchesStatus(t *testing.T) {
 		c.propose("x")
 		leader := c.leader()
 		before := leader.Status()
-		term, index := leader.Holds()
+		term, index := leader.LastEntry()
 		if after := leader.Status(); term != after.Term || index < before.LastIndex || index > after.LastIndex || index == 0 {
 			t.Errorf("LastEntry = term %d, index %d; want it between %+v and %+v", term, index, before, after)
 		}

@@ -11,7 +11,7 @@ import (
 
 // StateMachine is the replicated state. Apply, Snapshot and Restore are called from one goroutine,
 // in log order. The function that Snapshot returns runs concurrently with later calls to Apply.
-type Machine interface {
+type StateMachine interface {
 	// Apply returns the result for Propose. A result of type error means that the command was
 	// rejected and changed nothing; Propose returns it as its error.
 	Apply(index, term uint64, data []byte) any
@@ -27,7 +27,7 @@ var errReplaying = errors.New("the log is being replayed")
 // fsmAdapter adapts a StateMachine to raft.FSM. When Raft restarts inside the process, it skips the
 // entries that the state machine has already applied.
 type fsmAdapter struct {
-	Machine
+	StateMachine
 	applied  atomic.Uint64 // index of the latest command applied since the last Restore
 	replayed atomic.Uint64 // index of the latest command that the current Raft instance has delivered
 }
@@ -37,7 +37,7 @@ func (m *fsmAdapter) Apply(l *raft.Log) any {
 	if l.Index <= m.applied.Load() {
 		return nil
 	}
-	result := m.Machine.Apply(l.Index, l.Term, l.Data)
+	result := m.StateMachine.Apply(l.Index, l.Term, l.Data)
 	m.applied.Store(l.Index)
 	return result
 }
@@ -48,14 +48,14 @@ func (m *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	if m.replayed.Load() < m.applied.Load() {
 		return nil, errReplaying
 	}
-	return fsmSnapshot(m.Machine.Snapshot()), nil
+	return fsmSnapshot(m.StateMachine.Snapshot()), nil
 }
 
 // Restore is called by Raft with a snapshot whose checksum has been verified.
 func (m *fsmAdapter) Restore(r io.ReadCloser) error { return m.load(r) }
 
 func (m *fsmAdapter) load(r io.Reader) error {
-	if err := m.Machine.Restore(r); err != nil {
+	if err := m.StateMachine.Restore(r); err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
 	m.applied.Store(0)

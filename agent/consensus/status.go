@@ -42,7 +42,7 @@ func (n *Node) Status() Status {
 		LastIndex: r.LastIndex(), LastContact: r.LastContact(), DiskP999: n.latency.p999(),
 	}
 	s.LeaderID, s.LeaderAddr = n.Leader()
-	s.Leaderless = n.Leaderless()
+	s.Leaderless = n.LeaderlessSince()
 	switch state := r.State(); {
 	case n.leading.Load():
 		s.State = "leader"

@@ -103,7 +103,7 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 		}
 		end = failedOrderCommand(begin, o.cfg.Now(), wait, err)
 		if pause := o.cfg.Now() + wait.Milliseconds(); serverUnavailable(err) {
-			if level, _ := fsm.Needs(fsm.EndOrder{PauseUntil: pause}); level <= v.AtLevel() {
+			if level, _ := fsm.RequiredLevel(fsm.EndOrder{PauseUntil: pause}); level <= v.AtLevel() {
 				end.PauseUntil = pause
 			}
 		}

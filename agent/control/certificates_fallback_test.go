@@ -14,7 +14,7 @@ func TestExpiringOwnCertificateIsReplacedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, i := newFakeCluster(t, "a"), &fakeIssuer{}
 		c.mustPropose(setACMEServer)
-		own := fsm.Pair{Chain: []byte("own"), Key: "own", From: nowMillis(), Until: nowMillis() + (8 * time.Minute).Milliseconds()}
+		own := fsm.KeyPair{Chain: []byte("own"), Key: "own", From: nowMillis(), Until: nowMillis() + (8 * time.Minute).Milliseconds()}
 		c.mustPropose(fsm.PutCertificate{Names: []string{"shop.example"}, Pair: own})
 		c.putSite("shop.example")
 		start := time.Now()
@@ -37,9 +37,9 @@ func (unavailableError) ServerUnavailable() bool { return true }
 // unavailableIssuer fails each order with a Retry-After of ten minutes.
 type unavailableIssuer struct{ orders atomic.Int32 }
 
-func (i *unavailableIssuer) Issue(context.Context, fsm.ACME, string, Present) (fsm.Pair, time.Duration, error) {
+func (i *unavailableIssuer) Issue(context.Context, fsm.ACME, string, Present) (fsm.KeyPair, time.Duration, error) {
 	i.orders.Add(1)
-	return fsm.Pair{}, 10 * time.Minute, unavailableError{}
+	return fsm.KeyPair{}, 10 * time.Minute, unavailableError{}
 }
 
 func TestRetryAfterPausesAllNamesUnderTheNextLeader(t *testing.T) {

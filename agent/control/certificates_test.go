@@ -23,7 +23,7 @@ type fakeIssuer struct {
 	onPresent func(token string)
 }
 
-func (i *fakeIssuer) Issue(ctx context.Context, _ fsm.ACME, name string, present Present) (p fsm.Pair, wait time.Duration, err error) {
+func (i *fakeIssuer) Issue(ctx context.Context, _ fsm.ACME, name string, present Present) (p fsm.KeyPair, wait time.Duration, err error) {
 	i.mu.Lock()
 	if i.orders == nil {
 		i.orders = map[string][]time.Time{}
@@ -41,7 +41,7 @@ func (i *fakeIssuer) Issue(ctx context.Context, _ fsm.ACME, name string, present
 			return p, 0, err
 		}
 	}
-	return fsm.Pair{Chain: []byte(time.Now().String()), Key: "sealed", Issuer: "test", From: nowMillis(), Until: nowMillis() + time.Hour.Milliseconds()}, 0, nil
+	return fsm.KeyPair{Chain: []byte(time.Now().String()), Key: "sealed", Issuer: "test", From: nowMillis(), Until: nowMillis() + time.Hour.Milliseconds()}, 0, nil
 }
 
 func (i *fakeIssuer) orderTimes(name string) []time.Time {
@@ -93,7 +93,7 @@ func TestCertificatesAreIssuedAndRenewed(t *testing.T) {
 		if n := len(i.orderTimes("shop.example")); n != 8 {
 			t.Errorf("got %d orders in five hours, want 8 (one every 40 minutes)", n)
 		}
-		c.mustPropose(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.Pair{Chain: []byte("x"), Key: "x", From: nowMillis(), Until: nowMillis() + 1e9}})
+		c.mustPropose(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.KeyPair{Chain: []byte("x"), Key: "x", From: nowMillis(), Until: nowMillis() + 1e9}})
 		c.putSite("www.shop.example")
 		c.waitUntil(2*time.Hour, "unused certificates are removed", func(v *fsm.State) bool { return len(v.Certificates) == 1 })
 	})
@@ -137,7 +137,7 @@ func TestFailedOrdersBackOff(t *testing.T) {
 		}
 		i.approve = nil
 		defer c.leadWithIssuer("a", i)()
-		c.mustPropose(fsm.AskCertificate{Name: "shop.example", By: "alice"})
+		c.mustPropose(fsm.RequestCertificate{Name: "shop.example", By: "alice"})
 		c.waitUntil(10*time.Second, "a manual request skips the backoff", hasValidCertificate("shop.example"))
 	})
 }
@@ -152,10 +152,10 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 		for range rapid.IntRange(0, 40).Draw(t, "history") {
 			w.now += rapid.Int64Range(0, 1e6).Draw(t, "ms")
 			name := rapid.SampledFrom(names).Draw(t, "name")
-			pair := fsm.Pair{Chain: []byte{byte(w.index)}, Key: "k", From: w.now, Until: w.now + rapid.Int64Range(1, 5e6).Draw(t, "life")}
+			pair := fsm.KeyPair{Chain: []byte{byte(w.index)}, Key: "k", From: w.now, Until: w.now + rapid.Int64Range(1, 5e6).Draw(t, "life")}
 			_ = w.apply(rapid.SampledFrom([]fsm.Command{
 				setACMEServer, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: fsm.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()}, fsm.RemoveService{Name: "s" + name[:1]},
-				fsm.AskCertificate{Name: name}, fsm.PutCertificate{Names: []string{name}, Pair: pair}, fsm.RemoveCertificate{Names: []string{name}},
+				fsm.RequestCertificate{Name: name}, fsm.PutCertificate{Names: []string{name}, Pair: pair}, fsm.RemoveCertificate{Names: []string{name}},
 				beginOrderCommand(w.s, name, w.now), fsm.EndOrder{Name: name, Pair: pair}, failedOrderCommand(beginOrderCommand(w.s, name, w.now), w.now, 0, errors.New("no")),
 			}).Draw(t, "command"))
 		}
@@ -165,14 +165,14 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 		}
 		for _, name := range orders {
 			c, _ := w.s.Certificate(name)
-			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' || c.RetryAt != fsm.AtOnce && p.Until-w.now > (p.Until-p.From)/3+1 {
+			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' || c.RetryAt != fsm.RetryNow && p.Until-w.now > (p.Until-p.From)/3+1 {
 				t.Fatalf("%s is ordered at %d: %+v", name, w.now, c)
 			}
-			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.Pair{Chain: []byte("new"), Key: "k", From: w.now, Until: w.now + 1e6}})
+			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.KeyPair{Chain: []byte("new"), Key: "k", From: w.now, Until: w.now + 1e6}})
 			if err := w.apply(beginOrderCommand(w.s, name, w.now)); err != nil {
 				t.Fatalf("cannot order %s: %v", name, err)
 			}
-			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.Pair{Chain: []byte("newer"), Key: "k", From: w.now, Until: w.now + 1e6}})
+			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.KeyPair{Chain: []byte("newer"), Key: "k", From: w.now, Until: w.now + 1e6}})
 		}
 		for _, a := range forget {
 			if c, _ := w.s.Certificate(a.Command.(fsm.RemoveCertificate).Names...); c.Own || c.Asked || c.Pair.Until > w.now {

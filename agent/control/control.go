@@ -102,7 +102,7 @@ type Issuer interface {
 	// Issue orders a certificate for name from an ACME server. It calls present with the HTTP-01
 	// challenge response, and present returns once port 80 serves it. On failure, wait is the retry
 	// delay that the server asked for, or 0.
-	Issue(ctx context.Context, server fsm.ACME, name string, present Present) (p fsm.Pair, wait time.Duration, err error)
+	Issue(ctx context.Context, server fsm.ACME, name string, present Present) (p fsm.KeyPair, wait time.Duration, err error)
 }
 
 // Present makes every node serve the response to an ACME challenge.
@@ -118,7 +118,7 @@ type Config struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Exec runs a command in a container on this node until it exits or ctx is done. An error means
 	// that the command could not be run.
-	Exec   func(ctx context.Context, row fsm.Container, command []string) (Ended, error)
+	Exec   func(ctx context.Context, row fsm.Container, command []string) (ExecResult, error)
 	Now    func() int64   // cluster time in ms
 	Jitter func() float64 // returns a value from 0 to 1
 	// GossipKey generates a new sealed gossip key.

@@ -24,7 +24,7 @@ func (p defaultPathBuilds) interpret(sv fsm.Service, row fsm.Container, err erro
 	k := serviceKey{sv.Name, sv.Added}
 	oldest, known := p[k]
 	if err == nil {
-		if s := sv.SpecOf(row); s.HealthType() == fsm.AskHTTP && s.HealthUnnamed() && (!known || row.Build < oldest) {
+		if s := sv.SpecOf(row); s.HealthType() == fsm.HealthHTTP && s.UsesDefaultHealthCheck() && (!known || row.Build < oldest) {
 			p[k] = row.Build
 		}
 		return nil

@@ -1,5 +1,7 @@
 package control
 
+import "orch/fsm"
+
 // ErrUnhealthy reports a failed health check. Peers.ProbeFrom may return or wrap it, and
 // errors.Is matches it with every *Unhealthy.
 //
@@ -8,3 +10,12 @@ var ErrUnhealthy error = &Unhealthy{Reason: "unhealthy"}
 
 // Is reports whether target is ErrUnhealthy, for errors.Is.
 func (*Unhealthy) Is(target error) bool { return target == ErrUnhealthy }
+
+// Deprecated: Use [ExecResult].
+type Ended = ExecResult
+
+// Deprecated: Use [ScaleReason].
+func Wanted(sv fsm.Service, now int64) string { return ScaleReason(sv, now) }
+
+// Deprecated: Use [MarkLeaderless].
+func Stalled(list []Pending) []Pending { return MarkLeaderless(list) }

@@ -67,7 +67,7 @@ func (s replicaSet) freeSlots(v *fsm.State) int {
 // isEligible reports whether a node can receive containers of a service. Suspect nodes count, so
 // that a brief suspicion does not cancel a move.
 func isEligible(spec fsm.Spec, n fsm.Node) bool {
-	return !isDown(n.Status) && !n.Leaving() && spec.Takes(n)
+	return !isDown(n.Status) && !n.Leaving() && spec.MatchesNode(n)
 }
 
 // whyBlocked explains why no node can take the blocked rows of a service, and what to do about it.

@@ -51,7 +51,7 @@ func (m *planModel) run(d time.Duration, checks ...func()) {
 			if m.isUp(row.Node) {
 				m.tryApply(observed)
 			}
-			seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: true, Was: true}
+			seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 		}
 		for _, n := range m.s.Nodes {
 			reports[n.ID] = Report{Serving: m.s.Applied}

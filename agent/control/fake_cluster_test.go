@@ -36,7 +36,7 @@ type fakeCluster struct {
 	voters        map[string]Voter
 	changes       []string // Raft membership changes so far
 	stopped       map[rowKey]time.Time
-	exec          func(row fsm.Container) (Ended, error) // runs a health command; if nil, it succeeds
+	exec          func(row fsm.Container) (ExecResult, error) // runs a health command; if nil, it succeeds
 }
 
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
@@ -221,7 +221,7 @@ func (c *fakeCluster) newControl(node string) *Control {
 }
 
 // execHealthCommand fakes a health command in a row's container.
-func (c *fakeCluster) execHealthCommand(_ context.Context, row fsm.Container, _ []string) (end Ended, err error) {
+func (c *fakeCluster) execHealthCommand(_ context.Context, row fsm.Container, _ []string) (end ExecResult, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.net.locked(func() { c.net.probes[rowAddr(row)]++ })

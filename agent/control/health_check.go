@@ -15,7 +15,7 @@ import (
 var errProbeUnavailable = errors.New("cannot run health check")
 
 // ExecResult is the result of a command that ran in a container.
-type Ended struct {
+type ExecResult struct {
 	Code   int
 	Output string // the tail of its output
 	Late   bool   // it timed out and was killed
@@ -27,10 +27,10 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 	s := sv.SpecOf(row)
 	n, _ := v.Node(row.Node)
 	switch how := s.HealthType(); {
-	case how != fsm.AskCommand && how != fsm.AskNothing:
+	case how != fsm.HealthCommand && how != fsm.HealthNone:
 	case isDown(n.Status): // the node cannot report on the container, so try its port
-		s.Health.Type = fsm.AskTCP
-	case how == fsm.AskNothing:
+		s.Health.Type = fsm.HealthTCP
+	case how == fsm.HealthNone:
 		return nil
 	case row.Node == c.cfg.Node:
 		return c.runHealthCommand(ctx, row, s.Health.Command, c.probeTimeout(sv.Spec))
@@ -57,7 +57,7 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, comma
 		return nil
 	}
 	if output := strings.Join(strings.Fields(end.Output), " "); output != "" {
-		why += ": " + fsm.Brief(output, fsm.MaxReason/2)
+		why += ": " + fsm.ShortenReason(output, fsm.MaxReason/2)
 	}
 	return &Unhealthy{Reason: why, Silent: end.Late, responded: !end.Late}
 }
@@ -65,7 +65,7 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, comma
 // probeFromOwner asks a row's node to run its health check.
 func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.Service) error {
 	margin := opinionMargin
-	if sv.SpecOf(row).HealthType() == fsm.AskCommand {
+	if sv.SpecOf(row).HealthType() == fsm.HealthCommand {
 		margin = commandMargin
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout(sv.Spec)+margin)

@@ -28,7 +28,7 @@ func withHealthCheck(t *testing.T, h fsm.Health, test func(c *fakeCluster)) {
 	})
 }
 
-func setHealthCommand(c *fakeCluster, f func(row fsm.Container) (Ended, error)) {
+func setHealthCommand(c *fakeCluster, f func(row fsm.Container) (ExecResult, error)) {
 	c.locked(func() { c.exec = f })
 }
 
@@ -37,15 +37,15 @@ func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		gens := c.generations()
 		left := func(*fsm.State) bool { return c.sameGenerations(gens)(nil) && healthyRows(3)(c.View()) }
-		setHealthCommand(c, func(fsm.Container) (Ended, error) { return Ended{}, errors.New("no engine") })
+		setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{}, errors.New("no engine") })
 		c.holdsFor(20*time.Second, "the engines are down", left)
 		setHealthCommand(c, nil)
 		c.locked(func() { c.apiDown["b"] = true })
 		c.holdsFor(20*time.Second, "a node is unreachable", left)
 		c.locked(func() { c.apiDown["b"] = false })
-		setHealthCommand(c, func(row fsm.Container) (end Ended, err error) {
+		setHealthCommand(c, func(row fsm.Container) (end ExecResult, err error) {
 			if row.Node == "b" && row.Generation == 1 {
-				end = Ended{Code: 2, Output: "no\n response\n"}
+				end = ExecResult{Code: 2, Output: "no\n response\n"}
 			}
 			return end, nil
 		})
@@ -59,8 +59,8 @@ func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 // A timeout may only mean that the container is busy.
 func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
-		late := func(row fsm.Container) (Ended, error) { return Ended{Code: 137, Late: row.Node == "b"}, nil }
-		setHealthCommand(c, func(row fsm.Container) (end Ended, err error) {
+		late := func(row fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: row.Node == "b"}, nil }
+		setHealthCommand(c, func(row fsm.Container) (end ExecResult, err error) {
 			if row.Node == "b" {
 				return late(row)
 			}
@@ -76,7 +76,7 @@ func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 // These containers count as healthy while they run, and are recreated elsewhere when their node is
 // lost.
 func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
-	for name, h := range map[string]fsm.Health{"none": {Type: fsm.AskNothing}, "command": {Command: []string{"ready"}}} {
+	for name, h := range map[string]fsm.Health{"none": {Type: fsm.HealthNone}, "command": {Command: []string{"ready"}}} {
 		t.Run(name, func(t *testing.T) {
 			withHealthCheck(t, h, func(c *fakeCluster) {
 				c.net.container("b:8001").setFaults(true, false)
@@ -179,8 +179,8 @@ func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 		}
 	}
 	s := unnamed
-	s.Health.Type = fsm.AskHTTP
-	if s.HealthUnnamed() || !unnamed.HealthUnnamed() {
+	s.Health.Type = fsm.HealthHTTP
+	if s.UsesDefaultHealthCheck() || !unnamed.UsesDefaultHealthCheck() {
 		t.Error("health.type: http must require a 2xx status")
 	}
 }

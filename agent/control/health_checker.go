@@ -117,7 +117,7 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
 		}
 		w.row = row
-		w.state.Was = w.state.Was || row.Status || row.Silent != 0
+		w.state.WasHealthy = w.state.WasHealthy || row.Status || row.Silent != 0
 	}
 	for k := range h.watches {
 		if !live[k] {
@@ -137,7 +137,7 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 		if !ok {
 			continue
 		}
-		switch needsOpinion := w.state.Doubt && !w.state.Held && w.state.Owner == ownerNotAsked && failureConfirmed(row, sv, w.state, h.cfg.Now()); {
+		switch needsOpinion := w.state.NeedsOpinion && !w.state.Held && w.state.Owner == ownerNotAsked && failureConfirmed(row, sv, w.state, h.cfg.Now()); {
 		case needsOpinion:
 			h.spawn(w, func() probeResult {
 				return probeResult{key: rowKeyOf(row), owner: h.secondOpinion(ctx, v, row, sv), isOpinion: true}
@@ -206,10 +206,10 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 	w.unavailable = false
 	r.err = h.defaultPaths.interpret(sv, w.row, r.err)
-	starting := !w.state.Was && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
+	starting := !w.state.WasHealthy && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
 	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)
 	h.scheduleNextProbe(w, sv, now, starting)
-	if w.state.Was && !w.state.Healthy && !w.state.Answered {
+	if w.state.WasHealthy && !w.state.Healthy && !w.state.Responded {
 		h.probeAllBy(next)
 	}
 	verdict := "healthy"

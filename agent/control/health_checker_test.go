@@ -18,7 +18,7 @@ func withThreeNodes(t *testing.T, n int, test func(c *fakeCluster, ctl *Control)
 		ctl, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: n})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: n})
 		c.waitUntil(2*time.Second, "all containers healthy", healthyRows(n))
 		test(c, ctl)
 	})
@@ -81,7 +81,7 @@ func TestSuspectIsProbedImmediately(t *testing.T) {
 func TestRowSuspectedDuringProbeIsProbedAgain(t *testing.T) {
 	h := newHealthChecker(&leaderTerm{Control: New(Config{Node: "a", Now: nowMillis}, newFakeCluster(t), nil, nil, nil, nil)})
 	k := rowKey{"acts", 1, 1}
-	w := &rowWatch{busy: true, last: time.Now(), next: time.Now().Add(time.Hour), state: probeState{Was: true}}
+	w := &rowWatch{busy: true, last: time.Now(), next: time.Now().Add(time.Hour), state: probeState{WasHealthy: true}}
 	h.watches[k], h.inFlight, h.roundStart = w, 1, time.Now()
 	h.handleSuspect(k)
 	h.handleResult(probeResult{key: k})
@@ -187,7 +187,7 @@ func TestProbesEachInterval(t *testing.T) {
 			t.Errorf("%d probes in a minute", n)
 		}
 		c.locked(func() { c.inFlight["a"] = map[rowKey]int{{"acts", 4, 1}: 1} })
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 3})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 3})
 		c.waitUntil(time.Second, "draining", healthyRows(3))
 		before = c.net.probeCount("a:8003")
 		time.Sleep(10 * time.Second)

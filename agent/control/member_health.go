@@ -13,7 +13,7 @@ import (
 // leader report that heartbeats arrive, and its applied index keeps up with the leader's. The zero
 // value means unknown, which counts as unhealthy.
 type memberHealth struct {
-	Fit     bool
+	Healthy bool
 	For     time.Duration // how long it has been continuously healthy in this term
 	Applied uint64
 }
@@ -22,7 +22,7 @@ type memberHealth struct {
 func assumeAllHealthy(list []Voter) map[string]memberHealth {
 	out := map[string]memberHealth{}
 	for _, m := range list {
-		out[m.ID] = memberHealth{Fit: true, For: time.Hour}
+		out[m.ID] = memberHealth{Healthy: true, For: time.Hour}
 	}
 	return out
 }
@@ -60,7 +60,7 @@ func (f *memberProgress) update(r Report, unreachable bool, leader uint64, now t
 func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []Voter) map[string]memberHealth {
 	unreachable, old := r.voters.Silent(), r.progress
 	r.progress = map[string]*memberProgress{}
-	out := map[string]memberHealth{r.cfg.Node: {Fit: true, For: time.Hour, Applied: v.Applied}}
+	out := map[string]memberHealth{r.cfg.Node: {Healthy: true, For: time.Hour, Applied: v.Applied}}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range list {
@@ -86,7 +86,7 @@ func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []
 			f.update(report, isUnreachable, v.Applied, now)
 			mu.Lock()
 			defer mu.Unlock()
-			out[m.ID] = memberHealth{Fit: !f.healthySince.IsZero(), For: now.Sub(f.healthySince), Applied: f.applied}
+			out[m.ID] = memberHealth{Healthy: !f.healthySince.IsZero(), For: now.Sub(f.healthySince), Applied: f.applied}
 		})
 	}
 	wg.Wait()

@@ -24,7 +24,7 @@ type nodeObservation struct {
 	Gossip string        // alive, suspect, dead, left or absent
 	For    time.Duration // time in that gossip status; for absent, only this term counts
 	// APIResponds is checked only if gossip disagrees with the state.
-	Answers bool
+	APIResponds bool
 }
 
 func newNodeReconciler(t *leaderTerm) *nodeReconciler {
@@ -74,8 +74,8 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 		default:
 			m = Member{Status: "absent", Since: r.absentSince[n.ID]}
 		}
-		s := nodeObservation{Gossip: m.Status, For: now.Sub(m.Since), Answers: n.ID == r.cfg.Node}
-		if s.Answers || n.Status == fsm.NodeLeft || !s.needsConfirmation(n.Status) {
+		s := nodeObservation{Gossip: m.Status, For: now.Sub(m.Since), APIResponds: n.ID == r.cfg.Node}
+		if s.APIResponds || n.Status == fsm.NodeLeft || !s.needsConfirmation(n.Status) {
 			mu.Lock()
 			out[n.ID] = s
 			mu.Unlock()
@@ -85,7 +85,7 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 			defer cancel()
 			_, err := r.peers.Report(ctx, n.ID)
-			s.Answers = err == nil
+			s.APIResponds = err == nil
 			mu.Lock()
 			defer mu.Unlock()
 			out[n.ID] = s

@@ -70,7 +70,7 @@ func TestContainersKeepServingWhenDaemonDies(t *testing.T) {
 			now := mustRow(t, c, r.Number)
 			return now.Node != "b" && now.Status
 		})
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 1})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 1})
 		c.waitUntil(time.Second, "the others are removed without their node's confirmation", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 })
 	})
 }
@@ -147,7 +147,7 @@ func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 func TestTransferPrefersMostUpToDateVoter(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeAlive}, {ID: "d", Status: fsm.NodeSuspect}}}
 	list := []Voter{{"a", "", true}, {"b", "", true}, {"c", "", true}, {"d", "", true}}
-	fit := map[string]memberHealth{"b": {Fit: true, Applied: 7}, "c": {Fit: true, Applied: 9}, "d": {Fit: true, Applied: 9}}
+	fit := map[string]memberHealth{"b": {Healthy: true, Applied: 7}, "c": {Healthy: true, Applied: 9}, "d": {Healthy: true, Applied: 9}}
 	var got []string
 	for _, ch := range planVoters(v, list, fit, Config{Node: "a", Now: func() int64 { return 0 }}) {
 		got = append(got, ch.describe())
@@ -248,16 +248,16 @@ func TestPlanNodes(t *testing.T) {
 		"briefly suspect":           {fsm.NodeAlive, nodeObservation{Gossip: "suspect", For: 500 * time.Millisecond}, ""},
 		"suspect for long":          {fsm.NodeAlive, nodeObservation{Gossip: "suspect", For: time.Second}, fsm.NodeSuspect},
 		"no longer suspect":         {fsm.NodeSuspect, nodeObservation{Gossip: "alive"}, fsm.NodeAlive},
-		"dead in gossip only":       {fsm.NodeAlive, nodeObservation{Gossip: "dead", Answers: true}, fsm.NodeSuspect},
-		"still dead in gossip only": {fsm.NodeSuspect, nodeObservation{Gossip: "dead", Answers: true}, ""},
+		"dead in gossip only":       {fsm.NodeAlive, nodeObservation{Gossip: "dead", APIResponds: true}, fsm.NodeSuspect},
+		"still dead in gossip only": {fsm.NodeSuspect, nodeObservation{Gossip: "dead", APIResponds: true}, ""},
 		"dead in gossip and API":    {fsm.NodeSuspect, nodeObservation{Gossip: "dead"}, fsm.NodeDead},
 		"stopped on purpose":        {fsm.NodeAlive, nodeObservation{Gossip: "left"}, fsm.NodeDead},
 		"briefly absent":            {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: time.Second}, ""},
 		"absent for long":           {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: 3 * time.Second}, fsm.NodeDead},
-		"absent but API responds":   {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: time.Hour, Answers: true}, ""},
+		"absent but API responds":   {fsm.NodeAlive, nodeObservation{Gossip: "absent", For: time.Hour, APIResponds: true}, ""},
 		"dead stays dead":           {fsm.NodeDead, nodeObservation{Gossip: "dead"}, ""},
 		"back in gossip only":       {fsm.NodeDead, nodeObservation{Gossip: "alive"}, ""},
-		"back":                      {fsm.NodeDead, nodeObservation{Gossip: "alive", Answers: true}, fsm.NodeAlive},
+		"back":                      {fsm.NodeDead, nodeObservation{Gossip: "alive", APIResponds: true}, fsm.NodeAlive},
 		"draining stays":            {fsm.NodeDraining, nodeObservation{Gossip: "alive"}, ""},
 		"draining and suspect":      {fsm.NodeDraining, nodeObservation{Gossip: "suspect", For: time.Hour}, ""},
 		"draining and dead":         {fsm.NodeDraining, nodeObservation{Gossip: "dead"}, fsm.NodeDead},
@@ -330,7 +330,7 @@ func TestPlanVoters(t *testing.T) {
 		fit := map[string]memberHealth{}
 		for _, n := range tc.nodes {
 			able := (n.Status == fsm.NodeAlive || n.Status == fsm.NodeDraining) && !tc.unfit[n.ID]
-			fit[n.ID] = memberHealth{Fit: able, For: time.Minute}
+			fit[n.ID] = memberHealth{Healthy: able, For: time.Minute}
 		}
 		got := ""
 		if plan := planVoters(v, tc.list, fit, cfg); len(plan) > 0 {

@@ -52,7 +52,7 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 
 // MarkLeaderless adjusts a list from Upcoming for a cluster without a leader, in which nothing has
 // a due time.
-func Stalled(list []Pending) []Pending {
+func MarkLeaderless(list []Pending) []Pending {
 	for i := range list {
 		list[i].DueMS = noDueTime
 		list[i].Reason = "waiting for a leader; " + list[i].Reason

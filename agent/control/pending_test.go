@@ -56,7 +56,7 @@ func TestUpcomingHasNoDueTimeWithoutQuorum(t *testing.T) {
 	if p := Upcoming(v, now, map[string]string{"b": "is fenced"}); len(p) != 1 || p[0].DueMS != noDueTime || !strings.Contains(p[0].Reason, "majority of the other nodes is healthy") {
 		t.Errorf("b is fenced: %+v", p)
 	}
-	if p := Stalled(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime || !strings.HasPrefix(p[0].Reason, "waiting for a leader") {
+	if p := MarkLeaderless(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime || !strings.HasPrefix(p[0].Reason, "waiting for a leader") {
 		t.Errorf("without a leader: %+v", p)
 	}
 	onC := fsm.Container{Service: "acts", Number: 1, Node: "c", Status: true, Desired: fsm.Running, Observed: fsm.Running}

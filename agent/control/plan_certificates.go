@@ -80,5 +80,5 @@ func beginOrderCommand(v *fsm.State, name string, now int64) fsm.BeginOrder {
 
 // failedOrderCommand returns the command that ends a failed order.
 func failedOrderCommand(b fsm.BeginOrder, now int64, wait time.Duration, err error) fsm.EndOrder {
-	return fsm.EndOrder{Name: b.Name, RetryAt: now + max(wait, orderBackoff(b.Tries)).Milliseconds(), Reason: fsm.Brief(fmt.Sprint(err), len(b.Name)+2)}
+	return fsm.EndOrder{Name: b.Name, RetryAt: now + max(wait, orderBackoff(b.Tries)).Milliseconds(), Reason: fsm.ShortenReason(fmt.Sprint(err), len(b.Name)+2)}
 }

@@ -94,7 +94,7 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 func stopUnconfirmed(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
 	sv, _ := v.Service(row.Service)
-	_, exclusive := v.Awaits(sv.SpecOf(row))
+	_, exclusive := v.RequiredVolume(sv.SpecOf(row))
 	shared := n.Status == fsm.NodeDead && len(n.SharedWith()) > 0 && len(v.RowVolumes(row)) > 0 && !hasStaleVolume(v, row)
 	return row.Paused && v.RowFrozen(row) || exclusive && shared
 }

@@ -149,17 +149,17 @@ func (h *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeSt
 	}
 	reason := o.Reason
 	switch previous, _, waits := strings.Cut(row.Reason, backOffMark); {
-	case o.Was:
+	case o.WasHealthy:
 	case row.RetryAt <= row.Since:
 		reason = fmt.Sprintf("not healthy within %s of starting: %s", time.Duration(sv.Spec.Health.StartTimeout), startFailureReason(row, sv.SpecOf(row), o))
 	case waits: // in backoff, so keep the reason that was already recorded
 		reason = previous
 	}
 	switch {
-	case o.Doubt && (o.Owner == ownerNotAsked || o.Owner == ownerDisagrees):
-	case o.Doubt && o.Owner == ownerUnreachable && o.Mass:
+	case o.NeedsOpinion && (o.Owner == ownerNotAsked || o.Owner == ownerDisagrees):
+	case o.NeedsOpinion && o.Owner == ownerUnreachable && o.MassFailure:
 		// Most rows are failing and no owner confirms it, so the leader itself may be partitioned.
-	case o.Doubt && o.Owner == ownerUnreachable, leaving:
+	case o.NeedsOpinion && o.Owner == ownerUnreachable, leaving:
 		// Take it out of rotation, but restart it only once its node agrees or is dead.
 		if row.Status {
 			h.setStatus(row, false, reason)
@@ -175,24 +175,24 @@ func (h *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeSt
 func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 	check := "TCP connection"
 	switch s.HealthType() {
-	case fsm.AskCommand:
+	case fsm.HealthCommand:
 		return o.Reason
-	case fsm.AskGRPC:
+	case fsm.HealthGRPC:
 		check = "gRPC health check"
-	case fsm.AskHTTP:
+	case fsm.HealthHTTP:
 		check = "GET " + s.Health.Path
-		if o.Answered {
+		if o.Responded {
 			return o.Reason + "; is health.path correct?"
 		}
 	}
-	if o.Answered {
+	if o.Responded {
 		return o.Reason
 	}
 	why := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
 	if s.Protocol == fsm.HTTP2 {
 		why = strings.TrimSuffix(why, "?") + ", and serve HTTP/2 there without TLS?"
 	}
-	if i := strings.Index(row.Reason, fsm.Exposes); i >= 0 {
+	if i := strings.Index(row.Reason, fsm.ReasonExposedPort); i >= 0 {
 		why += " " + row.Reason[i:]
 	}
 	return why
@@ -203,14 +203,14 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 func (h *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 	limit := startLimit(h.v, row) + launchLimit.Milliseconds()
 	why := fmt.Sprintf("node %s has not started it within %s", row.Node, time.Duration(limit)*time.Millisecond)
-	if strings.HasPrefix(row.Reason, fsm.NoEngine) {
+	if strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
 		why, _, _ = strings.Cut(row.Reason, backOffMark)
 	} else if h.now-row.Since < limit {
 		return
 	}
 	if suffix := "; " + pinnedReason(h.v, sv.SpecOf(row), row.Node); suffix != "; " {
 		why = strings.TrimSuffix(why, suffix) // do not append it twice
-		h.reportStuck(row, fsm.Brief(why, len(suffix))+suffix)
+		h.reportStuck(row, fsm.ShortenReason(why, len(suffix))+suffix)
 	} else if node, ok := h.scheduler().pickNode(row.Node, row.Service); ok {
 		h.restartOn(row, node, row.Port, why)
 	}
@@ -218,7 +218,7 @@ func (h *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 
 // reportStuck records in a row's reason why it is not being repaired.
 func (h *repairPlanner) reportStuck(row fsm.Container, why string) {
-	if why = fsm.Brief(why, 0); row.Status || row.Reason != why {
+	if why = fsm.ShortenReason(why, 0); row.Status || row.Reason != why {
 		h.setStatus(row, false, why)
 	}
 }
@@ -228,9 +228,9 @@ func failureConfirmed(row fsm.Container, sv fsm.Service, o probeState, now int64
 	switch {
 	case !o.Probed || o.Healthy:
 		return false
-	case o.Was && o.Silent:
+	case o.WasHealthy && o.TimedOut:
 		return o.Failures >= max(maxProbeTimeouts, sv.Spec.Health.Failures)
-	case o.Was, row.RetryAt > row.Since: // or a previous leader has already found it unhealthy
+	case o.WasHealthy, row.RetryAt > row.Since: // or a previous leader has already found it unhealthy
 		return o.Failures >= sv.Spec.Health.Failures
 	}
 	return now-row.Since >= time.Duration(sv.Spec.Health.StartTimeout).Milliseconds()
@@ -249,7 +249,7 @@ func (h *repairPlanner) restart(row fsm.Container, why string) {
 	switch node, fit, ok := h.alternativeNode(row, why); {
 	case !ok:
 		h.restartOn(row, row.Node, row.Port, why)
-	case fit && strings.HasPrefix(why, fsm.CanNotRun):
+	case fit && strings.HasPrefix(why, fsm.ReasonCannotRun):
 		h.relaunch(row, node, row.Port, row.Failures, why)
 	case fit:
 		h.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: why, Unfit: true}, why)
@@ -274,19 +274,19 @@ func (h *repairPlanner) restartOn(row fsm.Container, node string, port int, why 
 		h.setStatus(row, false, why)
 	case !waits:
 		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
-		if sv, ok := h.v.Service(row.Service); ok && (strings.HasPrefix(why, fsm.CanNotRun) || h.nodeAtFault(row)) {
+		if sv, ok := h.v.Service(row.Service); ok && (strings.HasPrefix(why, fsm.ReasonCannotRun) || h.nodeAtFault(row)) {
 			if pinned := pinnedReason(h.v, sv.SpecOf(row), row.Node); pinned != "" && !slices.ContainsFunc(h.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
 				next += "; " + pinned
 			}
 		}
-		h.add(fsm.BackOff{Row: row.Row(), RetryAt: h.now + max(1, wait.Milliseconds()), Failures: failures, Reason: fsm.Brief(why, len(next)) + next}, why)
+		h.add(fsm.BackOff{Row: row.Row(), RetryAt: h.now + max(1, wait.Milliseconds()), Failures: failures, Reason: fsm.ShortenReason(why, len(next)) + next}, why)
 	}
 }
 
 func (h *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, why string) {
-	unfit := node != row.Node && strings.HasPrefix(why, fsm.CanNotRun) && h.v.AtLevel() >= 4
-	if strings.HasPrefix(why, fsm.NoEngine) { // or it would look like a report from the next node
-		why = fsm.Brief("on "+row.Node+" "+why, 0)
+	unfit := node != row.Node && strings.HasPrefix(why, fsm.ReasonCannotRun) && h.v.AtLevel() >= 4
+	if strings.HasPrefix(why, fsm.ReasonNoEngine) { // or it would look like a report from the next node
+		why = fsm.ShortenReason("on "+row.Node+" "+why, 0)
 	}
 	h.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: why, Unfit: unfit}, why)
 }

@@ -182,7 +182,7 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	lastProgress := r.Move.Since
 	for _, row := range moveRows(v, r.Move) {
 		sv, _ := v.Service(row.Service)
-		revision := sv.Made(row)
+		revision := sv.RevisionOf(row)
 		if row.Paused { // the last round starts once it has stopped
 			lastProgress = max(lastProgress, row.DrainDeadline+time.Duration(revision.Spec.Grace).Milliseconds())
 		}
@@ -213,8 +213,8 @@ func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 	}
 	for _, row := range moveRows(v, m) {
 		sv, _ := v.Service(row.Service)
-		key := sv.Made(row).ImageKey()
-		if image, kept := v.Image(key); kept && !image.On(m.To).Has && slices.Contains(v.Wanted(), key) {
+		key := sv.RevisionOf(row).ImageKey()
+		if image, kept := v.Image(key); kept && !image.On(m.To).Has && slices.Contains(v.WantedImages(), key) {
 			return fmt.Sprintf("node %s does not have image %s yet", m.To, row.Image)
 		}
 	}

@@ -24,15 +24,15 @@ func planNodes(v *fsm.State, self string, seen map[string]nodeObservation) []Act
 		switch {
 		case s.Gossip == "alive" && n.Status == fsm.NodeSuspect:
 			set(fsm.NodeAlive, "gossip reports it alive again")
-		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.Answers && n.Leaves:
+		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.APIResponds && n.Leaves:
 			set(fsm.NodeDraining, "it is back and continues to leave")
-		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.Answers:
+		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.APIResponds:
 			set(fsm.NodeAlive, "it is back: gossip reports it alive and its API responds")
 		case s.Gossip == "suspect" && n.Status == fsm.NodeAlive && s.For >= suspectAfter:
 			set(fsm.NodeSuspect, "gossip reports it as suspect")
-		case lost && !s.Answers && n.Status != fsm.NodeDead:
+		case lost && !s.APIResponds && n.Status != fsm.NodeDead:
 			set(fsm.NodeDead, fmt.Sprintf("gossip reports it %s and its API does not respond", s.Gossip))
-		case lost && s.Answers && s.Gossip == "dead" && n.Status == fsm.NodeAlive:
+		case lost && s.APIResponds && s.Gossip == "dead" && n.Status == fsm.NodeAlive:
 			set(fsm.NodeSuspect, "gossip reports it dead, but its API responds: is UDP open between the nodes?")
 		}
 	}
@@ -81,7 +81,7 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 		case n.Status != fsm.NodeAlive:
 		case !member || m.Addr != n.RaftAddr:
 			p.planJoin(n)
-		case !m.Voter && health[n.ID].Fit && health[n.ID].For >= cfg.Stable:
+		case !m.Voter && health[n.ID].Healthy && health[n.ID].For >= cfg.Stable:
 			p.addChange(membershipChange{kind: addVoter, node: n.ID, addr: n.RaftAddr, reason: fmt.Sprintf("it has kept up for %s", cfg.Stable)})
 		}
 	}
@@ -173,7 +173,7 @@ func (p *membershipPlanner) planTransfer(why string) {
 	var targets []string
 	for _, m := range p.list {
 		n, ok := p.v.Node(m.ID)
-		if ok && m.Voter && m.ID != p.self && n.Status == fsm.NodeAlive && p.health[m.ID].Fit {
+		if ok && m.Voter && m.ID != p.self && n.Status == fsm.NodeAlive && p.health[m.ID].Healthy {
 			targets = append(targets, m.ID)
 		}
 	}
@@ -193,7 +193,7 @@ func quorumWithout(list []Voter, health map[string]memberHealth, id string) bool
 			continue
 		}
 		voters++
-		if health[m.ID].Fit {
+		if health[m.ID].Healthy {
 			healthy++
 		}
 	}

@@ -32,7 +32,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		if s.pull.failed && !buildWasGood(sv, newest.Build) && len(v.Rows(sv.Name)) > 0 {
 			why, bad = s.pull.waitReason, true
 		}
-		if t := sv.Task; sv.Unprepared() && t.Build == newest.TaskID() && t.Failed() {
+		if t := sv.Task; sv.NeedsBeforeTask() && t.Build == newest.TaskID() && t.Failed() {
 			why, bad = taskWaitReason(v, sv), true
 		}
 		if !bad || newest.Outcome != fsm.Rolling {
@@ -133,7 +133,7 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (why string, bad bo
 // reason.
 func withRowReason(what string, row fsm.Container) string {
 	why, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
-	return what + fsm.Brief(why, len(what))
+	return what + fsm.ShortenReason(why, len(what))
 }
 
 func reasonOrDefault(reason string) string {

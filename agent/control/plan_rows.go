@@ -128,7 +128,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 // that no other node can take is updated in place, so that a blocked drain does not block rollouts.
 func (s replicaSet) leavesNode(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return isEvicted(v, s.service, row) && !(s.isBlocked(row) && s.service.Spec.Takes(n))
+	return isEvicted(v, s.service, row) && !(s.isBlocked(row) && s.service.Spec.MatchesNode(n))
 }
 
 // nextNode returns the node on which a replaced row restarts, and the reason.

@@ -81,4 +81,4 @@ func replicasForWindow(sv fsm.Service, second int64) (most int) {
 }
 
 // ScaleReason explains the replica count that the load up to now calls for.
-func Wanted(sv fsm.Service, now int64) string { return decideReplicas(sv, now).Reason }
+func ScaleReason(sv fsm.Service, now int64) string { return decideReplicas(sv, now).Reason }

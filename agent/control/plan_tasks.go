@@ -31,7 +31,7 @@ func planTasks(v *fsm.State, now int64) []Action {
 			plan = append(plan, superviseTask(v, sv, lost, now)...)
 			continue
 		}
-		if sv.Removing || sv.Stopped || !sv.Unprepared() || !pullProgressOf(v, sv, now).available {
+		if sv.Removing || sv.Stopped || !sv.NeedsBeforeTask() || !pullProgressOf(v, sv, now).available {
 			continue
 		}
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.TaskID(), Reason: fmt.Sprintf("revision %d", newest.Number)}

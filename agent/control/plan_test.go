@@ -44,7 +44,7 @@ func newRandomState(t *rapid.T) *randomState {
 			s.Before = rapid.SampledFrom([][]string{nil, nil, {"migrate"}}).Draw(t, "before")
 		}
 		_ = w.apply(fsm.PutService{Spec: s})
-		_ = w.apply(fsm.ScaleByHand{Service: s.Name, Count: rapid.IntRange(0, 10).Draw(t, "by hand")})
+		_ = w.apply(fsm.ManualScale{Service: s.Name, Count: rapid.IntRange(0, 10).Draw(t, "by hand")})
 	}
 	for range rapid.IntRange(0, 80).Draw(t, "history") {
 		w.now += rapid.Int64Range(0, 20_000).Draw(t, "ms")
@@ -63,7 +63,7 @@ func (w *randomState) step() {
 		states := []fsm.NodeStatus{fsm.NodeAlive, fsm.NodeAlive, fsm.NodeSuspect, fsm.NodeDead, fsm.NodeDraining}
 		_ = w.apply(fsm.SetNodeStatus{ID: n.ID, Seen: w.index, Status: rapid.SampledFrom(states).Draw(t, "status")})
 	case 1:
-		_ = w.apply(fsm.ScaleByHand{Service: service, Count: rapid.IntRange(0, 10).Draw(t, "count")})
+		_ = w.apply(fsm.ManualScale{Service: service, Count: rapid.IntRange(0, 10).Draw(t, "count")})
 	case 2:
 		_ = w.apply(fsm.TakeTurns{Service: service, Node: "a", Epoch: 1, Seq: w.index, Count: 1, Served: rapid.Uint64Range(0, 100).Draw(t, "served")})
 	case 3:
@@ -132,8 +132,8 @@ func (w *randomState) randomProbeStates() map[rowKey]probeState {
 			continue
 		}
 		b := rapid.IntRange(0, 1<<11-1).Draw(w.t, "observation")
-		o := probeState{Probed: b&7 != 0, Healthy: b&8 != 0, Was: r.Status || b&16 != 0, Doubt: b&32 != 0, Mass: b&32 != 0 && b&64 != 0, Held: b&896 == 0, Silent: b&1024 != 0}
-		if o.Doubt {
+		o := probeState{Probed: b&7 != 0, Healthy: b&8 != 0, WasHealthy: r.Status || b&16 != 0, NeedsOpinion: b&32 != 0, MassFailure: b&32 != 0 && b&64 != 0, Held: b&896 == 0, TimedOut: b&1024 != 0}
+		if o.NeedsOpinion {
 			o.Owner = ownerOpinion(rapid.IntRange(0, 3).Draw(w.t, "owner"))
 		}
 		if !o.Healthy && o.Probed {
@@ -158,9 +158,9 @@ func (w *randomState) randomNodeObservations() map[string]nodeObservation {
 	out := map[string]nodeObservation{}
 	for _, n := range w.s.Nodes {
 		out[n.ID] = nodeObservation{
-			Gossip:  rapid.SampledFrom([]string{"alive", "suspect", "dead", "left", "absent"}).Draw(w.t, "gossip"),
-			For:     time.Duration(rapid.IntRange(0, 5).Draw(w.t, "for")) * time.Second,
-			Answers: rapid.Bool().Draw(w.t, "responds"),
+			Gossip:      rapid.SampledFrom([]string{"alive", "suspect", "dead", "left", "absent"}).Draw(w.t, "gossip"),
+			For:         time.Duration(rapid.IntRange(0, 5).Draw(w.t, "for")) * time.Second,
+			APIResponds: rapid.Bool().Draw(w.t, "responds"),
 		}
 	}
 	return out
@@ -224,7 +224,7 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 			_ = w.apply(fsm.LabelNode{ID: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "fit"), Set: map[string]string{"disk": "ssd"}})
 		}
 		for _, sv := range w.s.Services { // a service whose before command has failed needs a new revision
-			if sv.Unprepared() && sv.Task.Phase == fsm.Stopped && !sv.Removing {
+			if sv.NeedsBeforeTask() && sv.Task.Phase == fsm.Stopped && !sv.Removing {
 				_ = w.apply(fsm.PutService{Spec: sv.Spec, Restart: "better"})
 			}
 		}
@@ -232,7 +232,7 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 			for _, sv := range w.s.Services {
 				rows := w.s.Rows(sv.Name)
 				for _, r := range rows {
-					if n, _ := w.s.Node(r.Node); r.Build != sv.Newest().Build || !sv.Spec.Takes(n) {
+					if n, _ := w.s.Node(r.Node); r.Build != sv.Newest().Build || !sv.Spec.MatchesNode(n) {
 						return false
 					}
 				}
@@ -260,7 +260,7 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 					phase = fsm.Stopped
 				}
 				_ = w.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, Was: true}
+				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 			}
 			all := map[string]Report{"a": {Serving: w.index}, "b": {Serving: w.index}, "c": {Serving: w.index}}
 			for _, plan := range []func() []Action{
@@ -287,7 +287,7 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 // Checks the command that planHealth plans for one row, by probe state.
 func TestPlanHealth(t *testing.T) {
 	const now = int64(1_000_000)
-	failing := probeState{Probed: true, Was: true, Failures: 1, Reason: "500"}
+	failing := probeState{Probed: true, WasHealthy: true, Failures: 1, Reason: "500"}
 	with := func(f func(*probeState)) probeState {
 		o := failing
 		f(&o)
@@ -307,17 +307,17 @@ func TestPlanHealth(t *testing.T) {
 	}{
 		"fails":                         {row(same), fsm.NodeAlive, failing, "relaunch"},
 		"held":                          {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Held = true }), ""},
-		"healthy":                       {row(same), fsm.NodeAlive, probeState{Probed: true, Healthy: true, Was: true}, ""},
-		"healthy again":                 {row(func(r *fsm.Container) { r.Status = false }), fsm.NodeAlive, probeState{Probed: true, Healthy: true, Was: true}, "setstatus"},
-		"not asked yet":                 {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt = true }), ""},
-		"owner agrees":                  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerAgrees }), "relaunch"},
-		"owner disagrees":               {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerDisagrees }), ""},
-		"owner unreachable":             {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerUnreachable }), "setstatus"},
-		"owner unreachable, most fail":  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.Doubt, o.Mass, o.Owner = true, true, ownerUnreachable }), ""},
-		"owner dead":                    {row(same), fsm.NodeDead, with(func(o *probeState) { o.Doubt, o.Owner = true, ownerUnreachable }), "relaunch"},
-		"owner dead, healthy":           {row(same), fsm.NodeDead, probeState{Probed: true, Healthy: true, Was: true}, ""},
+		"healthy":                       {row(same), fsm.NodeAlive, probeState{Probed: true, Healthy: true, WasHealthy: true}, ""},
+		"healthy again":                 {row(func(r *fsm.Container) { r.Status = false }), fsm.NodeAlive, probeState{Probed: true, Healthy: true, WasHealthy: true}, "setstatus"},
+		"not asked yet":                 {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion = true }), ""},
+		"owner agrees":                  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerAgrees }), "relaunch"},
+		"owner disagrees":               {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerDisagrees }), ""},
+		"owner unreachable":             {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerUnreachable }), "setstatus"},
+		"owner unreachable, most fail":  {row(same), fsm.NodeAlive, with(func(o *probeState) { o.NeedsOpinion, o.MassFailure, o.Owner = true, true, ownerUnreachable }), ""},
+		"owner dead":                    {row(same), fsm.NodeDead, with(func(o *probeState) { o.NeedsOpinion, o.Owner = true, ownerUnreachable }), "relaunch"},
+		"owner dead, healthy":           {row(same), fsm.NodeDead, probeState{Probed: true, Healthy: true, WasHealthy: true}, ""},
 		"owner dead, not probed":        {row(same), fsm.NodeDead, probeState{}, ""},
-		"owner removed, healthy":        {row(same), fsm.NodeLeft, probeState{Probed: true, Healthy: true, Was: true}, "relaunch"},
+		"owner removed, healthy":        {row(same), fsm.NodeLeft, probeState{Probed: true, Healthy: true, WasHealthy: true}, "relaunch"},
 		"owner leaves":                  {row(same), fsm.NodeDraining, failing, "setstatus"},
 		"keeps crashing":                {row(func(r *fsm.Container) { r.Status, r.Failures = false, 2 }), fsm.NodeAlive, failing, "backoff"},
 		"keeps crashing, in rotation":   {row(func(r *fsm.Container) { r.Failures, r.Since = 2, now-5000 }), fsm.NodeAlive, failing, "setstatus"},
@@ -325,12 +325,12 @@ func TestPlanHealth(t *testing.T) {
 		"waits":                         {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now+1 }), fsm.NodeAlive, failing, ""},
 		"has waited":                    {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now }), fsm.NodeAlive, failing, "relaunch"},
 		"has waited for another reason": {row(func(r *fsm.Container) { r.Status, r.Failures, r.RetryAt = false, 2, now-70_000 }), fsm.NodeAlive, failing, "backoff"},
-		"starts":                        {row(func(r *fsm.Container) { r.Status, r.Since = false, now-14_000 }), fsm.NodeAlive, with(func(o *probeState) { o.Was = false }), ""},
-		"does not start":                {row(func(r *fsm.Container) { r.Status, r.Since = false, now-15_000 }), fsm.NodeAlive, with(func(o *probeState) { o.Was = false }), "relaunch"},
+		"starts":                        {row(func(r *fsm.Container) { r.Status, r.Since = false, now-14_000 }), fsm.NodeAlive, with(func(o *probeState) { o.WasHealthy = false }), ""},
+		"does not start":                {row(func(r *fsm.Container) { r.Status, r.Since = false, now-15_000 }), fsm.NodeAlive, with(func(o *probeState) { o.WasHealthy = false }), "relaunch"},
 		"not launched yet":              {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-74_000 }), fsm.NodeAlive, probeState{}, ""},
 		"not launched for too long":     {row(func(r *fsm.Container) { r.Status, r.Observed, r.Since = false, fsm.Pending, now-75_000 }), fsm.NodeAlive, probeState{}, "relaunch"},
 		"engine is down": {row(func(r *fsm.Container) {
-			r.Status, r.Observed, r.Since, r.Reason = false, fsm.Pending, now-5_000, fsm.NoEngine+"refused"
+			r.Status, r.Observed, r.Since, r.Reason = false, fsm.Pending, now-5_000, fsm.ReasonNoEngine+"refused"
 		}), fsm.NodeAlive, probeState{}, "relaunch"},
 		"drains": {row(func(r *fsm.Container) { r.Desired = fsm.Draining }), fsm.NodeAlive, failing, ""},
 	} {
@@ -362,9 +362,9 @@ func TestRestartDelay(t *testing.T) {
 
 func TestStartFailureReasonNamesSpecKey(t *testing.T) {
 	s := fsm.Spec{Name: "web", Image: "nginx"}.WithDefaults()
-	row := fsm.Container{Reason: fsm.Exposes + "80"}
+	row := fsm.Container{Reason: fsm.ReasonExposedPort + "80"}
 	for want, o := range map[string]probeState{
-		"GET /api/v1/_health returned 404; is health.path correct?":                                      {Reason: "GET /api/v1/_health returned 404", Answered: true},
+		"GET /api/v1/_health returned 404; is health.path correct?":                                      {Reason: "GET /api/v1/_health returned 404", Responded: true},
 		"GET /api/v1/_health: refused; does it listen on container_port 8000? the image exposes port 80": {Reason: "refused"},
 	} {
 		if got := startFailureReason(row, s, o); got != want {

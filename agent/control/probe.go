@@ -76,9 +76,9 @@ func (p *prober) probe(ctx context.Context, addr string, s fsm.Spec, timeout tim
 	defer cancel()
 	var err error
 	switch s.HealthType() {
-	case fsm.AskHTTP:
+	case fsm.HealthHTTP:
 		err = p.probeHTTP(ctx, addr, s)
-	case fsm.AskGRPC:
+	case fsm.HealthGRPC:
 		err = p.probeGRPC(ctx, addr)
 	default:
 		err = p.probeTCP(ctx, addr, timeout)
@@ -114,7 +114,7 @@ func (p *prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec) error {
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		return &Unhealthy{
 			Reason: fmt.Sprintf("GET %s returned %d", s.Health.Path, resp.StatusCode), responded: true,
-			defaultPathMissing: resp.StatusCode == http.StatusNotFound && s.HealthUnnamed(),
+			defaultPathMissing: resp.StatusCode == http.StatusNotFound && s.UsesDefaultHealthCheck(),
 		}
 	}
 	// The status decides. The body is read only so that the connection can be reused.

@@ -80,7 +80,7 @@ func TestProbeGRPC(t *testing.T) {
 	defer web.Close()
 	addr := web.Listener.Addr().String()
 	wantProbeResult(t, addr, s, "") // another protocol over HTTP/2
-	s.Health = fsm.Health{Type: fsm.AskHTTP, Path: "/healthy"}
+	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: "/healthy"}
 	wantProbeResult(t, addr, s, "")
 	s.Health.Path = "/unhealthy"
 	wantProbeResult(t, addr, s, "GET /unhealthy returned 404")

@@ -12,9 +12,9 @@ import (
 func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.Time, starting bool) {
 	stamp := h.cfg.Now()
 	switch {
-	case starting && !w.state.Healthy && sv.SpecOf(w.row).HealthType() == fsm.AskCommand:
+	case starting && !w.state.Healthy && sv.SpecOf(w.row).HealthType() == fsm.HealthCommand:
 		w.next = now.Add(fastCommandInterval)
-	case starting, !w.row.Status, w.row.Silent != 0, w.state.Silent, stamp-w.row.Since < sv.Spec.SteadyFor().Milliseconds():
+	case starting, !w.row.Status, w.row.Silent != 0, w.state.TimedOut, stamp-w.row.Since < sv.Spec.SteadyFor().Milliseconds():
 	default:
 		w.next = w.next.Add(max(0, time.Duration(sv.Spec.Health.Interval)-h.cfg.Interval))
 	}

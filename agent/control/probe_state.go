@@ -34,17 +34,17 @@ type probeState struct {
 	Healthy bool
 	// WasHealthy is true if this generation has been healthy before, so that a failure is not just
 	// a slow start.
-	Was      bool
-	Failures int    // consecutive
-	Reason   string // of the last failure
-	Silent   bool   // the last failure was a timeout
-	Answered bool   // the last failure was a bad response
+	WasHealthy bool
+	Failures   int    // consecutive
+	Reason     string // of the last failure
+	TimedOut   bool   // the last failure was a timeout
+	Responded  bool   // the last failure was a bad response
 	// Held is true while it is too early to act on the last failure.
 	Held bool
 	// NeedsOpinion is true if the fault may be the leader's, so that the owner must be asked first.
 	// MassFailure is true if that is because most rows are failing.
-	Doubt, Mass bool
-	Owner       ownerOpinion
+	NeedsOpinion, MassFailure bool
+	Owner                     ownerOpinion
 }
 
 // rowWatch tracks the health checks of one generation.
@@ -69,23 +69,23 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 	w.resultRound = w.round
 	old := w.state
 	if err == nil {
-		w.state = probeState{Probed: true, Healthy: true, Was: true}
+		w.state = probeState{Probed: true, Healthy: true, WasHealthy: true}
 		w.next = nextRound
-		return old.Was && old.Failures > 0
+		return old.WasHealthy && old.Failures > 0
 	}
-	w.state = probeState{Probed: true, Was: old.Was, Failures: old.Failures + 1, Reason: err.Error(), Held: true}
+	w.state = probeState{Probed: true, WasHealthy: old.WasHealthy, Failures: old.Failures + 1, Reason: err.Error(), Held: true}
 	w.heldUntil = now
 	pe, _ := err.(*Unhealthy)
 	if pe == nil || !pe.responded {
 		w.heldUntil = now.Add(failureHold)
 	}
-	w.state.Doubt = pe != nil && pe.dialFailed && !local
-	w.state.Silent, w.state.Answered = pe != nil && pe.Silent, pe != nil && pe.responded
+	w.state.NeedsOpinion = pe != nil && pe.dialFailed && !local
+	w.state.TimedOut, w.state.Responded = pe != nil && pe.Silent, pe != nil && pe.responded
 	w.next = nextRound
 	if starting {
 		w.next = now.Add(min(fastProbeInterval, firstProbeInterval+time.Duration(old.Failures)*time.Millisecond))
 	}
-	return w.state.Was && w.state.Failures == 1
+	return w.state.WasHealthy && w.state.Failures == 1
 }
 
 // releaseHeldFailures ends the holds that have expired. If most previously healthy rows fail in a
@@ -107,8 +107,8 @@ func releaseHeldFailures(watches map[rowKey]*rowWatch, now time.Time) {
 			return 1
 		})
 		w.state.Held = false
-		w.state.Mass = w.state.Was && finished >= minMassFailure && failed[finished]*2 > finished
-		w.state.Doubt = w.state.Doubt || w.state.Mass
+		w.state.MassFailure = w.state.WasHealthy && finished >= minMassFailure && failed[finished]*2 > finished
+		w.state.NeedsOpinion = w.state.NeedsOpinion || w.state.MassFailure
 	}
 }
 
@@ -117,7 +117,7 @@ func releaseHeldFailures(watches map[rowKey]*rowWatch, now time.Time) {
 func newestResults(watches map[rowKey]*rowWatch) (results []*rowWatch, failed []int) {
 	results, failed = []*rowWatch{}, []int{0}
 	for _, w := range watches {
-		if w.state.Was && w.state.Probed {
+		if w.state.WasHealthy && w.state.Probed {
 			results = append(results, w)
 		}
 	}

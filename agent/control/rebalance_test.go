@@ -118,7 +118,7 @@ func TestBalancedClusterMovesNothing(t *testing.T) {
 	withDeployedService(t, 5, nil, func(c *fakeCluster, _ func()) {
 		before := c.generations()
 		c.holdsFor(5*time.Minute, "nothing moves", c.sameGenerations(before))
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 4})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 4})
 		c.waitUntil(time.Second, "four", healthyRows(4))
 		delete(before, 5)
 		c.waitUntil(time.Second, "without the fifth", c.sameGenerations(before))
@@ -240,7 +240,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 		health := func() []Action {
 			seen := map[rowKey]probeState{}
 			for _, r := range w.s.Containers {
-				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, Was: true}
+				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 			}
 			return planHealth(w.s, seen, w.now, 0)
 		}
@@ -272,7 +272,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 				_ = w.apply(fsm.DrainNode{ID: w.s.Nodes[(n+1)%3].ID})
 				_ = w.apply(fsm.DrainNode{ID: w.s.Nodes[(n+2)%3].ID})
 			case 2:
-				_ = w.apply(fsm.ScaleByHand{Service: "s0", Count: rapid.IntRange(1, 6).Draw(t, "count")})
+				_ = w.apply(fsm.ManualScale{Service: "s0", Count: rapid.IntRange(1, 6).Draw(t, "count")})
 				pass(false, scale)
 			}
 			for _, sv := range w.s.Services {

@@ -59,7 +59,7 @@ type replicaSet struct {
 // splitRows returns a replicaSet in which the rows are only split into kept and extra.
 func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.StopsFirst(sv.Spec), usedNumbers: map[int]bool{}}
-	_, awaitsData := v.Awaits(sv.Spec)
+	_, awaitsData := v.RequiredVolume(sv.Spec)
 	if _, s.singleWriter = v.SingleWriter(sv.Spec); s.singleWriter || awaitsData && sv.Spec.Scale.Max == 1 {
 		s.singleWriter, s.wanted = true, min(s.wanted, 1)
 	}
@@ -91,7 +91,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int
 	s.awaitsImage = len(rows) == 0 && s.pull.waitReason != "" && !s.pull.failed
 	s.blocked = s.blockedRows(v, now)
 	newest := sv.Newest().Build
-	_, awaitsData := v.Awaits(sv.Spec)
+	_, awaitsData := v.RequiredVolume(sv.Spec)
 	needsReplacement := func(row fsm.Container) bool {
 		n, _ := v.Node(row.Node)
 		if isDown(n.Status) && (awaitsData || awaitsNode(v, sv, row) != "") { // it cannot start without its data

@@ -34,7 +34,7 @@ func withDeployedService(t *testing.T, n int, fails func(fsm.Container) (string,
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: n})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: n})
 		c.waitUntil(2*time.Second, "all containers healthy", healthyRows(n))
 		c.waitUntil(3*time.Second, "revision 1 is good", revisionIs(1, fsm.Good))
 		test(c, stop)
@@ -309,7 +309,7 @@ func TestScaleDuringRollout(t *testing.T) {
 			withDeployedService(t, 5, nil, func(c *fakeCluster, _ func()) {
 				c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
 				c.waitUntil(10*time.Second, "in the middle", withRowBounds(t, 5, 6, func(v *fsm.State) bool { r, _ := v.Container("acts", 2); return r.Image == "acts:2" }))
-				c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: n})
+				c.mustPropose(fsm.ManualScale{Service: "acts", Count: n})
 				c.waitUntil(10*time.Second, "scaled and updated", withRowBounds(t, min(n, 5), max(n, 5)+1, allRunning(n, "acts:2")))
 			})
 		})

@@ -19,7 +19,7 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 			c.lag["c"] = 5
 		})
 		drained := func(v *fsm.State) bool { r, ok := v.Container("acts", 3); return ok && r.Desired == fsm.Draining }
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 2})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 2})
 		c.waitUntil(time.Second, "draining", drained)
 		c.holdsFor(5*time.Second, "b has a request in flight, c an old state", drained)
 		c.locked(func() { c.inFlight["b"] = nil })
@@ -37,7 +37,7 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 func TestContainerDrainEndsAtDeadline(t *testing.T) {
 	withThreeNodes(t, 2, func(c *fakeCluster, _ *Control) {
 		c.locked(func() { c.inFlight["a"] = map[rowKey]int{{"acts", 2, 1}: 1} })
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 1})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 1})
 		c.waitUntil(time.Second, "draining", healthyRows(1))
 		p := Upcoming(c.View(), nowMillis(), nil)
 		if len(p) != 1 || p[0].What != "stop acts/2" || p[0].DueMS < 29_000 || p[0].DueMS > 30_000 {

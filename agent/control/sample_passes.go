@@ -25,7 +25,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 	reports, seen, members := sampleReports(v), map[string]nodeObservation{}, make([]Voter, 0, len(v.Nodes))
 	for _, n := range v.Nodes {
 		alive := !isDown(n.Status)
-		seen[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive], For: time.Hour, Answers: alive}
+		seen[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive], For: time.Hour, APIResponds: alive}
 		members = append(members, Voter{ID: n.ID, Addr: n.RaftAddr, Voter: true})
 	}
 	h := newHealthChecker(&leaderTerm{Control: &Control{cfg: cfg}})
@@ -70,9 +70,9 @@ func (h *healthChecker) samplePass(v *fsm.State, now int64, unresponsive bool) [
 	h.syncWatches(v, at)
 	for _, w := range h.watches {
 		w.next = at.Add(h.cfg.Interval)
-		w.state = probeState{Probed: true, Healthy: !unresponsive, Was: true}
+		w.state = probeState{Probed: true, Healthy: !unresponsive, WasHealthy: true}
 		if unresponsive {
-			w.state.Failures, w.state.Silent, w.state.Held, w.state.Owner = maxProbeTimeouts, true, true, ownerAgrees
+			w.state.Failures, w.state.TimedOut, w.state.Held, w.state.Owner = maxProbeTimeouts, true, true, ownerAgrees
 		}
 	}
 	releaseHeldFailures(h.watches, at)

@@ -63,12 +63,12 @@ func TestScaleJumpsToDesiredCount(t *testing.T) {
 		var seq uint64
 		c.reportRequests(&seq, 1_000_000)
 		c.waitUntil(2*time.Second, "the maximum", healthyRows(10))
-		c.mustPropose(fsm.ScaleByHand{Service: "acts", Count: 4})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 4})
 		c.waitUntil(time.Second, "manual scaling is immediate, highest ports first", func(v *fsm.State) bool {
 			rows := v.Rows("acts")
 			return len(rows) == 4 && rows[3].Port == 8003
 		})
-		c.mustPropose(fsm.ScaleByHand{Service: "acts"})
+		c.mustPropose(fsm.ManualScale{Service: "acts"})
 		c.waitUntil(time.Second, "auto again", healthyRows(10))
 		if r := mustRow(t, c, 10); r.Port != 8009 {
 			t.Errorf("last row %+v", r)

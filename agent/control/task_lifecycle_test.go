@@ -68,7 +68,7 @@ func (c *beforeCluster) run(d time.Duration) {
 				phase = fsm.Stopped
 			}
 			c.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-			seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, Was: true}
+			seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 		}
 		for _, n := range c.s.Nodes {
 			reports[n.ID] = Report{Serving: c.s.Applied}
@@ -121,7 +121,7 @@ func nextImage(s *fsm.Spec) { s.Image += "1" }
 func TestOldVersionScalesAndMovesWhileBeforeRuns(t *testing.T) {
 	c := newBeforeCluster(t, noEdit)
 	c.put(nextImage)
-	c.apply(fsm.ScaleByHand{Service: "shop", Count: 4})
+	c.apply(fsm.ManualScale{Service: "shop", Count: 4})
 	c.run(time.Minute)
 	c.wantRows(4, "shop:1")
 	c.apply(fsm.DrainNode{ID: "a", Deadline: c.now + time.Hour.Milliseconds()})

@@ -39,7 +39,7 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 // node is not known to be unfit as well.
 func (h *repairPlanner) alternativeNode(row fsm.Container, why string) (node string, fit, ok bool) {
 	sv, _ := h.v.Service(row.Service)
-	cannot := strings.HasPrefix(why, fsm.CanNotRun)
+	cannot := strings.HasPrefix(why, fsm.ReasonCannotRun)
 	if h.v.AtLevel() < 4 || hasData(h.v, sv.SpecOf(row)) || !cannot && !h.nodeAtFault(row) {
 		return "", false, false
 	}

@@ -15,7 +15,7 @@ import (
 func imageOnlyOn(node, image string) func(fsm.Container) (string, bool) {
 	return func(row fsm.Container) (string, bool) {
 		if row.Image == image && row.Node != node {
-			return fsm.CanNotRun + row.Node + ": no such image", false
+			return fsm.ReasonCannotRun + row.Node + ": no such image", false
 		}
 		return "", false
 	}
@@ -60,7 +60,7 @@ func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
 						if has.Load() && row.Node == home {
 							return "", false
 						}
-						return fsm.CanNotRun + row.Node + ": no such image", false
+						return fsm.ReasonCannotRun + row.Node + ": no such image", false
 					}})
 				}
 				defer c.startWorkers(owners...)()
@@ -125,7 +125,7 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 		ifLost string
 		max    int
 		moves  bool
-	}{{"", 1, false}, {"", 3, true}, {fsm.Wait, 3, false}, {fsm.Begin, 1, true}} {
+	}{{"", 1, false}, {"", 3, true}, {fsm.IfLostWait, 3, false}, {fsm.IfLostBegin, 1, true}} {
 		t.Run(fmt.Sprintf("%q of %d", test.ifLost, test.max), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeCluster(t, "a", "b", "c")
@@ -149,7 +149,7 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 				})
 				c.holdsFor(time.Minute, "it waits", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 && len(v.Rows("acts")) == 1 })
 				tomorrow := Config{Node: "b", Now: func() int64 { return nowMillis() + (25 * time.Hour).Milliseconds() }}
-				fit, voters := map[string]memberHealth{"b": {Fit: true}, "c": {Fit: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
+				fit, voters := map[string]memberHealth{"b": {Healthy: true}, "c": {Healthy: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
 				if plan := planVoters(c.View(), voters, fit, tomorrow); len(plan) != 1 || plan[0].describe() != "remove a" {
 					t.Errorf("plan = %+v, want a removed as a voter", plan)
 				}
@@ -209,7 +209,7 @@ func TestNodeIsFitAgainAfterImageArrives(t *testing.T) {
 	v := &fsm.State{Stamp: now, Services: []fsm.Service{{
 		Name: "acts", Revisions: []fsm.Revision{{Number: 1, Build: 1, Fingerprint: "f"}},
 		Unfit: []fsm.Unfit{{Node: "a", Build: 1, At: now - 2000}, {Node: "b", Build: 1, At: now - 2000}, {Node: "c", Build: 1, At: now - 2000}},
-	}}, Images: []fsm.KeptImage{{Key: "f", Copies: []fsm.Copy{{Node: "a", Has: true, At: now - 1000}, {Node: "b", Has: true, At: now - 3000}}}}}
+	}}, Images: []fsm.KeptImage{{Key: "f", Copies: []fsm.ImageCopy{{Node: "a", Has: true, At: now - 1000}, {Node: "b", Has: true, At: now - 3000}}}}}
 	got := unfitNodes(v)
 	if got[nodeService{"a", "acts"}] != 0 || got[nodeService{"b", "acts"}] == 0 || got[nodeService{"c", "acts"}] == 0 {
 		t.Errorf("unfit nodes = %v, want b and c", got)
@@ -225,7 +225,7 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
 	well := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
-	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Answered: true, Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
+	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Responded: true, Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
 	plan := func(row fsm.Container) []Action {
 		v.Containers = []fsm.Container{row, well}
 		return planHealth(v, seen, now, 0)
@@ -253,7 +253,7 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 	const now = int64(10_000_000)
 	s := testSpec(1)
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
-	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Pending, Since: now - 5000, Reason: fsm.NoEngine + fsm.Brief(strings.Repeat("x", 300), 80)}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Pending, Since: now - 5000, Reason: fsm.ReasonNoEngine + fsm.ShortenReason(strings.Repeat("x", 300), 80)}
 	v.Containers = []fsm.Container{row}
 	moves := planHealth(v, nil, now, 0)
 	if len(moves) != 1 || moves[0].Command.(fsm.Relaunch).Node != "b" {
@@ -269,7 +269,7 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 		t.Fatalf("plan = %+v, want one action", plan)
 	}
 	cmd, ok := plan[0].Command.(fsm.SetStatus)
-	if !ok || !strings.HasPrefix(cmd.Reason, fsm.NoEngine) || !strings.HasSuffix(cmd.Reason, "; it stays on a, which has its data") || len(cmd.Reason) > fsm.MaxReason {
+	if !ok || !strings.HasPrefix(cmd.Reason, fsm.ReasonNoEngine) || !strings.HasSuffix(cmd.Reason, "; it stays on a, which has its data") || len(cmd.Reason) > fsm.MaxReason {
 		t.Errorf("plan = %+v, want a status that says why the row stays", plan)
 	}
 	v.Containers[0].Reason = cmd.Reason

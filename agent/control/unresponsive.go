@@ -15,7 +15,7 @@ const maxProbeTimeouts = 3
 // isUnresponsive reports whether a previously healthy container has been timing out for long enough
 // to act on. Refused connections and bad responses do not count.
 func isUnresponsive(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
-	return o.Silent && o.Was && !o.Held && failureConfirmed(row, sv, o, now)
+	return o.TimedOut && o.WasHealthy && !o.Held && failureConfirmed(row, sv, o, now)
 }
 
 // planUnresponsive handles a container that is running but busy or hung. It leaves the rotation if

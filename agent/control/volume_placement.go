@@ -169,7 +169,7 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	if n, _ := v.Node(row.Node); n.AbandonData || row.StandIn {
 		return ""
 	}
-	if volume, waits := v.Awaits(sv.Spec); waits {
+	if volume, waits := v.RequiredVolume(sv.Spec); waits {
 		if _, mounted := sv.SpecOf(row).Volume(volume); mounted {
 			return volume
 		}
@@ -178,7 +178,7 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		return ""
 	}
 	for _, x := range sv.Spec.Volumes {
-		if _, mounted := sv.SpecOf(row).Volume(x.Name); mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.Begin && !runsElsewhere(v, row) {
+		if _, mounted := sv.SpecOf(row).Volume(x.Name); mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin && !runsElsewhere(v, row) {
 			return x.Name
 		}
 	}
@@ -195,7 +195,7 @@ func runsElsewhere(v *fsm.State, row fsm.Container) bool {
 // keptUnscoped returns a volume of a spec that has no scope and whose data is not declared
 // disposable, or "".
 func keptUnscoped(v *fsm.State, spec fsm.Spec) string {
-	i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" && x.IfLost != fsm.Begin })
+	i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin })
 	if i < 0 {
 		return ""
 	}
@@ -214,7 +214,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 	case volume == "": // caches and image VOLUMEs are worth returning to, but not worth waiting for
 		return slices.DeleteFunc(slices.Clone(sv.LastNodes), func(id string) bool {
 			n, _ := v.Node(id)
-			return !schedulable(n) || !sv.Spec.Takes(n)
+			return !schedulable(n) || !sv.Spec.MatchesNode(n)
 		}), ""
 	case len(sv.LastNodes) > 0:
 		nodes = slices.Clone(sv.LastNodes)
@@ -223,7 +223,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 	default:
 		nodes = v.DataLocations(volume)
 	}
-	_, waits := v.Awaits(sv.Spec)
+	_, waits := v.RequiredVolume(sv.Spec)
 	lost := ""
 	nodes = slices.DeleteFunc(nodes, func(id string) bool {
 		n, member := v.Node(id)
@@ -271,7 +271,7 @@ func isEvicted(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 
 // awaitsNode returns why a row on a lost node is not replaced on another node, or "".
 func awaitsNode(v *fsm.State, sv fsm.Service, row fsm.Container) string {
-	volume, waits := v.Awaits(sv.Spec)
+	volume, waits := v.RequiredVolume(sv.Spec)
 	n, _ := v.Node(row.Node)
 	records := v.RowVolumes(row)
 	switch {

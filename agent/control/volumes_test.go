@@ -78,7 +78,7 @@ func (w *volumeModel) step() {
 	w.write()
 	seen, reports := map[rowKey]probeState{}, map[string]Report{}
 	for _, row := range w.s.Containers {
-		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: w.isUp(row.Node), Was: true, Failures: 3}
+		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: w.isUp(row.Node), WasHealthy: true, Failures: 3}
 	}
 	for _, id := range dataNodes {
 		reports[id] = Report{Serving: w.s.Applied}

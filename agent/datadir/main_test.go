@@ -7,4 +7,4 @@ import (
 	"orch/scripts/local"
 )
 
-func TestMain(m *testing.M) { os.Exit(local.Ended(m)) }
+func TestMain(m *testing.M) { os.Exit(local.RunWithLeakCheck(m)) }

@@ -10,18 +10,18 @@ import (
 
 // ResolvConf lists the files that configure a host's resolvers. The second file is used if the
 // first names only systemd's local stub resolver, which containers cannot reach.
-type Conf struct {
+type ResolvConf struct {
 	Files []string
 	Self  netip.Addr // this node's own DNS server; queries are never forwarded to it
 }
 
 // HostResolvConf returns the standard files of a Linux host.
-func Machine(self netip.Addr) Conf {
-	return Conf{[]string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"}, self}
+func HostResolvConf(self netip.Addr) ResolvConf {
+	return ResolvConf{[]string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"}, self}
 }
 
 // forward sends a query to each resolver in order until one responds.
-func (c Conf) forward(q *dns.Msg, network string) *dns.Msg {
+func (c ResolvConf) forward(q *dns.Msg, network string) *dns.Msg {
 	conf, err := dns.ClientConfigFromFile(c.Files[0])
 	if err == nil {
 		for _, server := range conf.Servers {
@@ -43,7 +43,7 @@ const maxNameservers = 3
 // ForContainer returns the nameservers and search domains for a container's resolv.conf. This
 // node's server and zone come first. The host's resolvers follow, so that external names still
 // resolve while orchd is not running.
-func (c Conf) For(zone string) (servers, search []string) {
+func (c ResolvConf) ForContainer(zone string) (servers, search []string) {
 	servers, search = []string{c.Self.String()}, []string{zone}
 	for _, file := range c.Files {
 		conf, err := dns.ClientConfigFromFile(file)

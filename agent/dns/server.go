@@ -17,7 +17,7 @@ type Server struct {
 	Find func(name string) (a netip.Addr, found bool)
 	// May reports whether a client is allowed to send queries.
 	May  func(netip.Addr) bool
-	Conf Conf
+	Conf ResolvConf
 }
 
 // responseTTL is the TTL in seconds. A service keeps its address for as long as it exists.

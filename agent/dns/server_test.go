@@ -75,7 +75,7 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &Server{
-		Zone: "orch", Conf: Conf{[]string{conf, conf}, self}, May: netip.Addr.IsLoopback,
+		Zone: "orch", Conf: ResolvConf{[]string{conf, conf}, self}, May: netip.Addr.IsLoopback,
 		Find: func(name string) (netip.Addr, bool) {
 			return netip.MustParseAddr("169.254.32.2"), name == "users"
 		},
@@ -99,10 +99,10 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	if reply := query(t, addr, "udp", "shop.example.com.", dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "10.9.8.7" {
 		t.Errorf("external name: reply = %v, want the resolver's address", reply)
 	}
-	if servers, search := s.Conf.For("orch"); !slices.Equal(servers, []string{self.String()}) || !slices.Equal(search, []string{"orch", "example.com"}) {
+	if servers, search := s.Conf.ForContainer("orch"); !slices.Equal(servers, []string{self.String()}) || !slices.Equal(search, []string{"orch", "example.com"}) {
 		t.Errorf("ForContainer = %q, %q, want this server and both search domains", servers, search)
 	}
-	noResolvers := startServer(t, &Server{Zone: "orch", May: s.May, Conf: Conf{Files: []string{conf + ".gone"}}})
+	noResolvers := startServer(t, &Server{Zone: "orch", May: s.May, Conf: ResolvConf{Files: []string{conf + ".gone"}}})
 	if reply := query(t, noResolvers, "udp", "shop.example.com.", dns.TypeA); reply.Rcode != dns.RcodeServerFailure {
 		t.Errorf("without resolvers: reply = %v, want SERVFAIL", reply)
 	}

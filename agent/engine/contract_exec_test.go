@@ -36,17 +36,17 @@ func testHungExecIsKilled(t *testing.T, b engineFixture) {
 	waitForHello(t, s.addr(), s.Name)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var got Ended
+	var got ExecResult
 	var err error
 	var execing sync.WaitGroup
 	execing.Go(func() { got, err = b.Exec(ctx, c.ID, []string{b.programPath, "hang"}) })
-	local.Until(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
+	local.WaitFor(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
 	cancel()
 	execing.Wait()
 	if err != nil || !got.Late || got.Code == 0 || !strings.HasPrefix(got.Output, "hang of "+s.Name) {
 		t.Errorf("Exec = %+v, %v; want it killed, with its output", got, err)
 	}
-	local.Until(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
+	local.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
 	waitForHello(t, s.addr(), s.Name)
 }
 
@@ -80,10 +80,10 @@ func testAttachStreamsInput(t *testing.T, b engineFixture) {
 	execing.Go(func() {
 		code, err = b.Attach(ctx, c.ID, Session{Command: []string{b.programPath, "hang"}, Out: &out, Err: &errs})
 	})
-	local.Until(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
+	local.WaitFor(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
 	cancel()
 	if execing.Wait(); code == 0 {
 		t.Errorf("canceled Attach = %d, %v; want a nonzero exit code", code, err)
 	}
-	local.Until(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
+	local.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
 }

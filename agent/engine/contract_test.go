@@ -27,9 +27,9 @@ type engineUnderTest interface {
 	Kill(ctx context.Context, id string) error
 	Stop(ctx context.Context, id string, grace time.Duration) error
 	Logs(ctx context.Context, id string, o Output, w io.Writer) error
-	Exec(ctx context.Context, id string, command []string) (Ended, error)
+	Exec(ctx context.Context, id string, command []string) (ExecResult, error)
 	Attach(ctx context.Context, id string, s Session) (int, error)
-	Used(ctx context.Context, id string) (time.Duration, error)
+	CPUTime(ctx context.Context, id string) (time.Duration, error)
 	Pause(ctx context.Context, id string) error
 	Resume(ctx context.Context, id string) error
 	Crash(ctx context.Context, id string) error
@@ -161,7 +161,7 @@ func httpGet(addr, path string) (string, error) {
 
 func waitForHello(t *testing.T, addr, name string) {
 	t.Helper()
-	local.Until(t, "a response from "+name+" at "+addr, func() bool {
+	local.WaitFor(t, "a response from "+name+" at "+addr, func() bool {
 		body, err := httpGet(addr, "/")
 		return err == nil && body == "hello from "+name+"\n"
 	})

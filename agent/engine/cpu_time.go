@@ -13,7 +13,7 @@ import (
 )
 
 // CPUTime returns the CPU time that a container has used since it started.
-func (d *Docker) Used(ctx context.Context, id string) (time.Duration, error) {
+func (d *Docker) CPUTime(ctx context.Context, id string) (time.Duration, error) {
 	if err := d.connect(ctx); err != nil {
 		return 0, err
 	}
@@ -33,7 +33,7 @@ func (d *Docker) Used(ctx context.Context, id string) (time.Duration, error) {
 const userTick = 10 * time.Millisecond
 
 // CPUTime returns the CPU time of a process and of its children that have exited.
-func (p *Process) Used(_ context.Context, id string) (time.Duration, error) {
+func (p *Process) CPUTime(_ context.Context, id string) (time.Duration, error) {
 	c, err := p.find(id)
 	if err != nil {
 		return 0, err

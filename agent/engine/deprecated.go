@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 // ImageID returns the ID of an image, or "" if the engine does not have it.
@@ -56,3 +57,21 @@ func (s Spec) withDeprecatedFields() Spec {
 	s.Room, s.Heir, s.Talks = nil, false, nil
 	return s
 }
+
+// Deprecated: Use [Docker.CreateSpare].
+func (d *Docker) Spare(ctx context.Context, name string, s Spec) error {
+	return d.CreateSpare(ctx, name, s)
+}
+
+// Deprecated: Use [Docker.CPUTime].
+func (d *Docker) Used(ctx context.Context, id string) (time.Duration, error) {
+	return d.CPUTime(ctx, id)
+}
+
+// Deprecated: Use [Process.CPUTime].
+func (p *Process) Used(ctx context.Context, id string) (time.Duration, error) {
+	return p.CPUTime(ctx, id)
+}
+
+// Deprecated: Use [ExecResult].
+type Ended = ExecResult

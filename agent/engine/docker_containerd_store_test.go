@@ -97,7 +97,7 @@ func TestChangeOfStoreIsNoticed(t *testing.T) {
 	if err := e.Restart(ctx, local.ContainerdStore); err != nil {
 		t.Fatal(err)
 	}
-	local.Until(t, "the new store is noticed", d.UsesContainerdStore)
+	local.WaitFor(t, "the new store is noticed", d.UsesContainerdStore)
 	if dirs := d.DataDirs(); len(dirs) != 2 {
 		t.Errorf("directories = %q, want Docker's and containerd's", dirs)
 	}

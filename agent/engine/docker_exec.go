@@ -13,13 +13,13 @@ import (
 
 // Exec runs a command in a running container, with the container's environment and working
 // directory. When ctx is done, the command's process group is killed.
-func (d *Docker) Exec(ctx context.Context, id string, command []string) (Ended, error) {
+func (d *Docker) Exec(ctx context.Context, id string, command []string) (ExecResult, error) {
 	var out tailBuffer
 	code, killed, err := d.runExec(ctx, id, Session{Command: command, Out: &out, Err: &out})
 	if err != nil {
-		return Ended{}, err
+		return ExecResult{}, err
 	}
-	end := Ended{Code: code, Output: out.String(), Late: killed}
+	end := ExecResult{Code: code, Output: out.String(), Late: killed}
 	if code != 0 && !killed {
 		end.Output = strings.TrimSpace(end.Output + "\n" + d.pidsNote(ctx, id)) // last, because a long reason loses its middle
 	}

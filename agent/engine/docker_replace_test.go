@@ -90,7 +90,7 @@ func killProxy(t *testing.T, s Spec) {
 			continue
 		}
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil && syscall.Kill(pid, syscall.SIGKILL) == nil {
-			local.Until(t, "the port to be free", func() bool { return portIsFree(s.HostIP, s.HostPort) })
+			local.WaitFor(t, "the port to be free", func() bool { return portIsFree(s.HostIP, s.HostPort) })
 			return
 		}
 	}

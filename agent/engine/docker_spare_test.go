@@ -13,7 +13,7 @@ func TestSpareIsUsedOnlyForIdenticalSpec(t *testing.T) {
 		t.Helper()
 		name := s.Name + "-spare"
 		t.Cleanup(func() { b.kill(t, name) })
-		err := by.Spare(t.Context(), name, s)
+		err := by.CreateSpare(t.Context(), name, s)
 		c, ierr := d.Inspect(t.Context(), name)
 		if err := errors.Join(err, ierr); err != nil || c.State != stateCreated {
 			t.Fatalf("the spare is %+v, %v", c, err)

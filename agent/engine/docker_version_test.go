@@ -99,7 +99,7 @@ func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 		if i == 0 {
 			events = d.Events(ctx, map[string]string{"case": t.Name()})
 		}
-		local.Until(t, fmt.Sprintf("a response from %+v", r), func() bool {
+		local.WaitFor(t, fmt.Sprintf("a response from %+v", r), func() bool {
 			_, err := d.List(ctx, map[string]string{"case": t.Name()})
 			return err == nil
 		})

@@ -238,7 +238,7 @@ func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
 
 	// A spare that was created before a move sees the directory that is there at its start.
 	t.Cleanup(func() { b.kill(t, s.Name+"-spare") })
-	mustAll(t, b.Kill(t.Context(), c.ID), b.d.Spare(t.Context(), s.Name+"-spare", s), os.Rename(b.path(), b.path()+"-old"))
+	mustAll(t, b.Kill(t.Context(), c.ID), b.d.CreateSpare(t.Context(), s.Name+"-spare", s), os.Rename(b.path(), b.path()+"-old"))
 	spare := dockerCLI(t, "inspect", "-f", "{{.Id}}", s.Name+"-spare")
 	mustAll(t, os.MkdirAll(b.path("data"), 0o755), os.WriteFile(b.path("data", "note"), []byte("imported"), 0o644))
 	if c := b.serve(t, s); c.ID != spare {
@@ -250,7 +250,7 @@ func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
 func TestSpareCreatesNoVolume(t *testing.T) {
 	b := newVolumeFixture(t, "VOLUME /store/data")
 	s := b.rowSpec(t, "1", "/store")
-	if err := b.d.Spare(t.Context(), s.Name, s); err == nil || !isMissing(b.path()) {
+	if err := b.d.CreateSpare(t.Context(), s.Name, s); err == nil || !isMissing(b.path()) {
 		t.Errorf("Spare = %v, volume missing = %v; want an error and no volume", err, isMissing(b.path()))
 	}
 }

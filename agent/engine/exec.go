@@ -7,7 +7,7 @@ import (
 )
 
 // ExecResult is the result of a command that ran in a container.
-type Ended struct {
+type ExecResult struct {
 	Code   int    // exit code
 	Output string // the tail of its output
 	Late   bool   // it timed out and was killed

@@ -61,7 +61,7 @@ func buildTestService() (clean func(), err error) {
 	built = testService{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
 	built.addr = fmt.Sprintf("127.%d.%d.%d", 100+id[0]%100, id[1], 1+id[2]%254)
 	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", built.binary, "./testdata/served")
-	cmd.Env = local.Static()
+	cmd.Env = local.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return clean, fmt.Errorf("build the test service: %w\n%s", err, out)
 	}

@@ -16,13 +16,13 @@ import (
 
 // Exec runs a command with the user, environment and working directory of a running container. When
 // ctx is done, the command's process group is killed.
-func (p *Process) Exec(ctx context.Context, id string, command []string) (Ended, error) {
+func (p *Process) Exec(ctx context.Context, id string, command []string) (ExecResult, error) {
 	var out tailBuffer
 	code, killed, err := p.runExec(ctx, id, Session{Command: command, Out: &out, Err: &out})
 	if err != nil {
-		return Ended{}, err
+		return ExecResult{}, err
 	}
-	return Ended{Code: code, Output: out.String(), Late: killed}, nil
+	return ExecResult{Code: code, Output: out.String(), Late: killed}, nil
 }
 
 // Attach runs an interactive command like Exec does, and returns its exit code. The command is

@@ -60,7 +60,7 @@ func (c *childProcess) save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("encode container record: %w", err)
 	}
-	if err := whole.Write(c.path(dir), data); err != nil {
+	if err := whole.WriteFile(c.path(dir), data); err != nil {
 		return fmt.Errorf("write container record: %w", err)
 	}
 	return nil

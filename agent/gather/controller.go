@@ -20,7 +20,7 @@ import (
 // Orchd is the local daemon.
 type Orchd interface {
 	// Look returns the daemon's view of its cluster.
-	Look(ctx context.Context) (Local, error)
+	Look(ctx context.Context) (NodeStatus, error)
 	// Invite returns the current join token, or a new one if fresh is set.
 	Invite(ctx context.Context, fresh bool) (Invitation, error)
 	// Remove removes a dead node from the cluster.
@@ -28,7 +28,7 @@ type Orchd interface {
 }
 
 // Joiner makes the local daemon create, join or abandon a cluster.
-type Door interface {
+type Joiner interface {
 	Init(ctx context.Context) error
 	// Join returns ErrInitInterrupted if an Init was started on this node and did not finish.
 	Join(ctx context.Context, addr, token string) error
@@ -37,10 +37,10 @@ type Door interface {
 }
 
 // ErrInitInterrupted means that the node must call GiveUp before it can join.
-var ErrCutOff = errors.New("this node has started to create its own cluster")
+var ErrInitInterrupted = errors.New("this node has started to create its own cluster")
 
 // Cloud provides information about other instances.
-type Machines interface {
+type Cloud interface {
 	// Answers returns nil if a node of the token's cluster responds at addr.
 	Answers(ctx context.Context, addr, token string) error
 	// Fate reports for each node whether its instance is permanently gone. Instances that the cloud
@@ -59,14 +59,14 @@ type Config struct {
 }
 
 // Controller runs auto-join on one instance.
-type Gatherer struct {
+type Controller struct {
 	cfg    Config
-	store  Board
+	store  Store
 	orchd  Orchd
-	joiner Door
-	cloud  Machines
+	joiner Joiner
+	cloud  Cloud
 
-	record       Notice // the record as last read
+	record       Record // the record as last read
 	recordReadAt time.Time
 	progress     progressKey
 	progressAt   time.Time // when progress last changed
@@ -89,8 +89,8 @@ type progressKey struct {
 }
 
 // New returns a Controller. Call Run to start it.
-func New(cfg Config, store Board, o Orchd, d Door, m Machines) *Gatherer {
-	return &Gatherer{cfg: cfg, store: store, orchd: o, joiner: d, cloud: m}
+func New(cfg Config, store Store, o Orchd, d Joiner, m Cloud) *Controller {
+	return &Controller{cfg: cfg, store: store, orchd: o, joiner: d, cloud: m}
 }
 
 // recordReadInterval is how often a cluster member reads the record. Each read is two billed
@@ -98,7 +98,7 @@ func New(cfg Config, store Board, o Orchd, d Door, m Machines) *Gatherer {
 const recordReadInterval = time.Minute
 
 // Run reconciles until ctx is done.
-func (g *Gatherer) Run(ctx context.Context) error {
+func (g *Controller) Run(ctx context.Context) error {
 	for {
 		wait := g.cfg.Interval/2 + rand.N(g.cfg.Interval) // jitter keeps the nodes from acting in lockstep
 		if g.reconcile(ctx) {
@@ -114,7 +114,7 @@ func (g *Gatherer) Run(ctx context.Context) error {
 
 // reconcile observes the current state and performs one action. It reports whether the next pass
 // should follow immediately.
-func (g *Gatherer) reconcile(ctx context.Context) (more bool) {
+func (g *Controller) reconcile(ctx context.Context) (more bool) {
 	s, err := g.observe(ctx)
 	if err != nil {
 		g.reportActivity("checking the cluster state", s.record)
@@ -131,16 +131,16 @@ func (g *Gatherer) reconcile(ctx context.Context) (more bool) {
 	return more && err == nil
 }
 
-func (g *Gatherer) observe(ctx context.Context) (observation, error) {
+func (g *Controller) observe(ctx context.Context) (observation, error) {
 	began := time.Now()
 	local, err := g.orchd.Look(ctx)
 	if err != nil {
 		return observation{}, err
 	}
-	s := observation{Local: local, record: g.record, startedAt: began}
+	s := observation{NodeStatus: local, record: g.record, startedAt: began}
 	if s.Cluster == "" || !s.ownsRecord() || time.Since(g.recordReadAt) >= recordReadInterval {
 		if g.record, err = Newest(ctx, g.store, g.record.Number); err != nil {
-			g.record = Notice{}
+			g.record = Record{}
 			return s, err
 		}
 		g.recordReadAt, s.record = time.Now(), g.record
@@ -156,7 +156,7 @@ func (g *Gatherer) observe(ctx context.Context) (observation, error) {
 	return s, nil
 }
 
-func (g *Gatherer) anyNodeResponds(ctx context.Context, record Notice) bool {
+func (g *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
 	for _, p := range record.Nodes {
 		if g.cloud.Answers(ctx, p.Addr, record.Token) == nil {
 			return true
@@ -165,7 +165,7 @@ func (g *Gatherer) anyNodeResponds(ctx context.Context, record Notice) bool {
 	return false
 }
 
-func (g *Gatherer) execute(ctx context.Context, next action, s observation) (more bool, err error) {
+func (g *Controller) execute(ctx context.Context, next action, s observation) (more bool, err error) {
 	switch next {
 	case actionClaim:
 		if err = Claim(ctx, g.store, s.record, s.Node, 0); errors.Is(err, fs.ErrExist) {
@@ -200,11 +200,11 @@ func (g *Gatherer) execute(ctx context.Context, next action, s observation) (mor
 }
 
 // join tries every node in the record, because the node that created the cluster may be gone.
-func (g *Gatherer) join(ctx context.Context, record Notice) error {
+func (g *Controller) join(ctx context.Context, record Record) error {
 	var errs []error
 	for _, p := range record.Nodes {
 		err := g.joiner.Join(ctx, p.Addr, record.Token)
-		if errors.Is(err, ErrCutOff) {
+		if errors.Is(err, ErrInitInterrupted) {
 			return g.joiner.GiveUp(ctx)
 		}
 		if err == nil {
@@ -216,7 +216,7 @@ func (g *Gatherer) join(ctx context.Context, record Notice) error {
 }
 
 // reportActivity logs and publishes the current activity when it changes.
-func (g *Gatherer) reportActivity(activity string, record Notice) {
+func (g *Controller) reportActivity(activity string, record Record) {
 	if activity == g.activity {
 		return
 	}
@@ -227,7 +227,7 @@ func (g *Gatherer) reportActivity(activity string, record Notice) {
 
 // reportError logs and publishes the error of the current activity when it changes. The activity is
 // retried until it succeeds.
-func (g *Gatherer) reportError(ctx context.Context, err error) {
+func (g *Controller) reportError(ctx context.Context, err error) {
 	text := ""
 	if err != nil {
 		text = ": " + err.Error()

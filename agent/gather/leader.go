@@ -7,7 +7,7 @@ import (
 )
 
 // updateRecord keeps the record's nodes and join token up to date.
-func (g *Gatherer) updateRecord(ctx context.Context, s observation) error {
+func (g *Controller) updateRecord(ctx context.Context, s observation) error {
 	record, err := g.currentRecord(ctx, s)
 	if err != nil || record.equivalent(s.record) {
 		return err
@@ -20,7 +20,7 @@ func (g *Gatherer) updateRecord(ctx context.Context, s observation) error {
 }
 
 // currentRecord builds the record of this node's cluster, and renews the join token if necessary.
-func (g *Gatherer) currentRecord(ctx context.Context, s observation) (Notice, error) {
+func (g *Controller) currentRecord(ctx context.Context, s observation) (Record, error) {
 	record := s.record
 	invitation, err := g.orchd.Invite(ctx, false)
 	if err != nil {
@@ -76,7 +76,7 @@ const (
 
 // checkDeadNodes removes the nodes whose instances are terminated. Otherwise each of them would
 // count as a lost voter forever.
-func (g *Gatherer) checkDeadNodes(ctx context.Context, s observation) error {
+func (g *Controller) checkDeadNodes(ctx context.Context, s observation) error {
 	var ids []string
 	for _, p := range s.Nodes {
 		if p.Dead {
@@ -95,7 +95,7 @@ func (g *Gatherer) checkDeadNodes(ctx context.Context, s observation) error {
 	return d.err
 }
 
-func (g *Gatherer) removeTerminated(ctx context.Context, self string, ids []string) error {
+func (g *Controller) removeTerminated(ctx context.Context, self string, ids []string) error {
 	gone, err := g.cloud.Fate(ctx, append(ids, self))
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 
 // fakeLeader is an Orchd that is the leader and has a renewable token. It also fakes the Cloud.
 type fakeLeader struct {
-	Door
+	Joiner
 	mu            sync.Mutex
 	token         Invitation
 	tokensCreated int
@@ -24,10 +24,10 @@ type fakeLeader struct {
 	cloudCalls    int
 }
 
-func (l *fakeLeader) Look(context.Context) (Local, error) {
+func (l *fakeLeader) Look(context.Context) (NodeStatus, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Local{Node: "a", Cluster: "c", Leader: "a", Nodes: slices.Clone(l.nodes), Votes: 3}, nil
+	return NodeStatus{Node: "a", Cluster: "c", Leader: "a", Nodes: slices.Clone(l.nodes), Votes: 3}, nil
 }
 
 func (l *fakeLeader) Invite(_ context.Context, fresh bool) (Invitation, error) {
@@ -92,7 +92,7 @@ func runLeader(t *testing.T, l *fakeLeader, script func(t *testing.T, sim *simul
 func TestTokenIsRenewed(t *testing.T) {
 	l := &fakeLeader{nodes: []Peer{{ID: "a", Addr: "a:1"}}}
 	runLeader(t, l, func(t *testing.T, sim *simulation, advance func(time.Duration), _ *string) {
-		currentRecord := func() Notice {
+		currentRecord := func() Record {
 			t.Helper()
 			sim.mu.Lock()
 			defer sim.mu.Unlock()

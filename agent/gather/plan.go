@@ -6,7 +6,7 @@ import (
 )
 
 // NodeStatus is the local daemon's view of its cluster.
-type Local struct {
+type NodeStatus struct {
 	Node     string // ID of this node
 	Cluster  string // empty if the node is in no cluster
 	Leader   string // empty if no leader is known
@@ -17,8 +17,8 @@ type Local struct {
 
 // observation is the input of one pass.
 type observation struct {
-	Local
-	record Notice // the newest record
+	NodeStatus
+	record Record // the newest record
 	// reachable is true if a node of the record's cluster responds. It is checked only when it
 	// matters.
 	reachable    bool
@@ -56,7 +56,7 @@ func clusterRank(cluster string, voters int, established bool) int {
 	return min(max(1, voters), rankEstablished-1)
 }
 
-func (record Notice) rank() int { return clusterRank(record.Cluster, record.Votes, record.Settled) }
+func (record Record) rank() int { return clusterRank(record.Cluster, record.Votes, record.Settled) }
 
 // isEstablished reports whether the cluster counts as established from now on. That is the case
 // once it has a service, or has had enough voters to survive a failure for the whole timeout. By

@@ -12,7 +12,7 @@ import (
 
 // Record describes the cluster that the instances should join. It starts as the claim of one node,
 // which then creates the cluster. The cluster's leader keeps it up to date.
-type Notice struct {
+type Record struct {
 	Number  int    `json:"-"`       // starts at 1; the highest number is current; 0 means no record
 	Maker   string `json:"maker"`   // the node that created the record
 	Cluster string `json:"cluster"` // empty while the cluster is being created
@@ -45,7 +45,7 @@ type Invitation struct {
 
 // Store holds the records. Each method makes one request. Reads must be strongly consistent across
 // instances.
-type Board interface {
+type Store interface {
 	// Read returns fs.ErrNotExist if there is no record with that number.
 	Read(ctx context.Context, number int) ([]byte, error)
 	// Create returns fs.ErrExist if the record already exists.
@@ -54,17 +54,17 @@ type Board interface {
 }
 
 // ReadRecord reads the record with the given number. If it does not exist, the result has Number 0.
-func ReadNotice(ctx context.Context, store Board, number int) (Notice, error) {
+func ReadRecord(ctx context.Context, store Store, number int) (Record, error) {
 	text, err := store.Read(ctx, number)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Notice{}, nil
+		return Record{}, nil
 	}
 	if err != nil {
-		return Notice{}, fmt.Errorf("read auto-join record %d: %w", number, err)
+		return Record{}, fmt.Errorf("read auto-join record %d: %w", number, err)
 	}
-	record := Notice{}
+	record := Record{}
 	if err := json.Unmarshal(text, &record); err != nil || record.Maker == "" {
-		return Notice{}, fmt.Errorf("auto-join record %d is invalid (%v); delete it", number, err)
+		return Record{}, fmt.Errorf("auto-join record %d is invalid (%v); delete it", number, err)
 	}
 	record.Number = number
 	return record, nil
@@ -72,12 +72,12 @@ func ReadNotice(ctx context.Context, store Board, number int) (Notice, error) {
 
 // Newest returns the record with the highest number. The search starts at from, the highest number
 // seen so far.
-func Newest(ctx context.Context, store Board, from int) (Notice, error) {
-	newest := Notice{}
+func Newest(ctx context.Context, store Store, from int) (Record, error) {
+	newest := Record{}
 	for number := max(1, from); ; number++ {
-		record, err := ReadNotice(ctx, store, number)
+		record, err := ReadRecord(ctx, store, number)
 		if err != nil {
-			return Notice{}, err
+			return Record{}, err
 		}
 		if record.Number == 0 && number == from && from > 1 {
 			return Newest(ctx, store, 1) // the store has been cleared
@@ -91,11 +91,11 @@ func Newest(ctx context.Context, store Board, from int) (Notice, error) {
 
 // Claim creates the record after newest, which announces that node is about to create a cluster. It
 // returns fs.ErrExist if another node was first.
-func Claim(ctx context.Context, store Board, newest Notice, node string, restores int) error {
-	return writeRecord(ctx, store.Create, Notice{Number: newest.Number + 1, Maker: node, Restores: restores})
+func Claim(ctx context.Context, store Store, newest Record, node string, restores int) error {
+	return writeRecord(ctx, store.Create, Record{Number: newest.Number + 1, Maker: node, Restores: restores})
 }
 
-func writeRecord(ctx context.Context, write func(context.Context, int, []byte) error, record Notice) error {
+func writeRecord(ctx context.Context, write func(context.Context, int, []byte) error, record Record) error {
 	text, err := json.MarshalIndent(record, "", "  ")
 	if err == nil {
 		err = write(ctx, record.Number, text)
@@ -107,7 +107,7 @@ func writeRecord(ctx context.Context, write func(context.Context, int, []byte) e
 }
 
 // equivalent reports whether two records describe the same cluster state.
-func (record Notice) equivalent(o Notice) bool {
+func (record Record) equivalent(o Record) bool {
 	return record.Cluster == o.Cluster && record.Votes == o.Votes && record.Settled == o.Settled && record.Token == o.Token && record.Key == o.Key &&
 		slices.Equal(sortedAddresses(record.Nodes), sortedAddresses(o.Nodes))
 }

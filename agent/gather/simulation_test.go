@@ -152,9 +152,9 @@ func (m *fakeInstance) leader(c *fakeCluster) string {
 	return reachable[0]
 }
 
-func (m *fakeInstance) Look(ctx context.Context) (l Local, err error) {
+func (m *fakeInstance) Look(ctx context.Context) (l NodeStatus, err error) {
 	return l, m.call(ctx, func() error {
-		l = Local{Node: m.id}
+		l = NodeStatus{Node: m.id}
 		c := m.clusters[m.clusterID]
 		if c == nil {
 			return nil
@@ -227,7 +227,7 @@ func (m *fakeInstance) Join(ctx context.Context, addr, token string) error {
 		c := m.clusters[via.clusterID]
 		switch {
 		case m.initStarted:
-			return ErrCutOff
+			return ErrInitInterrupted
 		case m.clusterID != "" || !m.reaches(addr) || c == nil || !strings.HasPrefix(token, c.id) || via.leader(c) == "":
 			return errRejected
 		case c.members[m.id].IsZero():

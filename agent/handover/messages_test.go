@@ -12,7 +12,7 @@ import (
 
 // The next release reads these messages when it takes over.
 func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
-	table := proxy.Table{Index: 7, Away: true, Names: &proxy.Names{}, Services: []proxy.Service{{
+	table := proxy.Table{Index: 7, Away: true, Names: &proxy.TLSMaterial{}, Services: []proxy.Service{{
 		Name: "acts", Routes: []string{"/"}, Mode: "leased", HealthPath: "/h", HealthHost: "x", HealthTimeout: 1, StripPrefix: true, ExposeInternal: true, DebugHeaders: true,
 		Uncounted: []string{"/u"}, MaxBody: 2, Timeout: 3,
 		Rows: []proxy.Row{{Number: 1, Generation: 2, Node: "n1", Addr: "a", Direct: true, HealthPath: "/i", HealthHost: "y", Draining: true}},

@@ -49,8 +49,8 @@ func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predec
 		conn.Close()
 		return nil, fmt.Errorf("take over from the running orchd: %w", err)
 	}
-	sockets := systemd.Given(fds, offer.SocketNames)
-	if strays := sockets.Strays(publicAddrs...); len(strays) > 0 {
+	sockets := systemd.SocketsFromFDs(fds, offer.SocketNames)
+	if strays := sockets.UnwantedAddrs(publicAddrs...); len(strays) > 0 {
 		conn.Close()
 		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses", strings.Join(strays, ", "))
 	}
@@ -61,7 +61,7 @@ func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predec
 		conn.Close()
 		return nil, errors.Join(errPredecessorExited, err)
 	}
-	systemd.Hear(offer.SystemdEnv)
+	systemd.SetNotifyEnv(offer.SystemdEnv)
 	f := &Predecessor{Sockets: sockets, conn: conn}
 	f.remaining.Store(w.InFlight)
 	return f, nil
@@ -79,7 +79,7 @@ func (f *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 		time.AfterFunc(DrainTimeout+time.Second, func() { f.conn.Close() })
 	}
 	defer context.AfterFunc(ctx, func() {
-		if r, ok := context.Cause(ctx).(proxy.Relieved); ok {
+		if r, ok := context.Cause(ctx).(proxy.TakenOver); ok {
 			context.AfterFunc(r.Until, hangUp)
 			return
 		}

@@ -94,12 +94,12 @@ func (s *Successor) Wait(ctx context.Context, l net.Listener) error {
 
 // offerSockets sends the public sockets to a new process, and returns its PID if it takes over.
 func (s *Successor) offerSockets(conn *Conn) (pid int, err error) {
-	sockets, done, err := s.cfg.Sockets.With(s.cfg.Listeners()...)
+	sockets, done, err := s.cfg.Sockets.WithListeners(s.cfg.Listeners()...)
 	defer done()
 	if err != nil {
 		return 0, err
 	}
-	if err := conn.SendGreeting(message{SocketNames: sockets.Names(), SystemdEnv: systemd.Told()}, sockets); err != nil {
+	if err := conn.SendGreeting(message{SocketNames: sockets.Names(), SystemdEnv: systemd.NotifyEnv()}, sockets); err != nil {
 		return 0, err
 	}
 	var w message
@@ -142,7 +142,7 @@ func (s *Successor) RunUntilReplaced(ctx context.Context, f func(context.Context
 // Finish completes the handover and returns when the last connection has closed. It cuts the drain
 // short if the successor exits or ctx is done.
 func (s *Successor) Finish(ctx context.Context) error {
-	systemd.HandOver(int(s.pid.Load()))
+	systemd.SetMainPID(int(s.pid.Load()))
 	last := s.currentInFlight()
 	s.conn.Send(message{Released: true, InFlight: &last}) // if this fails the successor has exited, which readMessages detects
 	until, cut := context.WithCancel(context.Background())
@@ -186,26 +186,26 @@ func (s *Successor) Finish(ctx context.Context) error {
 
 // readMessages acts on the successor's messages until it exits.
 func (s *Successor) readMessages(until context.Context, cut func()) {
-	defer s.stopServing(proxy.Relieved{Until: until})
+	defer s.stopServing(proxy.TakenOver{Until: until})
 	for {
 		var w message
 		if s.conn.Receive(&w, time.Time{}) != nil {
 			return
 		}
-		if w.Table != nil && w.Table.Index > s.cfg.Proxy.Serving() { // the successor may still be replaying its log
+		if w.Table != nil && w.Table.Index > s.cfg.Proxy.TableIndex() { // the successor may still be replaying its log
 			s.cfg.Proxy.Follow(*w.Table)
 			s.cfg.Predecessor.SetTable(*w.Table)
 		}
 		if w.Serving {
 			time.AfterFunc(s.cfg.LongestDrain(), cut)
-			s.stopServing(proxy.Relieved{Until: until})
+			s.stopServing(proxy.TakenOver{Until: until})
 		}
 	}
 }
 
 // currentInFlight returns what this process and its own predecessor are still serving.
 func (s *Successor) currentInFlight() inFlight {
-	now := inFlight{Index: s.cfg.Proxy.Serving(), Loads: s.cfg.Proxy.InFlight(), Served: s.cfg.Unreported()}
+	now := inFlight{Index: s.cfg.Proxy.TableIndex(), Loads: s.cfg.Proxy.InFlight(), Served: s.cfg.Unreported()}
 	now.Index, now.Loads = s.cfg.Predecessor.MergeLoads(now.Index, now.Loads)
 	slices.SortFunc(now.Loads, compareLoads)
 	return now

@@ -24,7 +24,7 @@ const incompleteAdvice = "Docker's containerd image store cannot export a pulled
 
 // scheduleCompletion starts making a pulled image exportable, if an attempt is due. The caller must
 // hold s.mu.
-func (s *Keeper) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
+func (s *Store) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 	id := t.id
 	if !isRegistryDigest(image.Key) || id == t.completeID || t.completing || time.Now().Before(t.nextCompletion) || !s.usesContainerdStore() {
 		return
@@ -44,7 +44,7 @@ func (s *Keeper) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 }
 
 // downloadMissingLayers loads an image from its registry again if the engine cannot export it.
-func (s *Keeper) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, id string) error {
+func (s *Store) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, id string) error {
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
@@ -76,7 +76,7 @@ func (s *Keeper) downloadMissingLayers(ctx context.Context, image fsm.KeptImage,
 
 // isExportable reports whether the engine can save an image. If a layer is missing, the engine
 // omits all layers and the configuration from the archive. Docker 26 gives no other indication.
-func (s *Keeper) isExportable(ctx context.Context, id string, progress func(done, total int64)) (bool, error) {
+func (s *Store) isExportable(ctx context.Context, id string, progress func(done, total int64)) (bool, error) {
 	r, err := s.engine.Save(ctx, id)
 	if err != nil {
 		return false, err
@@ -100,6 +100,6 @@ func (s *Keeper) isExportable(ctx context.Context, id string, progress func(done
 	}
 }
 
-func (s *Keeper) usesContainerdStore() bool {
+func (s *Store) usesContainerdStore() bool {
 	return s.cfg.ContainerdStore != nil && s.cfg.ContainerdStore()
 }

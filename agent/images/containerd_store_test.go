@@ -43,7 +43,7 @@ func (e removingEngine) Load(ctx context.Context, r io.Reader) error {
 
 // newIdleStore returns a Store for the containerd image store that is not running, its cluster and
 // its log.
-func newIdleStore(t *testing.T, e removingEngine) (*Keeper, *fakeCluster, *bytes.Buffer) {
+func newIdleStore(t *testing.T, e removingEngine) (*Store, *fakeCluster, *bytes.Buffer) {
 	c, log := &fakeCluster{Store: fsm.NewStore()}, &bytes.Buffer{}
 	mustPropose(t, c, fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	mustPropose(t, c, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "n1", APIAddr: "n1", RaftAddr: "n1"}})
@@ -61,16 +61,16 @@ func mustPropose(t *testing.T, c *fakeCluster, cmd fsm.Command) {
 }
 
 func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
-	e := removingEngine{fakeBackend: &fakeBackend{images: map[string]Local{}}, inUse: "sha256:used"}
+	e := removingEngine{fakeBackend: &fakeBackend{images: map[string]LocalImage{}}, inUse: "sha256:used"}
 	s, c, log := newIdleStore(t, e)
 	var names []string
 	for _, key := range []string{"sha256:used", "sha256:tagged", "sha256:free", "sha256:later", "sha256:current"} {
 		mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: key})
 		mustPropose(t, c, fsm.HaveImage{Node: "n1", Key: key, Has: true})
-		e.addImage(s.localName(key), Local{ID: key})
+		e.addImage(s.localName(key), LocalImage{ID: key})
 		names = append(names, s.localName(key))
 	}
-	e.addImage("users:1", Local{ID: "sha256:tagged"})
+	e.addImage("users:1", LocalImage{ID: "sha256:tagged"})
 
 	s.freeDiskSpace(t.Context(), c.View(), names, "the disk is full")
 	for _, image := range c.View().Images {
@@ -84,9 +84,9 @@ func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
 }
 
 func TestImageThatFailedToUnpackIsNotPresent(t *testing.T) {
-	e := removingEngine{fakeBackend: &fakeBackend{images: map[string]Local{}}, loadErr: errors.New("no space left on device")}
+	e := removingEngine{fakeBackend: &fakeBackend{images: map[string]LocalImage{}}, loadErr: errors.New("no space left on device")}
 	s, _, _ := newIdleStore(t, e)
-	image := fsm.KeptImage{Key: fingerprintKey, Name: "shop:7", Copies: []fsm.Copy{{Node: "n2", Has: true}}}
+	image := fsm.KeptImage{Key: fingerprintKey, Name: "shop:7", Copies: []fsm.ImageCopy{{Node: "n2", Has: true}}}
 	if err := s.fetchFromPeer(t.Context(), "n2", image, func(int64, int64) {}); !errors.Is(err, e.loadErr) {
 		t.Errorf("fetchFromPeer = %v, want %v", err, e.loadErr)
 	}
@@ -111,9 +111,9 @@ func TestIncompleteExportIsExplained(t *testing.T) {
 
 func TestSkippedLayersAreDownloadedOnceAndRetriedSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e := removingEngine{fakeBackend: &fakeBackend{images: map[string]Local{}, saved: manifestOnly(t).Bytes()}}
+		e := removingEngine{fakeBackend: &fakeBackend{images: map[string]LocalImage{}, saved: manifestOnly(t).Bytes()}}
 		s, _, _ := newIdleStore(t, e)
-		e.addImage(s.localName(registryDigest), Local{ID: registryDigest})
+		e.addImage(s.localName(registryDigest), LocalImage{ID: registryDigest})
 		downloads := 0
 		s.cfg.Download = func(context.Context, string, string, io.Writer) error {
 			if downloads++; downloads == 1 {

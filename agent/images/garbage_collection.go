@@ -25,7 +25,7 @@ const (
 // collectGarbage removes fetched images that no revision uses. If a disk is low on space, it also
 // removes images that only old revisions use, oldest first and one per pass. An image that a
 // container uses, or that has another tag, is kept.
-func (s *Keeper) collectGarbage(ctx context.Context, v *fsm.State, now time.Time) {
+func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time) {
 	if s.cfg.Programs || now.Sub(s.lastCollection) < checkInterval || !s.cfg.Settled() {
 		return
 	}
@@ -67,7 +67,7 @@ var (
 )
 
 // removeImage removes orch's tag from an image, and reports whether the tag and the image are gone.
-func (s *Keeper) removeImage(ctx context.Context, name, reason string) (untagged, deleted bool) {
+func (s *Store) removeImage(ctx context.Context, name, reason string) (untagged, deleted bool) {
 	switch err := s.engine.Untag(ctx, name); {
 	case err == nil:
 		s.log.Info("removed image", "image", name, "reason", reason)
@@ -83,8 +83,8 @@ func (s *Keeper) removeImage(ctx context.Context, name, reason string) (untagged
 
 // freeDiskSpace removes the oldest deletable image that only old revisions use, and reports the
 // removal to the cluster.
-func (s *Keeper) freeDiskSpace(ctx context.Context, v *fsm.State, names []string, lowDisk string) {
-	wanted := v.Wanted()
+func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string, lowDisk string) {
+	wanted := v.WantedImages()
 	var former []fsm.Revision
 	for _, sv := range v.Services {
 		for _, r := range sv.Revisions {
@@ -111,7 +111,7 @@ func (s *Keeper) freeDiskSpace(ctx context.Context, v *fsm.State, names []string
 
 // checkDiskSpace describes the disk that is low on space, if any, and stores the result for
 // LowDiskSpace.
-func (s *Keeper) checkDiskSpace(now time.Time) string {
+func (s *Store) checkDiskSpace(now time.Time) string {
 	lowDisk := ""
 	for _, dir := range s.cfg.Disks() {
 		free, total, err := s.cfg.Room(dir)
@@ -130,7 +130,7 @@ func (s *Keeper) checkDiskSpace(now time.Time) string {
 
 // LowDiskSpace describes the disk that is low on space and since when. The reason is empty if there
 // is none.
-func (s *Keeper) Short() (reason string, since time.Time) {
+func (s *Store) LowDiskSpace() (reason string, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lowDisk, s.lowDiskSince

@@ -24,7 +24,7 @@ var errEngineUnavailable = errors.New("the container engine is not responding")
 
 // localName returns the tag under which the engine stores a fetched image. The tag protects it from
 // the pruning of dangling images.
-func (s *Keeper) localName(key string) string {
+func (s *Store) localName(key string) string {
 	_, hex, _ := strings.Cut(key, ":")
 	return s.cfg.Repository() + ":" + hex[:min(len(hex), 24)]
 }
@@ -33,7 +33,7 @@ func (s *Keeper) localName(key string) string {
 func isRegistryDigest(key string) bool { return strings.HasPrefix(key, "sha256:") }
 
 // findLocal looks up an image in the engine under every name that it may have.
-func (s *Keeper) findLocal(ctx context.Context, image fsm.KeptImage) (Local, error) {
+func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage, error) {
 	if s.cfg.Programs {
 		return s.engine.Image(ctx, image.Name)
 	}
@@ -54,7 +54,7 @@ func (s *Keeper) findLocal(ctx context.Context, image fsm.KeptImage) (Local, err
 	for _, name := range names {
 		found, err := s.engine.Image(ctx, name)
 		if err != nil {
-			return Local{}, err
+			return LocalImage{}, err
 		}
 		if found.ID == "" || !isRegistryDigest(image.Key) && found.Fingerprint != image.Key {
 			continue
@@ -65,12 +65,12 @@ func (s *Keeper) findLocal(ctx context.Context, image fsm.KeptImage) (Local, err
 		}
 		return found, err
 	}
-	return Local{}, nil
+	return LocalImage{}, nil
 }
 
 // ensureImage returns the local image, fetching it if necessary. The string describes the fetch and
 // is empty if there was none.
-func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (Local, string, error) {
+func (s *Store) ensureImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (LocalImage, string, error) {
 	found, err := s.findLocal(ctx, image)
 	if err != nil {
 		return found, "", fmt.Errorf("%w: %w", errEngineUnavailable, err)
@@ -107,7 +107,7 @@ func (s *Keeper) ensureImage(ctx context.Context, image fsm.KeptImage, report fu
 }
 
 // fetchImage pulls an image from its registry, or else copies it from a node that has it.
-func (s *Keeper) fetchImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (from string, err error) {
+func (s *Store) fetchImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (from string, err error) {
 	if isRegistryDigest(image.Key) {
 		err = s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
 			return s.registry.Pull(ctx, image.Name, image.Key, progress)
@@ -137,12 +137,12 @@ func (s *Keeper) fetchImage(ctx context.Context, image fsm.KeptImage, report fun
 var errPlatformMismatch = errors.New("platform mismatch")
 
 // RetryLaterError is returned for a registry that must not be contacted again before At.
-type Later struct {
+type RetryLaterError struct {
 	Reason error
 	At     time.Time
 }
 
-func (l Later) Error() string { return l.Reason.Error() }
+func (l RetryLaterError) Error() string { return l.Reason.Error() }
 
 // toSingleLine joins the lines of an error so that it fits in a table cell.
 func toSingleLine(err error) error { return singleLineError{err} }
@@ -153,7 +153,7 @@ func (l singleLineError) Error() string { return strings.ReplaceAll(l.error.Erro
 func (l singleLineError) Unwrap() error { return l.error }
 
 // nodesWithImage returns the other nodes that have the image and are not dead.
-func (s *Keeper) nodesWithImage(v *fsm.State, image fsm.KeptImage) (nodes []string) {
+func (s *Store) nodesWithImage(v *fsm.State, image fsm.KeptImage) (nodes []string) {
 	for _, c := range image.Copies {
 		if n, ok := v.Node(c.Node); ok && c.Has && c.Node != s.cfg.Node && n.Status != fsm.NodeDead {
 			nodes = append(nodes, c.Node)
@@ -164,7 +164,7 @@ func (s *Keeper) nodesWithImage(v *fsm.State, image fsm.KeptImage) (nodes []stri
 
 // fetchFromPeer loads an image from another node. Only the layers that are missing here are
 // transferred.
-func (s *Keeper) fetchFromPeer(ctx context.Context, node string, image fsm.KeptImage, progress func(done, total int64)) error {
+func (s *Store) fetchFromPeer(ctx context.Context, node string, image fsm.KeptImage, progress func(done, total int64)) error {
 	remote, err := s.peers.About(ctx, node, image.Key)
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func (s *Keeper) fetchFromPeer(ctx context.Context, node string, image fsm.KeptI
 // loadArchive loads an archive with the image of the given key into the engine. The containerd
 // store keeps an image that it failed to unpack. That image would count as present, so it is
 // removed.
-func (s *Keeper) loadArchive(ctx context.Context, key string, archive io.Reader) error {
+func (s *Store) loadArchive(ctx context.Context, key string, archive io.Reader) error {
 	err := s.engine.Load(ctx, archive)
 	if err != nil && ctx.Err() == nil && s.usesContainerdStore() {
 		err = errors.Join(err, s.engine.Untag(ctx, s.localName(key)))
@@ -220,7 +220,7 @@ func (c *progressReader) Read(p []byte) (int, error) {
 
 // runTransfer runs a transfer and passes its progress to report. It aborts the transfer after
 // stallTimeout without progress. The total time is not limited.
-func (s *Keeper) runTransfer(ctx context.Context, transfer func(ctx context.Context, progress func(done, total int64)) error, report func(progressText string)) error {
+func (s *Store) runTransfer(ctx context.Context, transfer func(ctx context.Context, progress func(done, total int64)) error, report func(progressText string)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stallTimer := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })

@@ -9,27 +9,29 @@ import (
 )
 
 // ErrImageNotFound means that this node does not have the requested image.
-var ErrNotHere = errors.New("this node does not have the image")
+var ErrImageNotFound = errors.New("this node does not have the image")
 
 // findByKey returns this node's copy of an image in the cluster state.
-func (s *Keeper) findByKey(ctx context.Context, key string) (Local, error) {
+func (s *Store) findByKey(ctx context.Context, key string) (LocalImage, error) {
 	image, kept := s.views.View().Image(key)
 	if !kept || s.cfg.Programs {
-		return Local{}, fmt.Errorf("%w: %s", ErrNotHere, key)
+		return LocalImage{}, fmt.Errorf("%w: %s", ErrImageNotFound, key)
 	}
 	found, err := s.findLocal(ctx, image)
 	if err == nil && found.ID == "" {
-		err = fmt.Errorf("%w: %s", ErrNotHere, image.Name)
+		err = fmt.Errorf("%w: %s", ErrImageNotFound, image.Name)
 	}
 	return found, err
 }
 
 // About describes the image that this node has under key.
-func (s *Keeper) About(ctx context.Context, key string) (Local, error) { return s.findByKey(ctx, key) }
+func (s *Store) About(ctx context.Context, key string) (LocalImage, error) {
+	return s.findByKey(ctx, key)
+}
 
 // Send writes an image archive to w, skipping the lowest layers, which the receiver already has.
 // The engine saves the image once for all requests within a few minutes.
-func (s *Keeper) Send(ctx context.Context, key string, skip int, w io.Writer) error {
+func (s *Store) Send(ctx context.Context, key string, skip int, w io.Writer) error {
 	found, err := s.findByKey(ctx, key)
 	if err != nil {
 		return err
@@ -74,7 +76,7 @@ func (entry *cacheEntry) willHaveLayers(layers []string) bool {
 }
 
 // saveToCache exports an image from the engine into the layer cache.
-func (s *Keeper) saveToCache(ctx context.Context, entry *cacheEntry, image Local) {
+func (s *Store) saveToCache(ctx context.Context, entry *cacheEntry, image LocalImage) {
 	err := s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
 		r, err := s.engine.Save(ctx, image.ID)
 		if err != nil {

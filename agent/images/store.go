@@ -79,7 +79,7 @@ type Proposer interface {
 }
 
 // LocalImage is an image in this node's engine. An empty ID means that the image is not present.
-type Local struct {
+type LocalImage struct {
 	ID          string
 	Fingerprint string
 	Digest      string   // registry digest, if the image was pulled
@@ -90,16 +90,16 @@ type Local struct {
 
 // Engine looks up, tags and removes local images.
 type Engine interface {
-	Image(ctx context.Context, name string) (Local, error)
+	Image(ctx context.Context, name string) (LocalImage, error)
 	Tag(ctx context.Context, id, name string) error
 	// Untag removes a name and the image. It returns ErrInUse or ErrOnlyUntagged if the image stays.
 	Untag(ctx context.Context, name string) error
 	Names(ctx context.Context, repository string) ([]string, error)
-	Mover
+	ImageTransferer
 }
 
 // ImageTransferer exports images from an engine and imports them into it.
-type Mover interface {
+type ImageTransferer interface {
 	Save(ctx context.Context, name string) (io.ReadCloser, error)
 	Load(ctx context.Context, archive io.Reader) error
 	// Stack returns how many of the layers, counted from the lowest, can be omitted from an
@@ -118,13 +118,13 @@ type Registry interface {
 // Peers fetches images from other nodes.
 type Peers interface {
 	// About describes the image that a node has under key.
-	About(ctx context.Context, node, key string) (Local, error)
+	About(ctx context.Context, node, key string) (LocalImage, error)
 	// Fetch streams that image as an archive, omitting the given number of lowest layers.
 	Fetch(ctx context.Context, node, key string, without int) (io.ReadCloser, error)
 }
 
 // Store manages the images of one node.
-type Keeper struct {
+type Store struct {
 	cfg      Config
 	views    Views
 	propose  Proposer
@@ -168,11 +168,11 @@ type imageTask struct {
 }
 
 // New returns a Store. It starts nothing until Run is called.
-func New(cfg Config, views Views, propose Proposer, engine Engine, registry Registry, peers Peers) *Keeper {
+func New(cfg Config, views Views, propose Proposer, engine Engine, registry Registry, peers Peers) *Store {
 	if cfg.Room == nil {
 		cfg.Room = diskSpace
 	}
-	return &Keeper{
+	return &Store{
 		cfg: cfg, views: views, propose: propose, engine: engine, registry: registry, peers: peers, log: cfg.Logger,
 		cache: newLayerCache(cfg.Dir), wakeup: make(chan struct{}, 1), slots: make(chan struct{}, maxConcurrentFetches), tasks: map[string]*imageTask{}, unused: map[string]time.Time{},
 	}
@@ -180,7 +180,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine, registry Regi
 
 // Run fetches images until ctx is canceled or the node stops. It returns when all its workers have
 // finished.
-func (s *Keeper) Run(ctx context.Context) error {
+func (s *Store) Run(ctx context.Context) error {
 	if err := s.cache.initDir(); err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (s *Keeper) Run(ctx context.Context) error {
 	return nil
 }
 
-func (s *Keeper) wake() {
+func (s *Store) wake() {
 	select {
 	case s.wakeup <- struct{}{}:
 	default:
@@ -210,12 +210,12 @@ func (s *Keeper) wake() {
 
 // reconcile starts the fetches that are due, reports changes, and returns the delay until the next
 // pass.
-func (s *Keeper) reconcile(ctx context.Context) time.Duration {
+func (s *Store) reconcile(ctx context.Context) time.Duration {
 	v := s.views.View()
 	if _, member := v.Node(s.cfg.Node); !member || v.AtLevel() < 5 {
 		return checkInterval
 	}
-	wanted, now, next := v.Wanted(), time.Now(), checkInterval
+	wanted, now, next := v.WantedImages(), time.Now(), checkInterval
 	s.mu.Lock()
 	for key, t := range s.tasks {
 		if !slices.Contains(wanted, key) && !t.busy {
@@ -251,7 +251,7 @@ func (s *Keeper) reconcile(ctx context.Context) time.Duration {
 
 // ensureTask returns the task for an image and starts an attempt if one is due. The caller must
 // hold s.mu.
-func (s *Keeper) ensureTask(image fsm.KeptImage) *imageTask {
+func (s *Store) ensureTask(image fsm.KeptImage) *imageTask {
 	t := s.tasks[image.Key]
 	if t == nil {
 		t = &imageTask{changed: make(chan struct{})}
@@ -266,7 +266,7 @@ func (s *Keeper) ensureTask(image fsm.KeptImage) *imageTask {
 
 // startWorker runs f in a goroutine that Run waits for. It returns false if the store is stopping.
 // The caller must hold s.mu.
-func (s *Keeper) startWorker(f func()) bool {
+func (s *Store) startWorker(f func()) bool {
 	if s.closed || s.cfg.Life.Err() != nil {
 		return false
 	}
@@ -275,7 +275,7 @@ func (s *Keeper) startWorker(f func()) bool {
 }
 
 // stopWorkers prevents new workers from starting and waits for the running ones.
-func (s *Keeper) stopWorkers() {
+func (s *Store) stopWorkers() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
@@ -285,7 +285,7 @@ func (s *Keeper) stopWorkers() {
 // nextReport returns the task's report and the delay until it is due, given what the cluster state
 // has recorded. Progress updates are rate-limited. If there is nothing to report, the delay is
 // checkInterval.
-func (t *imageTask) nextReport(recorded fsm.Copy, now time.Time) (fsm.HaveImage, time.Duration) {
+func (t *imageTask) nextReport(recorded fsm.ImageCopy, now time.Time) (fsm.HaveImage, time.Duration) {
 	r := fsm.HaveImage{Has: t.id != "", Failed: t.failed, Reason: t.status}
 	switch {
 	case !t.checked && t.status == "", r.Has && recorded.Has, r.Has == recorded.Has && r.Failed == recorded.Failed && r.Reason == recorded.Reason:
@@ -296,7 +296,7 @@ func (t *imageTask) nextReport(recorded fsm.Copy, now time.Time) (fsm.HaveImage,
 	return r, max(0, t.lastReport.Add(progressInterval).Sub(now))
 }
 
-func (s *Keeper) proposeReport(ctx context.Context, r fsm.HaveImage) bool {
+func (s *Store) proposeReport(ctx context.Context, r fsm.HaveImage) bool {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	_, err := s.propose.Propose(ctx, r)
@@ -311,7 +311,7 @@ func (t *imageTask) update(change func()) {
 }
 
 // runTask makes one attempt to find or fetch an image and records the result.
-func (s *Keeper) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) {
+func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) {
 	found, status, err := s.ensureImage(ctx, image, func(status string) {
 		s.mu.Lock()
 		t.status = status
@@ -340,7 +340,7 @@ func (s *Keeper) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask)
 		t.failures++
 		t.failed, t.status = t.failed || t.failures >= failureThreshold, err.Error()
 		t.nextAttempt = time.Now().Add(min(minRetryDelay<<min(t.failures-1, 10), maxRetryDelay))
-		if l := (Later{}); errors.As(err, &l) {
+		if l := (RetryLaterError{}); errors.As(err, &l) {
 			t.failed, t.nextAttempt = true, l.At
 		}
 	})
@@ -354,7 +354,7 @@ func (s *Keeper) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask)
 
 // ID returns the ID of a revision's image in this node's engine, waiting while the image is being
 // fetched. If the image cannot be fetched, why holds the reason.
-func (s *Keeper) ID(ctx context.Context, r fsm.Revision) (id, why string, err error) {
+func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, why string, err error) {
 	for {
 		image, kept := s.views.View().Image(r.ImageKey())
 		if !kept {
@@ -385,7 +385,7 @@ func (s *Keeper) ID(ctx context.Context, r fsm.Revision) (id, why string, err er
 }
 
 // markRemoved schedules a new fetch of an image that was removed outside orch.
-func (s *Keeper) markRemoved(t *imageTask, id string) {
+func (s *Store) markRemoved(t *imageTask, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t.id == id {

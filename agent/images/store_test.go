@@ -43,7 +43,7 @@ func (c *fakeCluster) Propose(_ context.Context, cmd fsm.Command) (any, error) {
 // fakeBackend implements the Store's engine, registry and peers.
 type fakeBackend struct {
 	mu           sync.Mutex
-	images       map[string]Local
+	images       map[string]LocalImage
 	pulls        int
 	pull         func(ctx context.Context) error
 	archives     int
@@ -59,15 +59,15 @@ func (m *fakeBackend) diskSpace(string) (free, total int64, err error) {
 	return cmp.Or(m.free, 100<<30), 100 << 30, nil
 }
 
-func (m *fakeBackend) Image(_ context.Context, name string) (Local, error) {
+func (m *fakeBackend) Image(_ context.Context, name string) (LocalImage, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.down {
-		return Local{}, errors.New("it is down")
+		return LocalImage{}, errors.New("it is down")
 	}
 	return m.images[name], nil
 }
-func (m *fakeBackend) addImage(name string, i Local) {
+func (m *fakeBackend) addImage(name string, i LocalImage) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.images[name], m.images[i.ID] = i, i
@@ -101,7 +101,7 @@ func (m *fakeBackend) Platform(context.Context) (string, error)     { return "li
 func (m *fakeBackend) Load(_ context.Context, r io.Reader) error {
 	b, err := io.ReadAll(r)
 	name, fingerprint, _ := strings.Cut(string(b), " ")
-	m.addImage(name, Local{ID: "loaded", Fingerprint: fingerprint})
+	m.addImage(name, LocalImage{ID: "loaded", Fingerprint: fingerprint})
 	return err
 }
 func (m *fakeBackend) Pinned(name, digest string) string { return name + "@" + digest }
@@ -113,11 +113,11 @@ func (m *fakeBackend) Pull(ctx context.Context, name, digest string, progress fu
 	if err := m.pull(ctx); err != nil {
 		return err
 	}
-	m.addImage(m.Pinned(name, digest), Local{ID: "pulled", Digest: digest})
+	m.addImage(m.Pinned(name, digest), LocalImage{ID: "pulled", Digest: digest})
 	return nil
 }
-func (m *fakeBackend) About(context.Context, string, string) (Local, error) {
-	return Local{Platform: cmp.Or(m.peerPlatform, "linux/arm64/v8"), Size: 10}, nil
+func (m *fakeBackend) About(context.Context, string, string) (LocalImage, error) {
+	return LocalImage{Platform: cmp.Or(m.peerPlatform, "linux/arm64/v8"), Size: 10}, nil
 }
 func (m *fakeBackend) Fetch(_ context.Context, node, key string, skip int) (io.ReadCloser, error) {
 	m.mu.Lock()
@@ -129,7 +129,7 @@ func (m *fakeBackend) Fetch(_ context.Context, node, key string, skip int) (io.R
 
 // withRunningStore calls f in a synctest bubble with a running Store for node n1. The cluster also
 // has node n2 and the given service.
-func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t *testing.T, c *fakeCluster, s *Keeper)) {
+func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t *testing.T, c *fakeCluster, s *Store)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := &fakeCluster{Store: fsm.NewStore()}
@@ -145,7 +145,7 @@ func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t
 		put.Spec = fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults()
 		must(put)
 		if m.images == nil {
-			m.images = map[string]Local{}
+			m.images = map[string]LocalImage{}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		s := New(Config{Node: "n1", Dir: dir, Life: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, Room: m.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)}, c, c, m, m, m)
@@ -159,7 +159,7 @@ func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t
 	})
 }
 
-func (c *fakeCluster) recordedCopy(key string) fsm.Copy {
+func (c *fakeCluster) recordedCopy(key string) fsm.ImageCopy {
 	i, _ := c.View().Image(key)
 	return i.On("n1")
 }
@@ -173,7 +173,7 @@ func TestImageIsPulledOnceForAllWaiters(t *testing.T) {
 		}
 		return ctx.Err()
 	}}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Keeper) {
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
 		sv, _ := c.View().Service("shop")
 		var waiting sync.WaitGroup
 		for range 10 {
@@ -200,12 +200,12 @@ func TestImageIsPulledOnceForAllWaiters(t *testing.T) {
 func TestImageIsFetchedFromPeerWithoutRegistry(t *testing.T) {
 	for _, key := range []string{registryDigest, fingerprintKey} {
 		m := &fakeBackend{pull: func(context.Context) error { return errors.New("401 Unauthorized") }}
-		m.images = map[string]Local{"shop:7": {ID: "mine", Fingerprint: "1:other"}} // a different image with the same name
+		m.images = map[string]LocalImage{"shop:7": {ID: "mine", Fingerprint: "1:other"}} // a different image with the same name
 		put := fsm.PutService{Digest: registryDigest}
 		if key == fingerprintKey {
 			put = fsm.PutService{Fingerprint: fingerprintKey}
 		}
-		withRunningStore(t, m, put, func(t *testing.T, c *fakeCluster, s *Keeper) {
+		withRunningStore(t, m, put, func(t *testing.T, c *fakeCluster, s *Store) {
 			sv, _ := c.View().Service("shop")
 			time.Sleep(time.Minute)
 			id, why, err := s.ID(t.Context(), sv.Newest())
@@ -225,8 +225,8 @@ func TestImageIsFetchedFromPeerWithoutRegistry(t *testing.T) {
 
 // Nodes with different architectures each run their own build of an image.
 func TestLocalBuildIsUsedOnPlatformMismatch(t *testing.T) {
-	m := &fakeBackend{peerPlatform: "linux/amd64", images: map[string]Local{}}
-	withRunningStore(t, m, fsm.PutService{Fingerprint: fingerprintKey}, func(t *testing.T, c *fakeCluster, s *Keeper) {
+	m := &fakeBackend{peerPlatform: "linux/amd64", images: map[string]LocalImage{}}
+	withRunningStore(t, m, fsm.PutService{Fingerprint: fingerprintKey}, func(t *testing.T, c *fakeCluster, s *Store) {
 		if _, err := c.Propose(t.Context(), fsm.HaveImage{Node: "n2", Key: fingerprintKey, Has: true}); err != nil {
 			t.Fatal(err)
 		}
@@ -234,7 +234,7 @@ func TestLocalBuildIsUsedOnPlatformMismatch(t *testing.T) {
 		if got := c.recordedCopy(fingerprintKey); got.Has || !strings.Contains(got.Reason, "n1 is linux/arm64") {
 			t.Errorf("state without a local build = %+v, want a platform mismatch", got)
 		}
-		m.addImage("shop:7", Local{ID: "own", Fingerprint: "1:own"})
+		m.addImage("shop:7", LocalImage{ID: "own", Fingerprint: "1:own"})
 		time.Sleep(2 * maxRetryDelay)
 		sv, _ := c.View().Service("shop")
 		if id, why, err := s.ID(t.Context(), sv.Newest()); id != "own" || why != "" || err != nil || !c.recordedCopy(fingerprintKey).Has {
@@ -244,8 +244,8 @@ func TestLocalBuildIsUsedOnPlatformMismatch(t *testing.T) {
 }
 
 func TestRateLimitedRegistryIsNotRetriedEarly(t *testing.T) {
-	m := &fakeBackend{pull: func(context.Context) error { return Later{errors.New("too many"), time.Now().Add(time.Hour)} }}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, _ *Keeper) {
+	m := &fakeBackend{pull: func(context.Context) error { return RetryLaterError{errors.New("too many"), time.Now().Add(time.Hour)} }}
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, _ *Store) {
 		time.Sleep(59 * time.Minute)
 		m.mu.Lock()
 		pulls := m.pulls
@@ -264,7 +264,7 @@ func TestRateLimitedRegistryIsNotRetriedEarly(t *testing.T) {
 
 func TestStalledPullIsAbortedAndRetried(t *testing.T) {
 	m := &fakeBackend{pull: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, _ *Keeper) {
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, _ *Store) {
 		time.Sleep(stallTimeout + maxRetryDelay)
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -277,7 +277,7 @@ func TestStalledPullIsAbortedAndRetried(t *testing.T) {
 // A removed image is fetched again. An unavailable engine is not mistaken for a removal.
 func TestExternallyRemovedImageIsFetchedAgain(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return nil }}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Keeper) {
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
 		synctest.Wait()
 		m.mu.Lock()
 		m.down = true
@@ -287,7 +287,7 @@ func TestExternallyRemovedImageIsFetchedAgain(t *testing.T) {
 			t.Errorf("with the engine down: state = %+v after %d pulls, want present after 1", c.recordedCopy(registryDigest), m.pulls)
 		}
 		m.mu.Lock()
-		m.down, m.images = false, map[string]Local{}
+		m.down, m.images = false, map[string]LocalImage{}
 		m.mu.Unlock()
 		sv, _ := c.View().Service("shop")
 		if id, why, err := s.ID(t.Context(), sv.Newest()); id != "pulled" || why != "" || err != nil || m.pulls != 2 {
@@ -299,51 +299,51 @@ func TestExternallyRemovedImageIsFetchedAgain(t *testing.T) {
 // An interrupted upload resumes at its offset, and a damaged layer is rejected.
 func TestUploadResumesAndRejectsBadInput(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return errors.New("no") }}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Keeper) {
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Store) {
 		o := Offer{Name: "shop:8", Key: fingerprintKey, Layers: []string{digestOf(lowerLayer), digestOf(upperLayer)}, Platform: "linux/arm64", Size: 10}
 		queryNode := func(context.Context, string) (Machine, error) {
 			return Machine{Layers: 1, Platform: "linux/arm64"}, nil
 		}
 		wantOffset := func(want int64) {
 			t.Helper()
-			got, err := s.Offered(t.Context(), o, queryNode)
+			got, err := s.PrepareUpload(t.Context(), o, queryNode)
 			if from, ok := got.Layers[digestOf(upperLayer)]; err != nil || got.Has || len(got.Layers) != 1 || !ok || from != want {
 				t.Errorf("%v, %v; want the upper layer from byte %d", got, err, want)
 			}
 		}
 		size := int64(len(upperLayer))
 		for _, bad := range []Offer{{Key: o.Key, Layers: []string{"../../../../tmp/x"}}, {Key: "1:../x", Layers: o.Layers}, {Key: registryDigest, Layers: o.Layers}, {Key: o.Key}} {
-			if w, err := s.Offered(t.Context(), bad, queryNode); !errors.Is(err, ErrOffer) {
+			if w, err := s.PrepareUpload(t.Context(), bad, queryNode); !errors.Is(err, ErrUploadRejected) {
 				t.Errorf("offer %+v: got %+v, %v; want a rejection", bad, w, err)
 			}
 		}
-		if err := s.Layer(o.Key, o.Layers[1], 0, size, strings.NewReader("")); !errors.Is(err, ErrOffer) {
+		if err := s.UploadLayer(o.Key, o.Layers[1], 0, size, strings.NewReader("")); !errors.Is(err, ErrUploadRejected) {
 			t.Errorf("upload without an offer: error = %v, want a rejection", err)
 		}
 		wantOffset(0)
-		if err := s.Layer(o.Key, o.Layers[1], 0, 1<<60, strings.NewReader("")); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "not enough disk space") {
+		if err := s.UploadLayer(o.Key, o.Layers[1], 0, 1<<60, strings.NewReader("")); !errors.Is(err, ErrUploadRejected) || !strings.Contains(err.Error(), "not enough disk space") {
 			t.Errorf("oversized layer: error = %v, want a rejection", err)
 		}
 		broken := io.MultiReader(strings.NewReader(string(upperLayer[:100])), failingReader{})
-		if err := s.Layer(o.Key, o.Layers[1], 0, size, broken); err == nil {
+		if err := s.UploadLayer(o.Key, o.Layers[1], 0, size, broken); err == nil {
 			t.Error("an interrupted upload returned no error")
 		}
 		wantOffset(100)
-		if err := s.Layer(o.Key, o.Layers[1], 100, size, strings.NewReader(strings.Repeat("x", len(upperLayer)-100))); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "does not match its digest") {
+		if err := s.UploadLayer(o.Key, o.Layers[1], 100, size, strings.NewReader(strings.Repeat("x", len(upperLayer)-100))); !errors.Is(err, ErrUploadRejected) || !strings.Contains(err.Error(), "does not match its digest") {
 			t.Errorf("damaged layer: error = %v, want a rejection", err)
 		}
 		wantOffset(0)
-		if err := s.Layer(o.Key, o.Layers[1], 0, size, strings.NewReader(string(upperLayer))); err != nil {
+		if err := s.UploadLayer(o.Key, o.Layers[1], 0, size, strings.NewReader(string(upperLayer))); err != nil {
 			t.Error(err)
 		}
-		if got, err := s.Offered(t.Context(), o, queryNode); err != nil || got.Has || len(got.Layers) != 0 {
+		if got, err := s.PrepareUpload(t.Context(), o, queryNode); err != nil || got.Has || len(got.Layers) != 0 {
 			t.Errorf("plan after the upload = %v, %v; want no missing layers", got, err)
 		}
-		if err := s.Pushed(t.Context(), o, nil); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "configuration") {
+		if err := s.FinishUpload(t.Context(), o, nil); !errors.Is(err, ErrUploadRejected) || !strings.Contains(err.Error(), "configuration") {
 			t.Errorf("missing configuration: error = %v, want a rejection", err)
 		}
 		o.Platform = "linux/amd64"
-		if _, err := s.Offered(t.Context(), o, queryNode); !errors.Is(err, ErrOffer) || !strings.Contains(err.Error(), "n1 is linux/arm64") {
+		if _, err := s.PrepareUpload(t.Context(), o, queryNode); !errors.Is(err, ErrUploadRejected) || !strings.Contains(err.Error(), "n1 is linux/arm64") {
 			t.Errorf("wrong platform: error = %v, want a rejection", err)
 		}
 	})
@@ -351,8 +351,8 @@ func TestUploadResumesAndRejectsBadInput(t *testing.T) {
 
 // An image is removed some time after its last revision is gone. Other images are kept.
 func TestUnusedImagesAreCollected(t *testing.T) {
-	m := &fakeBackend{pull: func(context.Context) error { return nil }, images: map[string]Local{"orch/c1:old": {ID: "old"}, "mine:1": {ID: "mine"}}}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Keeper) {
+	m := &fakeBackend{pull: func(context.Context) error { return nil }, images: map[string]LocalImage{"orch/c1:old": {ID: "old"}, "mine:1": {ID: "mine"}}}
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Store) {
 		gone := func(name string) bool { i, _ := m.Image(t.Context(), name); return i.ID == "" }
 		time.Sleep(unusedImageTTL - checkInterval)
 		if gone("orch/c1:old") {
@@ -368,7 +368,7 @@ func TestUnusedImagesAreCollected(t *testing.T) {
 // When disk space is low, the images of old revisions are removed and the current one is kept.
 func TestLowDiskSpaceRemovesOldRevisionImages(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return nil }}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Keeper) {
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
 		synctest.Wait()
 		next := fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: "sha256:d17e"}
 		if _, err := c.Propose(t.Context(), next); err != nil {
@@ -382,7 +382,7 @@ func TestLowDiskSpaceRemovesOldRevisionImages(t *testing.T) {
 		m.free = 1 << 30
 		m.mu.Unlock()
 		time.Sleep(2 * checkInterval)
-		if reason, since := s.Short(); !strings.Contains(reason, "1.074GB of 107.4GB free") || since.IsZero() {
+		if reason, since := s.LowDiskSpace(); !strings.Contains(reason, "1.074GB of 107.4GB free") || since.IsZero() {
 			t.Errorf("low disk space = %q since %s, want the free space and a time", reason, since)
 		}
 		if c.recordedCopy(registryDigest).Has || !c.recordedCopy(next.Digest).Has || !strings.Contains(c.recordedCopy(registryDigest).Reason, "free disk space") {
@@ -394,18 +394,18 @@ func TestLowDiskSpaceRemovesOldRevisionImages(t *testing.T) {
 // A node can get layers that were not uploaded because the other nodes already had them.
 func TestPartialUploadIsSentWithAllLayers(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return errors.New("no") }, saved: savedImage(t).Bytes()}
-	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Keeper) {
+	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
 		o := Offer{Name: "shop:8", Key: fingerprintKey, Layers: []string{digestOf(lowerLayer), digestOf(upperLayer)}, Platform: "linux/arm64", Size: 10}
-		if _, err := s.Offered(t.Context(), o, func(context.Context, string) (Machine, error) {
+		if _, err := s.PrepareUpload(t.Context(), o, func(context.Context, string) (Machine, error) {
 			return Machine{Layers: 1, Platform: "linux/arm64"}, nil
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Layer(o.Key, o.Layers[1], 0, int64(len(upperLayer)), bytes.NewReader(upperLayer)); err != nil {
+		if err := s.UploadLayer(o.Key, o.Layers[1], 0, int64(len(upperLayer)), bytes.NewReader(upperLayer)); err != nil {
 			t.Fatal(err)
 		}
 		s.cache.items[o.Key].finish(imageConfig, nil)
-		m.addImage(s.localName(o.Key), Local{ID: "i8", Fingerprint: o.Key, Layers: o.Layers, Size: 10})
+		m.addImage(s.localName(o.Key), LocalImage{ID: "i8", Fingerprint: o.Key, Layers: o.Layers, Size: 10})
 		if _, err := c.Propose(t.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name}); err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrUploadRejected means that an image cannot be uploaded as offered.
-var ErrOffer = errors.New("upload rejected")
+var ErrUploadRejected = errors.New("upload rejected")
 
 // Offer describes an image that a client wants to upload to the cluster.
 type Offer struct {
@@ -37,13 +37,13 @@ func (o Offer) validate() error {
 	invalid := slices.IndexFunc(o.Layers, func(l string) bool { return !layerRE.MatchString(l) })
 	switch {
 	case len(o.Layers) == 0 && o.Platform == "": // all that Docker 28 shows of such an image
-		return fmt.Errorf("%w: the engine reports no layers for the image: %s", ErrOffer, incompleteAdvice)
+		return fmt.Errorf("%w: the engine reports no layers for the image: %s", ErrUploadRejected, incompleteAdvice)
 	case len(o.Layers) == 0:
-		return fmt.Errorf("%w: the image has no layers", ErrOffer)
+		return fmt.Errorf("%w: the image has no layers", ErrUploadRejected)
 	case invalid >= 0:
-		return fmt.Errorf("%w: layer %.80q: expected a digest, sha256: followed by 64 hex digits", ErrOffer, o.Layers[invalid])
+		return fmt.Errorf("%w: layer %.80q: expected a digest, sha256: followed by 64 hex digits", ErrUploadRejected, o.Layers[invalid])
 	case !keyRE.MatchString(o.Key):
-		return fmt.Errorf("%w: key %.80q: expected an image fingerprint, such as 1: followed by hex digits", ErrOffer, o.Key)
+		return fmt.Errorf("%w: key %.80q: expected an image fingerprint, such as 1: followed by hex digits", ErrUploadRejected, o.Key)
 	}
 	return nil
 }
@@ -56,9 +56,9 @@ type Machine struct {
 }
 
 // Machine returns this node's platform and how many of the lowest layers it has.
-func (s *Keeper) Machine(ctx context.Context, layers []string) (m Machine, err error) {
+func (s *Store) Machine(ctx context.Context, layers []string) (m Machine, err error) {
 	if s.cfg.Programs {
-		return m, fmt.Errorf("%w: node %s uses the process engine, which does not support images", ErrOffer, s.cfg.Node)
+		return m, fmt.Errorf("%w: node %s uses the process engine, which does not support images", ErrUploadRejected, s.cfg.Node)
 	}
 	if m.Platform, err = s.engine.Platform(ctx); err == nil {
 		m.Layers, err = s.engine.Stack(ctx, layers)
@@ -67,14 +67,14 @@ func (s *Keeper) Machine(ctx context.Context, layers []string) (m Machine, err e
 }
 
 // UploadPlan lists the parts of an image that the client must upload.
-type Wants struct {
+type UploadPlan struct {
 	Has    bool             // the image is already present; nothing needs uploading
 	Layers map[string]int64 // layers that some node lacks, with the offset to resume at
 }
 
 // PrepareUpload returns the parts of an image that must be uploaded. It calls machine to query the
 // other nodes.
-func (s *Keeper) Offered(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (w Wants, err error) {
+func (s *Store) PrepareUpload(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (w UploadPlan, err error) {
 	if err := o.validate(); err != nil {
 		return w, err
 	}
@@ -83,7 +83,7 @@ func (s *Keeper) Offered(ctx context.Context, o Offer, machine func(ctx context.
 		return w, err
 	}
 	if found, err := s.findLocal(ctx, fsm.KeptImage{Key: o.Key, Name: o.Name}); err != nil || found.ID != "" {
-		return Wants{Has: err == nil}, err
+		return UploadPlan{Has: err == nil}, err
 	}
 	entry, _, err := s.cache.acquire(o.Key, o.Size, o.Layers[common:])
 	if err != nil {
@@ -104,7 +104,7 @@ func (s *Keeper) Offered(ctx context.Context, o Offer, machine func(ctx context.
 }
 
 // commonLayers returns how many of the image's lowest layers every live node has.
-func (s *Keeper) commonLayers(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (int, error) {
+func (s *Store) commonLayers(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (int, error) {
 	var nodes []string
 	for _, n := range s.views.View().Nodes {
 		if n.Status == fsm.NodeAlive || n.ID == s.cfg.Node {
@@ -130,7 +130,7 @@ func (s *Keeper) commonLayers(ctx context.Context, o Offer, machine func(ctx con
 			return 0, errs[i]
 		case errs[i] != nil: // that node fetches what it lacks when it is reachable again
 		case !platformMatches(o.Platform, m.Platform):
-			return 0, fmt.Errorf("%w: %s is built for %s, but node %s is %s: build it for both platforms and push it to a registry", ErrOffer, o.Name, o.Platform, nodes[i], m.Platform)
+			return 0, fmt.Errorf("%w: %s is built for %s, but node %s is %s: build it for both platforms and push it to a registry", ErrUploadRejected, o.Name, o.Platform, nodes[i], m.Platform)
 		default:
 			common = min(common, m.Layers)
 		}
@@ -143,20 +143,20 @@ func (entry *cacheEntry) partialPath(layer string) string { return entry.layerPa
 
 // UploadLayer receives a layer starting at offset from. Size is the size of the whole layer. If the
 // connection breaks, the bytes received so far are kept.
-func (s *Keeper) Layer(key, layer string, from, size int64, r io.Reader) error {
+func (s *Store) UploadLayer(key, layer string, from, size int64, r io.Reader) error {
 	entry := s.cache.acquireUpload(key)
 	if entry == nil {
-		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrOffer)
+		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrUploadRejected)
 	}
 	defer entry.release()
 	if !slices.Contains(entry.expected, layer) {
-		return fmt.Errorf("%w: layer %.80q was not requested", ErrOffer, layer)
+		return fmt.Errorf("%w: layer %.80q was not requested", ErrUploadRejected, layer)
 	}
 	if entry.hasLayer(layer) {
 		return nil
 	}
 	if free, _, err := s.cfg.Room(entry.dir); err != nil || size-from > free-diskReserve {
-		return errors.Join(err, fmt.Errorf("%w: not enough disk space for a layer of %d bytes on %s", ErrOffer, size, s.cfg.Node))
+		return errors.Join(err, fmt.Errorf("%w: not enough disk space for a layer of %d bytes on %s", ErrUploadRejected, size, s.cfg.Node))
 	}
 	f, err := os.OpenFile(entry.partialPath(layer), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -164,7 +164,7 @@ func (s *Keeper) Layer(key, layer string, from, size int64, r io.Reader) error {
 	}
 	defer f.Close()
 	if have, err := f.Seek(0, io.SeekEnd); err != nil || have != from {
-		return errors.Join(err, fmt.Errorf("%w: expected the layer to resume at byte %d, got %d: push the image again", ErrOffer, have, from))
+		return errors.Join(err, fmt.Errorf("%w: expected the layer to resume at byte %d, got %d: push the image again", ErrUploadRejected, have, from))
 	}
 	n, err := io.Copy(f, io.LimitReader(r, size-from+1))
 	if err != nil {
@@ -178,7 +178,7 @@ func (s *Keeper) Layer(key, layer string, from, size int64, r io.Reader) error {
 		return err
 	}
 	if got := fmt.Sprintf("sha256:%x", h.Sum(nil)); got != layer {
-		return errors.Join(fmt.Errorf("%w: a layer does not match its digest: push the image again", ErrOffer), os.Remove(entry.partialPath(layer)))
+		return errors.Join(fmt.Errorf("%w: a layer does not match its digest: push the image again", ErrUploadRejected), os.Remove(entry.partialPath(layer)))
 	}
 	return entry.addLayer(layer, entry.partialPath(layer), size)
 }
@@ -197,7 +197,7 @@ func (s *layerCache) acquireUpload(key string) *cacheEntry {
 
 // FinishUpload loads an uploaded image into this node's engine and verifies that it matches the
 // offer. Other nodes then fetch it from this node.
-func (s *Keeper) Pushed(ctx context.Context, o Offer, config []byte) error {
+func (s *Store) FinishUpload(ctx context.Context, o Offer, config []byte) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
@@ -208,14 +208,14 @@ func (s *Keeper) Pushed(ctx context.Context, o Offer, config []byte) error {
 	}
 	entry := s.cache.acquireUpload(o.Key)
 	if entry == nil {
-		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrOffer)
+		return fmt.Errorf("%w: the upload was not started or has expired: push the image again", ErrUploadRejected)
 	}
 	defer entry.release()
 	if missing := slices.IndexFunc(entry.expected, func(l string) bool { return !entry.hasLayer(l) }); missing >= 0 {
-		return fmt.Errorf("%w: layer %s was not uploaded: push the image again", ErrOffer, entry.expected[missing])
+		return fmt.Errorf("%w: layer %s was not uploaded: push the image again", ErrUploadRejected, entry.expected[missing])
 	}
 	if len(config) == 0 {
-		return fmt.Errorf("%w: the image configuration is missing: push the image again", ErrOffer)
+		return fmt.Errorf("%w: the image configuration is missing: push the image again", ErrUploadRejected)
 	}
 	entry.finish(config, nil)
 	have, err := s.engine.Stack(ctx, o.Layers)
@@ -230,7 +230,7 @@ func (s *Keeper) Pushed(ctx context.Context, o Offer, config []byte) error {
 		return err
 	}
 	if found, err = s.findLocal(ctx, kept); err == nil && found.ID == "" {
-		err = errors.Join(fmt.Errorf("%w: the uploaded image does not match its fingerprint", ErrOffer), s.engine.Untag(ctx, s.localName(o.Key)))
+		err = errors.Join(fmt.Errorf("%w: the uploaded image does not match its fingerprint", ErrUploadRejected), s.engine.Untag(ctx, s.localName(o.Key)))
 		entry.finish(nil, err)
 	}
 	return err

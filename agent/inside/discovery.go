@@ -50,7 +50,7 @@ type Config struct {
 }
 
 // Discovery runs service discovery on one node.
-type Names struct {
+type Discovery struct {
 	cfg   Config
 	block *addressBlock
 	peers *localPeers
@@ -62,11 +62,11 @@ type Names struct {
 
 // Open acquires an address block for this node. If that fails, service discovery is disabled and
 // State reports why.
-func Open(cfg Config) *Names {
+func Open(cfg Config) *Discovery {
 	if cfg.Bridge == "" {
 		cfg.Bridge = "docker0"
 	}
-	n := &Names{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge}, faults: map[string]string{}}
+	n := &Discovery{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge}, faults: map[string]string{}}
 	b, err := acquireBlock(cfg.Folder)
 	if err != nil {
 		n.setFault("", err)
@@ -79,7 +79,7 @@ func Open(cfg Config) *Names {
 // Run serves DNS and maintains the service listeners until ctx is done. It releases the address
 // block when held is done, so that the node's next process can acquire it while this one still
 // serves.
-func (n *Names) Run(ctx, held context.Context) error {
+func (n *Discovery) Run(ctx, held context.Context) error {
 	if n.block == nil {
 		return nil
 	}
@@ -91,14 +91,14 @@ func (n *Names) Run(ctx, held context.Context) error {
 }
 
 // Close releases the address block.
-func (n *Names) Close() {
+func (n *Discovery) Close() {
 	if n != nil && n.block != nil {
 		n.block.release()
 	}
 }
 
 // Block returns the range of service addresses, or the zero Prefix if there is none.
-func (n *Names) Block() netip.Prefix {
+func (n *Discovery) Block() netip.Prefix {
 	if n == nil || n.block == nil {
 		return netip.Prefix{}
 	}
@@ -107,7 +107,7 @@ func (n *Names) Block() netip.Prefix {
 
 // Address returns the address of the service with the given number, or the zero Addr if it has
 // none.
-func (n *Names) Address(number int) netip.Addr {
+func (n *Discovery) Address(number int) netip.Addr {
 	if !n.Block().IsValid() {
 		return netip.Addr{}
 	}
@@ -115,7 +115,7 @@ func (n *Names) Address(number int) netip.Addr {
 }
 
 // DNSAddress returns the address of the DNS server, or the zero Addr if there is none.
-func (n *Names) First() netip.Addr {
+func (n *Discovery) DNSAddress() netip.Addr {
 	if !n.Block().IsValid() {
 		return netip.Addr{}
 	}
@@ -123,7 +123,7 @@ func (n *Names) First() netip.Addr {
 }
 
 // ProxyAddress returns the address at which containers reach the routes of all services, or "".
-func (n *Names) Entry() string {
+func (n *Discovery) ProxyAddress() string {
 	if !n.Block().IsValid() {
 		return ""
 	}
@@ -132,7 +132,7 @@ func (n *Names) Entry() string {
 
 // State reports why names or ports cannot be served, and since when. The reason is empty if all is
 // well.
-func (n *Names) State() (reason string, since time.Time) {
+func (n *Discovery) State() (reason string, since time.Time) {
 	if n == nil {
 		return "", time.Time{}
 	}
@@ -148,7 +148,7 @@ func (n *Names) State() (reason string, since time.Time) {
 }
 
 // setFault records that addr cannot be served, or clears the fault if err is nil.
-func (n *Names) setFault(addr string, err error) {
+func (n *Discovery) setFault(addr string, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	was, known := n.faults[addr]

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // testNode runs service discovery for services that a test can change. Each listener responds with
 // its service's name.
 type testNode struct {
-	*Names
+	*Discovery
 	mu       sync.Mutex
 	services []Service
 	changed  chan struct{}
@@ -54,7 +54,7 @@ func startNode(t *testing.T, dataDir string, services ...Service) (node *testNod
 	}
 	node = &testNode{services: services, changed: make(chan struct{}, 1)}
 	var served sync.WaitGroup
-	node.Names = Open(Config{
+	node.Discovery = Open(Config{
 		Folder: dataDir, Public: "127.0.0.1", Services: node.listServices, Changed: func() (<-chan struct{}, func()) { return node.changed, func() {} },
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
 			server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -148,7 +148,7 @@ func TestServicesAreReachableByName(t *testing.T) {
 	expectService(t, at(users, 8000), "users")
 	expectService(t, at(db, 5432), "db")
 	expectService(t, "127.0.0.1:25432", "db")
-	expectService(t, node.Entry(), "")
+	expectService(t, node.ProxyAddress(), "")
 	node.setServices(users)
 	eventually(t, func() error {
 		if got, err := serviceAt(at(db, 5432)); err == nil {

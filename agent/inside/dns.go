@@ -15,7 +15,7 @@ const Zone = "orch"
 const dnsFaultKey = "DNS"
 
 // runDNS serves DNS over UDP and TCP until ctx is done, retrying after failures.
-func (n *Names) runDNS(ctx context.Context) error {
+func (n *Discovery) runDNS(ctx context.Context) error {
 	for ctx.Err() == nil {
 		n.setFault(dnsFaultKey, n.serveDNS(ctx, net.JoinHostPort(n.block.firstAddr().String(), "53")))
 		select {
@@ -26,7 +26,7 @@ func (n *Names) runDNS(ctx context.Context) error {
 	return nil
 }
 
-func (n *Names) serveDNS(ctx context.Context, addr string) error {
+func (n *Discovery) serveDNS(ctx context.Context, addr string) error {
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {
 		return fmt.Errorf("%w; containers can only resolve services that existed when they started: stop the process that uses the port", err)
@@ -42,7 +42,7 @@ func (n *Names) serveDNS(ctx context.Context, addr string) error {
 }
 
 // Find returns the address of the named service.
-func (n *Names) Find(name string) (netip.Addr, bool) {
+func (n *Discovery) Find(name string) (netip.Addr, bool) {
 	for _, s := range n.cfg.Services() {
 		if a := n.block.serviceAddr(s.Number); s.Name == name && a.IsValid() {
 			return a, true
@@ -52,8 +52,8 @@ func (n *Names) Find(name string) (netip.Addr, bool) {
 }
 
 // Allows reports whether a client may use service discovery.
-func (n *Names) May(a netip.Addr) bool { return n.peers.contains(a) }
+func (n *Discovery) Allows(a netip.Addr) bool { return n.peers.contains(a) }
 
 // Hosts returns the current names and their addresses in Docker's extra-hosts format. A container
 // can resolve these even when no DNS server responds.
-func (n *Names) Hosts() []string { return n.HostsFor(nil) }
+func (n *Discovery) Hosts() []string { return n.HostsFor(nil) }

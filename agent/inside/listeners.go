@@ -18,7 +18,7 @@ const listenRetryInterval = 5 * time.Second
 
 // runListeners keeps a listener open for each port of each service, and runs the per-service DNS
 // servers, until ctx is done.
-func (n *Names) runListeners(ctx context.Context) error {
+func (n *Discovery) runListeners(ctx context.Context) error {
 	changed, unsubscribe := n.cfg.Changed()
 	defer unsubscribe()
 	open := map[endpoint]net.Listener{}
@@ -64,10 +64,10 @@ func (n *Names) runListeners(ctx context.Context) error {
 }
 
 // wantedEndpoints returns the endpoints that should have a listener.
-func (n *Names) wantedEndpoints() map[endpoint]bool {
+func (n *Discovery) wantedEndpoints() map[endpoint]bool {
 	all := map[endpoint]bool{}
 	if n.cfg.Covered != 80 {
-		all[endpoint{n.Entry(), ""}] = true
+		all[endpoint{n.ProxyAddress(), ""}] = true
 	}
 	for _, s := range n.cfg.Services() {
 		if a := n.block.serviceAddr(s.Number); a.IsValid() {
@@ -87,7 +87,7 @@ func (n *Names) wantedEndpoints() map[endpoint]bool {
 
 // listen opens the listener for d. During a handover, the next process listens on the same address
 // before this one exits.
-func (n *Names) listen(ctx context.Context, d endpoint) (net.Listener, error) {
+func (n *Discovery) listen(ctx context.Context, d endpoint) (net.Listener, error) {
 	l, err := reusePort.Listen(ctx, "tcp", d.addr)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ var reusePort = net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn)
 }}
 
 // pruneFaults drops the faults of addresses that are no longer wanted.
-func (n *Names) pruneFaults(wanted map[endpoint]bool) {
+func (n *Discovery) pruneFaults(wanted map[endpoint]bool) {
 	keep := map[string]bool{dnsFaultKey: true, "": true}
 	for d := range wanted {
 		keep[d.addr] = true

@@ -15,17 +15,17 @@ import (
 
 // Resolver returns the address of the DNS server for a container of a service whose spec has the
 // given separated names.
-func (n *Names) Resolver(service string, separated map[string]string) netip.Addr {
+func (n *Discovery) Resolver(service string, separated map[string]string) netip.Addr {
 	if len(separated) > 0 {
 		if a, ok := n.Find(service); ok {
 			return a
 		}
 	}
-	return n.First()
+	return n.DNSAddress()
 }
 
 // FindAt is like Find, for clients of the DNS server at the given address.
-func (n *Names) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
+func (n *Discovery) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
 	for _, s := range n.cfg.Services() {
 		if target, ok := s.Separated[name]; ok && n.block.serviceAddr(s.Number) == server {
 			return n.Find(target)
@@ -36,7 +36,7 @@ func (n *Names) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
 
 // HostsFor is like Hosts, for a container with the given separated names. A name whose service does
 // not exist yet is left to DNS, so that it never resolves to another project's service.
-func (n *Names) HostsFor(separated map[string]string) (out []string) {
+func (n *Discovery) HostsFor(separated map[string]string) (out []string) {
 	if !n.Block().IsValid() {
 		return nil
 	}
@@ -66,7 +66,7 @@ type serviceResolver struct {
 
 func (r serviceResolver) faultKey() string { return dnsFaultKey + " at " + r.addr.String() }
 
-func (n *Names) wantedResolvers() map[serviceResolver]bool {
+func (n *Discovery) wantedResolvers() map[serviceResolver]bool {
 	wanted := map[serviceResolver]bool{}
 	for _, s := range n.cfg.Services() {
 		if a := n.block.serviceAddr(s.Number); a.IsValid() && len(s.Separated) > 0 {
@@ -107,7 +107,7 @@ func (s *resolverSet) close() {
 	s.wg.Wait()
 }
 
-func (n *Names) runResolver(ctx context.Context, r serviceResolver) {
+func (n *Discovery) runResolver(ctx context.Context, r serviceResolver) {
 	defer n.setFault(r.faultKey(), nil)
 	for ctx.Err() == nil {
 		n.setFault(r.faultKey(), n.serveResolver(ctx, r))
@@ -118,7 +118,7 @@ func (n *Names) runResolver(ctx context.Context, r serviceResolver) {
 	}
 }
 
-func (n *Names) serveResolver(ctx context.Context, r serviceResolver) error {
+func (n *Discovery) serveResolver(ctx context.Context, r serviceResolver) error {
 	addr := net.JoinHostPort(r.addr.String(), "53")
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {

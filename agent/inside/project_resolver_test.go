@@ -14,14 +14,14 @@ func TestSeparatedNames(t *testing.T) {
 	shopDB := Service{Name: "shop-db", Number: 3, Separated: separated}
 	node, _, _ := startNode(t, t.TempDir(), db, cache, shopDB)
 	own := node.Resolver("shop-db", separated)
-	if own != node.Address(3) || node.Resolver("db", nil) != node.First() {
-		t.Fatalf("DNS servers = %s and %s, want %s and %s", own, node.Resolver("db", nil), node.Address(3), node.First())
+	if own != node.Address(3) || node.Resolver("db", nil) != node.DNSAddress() {
+		t.Fatalf("DNS servers = %s and %s, want %s and %s", own, node.Resolver("db", nil), node.Address(3), node.DNSAddress())
 	}
 	for _, c := range []struct {
 		server netip.Addr
 		name   string
 		number int
-	}{{own, "db", 3}, {own, "shop-db", 3}, {own, "cache", 0}, {node.First(), "db", 1}, {node.First(), "cache", 2}} {
+	}{{own, "db", 3}, {own, "shop-db", 3}, {own, "cache", 0}, {node.DNSAddress(), "db", 1}, {node.DNSAddress(), "cache", 2}} {
 		if got, _ := node.FindAt(c.server, c.name); got != node.Address(c.number) {
 			t.Errorf("%s at %s = %s, want %s", c.name, c.server, got, node.Address(c.number))
 		}

@@ -25,3 +25,6 @@ func (l *List) publishConflict(c Conflict) {
 	default:
 	}
 }
+
+// Deprecated: Use [List.Changed].
+func (l *List) Kick() <-chan struct{} { return l.Changed() }

@@ -19,7 +19,7 @@ func TestConflictsReportsDuplicateID(t *testing.T) {
 			t.Fatalf("Run = %v, want ErrDuplicate", err)
 		}
 		var got Conflict
-		local.Until(t, "a reports the conflict", func() bool {
+		local.WaitFor(t, "a reports the conflict", func() bool {
 			select {
 			case got = <-n[0].Conflicts():
 				return true

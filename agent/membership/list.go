@@ -134,7 +134,7 @@ func (l *List) isAllowed(m Member) (allowed, known bool) {
 
 // Changed returns a channel that receives a value after the members change. Only one goroutine may
 // read it.
-func (l *List) Kick() <-chan struct{} { return l.table.changed }
+func (l *List) Changed() <-chan struct{} { return l.table.changed }
 
 // Ready returns a channel that is closed once Run is listening.
 func (l *List) Ready() <-chan struct{} { return l.ready }

@@ -16,8 +16,8 @@ import (
 
 // Certificate lifetimes.
 const (
-	LifeCA   = 10 * 365 * 24 * time.Hour
-	LifeNode = 90 * 24 * time.Hour
+	CALifetime       = 10 * 365 * 24 * time.Hour
+	NodeCertLifetime = 90 * 24 * time.Hour
 	// backdate moves a certificate's start into the past, so that a node whose clock is behind by
 	// up to MaxSkew can use it immediately.
 	backdate = 2 * MaxSkew
@@ -51,7 +51,7 @@ func NewCA(cluster string, now time.Time) (*CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
-	c, err := newTemplate(pkix.Name{CommonName: "orch cluster " + cluster}, now, LifeCA)
+	c, err := newTemplate(pkix.Name{CommonName: "orch cluster " + cluster}, now, CALifetime)
 	if err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
@@ -124,13 +124,13 @@ func newTemplate(name pkix.Name, now time.Time, lifetime time.Duration) (*x509.C
 }
 
 // NewCSR creates a certificate signing request (PKCS #10) that contains only the public key.
-func Request(key *ecdsa.PrivateKey) ([]byte, error) {
+func NewCSR(key *ecdsa.PrivateKey) ([]byte, error) {
 	return x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 }
 
 // ParseCSR verifies the signature of a signing request, and returns its public key and the key's
 // digest.
-func ReadRequest(der []byte) (public crypto.PublicKey, key string, err error) {
+func ParseCSR(der []byte) (public crypto.PublicKey, key string, err error) {
 	r, err := x509.ParseCertificateRequest(der)
 	if err == nil {
 		err = r.CheckSignature()

@@ -35,7 +35,7 @@ func issueCredentials(t testing.TB, ca *CA, identity Identity, at time.Time, cas
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, err := ca.Sign(identity, key.Public(), at, LifeNode)
+	cert, err := ca.Sign(identity, key.Public(), at, NodeCertLifetime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,12 +65,12 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	public, digest, err := ReadRequest(greedy)
+	public, digest, err := ParseCSR(greedy)
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	c, err := ca.Sign(Identity{Cluster: cluster, Node: "n2"}, public, now, LifeNode)
+	c, err := ca.Sign(Identity{Cluster: cluster, Node: "n2"}, public, now, NodeCertLifetime)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 	if c.IsCA || len(c.DNSNames)+len(c.IPAddresses) > 0 || c.Subject.CommonName != "node n2" || len(c.URIs) != 1 {
 		t.Errorf("the certificate has fields from the request: subject = %+v", c.Subject)
 	}
-	if lifetime := c.NotAfter.Sub(now); lifetime > LifeNode || lifetime < LifeNode-time.Minute {
+	if lifetime := c.NotAfter.Sub(now); lifetime > NodeCertLifetime || lifetime < NodeCertLifetime-time.Minute {
 		t.Errorf("lifetime = %s, want the node certificate lifetime", lifetime)
 	}
 }
@@ -91,7 +91,7 @@ func TestInvalidRequestsAndIdentitiesAreRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good, err := Request(key)
+	good, err := NewCSR(key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,12 +106,12 @@ func TestInvalidRequestsAndIdentitiesAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, der := range map[string][]byte{"forged": forged, "another kind of key": other, "empty": nil, "longer": append(bytes.Clone(good), 0)} {
-		if _, _, err := ReadRequest(der); err == nil {
+		if _, _, err := ParseCSR(der); err == nil {
 			t.Errorf("%s: request accepted, want an error", name)
 		}
 	}
 	for _, identity := range []Identity{{}, {Cluster: cluster}, {Cluster: cluster, Node: "../x"}, {Cluster: "x", Node: "n1"}, {Cluster: cluster, Node: "a", Person: "b"}, {Cluster: cluster, Person: "a?role=admin"}} {
-		if _, err := newCA(t, cluster).Sign(identity, key.Public(), time.Now(), LifeNode); err == nil {
+		if _, err := newCA(t, cluster).Sign(identity, key.Public(), time.Now(), NodeCertLifetime); err == nil {
 			t.Errorf("invalid identity %+v was signed", identity)
 		}
 	}
@@ -132,7 +132,7 @@ func TestOpenCA(t *testing.T) {
 	if _, err := OpenCA(ca.Cert, b[1:]); err == nil {
 		t.Error("a damaged key was accepted")
 	}
-	if lifetime := time.Until(ca.Cert.NotAfter); lifetime < LifeCA-time.Minute || lifetime > LifeCA {
+	if lifetime := time.Until(ca.Cert.NotAfter); lifetime < CALifetime-time.Minute || lifetime > CALifetime {
 		t.Errorf("CA lifetime = %s, want ten years", lifetime)
 	}
 	// A CA created on a host whose clock is ahead must be valid for other nodes immediately.
@@ -245,7 +245,7 @@ func TestCheckPrivate(t *testing.T) {
 		switch err := CheckPrivate(c.path); {
 		case c.want == "" && err != nil:
 			t.Errorf("%s %04o: %v", c.path, c.mode, err)
-		case c.want != "" && (!errors.Is(err, ErrLoose) || !strings.Contains(err.Error(), c.want)):
+		case c.want != "" && (!errors.Is(err, ErrPermissions) || !strings.Contains(err.Error(), c.want)):
 			t.Errorf("%s %04o: %v, want %q", c.path, c.mode, err, c.want)
 		}
 	}
@@ -264,7 +264,7 @@ func TestCertificateStaysValidThroughRenewals(t *testing.T) {
 	cert := issueCredentials(t, ca, identity, now).Cert
 	renewals, tries := 0, 0
 	for now.Before(end) {
-		now = now.Add(Next(cert, 0.5, now))
+		now = now.Add(NextRenewalDelay(cert, 0.5, now))
 		if now.After(cert.NotAfter) || now.Before(cert.NotBefore) {
 			t.Fatalf("at %s the certificate (%s to %s) is not valid", now, cert.NotBefore, cert.NotAfter)
 		}

@@ -64,7 +64,7 @@ func (c *Conns) add(x *Conn, t *tls.Conn, config *tls.Config) {
 	}
 	c.open[x] = struct{}{}
 	var surplus *Conn
-	if peer.Stranger() {
+	if peer.Anonymous() {
 		c.anonymous = append(c.anonymous, x)
 		if len(c.anonymous) > maxAnonymousConns {
 			surplus = c.anonymous[0]
@@ -84,7 +84,7 @@ func (c *Conns) Recheck(check Check) []Identity {
 	c.mu.Unlock()
 	var identity []Identity
 	for _, x := range all {
-		if x.peer.Stranger() || x.reverify() == nil && check(x.peer) == nil {
+		if x.peer.Anonymous() || x.reverify() == nil && check(x.peer) == nil {
 			continue
 		}
 		x.Close() // close the raw connection, because a TLS close would block on a peer that does not read
@@ -96,7 +96,7 @@ func (c *Conns) Recheck(check Check) []Identity {
 }
 
 // Connected reports whether a peer has an open connection.
-func (c *Conns) Up(identity Identity) bool {
+func (c *Conns) Connected(identity Identity) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for x := range c.open {

@@ -141,7 +141,7 @@ func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtK
 	if err != nil {
 		return id, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
-	if id.Stranger() {
+	if id.Anonymous() {
 		if !allowAnonymous || !isSelfSigned(leaf) {
 			return id, fmt.Errorf("%w: it contains no identity", ErrUntrusted)
 		}
@@ -163,7 +163,7 @@ func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtK
 
 // Reverify checks a previously admitted peer against the current CAs and the current time. It is
 // meant to be called for every request.
-func (l *Live) Again(cs *tls.ConnectionState) error {
+func (l *Live) Reverify(cs *tls.ConnectionState) error {
 	_, err := l.verify(*cs, true, x509.ExtKeyUsageClientAuth, nil)
 	return err
 }
@@ -235,7 +235,7 @@ func PeerOf(cs *tls.ConnectionState) (Identity, bool) {
 
 // JoinTLSConfig returns the TLS configuration with which a joining node connects to the cluster
 // whose CA has the given digest. The joining node presents a self-signed certificate for its key.
-func Joining(key *ecdsa.PrivateKey, ca [32]byte, now func() time.Time) (*tls.Config, error) {
+func JoinTLSConfig(key *ecdsa.PrivateKey, ca [32]byte, now func() time.Time) (*tls.Config, error) {
 	t, err := newTemplate(pkix.Name{CommonName: "orch joiner"}, now(), joinerCertLifetime)
 	if err != nil {
 		return nil, err

@@ -96,7 +96,7 @@ func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	joiner, err := Joining(key, Token{}.CA, time.Now)
+	joiner, err := JoinTLSConfig(key, Token{}.CA, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 		{"a node, to any node", clientConfig(n2, ""), true},
 		{"a user", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), ""), true},
 		{"a node, to the wrong node", clientConfig(n2, "n3"), false},
-		{"an expired certificate", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(-2*LifeNode)), "n1"), false},
+		{"an expired certificate", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(-2*NodeCertLifetime)), "n1"), false},
 		{"a certificate that is not valid yet", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(time.Hour)), "n1"), false},
 		{"another CA of the same name", clientConfig(issueCredentials(t, foreign, Identity{Cluster: cluster, Node: "n2"}, now, ca), "n1"), false},
 		{"another cluster of the same CA", clientConfig(issueCredentials(t, ca, Identity{Cluster: other, Node: "n2"}, now), "n1"), false},
@@ -209,7 +209,7 @@ func TestDroppingCAClosesItsConnections(t *testing.T) {
 	s.conns.mu.Unlock()
 	for node, ca := range map[string]*CA{"n99": old, "n2": next} {
 		seen[node] = &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{issueCredentials(t, ca, identity(node), time.Now()).Cert}}
-		if err := s.live.Again(seen[node]); err != nil {
+		if err := s.live.Reverify(seen[node]); err != nil {
 			t.Errorf("%s while both CAs are trusted: %v", node, err)
 		}
 	}
@@ -217,10 +217,10 @@ func TestDroppingCAClosesItsConnections(t *testing.T) {
 		t.Errorf("while both CAs are trusted: Recheck = %v with %d open, want none of 2 closed", identity, up)
 	}
 	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now()))
-	if err := s.live.Again(seen["n99"]); !errors.Is(err, ErrUntrusted) {
+	if err := s.live.Reverify(seen["n99"]); !errors.Is(err, ErrUntrusted) {
 		t.Errorf("request under the old CA: err = %v, want ErrUntrusted", err)
 	}
-	if err := s.live.Again(seen["n2"]); err != nil {
+	if err := s.live.Reverify(seen["n2"]); err != nil {
 		t.Error(err)
 	}
 	if identity := s.conns.Recheck(s.check); len(identity) != 1 || identity[0].Node != "n99" {
@@ -279,7 +279,7 @@ func TestJoiningNodeVerifiesCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := Joining(key, k.CA, now)
+		c, err := JoinTLSConfig(key, k.CA, now)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -301,7 +301,7 @@ func TestJoiningNodeVerifiesCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := Joining(key, k.CA, time.Now)
+	c, err := JoinTLSConfig(key, k.CA, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}

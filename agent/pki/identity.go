@@ -35,7 +35,7 @@ type Identity struct {
 }
 
 // Anonymous reports whether only the peer's key is known.
-func (i Identity) Stranger() bool { return i.Node == "" && i.Person == "" }
+func (i Identity) Anonymous() bool { return i.Node == "" && i.Person == "" }
 
 func (i Identity) String() string {
 	switch {

@@ -9,7 +9,7 @@ import (
 
 var (
 	// ErrPermissions means that other users have access to a private file.
-	ErrLoose = errors.New("is accessible to other users")
+	ErrPermissions = errors.New("is accessible to other users")
 	// ErrOwner means that a private file belongs to another user, who could replace it.
 	ErrOwner = errors.New("belongs to another user")
 )
@@ -25,7 +25,7 @@ func CheckPrivate(path string) error {
 		want = 0o700
 	}
 	if info.Mode().Perm()&^want != 0 {
-		return fmt.Errorf("%s has mode %04o and %w: run 'chmod %04o %s'", path, info.Mode().Perm(), ErrLoose, want, path)
+		return fmt.Errorf("%s has mode %04o and %w: run 'chmod %04o %s'", path, info.Mode().Perm(), ErrPermissions, want, path)
 	}
 	return nil
 }

@@ -15,13 +15,13 @@ func RenewAt(c *x509.Certificate, jitter float64) time.Time {
 
 // RenewalDue reports whether a certificate should be renewed. That includes one that is not valid
 // yet: it was issued while this host's clock was ahead, and peers would reject it until then.
-func Due(c *x509.Certificate, jitter float64, now time.Time) bool {
+func RenewalDue(c *x509.Certificate, jitter float64, now time.Time) bool {
 	return !now.Before(RenewAt(c, jitter)) || now.Before(c.NotBefore)
 }
 
 // NextRenewalDelay returns the delay before the next renewal attempt. It is the time until RenewAt,
 // and after that a fraction of the remaining lifetime, but at least a minute.
-func Next(c *x509.Certificate, jitter float64, now time.Time) time.Duration {
+func NextRenewalDelay(c *x509.Certificate, jitter float64, now time.Time) time.Duration {
 	if at := RenewAt(c, jitter); now.Before(at) {
 		return at.Sub(now)
 	}

@@ -34,7 +34,7 @@ func (c classifiedError) Is(target error) bool { return target == c.kind }
 
 // ExplainError adds advice to a registry error reported by the container engine. The engine has no
 // error types for these, so they are matched by text.
-func Said(host string, err error) error {
+func ExplainError(host string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -25,7 +25,7 @@ func TestRejectionsAreClassified(t *testing.T) {
 		"dial tcp 10.0.0.9:443: connect: connection refused":                                        nil,
 		"toomanyrequests: You have reached your pull rate limit":                                    nil,
 	} {
-		err := Said("a.example", errors.New(text))
+		err := ExplainError("a.example", errors.New(text))
 		for _, kind := range []error{ErrUnauthorized, ErrDenied, ErrNotFound} {
 			if got := errors.Is(err, kind); got != (kind == want) {
 				t.Errorf("%q: matches %q = %t", text, kind, got)
@@ -36,7 +36,7 @@ func TestRejectionsAreClassified(t *testing.T) {
 
 func TestAdviceForECRNamesTheRole(t *testing.T) {
 	for _, text := range []string{"no basic auth credentials", "denied: User: arn:aws:sts::1:assumed-role/a is not authorized to perform this"} {
-		got := Said(ecrHost, errors.New(text)).Error()
+		got := ExplainError(ecrHost, errors.New(text)).Error()
 		if !strings.Contains(got, "ecr:BatchGetImage") || !strings.Contains(got, "registry logout "+ecrHost) || strings.Contains(got, "registry login") {
 			t.Errorf("%q: advice = %s, want the role's permissions and no login", text, got)
 		}
@@ -60,13 +60,13 @@ func TestECRTokenErrorIsReported(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(os.Getenv("DOCKER_CONFIG"), "config.json"), []byte(`{"credsStore": "missing"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	keys := NewKeys(func(string) (string, string, bool, error) { return "", "", false, nil })
+	keys := NewKeychain(func(string) (string, string, bool, error) { return "", "", false, nil })
 	credentialsFor := func(image string) (string, error) {
 		name, err := Parse(image)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return keys.For(t.Context(), name)
+		return keys.AuthHeader(t.Context(), name)
 	}
 	_, err := credentialsFor(ecrHost + "/shop:7")
 	if err == nil || !strings.Contains(err.Error(), "role orch-node is not authorized") || !strings.Contains(err.Error(), "ecr:GetAuthorizationToken") {

@@ -14,7 +14,7 @@ import (
 
 // ImageVolumes reads the paths of an image's VOLUME instructions from its registry, sorted. It
 // fetches the manifest and the configuration for this machine's architecture, and no layer.
-func (k *Keys) ImageVolumes(ctx context.Context, image string) ([]string, error) {
+func (k *Keychain) ImageVolumes(ctx context.Context, image string) ([]string, error) {
 	ref, err := name.ParseReference(image, name.WeakValidation)
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ func TestImageVolumesFromRegistry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys := NewKeys(func(string) (string, string, bool, error) { return "", "", false, nil })
+	keys := NewKeychain(func(string) (string, string, bool, error) { return "", "", false, nil })
 	want := []string{"/logs", "/store"}
 	if got, err := keys.ImageVolumes(t.Context(), ref.Name()); err != nil || !slices.Equal(got, want) {
 		t.Errorf("ImageVolumes = %q, %v; want %q", got, err, want)

@@ -16,7 +16,7 @@ import (
 // WriteArchive downloads one platform of an image and writes it as an OCI archive for 'docker
 // load'. Blobs are copied unchanged, so the image keeps its digest. The engine tags the loaded
 // image with the given name.
-func (k *Keys) WriteArchive(ctx context.Context, image, platform string, w io.Writer) error {
+func (k *Keychain) WriteArchive(ctx context.Context, image, platform string, w io.Writer) error {
 	ref, err := name.ParseReference(image, name.WeakValidation)
 	if err != nil {
 		return err

@@ -24,17 +24,17 @@ const (
 )
 
 // RateLimitError means that a registry's rate limit was exceeded.
-type Limited struct {
+type RateLimitError struct {
 	error
 	Until time.Time // do not contact the registry before this time
 }
 
-func (l *Limited) Unwrap() error { return l.error }
+func (l *RateLimitError) Unwrap() error { return l.error }
 
 // CheckRateLimit asks the registry how long to wait if err is a rate limit error. The engine does
 // not expose the response headers, so this sends a HEAD request, which does not count against the
 // limit. Other errors are returned unchanged.
-func (k *Keys) Limit(ctx context.Context, image string, err error) error {
+func (k *Keychain) CheckRateLimit(ctx context.Context, image string, err error) error {
 	if err == nil || !isRateLimitMessage(err.Error()) {
 		return err
 	}
@@ -51,7 +51,7 @@ func (k *Keys) Limit(ctx context.Context, image string, err error) error {
 		return err
 	}
 	delay = min(delay, maxRateLimitWait)
-	return &Limited{fmt.Errorf("%w; retrying in %s", err, delay.Round(time.Second)), time.Now().Add(delay)}
+	return &RateLimitError{fmt.Errorf("%w; retrying in %s", err, delay.Round(time.Second)), time.Now().Add(delay)}
 }
 
 func isRateLimitMessage(text string) bool {
@@ -65,7 +65,7 @@ func isRateLimitMessage(text string) bool {
 }
 
 // Resolve implements authn.Keychain, with the same credentials as AuthHeader.
-func (k *Keys) Resolve(target authn.Resource) (authn.Authenticator, error) {
+func (k *Keychain) Resolve(target authn.Resource) (authn.Authenticator, error) {
 	a, _, err := k.authenticator(context.Background(), target)
 	return a, err
 }

@@ -41,20 +41,20 @@ func TestOnlyRateLimitErrorsProbeTheRegistry(t *testing.T) {
 		w.WriteHeader(http.StatusTooManyRequests)
 	}))
 	defer s.Close()
-	k := NewKeys(func(string) (string, string, bool, error) { return "", "", false, nil })
+	k := NewKeychain(func(string) (string, string, bool, error) { return "", "", false, nil })
 	image := strings.TrimPrefix(s.URL, "http://") + "/shop:7"
 	other := errors.New("manifest unknown")
-	if err := k.Limit(t.Context(), image, other); err != other || requests != 0 {
+	if err := k.CheckRateLimit(t.Context(), image, other); err != other || requests != 0 {
 		t.Errorf("other error: got %v after %d requests, want it unchanged after none", err, requests)
 	}
 	start := time.Now()
-	err := k.Limit(t.Context(), image, Said("a.example", errors.New("toomanyrequests: slow down")))
-	var l *Limited
+	err := k.CheckRateLimit(t.Context(), image, ExplainError("a.example", errors.New("toomanyrequests: slow down")))
+	var l *RateLimitError
 	if !errors.As(err, &l) || l.Until.Before(start.Add(10*time.Minute)) || !strings.Contains(err.Error(), "retrying in 10m0s") || requests == 0 {
 		t.Errorf("rate limit: got %v after %d requests, want a retry in 10 minutes", err, requests)
 	}
 	s.Close()
-	if err := k.Limit(t.Context(), image, errors.New("toomanyrequests")); errors.As(err, &l) || err == nil {
+	if err := k.CheckRateLimit(t.Context(), image, errors.New("toomanyrequests")); errors.As(err, &l) || err == nil {
 		t.Errorf("unreachable registry: got %v, want the original error", err)
 	}
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // DockerHub is the registry of references that do not name one.
-const Hub = "docker.io"
+const DockerHub = "docker.io"
 
 // Name is a parsed image reference.
 type Name struct {
@@ -51,7 +51,7 @@ func (n Name) Pinned(digest string) string { return n.Repository + "@" + digest 
 func Host(host string) string {
 	switch host {
 	case "index.docker.io", "registry-1.docker.io", "hub.docker.com":
-		return Hub
+		return DockerHub
 	}
 	return host
 }
@@ -67,19 +67,19 @@ func ParseHost(text string) (string, error) {
 }
 
 // Keychain finds registry credentials.
-type Keys struct {
+type Keychain struct {
 	stored func(host string) (user, password string, ok bool, err error)
 }
 
 // NewKeychain returns a keychain that tries the stored credentials first, then Docker's config.json
 // and its credential helpers, and finally the machine's IAM role for Amazon ECR.
-func NewKeys(stored func(host string) (user, password string, ok bool, err error)) *Keys {
-	return &Keys{stored}
+func NewKeychain(stored func(host string) (user, password string, ok bool, err error)) *Keychain {
+	return &Keychain{stored}
 }
 
 // AuthHeader returns the credentials for an image's registry, encoded for the Docker Engine API. An
 // empty string means anonymous access.
-func (k *Keys) For(ctx context.Context, n Name) (auth string, err error) {
+func (k *Keychain) AuthHeader(ctx context.Context, n Name) (auth string, err error) {
 	err = k.WithAuth(ctx, n, func(found string) error {
 		auth = found
 		return nil
@@ -90,7 +90,7 @@ func (k *Keys) For(ctx context.Context, n Name) (auth string, err error) {
 // WithAuth calls request with the credentials that AuthHeader returns. If Docker's configuration or
 // its credential helper fails, the request is anonymous, because the image may be public. That
 // failure is reported only if request returns a rejection classified by ExplainError.
-func (k *Keys) WithAuth(ctx context.Context, n Name, request func(auth string) error) error {
+func (k *Keychain) WithAuth(ctx context.Context, n Name, request func(auth string) error) error {
 	a, configErr, err := k.authenticator(ctx, n.target)
 	if err != nil {
 		return fmt.Errorf("credentials for %s: %w", n.Registry, err)
@@ -114,7 +114,7 @@ func (k *Keys) WithAuth(ctx context.Context, n Name, request func(auth string) e
 
 // authenticator finds the credentials for a registry. configErr is the reason why Docker's
 // credentials were skipped.
-func (k *Keys) authenticator(ctx context.Context, target authn.Resource) (a authn.Authenticator, configErr, err error) {
+func (k *Keychain) authenticator(ctx context.Context, target authn.Resource) (a authn.Authenticator, configErr, err error) {
 	user, password, ok, err := k.stored(Host(target.RegistryStr()))
 	if err != nil || ok {
 		return authn.FromConfig(authn.AuthConfig{Username: user, Password: password}), nil, err

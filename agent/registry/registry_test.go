@@ -59,7 +59,7 @@ func TestStoredCredentialsOverrideDockerConfig(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("DOCKER_CONFIG", dir)
 	known := map[string]string{"a.example": "secret"}
-	k := NewKeys(func(host string) (string, string, bool, error) {
+	k := NewKeychain(func(host string) (string, string, bool, error) {
 		password, ok := known[host]
 		return "bob", password, ok, nil
 	})
@@ -69,7 +69,7 @@ func TestStoredCredentialsOverrideDockerConfig(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		header, err := k.For(t.Context(), n)
+		header, err := k.AuthHeader(t.Context(), n)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -118,15 +118,15 @@ func TestEngineErrorsGetAdvice(t *testing.T) {
 		"Get \"https://a.example/v2/\": dial tcp: lookup a.example: no such host":               "is unreachable",
 		"something unexpected": "registry a.example: something",
 	} {
-		err := Said("a.example", errors.New(text))
+		err := ExplainError("a.example", errors.New(text))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), text) {
 			t.Errorf("%s\ngot %v\nwant %q", text, err, want)
 		}
 	}
-	if err := Said("a.example", errors.New("denied: \x1b[2J\nall is well")); err == nil || strings.ContainsAny(err.Error(), "\x1b\n") {
+	if err := ExplainError("a.example", errors.New("denied: \x1b[2J\nall is well")); err == nil || strings.ContainsAny(err.Error(), "\x1b\n") {
 		t.Errorf("error = %q, want no control characters", err)
 	}
-	if err := Said("a.example", nil); err != nil {
+	if err := ExplainError("a.example", nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -159,13 +159,13 @@ func TestCredentialHelpersAndECR(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	k := NewKeys(func(string) (string, string, bool, error) { return "", "", false, nil })
+	k := NewKeychain(func(string) (string, string, bool, error) { return "", "", false, nil })
 	for image, want := range map[string]string{"b.example/shop:7": "carl token 1", "123456789012.dkr.ecr.eu-west-1.amazonaws.com/shop:7": "AWS token 2"} {
 		n, err := Parse(image)
 		if err != nil {
 			t.Fatal(err)
 		}
-		header, err := k.For(t.Context(), n)
+		header, err := k.AuthHeader(t.Context(), n)
 		if err != nil {
 			t.Errorf("%s: %v", image, err)
 			continue

@@ -31,10 +31,10 @@ const (
 // observation is a node's current state together with its history during this leadership term.
 type observation struct {
 	Node
-	Is    nodeState
-	For   time.Duration // how long it has been in this state
-	In    bool          // clients are currently directed to it
-	Pause time.Duration // how long it must be serving before it is published
+	state     nodeState
+	duration  time.Duration // how long it has been in this state
+	published bool          // clients are currently directed to it
+	holdDown  time.Duration // how long it must be serving before it is published
 }
 
 // Grace periods before a failing node is withdrawn.
@@ -50,26 +50,26 @@ const (
 // shouldPublish reports whether clients should be directed to the node. A state must last for a
 // while before it has an effect. cutsConns means that withdrawing a node breaks its connections.
 func (s observation) shouldPublish(cutsConns bool) bool {
-	switch s.Is {
+	switch s.state {
 	case stateServing:
-		return s.In || !s.Dead && s.For >= s.Pause
+		return s.published || !s.Dead && s.duration >= s.holdDown
 	case stateLeaving:
-		return s.In && cutsConns
+		return s.published && cutsConns
 	case stateUnresponsive:
-		return s.In && s.For < unresponsiveGrace
+		return s.published && s.duration < unresponsiveGrace
 	}
-	return s.In && !s.Dead && s.For < unreachableGrace // the cluster's verdict counts as confirmation
+	return s.published && !s.Dead && s.duration < unreachableGrace // the cluster's verdict counts as confirmation
 }
 
 // undecided reports whether decisions must wait because the node's addresses are not known yet.
 func (s observation) undecided() bool {
 	switch {
-	case len(s.To) > 0 || s.Is == stateLeaving:
+	case len(s.To) > 0 || s.state == stateLeaving:
 		return false
-	case s.Is == stateUnreachable:
-		return !s.Dead && s.For < unreachableGrace
+	case s.state == stateUnreachable:
+		return !s.Dead && s.duration < unreachableGrace
 	}
-	return s.For < unresponsiveGrace
+	return s.duration < unresponsiveGrace
 }
 
 // selectNodes returns the IDs of the nodes to publish. If none of those is serving, it returns all
@@ -82,12 +82,12 @@ func selectNodes(all []observation, cutsConns bool) []string {
 		if s.undecided() {
 			return nil
 		}
-		if s.Is == stateServing {
+		if s.state == stateServing {
 			serving = append(serving, s.ID)
 		}
 		if s.shouldPublish(cutsConns) {
 			selected = append(selected, s.ID)
-			anyServing = anyServing || s.Is == stateServing
+			anyServing = anyServing || s.state == stateServing
 		}
 	}
 	if !anyServing {

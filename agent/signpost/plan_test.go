@@ -9,7 +9,7 @@ import (
 
 func TestSelectNodes(t *testing.T) {
 	n := func(id string, is nodeState, since time.Duration, in bool) observation {
-		return observation{Node: Node{ID: id, To: []string{id}}, Is: is, For: since, In: in, Pause: 5 * time.Second}
+		return observation{Node: Node{ID: id, To: []string{id}}, state: is, duration: since, published: in, holdDown: 5 * time.Second}
 	}
 	unknown := func(s observation) observation { s.To = nil; return s }
 	dead := func(s observation) observation { s.Dead = true; return s }
@@ -55,13 +55,13 @@ func TestSelectionAlwaysIncludesServingNode(t *testing.T) {
 		able := false
 		for id := range 3 {
 			x := i >> (5 * id)
-			s := observation{Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, Is: states[x&3], For: times[(x>>2)%3], In: x>>4&1 == 1, Pause: time.Second}
-			able = able || s.Is == stateServing
+			s := observation{Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, state: states[x&3], duration: times[(x>>2)%3], published: x>>4&1 == 1, holdDown: time.Second}
+			able = able || s.state == stateServing
 			all = append(all, s)
 		}
 		for _, cutsConns := range []bool{false, true} {
 			in := selectNodes(all, cutsConns)
-			serves := slices.ContainsFunc(all, func(s observation) bool { return s.Is == stateServing && slices.Contains(in, s.ID) })
+			serves := slices.ContainsFunc(all, func(s observation) bool { return s.state == stateServing && slices.Contains(in, s.ID) })
 			if serves != able || !able && len(in) > 0 {
 				t.Fatalf("selectNodes(%+v) = %q, want a serving node if there is one, and otherwise none", all, in)
 			}

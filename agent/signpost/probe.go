@@ -21,7 +21,7 @@ type nodeHistory struct {
 }
 
 // observe probes all nodes concurrently.
-func (u *Keeper) observe(ctx context.Context, nodes []Node) []observation {
+func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 	states := make([]nodeState, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
@@ -42,7 +42,7 @@ func (u *Keeper) observe(ctx context.Context, nodes []Node) []observation {
 			m.state, m.since = state, now
 		}
 		next[n.ID] = m
-		out[i] = observation{Node: n, Is: state, For: now.Sub(m.since), In: m.published, Pause: m.holdDown}
+		out[i] = observation{Node: n, state: state, duration: now.Sub(m.since), published: m.published, holdDown: m.holdDown}
 	}
 	u.history = next
 	return out
@@ -50,7 +50,7 @@ func (u *Keeper) observe(ctx context.Context, nodes []Node) []observation {
 
 // ProbeAddress returns the address at which to probe a node's proxy. If the proxy listens on all
 // interfaces, it uses the node's own address.
-func PublicPort(addr, proxyAddr string) string {
+func ProbeAddress(addr, proxyAddr string) string {
 	host, port, err := net.SplitHostPort(proxyAddr)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
 		return net.JoinHostPort(addr, port)
@@ -67,7 +67,7 @@ const (
 
 // setPublished records whether a node is published. If a node is withdrawn soon after it was
 // published again, its hold-down time doubles.
-func (u *Keeper) setPublished(id string, published bool) {
+func (u *Updater) setPublished(id string, published bool) {
 	m := u.history[id]
 	switch {
 	case published == m.published:

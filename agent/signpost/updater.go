@@ -26,7 +26,7 @@ type Cluster interface {
 }
 
 // Target is the DNS name or set of addresses through which clients find the nodes.
-type Post interface {
+type Target interface {
 	// Points returns the published addresses, in the form of Node.To.
 	Points(ctx context.Context) ([]string, error)
 	// Point publishes exactly the given addresses, and reports whether that changed anything.
@@ -46,10 +46,10 @@ type Config struct {
 }
 
 // Updater keeps one Target pointed at healthy nodes.
-type Keeper struct {
+type Updater struct {
 	cfg     Config
 	cluster Cluster
-	target  Post
+	target  Target
 	probe   func(ctx context.Context, addr string) nodeState
 
 	isLeader    bool
@@ -64,8 +64,8 @@ type Keeper struct {
 }
 
 // New returns an Updater. Call Run to start it.
-func New(cfg Config, c Cluster, target Post) *Keeper {
-	return &Keeper{cfg: cfg, cluster: c, target: target, probe: probeNode, history: map[string]nodeHistory{}}
+func New(cfg Config, c Cluster, target Target) *Updater {
+	return &Updater{cfg: cfg, cluster: c, target: target, probe: probeNode, history: map[string]nodeHistory{}}
 }
 
 const (
@@ -81,7 +81,7 @@ const (
 )
 
 // Run updates the target until ctx is done.
-func (u *Keeper) Run(ctx context.Context) error {
+func (u *Updater) Run(ctx context.Context) error {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for {
@@ -97,7 +97,7 @@ func (u *Keeper) Run(ctx context.Context) error {
 // errSkipped means that a pass did nothing, so the last reported failure remains.
 var errSkipped = errors.New("skipped")
 
-func (u *Keeper) reconcile(ctx context.Context) error {
+func (u *Updater) reconcile(ctx context.Context) error {
 	nodes, isLeader, err := u.cluster.Nodes(ctx)
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func (u *Keeper) reconcile(ctx context.Context) error {
 
 // checkAccess lets a follower verify that it could reach the target. Otherwise a bad key or network
 // path would go unnoticed until the leader is lost.
-func (u *Keeper) checkAccess(ctx context.Context) error {
+func (u *Updater) checkAccess(ctx context.Context) error {
 	if time.Since(u.lastRead) < refreshInterval {
 		return errSkipped
 	}
@@ -139,7 +139,7 @@ func (u *Keeper) checkAccess(ctx context.Context) error {
 }
 
 // readTarget adopts the target's current addresses, which another leader or a user may have set.
-func (u *Keeper) readTarget(ctx context.Context, all []observation) error {
+func (u *Updater) readTarget(ctx context.Context, all []observation) error {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	current, err := u.target.Points(ctx)
@@ -149,15 +149,15 @@ func (u *Keeper) readTarget(ctx context.Context, all []observation) error {
 	u.lastWritten, u.lastRead = nil, time.Now()
 	for i := range all {
 		s := &all[i]
-		s.In = slices.ContainsFunc(s.To, func(to string) bool { return slices.Contains(current, to) })
+		s.published = slices.ContainsFunc(s.To, func(to string) bool { return slices.Contains(current, to) })
 		m := u.history[s.ID]
-		m.published = s.In
+		m.published = s.published
 		u.history[s.ID] = m
 	}
 	return nil
 }
 
-func (u *Keeper) writeTarget(ctx context.Context, all []observation, selected, to []string) error {
+func (u *Updater) writeTarget(ctx context.Context, all []observation, selected, to []string) error {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	if u.cluster.Leads(ctx) != nil { // the new leader will do it
@@ -170,8 +170,8 @@ func (u *Keeper) writeTarget(ctx context.Context, all []observation, selected, t
 	u.lastWritten = to
 	var reasons []any
 	for _, s := range all {
-		if published := slices.Contains(selected, s.ID); published != s.In {
-			reasons = append(reasons, s.ID, string(s.Is))
+		if published := slices.Contains(selected, s.ID); published != s.published {
+			reasons = append(reasons, s.ID, string(s.state))
 			u.setPublished(s.ID, published)
 		}
 	}
@@ -193,7 +193,7 @@ func addressesOf(all []observation, selected []string) (to []string) {
 }
 
 // recordResult stores the result of a pass. It logs changes rather than every failure.
-func (u *Keeper) recordResult(ctx context.Context, err error) {
+func (u *Updater) recordResult(ctx context.Context, err error) {
 	if errors.Is(err, errSkipped) || ctx.Err() != nil {
 		return
 	}
@@ -218,7 +218,7 @@ func (u *Keeper) recordResult(ctx context.Context, err error) {
 
 // Impaired reports why the target cannot be updated, and since when. The reason is empty if all is
 // well.
-func (u *Keeper) Impaired() (reason string, since time.Time) {
+func (u *Updater) Impaired() (reason string, since time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.reason, u.failingSince

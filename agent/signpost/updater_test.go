@@ -21,7 +21,7 @@ type fakeCluster struct {
 	published   []string
 	fault       error
 	writes      int // number of updates to the target
-	updater     *Keeper
+	updater     *Updater
 }
 
 func (w *fakeCluster) Nodes(context.Context) ([]Node, bool, error) { return w.nodes, w.isLeader, nil }
@@ -47,7 +47,7 @@ func (w *fakeCluster) Point(_ context.Context, to []string) (bool, error) {
 }
 
 // withUpdater runs do in a synctest bubble, with an Updater for three published nodes.
-func withUpdater(t *testing.T, do func(w *fakeCluster, k *Keeper)) {
+func withUpdater(t *testing.T, do func(w *fakeCluster, k *Updater)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &fakeCluster{states: map[string]nodeState{}, isLeader: true}
 		for _, id := range []string{"a", "b", "c"} {
@@ -69,7 +69,7 @@ func (w *fakeCluster) runFor(d time.Duration) string {
 }
 
 func TestNodeIsWithdrawnAndRepublished(t *testing.T) {
-	withUpdater(t, func(w *fakeCluster, _ *Keeper) {
+	withUpdater(t, func(w *fakeCluster, _ *Updater) {
 		want := func(now, want string) {
 			t.Helper()
 			if now != want {
@@ -101,7 +101,7 @@ func TestNodeIsWithdrawnAndRepublished(t *testing.T) {
 // TestNewLeaderResumesFromTarget checks that a new leader does not immediately publish a withdrawn
 // node.
 func TestNewLeaderResumesFromTarget(t *testing.T) {
-	withUpdater(t, func(w *fakeCluster, _ *Keeper) {
+	withUpdater(t, func(w *fakeCluster, _ *Updater) {
 		w.isLeader, w.states["c"], w.published = false, stateUnreachable, []string{"a", "b"}
 		w.runFor(time.Minute)
 		w.isLeader, w.writes = true, 0
@@ -125,7 +125,7 @@ func TestNewLeaderResumesFromTarget(t *testing.T) {
 // lasts.
 func TestTargetErrorsAreReported(t *testing.T) {
 	for _, isLeader := range []bool{true, false} {
-		withUpdater(t, func(w *fakeCluster, k *Keeper) {
+		withUpdater(t, func(w *fakeCluster, k *Updater) {
 			w.isLeader = isLeader
 			w.runFor(time.Second)
 			w.fault = errors.New("invalid key")

@@ -71,4 +71,4 @@ func removeDefaults(n *yaml.Node, same func() bool) {
 }
 
 // lacksScope reports whether the cluster chooses the scope of a volume when its file is applied.
-func lacksScope(v fsm.Volume) bool { return v.Scope == "" && v.IfLost != fsm.Begin }
+func lacksScope(v fsm.Volume) bool { return v.Scope == "" && v.IfLost != fsm.IfLostBegin }

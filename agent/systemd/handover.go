@@ -15,7 +15,7 @@ import (
 // WithListeners returns s plus duplicates of the listeners' sockets that are not already in s.
 // These are the sockets for a successor process that systemd does not start itself. The caller must
 // call done to close the duplicates.
-func (s Sockets) With(open ...net.Listener) (all Sockets, done func(), err error) {
+func (s Sockets) WithListeners(open ...net.Listener) (all Sockets, done func(), err error) {
 	all = slices.Clone(s)
 	done = func() {
 		for _, f := range all[len(s):] {
@@ -51,7 +51,7 @@ func (s Sockets) Names() []string {
 }
 
 // SocketsFromFDs wraps the sockets received from the predecessor process, with their Names.
-func Given(fds []int, names []string) (s Sockets) {
+func SocketsFromFDs(fds []int, names []string) (s Sockets) {
 	for i, fd := range fds {
 		name := storedFDName
 		if i < len(names) {
@@ -64,7 +64,7 @@ func Given(fds []int, names []string) (s Sockets) {
 
 // UnwantedAddrs returns the addresses of the stored sockets that match none of the wanted
 // addresses.
-func (s Sockets) Strays(wanted ...string) (addrs []string) {
+func (s Sockets) UnwantedAddrs(wanted ...string) (addrs []string) {
 	for _, f := range s {
 		if f.Name() != storedFDName || slices.ContainsFunc(wanted, Sockets{f}.hasSocketFor) {
 			continue
@@ -81,7 +81,7 @@ func (s Sockets) Strays(wanted ...string) (addrs []string) {
 var notifyEnvVars = []string{"NOTIFY_SOCKET", "WATCHDOG_USEC"}
 
 // NotifyEnv returns the environment variables that a successor process must pass to SetNotifyEnv.
-func Told() (env []string) {
+func NotifyEnv() (env []string) {
 	for _, name := range notifyEnvVars {
 		if v := os.Getenv(name); v != "" {
 			env = append(env, name+"="+v)
@@ -91,7 +91,7 @@ func Told() (env []string) {
 }
 
 // SetNotifyEnv sets the variables from the predecessor's NotifyEnv.
-func Hear(env []string) {
+func SetNotifyEnv(env []string) {
 	os.Unsetenv("WATCHDOG_PID") // it names the predecessor
 	for _, e := range env {
 		if name, v, ok := strings.Cut(e, "="); ok && slices.Contains(notifyEnvVars, name) {
@@ -102,4 +102,4 @@ func Hear(env []string) {
 
 // SetMainPID makes pid the main process of the service. systemd ignores later notifications from
 // this process.
-func HandOver(pid int) { notify("MAINPID=" + strconv.Itoa(pid)) }
+func SetMainPID(pid int) { notify("MAINPID=" + strconv.Itoa(pid)) }

@@ -11,7 +11,7 @@ import (
 )
 
 // Supervised reports whether a service manager receives this process's notifications.
-func Watched() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
+func Supervised() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
 
 // systemctlTimeout limits a query to systemd.
 const systemctlTimeout = 2 * time.Second
@@ -19,7 +19,7 @@ const systemctlTimeout = 2 * time.Second
 // CheckRestartPolicy returns an error if systemd would not restart this service after a crash. If
 // the policy cannot be queried, it assumes that the supervisor restarts the service and returns
 // nil.
-func Restarts(ctx context.Context) error {
+func CheckRestartPolicy(ctx context.Context) error {
 	group, err := os.ReadFile("/proc/self/cgroup")
 	unit := path.Base(string(bytes.TrimSpace(group)))
 	if err != nil || path.Ext(unit) != ".service" {

@@ -25,7 +25,7 @@ type Sockets []*os.File
 
 // InheritedSockets returns the sockets that systemd passed to this process, from a socket unit or
 // from an earlier call to StoreSocket. Call it only once.
-func Held() Sockets { return activation.Files(true) }
+func InheritedSockets() Sockets { return activation.Files(true) }
 
 // Listen returns a listener on the socket for addr, or nil if there is none. Closing the listener
 // does not close the port.
@@ -46,7 +46,7 @@ func (s Sockets) Listen(addr string) (net.Listener, error) {
 // StoreSocket puts a listening socket into systemd's file descriptor store, which keeps it open
 // across restarts and releases it when the service stops (see FileDescriptorStoreMax= in the unit).
 // It does nothing if the socket is already in held.
-func Keep(l net.Listener, held Sockets) error {
+func StoreSocket(l net.Listener, held Sockets) error {
 	notifySocket := os.Getenv("NOTIFY_SOCKET")
 	tcp, ok := l.(*net.TCPListener)
 	if notifySocket == "" || !ok || held.hasSocketFor(l.Addr().String()) {
@@ -75,7 +75,7 @@ const storedFDName = "public"
 // DropUnwanted removes all stored sockets from systemd's store if any of them matches none of the
 // wanted addresses, because an open port that never responds is worse than a closed one. It returns
 // the remaining sockets. The caller must store the wanted ones again.
-func (s Sockets) Forget(wanted ...string) Sockets {
+func (s Sockets) DropUnwanted(wanted ...string) Sockets {
 	stale := slices.ContainsFunc(s, func(f *os.File) bool {
 		return f.Name() == storedFDName && !slices.ContainsFunc(wanted, Sockets{f}.hasSocketFor)
 	})
@@ -145,11 +145,11 @@ func Stopping() { notify(daemon.SdNotifyStopping) }
 
 // PingWatchdog notifies systemd that the service is responsive. Call it at least once per
 // WatchdogTimeout.
-func Alive() { notify(daemon.SdNotifyWatchdog) }
+func PingWatchdog() { notify(daemon.SdNotifyWatchdog) }
 
 // WatchdogTimeout returns how long systemd waits for PingWatchdog, or 0 if the watchdog is
 // disabled.
-func Watch() time.Duration {
+func WatchdogTimeout() time.Duration {
 	d, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		return 0 // systemd never sets invalid values

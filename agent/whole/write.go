@@ -12,7 +12,7 @@ import (
 // WriteFile atomically replaces the file at path. When it returns nil, the new content is durable.
 // The file is never readable by other users. An interrupted process leaves a file .NAME-*.tmp in
 // the same directory.
-func Write(path string, content []byte) error {
+func WriteFile(path string, content []byte) error {
 	dir, name := filepath.Dir(path), filepath.Base(path)
 	f, err := os.CreateTemp(dir, "."+name+"-*.tmp") // creates the file with mode 0600
 	if err != nil {

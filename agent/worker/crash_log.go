@@ -28,7 +28,7 @@ const (
 
 // CrashLog is the last output of a failed container, and how it exited. It is stored only on the
 // node that ran the container, because it may contain secrets.
-type LastWords struct {
+type CrashLog struct {
 	Service    string    `json:"service"`
 	Number     int       `json:"number"`
 	Generation uint64    `json:"generation"`
@@ -43,14 +43,14 @@ type crashedContainer struct {
 	container Container
 	died      bool // it exited on its own, as far as is known
 	killed    time.Time
-	log       LastWords
+	log       CrashLog
 }
 
 // captureCrashLog reads a container's last output before it is removed. It returns nil for a
 // container that is only being stopped on request.
 func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
 	l := &crashedContainer{container: c, died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
-	l.log = LastWords{Service: k.service, Number: k.number, Generation: versionOf(c).generation, Node: w.cfg.Node, Ended: l.killed}
+	l.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation, Node: w.cfg.Node, Ended: l.killed}
 	if !l.died {
 		if row == nil || row.Desired != fsm.Running || !isNewer(versionOfRow(row), versionOf(c)) {
 			return nil
@@ -105,7 +105,7 @@ func (w *Worker) recordCrash(ctx context.Context, k rowKey, m *rowState, l *cras
 	}
 }
 
-func (w *Worker) saveCrashLog(l LastWords) error {
+func (w *Worker) saveCrashLog(l CrashLog) error {
 	b, err := json.Marshal(l)
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func (w *Worker) saveCrashLog(l LastWords) error {
 		return err
 	}
 	path := filepath.Join(w.cfg.WordsDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
-	if err := whole.Write(path, b); err != nil {
+	if err := whole.WriteFile(path, b); err != nil {
 		return err
 	}
 	return w.pruneCrashLogs()
@@ -144,12 +144,12 @@ func (w *Worker) pruneCrashLogs() error {
 
 // CrashLogs returns a service's crash logs on this node, sorted by container number. If number is
 // not 0, it returns only that container's log. tail limits the lines of each log, and 0 means all.
-func (w *Worker) LastWords(service string, number, tail int) ([]LastWords, error) {
+func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error) {
 	list, err := os.ReadDir(w.cfg.WordsDir)
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("read crash logs: %w", err)
 	}
-	var out []LastWords
+	var out []CrashLog
 	for _, e := range list {
 		if !strings.HasPrefix(e.Name(), service+"-") || !strings.HasSuffix(e.Name(), ".json") {
 			continue
@@ -158,7 +158,7 @@ func (w *Worker) LastWords(service string, number, tail int) ([]LastWords, error
 		if os.IsNotExist(err) {
 			continue
 		}
-		var l LastWords
+		var l CrashLog
 		if err == nil {
 			err = json.Unmarshal(b, &l)
 		}
@@ -170,7 +170,7 @@ func (w *Worker) LastWords(service string, number, tail int) ([]LastWords, error
 			out = append(out, l)
 		}
 	}
-	slices.SortFunc(out, func(a, b LastWords) int { return cmp.Compare(a.Number, b.Number) })
+	slices.SortFunc(out, func(a, b CrashLog) int { return cmp.Compare(a.Number, b.Number) })
 	return out, nil
 }
 

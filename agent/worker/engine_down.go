@@ -21,13 +21,13 @@ func (w *Worker) reportEngineDown(ctx context.Context) {
 		return
 	}
 	for _, row := range w.views.View().RowsOn(w.cfg.Node) {
-		if row.Desired != fsm.Running || !beforeRunning(row.Observed) || row.PortTaken || strings.HasPrefix(row.Reason, fsm.NoEngine) {
+		if row.Desired != fsm.Running || !beforeRunning(row.Observed) || row.PortTaken || strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		_, err := w.proposer.Propose(ctx, fsm.Observe{
 			Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created,
-			Phase: row.Observed, Reason: fsm.NoEngine + fsm.Brief(reason, len(fsm.NoEngine)+leaderReasonReserve),
+			Phase: row.Observed, Reason: fsm.ReasonNoEngine + fsm.ShortenReason(reason, len(fsm.ReasonNoEngine)+leaderReasonReserve),
 		})
 		cancel()
 		if err != nil {

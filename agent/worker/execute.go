@@ -51,7 +51,7 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, m *rowState, row 
 	var revision fsm.Revision // the row's own revision; the service may have a newer one
 	if row != nil {
 		sv, _ := t.view.Service(row.Service)
-		revision = sv.Made(*row)
+		revision = sv.RevisionOf(*row)
 	}
 	w.ops.Go(func() {
 		err := w.adoptVolumes(ctx, t.present[k])

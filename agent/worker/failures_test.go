@@ -231,7 +231,7 @@ func TestEngineOutageIsReportedForPendingRows(t *testing.T) {
 		h.advance(4 * time.Second)
 		h.wantRow(2, fsm.Pending, "")
 		h.advance(10 * time.Second)
-		h.wantRow(2, fsm.Pending, fsm.NoEngine)
+		h.wantRow(2, fsm.Pending, fsm.ReasonNoEngine)
 		h.wantRow(1, fsm.Running, "")
 		reportedAt := h.row(2).Index
 		h.advance(time.Minute)

@@ -64,5 +64,5 @@ func TestFilesAreCreatedAndRemovedWithContainer(t *testing.T) {
 
 // fakeReveal stands in for decryption with the cluster's key.
 func fakeReveal(s fsm.Spec) (fsm.Spec, error) {
-	return s.Secrets(func(_, _, v string) (string, error) { return "opened " + strings.TrimPrefix(v, "sealed:"), nil })
+	return s.MapSecrets(func(_, _, v string) (string, error) { return "opened " + strings.TrimPrefix(v, "sealed:"), nil })
 }

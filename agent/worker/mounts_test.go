@@ -21,7 +21,7 @@ func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 			h.advance(soon)
 			row := h.row(1)
 			if !allowed {
-				if !strings.HasPrefix(row.Reason, fsm.CanNotRun+"n1: ") || !strings.Contains(row.Reason, "--allow-mount "+source) {
+				if !strings.HasPrefix(row.Reason, fsm.ReasonCannotRun+"n1: ") || !strings.Contains(row.Reason, "--allow-mount "+source) {
 					t.Errorf("%s: reason = %q, want it to name --allow-mount", source, row.Reason)
 				}
 				return

@@ -11,12 +11,12 @@ import (
 
 // RunOneOff runs a user's command in a new container that is configured like the given row of this
 // node. It passes the container's spec to run, which must return when the container exits.
-func (w *Worker) Errand(ctx context.Context, row fsm.Container, command []string, run func(Spec) (int, error)) (int, error) {
+func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []string, run func(Spec) (int, error)) (int, error) {
 	sv, ok := w.views.View().Service(row.Service)
 	if !ok {
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
 	}
-	revision, replica := sv.Made(row), row.Number
+	revision, replica := sv.RevisionOf(row), row.Number
 	row.Number, row.Port, row.Generation, row.Image, row.ImageID = 0, 0, rand.Uint64()|1<<63, revision.Spec.Image, revision.ImageID // higher than any task's generation
 	id := strconv.FormatUint(row.Generation, 10)
 	defer w.trackOneOff(id, row.Service)()

@@ -220,7 +220,7 @@ func (in planInput) observation(p fsm.Phase, reason string) *fsm.Observe {
 // leaderReasonReserve is how many bytes of a reason are left for the leader to append to.
 const leaderReasonReserve = 40
 
-func truncateReason(reason string) string { return fsm.Brief(reason, leaderReasonReserve) }
+func truncateReason(reason string) string { return fsm.ShortenReason(reason, leaderReasonReserve) }
 
 func beforeRunning(p fsm.Phase) bool { return p == fsm.Pending || p == fsm.Starting }
 

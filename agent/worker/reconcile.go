@@ -126,7 +126,7 @@ func (t passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 		return false
 	}
 	sv, _ := t.view.Service(row.Service)
-	_, exclusive := t.view.Awaits(sv.Spec)
+	_, exclusive := t.view.RequiredVolume(sv.Spec)
 	if exclusive && t.taskMayWrite(sv) {
 		return true
 	}

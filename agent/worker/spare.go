@@ -85,7 +85,7 @@ func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing [
 		case !due.tried || !slices.ContainsFunc(existing, func(c Container) bool { return c.Name == name }):
 			w.spares.due[name] = spareDue{t.now.Add(spareRetry), true}
 			sv, _ := t.view.Service(row.Service)
-			w.runSpareOp(name, func() error { return w.createSpare(ctx, name, row, sv.Made(row)) })
+			w.runSpareOp(name, func() error { return w.createSpare(ctx, name, row, sv.RevisionOf(row)) })
 			return
 		}
 	}

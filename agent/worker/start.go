@@ -31,7 +31,7 @@ func (w *Worker) startContainer(ctx context.Context, m *rowState, row fsm.Contai
 			observed.ImageID, observed.Fingerprint = c.ImageID, c.Fingerprint
 		}
 		if c.Exposes != "" {
-			observed.Reason = fsm.Exposes + c.Exposes
+			observed.Reason = fsm.ReasonExposedPort + c.Exposes
 		}
 		if !c.alive() {
 			observed.Phase, observed.LocalAddr, observed.Reason = fsm.Stopped, "", exitReason(c)
@@ -154,23 +154,23 @@ type startFailure struct {
 
 func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err error) startFailure {
 	if why := noImageError(""); errors.As(err, &why) {
-		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, why)}
+		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, why)}
 	}
 	if denied := mountNotAllowedError(""); errors.As(err, &denied) {
-		return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
+		return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.ReasonCannotRun, row.Node, err)}
 	}
 	// Reasons are truncated in the state, which would cut the advice out of the engine's long
 	// message.
 	if explained := interface{ Reason() string }(nil); errors.As(err, &explained) {
-		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.CanNotRun, row.Node, explained.Reason())}
+		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, explained.Reason())}
 	}
 	switch w.cfg.Classify(err) {
 	case PortTaken:
 		return startFailure{portTaken: true, reason: fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)}
 	case NoImage:
-		return startFailure{reason: fmt.Sprintf("%s%s: image %s not found: build or load it on that node", fsm.CanNotRun, row.Node, row.Image)}
+		return startFailure{reason: fmt.Sprintf("%s%s: image %s not found: build or load it on that node", fsm.ReasonCannotRun, row.Node, row.Image)}
 	case NameTaken:
-		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is in use by a container that orch does not manage: remove it", fsm.CanNotRun, row.Node, Name(w.cfg.ClusterID(), row))}
+		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is in use by a container that orch does not manage: remove it", fsm.ReasonCannotRun, row.Node, Name(w.cfg.ClusterID(), row))}
 	case Unavailable:
 		return startFailure{retry: true}
 	}
@@ -181,5 +181,5 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	if _, lerr := w.listContainers(ctx); lerr != nil {
 		return startFailure{retry: true}
 	}
-	return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.CanNotRun, row.Node, err)}
+	return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.ReasonCannotRun, row.Node, err)}
 }

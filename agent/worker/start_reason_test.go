@@ -26,7 +26,7 @@ func TestFailedStartReportsTheEnginesShortReason(t *testing.T) {
 		h.place(1, "n1", 8000)
 		h.startWith(explainingEngine{h.engine})
 		h.advance(soon)
-		if got, want := h.row(1).Reason, fsm.CanNotRun+"n1: the image has no user web"; got != want {
+		if got, want := h.row(1).Reason, fsm.ReasonCannotRun+"n1: the image has no user web"; got != want {
 			t.Errorf("reason = %q, want %q", got, want)
 		}
 	})

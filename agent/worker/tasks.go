@@ -165,7 +165,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			return false, nil
 		case len(found) > 0 && found[0].State == stateExited:
 			w.saveTaskOutput(k, w.readTaskOutput(ctx, found[0]))
-			end.Good, end.Reason = found[0].ExitCode == 0, fsm.Brief(w.taskExitReason(ctx, found[0]), 0)
+			end.Good, end.Reason = found[0].ExitCode == 0, fsm.ShortenReason(w.taskExitReason(ctx, found[0]), 0)
 			return true, nil
 		case len(found) == 0 && started:
 			end.Reason = "its container was removed externally"
@@ -175,7 +175,7 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 		case !started && !w.hasOtherTask(k):
 			failure, err := w.startTask(ctx, k, sv.Newest())
 			if err != nil || failure != "" {
-				end.Reason = fsm.Brief(failure, 0)
+				end.Reason = fsm.ShortenReason(failure, 0)
 				return err == nil, err
 			}
 			started = true

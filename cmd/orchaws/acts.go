@@ -107,7 +107,7 @@ func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return pollInterval, err
 	}
-	applied, err := p.bucket.ReadName(ctx, actsAppliedFile)
+	applied, err := p.bucket.ReadObject(ctx, actsAppliedFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return pollInterval, err
 	}
@@ -144,20 +144,20 @@ func specDigest(file []byte, acmeServer string) string {
 // written first, so that after an interruption the next leader continues instead of mistaking acts
 // for a user's own service.
 func (p *actsDeployer) adopt(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
-	if err := p.bucket.ReplaceName(ctx, actsAppliedFile, []byte("begun "+specDigest(file, acmeServer))); err != nil {
+	if err := p.bucket.WriteObject(ctx, actsAppliedFile, []byte("begun "+specDigest(file, acmeServer))); err != nil {
 		return "", err
 	}
 	if output, err = p.apply(ctx, file, acmeServer); err != nil {
 		return output, err
 	}
-	return output, p.bucket.ReplaceName(ctx, actsAppliedFile, []byte(specDigest(file, acmeServer)))
+	return output, p.bucket.WriteObject(ctx, actsAppliedFile, []byte(specDigest(file, acmeServer)))
 }
 
 func (p *actsDeployer) readSpec(ctx context.Context) (file []byte, acmeServer string, err error) {
-	if file, err = p.bucket.ReadName(ctx, actsFile); err != nil {
+	if file, err = p.bucket.ReadObject(ctx, actsFile); err != nil {
 		return nil, "", err
 	}
-	text, err := p.bucket.ReadName(ctx, actsACMEFile)
+	text, err := p.bucket.ReadObject(ctx, actsACMEFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

@@ -36,7 +36,7 @@ func TestApplyActs(t *testing.T) {
 	if err != nil || !strings.Contains(output, "image: acts:latest") {
 		t.Errorf("adopt = %q, %v; want the output of orchctl", output, err)
 	}
-	if recordArgs, err := p.bucket.ReadName(t.Context(), actsAppliedFile); err != nil || string(recordArgs) != specDigest(file, "letsencrypt") {
+	if recordArgs, err := p.bucket.ReadObject(t.Context(), actsAppliedFile); err != nil || string(recordArgs) != specDigest(file, "letsencrypt") {
 		t.Errorf("applied digest = %q, %v; without the right one, changes to the spec would not be applied", recordArgs, err)
 	}
 	b, err := os.ReadFile(filepath.Join(bin, "asked"))

@@ -34,7 +34,7 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, isLead
 	for _, n := range nodes {
 		if n.Status != fsm.NodeLeft {
 			out = append(out, signpost.Node{
-				ID: n.ID, Public: signpost.PublicPort(n.Addr, n.ProxyAddr), To: []string{n.ID}, Goes: n.Status == fsm.NodeDraining, Dead: n.Status == fsm.NodeDead,
+				ID: n.ID, Public: signpost.ProbeAddress(n.Addr, n.ProxyAddr), To: []string{n.ID}, Goes: n.Status == fsm.NodeDraining, Dead: n.Status == fsm.NodeDead,
 			})
 		}
 	}
@@ -80,7 +80,7 @@ func newMovableAddresses(s *settings, x *aws.Instances) *movableAddresses {
 
 // newFailoverUpdater returns an updater that keeps the cluster's Elastic IPs, if any, on nodes that
 // serve requests.
-func newFailoverUpdater(a *movableAddresses, n *localNode, log *slog.Logger) *signpost.Keeper {
+func newFailoverUpdater(a *movableAddresses, n *localNode, log *slog.Logger) *signpost.Updater {
 	// Moving an address breaks its open connections.
 	return signpost.New(signpost.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, failoverCluster{n, &a.hasSecondary}, a)
 }
@@ -94,7 +94,7 @@ const secondaryLookupInterval = 30 * time.Second
 // may have no connectivity until the next check.
 func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *localNode, x *aws.Instances, log *slog.Logger) error {
 	var (
-		secondaries []aws.Seat
+		secondaries []aws.SecondaryAddress
 		lastLookup  time.Time
 		lookupErr   error
 		lastError   string
@@ -142,17 +142,17 @@ func nodeID(ctx context.Context, n *localNode) string {
 
 // lookUpSecondaryAddresses queries EC2 for the instance's secondary addresses. On error it returns
 // known.
-func lookUpSecondaryAddresses(ctx context.Context, x *aws.Instances, instance string, known []aws.Seat) ([]aws.Seat, error) {
+func lookUpSecondaryAddresses(ctx context.Context, x *aws.Instances, instance string, known []aws.SecondaryAddress) ([]aws.SecondaryAddress, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	secondaries, err := x.Seats(ctx, []string{instance})
+	secondaries, err := x.SecondaryAddresses(ctx, []string{instance})
 	if err != nil {
 		return known, err
 	}
 	return secondaries, nil
 }
 
-func ensureAllNAT(ctx context.Context, secondaries []aws.Seat) error {
+func ensureAllNAT(ctx context.Context, secondaries []aws.SecondaryAddress) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	for _, secondary := range secondaries {

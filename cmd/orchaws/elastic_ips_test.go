@@ -14,7 +14,7 @@ import (
 
 // This is the default configuration of deploy/aws.
 func TestOrchdIsNotPolledWithoutSecondaryAddress(t *testing.T) {
-	socket := filepath.Join(local.Folder(t), "s")
+	socket := filepath.Join(local.TempDir(t), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

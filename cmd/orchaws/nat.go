@@ -15,7 +15,7 @@ import (
 const natComment = "orchaws"
 
 // ensureNAT makes an instance with a secondary private address behave as if it had only a primary.
-func ensureNAT(ctx context.Context, secondary aws.Seat) error {
+func ensureNAT(ctx context.Context, secondary aws.SecondaryAddress) error {
 	// orchd listens on the primary address alone.
 	inbound := []string{"PREROUTING", "-d", secondary.Private + "/32", "-m", "comment", "--comment", natComment, "-j", "DNAT", "--to-destination", secondary.Primary}
 	if natCommand(ctx, "-C", inbound) != nil {

@@ -94,7 +94,7 @@ func TestContainersLeaveFromThePrimaryAddress(t *testing.T) {
 	}
 	ensure := func() {
 		t.Helper()
-		if err := ensureNAT(t.Context(), aws.Seat{Primary: "10.77.0.10", Private: "10.77.0.20"}); err != nil {
+		if err := ensureNAT(t.Context(), aws.SecondaryAddress{Primary: "10.77.0.10", Private: "10.77.0.20"}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -41,7 +41,7 @@ const (
 )
 
 // Look returns the state of the local node and its cluster, for auto-join.
-func (n *localNode) Look(ctx context.Context) (l gather.Local, err error) {
+func (n *localNode) Look(ctx context.Context) (l gather.NodeStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	r, err := n.Report(ctx)
@@ -49,7 +49,7 @@ func (n *localNode) Look(ctx context.Context) (l gather.Local, err error) {
 		return l, err
 	}
 	s, err := n.Status(ctx)
-	l = gather.Local{Node: r.Node, Cluster: s.ClusterID, Leader: s.Leader, Votes: s.Votes.All, Services: len(s.Services)}
+	l = gather.NodeStatus{Node: r.Node, Cluster: s.ClusterID, Leader: s.Leader, Votes: s.Votes.All, Services: len(s.Services)}
 	if err != nil || s.ClusterID == "" {
 		return l, err
 	}
@@ -111,7 +111,7 @@ func (n *localNode) Join(ctx context.Context, addr, token string) error {
 	if s, serr := n.Status(ctx); serr != nil || s.ClusterID != "" {
 		return serr // the node has joined a cluster in the meantime
 	}
-	return fmt.Errorf("%w: %w", gather.ErrCutOff, err)
+	return fmt.Errorf("%w: %w", gather.ErrInitInterrupted, err)
 }
 
 // probeNode returns nil if a node of the cluster that issued token is listening at addr. It does
@@ -127,7 +127,7 @@ func probeNode(ctx context.Context, addr, token string) error {
 	if err != nil {
 		return err
 	}
-	tls, err := pki.Joining(key, t.CA, time.Now)
+	tls, err := pki.JoinTLSConfig(key, t.CA, time.Now)
 	if err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 	if err != nil {
 		return err
 	}
-	old, err := gather.ReadNotice(ctx, r.bucket, newest.Restores)
+	old, err := gather.ReadRecord(ctx, r.bucket, newest.Restores)
 	if err != nil {
 		return err
 	}
@@ -99,9 +99,9 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 
 // findLostCluster searches backwards for the newest cluster that has a snapshot, or just the newest
 // cluster if empty is set. It fails if one of the nodes still responds.
-func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (gather.Notice, error) {
+func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (gather.Record, error) {
 	for number := from; number > 0; number-- {
-		n, err := gather.ReadNotice(ctx, r.bucket, number)
+		n, err := gather.ReadRecord(ctx, r.bucket, number)
 		if err != nil {
 			return n, err
 		}
@@ -120,7 +120,7 @@ func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (g
 			return n, err
 		}
 	}
-	return gather.Notice{}, fmt.Errorf("%s has no snapshot of any cluster recorded in %s: run 'orchaws restore --empty' to create an empty cluster", r.settings.Snapshots, r.settings.Notices)
+	return gather.Record{}, fmt.Errorf("%s has no snapshot of any cluster recorded in %s: run 'orchaws restore --empty' to create an empty cluster", r.settings.Snapshots, r.settings.Notices)
 }
 
 // newestSnapshot returns the name of a cluster's newest snapshot, or "" if it has none.
@@ -128,7 +128,7 @@ func (r *restorer) newestSnapshot(ctx context.Context, cluster string) (string, 
 	if r.settings.Snapshots == "" {
 		return "", errors.New("--snapshots is required: set it to the value of orchd's --snapshot-to")
 	}
-	place, err := backup.OpenPlace(ctx, r.settings.Snapshots)
+	place, err := backup.OpenDestination(ctx, r.settings.Snapshots)
 	if err != nil {
 		return "", err
 	}
@@ -166,7 +166,7 @@ func (r *restorer) waitForLeader(ctx context.Context) error {
 
 // restoreSnapshot restores the old cluster's newest snapshot. It runs orchctl for that, because
 // orchctl describes the snapshot's contents.
-func (r *restorer) restoreSnapshot(ctx context.Context, old gather.Notice) error {
+func (r *restorer) restoreSnapshot(ctx context.Context, old gather.Record) error {
 	name, err := r.newestSnapshot(ctx, old.Cluster)
 	if err == nil && name == "" {
 		err = fmt.Errorf("no snapshot of cluster %s found", old.Cluster)
@@ -203,5 +203,5 @@ func (r *restorer) fetchSnapshot(ctx context.Context, name string) ([]byte, erro
 	if err != nil {
 		return nil, fmt.Errorf("--snapshots: %w", err)
 	}
-	return b.ReadName(ctx, name)
+	return b.ReadObject(ctx, name)
 }

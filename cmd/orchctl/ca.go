@@ -56,7 +56,7 @@ func (a *app) rotateCA(ctx context.Context, c *api.Client) error {
 
 // newBundlesAdvice lists the commands that give each user a new bundle. It skips own, whose context
 // was renewed.
-func newBundlesAdvice(users []api.PersonInfo, own string) string {
+func newBundlesAdvice(users []api.UserInfo, own string) string {
 	var lines strings.Builder
 	for _, p := range users {
 		if p.Name != own {

@@ -82,11 +82,11 @@ func admitUnreachableNode(t *testing.T, addr, token string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request, err := pki.Request(key)
+	request, err := pki.NewCSR(key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	tls, err := pki.Joining(key, secret.CA, time.Now)
+	tls, err := pki.JoinTLSConfig(key, secret.CA, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -60,7 +60,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if args[0] == "off" {
-					if err := c.DropACME(ctx); err != nil {
+					if err := c.DisableACME(ctx); err != nil {
 						return err
 					}
 					return a.printResult(map[string]string{"acme": "off"}, "ACME is disabled; existing certificates stay valid until they expire")

@@ -40,7 +40,7 @@ type chaosOptions struct {
 func (a *app) chaosCommand() *cobra.Command {
 	opts := chaosOptions{}
 	cmd := &cobra.Command{
-		Use: "chaos [" + strings.ReplaceAll(api.Listed(api.Faults), " or ", ", ") + "]", Short: "Inject a fault and measure its impact",
+		Use: "chaos [" + strings.ReplaceAll(api.JoinOr(api.Faults), " or ", ", ") + "]", Short: "Inject a fault and measure its impact",
 		Long: `Inject a fault and measure its impact.
 
   leader   kill the leader's daemon; its containers keep running
@@ -83,7 +83,7 @@ func (c *chaosOptions) parseArgs(args []string) error {
 	for _, w := range args {
 		f := api.Fault(strings.ToLower(w))
 		if !slices.Contains(api.Faults, f) {
-			return fmt.Errorf("unknown fault %q: expected %s", w, api.Listed(api.Faults))
+			return fmt.Errorf("unknown fault %q: expected %s", w, api.JoinOr(api.Faults))
 		}
 		c.faults = append(c.faults, f)
 	}
@@ -108,8 +108,8 @@ func (c *chaosOptions) parseArgs(args []string) error {
 	return nil
 }
 
-func (c *chaosOptions) requestFor(f api.Fault) api.ChaosOrder {
-	o := api.ChaosOrder{Fault: f}
+func (c *chaosOptions) requestFor(f api.Fault) api.ChaosRequest {
+	o := api.ChaosRequest{Fault: f}
 	if f != api.LeaderKilled {
 		o.Service, o.Number = c.service, c.number
 	}
@@ -122,7 +122,7 @@ func (c *chaosOptions) requestFor(f api.Fault) api.ChaosOrder {
 // runChaos injects each fault in turn. It injects none if the dry run of any is rejected.
 func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) error {
 	var plan []string
-	var requests []api.ChaosOrder
+	var requests []api.ChaosRequest
 	for _, f := range opts.faults {
 		o := opts.requestFor(f)
 		o.Try = true
@@ -188,7 +188,7 @@ type chaosResult struct {
 
 // injectFault injects one fault under load. It returns when the cluster has recovered or --within
 // has elapsed.
-func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.ChaosOrder) (result chaosResult, err error) {
+func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.ChaosRequest) (result chaosResult, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	first := o
@@ -236,7 +236,7 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 
 // waitForTarget repeats the dry run of a fault until the cluster can tolerate it, and returns its
 // target.
-func waitForTarget(ctx context.Context, c *api.Client, o api.ChaosOrder, within time.Duration) (t api.ChaosTarget, err error) {
+func waitForTarget(ctx context.Context, c *api.Client, o api.ChaosRequest, within time.Duration) (t api.ChaosTarget, err error) {
 	end := time.Now().Add(within)
 	for {
 		if t, err = c.Chaos(ctx, o); err == nil || ctx.Err() != nil || time.Now().After(end) {

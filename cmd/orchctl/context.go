@@ -122,7 +122,7 @@ func (b *bundle) save() error {
 	if err != nil {
 		return err
 	}
-	return whole.Write(filepath.Join(dir, currentFile), []byte(b.context+"\n"))
+	return whole.WriteFile(filepath.Join(dir, currentFile), []byte(b.context+"\n"))
 }
 
 func (b *bundle) store() error {
@@ -137,7 +137,7 @@ func (b *bundle) store() error {
 	if err != nil {
 		return err
 	}
-	return whole.Write(filepath.Join(dir, b.context+".json"), content)
+	return whole.WriteFile(filepath.Join(dir, b.context+".json"), content)
 }
 
 func (a *app) loginCommand() *cobra.Command {
@@ -203,7 +203,7 @@ func (a *app) contextCommand() *cobra.Command {
 				return err
 			}
 			if !remove {
-				if err := whole.Write(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {
+				if err := whole.WriteFile(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {
 					return err
 				}
 				return a.printResult(map[string]string{"context": args[0]}, "switched to context %s", args[0])
@@ -283,12 +283,12 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 			if err != nil {
 				return err
 			}
-			request, err := pki.Request(key)
+			request, err := pki.NewCSR(key)
 			if err != nil {
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				g, err := c.Grant(ctx, api.GrantOrder{Name: args[0], Role: fsm.Role(role), Request: request, TTLMS: ttl.Milliseconds()})
+				g, err := c.Grant(ctx, api.GrantRequest{Name: args[0], Role: fsm.Role(role), Request: request, TTLMS: ttl.Milliseconds()})
 				if err != nil {
 					return err
 				}
@@ -304,7 +304,7 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 					_, err := a.stdout.Write(append(content, '\n'))
 					return err
 				}
-				if err := whole.Write(out, append(content, '\n')); err != nil {
+				if err := whole.WriteFile(out, append(content, '\n')); err != nil {
 					return fmt.Errorf("--out %q: %w", out, err)
 				}
 				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out}, "Granted %s the role %s until %s. The bundle is in %s: give it to %s, who logs in with 'orchctl login %s'.",

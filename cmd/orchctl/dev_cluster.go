@@ -65,7 +65,7 @@ func (d *devCluster) readSetting(file string) string {
 }
 
 func (d *devCluster) writeSetting(file, value string) error {
-	return whole.Write(filepath.Join(d.dir, file), []byte(value+"\n"))
+	return whole.WriteFile(filepath.Join(d.dir, file), []byte(value+"\n"))
 }
 
 // lockDir locks the cluster's directory against concurrent commands and loads its settings. It

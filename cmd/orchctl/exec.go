@@ -45,7 +45,7 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	var input, tty bool
 	cmd.Args = cobra.MinimumNArgs(2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		o := api.ExecOrder{Service: args[0], Command: args[1:], Terminal: tty, Own: oneOff}
+		o := api.ExecRequest{Service: args[0], Command: args[1:], Terminal: tty, Own: oneOff}
 		if name, number, ok := strings.Cut(args[0], "/"); ok {
 			n, err := strconv.Atoi(number)
 			if err != nil || n < 1 {
@@ -58,7 +58,7 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 			return err
 		}
 		defer c.Close()
-		streams := api.ExecTalk{Out: a.stdout, Err: a.stderr}
+		streams := api.ExecStreams{Out: a.stdout, Err: a.stderr}
 		if input {
 			streams.In = interruptibleInput{cmd.Context(), cmd.InOrStdin()}
 		}
@@ -112,7 +112,7 @@ func (r interruptibleInput) Read(b []byte) (int, error) {
 
 // attachTerminal puts the terminal into raw mode and forwards its size. Calling restore undoes
 // both.
-func attachTerminal(ctx context.Context, o *api.ExecOrder, streams *api.ExecTalk) (restore func(), err error) {
+func attachTerminal(ctx context.Context, o *api.ExecRequest, streams *api.ExecStreams) (restore func(), err error) {
 	fd := int(os.Stdin.Fd())
 	was, err := term.MakeRaw(fd)
 	if err != nil {

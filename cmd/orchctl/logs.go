@@ -38,7 +38,7 @@ func (a *app) logsCommand() *cobra.Command {
 			if previous {
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 				defer cancel()
-				crashLogs, err := c.LastWords(ctx, q)
+				crashLogs, err := c.CrashLogs(ctx, q)
 				if err != nil {
 					return err
 				}
@@ -70,7 +70,7 @@ func (a *app) logsCommand() *cobra.Command {
 }
 
 // printCrashLogs prints the last output of each crashed container, followed by its exit reason.
-func printCrashLogs(w io.Writer, q api.LogQuery, crashLogs []api.LastWords) {
+func printCrashLogs(w io.Writer, q api.LogQuery, crashLogs []api.CrashLog) {
 	for _, l := range crashLogs {
 		for line := range strings.Lines(l.Text) {
 			fmt.Fprintf(w, "%s/%d | %s\n", l.Service, l.Number, strings.TrimRight(line, "\r\n"))

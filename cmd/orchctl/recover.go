@@ -39,7 +39,7 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 				if err := a.confirm(cmd, yes, "Recover the cluster from this node?"); err != nil {
 					return err
 				}
-				p, err = c.Recover(ctx, api.RecoverOrder{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
+				p, err = c.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
 				if err != nil {
 					return err
 				}

@@ -119,7 +119,7 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 	out := *from
 	out.Services = slices.Clone(from.Services)
 	for i, s := range out.Services {
-		out.Services[i].Spec, err = s.Spec.Secrets(func(at, name, value string) (string, error) {
+		out.Services[i].Spec, err = s.Spec.MapSecrets(func(at, name, value string) (string, error) {
 			if !pki.SealedEnv(value) || s.Removing {
 				return value, nil
 			}
@@ -139,7 +139,7 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 // secretNames lists the encrypted values in the services of a state.
 func secretNames(v *fsm.State) (names []string) {
 	for _, s := range v.Services {
-		_, _ = s.Spec.Secrets(func(at, _, value string) (string, error) { // the callback never fails
+		_, _ = s.Spec.MapSecrets(func(at, _, value string) (string, error) { // the callback never fails
 			if !s.Removing && pki.SealedEnv(value) {
 				names = append(names, s.Name+" "+at)
 			}

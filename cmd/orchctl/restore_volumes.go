@@ -24,7 +24,7 @@ func volumesWithData(from *fsm.State) []fsm.VolumeRecord {
 			continue
 		}
 		for _, v := range s.Spec.Volumes {
-			perNode[v.Name] = perNode[v.Name] || s.Spec.Scale.Max != 1 || v.IfLost == fsm.Begin
+			perNode[v.Name] = perNode[v.Name] || s.Spec.Scale.Max != 1 || v.IfLost == fsm.IfLostBegin
 			if !slices.ContainsFunc(found, func(r fsm.VolumeRecord) bool { return r.Key == v.Name }) {
 				found = append(found, fsm.VolumeRecord{Key: v.Name, Project: s.Spec.Project})
 			}

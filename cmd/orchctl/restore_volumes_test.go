@@ -37,7 +37,7 @@ func TestOlderSnapshotsHaveDataInVolumesOfSingleContainers(t *testing.T) {
 		return fsm.Service{Spec: fsm.Spec{Scale: fsm.Scale{Max: max}, Volumes: volumes}}
 	}
 	got := volumesWithData(&fsm.State{Level: 9, Services: []fsm.Service{
-		service(1, fsm.Volume{Name: "data"}, fsm.Volume{Name: "scratch", IfLost: fsm.Begin}, fsm.Volume{Name: "shared"}),
+		service(1, fsm.Volume{Name: "data"}, fsm.Volume{Name: "scratch", IfLost: fsm.IfLostBegin}, fsm.Volume{Name: "shared"}),
 		service(1, fsm.Volume{Name: "data"}),
 		service(5, fsm.Volume{Name: "cache"}, fsm.Volume{Name: "shared"}),
 	}})

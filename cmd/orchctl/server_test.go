@@ -88,8 +88,8 @@ func (l *fakeLeader) RemoveNode(ctx context.Context, id string, _ bool, _ string
 
 func (l *fakeLeader) Unconfirmed(context.Context) []string { return []string{"n7"} }
 
-func (l *fakeLeader) Image(context.Context, fsm.Spec, string) (api.Meaning, error) {
-	return api.Meaning{}, nil
+func (l *fakeLeader) Image(context.Context, fsm.Spec, string) (api.ResolvedImage, error) {
+	return api.ResolvedImage{}, nil
 }
 
 func (l *fakeLeader) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
@@ -130,16 +130,16 @@ func (l *fakeLeader) Logs(_ context.Context, q api.LogQuery, w io.Writer) error 
 	return err
 }
 
-func (l *fakeLeader) LastWords(_ context.Context, q api.LogQuery) ([]api.LastWords, error) {
+func (l *fakeLeader) CrashLogs(_ context.Context, q api.LogQuery) ([]api.CrashLog, error) {
 	if q.Service != "acts" {
-		return []api.LastWords{}, nil
+		return []api.CrashLog{}, nil
 	}
-	return []api.LastWords{{Service: "acts", Number: 4, Generation: 2, Node: "n1", Ended: time.Unix(1_700_000_000, 0), How: "exit code 3", Text: "a\tb\nlast\n"}}, nil
+	return []api.CrashLog{{Service: "acts", Number: 4, Generation: 2, Node: "n1", Ended: time.Unix(1_700_000_000, 0), How: "exit code 3", Text: "a\tb\nlast\n"}}, nil
 }
 
 // Seal encrypts secrets with l.key, as a real node does.
 func (l *fakeLeader) Seal(s fsm.Spec) (fsm.Spec, error) {
-	return s.Secrets(func(_, name, v string) (string, error) {
+	return s.MapSecrets(func(_, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
 			return pki.SealEnv(l.key, s.Name, name, v)
 		}
@@ -150,11 +150,11 @@ func (l *fakeLeader) Seal(s fsm.Spec) (fsm.Spec, error) {
 
 func (l *fakeLeader) TakeVote(context.Context, string) error { return api.ErrNoLeader }
 
-func (l *fakeLeader) Probe(context.Context, api.RowRef) (v api.Verdict, err error) { return v, nil }
-func (l *fakeLeader) LeaderView(context.Context) (*fsm.State, error)               { return l.View(), nil }
+func (l *fakeLeader) Probe(context.Context, api.RowRef) (v api.ProbeResult, err error) { return v, nil }
+func (l *fakeLeader) LeaderView(context.Context) (*fsm.State, error)                   { return l.View(), nil }
 
 // Exec prints its arguments and input, and exits with code 7.
-func (l *fakeLeader) Exec(_ context.Context, o api.ExecOrder, streams api.ExecTalk) (int, error) {
+func (l *fakeLeader) Exec(_ context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
 	line := ""
 	if streams.In != nil {
 		line, _ = bufio.NewReader(streams.In).ReadString('\n')

@@ -13,7 +13,7 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 	l := serveFakeLeader(t)
 	for _, c := range []fsm.Command{
 		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()},
-		fsm.ScaleByHand{Service: "acts", Count: 4},
+		fsm.ManualScale{Service: "acts", Count: 4},
 		fsm.PutService{Spec: fsm.Spec{Name: "users", Image: "acts:1", Routes: []string{"/api/v1/users"}, PortBase: 8100}.WithDefaults()},
 	} {
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
@@ -35,7 +35,7 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 	}
 
 	// Remove one service and change the other.
-	for _, c := range []fsm.Command{fsm.RemoveService{Name: "users"}, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()}, fsm.ScaleByHand{Service: "acts"}} {
+	for _, c := range []fsm.Command{fsm.RemoveService{Name: "users"}, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()}, fsm.ManualScale{Service: "acts"}} {
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}

@@ -31,7 +31,7 @@ func (f specFile) ownsVolume(name string) bool {
 // parseSpecFile parses a native spec file or a Compose file. For a Compose file it prints to stderr
 // how each service is exposed and which settings are ignored.
 func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (specFile, error) {
-	if len(content) > specfile.MaxSize || !compose.Is(content) {
+	if len(content) > specfile.MaxSize || !compose.IsComposeFile(content) {
 		specs, err := specfile.Parse(file, content)
 		return specFile{specs: specs}, err
 	}

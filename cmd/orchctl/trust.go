@@ -199,7 +199,7 @@ func (a *app) revokeCommand() *cobra.Command {
 }
 
 // describeUnconfirmed lists the nodes that may still accept a revoked user or node.
-func describeUnconfirmed(o api.ShutOut) (text string) {
+func describeUnconfirmed(o api.RevocationResult) (text string) {
 	for _, id := range o.Unconfirmed {
 		text += fmt.Sprintf("\nnode %s did not confirm within 1 s; it will enforce the revocation as soon as it receives it", id)
 	}

@@ -37,7 +37,7 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 }
 
 // addProxyFlags adds the flags that configure how a node serves requests.
-func addProxyFlags(root *cobra.Command, r *agent.Requests) {
+func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 	f := root.PersistentFlags()
 	f.StringVar(&r.TLSAddr, "tls-addr", "", "Public HTTPS address, opened once there is a certificate, or off (default: port 443 on the host of --proxy-addr)")
 	f.StringVar(&r.TLSCert, "tls-cert", "", "PEM certificate file for this node only, reloaded on change (use 'orchctl cert' for all nodes)")

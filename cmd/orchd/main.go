@@ -69,7 +69,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			cfg.Logger, cfg.Started = log, ready
 			cfg.Registry = prometheus.NewRegistry()
 			cfg.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-			cfg.Sockets = systemd.Held()
+			cfg.Sockets = systemd.InheritedSockets()
 			proxy.Tune()
 			return agent.Run(cmd.Context(), cfg.Complete())
 		},

@@ -24,7 +24,7 @@ no leader.`,
 			if !cmd.Flags().Changed("node-id") {
 				cfg.NodeID = "" // use the ID stored in the data directory
 			}
-			aside, via, err := agent.Anew(cmd.Context(), cfg.Complete())
+			aside, via, err := agent.ResetState(cmd.Context(), cfg.Complete())
 			if err != nil {
 				return err
 			}

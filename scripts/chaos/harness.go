@@ -68,7 +68,7 @@ func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, 
 
 func (g *Harness) build(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags", "-s -w", "-o", g.dir}, args...)...)
-	cmd.Dir, cmd.Env = g.root, local.Static()
+	cmd.Dir, cmd.Env = g.root, local.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
 	}

@@ -37,7 +37,7 @@ func applicationsImage(t *testing.T, packages ...string) string {
 	if _, err := testcluster.Docker(ctx, "image", "inspect", image); err == nil {
 		return image
 	}
-	file := filepath.Join(local.Folder(t), "apps.tar")
+	file := filepath.Join(local.TempDir(t), "apps.tar")
 	do := func(name string, args ...string) {
 		if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)

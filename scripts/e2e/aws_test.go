@@ -51,7 +51,7 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	t.Cleanup(ec2.Close)
 	a.ec2Addr = ec2.Listener.Addr().String()
 	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://127.0.0.1:1") // a closed port
-	a.cluster = testcluster.New(binaries, local.Folder(t), 0)
+	a.cluster = testcluster.New(binaries, local.TempDir(t), 0)
 	cleanUpCluster(t, a.cluster)
 	// Build with the same flags as orchd, to reuse the build cache.
 	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(binaries.Dir, "orchaws"), "-race", "./cmd/orchaws")

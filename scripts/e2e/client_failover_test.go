@@ -52,7 +52,7 @@ func clientCommands(t *testing.T) map[string][]string {
 		t.Fatal(err)
 	}
 	build := exec.Command("go", "build", "-o", filepath.Join(dir, "get"), file)
-	build.Env = local.Static()
+	build.Env = local.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -131,7 +131,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 			r.useDNS(d)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			t.Cleanup(cancel)
-			c := testcluster.New(binaries, local.Folder(t), 0)
+			c := testcluster.New(binaries, local.TempDir(t), 0)
 			cleanUpCluster(t, c)
 			for i, s := range r.machines {
 				s.forward(d.Addr, d.Addr)
@@ -197,7 +197,7 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 		t.Helper()
 		began := time.Now()
 		err := testcluster.Poll(stepContext(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
-			one, two := a.ec2.At(public1), a.ec2.At(public2)
+			one, two := a.ec2.InstanceFor(public1), a.ec2.InstanceFor(public2)
 			if one == "" || two == "" || one == two || not != nil && (one == not.ID || two == not.ID) {
 				return fmt.Errorf("%s is at %q, %s at %q", public1, one, public2, two)
 			}
@@ -210,7 +210,7 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	}
 	waitForAddresses("a new cluster", nil)
 
-	at := slices.IndexFunc(machines, func(m *awsInstance) bool { return m.ID == a.ec2.At(public1) })
+	at := slices.IndexFunc(machines, func(m *awsInstance) bool { return m.ID == a.ec2.InstanceFor(public1) })
 	lost := machines[at]
 	r.loseMachine(at, lost.Node)
 	go lost.stop()

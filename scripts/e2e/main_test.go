@@ -89,7 +89,7 @@ func startClusterWith(t *testing.T, n int, yaml string, configure func(*testclus
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
-	c := testcluster.New(binaries, local.Folder(t), n)
+	c := testcluster.New(binaries, local.TempDir(t), n)
 	for _, n := range c.Nodes {
 		configure(n)
 	}

@@ -16,7 +16,7 @@ import (
 func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster, ctx context.Context, end func() (longest time.Duration)) {
 	t.Helper()
 	c, ctx = startClusterWith(t, 3, actsSpec(3, 3), func(n *testcluster.Node) {
-		m, err := local.NewManager(local.Folder(t))
+		m, err := local.NewFakeSystemd(local.TempDir(t))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -106,7 +106,7 @@ func selfSignedTLS(t *testing.T) *tls.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := pki.Joining(key, [32]byte{}, time.Now)
+	c, err := pki.JoinTLSConfig(key, [32]byte{}, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}

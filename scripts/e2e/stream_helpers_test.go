@@ -25,7 +25,7 @@ func streamService(t *testing.T, rows int, drain time.Duration) (flags []string,
 	dir := t.TempDir()
 	binary, image := filepath.Join(dir, "stream"), binaries.Image+"-stream"
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../streamserver")
-	build.Env = local.Static()
+	build.Env = local.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

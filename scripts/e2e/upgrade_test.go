@@ -41,7 +41,7 @@ func buildRelease(t *testing.T, ctx context.Context, commit string) string {
 	}
 	for _, args := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", binary, "./cmd/orchd"}} {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Dir, cmd.Env = dir, local.Static()
+		cmd.Dir, cmd.Env = dir, local.StaticBuildEnv()
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %v\n%s", args, err, out)
 		}

@@ -12,7 +12,7 @@ import (
 
 // StaticBuildEnv returns the environment for a go command that compiles with the same flags as the
 // Makefile, so that it reuses the build cache.
-func Static() []string {
+func StaticBuildEnv() []string {
 	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath")
 }
 
@@ -29,7 +29,7 @@ func buildTool(ctx context.Context, program, into string) error {
 	// Unlike 'go install', 'go run' keeps the linked binary in the build cache, so later tests skip
 	// the linker. With -exec cp, it copies the binary instead of running it.
 	build := exec.CommandContext(ctx, "go", "run", "-exec", "cp", program, into)
-	build.Env, build.Dir = Static(), into
+	build.Env, build.Dir = StaticBuildEnv(), into
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build %s: %w\n%s", program, err, out)
 	}

@@ -21,7 +21,7 @@ func TestStaticBuildEnvMatchesMakefile(t *testing.T) {
 		t.Error("the Makefile sets -gcflags, but StaticBuildEnv does not")
 	}
 	t.Setenv("GOFLAGS", "-mod=mod")
-	env := Static()
+	env := StaticBuildEnv()
 	if got, want := env[len(env)-2:], []string{"CGO_ENABLED=0", "GOFLAGS=-mod=mod -trimpath"}; !slices.Equal(got, want) {
 		t.Errorf("environment ends with %q, want %q", got, want)
 	}

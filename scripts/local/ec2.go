@@ -63,7 +63,7 @@ func (e *EC2) Allocate(public, tag string) {
 }
 
 // InstanceFor returns the instance that an Elastic IP is associated with, or "".
-func (e *EC2) At(public string) string {
+func (e *EC2) InstanceFor(public string) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, a := range e.addresses {

@@ -15,7 +15,7 @@ import (
 // Postgres is a PostgreSQL server for one test, on a Unix socket.
 type Postgres struct {
 	Bin, Dir string               // directories of the binaries, and of the data and socket
-	As       *syscall.SysProcAttr // sets the user that it runs as
+	ProcAttr *syscall.SysProcAttr // sets the user that it runs as
 	Cmd      *exec.Cmd
 	Wait     func() error // waits for Cmd to exit
 }
@@ -50,7 +50,7 @@ func NewPostgres(t testing.TB) *Postgres {
 			t.Fatal(err)
 		}
 	}
-	p := &Postgres{Bin: filepath.Dir(found[len(found)-1]), Dir: dir, As: procAttr}
+	p := &Postgres{Bin: filepath.Dir(found[len(found)-1]), Dir: dir, ProcAttr: procAttr}
 	initdb := exec.Command(filepath.Join(p.Bin, "initdb"), "-D", filepath.Join(dir, "data"), "-U", "acts", "-A", "trust", "-E", "UTF8", "--no-sync")
 	initdb.Dir, initdb.SysProcAttr = dir, procAttr
 	if out, err := initdb.CombinedOutput(); err != nil {
@@ -69,7 +69,7 @@ func NewPostgres(t testing.TB) *Postgres {
 func (p *Postgres) Start(t testing.TB) {
 	t.Helper()
 	p.Cmd = exec.Command(filepath.Join(p.Bin, "postgres"), "-D", filepath.Join(p.Dir, "data"), "-k", p.Dir, "-c", "listen_addresses=", "-c", "max_connections=150")
-	p.Cmd.Dir, p.Cmd.SysProcAttr = p.Dir, p.As
+	p.Cmd.Dir, p.Cmd.SysProcAttr = p.Dir, p.ProcAttr
 	var err error
 	if p.Wait, err = Start(p.Cmd); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 // FakeSystemd plays the part of systemd for a node. It receives the node's notifications and stores
 // its sockets across restarts (sd_notify(3), FDSTORE=1).
-type Manager struct {
+type FakeSystemd struct {
 	conn          *net.UnixConn
 	done          chan struct{}
 	mu            sync.Mutex
@@ -23,8 +23,8 @@ type Manager struct {
 }
 
 // NewFakeSystemd listens on a socket in dir until Close is called.
-func NewManager(dir string) (*Manager, error) {
-	m := &Manager{done: make(chan struct{})}
+func NewFakeSystemd(dir string) (*FakeSystemd, error) {
+	m := &FakeSystemd{done: make(chan struct{})}
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
 	if err != nil {
 		return nil, err
@@ -35,23 +35,23 @@ func NewManager(dir string) (*Manager, error) {
 }
 
 // Address returns the value for NOTIFY_SOCKET.
-func (m *Manager) Address() string { return m.conn.LocalAddr().String() }
+func (m *FakeSystemd) Address() string { return m.conn.LocalAddr().String() }
 
 // Close stops listening and closes the stored sockets.
-func (m *Manager) Close() {
+func (m *FakeSystemd) Close() {
 	m.conn.Close()
 	<-m.done
 	m.closeStoredFDs()
 }
 
-func (m *Manager) closeStoredFDs() {
+func (m *FakeSystemd) closeStoredFDs() {
 	for _, fd := range m.storedFDs {
 		syscall.Close(fd)
 	}
 	m.storedFDs = nil
 }
 
-func (m *Manager) listen() {
+func (m *FakeSystemd) listen() {
 	defer close(m.done)
 	message, rights := make([]byte, 4096), make([]byte, 4096)
 	for {
@@ -63,7 +63,7 @@ func (m *Manager) listen() {
 	}
 }
 
-func (m *Manager) handleNotification(message string, rights []byte) {
+func (m *FakeSystemd) handleNotification(message string, rights []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.notifications = append(m.notifications, strings.Split(message, "\n")...)
@@ -81,7 +81,7 @@ func (m *Manager) handleNotification(message string, rights []byte) {
 }
 
 // CheckNotified returns an error unless the node has sent the given notification.
-func (m *Manager) Heard(line string) error {
+func (m *FakeSystemd) CheckNotified(line string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !slices.Contains(m.notifications, line) {
@@ -91,7 +91,7 @@ func (m *Manager) Heard(line string) error {
 }
 
 // Main returns the last MAINPID that the node has sent, or 0.
-func (m *Manager) Main() (pid int) {
+func (m *FakeSystemd) Main() (pid int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, line := range m.notifications {
@@ -104,7 +104,7 @@ func (m *Manager) Main() (pid int) {
 
 // Kept returns duplicates of the stored sockets, with the name that a node gives them. The caller
 // must close them.
-func (m *Manager) Kept() (files []*os.File, err error) {
+func (m *FakeSystemd) Kept() (files []*os.File, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, fd := range m.storedFDs {

@@ -15,7 +15,7 @@ const minFreeBytes = 1 << 30
 // TempDir creates a directory that is removed when the test ends. It is in memory if there is
 // enough space, because an fsync on a busy disk can take longer than an election timeout.
 // End-to-end tests whose nodes have their own engines keep their logs on the real disk.
-func Folder(t testing.TB) string {
+func TempDir(t testing.TB) string {
 	t.Helper()
 	in := ""
 	var x syscall.Statfs_t

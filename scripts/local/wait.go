@@ -9,7 +9,7 @@ import (
 const waitTimeout = time.Minute
 
 // WaitFor polls until condition returns true, and fails the test after waitTimeout.
-func Until(t testing.TB, what string, condition func() bool) {
+func WaitFor(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(5 * time.Millisecond)

@@ -53,7 +53,7 @@ func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) er
 	}
 	defer os.RemoveAll(dir)
 	build := exec.CommandContext(ctx, "go", "build", "-o", dir, "./scripts/machines/cloud")
-	build.Dir, build.Env = root, local.Static()
+	build.Dir, build.Env = root, local.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the cloud simulator: %w\n%s", err, out)
 	}

@@ -37,7 +37,7 @@ type Binaries struct {
 func Build(ctx context.Context, root, dir string, race bool) (*Binaries, error) {
 	for _, name := range []string{"orchd", "orchctl", "acts"} {
 		// Use the flags of the Makefile's builds or race tests, to reuse the build cache.
-		args, env := []string{"build", "-o", filepath.Join(dir, name)}, local.Static()
+		args, env := []string{"build", "-o", filepath.Join(dir, name)}, local.StaticBuildEnv()
 		if race && name == "orchd" {
 			args, env = append(args, "-race"), append(os.Environ(), "CGO_ENABLED=1")
 		}

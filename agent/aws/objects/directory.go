@@ -14,23 +14,23 @@ import (
 )
 
 // Directory stores each object as a file that is named after its key.
-type Folder struct{ dir string }
+type Directory struct{ dir string }
 
 // attrsSuffix marks the metadata files that other programs write next to an object.
 const attrsSuffix = ".attrs"
 
 // OpenDirectory opens dir, and creates it with mode 0700 if it does not exist.
-func OpenFolder(dir string) (*Folder, error) {
+func OpenDirectory(dir string) (*Directory, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	return &Folder{dir}, nil
+	return &Directory{dir}, nil
 }
 
-func (f *Folder) path(key string) string { return filepath.Join(f.dir, filepath.FromSlash(key)) }
+func (f *Directory) path(key string) string { return filepath.Join(f.dir, filepath.FromSlash(key)) }
 
 // Put writes an object atomically. A crash may leave a .tmp file behind. It does not sync to disk.
-func (f *Folder) Put(ctx context.Context, key, _ string, body []byte) error {
+func (f *Directory) Put(ctx context.Context, key, _ string, body []byte) error {
 	path := f.path(key)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (f *Folder) Put(ctx context.Context, key, _ string, body []byte) error {
 }
 
 // Open returns a reader for an object, and its size.
-func (f *Folder) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, error) {
+func (f *Directory) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, error) {
 	file, err := os.Open(f.path(key))
 	if err != nil {
 		return nil, 0, err
@@ -68,7 +68,7 @@ func (f *Folder) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, 
 
 // List iterates over the objects whose keys start with prefix. It reads each directory once, and
 // skips those that it cannot read.
-func (f *Folder) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
+func (f *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		err := filepath.WalkDir(f.dir, func(path string, d fs.DirEntry, err error) error {
 			if ctx.Err() != nil {
@@ -110,7 +110,7 @@ func (f *Folder) List(ctx context.Context, prefix string) iter.Seq2[Object, erro
 }
 
 // Delete removes an object, and any metadata file that another program wrote for it.
-func (f *Folder) Delete(_ context.Context, key string) error {
+func (f *Directory) Delete(_ context.Context, key string) error {
 	if err := os.Remove(f.path(key)); err != nil {
 		return err
 	}

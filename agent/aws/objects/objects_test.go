@@ -100,7 +100,7 @@ func testObjectStore(t *testing.T, k objectStore) {
 // TestDirectory also covers the metadata files that earlier releases wrote next to objects.
 func TestDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	f, err := OpenFolder(dir)
+	f, err := OpenDirectory(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestDirectory(t *testing.T) {
 	if err := f.Delete(t.Context(), "aa/old"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("second Delete = %v, want fs.ErrNotExist", err)
 	}
-	if _, err := OpenFolder(filepath.Join(dir, "b")); err == nil {
+	if _, err := OpenDirectory(filepath.Join(dir, "b")); err == nil {
 		t.Error("a file was opened as a directory")
 	}
 }
@@ -136,7 +136,7 @@ func TestS3(t *testing.T) {
 		t.Fatal(err)
 	}
 	testObjectStore(t, b)
-	testObjectStore(t, b.Below("where/"))
+	testObjectStore(t, b.WithPrefix("where/"))
 	if err := b.Create(t.Context(), "b", "", nil); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("Create of an existing object = %v, want fs.ErrExist", err)
 	}

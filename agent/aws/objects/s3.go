@@ -104,7 +104,7 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 func escapeKey(key string) string { return strings.ReplaceAll(key, "../", "..__0x2f__") }
 
 // WithPrefix returns a view of the objects under an additional prefix.
-func (b S3) Below(prefix string) *S3 {
+func (b S3) WithPrefix(prefix string) *S3 {
 	b.prefix += prefix
 	return &b
 }

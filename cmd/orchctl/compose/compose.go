@@ -38,7 +38,7 @@ type Project struct {
 
 // IsComposeFile reports whether content is a Compose file. Native spec files have no top-level
 // services or include key.
-func Is(content []byte) bool {
+func IsComposeFile(content []byte) bool {
 	var doc yaml.Node
 	if yaml.NewDecoder(bytes.NewReader(content)).Decode(&doc) != nil || len(doc.Content) == 0 || doc.Content[0].Kind != yaml.MappingNode {
 		return false

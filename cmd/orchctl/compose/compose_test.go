@@ -34,8 +34,8 @@ func readProject(t *testing.T, file string) Project {
 		t.Fatal(err)
 	}
 	p, err := Read(t.Context(), file, content, nil)
-	if err != nil || !Is(content) {
-		t.Fatalf("%s: recognized as Compose = %v, error = %v", file, Is(content), err)
+	if err != nil || !IsComposeFile(content) {
+		t.Fatalf("%s: recognized as Compose = %v, error = %v", file, IsComposeFile(content), err)
 	}
 	return p
 }
@@ -69,14 +69,14 @@ func TestTypicalWebApplication(t *testing.T) {
 		t.Errorf("proxy: %+v", proxy)
 	}
 	if app.Image != "registry.example/shop:7" || app.SecretEnv["DATABASE_URL"] != "postgres://shop:s3cret@db:5432/shop" || app.SecretEnv["SECRET_KEY"] != "abc" || app.Env["DEBUG"] != "0" ||
-		app.Scale.Min != 2 || app.Scale.Max != 2 || app.Resources.MemoryMiB != 512 || app.Resources.CPUs != 0.5 || !app.Private || app.HealthType() != fsm.AskTCP {
+		app.Scale.Min != 2 || app.Scale.Max != 2 || app.Resources.MemoryMiB != 512 || app.Resources.CPUs != 0.5 || !app.Private || app.HealthType() != fsm.HealthTCP {
 		t.Errorf("app: %+v", app)
 	}
 	if db.Protocol != fsm.TCP || db.PublicPort != 0 || !slices.Equal(db.Health.Command, []string{"/bin/sh", "-c", "pg_isready -U shop"}) || db.Health.Failures != 5 ||
 		!slices.Equal(db.Volumes, []fsm.Volume{{Name: "pg-data", Target: "/var/lib/postgresql/data"}}) {
 		t.Errorf("db: %+v", db)
 	}
-	if worker.HealthType() != fsm.AskNothing || !slices.Equal(worker.Command, []string{"celery", "-A", "shop", "worker", "--loglevel", "info"}) {
+	if worker.HealthType() != fsm.HealthNone || !slices.Equal(worker.Command, []string{"celery", "-A", "shop", "worker", "--loglevel", "info"}) {
 		t.Errorf("worker: %+v", worker)
 	}
 	for _, note := range []string{"compose.yaml:13: services.proxy.ports[1]: the nodes terminate TLS"} {
@@ -105,7 +105,7 @@ func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 		}
 	}
 	for how, content := range map[string]string{"tabs": "services:\n\tweb:\n", "Latin-1": "services:\n  caf\xe9: {}\n", "a native spec": "name: web\nimage: nginx\n", "empty": "", "a list": "- services"} {
-		if Is([]byte(content)) {
+		if IsComposeFile([]byte(content)) {
 			t.Errorf("%s was recognized as a Compose file", how)
 		}
 	}

@@ -42,7 +42,7 @@ secrets: {key: {file: ./key}}
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}
 	}
-	if level, key := fsm.Needs(fsm.PutService{Spec: findSpec(t, p, "plain")}); level >= fsm.ContainerOptionsLevel {
+	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: findSpec(t, p, "plain")}); level >= fsm.ContainerOptionsLevel {
 		t.Errorf("a service with init: false needs level %d for %s, want an earlier one", level, key)
 	}
 }

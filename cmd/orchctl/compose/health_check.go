@@ -26,7 +26,7 @@ func (r *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	case h == nil:
 		return
 	case h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE":
-		d.set(line, fsm.AskNothing, "health", "type")
+		d.set(line, fsm.HealthNone, "health", "type")
 		return
 	case len(h.Test) < 2:
 		r.addNote("the image's own healthcheck is not used: specify the command in test:", "services", s.Name, "healthcheck")
@@ -41,7 +41,7 @@ func (r *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	if h.Retries != nil {
 		retries = cmp.Or(*h.Retries, retries)
 	}
-	d.set(lineOf("test"), fsm.AskCommand, "health", "type")
+	d.set(lineOf("test"), fsm.HealthCommand, "health", "type")
 	d.set(lineOf("test"), command, "health", "command")
 	d.set(lineOf("interval"), interval.String(), "health", "interval")
 	d.set(lineOf("timeout"), timeout.String(), "health", "timeout")

@@ -48,9 +48,9 @@ func (r *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d s
 		d.set(line, to.protocol, "protocol")
 	}
 	if mappingValue(d.root, "health") == nil || mappingValue(mappingValue(d.root, "health"), "type") == nil {
-		how := fsm.AskTCP
+		how := fsm.HealthTCP
 		if to.port == 0 {
-			how = fsm.AskNothing
+			how = fsm.HealthNone
 		}
 		d.set(line, how, "health", "type")
 	}

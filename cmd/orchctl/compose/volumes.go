@@ -32,7 +32,7 @@ const AnonymousLost = "the volume has no name, so its data are lost when the con
 // volumeKeys are the keys of x-orch in a top-level volume, and their values.
 var volumeKeys = map[string][]string{
 	"scope":   {fsm.ScopeCluster, fsm.ScopeReplica, fsm.ScopeNode},
-	"if_lost": {fsm.Wait, fsm.Begin},
+	"if_lost": {fsm.IfLostWait, fsm.IfLostBegin},
 }
 
 // readVolumes reads the top-level volumes, and returns the names of those that belong to the
@@ -81,7 +81,7 @@ func (r *converter) volumeOptions(volume string, extension any) map[string]strin
 			options[key] = value
 		}
 	}
-	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && (scope == fsm.ScopeNode) != (ifLost == fsm.Begin) {
+	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && (scope == fsm.ScopeNode) != (ifLost == fsm.IfLostBegin) {
 		r.addError(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
 		return nil
 	}

@@ -19,7 +19,7 @@ volumes:
   outside: {external: true}
 `}))
 	web := findSpec(t, p, "web")
-	want := []fsm.Volume{{Name: "my-cache", Target: "/a", Scope: fsm.ScopeNode}, {Name: "data", Target: "/b"}, {Name: "uploads", Target: "/c", IfLost: fsm.Begin}, {Name: "outside", Target: "/d"}}
+	want := []fsm.Volume{{Name: "my-cache", Target: "/a", Scope: fsm.ScopeNode}, {Name: "data", Target: "/b"}, {Name: "uploads", Target: "/c", IfLost: fsm.IfLostBegin}, {Name: "outside", Target: "/d"}}
 	if !slices.Equal(web.Volumes, want) || !web.Source.Compose {
 		t.Errorf("volumes = %v from %+v, want %v from a Compose file", web.Volumes, web.Source, want)
 	}

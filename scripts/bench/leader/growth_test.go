@@ -20,7 +20,7 @@ const fewRows = 100
 func TestPassesGrowAtMostNLogN(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "simulate")
 	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader", "-o", binary, ".")
-	build.Env = local.Static()
+	build.Env = local.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}

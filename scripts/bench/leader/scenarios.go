@@ -72,7 +72,7 @@ func newState(nodes, rows, perService int) *fsm.State {
 		}
 		s.Certificates = append(s.Certificates, fsm.Certificate{
 			Names: []string{name + ".example.com"}, Own: from%2 == 0, Since: now,
-			Pair: fsm.Pair{Chain: []byte{1}, Key: "sealed", From: now, Until: now + 24*hour},
+			Pair: fsm.KeyPair{Chain: []byte{1}, Key: "sealed", From: now, Until: now + 24*hour},
 		})
 	}
 	s.Inside = len(s.Services)
@@ -126,7 +126,7 @@ func startImageTransfers(s *fsm.State) {
 	for _, sv := range s.Services {
 		image := fsm.KeptImage{Key: sv.Newest().ImageKey(), Name: sv.Spec.Image}
 		for i, n := range s.Nodes {
-			image.Copies = append(image.Copies, fsm.Copy{Node: n.ID, Has: i%2 == 1, At: s.Stamp})
+			image.Copies = append(image.Copies, fsm.ImageCopy{Node: n.ID, Has: i%2 == 1, At: s.Stamp})
 		}
 		s.Images = append(s.Images, image)
 	}

@@ -1,0 +1,21 @@
+package aws
+
+import "context"
+
+// Deprecated: Use [SecondaryAddress].
+type Seat = SecondaryAddress
+
+// Deprecated: Use [Instances.SecondaryAddresses].
+func (x *Instances) Seats(ctx context.Context, ids []string) ([]SecondaryAddress, error) {
+	return x.SecondaryAddresses(ctx, ids)
+}
+
+// Deprecated: Use [Bucket.ReadObject].
+func (b *Bucket) ReadName(ctx context.Context, name string) ([]byte, error) {
+	return b.ReadObject(ctx, name)
+}
+
+// Deprecated: Use [Bucket.WriteObject].
+func (b *Bucket) ReplaceName(ctx context.Context, name string, body []byte) error {
+	return b.WriteObject(ctx, name, body)
+}

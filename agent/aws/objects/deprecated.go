@@ -1,0 +1,10 @@
+package objects
+
+// Deprecated: Use [Directory].
+type Folder = Directory
+
+// Deprecated: Use [OpenDirectory].
+func OpenFolder(dir string) (*Directory, error) { return OpenDirectory(dir) }
+
+// Deprecated: Use [S3.WithPrefix].
+func (b S3) Below(prefix string) *S3 { return b.WithPrefix(prefix) }

@@ -1,0 +1,4 @@
+package compose
+
+// Deprecated: Use [IsComposeFile].
+func Is(content []byte) bool { return IsComposeFile(content) }
