@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // getHealth returns the status of one health check. It verifies that a success has no body, and
@@ -164,7 +164,7 @@ func TestHealthToleratesBusySQLite(t *testing.T) {
 	}
 	defer tx.Rollback()
 	db := s.store.(*sqliteStore)
-	local.WaitFor(t, "a ping finds the database locked", func() bool {
+	testutil.WaitFor(t, "a ping finds the database locked", func() bool {
 		if status := getHealth(t, url); status != 200 {
 			t.Fatalf("health while busy = %d, want 200", status)
 		}
@@ -181,7 +181,7 @@ func TestHealthToleratesBusySQLite(t *testing.T) {
 	if status := getHealth(t, url); status != 200 {
 		t.Errorf("health after 3s of being busy = %d, want 200", status)
 	}
-	local.WaitFor(t, "health fails for a stuck database", func() bool {
+	testutil.WaitFor(t, "health fails for a stuck database", func() bool {
 		pretendBusyFor(stuckAfter)
 		return getHealth(t, url) == 500
 	})
@@ -241,7 +241,7 @@ func TestHealthFailsOnHungDisk(t *testing.T) {
 		t.Errorf("the hung disk was checked %d times, want 1", n)
 	}
 	close(hangs)
-	local.WaitFor(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
+	testutil.WaitFor(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
 }
 
 // TestHealthFailsOnFullPhotoDirectory covers a photo directory outside the data directory.

@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // postgresServer is a PostgreSQL server started for one test.
-type postgresServer struct{ *local.Postgres }
+type postgresServer struct{ *testutil.Postgres }
 
 func (s *postgresServer) dsn() string { return s.DSN(s.Dir) }
 
@@ -41,7 +41,7 @@ func (s *postgresServer) startPgBouncer(t *testing.T) string {
 	}
 	cmd := exec.Command(path, config)
 	cmd.Dir, cmd.SysProcAttr = s.Dir, s.ProcAttr
-	wait, err := local.Start(cmd)
+	wait, err := testutil.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func (s *postgresServer) startPgBouncer(t *testing.T) string {
 		cmd.Process.Kill()
 		wait()
 	})
-	local.WaitFor(t, "PgBouncer is listening", func() bool {
+	testutil.WaitFor(t, "PgBouncer is listening", func() bool {
 		_, err := os.Stat(filepath.Join(s.Dir, ".s.PGSQL.6432"))
 		return err == nil
 	})
@@ -90,7 +90,7 @@ func (s *postgresServer) wipe(t testing.TB) {
 // TestPostgres runs everything that needs the server.
 func TestPostgres(t *testing.T) {
 	t.Parallel()
-	s := &postgresServer{local.NewPostgres(t)}
+	s := &postgresServer{testutil.NewPostgres(t)}
 	t.Run("ten start at once", func(t *testing.T) {
 		s.waitSocket(t)
 		var wg sync.WaitGroup
@@ -301,7 +301,7 @@ func (s *postgresServer) testServerDown(t *testing.T) {
 	if status != 500 {
 		t.Errorf("health while the server is stopped = %d, want 500", status)
 	}
-	local.WaitFor(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
+	testutil.WaitFor(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
 	s.Cmd.Process.Signal(syscall.SIGINT)
 	s.Wait()
 	if status := getHealth(t, url); status != 500 {

@@ -13,14 +13,14 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // buildBinary compiles the acts binary into sharedTempDir, once for all tests.
 var buildBinary = sync.OnceValues(func() (string, error) {
 	path := filepath.Join(sharedTempDir, "acts")
 	cmd := exec.Command("go", "build", "-o", path, "../cmd/acts")
-	cmd.Env = local.StaticBuildEnv()
+	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return path, fmt.Errorf("%w\n%s", err, out)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // When a client disconnects, its query is cancelled, which with PostgreSQL also closes its
@@ -15,7 +15,7 @@ import (
 func TestCancelledQueriesDoNotFailOthers(t *testing.T) {
 	t.Run("sqlite", func(t *testing.T) { testCancelledQueries(t, newTestService(t, Config{Data: t.TempDir()}).store) })
 	t.Run("postgres", func(t *testing.T) {
-		s := &postgresServer{local.NewPostgres(t)}
+		s := &postgresServer{testutil.NewPostgres(t)}
 		s.waitSocket(t)
 		p, err := openPostgres(t.Context(), s.dsn())
 		if err != nil {

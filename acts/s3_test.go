@@ -5,13 +5,13 @@ import (
 	"path/filepath"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestPhotosInS3 runs the photo lifecycle and the contract, with two processes, against a real S3
 // server.
 func TestPhotosInS3(t *testing.T) {
-	url, bucketDir := local.S3(t)
+	url, bucketDir := testutil.S3(t)
 	dir := t.TempDir()
 	s := newTestService(t, Config{Data: dir, Photos: url})
 	keys := testPhotoLifecycle(t, s)

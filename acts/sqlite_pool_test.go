@@ -10,7 +10,7 @@ import (
 
 	"modernc.org/sqlite"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // delayedConnector does not open its second connection until its pool is closed.
@@ -42,9 +42,9 @@ func TestPoolCloseWaitsForOpeningConnections(t *testing.T) {
 	var waits sync.WaitGroup
 	defer waits.Wait()
 	waits.Go(func() { db.PingContext(t.Context()) })
-	local.WaitFor(t, "a ping waits for a connection", func() bool { return db.Stats().WaitCount == 1 })
+	testutil.WaitFor(t, "a ping waits for a connection", func() bool { return db.Stats().WaitCount == 1 })
 	held.Raw(func(any) error { return driver.ErrBadConn }) // as after a cancelled query
-	local.WaitFor(t, "a second connection is being opened", func() bool { return b.started.Load() == 2 })
+	testutil.WaitFor(t, "a second connection is being opened", func() bool { return b.started.Load() == 2 })
 	if err := db.Close(); err != nil || b.opened.Load() != 2 {
 		t.Errorf("closed with %d of 2 connections opened: %v", b.opened.Load(), err)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // writeOldFile writes a file that is two hours old.
@@ -151,7 +151,7 @@ func TestServiceSweepsAfterStart(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	local.WaitFor(t, "the orphan is swept", func() bool {
+	testutil.WaitFor(t, "the orphan is swept", func() bool {
 		_, err := os.Stat(path)
 		return os.IsNotExist(err)
 	})

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // dialServer opens a connection for writing raw requests.
@@ -139,7 +139,7 @@ func TestClientDisconnectCountsAs499(t *testing.T) {
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: a\r\n\r\n", path)
 	c.Close()
 	const route = "route=/api/v1/acts/{actId}/image"
-	local.WaitFor(t, "the request is counted", func() bool { return counterValue(t, s, "acts_requests_total", route) >= 1 })
+	testutil.WaitFor(t, "the request is counted", func() bool { return counterValue(t, s, "acts_requests_total", route) >= 1 })
 	if n := counterValue(t, s, "acts_requests_total", "code=499"); n != 1 {
 		t.Errorf("requests counted as 499 = %v, want 1", n)
 	}
@@ -148,7 +148,7 @@ func TestClientDisconnectCountsAs499(t *testing.T) {
 // TestSIGTERMFinishesInFlightRequests also checks that the process stops accepting connections, and
 // exits with status 0 without waiting out the grace period.
 func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
-	metrics := local.FreeAddr(t)
+	metrics := testutil.FreeAddr(t)
 	p := startProcess(t, actsBinary(t), nil, "--data", t.TempDir(), "--metrics", metrics)
 	seedUserAndCategory(t, p.url)
 	http.DefaultClient.CloseIdleConnections()
@@ -156,12 +156,12 @@ func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
 	c := dialServer(t, p.url)
 	fmt.Fprint(c, uploadHeader(len(body))+body[:len(body)/2])
 	// At shutdown, net/http drops a request whose header it has not read yet.
-	local.WaitFor(t, "the request is in flight", func() bool {
+	testutil.WaitFor(t, "the request is in flight", func() bool {
 		_, text, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", "")
 		return strings.Contains(text, "\nacts_requests_in_flight 1\n")
 	})
 	p.cmd.Process.Signal(syscall.SIGTERM)
-	local.WaitFor(t, "the process stops listening", func() bool {
+	testutil.WaitFor(t, "the process stops listening", func() bool {
 		x, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err == nil {
 			x.Close()
@@ -182,7 +182,7 @@ func TestSIGTERMFinishesInFlightRequests(t *testing.T) {
 // TestMetricsAreLabelledByRoute also checks that metrics are served only on their own port.
 func TestMetricsAreLabelledByRoute(t *testing.T) {
 	t.Parallel()
-	addr := local.FreeAddr(t)
+	addr := testutil.FreeAddr(t)
 	p := startProcess(t, actsBinary(t), nil, "--data", t.TempDir(), "--metrics", addr)
 	seedUserAndCategory(t, p.url)
 	for _, path := range []string{"/api/v1/acts/1/image", "/api/v1/acts/2/image", "/api/v1/nothing", "/metrics"} {

@@ -11,7 +11,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/consensus"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // blockedStore applies nothing until release is closed.
@@ -49,7 +49,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := backupSource{&snapshotService{views: n.Views, peers: n.Peers}}
-	local.WaitFor(t, "the node is the leader", s.Leads)
+	testutil.WaitFor(t, "the node is the leader", s.Leads)
 	if err := n.Views.Raft.Barrier(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 		_, err := n.Proposer.ProposeHere(ctx, fsm.InitCluster{ClusterID: "c"})
 		done <- err
 	}()
-	local.WaitFor(t, "the command is committed", func() bool { return n.Views.Raft.Status().Commit != before })
+	testutil.WaitFor(t, "the command is committed", func() bool { return n.Views.Raft.Status().Commit != before })
 	short, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer stop()
 	if v, err := s.View(short); !errors.Is(err, context.DeadlineExceeded) {

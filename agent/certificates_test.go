@@ -15,7 +15,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/pki"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // newTestCertificateService returns a service with a state of its own.
@@ -26,7 +26,7 @@ func newTestCertificateService() (c *certificateService, table *fsm.State) {
 
 func ownCertificate(t *testing.T, c *certificateService, hosts ...string) fsm.PutCertificate {
 	t.Helper()
-	cert, key := local.Certificate(t, t.TempDir(), hosts...)
+	cert, key := testutil.Certificate(t, t.TempDir(), hosts...)
 	var files [][]byte
 	for _, f := range []string{cert, key} {
 		b, err := os.ReadFile(f)

@@ -8,23 +8,23 @@ import (
 	"strconv"
 
 	"orch/agent/api"
+	"orch/agent/discovery"
 	"orch/agent/dns"
-	"orch/agent/inside"
 	"orch/fsm"
 	"orch/proxy"
 )
 
 // openDiscovery sets up service discovery for the containers on this machine. It returns nil for
 // the process engine, whose processes use the machine's resolver.
-func openDiscovery(n *Node) *inside.Discovery {
+func openDiscovery(n *Node) *discovery.Discovery {
 	if n.cfg.Engine != "docker" {
 		return nil
 	}
 	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
-	var names *inside.Discovery
-	names = inside.Open(inside.Config{
+	var names *discovery.Discovery
+	names = discovery.Open(discovery.Config{
 		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.wildcardProxyPort(), Logger: n.log,
-		Services: func() []inside.Service { return discoveryServices(n.member.Views.View()) },
+		Services: func() []discovery.Service { return discoveryServices(n.member.Views.View()) },
 		Changed:  n.member.Views.Subscribe,
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
 			if service == "" {
@@ -35,7 +35,7 @@ func openDiscovery(n *Node) *inside.Discovery {
 		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 			find := func(name string) (netip.Addr, bool) { return names.FindAt(server, name) }
-			s := dns.Server{Zone: inside.Zone, Find: find, May: names.Allows, Conf: dns.HostResolvConf(names.DNSAddress())}
+			s := dns.Server{Zone: discovery.Zone, Find: find, May: names.Allows, Conf: dns.HostResolvConf(names.DNSAddress())}
 			return s.Serve(ctx, packets, stream)
 		},
 	})
@@ -54,10 +54,10 @@ func (c Config) wildcardProxyPort() int {
 
 // discoveryServices lists the services with their ports: the container port and, for HTTP services,
 // port 80.
-func discoveryServices(v *fsm.State) []inside.Service {
-	out := make([]inside.Service, 0, len(v.Services))
+func discoveryServices(v *fsm.State) []discovery.Service {
+	out := make([]discovery.Service, 0, len(v.Services))
 	for _, s := range v.Services {
-		x := inside.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}}
+		x := discovery.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}}
 		if s.Spec.Protocol != fsm.TCP && s.Spec.ContainerPort != 80 {
 			x.Ports = append(x.Ports, 80)
 		}
@@ -80,7 +80,7 @@ func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
 	if !n.discovery.Block().IsValid() {
 		return nil, nil, nil
 	}
-	servers, search = dns.HostResolvConf(n.discovery.Resolver(spec.Name, spec.Separated.Services)).ForContainer(inside.Zone)
+	servers, search = dns.HostResolvConf(n.discovery.Resolver(spec.Name, spec.Separated.Services)).ForContainer(discovery.Zone)
 	return servers, search, n.discovery.HostsFor(spec.Separated.Services)
 }
 
@@ -95,7 +95,7 @@ func (n *Node) containerProxyAddr() string {
 }
 
 // impairedDiscovery reports if service discovery is down and a service depends on it.
-func impairedDiscovery(names *inside.Discovery, v *fsm.State) []api.Impairment {
+func impairedDiscovery(names *discovery.Discovery, v *fsm.State) []api.Impairment {
 	reason, since := names.State()
 	if reason == "" || !slices.ContainsFunc(v.Services, func(s fsm.Service) bool { return !s.Spec.Public() }) {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/dns"
-	"orch/agent/signpost"
+	"orch/agent/failover"
 	"orch/fsm"
 )
 
@@ -60,8 +60,8 @@ type failoverCluster struct {
 // their flags.
 const publicAddrInterval = 10 * time.Second
 
-// Nodes implements signpost.Cluster.
-func (n *failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads bool, err error) {
+// Nodes implements failover.Cluster.
+func (n *failoverCluster) Nodes(ctx context.Context) (out []failover.Node, leads bool, err error) {
 	v := n.views.Committed()
 	if !n.views.IsLeader() || len(v.Nodes) == 0 {
 		return nil, false, nil
@@ -69,7 +69,7 @@ func (n *failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, leads
 	n.refreshAddrs(ctx, v)
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
-			out = append(out, signpost.Node{ID: o.ID, Public: signpost.ProbeAddress(o.Addr, o.ProxyAddr), To: n.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
+			out = append(out, failover.Node{ID: o.ID, Public: failover.ProbeAddress(o.Addr, o.ProxyAddr), To: n.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
 		}
 	}
 	return out, true, nil
@@ -92,14 +92,14 @@ func (n *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 	}
 }
 
-// Leads implements signpost.Cluster.
+// Leads implements failover.Cluster.
 func (n *failoverCluster) Leads(ctx context.Context) error { return n.views.Raft.Barrier(ctx) }
 
 // failbackDelay is how long a recovered node must serve requests before its address returns to DNS.
 const failbackDelay = 5 * time.Second
 
 // newDNSFailover returns nil if --dns-name is not set.
-func newDNSFailover(cfg Config, v *cluster.Views, p *cluster.Peers, log *slog.Logger) *signpost.Updater {
+func newDNSFailover(cfg Config, v *cluster.Views, p *cluster.Peers, log *slog.Logger) *failover.Updater {
 	if cfg.DNSName == "" {
 		return nil
 	}
@@ -108,7 +108,7 @@ func newDNSFailover(cfg Config, v *cluster.Views, p *cluster.Peers, log *slog.Lo
 		return nil // Validate has rejected this
 	}
 	nodes := &failoverCluster{views: v, peers: p, publicAddrs: map[string][]string{}}
-	return signpost.New(signpost.Config{Name: cfg.DNSName, Logger: log, Pause: failbackDelay}, nodes, name)
+	return failover.New(failover.Config{Name: cfg.DNSName, Logger: log, Pause: failbackDelay}, nodes, name)
 }
 
 // impairedDNSFailover reports if this node cannot update the DNS name.

@@ -13,7 +13,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/datadir"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestFirewallAllowsPeers(t *testing.T) {
@@ -66,7 +66,7 @@ func TestOpenContainerPortsAreReported(t *testing.T) {
 		}
 		identity.Restore(datadir.Identity{ClusterID: "c"})
 		if c.want {
-			local.WaitFor(t, "the open ports are reported", func() bool { return len(n.impairments()) > 0 })
+			testutil.WaitFor(t, "the open ports are reported", func() bool { return len(n.impairments()) > 0 })
 		}
 		cancel()
 		if err := <-done; err != nil {

@@ -7,12 +7,12 @@ import (
 	"testing"
 
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestMissingCredentialHelperBlocksOnlyPrivateImages(t *testing.T) {
 	c := newImageCluster(t)
-	n := c.addNode("n1", local.SelectedEngine())
+	n := c.addNode("n1", testutil.SelectedEngine())
 	n.password.Store("")
 	r := startRegistry(t)
 	tag := r.host + "/shop:1"
@@ -30,7 +30,7 @@ func TestMissingCredentialHelperBlocksOnlyPrivateImages(t *testing.T) {
 
 	r.private.Store(true)
 	var err error
-	local.WaitFor(t, "the engine and the registry respond in time", func() bool {
+	testutil.WaitFor(t, "the engine and the registry respond in time", func() bool {
 		_, err = n.Image(t.Context(), fsm.Spec{Name: "shop", Image: tag}.WithDefaults(), "")
 		return err != nil
 	})

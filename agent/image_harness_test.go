@@ -30,7 +30,7 @@ import (
 	"orch/agent/images"
 	"orch/agent/registry"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // imageCluster runs the image code of several nodes on real engines, with one state and no Raft.
@@ -45,7 +45,7 @@ type imageCluster struct {
 
 type imageNode struct {
 	*imageService
-	engine   *local.Engine
+	engine   *testutil.Engine
 	password atomic.Value // of the user "ann" at every registry; empty for no credentials
 }
 
@@ -90,9 +90,9 @@ func (c *imageCluster) Fetch(ctx context.Context, node, key string, without int)
 	return io.NopCloser(&archive), c.node(node).store.Send(ctx, key, without, &archive)
 }
 
-func (c *imageCluster) addNode(id string, kind local.EngineKind) *imageNode {
+func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {
 	t := c.t
-	n := &imageNode{engine: local.EngineForTest(t, kind)}
+	n := &imageNode{engine: testutil.EngineForTest(t, kind)}
 	d, err := engine.NewDocker(n.engine.Host)
 	if err == nil {
 		err = d.Ping(t.Context())
@@ -131,7 +131,7 @@ func (c *imageCluster) addNode(id string, kind local.EngineKind) *imageNode {
 func (c *imageCluster) resolveImage(n *imageNode, image string) api.ResolvedImage {
 	c.t.Helper()
 	var m api.ResolvedImage
-	local.WaitFor(c.t, "the engine and the registry respond in time", func() bool {
+	testutil.WaitFor(c.t, "the engine and the registry respond in time", func() bool {
 		var err error
 		if m, err = n.Image(c.t.Context(), fsm.Spec{Name: "shop", Image: image}.WithDefaults(), ""); err != nil {
 			c.t.Fatal(err)
@@ -153,7 +153,7 @@ func (c *imageCluster) apply(n *imageNode, image string) fsm.Revision {
 
 func (c *imageCluster) waitForCopy(n *imageNode, r fsm.Revision) (copied fsm.ImageCopy) {
 	c.t.Helper()
-	local.WaitFor(c.t, n.node+" has "+r.Spec.Image, func() bool {
+	testutil.WaitFor(c.t, n.node+" has "+r.Spec.Image, func() bool {
 		image, _ := c.View().Image(r.ImageKey())
 		copied = image.On(n.node)
 		return copied.Has

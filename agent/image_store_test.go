@@ -18,14 +18,14 @@ import (
 	"orch/agent/images"
 	"orch/agent/registry"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 var testPlatform = v1.Platform{OS: "linux", Architecture: runtime.GOARCH}
 
 func TestLocalImageSurvivesLosingItsTag(t *testing.T) {
 	c := newImageCluster(t)
-	n := c.addNode("n1", local.ContainerdStore)
+	n := c.addNode("n1", testutil.ContainerdStore)
 	tag := startRegistry(t).host + "/shop:1"
 	n.load(t, tag, withRandomLayer(t, nil))
 	first := c.apply(n, tag)
@@ -45,7 +45,7 @@ func TestLocalImageSurvivesLosingItsTag(t *testing.T) {
 
 func TestMovedTagIsSeenAfterManualPull(t *testing.T) {
 	c := newImageCluster(t)
-	n := c.addNode("n1", local.ContainerdStore)
+	n := c.addNode("n1", testutil.ContainerdStore)
 	r := startRegistry(t)
 	tag := r.host + "/shop:latest"
 	want := r.publish(t, tag, withRandomLayer(t, nil))
@@ -80,7 +80,7 @@ func TestMovedTagIsSeenAfterManualPull(t *testing.T) {
 // Earlier releases stored no digest for an image that a user had pulled into the containerd store.
 func TestPulledImageWithoutDigestIsNotRestarted(t *testing.T) {
 	c := newImageCluster(t)
-	n := c.addNode("n1", local.ContainerdStore)
+	n := c.addNode("n1", testutil.ContainerdStore)
 	r := startRegistry(t)
 	spec := fsm.Spec{Name: "shop", Image: r.host + "/shop:latest"}.WithDefaults()
 	digest := r.publish(t, spec.Image, withRandomLayer(t, nil))
@@ -100,7 +100,7 @@ func TestPulledImageWithLoadedBaseReachesPeer(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			c := newImageCluster(t)
 			r := startRegistry(t)
-			n1, n2 := c.addNode("n1", local.ContainerdStore), c.addNode("n2", local.ContainerdStore)
+			n1, n2 := c.addNode("n1", testutil.ContainerdStore), c.addNode("n2", testutil.ContainerdStore)
 			base := withRandomLayer(t, nil)
 			n1.load(t, r.host+"/shop:1", base)
 			c.waitForCopy(n2, c.apply(n1, r.host+"/shop:1")) // n2 loads its layer uncompressed
@@ -127,7 +127,7 @@ func TestPulledImageWithLoadedBaseReachesPeer(t *testing.T) {
 }
 
 func TestPulledImagesAreDeleted(t *testing.T) {
-	for _, kind := range []local.EngineKind{local.InstalledEngine, local.ContainerdStore} {
+	for _, kind := range []testutil.EngineKind{testutil.InstalledEngine, testutil.ContainerdStore} {
 		t.Run(cmp.Or(string(kind), "installed"), func(t *testing.T) {
 			c := newImageCluster(t)
 			n := c.addNode("n1", kind)
@@ -167,7 +167,7 @@ func TestPulledImagesAreDeleted(t *testing.T) {
 
 func TestRejectedPasswordFailsApply(t *testing.T) {
 	c := newImageCluster(t)
-	n := c.addNode("n1", local.SelectedEngine())
+	n := c.addNode("n1", testutil.SelectedEngine())
 	r := startRegistry(t)
 	r.private.Store(true)
 	deployed, unknown := r.host+"/shop:1", r.host+"/other:1"
@@ -176,7 +176,7 @@ func TestRejectedPasswordFailsApply(t *testing.T) {
 	for _, tc := range []struct{ image, password string }{{deployed, "wrong"}, {deployed, ""}, {unknown, "wrong"}} {
 		n.password.Store(tc.password)
 		var err error
-		local.WaitFor(t, "the engine and the registry respond in time", func() bool {
+		testutil.WaitFor(t, "the engine and the registry respond in time", func() bool {
 			var m api.ResolvedImage
 			m, err = n.Image(t.Context(), fsm.Spec{Name: "shop", Image: tc.image}.WithDefaults(), "")
 			return err != nil || m.Note != "" && !strings.Contains(m.Note, "deadline exceeded")
@@ -197,14 +197,14 @@ func TestRejectedPasswordFailsApply(t *testing.T) {
 
 func TestLocalImageIsNotReplacedForAnotherService(t *testing.T) {
 	c := newImageCluster(t)
-	n := c.addNode("n1", local.ContainerdStore)
+	n := c.addNode("n1", testutil.ContainerdStore)
 	r := startRegistry(t)
 	tag := r.host + "/shop:1"
 	digest := r.publish(t, tag, withRandomLayer(t, nil))
 	n.load(t, tag, withRandomLayer(t, nil))
 	want := c.apply(n, tag).Fingerprint
 	tagged := time.Now().UnixMilli()
-	local.WaitFor(t, "the next millisecond", func() bool { return time.Now().UnixMilli() > tagged })
+	testutil.WaitFor(t, "the next millisecond", func() bool { return time.Now().UnixMilli() > tagged })
 	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "other", Image: tag, Pull: fsm.PullAlways, Hosts: []string{"other.example"}}.WithDefaults(), Digest: digest})
 	if m := c.resolveImage(n, tag); m.Digest != "" || m.Fingerprint != want {
 		t.Errorf("after another service got the registry's image: %+v, want the local image %s", m, want)
@@ -213,7 +213,7 @@ func TestLocalImageIsNotReplacedForAnotherService(t *testing.T) {
 
 func TestNoRegistryIsAskedForActs(t *testing.T) {
 	c := newImageCluster(t)
-	n := c.addNode("n1", local.ContainerdStore)
+	n := c.addNode("n1", testutil.ContainerdStore)
 	n.credentials = registry.NewKeychain(func(host string) (string, string, bool, error) {
 		t.Errorf("registry %s was about to be asked", host)
 		return "", "", false, errors.New("stopped before any request")

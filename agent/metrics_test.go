@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 var describedRE = regexp.MustCompile(`fqName: "([^"]+)".*constLabels: \{(?:([a-z]+)=[^}]*)?\}, variableLabels: \{([^}]*)\}`)
@@ -29,7 +29,7 @@ func TestMetricsMatchTheDocs(t *testing.T) {
 		}
 	}
 	slices.Sort(want)
-	d := startNode(t, "n1", nextLoopback(), func(c *Config) { c.SnapshotTo = local.TempDir(t) })
+	d := startNode(t, "n1", nextLoopback(), func(c *Config) { c.SnapshotTo = testutil.TempDir(t) })
 	if _, err := d.Init(t.Context()); err != nil {
 		t.Fatal(err)
 	}

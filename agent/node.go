@@ -13,9 +13,9 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/control"
 	"orch/agent/datadir"
+	"orch/agent/discovery"
+	"orch/agent/failover"
 	"orch/agent/handover"
-	"orch/agent/inside"
-	"orch/agent/signpost"
 	"orch/agent/worker"
 	"orch/fsm"
 	"orch/proxy"
@@ -49,8 +49,8 @@ type Node struct {
 	certificates *certificateService
 	suspects     *suspectReporter
 	sampler      *loadSampler
-	discovery    *inside.Discovery // nil with the process engine
-	failover     *signpost.Updater // nil without --dns-name
+	discovery    *discovery.Discovery // nil with the process engine
+	failover     *failover.Updater    // nil without --dns-name
 
 	// The API.
 	status    *statusReporter

@@ -16,7 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/datadir"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // testNode is a complete node in this process, on its own loopback address.
@@ -40,7 +40,7 @@ func nextLoopback() string {
 // startNode starts a node with an empty data directory. more modifies its configuration.
 func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
 	t.Helper()
-	dir := local.TempDir(t)
+	dir := testutil.TempDir(t)
 	c := Default()
 	c.NodeID, c.Addr, c.DataDir, c.Socket = id, ip, filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	c.ProxyAddr, c.MetricsAddr = ip+":8480", ip+":7483"
@@ -56,7 +56,7 @@ func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
 // runConfig returns the configuration for one run.
 func (d *testNode) runConfig() Config {
 	cfg := d.cfg
-	cfg.Registry, cfg.Logger = prometheus.NewRegistry(), local.Logger(d.t, slog.LevelError+1)
+	cfg.Registry, cfg.Logger = prometheus.NewRegistry(), testutil.Logger(d.t, slog.LevelError+1)
 	return cfg
 }
 

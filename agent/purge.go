@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"orch/agent/datadir"
-	"orch/agent/inside"
+	"orch/agent/discovery"
 )
 
 // The container labels that the worker sets.
@@ -73,7 +73,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if err := removeImages(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
-	inside.Remove(f.Path)
+	discovery.Remove(f.Path)
 	if cfg.Firewall == firewallOff {
 		return id.NodeID, len(list), nil
 	}

@@ -12,7 +12,7 @@ import (
 
 	"orch/agent/consensus"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 var update = flag.Bool("update", false, "rewrite the data directory fixture; never for a released one")
@@ -44,7 +44,7 @@ func TestReadsTheDataDirOfARelease(t *testing.T) {
 	}
 	store := fsm.NewStore()
 	node := openLog(t, filepath.Join(dir, "raft"), store)
-	local.WaitFor(t, "the log is applied", func() bool {
+	testutil.WaitFor(t, "the log is applied", func() bool {
 		if err := store.Fatal(); err != nil {
 			t.Fatal(err)
 		}

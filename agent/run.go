@@ -9,8 +9,8 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/datadir"
+	"orch/agent/discovery"
 	"orch/agent/handover"
-	"orch/agent/inside"
 )
 
 // transferTimeout bounds a leadership transfer, and the closing of the Raft log.
@@ -93,7 +93,7 @@ func (n *Node) clusterConfig() cluster.Config {
 func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	clusterID := n.member.Identity.ClusterID()
 	n.firewall.remove()
-	inside.Remove(n.cfg.DataDir)
+	discovery.Remove(n.cfg.DataDir)
 	if err := removeImages(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)
 	}

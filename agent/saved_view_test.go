@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"orch/agent/datadir"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // The saved view must not be overwritten while the log is behind it.
 func TestLastViewDoesNotGoBack(t *testing.T) {
 	d := startCluster(t, "n1")[0]
 	f, path := &datadir.Dir{Path: d.cfg.DataDir}, filepath.Join(d.cfg.DataDir, datadir.ViewFile)
-	local.WaitFor(t, "a view is saved", func() bool { v, _ := f.LoadView(); return v != nil && len(v.Nodes) > 0 })
+	testutil.WaitFor(t, "a view is saved", func() bool { v, _ := f.LoadView(); return v != nil && len(v.Nodes) > 0 })
 	d.stop()
 	ahead, err := f.LoadView()
 	if err != nil {
@@ -29,7 +29,7 @@ func TestLastViewDoesNotGoBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.start()
-	local.WaitFor(t, "it is saved again", func() bool { now, err := os.Stat(path); return err == nil && !os.SameFile(before, now) })
+	testutil.WaitFor(t, "it is saved again", func() bool { now, err := os.Stat(path); return err == nil && !os.SameFile(before, now) })
 	d.stop()
 	v, err := f.LoadView()
 	if err != nil {

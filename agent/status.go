@@ -12,10 +12,10 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/control"
 	"orch/agent/datadir"
+	"orch/agent/discovery"
+	"orch/agent/failover"
 	"orch/agent/handover"
 	"orch/agent/images"
-	"orch/agent/inside"
-	"orch/agent/signpost"
 	"orch/agent/worker"
 	"orch/fsm"
 	"orch/proxy"
@@ -34,13 +34,13 @@ type statusReporter struct {
 	gossip      *cluster.Gossip
 	firewall    *firewallSync
 	https       *httpsListener
-	discovery   *inside.Discovery // nil without service discovery
+	discovery   *discovery.Discovery // nil without service discovery
 	worker      *worker.Worker
 	proxy       *proxy.Proxy
 	predecessor *handover.Predecessor
 	images      *images.Store
 	backups     *backup.Schedule  // nil without --snapshot-to
-	failover    *signpost.Updater // nil without --dns-name
+	failover    *failover.Updater // nil without --dns-name
 
 	serving  atomic.Bool // the public port is open
 	stopping atomic.Bool

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"orch/agent/systemd"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // startServiceManager makes the test's nodes notify a stand-in for systemd.
-func startServiceManager(t *testing.T) *local.FakeSystemd {
+func startServiceManager(t *testing.T) *testutil.FakeSystemd {
 	t.Helper()
-	m, err := local.NewFakeSystemd(local.TempDir(t))
+	m, err := testutil.NewFakeSystemd(testutil.TempDir(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func startServiceManager(t *testing.T) *local.FakeSystemd {
 }
 
 // storedSockets returns the sockets that the next process would inherit.
-func storedSockets(t *testing.T, m *local.FakeSystemd) systemd.Sockets {
+func storedSockets(t *testing.T, m *testutil.FakeSystemd) systemd.Sockets {
 	t.Helper()
 	files, err := m.Kept()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"golang.org/x/sys/unix"
 )
@@ -132,7 +132,7 @@ func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 		if _, err := away.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		local.WaitFor(t, "the packet loss is detected: "+rule, away.ackTimedOut)
+		testutil.WaitFor(t, "the packet loss is detected: "+rule, away.ackTimedOut)
 	}
 	if slow.ackTimedOut() {
 		t.Error("a row that does not read was treated as unreachable")

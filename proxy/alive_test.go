@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestAliveEndpoint checks on both paths that the node reports itself alive, regardless of its
@@ -51,7 +51,7 @@ func TestAliveEndpoint(t *testing.T) {
 		}
 		stopped := make(chan struct{})
 		go func() { p.stop(); close(stopped) }()
-		local.WaitFor(t, "shutdown starts", p.clients.stopping.Load)
+		testutil.WaitFor(t, "shutdown starts", p.clients.stopping.Load)
 		io.WriteString(conn, " HTTP/1.1\r\nHost: h\r\n\r\n")
 		if resp, err := http.ReadResponse(in, nil); err != nil || resp.StatusCode != 503 || !resp.Close {
 			t.Errorf("during shutdown: response = %v, %v, want 503 and close", resp, err)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"golang.org/x/sys/unix"
 )
@@ -109,7 +109,7 @@ func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 			w.send(okResponse)
 			return
 		}
-		local.WaitFor(t, "the end of the body arrives", func() bool { // so the proxy has read all of it
+		testutil.WaitFor(t, "the end of the body arrives", func() bool { // so the proxy has read all of it
 			n := 0
 			rawSocket(w.TCPConn).Control(func(fd uintptr) { n, err = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
 			return n+w.in.Buffered() > rest || err != nil
@@ -130,7 +130,7 @@ func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 	if got, err := io.ReadAll(resp.Body); err != nil || !bytes.Equal(got, respBody) {
 		t.Errorf("received %d of %d bytes: %v", len(got), len(respBody), err)
 	}
-	local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+	testutil.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 	c.send(postRequest)
 	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
 		t.Errorf("unexpected response header %q", header)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // certificateOf returns a table certificate for names with the given remaining lifetime.
@@ -107,7 +107,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 		if err := p.AddListener(t.Context(), secure); err != nil {
 			t.Fatal(err)
 		}
-		local.WaitFor(t, "the TLS listener is registered", func() bool { return p.tlsEndpoint.Load() != nil })
+		testutil.WaitFor(t, "the TLS listener is registered", func() bool { return p.tlsEndpoint.Load() != nil })
 		_, port, err := net.SplitHostPort(l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +133,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 			t.Errorf("a name without a certificate: %v", err)
 		}
 		p.SetTable(actsTable(2))
-		local.WaitFor(t, "the last certificate is removed", func() bool {
+		testutil.WaitFor(t, "the last certificate is removed", func() bool {
 			_, err := p.selectCertificate("made.example", nil)
 			return err == nil && p.routing.Load().certs == nil
 		})

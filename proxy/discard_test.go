@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestEarlyResponseReachesClientThatIsStillWriting uses a client that reads only after it has
@@ -61,5 +61,5 @@ func TestDiscardingIsBounded(t *testing.T) {
 			t.Fatalf("the proxy took %d bytes, want about %d", sent, discardBytes)
 		}
 	}
-	local.WaitFor(t, "both connections close", func() bool { return p.metrics.conns.Load() == 0 })
+	testutil.WaitFor(t, "both connections close", func() bool { return p.metrics.conns.Load() == 0 })
 }

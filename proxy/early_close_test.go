@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -246,7 +246,7 @@ func testClientDisconnectClosesUpstream(t *testing.T) {
 			}
 			w.Close()
 			await(t, ended, "the upstream connection to close")
-			local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+			testutil.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 			if n := p.suspected.count(); n > 0 {
 				t.Errorf("suspected = %v, want none", p.suspected.rows)
 			}

@@ -16,14 +16,14 @@ import (
 	"google.golang.org/grpc/interop/grpc_testing"
 	grpcstatus "google.golang.org/grpc/status"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestGRPCRetriesOnNextRow uses a row that refuses connections, and so has received nothing of the
 // call.
 func TestGRPCRetriesOnNextRow(t *testing.T) {
 	row, _, _ := serveGRPC(t, 2)
-	gone := Row{Number: 1, Generation: 1, Addr: local.FreeAddr(t), Direct: true, HTTP2: true}
+	gone := Row{Number: 1, Generation: 1, Addr: testutil.FreeAddr(t), Direct: true, HTTP2: true}
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, gone, row))
 	c := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 	"slices"
 	"strings"
 	"sync"
@@ -311,7 +311,7 @@ func testPing(t *testing.T, c grpc_testing.TestServiceClient) {
 // awaitDrained waits until a row has no requests in flight.
 func awaitDrained(t *testing.T, p *testProxy, number int) {
 	t.Helper()
-	local.WaitFor(t, fmt.Sprintf("row %d is drained", number), func() bool {
+	testutil.WaitFor(t, fmt.Sprintf("row %d is drained", number), func() bool {
 		return !slices.ContainsFunc(p.InFlight(), func(l RowLoad) bool { return l.Number == number })
 	})
 }

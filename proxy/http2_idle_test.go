@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -40,6 +40,6 @@ func TestHTTP2UpstreamIdleTimeout(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
-	local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+	testutil.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="quiet_time"} 1`)
 }

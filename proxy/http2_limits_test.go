@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -73,7 +73,7 @@ func TestHTTP2Drains(t *testing.T) {
 	<-entered
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
-	local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
+	testutil.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 	close(release)
 	if r := await(t, done, "the response"); r.err != nil || r.body != "late" {
 		t.Errorf("unexpected data %q, %v", r.body, r.err)
@@ -292,7 +292,7 @@ func TestHTTP2WriteTimeout(t *testing.T) {
 	if status := f.readStatus(id); status != http2.ErrCodeInternal.String() {
 		t.Errorf("the stream ended with %s, want INTERNAL_ERROR", status)
 	}
-	local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+	testutil.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 
 	resp, err := http2Client(t).Get("https://" + addr + "/events")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestIdleConnectionsStayUnderMemoryLimit checks that a thousand idle keep-alive connections use
@@ -48,5 +48,5 @@ func TestIdleConnectionsStayUnderMemoryLimit(t *testing.T) {
 			n += m
 		}
 	}
-	local.WaitFor(t, "all buffers are released", func() bool { return heap() < before+uint64(len(conns))*limit })
+	testutil.WaitFor(t, "all buffers are released", func() bool { return heap() < before+uint64(len(conns))*limit })
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -126,7 +126,7 @@ func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 			c := dialProxy(t, p)
 			tick := time.NewTicker(10 * time.Millisecond)
 			defer tick.Stop()
-			local.WaitFor(t, "the connection is accepted", func() bool { return p.metrics.conns.Load() > 0 })
+			testutil.WaitFor(t, "the connection is accepted", func() bool { return p.metrics.conns.Load() > 0 })
 			for n := 0; p.metrics.conns.Load() > 0; n++ {
 				if _, err := io.WriteString(c, pieces[n%len(pieces)]); err != nil {
 					break

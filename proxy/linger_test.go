@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestLingeringCloseIsBounded checks that a rejected client cannot keep its connection by never
@@ -34,7 +34,7 @@ func TestLingeringCloseIsBounded(t *testing.T) {
 			if n := more(c); n > lingerBytes+buffers {
 				t.Errorf("the proxy accepted %d more bytes, want about lingerBytes", n)
 			}
-			local.WaitFor(t, "the connection closes", func() bool { return p.metrics.conns.Load() == 0 })
+			testutil.WaitFor(t, "the connection closes", func() bool { return p.metrics.conns.Load() == 0 })
 		})
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // scrapeMetrics returns a registry's metrics in Prometheus text format.
@@ -57,7 +57,7 @@ func testMetricsTrackRequests(t *testing.T) {
 		}
 	})
 	dead := startBackend(t, 1, nil)
-	dead.Addr = local.FreeAddr(t)
+	dead.Addr = testutil.FreeAddr(t)
 	registry := prometheus.NewRegistry()
 	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
 	for range 4 { // the first turn goes to row 1, which is down and is then ejected

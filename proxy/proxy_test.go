@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -320,7 +320,7 @@ func TestRetries(t *testing.T) { onBothPaths(t, testRetries) }
 
 func testRetries(t *testing.T) {
 	closed := func(number int) Row {
-		return Row{Number: number, Generation: 1, Addr: local.FreeAddr(t), Direct: true}
+		return Row{Number: number, Generation: 1, Addr: testutil.FreeAddr(t), Direct: true}
 	}
 	hangup := func(number int) Row { // reads the request and closes the connection
 		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
@@ -432,7 +432,7 @@ func testRequestWaitsForRow(t *testing.T) {
 	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout, NetHTTP: useNetHTTP}, source, untimedTable())
 	conn := dialProxy(t, p)
 	conn.send("GET /api/x HTTP/1.1\r\nHost: h\r\n\r\n")
-	local.WaitFor(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })
+	testutil.WaitFor(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })
 	p.SetTable(untimedTable(startBackend(t, 1, nil)))
 	if header := conn.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
 		t.Errorf("after a row was added: header = %q, want 200", header)

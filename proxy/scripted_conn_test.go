@@ -4,7 +4,7 @@ import (
 	"bufio"
 	"io"
 	"net"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 	"strings"
 	"sync"
 	"testing"
@@ -146,9 +146,9 @@ func await[T any](t *testing.T, c <-chan T, what string) T {
 func awaitSweep(t *testing.T, p *Proxy, d time.Duration) {
 	t.Helper()
 	target := p.clients.elapsedMillis() + d.Milliseconds()
-	local.WaitFor(t, "the proxy's clock advances", func() bool { return p.clients.now.Load() > target })
+	testutil.WaitFor(t, "the proxy's clock advances", func() bool { return p.clients.now.Load() > target })
 	started := p.clients.now.Load()
-	local.WaitFor(t, "the next sweep starts", func() bool { return p.clients.now.Load() > started })
+	testutil.WaitFor(t, "the next sweep starts", func() bool { return p.clients.now.Load() > started })
 }
 
 // awaitStop shuts the proxy down, and fails the test if that blocks.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // addServiceListener adds a listener for a service and returns its address.
@@ -61,7 +61,7 @@ func TestServiceListenerServesOneService(t *testing.T) {
 // client half-closes.
 func tcpEchoRow(t *testing.T, number int) Row {
 	t.Helper()
-	addr := local.Serve(t, func(conn *net.TCPConn) {
+	addr := testutil.Serve(t, func(conn *net.TCPConn) {
 		fmt.Fprintln(conn, "row", number)
 		io.Copy(conn, conn)
 		fmt.Fprint(conn, "bye")
@@ -93,7 +93,7 @@ func dialTCPService(t *testing.T, addr string) (*net.TCPConn, *bufio.Reader, str
 // TestTCPConnectionsAreBalanced checks that connections skip a row that is down, and that
 // half-close works.
 func TestTCPConnectionsAreBalanced(t *testing.T) {
-	dead := Row{Number: 2, Generation: 1, Node: "n1", Addr: local.FreeAddr(t), Direct: true}
+	dead := Row{Number: 2, Generation: 1, Node: "n1", Addr: testutil.FreeAddr(t), Direct: true}
 	p := startProxy(t, "n1", &turnCounter{}, tcpTable(1, tcpEchoRow(t, 1), dead, tcpEchoRow(t, 3)))
 	addr := addServiceListener(t, p, "db")
 	got := map[string]int{}
@@ -109,7 +109,7 @@ func TestTCPConnectionsAreBalanced(t *testing.T) {
 			t.Errorf("after half-close: read %q, %v, want bye", rest, err)
 		}
 	}
-	local.WaitFor(t, "all rows are released", func() bool { return len(p.InFlight()) == 0 })
+	testutil.WaitFor(t, "all rows are released", func() bool { return len(p.InFlight()) == 0 })
 	if got["row 1\n"] < 2 || got["row 3\n"] < 2 || len(got) != 2 {
 		t.Errorf("connections per row = %v, want at least 2 each for rows 1 and 3", got)
 	}

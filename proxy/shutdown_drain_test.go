@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"golang.org/x/net/http2"
 )
@@ -103,7 +103,7 @@ func TestPipelinedRequestIsServedDuringShutdown(t *testing.T) {
 	c.expect("2\r\nhi\r\n")
 	stopped := make(chan struct{})
 	go func() { p.stop(); close(stopped) }()
-	local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
+	testutil.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 	c.send(postRequest)
 	close(end)
 	c.expect("0\r\n\r\n")
@@ -194,7 +194,7 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					t.Error("a recently used connection was closed, or no recheck was scheduled")
 				}
 				c.proxy.clients.now.Add(defaultLastCall.Milliseconds() + 1) // as after a stall of the process
-				local.WaitFor(t, "the connection may be closed", c.mayCloseIdle)
+				testutil.WaitFor(t, "the connection may be closed", c.mayCloseIdle)
 				if waited := time.Since(dialled); waited < defaultLastCall-sweepInterval {
 					t.Errorf("closable after %s because the sweep's clock jumped, want the full grace period", waited)
 				}
@@ -248,7 +248,7 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					c.enterIdle()
 					if comes {
 						io.WriteString(far, strings.Replace(postRequest, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
-						local.WaitFor(t, "the request arrives", c.hasPendingInput)
+						testutil.WaitFor(t, "the request arrives", c.hasPendingInput)
 					}
 					end(t, c, dialled)
 					conn.SetDeadline(longAgo)
@@ -290,14 +290,14 @@ func TestHandshakeDuringShutdown(t *testing.T) {
 		}
 		defer c.Close()
 		c.SetDeadline(time.Now().Add(testTimeout))
-		local.WaitFor(t, "the connection is accepted", func() bool {
+		testutil.WaitFor(t, "the connection is accepted", func() bool {
 			n := 0
 			p.clients.each(func(*clientConn) { n++ })
 			return n == 1
 		})
 		stopped := make(chan struct{})
 		go func() { p.stop(); close(stopped) }()
-		local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
+		testutil.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 		if !silent {
 			s := tls.Client(c, &tls.Config{InsecureSkipVerify: true})
 			io.WriteString(s, postRequest)
@@ -373,7 +373,7 @@ func TestLongFinalResponseIsDelivered(t *testing.T) {
 			await(t, entered, "the request")
 			if c.sent == getRequest {
 				go p.stop()
-				local.WaitFor(t, "the drain starts", p.clients.stopping.Load)
+				testutil.WaitFor(t, "the drain starts", p.clients.stopping.Load)
 			}
 			w.send(c.more)
 			close(release)

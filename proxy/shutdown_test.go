@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestStalledShutdownCompletesHandshake checks that time in which the node is stalled does not
@@ -47,9 +47,9 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 		p.clients.each(func(c *clientConn) { found = found || is(c) })
 		return found
 	}
-	local.WaitFor(t, "the handshake has started", func() bool { return some(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
+	testutil.WaitFor(t, "the handshake has started", func() bool { return some(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
 	stop()
-	local.WaitFor(t, "the grace period has started", func() bool { return some(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
+	testutil.WaitFor(t, "the grace period has started", func() bool { return some(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
 	c := tls.Client(tcp, &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error {
 		awaitSweep(t, p, defaultLastCall) // so that the node finds no pending input when it checks
 		return nil
@@ -83,7 +83,7 @@ func TestStalledShutdownAcceptsQueuedConnections(t *testing.T) {
 	for range waiting {
 		dial()
 	}
-	local.WaitFor(t, "all connections are queued", func() bool { info, _ := tcpInfo(listenerSocket(l)); return info.Unacked == waiting })
+	testutil.WaitFor(t, "all connections are queued", func() bool { info, _ := tcpInfo(listenerSocket(l)); return info.Unacked == waiting })
 	taken := 0
 	synctest.Test(t, func(*testing.T) {
 		acceptQueued(l, func(c net.Conn) {

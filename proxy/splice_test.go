@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"golang.org/x/sys/unix"
 )
@@ -54,7 +54,7 @@ func TestLargeBodiesAreSpliced(t *testing.T) {
 		if resp, body := doRequest(t, method, p.url+"/x", sent); resp.StatusCode != 200 || body != string(randomBytes(512<<10)) {
 			t.Errorf("%s: %s, %d bytes", method, resp.Status, len(body))
 		}
-		local.WaitFor(t, method+": a pipe was used", func() bool { return pooledPipes(t, p) > 0 })
+		testutil.WaitFor(t, method+": a pipe was used", func() bool { return pooledPipes(t, p) > 0 })
 		p.stop()
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
@@ -57,7 +57,7 @@ func TestHeldRequestIgnoresIdleTimeout(t *testing.T) {
 	p := startWithConfig(t, Config{IdleTimeout: idle, Hold: testTimeout}, untimedTable())
 	c := dialProxy(t, p)
 	c.send("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n")
-	local.WaitFor(t, "the request is held", func() bool { return p.clients.now.Load() > 0 })
+	testutil.WaitFor(t, "the request is held", func() bool { return p.clients.now.Load() > 0 })
 	awaitSweep(t, p.Proxy, 2*idle) // past the timeout that must not apply
 	p.SetTable(untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })))
 	c.send("hello")
@@ -84,7 +84,7 @@ func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 	c.send(strings.Repeat(getRequest, responses))
 	c.CloseWrite()
 	var was int64
-	local.WaitFor(t, "the pipeline stalls", func() bool { // the client's buffers are full
+	testutil.WaitFor(t, "the pipeline stalls", func() bool { // the client's buffers are full
 		now := served.Load()
 		still := now == was && now > 0
 		was = now

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestCapacityFollowsProbeLatency(t *testing.T) {
@@ -81,7 +81,7 @@ type overloadedProxy struct {
 // startThrottled returns once a backlog has caused the row to be throttled.
 func startThrottled(t *testing.T, timeout time.Duration) *overloadedProxy {
 	s := startBacklogged(t, 50*time.Millisecond)
-	local.WaitFor(t, "the row is throttled", func() bool { return s.service().rows[0].capacity() < backlogThreshold })
+	testutil.WaitFor(t, "the row is throttled", func() bool { return s.service().rows[0].capacity() < backlogThreshold })
 	s.change(func(sv *Service) { sv.Timeout = timeout })
 	return s
 }
@@ -101,7 +101,7 @@ func startBacklogged(t *testing.T, healthTimeout time.Duration) *overloadedProxy
 	for range backlogThreshold {
 		s.send(t)
 	}
-	local.WaitFor(t, "the row is probed", func() bool { return s.entered.Load() == backlogThreshold && s.service().throttledRows() == 1 })
+	testutil.WaitFor(t, "the row is probed", func() bool { return s.entered.Load() == backlogThreshold && s.service().throttledRows() == 1 })
 	return s
 }
 
@@ -161,7 +161,7 @@ func TestNewRowStartsSlowlyWhileThrottled(t *testing.T) {
 	}
 	wantStatus(t, s.send(t), http.StatusOK)
 	s.change(func(sv *Service) { sv.HealthPath = "" })
-	local.WaitFor(t, "rows without a health check are unthrottled", func() bool { return s.service().throttledRows() == 0 })
+	testutil.WaitFor(t, "rows without a health check are unthrottled", func() bool { return s.service().throttledRows() == 0 })
 }
 
 func TestBacklogIsCappedDuringProbe(t *testing.T) {
@@ -170,12 +170,12 @@ func TestBacklogIsCappedDuringProbe(t *testing.T) {
 	for range 2 * backlogThreshold {
 		more = append(more, s.send(t))
 	}
-	local.WaitFor(t, "half of them wait", func() bool {
+	testutil.WaitFor(t, "half of them wait", func() bool {
 		return s.entered.Load() == 2*backlogThreshold && s.service().queue.waiting.Load() == backlogThreshold
 	})
 	s.unblock()
 	for _, c := range more {
 		wantStatus(t, c, http.StatusOK)
 	}
-	local.WaitFor(t, "the row is unthrottled", func() bool { return s.service().throttledRows() == 0 })
+	testutil.WaitFor(t, "the row is unthrottled", func() bool { return s.service().throttledRows() == 0 })
 }

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestOnlyAPIRequestsCountForScaling checks that API paths count regardless of their status, unless
@@ -36,7 +36,7 @@ func TestLoadIsReportedOnce(t *testing.T) {
 	p.AddLoad("acts", 300, 20)
 	p.AddLoad("acts", 100, 0)
 	p.AddLoad("nothing", 1, 1)
-	local.WaitFor(t, "the load is reported", func() bool { busy, _ := source.load(); return busy > 0 })
+	testutil.WaitFor(t, "the load is reported", func() bool { busy, _ := source.load(); return busy > 0 })
 	p.stop()
 	if busy, worked := source.load(); busy != 400 || worked != 20 {
 		t.Errorf("%d ms in flight and %d ms of work reported, want 400 and 20", busy, worked)

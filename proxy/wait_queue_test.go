@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestQueuedRequestUsesNewRow(t *testing.T) { onBothPaths(t, testQueuedRequestUsesNewRow) }
@@ -32,7 +32,7 @@ func testQueuedRequestUsesNewRow(t *testing.T) {
 	go send()
 	await(t, entered, "the first request")
 	go send()
-	local.WaitFor(t, "the second waits", func() bool { return p.routing.Load().services["acts"].queue.waiting.Load() == 1 })
+	testutil.WaitFor(t, "the second waits", func() bool { return p.routing.Load().services["acts"].queue.waiting.Load() == 1 })
 	p.SetTable(untimedTable(busy, startBackend(t, 2, nil)))
 	if code := await(t, codes, "the new row's response"); code != 200 {
 		t.Errorf("new row: status = %d, want 200", code)
@@ -89,7 +89,7 @@ func TestWaitersPassWakeupOn(t *testing.T) {
 			}
 		})
 	}
-	local.WaitFor(t, "four wait", func() bool { return l.waiting.Load() == 4 })
+	testutil.WaitFor(t, "four wait", func() bool { return l.waiting.Load() == 4 })
 	served := make(chan struct{})
 	var capacity atomic.Bool
 	waiting.Go(func() {
@@ -98,7 +98,7 @@ func TestWaitersPassWakeupOn(t *testing.T) {
 		}
 		close(served)
 	})
-	local.WaitFor(t, "five wait", func() bool { return l.waiting.Load() == 5 })
+	testutil.WaitFor(t, "five wait", func() bool { return l.waiting.Load() == 5 })
 	capacity.Store(true)
 	l.notifyRelease()
 	await(t, served, "the last waiter to be served")
@@ -216,7 +216,7 @@ func TestRecreatedServiceGetsClusterTurns(t *testing.T) {
 			}
 		}
 		p.SetTable(Table{Index: 2})
-		local.WaitFor(t, "the refiller stops", turns.stopped)
+		testutil.WaitFor(t, "the refiller stops", turns.stopped)
 	}
 	if !slices.Equal(p.Status(), nil) {
 		t.Errorf("Status = %+v, want no services", p.Status())

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/coder/websocket"
 )
@@ -146,5 +146,5 @@ func testWebSocketHoldsItsRow(t *testing.T) {
 		t.Error(err)
 	}
 	await(t, closed, "the row to finish")
-	local.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
+	testutil.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 }

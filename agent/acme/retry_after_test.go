@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // startPebble starts a real ACME server, and returns it with a new account key.
@@ -26,7 +26,7 @@ func startPebble(t *testing.T, hmacKeys map[string]string) (Server, *challengeSe
 	site := httptest.NewServer(challenges)
 	t.Cleanup(site.Close)
 	loopback := func(string) []net.IP { return []net.IP{net.IPv4(127, 0, 0, 1)} }
-	server := local.ACMEWithBinding(t, site.Listener.Addr().(*net.TCPAddr).Port, time.Hour, loopback, hmacKeys)
+	server := testutil.ACMEWithBinding(t, site.Listener.Addr().(*net.TCPAddr).Port, time.Hour, loopback, hmacKeys)
 	ca, err := os.ReadFile(server.CA)
 	if err != nil {
 		t.Fatal(err)

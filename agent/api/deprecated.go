@@ -149,11 +149,6 @@ func Dashboard(node Shown) http.Handler { return DashboardHandler(node, node) }
 // Deprecated: Use specfile.MaxSize.
 const MaxSpecFile = specfile.MaxSize
 
-// MaxEntries limits the entries of a mapping or list in a spec file.
-//
-// Deprecated: Use specfile.MaxEntries.
-const MaxEntries = specfile.MaxEntries
-
 // SpecFault is one problem in a spec file.
 //
 // Deprecated: Use specfile.Fault.
@@ -182,11 +177,6 @@ func ParseSpec(file string, root *yaml.Node) (fsm.Spec, SpecFileError) {
 //
 // Deprecated: Use specfile.Marshal.
 func WriteSpec(spec fsm.Spec) ([]byte, error) { return specfile.Marshal(spec) }
-
-// CheckEntries returns a fault if a mapping or list has too many entries.
-//
-// Deprecated: Use specfile.CheckEntries.
-func CheckEntries(file string, n *yaml.Node) SpecFileError { return specfile.CheckEntries(file, n) }
 
 // ReadBeside reads a small file whose path is relative to another file.
 //

@@ -10,13 +10,13 @@ import (
 	"sync"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestOnlyOneConcurrentCreateSucceeds uses a real S3 server.
 func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	to, _ := local.S3(t) // also sets the credentials
+	to, _ := testutil.S3(t) // also sets the credentials
 	b, err := OpenBucket(t.Context(), to+"&prefix=notices/")
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func openTestInstances(t *testing.T, url string) *Instances {
@@ -31,13 +31,13 @@ func openTestInstances(t *testing.T, url string) *Instances {
 // TestElasticIPsMoveOnlyFromLostInstances checks that an address on a lost instance, or on none,
 // moves to a free one, and that the others stay.
 func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
-	var ec2 local.EC2
+	var ec2 testutil.EC2
 	s := httptest.NewServer(&ec2)
 	defer s.Close()
 	x := openTestInstances(t, s.URL)
 	id := func(n int) string { return fmt.Sprintf("i-%017x", n) }
 	for n := 1; n <= 3; n++ {
-		ec2.Attach(local.Interface{ID: fmt.Sprintf("eni-%d", n), Instance: id(n), Primary: fmt.Sprintf("10.0.%d.4", n), Second: fmt.Sprintf("10.0.%d.5", n)})
+		ec2.Attach(testutil.Interface{ID: fmt.Sprintf("eni-%d", n), Instance: id(n), Primary: fmt.Sprintf("10.0.%d.4", n), Second: fmt.Sprintf("10.0.%d.5", n)})
 	}
 	ec2.Allocate("192.0.2.1", movableTag+"=ours")
 	ec2.Allocate("192.0.2.2", movableTag+"=ours")
@@ -67,7 +67,7 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	if did, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); did || err == nil || !strings.Contains(err.Error(), "free secondary private address for 192.0.2.1") {
 		t.Errorf("instance without a secondary address: %t, %v; want an error", did, err)
 	}
-	ec2.Attach(local.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the replacement instance
+	ec2.Attach(testutil.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the replacement instance
 	if did, err := a.Point(t.Context(), []string{id(1), id(4)}); did || err == nil || !strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
 		t.Errorf("without permission: %t, %v; want UnauthorizedOperation", did, err)
 	}

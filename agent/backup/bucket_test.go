@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestS3Destination uses a real S3 server.
 func TestS3Destination(t *testing.T) {
-	url, bucketDir := local.S3(t)
+	url, bucketDir := testutil.S3(t)
 	t.Run("keeps the newest", func(t *testing.T) {
 		before := testPrune(t, url)
 		testPrune(t, url+"&prefix=others/") // the same cluster under another prefix

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"orch/agent/atomicfile"
 	"orch/agent/aws/objects"
-	"orch/agent/whole"
 )
 
 // Destination is a directory or bucket that stores snapshot files. It only touches files whose
@@ -126,7 +126,7 @@ func putFile(dir, name string, body []byte) error {
 			return err
 		}
 	}
-	return whole.WriteFile(filepath.Join(dir, name), body)
+	return atomicfile.WriteFile(filepath.Join(dir, name), body)
 }
 
 // maxClockSkew is how far another node's clock may be ahead. A file dated further in the future was

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
-func TestMain(m *testing.M) { os.Exit(local.RunWithLeakCheck(m)) }
+func TestMain(m *testing.M) { os.Exit(testutil.RunWithLeakCheck(m)) }

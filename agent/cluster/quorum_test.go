@@ -16,7 +16,7 @@ import (
 	"orch/agent/consensus"
 	"orch/agent/datadir"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // testQuorum is three Raft voters, each with a stopped Member and an API whose report the test
@@ -38,7 +38,7 @@ func newTestQuorum(t *testing.T) *testQuorum {
 	table := []fsm.Command{fsm.InitCluster{ClusterID: "c"}}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := newStoppedMember(t, Config{NodeID: id}, fsm.NewStore())
-		if n.Raft, err = consensus.Open(consensus.Config{ID: id, Addr: "127.0.0.1:0", Dir: filepath.Join(local.TempDir(t), id), Timings: timings}, fsm.NewStore()); err != nil {
+		if n.Raft, err = consensus.Open(consensus.Config{ID: id, Addr: "127.0.0.1:0", Dir: filepath.Join(testutil.TempDir(t), id), Timings: timings}, fsm.NewStore()); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { closeLog(t, n.Raft) })
@@ -60,14 +60,14 @@ func newTestQuorum(t *testing.T) *testQuorum {
 	if err := one.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
-	local.WaitFor(q.t, "n1 is the leader", func() bool { return one.Barrier(ctx) == nil })
+	testutil.WaitFor(q.t, "n1 is the leader", func() bool { return one.Barrier(ctx) == nil })
 	for _, n := range q.nodes[1:] {
 		if err := one.AddVoter(ctx, n.Member.cfg.NodeID, n.Raft.Addr()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, n := range q.nodes {
-		local.WaitFor(q.t, "the node knows the leader and the voters", func() bool {
+		testutil.WaitFor(q.t, "the node knows the leader and the voters", func() bool {
 			members, err := n.Raft.Members()
 			return err == nil && len(members) == 3 && n.Leader() == "n1"
 		})
@@ -135,7 +135,7 @@ func TestVoterNeededForQuorumIsKept(t *testing.T) {
 		}
 	}
 	closeLog(t, two.Raft) // its Raft port is closed, but its API still responds
-	local.WaitFor(q.t, "heartbeats fail", func() bool { return len(one.Raft.Silent()) == 1 })
+	testutil.WaitFor(q.t, "heartbeats fail", func() bool { return len(one.Raft.Silent()) == 1 })
 	q.checkVoterKept("n3", "n2 has no contact with the leader")
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -167,7 +167,7 @@ func TestVoterCutOffFromLeaderIsUnhealthy(t *testing.T) {
 	}
 	closeLog(t, one.Raft)
 	closeLog(t, q.nodes[1].Raft)
-	local.WaitFor(q.t, "there is no leader", func() bool { return three.Leader() == "" })
+	testutil.WaitFor(q.t, "there is no leader", func() bool { return three.Leader() == "" })
 	reports["n3"] = api.Report{Node: "n3", NoLeader: true}
 	if _, why, err := three.UnhealthyVoters(three.Store.View(), reports); err != nil || len(why) != 0 {
 		t.Errorf("without a leader: unhealthy = %v, %v; want none", why, err)

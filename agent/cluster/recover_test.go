@@ -14,7 +14,7 @@ import (
 	"orch/agent/consensus"
 	"orch/agent/datadir"
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // A cluster is never recovered while it has a quorum, or from an older log than another survivor's.
@@ -98,7 +98,7 @@ func (n *stoppedMember) loseQuorum(t *testing.T) {
 	if err := n.Raft.AddVoter(ctx, "n2", "127.0.0.1:3"); err != nil && !errors.Is(err, consensus.ErrUnknown) {
 		t.Fatal(err)
 	}
-	local.WaitFor(t, "the node has lost leadership", func() bool { return n.recoverOrder(t).Index != 0 })
+	testutil.WaitFor(t, "the node has lost leadership", func() bool { return n.recoverOrder(t).Index != 0 })
 }
 
 // recoverOrder returns the request to recover the current log, or a zero one if that is not

@@ -16,8 +16,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"orch/scripts/local"
 	"orch/scripts/memnet"
+	"orch/scripts/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -121,7 +121,7 @@ func lanTimings(t testing.TB) Timings {
 
 // config returns the configuration of a node on a new host.
 func (c *testCluster) config(id string) Config {
-	cfg := Config{ID: id, Addr: "127.0.0.1:0", Dir: local.TempDir(c.t), Timings: lanTimings(c.t), Logger: testLogger(c.t)}
+	cfg := Config{ID: id, Addr: "127.0.0.1:0", Dir: testutil.TempDir(c.t), Timings: lanTimings(c.t), Logger: testLogger(c.t)}
 	if c.network != nil {
 		c.hosts++
 		cfg.Addr = fmt.Sprintf("10.0.0.%d:7481", c.hosts)
@@ -156,7 +156,7 @@ func (c *testCluster) dial(s *testNode) net.Conn {
 	return conn
 }
 
-func testLogger(t testing.TB) *slog.Logger { return local.Logger(t, slog.LevelWarn) }
+func testLogger(t testing.TB) *slog.Logger { return testutil.Logger(t, slog.LevelWarn) }
 
 func (c *testCluster) open(cfg Config) *testNode {
 	c.t.Helper()
@@ -222,14 +222,14 @@ func (c *testCluster) startVoters(n int, edit func(i int, cfg *Config)) *testClu
 	}
 	c.leader()
 	for _, s := range c.nodes[1:] { // on the real clock, leadership can change in between
-		local.WaitFor(t, s.cfg.ID+" is a member", func() bool { return c.leader().AddNonvoter(ctx, s.cfg.ID, s.Addr()) == nil })
+		testutil.WaitFor(t, s.cfg.ID+" is a member", func() bool { return c.leader().AddNonvoter(ctx, s.cfg.ID, s.Addr()) == nil })
 		addr := c.leader().Status().Commit
-		local.WaitFor(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= addr })
-		local.WaitFor(t, s.cfg.ID+" is a voter", func() bool { return c.leader().AddVoter(ctx, s.cfg.ID, s.Addr()) == nil })
+		testutil.WaitFor(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= addr })
+		testutil.WaitFor(t, s.cfg.ID+" is a voter", func() bool { return c.leader().AddVoter(ctx, s.cfg.ID, s.Addr()) == nil })
 	}
 	for _, s := range c.nodes {
 		// A node that does not yet know that another one is a voter cannot elect it.
-		local.WaitFor(t, s.cfg.ID+" knows all voters", func() bool {
+		testutil.WaitFor(t, s.cfg.ID+" knows all voters", func() bool {
 			all, err := s.Members()
 			return err == nil && len(all) == n && !slices.ContainsFunc(all, func(m Member) bool { return !m.Voter })
 		})
@@ -241,7 +241,7 @@ func (c *testCluster) startVoters(n int, edit func(i int, cfg *Config)) *testClu
 func (c *testCluster) leader(without ...*testNode) *testNode {
 	c.t.Helper()
 	var found *testNode
-	local.WaitFor(c.t, "there is a leader", func() bool {
+	testutil.WaitFor(c.t, "there is a leader", func() bool {
 		for _, s := range c.nodes {
 			if slices.Contains(without, s) || !s.leading.Load() {
 				continue
@@ -262,7 +262,7 @@ func (c *testCluster) leader(without ...*testNode) *testNode {
 // makeLeader transfers leadership until s has it.
 func (c *testCluster) makeLeader(s *testNode) {
 	c.t.Helper()
-	local.WaitFor(c.t, s.cfg.ID+" is the leader", func() bool {
+	testutil.WaitFor(c.t, s.cfg.ID+" is the leader", func() bool {
 		l := c.leader()
 		if l != s {
 			if err := l.Transfer(timeoutCtx(c.t, testTimeout), s.cfg.ID); err != nil {
@@ -280,7 +280,7 @@ func (c *testCluster) others(except *testNode) []*testNode {
 // propose retries until the current leader has applied data.
 func (c *testCluster) propose(data string, without ...*testNode) {
 	c.t.Helper()
-	local.WaitFor(c.t, "accepted: "+data, func() bool {
+	testutil.WaitFor(c.t, "accepted: "+data, func() bool {
 		_, _, err := c.leader(without...).Propose(timeoutCtx(c.t, 2*time.Second), []byte(data))
 		return err == nil
 	})
@@ -294,7 +294,7 @@ func (c *testCluster) waitForAgreement(required ...string) {
 
 func (c *testCluster) waitForAgreementAmong(nodes []*testNode, required ...string) {
 	c.t.Helper()
-	local.WaitFor(c.t, "all state machines are equal", func() bool {
+	testutil.WaitFor(c.t, "all state machines are equal", func() bool {
 		first := nodes[0].state.all()
 		for _, h := range required {
 			if !nodes[0].state.has(h) {

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -255,7 +255,7 @@ func TestInboundConnectionsAreLimited(t *testing.T) {
 		if _, err := last.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("Read on a connection beyond the limit = %v, want EOF", err)
 		}
-		local.WaitFor(t, "the number of connections is at the limit", func() bool {
+		testutil.WaitFor(t, "the number of connections is at the limit", func() bool {
 			s.gate.mu.Lock()
 			defer s.gate.mu.Unlock()
 			return s.gate.inbound == maxInbound
@@ -263,7 +263,7 @@ func TestInboundConnectionsAreLimited(t *testing.T) {
 		for _, conn := range all {
 			conn.Close()
 		}
-		local.WaitFor(t, "closed connections are no longer tracked", func() bool {
+		testutil.WaitFor(t, "closed connections are no longer tracked", func() bool {
 			s.gate.mu.Lock()
 			defer s.gate.mu.Unlock()
 			return s.gate.inbound == 0 && len(s.gate.conns) == 0

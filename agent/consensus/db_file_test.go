@@ -15,7 +15,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"go.etcd.io/bbolt"
 )
@@ -191,7 +191,7 @@ func checkOpenRejects(t *testing.T, damage corruption) {
 	}
 	// The original opens, so the damage is the only reason for the error.
 	c.reopen(s)
-	local.WaitFor(t, "the log is replayed", func() bool { return s.state.has("late 19") && s.state.has("0") })
+	testutil.WaitFor(t, "the log is replayed", func() bool { return s.state.has("late 19") && s.state.has("0") })
 }
 
 func withChecksumOf(t *testing.T, meta, state []byte) []byte {
@@ -232,7 +232,7 @@ func TestOpenCompactsSparseDatabase(t *testing.T) {
 			t.Fatalf("raft.db has only %d bytes, too few to be compacted", info.Size())
 		}
 		c.reopen(s)
-		local.WaitFor(t, "the log is replayed", func() bool { return s.state.has("late 19") && s.state.has("0") })
+		testutil.WaitFor(t, "the log is replayed", func() bool { return s.state.has("late 19") && s.state.has("0") })
 		if size := s.Status().DBBytes; size > compactMinSize/8 {
 			t.Errorf("raft.db still has %d bytes", size)
 		}
@@ -300,7 +300,7 @@ func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
 		if _, err := os.Stat(unfinished); !errors.Is(err, fs.ErrNotExist) {
 			t.Fatalf("Stat of the unfinished snapshot = %v, want it to be removed", err)
 		}
-		local.WaitFor(t, "the state is restored", func() bool { return s.state.has("late 19") })
+		testutil.WaitFor(t, "the state is restored", func() bool { return s.state.has("late 19") })
 	})
 }
 

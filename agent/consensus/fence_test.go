@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // newFaultyCluster starts a cluster in which every node has a faultyDisk.
@@ -94,7 +94,7 @@ func TestLeaderWithFullDiskIsFenced(t *testing.T) {
 		fill()
 		// raft.db still has free pages, which large commands use up.
 		var err error
-		local.WaitFor(t, "the node is fenced", func() bool {
+		testutil.WaitFor(t, "the node is fenced", func() bool {
 			_, _, err = full.Propose(timeoutCtx(t, time.Second), []byte(strings.Repeat("x", MaxCommand)))
 			return full.Status().Fenced
 		})
@@ -113,7 +113,7 @@ func TestLeaderWithFullDiskIsFenced(t *testing.T) {
 			t.Error("the fenced node has lost its state")
 		}
 		empty()
-		local.WaitFor(t, "the fence is lifted", func() bool { return !full.Status().Fenced })
+		testutil.WaitFor(t, "the fence is lifted", func() bool { return !full.Status().Fenced })
 		c.propose("after")
 		c.waitForAgreement("before", "meanwhile", "after")
 		if full.state.has("refused") {
@@ -141,7 +141,7 @@ func TestFollowersSurviveFailingDisks(t *testing.T) {
 		}
 		old.close(t) // the election requires saving a new term
 		// The first candidate is fenced, and the other node cannot win without its vote.
-		local.WaitFor(t, "a follower is fenced", func() bool { return followers[0].Status().Fenced || followers[1].Status().Fenced })
+		testutil.WaitFor(t, "a follower is fenced", func() bool { return followers[0].Status().Fenced || followers[1].Status().Fenced })
 		for _, s := range followers {
 			disks[s.cfg.ID].fail(nil)
 		}
@@ -170,7 +170,7 @@ func TestLeaderWithStalledDiskIsReplaced(t *testing.T) {
 		t.Logf("new leader %v after the stall began", time.Since(start))
 		c.propose("meanwhile", old)
 		resume()
-		local.WaitFor(t, "the fence is lifted", func() bool { return !old.Status().Fenced })
+		testutil.WaitFor(t, "the fence is lifted", func() bool { return !old.Status().Fenced })
 		c.waitForAgreement("before", "meanwhile")
 		if l := c.leader(); l == old && fresh.leading.Load() {
 			t.Error("there are two leaders")

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestLeaderCheckWaitsForTheHeartbeatTimeout(t *testing.T) {
@@ -30,15 +30,15 @@ func TestFollowersDetectDisconnectedLeaderAfterOneTimeout(t *testing.T) {
 			cfg.Timings.Heartbeat, cfg.Timings.Election = timeout, timeout
 			s := c.open(cfg)
 			c.nodes = append(c.nodes, s)
-			local.WaitFor(t, "the follower is a member", func() bool { return old.AddNonvoter(timeoutCtx(t, testTimeout), cfg.ID, s.Addr()) == nil })
+			testutil.WaitFor(t, "the follower is a member", func() bool { return old.AddNonvoter(timeoutCtx(t, testTimeout), cfg.ID, s.Addr()) == nil })
 		}
 		allFollow := func(want string) bool {
 			return !slices.ContainsFunc(c.others(old), func(s *testNode) bool { id, _ := s.Leader(); return id != want })
 		}
-		local.WaitFor(t, "all followers know the leader", func() bool { return allFollow(old.cfg.ID) })
+		testutil.WaitFor(t, "all followers know the leader", func() bool { return allFollow(old.cfg.ID) })
 		old.close(t)
 		closed := time.Now()
-		local.WaitFor(t, "all followers have lost the leader", func() bool { return allFollow("") })
+		testutil.WaitFor(t, "all followers have lost the leader", func() bool { return allFollow("") })
 		if took := time.Since(closed); took >= timeout*3/2 {
 			t.Errorf("the last follower noticed after %v, want less than 1.5 times the timeout of %v", took, timeout)
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // On a fenced follower, Raft's main loop is blocked on the disk and still reports the last leader.
@@ -15,20 +15,20 @@ func TestFencedFollowerIsLeaderless(t *testing.T) {
 		c, disks := newFaultyCluster(t, 3, nil)
 		leader := c.leader()
 		full := c.others(leader)[0]
-		local.WaitFor(t, "the follower has a leader", func() bool { return full.LeaderlessSince().IsZero() && !full.Fenced() })
+		testutil.WaitFor(t, "the follower has a leader", func() bool { return full.LeaderlessSince().IsZero() && !full.Fenced() })
 		disks[full.cfg.ID].fail(syscall.ENOSPC)
 		c.propose("hits the full disk", full)
-		local.WaitFor(t, "the follower is fenced and leaderless", func() bool {
+		testutil.WaitFor(t, "the follower is fenced and leaderless", func() bool {
 			s := full.Status()
 			return s.Fenced && full.Fenced() && !s.Leaderless.IsZero()
 		})
-		local.WaitFor(t, "the leader reports the follower as unreachable", func() bool {
+		testutil.WaitFor(t, "the leader reports the follower as unreachable", func() bool {
 			_, silent := c.leader(full).Silent()[full.cfg.ID]
 			return silent
 		})
 		disks[full.cfg.ID].fail(nil)
-		local.WaitFor(t, "the follower has a leader again", func() bool { return full.LeaderlessSince().IsZero() && !full.Fenced() })
-		local.WaitFor(t, "the follower is reachable again", func() bool { return len(c.leader().Silent()) == 0 })
+		testutil.WaitFor(t, "the follower has a leader again", func() bool { return full.LeaderlessSince().IsZero() && !full.Fenced() })
+		testutil.WaitFor(t, "the follower is reachable again", func() bool { return len(c.leader().Silent()) == 0 })
 		c.waitForAgreement("hits the full disk")
 	})
 }
@@ -41,7 +41,7 @@ func TestNewLeaderIsNeverReportedLeaderless(t *testing.T) {
 		for range 3 {
 			s.close(t)
 			c.reopen(s)
-			local.WaitFor(t, "the node is leaderless", func() bool { return !s.LeaderlessSince().IsZero() })
+			testutil.WaitFor(t, "the node is leaderless", func() bool { return !s.LeaderlessSince().IsZero() })
 			if !<-s.Leadership() {
 				t.Fatal("the first value from Leadership is false, want true")
 			}

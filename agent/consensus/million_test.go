@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // sumMachine is a state machine whose size does not grow with the number of commands.
@@ -78,7 +78,7 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 	if err := n.Bootstrap(timeoutCtx(t, testTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	local.WaitFor(t, "the node is the leader", func() bool { return n.leading.Load() })
+	testutil.WaitFor(t, "the node is the leader", func() bool { return n.leading.Load() })
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	began := time.Now()
@@ -114,7 +114,7 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Logf("opened in %s, directory has %d MiB", time.Since(began).Round(time.Millisecond), dirSize(t, dir)>>20)
-		local.WaitFor(t, "the log is replayed", func() bool { return m.n.Load() == commands+more && n.leading.Load() })
+		testutil.WaitFor(t, "the log is replayed", func() bool { return m.n.Load() == commands+more && n.leading.Load() })
 		one := make([]byte, size)
 		if _, _, err := n.Propose(t.Context(), one); err != nil {
 			t.Fatal(err)

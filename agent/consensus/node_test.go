@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestNewLeaderIsElectedAfterLeaderStops(t *testing.T) {
@@ -24,7 +24,7 @@ func TestNewLeaderIsElectedAfterLeaderStops(t *testing.T) {
 		t.Logf("new leader after %v", time.Since(start))
 		c.propose("after", old)
 		for _, s := range c.others(old) {
-			local.WaitFor(t, "the leader is known", func() bool { id, addr := s.Leader(); return id == fresh.cfg.ID && addr == fresh.Addr() })
+			testutil.WaitFor(t, "the leader is known", func() bool { id, addr := s.Leader(); return id == fresh.cfg.ID && addr == fresh.Addr() })
 		}
 		c.reopen(old)
 		c.waitForAgreement("before", "after")
@@ -117,7 +117,7 @@ func TestProposeHonoursContext(t *testing.T) {
 			t.Fatalf("got %v, want ErrUnknown for a deadline", err)
 		}
 		close(hold)
-		local.WaitFor(t, "the command is applied", func() bool { return s.state.has("slow") })
+		testutil.WaitFor(t, "the command is applied", func() bool { return s.state.has("slow") })
 	})
 }
 
@@ -149,8 +149,8 @@ func TestLeadershipChannelHoldsOnlyTheLatestValue(t *testing.T) {
 		}
 		for range 2 { // transfer away and back without reading the channel
 			to := c.others(s)[0]
-			local.WaitFor(t, "transferred away", func() bool { return s.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID) == nil || !s.leading.Load() })
-			local.WaitFor(t, "transferred back", func() bool {
+			testutil.WaitFor(t, "transferred away", func() bool { return s.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID) == nil || !s.leading.Load() })
+			testutil.WaitFor(t, "transferred back", func() bool {
 				l := c.leader()
 				return l == s || l.Transfer(timeoutCtx(t, testTimeout), s.cfg.ID) == nil && c.leader() == s
 			})
@@ -225,7 +225,7 @@ func TestLeadershipTransfersToChosenVoter(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		from := c.leader()
 		to := c.others(from)[1]
-		local.WaitFor(t, "the chosen voter is the leader", func() bool {
+		testutil.WaitFor(t, "the chosen voter is the leader", func() bool {
 			if l := c.leader(); l != to {
 				if err := l.Transfer(timeoutCtx(t, testTimeout), to.cfg.ID); err != nil {
 					t.Log(err) // Raft aborts a transfer that takes longer than an election timeout
@@ -243,12 +243,12 @@ func TestLeaderReportsUnreachablePeers(t *testing.T) {
 		leader := c.leader()
 		lost := c.others(leader)[0]
 		lost.close(t)
-		local.WaitFor(t, "the leader reports the stopped node as unreachable", func() bool {
+		testutil.WaitFor(t, "the leader reports the stopped node as unreachable", func() bool {
 			s := c.leader(lost).Silent()
 			return len(s) == 1 && !s[lost.cfg.ID].IsZero()
 		})
 		c.reopen(lost)
-		local.WaitFor(t, "the node is reachable again", func() bool { return len(c.leader().Silent()) == 0 })
+		testutil.WaitFor(t, "the node is reachable again", func() bool { return len(c.leader().Silent()) == 0 })
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // idCheckingLayer is a Layer that verifies IDs without certificates: the dialer sends the ID that
@@ -67,7 +67,7 @@ func TestNewNodeAtOldAddressIsNotMistakenForOldMember(t *testing.T) {
 		layer := &idCheckingLayer{Layer: c.listen(addr), id: "n4"}
 		cfg.Layer = layer
 		fresh := c.open(cfg)
-		local.WaitFor(t, "the leader dials the lost member", func() bool { return layer.rejected.Load() > 0 })
+		testutil.WaitFor(t, "the leader dials the lost member", func() bool { return layer.rejected.Load() > 0 })
 		c.propose("while it is lost", lost)
 		if fresh.HasState() {
 			t.Error("the new node accepted entries that were meant for the lost member")

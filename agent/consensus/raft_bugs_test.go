@@ -14,7 +14,7 @@ import (
 	"time"
 	"unsafe"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/hashicorp/raft"
 )
@@ -105,7 +105,7 @@ func TestPausedLeadersDoNotDiverge(t *testing.T) {
 			c.host(victim).Isolate()
 			fresh := c.leader(victim)
 			before := l.ackCount()
-			local.WaitFor(t, "the new leader commits entries", func() bool { return l.ackCount() > before+25 || !fresh.leading.Load() })
+			testutil.WaitFor(t, "the new leader commits entries", func() bool { return l.ackCount() > before+25 || !fresh.leading.Load() })
 			c.host(victim).Reconnect()
 			resume()
 		}
@@ -267,7 +267,7 @@ func TestLogConflictingWithSnapshotRestartsRaft(t *testing.T) {
 			c.propose(fmt.Sprint("kept ", l.Status().Commit), victim)
 		}
 		for _, s := range c.others(victim) {
-			local.WaitFor(t, "a snapshot has replaced the log", func() bool {
+			testutil.WaitFor(t, "a snapshot has replaced the log", func() bool {
 				err := s.raft.Load().Snapshot().Error()
 				first, ferr := s.rawStore.FirstIndex()
 				return ferr == nil && (first == 0 || first > base+1) && (err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot))
@@ -345,7 +345,7 @@ func TestLaggingFollowerCatchesUpFromSnapshot(t *testing.T) {
 		for i := range 200 {
 			c.propose(fmt.Sprint(i), away)
 		}
-		local.WaitFor(t, "the log is compacted", func() bool {
+		testutil.WaitFor(t, "the log is compacted", func() bool {
 			first, err := c.leader(away).rawStore.FirstIndex()
 			return err == nil && first > 20
 		})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // After its shutdown, Raft still puts about half of all requests into a queue that is never read.
@@ -50,14 +50,14 @@ func TestShutdownCompletesRequestsWaitingForStateMachine(t *testing.T) {
 				_, _, err := s.Propose(ctx, []byte("waits"))
 				results <- err
 			}()
-			local.WaitFor(t, "the entry is passed to the state machine", func() bool { return r.AppliedIndex() > before })
+			testutil.WaitFor(t, "the entry is passed to the state machine", func() bool { return r.AppliedIndex() > before })
 		}
 		forgotten := make(chan error, 1)
 		go func() {
 			_, err := s.ResetLog(ctx)
 			forgotten <- err
 		}()
-		local.WaitFor(t, "Raft shuts down", func() bool { return r.State() == raft.Shutdown })
+		testutil.WaitFor(t, "Raft shuts down", func() bool { return r.State() == raft.Shutdown })
 		release()
 		must(t, <-forgotten)
 		for range proposals {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/hashicorp/raft"
 )
@@ -30,7 +30,7 @@ func TestRecoverFromSingleSurvivor(t *testing.T) {
 		if err == nil {
 			t.Fatal("Propose succeeded with one of three nodes")
 		}
-		local.WaitFor(t, "the leader has stepped down", func() bool { return !leader.leading.Load() })
+		testutil.WaitFor(t, "the leader has stepped down", func() bool { return !leader.leading.Load() })
 		checkFailedRecoveryChangesNothing(t, leader)
 		if err := leader.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() {}); err != nil {
 			t.Fatal(err)
@@ -131,7 +131,7 @@ func TestRecoveryTakesEffectEvenIfLogTruncationFails(t *testing.T) {
 		disks[s.cfg.ID].fail(syscall.ENOSPC)
 		recovered, ended := false, make(chan error, 1)
 		go func() { ended <- s.Recover(timeoutCtx(t, testTimeout), &listMachine{}, func() { recovered = true }) }()
-		local.WaitFor(t, "the node is fenced", func() bool { return s.Status().Fenced })
+		testutil.WaitFor(t, "the node is fenced", func() bool { return s.Status().Fenced })
 		s.close(t)
 		if err := <-ended; err == nil {
 			t.Error("Recover succeeded although the log could not be truncated")

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/hashicorp/raft"
 )
@@ -18,7 +18,7 @@ func TestReaddedPeerIsNotUnreachable(t *testing.T) {
 		leader := c.leader()
 		lost := c.others(leader)[0]
 		lost.close(t)
-		local.WaitFor(t, "the leader reports the stopped node as unreachable", func() bool {
+		testutil.WaitFor(t, "the leader reports the stopped node as unreachable", func() bool {
 			_, unreachable := leader.Silent()[lost.cfg.ID]
 			return unreachable
 		})
@@ -26,12 +26,12 @@ func TestReaddedPeerIsNotUnreachable(t *testing.T) {
 		removed := time.Now()
 		c.reopen(lost)
 		must(t, leader.AddNonvoter(timeoutCtx(t, testTimeout), lost.cfg.ID, lost.Addr()))
-		local.WaitFor(t, "the node is reachable", func() bool { return len(leader.Silent()) == 0 })
+		testutil.WaitFor(t, "the node is reachable", func() bool { return len(leader.Silent()) == 0 })
 		if took := time.Since(removed); took >= unreachableExpiry(lanTimings(t)) {
 			t.Errorf("the node became reachable only when its entry expired, after %v", took)
 		}
 		c.propose("after its return")
-		local.WaitFor(t, "the node has the log", func() bool { return lost.state.has("after its return") })
+		testutil.WaitFor(t, "the node has the log", func() bool { return lost.state.has("after its return") })
 	})
 }
 

@@ -13,7 +13,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // wantProbeResult probes addr and expects the reason want, or "" for healthy.
@@ -33,11 +33,11 @@ func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
 func TestProbeTCP(t *testing.T) {
 	tcp := fsm.Spec{Protocol: fsm.TCP}
 	untilClosed := func(c *net.TCPConn) { c.Read(make([]byte, 1)) }
-	wantProbeResult(t, local.Serve(t, untilClosed), tcp, "")
-	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
+	wantProbeResult(t, testutil.Serve(t, untilClosed), tcp, "")
+	wantProbeResult(t, testutil.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
 	closed := closedAddr(t)
 	// Like Docker's proxy, this accepts the connection and then finds no listener behind it.
-	wantProbeResult(t, local.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", closed, time.Second) }), tcp, "connection closed immediately")
+	wantProbeResult(t, testutil.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", closed, time.Second) }), tcp, "connection closed immediately")
 	wantProbeResult(t, closed, tcp, "connection refused")
 }
 
@@ -67,7 +67,7 @@ func TestProbeGRPC(t *testing.T) {
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_UNKNOWN), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "gRPC health check returned NOT_SERVING")
 	wantProbeResult(t, closedAddr(t), s, "connection refused")
-	wantProbeResult(t, local.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 200ms")
+	wantProbeResult(t, testutil.Serve(t, func(c *net.TCPConn) { c.Read(make([]byte, 1)); <-t.Context().Done() }), s, "timeout 200ms")
 
 	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthy" {

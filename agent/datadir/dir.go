@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"orch/agent/atomicfile"
 	"orch/agent/pki"
-	"orch/agent/whole"
 	"orch/fsm"
 )
 
@@ -121,7 +121,7 @@ func (f *Dir) SaveIdentity(id Identity) error {
 // writeFile replaces a file atomically, even if the power fails.
 func (f *Dir) writeFile(name string, content []byte) error {
 	path := filepath.Join(f.Path, name)
-	if err := whole.WriteFile(path, content); err != nil {
+	if err := atomicfile.WriteFile(path, content); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestUnusableDirectoryIsRejected(t *testing.T) {
@@ -96,7 +96,7 @@ func TestViewIsPersisted(t *testing.T) {
 	kept := make(chan error, 1)
 	go func() { kept <- f.PersistViews(ctx, store, slog.New(slog.DiscardHandler)) }()
 	applyCommand(t, store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}})
-	local.WaitFor(t, "the view is saved", func() bool {
+	testutil.WaitFor(t, "the view is saved", func() bool {
 		v, err := f.LoadView()
 		return err == nil && v != nil && len(v.Nodes) == 1
 	})

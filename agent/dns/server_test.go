@@ -12,13 +12,13 @@ import (
 
 	"github.com/miekg/dns"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // startServer runs a server on loopback until the test ends, and returns its address.
 func startServer(t *testing.T, s *Server) string {
 	t.Helper()
-	addr := local.FreeAddr(t)
+	addr := testutil.FreeAddr(t)
 	stream, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)

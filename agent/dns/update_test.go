@@ -9,13 +9,13 @@ import (
 
 	"github.com/miekg/dns"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestUpdateSetsAddressesAndDetectsConflicts uses a real server. Each address family is updated
 // separately, and a concurrent change is not overwritten.
 func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
-	d := local.NewDNS(t)
+	d := testutil.NewDNS(t)
 	n, err := New("acts.example.com", d.Addr, d.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func mustRecords(t *testing.T, n *Name, to ...string) []dns.RR {
 }
 
 func TestUpdateErrorsSuggestFix(t *testing.T) {
-	d := local.NewDNS(t)
+	d := testutil.NewDNS(t)
 	good, err := os.ReadFile(d.Key)
 	if err != nil {
 		t.Fatal(err)

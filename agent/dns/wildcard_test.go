@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestNameIsCreatedBelowWildcard(t *testing.T) {
@@ -15,7 +15,7 @@ func TestNameIsCreatedBelowWildcard(t *testing.T) {
 		"CNAME to elsewhere": {"* 60 CNAME www.example.org."},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := local.NewDNS(t, records...)
+			d := testutil.NewDNS(t, records...)
 			n, err := New("acts.example.com", d.Addr, d.Key)
 			if err != nil {
 				t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func testExecReturnsResult(t *testing.T, b engineFixture) {
@@ -40,13 +40,13 @@ func testHungExecIsKilled(t *testing.T, b engineFixture) {
 	var err error
 	var execing sync.WaitGroup
 	execing.Go(func() { got, err = b.Exec(ctx, c.ID, []string{b.programPath, "hang"}) })
-	local.WaitFor(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
+	testutil.WaitFor(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
 	cancel()
 	execing.Wait()
 	if err != nil || !got.Late || got.Code == 0 || !strings.HasPrefix(got.Output, "hang of "+s.Name) {
 		t.Errorf("Exec = %+v, %v; want it killed, with its output", got, err)
 	}
-	local.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
+	testutil.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
 	waitForHello(t, s.addr(), s.Name)
 }
 
@@ -80,10 +80,10 @@ func testAttachStreamsInput(t *testing.T, b engineFixture) {
 	execing.Go(func() {
 		code, err = b.Attach(ctx, c.ID, Session{Command: []string{b.programPath, "hang"}, Out: &out, Err: &errs})
 	})
-	local.WaitFor(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
+	testutil.WaitFor(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
 	cancel()
 	if execing.Wait(); code == 0 {
 		t.Errorf("canceled Attach = %d, %v; want a nonzero exit code", code, err)
 	}
-	local.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
+	testutil.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
 }

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func testPauseAndResume(t *testing.T, b engineFixture) {
@@ -16,13 +16,13 @@ func testPauseAndResume(t *testing.T, b engineFixture) {
 			t.Fatal(err)
 		}
 	}
-	local.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
+	testutil.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
 	for range 2 {
 		if err := b.Resume(t.Context(), s.Name); err != nil {
 			t.Fatal(err)
 		}
 	}
-	local.WaitFor(t, "state running", func() bool { return b.state(t, c.ID) == "running" })
+	testutil.WaitFor(t, "state running", func() bool { return b.state(t, c.ID) == "running" })
 	waitForHello(t, s.addr(), s.Name)
 }
 
@@ -32,7 +32,7 @@ func testCrashLeavesContainer(t *testing.T, b engineFixture) {
 		if err := b.Crash(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
 		}
-		local.WaitFor(t, "state exited", func() bool { return b.state(t, c.ID) == "exited" })
+		testutil.WaitFor(t, "state exited", func() bool { return b.state(t, c.ID) == "exited" })
 	}
 	if now, err := b.Inspect(t.Context(), c.ID); err != nil || now.ExitCode != 137 {
 		t.Fatalf("after a crash: %+v, %v; want exit code 137", now, err)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func testRunListStop(t *testing.T, b engineFixture) {
@@ -93,7 +93,7 @@ func testKillPaused(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	b.pause(t, c)
-	local.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
+	testutil.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
 	if err := b.Kill(t.Context(), c.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func testStopPaused(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	b.pause(t, c)
-	local.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
+	testutil.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
 	b.stop(t, c.ID, time.Hour) // SIGTERM must end it, although it is paused
 	b.wantRemoved(t, c.ID)
 }
@@ -126,7 +126,7 @@ func testExitAtStart(t *testing.T, b engineFixture) {
 	if _, err := b.Run(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
-	local.WaitFor(t, "state exited", func() bool { return b.state(t, s.Name) == "exited" })
+	testutil.WaitFor(t, "state exited", func() bool { return b.state(t, s.Name) == "exited" })
 	list, err := b.List(t.Context(), s.Labels)
 	if err != nil || len(list) != 1 || list[0].ExitCode != 7 || list[0].Addr != "" || list[0].HostPort != s.HostPort {
 		t.Fatalf("list of a container that exited with 7 gave %+v, %v", list, err)
@@ -141,7 +141,7 @@ func testRunAfterExit(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	first := b.run(t, s)
 	b.killExternally(t, first)
-	local.WaitFor(t, "state exited", func() bool { return b.state(t, first.ID) == "exited" })
+	testutil.WaitFor(t, "state exited", func() bool { return b.state(t, first.ID) == "exited" })
 	if c, err := b.Inspect(t.Context(), first.ID); err != nil || c.ExitCode != 137 {
 		t.Fatalf("a killed container: %+v, %v; want exit code 137", c, err)
 	}

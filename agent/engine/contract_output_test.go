@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // syncBuffer is a buffer that may be read while it is being written.
@@ -47,13 +47,13 @@ func testLogsFollowAndTail(t *testing.T, b engineFixture) {
 	})
 	ended := make(chan error, 1)
 	go func() { ended <- b.Logs(ctx, c.ID, Output{Follow: true, Lines: 1}, &tail) }()
-	local.WaitFor(t, "the lines so far", func() bool {
+	testutil.WaitFor(t, "the lines so far", func() bool {
 		return strings.Contains(all.String(), "line 1") && strings.Contains(tail.String(), "line 2")
 	})
 	if _, err := httpGet(s.addr(), "/log?line=next"); err != nil {
 		t.Fatal(err)
 	}
-	local.WaitFor(t, "the line that follows", func() bool {
+	testutil.WaitFor(t, "the line that follows", func() bool {
 		return strings.HasSuffix(all.String(), "next\n") && strings.HasSuffix(tail.String(), "next\n")
 	})
 	cancel()
@@ -105,7 +105,7 @@ func testLifecycleEvents(t *testing.T, b engineFixture) {
 	}
 	await("destroy")
 	cancel()
-	local.WaitFor(t, "the end of the events", func() bool {
+	testutil.WaitFor(t, "the end of the events", func() bool {
 		select {
 		case _, open := <-events:
 			return !open

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // engineUnderTest is the contract that both engines implement. Callers declare their own
@@ -161,7 +161,7 @@ func httpGet(addr, path string) (string, error) {
 
 func waitForHello(t *testing.T, addr, name string) {
 	t.Helper()
-	local.WaitFor(t, "a response from "+name+" at "+addr, func() bool {
+	testutil.WaitFor(t, "a response from "+name+" at "+addr, func() bool {
 		body, err := httpGet(addr, "/")
 		return err == nil && body == "hello from "+name+"\n"
 	})

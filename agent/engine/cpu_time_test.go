@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // testCPUTime checks that the CPU time grows while a container works.
@@ -16,7 +16,7 @@ func testCPUTime(t *testing.T, b engineFixture) {
 	if err != nil || first < 0 || first > time.Minute {
 		t.Fatalf("%s at the start, %v", first, err)
 	}
-	local.WaitFor(t, "0.1s of CPU time", func() bool {
+	testutil.WaitFor(t, "0.1s of CPU time", func() bool {
 		_, err := httpGet(s.addr(), "/work")
 		now, uerr := b.CPUTime(t.Context(), c.ID)
 		return err == nil && uerr == nil && now >= first+100*time.Millisecond

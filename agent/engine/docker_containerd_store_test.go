@@ -20,12 +20,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
-func dockerOfKind(t *testing.T, kind local.EngineKind) (*Docker, *local.Engine) {
+func dockerOfKind(t *testing.T, kind testutil.EngineKind) (*Docker, *testutil.Engine) {
 	t.Helper()
-	e := local.EngineForTest(t, kind)
+	e := testutil.EngineForTest(t, kind)
 	d, err := NewDocker(e.Host)
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func imageArchive(t *testing.T, file tar.Header) io.Reader {
 }
 
 func TestContainerdStoreReportsUnpackedSize(t *testing.T) {
-	d, _ := dockerOfKind(t, local.ContainerdStore)
+	d, _ := dockerOfKind(t, testutil.ContainerdStore)
 	const size = 4 << 20
 	if err := d.Load(t.Context(), imageArchive(t, tar.Header{Name: "zeros", Size: size})); err != nil {
 		t.Fatal(err)
@@ -76,14 +76,14 @@ func TestFailedUnpackIsAnError(t *testing.T) {
 	if err := readProgress(strings.NewReader(lines), func(int64, int64) {}); err == nil || !strings.Contains(err.Error(), "no space left") {
 		t.Errorf("readProgress = %v, want the engine's message", err)
 	}
-	d, _ := dockerOfKind(t, local.ContainerdStore)
+	d, _ := dockerOfKind(t, testutil.ContainerdStore)
 	if err := d.Load(t.Context(), imageArchive(t, tar.Header{Name: "link", Typeflag: tar.TypeLink, Linkname: "missing"})); err == nil {
 		t.Error("a layer with a hard link to a missing file was loaded without an error")
 	}
 }
 
 func TestChangeOfStoreIsNoticed(t *testing.T) {
-	d, e := dockerOfKind(t, local.ClassicStore)
+	d, e := dockerOfKind(t, testutil.ClassicStore)
 	ctx, cancel := context.WithCancel(t.Context())
 	events := d.Events(ctx, map[string]string{"case": t.Name()})
 	defer func() {
@@ -94,10 +94,10 @@ func TestChangeOfStoreIsNoticed(t *testing.T) {
 	if err := d.Ping(ctx); err != nil || d.UsesContainerdStore() || len(d.DataDirs()) != 1 {
 		t.Fatalf("classic store: %v, containerd store = %t, directories = %q", err, d.UsesContainerdStore(), d.DataDirs())
 	}
-	if err := e.Restart(ctx, local.ContainerdStore); err != nil {
+	if err := e.Restart(ctx, testutil.ContainerdStore); err != nil {
 		t.Fatal(err)
 	}
-	local.WaitFor(t, "the new store is noticed", d.UsesContainerdStore)
+	testutil.WaitFor(t, "the new store is noticed", d.UsesContainerdStore)
 	if dirs := d.DataDirs(); len(dirs) != 2 {
 		t.Errorf("directories = %q, want Docker's and containerd's", dirs)
 	}

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/fsm"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // engineWithoutCPUQuota starts a real engine in a mount namespace that lacks the cpu controller.
-func engineWithoutCPUQuota(t *testing.T) *local.Engine {
+func engineWithoutCPUQuota(t *testing.T) *testutil.Engine {
 	t.Helper()
 	const controller = "/sys/fs/cgroup/cpu"
 	if _, err := os.Stat(filepath.Join(controller, "cpu.cfs_quota_us")); err != nil || os.Geteuid() != 0 {
@@ -26,7 +26,7 @@ func engineWithoutCPUQuota(t *testing.T) *local.Engine {
 	mustAll(t, unix.Unshare(unix.CLONE_NEWNS))
 	mustAll(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "")) // so that the machine keeps its mount
 	mustAll(t, unix.Unmount(controller, unix.MNT_DETACH))
-	return local.EngineForTest(t, local.SelectedEngine())
+	return testutil.EngineForTest(t, testutil.SelectedEngine())
 }
 
 func TestEngineWithoutCPUQuota(t *testing.T) {

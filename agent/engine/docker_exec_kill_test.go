@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // withShell gives a container this host's programs, and a directory at /shared that it returns.
@@ -60,13 +60,13 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 			_, err := d.Attach(ctx, c.ID, session)
 			ended <- err
 		}()
-		local.WaitFor(t, "three sleeping processes", func() bool { return strings.Count(processesIn(t, d, c.ID), "(sleep)") == 3 })
+		testutil.WaitFor(t, "three sleeping processes", func() bool { return strings.Count(processesIn(t, d, c.ID), "(sleep)") == 3 })
 		interrupt()
 		mustAll(t, <-ended, keys.Close())
 		if left := processesIn(t, d, c.ID); strings.Contains(left, "(sleep)") {
 			t.Fatalf("%s: the container has %s, want no child of the command", name, left)
 		}
-		local.WaitFor(t, "the end of the shell", func() bool { return processesIn(t, d, c.ID) == "(served)" })
+		testutil.WaitFor(t, "the end of the shell", func() bool { return processesIn(t, d, c.ID) == "(served)" })
 		wantEntries(t, shared, "script")
 	}
 }
@@ -95,7 +95,7 @@ func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
 				code, err := attach(ctx, Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in), Out: io.Discard, Err: io.Discard})
 				succeeded <- code == 0 && err == nil
 			}()
-			local.WaitFor(t, "the first part", func() bool { got, _ := os.ReadFile(filepath.Join(shared, "part")); return string(got) == "half" })
+			testutil.WaitFor(t, "the first part", func() bool { got, _ := os.ReadFile(filepath.Join(shared, "part")); return string(got) == "half" })
 			if fault == "cancelled" {
 				cancel()
 			} else {
@@ -106,7 +106,7 @@ func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
 			}
 			cancel()
 			feed.Close()
-			local.WaitFor(t, "the end of the command", func() bool { return processesIn(t, d, c.ID) == "(docker-init) (served)" })
+			testutil.WaitFor(t, "the end of the command", func() bool { return processesIn(t, d, c.ID) == "(docker-init) (served)" })
 			if os.Remove(filepath.Join(shared, "complete")) == nil {
 				t.Errorf("%s, %s: the command treated partial input as complete", name, fault)
 			}

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestContainerOptions(t *testing.T) {
@@ -41,7 +41,7 @@ func TestInitForwardsTheStopSignalToAnotherUser(t *testing.T) {
 	s.Init, s.Capabilities = true, []string{"SETUID"}
 	s.Entrypoint = []string{"setpriv", "--reuid=1000", "sh", "-c", "trap ': > /shared/stopped; exit' TERM; : > /shared/started; sleep 600 & wait"}
 	c := b.run(t, s)
-	local.WaitFor(t, "the program's start", func() bool { return !isMissing(filepath.Join(shared, "started")) })
+	testutil.WaitFor(t, "the program's start", func() bool { return !isMissing(filepath.Join(shared, "started")) })
 	mustAll(t, d.Stop(t.Context(), c.ID, time.Minute))
 	wantEntries(t, shared, "started", "stopped")
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // runWithReplacement runs a container, and returns it with the spec of its replacement.
@@ -90,7 +90,7 @@ func killProxy(t *testing.T, s Spec) {
 			continue
 		}
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil && syscall.Kill(pid, syscall.SIGKILL) == nil {
-			local.WaitFor(t, "the port to be free", func() bool { return portIsFree(s.HostIP, s.HostPort) })
+			testutil.WaitFor(t, "the port to be free", func() bool { return portIsFree(s.HostIP, s.HostPort) })
 			return
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func dockerFixture(t *testing.T) engineFixture {
@@ -357,7 +357,7 @@ func TestDockerOutOfMemory(t *testing.T) {
 	if _, err := httpGet(s.addr(), "/grow"); err == nil {
 		t.Fatal("a container of 64 MiB took 1 GiB")
 	}
-	local.WaitFor(t, "out of memory", func() bool { // Docker may learn of the OOM kill after the exit
+	testutil.WaitFor(t, "out of memory", func() bool { // Docker may learn of the OOM kill after the exit
 		c, err := b.Inspect(t.Context(), c.ID)
 		return err == nil && b.state(t, c.ID) == "exited" && c.Reason == "out of memory" && c.ExitCode == 137
 	})

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // versionProxy is a proxy for the real engine that supports only API versions 1.minMinor to
@@ -99,7 +99,7 @@ func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 		if i == 0 {
 			events = d.Events(ctx, map[string]string{"case": t.Name()})
 		}
-		local.WaitFor(t, fmt.Sprintf("a response from %+v", r), func() bool {
+		testutil.WaitFor(t, fmt.Sprintf("a response from %+v", r), func() bool {
 			_, err := d.List(ctx, map[string]string{"case": t.Name()})
 			return err == nil
 		})

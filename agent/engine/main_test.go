@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // testService is the executable of the test service and, if there is a Docker Engine, its image.
@@ -61,7 +61,7 @@ func buildTestService() (clean func(), err error) {
 	built = testService{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
 	built.addr = fmt.Sprintf("127.%d.%d.%d", 100+id[0]%100, id[1], 1+id[2]%254)
 	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", built.binary, "./testdata/served")
-	cmd.Env = local.StaticBuildEnv()
+	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return clean, fmt.Errorf("build the test service: %w\n%s", err, out)
 	}

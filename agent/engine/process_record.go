@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/whole"
+	"orch/agent/atomicfile"
 )
 
 // containerRecord is the persistent state of one container, stored in its own file.
@@ -60,7 +60,7 @@ func (c *childProcess) save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("encode container record: %w", err)
 	}
-	if err := whole.WriteFile(c.path(dir), data); err != nil {
+	if err := atomicfile.WriteFile(c.path(dir), data); err != nil {
 		return fmt.Errorf("write container record: %w", err)
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 const processImage = "served:latest"
@@ -75,7 +75,7 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	endedPid.killGroup()
-	local.WaitFor(t, "the end of the process", func() bool { alive, _ := endedPid.status(); return !alive })
+	testutil.WaitFor(t, "the end of the process", func() bool { alive, _ := endedPid.status(); return !alive })
 
 	q := openProcess(t, dir)
 	b = engineFixture{engineUnderTest: q, image: processImage}
@@ -164,7 +164,7 @@ func TestProcessLogIsLimited(t *testing.T) {
 		if _, err := httpGet(s.addr(), "/flood?lines=1000"); err != nil { // 100 kB
 			t.Fatal(err)
 		}
-		local.WaitFor(t, "a rotated log", func() bool {
+		testutil.WaitFor(t, "a rotated log", func() bool {
 			info, err := os.Stat(dir + "/" + c.ID + ".log")
 			return err == nil && info.Size() <= 50<<10
 		})
@@ -183,7 +183,7 @@ func TestProcessLogIsLimited(t *testing.T) {
 	if _, err := httpGet(s.addr(), "/log?line=newest"); err != nil {
 		t.Fatal(err)
 	}
-	local.WaitFor(t, "the newest line", func() bool {
+	testutil.WaitFor(t, "the newest line", func() bool {
 		var out syncBuffer
 		if err := p.Logs(t.Context(), c.ID, Output{Lines: 2}, &out); err != nil {
 			t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // safeBuffer is a log buffer that is safe for concurrent use.
@@ -81,7 +81,7 @@ func (g *runningFirewall) setPeers(peers ...string) {
 // waitForLog waits until the log contains line.
 func (g *runningFirewall) waitForLog(t *testing.T, line string) {
 	t.Helper()
-	local.WaitFor(t, line, func() bool { return strings.Contains(g.log.String(), line) })
+	testutil.WaitFor(t, line, func() bool { return strings.Contains(g.log.String(), line) })
 }
 
 // This test sends real packets, both through Docker's DNAT rules, whatever port the container
@@ -124,11 +124,11 @@ func TestOnlyPeersReachContainers(t *testing.T) {
 	network.expectBlocked("newcomer", nodeAddr+":8000")
 	g.setPeers(neighborAddrs["peer"], neighborAddrs["newcomer"])
 	g.peersChanged <- struct{}{}
-	local.WaitFor(t, "the new peer is allowed", func() bool { return network.reaches("newcomer", nodeAddr+":8000", blockedTimeout) })
+	testutil.WaitFor(t, "the new peer is allowed", func() bool { return network.reaches("newcomer", nodeAddr+":8000", blockedTimeout) })
 	network.expectOpen("peer", nodeAddr+":8000")
 	g.setPeers(neighborAddrs["newcomer"])
 	g.peersChanged <- struct{}{}
-	local.WaitFor(t, "the removed peer is blocked", func() bool { return !network.reaches("peer", nodeAddr+":8000", blockedTimeout) })
+	testutil.WaitFor(t, "the removed peer is blocked", func() bool { return !network.reaches("peer", nodeAddr+":8000", blockedTimeout) })
 	network.expectBlocked("outsider", nodeAddr+":8000")
 	if s := g.State(); s.Reason != "" {
 		t.Errorf("State().Reason = %s, want none", s.Reason)
@@ -206,7 +206,7 @@ func TestFlushedRulesAreRestored(t *testing.T) {
 		network.expectBlocked("outsider", nodeAddr+":8000")
 		times := strings.Count(g.log.String(), "restored the firewall rules")
 		network.run("node", strings.ReplaceAll(flush, "CHAIN", g.Chain()), "iptables-restore", "--noflush")
-		local.WaitFor(t, name+": noticed", func() bool { return strings.Count(g.log.String(), "restored the firewall rules") > times })
+		testutil.WaitFor(t, name+": noticed", func() bool { return strings.Count(g.log.String(), "restored the firewall rules") > times })
 		network.expectBlocked("outsider", nodeAddr+":8000")
 		network.expectBlocked("outsider", nodeAddr+":8500")
 		network.expectOpen("peer", nodeAddr+":8000")
@@ -218,7 +218,7 @@ func TestFlushedRulesAreRestored(t *testing.T) {
 	theirs := network.run("node", "", "iptables", "-S", "DOCKER-USER")
 	times := strings.Count(g.log.String(), "restored the firewall rules")
 	network.run("node", "*filter\n-F "+g.Chain()+"\nCOMMIT\n", "iptables-restore", "--noflush")
-	local.WaitFor(t, "noticed", func() bool { return strings.Count(g.log.String(), "restored the firewall rules") > times })
+	testutil.WaitFor(t, "noticed", func() bool { return strings.Count(g.log.String(), "restored the firewall rules") > times })
 	if now := network.run("node", "", "iptables", "-S", "DOCKER-USER"); now != theirs {
 		t.Errorf("other rules changed:\n%s\nbefore:\n%s", now, theirs)
 	}
@@ -239,7 +239,7 @@ func TestJumpMovesWhenDockerStartsLater(t *testing.T) {
 	network.expectOpen("peer", nodeAddr+":8000")
 	_, filter, _ := strings.Cut(dockerRules, "*filter")
 	network.run("node", "*filter"+filter, "iptables-restore", "--noflush")
-	local.WaitFor(t, "the jump has moved", func() bool {
+	testutil.WaitFor(t, "the jump has moved", func() bool {
 		return strings.Contains(network.listFilterTable(), "-A DOCKER-USER -j "+g.Chain()) && !strings.Contains(network.listFilterTable(), "-A FORWARD -j "+g.Chain())
 	})
 	network.expectBlocked("outsider", nodeAddr+":8000")

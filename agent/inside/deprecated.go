@@ -1,12 +1,24 @@
+// Package inside is the former name of package discovery.
+//
+// Deprecated: Use orch/agent/discovery.
 package inside
 
-import "net/netip"
+import "orch/agent/discovery"
 
-// Deprecated: Use [Discovery.Allows].
-func (n *Discovery) May(a netip.Addr) bool { return n.Allows(a) }
+// Deprecated: Use [discovery.Config].
+type Config = discovery.Config
 
-// Deprecated: Use [Discovery.DNSAddress].
-func (n *Discovery) First() netip.Addr { return n.DNSAddress() }
+// Deprecated: Use [discovery.Discovery].
+type Names = discovery.Discovery
 
-// Deprecated: Use [Discovery.ProxyAddress].
-func (n *Discovery) Entry() string { return n.ProxyAddress() }
+// Deprecated: Use [discovery.Open].
+func Open(cfg discovery.Config) *discovery.Discovery { return discovery.Open(cfg) }
+
+// Deprecated: Use [discovery.Remove].
+func Remove(dataDir string) { discovery.Remove(dataDir) }
+
+// Deprecated: Use [discovery.Service].
+type Service = discovery.Service
+
+// Deprecated: Use [discovery.Zone].
+const Zone = discovery.Zone

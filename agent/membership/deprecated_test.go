@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestConflictsReportsDuplicateID(t *testing.T) {
@@ -19,7 +19,7 @@ func TestConflictsReportsDuplicateID(t *testing.T) {
 			t.Fatalf("Run = %v, want ErrDuplicate", err)
 		}
 		var got Conflict
-		local.WaitFor(t, "a reports the conflict", func() bool {
+		testutil.WaitFor(t, "a reports the conflict", func() bool {
 			select {
 			case got = <-n[0].Conflicts():
 				return true

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // Keys are rotated in three steps while gossip runs: all nodes accept the new key, then they
@@ -39,14 +39,14 @@ func TestKeyRotationLosesNoMember(t *testing.T) {
 				t.Fatal(err)
 			}
 			want := string(step[0][:1]) + string(rune('0'+len(step)))
-			local.WaitFor(t, "the other nodes receive the new metadata", func() bool {
+			testutil.WaitFor(t, "the other nodes receive the new metadata", func() bool {
 				return nodes[1].member("a").Meta.Version == want && nodes[2].member("a").Meta.Version == want && all()
 			})
 		}
 		late := c.config("late", "127.0.0.7")
 		late.Keys = [][]byte{old}
 		outsider := c.start(late)
-		local.WaitFor(t, "the node with the old key fails to join", func() bool { return impairmentOf(outsider) != "" })
+		testutil.WaitFor(t, "the node with the old key fails to join", func() bool { return impairmentOf(outsider) != "" })
 		if got := len(outsider.Members()); got != 1 {
 			t.Errorf("the node with the old key sees %d members, want 1", got)
 		}

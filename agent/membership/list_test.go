@@ -15,11 +15,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/memnet"
+	"orch/scripts/testutil"
 )
 
-func TestMain(m *testing.M) { os.Exit(local.RunWithLeakCheck(m)) }
+func TestMain(m *testing.M) { os.Exit(testutil.RunWithLeakCheck(m)) }
 
 // Most tests run their nodes on an in-memory network inside a synctest bubble, so probes and
 // timeouts take no real time. Only the tests that create a testCluster without a network, and
@@ -64,7 +64,7 @@ func (c *testCluster) config(id, ip string) Config {
 	}
 	cfg := Config{
 		ID: id, BindAddr: ip, ClusterID: "c1", Timings: timings, Meta: Meta{API: ip + ":7480", Version: "v1"},
-		Logger: local.Logger(c.t, slog.LevelWarn),
+		Logger: testutil.Logger(c.t, slog.LevelWarn),
 	}
 	if c.network != nil {
 		cfg.network = c.network.Host(ip)
@@ -131,7 +131,7 @@ func (c *testCluster) startThree(edit func(*Config)) []*testNode {
 	}
 	for _, n := range all {
 		for _, id := range []string{"a", "b", "c"} {
-			local.WaitFor(c.t, n.cfg.ID+" sees "+id, func() bool { return n.member(id).Status == Alive })
+			testutil.WaitFor(c.t, n.cfg.ID+" sees "+id, func() bool { return n.member(id).Status == Alive })
 		}
 	}
 	return all
@@ -154,7 +154,7 @@ func TestGossipOverRealSockets(t *testing.T) {
 	n := (&testCluster{t: t}).startThree(nil)
 	// Joining uses TCP, and a ping uses only UDP.
 	addr := net.UDPAddrFromAddrPort(netip.MustParseAddrPort(n[1].Addr()))
-	local.WaitFor(t, "b responds to a ping", func() bool {
+	testutil.WaitFor(t, "b responds to a ping", func() bool {
 		_, err := n[0].gossip.Ping("b", addr)
 		return err == nil
 	})
@@ -173,7 +173,7 @@ func TestPartitionedNodeRejoins(t *testing.T) {
 		}
 		host.Reconnect()
 		for _, node := range n {
-			local.WaitFor(t, node.cfg.ID+" sees all nodes again", func() bool {
+			testutil.WaitFor(t, node.cfg.ID+" sees all nodes again", func() bool {
 				return formatStatuses(node.table) == "a=alive b=alive c=alive" && impairmentOf(node) == ""
 			})
 		}
@@ -193,7 +193,7 @@ func TestDeadNodeIsDetectedAndCanRejoin(t *testing.T) {
 		n[2].kill(t)
 		seen := map[string]bool{}
 		for _, other := range n[:2] {
-			local.WaitFor(t, "c is dead", func() bool { s := other.member("c").Status; seen[s] = true; return s == Dead })
+			testutil.WaitFor(t, "c is dead", func() bool { s := other.member("c").Status; seen[s] = true; return s == Dead })
 		}
 		if d := time.Since(start); d > 5*time.Second {
 			t.Errorf("dead after %v, want under 5 s", d)
@@ -213,9 +213,9 @@ func TestDeadNodeIsDetectedAndCanRejoin(t *testing.T) {
 		cfg.Meta.Version = "v2"
 		back := c.start(cfg)
 		for _, other := range n[:2] {
-			local.WaitFor(t, "c is back", func() bool { m := other.member("c"); return m.Status == Alive && m.Meta.Version == "v2" })
+			testutil.WaitFor(t, "c is back", func() bool { m := other.member("c"); return m.Status == Alive && m.Meta.Version == "v2" })
 		}
-		local.WaitFor(t, "c sees the others", func() bool { return back.member("a").Status == Alive && back.member("b").Status == Alive })
+		testutil.WaitFor(t, "c sees the others", func() bool { return back.member("a").Status == Alive && back.member("b").Status == Alive })
 	})
 }
 
@@ -232,7 +232,7 @@ func TestGracefulLeaveIsReportedAsLeft(t *testing.T) {
 		}
 		n[1].kill(t)
 		for _, other := range []*testNode{n[0], n[2]} {
-			local.WaitFor(t, "b has left", func() bool { return other.member("b").Status == Left })
+			testutil.WaitFor(t, "b has left", func() bool { return other.member("b").Status == Left })
 		}
 		if err := n[1].Leave(ctx); !errors.Is(err, ErrNotRunning) {
 			t.Fatalf("Leave after Run has returned = %v, want ErrNotRunning", err)
@@ -248,7 +248,7 @@ func TestSetMetaReachesOtherNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, other := range n[1:] {
-			local.WaitFor(t, "new metadata is known", func() bool { return other.member("a").Meta == m })
+			testutil.WaitFor(t, "new metadata is known", func() bool { return other.member("a").Meta == m })
 		}
 		if err := n[0].SetMeta(Meta{Version: strings.Repeat("v", 500)}); !errors.Is(err, ErrMeta) {
 			t.Fatalf("500 bytes: %v, want ErrMeta", err)
@@ -287,7 +287,7 @@ func TestSingleNodeKeepsItsIDAgainstDuplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		first := c.start(c.config("a", "127.0.0.1"))
-		local.WaitFor(t, "the first node is running", func() bool { return len(first.Members()) == 1 && impairmentOf(first) == "" })
+		testutil.WaitFor(t, "the first node is running", func() bool { return len(first.Members()) == 1 && impairmentOf(first) == "" })
 		second, err := New(c.config("a", "127.0.0.2"))
 		if err != nil {
 			t.Fatal(err)
@@ -298,7 +298,7 @@ func TestSingleNodeKeepsItsIDAgainstDuplicate(t *testing.T) {
 			t.Fatalf("got %v, want ErrDuplicate", err)
 		}
 		third := c.start(c.config("b", "127.0.0.3"))
-		local.WaitFor(t, "a third node sees the first", func() bool { return third.member("a").Addr == first.Addr() })
+		testutil.WaitFor(t, "a third node sees the first", func() bool { return third.member("a").Addr == first.Addr() })
 		select {
 		case err := <-first.done:
 			t.Fatalf("Run of the first node returned %v", err)
@@ -314,7 +314,7 @@ func TestNodeCanRejoinFromNewAddress(t *testing.T) {
 		n[2].kill(t)
 		moved := c.start(c.config("c", "127.0.0.8"))
 		for _, other := range n[:2] {
-			local.WaitFor(t, "c is alive at its new address", func() bool {
+			testutil.WaitFor(t, "c is alive at its new address", func() bool {
 				m := other.member("c")
 				return m.Status == Alive && m.Addr == moved.Addr()
 			})
@@ -354,12 +354,12 @@ func TestUnauthorizedNodesCannotJoin(t *testing.T) {
 			if id == "unknown" {
 				continue
 			}
-			local.WaitFor(t, id+" reports that it cannot join", func() bool { return impairmentOf(s) != "" })
+			testutil.WaitFor(t, id+" reports that it cannot join", func() bool { return impairmentOf(s) != "" })
 			if got := len(s.Members()); got != 1 {
 				t.Errorf("%s sees %d members, want 1", id, got)
 			}
 		}
-		local.WaitFor(t, "Allow has rejected a node", func() bool { mu.Lock(); defer mu.Unlock(); return len(refused) > 0 })
+		testutil.WaitFor(t, "Allow has rejected a node", func() bool { mu.Lock(); defer mu.Unlock(); return len(refused) > 0 })
 		for _, own := range n {
 			for _, m := range own.Members() {
 				if outsiders[m.ID] != nil {

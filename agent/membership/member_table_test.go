@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // formatStatuses formats a member table as "id=status ...".
@@ -127,7 +127,7 @@ func TestDepartedNodeIsNotAnImpairment(t *testing.T) {
 		a := nodes[0]
 		gone := a.member("c").Addr
 		nodes[2].kill(t)
-		local.WaitFor(t, "the lost node is reported", func() bool { return impairmentOf(a) != "" })
+		testutil.WaitFor(t, "the lost node is reported", func() bool { return impairmentOf(a) != "" })
 		cfg := c.config("d", "127.0.0.9")
 		var calls atomic.Int32
 		cfg.Gone = func(addr string) bool {
@@ -137,7 +137,7 @@ func TestDepartedNodeIsNotAnImpairment(t *testing.T) {
 			return addr == gone
 		}
 		d := c.start(cfg)
-		local.WaitFor(t, "d has joined and has tried the lost node twice", func() bool { return calls.Load() > 1 && d.member("a").Status == Alive && d.member("b").Status == Alive })
+		testutil.WaitFor(t, "d has joined and has tried the lost node twice", func() bool { return calls.Load() > 1 && d.member("a").Status == Alive && d.member("b").Status == Alive })
 		if err := impairmentOf(d); err != "" {
 			t.Errorf("impairment = %v, want none for a node that has left", err)
 		}

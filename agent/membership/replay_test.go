@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // Replaying the captured packets of a dead node must neither revive it nor disturb the others.
@@ -23,7 +23,7 @@ func TestReplayedPacketsDoNotReviveDeadNode(t *testing.T) {
 			}
 		})
 		n := c.startThree(func(cfg *Config) { cfg.Keys = [][]byte{key} })
-		local.WaitFor(t, "enough packets are captured", func() bool { return len(captured) == cap(captured) })
+		testutil.WaitFor(t, "enough packets are captured", func() bool { return len(captured) == cap(captured) })
 		c.network.OnPacket(nil)
 		close(captured)
 		var packets [][]byte
@@ -32,7 +32,7 @@ func TestReplayedPacketsDoNotReviveDeadNode(t *testing.T) {
 		}
 
 		n[2].kill(t)
-		local.WaitFor(t, "c is dead", func() bool { return n[0].member("c").Status == Dead && n[1].member("c").Status == Dead })
+		testutil.WaitFor(t, "c is dead", func() bool { return n[0].member("c").Status == Dead && n[1].member("c").Status == Dead })
 		replayer, err := c.network.Host("127.0.0.66").ListenPacket("127.0.0.66:0")
 		if err != nil {
 			t.Fatal(err)
@@ -56,7 +56,7 @@ func TestReplayedPacketsDoNotReviveDeadNode(t *testing.T) {
 		if err := n[0].SetMeta(Meta{Version: "after"}); err != nil {
 			t.Fatal(err)
 		}
-		local.WaitFor(t, "b receives the new metadata", func() bool { return n[1].member("a").Meta.Version == "after" })
+		testutil.WaitFor(t, "b receives the new metadata", func() bool { return n[1].member("a").Meta.Version == "after" })
 		for _, node := range n[:2] {
 			if got, want := formatStatuses(node.table), "a=alive b=alive c=dead"; got != want {
 				t.Errorf("%s sees %s, want %s", node.cfg.ID, got, want)

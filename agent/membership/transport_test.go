@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 
 	"github.com/hashicorp/memberlist"
 	"orch/scripts/memnet"
@@ -149,7 +149,7 @@ func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 		const claimedLength = 20 << 20 // what memberlist's own transport would read
 		header := streamHeader(t, "c1", claimedLength)
 		outsiders := &testClient{t: t, from: c.network.Host("127.0.0.66"), to: a.Addr()}
-		local.WaitFor(t, "a is running", func() bool { return len(a.Members()) == 1 })
+		testutil.WaitFor(t, "a is running", func() bool { return len(a.Members()) == 1 })
 
 		var all sync.WaitGroup
 		for range maxStreams / 2 {
@@ -167,7 +167,7 @@ func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 		before := heapInUse()
 		partial := append(bytes.Clone(header), make([]byte, maxStreamBytes*3/4)...)
 		outsiders.openIdle(2*maxStreams, partial)
-		local.WaitFor(t, "the streams beyond the limit are closed", func() bool { return outsiders.closedByNode.Load() == maxStreams })
+		testutil.WaitFor(t, "the streams beyond the limit are closed", func() bool { return outsiders.closedByNode.Load() == maxStreams })
 		if now := heapInUse(); now > before+maxStreams*4*maxStreamBytes {
 			t.Errorf("the streams take %d KiB", (now-before)>>10)
 		}
@@ -179,7 +179,7 @@ func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 		message := encryptStream(t, key, pingMessage, "c1")
 		slow.Write(message[:20])
 		outsiders.openIdle(2*maxStreams, partial[:20])
-		local.WaitFor(t, "only the slow peer's stream has survived the newer ones", func() bool { return outsiders.closedByNode.Load() == 3*maxStreams+1 })
+		testutil.WaitFor(t, "only the slow peer's stream has survived the newer ones", func() bool { return outsiders.closedByNode.Load() == 3*maxStreams+1 })
 		slow.Write(message[20:])
 		if got := readResponse(t, key, slow, "c1"); got[0] != ackMsg {
 			t.Errorf("the slow peer received %q, want an ack", got)
@@ -187,7 +187,7 @@ func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 
 		stop := outsiders.flood(partial[:20])
 		b := c.start(config("b", "127.0.0.2"))
-		local.WaitFor(t, "b joins", func() bool { return a.member("b").Status == Alive && b.member("a").Status == Alive })
+		testutil.WaitFor(t, "b joins", func() bool { return a.member("b").Status == Alive && b.member("a").Status == Alive })
 		for range 5 {
 			if _, err := b.gossip.Join([]string{a.Addr()}); err != nil {
 				t.Errorf("push/pull during the flood: %v", err)
@@ -200,7 +200,7 @@ func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 			t.Error(err)
 		}
 		a.kill(t)
-		local.WaitFor(t, "stopping a has closed its streams", func() bool { return outsiders.closedByNode.Load() == 4*maxStreams+10 })
+		testutil.WaitFor(t, "stopping a has closed its streams", func() bool { return outsiders.closedByNode.Load() == 4*maxStreams+10 })
 		outsiders.wg.Wait()
 	})
 }
@@ -247,7 +247,7 @@ func TestOversizedResponseIsNotRead(t *testing.T) {
 		cfg := c.config("a", "127.0.0.1")
 		cfg.Keys = [][]byte{make([]byte, 32)}
 		a := c.start(cfg)
-		local.WaitFor(t, "a reports the oversized response", func() bool { return strings.Contains(impairmentOf(a), "more than 256 KiB") })
+		testutil.WaitFor(t, "a reports the oversized response", func() bool { return strings.Contains(impairmentOf(a), "more than 256 KiB") })
 		a.kill(t)
 		if n := fullyRead.Load(); n > 0 {
 			t.Errorf("%d oversized responses were read completely", n)
@@ -308,9 +308,9 @@ func TestLargestStateFitsInOneStream(t *testing.T) {
 		if got := readResponse(t, key, conn, "c1"); got[0] != pushPullMsg {
 			t.Fatalf("response = %.200q, want a push/pull message", got)
 		}
-		local.WaitFor(t, "a knows all nodes", func() bool { return len(a.Members()) == nodes+1 })
+		testutil.WaitFor(t, "a knows all nodes", func() bool { return len(a.Members()) == nodes+1 })
 		b := c.start(config("b", "127.0.0.2"))
-		local.WaitFor(t, "b learns all nodes from one response", func() bool { return len(b.Members()) == nodes+2 })
+		testutil.WaitFor(t, "b learns all nodes from one response", func() bool { return len(b.Members()) == nodes+2 })
 		if _, err := b.gossip.Join([]string{a.Addr()}); err != nil {
 			t.Errorf("push/pull from b: %v", err)
 		}

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/agent/whole"
+	"orch/agent/atomicfile"
 	"orch/fsm"
 )
 
@@ -186,7 +186,7 @@ func (s Store) writeMarker(cluster, key string, epoch uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := whole.WriteFile(filepath.Join(s.Dir, markersDir, key), content); err != nil {
+	if err := atomicfile.WriteFile(filepath.Join(s.Dir, markersDir, key), content); err != nil {
 		return err
 	}
 	return syncDir(s.Dir)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/whole"
+	"orch/agent/atomicfile"
 	"orch/fsm"
 )
 
@@ -114,7 +114,7 @@ func (w *Worker) saveCrashLog(l CrashLog) error {
 		return err
 	}
 	path := filepath.Join(w.cfg.WordsDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
-	if err := whole.WriteFile(path, b); err != nil {
+	if err := atomicfile.WriteFile(path, b); err != nil {
 		return err
 	}
 	return w.pruneCrashLogs()

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"orch/agent/whole"
+	"orch/agent/atomicfile"
 	"orch/fsm"
 )
 
@@ -74,7 +74,7 @@ func (w *Worker) saveTaskOutput(k taskKey, text string) {
 	}
 	err := os.MkdirAll(w.cfg.WordsDir, 0o700)
 	if err == nil {
-		err = whole.WriteFile(w.taskOutputPath(k.service), []byte(k.label()+"\n"+text))
+		err = atomicfile.WriteFile(w.taskOutputPath(k.service), []byte(k.label()+"\n"+text))
 	}
 	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
 		w.log.Warn("failed to save output of before command", "service", k.service, "reason", err)

@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 	"gopkg.in/yaml.v3"
 
+	"orch/agent/autojoin"
 	"orch/agent/aws"
-	"orch/agent/gather"
 )
 
 // Objects in the bucket of the auto-join records. The first one contains passwords.
@@ -121,7 +121,7 @@ func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 		}
 		// Auto-join never abandons a cluster that has a service, so wait until this cluster is
 		// final.
-		if n, err := gather.Newest(ctx, p.bucket, 1); err != nil || n.Cluster != local.Cluster || !n.Settled {
+		if n, err := autojoin.Newest(ctx, p.bucket, 1); err != nil || n.Cluster != local.Cluster || !n.Settled {
 			if len(local.Nodes) < 3 {
 				p.logOnce(slog.LevelInfo, fmt.Sprintf("waiting for three nodes before deploying acts (%d joined); if 'tofu apply' could not create an instance, check the account's vCPU quota", len(local.Nodes)))
 			}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"orch/agent/aws"
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // TestApplyActs checks the commands that are run, using fake docker and orchctl scripts. The spec
@@ -26,7 +26,7 @@ func TestApplyActs(t *testing.T) {
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	t.Setenv("TMPDIR", t.TempDir())
 	p := actsDeployer{settings: &settings{Acts: "/lib/acts", Socket: "/s", Notices: "s3://n"}, log: slog.New(slog.DiscardHandler)}
-	bucket, _ := local.S3(t)
+	bucket, _ := testutil.S3(t)
 	var err error
 	if p.bucket, err = aws.OpenBucket(t.Context(), bucket); err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"orch/agent/aws"
-	"orch/agent/signpost"
+	"orch/agent/failover"
 	"orch/fsm"
 )
 
@@ -20,7 +20,7 @@ type failoverCluster struct {
 }
 
 // Nodes implements failover.Cluster. An unresponsive orchd is treated as not being the leader.
-func (c failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, isLeader bool, err error) {
+func (c failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLeader bool, err error) {
 	if !c.hasSecondary.Load() { // avoid polling orchd twice a second for nothing
 		return nil, false, nil
 	}
@@ -33,8 +33,8 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []signpost.Node, isLead
 	nodes, err := c.Client.Nodes(ctx)
 	for _, n := range nodes {
 		if n.Status != fsm.NodeLeft {
-			out = append(out, signpost.Node{
-				ID: n.ID, Public: signpost.ProbeAddress(n.Addr, n.ProxyAddr), To: []string{n.ID}, Goes: n.Status == fsm.NodeDraining, Dead: n.Status == fsm.NodeDead,
+			out = append(out, failover.Node{
+				ID: n.ID, Public: failover.ProbeAddress(n.Addr, n.ProxyAddr), To: []string{n.ID}, Goes: n.Status == fsm.NodeDraining, Dead: n.Status == fsm.NodeDead,
 			})
 		}
 	}
@@ -80,9 +80,9 @@ func newMovableAddresses(s *settings, x *aws.Instances) *movableAddresses {
 
 // newFailoverUpdater returns an updater that keeps the cluster's Elastic IPs, if any, on nodes that
 // serve requests.
-func newFailoverUpdater(a *movableAddresses, n *localNode, log *slog.Logger) *signpost.Updater {
+func newFailoverUpdater(a *movableAddresses, n *localNode, log *slog.Logger) *failover.Updater {
 	// Moving an address breaks its open connections.
-	return signpost.New(signpost.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, failoverCluster{n, &a.hasSecondary}, a)
+	return failover.New(failover.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, failoverCluster{n, &a.hasSecondary}, a)
 }
 
 // secondaryLookupInterval is how often EC2 is queried for the secondary private address, which may

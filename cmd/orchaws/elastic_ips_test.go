@@ -9,12 +9,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // This is the default configuration of deploy/aws.
 func TestOrchdIsNotPolledWithoutSecondaryAddress(t *testing.T) {
-	socket := filepath.Join(local.TempDir(t), "s")
+	socket := filepath.Join(testutil.TempDir(t), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)

@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"orch/agent/autojoin"
 	"orch/agent/aws"
-	"orch/agent/gather"
 	"orch/agent/systemd"
 	"orch/cmd/manual"
 )
@@ -91,7 +91,7 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	defer node.Close()
 	systemd.Ready("starting")
 	defer systemd.Stopping()
-	g := gather.New(gather.Config{Interval: min(pollInterval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, bucket, node, node, ec2Machines{instances})
+	g := autojoin.New(autojoin.Config{Interval: min(pollInterval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, bucket, node, node, ec2Machines{instances})
 	elasticIPs, acts := newMovableAddresses(s, instances), actsDeployer{settings: s, node: node, bucket: bucket, log: log}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return g.Run(ctx) })

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/agent/gather"
+	"orch/agent/autojoin"
 	"orch/agent/pki"
 	"orch/fsm"
 )
@@ -41,7 +41,7 @@ const (
 )
 
 // Look returns the state of the local node and its cluster, for auto-join.
-func (n *localNode) Look(ctx context.Context) (l gather.NodeStatus, err error) {
+func (n *localNode) Look(ctx context.Context) (l autojoin.NodeStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	r, err := n.Report(ctx)
@@ -49,7 +49,7 @@ func (n *localNode) Look(ctx context.Context) (l gather.NodeStatus, err error) {
 		return l, err
 	}
 	s, err := n.Status(ctx)
-	l = gather.NodeStatus{Node: r.Node, Cluster: s.ClusterID, Leader: s.Leader, Votes: s.Votes.All, Services: len(s.Services)}
+	l = autojoin.NodeStatus{Node: r.Node, Cluster: s.ClusterID, Leader: s.Leader, Votes: s.Votes.All, Services: len(s.Services)}
 	if err != nil || s.ClusterID == "" {
 		return l, err
 	}
@@ -60,7 +60,7 @@ func (n *localNode) Look(ctx context.Context) (l gather.NodeStatus, err error) {
 	_, port, err := net.SplitHostPort(own.Addr) // the API port is the same on all nodes
 	for _, x := range s.Nodes {
 		if x.Status != fsm.NodeLeft {
-			l.Nodes = append(l.Nodes, gather.Peer{ID: x.ID, Addr: net.JoinHostPort(x.Addr, port), Dead: x.Status == fsm.NodeDead})
+			l.Nodes = append(l.Nodes, autojoin.Peer{ID: x.ID, Addr: net.JoinHostPort(x.Addr, port), Dead: x.Status == fsm.NodeDead})
 		}
 	}
 	return l, err
@@ -68,12 +68,12 @@ func (n *localNode) Look(ctx context.Context) (l gather.NodeStatus, err error) {
 
 // Invite returns a join token and the cluster key, for auto-join. If fresh is set, it creates a new
 // token.
-func (n *localNode) Invite(ctx context.Context, fresh bool) (gather.Invitation, error) {
+func (n *localNode) Invite(ctx context.Context, fresh bool) (autojoin.Invitation, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	key, err := os.ReadFile(filepath.Join(n.settings.DataDir, "cluster.key"))
 	if err != nil {
-		return gather.Invitation{}, fmt.Errorf("--data-dir: %w", err)
+		return autojoin.Invitation{}, fmt.Errorf("--data-dir: %w", err)
 	}
 	var t api.JoinToken
 	if fresh {
@@ -81,7 +81,7 @@ func (n *localNode) Invite(ctx context.Context, fresh bool) (gather.Invitation, 
 	} else {
 		t, err = n.JoinToken(ctx)
 	}
-	return gather.Invitation{Token: t.Token, Ends: t.Expires, Uses: t.Uses, Key: string(key)}, err
+	return autojoin.Invitation{Token: t.Token, Ends: t.Expires, Uses: t.Uses, Key: string(key)}, err
 }
 
 // Remove removes a node from the cluster, for auto-join.
@@ -111,7 +111,7 @@ func (n *localNode) Join(ctx context.Context, addr, token string) error {
 	if s, serr := n.Status(ctx); serr != nil || s.ClusterID != "" {
 		return serr // the node has joined a cluster in the meantime
 	}
-	return fmt.Errorf("%w: %w", gather.ErrInitInterrupted, err)
+	return fmt.Errorf("%w: %w", autojoin.ErrInitInterrupted, err)
 }
 
 // probeNode returns nil if a node of the cluster that issued token is listening at addr. It does

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"orch/agent/autojoin"
 	"orch/agent/aws"
 	"orch/agent/backup"
-	"orch/agent/gather"
 )
 
 func restoreCmd(s *settings, stdout io.Writer) *cobra.Command {
@@ -67,11 +67,11 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 	if err != nil {
 		return err
 	}
-	newest, err := gather.Newest(ctx, r.bucket, 1)
+	newest, err := autojoin.Newest(ctx, r.bucket, 1)
 	if err != nil {
 		return err
 	}
-	old, err := gather.ReadRecord(ctx, r.bucket, newest.Restores)
+	old, err := autojoin.ReadRecord(ctx, r.bucket, newest.Restores)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 		if err := confirm(fmt.Sprintf("No node of cluster %s responds. Are the disks of all its nodes lost, and should this node create a new cluster?", old.Cluster)); err != nil {
 			return err
 		}
-		if err := gather.Claim(ctx, r.bucket, newest, local.Node, old.Number); errors.Is(err, fs.ErrExist) {
+		if err := autojoin.Claim(ctx, r.bucket, newest, local.Node, old.Number); errors.Is(err, fs.ErrExist) {
 			return errors.New("another node is creating a cluster right now: run this command again in a minute")
 		} else if err != nil {
 			return err
@@ -99,9 +99,9 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 
 // findLostCluster searches backwards for the newest cluster that has a snapshot, or just the newest
 // cluster if empty is set. It fails if one of the nodes still responds.
-func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (gather.Record, error) {
+func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (autojoin.Record, error) {
 	for number := from; number > 0; number-- {
-		n, err := gather.ReadRecord(ctx, r.bucket, number)
+		n, err := autojoin.ReadRecord(ctx, r.bucket, number)
 		if err != nil {
 			return n, err
 		}
@@ -120,7 +120,7 @@ func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (g
 			return n, err
 		}
 	}
-	return gather.Record{}, fmt.Errorf("%s has no snapshot of any cluster recorded in %s: run 'orchaws restore --empty' to create an empty cluster", r.settings.Snapshots, r.settings.Notices)
+	return autojoin.Record{}, fmt.Errorf("%s has no snapshot of any cluster recorded in %s: run 'orchaws restore --empty' to create an empty cluster", r.settings.Snapshots, r.settings.Notices)
 }
 
 // newestSnapshot returns the name of a cluster's newest snapshot, or "" if it has none.
@@ -166,7 +166,7 @@ func (r *restorer) waitForLeader(ctx context.Context) error {
 
 // restoreSnapshot restores the old cluster's newest snapshot. It runs orchctl for that, because
 // orchctl describes the snapshot's contents.
-func (r *restorer) restoreSnapshot(ctx context.Context, old gather.Record) error {
+func (r *restorer) restoreSnapshot(ctx context.Context, old autojoin.Record) error {
 	name, err := r.newestSnapshot(ctx, old.Cluster)
 	if err == nil && name == "" {
 		err = fmt.Errorf("no snapshot of cluster %s found", old.Cluster)

@@ -11,14 +11,14 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func TestCertPutReportsWhichCertificateIsServed(t *testing.T) {
 	node, _ := startRealNode(t)
 	put := func(hosts ...string) string {
 		t.Helper()
-		cert, key := local.Certificate(t, t.TempDir(), hosts...)
+		cert, key := testutil.Certificate(t, t.TempDir(), hosts...)
 		out, err := runCLI(t, "--addr", node.Socket, "cert", "put", cert, key)
 		if err != nil {
 			t.Fatal(err)
@@ -37,7 +37,7 @@ func TestCertPutReportsWhichCertificateIsServed(t *testing.T) {
 
 func TestCertAutoWithExternalAccountBinding(t *testing.T) {
 	secret := base64.RawURLEncoding.EncodeToString([]byte("an HMAC key of the test, 32 long"))
-	server := local.ACMEWithBinding(t, 1, time.Hour, func(string) []net.IP { return nil }, map[string]string{"customer": secret})
+	server := testutil.ACMEWithBinding(t, 1, time.Hour, func(string) []net.IP { return nil }, map[string]string{"customer": secret})
 	node, _ := startRealNode(t)
 	file := filepath.Join(t.TempDir(), "hmac")
 	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/atomicfile"
 	"orch/agent/pki"
-	"orch/agent/whole"
 	"orch/fsm"
 )
 
@@ -122,7 +122,7 @@ func (b *bundle) save() error {
 	if err != nil {
 		return err
 	}
-	return whole.WriteFile(filepath.Join(dir, currentFile), []byte(b.context+"\n"))
+	return atomicfile.WriteFile(filepath.Join(dir, currentFile), []byte(b.context+"\n"))
 }
 
 func (b *bundle) store() error {
@@ -137,7 +137,7 @@ func (b *bundle) store() error {
 	if err != nil {
 		return err
 	}
-	return whole.WriteFile(filepath.Join(dir, b.context+".json"), content)
+	return atomicfile.WriteFile(filepath.Join(dir, b.context+".json"), content)
 }
 
 func (a *app) loginCommand() *cobra.Command {
@@ -203,7 +203,7 @@ func (a *app) contextCommand() *cobra.Command {
 				return err
 			}
 			if !remove {
-				if err := whole.WriteFile(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {
+				if err := atomicfile.WriteFile(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {
 					return err
 				}
 				return a.printResult(map[string]string{"context": args[0]}, "switched to context %s", args[0])
@@ -304,7 +304,7 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 					_, err := a.stdout.Write(append(content, '\n'))
 					return err
 				}
-				if err := whole.WriteFile(out, append(content, '\n')); err != nil {
+				if err := atomicfile.WriteFile(out, append(content, '\n')); err != nil {
 					return fmt.Errorf("--out %q: %w", out, err)
 				}
 				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out}, "Granted %s the role %s until %s. The bundle is in %s: give it to %s, who logs in with 'orchctl login %s'.",

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"orch/agent/atomicfile"
 	"orch/agent/pki"
-	"orch/agent/whole"
 )
 
 // Values of orchd's --engine flag.
@@ -65,7 +65,7 @@ func (d *devCluster) readSetting(file string) string {
 }
 
 func (d *devCluster) writeSetting(file, value string) error {
-	return whole.WriteFile(filepath.Join(d.dir, file), []byte(value+"\n"))
+	return atomicfile.WriteFile(filepath.Join(d.dir, file), []byte(value+"\n"))
 }
 
 // lockDir locks the cluster's directory against concurrent commands and loads its settings. It

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/agent/beside"
+	"orch/agent/handover"
 )
 
 // startNode starts a node's daemon, which keeps running after orchctl exits.
@@ -36,7 +36,7 @@ func (d *devCluster) startNode(n int, image string) error {
 		"--socket=./orchd.sock", "--socket-group=", // for this user only; relative because socket paths are limited in length
 		"--engine="+d.engine, "--process-image="+image+"="+d.acts)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = d.nodeDir(n), log, log
-	cmd.Env = append(os.Environ(), beside.Lasting(filepath.Join(absDir, "node"+strconv.Itoa(n), "pid")))
+	cmd.Env = append(os.Environ(), handover.AllowReexec(filepath.Join(absDir, "node"+strconv.Itoa(n), "pid")))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start node n%d: %w", n, err)

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent"
-	"orch/agent/beside"
+	"orch/agent/handover"
 	"orch/agent/systemd"
 	"orch/proxy"
 )
@@ -61,10 +61,10 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			beside.Await()
-			ready, spawned := beside.Begun()
+			handover.WaitForParent()
+			ready, spawned := handover.Spawned()
 			if cfg.Relieve && !spawned { // the new process must be a child of the service manager
-				return beside.Begin(cmd.Context())
+				return handover.Spawn(cmd.Context())
 			}
 			cfg.Logger, cfg.Started = log, ready
 			cfg.Registry = prometheus.NewRegistry()

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"orch/scripts/chaos/observed"
-	"orch/scripts/local"
 	"orch/scripts/machines"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // The services under test. Clients send requests to the first, and operators update the ledger.
@@ -68,7 +68,7 @@ func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, 
 
 func (g *Harness) build(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags", "-s -w", "-o", g.dir}, args...)...)
-	cmd.Dir, cmd.Env = g.root, local.StaticBuildEnv()
+	cmd.Dir, cmd.Env = g.root, testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
 	}

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // applicationsImage builds an image with third-party Debian packages and returns its name. The
@@ -37,7 +37,7 @@ func applicationsImage(t *testing.T, packages ...string) string {
 	if _, err := testcluster.Docker(ctx, "image", "inspect", image); err == nil {
 		return image
 	}
-	file := filepath.Join(local.TempDir(t), "apps.tar")
+	file := filepath.Join(testutil.TempDir(t), "apps.tar")
 	do := func(name string, args ...string) {
 		if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
@@ -139,7 +139,7 @@ func TestThirdPartyApplications(t *testing.T) {
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 2*time.Minute), 7); err != nil {
 		t.Fatal(err)
 	}
-	pem, key := local.Certificate(t, t.TempDir(), "shop.example")
+	pem, key := testutil.Certificate(t, t.TempDir(), "shop.example")
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "put", pem, key); err != nil {
 		t.Fatal(err)
 	}

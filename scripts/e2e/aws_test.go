@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // fakeAWS provides a real S3 server and a fake EC2 that reports terminated instances. The machines'
@@ -29,7 +29,7 @@ type fakeAWS struct {
 	bucket       string
 	bucketDir    string // local directory of the bucket
 	env          []string
-	ec2          local.EC2
+	ec2          testutil.EC2
 	ec2Addr      string
 	lastInstance int // number of the most recent instance
 }
@@ -46,12 +46,12 @@ func newFakeAWS(t *testing.T) *fakeAWS {
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
 	a := &fakeAWS{t: t, ctx: ctx}
-	a.bucket, a.bucketDir = local.S3(t)
+	a.bucket, a.bucketDir = testutil.S3(t)
 	ec2 := httptest.NewServer(&a.ec2)
 	t.Cleanup(ec2.Close)
 	a.ec2Addr = ec2.Listener.Addr().String()
 	a.env = append(os.Environ(), "AWS_ENDPOINT_URL_EC2="+ec2.URL, "AWS_ENDPOINT_URL=http://127.0.0.1:1") // a closed port
-	a.cluster = testcluster.New(binaries, local.TempDir(t), 0)
+	a.cluster = testcluster.New(binaries, testutil.TempDir(t), 0)
 	cleanUpCluster(t, a.cluster)
 	// Build with the same flags as orchd, to reuse the build cache.
 	build := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(binaries.Dir, "orchaws"), "-race", "./cmd/orchaws")
@@ -101,7 +101,7 @@ func (i *awsInstance) startOrchaws() {
 	}
 	cmd := i.command()
 	cmd.Stdout, cmd.Stderr = log, log
-	wait, err := local.Start(cmd)
+	wait, err := testutil.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}

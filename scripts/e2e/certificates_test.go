@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // tlsClient sends requests through each node in turn and trusts the given roots. It does not reuse
@@ -107,7 +107,7 @@ func TestAutomaticHTTPS(t *testing.T) {
 	var up atomic.Pointer[[]*testcluster.Node] // the nodes that the names resolve to
 	up.Store(&c.Nodes)
 	const life = 90 * time.Second
-	server := local.ACME(t, port, life, func(string) []net.IP {
+	server := testutil.ACME(t, port, life, func(string) []net.IP {
 		hold.Lock()
 		defer hold.Unlock()
 		nodes := *up.Load()
@@ -218,9 +218,9 @@ func checkOrderStarted(ctx context.Context, n *testcluster.Node, name string) er
 
 // checkUploadedCertificateWins checks that an uploaded certificate is served instead of the ACME
 // one, also by a restarted node, until it is removed.
-func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testcluster.Cluster, server local.ACMEServer) {
+func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testcluster.Cluster, server testutil.ACMEServer) {
 	t.Helper()
-	cert, key := local.Certificate(t, t.TempDir(), "shop.example")
+	cert, key := testutil.Certificate(t, t.TempDir(), "shop.example")
 	own, err := os.ReadFile(cert)
 	if err != nil {
 		t.Fatal(err)

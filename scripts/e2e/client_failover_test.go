@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"orch/agent/dns"
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // Typical clients. Each prints the duration of its request in seconds.
@@ -52,7 +52,7 @@ func clientCommands(t *testing.T) map[string][]string {
 		t.Fatal(err)
 	}
 	build := exec.Command("go", "build", "-o", filepath.Join(dir, "get"), file)
-	build.Env = local.StaticBuildEnv()
+	build.Env = testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -99,7 +99,7 @@ func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 
 // checkServed checks that new clients succeed, and that every address of the domain serves
 // requests, so that no client has to wait for a lost machine.
-func (r *cloudNetwork) checkServed(all map[string][]string, d *local.DNS) {
+func (r *cloudNetwork) checkServed(all map[string][]string, d *testutil.DNS) {
 	r.t.Helper()
 	for name, args := range all {
 		if _, _, err := r.runClient(args); err != nil {
@@ -127,11 +127,11 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 			continue
 		}
 		t.Run(fmt.Sprintf("failover=%t", failover), func(t *testing.T) {
-			r, d := newCloudNetwork(t), local.NewDNS(t)
+			r, d := newCloudNetwork(t), testutil.NewDNS(t)
 			r.useDNS(d)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			t.Cleanup(cancel)
-			c := testcluster.New(binaries, local.TempDir(t), 0)
+			c := testcluster.New(binaries, testutil.TempDir(t), 0)
 			cleanUpCluster(t, c)
 			for i, s := range r.machines {
 				s.forward(d.Addr, d.Addr)
@@ -162,7 +162,7 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 // clients are served there.
 func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	runParallelIdle(t)
-	r, d, a := newCloudNetwork(t), local.NewDNS(t), newFakeAWS(t)
+	r, d, a := newCloudNetwork(t), testutil.NewDNS(t), newFakeAWS(t)
 	r.useDNS(d)
 	all := clientCommands(t)
 	a.ec2.Moved = r.mapPublicIP
@@ -181,7 +181,7 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 		s.forward(a.ec2Addr, a.ec2Addr)
 		store := strings.TrimPrefix(bucket.Query().Get("endpoint"), "http://")
 		s.forward(store, store)
-		a.ec2.Attach(local.Interface{ID: fmt.Sprint("eni-", i), Instance: m.ID, Primary: privateIP(i), Second: secondaryIP(i)})
+		a.ec2.Attach(testutil.Interface{ID: fmt.Sprint("eni-", i), Instance: m.ID, Primary: privateIP(i), Second: secondaryIP(i)})
 		machines = append(machines, m)
 	}
 	a.boot(machines...)

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"testing"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // cloudNetwork simulates a cloud network with namespaces: machines with two private addresses each,
@@ -141,7 +141,7 @@ func (s *netNamespace) forward(listen, to string) {
 var etcNetnsMu sync.Mutex
 
 // useDNS makes the client's processes use a DNS server, over TCP.
-func (r *cloudNetwork) useDNS(d *local.DNS) {
+func (r *cloudNetwork) useDNS(d *testutil.DNS) {
 	r.t.Helper()
 	r.client.forward("127.0.0.1:53", d.Addr)
 	dir := filepath.Join("/etc/netns", r.client.ns) // `ip netns exec` mounts its files in /etc

@@ -9,14 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 const actsDomain = "acts.example.com"
 
 // waitForDNS waits until the domain resolves to exactly these nodes.
-func waitForDNS(t *testing.T, ctx context.Context, d *local.DNS, what string, nodes ...*testcluster.Node) {
+func waitForDNS(t *testing.T, ctx context.Context, d *testutil.DNS, what string, nodes ...*testcluster.Node) {
 	t.Helper()
 	var want []string
 	for _, n := range nodes {
@@ -41,7 +41,7 @@ func waitForDNS(t *testing.T, ctx context.Context, d *local.DNS, what string, no
 // drained and restarted. Every node reports failed updates.
 func TestDNSFailover(t *testing.T) {
 	runParallelIdle(t)
-	d := local.NewDNS(t)
+	d := testutil.NewDNS(t)
 	c, ctx := startCluster(t, 3, "", "--dns-name="+actsDomain, "--dns-server="+d.Addr, "--dns-key="+d.Key)
 	waitForDNS(t, ctx, d, "a new cluster", c.Nodes...)
 

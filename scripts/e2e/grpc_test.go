@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/interop/grpc_testing"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // testdataImage builds an image that contains only a binary from testdata.
@@ -30,7 +30,7 @@ func testdataImage(t *testing.T, name string) string {
 	// Parallel tests may build the same binary. The label gives each its own image.
 	dir, image := t.TempDir(), fmt.Sprintf("%s-%s-%08x", binaries.Image, name, rand.Uint32())
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, name), "./testdata/"+name)
-	build.Env = local.StaticBuildEnv()
+	build.Env = testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // clusterWithOwnEngines starts n nodes, each with its own empty Docker Engine.
@@ -142,7 +142,7 @@ auth: {htpasswd: {realm: test, path: %s}}
 		}
 	}
 	cmd := exec.Command(binary, "serve", filepath.Join(dir, "config.yml"))
-	wait, err := local.Start(cmd)
+	wait, err := testutil.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // binaries are built once for all tests by TestMain.
@@ -27,7 +27,7 @@ func runTests(m *testing.M) int {
 	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull} {
 		os.Setenv(name, value) // keeps child processes from contacting AWS
 	}
-	for name, value := range local.Credentials {
+	for name, value := range testutil.Credentials {
 		os.Setenv(name, value)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -89,7 +89,7 @@ func startClusterWith(t *testing.T, n int, yaml string, configure func(*testclus
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
-	c := testcluster.New(binaries, local.TempDir(t), n)
+	c := testcluster.New(binaries, testutil.TempDir(t), n)
 	for _, n := range c.Nodes {
 		configure(n)
 	}

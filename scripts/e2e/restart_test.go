@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // startClusterUnderLoad starts nodes under a fake systemd and sends requests to all of them, on
@@ -16,7 +16,7 @@ import (
 func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster, ctx context.Context, end func() (longest time.Duration)) {
 	t.Helper()
 	c, ctx = startClusterWith(t, 3, actsSpec(3, 3), func(n *testcluster.Node) {
-		m, err := local.NewFakeSystemd(local.TempDir(t))
+		m, err := testutil.NewFakeSystemd(testutil.TempDir(t))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // Containers on three nodes share only a PostgreSQL server. A photo that is uploaded through one
@@ -26,7 +26,7 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	if binaries.Engine != "docker" {
 		t.Skip("removing a lost node's containers needs a Docker Engine")
 	}
-	db := local.NewPostgres(t)
+	db := testutil.NewPostgres(t)
 	c, ctx := startClusterWith(t, 3, "", func(n *testcluster.Node) { n.ExtraArgs = []string{"--volume-dir=" + filepath.Join(db.Dir, "volumes")} })
 	// The server's socket is in a shared volume, because containers cannot reach loopback
 	// addresses.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // streamService builds scripts/streamserver and returns the node flags and the spec that run it
@@ -25,7 +25,7 @@ func streamService(t *testing.T, rows int, drain time.Duration) (flags []string,
 	dir := t.TempDir()
 	binary, image := filepath.Join(dir, "stream"), binaries.Image+"-stream"
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../streamserver")
-	build.Env = local.StaticBuildEnv()
+	build.Env = testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

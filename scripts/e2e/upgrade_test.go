@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // The commits of the releases. The first one has no levels.
@@ -41,7 +41,7 @@ func buildRelease(t *testing.T, ctx context.Context, commit string) string {
 	}
 	for _, args := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", binary, "./cmd/orchd"}} {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Dir, cmd.Env = dir, local.StaticBuildEnv()
+		cmd.Dir, cmd.Env = dir, testutil.StaticBuildEnv()
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %v\n%s", args, err, out)
 		}

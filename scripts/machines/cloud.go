@@ -19,8 +19,8 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"gopkg.in/yaml.v3"
 
-	"orch/scripts/local"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // Domain is the value of the module's domain variable.
@@ -53,11 +53,11 @@ func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) er
 	}
 	defer os.RemoveAll(dir)
 	build := exec.CommandContext(ctx, "go", "build", "-o", dir, "./scripts/machines/cloud")
-	build.Dir, build.Env = root, local.StaticBuildEnv()
+	build.Dir, build.Env = root, testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the cloud simulator: %w\n%s", err, out)
 	}
-	if err := local.BuildS3(ctx, dir); err != nil {
+	if err := testutil.BuildS3(ctx, dir); err != nil {
 		return err
 	}
 	var files []containerFile

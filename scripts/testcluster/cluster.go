@@ -22,7 +22,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // Binaries are the built binaries and the image that a cluster runs.
@@ -37,7 +37,7 @@ type Binaries struct {
 func Build(ctx context.Context, root, dir string, race bool) (*Binaries, error) {
 	for _, name := range []string{"orchd", "orchctl", "acts"} {
 		// Use the flags of the Makefile's builds or race tests, to reuse the build cache.
-		args, env := []string{"build", "-o", filepath.Join(dir, name)}, local.StaticBuildEnv()
+		args, env := []string{"build", "-o", filepath.Join(dir, name)}, testutil.StaticBuildEnv()
 		if race && name == "orchd" {
 			args, env = append(args, "-race"), append(os.Environ(), "CGO_ENABLED=1")
 		}

@@ -3,13 +3,13 @@ package testcluster
 import (
 	"context"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // Engine is a Docker Engine for a single node.
-type Engine = local.Engine
+type Engine = testutil.Engine
 
-// StartEngine is local.StartEngine for the kind of engine that the environment selects.
+// StartEngine is testutil.StartEngine for the kind of engine that the environment selects.
 func StartEngine(ctx context.Context, dir string, net, n int) (*Engine, error) {
-	return local.StartEngine(ctx, local.SelectedEngine(), dir, net, n)
+	return testutil.StartEngine(ctx, testutil.SelectedEngine(), dir, net, n)
 }

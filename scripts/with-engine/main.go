@@ -17,19 +17,19 @@ import (
 	"strings"
 	"syscall"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 func main() {
-	store := flag.String("store", string(local.ContainerdStore), "image store: containerd or classic")
+	store := flag.String("store", string(testutil.ContainerdStore), "image store: containerd or classic")
 	flag.Parse()
-	if err := run(local.EngineKind(*store), flag.Args()); err != nil {
+	if err := run(testutil.EngineKind(*store), flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "with-engine:", err)
 		os.Exit(1)
 	}
 }
 
-func run(kind local.EngineKind, command []string) (err error) {
+func run(kind testutil.EngineKind, command []string) (err error) {
 	if len(command) == 0 {
 		return errors.New("no command given; usage: with-engine [-store containerd|classic] COMMAND [ARGUMENT...]")
 	}
@@ -38,7 +38,7 @@ func run(kind local.EngineKind, command []string) (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	e, err := local.StartTemporaryEngine(ctx, kind)
+	e, err := testutil.StartTemporaryEngine(ctx, kind)
 	if err != nil {
 		return err
 	}
@@ -48,13 +48,13 @@ func run(kind local.EngineKind, command []string) (err error) {
 		return err
 	}
 	// An engine that ignored its configuration would let the tests pass on the wrong store.
-	if strings.Contains(about, "io.containerd.snapshotter") != (kind == local.ContainerdStore) {
+	if strings.Contains(about, "io.containerd.snapshotter") != (kind == testutil.ContainerdStore) {
 		return fmt.Errorf("the engine does not use the %s store: %s", kind, about)
 	}
 	fmt.Fprintf(os.Stderr, "with-engine: %s at %s\n", about, e.Host)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host, local.EngineVariable+"="+string(kind))
+	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host, testutil.EngineVariable+"="+string(kind))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	return cmd.Run()
 }

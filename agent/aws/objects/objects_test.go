@@ -17,7 +17,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // objectStore is the interface that Directory and S3 share.
@@ -130,7 +130,7 @@ func TestDirectory(t *testing.T) {
 // TestS3 uses a real S3 server.
 func TestS3(t *testing.T) {
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	to, bucketDir := local.S3(t)
+	to, bucketDir := testutil.S3(t)
 	b, err := OpenS3(t.Context(), to+"&prefix=some/")
 	if err != nil {
 		t.Fatal(err)
@@ -166,7 +166,7 @@ func (h *requestRecorder) Do(r *http.Request) (*http.Response, error) {
 // TestURLParameters checks that each parameter affects a PUT request as it did in the first
 // release, which used gocloud.dev/blob.
 func TestURLParameters(t *testing.T) {
-	for name, value := range local.Credentials {
+	for name, value := range testutil.Credentials {
 		t.Setenv(name, value)
 	}
 	type headers map[string]string

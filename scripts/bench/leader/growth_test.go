@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // fewRows is large enough that the constant costs of a pass are negligible.
@@ -20,7 +20,7 @@ const fewRows = 100
 func TestPassesGrowAtMostNLogN(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "simulate")
 	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader", "-o", binary, ".")
-	build.Env = local.StaticBuildEnv()
+	build.Env = testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}

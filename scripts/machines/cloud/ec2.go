@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"net/http"
 
-	"orch/scripts/local"
+	"orch/scripts/testutil"
 )
 
 // fakeEC2 adds TerminateInstances to the tests' fake EC2, so that the lab can report terminated
 // machines through the API.
-type fakeEC2 struct{ local.EC2 }
+type fakeEC2 struct{ testutil.EC2 }
 
 func (e *fakeEC2) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.FormValue("Action") != "TerminateInstances" {

@@ -1,0 +1,40 @@
+// Package atomicfile writes files atomically and durably, even across a power failure. It imports no
+// other package of this project, so any package may use it.
+package atomicfile
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// WriteFile atomically replaces the file at path. When it returns nil, the new content is durable.
+// The file is never readable by other users. An interrupted process leaves a file .NAME-*.tmp in
+// the same directory.
+func WriteFile(path string, content []byte) error {
+	dir, name := filepath.Dir(path), filepath.Base(path)
+	f, err := os.CreateTemp(dir, "."+name+"-*.tmp") // creates the file with mode 0600
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	if err := d.Sync(); !errors.Is(err, syscall.EINVAL) { // some network file systems cannot sync a directory
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,243 @@
+// Package autojoin makes cloud instances form and join one cluster automatically, even if some of
+// them fail during setup or are replaced later.
+//
+// Initially the instances share only a Store. The package guarantees that at most one cluster
+// survives, that a cluster with something to lose is never abandoned, and that the record admits
+// new nodes for as long as its cluster has a leader. It leaves an established cluster that has lost
+// its quorum to the operator. See docs/decisions/auto-join.md.
+package autojoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math/rand/v2"
+	"time"
+)
+
+// Orchd is the local daemon.
+type Orchd interface {
+	// Look returns the daemon's view of its cluster.
+	Look(ctx context.Context) (NodeStatus, error)
+	// Invite returns the current join token, or a new one if fresh is set.
+	Invite(ctx context.Context, fresh bool) (Invitation, error)
+	// Remove removes a dead node from the cluster.
+	Remove(ctx context.Context, id string) error
+}
+
+// Joiner makes the local daemon create, join or abandon a cluster.
+type Joiner interface {
+	Init(ctx context.Context) error
+	// Join returns ErrInitInterrupted if an Init was started on this node and did not finish.
+	Join(ctx context.Context, addr, token string) error
+	// GiveUp abandons the cluster: it restarts orchd in no cluster and moves its old data aside.
+	GiveUp(ctx context.Context) error
+}
+
+// ErrInitInterrupted means that the node must call GiveUp before it can join.
+var ErrInitInterrupted = errors.New("this node has started to create its own cluster")
+
+// Cloud provides information about other instances.
+type Cloud interface {
+	// Answers returns nil if a node of the token's cluster responds at addr.
+	Answers(ctx context.Context, addr, token string) error
+	// Fate reports for each node whether its instance is permanently gone. Instances that the cloud
+	// does not know are missing from the result.
+	Fate(ctx context.Context, ids []string) (gone map[string]bool, err error)
+}
+
+// Config configures a Controller.
+type Config struct {
+	Interval time.Duration // average time between passes
+	// Patience is the timeout for another node to create a cluster, or to admit this node. After
+	// that, it is considered dead.
+	Patience time.Duration
+	Logger   *slog.Logger
+	Say      func(string) // receives the current activity, for `systemctl status`
+}
+
+// Controller runs auto-join on one instance.
+type Controller struct {
+	cfg    Config
+	store  Store
+	orchd  Orchd
+	joiner Joiner
+	cloud  Cloud
+
+	record       Record // the record as last read
+	recordReadAt time.Time
+	progress     progressKey
+	progressAt   time.Time // when progress last changed
+	activity     string    // the last reported activity
+	lastError    string    // the last reported error of that activity
+	dead         deadNodes
+}
+
+var errNeedsOperator = errors.New("operator action is required")
+
+// progressKey holds the values whose change counts as progress. The timeout runs while they stay
+// the same.
+type progressKey struct {
+	cluster       string
+	hasLeader     bool
+	voters        int
+	recordNumber  int
+	recordCluster string
+	recordRank    int
+}
+
+// New returns a Controller. Call Run to start it.
+func New(cfg Config, store Store, o Orchd, d Joiner, m Cloud) *Controller {
+	return &Controller{cfg: cfg, store: store, orchd: o, joiner: d, cloud: m}
+}
+
+// recordReadInterval is how often a cluster member reads the record. Each read is two billed
+// requests, and changes matter mainly to nodes that have not joined.
+const recordReadInterval = time.Minute
+
+// Run reconciles until ctx is done.
+func (g *Controller) Run(ctx context.Context) error {
+	for {
+		wait := g.cfg.Interval/2 + rand.N(g.cfg.Interval) // jitter keeps the nodes from acting in lockstep
+		if g.reconcile(ctx) {
+			wait = 0
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(wait):
+		}
+	}
+}
+
+// reconcile observes the current state and performs one action. It reports whether the next pass
+// should follow immediately.
+func (g *Controller) reconcile(ctx context.Context) (more bool) {
+	s, err := g.observe(ctx)
+	if err != nil {
+		g.reportActivity("checking the cluster state", s.record)
+		g.reportError(ctx, err)
+		return false
+	}
+	next, reason := plan(s, g.cfg.Patience)
+	g.reportActivity(reason, s.record)
+	more, err = g.execute(ctx, next, s)
+	if next == actionJoin && err != nil && s.record.rank() == rankEstablished {
+		err = fmt.Errorf("%w (if all disks of the cluster are lost, 'orchaws restore' creates a new cluster from the latest snapshot, and every instance joins it)", err)
+	}
+	g.reportError(ctx, err)
+	return more && err == nil
+}
+
+func (g *Controller) observe(ctx context.Context) (observation, error) {
+	began := time.Now()
+	local, err := g.orchd.Look(ctx)
+	if err != nil {
+		return observation{}, err
+	}
+	s := observation{NodeStatus: local, record: g.record, startedAt: began}
+	if s.Cluster == "" || !s.ownsRecord() || time.Since(g.recordReadAt) >= recordReadInterval {
+		if g.record, err = Newest(ctx, g.store, g.record.Number); err != nil {
+			g.record = Record{}
+			return s, err
+		}
+		g.recordReadAt, s.record = time.Now(), g.record
+	}
+	now := progressKey{s.Cluster, s.Leader != "", s.Votes, s.record.Number, s.record.Cluster, s.record.rank()}
+	if now != g.progress || g.progressAt.IsZero() {
+		g.progress, g.progressAt = now, time.Now()
+	}
+	s.unchangedFor = time.Since(g.progressAt)
+	if s.Cluster != "" && s.record.Cluster != "" && !s.ownsRecord() && s.rank() < rankEstablished {
+		s.reachable = g.anyNodeResponds(ctx, s.record)
+	}
+	return s, nil
+}
+
+func (g *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
+	for _, p := range record.Nodes {
+		if g.cloud.Answers(ctx, p.Addr, record.Token) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *Controller) execute(ctx context.Context, next action, s observation) (more bool, err error) {
+	switch next {
+	case actionClaim:
+		if err = Claim(ctx, g.store, s.record, s.Node, 0); errors.Is(err, fs.ErrExist) {
+			return true, nil // another node was first; the next pass reads its claim
+		}
+		return true, err
+	case actionCreate:
+		return true, g.joiner.Init(ctx)
+	case actionJoin:
+		return true, g.join(ctx, s.record)
+	case actionAbandon:
+		if time.Since(s.startedAt) >= g.cfg.Patience/2 {
+			return true, nil // the observation is stale: the cluster may be established by now
+		}
+		return true, g.joiner.GiveUp(ctx)
+	case actionPublish:
+		record, err := g.currentRecord(ctx, s)
+		record.Number = s.record.Number + 1
+		if err == nil {
+			err = writeRecord(ctx, g.store.Create, record)
+		}
+		if errors.Is(err, fs.ErrExist) {
+			return true, nil
+		}
+		return true, err
+	case actionMaintain:
+		return false, errors.Join(g.updateRecord(ctx, s), g.checkDeadNodes(ctx, s))
+	case actionNeedOperator:
+		return false, errNeedsOperator
+	}
+	return false, nil
+}
+
+// join tries every node in the record, because the node that created the cluster may be gone.
+func (g *Controller) join(ctx context.Context, record Record) error {
+	var errs []error
+	for _, p := range record.Nodes {
+		err := g.joiner.Join(ctx, p.Addr, record.Token)
+		if errors.Is(err, ErrInitInterrupted) {
+			return g.joiner.GiveUp(ctx)
+		}
+		if err == nil {
+			return nil
+		}
+		errs = append(errs, fmt.Errorf("%s at %s: %w", p.ID, p.Addr, err))
+	}
+	return errors.Join(errs...)
+}
+
+// reportActivity logs and publishes the current activity when it changes.
+func (g *Controller) reportActivity(activity string, record Record) {
+	if activity == g.activity {
+		return
+	}
+	g.activity, g.lastError = activity, ""
+	g.cfg.Logger.Info(activity, "notice", record.Number)
+	g.cfg.Say(activity)
+}
+
+// reportError logs and publishes the error of the current activity when it changes. The activity is
+// retried until it succeeds.
+func (g *Controller) reportError(ctx context.Context, err error) {
+	text := ""
+	if err != nil {
+		text = ": " + err.Error()
+	}
+	if text == g.lastError || ctx.Err() != nil {
+		return
+	}
+	g.lastError = text
+	if err != nil {
+		g.cfg.Logger.Warn("failed, will retry: "+g.activity, "reason", err)
+	}
+	g.cfg.Say(g.activity + text)
+}

@@ -1,0 +1,329 @@
+package autojoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// simulation is a set of instances, each with an orchd, and a Store. Its clusters behave like real
+// ones where it matters here: a leader needs a majority, a node joins as a non-voter and is
+// promoted once it has kept up, and data on a lost disk is gone.
+type simulation struct {
+	mu        sync.Mutex
+	random    *rand.Rand
+	maxDelay  time.Duration // maximum delay before and after each call
+	records   map[int][]byte
+	instances map[string]*fakeInstance
+	clusters  map[string]*fakeCluster
+}
+
+type fakeInstance struct {
+	*simulation
+	id             string
+	up, terminated bool
+	partitioned    bool   // from the other instances, but not from the store
+	clusterID      string // the cluster on its disk
+	initStarted    bool   // an Init has started and not finished
+	cancel         context.CancelFunc
+	done           chan struct{}
+}
+
+type fakeCluster struct {
+	id        string
+	members   map[string]time.Time // when each member joined
+	voters    []string
+	maxVoters int // highest number of voters so far
+	services  int
+}
+
+var errRejected = errors.New("rejected")
+
+func newSimulation(seed uint64, maxDelay time.Duration) *simulation {
+	return &simulation{random: rand.New(rand.NewPCG(seed, 0)), maxDelay: maxDelay, records: map[int][]byte{}, instances: map[string]*fakeInstance{}, clusters: map[string]*fakeCluster{}}
+}
+
+// randomInt returns a random number in [0, n).
+func (sim *simulation) randomInt(record int) int {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
+	return sim.random.IntN(record)
+}
+
+// call runs f between two random delays, during which the caller may be stopped.
+func (sim *simulation) call(ctx context.Context, f func() error) error {
+	sim.mu.Lock()
+	before, advance := time.Duration(sim.random.Int64N(int64(sim.maxDelay))), time.Duration(sim.random.Int64N(int64(sim.maxDelay)))
+	sim.mu.Unlock()
+	if !sleepCtx(ctx, before) {
+		return ctx.Err()
+	}
+	sim.mu.Lock()
+	err := f()
+	sim.mu.Unlock()
+	if !sleepCtx(ctx, advance) {
+		return ctx.Err()
+	}
+	return err
+}
+
+func sleepCtx(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (sim *simulation) Read(ctx context.Context, number int) (text []byte, err error) {
+	return text, sim.call(ctx, func() error {
+		if text = sim.records[number]; text == nil {
+			return fs.ErrNotExist
+		}
+		return nil
+	})
+}
+
+func (sim *simulation) Create(ctx context.Context, number int, text []byte) error {
+	return sim.call(ctx, func() error {
+		if sim.records[number] != nil {
+			return fs.ErrExist
+		}
+		sim.records[number] = text
+		return nil
+	})
+}
+
+func (sim *simulation) Replace(ctx context.Context, number int, text []byte) error {
+	return sim.call(ctx, func() error { sim.records[number] = text; return nil })
+}
+
+// reaches reports whether this instance can reach another one.
+func (m *fakeInstance) reaches(id string) bool {
+	o := m.instances[id]
+	return o == m || o != nil && o.up && !o.partitioned && !m.partitioned
+}
+
+func (m *fakeInstance) Answers(ctx context.Context, addr, token string) error {
+	return m.call(ctx, func() error {
+		if o := m.instances[addr]; !m.reaches(addr) || o.clusterID == "" || !strings.HasPrefix(token, o.clusterID) {
+			return errRejected
+		}
+		return nil
+	})
+}
+
+func (m *fakeInstance) Fate(ctx context.Context, ids []string) (gone map[string]bool, err error) {
+	gone = map[string]bool{}
+	return gone, m.call(ctx, func() error {
+		for _, id := range ids {
+			gone[id] = m.instances[id].terminated
+		}
+		return nil
+	})
+}
+
+// isActiveMember reports whether this instance can reach a node that is in the cluster.
+func (m *fakeInstance) isActiveMember(c *fakeCluster, id string) bool {
+	return m.reaches(id) && m.instances[id].clusterID == c.id
+}
+
+// leader returns the first reachable voter, or "" without a majority.
+func (m *fakeInstance) leader(c *fakeCluster) string {
+	reachable := slices.DeleteFunc(slices.Clone(c.voters), func(id string) bool { return !m.isActiveMember(c, id) })
+	if 2*len(reachable) <= len(c.voters) {
+		return ""
+	}
+	for id, since := range c.members {
+		if m.isActiveMember(c, id) && !slices.Contains(c.voters, id) && time.Since(since) > 5*time.Second {
+			c.voters = append(c.voters, id)
+		}
+	}
+	c.maxVoters = max(c.maxVoters, len(c.voters))
+	slices.Sort(reachable)
+	return reachable[0]
+}
+
+func (m *fakeInstance) Look(ctx context.Context) (l NodeStatus, err error) {
+	return l, m.call(ctx, func() error {
+		l = NodeStatus{Node: m.id}
+		c := m.clusters[m.clusterID]
+		if c == nil {
+			return nil
+		}
+		l.Cluster, l.Leader, l.Services = c.id, m.leader(c), c.services
+		l.Votes = len(c.voters)
+		for id := range c.members {
+			l.Nodes = append(l.Nodes, Peer{ID: id, Addr: id, Dead: !m.isActiveMember(c, id)})
+		}
+		return nil
+	})
+}
+
+func (m *fakeInstance) Invite(ctx context.Context, fresh bool) (i Invitation, err error) {
+	return i, m.call(ctx, func() error {
+		if fresh && m.leader(m.clusters[m.clusterID]) == "" {
+			return errRejected
+		}
+		i = Invitation{Token: m.clusterID + " token", Uses: 9, Ends: time.Now().Add(24 * time.Hour)}
+		return nil
+	})
+}
+
+func (m *fakeInstance) Remove(ctx context.Context, id string) error {
+	return m.call(ctx, func() error {
+		c := m.clusters[m.clusterID]
+		if m.leader(c) == "" {
+			return errRejected
+		}
+		return m.removeMember(c, id)
+	})
+}
+
+// removeMember removes a node if the remaining voters have a majority without it.
+func (m *fakeInstance) removeMember(c *fakeCluster, id string) error {
+	voters, reachable := 0, 0
+	for _, v := range c.voters {
+		if v == id {
+			continue
+		}
+		voters++
+		if m.isActiveMember(c, v) {
+			reachable++
+		}
+	}
+	if 2*reachable <= voters {
+		return errRejected
+	}
+	delete(c.members, id)
+	c.voters = slices.DeleteFunc(c.voters, func(v string) bool { return v == id })
+	return nil
+}
+
+func (m *fakeInstance) Init(ctx context.Context) error {
+	if err := m.call(ctx, func() error { m.initStarted = true; return nil }); err != nil {
+		return err
+	}
+	return m.call(ctx, func() error {
+		if m.clusterID == "" {
+			m.clusterID, m.initStarted = fmt.Sprintf("c%d-by-%s", len(m.clusters)+1, m.id), false
+			m.clusters[m.clusterID] = &fakeCluster{id: m.clusterID, members: map[string]time.Time{m.id: time.Now()}, voters: []string{m.id}}
+		}
+		return nil
+	})
+}
+
+func (m *fakeInstance) Join(ctx context.Context, addr, token string) error {
+	return m.call(ctx, func() error {
+		via := m.instances[addr]
+		c := m.clusters[via.clusterID]
+		switch {
+		case m.initStarted:
+			return ErrInitInterrupted
+		case m.clusterID != "" || !m.reaches(addr) || c == nil || !strings.HasPrefix(token, c.id) || via.leader(c) == "":
+			return errRejected
+		case c.members[m.id].IsZero():
+		default: // the node has lost its data, including its votes
+			if err := via.removeMember(c, m.id); err != nil {
+				return err
+			}
+		}
+		m.clusterID, c.members[m.id] = c.id, time.Now()
+		return nil
+	})
+}
+
+func (m *fakeInstance) GiveUp(ctx context.Context) error {
+	return m.call(ctx, func() error {
+		if c := m.clusters[m.clusterID]; c != nil && c.services > 0 {
+			panic("a cluster with a service was abandoned")
+		}
+		m.clusterID, m.initStarted = "", false
+		return nil
+	})
+}
+
+// start boots a new or stopped instance.
+func (sim *simulation) start(id string) {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
+	m := sim.instances[id]
+	if m == nil {
+		m = &fakeInstance{simulation: sim, id: id}
+		sim.instances[id] = m
+	}
+	if m.up || m.terminated {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	m.up, m.cancel, m.done = true, cancel, make(chan struct{})
+	g := New(Config{Interval: 5 * time.Second, Patience: 2 * time.Minute, Logger: slog.New(slog.DiscardHandler), Say: func(string) {}}, sim, m, m, m)
+	go func(ended chan struct{}) {
+		defer close(ended)
+		g.Run(ctx)
+	}(m.done)
+}
+
+// stop stops an instance immediately, and terminates it if gone is set.
+func (sim *simulation) stop(id string, gone bool) {
+	sim.mu.Lock()
+	m := sim.instances[id]
+	if m == nil || !m.up {
+		if m != nil {
+			m.terminated = m.terminated || gone
+		}
+		sim.mu.Unlock()
+		return
+	}
+	m.up, m.terminated = false, gone
+	m.cancel()
+	sim.mu.Unlock()
+	<-m.done
+}
+
+// checkOneCluster returns nil if all running instances are the voters of one cluster that has a
+// leader and that the record names.
+func (sim *simulation) checkOneCluster() error {
+	sim.mu.Lock()
+	defer sim.mu.Unlock()
+	var up []string
+	in := map[string]bool{}
+	for id, m := range sim.instances {
+		if m.up {
+			up = append(up, id)
+			in[m.clusterID] = true
+		}
+	}
+	slices.Sort(up)
+	for id := range in {
+		c := sim.clusters[id]
+		if len(in) > 1 || c == nil || sim.instances[up[0]].leader(c) == "" {
+			break
+		}
+		slices.Sort(c.voters)
+		record, err := Newest(context.Background(), lockedStore{sim}, 1)
+		if err != nil || record.Cluster != id || !slices.Equal(c.voters, up) {
+			return fmt.Errorf("cluster %s has voters %v, want %v; record %d names %q, %v", id, c.voters, up, record.Number, record.Cluster, err)
+		}
+		return nil
+	}
+	return fmt.Errorf("instances %v are in clusters %v, want one cluster with a leader", up, in)
+}
+
+// lockedStore reads the records for a caller that holds the simulation's lock.
+type lockedStore struct{ *simulation }
+
+func (s lockedStore) Read(_ context.Context, number int) ([]byte, error) {
+	if text := s.records[number]; text != nil {
+		return text, nil
+	}
+	return nil, fs.ErrNotExist
+}

@@ -1,0 +1,148 @@
+package discovery
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// The blocks span 169.254.32.0 to 169.254.159.255. The range is link-local, so routers do not
+// forward it, and it avoids addresses that clouds and other software use (169.254.169.254,
+// 169.254.20.10).
+const (
+	maxBlocks = 32 // also the maximum number of nodes on one host
+	blockBits = 22 // 1022 services
+)
+
+var firstBlock = netip.MustParseAddr("169.254.32.0")
+
+// blockFile stores the block number across restarts, because running containers use its addresses.
+const blockFile = "inside"
+
+// addressBlock is an address range that this process holds exclusively.
+type addressBlock struct {
+	prefix  netip.Prefix
+	release func()
+}
+
+// acquireBlock locks the block that this node used before, or else the first free one, and routes
+// its addresses to this host.
+func acquireBlock(dataDir string) (*addressBlock, error) {
+	file := filepath.Join(dataDir, blockFile)
+	text, _ := os.ReadFile(file) // a missing or invalid file is treated as a first start
+	previous, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil || previous < 0 || previous >= maxBlocks {
+		previous = -1
+	}
+	for attempt := -1; attempt < maxBlocks; attempt++ {
+		number := attempt
+		if attempt < 0 {
+			number = previous
+		}
+		if number < 0 {
+			continue
+		}
+		lock, err := lockBlock(number)
+		for until := time.Now().Add(releaseWait); attempt < 0 && err != nil && time.Now().Before(until); lock, err = lockBlock(number) {
+			<-time.After(releaseWait / 100)
+		}
+		if errors.Is(err, fs.ErrPermission) {
+			return nil, wrapSetupError(err)
+		}
+		if err != nil {
+			continue
+		}
+		b := &addressBlock{prefix: blockPrefix(number), release: sync.OnceFunc(func() { lock.Close() })}
+		if err := changeLocalRoute(b.prefix, netlink.RouteReplace); err != nil {
+			b.release()
+			return nil, wrapSetupError(err)
+		}
+		if number != previous {
+			if err := os.WriteFile(file, []byte(strconv.Itoa(number)+"\n"), 0o600); err != nil {
+				b.release()
+				return nil, fmt.Errorf("save service address block: %w", err)
+			}
+		}
+		return b, nil
+	}
+	return nil, errNoBlock
+}
+
+// releaseWait is how long to wait for the previous process to release this node's block.
+const releaseWait = time.Second
+
+// lockDir holds one lock file per block. Only root can create files there.
+const lockDir = "/run"
+
+// lockBlock takes the file lock of a block. Only one process on the host can hold it, and it is
+// released when that process exits.
+func lockBlock(number int) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(lockDir, fmt.Sprintf("orchd-inside-%d.lock", number)), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+func blockPrefix(number int) netip.Prefix {
+	a := firstBlock.As4()
+	a[2] += byte(number << (24 - blockBits))
+	return netip.PrefixFrom(netip.AddrFrom4(a), blockBits)
+}
+
+// changeLocalRoute applies change to the route that makes the kernel treat p as local.
+func changeLocalRoute(p netip.Prefix, change func(*netlink.Route) error) error {
+	lo, err := netlink.LinkByName("lo")
+	if err != nil {
+		return err
+	}
+	return change(&netlink.Route{
+		LinkIndex: lo.Attrs().Index, Scope: netlink.SCOPE_HOST, Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL,
+		Dst: &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)},
+	})
+}
+
+// Remove deletes the route that Open added for the node with the given data directory, unless
+// another node now holds the block.
+func Remove(dataDir string) {
+	text, err := os.ReadFile(filepath.Join(dataDir, blockFile))
+	number, nerr := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil || nerr != nil || number < 0 || number >= maxBlocks {
+		return
+	}
+	lock, err := lockBlock(number)
+	if err != nil {
+		return
+	}
+	defer lock.Close()
+	changeLocalRoute(blockPrefix(number), netlink.RouteDel) // fails if the route is already gone
+}
+
+// firstAddr returns the address of the DNS server and of the listener that serves all routes.
+func (b *addressBlock) firstAddr() netip.Addr { return b.prefix.Addr().Next() }
+
+// serviceAddr returns the address of a service, or the zero Addr if it has none.
+func (b *addressBlock) serviceAddr(number int) netip.Addr {
+	if number < 1 || number > 1<<(32-blockBits)-3 {
+		return netip.Addr{}
+	}
+	a := b.prefix.Addr().As4()
+	at := int(a[2])<<8 | int(a[3]) + 1 + number
+	a[2], a[3] = byte(at>>8), byte(at)
+	return netip.AddrFrom4(a)
+}

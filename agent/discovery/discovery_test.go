@@ -1,0 +1,254 @@
+package discovery
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// testNode runs service discovery for services that a test can change. Each listener responds with
+// its service's name.
+type testNode struct {
+	*Discovery
+	mu       sync.Mutex
+	services []Service
+	changed  chan struct{}
+}
+
+func (node *testNode) setServices(services ...Service) {
+	node.mu.Lock()
+	node.services = services
+	node.mu.Unlock()
+	select {
+	case node.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (node *testNode) listServices() []Service {
+	node.mu.Lock()
+	defer node.mu.Unlock()
+	return slices.Clone(node.services)
+}
+
+// startNode starts service discovery with the given data directory. releaseBlock releases the
+// address block, and shutdown also stops serving.
+func startNode(t *testing.T, dataDir string, services ...Service) (node *testNode, releaseBlock, shutdown func()) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("adding service addresses requires root")
+	}
+	node = &testNode{services: services, changed: make(chan struct{}, 1)}
+	var served sync.WaitGroup
+	node.Discovery = Open(Config{
+		Folder: dataDir, Public: "127.0.0.1", Services: node.listServices, Changed: func() (<-chan struct{}, func()) { return node.changed, func() {} },
+		Serve: func(ctx context.Context, l net.Listener, service string) error {
+			server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Connection", "close")
+				fmt.Fprintf(w, "%q", service)
+			})}
+			context.AfterFunc(ctx, func() { server.Close() })
+			served.Go(func() { server.Serve(l) })
+			return nil
+		},
+		Answer: func(ctx context.Context, _ net.PacketConn, _ net.Listener) error {
+			<-ctx.Done()
+			return nil
+		},
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	if reason, _ := node.State(); reason != "" {
+		t.Fatal(reason)
+	}
+	held, releaseBlock := context.WithCancel(context.Background())
+	ctx, stop := context.WithCancel(context.Background())
+	var ran sync.WaitGroup
+	ran.Go(func() {
+		if err := node.Run(ctx, held); err != nil {
+			t.Error(err)
+		}
+	})
+	shutdown = sync.OnceFunc(func() {
+		releaseBlock()
+		stop()
+		ran.Wait()
+		served.Wait()
+	})
+	t.Cleanup(shutdown)
+	return node, releaseBlock, shutdown
+}
+
+func eventually(t *testing.T, f func() error) {
+	t.Helper()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.Now().Add(20 * time.Second); ; <-tick.C {
+		err := f()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+}
+
+var testClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 20 * time.Second}
+
+// serviceAt returns the quoted name of the service that is served at addr.
+func serviceAt(addr string) (string, error) {
+	resp, err := testClient.Get("http://" + addr)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	return string(b), err
+}
+
+func expectService(t *testing.T, addr, service string) {
+	t.Helper()
+	eventually(t, func() error {
+		got, err := serviceAt(addr)
+		if err == nil && got != fmt.Sprintf("%q", service) {
+			err = fmt.Errorf("%s serves %s, want %q", addr, got, service)
+		}
+		return err
+	})
+}
+
+// TestServicesAreReachableByName checks that a name leads to its service on each port, for as long
+// as the service exists.
+func TestServicesAreReachableByName(t *testing.T) {
+	users, db := Service{Name: "users", Number: 1, Ports: []int{8000, 80}}, Service{Name: "db", Number: 700, Ports: []int{5432}, Public: 25432}
+	node, _, _ := startNode(t, t.TempDir(), users, db)
+	for name, number := range map[string]int{"users": 1, "db": 700, "nobody": 0} {
+		if a, found := node.Find(name); found != (number != 0) || a != node.Address(number) {
+			t.Errorf("Find(%s) = %v, %t, want the service's address", name, a, found)
+		}
+	}
+	at := func(s Service, port int) string {
+		return netip.AddrPortFrom(node.Address(s.Number), uint16(port)).String()
+	}
+	expectService(t, at(users, 80), "users")
+	expectService(t, at(users, 8000), "users")
+	expectService(t, at(db, 5432), "db")
+	expectService(t, "127.0.0.1:25432", "db")
+	expectService(t, node.ProxyAddress(), "")
+	node.setServices(users)
+	eventually(t, func() error {
+		if got, err := serviceAt(at(db, 5432)); err == nil {
+			return fmt.Errorf("a deleted service is still served: %s", got)
+		}
+		return nil
+	})
+	expectService(t, at(users, 80), "users")
+	hosts := []string{"users:" + node.Address(1).String(), "users.orch:" + node.Address(1).String()}
+	if !slices.Equal(node.Hosts(), hosts) {
+		t.Errorf("Hosts = %q, want %q", node.Hosts(), hosts)
+	}
+}
+
+// TestAddressBlockSurvivesHandover checks that a node's next process gets the same block while the
+// previous one still serves, and that two nodes never share a block.
+func TestAddressBlockSurvivesHandover(t *testing.T) {
+	s := Service{Name: "users", Number: 1, Ports: []int{80}}
+	dataDir := t.TempDir()
+	before, releaseBlock, shutdown := startNode(t, dataDir, s)
+	other, _, _ := startNode(t, t.TempDir(), s)
+	if before.Block() == other.Block() {
+		t.Fatalf("two nodes share the block %s", before.Block())
+	}
+	addr := net.JoinHostPort(before.Address(1).String(), "80")
+	expectService(t, addr, "users")
+	releaseBlock()
+	after, _, _ := startNode(t, dataDir, s)
+	if after.Block() != before.Block() {
+		t.Fatalf("block after handover = %s, want %s", after.Block(), before.Block())
+	}
+	shutdown()
+	expectService(t, addr, "users")
+}
+
+// TestPortInUseIsReported checks that the fault is reported, and cleared once the port is no longer
+// wanted.
+func TestPortInUseIsReported(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	port := l.Addr().(*net.TCPAddr).Port
+	node, _, _ := startNode(t, t.TempDir(), Service{Name: "db", Number: 1, Ports: []int{5432}, Public: port})
+	eventually(t, func() error {
+		if reason, since := node.State(); !strings.Contains(reason, l.Addr().String()) || since.IsZero() {
+			return fmt.Errorf("State = %q since %v, want the port in use", reason, since)
+		}
+		return nil
+	})
+	node.setServices()
+	eventually(t, func() error {
+		if reason, _ := node.State(); reason != "" {
+			return fmt.Errorf("State = %q after the service was removed, want no fault", reason)
+		}
+		return nil
+	})
+}
+
+// TestListenersFilterClients checks that the filter drops disallowed clients, and that service
+// listeners use it.
+func TestListenersFilterClients(t *testing.T) {
+	l, err := reusePort.Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	checks := 0
+	g := filteredListener{l.(*net.TCPListener), func(netip.Addr) bool { checks++; return checks > 1 }}
+	for range 2 {
+		conn, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+	}
+	conn, err := g.Accept()
+	if err != nil || checks != 2 {
+		t.Fatalf("Accept: err = %v after %d checks, want success after 2", err, checks)
+	}
+	conn.Close()
+	node, _, _ := startNode(t, t.TempDir())
+	listener, err := node.listen(t.Context(), endpoint{netip.AddrPortFrom(node.Address(9), 80).String(), "users"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	if _, guarded := listener.(filteredListener); !guarded {
+		t.Error("a service listener has no client filter")
+	}
+}
+
+// TestOnlyLocalPeersAreAllowed checks that a route to the service addresses is not enough for
+// access.
+func TestOnlyLocalPeersAreAllowed(t *testing.T) {
+	n := localPeers{bridge: "lo"}
+	for addr, want := range map[string]bool{"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false, "2001:db8::1": false} {
+		if got := n.contains(netip.MustParseAddr(addr)); got != want {
+			t.Errorf("contains(%s) = %t, want the opposite", addr, got)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package discovery
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+)
+
+// Zone is the DNS zone of service names.
+const Zone = "orch"
+
+// dnsFaultKey is the key of the DNS server in the faults map.
+const dnsFaultKey = "DNS"
+
+// runDNS serves DNS over UDP and TCP until ctx is done, retrying after failures.
+func (n *Discovery) runDNS(ctx context.Context) error {
+	for ctx.Err() == nil {
+		n.setFault(dnsFaultKey, n.serveDNS(ctx, net.JoinHostPort(n.block.firstAddr().String(), "53")))
+		select {
+		case <-ctx.Done():
+		case <-time.After(listenRetryInterval):
+		}
+	}
+	return nil
+}
+
+func (n *Discovery) serveDNS(ctx context.Context, addr string) error {
+	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
+	if err != nil {
+		return fmt.Errorf("%w; containers can only resolve services that existed when they started: stop the process that uses the port", err)
+	}
+	defer packets.Close()
+	stream, err := reusePort.Listen(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	n.setFault(dnsFaultKey, nil)
+	return n.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), n.peers.contains})
+}
+
+// Find returns the address of the named service.
+func (n *Discovery) Find(name string) (netip.Addr, bool) {
+	for _, s := range n.cfg.Services() {
+		if a := n.block.serviceAddr(s.Number); s.Name == name && a.IsValid() {
+			return a, true
+		}
+	}
+	return netip.Addr{}, false
+}
+
+// Allows reports whether a client may use service discovery.
+func (n *Discovery) Allows(a netip.Addr) bool { return n.peers.contains(a) }
+
+// Hosts returns the current names and their addresses in Docker's extra-hosts format. A container
+// can resolve these even when no DNS server responds.
+func (n *Discovery) Hosts() []string { return n.HostsFor(nil) }

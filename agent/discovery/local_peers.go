@@ -1,0 +1,86 @@
+package discovery
+
+import (
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// localPeers is the set of allowed clients: this host and the containers on its bridge. Without
+// this filter, other hosts on the same link could reach the service addresses by adding a route.
+type localPeers struct {
+	bridge string
+
+	mu          sync.Mutex
+	refreshedAt time.Time
+	ranges      []netip.Prefix
+}
+
+// peerRefreshInterval is how long the list of this host's addresses is cached.
+const peerRefreshInterval = 2 * time.Second
+
+func (n *localPeers) contains(a netip.Addr) bool {
+	a = a.Unmap()
+	if a.IsLoopback() || inServiceRange(a) {
+		return true
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if time.Since(n.refreshedAt) > peerRefreshInterval {
+		n.refreshedAt, n.ranges = time.Now(), localPrefixes(n.bridge)
+	}
+	for _, p := range n.ranges {
+		if p.Contains(a) {
+			return true
+		}
+	}
+	return false
+}
+
+// inServiceRange reports whether a is in the block of any orchd. A process on this host gets such a
+// source address when it connects to a service address.
+func inServiceRange(a netip.Addr) bool {
+	return a.Compare(firstBlock) >= 0 && a.Less(blockPrefix(maxBlocks).Addr())
+}
+
+// localPrefixes returns this host's addresses and the bridge's network.
+func localPrefixes(bridge string) (out []netip.Prefix) {
+	all, err := net.Interfaces()
+	if err != nil {
+		return out
+	}
+	for _, i := range all {
+		addrs, _ := i.Addrs() // empty if the interface was just removed
+		for _, a := range addrs {
+			p, err := netip.ParsePrefix(a.String())
+			if err != nil {
+				continue
+			}
+			if i.Name != bridge {
+				p = netip.PrefixFrom(p.Addr(), p.Addr().BitLen())
+			}
+			out = append(out, p.Masked())
+		}
+	}
+	return out
+}
+
+// filteredListener is a TCP listener that drops connections from clients that are not allowed.
+type filteredListener struct {
+	*net.TCPListener
+	allow func(netip.Addr) bool
+}
+
+func (g filteredListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := g.TCPListener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if from, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil && g.allow(from.Addr()) {
+			return conn, nil
+		}
+		conn.Close()
+	}
+}

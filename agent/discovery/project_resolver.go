@@ -1,0 +1,138 @@
+package discovery
+
+import (
+	"context"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+// A DNS query does not say which container sent it. So the containers of a service with separated
+// names use a DNS server of their own, on port 53 of that service's address.
+
+// Resolver returns the address of the DNS server for a container of a service whose spec has the
+// given separated names.
+func (n *Discovery) Resolver(service string, separated map[string]string) netip.Addr {
+	if len(separated) > 0 {
+		if a, ok := n.Find(service); ok {
+			return a
+		}
+	}
+	return n.DNSAddress()
+}
+
+// FindAt is like Find, for clients of the DNS server at the given address.
+func (n *Discovery) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
+	for _, s := range n.cfg.Services() {
+		if target, ok := s.Separated[name]; ok && n.block.serviceAddr(s.Number) == server {
+			return n.Find(target)
+		}
+	}
+	return n.Find(name)
+}
+
+// HostsFor is like Hosts, for a container with the given separated names. A name whose service does
+// not exist yet is left to DNS, so that it never resolves to another project's service.
+func (n *Discovery) HostsFor(separated map[string]string) (out []string) {
+	if !n.Block().IsValid() {
+		return nil
+	}
+	addrs := map[string]netip.Addr{}
+	add := func(name string, a netip.Addr) {
+		if a.IsValid() && name != "localhost" {
+			out = append(out, name+":"+a.String(), name+"."+Zone+":"+a.String())
+		}
+	}
+	for _, s := range n.cfg.Services() {
+		addrs[s.Name] = n.block.serviceAddr(s.Number)
+		if _, hidden := separated[s.Name]; !hidden {
+			add(s.Name, addrs[s.Name])
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(separated)) {
+		add(name, addrs[separated[name]])
+	}
+	return out
+}
+
+// serviceResolver is the DNS server of one service.
+type serviceResolver struct {
+	addr    netip.Addr
+	udpOnly bool // the service itself uses TCP port 53
+}
+
+func (r serviceResolver) faultKey() string { return dnsFaultKey + " at " + r.addr.String() }
+
+func (n *Discovery) wantedResolvers() map[serviceResolver]bool {
+	wanted := map[serviceResolver]bool{}
+	for _, s := range n.cfg.Services() {
+		if a := n.block.serviceAddr(s.Number); a.IsValid() && len(s.Separated) > 0 {
+			wanted[serviceResolver{a, slices.Contains(s.Ports, 53)}] = true
+		}
+	}
+	return wanted
+}
+
+// resolverSet tracks the running per-service DNS servers.
+type resolverSet struct {
+	running map[serviceResolver]context.CancelFunc
+	wg      sync.WaitGroup
+}
+
+// update stops the servers that are not wanted, and starts the missing ones.
+func (s *resolverSet) update(ctx context.Context, wanted map[serviceResolver]bool, run func(context.Context, serviceResolver)) {
+	for r, stop := range s.running {
+		if !wanted[r] {
+			stop()
+			delete(s.running, r)
+		}
+	}
+	for r := range wanted {
+		if s.running[r] == nil {
+			serverCtx, stop := context.WithCancel(ctx)
+			s.running[r] = stop
+			s.wg.Go(func() { run(serverCtx, r) })
+		}
+	}
+}
+
+// close stops all servers and waits for them.
+func (s *resolverSet) close() {
+	for _, stop := range s.running {
+		stop()
+	}
+	s.wg.Wait()
+}
+
+func (n *Discovery) runResolver(ctx context.Context, r serviceResolver) {
+	defer n.setFault(r.faultKey(), nil)
+	for ctx.Err() == nil {
+		n.setFault(r.faultKey(), n.serveResolver(ctx, r))
+		select {
+		case <-ctx.Done():
+		case <-time.After(listenRetryInterval):
+		}
+	}
+}
+
+func (n *Discovery) serveResolver(ctx context.Context, r serviceResolver) error {
+	addr := net.JoinHostPort(r.addr.String(), "53")
+	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
+	if err != nil {
+		return err
+	}
+	defer packets.Close()
+	if r.udpOnly {
+		addr = net.JoinHostPort(r.addr.String(), "0") // Answer needs a listener
+	}
+	stream, err := reusePort.Listen(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	n.setFault(r.faultKey(), nil)
+	return n.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), n.peers.contains})
+}

@@ -1,0 +1,98 @@
+package failover
+
+import (
+	"slices"
+	"time"
+)
+
+// Node describes a cluster node, based on the cluster state and on what the node reports.
+type Node struct {
+	ID     string
+	Public string // host:port at which to probe whether it accepts requests
+	// To holds the addresses to publish for the node. It is empty while they are unknown.
+	To []string
+	// Goes is true if the node is leaving or drained.
+	Goes bool
+	// Dead is true if the cluster considers the node dead. A dead node is not published again until
+	// that changes.
+	Dead bool
+}
+
+// nodeState is the result of probing a node.
+type nodeState string
+
+const (
+	stateServing      nodeState = "serving"
+	stateLeaving      nodeState = "leaving"      // finishes its current requests but wants no new clients
+	stateUnresponsive nodeState = "unresponsive" // accepts connections, but its daemon is restarting or hung
+	stateUnreachable  nodeState = "unreachable"  // does not accept connections
+)
+
+// observation is a node's current state together with its history during this leadership term.
+type observation struct {
+	Node
+	state     nodeState
+	duration  time.Duration // how long it has been in this state
+	published bool          // clients are currently directed to it
+	holdDown  time.Duration // how long it must be serving before it is published
+}
+
+// Grace periods before a failing node is withdrawn.
+const (
+	// unreachableGrace is longer than a packet retransmission, and longer than the Raft lease for
+	// which a partitioned leader keeps acting.
+	unreachableGrace = 2 * time.Second
+	// unresponsiveGrace is longer than an upgrade. The service manager keeps the port open during
+	// one, and clients that connect in the meantime are served afterwards.
+	unresponsiveGrace = 15 * time.Second
+)
+
+// shouldPublish reports whether clients should be directed to the node. A state must last for a
+// while before it has an effect. cutsConns means that withdrawing a node breaks its connections.
+func (s observation) shouldPublish(cutsConns bool) bool {
+	switch s.state {
+	case stateServing:
+		return s.published || !s.Dead && s.duration >= s.holdDown
+	case stateLeaving:
+		return s.published && cutsConns
+	case stateUnresponsive:
+		return s.published && s.duration < unresponsiveGrace
+	}
+	return s.published && !s.Dead && s.duration < unreachableGrace // the cluster's verdict counts as confirmation
+}
+
+// undecided reports whether decisions must wait because the node's addresses are not known yet.
+func (s observation) undecided() bool {
+	switch {
+	case len(s.To) > 0 || s.state == stateLeaving:
+		return false
+	case s.state == stateUnreachable:
+		return !s.Dead && s.duration < unreachableGrace
+	}
+	return s.duration < unresponsiveGrace
+}
+
+// selectNodes returns the IDs of the nodes to publish. If none of those is serving, it returns all
+// serving nodes instead. If no node is serving it returns nil, which means no change: a stale
+// address is better than none.
+func selectNodes(all []observation, cutsConns bool) []string {
+	var selected, serving []string
+	anyServing := false
+	for _, s := range all {
+		if s.undecided() {
+			return nil
+		}
+		if s.state == stateServing {
+			serving = append(serving, s.ID)
+		}
+		if s.shouldPublish(cutsConns) {
+			selected = append(selected, s.ID)
+			anyServing = anyServing || s.state == stateServing
+		}
+	}
+	if !anyServing {
+		selected = serving
+	}
+	slices.Sort(selected)
+	return selected
+}

@@ -1,0 +1,111 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// nodeHistory is what the leader remembers about a node. A new leader starts over from the target's
+// contents.
+type nodeHistory struct {
+	state         nodeState
+	since         time.Time
+	published     bool
+	holdDown      time.Duration
+	withdrawn     bool      // it has been withdrawn before
+	republishedAt time.Time // when it was last published after a withdrawal
+}
+
+// observe probes all nodes concurrently.
+func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
+	states := make([]nodeState, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() { states[i] = u.probe(ctx, n.Public) })
+	}
+	wg.Wait()
+	now, next, out := time.Now(), map[string]nodeHistory{}, make([]observation, len(nodes))
+	for i, n := range nodes {
+		state := states[i]
+		if state == stateServing && n.Goes {
+			state = stateLeaving
+		}
+		m, known := u.history[n.ID]
+		if !known {
+			m.holdDown = u.cfg.Pause
+		}
+		if !known || m.state != state {
+			m.state, m.since = state, now
+		}
+		next[n.ID] = m
+		out[i] = observation{Node: n, state: state, duration: now.Sub(m.since), published: m.published, holdDown: m.holdDown}
+	}
+	u.history = next
+	return out
+}
+
+// ProbeAddress returns the address at which to probe a node's proxy. If the proxy listens on all
+// interfaces, it uses the node's own address.
+func ProbeAddress(addr, proxyAddr string) string {
+	host, port, err := net.SplitHostPort(proxyAddr)
+	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
+		return net.JoinHostPort(addr, port)
+	}
+	return proxyAddr
+}
+
+const (
+	// stablePeriod is how long a node must stay published for its hold-down time to be reset.
+	stablePeriod = 5 * time.Minute
+	// maxHoldDown limits the hold-down time of a flapping node.
+	maxHoldDown = 2 * time.Minute
+)
+
+// setPublished records whether a node is published. If a node is withdrawn soon after it was
+// published again, its hold-down time doubles.
+func (u *Updater) setPublished(id string, published bool) {
+	m := u.history[id]
+	switch {
+	case published == m.published:
+	case published && m.withdrawn:
+		m.republishedAt = time.Now()
+	case published:
+	case time.Since(m.republishedAt) < stablePeriod:
+		m.holdDown = min(2*m.holdDown, maxHoldDown)
+	default:
+		m.holdDown = u.cfg.Pause
+	}
+	m.published, m.withdrawn = published, m.withdrawn || !published
+	u.history[id] = m
+}
+
+// probeTimeout limits one probe. Half of it is allowed for connecting.
+const probeTimeout = time.Second
+
+// probeNode determines a node's state from its public port.
+func probeNode(ctx context.Context, addr string) nodeState {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/-/alive", nil)
+	if err != nil {
+		return stateUnreachable
+	}
+	t := &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: probeTimeout / 2}).DialContext}
+	resp, err := t.RoundTrip(req)
+	var dial *net.OpError
+	switch {
+	case errors.As(err, &dial) && dial.Op == "dial":
+		return stateUnreachable
+	case err != nil:
+		return stateUnresponsive
+	}
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return stateLeaving
+	}
+	return stateServing
+}

@@ -1,0 +1,225 @@
+// Package failover implements failover for clients. It keeps a DNS name, or a set of movable
+// addresses, pointed at the nodes that accept requests.
+//
+// Only the leader makes changes, and it never publishes an empty set of nodes. It keeps no state
+// between terms: it reads the current addresses from the same place that clients do. The package
+// knows nothing about DNS or cloud providers.
+package failover
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Cluster provides information about the nodes.
+type Cluster interface {
+	// Nodes returns the nodes that have not left, and whether this node is the leader and should
+	// act.
+	Nodes(ctx context.Context) (nodes []Node, isLeader bool, err error)
+	// Leads confirms with the other nodes that this node is still the leader.
+	Leads(ctx context.Context) error
+}
+
+// Target is the DNS name or set of addresses through which clients find the nodes.
+type Target interface {
+	// Points returns the published addresses, in the form of Node.To.
+	Points(ctx context.Context) ([]string, error)
+	// Point publishes exactly the given addresses, and reports whether that changed anything.
+	Point(ctx context.Context, to []string) (changed bool, err error)
+}
+
+// Config configures an Updater.
+type Config struct {
+	Name   string // name of the target, for logs
+	Logger *slog.Logger
+	// Pause is the hold-down time: how long a recovered node must be serving before it is published
+	// again. It grows for a flapping node.
+	Pause time.Duration
+	// Cuts is true if withdrawing a node breaks its connections. A leaving node then stays
+	// published until it is gone.
+	Cuts bool
+}
+
+// Updater keeps one Target pointed at healthy nodes.
+type Updater struct {
+	cfg     Config
+	cluster Cluster
+	target  Target
+	probe   func(ctx context.Context, addr string) nodeState
+
+	isLeader    bool
+	history     map[string]nodeHistory // by node ID, for the current term
+	lastWritten []string               // addresses last written to the target; nil after a read
+	lastRead    time.Time              // when the target was last read; zero at the start of a term
+	retryAt     time.Time              // no updates until this time, after a failure
+
+	mu           sync.Mutex
+	failingSince time.Time // time of the first of the consecutive failures
+	reason       string
+}
+
+// New returns an Updater. Call Run to start it.
+func New(cfg Config, c Cluster, target Target) *Updater {
+	return &Updater{cfg: cfg, cluster: c, target: target, probe: probeNode, history: map[string]nodeHistory{}}
+}
+
+const (
+	// probeInterval is the time between reconciliation passes.
+	probeInterval = 500 * time.Millisecond
+	// refreshInterval is how often the target is read even without local changes, because it may
+	// have been changed externally.
+	refreshInterval = 30 * time.Second
+	// retryDelay is the delay after a failure.
+	retryDelay = 2 * time.Second
+	// targetTimeout limits one read or update of the target.
+	targetTimeout = 10 * time.Second
+)
+
+// Run updates the target until ctx is done.
+func (u *Updater) Run(ctx context.Context) error {
+	tick := time.NewTicker(probeInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+			u.recordResult(ctx, u.reconcile(ctx))
+		}
+	}
+}
+
+// errSkipped means that a pass did nothing, so the last reported failure remains.
+var errSkipped = errors.New("skipped")
+
+func (u *Updater) reconcile(ctx context.Context) error {
+	nodes, isLeader, err := u.cluster.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	if isLeader != u.isLeader {
+		u.isLeader, u.history, u.lastRead, u.retryAt = isLeader, map[string]nodeHistory{}, time.Time{}, time.Time{}
+	}
+	if !isLeader {
+		return u.checkAccess(ctx)
+	}
+	all := u.observe(ctx, nodes)
+	if time.Now().Before(u.retryAt) {
+		return errSkipped
+	}
+	if time.Since(u.lastRead) >= refreshInterval {
+		if err := u.readTarget(ctx, all); err != nil {
+			return err
+		}
+	}
+	selected := selectNodes(all, u.cfg.Cuts)
+	to := addressesOf(all, selected)
+	if len(to) == 0 || slices.Equal(to, u.lastWritten) {
+		return nil
+	}
+	return u.writeTarget(ctx, all, selected, to)
+}
+
+// checkAccess lets a follower verify that it could reach the target. Otherwise a bad key or network
+// path would go unnoticed until the leader is lost.
+func (u *Updater) checkAccess(ctx context.Context) error {
+	if time.Since(u.lastRead) < refreshInterval {
+		return errSkipped
+	}
+	u.lastRead = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	_, err := u.target.Points(ctx)
+	return err
+}
+
+// readTarget adopts the target's current addresses, which another leader or a user may have set.
+func (u *Updater) readTarget(ctx context.Context, all []observation) error {
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	current, err := u.target.Points(ctx)
+	if err != nil {
+		return err
+	}
+	u.lastWritten, u.lastRead = nil, time.Now()
+	for i := range all {
+		s := &all[i]
+		s.published = slices.ContainsFunc(s.To, func(to string) bool { return slices.Contains(current, to) })
+		m := u.history[s.ID]
+		m.published = s.published
+		u.history[s.ID] = m
+	}
+	return nil
+}
+
+func (u *Updater) writeTarget(ctx context.Context, all []observation, selected, to []string) error {
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	if u.cluster.Leads(ctx) != nil { // the new leader will do it
+		return errSkipped
+	}
+	changed, err := u.target.Point(ctx, to)
+	if err != nil {
+		return err
+	}
+	u.lastWritten = to
+	var reasons []any
+	for _, s := range all {
+		if published := slices.Contains(selected, s.ID); published != s.published {
+			reasons = append(reasons, s.ID, string(s.state))
+			u.setPublished(s.ID, published)
+		}
+	}
+	if changed {
+		u.cfg.Logger.Info("updated failover addresses", "name", u.cfg.Name, "to", strings.Join(to, " "), slog.Group("because", reasons...))
+	}
+	return nil
+}
+
+// addressesOf returns the sorted, distinct addresses of the selected nodes.
+func addressesOf(all []observation, selected []string) (to []string) {
+	for _, s := range all {
+		if slices.Contains(selected, s.ID) {
+			to = append(to, s.To...)
+		}
+	}
+	slices.Sort(to)
+	return slices.Compact(to)
+}
+
+// recordResult stores the result of a pass. It logs changes rather than every failure.
+func (u *Updater) recordResult(ctx context.Context, err error) {
+	if errors.Is(err, errSkipped) || ctx.Err() != nil {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if err == nil {
+		if u.reason != "" {
+			u.cfg.Logger.Info("failover updates recovered", "name", u.cfg.Name)
+		}
+		u.reason, u.failingSince = "", time.Time{}
+		return
+	}
+	u.retryAt = time.Now().Add(retryDelay)
+	if u.reason == "" {
+		u.failingSince = time.Now()
+	}
+	if text := err.Error(); text != u.reason {
+		u.reason = text
+		u.cfg.Logger.Error("failed to update failover addresses; will retry", "name", u.cfg.Name, "reason", err)
+	}
+}
+
+// Impaired reports why the target cannot be updated, and since when. The reason is empty if all is
+// well.
+func (u *Updater) Impaired() (reason string, since time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.reason, u.failingSince
+}

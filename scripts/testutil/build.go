@@ -1,0 +1,37 @@
+package testutil
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"syscall"
+)
+
+// StaticBuildEnv returns the environment for a go command that compiles with the same flags as the
+// Makefile, so that it reuses the build cache.
+func StaticBuildEnv() []string {
+	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath")
+}
+
+// buildTool builds a third-party command into a directory, which must be outside this module.
+func buildTool(ctx context.Context, program, into string) error {
+	// The tests of several packages need the tool at the same time. Without the lock, each would
+	// compile it.
+	if cache, err := os.UserCacheDir(); err == nil {
+		if lock, err := os.Create(filepath.Join(cache, "orch-"+path.Base(program)+".lock")); err == nil {
+			defer lock.Close()
+			syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)
+		}
+	}
+	// Unlike 'go install', 'go run' keeps the linked binary in the build cache, so later tests skip
+	// the linker. With -exec cp, it copies the binary instead of running it.
+	build := exec.CommandContext(ctx, "go", "run", "-exec", "cp", program, into)
+	build.Env, build.Dir = StaticBuildEnv(), into
+	if out, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("build %s: %w\n%s", program, err, out)
+	}
+	return nil
+}

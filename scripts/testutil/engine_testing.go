@@ -1,0 +1,46 @@
+package testutil
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+)
+
+// engineStartLimit includes the download of Debian 13's packages.
+const engineStartLimit = 10 * time.Minute
+
+// EngineForTest starts an engine of that kind and stops it when the test ends. Without root, Docker
+// or mmdebstrap the test is skipped, or fails if CI=true.
+func EngineForTest(t testing.TB, kind EngineKind) *Engine {
+	t.Helper()
+	unavailable := t.Skipf
+	if os.Getenv("CI") == "true" {
+		unavailable = t.Fatalf
+	}
+	if os.Getuid() != 0 {
+		unavailable("starting a Docker Engine needs root")
+	}
+	needed := map[string]string{"docker": "docker.io", "runc": "runc", "ip": "iproute2"}
+	if kind != InstalledEngine && os.Getenv(ProgramsVariable) == "" {
+		needed["mmdebstrap"] = "mmdebstrap"
+	}
+	for program, debianPackage := range needed {
+		if _, err := exec.LookPath(program); err != nil {
+			unavailable("%s is missing: apt install %s", program, debianPackage)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), engineStartLimit)
+	defer cancel()
+	e, err := StartTemporaryEngine(ctx, kind)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := e.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return e
+}

@@ -1,0 +1,95 @@
+// Package testutil provides helpers for the tests of all packages: in-memory directories, and real
+// third-party servers on this machine.
+//
+// Everything that it starts is stopped when the test ends. It imports no other package of this
+// project, so any test may import it.
+package testutil
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// gatewayPackage is a real S3 server that stores objects in a directory. It is fetched from the Go
+// module proxy.
+const gatewayPackage = "github.com/versity/versitygw/cmd/versitygw@v1.8.0"
+
+// Credentials holds the S3 credentials by environment variable. Parallel tests must set them once,
+// before any of them starts.
+var Credentials = map[string]string{"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "a-secret-of-the-test"}
+
+// BuildS3 builds the server, versitygw, into a directory outside this module.
+func BuildS3(ctx context.Context, into string) error { return buildTool(ctx, gatewayPackage, into) }
+
+// S3 builds and starts a server with an empty bucket and sets the credentials in the environment.
+// It returns the bucket's URL, in the form that --photos and --snapshot-to take, and the directory
+// that holds the bucket. If the server cannot be built, the test is skipped, or fails in CI.
+func S3(t *testing.T) (url, dir string) {
+	t.Helper()
+	bin := t.TempDir()
+	if err := BuildS3(t.Context(), bin); err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatal(err)
+		}
+		t.Skip(err)
+	}
+	root := t.TempDir()
+	dir = filepath.Join(root, "data", "bucket")
+	for _, d := range []string{dir, filepath.Join(root, "meta")} {
+		if err := os.MkdirAll(d, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, value := range Credentials {
+		if os.Getenv(name) != value {
+			t.Setenv(name, value)
+		}
+	}
+	addr := FreeAddr(t)
+	cmd := exec.Command(filepath.Join(bin, "versitygw"), "--quiet", "--port", addr, "--region", "us-east-1", "posix", "--sidecar", filepath.Join(root, "meta"), filepath.Join(root, "data"))
+	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+Credentials["AWS_ACCESS_KEY_ID"], "ROOT_SECRET_KEY="+Credentials["AWS_SECRET_ACCESS_KEY"])
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
+	wait, err := Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cmd.Process.Signal(syscall.SIGTERM)
+		wait()
+		http.DefaultClient.CloseIdleConnections()
+		if t.Failed() {
+			t.Logf("%s", output.Bytes())
+		}
+	})
+	for deadline := time.Now().Add(20 * time.Second); ; {
+		c, err := net.Dial("tcp", addr)
+		if err == nil {
+			c.Close()
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+	return "s3://bucket?region=us-east-1&use_path_style=true&endpoint=http://" + addr, dir
+}
+
+// FreeAddr returns an address that is currently unused.
+func FreeAddr(t testing.TB) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.2:0") // not 127.0.0.1, where another test could be given the same port
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return l.Addr().String()
+}
