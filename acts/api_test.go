@@ -43,7 +43,7 @@ func (w *teeWriter) Write(b []byte) (int, error) {
 func (w *teeWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // wrap returns a handler that serves s and records its responses.
-func (x *responseLog) wrap(s *Service) http.Handler {
+func (l *responseLog) wrap(s *Service) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		found, ok := s.mux.match(r)
 		out := &teeWriter{ResponseWriter: w}
@@ -52,15 +52,15 @@ func (x *responseLog) wrap(s *Service) http.Handler {
 		if !ok || recorder.status == http.StatusMethodNotAllowed || r.Method == http.MethodOptions || r.Method == http.MethodHead {
 			return // documented once for all routes
 		}
-		x.mu.Lock()
-		defer x.mu.Unlock()
+		l.mu.Lock()
+		defer l.mu.Unlock()
 		key := r.Method + " " + found.name
-		if x.statuses[key] == nil {
-			x.statuses[key] = map[string]bool{}
+		if l.statuses[key] == nil {
+			l.statuses[key] = map[string]bool{}
 		}
-		x.statuses[key][strconv.Itoa(recorder.status)] = true
+		l.statuses[key][strconv.Itoa(recorder.status)] = true
 		if key == "GET /api/v1/categories/{category}/acts" && recorder.status == http.StatusOK {
-			x.lists = append(x.lists, actList{r.URL.Query().Get("images") != "0", out.body.Bytes()})
+			l.lists = append(l.lists, actList{r.URL.Query().Get("images") != "0", out.body.Bytes()})
 		}
 	})
 }

@@ -22,13 +22,13 @@ func signUp(t *testing.T, url, name string) sessionClient {
 	return sessionClient{url, cookie}
 }
 
-func (b sessionClient) expect(t *testing.T, method, path, body, origin string, status int, wantText string) {
+func (c sessionClient) expect(t *testing.T, method, path, body, origin string, status int, wantText string) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), method, b.url+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(t.Context(), method, c.url+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Cookie", b.cookie)
+	req.Header.Set("Cookie", c.cookie)
 	if origin != "" {
 		req.Header.Set("Origin", origin)
 	}

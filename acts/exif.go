@@ -129,8 +129,8 @@ type orientedImage struct {
 	orientation int
 }
 
-func (t orientedImage) Bounds() image.Rectangle {
-	return orientedBounds(t.Image.Bounds(), t.orientation)
+func (i orientedImage) Bounds() image.Rectangle {
+	return orientedBounds(i.Image.Bounds(), i.orientation)
 }
 
 // orientedBounds returns the bounds of an image after orientation o is applied.
@@ -141,10 +141,10 @@ func orientedBounds(b image.Rectangle, o int) image.Rectangle {
 	return image.Rect(0, 0, b.Dx(), b.Dy())
 }
 
-func (t orientedImage) At(x, y int) color.Color {
-	b := t.Image.Bounds()
+func (i orientedImage) At(x, y int) color.Color {
+	b := i.Image.Bounds()
 	w, h := b.Dx()-1, b.Dy()-1
-	switch t.orientation {
+	switch i.orientation {
 	case 2:
 		x = w - x
 	case 3:
@@ -160,5 +160,5 @@ func (t orientedImage) At(x, y int) color.Color {
 	case 8:
 		x, y = w-y, x
 	}
-	return t.Image.At(b.Min.X+x, b.Min.Y+y)
+	return i.Image.At(b.Min.X+x, b.Min.Y+y)
 }

@@ -19,7 +19,7 @@ const (
 var errPageFull = errors.New("page is full")
 
 // String encodes the cursor for the "next" field and the "before" parameter.
-func (p feedCursor) String() string { return fmt.Sprintf("%d.%d", p.since, p.seq) }
+func (c feedCursor) String() string { return fmt.Sprintf("%d.%d", c.since, c.seq) }
 
 func parseFeedCursor(text string) (p feedCursor, err error) {
 	if text == "" {

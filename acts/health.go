@@ -61,17 +61,17 @@ type stallTracker struct {
 
 // tolerate returns the result of a check, but returns nil for errNoResponse until the stall has
 // lasted for the limit.
-func (q *stallTracker) tolerate(err error, now time.Time) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+func (t *stallTracker) tolerate(err error, now time.Time) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if !errors.Is(err, errNoResponse) {
-		q.since = time.Time{}
+		t.since = time.Time{}
 		return err
 	}
-	if q.since.IsZero() {
-		q.since = now
+	if t.since.IsZero() {
+		t.since = now
 	}
-	if now.Sub(q.since) < q.limit {
+	if now.Sub(t.since) < t.limit {
 		return nil
 	}
 	return err

@@ -227,13 +227,13 @@ type errorTrackingReader struct {
 	readErr atomic.Pointer[error]
 }
 
-func (x *errorTrackingReader) Read(b []byte) (int, error) {
-	n, err := x.ReadSeeker.Read(b)
+func (r *errorTrackingReader) Read(b []byte) (int, error) {
+	n, err := r.ReadSeeker.Read(b)
 	if err == io.EOF && n == 0 {
 		early := fmt.Errorf("photo is truncated: %w", io.ErrUnexpectedEOF)
-		x.readErr.Store(&early)
+		r.readErr.Store(&early)
 	} else if err != nil && err != io.EOF {
-		x.readErr.Store(&err)
+		r.readErr.Store(&err)
 	}
 	return n, err
 }

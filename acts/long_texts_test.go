@@ -17,15 +17,15 @@ type textQueryRecorder struct {
 	batches  []int
 }
 
-func (a *textQueryRecorder) visitTexts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error {
-	a.batches = append(a.batches, len(photos))
-	if a.deleteID >= 0 {
-		if _, err := a.removeAct(ctx, a.deleteID, ""); err != nil {
+func (r *textQueryRecorder) visitTexts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error {
+	r.batches = append(r.batches, len(photos))
+	if r.deleteID >= 0 {
+		if _, err := r.removeAct(ctx, r.deleteID, ""); err != nil {
 			return err
 		}
-		a.deleteID = -1
+		r.deleteID = -1
 	}
-	return a.store.visitTexts(ctx, photos, visit)
+	return r.store.visitTexts(ctx, photos, visit)
 }
 
 // TestLongTextsAreReadInBatches checks that a page of long texts takes one query per MiB. An act

@@ -97,22 +97,22 @@ return faults;
 var rolesNeedingName = []string{"button", "link", "textbox", "combobox", "dialog", "alertdialog", "navigation", "image", "progressbar", "heading", "option"}
 
 // audit takes a screenshot and reports the accessibility problems on screen.
-func (v *browserTab) audit(what string) {
-	v.t.Helper()
-	v.screenshot(what)
-	for _, fault := range evaluate[[]string](v, auditScript) {
-		v.t.Errorf("%s, %s: %s", v.name, what, fault)
+func (bt *browserTab) audit(what string) {
+	bt.t.Helper()
+	bt.screenshot(what)
+	for _, fault := range evaluate[[]string](bt, auditScript) {
+		bt.t.Errorf("%s, %s: %s", bt.name, what, fault)
 	}
-	for _, fault := range v.findUnnamedElements() {
-		v.t.Errorf("%s, %s: %s", v.name, what, fault)
+	for _, fault := range bt.findUnnamedElements() {
+		bt.t.Errorf("%s, %s: %s", bt.name, what, fault)
 	}
 }
 
 // findUnnamedElements searches the browser's accessibility tree for elements without a name.
-func (v *browserTab) findUnnamedElements() (faults []string) {
-	v.t.Helper()
+func (bt *browserTab) findUnnamedElements() (faults []string) {
+	bt.t.Helper()
 	roles := map[string]int{}
-	for _, n := range callBrowser(v, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
+	for _, n := range callBrowser(bt, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
 		if n.Ignored || n.Role == nil {
 			continue
 		}
@@ -170,42 +170,42 @@ func TestPageAccessibility(t *testing.T) {
 }
 
 // auditDialogs opens and audits each dialog.
-func (v *browserTab) auditDialogs(file string) {
-	v.t.Helper()
+func (bt *browserTab) auditDialogs(file string) {
+	bt.t.Helper()
 	close := chromedp.KeyEvent("\u001b")
-	v.do("share", chromedp.Click(chromedp.CSS("#post-open")), chromedp.Click(chromedp.CSS("#post-send")))
-	v.audit("share-refused")
-	v.do("choose a photo", chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{file}))
-	v.waitFor("preview", previewShown)
-	v.do("write", chromedp.Click(chromedp.CSS("#caption")))
-	v.typeText(strings.Repeat("Carried the shopping up five floors. ", 20))
-	v.audit("share-preview")
-	v.do("send", chromedp.Click(chromedp.CSS("#post-send")))
-	v.waitFor("shared", "!document.querySelector('#post').open && "+listShows(7))
-	v.do("look", chromedp.Click(chromedp.CSS("#acts .shot")))
-	v.waitFor("photo opened", "document.querySelector('#photo-image').naturalWidth === 1600")
-	v.audit("photo")
-	v.do("edit", chromedp.Click(chromedp.CSS("#photo .edit")))
-	v.audit("edit")
-	v.do("delete", chromedp.Click(chromedp.CSS("#edit-cancel")), chromedp.Click(chromedp.CSS("#photo .remove")))
-	v.audit("confirm")
-	v.do("account", chromedp.Click(chromedp.CSS("#confirm-no")), close, chromedp.Click(chromedp.CSS("#account-open")))
-	v.audit("account")
-	v.do("a category", close, chromedp.Click(chromedp.CSS("#categories li:nth-child(4) a")))
-	v.waitFor("listed", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(7))
-	v.audit("category")
+	bt.do("share", chromedp.Click(chromedp.CSS("#post-open")), chromedp.Click(chromedp.CSS("#post-send")))
+	bt.audit("share-refused")
+	bt.do("choose a photo", chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{file}))
+	bt.waitFor("preview", previewShown)
+	bt.do("write", chromedp.Click(chromedp.CSS("#caption")))
+	bt.typeText(strings.Repeat("Carried the shopping up five floors. ", 20))
+	bt.audit("share-preview")
+	bt.do("send", chromedp.Click(chromedp.CSS("#post-send")))
+	bt.waitFor("shared", "!document.querySelector('#post').open && "+listShows(7))
+	bt.do("look", chromedp.Click(chromedp.CSS("#acts .shot")))
+	bt.waitFor("photo opened", "document.querySelector('#photo-image').naturalWidth === 1600")
+	bt.audit("photo")
+	bt.do("edit", chromedp.Click(chromedp.CSS("#photo .edit")))
+	bt.audit("edit")
+	bt.do("delete", chromedp.Click(chromedp.CSS("#edit-cancel")), chromedp.Click(chromedp.CSS("#photo .remove")))
+	bt.audit("confirm")
+	bt.do("account", chromedp.Click(chromedp.CSS("#confirm-no")), close, chromedp.Click(chromedp.CSS("#account-open")))
+	bt.audit("account")
+	bt.do("a category", close, chromedp.Click(chromedp.CSS("#categories li:nth-child(4) a")))
+	bt.waitFor("listed", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(7))
+	bt.audit("category")
 }
 
 // auditOverload audits the messages for an overloaded service, both while retrying and after giving
 // up.
-func (v *browserTab) auditOverload(x *faultProxy, base string) {
-	v.t.Helper()
+func (bt *browserTab) auditOverload(x *faultProxy, base string) {
+	bt.t.Helper()
 	x.injectFault(1<<30, &injectedFault{status: 503})
-	v.do("load", chromedp.Reload())
-	v.waitFor("message shown", "!document.querySelector('#net').hidden")
-	v.audit("overloaded")
-	v.waitFor("given up", "!document.querySelector('#empty').hidden")
-	v.audit("given-up")
+	bt.do("load", chromedp.Reload())
+	bt.waitFor("message shown", "!document.querySelector('#net').hidden")
+	bt.audit("overloaded")
+	bt.waitFor("given up", "!document.querySelector('#empty').hidden")
+	bt.audit("given-up")
 	x.injectFault(0, &injectedFault{})
-	v.waitFor("the list reloads automatically", listShows(7))
+	bt.waitFor("the list reloads automatically", listShows(7))
 }

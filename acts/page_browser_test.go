@@ -113,20 +113,20 @@ func openTab(t *testing.T, ctx context.Context, name string, width, height int64
 	return v
 }
 
-func (v *browserTab) do(what string, actions ...chromedp.Action[chromedp.Void]) {
-	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
+func (bt *browserTab) do(what string, actions ...chromedp.Action[chromedp.Void]) {
+	bt.t.Helper()
+	ctx, cancel := context.WithTimeout(bt.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
-		v.screenshot("failed")
-		v.t.Fatalf("%s: %s: %v", v.name, what, err)
+		bt.screenshot("failed")
+		bt.t.Fatalf("%s: %s: %v", bt.name, what, err)
 	}
 }
 
 // waitFor waits until a JavaScript expression is true.
-func (v *browserTab) waitFor(what, expression string) {
-	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
+func (bt *browserTab) waitFor(what, expression string) {
+	bt.t.Helper()
+	ctx, cancel := context.WithTimeout(bt.ctx, waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -137,8 +137,8 @@ func (v *browserTab) waitFor(what, expression string) {
 		}
 		select {
 		case <-ctx.Done():
-			v.screenshot("failed")
-			v.t.Fatalf("%s: timed out waiting for: %s (%v)", v.name, what, err)
+			bt.screenshot("failed")
+			bt.t.Fatalf("%s: timed out waiting for: %s (%v)", bt.name, what, err)
 		case <-tick.C:
 		}
 	}
@@ -157,48 +157,48 @@ func evaluate[T any](v *browserTab, expression string) (x T) {
 }
 
 // screenshot saves a screenshot under artifacts/page in the repository root.
-func (v *browserTab) screenshot(what string) {
-	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, waitTimeout)
+func (bt *browserTab) screenshot(what string) {
+	bt.t.Helper()
+	ctx, cancel := context.WithTimeout(bt.ctx, waitTimeout)
 	defer cancel()
 	b, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	if err != nil {
-		v.t.Logf("failed to take screenshot %s: %v", what, err)
+		bt.t.Logf("failed to take screenshot %s: %v", what, err)
 		return
 	}
 	dir := filepath.Join("..", "artifacts", "page")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		v.t.Fatal(err)
+		bt.t.Fatal(err)
 	}
-	v.screenshots++
-	if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", v.name, v.screenshots, what)), b, 0o644); err != nil {
-		v.t.Fatal(err)
+	bt.screenshots++
+	if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", bt.name, bt.screenshots, what)), b, 0o644); err != nil {
+		bt.t.Fatal(err)
 	}
 }
 
-func (v *browserTab) expectNoScriptErrors() {
-	v.t.Helper()
-	if all := *v.errors.Load(); len(all) > 0 {
-		v.t.Errorf("%s: uncaught exceptions: %q", v.name, all)
+func (bt *browserTab) expectNoScriptErrors() {
+	bt.t.Helper()
+	if all := *bt.errors.Load(); len(all) > 0 {
+		bt.t.Errorf("%s: uncaught exceptions: %q", bt.name, all)
 	}
 }
 
 // signUp signs up through the page's dialog. The browser may remember an earlier username.
-func (v *browserTab) signUp(name string) {
-	v.t.Helper()
-	v.do("sign up", chromedp.Click(chromedp.CSS("#account-open")))
-	v.submitSignUp(name)
-	v.waitFor("signed up", fmt.Sprintf("document.querySelector('#account-open').textContent === %s && !document.querySelector('#account').open", toJSON(name)))
+func (bt *browserTab) signUp(name string) {
+	bt.t.Helper()
+	bt.do("sign up", chromedp.Click(chromedp.CSS("#account-open")))
+	bt.submitSignUp(name)
+	bt.waitFor("signed up", fmt.Sprintf("document.querySelector('#account-open').textContent === %s && !document.querySelector('#account').open", toJSON(name)))
 }
 
 // correctHorseHash is the SHA-1 of the password that the browser tests use.
 const correctHorseHash = "2f9e53523b62abc141a2b4d6019d23cba835dbd0"
 
 // submitSignUp fills in and submits the open account dialog as a new user.
-func (v *browserTab) submitSignUp(name string) {
-	v.t.Helper()
-	evaluate[bool](v, "(document.querySelector('#account-send').textContent === 'Sign up' || document.querySelector('#account-switch').click(), true)")
-	v.do("sign up", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
+func (bt *browserTab) submitSignUp(name string) {
+	bt.t.Helper()
+	evaluate[bool](bt, "(document.querySelector('#account-send').textContent === 'Sign up' || document.querySelector('#account-switch').click(), true)")
+	bt.do("sign up", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
 }
 
 // listShows returns an expression that is true when the list has loaded and shows n acts.
@@ -240,11 +240,11 @@ func jpegFile(t *testing.T) string {
 }
 
 // fillShareDialog opens the share dialog and fills it in, without submitting it.
-func (v *browserTab) fillShareDialog(file, caption string) {
-	v.t.Helper()
-	v.do("choose a photo", chromedp.Click(chromedp.CSS("#post-open")), chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{file}))
-	v.waitFor("preview", previewShown)
-	v.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), caption))
+func (bt *browserTab) fillShareDialog(file, caption string) {
+	bt.t.Helper()
+	bt.do("choose a photo", chromedp.Click(chromedp.CSS("#post-open")), chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{file}))
+	bt.waitFor("preview", previewShown)
+	bt.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), caption))
 }
 
 // callBrowser sends a DevTools protocol command to the tab.

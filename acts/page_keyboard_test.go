@@ -10,30 +10,30 @@ import (
 )
 
 // press presses a key and waits for expression to become true.
-func (v *browserTab) press(key, what, expression string) {
-	v.t.Helper()
-	v.do("press for: "+what, chromedp.KeyEvent(key))
-	v.waitFor(what, expression)
+func (bt *browserTab) press(key, what, expression string) {
+	bt.t.Helper()
+	bt.do("press for: "+what, chromedp.KeyEvent(key))
+	bt.waitFor(what, expression)
 }
 
 // tabTo presses Tab until an element has the focus, and checks that the focus is visible.
-func (v *browserTab) tabTo(selector string) {
-	v.t.Helper()
+func (bt *browserTab) tabTo(selector string) {
+	bt.t.Helper()
 	for range 40 {
-		if evaluate[bool](v, fmt.Sprintf("document.activeElement?.matches(%s)", toJSON(selector))) {
-			if !evaluate[bool](v, "(e => getComputedStyle(e).outlineStyle !== 'none')(document.activeElement.classList.contains('file') ? document.activeElement.labels[0] : document.activeElement)") {
-				v.t.Errorf("the focus on %s is not visible", selector)
+		if evaluate[bool](bt, fmt.Sprintf("document.activeElement?.matches(%s)", toJSON(selector))) {
+			if !evaluate[bool](bt, "(e => getComputedStyle(e).outlineStyle !== 'none')(document.activeElement.classList.contains('file') ? document.activeElement.labels[0] : document.activeElement)") {
+				bt.t.Errorf("the focus on %s is not visible", selector)
 			}
 			return
 		}
-		v.do("press Tab", chromedp.KeyEvent(kb.Tab))
+		bt.do("press Tab", chromedp.KeyEvent(kb.Tab))
 	}
-	v.t.Fatalf("Tab does not reach %s; the focus is on %s", selector, evaluate[string](v, "document.activeElement?.outerHTML.slice(0, 200)"))
+	bt.t.Fatalf("Tab does not reach %s; the focus is on %s", selector, evaluate[string](bt, "document.activeElement?.outerHTML.slice(0, 200)"))
 }
 
-func (v *browserTab) typeText(text string) {
-	v.t.Helper()
-	callBrowser(v, input.InsertText, input.InsertTextParams{Text: text})
+func (bt *browserTab) typeText(text string) {
+	bt.t.Helper()
+	callBrowser(bt, input.InsertText, input.InsertTextParams{Text: text})
 }
 
 const focusMatches = "document.activeElement.matches"

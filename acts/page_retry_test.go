@@ -31,13 +31,13 @@ type injectedFault struct {
 
 // injectFault applies f to the next n matching requests. The switch is atomic, so a concurrent
 // request sees either the previous fault or this one.
-func (x *faultProxy) injectFault(n int64, f *injectedFault) {
+func (p *faultProxy) injectFault(n int64, f *injectedFault) {
 	f.remaining.Store(n)
-	x.current.Store(f)
+	p.current.Store(f)
 }
 
-func (x *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	f := x.current.Load()
+func (p *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	f := p.current.Load()
 	if f != nil && strings.HasPrefix(r.URL.Path, "/api/") && (f.method == "" || f.method == r.Method) && strings.Contains(r.URL.Path, f.pathContains) && f.remaining.Add(-1) >= 0 {
 		if f.status == http.StatusServiceUnavailable {
 			w.Header().Set("Retry-After", "1")
@@ -45,7 +45,7 @@ func (x *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "crashed", f.status)
 		return
 	}
-	x.proxy.ServeHTTP(w, r)
+	p.proxy.ServeHTTP(w, r)
 }
 
 func startFaultProxy(t *testing.T) (*faultProxy, string) {

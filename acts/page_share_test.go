@@ -31,10 +31,10 @@ func openSignedInTab(t *testing.T, name string) (*browserTab, *Service) {
 const previewShown = "document.querySelector('#post').open && !document.querySelector('#preview').hidden && document.querySelector('#preview').naturalWidth === 1600"
 
 // submitShare submits the share dialog and waits for the act to appear in the feed.
-func (v *browserTab) submitShare(caption string) {
-	v.t.Helper()
-	v.do("write and share", chromedp.SendKeys(chromedp.CSS("#caption"), caption), chromedp.Click(chromedp.CSS("#post-send")))
-	v.waitFor("shared", sharedAs(caption))
+func (bt *browserTab) submitShare(caption string) {
+	bt.t.Helper()
+	bt.do("write and share", chromedp.SendKeys(chromedp.CSS("#caption"), caption), chromedp.Click(chromedp.CSS("#post-send")))
+	bt.waitFor("shared", sharedAs(caption))
 }
 
 // sharedAs returns an expression that is true when the first act has this caption and its
@@ -44,11 +44,11 @@ func sharedAs(caption string) string {
 }
 
 // dropFile drags a file onto the page and drops it at x, y.
-func (v *browserTab) dropFile(file string, x, y float64) {
-	v.t.Helper()
+func (bt *browserTab) dropFile(file string, x, y float64) {
+	bt.t.Helper()
 	data := &input.DragData{Items: []*input.DragDataItem{}, Files: []string{file}, DragOperationsMask: 1}
 	for _, kind := range []string{"dragEnter", "dragOver", "drop"} {
-		callBrowser(v, input.DispatchDragEvent, input.DispatchDragEventParams{Type: input.DispatchDragEventType(kind), X: x, Y: y, Data: data})
+		callBrowser(bt, input.DispatchDragEvent, input.DispatchDragEventParams{Type: input.DispatchDragEventType(kind), X: x, Y: y, Data: data})
 	}
 }
 

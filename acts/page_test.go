@@ -52,22 +52,22 @@ func TestPageFirstVisit(t *testing.T) {
 }
 
 // exerciseOwnAct views, votes for and edits the user's own act.
-func (v *browserTab) exerciseOwnAct(id int64) {
-	v.t.Helper()
+func (bt *browserTab) exerciseOwnAct(id int64) {
+	bt.t.Helper()
 	upvotes := func(n int) string {
 		return fmt.Sprintf("document.querySelector('#acts .vote').textContent === '%[1]d' && fetch('/api/v1/feed/%[2]d').then(r => r.json()).then(a => a.upvotes === %[1]d && a.voted === (%[1]d === 1))", n, id)
 	}
-	v.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.waitFor("counted once", upvotes(1))
-	v.do("look at it", chromedp.Click(chromedp.CSS("#acts .shot")))
-	v.waitFor("full size, at its own URL", fmt.Sprintf("document.querySelector('#photo').open && document.querySelector('#photo-image').naturalWidth === 1600 && location.pathname === '/acts/%d'", id))
-	v.screenshot("photo")
-	v.do("take the vote back", chromedp.Click(chromedp.CSS("#photo .vote")))
-	v.waitFor("taken back, in the list too", upvotes(0))
-	v.do("edit", chromedp.Click(chromedp.CSS("#photo-actions .edit")), chromedp.SendKeys(chromedp.CSS("#edit-caption"), ", twice"), chromedp.Click(chromedp.CSS("#edit-form [type=submit]")))
-	v.waitFor("saved", fmt.Sprintf("document.querySelector('#acts .caption').textContent === 'Carried the shopping up five floors, twice' && document.querySelector('#photo-caption').textContent.endsWith('twice') && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.caption.endsWith('twice'))", id))
-	v.do("close", chromedp.KeyEvent("\u001b"))
-	v.waitFor("closed, and the focus is back", "!document.querySelector('#photo').open && document.activeElement.classList.contains('shot') && location.pathname === '/'")
+	bt.do("vote", chromedp.Click(chromedp.CSS("#acts .vote")))
+	bt.waitFor("counted once", upvotes(1))
+	bt.do("look at it", chromedp.Click(chromedp.CSS("#acts .shot")))
+	bt.waitFor("full size, at its own URL", fmt.Sprintf("document.querySelector('#photo').open && document.querySelector('#photo-image').naturalWidth === 1600 && location.pathname === '/acts/%d'", id))
+	bt.screenshot("photo")
+	bt.do("take the vote back", chromedp.Click(chromedp.CSS("#photo .vote")))
+	bt.waitFor("taken back, in the list too", upvotes(0))
+	bt.do("edit", chromedp.Click(chromedp.CSS("#photo-actions .edit")), chromedp.SendKeys(chromedp.CSS("#edit-caption"), ", twice"), chromedp.Click(chromedp.CSS("#edit-form [type=submit]")))
+	bt.waitFor("saved", fmt.Sprintf("document.querySelector('#acts .caption').textContent === 'Carried the shopping up five floors, twice' && document.querySelector('#photo-caption').textContent.endsWith('twice') && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.caption.endsWith('twice'))", id))
+	bt.do("close", chromedp.KeyEvent("\u001b"))
+	bt.waitFor("closed, and the focus is back", "!document.querySelector('#photo').open && document.activeElement.classList.contains('shot') && location.pathname === '/'")
 }
 
 func TestPageSHA1MatchesBrowser(t *testing.T) {

@@ -38,14 +38,14 @@ func withoutCSP(h http.Handler) http.Handler {
 
 type noCSPWriter struct{ http.ResponseWriter }
 
-func (p noCSPWriter) WriteHeader(status int) {
-	p.Header().Del("Content-Security-Policy")
-	p.ResponseWriter.WriteHeader(status)
+func (c noCSPWriter) WriteHeader(status int) {
+	c.Header().Del("Content-Security-Policy")
+	c.ResponseWriter.WriteHeader(status)
 }
 
-func (p noCSPWriter) Write(b []byte) (int, error) {
-	p.Header().Del("Content-Security-Policy")
-	return p.ResponseWriter.Write(b)
+func (c noCSPWriter) Write(b []byte) (int, error) {
+	c.Header().Del("Content-Security-Policy")
+	return c.ResponseWriter.Write(b)
 }
 
 // TestPageRendersUserContentAsText checks that other users' names, captions and photos cannot
@@ -97,38 +97,38 @@ func TestPageRendersUserContentAsText(t *testing.T) {
 }
 
 // expectText checks that an element contains exactly this text and no child elements.
-func (v *browserTab) expectText(selector, want string) {
-	v.t.Helper()
-	if got := evaluate[string](v, fmt.Sprintf("(e => e.firstElementChild ? 'not only text: ' + e.innerHTML : e.textContent)(document.querySelector(%s))", toJSON(selector))); got != want {
-		v.t.Errorf("text of %s = %q", selector, got)
+func (bt *browserTab) expectText(selector, want string) {
+	bt.t.Helper()
+	if got := evaluate[string](bt, fmt.Sprintf("(e => e.firstElementChild ? 'not only text: ' + e.innerHTML : e.textContent)(document.querySelector(%s))", toJSON(selector))); got != want {
+		bt.t.Errorf("text of %s = %q", selector, got)
 	}
 }
 
 // checkDialogsShowText opens every dialog that shows user content.
-func (v *browserTab) checkDialogsShowText(user, category, caption string) {
-	v.t.Helper()
-	v.expectText("#account-open", user)
+func (bt *browserTab) checkDialogsShowText(user, category, caption string) {
+	bt.t.Helper()
+	bt.expectText("#account-open", user)
 	escape := chromedp.KeyEvent("\u001b")
-	v.do("account", chromedp.Click(chromedp.CSS("#account-open")))
-	v.expectText("#me", user)
-	v.do("share", escape, chromedp.Click(chromedp.CSS("#post-open")))
-	v.waitFor("open", "document.querySelector('#post').open")
-	v.expectText("#category option", category)
-	v.do("photo", escape, chromedp.Click(chromedp.CSS("#acts .shot")))
-	v.waitFor("open", "document.querySelector('#photo').open")
-	v.expectText("#photo-caption", caption)
-	v.expectText("#photo-by a", user)
-	v.expectText("#photo-meta a", category)
-	if got := evaluate[string](v, "document.querySelector('#photo-image').alt + document.title"); got != caption+caption+" · SelfieLessActs" {
-		v.t.Errorf("alt text and title = %q, want the caption in both", got)
+	bt.do("account", chromedp.Click(chromedp.CSS("#account-open")))
+	bt.expectText("#me", user)
+	bt.do("share", escape, chromedp.Click(chromedp.CSS("#post-open")))
+	bt.waitFor("open", "document.querySelector('#post').open")
+	bt.expectText("#category option", category)
+	bt.do("photo", escape, chromedp.Click(chromedp.CSS("#acts .shot")))
+	bt.waitFor("open", "document.querySelector('#photo').open")
+	bt.expectText("#photo-caption", caption)
+	bt.expectText("#photo-by a", user)
+	bt.expectText("#photo-meta a", category)
+	if got := evaluate[string](bt, "document.querySelector('#photo-image').alt + document.title"); got != caption+caption+" · SelfieLessActs" {
+		bt.t.Errorf("alt text and title = %q, want the caption in both", got)
 	}
-	v.do("its category", chromedp.Click(chromedp.CSS("#photo-meta a")))
-	v.waitFor("listed", "!document.querySelector('#photo').open && "+listShows(1))
-	v.expectText("#title", category)
-	v.do("remove", chromedp.Click(chromedp.CSS("#category-remove")))
-	v.expectText("#confirm-title", "Delete “"+category+"”?")
-	v.do("no, but the stranger's photos", chromedp.Click(chromedp.CSS("#confirm-no")), chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
-	v.waitFor("listed", "location.hash.startsWith('#/u/') && "+listShows(1))
+	bt.do("its category", chromedp.Click(chromedp.CSS("#photo-meta a")))
+	bt.waitFor("listed", "!document.querySelector('#photo').open && "+listShows(1))
+	bt.expectText("#title", category)
+	bt.do("remove", chromedp.Click(chromedp.CSS("#category-remove")))
+	bt.expectText("#confirm-title", "Delete “"+category+"”?")
+	bt.do("no, but the stranger's photos", chromedp.Click(chromedp.CSS("#confirm-no")), chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
+	bt.waitFor("listed", "location.hash.startsWith('#/u/') && "+listShows(1))
 }
 
 // TestPageForbidsInlineScript checks the Content-Security-Policy, which is the second line of

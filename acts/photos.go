@@ -186,7 +186,7 @@ func (p *photoStore) readAll(ctx context.Context, x photo) ([]byte, error) {
 const maxInlineDeletes = 200
 
 // etag returns the photo's ETag, which changes whenever its content does.
-func (x photo) etag() string { return strings.ReplaceAll(x.Key, "/", "") }
+func (po photo) etag() string { return strings.ReplaceAll(po.Key, "/", "") }
 
 // remove deletes the photos of deleted acts. Any that it fails to delete are left for the sweeper.
 func (p *photoStore) remove(ctx context.Context, log *slog.Logger, keys ...string) {

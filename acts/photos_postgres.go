@@ -46,11 +46,11 @@ func wrapNotExist(err error) error {
 
 // List implements blobStore. It fetches one page at a time, so the caller may delete photos while
 // it iterates.
-func (b *postgresPhotoStore) List(ctx context.Context, prefix string) iter.Seq2[objects.Object, error] {
+func (s *postgresPhotoStore) List(ctx context.Context, prefix string) iter.Seq2[objects.Object, error] {
 	return func(yield func(objects.Object, error) bool) {
 		for after := ""; ; {
 			var page []objects.Object
-			rows, err := b.db.QueryContext(ctx, "SELECT key, at FROM photos WHERE key > $1 AND starts_with(key, $2) ORDER BY key LIMIT $3", after, prefix, photoListPageSize)
+			rows, err := s.db.QueryContext(ctx, "SELECT key, at FROM photos WHERE key > $1 AND starts_with(key, $2) ORDER BY key LIMIT $3", after, prefix, photoListPageSize)
 			err = forEachRow(rows, err, func() error {
 				var x objects.Object
 				err := rows.Scan(&x.Key, &x.At)
@@ -75,9 +75,9 @@ func (b *postgresPhotoStore) List(ctx context.Context, prefix string) iter.Seq2[
 }
 
 // Delete implements blobStore.
-func (b *postgresPhotoStore) Delete(ctx context.Context, key string) error {
+func (s *postgresPhotoStore) Delete(ctx context.Context, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()
-	r, err := b.db.ExecContext(ctx, "WITH gone AS (DELETE FROM pieces WHERE photo = $1) DELETE FROM photos WHERE key = $1", key)
+	r, err := s.db.ExecContext(ctx, "WITH gone AS (DELETE FROM pieces WHERE photo = $1) DELETE FROM photos WHERE key = $1", key)
 	return requireRowAffected(r, err, fs.ErrNotExist)
 }

@@ -31,13 +31,13 @@ type pieceWriter struct {
 	err     error   // first error; nothing is committed after it
 }
 
-func (b *postgresPhotoStore) newWriter(ctx context.Context, key string) *pieceWriter {
-	return &pieceWriter{ctx: ctx, b: b, key: key, pending: []byte{}}
+func (s *postgresPhotoStore) newWriter(ctx context.Context, key string) *pieceWriter {
+	return &pieceWriter{ctx: ctx, b: s, key: key, pending: []byte{}}
 }
 
 // Put implements blobStore. The content type is ignored because it is stored with the act.
-func (b *postgresPhotoStore) Put(ctx context.Context, key, _ string, body []byte) error {
-	w := b.newWriter(ctx, key)
+func (s *postgresPhotoStore) Put(ctx context.Context, key, _ string, body []byte) error {
+	w := s.newWriter(ctx, key)
 	w.Write(body) // Close returns any error
 	return w.Close()
 }
@@ -111,17 +111,17 @@ type pieceReader struct {
 }
 
 // Open implements blobStore. The first query returns all of a small photo.
-func (b *postgresPhotoStore) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error) {
-	r, err := b.newReader(ctx, key, 0)
+func (s *postgresPhotoStore) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error) {
+	r, err := s.newReader(ctx, key, 0)
 	if err != nil {
 		return nil, 0, err
 	}
-	return objects.NewReader(r, r.end, func(from int64) (io.ReadCloser, error) { return b.newReader(ctx, key, from) }), r.end, nil
+	return objects.NewReader(r, r.end, func(from int64) (io.ReadCloser, error) { return s.newReader(ctx, key, from) }), r.end, nil
 }
 
-func (b *postgresPhotoStore) newReader(ctx context.Context, key string, from int64) (*pieceReader, error) {
-	r := &pieceReader{ctx: ctx, b: b, key: key}
-	err := b.db.QueryRowContext(ctx, "SELECT size, ("+selectPieceRange+") FROM photos WHERE key = $1", key, from, r.fetchSize(0)).Scan(&r.end, &r.buffered)
+func (s *postgresPhotoStore) newReader(ctx context.Context, key string, from int64) (*pieceReader, error) {
+	r := &pieceReader{ctx: ctx, b: s, key: key}
+	err := s.db.QueryRowContext(ctx, "SELECT size, ("+selectPieceRange+") FROM photos WHERE key = $1", key, from, r.fetchSize(0)).Scan(&r.end, &r.buffered)
 	if err != nil {
 		r.release()
 		return nil, wrapNotExist(err)

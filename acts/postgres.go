@@ -104,8 +104,8 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 // connection, so many clients disconnecting at once would make other requests fail.
 type validatingConnector struct{ driver.Connector }
 
-func (l validatingConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	c, err := l.Connector.Connect(ctx)
+func (v validatingConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	c, err := v.Connector.Connect(ctx)
 	if p, ok := c.(*stdlib.Conn); ok && err == nil {
 		return validatingConn{p}, nil
 	}

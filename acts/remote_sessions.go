@@ -18,23 +18,23 @@ import (
 const usersSessionsPath = "/api/v1/users/-/sessions"
 
 // doSessionRequest sends a request to the sessions endpoint, with the session cookie if key is set.
-func (p *remoteUsers) doSessionRequest(ctx context.Context, method, key string, body []byte) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, p.sessionsURL, bytes.NewReader(body))
+func (u *remoteUsers) doSessionRequest(ctx context.Context, method, key string, body []byte) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, u.sessionsURL, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	if key != "" {
 		req.AddCookie(&http.Cookie{Name: sessionCookie, Value: key})
 	}
-	resp, err := p.http.Do(req)
+	resp, err := u.http.Do(req)
 	if err != nil {
 		return nil, usersUnavailable(err)
 	}
 	return resp, nil
 }
 
-func (p *remoteUsers) sessionUser(ctx context.Context, key string) (string, error) {
-	resp, err := p.doSessionRequest(ctx, http.MethodGet, key, nil)
+func (u *remoteUsers) sessionUser(ctx context.Context, key string) (string, error) {
+	resp, err := u.doSessionRequest(ctx, http.MethodGet, key, nil)
 	if err != nil {
 		return "", err
 	}
@@ -54,8 +54,8 @@ func (p *remoteUsers) sessionUser(ctx context.Context, key string) (string, erro
 }
 
 // forwardSessionRequest forwards a sign-in or sign-out to the users service.
-func (p *remoteUsers) forwardSessionRequest(w http.ResponseWriter, r *http.Request, key string, body []byte) {
-	resp, err := p.doSessionRequest(r.Context(), r.Method, key, body)
+func (u *remoteUsers) forwardSessionRequest(w http.ResponseWriter, r *http.Request, key string, body []byte) {
+	resp, err := u.doSessionRequest(r.Context(), r.Method, key, body)
 	if err != nil {
 		setRetryAfter(w)
 		writeError(w, http.StatusServiceUnavailable, "%s", err)

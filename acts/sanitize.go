@@ -88,7 +88,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 
 // verdictKey is where the cache remembers that a file is withheld, or is served as it is stored.
 // Lists that were read before the check then need not query the database for each act.
-func (p photo) verdictKey() string { return p.Key + "?verdict" }
+func (po photo) verdictKey() string { return po.Key + "?verdict" }
 
 // readPageActs returns the acts of a page. If the request includes photos, they are safe to serve.
 func (s *Service) readPageActs(ctx context.Context, p pageRequest) ([]act, error) {

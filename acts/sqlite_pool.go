@@ -27,16 +27,16 @@ type waitingConnector struct {
 }
 
 // Connect implements driver.Connector.
-func (a *waitingConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	a.opening.RLock()
-	defer a.opening.RUnlock()
-	return a.Connector.Connect(ctx)
+func (c *waitingConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	c.opening.RLock()
+	defer c.opening.RUnlock()
+	return c.Connector.Connect(ctx)
 }
 
 // Close is called by sql.DB.Close, which has already cancelled the context of any later connection
 // attempt.
-func (a *waitingConnector) Close() error {
-	a.opening.Lock()
-	defer a.opening.Unlock()
+func (c *waitingConnector) Close() error {
+	c.opening.Lock()
+	defer c.opening.Unlock()
 	return nil
 }

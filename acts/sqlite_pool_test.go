@@ -19,12 +19,12 @@ type delayedConnector struct {
 	started, opened atomic.Int32
 }
 
-func (b *delayedConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	if b.started.Add(1) > 1 {
+func (c *delayedConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	if c.started.Add(1) > 1 {
 		<-ctx.Done()
 	}
-	defer b.opened.Add(1)
-	return b.Connector.Connect(context.WithoutCancel(ctx))
+	defer c.opened.Add(1)
+	return c.Connector.Connect(context.WithoutCancel(ctx))
 }
 
 func TestPoolCloseWaitsForOpeningConnections(t *testing.T) {

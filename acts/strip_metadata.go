@@ -38,88 +38,88 @@ type metadataStripper struct {
 	orientation int // reset to 1 once it has been written
 }
 
-func (c *metadataStripper) rest() []byte { return c.in[c.offset:] }
+func (s *metadataStripper) rest() []byte { return s.in[s.offset:] }
 
-func (c *metadataStripper) skip(n int) { c.offset += min(n, len(c.in)-c.offset) }
+func (s *metadataStripper) skip(n int) { s.offset += min(n, len(s.in)-s.offset) }
 
-func (c *metadataStripper) keep(n int) {
-	n = min(n, len(c.in)-c.offset)
-	c.out = append(c.out, c.in[c.offset:c.offset+n]...) // never overtakes the read offset
-	c.offset += n
+func (s *metadataStripper) keep(n int) {
+	n = min(n, len(s.in)-s.offset)
+	s.out = append(s.out, s.in[s.offset:s.offset+n]...) // never overtakes the read offset
+	s.offset += n
 }
 
 // insert writes b in place of the bytes that were skipped.
-func (c *metadataStripper) insert(b []byte) {
-	if len(c.out)+len(b) > c.offset { // it would overwrite unread input
-		c.out = slices.Clip(slices.Clone(c.out))
+func (s *metadataStripper) insert(b []byte) {
+	if len(s.out)+len(b) > s.offset { // it would overwrite unread input
+		s.out = slices.Clip(slices.Clone(s.out))
 	}
-	c.out = append(c.out, b...)
+	s.out = append(s.out, b...)
 }
 
 // takeOrientationEXIF returns TIFF data that holds only the orientation (EXIF 2.3, 4.6). It returns
 // nil if the photo is upright or the orientation was already written.
-func (c *metadataStripper) takeOrientationEXIF() []byte {
-	if c.orientation == 1 {
+func (s *metadataStripper) takeOrientationEXIF() []byte {
+	if s.orientation == 1 {
 		return nil
 	}
 	b := []byte("MM\x00\x2a\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00")
-	b[19], c.orientation = byte(c.orientation), 1
+	b[19], s.orientation = byte(s.orientation), 1
 	return b
 }
 
 // stripJPEG walks the segments of a JPEG, some of which are followed by scan data (ITU T.81, B).
-func (c *metadataStripper) stripJPEG() (complete bool) {
-	c.keep(2)
+func (s *metadataStripper) stripJPEG() (complete bool) {
+	s.keep(2)
 	for {
-		c.skip(max(0, bytes.IndexByte(c.rest(), 0xff))) // decoders ignore bytes between segments
-		for len(c.rest()) > 1 && c.rest()[1] == 0xff {  // and padding
-			c.skip(1)
+		s.skip(max(0, bytes.IndexByte(s.rest(), 0xff))) // decoders ignore bytes between segments
+		for len(s.rest()) > 1 && s.rest()[1] == 0xff {  // and padding
+			s.skip(1)
 		}
-		b := c.rest()
+		b := s.rest()
 		if len(b) < 2 || b[0] != 0xff {
 			return false
 		}
 		marker := b[1]
 		if marker == 0xd9 {
-			c.keep(2)
+			s.keep(2)
 			return true
 		}
 		if marker < 0xc0 || 0xd0 <= marker && marker <= 0xd8 { // markers without a body
-			c.skip(2)
+			s.skip(2)
 			continue
 		}
 		if len(b) < 4 || int(binary.BigEndian.Uint16(b[2:])) < 2 {
 			return false
 		}
-		c.stripJPEGSegment(marker, 2+int(binary.BigEndian.Uint16(b[2:])))
+		s.stripJPEGSegment(marker, 2+int(binary.BigEndian.Uint16(b[2:])))
 		if marker == 0xda {
-			c.keep(scanLength(c.rest()))
+			s.keep(scanLength(s.rest()))
 		}
 	}
 }
 
 // stripJPEGSegment handles a segment of n bytes. Application segments are dropped unless they
 // describe colours.
-func (c *metadataStripper) stripJPEGSegment(marker byte, n int) {
+func (s *metadataStripper) stripJPEGSegment(marker byte, n int) {
 	const jfif, icc, adobe = "JFIF\x00", "ICC_PROFILE\x00", "Adobe"
-	body := c.rest()[4:min(n, len(c.rest()))]
+	body := s.rest()[4:min(n, len(s.rest()))]
 	has := func(m byte, name string) bool { return marker == m && bytes.HasPrefix(body, []byte(name)) }
 	const jfifSize = 18 // size of a JFIF segment without a thumbnail
 	switch {
 	case has(0xe0, jfif) && n > jfifSize && len(body) >= jfifSize-4:
-		header := slices.Clone(c.rest()[:jfifSize])
+		header := slices.Clone(s.rest()[:jfifSize])
 		header[2], header[3], header[16], header[17] = 0, jfifSize-2, 0, 0
-		c.skip(n)
-		c.insert(header)
+		s.skip(n)
+		s.insert(header)
 	case has(0xe1, "Exif\x00\x00"):
-		c.skip(n)
-		if x := c.takeOrientationEXIF(); x != nil {
-			c.insert(append([]byte("\xff\xe1\x00\x22Exif\x00\x00"), x...))
+		s.skip(n)
+		if x := s.takeOrientationEXIF(); x != nil {
+			s.insert(append([]byte("\xff\xe1\x00\x22Exif\x00\x00"), x...))
 		}
 	case has(0xe0, jfif), has(0xe2, icc), has(0xee, adobe), marker < 0xe0, 0xf0 <= marker && marker < 0xfe:
-		c.keep(n)
+		s.keep(n)
 	default:
-		c.skip(n)
+		s.skip(n)
 	}
 }
 
@@ -144,103 +144,103 @@ func scanLength(b []byte) int {
 // 11.3).
 const pngKeptChunks = "tRNS gAMA cHRM sRGB iCCP cICP mDCV cLLI sBIT bKGD hIST pHYs sPLT acTL fcTL fdAT"
 
-func (c *metadataStripper) stripPNG() (complete bool) {
+func (s *metadataStripper) stripPNG() (complete bool) {
 	const signature, chunkOverhead = 8, 12
-	c.keep(signature)
-	for len(c.rest()) >= chunkOverhead {
-		b := c.rest()
+	s.keep(signature)
+	for len(s.rest()) >= chunkOverhead {
+		b := s.rest()
 		n, kind := int64(binary.BigEndian.Uint32(b))+chunkOverhead, string(b[4:8])
 		length := int(min(n, int64(len(b))))
 		switch {
 		case kind == "IEND":
-			c.keep(length)
+			s.keep(length)
 			return true
 		case kind == "eXIf":
-			c.skip(length)
-			if x := c.takeOrientationEXIF(); x != nil {
+			s.skip(length)
+			if x := s.takeOrientationEXIF(); x != nil {
 				x = append([]byte("\x00\x00\x00\x1aeXIf"), x...)
-				c.insert(binary.BigEndian.AppendUint32(x, crc32.ChecksumIEEE(x[4:])))
+				s.insert(binary.BigEndian.AppendUint32(x, crc32.ChecksumIEEE(x[4:])))
 			}
 		case kind[0]&0x20 == 0, strings.Contains(pngKeptChunks, kind):
-			c.keep(length)
+			s.keep(length)
 		default:
-			c.skip(length)
+			s.skip(length)
 		}
 	}
 	return false
 }
 
 // stripWebP walks a RIFF container, whose chunks are padded to even lengths (RFC 9649).
-func (c *metadataStripper) stripWebP() (complete bool) {
+func (s *metadataStripper) stripWebP() (complete bool) {
 	const headerSize, flagExif, flagXMP = 12, 0x08, 0x04
-	if len(c.in) < headerSize {
-		c.keep(headerSize)
+	if len(s.in) < headerSize {
+		s.keep(headerSize)
 		return false
 	}
-	length := binary.LittleEndian.Uint32(c.in[4:])
-	end := int(min(int64(length)+8, int64(len(c.in))))
+	length := binary.LittleEndian.Uint32(s.in[4:])
+	end := int(min(int64(length)+8, int64(len(s.in))))
 	complete = int64(end) == int64(length)+8
-	c.in = c.in[:max(end, headerSize)]
-	c.keep(headerSize)
+	s.in = s.in[:max(end, headerSize)]
+	s.keep(headerSize)
 	flags, exifFlag := -1, byte(0)
-	for len(c.rest()) >= 8 {
-		b := c.rest()
+	for len(s.rest()) >= 8 {
+		b := s.rest()
 		n := int(min(8+(int64(binary.LittleEndian.Uint32(b[4:]))+1)&^1, int64(len(b))))
 		switch kind := string(b[:4]); {
 		case kind == "VP8X":
-			flags = len(c.out) + 8
-			c.keep(n)
+			flags = len(s.out) + 8
+			s.keep(n)
 		case kind[:3] == "VP8", kind == "ALPH", kind == "ANIM", kind == "ANMF", kind == "ICCP":
-			c.keep(n)
+			s.keep(n)
 		case kind == "EXIF":
-			c.skip(n)
-			if x := c.takeOrientationEXIF(); x != nil {
+			s.skip(n)
+			if x := s.takeOrientationEXIF(); x != nil {
 				exifFlag = flagExif
-				c.insert(append([]byte("EXIF\x1a\x00\x00\x00"), x...))
+				s.insert(append([]byte("EXIF\x1a\x00\x00\x00"), x...))
 			}
 		default:
-			c.skip(n)
+			s.skip(n)
 		}
 	}
-	if flags >= 0 && flags < len(c.out) {
-		c.out[flags] = c.out[flags]&^(flagExif|flagXMP) | exifFlag
+	if flags >= 0 && flags < len(s.out) {
+		s.out[flags] = s.out[flags]&^(flagExif|flagXMP) | exifFlag
 	}
-	binary.LittleEndian.PutUint32(c.out[4:], length-uint32(len(c.in)-len(c.out)))
+	binary.LittleEndian.PutUint32(s.out[4:], length-uint32(len(s.in)-len(s.out)))
 	return complete
 }
 
 // stripGIF walks the blocks of a GIF (GIF89a, section 12 onward).
-func (c *metadataStripper) stripGIF() (complete bool) {
+func (s *metadataStripper) stripGIF() (complete bool) {
 	const headerSize, descriptorSize = 13, 10
-	if len(c.in) < headerSize {
-		c.keep(headerSize)
+	if len(s.in) < headerSize {
+		s.keep(headerSize)
 		return false
 	}
-	c.keep(headerSize + gifColorTableSize(c.in[10]))
-	for len(c.rest()) > 1 {
-		switch b := c.rest(); b[0] {
+	s.keep(headerSize + gifColorTableSize(s.in[10]))
+	for len(s.rest()) > 1 {
+		switch b := s.rest(); b[0] {
 		case ',':
 			if len(b) <= descriptorSize {
 				return false
 			}
-			c.keep(descriptorSize + gifColorTableSize(b[9]) + 1) // plus the LZW minimum code size
-			c.keep(gifSubBlocksSize(c.rest()))
+			s.keep(descriptorSize + gifColorTableSize(b[9]) + 1) // plus the LZW minimum code size
+			s.keep(gifSubBlocksSize(s.rest()))
 		case '!':
 			n := 2 + gifSubBlocksSize(b[2:])
 			if animated := bytes.HasPrefix(b[2:], []byte("\x0bNETSCAPE2.0")) || bytes.HasPrefix(b[2:], []byte("\x0bANIMEXTS1.0")); b[1] == 0xf9 || b[1] == 0xff && (animated || bytes.HasPrefix(b[2:], []byte("\x0bICCRGBG1012"))) {
-				c.keep(n)
+				s.keep(n)
 			} else {
-				c.skip(n)
+				s.skip(n)
 			}
 		case ';':
-			c.keep(1)
+			s.keep(1)
 			return true
 		default: // browsers stop reading here
 			return false
 		}
 	}
-	complete = len(c.rest()) == 1 && c.rest()[0] == ';'
-	c.keep(1)
+	complete = len(s.rest()) == 1 && s.rest()[0] == ';'
+	s.keep(1)
 	return complete
 }
 

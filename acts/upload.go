@@ -134,14 +134,14 @@ type minRateReader struct {
 	n     int64
 }
 
-func (p *minRateReader) Read(b []byte) (int, error) {
-	p.c.SetReadDeadline(time.Now().Add(p.idle)) // not supported by httptest.ResponseRecorder
-	n, err := p.r.Read(b)
-	p.n += int64(n)
+func (m *minRateReader) Read(b []byte) (int, error) {
+	m.c.SetReadDeadline(time.Now().Add(m.idle)) // not supported by httptest.ResponseRecorder
+	n, err := m.r.Read(b)
+	m.n += int64(n)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return n, errBodyTooSlow
 	}
-	if took := time.Since(p.begin); err == nil && took > bodyGracePeriod && float64(p.n) < minBodyRate*took.Seconds() {
+	if took := time.Since(m.begin); err == nil && took > bodyGracePeriod && float64(m.n) < minBodyRate*took.Seconds() {
 		return n, errBodyTooSlow
 	}
 	return n, err

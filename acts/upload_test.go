@@ -20,19 +20,19 @@ type blockingStore struct {
 	arrived, proceed chan struct{}
 }
 
-func (q *blockingStore) wait() {
-	q.arrived <- struct{}{}
-	<-q.proceed
+func (s *blockingStore) wait() {
+	s.arrived <- struct{}{}
+	<-s.proceed
 }
 
-func (q *blockingStore) addUser(ctx context.Context, name, password string) error {
-	q.wait()
-	return q.store.addUser(ctx, name, password)
+func (s *blockingStore) addUser(ctx context.Context, name, password string) error {
+	s.wait()
+	return s.store.addUser(ctx, name, password)
 }
 
-func (q *blockingStore) addCategory(ctx context.Context, name string) error {
-	q.wait()
-	return q.store.addCategory(ctx, name)
+func (s *blockingStore) addCategory(ctx context.Context, name string) error {
+	s.wait()
+	return s.store.addCategory(ctx, name)
 }
 
 // TestLongNamesHoldDecodeBudget checks that a request keeps its share of the budget while it waits

@@ -30,13 +30,13 @@ type userDirectory interface {
 // that adds the act does.
 type localUsers struct{ store store }
 
-func (h localUsers) resolveUser(ctx context.Context, name, _ string) (string, error) {
-	return h.store.resolveName(ctx, usersTable, name)
+func (u localUsers) resolveUser(ctx context.Context, name, _ string) (string, error) {
+	return u.store.resolveName(ctx, usersTable, name)
 }
 func (localUsers) isRemote() bool { return false }
 
-func (h localUsers) sessionUser(ctx context.Context, key string) (string, error) {
-	name, err := h.store.sessionUser(ctx, hashKey(key), time.Now())
+func (u localUsers) sessionUser(ctx context.Context, key string) (string, error) {
+	name, err := u.store.sessionUser(ctx, hashKey(key), time.Now())
 	if errors.Is(err, errNotFound) {
 		return "", nil
 	}
@@ -87,9 +87,9 @@ func requestOrigin(r *http.Request) string {
 
 func (*remoteUsers) isRemote() bool { return true }
 
-func (p *remoteUsers) resolveUser(ctx context.Context, name, origin string) (string, error) {
+func (u *remoteUsers) resolveUser(ctx context.Context, name, origin string) (string, error) {
 	for _, form := range unicodeForms(name) {
-		ok, err := p.userExists(ctx, form, origin)
+		ok, err := u.userExists(ctx, form, origin)
 		if err != nil {
 			return "", usersUnavailable(err)
 		}
@@ -120,15 +120,15 @@ func redactUsersError(err error) error {
 // errInvalidUserList means that the server does not respond like a users service.
 var errInvalidUserList = errors.New("response is not a list of usernames")
 
-func (p *remoteUsers) userExists(ctx context.Context, name, origin string) (known bool, err error) {
+func (u *remoteUsers) userExists(ctx context.Context, name, origin string) (known bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, usersTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.url, nil)
 	if err != nil {
 		return false, err
 	}
 	req.Header.Set("Origin", origin)
-	resp, err := p.http.Do(req)
+	resp, err := u.http.Do(req)
 	if err != nil {
 		return false, err
 	}

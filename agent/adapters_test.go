@@ -16,8 +16,8 @@ type recordingEngine struct {
 	spec engine.Spec
 }
 
-func (a *recordingEngine) Run(_ context.Context, s engine.Spec) (engine.Container, error) {
-	a.spec = s
+func (e *recordingEngine) Run(_ context.Context, s engine.Spec) (engine.Container, error) {
+	e.spec = s
 	return engine.Container{}, nil
 }
 

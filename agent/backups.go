@@ -24,22 +24,22 @@ type snapshotService struct {
 
 // Archive returns the current state as a snapshot file. With stale set it returns this node's copy
 // without catching up with the leader.
-func (a *snapshotService) Archive(ctx context.Context, stale bool) ([]byte, error) {
-	if a.identity.ClusterID() == "" {
+func (s *snapshotService) Archive(ctx context.Context, stale bool) ([]byte, error) {
+	if s.identity.ClusterID() == "" {
 		return nil, api.ErrNotMember
 	}
-	v := a.views.View()
+	v := s.views.View()
 	if !stale {
-		if id, _ := a.views.Raft.Leader(); id == "" {
+		if id, _ := s.views.Raft.Leader(); id == "" {
 			return nil, fmt.Errorf("%w is known, so this node may be behind: use --stale to save its local copy", api.ErrNoLeader)
 		}
-		if err := a.peers.WaitCaughtUp(ctx); err != nil {
+		if err := s.peers.WaitCaughtUp(ctx); err != nil {
 			return nil, err
 		}
-		v = a.views.Store.View()
+		v = s.views.Store.View()
 	}
 	var b bytes.Buffer
-	_, err := backup.Write(&b, v, a.cfg.NodeID, a.cfg.Version, time.Now())
+	_, err := backup.Write(&b, v, s.cfg.NodeID, s.cfg.Version, time.Now())
 	return b.Bytes(), err
 }
 

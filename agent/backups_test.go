@@ -20,9 +20,9 @@ type blockedStore struct {
 	release chan struct{}
 }
 
-func (h blockedStore) Apply(index, term uint64, data []byte) any {
-	<-h.release
-	return h.Store.Apply(index, term, data)
+func (s blockedStore) Apply(index, term uint64, data []byte) any {
+	<-s.release
+	return s.Store.Apply(index, term, data)
 }
 
 // A node is the leader before it has applied its log. A snapshot taken then would be outdated or

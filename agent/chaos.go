@@ -42,27 +42,27 @@ const (
 
 // Chaos injects a fault. The node that receives the request runs the safety checks and forwards it
 // to the target node.
-func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosRequest, by string) (t api.ChaosTarget, err error) {
+func (i *faultInjector) Chaos(ctx context.Context, o api.ChaosRequest, by string) (t api.ChaosTarget, err error) {
 	if o.Local {
-		return t, b.injectLocally(ctx, o)
+		return t, i.injectLocally(ctx, o)
 	}
-	t, err = b.chooseTarget(ctx, o)
+	t, err = i.chooseTarget(ctx, o)
 	if err != nil {
 		return t, err
 	}
 	if !o.Try {
-		b.log.Warn("injecting a fault", "fault", string(o.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
+		i.log.Warn("injecting a fault", "fault", string(o.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
 	}
 	if t.From != "" && !o.Try {
-		if err := b.transferLeadership(ctx, t.Node); err != nil {
+		if err := i.transferLeadership(ctx, t.Node); err != nil {
 			return t, err
 		}
 	}
 	o.Local, o.Service, o.Number = true, t.Service, t.Number
-	if t.Node == b.self {
-		return t, b.injectLocally(ctx, o)
+	if t.Node == i.self {
+		return t, i.injectLocally(ctx, o)
 	}
-	c, err := b.peers.Client(t.Node)
+	c, err := i.peers.Client(t.Node)
 	if err == nil {
 		_, err = c.Chaos(ctx, o)
 	}
@@ -73,13 +73,13 @@ func (b *faultInjector) Chaos(ctx context.Context, o api.ChaosRequest, by string
 }
 
 // chooseTarget picks the target of a fault, or returns why the fault is unsafe.
-func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosRequest) (t api.ChaosTarget, err error) {
-	if err := b.peers.WaitCaughtUp(ctx); err != nil {
+func (i *faultInjector) chooseTarget(ctx context.Context, o api.ChaosRequest) (t api.ChaosTarget, err error) {
+	if err := i.peers.WaitCaughtUp(ctx); err != nil {
 		return t, err
 	}
-	v := b.views.Committed()
-	reports := b.peers.Reports(ctx, v)
-	voters, unhealthy, err := b.quorum.UnhealthyVoters(v, reports)
+	v := i.views.Committed()
+	reports := i.peers.Reports(ctx, v)
+	voters, unhealthy, err := i.quorum.UnhealthyVoters(v, reports)
 	if err != nil {
 		return t, err
 	}
@@ -92,8 +92,8 @@ func (b *faultInjector) chooseTarget(ctx context.Context, o api.ChaosRequest) (t
 		if err := safety.checkLeaderLoss(); err != nil {
 			return t, err
 		}
-		if t.Node = b.views.Leader(); t.Node == b.self {
-			t.From, t.Node = b.self, otherVoter(voters, b.self)
+		if t.Node = i.views.Leader(); t.Node == i.self {
+			t.From, t.Node = i.self, otherVoter(voters, i.self)
 		}
 		t.Host, t.Path = publicRoute(v, "")
 		return t, nil
@@ -132,15 +132,15 @@ func publicRoute(v *fsm.State, service string) (host, path string) {
 }
 
 // transferLeadership makes another node the leader and waits until this node sees that.
-func (b *faultInjector) transferLeadership(ctx context.Context, to string) error {
-	if err := b.quorum.Transfer(ctx, to, ""); err != nil {
+func (i *faultInjector) transferLeadership(ctx context.Context, to string) error {
+	if err := i.quorum.Transfer(ctx, to, ""); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for b.views.Leader() != to {
+	for i.views.Leader() != to {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -151,22 +151,22 @@ func (b *faultInjector) transferLeadership(ctx context.Context, to string) error
 }
 
 // injectLocally injects a fault on this node. With o.Try set it only checks that it could.
-func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosRequest) error {
+func (i *faultInjector) injectLocally(ctx context.Context, o api.ChaosRequest) error {
 	if o.Fault == api.LeaderKilled {
-		return b.killSelf(ctx, o.Try)
+		return i.killSelf(ctx, o.Try)
 	}
-	row, ok := b.views.Committed().Container(o.Service, o.Number)
-	if !ok || row.Node != b.self {
-		return fmt.Errorf("%w: %s/%d is no longer on node %s", fsm.ErrStale, o.Service, o.Number, b.self)
+	row, ok := i.views.Committed().Container(o.Service, o.Number)
+	if !ok || row.Node != i.self {
+		return fmt.Errorf("%w: %s/%d is no longer on node %s", fsm.ErrStale, o.Service, o.Number, i.self)
 	}
 	if o.Try {
 		return nil
 	}
-	name := worker.Name(b.identity.ClusterID(), row)
+	name := worker.Name(i.identity.ClusterID(), row)
 	if o.Fault == api.ContainerCrashed {
-		return b.engine.Crash(ctx, name)
+		return i.engine.Crash(ctx, name)
 	}
-	if err := b.engine.Pause(ctx, name); err != nil {
+	if err := i.engine.Pause(ctx, name); err != nil {
 		return err
 	}
 	select {
@@ -175,24 +175,24 @@ func (b *faultInjector) injectLocally(ctx context.Context, o api.ChaosRequest) e
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
-	if err := b.engine.Resume(ctx, name); err != nil && !errors.Is(err, engine.ErrNotFound) { // it may have been replaced
+	if err := i.engine.Resume(ctx, name); err != nil && !errors.Is(err, engine.ErrNotFound) { // it may have been replaced
 		return err
 	}
 	return nil
 }
 
 // killSelf kills this process as a crash would, provided that something will restart it.
-func (b *faultInjector) killSelf(ctx context.Context, try bool) error {
+func (i *faultInjector) killSelf(ctx context.Context, try bool) error {
 	restart := func() error { return nil } // systemd restarts the process
 	switch {
 	case systemd.Supervised():
 		if err := systemd.CheckRestartPolicy(ctx); err != nil {
-			return fmt.Errorf("%w: nothing would restart orchd on node %s: %w", api.ErrUnsafeFault, b.self, err)
+			return fmt.Errorf("%w: nothing would restart orchd on node %s: %w", api.ErrUnsafeFault, i.self, err)
 		}
 	case handover.CanReexec():
 		restart = handover.Reexec
 	default:
-		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')", api.ErrUnsafeFault, b.self)
+		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')", api.ErrUnsafeFault, i.self)
 	}
 	if try {
 		return nil
@@ -200,7 +200,7 @@ func (b *faultInjector) killSelf(ctx context.Context, try bool) error {
 	if err := restart(); err != nil {
 		return err
 	}
-	b.log.Warn("killing this process as requested")
+	i.log.Warn("killing this process as requested")
 	time.AfterFunc(selfKillDelay, func() { syscall.Kill(os.Getpid(), syscall.SIGKILL) })
 	return nil
 }

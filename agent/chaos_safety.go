@@ -16,8 +16,8 @@ type safetyCheck struct {
 
 // checkStable returns an error, with what to do, if the cluster is degraded or a change is in
 // progress.
-func (b safetyCheck) checkStable() error {
-	for _, n := range b.state.Nodes {
+func (c safetyCheck) checkStable() error {
+	for _, n := range c.state.Nodes {
 		switch {
 		case n.Status == fsm.NodeLeft:
 		case n.LeaveRequested():
@@ -28,34 +28,34 @@ func (b safetyCheck) checkStable() error {
 			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl remove %s' if it is permanently lost", api.ErrUnsafeFault, n.ID, n.Status, n.ID)
 		}
 	}
-	if !b.upgrade.Finished() {
+	if !c.upgrade.Finished() {
 		return fmt.Errorf("%w: an upgrade is in progress: 'orchctl upgrade' shows what remains", api.ErrUnsafeFault)
 	}
-	for _, sv := range b.state.Services {
+	for _, sv := range c.state.Services {
 		if newest := sv.Newest(); sv.Removing || newest.Outcome == fsm.Rolling {
 			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service is being removed: wait until 'orchctl status' shows that it is done", api.ErrUnsafeFault, newest.Number, sv.Name)
 		}
-		if healthy := len(b.state.Rotation(sv.Name)); healthy < sv.Decision.Desired || healthy < len(b.state.Rows(sv.Name)) {
-			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'", api.ErrUnsafeFault, sv.Name, healthy, max(sv.Decision.Desired, len(b.state.Rows(sv.Name))), sv.Name)
+		if healthy := len(c.state.Rotation(sv.Name)); healthy < sv.Decision.Desired || healthy < len(c.state.Rows(sv.Name)) {
+			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'", api.ErrUnsafeFault, sv.Name, healthy, max(sv.Decision.Desired, len(c.state.Rows(sv.Name))), sv.Name)
 		}
 	}
 	return nil
 }
 
 // checkLeaderLoss returns an error if the cluster cannot tolerate losing its leader.
-func (b safetyCheck) checkLeaderLoss() error {
-	if b.votes.MayLose < 1 {
-		return fmt.Errorf("%w: stopping the leader would lose quorum (%d of %d voters healthy): add a third node with 'orchctl join', or fix what 'orchctl status' reports", api.ErrUnsafeFault, b.votes.Able, b.votes.All)
+func (c safetyCheck) checkLeaderLoss() error {
+	if c.votes.MayLose < 1 {
+		return fmt.Errorf("%w: stopping the leader would lose quorum (%d of %d voters healthy): add a third node with 'orchctl join', or fix what 'orchctl status' reports", api.ErrUnsafeFault, c.votes.Able, c.votes.All)
 	}
 	return nil
 }
 
 // checkContainerLoss returns an error if a service cannot tolerate losing a container.
-func (b safetyCheck) checkContainerLoss(sv fsm.Service) error {
-	if volume, waits := b.state.RequiredVolume(sv.Spec); waits {
+func (c safetyCheck) checkContainerLoss(sv fsm.Service) error {
+	if volume, waits := c.state.RequiredVolume(sv.Spec); waits {
 		return fmt.Errorf("%w: a container of %s cannot be replaced on another node, because its volume %s is on one node only: choose another service (--service)", api.ErrUnsafeFault, sv.Name, volume)
 	}
-	if len(b.state.Rotation(sv.Name)) < 2 {
+	if len(c.state.Rotation(sv.Name)) < 2 {
 		return fmt.Errorf("%w: %s has only one healthy container: run 'orchctl scale %s 2' first, or choose another service (--service)", api.ErrUnsafeFault, sv.Name, sv.Name)
 	}
 	return nil
@@ -63,19 +63,19 @@ func (b safetyCheck) checkContainerLoss(sv fsm.Service) error {
 
 // chooseContainer picks the target in the requested service, or in the first service that can
 // tolerate the fault.
-func (b safetyCheck) chooseContainer(o api.ChaosRequest) (fsm.Container, error) {
+func (c safetyCheck) chooseContainer(o api.ChaosRequest) (fsm.Container, error) {
 	var why error
-	for _, sv := range b.state.Services {
+	for _, sv := range c.state.Services {
 		if o.Service != "" && sv.Name != o.Service {
 			continue
 		}
-		if err := b.checkContainerLoss(sv); err != nil {
+		if err := c.checkContainerLoss(sv); err != nil {
 			if why == nil {
 				why = err
 			}
 			continue
 		}
-		for _, row := range b.state.Rotation(sv.Name) {
+		for _, row := range c.state.Rotation(sv.Name) {
 			if o.Number == 0 || row.Number == o.Number {
 				return row, nil
 			}

@@ -61,39 +61,39 @@ type failoverCluster struct {
 const publicAddrInterval = 10 * time.Second
 
 // Nodes implements failover.Cluster.
-func (n *failoverCluster) Nodes(ctx context.Context) (out []failover.Node, leads bool, err error) {
-	v := n.views.Committed()
-	if !n.views.IsLeader() || len(v.Nodes) == 0 {
+func (c *failoverCluster) Nodes(ctx context.Context) (out []failover.Node, leads bool, err error) {
+	v := c.views.Committed()
+	if !c.views.IsLeader() || len(v.Nodes) == 0 {
 		return nil, false, nil
 	}
-	n.refreshAddrs(ctx, v)
+	c.refreshAddrs(ctx, v)
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
-			out = append(out, failover.Node{ID: o.ID, Public: failover.ProbeAddress(o.Addr, o.ProxyAddr), To: n.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
+			out = append(out, failover.Node{ID: o.ID, Public: failover.ProbeAddress(o.Addr, o.ProxyAddr), To: c.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
 		}
 	}
 	return out, true, nil
 }
 
 // refreshAddrs queries the nodes if an address is missing or the last query is old.
-func (n *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
+func (c *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 	missing := slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool {
-		return o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead && n.publicAddrs[o.ID] == nil
+		return o.Status != fsm.NodeLeft && o.Status != fsm.NodeDead && c.publicAddrs[o.ID] == nil
 	})
-	if !missing && time.Since(n.lastRefresh) < publicAddrInterval {
+	if !missing && time.Since(c.lastRefresh) < publicAddrInterval {
 		return
 	}
-	n.lastRefresh = time.Now()
-	for id, r := range n.peers.Reports(ctx, v) {
-		n.publicAddrs[id] = r.Public
+	c.lastRefresh = time.Now()
+	for id, r := range c.peers.Reports(ctx, v) {
+		c.publicAddrs[id] = r.Public
 		if o, ok := v.Node(id); ok && len(r.Public) == 0 { // an older release, which does not report them
-			n.publicAddrs[id] = []string{o.Addr}
+			c.publicAddrs[id] = []string{o.Addr}
 		}
 	}
 }
 
 // Leads implements failover.Cluster.
-func (n *failoverCluster) Leads(ctx context.Context) error { return n.views.Raft.Barrier(ctx) }
+func (c *failoverCluster) Leads(ctx context.Context) error { return c.views.Raft.Barrier(ctx) }
 
 // failbackDelay is how long a recovered node must serve requests before its address returns to DNS.
 const failbackDelay = 5 * time.Second
@@ -112,16 +112,16 @@ func newDNSFailover(cfg Config, v *cluster.Views, p *cluster.Peers, log *slog.Lo
 }
 
 // impairedDNSFailover reports if this node cannot update the DNS name.
-func (c *statusReporter) impairedDNSFailover() []api.Impairment {
-	if c.failover == nil {
+func (sr *statusReporter) impairedDNSFailover() []api.Impairment {
+	if sr.failover == nil {
 		return nil
 	}
-	reason, since := c.failover.Impaired()
+	reason, since := sr.failover.Impaired()
 	if reason == "" {
 		return nil
 	}
 	return []api.Impairment{{
-		What: "name", Reason: c.cfg.DNSName + ": " + reason, Since: since,
+		What: "name", Reason: sr.cfg.DNSName + ": " + reason, Since: since,
 		Meaning: "requests are served, but DNS keeps sending clients to failed nodes; fix the server or the key for --dns-name",
 	}}
 }

@@ -28,24 +28,24 @@ type execService struct {
 
 // Exec runs a command in a container, or in a one-off container like it. It forwards the request to
 // the container's node, which has the image and the data.
-func (h *execService) Exec(ctx context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
+func (e *execService) Exec(ctx context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
 	if err := o.Check(); err != nil {
 		return 0, err
 	}
-	v := h.views.Committed()
+	v := e.views.Committed()
 	sv, _ := v.Service(o.Service)
 	row, err := execTarget(v, o)
 	if o.Own && sv.Stopped && errors.Is(err, fsm.ErrNoSuchRow) {
-		row, err = stoppedRow(v, sv, o.Number, h.self)
+		row, err = stoppedRow(v, sv, o.Number, e.self)
 	}
 	if err != nil {
 		return 0, err
 	}
-	if row.Node != h.self {
+	if row.Node != e.self {
 		if o.Local {
-			return 0, fmt.Errorf("%w: %s/%d has just moved from %s to %s", fsm.ErrStale, row.Service, row.Number, h.self, row.Node)
+			return 0, fmt.Errorf("%w: %s/%d has just moved from %s to %s", fsm.ErrStale, row.Service, row.Number, e.self, row.Node)
 		}
-		c, err := h.peers.Client(row.Node)
+		c, err := e.peers.Client(row.Node)
 		if err != nil {
 			return 0, err
 		}
@@ -72,14 +72,14 @@ func (h *execService) Exec(ctx context.Context, o api.ExecRequest, streams api.E
 		Command: o.Command, Terminal: o.Terminal, Size: engine.Size(o.Size), Resized: resized, In: streams.In, Out: streams.Out, Err: streams.Err,
 	}
 	if !o.Own {
-		return h.engine.Attach(ctx, worker.Name(h.identity.ClusterID(), row), session)
+		return e.engine.Attach(ctx, worker.Name(e.identity.ClusterID(), row), session)
 	}
-	h.oneOffs.count(sv.SpecOf(row))
-	defer h.oneOffs.count(sv.SpecOf(row))
-	return h.worker.RunOneOff(ctx, row, o.Command, func(s worker.Spec) (int, error) {
+	e.oneOffs.count(sv.SpecOf(row))
+	defer e.oneOffs.count(sv.SpecOf(row))
+	return e.worker.RunOneOff(ctx, row, o.Command, func(s worker.Spec) (int, error) {
 		spec := engineSpec(s)
 		spec.Attach = &session
-		return h.engine.RunOnce(ctx, spec)
+		return e.engine.RunOnce(ctx, spec)
 	})
 }
 

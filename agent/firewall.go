@@ -40,36 +40,36 @@ type firewallSync struct {
 
 // run restricts the container ports to cluster members once the node is in a cluster. With
 // --firewall off it removes the rules of an earlier run.
-func (g *firewallSync) run(ctx context.Context) error {
-	if !g.identity.WaitJoined(ctx) {
+func (f *firewallSync) run(ctx context.Context) error {
+	if !f.identity.WaitJoined(ctx) {
 		return nil
 	}
-	fw, err := newFirewall(g.cfg, g.identity.ClusterID(), g.discoveryBlock, g.containerAddrs)
+	fw, err := newFirewall(f.cfg, f.identity.ClusterID(), f.discoveryBlock, f.containerAddrs)
 	if err != nil {
 		return err
 	}
-	if g.cfg.Firewall == firewallOff {
+	if f.cfg.Firewall == firewallOff {
 		if err := removeRules(ctx, fw); err != nil {
-			g.log.Warn("failed to remove the firewall rules of an earlier run", "reason", err)
+			f.log.Warn("failed to remove the firewall rules of an earlier run", "reason", err)
 		}
 		return nil
 	}
-	g.rules.Store(fw)
-	changed, end := g.views.Store.Subscribe()
+	f.rules.Store(fw)
+	changed, end := f.views.Store.Subscribe()
 	defer end()
-	return fw.Run(ctx, g.peerAddrs, changed)
+	return fw.Run(ctx, f.peerAddrs, changed)
 }
 
 // remove deletes the rules after the node has left and has no containers.
-func (g *firewallSync) remove() {
-	fw := g.rules.Load()
+func (f *firewallSync) remove() {
+	fw := f.rules.Load()
 	if fw == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), removeRulesTimeout)
 	defer cancel()
 	if err := removeRules(ctx, fw); err != nil {
-		g.log.Warn("failed to remove the firewall rules", "chain", fw.Chain(), "reason", err)
+		f.log.Warn("failed to remove the firewall rules", "chain", fw.Chain(), "reason", err)
 	}
 }
 
@@ -119,8 +119,8 @@ func (c Config) daemonPorts() (ports []uint16) {
 }
 
 // peerAddrs returns the addresses of all nodes that have not left, including dead ones.
-func (g *firewallSync) peerAddrs() (addrs []netip.Addr) {
-	for _, o := range g.views.KnownNodes() {
+func (f *firewallSync) peerAddrs() (addrs []netip.Addr) {
+	for _, o := range f.views.KnownNodes() {
 		if a, err := netip.ParseAddr(o.Addr); err == nil && o.Status != fsm.NodeLeft {
 			addrs = append(addrs, a)
 		}
@@ -129,12 +129,12 @@ func (g *firewallSync) peerAddrs() (addrs []netip.Addr) {
 }
 
 // containerAddrs returns the bridge addresses of this node's containers.
-func (g *firewallSync) containerAddrs() (addrs []netip.Addr) {
-	for _, c := range g.views.View().Containers {
-		if c.Node != g.cfg.NodeID || c.LocalAddr == "" {
+func (f *firewallSync) containerAddrs() (addrs []netip.Addr) {
+	for _, c := range f.views.View().Containers {
+		if c.Node != f.cfg.NodeID || c.LocalAddr == "" {
 			continue
 		}
-		if a, err := netip.ParseAddrPort(c.LocalAddr); err == nil && !a.Addr().IsLoopback() && a.Addr().String() != g.cfg.Addr {
+		if a, err := netip.ParseAddrPort(c.LocalAddr); err == nil && !a.Addr().IsLoopback() && a.Addr().String() != f.cfg.Addr {
 			addrs = append(addrs, a.Addr())
 		}
 	}
@@ -142,8 +142,8 @@ func (g *firewallSync) containerAddrs() (addrs []netip.Addr) {
 }
 
 // impairments reports if the container ports may be open.
-func (g *firewallSync) impairments() []api.Impairment {
-	fw := g.rules.Load()
+func (f *firewallSync) impairments() []api.Impairment {
+	fw := f.rules.Load()
 	if fw == nil {
 		return nil
 	}

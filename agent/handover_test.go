@@ -13,12 +13,12 @@ import (
 )
 
 // handOver starts a new run that takes over from the current one, and waits until that has exited.
-func (d *testNode) handOver() {
-	d.t.Helper()
-	ended := d.wait
-	d.cfg.Relieve = true
-	d.start()
-	d.cfg.Relieve = false
+func (tn *testNode) handOver() {
+	tn.t.Helper()
+	ended := tn.wait
+	tn.cfg.Relieve = true
+	tn.start()
+	tn.cfg.Relieve = false
 	ended()
 }
 

@@ -33,25 +33,25 @@ func newLocalRestarts(notify func()) *localRestarts {
 }
 
 // record implements worker.Config.Moved.
-func (m *localRestarts) record(row fsm.Container, addr string) {
-	m.mu.Lock()
-	m.addrs[rowKey{row.Service, row.Number}] = restartedAddr{row.Created, row.Generation, row.LocalAddr, addr}
-	m.mu.Unlock()
-	m.notify()
+func (r *localRestarts) record(row fsm.Container, addr string) {
+	r.mu.Lock()
+	r.addrs[rowKey{row.Service, row.Number}] = restartedAddr{row.Created, row.Generation, row.LocalAddr, addr}
+	r.mu.Unlock()
+	r.notify()
 }
 
 // localAddr returns the bridge address of a container on this node. A newer address in the state
 // takes precedence.
-func (m *localRestarts) localAddr(row fsm.Container) string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	a, ok := m.addrs[rowKey{row.Service, row.Number}]
+func (r *localRestarts) localAddr(row fsm.Container) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a, ok := r.addrs[rowKey{row.Service, row.Number}]
 	switch {
 	case !ok:
 		return row.LocalAddr
 	case a.created == row.Created && a.generation == row.Generation && a.oldAddr == row.LocalAddr:
 		return a.newAddr
 	}
-	delete(m.addrs, rowKey{row.Service, row.Number})
+	delete(r.addrs, rowKey{row.Service, row.Number})
 	return row.LocalAddr
 }

@@ -27,24 +27,24 @@ type logService struct {
 
 // Logs writes the logs of the matching containers to w. With q.Follow it also includes containers
 // that start later, as replacements or new replicas.
-func (o *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
-	if q.Before && q.Local && q.Follow && !o.views.IsLeader() {
+func (s *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
+	if q.Before && q.Local && q.Follow && !s.views.IsLeader() {
 		// The requesting node may have seen the command start before this one.
 		limited, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
-		_ = o.peers.WaitCaughtUp(limited) // logs need no leader
+		_ = s.peers.WaitCaughtUp(limited) // logs need no leader
 		cancel()
 	}
-	changed, end := o.views.Store.Subscribe()
+	changed, end := s.views.Store.Subscribe()
 	defer end()
-	r := &logStreams{service: o, query: q, lines: &lineWriter{w: w}, seen: map[logSource]bool{}}
+	r := &logStreams{service: s, query: q, lines: &lineWriter{w: w}, seen: map[logSource]bool{}}
 	defer r.running.Wait()
 	for first := true; ; first = false {
-		v := o.views.Committed()
+		v := s.views.Committed()
 		if q.Before || q.Number == 0 && !q.Local {
 			r.startTask(ctx, v, first)
 		}
 		for _, row := range v.Rows(q.Service) {
-			if !q.Before && (q.Number == 0 || q.Number == row.Number) && (!q.Local || row.Node == o.self) {
+			if !q.Before && (q.Number == 0 || q.Number == row.Number) && (!q.Local || row.Node == s.self) {
 				r.startRow(ctx, row, first)
 			}
 		}
@@ -81,66 +81,66 @@ type logStreams struct {
 
 // startRow starts copying a row's log, once for each generation. The query's tail applies only to
 // containers that existed when it began.
-func (r *logStreams) startRow(ctx context.Context, row fsm.Container, first bool) {
+func (s *logStreams) startRow(ctx context.Context, row fsm.Container, first bool) {
 	g := logSource{row.Number, row.Created, row.Generation}
-	follows := r.query.Follow && !r.query.Local
+	follows := s.query.Follow && !s.query.Local
 	starting := follows && (row.Observed == fsm.Pending || row.Observed == fsm.Starting)
-	if r.seen[g] || starting || !first && row.Observed != fsm.Running {
+	if s.seen[g] || starting || !first && row.Observed != fsm.Running {
 		return
 	}
-	r.seen[g] = true
-	q := r.query
+	s.seen[g] = true
+	q := s.query
 	if !first {
 		q.Tail = 0
 	}
-	r.copyInBackground(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error { return r.service.rowLogs(ctx, q, row, r.lines) })
+	s.copyInBackground(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error { return s.service.rowLogs(ctx, q, row, s.lines) })
 }
 
 // startTask starts copying the log of the service's last before command, once for each attempt.
-func (r *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
-	q := r.query
+func (s *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
+	q := s.query
 	sv, _ := v.Service(q.Service)
 	node, _ := v.Node(sv.Task.Node)
 	g := logSource{0, sv.Task.Build, uint64(sv.Task.Attempt)}
 	// A node of an older release would respond with the output of its other containers.
 	reachable := !q.Local && node.ID != "" && node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft && v.AtLevel() >= fsm.TaskLevel
-	if r.seen[g] || sv.Task.Node != r.service.self && !reachable {
+	if s.seen[g] || sv.Task.Node != s.service.self && !reachable {
 		return
 	}
-	r.seen[g] = true
+	s.seen[g] = true
 	if !first {
 		q.Tail = 0
 	}
-	r.copyInBackground(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error { return r.service.taskLogs(ctx, q, sv.Task.Node, r.lines) })
+	s.copyInBackground(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error { return s.service.taskLogs(ctx, q, sv.Task.Node, s.lines) })
 }
 
 // copyInBackground runs copyOutput in a goroutine and reports its error.
-func (r *logStreams) copyInBackground(ctx context.Context, source string, copyOutput func() error) {
-	follows := r.query.Follow && !r.query.Local
-	r.running.Go(func() {
+func (s *logStreams) copyInBackground(ctx context.Context, source string, copyOutput func() error) {
+	follows := s.query.Follow && !s.query.Local
+	s.running.Go(func() {
 		err := copyOutput()
 		if err == nil || ctx.Err() != nil {
 			return
 		}
 		err = fmt.Errorf("%s: %w", source, err)
 		if follows { // the stream has no end at which to report the error
-			out := r.lines.prefixed("orchd: ")
+			out := s.lines.prefixed("orchd: ")
 			fmt.Fprintln(out, err)
 			return
 		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.errs = append(r.errs, err)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.errs = append(s.errs, err)
 	})
 }
 
-func (o *logService) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container, lines *lineWriter) error {
-	if row.Node == o.self {
+func (s *logService) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container, lines *lineWriter) error {
+	if row.Node == s.self {
 		out := lines.prefixed(fmt.Sprintf("%s/%d | ", row.Service, row.Number))
 		defer out.flush()
-		return o.worker.Logs(ctx, row.Service, row.Number, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+		return s.worker.Logs(ctx, row.Service, row.Number, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
-	c, err := o.peers.Client(row.Node)
+	c, err := s.peers.Client(row.Node)
 	if err != nil {
 		return err
 	}
@@ -150,13 +150,13 @@ func (o *logService) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Contai
 	return c.Logs(ctx, q, out)
 }
 
-func (o *logService) taskLogs(ctx context.Context, q api.LogQuery, node string, lines *lineWriter) error {
-	if node == o.self {
+func (s *logService) taskLogs(ctx context.Context, q api.LogQuery, node string, lines *lineWriter) error {
+	if node == s.self {
 		out := lines.prefixed(q.Service + "/before | ")
 		defer out.flush()
-		return o.worker.TaskLogs(ctx, q.Service, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+		return s.worker.TaskLogs(ctx, q.Service, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
-	c, err := o.peers.Client(node)
+	c, err := s.peers.Client(node)
 	if err != nil {
 		return err
 	}
@@ -172,8 +172,8 @@ const crashLogTimeout = 3 * time.Second
 
 // CrashLogs returns the last output of dead containers. It is stored on the nodes that ran them, so
 // each node is queried.
-func (o *logService) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
-	own, err := o.worker.CrashLogs(q.Service, q.Number, q.Tail)
+func (s *logService) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
+	own, err := s.worker.CrashLogs(q.Service, q.Number, q.Tail)
 	if err != nil {
 		return nil, err
 	}
@@ -187,14 +187,14 @@ func (o *logService) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.Crash
 	var mu sync.Mutex
 	var requests sync.WaitGroup
 	q.Local = true
-	for _, x := range o.views.Committed().Nodes {
-		if x.ID == o.self || x.Status == fsm.NodeLeft {
+	for _, x := range s.views.Committed().Nodes {
+		if x.ID == s.self || x.Status == fsm.NodeLeft {
 			continue
 		}
 		requests.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 			defer cancel()
-			crashLogs, err := o.peers.ClientAt(x.APIAddr).CrashLogs(ctx, q)
+			crashLogs, err := s.peers.ClientAt(x.APIAddr).CrashLogs(ctx, q)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

@@ -180,12 +180,12 @@ func TestLeaveContinuesAfterRestart(t *testing.T) {
 }
 
 // runUntilExit runs a stopped node until it exits on its own.
-func (d *testNode) runUntilExit(when string) {
-	d.t.Helper()
+func (tn *testNode) runUntilExit(when string) {
+	tn.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	if err := Run(ctx, d.runConfig()); err != nil || ctx.Err() != nil {
-		d.t.Fatalf("%s did not exit %s: %v, %v", d.cfg.NodeID, when, err, ctx.Err())
+	if err := Run(ctx, tn.runConfig()); err != nil || ctx.Err() != nil {
+		tn.t.Fatalf("%s did not exit %s: %v, %v", tn.cfg.NodeID, when, err, ctx.Err())
 	}
 }
 
@@ -275,31 +275,31 @@ func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
 }
 
 // peerClient returns a client for another node that uses this node's credentials.
-func (d *testNode) peerClient(other *testNode) *api.Client {
-	d.t.Helper()
-	s, err := d.Status(d.t.Context())
+func (tn *testNode) peerClient(other *testNode) *api.Client {
+	tn.t.Helper()
+	s, err := tn.Status(tn.t.Context())
 	if err != nil {
-		d.t.Fatal(err)
+		tn.t.Fatal(err)
 	}
-	c, err := (&datadir.Dir{Path: d.cfg.DataDir}).Credentials(s.ClusterID)
+	c, err := (&datadir.Dir{Path: tn.cfg.DataDir}).Credentials(s.ClusterID)
 	if err != nil {
-		d.t.Fatal(err)
+		tn.t.Fatal(err)
 	}
-	keys := auth.NewManager(d.cfg.NodeID, nil, func() *fsm.State { return &fsm.State{} }, nil)
+	keys := auth.NewManager(tn.cfg.NodeID, nil, func() *fsm.State { return &fsm.State{} }, nil)
 	keys.SetCredentials(c, nil, nil)
 	client := api.NewClient(other.cfg.APIAddr, &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return keys.DialRaft(ctx, addr, other.cfg.NodeID)
 	}})
-	d.t.Cleanup(client.Close)
+	tn.t.Cleanup(client.Close)
 	return client
 }
 
 // peerProposer returns a function that proposes, with this node's credentials, to whichever of the
 // others is the leader.
-func (d *testNode) peerProposer(others ...*testNode) func(context.Context, fsm.Command) error {
+func (tn *testNode) peerProposer(others ...*testNode) func(context.Context, fsm.Command) error {
 	var clients []*api.Client
 	for _, o := range others {
-		clients = append(clients, d.peerClient(o))
+		clients = append(clients, tn.peerClient(o))
 	}
 	return func(ctx context.Context, command fsm.Command) error {
 		var all error

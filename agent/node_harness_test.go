@@ -54,21 +54,21 @@ func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
 }
 
 // runConfig returns the configuration for one run.
-func (d *testNode) runConfig() Config {
-	cfg := d.cfg
-	cfg.Registry, cfg.Logger = prometheus.NewRegistry(), testutil.Logger(d.t, slog.LevelError+1)
+func (tn *testNode) runConfig() Config {
+	cfg := tn.cfg
+	cfg.Registry, cfg.Logger = prometheus.NewRegistry(), testutil.Logger(tn.t, slog.LevelError+1)
 	return cfg
 }
 
-func (d *testNode) start() {
-	d.t.Helper()
-	cfg := d.runConfig()
-	d.metrics = cfg.Registry
+func (tn *testNode) start() {
+	tn.t.Helper()
+	cfg := tn.runConfig()
+	tn.metrics = cfg.Registry
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- Run(ctx, cfg) }()
-	d.Client = api.NewClient(cfg.Socket, nil)
-	client, stopped := d.Client, false
+	tn.Client = api.NewClient(cfg.Socket, nil)
+	client, stopped := tn.Client, false
 	wait := func() {
 		if stopped {
 			return
@@ -77,25 +77,25 @@ func (d *testNode) start() {
 		select {
 		case err := <-ended:
 			if err != nil {
-				d.t.Errorf("%s: %v", cfg.NodeID, err)
+				tn.t.Errorf("%s: %v", cfg.NodeID, err)
 			}
 		case <-time.After(4 * testTimeout):
-			d.t.Errorf("%s did not stop", cfg.NodeID)
+			tn.t.Errorf("%s did not stop", cfg.NodeID)
 		}
 		client.Close()
 	}
-	d.wait = wait
-	d.stop = func() { cancel(); wait() }
-	d.t.Cleanup(d.stop)
-	d.waitFor("it runs", func(ctx context.Context) error { return d.Healthy(ctx) })
+	tn.wait = wait
+	tn.stop = func() { cancel(); wait() }
+	tn.t.Cleanup(tn.stop)
+	tn.waitFor("it runs", func(ctx context.Context) error { return tn.Healthy(ctx) })
 }
 
 // testTimeout allows for a busy machine.
 const testTimeout = 30 * time.Second
 
 // waitFor polls until the check returns nil.
-func (d *testNode) waitFor(what string, is func(ctx context.Context) error) {
-	d.t.Helper()
+func (tn *testNode) waitFor(what string, is func(ctx context.Context) error) {
+	tn.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -107,15 +107,15 @@ func (d *testNode) waitFor(what string, is func(ctx context.Context) error) {
 		}
 		select {
 		case <-ctx.Done():
-			d.t.Fatalf("%s: not within %s: %s: %v", d.cfg.NodeID, testTimeout, what, err)
+			tn.t.Fatalf("%s: not within %s: %s: %v", tn.cfg.NodeID, testTimeout, what, err)
 		case <-tick.C:
 		}
 	}
 }
 
 // checkReady queries the readiness endpoint, as a load balancer would.
-func (d *testNode) checkReady(ctx context.Context) error {
-	q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+d.cfg.MetricsAddr+"/-/ready", nil)
+func (tn *testNode) checkReady(ctx context.Context) error {
+	q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+tn.cfg.MetricsAddr+"/-/ready", nil)
 	if err != nil {
 		return err
 	}
@@ -151,8 +151,8 @@ func startCluster(t *testing.T, ids ...string) []*testNode {
 }
 
 // nodeInfo returns this node's view of another.
-func (d *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, error) {
-	nodes, err := d.Nodes(ctx)
+func (tn *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, error) {
+	nodes, err := tn.Nodes(ctx)
 	for _, n := range nodes {
 		if n.ID == id {
 			return n, err
@@ -162,10 +162,10 @@ func (d *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, error
 }
 
 // waitForNode waits until this node's view of another meets a condition.
-func (d *testNode) waitForNode(id string, is func(api.NodeInfo) bool) {
-	d.t.Helper()
-	d.waitFor("the expected state of "+id, func(ctx context.Context) error {
-		n, err := d.nodeInfo(ctx, id)
+func (tn *testNode) waitForNode(id string, is func(api.NodeInfo) bool) {
+	tn.t.Helper()
+	tn.waitFor("the expected state of "+id, func(ctx context.Context) error {
+		n, err := tn.nodeInfo(ctx, id)
 		if err == nil && !is(n) {
 			err = fmt.Errorf("%+v", n)
 		}

@@ -54,21 +54,21 @@ func defaultProxyConfig() ProxyConfig {
 }
 
 // proxyConfig converts the settings for package proxy.
-func (r *ProxyConfig) proxyConfig() proxy.Config {
-	trusted, err := r.trustedPrefixes()
+func (c *ProxyConfig) proxyConfig() proxy.Config {
+	trusted, err := c.trustedPrefixes()
 	if err != nil {
 		panic(err) // checked by Validate
 	}
 	return proxy.Config{
-		Redirects: proxy.RedirectMode(r.RedirectHTTP), TrustedProxies: trusted, AccessLog: r.AccessLog, DrainTimeout: handover.DrainTimeout,
-		MaxConns: r.MaxConns, MaxInFlight: r.MaxInFlight, MaxQueue: r.MaxQueue, MaxHead: r.MaxHead, MaxFields: r.MaxFields, MaxTarget: r.MaxTarget, MinBodyRate: r.MinBodyRate,
-		Hold: r.Hold, DialTimeout: r.DialTimeout, HeadTimeout: r.HeadTimeout, BodyTimeout: r.BodyTimeout, IdleTimeout: r.IdleTimeout, QuietTimeout: r.QuietTimeout, GoneAfter: r.GoneAfter, MinBodyAfter: r.MinBodyAfter,
+		Redirects: proxy.RedirectMode(c.RedirectHTTP), TrustedProxies: trusted, AccessLog: c.AccessLog, DrainTimeout: handover.DrainTimeout,
+		MaxConns: c.MaxConns, MaxInFlight: c.MaxInFlight, MaxQueue: c.MaxQueue, MaxHead: c.MaxHead, MaxFields: c.MaxFields, MaxTarget: c.MaxTarget, MinBodyRate: c.MinBodyRate,
+		Hold: c.Hold, DialTimeout: c.DialTimeout, HeadTimeout: c.HeadTimeout, BodyTimeout: c.BodyTimeout, IdleTimeout: c.IdleTimeout, QuietTimeout: c.QuietTimeout, GoneAfter: c.GoneAfter, MinBodyAfter: c.MinBodyAfter,
 	}
 }
 
 // trustedPrefixes parses TrustedProxies.
-func (r *ProxyConfig) trustedPrefixes() (out []netip.Prefix, err error) {
-	for _, s := range r.TrustedProxies {
+func (c *ProxyConfig) trustedPrefixes() (out []netip.Prefix, err error) {
+	for _, s := range c.TrustedProxies {
 		p, perr := netip.ParsePrefix(s)
 		if a, aerr := netip.ParseAddr(s); aerr == nil {
 			p, perr = netip.PrefixFrom(a, a.BitLen()), nil
@@ -83,56 +83,56 @@ func (r *ProxyConfig) trustedPrefixes() (out []netip.Prefix, err error) {
 }
 
 // validate reports every invalid setting.
-func (r *ProxyConfig) validate(report func(flag, value, want string)) {
-	if _, err := r.trustedPrefixes(); err != nil {
+func (c *ProxyConfig) validate(report func(flag, value, want string)) {
+	if _, err := c.trustedPrefixes(); err != nil {
 		report("trusted-proxies", err.Error(), "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
 	}
-	if !slices.Contains([]string{string(proxy.RedirectAuto), string(proxy.RedirectAlways), string(proxy.RedirectOff)}, r.RedirectHTTP) {
-		report("redirect-http", r.RedirectHTTP, `expected "auto", "always" or "off"`)
+	if !slices.Contains([]string{string(proxy.RedirectAuto), string(proxy.RedirectAlways), string(proxy.RedirectOff)}, c.RedirectHTTP) {
+		report("redirect-http", c.RedirectHTTP, `expected "auto", "always" or "off"`)
 	}
 	checkInt := func(flag string, v, lowest, highest int) {
 		if v < lowest || v > highest {
 			report(flag, strconv.Itoa(v), fmt.Sprintf("expected %d to %d", lowest, highest))
 		}
 	}
-	checkInt("access-log", r.AccessLog, 0, 1_000_000_000)
-	checkInt("max-connections", r.MaxConns, 1, 1_000_000)
-	checkInt("max-in-flight", r.MaxInFlight, 1, 1_000_000)
-	checkInt("max-queue", r.MaxQueue, 1, 1_000_000)
-	checkInt("max-head", r.MaxHead, 1<<10, 1<<20)
-	checkInt("max-fields", r.MaxFields, 8, 10_000)
-	checkInt("max-target", r.MaxTarget, 256, 1<<20)
-	checkInt("min-body-rate", r.MinBodyRate, 1, 1<<30)
-	if r.MaxTarget > r.MaxHead {
-		report("max-target", strconv.Itoa(r.MaxTarget), fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", r.MaxHead))
+	checkInt("access-log", c.AccessLog, 0, 1_000_000_000)
+	checkInt("max-connections", c.MaxConns, 1, 1_000_000)
+	checkInt("max-in-flight", c.MaxInFlight, 1, 1_000_000)
+	checkInt("max-queue", c.MaxQueue, 1, 1_000_000)
+	checkInt("max-head", c.MaxHead, 1<<10, 1<<20)
+	checkInt("max-fields", c.MaxFields, 8, 10_000)
+	checkInt("max-target", c.MaxTarget, 256, 1<<20)
+	checkInt("min-body-rate", c.MinBodyRate, 1, 1<<30)
+	if c.MaxTarget > c.MaxHead {
+		report("max-target", strconv.Itoa(c.MaxTarget), fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", c.MaxHead))
 	}
 	checkDuration := func(flag string, v, lowest, highest time.Duration) {
 		if v < lowest || v > highest {
 			report(flag, v.String(), fmt.Sprintf("expected %v to %v", lowest, highest))
 		}
 	}
-	checkDuration("hold", r.Hold, time.Millisecond, time.Minute)
-	checkDuration("dial-timeout", r.DialTimeout, 10*time.Millisecond, time.Minute)
-	checkDuration("head-timeout", r.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
-	checkDuration("body-timeout", r.BodyTimeout, 100*time.Millisecond, time.Hour)
-	checkDuration("idle-timeout", r.IdleTimeout, 100*time.Millisecond, time.Hour)
-	checkDuration("quiet-timeout", r.QuietTimeout, time.Second, 24*time.Hour)
-	checkDuration("gone-after", r.GoneAfter, 100*time.Millisecond, time.Hour)
-	checkDuration("min-body-after", r.MinBodyAfter, time.Second, time.Hour)
-	r.validateTLS(report)
+	checkDuration("hold", c.Hold, time.Millisecond, time.Minute)
+	checkDuration("dial-timeout", c.DialTimeout, 10*time.Millisecond, time.Minute)
+	checkDuration("head-timeout", c.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
+	checkDuration("body-timeout", c.BodyTimeout, 100*time.Millisecond, time.Hour)
+	checkDuration("idle-timeout", c.IdleTimeout, 100*time.Millisecond, time.Hour)
+	checkDuration("quiet-timeout", c.QuietTimeout, time.Second, 24*time.Hour)
+	checkDuration("gone-after", c.GoneAfter, 100*time.Millisecond, time.Hour)
+	checkDuration("min-body-after", c.MinBodyAfter, time.Second, time.Hour)
+	c.validateTLS(report)
 }
 
-func (r *ProxyConfig) validateTLS(report func(flag, value, want string)) {
-	if r.TLSAddr == tlsOff && r.TLSCert == "" && r.TLSKey == "" {
+func (c *ProxyConfig) validateTLS(report func(flag, value, want string)) {
+	if c.TLSAddr == tlsOff && c.TLSCert == "" && c.TLSKey == "" {
 		return
 	}
-	if host, port, err := net.SplitHostPort(r.TLSAddr); err != nil || host != "" && net.ParseIP(host) == nil || !isPort(port) {
-		report("tls-addr", r.TLSAddr, "expected IP:PORT, or off to disable TLS")
+	if host, port, err := net.SplitHostPort(c.TLSAddr); err != nil || host != "" && net.ParseIP(host) == nil || !isPort(port) {
+		report("tls-addr", c.TLSAddr, "expected IP:PORT, or off to disable TLS")
 	}
-	if r.TLSCert == "" && r.TLSKey == "" { // the cluster's certificates are served
+	if c.TLSCert == "" && c.TLSKey == "" { // the cluster's certificates are served
 		return
 	}
-	for _, f := range []struct{ flag, path string }{{"tls-cert", r.TLSCert}, {"tls-key", r.TLSKey}} {
+	for _, f := range []struct{ flag, path string }{{"tls-cert", c.TLSCert}, {"tls-key", c.TLSKey}} {
 		if file, err := os.Open(f.path); err != nil {
 			report(f.flag, f.path, "expected a PEM file that orchd can read; --tls-cert and --tls-key must be given together")
 		} else {
@@ -151,8 +151,8 @@ func isPort(s string) bool {
 
 // checkPorts fails at startup, not at the first request, if a port is in use or the certificate
 // does not match its key.
-func (r *ProxyConfig) checkPorts(httpAddr string, inherited systemd.Sockets) error {
-	public, err := r.listen(httpAddr, func(addr string) (net.Listener, error) { return listenPublic(inherited, addr) })
+func (c *ProxyConfig) checkPorts(httpAddr string, inherited systemd.Sockets) error {
+	public, err := c.listen(httpAddr, func(addr string) (net.Listener, error) { return listenPublic(inherited, addr) })
 	for _, l := range public {
 		err = errors.Join(err, l.Close())
 	}
@@ -168,20 +168,20 @@ func listenPublic(inherited systemd.Sockets, addr string) (net.Listener, error) 
 }
 
 // listen opens the public ports with open.
-func (r *ProxyConfig) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
+func (c *ProxyConfig) listen(httpAddr string, open func(addr string) (net.Listener, error)) ([]net.Listener, error) {
 	l, err := open(httpAddr)
 	if err != nil {
 		return nil, fmt.Errorf("--proxy-addr: %w; stop what uses it, or choose another address", err)
 	}
-	if r.TLSCert == "" {
+	if c.TLSCert == "" {
 		return []net.Listener{l}, nil
 	}
-	t, err := open(r.TLSAddr)
+	t, err := open(c.TLSAddr)
 	if err != nil {
 		l.Close()
 		return nil, fmt.Errorf("--tls-addr: %w; stop what uses it, or choose another address", err)
 	}
-	secure, err := proxy.NewTLSListener(t, r.TLSCert, r.TLSKey)
+	secure, err := proxy.NewTLSListener(t, c.TLSCert, c.TLSKey)
 	if err != nil {
 		l.Close()
 		t.Close()

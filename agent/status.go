@@ -48,45 +48,45 @@ type statusReporter struct {
 
 // Ready returns an error if this node should get no requests. Once it is ready, losing the leader,
 // the quorum or its disk does not change that: it serves as well as any other node would.
-func (c *statusReporter) Ready() error {
+func (sr *statusReporter) Ready() error {
 	switch {
-	case c.identity.ClusterID() == "":
+	case sr.identity.ClusterID() == "":
 		return errors.New("not in a cluster yet: run 'orchctl init' or 'orchctl join ADDR'")
-	case c.identity.Excluded.Load():
+	case sr.identity.Excluded.Load():
 		return errors.New("the cluster continues without this node: 'orchctl status' shows what to do")
-	case c.stopping.Load():
+	case sr.stopping.Load():
 		return errors.New("stopping")
-	case !c.worker.Ready():
-		return errors.New(c.notReadyReason())
-	case !c.serving.Load():
+	case !sr.worker.Ready():
+		return errors.New(sr.notReadyReason())
+	case !sr.serving.Load():
 		return errors.New("the public port is not open yet")
 	}
 	return nil
 }
 
 // notReadyReason explains what a node that has not reconciled is waiting for.
-func (c *statusReporter) notReadyReason() string {
-	if reason, _ := c.worker.Impaired(); reason != "" {
+func (sr *statusReporter) notReadyReason() string {
+	if reason, _ := sr.worker.Impaired(); reason != "" {
 		return "not reconciled yet: the container engine does not respond: " + reason
 	}
-	if id, _ := c.views.Raft.Leader(); id == "" {
+	if id, _ := sr.views.Raft.Leader(); id == "" {
 		return "not caught up yet: no leader is known"
 	}
 	return "catching up with the cluster"
 }
 
 // Report returns what other nodes need to know about this one.
-func (c *statusReporter) Report() api.Report {
-	r := api.Report{Node: c.cfg.NodeID, AppliedIndex: c.views.Store.View().Applied, Fenced: c.views.Raft.Fenced(), Version: c.cfg.Version, Level: fsm.NewestLevel, Now: c.clock.Now(), InFlight: []api.Load{}}
-	r.LastTerm, r.LastIndex = c.views.Raft.LastEntry()
-	since := c.views.Raft.LeaderlessSince()
+func (sr *statusReporter) Report() api.Report {
+	r := api.Report{Node: sr.cfg.NodeID, AppliedIndex: sr.views.Store.View().Applied, Fenced: sr.views.Raft.Fenced(), Version: sr.cfg.Version, Level: fsm.NewestLevel, Now: sr.clock.Now(), InFlight: []api.Load{}}
+	r.LastTerm, r.LastIndex = sr.views.Raft.LastEntry()
+	since := sr.views.Raft.LeaderlessSince()
 	r.NoLeader = !since.IsZero() && time.Since(since) >= cluster.RelayAfter // longer than an election
 	if since.IsZero() {
-		r.Leader, _ = c.views.Raft.Leader()
+		r.Leader, _ = sr.views.Raft.Leader()
 	}
-	r.TrustIndex, _, _ = c.auth.SyncStatus()
-	r.Public, r.Impaired = c.cfg.clientAddrs(), c.impairedDNSFailover()
-	index, loads := c.predecessor.MergeLoads(c.proxy.TableIndex(), c.proxy.InFlight())
+	r.TrustIndex, _, _ = sr.auth.SyncStatus()
+	r.Public, r.Impaired = sr.cfg.clientAddrs(), sr.impairedDNSFailover()
+	index, loads := sr.predecessor.MergeLoads(sr.proxy.TableIndex(), sr.proxy.InFlight())
 	r.ServingIndex = index
 	for _, l := range loads {
 		r.InFlight = append(r.InFlight, api.Load{Service: l.Service, Number: l.Number, Generation: l.Generation, InFlight: l.InFlight})
@@ -95,14 +95,14 @@ func (c *statusReporter) Report() api.Report {
 }
 
 // Status returns the cluster status as this node sees it.
-func (c *statusReporter) Status(ctx context.Context) api.Status {
-	v, raft := c.views.View(), c.views.Raft.Status()
-	now, leader, reports := c.clock.Now(), c.views.Leader(), c.peers.Reports(ctx, v)
-	voters, unhealthy, _ := c.quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
+func (sr *statusReporter) Status(ctx context.Context) api.Status {
+	v, raft := sr.views.View(), sr.views.Raft.Status()
+	now, leader, reports := sr.clock.Now(), sr.views.Leader(), sr.peers.Reports(ctx, v)
+	voters, unhealthy, _ := sr.quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
 	s := api.Status{
-		ClusterID: c.identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
-		TurnMode: c.turnMode(), Services: api.Services(v, now), Nodes: c.nodeInfos(v, leader, reports), Votes: cluster.CountVotes(voters, unhealthy),
-		Pending: c.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
+		ClusterID: sr.identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
+		TurnMode: sr.turnMode(), Services: api.Services(v, now), Nodes: sr.nodeInfos(v, leader, reports), Votes: cluster.CountVotes(voters, unhealthy),
+		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
 	for i, sv := range v.Services { // use the current request count, not that of the last decision
 		s.Services[i].ScaleReason = control.ScaleReason(sv, now)
@@ -113,29 +113,29 @@ func (c *statusReporter) Status(ctx context.Context) api.Status {
 		})
 	}
 	explained := leader != "" && raft.Fenced // the loop above has reported the cause
-	if since := raft.Leaderless; !since.IsZero() && s.ClusterID != "" && !c.identity.Excluded.Load() && !explained {
+	if since := raft.Leaderless; !since.IsZero() && s.ClusterID != "" && !sr.identity.Excluded.Load() && !explained {
 		s.Impaired = append(s.Impaired, impairedLeadership(since, leader, voters, unhealthy)...)
 	}
 	s.Impaired = append(s.Impaired, deadNodes(v)...)
-	s.Impaired = append(s.Impaired, c.auth.Impairments(v, time.Now())...)
-	s.Impaired = append(s.Impaired, c.impairedComponents()...)
+	s.Impaired = append(s.Impaired, sr.auth.Impairments(v, time.Now())...)
+	s.Impaired = append(s.Impaired, sr.impairedComponents()...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, impairedRoutes(v)...)
 	s.Impaired = append(s.Impaired, missingImages(v)...)
 	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
-	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), c.https.impairments()...)
+	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), sr.https.impairments()...)
 	return s
 }
 
 // pendingActions lists the automatic actions that are coming. Without a leader they have no due
 // time.
-func (c *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now int64, hasLeader bool, unhealthy map[string]string) []api.Pending {
+func (sr *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now int64, hasLeader bool, unhealthy map[string]string) []api.Pending {
 	list := control.Upcoming(v, now, unhealthy)
-	if _, waits, _ := c.keyring.RotationProgress(ctx).Plan(v); waits != "" {
+	if _, waits, _ := sr.keyring.RotationProgress(ctx).Plan(v); waits != "" {
 		list = append(list, control.Pending{What: "rotate keys", Reason: waits})
 	}
-	if c.backups != nil {
-		if what, in, ok := c.backups.Next(); ok {
+	if sr.backups != nil {
+		if what, in, ok := sr.backups.Next(); ok {
 			list = append(list, control.Pending{What: what, Reason: "it is scheduled", DueMS: in.Milliseconds()})
 		}
 	}
@@ -151,9 +151,9 @@ func (c *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now i
 
 // turnMode returns "leased" or "exact", as the services request, or "local" if any service is
 // running without the cluster.
-func (c *statusReporter) turnMode() string {
+func (sr *statusReporter) turnMode() string {
 	mode := "leased"
-	for _, m := range c.proxy.Status() {
+	for _, m := range sr.proxy.Status() {
 		if string(m.Source) != mode {
 			mode = string(m.Source)
 		}
@@ -166,9 +166,9 @@ func (c *statusReporter) turnMode() string {
 
 // nodeInfos lists the nodes with their Raft roles and applied indexes. The index of an unreachable
 // node is 0.
-func (c *statusReporter) nodeInfos(v *fsm.State, leader string, reports map[string]api.Report) []api.NodeInfo {
+func (sr *statusReporter) nodeInfos(v *fsm.State, leader string, reports map[string]api.Report) []api.NodeInfo {
 	role := map[string]string{}
-	if members, err := c.views.Raft.Members(); err == nil {
+	if members, err := sr.views.Raft.Members(); err == nil {
 		for _, m := range members {
 			role[m.ID] = "nonvoter"
 			if m.Voter {
@@ -184,7 +184,7 @@ func (c *statusReporter) nodeInfos(v *fsm.State, leader string, reports map[stri
 		out[i] = api.NodeInfo{ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: displayStatus(o), Version: o.Version, AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].SupportedLevel(), Labels: o.LabelSet()}
 		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
 		if o.Leaving() {
-			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, c.clock.Now())
+			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, sr.clock.Now())
 		}
 		if out[i].Role == "" {
 			out[i].Role = "nonvoter"

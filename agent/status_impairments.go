@@ -79,31 +79,31 @@ func impairedLeadership(since time.Time, leader string, voters []string, unhealt
 
 // impairedComponents reports problems with gossip, the engine, the disk, the firewall, service
 // discovery and scheduled snapshots.
-func (c *statusReporter) impairedComponents() (out []api.Impairment) {
-	if reason, since := c.gossip.Impaired(); reason != "" {
+func (sr *statusReporter) impairedComponents() (out []api.Impairment) {
+	if reason, since := sr.gossip.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "gossip", Reason: reason, Since: since,
 			Meaning: "node failures are detected later than usual; start the missing node, and check that port 7482 is open for TCP and UDP",
 		})
 	}
-	if reason, since := c.worker.Impaired(); reason != "" {
+	if reason, since := sr.worker.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "engine", Reason: reason, Since: since,
 			Meaning: "running containers keep serving; none is started or stopped on this node until the engine responds (systemctl status docker)",
 		})
 	}
-	if reason, since := c.images.LowDiskSpace(); reason != "" {
+	if reason, since := sr.images.LowDiskSpace(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "disk", Reason: reason, Since: since,
 			Meaning: "everything works until the disk is full; free some space ('docker system df' shows what images use). Images of old revisions are removed automatically, and a rollback fetches them again",
 		})
 	}
-	out = append(out, c.firewall.impairments()...)
-	out = append(out, impairedDiscovery(c.discovery, c.views.View())...)
-	if c.backups == nil {
+	out = append(out, sr.firewall.impairments()...)
+	out = append(out, impairedDiscovery(sr.discovery, sr.views.View())...)
+	if sr.backups == nil {
 		return out
 	}
-	if reason, since := c.backups.Impaired(); reason != "" {
+	if reason, since := sr.backups.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "snapshot files", Reason: reason, Since: since,
 			Meaning: "the cluster works, but its state is not backed up; fix the destination of --snapshot-to",

@@ -34,13 +34,13 @@ type systemdNotifier struct {
 }
 
 // run sends systemd the readiness, status and watchdog notifications.
-func (m *systemdNotifier) run(ctx context.Context) error {
+func (n *systemdNotifier) run(ctx context.Context) error {
 	defer func() {
-		if !m.successor.TookOver() { // after a handover the service keeps running
+		if !n.successor.TookOver() { // after a handover the service keeps running
 			systemd.Stopping()
 		}
 	}()
-	client := api.NewClient(m.cfg.Socket, nil)
+	client := api.NewClient(n.cfg.Socket, nil)
 	defer client.Close()
 	watchdog := systemd.WatchdogTimeout()
 	tick := time.NewTicker(notifyInterval)
@@ -48,16 +48,16 @@ func (m *systemdNotifier) run(ctx context.Context) error {
 	ready, lastStatus, began, alive := false, "", time.Now(), time.Now()
 	for {
 		now, status := time.Now(), "serving requests"
-		err := m.ready()
+		err := n.ready()
 		if err != nil {
 			status = err.Error()
 		}
 		switch {
-		case !ready && (err == nil || m.identity.ClusterID() == "" || now.Sub(began) >= readyTimeout):
+		case !ready && (err == nil || n.identity.ClusterID() == "" || now.Sub(began) >= readyTimeout):
 			ready, lastStatus = true, status
 			systemd.Ready(status)
-			if m.cfg.Started != nil {
-				m.cfg.Started()
+			if n.cfg.Started != nil {
+				n.cfg.Started()
 			}
 		case status != lastStatus:
 			lastStatus = status
@@ -84,23 +84,23 @@ func apiResponds(ctx context.Context, c *api.Client, limit time.Duration) bool {
 
 // listenPublic opens a public port and stores it with systemd, so that clients that connect during
 // a restart wait instead of being refused.
-func (m *systemdNotifier) listenPublic(addr string) (net.Listener, error) {
-	l, err := listenPublic(m.cfg.Sockets, addr)
+func (n *systemdNotifier) listenPublic(addr string) (net.Listener, error) {
+	l, err := listenPublic(n.cfg.Sockets, addr)
 	if err != nil {
 		return nil, err
 	}
-	if err := systemd.StoreSocket(l, m.cfg.Sockets); err != nil {
-		m.log.Warn("failed to store the socket with systemd; the next restart will refuse connections", "addr", addr, "reason", err)
+	if err := systemd.StoreSocket(l, n.cfg.Sockets); err != nil {
+		n.log.Warn("failed to store the socket with systemd; the next restart will refuse connections", "addr", addr, "reason", err)
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.opened = append(m.opened, l)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.opened = append(n.opened, l)
 	return l, nil
 }
 
 // publicListeners returns the listeners that listenPublic has opened.
-func (m *systemdNotifier) publicListeners() []net.Listener {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Clone(m.opened)
+func (n *systemdNotifier) publicListeners() []net.Listener {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.opened)
 }

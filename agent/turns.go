@@ -97,12 +97,12 @@ func (t *turnSource) unreportedCounts() map[string]uint64 {
 
 // record counts served requests, and a repeated report only once. It grants no turns, so the proxy
 // falls back to local ones.
-func (l *unreportedRequests) record(r proxy.TakeRequest) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if r.Seq > l.seqs[r.Service] {
-		l.seqs[r.Service] = r.Seq
-		l.served[r.Service] += r.Served
+func (u *unreportedRequests) record(r proxy.TakeRequest) error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if r.Seq > u.seqs[r.Service] {
+		u.seqs[r.Service] = r.Seq
+		u.served[r.Service] += r.Served
 	}
 	if r.Count > 0 {
 		return handover.ErrTakenOver

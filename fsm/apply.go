@@ -144,53 +144,53 @@ func (c InitCluster) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-func (c Note) apply(d *draft) (any, error) {
-	if n := len(c.ID) + len(c.What) + len(c.Service) + len(c.Node); n > MaxReason {
+func (ne Note) apply(d *draft) (any, error) {
+	if n := len(ne.ID) + len(ne.What) + len(ne.Service) + len(ne.Node); n > MaxReason {
 		return nil, fmt.Errorf("%w: the names in the note are %d bytes long, and the limit is %d", ErrOutOfRange, n, MaxReason)
 	}
-	if slices.ContainsFunc(d.Events, func(e Event) bool { return c.ID != "" && e.ID == c.ID }) {
+	if slices.ContainsFunc(d.Events, func(e Event) bool { return ne.ID != "" && e.ID == ne.ID }) {
 		return nil, nil
 	}
-	d.appendEvent(Event{Kind: c.What, Service: c.Service, Number: c.Number, Node: c.Node, Reason: truncate(c.Reason), ID: c.ID})
+	d.appendEvent(Event{Kind: ne.What, Service: ne.Service, Number: ne.Number, Node: ne.Node, Reason: truncate(ne.Reason), ID: ne.ID})
 	return nil, nil
 }
 
-func (c TakeTurns) apply(d *draft) (any, error) {
-	if c.Count > MaxTurnsPerTake {
-		return nil, fmt.Errorf("%w: cannot take %d turns at once; the limit is %d", ErrOutOfRange, c.Count, MaxTurnsPerTake)
+func (t TakeTurns) apply(d *draft) (any, error) {
+	if t.Count > MaxTurnsPerTake {
+		return nil, fmt.Errorf("%w: cannot take %d turns at once; the limit is %d", ErrOutOfRange, t.Count, MaxTurnsPerTake)
 	}
-	if _, ok := d.Node(c.Node); !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
+	if _, ok := d.Node(t.Node); !ok {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, t.Node)
 	}
-	i, held := slices.BinarySearchFunc(d.Leases, c, func(l Lease, c TakeTurns) int {
-		return cmp.Or(cmp.Compare(l.Service, c.Service), cmp.Compare(l.Node, c.Node))
+	i, held := slices.BinarySearchFunc(d.Leases, t, func(l Lease, t TakeTurns) int {
+		return cmp.Or(cmp.Compare(l.Service, t.Service), cmp.Compare(l.Node, t.Node))
 	})
 	if held {
 		last := d.Leases[i]
-		switch order := cmp.Or(cmp.Compare(c.Epoch, last.Epoch), cmp.Compare(c.Seq, last.Seq)); {
+		switch order := cmp.Or(cmp.Compare(t.Epoch, last.Epoch), cmp.Compare(t.Seq, last.Seq)); {
 		case order < 0:
 			return nil, fmt.Errorf("%w: turns for %s were taken at epoch %d seq %d; this is epoch %d seq %d",
-				ErrStale, c.Node, last.Epoch, last.Seq, c.Epoch, c.Seq)
-		case order == 0 && c.Count != last.Count:
-			return nil, fmt.Errorf("%w: epoch %d seq %d of %s took %d turns; it cannot be repeated for %d", ErrStale, c.Epoch, c.Seq, c.Node, last.Count, c.Count)
+				ErrStale, t.Node, last.Epoch, last.Seq, t.Epoch, t.Seq)
+		case order == 0 && t.Count != last.Count:
+			return nil, fmt.Errorf("%w: epoch %d seq %d of %s took %d turns; it cannot be repeated for %d", ErrStale, t.Epoch, t.Seq, t.Node, last.Count, t.Count)
 		case order == 0:
 			return last.From, nil
 		}
 	}
-	s, err := d.editService(c.Service)
+	s, err := d.editService(t.Service)
 	if err != nil {
 		return nil, err
 	}
-	lease := Lease{Service: c.Service, Node: c.Node, Epoch: c.Epoch, Seq: c.Seq, From: s.Turn, Count: c.Count}
+	lease := Lease{Service: t.Service, Node: t.Node, Epoch: t.Epoch, Seq: t.Seq, From: s.Turn, Count: t.Count}
 	d.Leases = slices.Clone(d.Leases)
 	if held {
 		d.Leases[i] = lease
 	} else {
 		d.Leases = slices.Insert(d.Leases, i, lease)
 	}
-	s.Turn += c.Count
-	if c.Served > 0 || c.Busy > 0 || c.Worked > 0 {
-		s.Buckets = addToBuckets(s.Buckets, Bucket{d.Stamp/1000 - int64(c.Ago), c.Served, c.Busy, c.Worked}, s.Spec.Scale)
+	s.Turn += t.Count
+	if t.Served > 0 || t.Busy > 0 || t.Worked > 0 {
+		s.Buckets = addToBuckets(s.Buckets, Bucket{d.Stamp/1000 - int64(t.Ago), t.Served, t.Busy, t.Worked}, s.Spec.Scale)
 	}
 	return lease.From, nil
 }

@@ -64,13 +64,13 @@ func (RemoveCertificate) Kind() Kind  { return KindRemoveCertificate }
 func (BeginOrder) Kind() Kind         { return KindBeginOrder }
 func (EndOrder) Kind() Kind           { return KindEndOrder }
 
-func (c SetACME) author() string            { return c.By }
+func (a SetACME) author() string            { return a.By }
 func (c PutCertificate) author() string     { return c.By }
 func (c RequestCertificate) author() string { return c.By }
 func (c RemoveCertificate) author() string  { return c.By }
 
-func (c SetACME) apply(d *draft) (any, error) {
-	next, old := c.ACME, d.ACME
+func (a SetACME) apply(d *draft) (any, error) {
+	next, old := a.ACME, d.ACME
 	switch {
 	case next.Directory == old.Directory && (next.Directory == "" || next.Key == old.Key && next.Mail == old.Mail && slices.Equal(next.Roots, old.Roots)):
 		return nil, nil
@@ -81,7 +81,7 @@ func (c SetACME) apply(d *draft) (any, error) {
 	case next.Key == "":
 		return nil, fmt.Errorf("%w: the account at %s has no key", ErrOutOfRange, next.Directory)
 	}
-	next.Since, next.By = d.Stamp, truncate(c.By)
+	next.Since, next.By = d.Stamp, truncate(a.By)
 	d.ACME = next
 	d.Certificates = slices.Clone(d.Certificates)
 	for i := range d.Certificates { // the new server may accept what the old one rejected
@@ -138,48 +138,48 @@ func (c RemoveCertificate) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-func (c BeginOrder) apply(d *draft) (any, error) {
-	switch old, exists := d.Certificate(c.Name); {
+func (o BeginOrder) apply(d *draft) (any, error) {
+	switch old, exists := d.Certificate(o.Name); {
 	case d.blocksOrders(old):
-		return nil, fmt.Errorf("%w: %s now has an uploaded certificate", ErrStale, c.Name)
-	case exists && old.Tries == c.Tries && old.RetryAt == c.RetryAt && old.Token == c.Token && old.Answer == c.Answer:
+		return nil, fmt.Errorf("%w: %s now has an uploaded certificate", ErrStale, o.Name)
+	case exists && old.Tries == o.Tries && old.RetryAt == o.RetryAt && old.Token == o.Token && old.Answer == o.Answer:
 		return nil, nil
 	}
-	x, err := d.editCertificate([]string{c.Name})
+	x, err := d.editCertificate([]string{o.Name})
 	if err != nil {
 		return nil, err
 	}
-	x.Tries, x.RetryAt, x.TriedAt, x.Token, x.Answer = c.Tries, c.RetryAt, d.Stamp, c.Token, c.Answer
+	x.Tries, x.RetryAt, x.TriedAt, x.Token, x.Answer = o.Tries, o.RetryAt, d.Stamp, o.Token, o.Answer
 	return nil, nil
 }
 
-func (c EndOrder) apply(d *draft) (any, error) {
-	old, exists := d.Certificate(c.Name)
+func (o EndOrder) apply(d *draft) (any, error) {
+	old, exists := d.Certificate(o.Name)
 	if !exists || d.blocksOrders(old) {
-		return nil, fmt.Errorf("%w: a certificate for %s is no longer needed", ErrStale, c.Name)
+		return nil, fmt.Errorf("%w: a certificate for %s is no longer needed", ErrStale, o.Name)
 	}
-	issued := c.Pair.check() == nil
-	if issued && old.ACMEPair().equal(c.Pair) || !issued && old.Token == "" && old.RetryAt == c.RetryAt && old.Reason == truncate(c.Reason) {
+	issued := o.Pair.check() == nil
+	if issued && old.ACMEPair().equal(o.Pair) || !issued && old.Token == "" && old.RetryAt == o.RetryAt && old.Reason == truncate(o.Reason) {
 		return nil, nil
 	}
-	x, err := d.editCertificate([]string{c.Name})
+	x, err := d.editCertificate([]string{o.Name})
 	if err != nil {
 		return nil, err
 	}
-	x.Token, x.Answer, x.RetryAt, x.Reason = "", "", c.RetryAt, truncate(c.Reason)
+	x.Token, x.Answer, x.RetryAt, x.Reason = "", "", o.RetryAt, truncate(o.Reason)
 	if d.ACME.Directory != "" {
-		d.ACME.PausedUntil = max(d.ACME.PausedUntil, c.PauseUntil)
+		d.ACME.PausedUntil = max(d.ACME.PausedUntil, o.PauseUntil)
 	}
 	if !issued {
-		d.addEvent("certificate-failed", "", 0, "", c.Name+": "+c.Reason)
+		d.addEvent("certificate-failed", "", 0, "", o.Name+": "+o.Reason)
 		return nil, nil
 	}
 	if x.Own {
-		x.Fallback, x.Tries = c.Pair, 0
+		x.Fallback, x.Tries = o.Pair, 0
 	} else {
-		x.Pair, x.Since, x.Tries = c.Pair, d.Stamp, 0
+		x.Pair, x.Since, x.Tries = o.Pair, d.Stamp, 0
 	}
-	d.addEvent("certificate", "", 0, "", describeCertificate(x.Names, c.Pair))
+	d.addEvent("certificate", "", 0, "", describeCertificate(x.Names, o.Pair))
 	return nil, nil
 }
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-func (c PutNode) apply(d *draft) (any, error) {
-	n := c.Node
+func (p PutNode) apply(d *draft) (any, error) {
+	n := p.Node
 	if n.ID == "" || n.RaftAddr == "" || n.APIAddr == "" {
 		return nil, fmt.Errorf("%w: a node needs an ID, a Raft address and an API address", ErrOutOfRange)
 	}
@@ -67,43 +67,43 @@ func (d *draft) checkAddrFree(n Node) error {
 		ErrAddrInUse, n.RaftAddr, n.APIAddr, o.ID, o.Status, o.ID)
 }
 
-func (c SetNodeStatus) apply(d *draft) (any, error) {
-	if !c.Status.valid() {
-		return nil, fmt.Errorf("%w: invalid node status %q", ErrOutOfRange, c.Status)
+func (s SetNodeStatus) apply(d *draft) (any, error) {
+	if !s.Status.valid() {
+		return nil, fmt.Errorf("%w: invalid node status %q", ErrOutOfRange, s.Status)
 	}
-	i, ok := findNode(d.Nodes, c.ID)
+	i, ok := findNode(d.Nodes, s.ID)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.ID)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, s.ID)
 	}
-	if d.Nodes[i].Index > c.Seen {
-		return nil, fmt.Errorf("%w: node %s", ErrStale, c.ID)
+	if d.Nodes[i].Index > s.Seen {
+		return nil, fmt.Errorf("%w: node %s", ErrStale, s.ID)
 	}
-	if d.Nodes[i].Status.gone() && !c.Status.gone() {
+	if d.Nodes[i].Status.gone() && !s.Status.gone() {
 		if err := d.checkAddrFree(d.Nodes[i]); err != nil {
 			return nil, err
 		}
 	}
-	if c.Revoke || c.Status == NodeLeft {
-		if err := d.revokeKey(d.Nodes[i], !c.Revoke); err != nil {
+	if s.Revoke || s.Status == NodeLeft {
+		if err := d.revokeKey(d.Nodes[i], !s.Revoke); err != nil {
 			return nil, err
 		}
 	}
 	d.Nodes = slices.Clone(d.Nodes)
 	n := &d.Nodes[i]
-	n.Leaves = n.LeaveRequested() && c.Status == NodeDead
-	n.Status, n.Reason, n.Since, n.Index = c.Status, truncate(c.Reason), d.Stamp, d.index
+	n.Leaves = n.LeaveRequested() && s.Status == NodeDead
+	n.Status, n.Reason, n.Since, n.Index = s.Status, truncate(s.Reason), d.Stamp, d.index
 	d.syncImages()
-	d.addEvent("node-"+string(c.Status), "", 0, c.ID, c.Reason)
+	d.addEvent("node-"+string(s.Status), "", 0, s.ID, s.Reason)
 	return nil, nil
 }
 
-func (c RemoveNode) apply(d *draft) (any, error) {
-	i, ok := findNode(d.Nodes, c.ID)
+func (n RemoveNode) apply(d *draft) (any, error) {
+	i, ok := findNode(d.Nodes, n.ID)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.ID)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, n.ID)
 	}
-	if rows := d.RowsOn(c.ID); len(rows) > 0 {
-		return nil, fmt.Errorf("%w: %s has %d", ErrNodeInUse, c.ID, len(rows))
+	if rows := d.RowsOn(n.ID); len(rows) > 0 {
+		return nil, fmt.Errorf("%w: %s has %d", ErrNodeInUse, n.ID, len(rows))
 	}
 	if err := d.revokeKey(d.Nodes[i], false); err != nil {
 		return nil, err
@@ -111,8 +111,8 @@ func (c RemoveNode) apply(d *draft) (any, error) {
 	removed := d.Nodes[i]
 	d.Nodes = slices.Delete(slices.Clone(d.Nodes), i, i+1)
 	d.forgetVolumesOf(removed)
-	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Node == c.ID })
+	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Node == n.ID })
 	d.syncImages()
-	d.addEvent("node-removed", "", 0, c.ID, "")
+	d.addEvent("node-removed", "", 0, n.ID, "")
 	return nil, nil
 }

@@ -31,12 +31,12 @@ func (s Spec) containerConfig() Spec {
 func SameContainers(a, b Spec) bool { return sameSpec(a.containerConfig(), b.containerConfig()) }
 
 // newRevision returns the revision that c creates for a service whose newest revision is last.
-func (c PutService) newRevision(last Revision) Revision {
-	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: c.Spec, By: truncate(c.By), Why: truncate(c.Why), Restart: truncate(c.Restart), ImageID: truncate(c.ImageID), Fingerprint: truncate(c.Fingerprint), Digest: truncate(c.Digest)}
-	if c.image() == (Image{}) && last.Spec.Image == c.Spec.Image {
+func (p PutService) newRevision(last Revision) Revision {
+	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: p.Spec, By: truncate(p.By), Why: truncate(p.Why), Restart: truncate(p.Restart), ImageID: truncate(p.ImageID), Fingerprint: truncate(p.Fingerprint), Digest: truncate(p.Digest)}
+	if p.image() == (Image{}) && last.Spec.Image == p.Spec.Image {
 		r.ImageID, r.Fingerprint, r.Digest = last.ImageID, last.Fingerprint, last.Digest
 	}
-	if last.Number == 0 || c.Restart != "" || !SameContainers(last.Spec, c.Spec) || last.Retagged(c.Spec, c.image()) {
+	if last.Number == 0 || p.Restart != "" || !SameContainers(last.Spec, p.Spec) || last.Retagged(p.Spec, p.image()) {
 		r.Build = r.Number
 	}
 	return r
@@ -101,69 +101,69 @@ func (d *draft) revisionNeeded(s *Service, i int) bool {
 	return slices.ContainsFunc(d.Containers, func(c Container) bool { return c.Service == s.Name && c.Build == r.Build })
 }
 
-func (c RollBack) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Service)
+func (b RollBack) apply(d *draft) (any, error) {
+	s, err := d.editService(b.Service)
 	if err != nil {
 		return nil, err
 	}
 	newest := s.Newest()
 	switch {
 	case s.Removing:
-		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, c.Service)
-	case newest.Number != c.Left:
-		return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, c.Service, newest.Number, c.Left)
+		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, b.Service)
+	case newest.Number != b.Left:
+		return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, b.Service, newest.Number, b.Left)
 	}
-	i := slices.IndexFunc(s.Revisions, func(r Revision) bool { return r.Number == c.To })
-	if i < 0 || c.To == c.Left {
-		return nil, fmt.Errorf("%w: cannot roll back to revision %d of service %s, which is at revision %d: choose another from 'orchctl history %s'", ErrOutOfRange, c.To, c.Service, c.Left, c.Service)
+	i := slices.IndexFunc(s.Revisions, func(r Revision) bool { return r.Number == b.To })
+	if i < 0 || b.To == b.Left {
+		return nil, fmt.Errorf("%w: cannot roll back to revision %d of service %s, which is at revision %d: choose another from 'orchctl history %s'", ErrOutOfRange, b.To, b.Service, b.Left, b.Service)
 	}
 	to, was := s.Revisions[i], s.Spec
-	if c.Failed {
+	if b.Failed {
 		s.Revisions = slices.Clone(s.Revisions)
 		last := &s.Revisions[len(s.Revisions)-1]
-		last.Outcome, last.Reason, last.Ended = Failed, truncate(c.Reason), d.Stamp
-	} else if err := d.ambiguousRollback(c.Service, to); err != nil {
+		last.Outcome, last.Reason, last.Ended = Failed, truncate(b.Reason), d.Stamp
+	} else if err := d.ambiguousRollback(b.Service, to); err != nil {
 		return nil, err
 	}
 	s.Index = d.index
-	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.withCurrentScopes(was, d.withoutTakenRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(c.By), Why: truncate(c.Reason), From: c.To})
+	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.withCurrentScopes(was, d.withoutTakenRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(b.By), Why: truncate(b.Reason), From: b.To})
 	d.syncImages()
 	d.trackVolumes()
-	d.addEvent("rolled-back", c.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", c.Left, c.To, c.Reason, hostChangeSuffix(was, s.Spec)))
+	d.addEvent("rolled-back", b.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", b.Left, b.To, b.Reason, hostChangeSuffix(was, s.Spec)))
 	return nil, nil
 }
 
-func (c EndRollout) apply(d *draft) (any, error) {
-	if c.Outcome != Good && c.Outcome != Failed {
-		return nil, fmt.Errorf("%w: invalid rollout outcome %q", ErrOutOfRange, c.Outcome)
+func (e EndRollout) apply(d *draft) (any, error) {
+	if e.Outcome != Good && e.Outcome != Failed {
+		return nil, fmt.Errorf("%w: invalid rollout outcome %q", ErrOutOfRange, e.Outcome)
 	}
-	s, err := d.editService(c.Service)
+	s, err := d.editService(e.Service)
 	if err != nil {
 		return nil, err
 	}
 	last := s.Newest()
 	switch {
-	case last.Number != c.Revision:
-		return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, c.Service, last.Number, c.Revision)
-	case last.Outcome == c.Outcome:
+	case last.Number != e.Revision:
+		return nil, fmt.Errorf("%w: service %s is at revision %d, not %d", ErrStale, e.Service, last.Number, e.Revision)
+	case last.Outcome == e.Outcome:
 		return nil, nil
 	case last.Outcome == Good:
-		return nil, fmt.Errorf("%w: revision %d of %s has already been rolled out", ErrStale, c.Revision, c.Service)
+		return nil, fmt.Errorf("%w: revision %d of %s has already been rolled out", ErrStale, e.Revision, e.Service)
 	}
 	s.Revisions = slices.Clone(s.Revisions)
 	r := &s.Revisions[len(s.Revisions)-1]
-	r.Outcome, r.Reason, r.Ended = c.Outcome, truncate(c.Reason), d.Stamp
+	r.Outcome, r.Reason, r.Ended = e.Outcome, truncate(e.Reason), d.Stamp
 	s.Index = d.index
 	kind := "rolled-out"
-	if c.Outcome == Failed {
+	if e.Outcome == Failed {
 		kind = "roll-out-failed"
 	}
-	d.addEvent(kind, c.Service, 0, "", fmt.Sprintf("revision %d: %s", c.Revision, c.Reason))
+	d.addEvent(kind, e.Service, 0, "", fmt.Sprintf("revision %d: %s", e.Revision, e.Reason))
 	return nil, nil
 }
 
-func (c Renew) apply(d *draft) (any, error) {
-	r, err := d.editRow(c.Row)
+func (rw Renew) apply(d *draft) (any, error) {
+	r, err := d.editRow(rw.Row)
 	if err != nil {
 		return nil, err
 	}
@@ -175,17 +175,17 @@ func (c Renew) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchService, r.Service)
 	}
 	next := d.nextRevision(sv, *r)
-	if next.Build != c.Build {
-		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, r.Service, next.Build, c.Build)
+	if next.Build != rw.Build {
+		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, r.Service, next.Build, rw.Build)
 	}
-	if err := d.checkPlacement(c.Node, r.Port, r); err != nil {
+	if err := d.checkPlacement(rw.Node, r.Port, r); err != nil {
 		return nil, err
 	}
-	if err := d.checkVolumePlacement(next.Spec, r.Number, c.Node); err != nil {
+	if err := d.checkVolumePlacement(next.Spec, r.Number, rw.Node); err != nil {
 		return nil, err
 	}
-	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, c.Deadline, c.Node, truncate(c.Reason)
-	d.addEvent("renewing", r.Service, r.Number, r.Node, c.Reason)
+	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, rw.Deadline, rw.Node, truncate(rw.Reason)
+	d.addEvent("renewing", r.Service, r.Number, r.Node, rw.Reason)
 	return nil, nil
 }
 
@@ -221,24 +221,24 @@ func (d *draft) handleRowStopped(r *Container) {
 	d.addEvent("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
 }
 
-func (c DrainNode) apply(d *draft) (any, error) {
-	i, ok := findNode(d.Nodes, c.ID)
+func (n DrainNode) apply(d *draft) (any, error) {
+	i, ok := findNode(d.Nodes, n.ID)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.ID)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, n.ID)
 	}
-	if c.Deadline != 0 && d.Nodes[i].Status == NodeLeft {
-		return nil, fmt.Errorf("%w: %s has left", ErrNodeDown, c.ID)
+	if n.Deadline != 0 && d.Nodes[i].Status == NodeLeft {
+		return nil, fmt.Errorf("%w: %s has left", ErrNodeDown, n.ID)
 	}
-	if d.Nodes[i].DrainDeadline == c.Deadline && d.Nodes[i].AbandonData == c.AbandonData {
+	if d.Nodes[i].DrainDeadline == n.Deadline && d.Nodes[i].AbandonData == n.AbandonData {
 		return nil, nil
 	}
 	d.Nodes = slices.Clone(d.Nodes)
-	d.Nodes[i].DrainDeadline, d.Nodes[i].AbandonData, d.Nodes[i].Index = c.Deadline, c.AbandonData, d.index
-	if c.Deadline == 0 {
-		d.addEvent("node-undrained", "", 0, c.ID, "")
+	d.Nodes[i].DrainDeadline, d.Nodes[i].AbandonData, d.Nodes[i].Index = n.Deadline, n.AbandonData, d.index
+	if n.Deadline == 0 {
+		d.addEvent("node-undrained", "", 0, n.ID, "")
 		return nil, nil
 	}
-	d.addEvent("node-drained", "", 0, c.ID, "")
+	d.addEvent("node-drained", "", 0, n.ID, "")
 	return nil, nil
 }
 

@@ -27,19 +27,19 @@ func (d *draft) checkPlacement(node string, port int, except *Container) error {
 	return nil
 }
 
-func (c Place) apply(d *draft) (any, error) {
-	si, ok := findService(d.Services, c.Service)
+func (p Place) apply(d *draft) (any, error) {
+	si, ok := findService(d.Services, p.Service)
 	if !ok || d.Services[si].Removing {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchService, c.Service)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchService, p.Service)
 	}
-	i, ok := findContainer(d.Containers, c.Service, c.Number)
+	i, ok := findContainer(d.Containers, p.Service, p.Number)
 	if ok {
-		return nil, fmt.Errorf("%w: container %s/%d already exists", ErrExists, c.Service, c.Number)
+		return nil, fmt.Errorf("%w: container %s/%d already exists", ErrExists, p.Service, p.Number)
 	}
-	if c.Number < 1 {
-		return nil, fmt.Errorf("%w: invalid container number %d", ErrOutOfRange, c.Number)
+	if p.Number < 1 {
+		return nil, fmt.Errorf("%w: invalid container number %d", ErrOutOfRange, p.Number)
 	}
-	if err := d.checkPlacement(c.Node, c.Port, nil); err != nil {
+	if err := d.checkPlacement(p.Node, p.Port, nil); err != nil {
 		return nil, err
 	}
 	s := d.Services[si]
@@ -50,7 +50,7 @@ func (c Place) apply(d *draft) (any, error) {
 	if volume, single := d.SingleWriter(revision.Spec); single && len(d.rows(s.Name)) > 0 {
 		return nil, fmt.Errorf("%w: volume %s would have two writers", ErrVolumeConflict, volume)
 	}
-	if err := d.claimVolumes(revision.Spec, c.Number, c.Node); err != nil {
+	if err := d.claimVolumes(revision.Spec, p.Number, p.Node); err != nil {
 		return nil, err
 	}
 	if len(s.LastNodes) > 0 {
@@ -58,42 +58,42 @@ func (c Place) apply(d *draft) (any, error) {
 		d.Services[si].LastNodes = nil
 	}
 	row := Container{
-		Service: c.Service, Number: c.Number, Generation: 1, Node: c.Node, Port: c.Port,
+		Service: p.Service, Number: p.Number, Generation: 1, Node: p.Node, Port: p.Port,
 		Desired: Running, Observed: Pending, Build: revision.Build, Image: revision.Spec.Image, ImageID: revision.ImageID,
-		Reason: truncate(c.Reason), Since: d.Stamp, Began: d.Stamp, StandIn: c.StandIn, Created: d.index, Index: d.index,
+		Reason: truncate(p.Reason), Since: d.Stamp, Began: d.Stamp, StandIn: p.StandIn, Created: d.index, Index: d.index,
 	}
 	d.Containers = slices.Insert(slices.Clone(d.Containers), i, row)
-	d.addEvent("placed", c.Service, c.Number, c.Node, fmt.Sprintf("port %d: %s", c.Port, c.Reason))
+	d.addEvent("placed", p.Service, p.Number, p.Node, fmt.Sprintf("port %d: %s", p.Port, p.Reason))
 	return nil, nil
 }
 
-func (c SetStatus) apply(d *draft) (any, error) {
-	r, err := d.editRow(c.Row)
+func (s SetStatus) apply(d *draft) (any, error) {
+	r, err := d.editRow(s.Row)
 	if err != nil {
 		return nil, err
 	}
-	if c.Status && r.Observed != Running {
+	if s.Status && r.Observed != Running {
 		return nil, fmt.Errorf("%w: %s/%d is %s, not running", ErrStale, r.Service, r.Number, r.Observed)
 	}
-	r.Reason = truncate(c.Reason)
+	r.Reason = truncate(s.Reason)
 	kind, was := "unhealthy", r.Silent
 	switch {
-	case !c.Silent:
+	case !s.Silent:
 		r.Silent = 0
 	case was == 0:
 		r.Silent, kind = d.Stamp, "silent"
 	}
-	if r.Status == c.Status && (was == 0) == (r.Silent == 0) {
+	if r.Status == s.Status && (was == 0) == (r.Silent == 0) {
 		return nil, nil
 	}
-	if r.Status != c.Status {
-		d.setHealthy(r, c.Status)
+	if r.Status != s.Status {
+		d.setHealthy(r, s.Status)
 	}
-	r.Proven = r.Proven || c.Status
-	if c.Status && !c.Silent {
+	r.Proven = r.Proven || s.Status
+	if s.Status && !s.Silent {
 		kind = "healthy"
 	}
-	d.addEvent(kind, r.Service, r.Number, r.Node, c.Reason)
+	d.addEvent(kind, r.Service, r.Number, r.Node, s.Reason)
 	return nil, nil
 }
 
@@ -105,35 +105,35 @@ func (d *draft) setHealthy(r *Container, healthy bool) {
 	r.Status, r.Since = healthy, d.Stamp
 }
 
-func (c Relaunch) apply(d *draft) (any, error) {
-	r, err := d.editRow(c.Row)
+func (rh Relaunch) apply(d *draft) (any, error) {
+	r, err := d.editRow(rh.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Desired != Running {
 		return nil, fmt.Errorf("%w: the desired state of %s/%d is %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
-	if err := d.checkPlacement(c.Node, c.Port, r); err != nil {
+	if err := d.checkPlacement(rh.Node, rh.Port, r); err != nil {
 		return nil, err
 	}
 	sv, _ := d.Service(r.Service)
-	if err := d.claimVolumes(sv.SpecOf(*r), r.Number, c.Node); err != nil {
+	if err := d.claimVolumes(sv.SpecOf(*r), r.Number, rh.Node); err != nil {
 		return nil, err
 	}
 	d.setHealthy(r, false)
-	if c.Unfit && r.Node != c.Node {
+	if rh.Unfit && r.Node != rh.Node {
 		s, err := d.editService(r.Service)
 		if err != nil {
 			return nil, err
 		}
 		s.Unfit = append(slices.DeleteFunc(slices.Clone(s.Unfit), func(u Unfit) bool { return u.Node == r.Node }), Unfit{r.Node, r.Build, d.Stamp})
 	}
-	if r.Node != c.Node && !c.Unfit { // a failed node does not count against the build, but a build that no node can run does
+	if r.Node != rh.Node && !rh.Unfit { // a failed node does not count against the build, but a build that no node can run does
 		r.Began = d.Stamp
 	}
-	r.Port, r.Failures = c.Port, c.Failures
-	d.startGeneration(r, c.Node, c.Reason)
-	d.addEvent("relaunched", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, c.Reason))
+	r.Port, r.Failures = rh.Port, rh.Failures
+	d.startGeneration(r, rh.Node, rh.Reason)
+	d.addEvent("relaunched", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, rh.Reason))
 	return nil, nil
 }
 
@@ -145,43 +145,43 @@ func (d *draft) startGeneration(r *Container, node, reason string) {
 	r.DrainDeadline, r.NextNode, r.Silent = 0, "", 0
 }
 
-func (c BackOff) apply(d *draft) (any, error) {
-	r, err := d.editRow(c.Row)
+func (o BackOff) apply(d *draft) (any, error) {
+	r, err := d.editRow(o.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Status {
 		d.setHealthy(r, false)
 	}
-	r.RetryAt, r.Failures, r.Reason = c.RetryAt, c.Failures, truncate(c.Reason)
-	d.addEvent("back-off", r.Service, r.Number, r.Node, c.Reason)
+	r.RetryAt, r.Failures, r.Reason = o.RetryAt, o.Failures, truncate(o.Reason)
+	d.addEvent("back-off", r.Service, r.Number, r.Node, o.Reason)
 	return nil, nil
 }
 
-func (c Drain) apply(d *draft) (any, error) {
-	r, err := d.editRow(c.Row)
+func (dn Drain) apply(d *draft) (any, error) {
+	r, err := d.editRow(dn.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Desired != Running {
 		return nil, fmt.Errorf("%w: the desired state of %s/%d is %s", ErrStale, r.Service, r.Number, r.Desired)
 	}
-	r.Desired, r.DrainDeadline, r.Reason = Draining, c.Deadline, truncate(c.Reason)
-	d.addEvent("draining", r.Service, r.Number, r.Node, c.Reason)
+	r.Desired, r.DrainDeadline, r.Reason = Draining, dn.Deadline, truncate(dn.Reason)
+	d.addEvent("draining", r.Service, r.Number, r.Node, dn.Reason)
 	return nil, nil
 }
 
-func (c Stop) apply(d *draft) (any, error) {
-	r, err := d.editRow(c.Row)
+func (s Stop) apply(d *draft) (any, error) {
+	r, err := d.editRow(s.Row)
 	if err != nil {
 		return nil, err
 	}
 	if r.Desired == Stopped {
 		return nil, fmt.Errorf("%w: %s/%d is already being stopped", ErrStale, r.Service, r.Number)
 	}
-	r.Desired, r.Reason = Stopped, truncate(c.Reason)
+	r.Desired, r.Reason = Stopped, truncate(s.Reason)
 	d.setHealthy(r, false)
-	d.addEvent("stopping", r.Service, r.Number, r.Node, c.Reason)
+	d.addEvent("stopping", r.Service, r.Number, r.Node, s.Reason)
 	if r.Observed == Stopped {
 		d.addEvent("stopped", r.Service, r.Number, r.Node, "it had ended before")
 		d.handleRowStopped(r)
@@ -189,8 +189,8 @@ func (c Stop) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-func (c Forget) apply(d *draft) (any, error) {
-	r, err := d.editRow(c.Row)
+func (f Forget) apply(d *draft) (any, error) {
+	r, err := d.editRow(f.Row)
 	if err != nil {
 		return nil, err
 	}
@@ -200,58 +200,58 @@ func (c Forget) apply(d *draft) (any, error) {
 	if r.Paused && d.RowFrozen(*r) {
 		return nil, fmt.Errorf("%w: %s/%d must be confirmed as stopped while its volume is moving", ErrVolumeConflict, r.Service, r.Number)
 	}
-	d.addEvent("forgotten", r.Service, r.Number, r.Node, c.Reason)
+	d.addEvent("forgotten", r.Service, r.Number, r.Node, f.Reason)
 	d.handleRowStopped(r)
 	return nil, nil
 }
 
-func (c Observe) apply(d *draft) (any, error) {
-	if c.Phase.rank() < 0 || c.Phase == Draining {
-		return nil, fmt.Errorf("%w: invalid observed phase %q", ErrOutOfRange, c.Phase)
+func (o Observe) apply(d *draft) (any, error) {
+	if o.Phase.rank() < 0 || o.Phase == Draining {
+		return nil, fmt.Errorf("%w: invalid observed phase %q", ErrOutOfRange, o.Phase)
 	}
-	i, ok := findContainer(d.Containers, c.Service, c.Number)
+	i, ok := findContainer(d.Containers, o.Service, o.Number)
 	if !ok {
-		return nil, fmt.Errorf("%w: %s/%d", ErrNoSuchRow, c.Service, c.Number)
+		return nil, fmt.Errorf("%w: %s/%d", ErrNoSuchRow, o.Service, o.Number)
 	}
 	have := d.Containers[i]
-	if c.Created != 0 && have.Created != c.Created {
-		return nil, fmt.Errorf("%w: %s/%d was placed at index %d, not %d", ErrStale, c.Service, c.Number, have.Created, c.Created)
+	if o.Created != 0 && have.Created != o.Created {
+		return nil, fmt.Errorf("%w: %s/%d was placed at index %d, not %d", ErrStale, o.Service, o.Number, have.Created, o.Created)
 	}
-	if have.Generation != c.Generation || have.Node != c.Node || c.Phase.rank() < have.Observed.rank() {
-		return nil, fmt.Errorf("%w: %s/%d is at generation %d, %s on %s", ErrStale, c.Service, c.Number, have.Generation, have.Observed, have.Node)
+	if have.Generation != o.Generation || have.Node != o.Node || o.Phase.rank() < have.Observed.rank() {
+		return nil, fmt.Errorf("%w: %s/%d is at generation %d, %s on %s", ErrStale, o.Service, o.Number, have.Generation, have.Observed, have.Node)
 	}
 	next := have
-	next.Observed, next.LocalAddr, next.PortTaken = c.Phase, c.LocalAddr, c.PortTaken
-	if c.Reason != "" {
-		next.Reason = truncate(c.Reason)
+	next.Observed, next.LocalAddr, next.PortTaken = o.Phase, o.LocalAddr, o.PortTaken
+	if o.Reason != "" {
+		next.Reason = truncate(o.Reason)
 	}
 	if next == have {
 		return nil, nil
 	}
-	d.recordImage(&have, Image{ID: c.ImageID, Fingerprint: c.Fingerprint})
-	if c.Phase == Running {
-		d.markUsed(d.RowVolumes(have), c.Node)
+	d.recordImage(&have, Image{ID: o.ImageID, Fingerprint: o.Fingerprint})
+	if o.Phase == Running {
+		d.markUsed(d.RowVolumes(have), o.Node)
 	}
-	if c.Phase == Running && have.Observed != Running && !have.Status {
+	if o.Phase == Running && have.Observed != Running && !have.Status {
 		next.Since, next.RetryAt = d.Stamp, 0 // the engine's startup time does not count against the container
 	}
 	r := d.touchRow(i)
 	next.Index = r.Index
 	*r = next
-	if c.PortTaken && !have.PortTaken {
-		d.addEvent("port-taken", r.Service, r.Number, r.Node, c.Reason)
+	if o.PortTaken && !have.PortTaken {
+		d.addEvent("port-taken", r.Service, r.Number, r.Node, o.Reason)
 	}
-	if c.Phase != Stopped || have.Observed == Stopped {
+	if o.Phase != Stopped || have.Observed == Stopped {
 		return nil, nil
 	}
 	if r.Status {
 		d.setHealthy(r, false)
 	}
 	if r.Desired != Running {
-		d.addEvent("stopped", r.Service, r.Number, r.Node, c.Reason)
+		d.addEvent("stopped", r.Service, r.Number, r.Node, o.Reason)
 		d.handleRowStopped(r)
 		return nil, nil
 	}
-	d.addEvent("died", r.Service, r.Number, r.Node, c.Reason)
+	d.addEvent("died", r.Service, r.Number, r.Node, o.Reason)
 	return nil, nil
 }

@@ -7,106 +7,106 @@ import (
 
 // apply does not validate the spec, because validation rules may change between releases and the
 // meaning of a log must not. Proposers validate it.
-func (c PutService) apply(d *draft) (any, error) {
-	if c.Spec.Name == "" {
+func (p PutService) apply(d *draft) (any, error) {
+	if p.Spec.Name == "" {
 		return nil, fmt.Errorf("%w: a service needs a name", ErrOutOfRange)
 	}
-	i, ok := findService(d.Services, c.Spec.Name)
+	i, ok := findService(d.Services, p.Spec.Name)
 	if !ok {
-		if err := d.CheckRoutes(c.Spec); err != nil && !c.Shadowed {
+		if err := d.CheckRoutes(p.Spec); err != nil && !p.Shadowed {
 			return nil, err
 		}
-		if err := d.VolumeConflict(c.Spec, c.DataFrom); err != nil {
+		if err := d.VolumeConflict(p.Spec, p.DataFrom); err != nil {
 			return nil, err
 		}
-		s := Service{Name: c.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: c.Stopped}
+		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped}
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
 		}
-		d.addRevision(&s, c.newRevision(Revision{}))
+		d.addRevision(&s, p.newRevision(Revision{}))
 		d.Services = slices.Insert(slices.Clone(d.Services), i, s)
 		d.assignAddresses()
 		d.syncImages()
 		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(Spec{}, s.Spec))
-		d.declareVolumes(c.Spec, c.DataFrom)
-		d.recordSeparated(c.Spec)
+		d.declareVolumes(p.Spec, p.DataFrom)
+		d.recordSeparated(p.Spec)
 		return nil, nil
 	}
 	old := d.Services[i]
-	same := sameSpec(old.Spec, c.Spec) && !old.Newest().Retagged(c.Spec, c.image()) && (c.Restart == "" || old.hasRestart(c.Restart))
+	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
 	if !old.Removing && same {
 		return nil, nil
 	}
-	if c.Seen != 0 && old.Index > c.Seen {
+	if p.Seen != 0 && old.Index > p.Seen {
 		return nil, fmt.Errorf("%w: service %s", ErrStale, old.Name)
 	}
-	if newest := old.Newest().Number; c.Base != 0 && c.Base != newest {
-		return nil, fmt.Errorf("%w: service %s is at revision %d, but the change is based on revision %d", ErrStale, old.Name, newest, c.Base)
+	if newest := old.Newest().Number; p.Base != 0 && p.Base != newest {
+		return nil, fmt.Errorf("%w: service %s is at revision %d, but the change is based on revision %d", ErrStale, old.Name, newest, p.Base)
 	}
-	if err := d.CheckRoutes(c.Spec); err != nil && !c.Shadowed {
+	if err := d.CheckRoutes(p.Spec); err != nil && !p.Shadowed {
 		return nil, err
 	}
-	if err := d.VolumeConflict(c.Spec, c.DataFrom); err != nil {
+	if err := d.VolumeConflict(p.Spec, p.DataFrom); err != nil {
 		return nil, err
 	}
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
-	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || c.Stopped && s.Removing
+	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || p.Stopped && s.Removing
 	if !same {
-		d.addRevision(s, d.withBeforeFrom(old, c.newRevision(old.Newest())))
+		d.addRevision(s, d.withBeforeFrom(old, p.newRevision(old.Newest())))
 	}
 	d.syncImages()
 	d.addEvent("service-changed", s.Name, 0, "", fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
-	d.declareVolumes(c.Spec, c.DataFrom)
-	d.recordSeparated(c.Spec)
+	d.declareVolumes(p.Spec, p.DataFrom)
+	d.recordSeparated(p.Spec)
 	return nil, nil
 }
 
-func (c RemoveService) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Name)
+func (r RemoveService) apply(d *draft) (any, error) {
+	s, err := d.editService(r.Name)
 	if err != nil || s.Removing {
 		return nil, err
 	}
 	s.Removing, s.Index = true, d.index
-	d.addEvent("service-removing", c.Name, 0, "", "")
-	d.removeServiceIfEmpty(c.Name)
+	d.addEvent("service-removing", r.Name, 0, "", "")
+	d.removeServiceIfEmpty(r.Name)
 	return nil, nil
 }
 
-func (c ManualScale) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Service)
+func (m ManualScale) apply(d *draft) (any, error) {
+	s, err := d.editService(m.Service)
 	if err != nil {
 		return nil, err
 	}
 	sc := s.Spec.Scale
-	if c.Count != 0 && (c.Count < sc.Min || c.Count > sc.Max) {
-		return nil, fmt.Errorf("%w: invalid number of replicas %d: %s allows %d to %d; choose a number in that range, or change scale.min or scale.max and apply the file", ErrOutOfRange, c.Count, c.Service, sc.Min, sc.Max)
+	if m.Count != 0 && (m.Count < sc.Min || m.Count > sc.Max) {
+		return nil, fmt.Errorf("%w: invalid number of replicas %d: %s allows %d to %d; choose a number in that range, or change scale.min or scale.max and apply the file", ErrOutOfRange, m.Count, m.Service, sc.Min, sc.Max)
 	}
-	if s.Manual == c.Count {
+	if s.Manual == m.Count {
 		return nil, nil
 	}
-	s.Manual, s.Index = c.Count, d.index
-	if c.Count == 0 {
-		d.addEvent("scale-auto", c.Service, 0, "", "")
+	s.Manual, s.Index = m.Count, d.index
+	if m.Count == 0 {
+		d.addEvent("scale-auto", m.Service, 0, "", "")
 		return nil, nil
 	}
-	d.addEvent("scale-by-hand", c.Service, 0, "", fmt.Sprintf("%d containers", c.Count))
+	d.addEvent("scale-by-hand", m.Service, 0, "", fmt.Sprintf("%d containers", m.Count))
 	return nil, nil
 }
 
-func (c Decide) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Service)
+func (de Decide) apply(d *draft) (any, error) {
+	s, err := d.editService(de.Service)
 	if err != nil {
 		return nil, err
 	}
-	if s.Index > c.Seen {
-		return nil, fmt.Errorf("%w: service %s", ErrStale, c.Service)
+	if s.Index > de.Seen {
+		return nil, fmt.Errorf("%w: service %s", ErrStale, de.Service)
 	}
-	if c.Decision.Desired < 0 {
-		return nil, fmt.Errorf("%w: invalid number of replicas %d", ErrOutOfRange, c.Decision.Desired)
+	if de.Decision.Desired < 0 {
+		return nil, fmt.Errorf("%w: invalid number of replicas %d", ErrOutOfRange, de.Decision.Desired)
 	}
-	s.Decision, s.Index = c.Decision, d.index
+	s.Decision, s.Index = de.Decision, d.index
 	s.Decision.Reason = truncate(s.Decision.Reason)
-	d.addEvent("scaled", c.Service, 0, "", s.Decision.Reason)
+	d.addEvent("scaled", de.Service, 0, "", s.Decision.Reason)
 	return nil, nil
 }

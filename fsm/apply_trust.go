@@ -26,9 +26,9 @@ func (c InitCluster) initTrust(d *draft) {
 	}
 }
 
-func (c Admit) apply(d *draft) (any, error) {
-	n := c.Node
-	if err := d.Trust.CheckAdmission(&d.State, n.ID, n.Key, c.Token, d.Stamp); err != nil {
+func (a Admit) apply(d *draft) (any, error) {
+	n := a.Node
+	if err := d.Trust.CheckAdmission(&d.State, n.ID, n.Key, a.Token, d.Stamp); err != nil {
 		return nil, err
 	}
 	if old, known := d.Node(n.ID); !known || !old.isMemberWithKey(n.Key) {
@@ -65,22 +65,22 @@ func (t Trust) CheckAdmission(s *State, id, key, token string, now int64) error 
 	return nil
 }
 
-func (c PutToken) apply(d *draft) (any, error) {
-	if c.Token.Digest == "" || c.Token.Uses < 1 {
+func (p PutToken) apply(d *draft) (any, error) {
+	if p.Token.Digest == "" || p.Token.Uses < 1 {
 		return nil, fmt.Errorf("%w: a join token needs a digest and at least one use", ErrOutOfRange)
 	}
-	if c.Token.Digest == d.Trust.Token.Digest {
+	if p.Token.Digest == d.Trust.Token.Digest {
 		return nil, nil // a repeated command; some uses may already be spent
 	}
-	t := c.Token
+	t := p.Token
 	t.Since = d.Stamp
 	d.Trust.Token = t
 	d.addEvent("token-made", "", 0, "", fmt.Sprintf("for %d nodes, until %s", t.Uses, time.UnixMilli(t.Expires).UTC().Format(time.RFC3339)))
 	return nil, nil
 }
 
-func (c Grant) apply(d *draft) (any, error) {
-	p := c.Person
+func (g Grant) apply(d *draft) (any, error) {
+	p := g.Person
 	if p.Name == "" || p.Key == "" || !p.Role.Valid() {
 		return nil, fmt.Errorf("%w: a grant needs a name, a key and a role of read, deploy or admin, not %q", ErrOutOfRange, p.Role)
 	}
@@ -104,13 +104,13 @@ func (c Grant) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-func (c Revoke) apply(d *draft) (any, error) {
-	i, ok := findUser(d.Trust.People, c.Name)
+func (r Revoke) apply(d *draft) (any, error) {
+	i, ok := findUser(d.Trust.People, r.Name)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchUser, c.Name)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchUser, r.Name)
 	}
 	d.Trust.People = slices.Delete(slices.Clone(d.Trust.People), i, i+1)
-	d.addEvent("revoked", "", 0, "", c.Name)
+	d.addEvent("revoked", "", 0, "", r.Name)
 	return nil, nil
 }
 
@@ -158,8 +158,8 @@ func (d *draft) editTrust(seen uint64) (*Trust, error) {
 	return &d.Trust, nil
 }
 
-func (c AddAuthority) apply(d *draft) (any, error) {
-	if _, ok := d.Trust.Authority(c.Authority.Digest); ok {
+func (aa AddAuthority) apply(d *draft) (any, error) {
+	if _, ok := d.Trust.Authority(aa.Authority.Digest); ok {
 		return nil, nil
 	}
 	switch n := len(d.Trust.Authorities); {
@@ -168,67 +168,67 @@ func (c AddAuthority) apply(d *draft) (any, error) {
 	case n > 1:
 		return nil, fmt.Errorf("%w: a CA rotation is already in progress: run 'orchctl status' to see what it is waiting for", ErrExists)
 	}
-	t, err := d.editTrust(c.Seen)
+	t, err := d.editTrust(aa.Seen)
 	if err != nil {
 		return nil, err
 	}
-	a := c.Authority
+	a := aa.Authority
 	a.Since = d.Stamp
 	t.Authorities = append(slices.Clone(t.Authorities), a)
 	d.addEvent("ca-added", "", 0, "", "a new CA is trusted beside the old one: "+shortDigest(a.Digest))
 	return nil, nil
 }
 
-func (c SetSigner) apply(d *draft) (any, error) {
-	if _, ok := d.Trust.Authority(c.Digest); !ok {
-		return nil, fmt.Errorf("%w: CA %s is not trusted", ErrOutOfRange, shortDigest(c.Digest))
+func (s SetSigner) apply(d *draft) (any, error) {
+	if _, ok := d.Trust.Authority(s.Digest); !ok {
+		return nil, fmt.Errorf("%w: CA %s is not trusted", ErrOutOfRange, shortDigest(s.Digest))
 	}
-	if d.Trust.Signer == c.Digest {
+	if d.Trust.Signer == s.Digest {
 		return nil, nil
 	}
-	t, err := d.editTrust(c.Seen)
+	t, err := d.editTrust(s.Seen)
 	if err != nil {
 		return nil, err
 	}
-	t.Signer = c.Digest
-	d.addEvent("ca-signs", "", 0, "", "certificates are signed by the new CA: "+shortDigest(c.Digest))
+	t.Signer = s.Digest
+	d.addEvent("ca-signs", "", 0, "", "certificates are signed by the new CA: "+shortDigest(s.Digest))
 	return nil, nil
 }
 
-func (c DropAuthority) apply(d *draft) (any, error) {
-	if d.Trust.Signer == c.Digest {
-		return nil, fmt.Errorf("%w: cannot remove CA %s, which is the signing CA", ErrOutOfRange, shortDigest(c.Digest))
+func (da DropAuthority) apply(d *draft) (any, error) {
+	if d.Trust.Signer == da.Digest {
+		return nil, fmt.Errorf("%w: cannot remove CA %s, which is the signing CA", ErrOutOfRange, shortDigest(da.Digest))
 	}
-	i := slices.IndexFunc(d.Trust.Authorities, func(a Authority) bool { return a.Digest == c.Digest })
+	i := slices.IndexFunc(d.Trust.Authorities, func(a Authority) bool { return a.Digest == da.Digest })
 	if i < 0 {
 		return nil, nil
 	}
-	t, err := d.editTrust(c.Seen)
+	t, err := d.editTrust(da.Seen)
 	if err != nil {
 		return nil, err
 	}
 	t.Authorities = slices.Delete(slices.Clone(t.Authorities), i, i+1)
 	t.pruneRevocations()
-	d.addEvent("ca-dropped", "", 0, "", "the old CA is trusted no more: "+shortDigest(c.Digest))
+	d.addEvent("ca-dropped", "", 0, "", "the old CA is trusted no more: "+shortDigest(da.Digest))
 	return nil, nil
 }
 
-func (c SetGossipKeys) apply(d *draft) (any, error) {
-	if len(c.Keys) == 0 {
+func (k SetGossipKeys) apply(d *draft) (any, error) {
+	if len(k.Keys) == 0 {
 		return nil, fmt.Errorf("%w: at least one gossip key is required", ErrOutOfRange)
 	}
-	t, err := d.editTrust(c.Seen)
+	t, err := d.editTrust(k.Seen)
 	if err != nil {
 		return nil, err
 	}
-	keys := slices.Clone(c.Keys)
+	keys := slices.Clone(k.Keys)
 	for i := range keys {
 		if keys[i].Since == 0 {
 			keys[i].Since = d.Stamp
 		}
 	}
 	t.Gossip = keys
-	d.addEvent("gossip-keys", "", 0, "", c.Reason)
+	d.addEvent("gossip-keys", "", 0, "", k.Reason)
 	return nil, nil
 }
 

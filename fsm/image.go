@@ -15,7 +15,7 @@ type Image struct {
 	Digest string
 }
 
-func (c PutService) image() Image { return Image{c.ImageID, c.Fingerprint, c.Digest} }
+func (p PutService) image() Image { return Image{p.ImageID, p.Fingerprint, p.Digest} }
 
 // Retagged reports whether s has the same image name as r, but the name now resolves to a different
 // image.
@@ -162,27 +162,27 @@ type KeepImage struct {
 // Kind implements Command.
 func (KeepImage) Kind() Kind { return KindKeepImage }
 
-func (c KeepImage) author() string { return c.By }
+func (k KeepImage) author() string { return k.By }
 
-func (c KeepImage) apply(d *draft) (any, error) {
-	if c.Key == "" || c.Name == "" || len(c.Key) > MaxReason || len(c.Name) > MaxReason {
+func (k KeepImage) apply(d *draft) (any, error) {
+	if k.Key == "" || k.Name == "" || len(k.Key) > MaxReason || len(k.Name) > MaxReason {
 		return nil, fmt.Errorf("%w: an image needs a key and a name of at most %d bytes", ErrOutOfRange, MaxReason)
 	}
-	if old, ok := d.PushedImage(c.Name); ok && old.Key == c.Key {
+	if old, ok := d.PushedImage(k.Name); ok && old.Key == k.Key {
 		return nil, nil
 	}
 	d.Images = slices.Clone(d.Images)
 	for i := range d.Images {
-		d.Images[i].Pushed = filter(d.Images[i].Pushed, func(name string) bool { return name != c.Name })
+		d.Images[i].Pushed = filter(d.Images[i].Pushed, func(name string) bool { return name != k.Name })
 	}
-	i, exists := findImage(d.Images, c.Key)
+	i, exists := findImage(d.Images, k.Key)
 	if !exists {
-		d.Images = slices.Insert(d.Images, i, KeptImage{Key: c.Key})
+		d.Images = slices.Insert(d.Images, i, KeptImage{Key: k.Key})
 	}
-	d.Images[i].Pushed = append(d.Images[i].Pushed, c.Name) // filter has made a copy
+	d.Images[i].Pushed = append(d.Images[i].Pushed, k.Name) // filter has made a copy
 	slices.Sort(d.Images[i].Pushed)
 	d.syncImages()
-	d.addEvent("image-pushed", "", 0, "", c.Name)
+	d.addEvent("image-pushed", "", 0, "", k.Name)
 	return nil, nil
 }
 
@@ -195,10 +195,10 @@ type DropImage struct {
 // Kind implements Command.
 func (DropImage) Kind() Kind { return KindDropImage }
 
-func (c DropImage) author() string { return c.By }
+func (di DropImage) author() string { return di.By }
 
-func (c DropImage) apply(d *draft) (any, error) {
-	i, ok := findImage(d.Images, c.Key)
+func (di DropImage) apply(d *draft) (any, error) {
+	i, ok := findImage(d.Images, di.Key)
 	if !ok || len(d.Images[i].Pushed) == 0 {
 		return nil, nil
 	}
@@ -223,17 +223,17 @@ type HaveImage struct {
 // Kind implements Command.
 func (HaveImage) Kind() Kind { return KindHaveImage }
 
-func (c HaveImage) apply(d *draft) (any, error) {
-	i, ok := findImage(d.Images, c.Key)
+func (h HaveImage) apply(d *draft) (any, error) {
+	i, ok := findImage(d.Images, h.Key)
 	if !ok {
-		return nil, fmt.Errorf("%w: image %s is no longer tracked", ErrStale, truncate(c.Key))
+		return nil, fmt.Errorf("%w: image %s is no longer tracked", ErrStale, truncate(h.Key))
 	}
-	if n, ok := d.Node(c.Node); !ok || n.Status == NodeLeft {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
+	if n, ok := d.Node(h.Node); !ok || n.Status == NodeLeft {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, h.Node)
 	}
-	now := ImageCopy{Node: c.Node, Has: c.Has, Failed: c.Failed && !c.Has, Reason: truncate(c.Reason), At: d.Stamp}
+	now := ImageCopy{Node: h.Node, Has: h.Has, Failed: h.Failed && !h.Has, Reason: truncate(h.Reason), At: d.Stamp}
 	image := d.Images[i]
-	at, reported := slices.BinarySearchFunc(image.Copies, c.Node, func(o ImageCopy, node string) int { return cmp.Compare(o.Node, node) })
+	at, reported := slices.BinarySearchFunc(image.Copies, h.Node, func(o ImageCopy, node string) int { return cmp.Compare(o.Node, node) })
 	var old ImageCopy
 	if reported {
 		old = image.Copies[at]
@@ -253,9 +253,9 @@ func (c HaveImage) apply(d *draft) (any, error) {
 	switch {
 	case now.Reason == "":
 	case now.Has && !old.Has:
-		d.addEvent("image-came", "", 0, c.Node, image.Name+": "+now.Reason)
+		d.addEvent("image-came", "", 0, h.Node, image.Name+": "+now.Reason)
 	case now.Failed && !old.Failed:
-		d.addEvent("image-missing", "", 0, c.Node, image.Name+": "+now.Reason)
+		d.addEvent("image-missing", "", 0, h.Node, image.Name+": "+now.Reason)
 	}
 	return nil, nil
 }

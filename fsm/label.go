@@ -25,22 +25,22 @@ type LabelNode struct {
 // Kind implements Command.
 func (LabelNode) Kind() Kind { return KindLabelNode }
 
-func (c LabelNode) author() string { return c.By }
+func (n LabelNode) author() string { return n.By }
 
-func (c LabelNode) apply(d *draft) (any, error) {
-	i, ok := findNode(d.Nodes, c.ID)
+func (n LabelNode) apply(d *draft) (any, error) {
+	i, ok := findNode(d.Nodes, n.ID)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.ID)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, n.ID)
 	}
 	labels := d.Nodes[i].LabelSet()
-	for _, k := range c.Drop {
+	for _, k := range n.Drop {
 		delete(labels, k)
 	}
-	for k, v := range c.Set {
+	for k, v := range n.Set {
 		labels[k] = v
 	}
 	if len(labels) > MaxLabels {
-		return nil, fmt.Errorf("%w: too many labels (%d) on node %s; the limit is %d", ErrOutOfRange, len(labels), c.ID, MaxLabels)
+		return nil, fmt.Errorf("%w: too many labels (%d) on node %s; the limit is %d", ErrOutOfRange, len(labels), n.ID, MaxLabels)
 	}
 	text := encodeLabels(labels)
 	if text == d.Nodes[i].Labels {
@@ -48,7 +48,7 @@ func (c LabelNode) apply(d *draft) (any, error) {
 	}
 	d.Nodes = slices.Clone(d.Nodes)
 	d.Nodes[i].Labels, d.Nodes[i].Index = text, d.index
-	d.addEvent("node-labelled", "", 0, c.ID, text)
+	d.addEvent("node-labelled", "", 0, n.ID, text)
 	return nil, nil
 }
 

@@ -41,24 +41,24 @@ type SetLevel struct {
 // Kind implements Command.
 func (SetLevel) Kind() Kind { return KindSetLevel }
 
-func (c SetLevel) author() string { return c.By }
+func (l SetLevel) author() string { return l.By }
 
-func (c SetLevel) apply(d *draft) (any, error) {
-	if c.Level <= d.AtLevel() {
+func (l SetLevel) apply(d *draft) (any, error) {
+	if l.Level <= d.AtLevel() {
 		return nil, nil
 	}
 	for _, n := range d.Nodes {
-		if n.Index > c.Seen {
+		if n.Index > l.Seen {
 			return nil, fmt.Errorf("%w: node %s", ErrStale, n.ID)
 		}
 	}
-	if d.AtLevel() < VolumeLevel && c.Level >= VolumeLevel {
+	if d.AtLevel() < VolumeLevel && l.Level >= VolumeLevel {
 		d.Nodes = slices.Clone(d.Nodes)
 		for i := range d.Nodes {
 			d.Nodes[i].VolumesUnknown = true
 		}
 	}
-	d.Level = c.Level
+	d.Level = l.Level
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services { // while its first revision is still known
 		if s := &d.Services[i]; s.Added == 0 {
@@ -68,14 +68,14 @@ func (c SetLevel) apply(d *draft) (any, error) {
 	d.assignAddresses()
 	d.syncImages()
 	d.trackVolumes()
-	d.addEvent("level-raised", "", 0, "", fmt.Sprintf("every node knows level %d", c.Level))
+	d.addEvent("level-raised", "", 0, "", fmt.Sprintf("every node knows level %d", l.Level))
 	return nil, nil
 }
 
 // levelSetter is implemented by commands that set the level.
 type levelSetter interface{ targetLevel() int }
 
-func (c SetLevel) targetLevel() int    { return c.Level }
+func (l SetLevel) targetLevel() int    { return l.Level }
 func (c InitCluster) targetLevel() int { return c.Level }
 
 // checkSupportedLevel returns an error if c raises the level beyond what this release supports.

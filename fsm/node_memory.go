@@ -21,16 +21,16 @@ type ReportMemory struct {
 func (ReportMemory) Kind() Kind { return KindReportMemory }
 
 // apply leaves the node's index alone, so that a command about its status does not become stale.
-func (c ReportMemory) apply(d *draft) (any, error) {
-	i, ok := findNode(d.Nodes, c.Node)
+func (m ReportMemory) apply(d *draft) (any, error) {
+	i, ok := findNode(d.Nodes, m.Node)
 	switch {
 	case !ok:
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(c.Node))
-	case c.MemoryMiB < 1 || c.MemoryMiB > maxNodeMemoryMiB:
-		return nil, fmt.Errorf("%w: memory_mib is %d, expected 1 to %d", ErrOutOfRange, c.MemoryMiB, maxNodeMemoryMiB)
-	case d.Nodes[i].MemoryMiB != c.MemoryMiB:
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(m.Node))
+	case m.MemoryMiB < 1 || m.MemoryMiB > maxNodeMemoryMiB:
+		return nil, fmt.Errorf("%w: memory_mib is %d, expected 1 to %d", ErrOutOfRange, m.MemoryMiB, maxNodeMemoryMiB)
+	case d.Nodes[i].MemoryMiB != m.MemoryMiB:
 		d.Nodes, d.Changed = slices.Clone(d.Nodes), d.index
-		d.Nodes[i].MemoryMiB = c.MemoryMiB
+		d.Nodes[i].MemoryMiB = m.MemoryMiB
 	}
 	return nil, nil
 }

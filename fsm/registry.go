@@ -43,17 +43,17 @@ type PutRegistry struct {
 // Kind implements Command.
 func (PutRegistry) Kind() Kind { return KindPutRegistry }
 
-func (c PutRegistry) author() string { return c.By }
+func (p PutRegistry) author() string { return p.By }
 
-func (c PutRegistry) apply(d *draft) (any, error) {
-	if c.Host == "" || c.Secret == "" {
+func (p PutRegistry) apply(d *draft) (any, error) {
+	if p.Host == "" || p.Secret == "" {
 		return nil, fmt.Errorf("%w: a registry needs a host and a password", ErrOutOfRange)
 	}
-	i, exists := findRegistry(d.Registries, c.Host)
-	r := Registry{Host: c.Host, User: c.User, Secret: c.Secret, Since: d.Stamp, By: truncate(c.By)}
+	i, exists := findRegistry(d.Registries, p.Host)
+	r := Registry{Host: p.Host, User: p.User, Secret: p.Secret, Since: d.Stamp, By: truncate(p.By)}
 	d.Registries = slices.Clone(d.Registries)
 	switch {
-	case exists && d.Registries[i].User == c.User && d.Registries[i].Secret == c.Secret:
+	case exists && d.Registries[i].User == p.User && d.Registries[i].Secret == p.Secret:
 		return nil, nil
 	case exists:
 		d.Registries[i] = r
@@ -62,7 +62,7 @@ func (c PutRegistry) apply(d *draft) (any, error) {
 	default:
 		d.Registries = slices.Insert(d.Registries, i, r)
 	}
-	d.addEvent("registry-known", "", 0, "", fmt.Sprintf("%s, as %s", c.Host, c.User))
+	d.addEvent("registry-known", "", 0, "", fmt.Sprintf("%s, as %s", p.Host, p.User))
 	return nil, nil
 }
 
@@ -75,14 +75,14 @@ type RemoveRegistry struct {
 // Kind implements Command.
 func (RemoveRegistry) Kind() Kind { return KindRemoveRegistry }
 
-func (c RemoveRegistry) author() string { return c.By }
+func (r RemoveRegistry) author() string { return r.By }
 
-func (c RemoveRegistry) apply(d *draft) (any, error) {
-	i, exists := findRegistry(d.Registries, c.Host)
+func (r RemoveRegistry) apply(d *draft) (any, error) {
+	i, exists := findRegistry(d.Registries, r.Host)
 	if !exists {
 		return nil, nil
 	}
 	d.Registries = slices.Delete(slices.Clone(d.Registries), i, i+1)
-	d.addEvent("registry-forgotten", "", 0, "", c.Host)
+	d.addEvent("registry-forgotten", "", 0, "", r.Host)
 	return nil, nil
 }

@@ -53,45 +53,45 @@ func (BeginTask) Kind() Kind { return KindBeginTask }
 // Kind implements Command.
 func (EndTask) Kind() Kind { return KindEndTask }
 
-func (c BeginTask) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Service)
+func (t BeginTask) apply(d *draft) (any, error) {
+	s, err := d.editService(t.Service)
 	if err != nil {
 		return nil, err
 	}
-	if newest := s.Newest().TaskID(); newest != c.Build || s.Removing {
-		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, c.Service, newest, c.Build)
+	if newest := s.Newest().TaskID(); newest != t.Build || s.Removing {
+		return nil, fmt.Errorf("%w: service %s is at build %d, not %d", ErrStale, t.Service, newest, t.Build)
 	}
-	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.Task.Build != c.Build {
-		return nil, fmt.Errorf("%w: an earlier before command of %s is still running", ErrStale, c.Service)
+	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.Task.Build != t.Build {
+		return nil, fmt.Errorf("%w: an earlier before command of %s is still running", ErrStale, t.Service)
 	}
 	last := 0
-	if s.Task.Build == c.Build {
+	if s.Task.Build == t.Build {
 		last = s.Task.Attempt
 	}
-	if n, ok := d.Node(c.Node); last != c.Attempt || s.Task.Build == c.Build && (s.Task.Good || s.Task.Failed()) {
-		return nil, fmt.Errorf("%w: attempt %d of %s has already started or finished", ErrStale, last, c.Service)
+	if n, ok := d.Node(t.Node); last != t.Attempt || s.Task.Build == t.Build && (s.Task.Good || s.Task.Failed()) {
+		return nil, fmt.Errorf("%w: attempt %d of %s has already started or finished", ErrStale, last, t.Service)
 	} else if !ok || n.Status.gone() {
-		return nil, fmt.Errorf("%w: %q", ErrNodeDown, c.Node)
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, t.Node)
 	}
-	if err := d.claimVolumes(s.Spec, 0, c.Node); err != nil {
+	if err := d.claimVolumes(s.Spec, 0, t.Node); err != nil {
 		return nil, err
 	}
 	s.Index = d.index
-	s.Task = Task{Build: c.Build, Attempt: last + 1, Node: c.Node, Phase: Running}
+	s.Task = Task{Build: t.Build, Attempt: last + 1, Node: t.Node, Phase: Running}
 	if d.AtLevel() >= TaskLevel {
 		s.Task.Began = d.Stamp
 	}
-	d.addEvent("task-begun", c.Service, 0, c.Node, c.Reason)
+	d.addEvent("task-begun", t.Service, 0, t.Node, t.Reason)
 	return nil, nil
 }
 
-func (c EndTask) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Service)
+func (t EndTask) apply(d *draft) (any, error) {
+	s, err := d.editService(t.Service)
 	if err != nil {
 		return nil, err
 	}
-	if s.Task.Build != c.Build || s.Task.Attempt != c.Attempt || s.Task.Node != c.Node {
-		return nil, fmt.Errorf("%w: another task of %s is in progress", ErrStale, c.Service)
+	if s.Task.Build != t.Build || s.Task.Attempt != t.Attempt || s.Task.Node != t.Node {
+		return nil, fmt.Errorf("%w: another task of %s is in progress", ErrStale, t.Service)
 	}
 	if s.Task.Phase == Stopped {
 		return nil, nil
@@ -99,14 +99,14 @@ func (c EndTask) apply(d *draft) (any, error) {
 	s.Index = d.index
 	s.Task.Phase = Stopped
 	if !s.Task.TimedOut {
-		s.Task.Good, s.Task.Canceled, s.Task.Reason = c.Good, c.Canceled, truncate(c.Reason)
+		s.Task.Good, s.Task.Canceled, s.Task.Reason = t.Good, t.Canceled, truncate(t.Reason)
 	}
-	if c.Good {
-		d.markUsed(d.VolumesOf(s.TaskRevision().Spec, 0), c.Node)
+	if t.Good {
+		d.markUsed(d.VolumesOf(s.TaskRevision().Spec, 0), t.Node)
 	}
-	d.addEvent("task-ended", c.Service, 0, c.Node, s.Task.Reason)
+	d.addEvent("task-ended", t.Service, 0, t.Node, s.Task.Reason)
 	if d.AtLevel() >= TaskLevel {
-		d.removeServiceIfEmpty(c.Service)
+		d.removeServiceIfEmpty(t.Service)
 	}
 	return nil, nil
 }

@@ -96,19 +96,19 @@ type TimeOutTask struct {
 // Kind implements Command.
 func (TimeOutTask) Kind() Kind { return KindTimeOutTask }
 
-func (c TimeOutTask) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Service)
+func (t TimeOutTask) apply(d *draft) (any, error) {
+	s, err := d.editService(t.Service)
 	if err != nil {
 		return nil, err
 	}
-	if s.Task.Build != c.Build || s.Task.Attempt != c.Attempt || s.Task.Phase != Running {
-		return nil, fmt.Errorf("%w: that before command of %s is not running", ErrStale, c.Service)
+	if s.Task.Build != t.Build || s.Task.Attempt != t.Attempt || s.Task.Phase != Running {
+		return nil, fmt.Errorf("%w: that before command of %s is not running", ErrStale, t.Service)
 	}
 	if s.Task.TimedOut {
 		return nil, nil
 	}
 	s.Index = d.index
-	s.Task.TimedOut, s.Task.Reason = true, truncate(c.Reason)
-	d.addEvent("task-timed-out", c.Service, 0, s.Task.Node, c.Reason)
+	s.Task.TimedOut, s.Task.Reason = true, truncate(t.Reason)
+	d.addEvent("task-timed-out", t.Service, 0, s.Task.Node, t.Reason)
 	return nil, nil
 }

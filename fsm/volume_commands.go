@@ -71,10 +71,10 @@ func (ExpectVolume) Kind() Kind  { return KindExpectVolume }
 func (ImportVolume) Kind() Kind  { return KindImportVolume }
 func (StopService) Kind() Kind   { return KindStopService }
 
-func (c RemoveVolume) author() string { return c.By }
-func (c ExpectVolume) author() string { return c.By }
-func (c ImportVolume) author() string { return c.By }
-func (c StopService) author() string  { return c.By }
+func (v RemoveVolume) author() string { return v.By }
+func (v ExpectVolume) author() string { return v.By }
+func (v ImportVolume) author() string { return v.By }
+func (ss StopService) author() string { return ss.By }
 
 func checkVolumeKey(key string) error {
 	if _, _, ok := ParseVolumeKey(key); !ok {
@@ -83,13 +83,13 @@ func checkVolumeKey(key string) error {
 	return nil
 }
 
-func (c ReportVolumes) apply(d *draft) (any, error) {
-	i, ok := findNode(d.Nodes, c.Node)
+func (v ReportVolumes) apply(d *draft) (any, error) {
+	i, ok := findNode(d.Nodes, v.Node)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, c.Node)
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, v.Node)
 	}
 	found := map[string]FoundDirectory{}
-	for _, f := range c.Directories {
+	for _, f := range v.Directories {
 		if err := checkVolumeKey(f.Key); err != nil {
 			return nil, err
 		}
@@ -99,11 +99,11 @@ func (c ReportVolumes) apply(d *draft) (any, error) {
 		d.Nodes, d.Changed = slices.Clone(d.Nodes), d.index
 		d.Nodes[i].VolumesUnknown = false
 	}
-	if next := c.merge(&d.State, found); !slices.Equal(next, d.Directories) {
+	if next := v.merge(&d.State, found); !slices.Equal(next, d.Directories) {
 		d.Directories, d.Changed = next, d.index
 	}
 	for _, r := range d.Volumes {
-		if r.Node == c.Node && r.Index <= c.Seen {
+		if r.Node == v.Node && r.Index <= v.Seen {
 			f, present := found[r.Key]
 			d.confirmVolume(r, present && f.Epoch == r.Epoch)
 		}
@@ -114,21 +114,21 @@ func (c ReportVolumes) apply(d *draft) (any, error) {
 
 // merge returns the state's directories with those of the reporting node replaced. A removal
 // request stays until a node at its location has seen the request and finds the directory gone.
-func (c ReportVolumes) merge(s *State, found map[string]FoundDirectory) []VolumeDirectory {
+func (v ReportVolumes) merge(s *State, found map[string]FoundDirectory) []VolumeDirectory {
 	var next []VolumeDirectory
 	ordered := map[string]bool{}
 	for _, dir := range s.Directories {
 		f, present := found[dir.Key]
 		removed := !present || f.Epoch >= dir.Remove // the current directory is newer than the request
-		if dir.Remove == 0 && dir.Node == c.Node || dir.Remove != 0 && removed && dir.Remove <= c.Seen && s.SameLocation(dir.Node, c.Node) {
+		if dir.Remove == 0 && dir.Node == v.Node || dir.Remove != 0 && removed && dir.Remove <= v.Seen && s.SameLocation(dir.Node, v.Node) {
 			continue
 		}
-		ordered[dir.Key] = ordered[dir.Key] || dir.Node == c.Node
+		ordered[dir.Key] = ordered[dir.Key] || dir.Node == v.Node
 		next = append(next, dir)
 	}
 	for key, f := range found {
 		if !ordered[key] {
-			next = append(next, VolumeDirectory{Key: key, Node: c.Node, Empty: f.Empty, Epoch: f.Epoch})
+			next = append(next, VolumeDirectory{Key: key, Node: v.Node, Empty: f.Empty, Epoch: f.Epoch})
 		}
 	}
 	slices.SortFunc(next, compareDirectories)
@@ -150,18 +150,18 @@ func (d *draft) confirmVolume(r VolumeRecord, present bool) {
 	}
 }
 
-func (c ShareVolumes) apply(d *draft) (any, error) {
-	a, okA := findNode(d.Nodes, c.Node)
-	b, okB := findNode(d.Nodes, c.With)
+func (v ShareVolumes) apply(d *draft) (any, error) {
+	a, okA := findNode(d.Nodes, v.Node)
+	b, okB := findNode(d.Nodes, v.With)
 	if !okA || !okB || a == b {
-		return nil, fmt.Errorf("%w: %q and %q are not two nodes", ErrNoSuchNode, truncate(c.Node), truncate(c.With))
+		return nil, fmt.Errorf("%w: %q and %q are not two nodes", ErrNoSuchNode, truncate(v.Node), truncate(v.With))
 	}
-	if d.SameLocation(c.Node, c.With) == c.Shared {
+	if d.SameLocation(v.Node, v.With) == v.Shared {
 		return nil, nil
 	}
 	d.Nodes, d.Changed = slices.Clone(d.Nodes), d.index
-	d.Nodes[a].setShared(c.With, c.Shared)
-	d.Nodes[b].setShared(c.Node, c.Shared)
+	d.Nodes[a].setShared(v.With, v.Shared)
+	d.Nodes[b].setShared(v.Node, v.Shared)
 	d.trackVolumes()
 	return nil, nil
 }
@@ -198,13 +198,13 @@ func (d *draft) reassign(key, node string) {
 	r.Node, r.Index = node, d.index
 }
 
-func (c RemoveVolume) apply(d *draft) (any, error) {
-	if err := d.VolumeRemovable(c.Key, c.Node); err != nil {
+func (v RemoveVolume) apply(d *draft) (any, error) {
+	if err := d.VolumeRemovable(v.Key, v.Node); err != nil {
 		return nil, err
 	}
 	dirs := slices.Clone(d.Directories)
 	for _, r := range d.Volumes {
-		if _, member := d.Node(r.Node); member && c.Node == "" && keyCovers(c.Key, r.Key) {
+		if _, member := d.Node(r.Node); member && v.Node == "" && keyCovers(v.Key, r.Key) {
 			dir := VolumeDirectory{Key: r.Key, Node: r.Node} // it may not have been reported yet
 			if i, reported := slices.BinarySearchFunc(dirs, dir, compareDirectories); !reported {
 				dirs = slices.Insert(dirs, i, dir)
@@ -212,13 +212,13 @@ func (c RemoveVolume) apply(d *draft) (any, error) {
 		}
 	}
 	for i, dir := range dirs {
-		if keyCovers(c.Key, dir.Key) && dir.Remove == 0 && (c.Node == "" || d.SameLocation(dir.Node, c.Node)) {
+		if keyCovers(v.Key, dir.Key) && dir.Remove == 0 && (v.Node == "" || d.SameLocation(dir.Node, v.Node)) {
 			dirs[i].Remove = d.index
 		}
 	}
 	d.Directories = dirs
-	d.Volumes = filter(d.Volumes, func(r VolumeRecord) bool { return c.Node != "" || !keyCovers(c.Key, r.Key) })
-	d.addEvent("volume-removed", "", 0, c.Node, c.Key)
+	d.Volumes = filter(d.Volumes, func(r VolumeRecord) bool { return v.Node != "" || !keyCovers(v.Key, r.Key) })
+	d.addEvent("volume-removed", "", 0, v.Node, v.Key)
 	d.trackVolumes()
 	return nil, nil
 }
@@ -264,15 +264,15 @@ func (s *State) VolumeRemovable(key, node string) error {
 	return nil
 }
 
-func (c ExpectVolume) apply(d *draft) (any, error) {
-	if err := checkVolumeKey(c.Key); err != nil {
+func (v ExpectVolume) apply(d *draft) (any, error) {
+	if err := checkVolumeKey(v.Key); err != nil {
 		return nil, err
 	}
-	if _, recorded := d.Volume(c.Key); recorded || len(d.VolumeRows(c.Key)) > 0 {
+	if _, recorded := d.Volume(v.Key); recorded || len(d.VolumeRows(v.Key)) > 0 {
 		return nil, nil
 	}
-	d.addVolume(c.Key, truncate(c.Project), VolumeExpected)
-	d.addEvent("volume-expected", "", 0, "", c.Key)
+	d.addVolume(v.Key, truncate(v.Project), VolumeExpected)
+	d.addEvent("volume-expected", "", 0, "", v.Key)
 	d.trackVolumes()
 	return nil, nil
 }
@@ -304,50 +304,50 @@ func (s *State) VolumeImportable(key string) error {
 	return nil
 }
 
-func (c ImportVolume) apply(d *draft) (any, error) {
-	old, recorded := d.Volume(c.Key)
-	if c.Incoming == "" || len(c.Incoming) > MaxReason || strings.ContainsAny(c.Incoming, "/\x00") || c.Incoming[0] == '.' {
-		return nil, fmt.Errorf("%w: invalid name for a staged copy: %q", ErrOutOfRange, truncate(c.Incoming))
+func (v ImportVolume) apply(d *draft) (any, error) {
+	old, recorded := d.Volume(v.Key)
+	if v.Incoming == "" || len(v.Incoming) > MaxReason || strings.ContainsAny(v.Incoming, "/\x00") || v.Incoming[0] == '.' {
+		return nil, fmt.Errorf("%w: invalid name for a staged copy: %q", ErrOutOfRange, truncate(v.Incoming))
 	}
-	if old.Incoming == c.Incoming {
+	if old.Incoming == v.Incoming {
 		return nil, nil
 	}
-	if err := d.VolumeImportable(c.Key); err != nil {
+	if err := d.VolumeImportable(v.Key); err != nil {
 		return nil, err
 	}
-	if n, ok := d.Node(c.Node); !ok || n.Status.gone() {
-		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.Node))
+	if n, ok := d.Node(v.Node); !ok || n.Status.gone() {
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(v.Node))
 	}
-	if old.Epoch != c.Epoch {
-		return nil, fmt.Errorf("%w: volume %s is at epoch %d, not %d", ErrStale, c.Key, old.Epoch, c.Epoch)
+	if old.Epoch != v.Epoch {
+		return nil, fmt.Errorf("%w: volume %s is at epoch %d, not %d", ErrStale, v.Key, old.Epoch, v.Epoch)
 	}
 	if !recorded {
-		d.addVolume(c.Key, "", VolumeNew)
+		d.addVolume(v.Key, "", VolumeNew)
 	}
-	r := d.editVolume(c.Key)
-	d.setOwner(r, c.Node, VolumeExpected)
-	r.Incoming, r.Replaces = c.Incoming, old.Epoch
-	d.addEvent("volume-imported", "", 0, c.Node, c.Key)
+	r := d.editVolume(v.Key)
+	d.setOwner(r, v.Node, VolumeExpected)
+	r.Incoming, r.Replaces = v.Incoming, old.Epoch
+	d.addEvent("volume-imported", "", 0, v.Node, v.Key)
 	return nil, nil
 }
 
-func (c StopService) apply(d *draft) (any, error) {
-	s, err := d.editService(c.Service)
+func (ss StopService) apply(d *draft) (any, error) {
+	s, err := d.editService(ss.Service)
 	switch {
-	case err != nil || s.Stopped == c.Stopped:
+	case err != nil || s.Stopped == ss.Stopped:
 		return nil, err
 	case s.Removing:
-		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, c.Service)
+		return nil, fmt.Errorf("%w: %q is being deleted", ErrNoSuchService, ss.Service)
 	}
-	s.Stopped, s.Index = c.Stopped, d.index
+	s.Stopped, s.Index = ss.Stopped, d.index
 	kind := "service-started"
-	if c.Stopped {
+	if ss.Stopped {
 		kind = "service-stopped"
-		if nodes := d.nodesOf(c.Service); len(nodes) > 0 {
+		if nodes := d.nodesOf(ss.Service); len(nodes) > 0 {
 			s.LastNodes = nodes
 		}
 	}
-	d.addEvent(kind, c.Service, 0, "", "")
+	d.addEvent(kind, ss.Service, 0, "", "")
 	return nil, nil
 }
 

@@ -103,7 +103,7 @@ func (FreezeMove) Kind() Kind { return KindFreezeMove }
 func (FinishMove) Kind() Kind { return KindFinishMove }
 func (AbortMove) Kind() Kind  { return KindAbortMove }
 
-func (c MoveVolume) author() string { return c.By }
+func (v MoveVolume) author() string { return v.By }
 
 // MoveOf returns the records of the move with that ID; none once it has ended.
 func (s *State) MoveOf(id uint64) []VolumeRecord {
@@ -148,33 +148,33 @@ func (s *State) Copyable(r VolumeRecord) error {
 	return nil
 }
 
-func (c MoveVolume) apply(d *draft) (any, error) {
-	r, ok := d.Volume(c.Key)
+func (v MoveVolume) apply(d *draft) (any, error) {
+	r, ok := d.Volume(v.Key)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchVolume, truncate(c.Key))
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchVolume, truncate(v.Key))
 	}
-	switch target, ok := d.Node(c.To); {
+	switch target, ok := d.Node(v.To); {
 	case !ok:
-		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(c.To))
-	case !c.Abandon && (r.Move.To == c.To || r.Node == c.To && !r.Moving() && !r.Missing):
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(v.To))
+	case !v.Abandon && (r.Move.To == v.To || r.Node == v.To && !r.Moving() && !r.Missing):
 		return nil, nil
-	case !c.Abandon && r.Node == c.To && r.Moving():
-		return AbortMove{ID: r.Move.ID, Reason: "cancelled by a move to " + c.To}.apply(d)
-	case r.Index > c.Seen:
-		return nil, fmt.Errorf("%w: volume %s", ErrStale, c.Key)
+	case !v.Abandon && r.Node == v.To && r.Moving():
+		return AbortMove{ID: r.Move.ID, Reason: "cancelled by a move to " + v.To}.apply(d)
+	case r.Index > v.Seen:
+		return nil, fmt.Errorf("%w: volume %s", ErrStale, v.Key)
 	case target.Status != NodeAlive:
-		return nil, fmt.Errorf("%w: %s is %s", ErrNodeDown, c.To, target.Status)
+		return nil, fmt.Errorf("%w: %s is %s", ErrNodeDown, v.To, target.Status)
 	case target.Leaving():
-		return nil, fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %[2]s' first", ErrVolumeConflict, c.To)
-	case c.Abandon:
-		return nil, c.abandon(d, r)
+		return nil, fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %[2]s' first", ErrVolumeConflict, v.To)
+	case v.Abandon:
+		return nil, v.abandon(d, r)
 	case d.Claimable(r):
-		d.setOwner(d.editVolume(r.Key), c.To, VolumeNew)
-		d.addEvent("volume-created", "", 0, c.To, r.Key)
+		d.setOwner(d.editVolume(r.Key), v.To, VolumeNew)
+		d.addEvent("volume-created", "", 0, v.To, r.Key)
 		return nil, nil
-	case !r.Moving() && !r.Missing && d.SameLocation(r.Node, c.To):
-		d.reassign(r.Key, c.To)
-		d.addEvent("volume-moved", "", 0, c.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
+	case !r.Moving() && !r.Missing && d.SameLocation(r.Node, v.To):
+		d.reassign(r.Key, v.To)
+		d.addEvent("volume-moved", "", 0, v.To, fmt.Sprintf("%s: %s has the same directory, nothing was copied", r.Key, r.Node))
 		return nil, nil
 	}
 	if err := d.Copyable(r); err != nil {
@@ -184,28 +184,28 @@ func (c MoveVolume) apply(d *draft) (any, error) {
 		if err := d.Copyable(member); err != nil {
 			return nil, err
 		}
-		if member.Node == c.To {
+		if member.Node == v.To {
 			continue
 		}
-		d.editVolume(member.Key).Move = VolumeMove{ID: d.index, To: c.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: c.ForDrain}
-		d.addEvent("volume-moving", "", 0, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, c.To, c.Reason))
+		d.editVolume(member.Key).Move = VolumeMove{ID: d.index, To: v.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: v.ForDrain}
+		d.addEvent("volume-moving", "", 0, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, v.To, v.Reason))
 	}
 	return nil, nil
 }
 
-func (c MoveVolume) abandon(d *draft, r VolumeRecord) error {
+func (v MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	if r.Moving() {
 		return d.Copyable(r)
 	}
-	if r.Node == c.To && r.State == VolumeReady && !r.Missing {
+	if r.Node == v.To && r.State == VolumeReady && !r.Missing {
 		return nil // there is nothing to give up
 	}
-	d.setOwner(d.editVolume(r.Key), c.To, VolumeNew)
+	d.setOwner(d.editVolume(r.Key), v.To, VolumeNew)
 	reason := r.Key + " continues with what this node has"
 	if r.Node != "" {
 		reason += "; its data on " + r.Node + " were abandoned"
 	}
-	d.addEvent("volume-abandoned", "", 0, c.To, reason)
+	d.addEvent("volume-abandoned", "", 0, v.To, reason)
 	// A container on the target may also have a deleted directory mounted.
 	for _, row := range d.VolumeRows(r.Key) {
 		if n, _ := d.Node(row.Node); !n.Status.gone() && row.Desired == Running {
@@ -233,28 +233,28 @@ func (d *draft) updateMove(records []VolumeRecord, next VolumeMove) {
 	}
 }
 
-func (c ReportMove) apply(d *draft) (any, error) {
-	records, err := d.activeMove(c.ID, c.Node)
+func (m ReportMove) apply(d *draft) (any, error) {
+	records, err := d.activeMove(m.ID, m.Node)
 	if err != nil {
 		return nil, err
 	}
 	next := records[0].Move
-	next.Bytes, next.Total, next.Since = c.Bytes, c.Total, d.Stamp
-	if c.Copied && next.Phase == MoveCopying {
+	next.Bytes, next.Total, next.Since = m.Bytes, m.Total, d.Stamp
+	if m.Copied && next.Phase == MoveCopying {
 		next.Phase = MoveCopied
 	}
 	d.updateMove(records, next)
 	return nil, nil
 }
 
-func (c FreezeMove) apply(d *draft) (any, error) {
-	records, err := d.activeMove(c.ID, "")
+func (m FreezeMove) apply(d *draft) (any, error) {
+	records, err := d.activeMove(m.ID, "")
 	if err != nil {
 		return nil, err
 	}
 	next := records[0].Move
 	if next.Phase != MoveCopied {
-		return nil, fmt.Errorf("%w: move %d is %s", ErrStale, c.ID, next.Phase)
+		return nil, fmt.Errorf("%w: move %d is %s", ErrStale, m.ID, next.Phase)
 	}
 	next.Phase, next.Since, next.Bytes = MoveFrozen, d.Stamp, 0
 	d.updateMove(records, next)
@@ -326,46 +326,46 @@ func (s *State) MoveIdle(id uint64) bool {
 	return len(records) > 0 && !slices.ContainsFunc(records, func(r VolumeRecord) bool { return !r.Frozen() || !s.VolumeIdle(r.Key) })
 }
 
-func (c FinishMove) apply(d *draft) (any, error) {
-	records, err := d.activeMove(c.ID, c.Node)
+func (m FinishMove) apply(d *draft) (any, error) {
+	records, err := d.activeMove(m.ID, m.Node)
 	if err != nil {
 		return nil, err
 	}
-	if target, ok := d.Node(c.Node); !ok || target.Status.gone() {
-		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.Node))
+	if target, ok := d.Node(m.Node); !ok || target.Status.gone() {
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(m.Node))
 	}
-	if !d.MoveIdle(c.ID) {
+	if !d.MoveIdle(m.ID) {
 		return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, records[0].Key)
 	}
 	for _, old := range records {
 		switch r := d.editVolume(old.Key); {
-		case slices.Contains(c.Copied, old.Key):
-			d.setOwner(r, c.Node, VolumeExpected)
+		case slices.Contains(m.Copied, old.Key):
+			d.setOwner(r, m.Node, VolumeExpected)
 			r.Incoming, r.Replaces = old.Move.Incoming(), old.Epoch
-			if slices.ContainsFunc(d.DirectoriesOf(old.Key), func(dir VolumeDirectory) bool { return dir.Node == c.Node && !dir.Empty }) {
-				d.addEvent("volume-set-aside", "", 0, c.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
+			if slices.ContainsFunc(d.DirectoriesOf(old.Key), func(dir VolumeDirectory) bool { return dir.Node == m.Node && !dir.Empty }) {
+				d.addEvent("volume-set-aside", "", 0, m.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
 			}
 		case old.State == VolumeNew: // nothing has run on it, so it starts from the image
-			d.setOwner(r, c.Node, VolumeNew)
+			d.setOwner(r, m.Node, VolumeNew)
 		default:
 			return nil, fmt.Errorf("%w: volume %s has data that was not copied", ErrVolumeConflict, old.Key)
 		}
-		d.addEvent("volume-moved", "", 0, c.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
+		d.addEvent("volume-moved", "", 0, m.Node, fmt.Sprintf("%s from %s", old.Key, old.Node))
 	}
 	d.resumeAll()
 	return nil, nil
 }
 
-func (c AbortMove) apply(d *draft) (any, error) {
-	records, err := d.activeMove(c.ID, c.Node)
+func (m AbortMove) apply(d *draft) (any, error) {
+	records, err := d.activeMove(m.ID, m.Node)
 	if err != nil {
 		return nil, err
 	}
 	for _, old := range records {
 		r := d.editVolume(old.Key)
 		r.Move = VolumeMove{}
-		r.Failure = MoveFailure{ID: c.ID, To: old.Move.To, At: d.Stamp, Count: old.Failure.Count + 1, Reason: truncate(c.Reason)}
-		d.addEvent("volume-move-failed", "", 0, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, c.Reason))
+		r.Failure = MoveFailure{ID: m.ID, To: old.Move.To, At: d.Stamp, Count: old.Failure.Count + 1, Reason: truncate(m.Reason)}
+		d.addEvent("volume-move-failed", "", 0, old.Node, fmt.Sprintf("%s to %s: %s", old.Key, old.Move.To, m.Reason))
 	}
 	d.resumeAll()
 	return nil, nil

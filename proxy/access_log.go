@@ -85,8 +85,8 @@ func (p *Proxy) startAccessLog() (end func()) {
 	}
 }
 
-func (v accessLogEntry) log(l *slog.Logger) {
+func (e accessLogEntry) log(l *slog.Logger) {
 	l.LogAttrs(context.Background(), slog.LevelInfo, "request",
-		slog.String("service", v.service), slog.Int("number", v.number), slog.String("method", v.method), slog.String("host", v.host), slog.String("path", v.path),
-		slog.Int("status", v.code), slog.Duration("took", v.took), slog.String("peer", v.peer), slog.Uint64("turn", v.turn), slog.String("source", string(v.source)), slog.String("request_id", v.id))
+		slog.String("service", e.service), slog.Int("number", e.number), slog.String("method", e.method), slog.String("host", e.host), slog.String("path", e.path),
+		slog.Int("status", e.code), slog.Duration("took", e.took), slog.String("peer", e.peer), slog.Uint64("turn", e.turn), slog.String("source", string(e.source)), slog.String("request_id", e.id))
 }

@@ -18,17 +18,17 @@ type logBuffer struct {
 	lines []string
 }
 
-func (g *logBuffer) Write(b []byte) (int, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.lines = append(g.lines, string(b))
+func (l *logBuffer) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, string(b))
 	return len(b), nil
 }
 
-func (g *logBuffer) all() []string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return append([]string(nil), g.lines...)
+func (l *logBuffer) all() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return append([]string(nil), l.lines...)
 }
 
 // TestAccessLog checks that the log is off by default, records the request and its row, omits the
@@ -81,9 +81,9 @@ type blockedWriter struct {
 	once             sync.Once
 }
 
-func (h *blockedWriter) Write(b []byte) (int, error) {
-	h.once.Do(func() { close(h.entered) })
-	<-h.release
+func (w *blockedWriter) Write(b []byte) (int, error) {
+	w.once.Do(func() { close(w.entered) })
+	<-w.release
 	return len(b), nil
 }
 

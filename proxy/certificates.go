@@ -163,11 +163,11 @@ type tlsEndpoint struct {
 
 // challengeResponse returns the response to an ACME challenge, or nil if path is not a known
 // challenge.
-func (n *certStore) challengeResponse(path string) error {
-	if n == nil || len(n.challenges) == 0 || !strings.HasPrefix(path, acmeChallengePath) {
+func (s *certStore) challengeResponse(path string) error {
+	if s == nil || len(s.challenges) == 0 || !strings.HasPrefix(path, acmeChallengePath) {
 		return nil
 	}
-	text, ok := n.challenges[path[len(acmeChallengePath):]]
+	text, ok := s.challenges[path[len(acmeChallengePath):]]
 	if !ok {
 		return nil
 	}
@@ -248,12 +248,12 @@ func (r *request) forwardedAsHTTPS() bool {
 }
 
 // intercept is clientConn.intercept for the net/http path.
-func (x *httpExchange) intercept(r *http.Request, path string) error {
-	n := x.proxy.routing.Load().certs
+func (e *httpExchange) intercept(r *http.Request, path string) error {
+	n := e.proxy.routing.Load().certs
 	if a := n.challengeResponse(path); a != nil || r.TLS != nil {
 		return a
 	}
-	to := x.proxy.httpsOrigin(n, r.Host, path)
+	to := e.proxy.httpsOrigin(n, r.Host, path)
 	if to == "" || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https") {
 		return nil
 	}

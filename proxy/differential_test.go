@@ -35,36 +35,36 @@ type parsedMessage struct {
 	rest                               int // bytes after the body
 }
 
-func (v *comparison) agree() bool {
-	if v.nativeErr != nil || v.referenceErr != nil {
-		return v.nativeErr != nil && v.referenceErr != nil
+func (c *comparison) agree() bool {
+	if c.nativeErr != nil || c.referenceErr != nil {
+		return c.nativeErr != nil && c.referenceErr != nil
 	}
-	return v.native == v.reference
+	return c.native == c.reference
 }
 
 // requireExplained fails the test unless both parsers agree or the difference is known.
-func (v *comparison) requireExplained(t *testing.T, kind differenceKind) {
+func (c *comparison) requireExplained(t *testing.T, kind differenceKind) {
 	t.Helper()
-	if v.agree() || v.isKnown(kind, knownDifferences) {
+	if c.agree() || c.isKnown(kind, knownDifferences) {
 		return
 	}
-	t.Fatalf("%s %q\nnative: %+v, %v\nnet/http: %+v, %v\nno known difference explains that", kind, v.in, v.native, v.nativeErr, v.reference, v.referenceErr)
+	t.Fatalf("%s %q\nnative: %+v, %v\nnet/http: %+v, %v\nno known difference explains that", kind, c.in, c.native, c.nativeErr, c.reference, c.referenceErr)
 }
 
 // isKnown reports whether one entry of list explains a rejection, or several together explain the
 // different results.
-func (v *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
-	ours, others := v.native, v.reference
+func (c *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
+	ours, others := c.native, c.reference
 	for i := range list {
 		switch d := &list[i]; {
 		case !d.appliesTo(kind):
-		case d.matches != nil && d.matches(v):
+		case d.matches != nil && d.matches(c):
 			return true
 		case d.normalize != nil:
 			d.normalize(&ours, &others)
 		}
 	}
-	return v.nativeErr == nil && v.referenceErr == nil && ours == others
+	return c.nativeErr == nil && c.referenceErr == nil && ours == others
 }
 
 // newCatchAllProxy returns a proxy that routes every path to one service. It is not started.
@@ -227,11 +227,11 @@ func TestKnownDifferencesReproduce(t *testing.T) {
 	}
 }
 
-func (v *comparison) stricter() stricterSide {
+func (c *comparison) stricter() stricterSide {
 	switch {
-	case v.nativeErr != nil:
+	case c.nativeErr != nil:
 		return nativeRejects
-	case v.referenceErr != nil:
+	case c.referenceErr != nil:
 		return netHTTPRejects
 	}
 	return bothAccept

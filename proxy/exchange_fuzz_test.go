@@ -145,18 +145,18 @@ type exchangeResult struct {
 	rejections int // error responses from the proxy itself
 }
 
-func (l *proxyPair) sendToBoth(t testing.TB, b []byte) (ours, others exchangeResult) {
+func (p *proxyPair) sendToBoth(t testing.TB, b []byte) (ours, others exchangeResult) {
 	t.Helper()
 	// Use a different loopback address each time, or closed connections would exhaust its ports.
-	l.exchangeCount++
-	from := net.IPv4(127, 1, byte(l.exchangeCount>>8), byte(l.exchangeCount))
-	ours.responses = sendAndHalfClose(t, from, l.nativeAddr, b)
-	ours.seen, ours.bad = l.rows[0].take()
+	p.exchangeCount++
+	from := net.IPv4(127, 1, byte(p.exchangeCount>>8), byte(p.exchangeCount))
+	ours.responses = sendAndHalfClose(t, from, p.nativeAddr, b)
+	ours.seen, ours.bad = p.rows[0].take()
 	var err error
-	if others.responses, err = l.reference.serve(from, b); err != nil {
+	if others.responses, err = p.reference.serve(from, b); err != nil {
 		t.Fatal(err)
 	}
-	others.seen, others.bad = l.rows[1].take()
+	others.seen, others.bad = p.rows[1].take()
 	for _, c := range []*exchangeResult{&ours, &others} {
 		c.rejections = len(errorStatusRE.FindAll(c.responses, -1))
 	}
@@ -183,17 +183,17 @@ func sendAndHalfClose(t testing.TB, from net.IP, addr string, b []byte) []byte {
 
 // requireSame checks that both rows received the same requests, unless the native path rejected one
 // and stopped reading, or the difference is known.
-func (l *proxyPair) requireSame(t *testing.T, b []byte) {
+func (p *proxyPair) requireSame(t *testing.T, b []byte) {
 	t.Helper()
-	for _, v := range l.compare(t, b) {
+	for _, v := range p.compare(t, b) {
 		v.requireExplained(t, kindExchange)
 	}
 }
 
 // compare returns the requests that reached the two rows differently.
-func (l *proxyPair) compare(t testing.TB, b []byte) (out []*comparison) {
+func (p *proxyPair) compare(t testing.TB, b []byte) (out []*comparison) {
 	t.Helper()
-	ours, others := l.sendToBoth(t, b)
+	ours, others := p.sendToBoth(t, b)
 	if len(ours.bad) > 0 || len(others.bad) > 0 {
 		t.Fatalf("%q was forwarded in unparsable form: native %q, net/http %q", b, ours.bad, others.bad)
 	}

@@ -81,15 +81,15 @@ func (r *localResponse) grpcCode() codes.Code {
 }
 
 // writeGRPCError writes a trailers-only gRPC response, whose HTTP status is always 200.
-func (w *responseRecorder) writeGRPCError(r *localResponse) {
+func (rr *responseRecorder) writeGRPCError(r *localResponse) {
 	message := r.message
 	if r.location != "" { // gRPC clients do not follow redirects
 		message = "redirected to " + r.location
 	}
-	h := w.Header()
+	h := rr.Header()
 	h.Set("Content-Type", "application/grpc")
 	h.Set("Grpc-Status", fmt.Sprint(uint32(r.grpcCode())))
 	h.Set("Grpc-Message", strings.ReplaceAll(message, "%", "%25"))
-	w.WriteHeader(http.StatusOK)
-	w.status = r.status // for metrics and the access log
+	rr.WriteHeader(http.StatusOK)
+	rr.status = r.status // for metrics and the access log
 }

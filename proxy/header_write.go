@@ -171,27 +171,27 @@ func appendLength(b []byte, n int64) []byte {
 
 // append appends the response header for the client that sent r. end means that the connection
 // closes after this response.
-func (a *response) append(b []byte, r *request, t *requestState, end bool) []byte {
+func (re *response) append(b []byte, r *request, t *requestState, end bool) []byte {
 	b = append(b, "HTTP/1.1 "...)
-	b = strconv.AppendInt(b, int64(a.code), 10)
+	b = strconv.AppendInt(b, int64(re.code), 10)
 	b = append(b, ' ')
-	b = append(b, a.reason...)
+	b = append(b, re.reason...)
 	b = append(b, "\r\n"...)
-	if a.code >= 200 && !a.hasDate {
+	if re.code >= 200 && !re.hasDate {
 		b = appendDate(b)
 	}
-	for i := range a.fields {
-		f := &a.fields[i]
+	for i := range re.fields {
+		f := &re.fields[i]
 		switch {
 		case f.drop, len(t.service.Headers) > 0 && t.service.overridesHeader(f.name):
-		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID, f.id == fieldTrailer && a.chunked && r.trailers && r.minor == 1:
+		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID, f.id == fieldTrailer && re.chunked && r.trailers && r.minor == 1:
 			b = f.append(b)
 		}
 	}
-	if a.code == 101 {
-		return append(a.appendUpgrade(b), "\r\n"...)
+	if re.code == 101 {
+		return append(re.appendUpgrade(b), "\r\n"...)
 	}
-	if a.code < 200 {
+	if re.code < 200 {
 		return append(b, "\r\n"...)
 	}
 	b = append(b, t.service.headerLines...)
@@ -199,10 +199,10 @@ func (a *response) append(b []byte, r *request, t *requestState, end bool) []byt
 		b = t.appendDebugHeaders(b)
 	}
 	switch {
-	case a.code == 204:
-	case a.length >= 0:
-		b = appendLength(b, a.length)
-	case a.hasNoBody(r.method):
+	case re.code == 204:
+	case re.length >= 0:
+		b = appendLength(b, re.length)
+	case re.hasNoBody(r.method):
 	case r.minor == 1:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	}
@@ -216,17 +216,17 @@ func (a *response) append(b []byte, r *request, t *requestState, end bool) []byt
 }
 
 // appendDebugHeaders appends the headers that show which node and container served the request.
-func (t *requestState) appendDebugHeaders(b []byte) []byte {
+func (rs *requestState) appendDebugHeaders(b []byte) []byte {
 	b = append(b, "X-Orch-Node: "...)
-	b = append(b, t.proxy.cfg.Node...)
+	b = append(b, rs.proxy.cfg.Node...)
 	b = append(b, "\r\nX-Orch-Container: "...)
-	b = append(b, t.service.Name...)
+	b = append(b, rs.service.Name...)
 	b = append(b, '/')
-	b = strconv.AppendInt(b, int64(t.upstream.Number), 10)
+	b = strconv.AppendInt(b, int64(rs.upstream.Number), 10)
 	b = append(b, "\r\nX-Orch-Turn: "...)
-	b = strconv.AppendUint(b, t.turn, 10)
+	b = strconv.AppendUint(b, rs.turn, 10)
 	b = append(b, ' ')
-	b = append(b, t.source...)
+	b = append(b, rs.source...)
 	return append(b, "\r\n"...)
 }
 

@@ -60,27 +60,27 @@ type httpExchange struct {
 // hasUnreadBody reports whether part of an HTTP/1 request body is unread. The connection must then
 // be closed, because in full-duplex mode net/http would keep reading after the response and panic
 // on the leftover data.
-func (x *httpExchange) hasUnreadBody() bool {
-	return x.in.ProtoMajor == 1 && x.in.Body != http.NoBody && (x.body == nil || !x.body.complete.Load())
+func (e *httpExchange) hasUnreadBody() bool {
+	return e.in.ProtoMajor == 1 && e.in.Body != http.NoBody && (e.body == nil || !e.body.complete.Load())
 }
 
 // admit validates a request and finds its service.
-func (x *httpExchange) admit(r *http.Request) error {
+func (e *httpExchange) admit(r *http.Request) error {
 	path := r.URL.Path
 	if r.URL.Host != "" {
 		path = cmp.Or(path, "/") // http://host has an empty path
 	}
-	if err := x.state.begin(x.proxy, listenerServiceFrom(r.Context()), r.Method, r.Host, path, time.Now(), x.intercept(r, path)); err != nil {
+	if err := e.state.begin(e.proxy, listenerServiceFrom(r.Context()), r.Method, r.Host, path, time.Now(), e.intercept(r, path)); err != nil {
 		return err
 	}
-	s := x.state.service
-	if x.state.listenerService == "" {
+	s := e.state.service
+	if e.state.listenerService == "" {
 		if err := s.matchRedirect(r.Host, path, r.URL.RequestURI()); err != nil {
 			return err
 		}
 	}
 	if r.ProtoMajor > 1 {
-		if err := x.checkHeaderLimits(r); err != nil {
+		if err := e.checkHeaderLimits(r); err != nil {
 			return err
 		}
 	}
@@ -109,12 +109,12 @@ func maxForwards(r *http.Request) (n int64, counts bool) {
 }
 
 // checkHeaderLimits enforces the limits that the parser enforces on the native path.
-func (x *httpExchange) checkHeaderLimits(r *http.Request) error {
+func (e *httpExchange) checkHeaderLimits(r *http.Request) error {
 	fields := 0
 	for _, values := range r.Header {
 		fields += len(values)
 	}
-	switch limits := x.proxy.limits; {
+	switch limits := e.proxy.limits; {
 	case len(r.RequestURI) > limits.target:
 		return errTargetTooLong
 	case fields > limits.fields:
@@ -132,32 +132,32 @@ func (x *httpExchange) checkHeaderLimits(r *http.Request) error {
 
 // forward sends the request through httputil.ReverseProxy with x as the transport. The reverse
 // proxy removes hop-by-hop headers, handles upgrades, and streams in both directions.
-func (x *httpExchange) forward(w *responseRecorder, r *http.Request) {
+func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {
-		limited, isGRPCCall := r.Body, x.state.service.usesHTTP2() && isGRPCRequest(r)
-		if n := x.state.service.MaxBody; n > 0 && !isGRPCCall {
+		limited, isGRPCCall := r.Body, e.state.service.usesHTTP2() && isGRPCRequest(r)
+		if n := e.state.service.MaxBody; n > 0 && !isGRPCCall {
 			limited = http.MaxBytesReader(w, r.Body, n)
 		}
-		x.body = &requestBody{ReadCloser: limited, cfg: &x.proxy.cfg, remaining: r.ContentLength, start: time.Now(), expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}), done: make(chan struct{})}
+		e.body = &requestBody{ReadCloser: limited, cfg: &e.proxy.cfg, remaining: r.ContentLength, start: time.Now(), expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}), done: make(chan struct{})}
 		if isGRPCCall {
-			x.body.cfg = &x.proxy.grpcCfg
+			e.body.cfg = &e.proxy.grpcCfg
 		}
 		if r.ProtoMajor > 1 {
-			x.body.setDeadline = http.NewResponseController(w).SetReadDeadline
+			e.body.setDeadline = http.NewResponseController(w).SetReadDeadline
 		}
-		w.onContinue = sync.OnceFunc(func() { close(x.body.continueSent) })
-		defer x.body.finish()
-		r.Body = x.body
+		w.onContinue = sync.OnceFunc(func() { close(e.body.continueSent) })
+		defer e.body.finish()
+		r.Body = e.body
 	}
-	if !upgradeAllowed(r.Method, r.Header.Get("Upgrade")) || x.body != nil || !r.ProtoAtLeast(1, 1) {
+	if !upgradeAllowed(r.Method, r.Header.Get("Upgrade")) || e.body != nil || !r.ProtoAtLeast(1, 1) {
 		r.Header.Del("Upgrade") // protocols such as h2c would hide later requests from the proxy
 	}
 	proxy := httputil.ReverseProxy{
-		Transport:      x,
-		Rewrite:        x.rewrite,
+		Transport:      e,
+		Rewrite:        e.rewrite,
 		FlushInterval:  -1,
-		ModifyResponse: x.modifyResponse,
-		ErrorHandler:   func(w http.ResponseWriter, _ *http.Request, err error) { x.writeError(w, err) },
+		ModifyResponse: e.modifyResponse,
+		ErrorHandler:   func(w http.ResponseWriter, _ *http.Request, err error) { e.writeError(w, err) },
 		ErrorLog:       log.New(io.Discard, "", 0), // relevant errors already appear in responses or metrics
 	}
 	proxy.ServeHTTP(w, r)
@@ -165,20 +165,20 @@ func (x *httpExchange) forward(w *responseRecorder, r *http.Request) {
 
 // rewrite prepares the upstream request and sets its forwarding headers. A trusted peer's values
 // take precedence.
-func (x *httpExchange) rewrite(r *httputil.ProxyRequest) {
+func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.Scheme, r.Out.Host = "http", r.In.Host
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // keep what net/url cannot parse; the container may understand it
 	if r.In.ContentLength == 0 || r.In.ProtoMajor == 1 && r.In.ProtoMinor == 0 {
 		r.Out.Header.Del("Expect") // there is no body, or the client does not support 100 Continue
 	}
-	if stripLen := x.state.stripLen; stripLen > 0 {
+	if stripLen := e.state.stripLen; stripLen > 0 {
 		sent := r.In.URL.EscapedPath()
 		end := encodedPrefixLen(sent, stripLen)
 		r.Out.URL.Path, r.Out.URL.RawPath = stripPath(r.In.URL.Path, stripLen), stripPath(sent, end)
 		defer r.Out.Header.Add(forwardedPrefixHeader, sent[:end]) // after any values from the client
 	}
 	peer, err := netip.ParseAddrPort(r.In.RemoteAddr)
-	trusted := err == nil && x.proxy.cfg.trusts(peer.Addr().Unmap())
+	trusted := err == nil && e.proxy.cfg.trusts(peer.Addr().Unmap())
 	for name := range r.Out.Header {
 		switch classifyField([]byte(name)) {
 		case fieldKeepAlive, fieldHopByHop, fieldAlias, fieldOrch:
@@ -213,13 +213,13 @@ func (x *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.Header.Add("Forwarded", forwardedFor(peer.Addr().Unmap())+string(appendForwarded(nil, r.In.Host, scheme)))
 	for _, v := range r.In.Header.Values("X-Request-Id") {
 		if validRequestID(v) {
-			x.id = v
+			e.id = v
 		}
 	}
-	if x.id == "" {
-		x.id = string(appendRequestID(nil))
+	if e.id == "" {
+		e.id = string(appendRequestID(nil))
 	}
-	r.Out.Header.Set("X-Request-Id", x.id)
+	r.Out.Header.Set("X-Request-Id", e.id)
 	r.Out.Header.Add("Via", fmt.Sprintf("%d.%d orchd", r.In.ProtoMajor, r.In.ProtoMinor))
 	if n, counts := maxForwards(r.In); counts {
 		r.Out.Header.Set("Max-Forwards", strconv.FormatInt(n-1, 10))
@@ -228,83 +228,83 @@ func (x *httpExchange) rewrite(r *httputil.ProxyRequest) {
 
 // RoundTrip sends the request to the row whose turn it is, and retries on other rows when that is
 // safe. Each row is tried at most once.
-func (x *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
+func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	for {
-		if err := x.state.claimUpstream(r.Context()); err != nil {
+		if err := e.state.claimUpstream(r.Context()); err != nil {
 			return nil, err
 		}
-		u := x.state.upstream
-		resp, reached, err := x.send(r, u)
+		u := e.state.upstream
+		resp, reached, err := e.send(r, u)
 		if err != nil {
 			if r.Context().Err() != nil {
 				err = errClientGone
 			}
-			if x.body != nil && x.body.clientErr.Load() != nil { // not the row's fault
-				return nil, requestBodyError(*x.body.clientErr.Load())
+			if e.body != nil && e.body.clientErr.Load() != nil { // not the row's fault
+				return nil, requestBodyError(*e.body.clientErr.Load())
 			}
-			if err := x.state.handleFailure(u, err, reached, x.body == nil || !x.body.read.Load()); err != nil {
+			if err := e.state.handleFailure(u, err, reached, e.body == nil || !e.body.read.Load()); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		if resp.StatusCode >= 500 {
 			browser := acceptsHTML(r.Method, []byte(r.Header.Get("Accept")))
-			switch retry, err := x.state.afterServerError(r.Context(), resp.StatusCode, u, x.body == nil, browser); {
+			switch retry, err := e.state.afterServerError(r.Context(), resp.StatusCode, u, e.body == nil, browser); {
 			case err != nil:
 				resp.Body.Close()
 				return nil, err
 			case retry:
 				resp.Body.Close()
-				x.state.prepareRetry(u, errUnreachable)
+				e.state.prepareRetry(u, errUnreachable)
 				continue
 			}
 		}
-		x.state.servedBy = u
+		e.state.servedBy = u
 		return resp, nil
 	}
 }
 
 // send sends the request to one row, and reports whether any of it may have arrived.
-func (x *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendState, error) {
+func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendState, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	var wrote atomic.Bool // may be set concurrently, even after the response has arrived
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
-	timer := newResponseTimer(x.state.responseTimeout(), func() { cancel(errResponseTimeout) })
+	timer := newResponseTimer(e.state.responseTimeout(), func() { cancel(errResponseTimeout) })
 	out := r.WithContext(ctx)
 	url := *r.URL
 	url.Host = u.Addr
 	out.URL = &url
-	if x.body != nil {
-		out.Body = x.body // the reverse proxy's wrapper would not survive a failed attempt
+	if e.body != nil {
+		out.Body = e.body // the reverse proxy's wrapper would not survive a failed attempt
 		if u.HTTP2 {
-			out.Body = x.body.forAttempt()
+			out.Body = e.body.forAttempt()
 		}
 	}
-	if x.body != nil {
-		x.body.sentAt, x.body.timer, x.body.responseTimeout = time.Now(), timer, x.state.service.Timeout
-		x.body.clientTrailers, x.body.trailers = x.in.Trailer, out.Trailer
+	if e.body != nil {
+		e.body.sentAt, e.body.timer, e.body.responseTimeout = time.Now(), timer, e.state.service.Timeout
+		e.body.clientTrailers, e.body.trailers = e.in.Trailer, out.Trailer
 		clear(out.Trailer) // keep only the declared trailers that may be forwarded
-		for name := range x.in.Trailer {
+		for name := range e.in.Trailer {
 			if pass, err := trailerAllowed([]byte(name + ":")); pass && err == nil {
 				out.Trailer[name] = nil
 			}
 		}
 	}
-	transport := x.proxy.transport
+	transport := e.proxy.transport
 	if u.HTTP2 {
-		transport = x.proxy.h2cTransport
-	} else if !isIdempotent(r.Method) || x.state.delivered {
-		transport = x.proxy.recentTransport
+		transport = e.proxy.h2cTransport
+	} else if !isIdempotent(r.Method) || e.state.delivered {
+		transport = e.proxy.recentTransport
 	}
 	resp, err := transport.RoundTrip(out)
 	timer.stop()
-	if x.body != nil && err == nil {
-		x.body.markResponded()
+	if e.body != nil && err == nil {
+		e.body.markResponded()
 	}
 	if err != nil {
 		if cause := context.Cause(ctx); errors.Is(cause, errResponseTimeout) {
 			err = errResponseTimeout
-		} else if resetErr := streamResetError(x.in, err); resetErr != nil {
+		} else if resetErr := streamResetError(e.in, err); resetErr != nil {
 			err = resetErr
 		}
 		cancel(nil)
@@ -314,32 +314,32 @@ func (x *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 		return nil, sentNothing, err
 	}
 	if _, upgraded := resp.Body.(io.ReadWriteCloser); !upgraded {
-		resp.Body = newIdleTimeoutBody(resp.Body, x.proxy.cfg.QuietTimeout, func() {
-			x.proxy.metrics.countLimit(limitUpstreamIdle)
+		resp.Body = newIdleTimeoutBody(resp.Body, e.proxy.cfg.QuietTimeout, func() {
+			e.proxy.metrics.countLimit(limitUpstreamIdle)
 			cancel(errResponseTimeout)
 		})
 	}
 	resp.Body = withOnClose(resp.Body, func() { cancel(nil) })
 	if u.HTTP2 && isGRPC(resp.Header) {
-		resp.Body = &grpcBody{resp.Body, x.in, resp}
+		resp.Body = &grpcBody{resp.Body, e.in, resp}
 	}
 	return resp, sentMaybe, nil
 }
 
 // modifyResponse applies the service's header rules, restores a stripped prefix in Location, and
 // adds the debug headers if they are enabled.
-func (x *httpExchange) modifyResponse(resp *http.Response) error {
-	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), x.in.Header.Get("Upgrade")) {
+func (e *httpExchange) modifyResponse(resp *http.Response) error {
+	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), e.in.Header.Get("Upgrade")) {
 		return errBadResponse // the reverse proxy also rejects this, but leaves the container's connection open
 	}
-	x.out.headerOnly = resp.ContentLength == 0
+	e.out.headerOnly = resp.ContentLength == 0
 	for _, h := range [3]string{"X-Orch-Node", "X-Orch-Container", "X-Orch-Turn"} {
 		resp.Header.Del(h)
 	}
-	if x.hasUnreadBody() {
+	if e.hasUnreadBody() {
 		resp.Header.Set("Connection", "close")
 	}
-	t := &x.state
+	t := &e.state
 	for _, h := range t.service.Headers {
 		if h.replaces() {
 			resp.Header.Del(h.Name)
@@ -350,11 +350,11 @@ func (x *httpExchange) modifyResponse(resp *http.Response) error {
 	}
 	if t.stripLen > 0 {
 		for i, location := range resp.Header["Location"] {
-			resp.Header["Location"][i] = t.restorePrefix(location, x.in.URL.EscapedPath())
+			resp.Header["Location"][i] = t.restorePrefix(location, e.in.URL.EscapedPath())
 		}
 	}
 	if t.service.DebugHeaders {
-		resp.Header.Set("X-Orch-Node", x.proxy.cfg.Node)
+		resp.Header.Set("X-Orch-Node", e.proxy.cfg.Node)
 		resp.Header.Set("X-Orch-Container", t.service.Name+"/"+strconv.Itoa(t.upstream.Number))
 		resp.Header.Set("X-Orch-Turn", strconv.FormatUint(t.turn, 10)+" "+string(t.source))
 	}

@@ -20,45 +20,45 @@ type responseRecorder struct {
 }
 
 // extendDeadline sets the deadline for the next write. Only HTTP/2 has per-stream deadlines.
-func (r *responseRecorder) extendDeadline() { r.setDeadline(time.Now().Add(r.writeTimeout)) }
+func (rr *responseRecorder) extendDeadline() { rr.setDeadline(time.Now().Add(rr.writeTimeout)) }
 
-func (r *responseRecorder) setDeadline(t time.Time) {
-	http.NewResponseController(r.ResponseWriter).SetWriteDeadline(t) // fails only on a closed stream
+func (rr *responseRecorder) setDeadline(t time.Time) {
+	http.NewResponseController(rr.ResponseWriter).SetWriteDeadline(t) // fails only on a closed stream
 }
 
 // Write implements http.ResponseWriter.
-func (r *responseRecorder) Write(b []byte) (int, error) {
-	if r.writeTimeout > 0 {
-		r.extendDeadline()
-		defer r.setDeadline(time.Time{})
+func (rr *responseRecorder) Write(b []byte) (int, error) {
+	if rr.writeTimeout > 0 {
+		rr.extendDeadline()
+		defer rr.setDeadline(time.Time{})
 	}
-	return r.ResponseWriter.Write(b)
+	return rr.ResponseWriter.Write(b)
 }
 
 // FlushError is called by http.ResponseController to flush.
-func (r *responseRecorder) FlushError() error {
-	if r.headerOnly {
+func (rr *responseRecorder) FlushError() error {
+	if rr.headerOnly {
 		return nil
 	}
-	if r.writeTimeout > 0 {
-		r.extendDeadline()
-		defer r.setDeadline(time.Time{})
+	if rr.writeTimeout > 0 {
+		rr.extendDeadline()
+		defer rr.setDeadline(time.Time{})
 	}
-	return http.NewResponseController(r.ResponseWriter).Flush()
+	return http.NewResponseController(rr.ResponseWriter).Flush()
 }
 
-func (r *responseRecorder) WriteHeader(status int) {
+func (rr *responseRecorder) WriteHeader(status int) {
 	if status >= 200 || status == http.StatusSwitchingProtocols {
-		r.status = status
+		rr.status = status
 	}
-	r.ResponseWriter.WriteHeader(status)
-	if status == http.StatusContinue && r.onContinue != nil {
-		r.onContinue()
+	rr.ResponseWriter.WriteHeader(status)
+	if status == http.StatusContinue && rr.onContinue != nil {
+		rr.onContinue()
 	}
 }
 
 // Unwrap lets http.ResponseController reach the connection.
-func (r *responseRecorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+func (rr *responseRecorder) Unwrap() http.ResponseWriter { return rr.ResponseWriter }
 
 // requestBody wraps a request body. It records whether it has been read, and a failed attempt does
 // not close it.
@@ -210,26 +210,26 @@ func newResponseTimer(d time.Duration, onExpire func()) *responseTimer {
 }
 
 // reset restarts the timer with duration d.
-func (a *responseTimer) reset(d time.Duration) {
-	if a == nil || d <= 0 {
+func (t *responseTimer) reset(d time.Duration) {
+	if t == nil || d <= 0 {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.stopped {
-		a.timer.Reset(d)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.stopped {
+		t.timer.Reset(d)
 	}
 }
 
 // stop is called when the response has started or the attempt has failed.
-func (a *responseTimer) stop() {
-	if a == nil {
+func (t *responseTimer) stop() {
+	if t == nil {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.stopped = true
-	a.timer.Stop()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.stopped = true
+	t.timer.Stop()
 }
 
 func (b *requestBody) Close() error { return nil } // the server closes it
@@ -247,10 +247,10 @@ func newIdleTimeoutBody(b io.ReadCloser, timeout time.Duration, onExpire func())
 	return q
 }
 
-func (q *idleTimeoutBody) Read(p []byte) (int, error) {
-	q.timer.Reset(q.timeout)
-	defer q.timer.Stop()
-	return q.ReadCloser.Read(p)
+func (b *idleTimeoutBody) Read(p []byte) (int, error) {
+	b.timer.Reset(b.timeout)
+	defer b.timer.Stop()
+	return b.ReadCloser.Read(p)
 }
 
 // withOnClose wraps b so that done is called once when it is closed. An upgraded connection stays

@@ -99,10 +99,10 @@ func newConnListener() *connListener {
 
 // serve passes a connection to net/http and waits until it is closed. If net/http no longer accepts
 // connections, it returns false and leaves the connection untouched.
-func (h *connListener) serve(ctx context.Context, c net.Conn, closed <-chan struct{}) bool {
+func (l *connListener) serve(ctx context.Context, c net.Conn, closed <-chan struct{}) bool {
 	select {
-	case h.conns <- c:
-	case <-h.done:
+	case l.conns <- c:
+	case <-l.done:
 		return false
 	}
 	defer c.Close()
@@ -118,23 +118,23 @@ func (h *connListener) serve(ctx context.Context, c net.Conn, closed <-chan stru
 const goAwayFrames = "\x00\x00\x00\x04\x00\x00\x00\x00\x00" + "\x00\x00\x08\x07\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 // Accept implements net.Listener.
-func (h *connListener) Accept() (net.Conn, error) {
+func (l *connListener) Accept() (net.Conn, error) {
 	select {
-	case c := <-h.conns:
+	case c := <-l.conns:
 		return c, nil
-	case <-h.done:
+	case <-l.done:
 		return nil, net.ErrClosed
 	}
 }
 
 // Close implements net.Listener.
-func (h *connListener) Close() error {
-	h.once.Do(func() { close(h.done) })
+func (l *connListener) Close() error {
+	l.once.Do(func() { close(l.done) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (h *connListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (l *connListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // listenerServiceKey is the context key for the service whose ServiceListener accepted a
 // connection.

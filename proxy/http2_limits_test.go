@@ -108,33 +108,33 @@ func dialHTTP2(t *testing.T, addr string, window uint32) *http2TestConn {
 }
 
 // sendHeaders starts a stream with the given name and value pairs, and returns its ID.
-func (f *http2TestConn) sendHeaders(end bool, pairs ...string) uint32 {
-	f.t.Helper()
+func (c *http2TestConn) sendHeaders(end bool, pairs ...string) uint32 {
+	c.t.Helper()
 	var b bytes.Buffer
 	e := hpack.NewEncoder(&b)
 	for i := 0; i < len(pairs); i += 2 {
 		e.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]})
 	}
-	id := f.next
-	f.next += 2
-	if err := f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: b.Bytes(), EndStream: end, EndHeaders: true}); err != nil {
-		f.t.Fatal(err)
+	id := c.next
+	c.next += 2
+	if err := c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: b.Bytes(), EndStream: end, EndHeaders: true}); err != nil {
+		c.t.Fatal(err)
 	}
 	return id
 }
 
 // readStatus returns the status of a stream's response, or the error code if it is reset.
-func (f *http2TestConn) readStatus(id uint32) string {
-	f.t.Helper()
+func (c *http2TestConn) readStatus(id uint32) string {
+	c.t.Helper()
 	for {
-		frame, err := f.ReadFrame()
+		frame, err := c.ReadFrame()
 		if err != nil {
-			f.t.Fatal(err)
+			c.t.Fatal(err)
 		}
 		switch frame := frame.(type) {
 		case *http2.SettingsFrame:
 			if !frame.IsAck() {
-				f.WriteSettingsAck()
+				c.WriteSettingsAck()
 			}
 		case *http2.MetaHeadersFrame:
 			if frame.StreamID == id {

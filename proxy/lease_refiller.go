@@ -56,13 +56,13 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 
 // nextSample returns the usage for the next command. Commands other than periodic reports carry a
 // sample from the backlog, and the last command carries everything that is left.
-func (k *leaseRefiller) nextSample(due, last bool) usageSample {
-	if !due && !last && len(k.backlog) > 0 {
-		return k.backlog.pop()
+func (l *leaseRefiller) nextSample(due, last bool) usageSample {
+	if !due && !last && len(l.backlog) > 0 {
+		return l.backlog.pop()
 	}
-	all := k.takeSample()
-	for last && len(k.backlog) > 0 {
-		all.add(k.backlog.pop())
+	all := l.takeSample()
+	for last && len(l.backlog) > 0 {
+		all.add(l.backlog.pop())
 	}
 	return all
 }
@@ -88,49 +88,49 @@ func (t *turnAllocator) stopped() bool {
 // nextLeaseSize returns how many turns to request now, which is 0 while there is a spare lease.
 // Otherwise it is enough for leaseSpan at the rate since the previous lease: at most four times
 // that lease, at least half of it, and no fewer than the waiting requests.
-func (k *leaseRefiller) nextLeaseSize(now time.Time) int {
-	if !k.needsLease.Swap(false) {
+func (l *leaseRefiller) nextLeaseSize(now time.Time) int {
+	if !l.needsLease.Swap(false) {
 		return 0
 	}
-	r, next := k.current.Load(), k.spare.Load()
+	r, next := l.current.Load(), l.spare.Load()
 	if next != nil && next != r || r.end > 0 && r.next.Load() <= r.half {
 		return 0 // the demand came from the previous lease
 	}
-	spent := k.spent(Leased) + k.spent(Local)
-	pace := float64(spent-k.spentAtLast) * float64(leaseSpan) / float64(max(now.Sub(k.last), time.Millisecond))
-	k.size = min(max(pace, k.size/2, float64(k.leaseWaiters.Load()), 1), k.size*4+float64(k.leaseWaiters.Load()), maxLease)
-	k.spentAtLast, k.last = spent, now
-	k.leaseSize.Store(int64(k.size))
-	return int(k.size)
+	spent := l.spent(Leased) + l.spent(Local)
+	pace := float64(spent-l.spentAtLast) * float64(leaseSpan) / float64(max(now.Sub(l.last), time.Millisecond))
+	l.size = min(max(pace, l.size/2, float64(l.leaseWaiters.Load()), 1), l.size*4+float64(l.leaseWaiters.Load()), maxLease)
+	l.spentAtLast, l.last = spent, now
+	l.leaseSize.Store(int64(l.size))
+	return int(l.size)
 }
 
 // propose retries one request until it succeeds. Repeats count only once, so usage is neither lost
 // nor counted twice. During shutdown it makes one last attempt.
-func (k *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usageSample, waiting []chan uint64) {
+func (l *leaseRefiller) propose(ctx context.Context, req TakeRequest, sample usageSample, waiting []chan uint64) {
 	req.Served, req.Busy, req.Worked = sample.served, sample.busy, sample.worked
 	for {
 		req.Ago = time.Since(sample.at)
-		c, last := ctx, ctx.Err() != nil || k.stopped()
+		c, last := ctx, ctx.Err() != nil || l.stopped()
 		if last {
 			var cancel context.CancelFunc
 			c, cancel = context.WithTimeout(context.WithoutCancel(ctx), reportInterval)
 			defer cancel()
 		}
-		from, err := k.source.Take(c, req)
+		from, err := l.source.Take(c, req)
 		if err == nil {
-			k.distribute(from, req.Count, waiting)
+			l.distribute(from, req.Count, waiting)
 			return
 		}
-		k.fallBackToLocal()
-		k.failWaiters(waiting)
+		l.fallBackToLocal()
+		l.failWaiters(waiting)
 		waiting = nil
-		k.backlog.push(k.takeSample())
+		l.backlog.push(l.takeSample())
 		if last {
 			return
 		}
 		select {
 		case <-ctx.Done():
-		case <-k.quit:
+		case <-l.quit:
 		case <-time.After(takeRetryDelay):
 		}
 	}

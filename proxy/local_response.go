@@ -135,15 +135,15 @@ func (r *localResponse) contentType() string {
 func (r *localResponse) retryAfter() bool { return r.status == http.StatusServiceUnavailable }
 
 // writeError writes the response for err on the net/http path.
-func (x *httpExchange) writeError(w http.ResponseWriter, err error) {
+func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
 	r := responseFor(err)
-	x.proxy.metrics.countLimit(r.limit)
-	if isGRPCRequest(x.in) {
-		x.out.writeGRPCError(r)
+	e.proxy.metrics.countLimit(r.limit)
+	if isGRPCRequest(e.in) {
+		e.out.writeGRPCError(r)
 		return
 	}
 	h := w.Header()
-	fields, body := r.withServicePage(x.state.service).content(acceptsHTML(x.in.Method, []byte(x.in.Header.Get("Accept"))))
+	fields, body := r.withServicePage(e.state.service).content(acceptsHTML(e.in.Method, []byte(e.in.Header.Get("Accept"))))
 	for line := range strings.Lines(fields) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		h.Set(name, value)
@@ -151,7 +151,7 @@ func (x *httpExchange) writeError(w http.ResponseWriter, err error) {
 	if r.location != "" {
 		h.Set("Location", r.location)
 	}
-	if x.hasUnreadBody() {
+	if e.hasUnreadBody() {
 		h.Set("Connection", "close")
 	}
 	if r.retryAfter() {

@@ -9,10 +9,10 @@ import "strings"
 // A container may also add the prefix itself, or redirect to another service on the same host. So
 // only two cases change: a redirect that appends a slash to the requested path, and a path that no
 // service has a route for.
-func (t *requestState) restorePrefix(location, target string) string {
+func (rs *requestState) restorePrefix(location, target string) string {
 	origin, rest := "", location
 	for _, scheme := range [...]string{"http://", "https://"} {
-		if own := scheme + t.host; strings.HasPrefix(location, own+"/") {
+		if own := scheme + rs.host; strings.HasPrefix(location, own+"/") {
 			origin, rest = own, location[len(own):]
 		}
 	}
@@ -24,21 +24,21 @@ func (t *requestState) restorePrefix(location, target string) string {
 		path = path[:i]
 	}
 	path = percentDecode(path)
-	if strings.Contains(path+"/", t.path[:t.stripLen]+"/") {
+	if strings.Contains(path+"/", rs.path[:rs.stripLen]+"/") {
 		return location
 	}
-	appendsSlash := path == stripPath(t.path, t.stripLen)+"/"
-	if !appendsSlash && (origin != "" || t.routing.match(t.host, path) != nil) {
+	appendsSlash := path == stripPath(rs.path, rs.stripLen)+"/"
+	if !appendsSlash && (origin != "" || rs.routing.match(rs.host, path) != nil) {
 		return location
 	}
-	return origin + target[:encodedPrefixLen(target, t.stripLen)] + rest
+	return origin + target[:encodedPrefixLen(target, rs.stripLen)] + rest
 }
 
 // restoreLocation applies restorePrefix to the parsed response.
-func (w *requestBuffers) restoreLocation() {
-	for i := range w.resp.fields {
-		if f := &w.resp.fields[i]; equalFold(f.name, "location") {
-			f.value = []byte(w.state.restorePrefix(unsafeString(f.value), unsafeString(w.req.target)))
+func (b *requestBuffers) restoreLocation() {
+	for i := range b.resp.fields {
+		if f := &b.resp.fields[i]; equalFold(f.name, "location") {
+			f.value = []byte(b.state.restorePrefix(unsafeString(f.value), unsafeString(b.req.target)))
 		}
 	}
 }

@@ -79,8 +79,8 @@ func testEjectedRowServesWhenOthersAreFull(t *testing.T) {
 }
 
 // ejectFor ejects a row for d.
-func (l *testProxy) ejectFor(number int, d time.Duration) {
-	for _, u := range l.routing.Load().services["acts"].rows {
+func (p *testProxy) ejectFor(number int, d time.Duration) {
+	for _, u := range p.routing.Load().services["acts"].rows {
 		if u.Number == number {
 			u.eject(time.Now().Add(d - ejectionTime))
 		}

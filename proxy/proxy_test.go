@@ -87,16 +87,16 @@ type suspectRecorder struct {
 	rows []string
 }
 
-func (h *suspectRecorder) Suspect(service string, number int, generation uint64, _ string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.rows = append(h.rows, fmt.Sprintf("%s/%d-%d", service, number, generation))
+func (r *suspectRecorder) Suspect(service string, number int, generation uint64, _ string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rows = append(r.rows, fmt.Sprintf("%s/%d-%d", service, number, generation))
 }
 
-func (h *suspectRecorder) count() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.rows)
+func (r *suspectRecorder) count() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.rows)
 }
 
 // useNetHTTP makes the proxies of the current test use the net/http path.

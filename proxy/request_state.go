@@ -36,10 +36,10 @@ type requestState struct {
 // begin resets the state, finds the service and counts the request, or returns the response that
 // rejects it. If intercepted is not nil, it is the response on public ports and no service gets the
 // request. The tried slice is reused.
-func (t *requestState) begin(p *Proxy, listenerService, method, host, path string, now time.Time, intercepted error) error {
+func (rs *requestState) begin(p *Proxy, listenerService, method, host, path string, now time.Time, intercepted error) error {
 	r := p.routing.Load()
-	*t = requestState{proxy: p, routing: r, listenerService: listenerService, host: host, path: path, method: method, start: now, tried: t.tried[:0]}
-	t.service = t.findService(r)
+	*rs = requestState{proxy: p, routing: r, listenerService: listenerService, host: host, path: path, method: method, start: now, tried: rs.tried[:0]}
+	rs.service = rs.findService(r)
 	if listenerService == "" {
 		if path == alivePath {
 			return p.aliveResponse(r)
@@ -48,56 +48,56 @@ func (t *requestState) begin(p *Proxy, listenerService, method, host, path strin
 			return intercepted
 		}
 	}
-	if t.service == nil {
+	if rs.service == nil {
 		return r.noRouteError(host)
 	}
-	if d := t.service.Timeout; d > 0 {
-		t.responseDeadline = now.Add(d)
+	if d := rs.service.Timeout; d > 0 {
+		rs.responseDeadline = now.Add(d)
 	}
 	if listenerService == "" {
-		t.stripLen = t.service.stripLength(path)
+		rs.stripLen = rs.service.stripLength(path)
 	}
-	if seen := stripPath(path, t.stripLen); isInternalPath(path) || t.stripLen > 0 && isInternalPath(seen) {
-		if !t.service.ExposeInternal {
+	if seen := stripPath(path, rs.stripLen); isInternalPath(path) || rs.stripLen > 0 && isInternalPath(seen) {
+		if !rs.service.ExposeInternal {
 			return errInternalPath
 		}
 		return nil
 	}
-	if countsForScaling(t.service, stripPath(path, t.stripLen)) {
-		t.service.turns.served.Add(1)
+	if countsForScaling(rs.service, stripPath(path, rs.stripLen)) {
+		rs.service.turns.served.Add(1)
 	}
 	return nil
 }
 
 // findService returns the request's service in r.
-func (t *requestState) findService(r *routingTable) *service {
-	if t.listenerService != "" {
-		return r.services[t.listenerService]
+func (rs *requestState) findService(r *routingTable) *service {
+	if rs.listenerService != "" {
+		return r.services[rs.listenerService]
 	}
-	return r.match(t.host, t.path)
+	return r.match(rs.host, rs.path)
 }
 
 // claimUpstream claims the row whose turn it is, or else one of the following rows. It waits if no
 // row is in rotation or all are full.
-func (t *requestState) claimUpstream(ctx context.Context) error {
-	if len(t.tried) > 0 {
-		t.refresh()
+func (rs *requestState) claimUpstream(ctx context.Context) error {
+	if len(rs.tried) > 0 {
+		rs.refresh()
 	}
 	for {
-		if t.tryClaim(ctx) {
+		if rs.tryClaim(ctx) {
 			return nil
 		}
-		r := t.proxy.routing.Load()
-		if r != t.routing { // the claim failed on an outdated table
-			t.refresh()
+		r := rs.proxy.routing.Load()
+		if r != rs.routing { // the claim failed on an outdated table
+			rs.refresh()
 			continue
 		}
-		if t.hasUntried() {
-			err := t.service.queue.wait(ctx, t.holdRemaining(), t.tableChanged, func() bool { t.refresh(); return t.tryClaim(ctx) })
+		if rs.hasUntried() {
+			err := rs.service.queue.wait(ctx, rs.holdRemaining(), rs.tableChanged, func() bool { rs.refresh(); return rs.tryClaim(ctx) })
 			// Check this before the last claim. Otherwise a throttle that ends in between would
 			// fail the request.
-			extended := err == errBusy && ctx.Err() == nil && t.extendHold()
-			if err != nil && ctx.Err() == nil && t.tryClaimEjected() {
+			extended := err == errBusy && ctx.Err() == nil && rs.extendHold()
+			if err != nil && ctx.Err() == nil && rs.tryClaimEjected() {
 				return nil
 			}
 			if extended {
@@ -105,63 +105,63 @@ func (t *requestState) claimUpstream(ctx context.Context) error {
 			}
 			return err
 		}
-		if !t.waitForNewTable(ctx, r) {
-			return cmp.Or[error](t.lastErr, errNoUpstream)
+		if !rs.waitForNewTable(ctx, r) {
+			return cmp.Or[error](rs.lastErr, errNoUpstream)
 		}
-		t.refresh()
+		rs.refresh()
 	}
 }
 
 // tableChanged returns a channel that is closed when the current table is replaced.
-func (t *requestState) tableChanged() <-chan struct{} { return t.proxy.routing.Load().changed }
+func (rs *requestState) tableChanged() <-chan struct{} { return rs.proxy.routing.Load().changed }
 
 // waitForUntried reports whether there is an untried row, waiting for one until the hold deadline.
-func (t *requestState) waitForUntried(ctx context.Context) bool {
+func (rs *requestState) waitForUntried(ctx context.Context) bool {
 	for {
-		r := t.proxy.routing.Load()
-		t.refresh()
-		if t.hasUntried() {
+		r := rs.proxy.routing.Load()
+		rs.refresh()
+		if rs.hasUntried() {
 			return true
 		}
-		if !t.waitForNewTable(ctx, r) {
+		if !rs.waitForNewTable(ctx, r) {
 			return false
 		}
 	}
 }
 
 // tryClaim takes the request's turn if it has none yet, and tries to claim a row.
-func (t *requestState) tryClaim(ctx context.Context) bool {
-	if len(t.service.rows) == 0 {
+func (rs *requestState) tryClaim(ctx context.Context) bool {
+	if len(rs.service.rows) == 0 {
 		return false
 	}
-	if t.source == "" {
-		t.turn, t.source = t.service.turns.take(ctx, t.service.exact)
+	if rs.source == "" {
+		rs.turn, rs.source = rs.service.turns.take(ctx, rs.service.exact)
 	}
-	if t.upstream = t.service.pick(t.turn, t.tried, t.avoidNode); t.upstream == nil {
+	if rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode); rs.upstream == nil {
 		return false
 	}
-	t.tried = append(t.tried, t.upstream)
+	rs.tried = append(rs.tried, rs.upstream)
 	return true
 }
 
 // tryClaimEjected claims an ejected row after the others have been full for the whole hold time.
 // That is more likely to succeed than failing the request here.
-func (t *requestState) tryClaimEjected() bool {
-	if t.source == "" {
+func (rs *requestState) tryClaimEjected() bool {
+	if rs.source == "" {
 		return false
 	}
-	if t.upstream = t.service.pickEjected(t.turn, t.tried); t.upstream == nil {
+	if rs.upstream = rs.service.pickEjected(rs.turn, rs.tried); rs.upstream == nil {
 		return false
 	}
-	t.tried = append(t.tried, t.upstream)
+	rs.tried = append(rs.tried, rs.upstream)
 	return true
 }
 
 // hasUntried reports whether a row in rotation has not been tried. If such a row could not be
 // claimed, it is full, or the next table will show that it is draining.
-func (t *requestState) hasUntried() bool {
-	for _, u := range t.service.rows {
-		if !contains(t.tried, u) {
+func (rs *requestState) hasUntried() bool {
+	for _, u := range rs.service.rows {
+		if !contains(rs.tried, u) {
 			return true
 		}
 	}
@@ -169,8 +169,8 @@ func (t *requestState) hasUntried() bool {
 }
 
 // waitForNewTable waits until r is replaced. It returns false if the hold deadline passes first.
-func (t *requestState) waitForNewTable(ctx context.Context, r *routingTable) bool {
-	timeout := time.NewTimer(t.holdRemaining())
+func (rs *requestState) waitForNewTable(ctx context.Context, r *routingTable) bool {
+	timeout := time.NewTimer(rs.holdRemaining())
 	defer timeout.Stop()
 	select {
 	case <-r.changed:
@@ -182,59 +182,59 @@ func (t *requestState) waitForNewTable(ctx context.Context, r *routingTable) boo
 }
 
 // holdRemaining returns the remaining hold time, which starts on the first call.
-func (t *requestState) holdRemaining() time.Duration {
-	if t.holdDeadline.IsZero() {
-		t.holdDeadline = time.Now().Add(t.proxy.cfg.Hold)
-		if !t.responseDeadline.IsZero() && t.responseDeadline.Before(t.holdDeadline) {
-			t.holdDeadline = t.responseDeadline
+func (rs *requestState) holdRemaining() time.Duration {
+	if rs.holdDeadline.IsZero() {
+		rs.holdDeadline = time.Now().Add(rs.proxy.cfg.Hold)
+		if !rs.responseDeadline.IsZero() && rs.responseDeadline.Before(rs.holdDeadline) {
+			rs.holdDeadline = rs.responseDeadline
 		}
 	}
-	return time.Until(t.holdDeadline)
+	return time.Until(rs.holdDeadline)
 }
 
 // responseTimeout returns how long the current row has to start its response, or 0 for no limit.
 // All attempts and waits of a request share one deadline.
-func (t *requestState) responseTimeout() time.Duration {
-	if t.responseDeadline.IsZero() || len(t.tried) < 2 && t.holdDeadline.IsZero() {
-		return t.service.Timeout
+func (rs *requestState) responseTimeout() time.Duration {
+	if rs.responseDeadline.IsZero() || len(rs.tried) < 2 && rs.holdDeadline.IsZero() {
+		return rs.service.Timeout
 	}
-	return max(time.Until(t.responseDeadline), time.Millisecond)
+	return max(time.Until(rs.responseDeadline), time.Millisecond)
 }
 
 // restartResponseDeadline is called when the request body has been sent, so that the client's
 // upload time does not count against the row.
-func (t *requestState) restartResponseDeadline() {
-	if d := t.service.Timeout; d > 0 {
-		t.responseDeadline = time.Now().Add(d)
+func (rs *requestState) restartResponseDeadline() {
+	if d := rs.service.Timeout; d > 0 {
+		rs.responseDeadline = time.Now().Add(d)
 	}
 }
 
 // refresh switches to the latest table. A service that was removed has no rows.
-func (t *requestState) refresh() {
-	t.routing = t.proxy.routing.Load()
-	if s := t.findService(t.routing); s != nil && s.Name == t.service.Name {
-		t.service = s
+func (rs *requestState) refresh() {
+	rs.routing = rs.proxy.routing.Load()
+	if s := rs.findService(rs.routing); s != nil && s.Name == rs.service.Name {
+		rs.service = s
 		return
 	}
-	gone := *t.service
+	gone := *rs.service
 	gone.rows = nil
-	t.service = &gone
+	rs.service = &gone
 }
 
 // releaseUpstream releases the request's claim on its row.
-func (t *requestState) releaseUpstream() {
-	if u := t.upstream; u != nil {
-		t.upstream = nil
+func (rs *requestState) releaseUpstream() {
+	if u := rs.upstream; u != nil {
+		rs.upstream = nil
 		u.release()
-		t.service.queue.notifyRelease()
+		rs.service.queue.notifyRelease()
 	}
 }
 
-func (t *requestState) reportFailure(u *upstream, err error) {
+func (rs *requestState) reportFailure(u *upstream, err error) {
 	if u.eject(time.Now()) {
-		t.proxy.metrics.ejections.Add(1)
+		rs.proxy.metrics.ejections.Add(1)
 	}
-	t.proxy.suspects.Suspect(t.service.Name, u.Number, u.Generation, err.Error())
+	rs.proxy.suspects.Suspect(rs.service.Name, u.Number, u.Generation, err.Error())
 }
 
 // errCrashed replaces the response of a crashed container for a browser, which then shows the
@@ -244,10 +244,10 @@ var errCrashed = &localResponse{status: http.StatusServiceUnavailable, message: 
 // afterServerError decides what follows a 5xx response from u. If u has crashed and the request
 // changes nothing, another row is tried. If there is none, a browser gets errCrashed. With
 // neither a retry nor an error, the client gets the response.
-func (t *requestState) afterServerError(ctx context.Context, code int, u *upstream, replayable, browser bool) (retry bool, err error) {
+func (rs *requestState) afterServerError(ctx context.Context, code int, u *upstream, replayable, browser bool) (retry bool, err error) {
 	switch {
-	case !t.detectCrash(ctx, code, u):
-	case isSafeMethod(t.method) && replayable && !t.delivered && t.waitForUntried(ctx) && t.allowResend():
+	case !rs.detectCrash(ctx, code, u):
+	case isSafeMethod(rs.method) && replayable && !rs.delivered && rs.waitForUntried(ctx) && rs.allowResend():
 		return true, nil
 	case browser:
 		return false, errCrashed
@@ -257,17 +257,17 @@ func (t *requestState) afterServerError(ctx context.Context, code int, u *upstre
 
 // detectCrash reports whether a 5xx response from u is due to a crash, meaning that a health check
 // started after the response fails too. In that case it ejects u and notifies the leader.
-func (t *requestState) detectCrash(ctx context.Context, code int, u *upstream) bool {
-	path, host := t.service.healthEndpoint(u)
+func (rs *requestState) detectCrash(ctx context.Context, code int, u *upstream) bool {
+	path, host := rs.service.healthEndpoint(u)
 	if code < 500 || path == "" {
 		return false
 	}
 	if u.health.check(func() bool {
-		return t.proxy.probeHealth(ctx, u, path, host, cmp.Or(t.service.HealthTimeout, defaultHealthTimeout))
+		return rs.proxy.probeHealth(ctx, u, path, host, cmp.Or(rs.service.HealthTimeout, defaultHealthTimeout))
 	}) || ctx.Err() != nil {
 		return false
 	}
-	t.reportFailure(u, errors.New("responded with "+http.StatusText(code)+" and failed its health check"))
+	rs.reportFailure(u, errors.New("responded with "+http.StatusText(code)+" and failed its health check"))
 	return true
 }
 

@@ -20,20 +20,20 @@ const (
 // handleFailure releases a failed attempt. If the row is at fault, it is ejected and reported to
 // the leader. The result is nil if the request may be retried on another row, and otherwise the
 // error for the client. replayable means that the whole request body is still available.
-func (t *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
-	t.releaseUpstream()
+func (rs *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
+	rs.releaseUpstream()
 	if !isUpstreamFault(err) {
 		return err
 	}
-	t.reportFailure(u, err)
+	rs.reportFailure(u, err)
 	clientErr := err
 	if s == sentMaybe {
 		clientErr = errUpstreamClosed
 	}
-	if !mayRetry(t.method, s, replayable) || s == sentMaybe && !isNetworkUnreachable(err) && !t.allowResend() {
+	if !mayRetry(rs.method, s, replayable) || s == sentMaybe && !isNetworkUnreachable(err) && !rs.allowResend() {
 		return clientErr
 	}
-	t.prepareRetry(u, clientErr)
+	rs.prepareRetry(u, clientErr)
 	return nil
 }
 
@@ -75,22 +75,22 @@ func isSafeMethod(method string) bool { return method == http.MethodGet || metho
 
 // prepareRetry sets up an attempt on the next row. It prefers another node, because the failure may
 // affect the whole node. clientErr is returned to the client if no other row is left.
-func (t *requestState) prepareRetry(u *upstream, clientErr error) {
-	t.releaseUpstream()
-	t.avoidNode, t.lastErr = u.Node, clientErr
-	t.proxy.metrics.retries.Add(1)
+func (rs *requestState) prepareRetry(u *upstream, clientErr error) {
+	rs.releaseUpstream()
+	rs.avoidNode, rs.lastErr = u.Node, clientErr
+	rs.proxy.metrics.retries.Add(1)
 }
 
 // allowResend reports whether to resend a request that a container received but did not respond to.
 // That happens at most once, because the request may be what crashes containers, and only within
 // the node's retry budget.
-func (t *requestState) allowResend() bool {
-	if t.delivered {
+func (rs *requestState) allowResend() bool {
+	if rs.delivered {
 		return false
 	}
-	t.delivered = true
-	if !t.proxy.retryBudget.spend() {
-		t.proxy.metrics.countLimit(limitRetry)
+	rs.delivered = true
+	if !rs.proxy.retryBudget.spend() {
+		rs.proxy.metrics.countLimit(limitRetry)
 		return false
 	}
 	return true

@@ -38,17 +38,17 @@ func dialProxy(t *testing.T, p *testProxy) *scriptedConn {
 }
 
 // send writes text. A failure shows up in the next read.
-func (w *scriptedConn) send(text string) { io.WriteString(w, text) }
+func (c *scriptedConn) send(text string) { io.WriteString(c, text) }
 
 // readHeader reads the next header including its empty line. It returns "" at EOF.
-func (w *scriptedConn) readHeader() string {
+func (c *scriptedConn) readHeader() string {
 	var b strings.Builder
 	for {
-		line, err := w.in.ReadString('\n')
+		line, err := c.in.ReadString('\n')
 		b.WriteString(line)
 		if err != nil {
 			if b.Len() > 0 {
-				w.t.Errorf("truncated header: %q, %v", b.String(), err)
+				c.t.Errorf("truncated header: %q, %v", b.String(), err)
 			}
 			return ""
 		}
@@ -59,22 +59,22 @@ func (w *scriptedConn) readHeader() string {
 }
 
 // expect reads len(text) bytes and reports whether they match.
-func (w *scriptedConn) expect(text string) bool {
-	w.t.Helper()
+func (c *scriptedConn) expect(text string) bool {
+	c.t.Helper()
 	b := make([]byte, len(text))
-	n, err := io.ReadFull(w.in, b)
+	n, err := io.ReadFull(c.in, b)
 	if string(b[:n]) != text {
-		w.t.Errorf("read %q (%v), want %q", b[:n], err, text)
+		c.t.Errorf("read %q (%v), want %q", b[:n], err, text)
 	}
 	return string(b[:n]) == text
 }
 
 // expectEOF reports whether the peer closes the connection without sending more.
-func (w *scriptedConn) expectEOF() bool {
-	w.t.Helper()
-	b, err := io.ReadAll(w.in)
+func (c *scriptedConn) expectEOF() bool {
+	c.t.Helper()
+	b, err := io.ReadAll(c.in)
 	if e, ok := err.(net.Error); ok && e.Timeout() || len(b) > 0 {
-		w.t.Errorf("read %q, %v, want EOF", b, err)
+		c.t.Errorf("read %q, %v, want EOF", b, err)
 		return false
 	}
 	return true

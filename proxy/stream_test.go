@@ -96,10 +96,10 @@ func testExpectContinue(t *testing.T) {
 
 // expectClose checks that the proxy closes a connection with an unread body. net/http only does so
 // once the body has arrived or the client has disconnected.
-func (w *scriptedConn) expectClose() {
-	w.t.Helper()
+func (c *scriptedConn) expectClose() {
+	c.t.Helper()
 	if !useNetHTTP {
-		w.expectEOF()
+		c.expectEOF()
 	}
 }
 

@@ -164,22 +164,22 @@ func (s *service) slowStart(u *upstream) {
 }
 
 // throttled reports whether one of the service's rows is throttled or was recently.
-func (l *waitQueue) throttled() bool {
-	at := l.throttledAt.Load()
+func (q *waitQueue) throttled() bool {
+	at := q.throttledAt.Load()
 	return at != nil && time.Since(*at) < throttleCooldown
 }
 
 // extendHold restarts a request's hold time while rows are throttled and the client is still
 // connected. The request then waits in the proxy as long as it would have waited in a container.
-func (t *requestState) extendHold() bool {
-	if t.service.throttledRows() == 0 {
+func (rs *requestState) extendHold() bool {
+	if rs.service.throttledRows() == 0 {
 		return false
 	}
-	if t.client != nil {
-		if closed, reset := t.client.peerState(); closed || reset {
+	if rs.client != nil {
+		if closed, reset := rs.client.peerState(); closed || reset {
 			return false
 		}
 	}
-	t.holdDeadline = time.Time{}
-	return t.holdRemaining() > 0
+	rs.holdDeadline = time.Time{}
+	return rs.holdRemaining() > 0
 }

@@ -105,17 +105,17 @@ func startBacklogged(t *testing.T, healthTimeout time.Duration) *overloadedProxy
 	return s
 }
 
-func (s *overloadedProxy) change(edit func(*Service)) {
-	sv := s.table.Services[0]
+func (p *overloadedProxy) change(edit func(*Service)) {
+	sv := p.table.Services[0]
 	edit(&sv)
-	s.table = Table{Services: []Service{sv}}
-	s.SetTable(s.table)
+	p.table = Table{Services: []Service{sv}}
+	p.SetTable(p.table)
 }
 
-func (s *overloadedProxy) service() *service { return s.routing.Load().services["acts"] }
+func (p *overloadedProxy) service() *service { return p.routing.Load().services["acts"] }
 
-func (s *overloadedProxy) send(t *testing.T) net.Conn {
-	c, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
+func (p *overloadedProxy) send(t *testing.T) net.Conn {
+	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 	if err != nil {
 		t.Fatal(err)
 	}

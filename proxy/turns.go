@@ -50,7 +50,7 @@ type turnLease struct {
 }
 
 // remaining returns the number of unspent turns.
-func (r *turnLease) remaining() uint64 { return r.end - min(r.next.Load(), r.end) }
+func (l *turnLease) remaining() uint64 { return l.end - min(l.next.Load(), l.end) }
 
 // turnAllocator hands out one service's turns on this node.
 //

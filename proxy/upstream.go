@@ -173,13 +173,13 @@ type sharedProbe struct {
 }
 
 // check reports whether the row is healthy, based on a probe that started no earlier than the call.
-func (o *sharedProbe) check(probe func() bool) bool {
+func (p *sharedProbe) check(probe func() bool) bool {
 	start := time.Now()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.startedAt.Before(start) {
-		o.startedAt = time.Now()
-		o.healthy = probe()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.startedAt.Before(start) {
+		p.startedAt = time.Now()
+		p.healthy = probe()
 	}
-	return o.healthy
+	return p.healthy
 }

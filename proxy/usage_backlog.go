@@ -11,10 +11,10 @@ type usageSample struct {
 	served, busy, worked uint64
 }
 
-func (t *usageSample) add(more usageSample) {
-	t.served += more.served
-	t.busy += more.busy
-	t.worked += more.worked
+func (s *usageSample) add(more usageSample) {
+	s.served += more.served
+	s.busy += more.busy
+	s.worked += more.worked
 }
 
 // usageBacklog holds the usage that could not be reported to a leader, one sample per second,

@@ -17,12 +17,12 @@ type outageTurns struct {
 	commands int
 }
 
-func (c *outageTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
-	if time.Now().Before(c.from) {
+func (t *outageTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
+	if time.Now().Before(t.from) {
 		return 0, errors.New("no quorum")
 	}
-	c.seconds[time.Now().Add(-r.Ago).Unix()] += r.Served
-	c.commands++
+	t.seconds[time.Now().Add(-r.Ago).Unix()] += r.Served
+	t.commands++
 	return 0, nil
 }
 

@@ -28,15 +28,15 @@ const (
 )
 
 // notifyRelease is called after a request has released a row.
-func (l *waitQueue) notifyRelease() {
-	if n := l.waiting.Load(); n > 0 {
-		l.signal(int(n))
+func (q *waitQueue) notifyRelease() {
+	if n := q.waiting.Load(); n > 0 {
+		q.signal(int(n))
 	}
 }
 
-func (l *waitQueue) signal(n int) {
+func (q *waitQueue) signal(n int) {
 	select {
-	case l.wakeups <- n:
+	case q.wakeups <- n:
 	default: // there is already a wakeup for every possible waiter
 	}
 }
@@ -44,10 +44,10 @@ func (l *waitQueue) signal(n int) {
 // wait blocks until tryClaim succeeds. It calls tryClaim immediately, after each finished request,
 // and on each table change. It fails if the queue is full or the timeout expires. If this request
 // cannot use the free capacity because it has already tried that row, the wakeup is passed on.
-func (l *waitQueue) wait(ctx context.Context, timeout time.Duration, changed func() <-chan struct{}, tryClaim func() bool) error {
-	defer l.waiting.Add(-1)
-	waiting := l.waiting.Add(1)
-	if waiting > l.capacity {
+func (q *waitQueue) wait(ctx context.Context, timeout time.Duration, changed func() <-chan struct{}, tryClaim func() bool) error {
+	defer q.waiting.Add(-1)
+	waiting := q.waiting.Add(1)
+	if waiting > q.capacity {
 		return errQueueFull
 	}
 	t := time.NewTimer(timeout)
@@ -60,12 +60,12 @@ func (l *waitQueue) wait(ctx context.Context, timeout time.Duration, changed fun
 			return nil
 		}
 		select {
-		case n := <-l.wakeups:
+		case n := <-q.wakeups:
 			if tryClaim() {
 				return nil
 			}
 			if n > 1 { // the capacity is unusable or already taken, so wake the next waiter
-				l.signal(n - 1)
+				q.signal(n - 1)
 			}
 		case <-tableChanged:
 		case <-tick.C:

@@ -185,13 +185,13 @@ type seqCheckingTurns struct {
 	seq uint64
 }
 
-func (o *seqCheckingTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if r.Seq < o.seq {
+func (t *seqCheckingTurns) Take(_ context.Context, r TakeRequest) (uint64, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if r.Seq < t.seq {
 		return 0, errStaleConn
 	}
-	o.seq = r.Seq
+	t.seq = r.Seq
 	return r.Seq << 20, nil
 }
 

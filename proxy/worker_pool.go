@@ -29,14 +29,14 @@ func newWorkerPool(serve func(net.Conn)) *workerPool {
 }
 
 // dispatch serves conn immediately, on an idle goroutine or a new one.
-func (c *workerPool) dispatch(conn net.Conn) {
+func (p *workerPool) dispatch(conn net.Conn) {
 	select {
-	case c.next <- conn:
+	case p.next <- conn:
 	default:
-		c.wg.Go(func() {
+		p.wg.Go(func() {
 			expired := time.After(workerLifetime)
-			for conn := conn; conn != nil; conn = c.nextConn(expired) {
-				c.serve(conn)
+			for conn := conn; conn != nil; conn = p.nextConn(expired) {
+				p.serve(conn)
 			}
 		})
 	}
@@ -44,13 +44,13 @@ func (c *workerPool) dispatch(conn net.Conn) {
 
 // nextConn waits for another connection. It returns nil if enough workers are idle, the worker has
 // expired, or the pool is closed.
-func (c *workerPool) nextConn(expired <-chan time.Time) net.Conn {
-	defer c.idle.Add(-1)
-	if c.idle.Add(1) > maxIdleWorkers {
+func (p *workerPool) nextConn(expired <-chan time.Time) net.Conn {
+	defer p.idle.Add(-1)
+	if p.idle.Add(1) > maxIdleWorkers {
 		return nil
 	}
 	select {
-	case conn := <-c.next:
+	case conn := <-p.next:
 		return conn
 	case <-expired:
 		return nil
@@ -58,7 +58,7 @@ func (c *workerPool) nextConn(expired <-chan time.Time) net.Conn {
 }
 
 // close waits until all dispatched connections have been served.
-func (c *workerPool) close() {
-	close(c.next)
-	c.wg.Wait()
+func (p *workerPool) close() {
+	close(p.next)
+	p.wg.Wait()
 }

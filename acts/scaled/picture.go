@@ -29,8 +29,8 @@ func newInverseDCT(n int) inverseDCT {
 
 // transform writes the samples of block number at into a plane that is stride blocks wide. flat
 // means that only the DC coefficient is set.
-func (w *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat bool) {
-	n := w.n
+func (d *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat bool) {
+	n := d.n
 	out := plane[(at/stride*n*stride+at%stride)*n:]
 	if flat {
 		x := clampSample(float32(b[0]) / blockSide)
@@ -43,7 +43,7 @@ func (w *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat boo
 	}
 	var columns [64]float32
 	for y := range n { // transform the columns first
-		scale := w.scale[y*n : y*n+n]
+		scale := d.scale[y*n : y*n+n]
 		for k, s := range scale {
 			for x, v := range b[k*n : k*n+n] {
 				columns[y*n+x] += s * float32(v)
@@ -54,7 +54,7 @@ func (w *inverseDCT) transform(b []int32, plane []byte, at, stride int, flat boo
 		row := columns[y*n : y*n+n]
 		for x := range n {
 			var sum float32
-			for k, s := range w.scale[x*n : x*n+n] {
+			for k, s := range d.scale[x*n : x*n+n] {
 				sum += s * row[k]
 			}
 			out[y*n*stride+x] = clampSample(sum)

@@ -25,16 +25,16 @@ type challengeServer struct {
 	keyAuths map[string]string
 }
 
-func (p *challengeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	io.WriteString(w, p.keyAuths[strings.TrimPrefix(r.URL.Path, "/.well-known/acme-challenge/")])
+func (s *challengeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	io.WriteString(w, s.keyAuths[strings.TrimPrefix(r.URL.Path, "/.well-known/acme-challenge/")])
 }
 
-func (p *challengeServer) present(_ context.Context, token, keyAuth string) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.keyAuths[token] = keyAuth
+func (s *challengeServer) present(_ context.Context, token, keyAuth string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keyAuths[token] = keyAuth
 	return nil
 }
 

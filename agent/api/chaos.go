@@ -51,14 +51,14 @@ type ChaosTarget struct {
 }
 
 // Check validates the request.
-func (o ChaosRequest) Check() error {
+func (r ChaosRequest) Check() error {
 	switch {
-	case !slices.Contains(Faults, o.Fault):
-		return badRequestf("unknown fault %q: expected %s", o.Fault, JoinOr(Faults))
-	case o.Number < 0 || o.Number > 0 && o.Service == "":
-		return badRequestf("invalid container %q/%d: expected a service and a number from 1", o.Service, o.Number)
-	case o.Fault == ContainerPaused && (o.PauseMS < 1 || o.PauseMS > MaxPause):
-		return badRequestf("invalid pause of %d ms: expected 1 to %d", o.PauseMS, MaxPause)
+	case !slices.Contains(Faults, r.Fault):
+		return badRequestf("unknown fault %q: expected %s", r.Fault, JoinOr(Faults))
+	case r.Number < 0 || r.Number > 0 && r.Service == "":
+		return badRequestf("invalid container %q/%d: expected a service and a number from 1", r.Service, r.Number)
+	case r.Fault == ContainerPaused && (r.PauseMS < 1 || r.PauseMS > MaxPause):
+		return badRequestf("invalid pause of %d ms: expected 1 to %d", r.PauseMS, MaxPause)
 	}
 	return nil
 }

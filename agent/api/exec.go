@@ -27,19 +27,19 @@ type ExecRequest struct {
 	Own bool `json:"-"`
 }
 
-func (o ExecRequest) route() string {
-	if o.Own {
+func (r ExecRequest) route() string {
+	if r.Own {
 		return "/v1/run"
 	}
 	return "/v1/exec"
 }
 
 // program returns the part of the command that is safe to log. Arguments may contain secrets.
-func (o ExecRequest) program() string {
-	if len(o.Command) == 0 {
+func (r ExecRequest) program() string {
+	if len(r.Command) == 0 {
 		return ""
 	}
-	return o.Command[0]
+	return r.Command[0]
 }
 
 // ExecSize is the size of a terminal, in characters.
@@ -161,16 +161,16 @@ type execWriter struct {
 	c   *websocket.Conn
 }
 
-func (o *execWriter) sendMessage(w execMessage) error {
+func (e *execWriter) sendMessage(w execMessage) error {
 	b, err := json.Marshal(w)
 	if err != nil {
 		return err
 	}
-	return o.c.Write(o.ctx, websocket.MessageText, b)
+	return e.c.Write(e.ctx, websocket.MessageText, b)
 }
 
 // stream returns a writer that prefixes each message with the stream number, unless that is 0.
-func (o *execWriter) stream(number byte) io.Writer {
+func (e *execWriter) stream(number byte) io.Writer {
 	return writerFunc(func(b []byte) (int, error) {
 		for rest := b; len(rest) > 0; {
 			n := min(len(rest), maxExecMessage/2)
@@ -178,7 +178,7 @@ func (o *execWriter) stream(number byte) io.Writer {
 			if number != 0 {
 				message = append([]byte{number}, message...)
 			}
-			if err := o.c.Write(o.ctx, websocket.MessageBinary, message); err != nil {
+			if err := e.c.Write(e.ctx, websocket.MessageBinary, message); err != nil {
 				return len(b) - len(rest), err
 			}
 			rest = rest[n:]
@@ -189,15 +189,15 @@ func (o *execWriter) stream(number byte) io.Writer {
 
 // sendInput sends the input, and announces its end only if all of it was read. It returns only read
 // errors. Sending fails when the command has exited, which the caller detects separately.
-func (o *execWriter) sendInput(in io.Reader) error {
-	buffer, to := make([]byte, maxExecMessage/2), o.stream(0)
+func (e *execWriter) sendInput(in io.Reader) error {
+	buffer, to := make([]byte, maxExecMessage/2), e.stream(0)
 	for {
 		n, err := in.Read(buffer)
 		if _, sendErr := to.Write(buffer[:n]); sendErr != nil {
 			return nil
 		}
 		if err == io.EOF {
-			o.sendMessage(execMessage{End: true})
+			e.sendMessage(execMessage{End: true})
 			return nil
 		}
 		if err != nil {
@@ -282,14 +282,14 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 }
 
 // Check validates the request.
-func (o ExecRequest) Check() error {
+func (r ExecRequest) Check() error {
 	size := 0
-	for _, word := range o.Command {
+	for _, word := range r.Command {
 		size += len(word) + 1
 	}
 	switch {
-	case len(o.Command) == 0 || o.Command[0] == "":
-		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'", strings.TrimPrefix(o.route(), "/v1/"), o.Service)
+	case len(r.Command) == 0 || r.Command[0] == "":
+		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'", strings.TrimPrefix(r.route(), "/v1/"), r.Service)
 	case size > maxArgumentBytes:
 		return badRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArgumentBytes)
 	}

@@ -19,12 +19,12 @@ type inputRecorder struct {
 	ended chan error
 }
 
-func (n inputRecorder) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (int, error) {
-	if n.next != nil {
-		return n.next.Exec(ctx, o, streams)
+func (r inputRecorder) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (int, error) {
+	if r.next != nil {
+		return r.next.Exec(ctx, o, streams)
 	}
 	_, err := io.Copy(io.Discard, io.TeeReader(streams.In, ignoreErrors(streams.Out)))
-	n.ended <- err
+	r.ended <- err
 	return 0, nil
 }
 

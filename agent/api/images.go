@@ -171,9 +171,9 @@ type trackingWriter struct {
 	started bool
 }
 
-func (b *trackingWriter) Write(p []byte) (int, error) {
-	b.started = true
-	return b.ResponseWriter.Write(p)
+func (w *trackingWriter) Write(p []byte) (int, error) {
+	w.started = true
+	return w.ResponseWriter.Write(p)
 }
 
 func (s *Server) offerImage(w http.ResponseWriter, r *http.Request) {
@@ -199,11 +199,11 @@ type idleTimeoutReader struct {
 	c *http.ResponseController
 }
 
-func (p idleTimeoutReader) Read(b []byte) (int, error) {
-	if err := p.c.SetReadDeadline(time.Now().Add(uploadIdleTimeout)); err != nil {
+func (r idleTimeoutReader) Read(b []byte) (int, error) {
+	if err := r.c.SetReadDeadline(time.Now().Add(uploadIdleTimeout)); err != nil {
 		return 0, err
 	}
-	return p.Reader.Read(b)
+	return r.Reader.Read(b)
 }
 
 func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {

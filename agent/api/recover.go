@@ -28,8 +28,8 @@ type LogPosition struct {
 }
 
 // Less reports whether h is behind o. Terms are compared first.
-func (h LogPosition) Less(o LogPosition) bool {
-	return h.Term < o.Term || h.Term == o.Term && h.Index < o.Index
+func (p LogPosition) Less(o LogPosition) bool {
+	return p.Term < o.Term || p.Term == o.Term && p.Index < o.Index
 }
 
 // Survivor describes another member. It has survived if it responds.

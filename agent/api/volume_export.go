@@ -215,13 +215,13 @@ type withholdingWriter struct {
 	tail []byte
 }
 
-func (h *withholdingWriter) Write(p []byte) (int, error) {
-	h.tail = append(h.tail, p...)
-	if surplus := len(h.tail) - withheldBytes; surplus > 0 {
-		if _, err := h.w.Write(h.tail[:surplus]); err != nil {
+func (ww *withholdingWriter) Write(p []byte) (int, error) {
+	ww.tail = append(ww.tail, p...)
+	if surplus := len(ww.tail) - withheldBytes; surplus > 0 {
+		if _, err := ww.w.Write(ww.tail[:surplus]); err != nil {
 			return 0, err
 		}
-		h.tail = append(h.tail[:0], h.tail[surplus:]...)
+		ww.tail = append(ww.tail[:0], ww.tail[surplus:]...)
 	}
 	return len(p), nil
 }

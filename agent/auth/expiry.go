@@ -16,12 +16,12 @@ const (
 )
 
 // Impairments reports keys that are out of date and certificates that expire soon.
-func (t *Manager) Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
-	own := t.live.Get()
+func (m *Manager) Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
+	own := m.live.Get()
 	if own == nil {
 		return nil
 	}
-	if _, since, syncErr := t.SyncStatus(); syncErr != nil {
+	if _, since, syncErr := m.SyncStatus(); syncErr != nil {
 		out = append(out, api.Impairment{What: "keys", Reason: syncErr.Error(), Since: since,
 			Meaning: fmt.Sprintf("this node keeps its current keys, and its certificate expires at %s; see docs/troubleshooting.md, 'Expired certificate'", own.Cert.NotAfter.Format(time.RFC3339))})
 	}

@@ -18,42 +18,42 @@ import (
 )
 
 // forgeNode returns credentials, signed by the real CA, for a node that is not in the state.
-func (r *testCluster) forgeNode(id string) *Manager {
-	r.t.Helper()
-	v := r.store.View()
+func (tc *testCluster) forgeNode(id string) *Manager {
+	tc.t.Helper()
+	v := tc.store.View()
 	key, err := pki.NewKey()
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	out := NewManager(id, nil, func() *fsm.State { return &fsm.State{} }, nil)
-	out.clusterSecret = r.key
+	out.clusterSecret = tc.key
 	cert, err := out.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.NodeCertLifetime)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	cas, err := Authorities(v)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	c, err := pki.Credentials{Cluster: v.ClusterID, Key: key, Cert: cert, CAs: cas}.Complete()
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	out.live.Set(c)
 	return out
 }
 
 // listen starts a listener for a node, and keeps the node in sync with the state.
-func (r *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
-	r.t.Helper()
+func (tc *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
+	tc.t.Helper()
 	raw, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	l := pki.Listen(raw, n.live.Server(false, check), n.conns, nil)
 	ctx, cancel := context.WithCancel(context.Background())
 	followed, taken := make(chan error, 1), make(chan struct{})
-	go func() { followed <- n.Run(ctx, r.store.Subscribe, func([][]byte) error { return nil }) }()
+	go func() { followed <- n.Run(ctx, tc.store.Subscribe, func([][]byte) error { return nil }) }()
 	go func() {
 		defer close(taken)
 		for {
@@ -62,15 +62,15 @@ func (r *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
 				return
 			}
 			c.Write([]byte("x")) // shows the client that it was accepted
-			r.t.Cleanup(func() { c.Close() })
+			tc.t.Cleanup(func() { c.Close() })
 		}
 	}()
-	r.t.Cleanup(func() {
+	tc.t.Cleanup(func() {
 		cancel()
 		l.Close()
 		<-taken
 		if err := <-followed; err != nil {
-			r.t.Error(err)
+			tc.t.Error(err)
 		}
 	})
 	return l

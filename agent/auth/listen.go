@@ -19,12 +19,12 @@ type raftLayer struct {
 }
 
 // ListenRaft opens the Raft port for cluster members. It reports failed handshakes to onReject.
-func (t *Manager) ListenRaft(addr string, onReject func(net.Addr, error)) (consensus.Layer, error) {
+func (m *Manager) ListenRaft(addr string, onReject func(net.Addr, error)) (consensus.Layer, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("--raft-addr: %w; stop what uses it, or choose another address", err)
 	}
-	return raftLayer{pki.Listen(l, t.live.Server(false, t.checkRaft), t.conns, onReject), t}, nil
+	return raftLayer{pki.Listen(l, m.live.Server(false, m.checkRaft), m.conns, onReject), m}, nil
 }
 
 // Dial implements consensus.Layer.
@@ -34,35 +34,35 @@ func (l raftLayer) Dial(ctx context.Context, id, addr string) (net.Conn, error) 
 
 // SecureAPI wraps the API listener in TLS. It admits nodes and users, and clients without a signed
 // certificate, which may only join.
-func (t *Manager) SecureAPI(l net.Listener, onReject func(net.Addr, error)) net.Listener {
-	return pki.Listen(l, t.live.Server(true, nil), t.conns, onReject)
+func (m *Manager) SecureAPI(l net.Listener, onReject func(net.Addr, error)) net.Listener {
+	return pki.Listen(l, m.live.Server(true, nil), m.conns, onReject)
 }
 
 // Identify authenticates a request against the current state, so a revocation also applies to
 // connections that are already open.
-func (t *Manager) Identify(r *http.Request) api.Identity {
+func (m *Manager) Identify(r *http.Request) api.Identity {
 	if r.TLS == nil {
 		name, _ := r.Context().Value(socketUserKey{}).(string)
-		return api.Identity{Name: name + " on " + t.id, Role: fsm.RoleAdmin}
+		return api.Identity{Name: name + " on " + m.id, Role: fsm.RoleAdmin}
 	}
 	peer, ok := pki.PeerOf(r.TLS)
 	if !ok || peer.Anonymous() {
 		return api.Identity{Key: peer.Key}
 	}
 	refused := func(err error) api.Identity { return api.Identity{Name: peer.String(), Key: peer.Key, Refused: err} }
-	if err := t.live.Reverify(r.TLS); err != nil {
+	if err := m.live.Reverify(r.TLS); err != nil {
 		return refused(fmt.Errorf("%w: %w", api.ErrForbidden, err))
 	}
-	if err := t.CheckRevoked(peer); err != nil {
+	if err := m.CheckRevoked(peer); err != nil {
 		return refused(err)
 	}
 	out := api.Identity{Name: peer.String(), Key: peer.Key, Node: peer.Node}
 	if peer.Node != "" {
-		if err := t.checkKnownNode(peer); err != nil {
+		if err := m.checkKnownNode(peer); err != nil {
 			return refused(err)
 		}
 	}
-	if p, ok := t.state().Trust.User(peer.Person); ok {
+	if p, ok := m.state().Trust.User(peer.Person); ok {
 		out.Role = p.Role
 	}
 	return out

@@ -52,57 +52,57 @@ func NewManager(id string, f *datadir.Dir, state func() *fsm.State, log *slog.Lo
 }
 
 // Load reads a member's credentials and keys from the data directory.
-func (t *Manager) Load(member datadir.Identity) error {
+func (m *Manager) Load(member datadir.Identity) error {
 	hint := func(err error) error {
 		return fmt.Errorf("%w: the keys in %s are incomplete: %w; restore them from a backup of this node, or run 'orchctl remove %s' on another node, move the directory away and join again",
-			datadir.ErrUnusable, t.dir.Path, err, member.NodeID)
+			datadir.ErrUnusable, m.dir.Path, err, member.NodeID)
 	}
-	c, err := t.dir.Credentials(member.ClusterID)
+	c, err := m.dir.Credentials(member.ClusterID)
 	if err != nil {
 		return hint(err)
 	}
 	if id, err := c.Identity(); err != nil || id.Node != member.NodeID || id.Cluster != member.ClusterID {
 		return hint(fmt.Errorf("%s belongs to %s in cluster %s", datadir.CertFile, id, id.Cluster))
 	}
-	key, err := t.dir.ClusterKey(false)
+	key, err := m.dir.ClusterKey(false)
 	if err != nil {
 		return hint(err)
 	}
-	gossip, err := t.dir.GossipKeys()
+	gossip, err := m.dir.GossipKeys()
 	if err != nil {
 		return hint(err)
 	}
-	t.SetCredentials(c, key, gossip)
+	m.SetCredentials(c, key, gossip)
 	return nil
 }
 
 // SetCredentials starts using a certificate, a cluster key and gossip keys.
-func (t *Manager) SetCredentials(c *pki.Credentials, cluster []byte, gossip [][]byte) {
-	t.live.Set(c)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.clusterSecret, t.gossip = cluster, gossip
+func (m *Manager) SetCredentials(c *pki.Credentials, cluster []byte, gossip [][]byte) {
+	m.live.Set(c)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.clusterSecret, m.gossip = cluster, gossip
 }
 
 // SetClusterKey sets the cluster key before the node has credentials, so that it can sign its own.
-func (t *Manager) SetClusterKey(key []byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.clusterSecret = key
+func (m *Manager) SetClusterKey(key []byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.clusterSecret = key
 }
 
 // SetLeaderSource sets the function that returns the ID of the Raft leader.
-func (t *Manager) SetLeaderSource(leader func() string) { t.leader.Store(&leader) }
+func (m *Manager) SetLeaderSource(leader func() string) { m.leader.Store(&leader) }
 
 // Credentials returns the credentials in use, or nil until the node is in a cluster.
-func (t *Manager) Credentials() *pki.Credentials { return t.live.Get() }
+func (m *Manager) Credentials() *pki.Credentials { return m.live.Get() }
 
 // RenewAt returns when this node renews a certificate.
-func (t *Manager) RenewAt(cert *x509.Certificate) time.Time { return pki.RenewAt(cert, t.jitter) }
+func (m *Manager) RenewAt(cert *x509.Certificate) time.Time { return pki.RenewAt(cert, m.jitter) }
 
 // KeyDigest returns the digest of this node's public key, or "" until it has a certificate.
-func (t *Manager) KeyDigest() string {
-	c := t.live.Get()
+func (m *Manager) KeyDigest() string {
+	c := m.live.Get()
 	if c == nil {
 		return ""
 	}
@@ -114,22 +114,22 @@ func (t *Manager) KeyDigest() string {
 }
 
 // ClusterKey returns the key that seals secrets, or nil until the node is in a cluster.
-func (t *Manager) ClusterKey() []byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.clusterSecret
+func (m *Manager) ClusterKey() []byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.clusterSecret
 }
 
 // GossipKeys returns the gossip keys in use.
-func (t *Manager) GossipKeys() [][]byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.gossip
+func (m *Manager) GossipKeys() [][]byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.gossip
 }
 
 // CheckRevoked returns an error if the holder of a valid certificate has lost access.
-func (t *Manager) CheckRevoked(peer pki.Identity) error {
-	v := t.state()
+func (m *Manager) CheckRevoked(peer pki.Identity) error {
+	v := m.state()
 	if peer.Person != "" {
 		if p, ok := v.Trust.User(peer.Person); !ok || p.Key != peer.Key {
 			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE'", api.ErrRemoved, peer.Person, peer.Person)
@@ -151,37 +151,37 @@ func (t *Manager) CheckRevoked(peer pki.Identity) error {
 
 // checkKnownNode rejects a node that is not in the state with that key. If it joined while this
 // node was down, it is accepted once the state has caught up.
-func (t *Manager) checkKnownNode(peer pki.Identity) error {
-	for _, n := range t.KnownNodes() {
+func (m *Manager) checkKnownNode(peer pki.Identity) error {
+	for _, n := range m.KnownNodes() {
 		if n.ID == peer.Node && n.Key == peer.Key {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: node %s with that key is not, or not yet, known to node %s", api.ErrForbidden, peer.Node, t.id)
+	return fmt.Errorf("%w: node %s with that key is not, or not yet, known to node %s", api.ErrForbidden, peer.Node, m.id)
 }
 
 // checkNode accepts any node that is not revoked, and rejects users.
-func (t *Manager) checkNode(peer pki.Identity) error {
+func (m *Manager) checkNode(peer pki.Identity) error {
 	if peer.Node == "" {
 		return fmt.Errorf("%s is not a node", peer)
 	}
-	return t.CheckRevoked(peer)
+	return m.CheckRevoked(peer)
 }
 
 // checkMember accepts the nodes in the state.
-func (t *Manager) checkMember(peer pki.Identity) error {
-	if err := t.checkNode(peer); err != nil {
+func (m *Manager) checkMember(peer pki.Identity) error {
+	if err := m.checkNode(peer); err != nil {
 		return err
 	}
-	return t.checkKnownNode(peer)
+	return m.checkKnownNode(peer)
 }
 
 // checkRaft accepts the nodes in the state. While this node follows none of them, it also accepts
 // any other node that is not revoked: the leader may have joined while this node was down, and only
 // the leader can update the state.
-func (t *Manager) checkRaft(peer pki.Identity) error {
-	err := t.checkMember(peer)
-	if errors.Is(err, api.ErrForbidden) && !t.hasKnownLeader() {
+func (m *Manager) checkRaft(peer pki.Identity) error {
+	err := m.checkMember(peer)
+	if errors.Is(err, api.ErrForbidden) && !m.hasKnownLeader() {
 		return nil
 	}
 	return err
@@ -189,31 +189,31 @@ func (t *Manager) checkRaft(peer pki.Identity) error {
 
 // hasKnownLeader reports whether this node is the leader, or is connected to a leader that is in
 // its state.
-func (t *Manager) hasKnownLeader() bool {
-	f := t.leader.Load()
+func (m *Manager) hasKnownLeader() bool {
+	f := m.leader.Load()
 	if f == nil {
 		return false
 	}
 	id := (*f)()
-	n, ok := t.state().Node(id)
-	c := t.live.Get()
-	return ok && c != nil && (id == t.id || t.conns.Connected(pki.Identity{Cluster: c.Cluster, Node: id, Key: n.Key}))
+	n, ok := m.state().Node(id)
+	c := m.live.Get()
+	return ok && c != nil && (id == m.id || m.conns.Connected(pki.Identity{Cluster: c.Cluster, Node: id, Key: n.Key}))
 }
 
 // Dial connects to a node in the state. expected is its ID, or "" for any.
-func (t *Manager) Dial(ctx context.Context, addr, expected string) (net.Conn, error) {
-	return t.conns.Dial(ctx, addr, t.live.Client(expected, t.checkMember))
+func (m *Manager) Dial(ctx context.Context, addr, expected string) (net.Conn, error) {
+	return m.conns.Dial(ctx, addr, m.live.Client(expected, m.checkMember))
 }
 
 // DialRaft connects to a node in the Raft configuration, which may be ahead of the state: a new
 // leader must reach the others before it has applied their records.
-func (t *Manager) DialRaft(ctx context.Context, addr, expected string) (net.Conn, error) {
-	return t.conns.Dial(ctx, addr, t.live.Client(expected, t.checkNode))
+func (m *Manager) DialRaft(ctx context.Context, addr, expected string) (net.Conn, error) {
+	return m.conns.Dial(ctx, addr, m.live.Client(expected, m.checkNode))
 }
 
 // Sign issues a certificate from the signing CA. A user's certificate comes from the newest CA
 // instead, because it is never renewed and the rotation in progress would invalidate it.
-func (t *Manager) Sign(v *fsm.State, peer pki.Identity, public any, ttl time.Duration) (*x509.Certificate, error) {
+func (m *Manager) Sign(v *fsm.State, peer pki.Identity, public any, ttl time.Duration) (*x509.Certificate, error) {
 	signer := v.Trust.Signer
 	if n := len(v.Trust.Authorities); peer.Person != "" && n > 0 {
 		signer = v.Trust.Authorities[n-1].Digest
@@ -222,19 +222,19 @@ func (t *Manager) Sign(v *fsm.State, peer pki.Identity, public any, ttl time.Dur
 	if !ok {
 		return nil, errors.New("this node does not know the cluster's CA yet; try again when it has caught up")
 	}
-	ca, err := t.openCA(a)
+	ca, err := m.openCA(a)
 	if err != nil {
 		return nil, err
 	}
 	return ca.Sign(peer, public, time.Now(), ttl)
 }
 
-func (t *Manager) openCA(a fsm.Authority) (*pki.CA, error) {
+func (m *Manager) openCA(a fsm.Authority) (*pki.CA, error) {
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
 		return nil, fmt.Errorf("parse the cluster CA: %w", err)
 	}
-	key, err := pki.Open(t.ClusterKey(), caPurpose(a.Digest), a.Key)
+	key, err := pki.Open(m.ClusterKey(), caPurpose(a.Digest), a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("%w: check that %s belongs to this cluster: copy it from another node, with mode 0600, and restart orchd", err, datadir.ClusterKeyFile)
 	}
@@ -261,10 +261,10 @@ func Authorities(v *fsm.State) ([]*x509.Certificate, error) {
 }
 
 // UnsealGossipKeys decrypts the gossip keys in the state.
-func (t *Manager) UnsealGossipKeys(v *fsm.State) ([][]byte, error) {
+func (m *Manager) UnsealGossipKeys(v *fsm.State) ([][]byte, error) {
 	var keys [][]byte
 	for _, k := range v.Trust.Gossip {
-		key, err := pki.Open(t.ClusterKey(), gossipPurpose(k.ID), k.Key)
+		key, err := pki.Open(m.ClusterKey(), gossipPurpose(k.ID), k.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -275,8 +275,8 @@ func (t *Manager) UnsealGossipKeys(v *fsm.State) ([][]byte, error) {
 
 // SyncStatus returns the Trust.Index whose keys are in use and, if syncing fails, since when and
 // why.
-func (t *Manager) SyncStatus() (followed uint64, since time.Time, syncErr error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.syncedIndex, t.failingSince, t.syncErr
+func (m *Manager) SyncStatus() (followed uint64, since time.Time, syncErr error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.syncedIndex, m.failingSince, m.syncErr
 }

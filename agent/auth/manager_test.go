@@ -39,56 +39,56 @@ func newTestCluster(t *testing.T) *testCluster {
 	return r
 }
 
-func (r *testCluster) mustApply(c fsm.Command) {
-	r.t.Helper()
-	if err := r.apply(c); err != nil {
-		r.t.Fatalf("%T: %v", c, err)
+func (tc *testCluster) mustApply(c fsm.Command) {
+	tc.t.Helper()
+	if err := tc.apply(c); err != nil {
+		tc.t.Fatalf("%T: %v", c, err)
 	}
 }
 
-func (r *testCluster) apply(c fsm.Command) error {
-	r.t.Helper()
-	r.index++
-	data, err := fsm.Encode(time.Now().UnixMilli()+r.ahead, c)
+func (tc *testCluster) apply(c fsm.Command) error {
+	tc.t.Helper()
+	tc.index++
+	data, err := fsm.Encode(time.Now().UnixMilli()+tc.ahead, c)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	err, _ = r.store.Apply(r.index, 1, data).(error)
+	err, _ = tc.store.Apply(tc.index, 1, data).(error)
 	return err
 }
 
 // addNode admits a node and returns its credentials.
-func (r *testCluster) addNode(id string) *Manager {
-	r.t.Helper()
-	f := openDir(r.t, r.t.TempDir()+"/"+id)
-	r.t.Cleanup(func() { f.Close() })
-	t := NewManager(id, f, r.store.View, slog.New(slog.DiscardHandler))
+func (tc *testCluster) addNode(id string) *Manager {
+	tc.t.Helper()
+	f := openDir(tc.t, tc.t.TempDir()+"/"+id)
+	tc.t.Cleanup(func() { f.Close() })
+	t := NewManager(id, f, tc.store.View, slog.New(slog.DiscardHandler))
 	t.jitter = 0
-	t.clusterSecret = r.key
+	t.clusterSecret = tc.key
 	key, err := f.NodeKey()
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	ip := "10.0.0." + id[1:]
-	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: ip, RaftAddr: ip + ":1", APIAddr: ip + ":2", Key: digestOf(r.t, key)}})
-	v := r.store.View()
+	tc.mustApply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: ip, RaftAddr: ip + ":1", APIAddr: ip + ":2", Key: digestOf(tc.t, key)}})
+	v := tc.store.View()
 	cert, err := t.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.NodeCertLifetime)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	cas, err := Authorities(v)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	c, err := pki.Credentials{Cluster: v.ClusterID, Key: key, Cert: cert, CAs: cas}.Complete()
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	gossip, err := t.UnsealGossipKeys(v)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	t.SetCredentials(c, r.key, gossip)
+	t.SetCredentials(c, tc.key, gossip)
 	return t
 }
 

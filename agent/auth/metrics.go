@@ -10,10 +10,10 @@ import (
 
 // RegisterMetrics adds gauges for alerting on expiry, and returns a function that removes them.
 // They are 0 until the node is in a cluster.
-func (t *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err error) {
+func (m *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err error) {
 	gauge := func(name, help string, read func(*pki.Credentials) time.Time) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: name, Help: help}, func() float64 {
-			if c := t.live.Get(); c != nil {
+			if c := m.live.Get(); c != nil {
 				return float64(read(c).Unix())
 			}
 			return 0
@@ -30,7 +30,7 @@ func (t *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err e
 			return time.Unix(0, 0)
 		}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: "behind", Help: "1 while this node cannot update its keys."}, func() float64 {
-			if _, _, syncErr := t.SyncStatus(); syncErr != nil {
+			if _, _, syncErr := m.SyncStatus(); syncErr != nil {
 				return 1
 			}
 			return 0

@@ -13,19 +13,19 @@ import (
 
 // Run keeps the keys in sync with the state, renews the certificate and closes revoked connections,
 // until ctx is done. It passes new gossip keys to setGossip.
-func (t *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
+func (m *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
 	changed, end := changes()
 	defer end()
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
-		before := t.live.Get()
-		t.closeRevokedConns()
-		t.syncKeys(time.Now(), setGossip)
-		if t.live.Get() != before { // a CA may have been dropped
-			t.closeRevokedConns()
+		before := m.live.Get()
+		m.closeRevokedConns()
+		m.syncKeys(time.Now(), setGossip)
+		if m.live.Get() != before { // a CA may have been dropped
+			m.closeRevokedConns()
 		}
-		due.Reset(t.nextCheckIn(time.Now()))
+		due.Reset(m.nextCheckIn(time.Now()))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -36,9 +36,9 @@ func (t *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func
 }
 
 // closeRevokedConns closes the connections that would be rejected now.
-func (t *Manager) closeRevokedConns() {
-	for _, peer := range t.conns.Recheck(t.CheckRevoked) {
-		t.log.Info("closed connections: the peer was revoked, or its certificate has expired or its CA was dropped", "peer", peer.String())
+func (m *Manager) closeRevokedConns() {
+	for _, peer := range m.conns.Recheck(m.CheckRevoked) {
+		m.log.Info("closed connections: the peer was revoked, or its certificate has expired or its CA was dropped", "peer", peer.String())
 	}
 }
 
@@ -50,41 +50,41 @@ const (
 	retryInterval = 5 * time.Second
 )
 
-func (t *Manager) nextCheckIn(now time.Time) time.Duration {
-	c := t.live.Get()
+func (m *Manager) nextCheckIn(now time.Time) time.Duration {
+	c := m.live.Get()
 	if c == nil {
 		return recheckInterval
 	}
-	wait := min(pki.NextRenewalDelay(c.Cert, t.jitter, now), recheckInterval)
-	if _, _, syncErr := t.SyncStatus(); syncErr != nil {
+	wait := min(pki.NextRenewalDelay(c.Cert, m.jitter, now), recheckInterval)
+	if _, _, syncErr := m.SyncStatus(); syncErr != nil {
 		wait = min(wait, retryInterval)
 	}
 	return max(wait, time.Second)
 }
 
 // syncKeys brings the certificate and the gossip keys in line with the state.
-func (t *Manager) syncKeys(now time.Time, setGossip func([][]byte) error) {
-	v := t.state()
-	if c := t.live.Get(); c == nil || len(v.Trust.Authorities) == 0 || isOutdatedState(v, c) {
+func (m *Manager) syncKeys(now time.Time, setGossip func([][]byte) error) {
+	v := m.state()
+	if c := m.live.Get(); c == nil || len(v.Trust.Authorities) == 0 || isOutdatedState(v, c) {
 		return
 	}
-	err := t.syncCertificate(v, now)
+	err := m.syncCertificate(v, now)
 	if err == nil {
-		err = t.syncGossipKeys(v, setGossip)
+		err = m.syncGossipKeys(v, setGossip)
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if err == nil {
-		t.syncedIndex = v.Trust.Index
+		m.syncedIndex = v.Trust.Index
 	}
 	switch {
-	case err != nil && t.syncErr == nil:
-		t.failingSince = now
-		t.log.Error("failed to update this node's keys", "reason", err)
-	case err == nil && t.syncErr != nil:
-		t.log.Info("this node's keys are up to date again")
+	case err != nil && m.syncErr == nil:
+		m.failingSince = now
+		m.log.Error("failed to update this node's keys", "reason", err)
+	case err == nil && m.syncErr != nil:
+		m.log.Info("this node's keys are up to date again")
 	}
-	t.syncErr = err
+	m.syncErr = err
 }
 
 // isOutdatedState reports whether a state predates the CA of this node's certificate, as happens
@@ -105,20 +105,20 @@ func isOutdatedState(v *fsm.State, c *pki.Credentials) bool {
 
 // syncCertificate makes this node trust the CAs in the state and use a certificate from the signing
 // one. The certificate is renewed after two thirds of its lifetime.
-func (t *Manager) syncCertificate(v *fsm.State, now time.Time) error {
-	c := t.live.Get()
+func (m *Manager) syncCertificate(v *fsm.State, now time.Time) error {
+	c := m.live.Get()
 	cas, err := Authorities(v)
 	if err != nil {
 		return err
 	}
 	same := slices.EqualFunc(cas, c.CAs, (*x509.Certificate).Equal)
-	ours := c.Issuer() == v.Trust.Signer && !pki.RenewalDue(c.Cert, t.jitter, now)
-	if same && ours && !t.unsaved {
+	ours := c.Issuer() == v.Trust.Signer && !pki.RenewalDue(c.Cert, m.jitter, now)
+	if same && ours && !m.unsaved {
 		return nil
 	}
 	next := pki.Credentials{Cluster: c.Cluster, Key: c.Key, Cert: c.Cert, CAs: cas}
-	if self, ok := v.Node(t.id); !ours && ok && self.Status != fsm.NodeLeft {
-		if next.Cert, err = t.Sign(v, pki.Identity{Cluster: c.Cluster, Node: t.id}, c.Key.Public(), pki.NodeCertLifetime); err != nil {
+	if self, ok := v.Node(m.id); !ours && ok && self.Status != fsm.NodeLeft {
+		if next.Cert, err = m.Sign(v, pki.Identity{Cluster: c.Cluster, Node: m.id}, c.Key.Public(), pki.NodeCertLifetime); err != nil {
 			return fmt.Errorf("renew the certificate: %w", err)
 		}
 	}
@@ -126,28 +126,28 @@ func (t *Manager) syncCertificate(v *fsm.State, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	t.live.Set(done) // before saving, so that a full disk does not keep a dropped CA trusted
+	m.live.Set(done) // before saving, so that a full disk does not keep a dropped CA trusted
 	if !ours {
-		t.log.Info("certificate renewed", "until", done.Cert.NotAfter)
+		m.log.Info("certificate renewed", "until", done.Cert.NotAfter)
 	}
-	err = t.dir.SaveCredentials(done)
-	t.unsaved = err != nil
+	err = m.dir.SaveCredentials(done)
+	m.unsaved = err != nil
 	return err
 }
 
-func (t *Manager) syncGossipKeys(v *fsm.State, setGossip func([][]byte) error) error {
-	keys, err := t.UnsealGossipKeys(v)
-	if err != nil || len(keys) == 0 || slices.EqualFunc(keys, t.GossipKeys(), slices.Equal[[]byte]) {
+func (m *Manager) syncGossipKeys(v *fsm.State, setGossip func([][]byte) error) error {
+	keys, err := m.UnsealGossipKeys(v)
+	if err != nil || len(keys) == 0 || slices.EqualFunc(keys, m.GossipKeys(), slices.Equal[[]byte]) {
 		return err
 	}
-	if err := t.dir.SaveGossipKeys(keys); err != nil {
+	if err := m.dir.SaveGossipKeys(keys); err != nil {
 		return err
 	}
 	if err := setGossip(keys); err != nil {
 		return err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.gossip = keys
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.gossip = keys
 	return nil
 }

@@ -98,10 +98,10 @@ func New(cfg Config, store Store, o Orchd, d Joiner, m Cloud) *Controller {
 const recordReadInterval = time.Minute
 
 // Run reconciles until ctx is done.
-func (g *Controller) Run(ctx context.Context) error {
+func (c *Controller) Run(ctx context.Context) error {
 	for {
-		wait := g.cfg.Interval/2 + rand.N(g.cfg.Interval) // jitter keeps the nodes from acting in lockstep
-		if g.reconcile(ctx) {
+		wait := c.cfg.Interval/2 + rand.N(c.cfg.Interval) // jitter keeps the nodes from acting in lockstep
+		if c.reconcile(ctx) {
 			wait = 0
 		}
 		select {
@@ -114,85 +114,85 @@ func (g *Controller) Run(ctx context.Context) error {
 
 // reconcile observes the current state and performs one action. It reports whether the next pass
 // should follow immediately.
-func (g *Controller) reconcile(ctx context.Context) (more bool) {
-	s, err := g.observe(ctx)
+func (c *Controller) reconcile(ctx context.Context) (more bool) {
+	s, err := c.observe(ctx)
 	if err != nil {
-		g.reportActivity("checking the cluster state", s.record)
-		g.reportError(ctx, err)
+		c.reportActivity("checking the cluster state", s.record)
+		c.reportError(ctx, err)
 		return false
 	}
-	next, reason := plan(s, g.cfg.Patience)
-	g.reportActivity(reason, s.record)
-	more, err = g.execute(ctx, next, s)
+	next, reason := plan(s, c.cfg.Patience)
+	c.reportActivity(reason, s.record)
+	more, err = c.execute(ctx, next, s)
 	if next == actionJoin && err != nil && s.record.rank() == rankEstablished {
 		err = fmt.Errorf("%w (if all disks of the cluster are lost, 'orchaws restore' creates a new cluster from the latest snapshot, and every instance joins it)", err)
 	}
-	g.reportError(ctx, err)
+	c.reportError(ctx, err)
 	return more && err == nil
 }
 
-func (g *Controller) observe(ctx context.Context) (observation, error) {
+func (c *Controller) observe(ctx context.Context) (observation, error) {
 	began := time.Now()
-	local, err := g.orchd.Look(ctx)
+	local, err := c.orchd.Look(ctx)
 	if err != nil {
 		return observation{}, err
 	}
-	s := observation{NodeStatus: local, record: g.record, startedAt: began}
-	if s.Cluster == "" || !s.ownsRecord() || time.Since(g.recordReadAt) >= recordReadInterval {
-		if g.record, err = Newest(ctx, g.store, g.record.Number); err != nil {
-			g.record = Record{}
+	s := observation{NodeStatus: local, record: c.record, startedAt: began}
+	if s.Cluster == "" || !s.ownsRecord() || time.Since(c.recordReadAt) >= recordReadInterval {
+		if c.record, err = Newest(ctx, c.store, c.record.Number); err != nil {
+			c.record = Record{}
 			return s, err
 		}
-		g.recordReadAt, s.record = time.Now(), g.record
+		c.recordReadAt, s.record = time.Now(), c.record
 	}
 	now := progressKey{s.Cluster, s.Leader != "", s.Votes, s.record.Number, s.record.Cluster, s.record.rank()}
-	if now != g.progress || g.progressAt.IsZero() {
-		g.progress, g.progressAt = now, time.Now()
+	if now != c.progress || c.progressAt.IsZero() {
+		c.progress, c.progressAt = now, time.Now()
 	}
-	s.unchangedFor = time.Since(g.progressAt)
+	s.unchangedFor = time.Since(c.progressAt)
 	if s.Cluster != "" && s.record.Cluster != "" && !s.ownsRecord() && s.rank() < rankEstablished {
-		s.reachable = g.anyNodeResponds(ctx, s.record)
+		s.reachable = c.anyNodeResponds(ctx, s.record)
 	}
 	return s, nil
 }
 
-func (g *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
+func (c *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
 	for _, p := range record.Nodes {
-		if g.cloud.Answers(ctx, p.Addr, record.Token) == nil {
+		if c.cloud.Answers(ctx, p.Addr, record.Token) == nil {
 			return true
 		}
 	}
 	return false
 }
 
-func (g *Controller) execute(ctx context.Context, next action, s observation) (more bool, err error) {
+func (c *Controller) execute(ctx context.Context, next action, s observation) (more bool, err error) {
 	switch next {
 	case actionClaim:
-		if err = Claim(ctx, g.store, s.record, s.Node, 0); errors.Is(err, fs.ErrExist) {
+		if err = Claim(ctx, c.store, s.record, s.Node, 0); errors.Is(err, fs.ErrExist) {
 			return true, nil // another node was first; the next pass reads its claim
 		}
 		return true, err
 	case actionCreate:
-		return true, g.joiner.Init(ctx)
+		return true, c.joiner.Init(ctx)
 	case actionJoin:
-		return true, g.join(ctx, s.record)
+		return true, c.join(ctx, s.record)
 	case actionAbandon:
-		if time.Since(s.startedAt) >= g.cfg.Patience/2 {
+		if time.Since(s.startedAt) >= c.cfg.Patience/2 {
 			return true, nil // the observation is stale: the cluster may be established by now
 		}
-		return true, g.joiner.GiveUp(ctx)
+		return true, c.joiner.GiveUp(ctx)
 	case actionPublish:
-		record, err := g.currentRecord(ctx, s)
+		record, err := c.currentRecord(ctx, s)
 		record.Number = s.record.Number + 1
 		if err == nil {
-			err = writeRecord(ctx, g.store.Create, record)
+			err = writeRecord(ctx, c.store.Create, record)
 		}
 		if errors.Is(err, fs.ErrExist) {
 			return true, nil
 		}
 		return true, err
 	case actionMaintain:
-		return false, errors.Join(g.updateRecord(ctx, s), g.checkDeadNodes(ctx, s))
+		return false, errors.Join(c.updateRecord(ctx, s), c.checkDeadNodes(ctx, s))
 	case actionNeedOperator:
 		return false, errNeedsOperator
 	}
@@ -200,12 +200,12 @@ func (g *Controller) execute(ctx context.Context, next action, s observation) (m
 }
 
 // join tries every node in the record, because the node that created the cluster may be gone.
-func (g *Controller) join(ctx context.Context, record Record) error {
+func (c *Controller) join(ctx context.Context, record Record) error {
 	var errs []error
 	for _, p := range record.Nodes {
-		err := g.joiner.Join(ctx, p.Addr, record.Token)
+		err := c.joiner.Join(ctx, p.Addr, record.Token)
 		if errors.Is(err, ErrInitInterrupted) {
-			return g.joiner.GiveUp(ctx)
+			return c.joiner.GiveUp(ctx)
 		}
 		if err == nil {
 			return nil
@@ -216,28 +216,28 @@ func (g *Controller) join(ctx context.Context, record Record) error {
 }
 
 // reportActivity logs and publishes the current activity when it changes.
-func (g *Controller) reportActivity(activity string, record Record) {
-	if activity == g.activity {
+func (c *Controller) reportActivity(activity string, record Record) {
+	if activity == c.activity {
 		return
 	}
-	g.activity, g.lastError = activity, ""
-	g.cfg.Logger.Info(activity, "notice", record.Number)
-	g.cfg.Say(activity)
+	c.activity, c.lastError = activity, ""
+	c.cfg.Logger.Info(activity, "notice", record.Number)
+	c.cfg.Say(activity)
 }
 
 // reportError logs and publishes the error of the current activity when it changes. The activity is
 // retried until it succeeds.
-func (g *Controller) reportError(ctx context.Context, err error) {
+func (c *Controller) reportError(ctx context.Context, err error) {
 	text := ""
 	if err != nil {
 		text = ": " + err.Error()
 	}
-	if text == g.lastError || ctx.Err() != nil {
+	if text == c.lastError || ctx.Err() != nil {
 		return
 	}
-	g.lastError = text
+	c.lastError = text
 	if err != nil {
-		g.cfg.Logger.Warn("failed, will retry: "+g.activity, "reason", err)
+		c.cfg.Logger.Warn("failed, will retry: "+c.activity, "reason", err)
 	}
-	g.cfg.Say(g.activity + text)
+	c.cfg.Say(c.activity + text)
 }

@@ -7,22 +7,22 @@ import (
 )
 
 // updateRecord keeps the record's nodes and join token up to date.
-func (g *Controller) updateRecord(ctx context.Context, s observation) error {
-	record, err := g.currentRecord(ctx, s)
+func (c *Controller) updateRecord(ctx context.Context, s observation) error {
+	record, err := c.currentRecord(ctx, s)
 	if err != nil || record.equivalent(s.record) {
 		return err
 	}
-	if err := writeRecord(ctx, g.store.Replace, record); err != nil {
+	if err := writeRecord(ctx, c.store.Replace, record); err != nil {
 		return err
 	}
-	g.record = record
+	c.record = record
 	return nil
 }
 
 // currentRecord builds the record of this node's cluster, and renews the join token if necessary.
-func (g *Controller) currentRecord(ctx context.Context, s observation) (Record, error) {
+func (c *Controller) currentRecord(ctx context.Context, s observation) (Record, error) {
 	record := s.record
-	invitation, err := g.orchd.Invite(ctx, false)
+	invitation, err := c.orchd.Invite(ctx, false)
 	if err != nil {
 		return record, err
 	}
@@ -32,7 +32,7 @@ func (g *Controller) currentRecord(ctx context.Context, s observation) (Record, 
 		invitation.Renew = renewalTime(invitation)
 	}
 	if now := time.Now(); invitation.Uses < 1 || !now.Before(invitation.Renew) {
-		if invitation, err = g.orchd.Invite(ctx, true); err != nil {
+		if invitation, err = c.orchd.Invite(ctx, true); err != nil {
 			return record, err
 		}
 		invitation.Renew = renewalTime(invitation)
@@ -41,7 +41,7 @@ func (g *Controller) currentRecord(ctx context.Context, s observation) (Record, 
 		record.Maker, record.Restores = s.Node, 0
 	}
 	record.Cluster, record.Nodes, record.Votes, record.Invitation = s.Cluster, nil, s.Votes, invitation
-	record.Settled = s.isEstablished(g.cfg.Patience)
+	record.Settled = s.isEstablished(c.cfg.Patience)
 	for _, p := range s.Nodes {
 		if !p.Dead {
 			record.Nodes = append(record.Nodes, p)
@@ -76,35 +76,35 @@ const (
 
 // checkDeadNodes removes the nodes whose instances are terminated. Otherwise each of them would
 // count as a lost voter forever.
-func (g *Controller) checkDeadNodes(ctx context.Context, s observation) error {
+func (c *Controller) checkDeadNodes(ctx context.Context, s observation) error {
 	var ids []string
 	for _, p := range s.Nodes {
 		if p.Dead {
 			ids = append(ids, p.ID)
 		}
 	}
-	d := &g.dead
+	d := &c.dead
 	if len(ids) == 0 {
 		*d = deadNodes{}
 		return nil
 	}
 	if d.checkedAt.IsZero() || time.Since(d.checkedAt) >= terminationCheckInterval {
 		d.checkedAt = time.Now()
-		d.err = g.removeTerminated(ctx, s.Node, ids)
+		d.err = c.removeTerminated(ctx, s.Node, ids)
 	}
 	return d.err
 }
 
-func (g *Controller) removeTerminated(ctx context.Context, self string, ids []string) error {
-	gone, err := g.cloud.Fate(ctx, append(ids, self))
+func (c *Controller) removeTerminated(ctx context.Context, self string, ids []string) error {
+	gone, err := c.cloud.Fate(ctx, append(ids, self))
 	if err != nil {
 		return err
 	}
 	if terminated, known := gone[self]; !known || terminated {
 		return errors.New("the cloud does not know this instance, so its reports on other instances cannot be trusted; check the region, and that the node's ID is its instance ID")
 	}
-	before := g.dead.unknownSince
-	g.dead.unknownSince = map[string]time.Time{}
+	before := c.dead.unknownSince
+	c.dead.unknownSince = map[string]time.Time{}
 	var errs []error
 	for _, id := range ids {
 		terminated, known := gone[id]
@@ -113,12 +113,12 @@ func (g *Controller) removeTerminated(ctx context.Context, self string, ids []st
 			if !ok {
 				since = time.Now()
 			}
-			g.dead.unknownSince[id] = since
+			c.dead.unknownSince[id] = since
 			terminated = time.Since(since) >= unknownInstanceTimeout
 		}
 		if terminated {
-			g.cfg.Logger.Info("removing node whose instance was terminated", "member", id)
-			errs = append(errs, g.orchd.Remove(ctx, id))
+			c.cfg.Logger.Info("removing node whose instance was terminated", "member", id)
+			errs = append(errs, c.orchd.Remove(ctx, id))
 		}
 	}
 	return errors.Join(errs...)

@@ -61,20 +61,20 @@ func (record Record) rank() int { return clusterRank(record.Cluster, record.Vote
 // isEstablished reports whether the cluster counts as established from now on. That is the case
 // once it has a service, or has had enough voters to survive a failure for the whole timeout. By
 // then, every node that decided to abandon it based on an earlier observation has done so.
-func (s observation) isEstablished(timeout time.Duration) bool {
-	return s.rank() == rankEstablished || s.Votes >= 3 && s.unchangedFor >= timeout
+func (o observation) isEstablished(timeout time.Duration) bool {
+	return o.rank() == rankEstablished || o.Votes >= 3 && o.unchangedFor >= timeout
 }
 
 // ownsRecord reports whether the record describes this node's cluster, or is this node's claim.
-func (s observation) ownsRecord() bool {
-	if s.record.Cluster == "" {
-		return s.record.Maker == s.Node
+func (o observation) ownsRecord() bool {
+	if o.record.Cluster == "" {
+		return o.record.Maker == o.Node
 	}
-	return s.record.Cluster == s.Cluster
+	return o.record.Cluster == o.Cluster
 }
 
-func (s observation) rank() int {
-	return clusterRank(s.Cluster, s.Votes, s.Services > 0 || s.ownsRecord() && s.record.Settled)
+func (o observation) rank() int {
+	return clusterRank(o.Cluster, o.Votes, o.Services > 0 || o.ownsRecord() && o.record.Settled)
 }
 
 // plan chooses the next action and returns a description for the operator.

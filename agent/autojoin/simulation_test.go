@@ -107,43 +107,43 @@ func (sim *simulation) Replace(ctx context.Context, number int, text []byte) err
 }
 
 // reaches reports whether this instance can reach another one.
-func (m *fakeInstance) reaches(id string) bool {
-	o := m.instances[id]
-	return o == m || o != nil && o.up && !o.partitioned && !m.partitioned
+func (f *fakeInstance) reaches(id string) bool {
+	o := f.instances[id]
+	return o == f || o != nil && o.up && !o.partitioned && !f.partitioned
 }
 
-func (m *fakeInstance) Answers(ctx context.Context, addr, token string) error {
-	return m.call(ctx, func() error {
-		if o := m.instances[addr]; !m.reaches(addr) || o.clusterID == "" || !strings.HasPrefix(token, o.clusterID) {
+func (f *fakeInstance) Answers(ctx context.Context, addr, token string) error {
+	return f.call(ctx, func() error {
+		if o := f.instances[addr]; !f.reaches(addr) || o.clusterID == "" || !strings.HasPrefix(token, o.clusterID) {
 			return errRejected
 		}
 		return nil
 	})
 }
 
-func (m *fakeInstance) Fate(ctx context.Context, ids []string) (gone map[string]bool, err error) {
+func (f *fakeInstance) Fate(ctx context.Context, ids []string) (gone map[string]bool, err error) {
 	gone = map[string]bool{}
-	return gone, m.call(ctx, func() error {
+	return gone, f.call(ctx, func() error {
 		for _, id := range ids {
-			gone[id] = m.instances[id].terminated
+			gone[id] = f.instances[id].terminated
 		}
 		return nil
 	})
 }
 
 // isActiveMember reports whether this instance can reach a node that is in the cluster.
-func (m *fakeInstance) isActiveMember(c *fakeCluster, id string) bool {
-	return m.reaches(id) && m.instances[id].clusterID == c.id
+func (f *fakeInstance) isActiveMember(c *fakeCluster, id string) bool {
+	return f.reaches(id) && f.instances[id].clusterID == c.id
 }
 
 // leader returns the first reachable voter, or "" without a majority.
-func (m *fakeInstance) leader(c *fakeCluster) string {
-	reachable := slices.DeleteFunc(slices.Clone(c.voters), func(id string) bool { return !m.isActiveMember(c, id) })
+func (f *fakeInstance) leader(c *fakeCluster) string {
+	reachable := slices.DeleteFunc(slices.Clone(c.voters), func(id string) bool { return !f.isActiveMember(c, id) })
 	if 2*len(reachable) <= len(c.voters) {
 		return ""
 	}
 	for id, since := range c.members {
-		if m.isActiveMember(c, id) && !slices.Contains(c.voters, id) && time.Since(since) > 5*time.Second {
+		if f.isActiveMember(c, id) && !slices.Contains(c.voters, id) && time.Since(since) > 5*time.Second {
 			c.voters = append(c.voters, id)
 		}
 	}
@@ -152,51 +152,51 @@ func (m *fakeInstance) leader(c *fakeCluster) string {
 	return reachable[0]
 }
 
-func (m *fakeInstance) Look(ctx context.Context) (l NodeStatus, err error) {
-	return l, m.call(ctx, func() error {
-		l = NodeStatus{Node: m.id}
-		c := m.clusters[m.clusterID]
+func (f *fakeInstance) Look(ctx context.Context) (l NodeStatus, err error) {
+	return l, f.call(ctx, func() error {
+		l = NodeStatus{Node: f.id}
+		c := f.clusters[f.clusterID]
 		if c == nil {
 			return nil
 		}
-		l.Cluster, l.Leader, l.Services = c.id, m.leader(c), c.services
+		l.Cluster, l.Leader, l.Services = c.id, f.leader(c), c.services
 		l.Votes = len(c.voters)
 		for id := range c.members {
-			l.Nodes = append(l.Nodes, Peer{ID: id, Addr: id, Dead: !m.isActiveMember(c, id)})
+			l.Nodes = append(l.Nodes, Peer{ID: id, Addr: id, Dead: !f.isActiveMember(c, id)})
 		}
 		return nil
 	})
 }
 
-func (m *fakeInstance) Invite(ctx context.Context, fresh bool) (i Invitation, err error) {
-	return i, m.call(ctx, func() error {
-		if fresh && m.leader(m.clusters[m.clusterID]) == "" {
+func (f *fakeInstance) Invite(ctx context.Context, fresh bool) (i Invitation, err error) {
+	return i, f.call(ctx, func() error {
+		if fresh && f.leader(f.clusters[f.clusterID]) == "" {
 			return errRejected
 		}
-		i = Invitation{Token: m.clusterID + " token", Uses: 9, Ends: time.Now().Add(24 * time.Hour)}
+		i = Invitation{Token: f.clusterID + " token", Uses: 9, Ends: time.Now().Add(24 * time.Hour)}
 		return nil
 	})
 }
 
-func (m *fakeInstance) Remove(ctx context.Context, id string) error {
-	return m.call(ctx, func() error {
-		c := m.clusters[m.clusterID]
-		if m.leader(c) == "" {
+func (f *fakeInstance) Remove(ctx context.Context, id string) error {
+	return f.call(ctx, func() error {
+		c := f.clusters[f.clusterID]
+		if f.leader(c) == "" {
 			return errRejected
 		}
-		return m.removeMember(c, id)
+		return f.removeMember(c, id)
 	})
 }
 
 // removeMember removes a node if the remaining voters have a majority without it.
-func (m *fakeInstance) removeMember(c *fakeCluster, id string) error {
+func (f *fakeInstance) removeMember(c *fakeCluster, id string) error {
 	voters, reachable := 0, 0
 	for _, v := range c.voters {
 		if v == id {
 			continue
 		}
 		voters++
-		if m.isActiveMember(c, v) {
+		if f.isActiveMember(c, v) {
 			reachable++
 		}
 	}
@@ -208,45 +208,45 @@ func (m *fakeInstance) removeMember(c *fakeCluster, id string) error {
 	return nil
 }
 
-func (m *fakeInstance) Init(ctx context.Context) error {
-	if err := m.call(ctx, func() error { m.initStarted = true; return nil }); err != nil {
+func (f *fakeInstance) Init(ctx context.Context) error {
+	if err := f.call(ctx, func() error { f.initStarted = true; return nil }); err != nil {
 		return err
 	}
-	return m.call(ctx, func() error {
-		if m.clusterID == "" {
-			m.clusterID, m.initStarted = fmt.Sprintf("c%d-by-%s", len(m.clusters)+1, m.id), false
-			m.clusters[m.clusterID] = &fakeCluster{id: m.clusterID, members: map[string]time.Time{m.id: time.Now()}, voters: []string{m.id}}
+	return f.call(ctx, func() error {
+		if f.clusterID == "" {
+			f.clusterID, f.initStarted = fmt.Sprintf("c%d-by-%s", len(f.clusters)+1, f.id), false
+			f.clusters[f.clusterID] = &fakeCluster{id: f.clusterID, members: map[string]time.Time{f.id: time.Now()}, voters: []string{f.id}}
 		}
 		return nil
 	})
 }
 
-func (m *fakeInstance) Join(ctx context.Context, addr, token string) error {
-	return m.call(ctx, func() error {
-		via := m.instances[addr]
-		c := m.clusters[via.clusterID]
+func (f *fakeInstance) Join(ctx context.Context, addr, token string) error {
+	return f.call(ctx, func() error {
+		via := f.instances[addr]
+		c := f.clusters[via.clusterID]
 		switch {
-		case m.initStarted:
+		case f.initStarted:
 			return ErrInitInterrupted
-		case m.clusterID != "" || !m.reaches(addr) || c == nil || !strings.HasPrefix(token, c.id) || via.leader(c) == "":
+		case f.clusterID != "" || !f.reaches(addr) || c == nil || !strings.HasPrefix(token, c.id) || via.leader(c) == "":
 			return errRejected
-		case c.members[m.id].IsZero():
+		case c.members[f.id].IsZero():
 		default: // the node has lost its data, including its votes
-			if err := via.removeMember(c, m.id); err != nil {
+			if err := via.removeMember(c, f.id); err != nil {
 				return err
 			}
 		}
-		m.clusterID, c.members[m.id] = c.id, time.Now()
+		f.clusterID, c.members[f.id] = c.id, time.Now()
 		return nil
 	})
 }
 
-func (m *fakeInstance) GiveUp(ctx context.Context) error {
-	return m.call(ctx, func() error {
-		if c := m.clusters[m.clusterID]; c != nil && c.services > 0 {
+func (f *fakeInstance) GiveUp(ctx context.Context) error {
+	return f.call(ctx, func() error {
+		if c := f.clusters[f.clusterID]; c != nil && c.services > 0 {
 			panic("a cluster with a service was abandoned")
 		}
-		m.clusterID, m.initStarted = "", false
+		f.clusterID, f.initStarted = "", false
 		return nil
 	})
 }

@@ -114,7 +114,7 @@ func (a *Addresses) list(ctx context.Context) ([]elasticIP, error) {
 }
 
 // SecondaryAddresses returns the secondary private addresses of the given instances.
-func (x *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secondaries []SecondaryAddress, err error) {
+func (is *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secondaries []SecondaryAddress, err error) {
 	var response struct {
 		Instances []struct {
 			ID         string `xml:"instanceId"`
@@ -129,7 +129,7 @@ func (x *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secon
 	}
 	if q, known := describeInstancesQuery(ids); known == 0 {
 		return nil, nil
-	} else if err := x.call(ctx, q, &response); err != nil {
+	} else if err := is.call(ctx, q, &response); err != nil {
 		return nil, fmt.Errorf("describe instances: %w", err)
 	}
 	for _, i := range response.Instances {

@@ -68,7 +68,7 @@ var instanceIDRE = regexp.MustCompile(`^i-[0-9a-f]{8,17}$`)
 
 // Fate reports for each instance whether it is terminated. Instances that EC2 does not know are
 // omitted from the result. IDs that are not EC2 instance IDs are reported as not terminated.
-func (x *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, error) {
+func (is *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, error) {
 	gone := map[string]bool{}
 	for _, id := range ids {
 		if !instanceIDRE.MatchString(id) {
@@ -85,7 +85,7 @@ func (x *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, er
 			State string `xml:"instanceState>name"`
 		} `xml:"reservationSet>item>instancesSet>item"`
 	}
-	if err := x.call(ctx, q, &response); err != nil {
+	if err := is.call(ctx, q, &response); err != nil {
 		return nil, fmt.Errorf("describe instances: %w", err)
 	}
 	for _, i := range response.Instances {
@@ -108,23 +108,23 @@ func describeInstancesQuery(ids []string) (q url.Values, known int) {
 	return q, known
 }
 
-func (x *Instances) call(ctx context.Context, q url.Values, into any) error {
+func (is *Instances) call(ctx context.Context, q url.Values, into any) error {
 	q.Set("Version", apiVersion)
 	body := []byte(q.Encode())
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, x.endpoint, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, is.endpoint, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
-	credentials, err := x.cfg.Credentials.Retrieve(ctx)
+	credentials, err := is.cfg.Credentials.Retrieve(ctx)
 	if err != nil {
 		return err
 	}
 	sum := sha256.Sum256(body)
-	if err := v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "ec2", x.cfg.Region, time.Now()); err != nil {
+	if err := v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "ec2", is.cfg.Region, time.Now()); err != nil {
 		return err
 	}
-	resp, err := x.http.Do(req)
+	resp, err := is.http.Do(req)
 	if err != nil {
 		return err
 	}

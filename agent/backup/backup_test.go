@@ -292,8 +292,8 @@ type fakeSource struct {
 	v        *fsm.State
 }
 
-func (n *fakeSource) Leads() bool                              { return n.isLeader.Load() }
-func (n *fakeSource) View(context.Context) (*fsm.State, error) { return n.v, nil }
+func (s *fakeSource) Leads() bool                              { return s.isLeader.Load() }
+func (s *fakeSource) View(context.Context) (*fsm.State, error) { return s.v, nil }
 
 func listSnapshots(t *testing.T, dir string) []string {
 	t.Helper()

@@ -128,8 +128,8 @@ func testServerErrors(t *testing.T, url string) {
 }
 
 // read returns the content of a file in the destination.
-func (p *Destination) read(t *testing.T, name string) ([]byte, error) {
-	r, _, err := p.store.(interface {
+func (d *Destination) read(t *testing.T, name string) ([]byte, error) {
+	r, _, err := d.store.(interface {
 		Open(context.Context, string) (io.ReadSeekCloser, int64, error)
 	}).Open(t.Context(), name)
 	if err != nil {

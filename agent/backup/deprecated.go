@@ -5,7 +5,7 @@ import "context"
 // Close does nothing and returns nil.
 //
 // Deprecated: A Destination holds no open files or connections of its own, so it needs no closing.
-func (p *Destination) Close() error { return nil }
+func (d *Destination) Close() error { return nil }
 
 // Deprecated: Use [Destination].
 type Place = Destination

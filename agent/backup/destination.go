@@ -101,15 +101,15 @@ func (m Meta) Name() string {
 }
 
 // Put writes a file atomically.
-func (p *Destination) Put(ctx context.Context, name string, body []byte) error {
+func (d *Destination) Put(ctx context.Context, name string, body []byte) error {
 	err := error(nil)
-	if filepath.IsAbs(p.url) {
-		err = putFile(p.url, name, body)
+	if filepath.IsAbs(d.url) {
+		err = putFile(d.url, name, body)
 	} else {
-		err = p.store.Put(ctx, name, "application/x-tar", body)
+		err = d.store.Put(ctx, name, "application/x-tar", body)
 	}
 	if err != nil {
-		return fmt.Errorf("write %s to %s: %w", name, p.url, err)
+		return fmt.Errorf("write %s to %s: %w", name, d.url, err)
 	}
 	return nil
 }
@@ -135,11 +135,11 @@ const maxClockSkew = 5 * time.Minute
 
 // List returns the names of a cluster's snapshot files, oldest first. Files dated in the future
 // sort before all others.
-func (p *Destination) List(ctx context.Context, clusterID string, now time.Time) ([]string, error) {
+func (d *Destination) List(ctx context.Context, clusterID string, now time.Time) ([]string, error) {
 	var names []string
-	for o, err := range p.store.List(ctx, "orch-"+clusterID+"-") {
+	for o, err := range d.store.List(ctx, "orch-"+clusterID+"-") {
 		if err != nil {
-			return nil, fmt.Errorf("list %s: %w", p.url, err)
+			return nil, fmt.Errorf("list %s: %w", d.url, err)
 		}
 		if m := nameRE.FindStringSubmatch(o.Key); m != nil && m[1] == clusterID {
 			names = append(names, o.Key)
@@ -163,8 +163,8 @@ func nameTimestamp(name string) string { return nameRE.FindStringSubmatch(name)[
 
 // Newest returns the time of a cluster's newest snapshot file, ignoring files dated in the future.
 // It returns the zero time if there is none.
-func (p *Destination) Newest(ctx context.Context, clusterID string, now time.Time) (time.Time, error) {
-	names, err := p.List(ctx, clusterID, now)
+func (d *Destination) Newest(ctx context.Context, clusterID string, now time.Time) (time.Time, error) {
+	names, err := d.List(ctx, clusterID, now)
 	if err != nil || len(names) == 0 {
 		return time.Time{}, err
 	}
@@ -176,14 +176,14 @@ func (p *Destination) Newest(ctx context.Context, clusterID string, now time.Tim
 }
 
 // Prune deletes a cluster's oldest snapshot files until keep are left.
-func (p *Destination) Prune(ctx context.Context, clusterID string, keep int, now time.Time) error {
-	names, err := p.List(ctx, clusterID, now)
+func (d *Destination) Prune(ctx context.Context, clusterID string, keep int, now time.Time) error {
+	names, err := d.List(ctx, clusterID, now)
 	if err != nil {
 		return err
 	}
 	for _, name := range names[:max(0, len(names)-keep)] {
-		if err := p.store.Delete(ctx, name); err != nil {
-			return fmt.Errorf("remove %s from %s: %w", name, p.url, err)
+		if err := d.store.Delete(ctx, name); err != nil {
+			return fmt.Errorf("remove %s from %s: %w", name, d.url, err)
 		}
 	}
 	return nil

@@ -73,7 +73,7 @@ func NewSchedule(cfg Config, s Source) *Schedule {
 }
 
 // Run writes snapshots until ctx is done.
-func (x *Schedule) Run(ctx context.Context) error {
+func (s *Schedule) Run(ctx context.Context) error {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	var wait time.Time
@@ -83,101 +83,101 @@ func (x *Schedule) Run(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		if !x.source.Leads() {
-			x.recordResult(time.Time{}, nil)
+		if !s.source.Leads() {
+			s.recordResult(time.Time{}, nil)
 			wait = time.Time{}
 			continue
 		}
 		if time.Now().Before(wait) {
 			continue
 		}
-		if err := x.writeIfDue(ctx); err != nil && ctx.Err() == nil {
+		if err := s.writeIfDue(ctx); err != nil && ctx.Err() == nil {
 			wait = time.Now().Add(retryAfter)
 		}
 	}
 }
 
 // writeIfDue writes a snapshot file if one is due.
-func (x *Schedule) writeIfDue(ctx context.Context) error {
-	x.mu.Lock()
-	last := x.last
-	x.mu.Unlock()
-	if !last.IsZero() && !x.isDue(last) {
+func (s *Schedule) writeIfDue(ctx context.Context) error {
+	s.mu.Lock()
+	last := s.last
+	s.mu.Unlock()
+	if !last.IsZero() && !s.isDue(last) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, putTimeout)
 	defer cancel()
-	newest, err := x.writeSnapshot(ctx, last)
-	x.recordResult(newest, err)
+	newest, err := s.writeSnapshot(ctx, last)
+	s.recordResult(newest, err)
 	return err
 }
 
 // isDue reports whether a snapshot is due, given the time of the last one. A time in the future
 // means that some clock was wrong, so it is ignored.
-func (x *Schedule) isDue(last time.Time) bool {
+func (s *Schedule) isDue(last time.Time) bool {
 	age := time.Since(last)
-	return age >= x.cfg.Every || age < -maxClockSkew
+	return age >= s.cfg.Every || age < -maxClockSkew
 }
 
-func (x *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Time, err error) {
-	p, err := OpenDestination(ctx, x.cfg.To)
+func (s *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Time, err error) {
+	p, err := OpenDestination(ctx, s.cfg.To)
 	if err != nil {
 		return last, err
 	}
-	v, err := x.source.View(ctx)
+	v, err := s.source.View(ctx)
 	if err != nil {
 		return last, err
 	}
 	if last.IsZero() { // first check since becoming the leader
-		if last, err = p.Newest(ctx, v.ClusterID, time.Now()); err != nil || !x.isDue(last) {
+		if last, err = p.Newest(ctx, v.ClusterID, time.Now()); err != nil || !s.isDue(last) {
 			return last, err
 		}
 	}
 	var b bytes.Buffer
-	m, err := Write(&b, v, x.cfg.Node, x.cfg.Version, time.Now())
+	m, err := Write(&b, v, s.cfg.Node, s.cfg.Version, time.Now())
 	if err != nil {
 		return last, err
 	}
 	if err := p.Put(ctx, m.Name(), b.Bytes()); err != nil {
 		return last, err
 	}
-	x.cfg.Logger.Info("snapshot file written", "to", x.cfg.To, "name", m.Name(), "index", m.Index)
-	return m.TakenAt, p.Prune(ctx, v.ClusterID, x.cfg.Keep, time.Now())
+	s.cfg.Logger.Info("snapshot file written", "to", s.cfg.To, "name", m.Name(), "index", m.Index)
+	return m.TakenAt, p.Prune(ctx, v.ClusterID, s.cfg.Keep, time.Now())
 }
 
 // recordResult records the result of an attempt. It logs only the first failure and the recovery.
-func (x *Schedule) recordResult(last time.Time, err error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.last = last
+func (s *Schedule) recordResult(last time.Time, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = last
 	switch {
-	case err == nil && x.reason != "":
-		x.cfg.Logger.Info("scheduled snapshots have recovered", "to", x.cfg.To)
-		x.reason, x.since = "", time.Time{}
-	case err != nil && x.reason == "":
-		x.since = time.Now()
-		x.cfg.Logger.Error("failed to write snapshot file; retrying", "to", x.cfg.To, "reason", err)
+	case err == nil && s.reason != "":
+		s.cfg.Logger.Info("scheduled snapshots have recovered", "to", s.cfg.To)
+		s.reason, s.since = "", time.Time{}
+	case err != nil && s.reason == "":
+		s.since = time.Now()
+		s.cfg.Logger.Error("failed to write snapshot file; retrying", "to", s.cfg.To, "reason", err)
 	}
 	if err != nil {
-		x.reason = err.Error()
+		s.reason = err.Error()
 	}
 }
 
 // Impaired returns why and since when snapshots have been failing. The reason is empty if they are
 // not.
-func (x *Schedule) Impaired() (reason string, since time.Time) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.reason, x.since
+func (s *Schedule) Impaired() (reason string, since time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reason, s.since
 }
 
 // Next describes the next snapshot and the time until it is due. ok is false unless this node is
 // the leader.
-func (x *Schedule) Next() (what string, in time.Duration, ok bool) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.last.IsZero() {
+func (s *Schedule) Next() (what string, in time.Duration, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.last.IsZero() {
 		return "", 0, false
 	}
-	return fmt.Sprintf("write a snapshot file to %s", x.cfg.To), max(0, time.Until(x.last.Add(x.cfg.Every))), true
+	return fmt.Sprintf("write a snapshot file to %s", s.cfg.To), max(0, time.Until(s.last.Add(s.cfg.Every))), true
 }

@@ -14,15 +14,15 @@ import (
 
 // removeVoterViaLeader removes a node from the Raft configuration, if it is in it. A member that
 // joins again has lost its data, and with it the votes and entries that it had acknowledged.
-func (b *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
-	members, err := b.views.Raft.Members()
+func (q *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
+	members, err := q.views.Raft.Members()
 	if err != nil || !slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == id }) {
 		return err
 	}
-	if leader, _ := b.views.Raft.Leader(); leader == b.views.Self {
-		return b.TakeVote(ctx, id)
+	if leader, _ := q.views.Raft.Leader(); leader == q.views.Self {
+		return q.TakeVote(ctx, id)
 	}
-	c, err := b.peers.LeaderClient()
+	c, err := q.peers.LeaderClient()
 	if err != nil {
 		return err
 	}
@@ -31,37 +31,37 @@ func (b *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
 
 // TakeVote removes a voter. The leader checks the quorum again, whatever the caller has checked:
 // without one, the new configuration would never commit.
-func (b *Quorum) TakeVote(ctx context.Context, id string) error {
-	if leader, _ := b.views.Raft.Leader(); leader != b.views.Self || id == leader {
-		return fmt.Errorf("%w: node %s cannot remove voter %s; a different leader has to do that", api.ErrNoLeader, b.views.Self, id)
+func (q *Quorum) TakeVote(ctx context.Context, id string) error {
+	if leader, _ := q.views.Raft.Leader(); leader != q.views.Self || id == leader {
+		return fmt.Errorf("%w: node %s cannot remove voter %s; a different leader has to do that", api.ErrNoLeader, q.views.Self, id)
 	}
-	voters, why, err := b.checkVoters(ctx, b.views.Committed())
+	voters, why, err := q.checkVoters(ctx, q.views.Committed())
 	if err != nil {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, id); lost != "" {
 		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first, check 'orchctl status', then run the command again", api.ErrBadRequest, id, lost)
 	}
-	b.log.Warn("removing Raft voter: the node is rejoining or being removed by force", "member", id)
-	return toAPIError(b.views.Raft.Remove(ctx, id))
+	q.log.Warn("removing Raft voter: the node is rejoining or being removed by force", "member", id)
+	return toAPIError(q.views.Raft.Remove(ctx, id))
 }
 
 // demoteVoter takes leadership and the vote from a live node before its key is revoked, so that the
 // others no longer depend on it. It does nothing if they would have no quorum without it.
-func (b *Quorum) demoteVoter(ctx context.Context, v *fsm.State, id string) error {
-	voters, why, err := b.checkVoters(ctx, v)
+func (q *Quorum) demoteVoter(ctx context.Context, v *fsm.State, id string) error {
+	voters, why, err := q.checkVoters(ctx, v)
 	if err != nil {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, id); lost != "" {
 		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first; if they are permanently lost, stop orchd on %s or disconnect it, then run 'orchctl recover' here", api.ErrBadRequest, id, lost, id)
 	}
-	if b.views.Leader() == id {
-		if err := b.forceStepDown(ctx, id, transferTarget(voters, why, id, b.views.Self)); err != nil {
+	if q.views.Leader() == id {
+		if err := q.forceStepDown(ctx, id, transferTarget(voters, why, id, q.views.Self)); err != nil {
 			return fmt.Errorf("%w: node %s is the leader and does not step down (%w): stop orchd there or disconnect it; once 'orchctl status' shows another leader, run the command again", api.ErrBadRequest, id, err)
 		}
 	}
-	return b.removeVoterViaLeader(ctx, id)
+	return q.removeVoterViaLeader(ctx, id)
 }
 
 // transferTarget picks the healthy voter to replace id as the leader, preferring this node.
@@ -80,14 +80,14 @@ const stepDownTimeout = 3 * time.Second
 
 // forceStepDown asks a leader to transfer leadership, and waits until this node sees another
 // leader.
-func (b *Quorum) forceStepDown(ctx context.Context, id, to string) error {
+func (q *Quorum) forceStepDown(ctx context.Context, id, to string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, stepDownTimeout, errors.New("timed out"))
 	defer cancel()
-	if err := b.Transfer(ctx, to, ""); err != nil {
+	if err := q.Transfer(ctx, to, ""); err != nil {
 		return err
 	}
 	for {
-		if leader := b.views.Leader(); leader != "" && leader != id {
+		if leader := q.views.Leader(); leader != "" && leader != id {
 			return nil
 		}
 		select {
@@ -99,10 +99,10 @@ func (b *Quorum) forceStepDown(ctx context.Context, id, to string) error {
 }
 
 // Transfer transfers leadership to a node, or to any voter if to is empty.
-func (b *Quorum) Transfer(ctx context.Context, to, by string) error {
+func (q *Quorum) Transfer(ctx context.Context, to, by string) error {
 	if by != "" { // record the event first, while the current leader can commit it
 		c := fsm.Note{What: "transfer-asked", Node: to, Reason: "leadership transfer requested", By: by}
-		_, err := b.proposer.Propose(ctx, c)
+		_, err := q.proposer.Propose(ctx, c)
 		if errors.Is(err, api.ErrUnknown) { // a retry may duplicate the event, but leadership is untouched
 			return fmt.Errorf("%w: leadership is changing: %v", api.ErrNoLeader, err)
 		}
@@ -110,17 +110,17 @@ func (b *Quorum) Transfer(ctx context.Context, to, by string) error {
 			return err
 		}
 	}
-	leader, _ := b.views.Raft.Leader()
+	leader, _ := q.views.Raft.Leader()
 	switch leader {
 	case to:
 		if to != "" {
 			return nil
 		}
-		return fmt.Errorf("%w is known to node %s", api.ErrNoLeader, b.views.Self)
-	case b.views.Self:
-		return toAPIError(b.views.Raft.Transfer(ctx, to))
+		return fmt.Errorf("%w is known to node %s", api.ErrNoLeader, q.views.Self)
+	case q.views.Self:
+		return toAPIError(q.views.Raft.Transfer(ctx, to))
 	}
-	c, err := b.peers.LeaderClient()
+	c, err := q.peers.LeaderClient()
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // DrainNode marks a node as drained. The leader then moves its containers.
-func (e *Leaver) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
-	v := e.views.Committed()
+func (l *Leaver) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
+	v := l.views.Committed()
 	x, ok := v.Node(id)
 	if !ok {
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
@@ -28,6 +28,6 @@ func (e *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 	case others == 0:
 		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first", api.ErrBadRequest, id)
 	}
-	_, err := e.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: e.clock.Now() + max(1, within.Milliseconds()), By: by})
+	_, err := l.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: l.clock.Now() + max(1, within.Milliseconds()), By: by})
 	return err
 }

@@ -30,29 +30,29 @@ type Joiner struct {
 
 // becomeMember saves the keys first and the identity last, so that a node with an identity has its
 // keys.
-func (e *Joiner) becomeMember(c pki.Credentials, clusterKey []byte, gossip [][]byte, id datadir.Identity) error {
+func (j *Joiner) becomeMember(c pki.Credentials, clusterKey []byte, gossip [][]byte, id datadir.Identity) error {
 	done, err := c.Complete()
 	if err != nil {
 		return err
 	}
-	if err := e.identity.Dir.SaveClusterKey(clusterKey); err != nil {
+	if err := j.identity.Dir.SaveClusterKey(clusterKey); err != nil {
 		return err
 	}
-	if err := e.identity.Dir.SaveGossipKeys(gossip); err != nil {
+	if err := j.identity.Dir.SaveGossipKeys(gossip); err != nil {
 		return err
 	}
-	if err := e.identity.Dir.SaveCredentials(done); err != nil {
+	if err := j.identity.Dir.SaveCredentials(done); err != nil {
 		return err
 	}
-	e.auth.SetCredentials(done, clusterKey, gossip)
-	return e.identity.Save(id)
+	j.auth.SetCredentials(done, clusterKey, gossip)
+	return j.identity.Save(id)
 }
 
 // Join joins the cluster of the node at addr. It can be retried.
-func (e *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, error) {
-	e.identity.Transition.Lock()
-	defer e.identity.Transition.Unlock()
-	if id := e.identity.ClusterID(); id != "" {
+func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, error) {
+	j.identity.Transition.Lock()
+	defer j.identity.Transition.Unlock()
+	if id := j.identity.ClusterID(); id != "" {
 		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first", api.ErrMember, id)
 	}
 	if host, _, err := net.SplitHostPort(addr); err != nil || net.ParseIP(host) == nil {
@@ -62,27 +62,27 @@ func (e *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 	if err != nil {
 		return api.Admission{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
-	if alone, err := e.views.isSingleNodeLog(); err != nil || alone {
-		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was interrupted here: finish it with 'orchctl init', or stop orchd and move %s away, then join", api.ErrMember, e.cfg.DataDir))
+	if alone, err := j.views.isSingleNodeLog(); err != nil || alone {
+		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was interrupted here: finish it with 'orchctl init', or stop orchd and move %s away, then join", api.ErrMember, j.cfg.DataDir))
 	}
-	a, err := e.waitForAdmission(ctx, addr, t)
+	a, err := j.waitForAdmission(ctx, addr, t)
 	if err != nil {
 		return api.Admission{}, fmt.Errorf("join: %w", err)
 	}
-	return a.Admission, e.waitUntilVoter(ctx, a.ClusterID)
+	return a.Admission, j.waitUntilVoter(ctx, a.ClusterID)
 }
 
 // waitForAdmission retries while an unreachable node holds this node's address. A machine that is
 // reinstalled under a new name may be back before the cluster has declared the old node dead.
-func (e *Joiner) waitForAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
+func (j *Joiner) waitForAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
 	var addrInUse error
 	for {
-		a, err := e.requestAdmission(ctx, addr, t)
+		a, err := j.requestAdmission(ctx, addr, t)
 		var rejection *api.Error // sent by the cluster; an unreachable cluster is not retried
 		switch {
 		case errors.As(err, &rejection) && errors.Is(rejection, api.ErrUnreachable):
 			if addrInUse == nil {
-				e.log.Info("another node has this node's address; waiting until it is declared dead", "reason", err)
+				j.log.Info("another node has this node's address; waiting until it is declared dead", "reason", err)
 			}
 			addrInUse = err
 		case addrInUse != nil && ctx.Err() != nil:
@@ -103,8 +103,8 @@ const admissionRetryInterval = 500 * time.Millisecond
 
 // requestAdmission presents the token to the cluster whose CA it pins, and saves the credentials
 // that it gets.
-func (e *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
-	key, err := e.identity.Dir.NodeKey()
+func (j *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
+	key, err := j.identity.Dir.NodeKey()
 	if err != nil {
 		return api.Admitted{}, err
 	}
@@ -123,7 +123,7 @@ func (e *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 		return conns.Dial(ctx, addr, tls)
 	}})
 	defer c.Close()
-	q := api.AdmitRequest{Node: e.cfg.nodeRecord(e.auth.KeyDigest()), Secret: t.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: Protocol}
+	q := api.AdmitRequest{Node: j.cfg.nodeRecord(j.auth.KeyDigest()), Secret: t.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: Protocol}
 	if q.Node.Key, err = pki.KeyDigest(key.Public()); err != nil {
 		return api.Admitted{}, err
 	}
@@ -139,16 +139,16 @@ func (e *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 	if err != nil {
 		return a, fmt.Errorf("response from %s: %w", addr, err)
 	}
-	if id, err := pki.IdentityOf(certs[0]); err != nil || id.Node != e.cfg.NodeID || id.Cluster != a.ClusterID {
+	if id, err := pki.IdentityOf(certs[0]); err != nil || id.Node != j.cfg.NodeID || id.Cluster != a.ClusterID {
 		return a, fmt.Errorf("response from %s: the certificate is for %s", addr, id)
 	}
 	creds := pki.Credentials{Cluster: a.ClusterID, Key: key, Cert: certs[0], CAs: cas}
-	if err := e.fetchInitialState(ctx, creds, a); err != nil {
-		e.log.Warn("failed to fetch the leader's state; replaying the log from the start", "reason", err)
+	if err := j.fetchInitialState(ctx, creds, a); err != nil {
+		j.log.Warn("failed to fetch the leader's state; replaying the log from the start", "reason", err)
 	}
-	err = e.becomeMember(creds, a.ClusterKey, a.GossipKeys, datadir.Identity{ClusterID: a.ClusterID, NodeID: e.cfg.NodeID, Peers: a.Nodes, Epoch: a.Epoch})
+	err = j.becomeMember(creds, a.ClusterKey, a.GossipKeys, datadir.Identity{ClusterID: a.ClusterID, NodeID: j.cfg.NodeID, Peers: a.Nodes, Epoch: a.Epoch})
 	if err != nil {
-		e.views.relayed.Store(nil) // this node is not in that cluster
+		j.views.relayed.Store(nil) // this node is not in that cluster
 	}
 	return a, err
 }
@@ -157,19 +157,19 @@ func (e *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 // the state of an early log entry it would switch to keys that were rotated since, which would cut
 // it off, and would tell clients that there are no services. Replication starts as soon as the
 // credentials are in use, so the state is fetched first.
-func (e *Joiner) fetchInitialState(ctx context.Context, creds pki.Credentials, a api.Admitted) error {
+func (j *Joiner) fetchInitialState(ctx context.Context, creds pki.Credentials, a api.Admitted) error {
 	done, err := creds.Complete()
 	if err != nil {
 		return err
 	}
-	t := auth.NewManager(e.cfg.NodeID, e.identity.Dir, func() *fsm.State { return new(fsm.State) }, e.log)
+	t := auth.NewManager(j.cfg.NodeID, j.identity.Dir, func() *fsm.State { return new(fsm.State) }, j.log)
 	t.SetCredentials(done, nil, nil)
-	now, err := waitForLeaderState(ctx, t, e.cfg.NodeID, a.Nodes, a.ClusterID)
+	now, err := waitForLeaderState(ctx, t, j.cfg.NodeID, a.Nodes, a.ClusterID)
 	if err != nil {
 		return err
 	}
-	e.views.relayed.Store(now)
-	return e.identity.Dir.SaveView(now.view) // in case the process exits before its log has caught up
+	j.views.relayed.Store(now)
+	return j.identity.Dir.SaveView(now.view) // in case the process exits before its log has caught up
 }
 
 // joinDialTimeout suits any network, and a user who is waiting.
@@ -177,17 +177,17 @@ const joinDialTimeout = 5 * time.Second
 
 // waitUntilVoter waits until the leader has promoted this node. Only then does it add to the
 // cluster's fault tolerance.
-func (e *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
+func (j *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		if _, ok := e.views.Store.View().Node(e.cfg.NodeID); ok && e.views.Raft.Status().Voter {
+		if _, ok := j.views.Store.View().Node(j.cfg.NodeID); ok && j.views.Raft.Status().Voter {
 			return nil
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s ('orchctl status' there has details); the node is promoted automatically once it can", cluster, e.cfg.RaftAddr)
+			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s ('orchctl status' there has details); the node is promoted automatically once it can", cluster, j.cfg.RaftAddr)
 		}
 	}
 }

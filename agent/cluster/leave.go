@@ -34,21 +34,21 @@ type Leaver struct {
 }
 
 // WaitUntilRemoved waits until this node has left the cluster or was removed, and then stops it.
-func (e *Leaver) WaitUntilRemoved(ctx context.Context) error {
-	changed, end := e.views.Store.Subscribe()
+func (l *Leaver) WaitUntilRemoved(ctx context.Context) error {
+	changed, end := l.views.Store.Subscribe()
 	defer end()
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
-		switch e.checkWithPeers(ctx) {
+		switch l.checkWithPeers(ctx) {
 		case verdictLeft:
-			e.announceLeave(ctx)
-			e.stopNode(ErrLeft)
+			l.announceLeave(ctx)
+			l.stopNode(ErrLeft)
 			return nil
 		case verdictExcluded:
-			e.identity.Excluded.Store(true)
-			e.identity.Notify()
-			e.views.Raft.Exclude(fmt.Sprintf("the other nodes consider this node to have left (it was down for too long, or left out of a recovery): stop orchd, move %s away, start it and join again", e.cfg.DataDir))
+			l.identity.Excluded.Store(true)
+			l.identity.Notify()
+			l.views.Raft.Exclude(fmt.Sprintf("the other nodes consider this node to have left (it was down for too long, or left out of a recovery): stop orchd, move %s away, start it and join again", l.cfg.DataDir))
 			return nil
 		}
 		select {
@@ -70,11 +70,11 @@ const (
 )
 
 // announceLeave makes gossip report this node as left instead of dead.
-func (e *Leaver) announceLeave(ctx context.Context) {
+func (l *Leaver) announceLeave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
-	if err := e.gossip.leave(ctx); err != nil {
-		e.log.Warn("failed to announce the leave; other nodes will first see this node as dead", "reason", err)
+	if err := l.gossip.leave(ctx); err != nil {
+		l.log.Warn("failed to announce the leave; other nodes will first see this node as dead", "reason", err)
 	}
 }
 
@@ -82,36 +82,36 @@ func (e *Leaver) announceLeave(ctx context.Context) {
 // knows no leader. The local state is not enough: the last entries do not reach a node that lost
 // its vote or was removed, and a node that rejoins first replays its earlier leave. So at least one
 // peer must confirm, and no reachable peer may disagree.
-func (e *Leaver) checkWithPeers(ctx context.Context) peerVerdict {
-	self, ok := e.views.Committed().Node(e.cfg.NodeID)
+func (l *Leaver) checkWithPeers(ctx context.Context) peerVerdict {
+	self, ok := l.views.Committed().Node(l.cfg.NodeID)
 	expected := ok && (self.Status == fsm.NodeLeft || self.Status == fsm.NodeDraining)
-	if e.wasMember = e.wasMember || ok; e.wasMember && !ok { // removed, even if Raft still hears from a leader
+	if l.wasMember = l.wasMember || ok; l.wasMember && !ok { // removed, even if Raft still hears from a leader
 		expected = true
 	}
 	if !expected {
-		if leader, _ := e.views.Raft.Leader(); leader != "" || e.identity.ClusterID() == "" {
+		if leader, _ := l.views.Raft.Leader(); leader != "" || l.identity.ClusterID() == "" {
 			return verdictNone
 		}
 	}
-	return e.queryPeers(ctx, expected)
+	return l.queryPeers(ctx, expected)
 }
 
-func (e *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
+func (l *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
 	verdict := verdictNone
-	for _, o := range e.views.KnownNodes() {
-		if o.ID == e.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead && expected {
+	for _, o := range l.views.KnownNodes() {
+		if o.ID == l.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead && expected {
 			continue
 		}
-		nodes, err := e.peers.ClientAt(o.APIAddr).Nodes(ctx)
+		nodes, err := l.peers.ClientAt(o.APIAddr).Nodes(ctx)
 		switch {
 		case errors.Is(err, api.ErrRemoved), errors.Is(err, api.ErrLeft) && expected:
 			verdict = max(verdict, verdictLeft)
 		case errors.Is(err, api.ErrLeft):
 			verdict = verdictExcluded
 		case err != nil:
-		case !expected || hasNodeWithStatus(nodes, e.cfg.NodeID, func(s fsm.NodeStatus) bool { return s != fsm.NodeLeft }):
+		case !expected || hasNodeWithStatus(nodes, l.cfg.NodeID, func(s fsm.NodeStatus) bool { return s != fsm.NodeLeft }):
 			return verdictNone
 		default:
 			verdict = max(verdict, verdictLeft)
@@ -132,9 +132,9 @@ func hasNodeWithStatus(nodes []api.NodeInfo, id string, is func(fsm.NodeStatus) 
 
 // Leave starts moving this node's containers away. When they are gone, the node leaves the cluster
 // and its daemon stops.
-func (e *Leaver) Leave(ctx context.Context, by string) error {
-	v := e.views.Committed()
-	self, ok := v.Node(e.cfg.NodeID)
+func (l *Leaver) Leave(ctx context.Context, by string) error {
+	v := l.views.Committed()
+	self, ok := v.Node(l.cfg.NodeID)
 	if !ok {
 		return fmt.Errorf("%w", api.ErrNotMember)
 	}
@@ -147,15 +147,15 @@ func (e *Leaver) Leave(ctx context.Context, by string) error {
 	if others == 0 {
 		return fmt.Errorf("%w: no other node is alive to take over its containers: start or join one first", api.ErrBadRequest)
 	}
-	voters, why, err := e.quorum.checkVoters(ctx, v)
+	voters, why, err := l.quorum.checkVoters(ctx, v)
 	if err != nil {
 		return err
 	}
 	if lost := QuorumObstacle(voters, why, self.ID); lost != "" {
 		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave", api.ErrBadRequest, lost)
 	}
-	_, err = e.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by})
-	if errors.Is(err, api.ErrUnknown) && e.leaveAccepted(ctx) {
+	_, err = l.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by})
+	if errors.Is(err, api.ErrUnknown) && l.leaveAccepted(ctx) {
 		return nil
 	}
 	return err
@@ -164,16 +164,16 @@ func (e *Leaver) Leave(ctx context.Context, by string) error {
 // leaveAccepted asks the other nodes whether this one is leaving or has left. A node without
 // containers leaves so quickly that the leader may disconnect it before responding, and the node
 // may be stopping already. The query therefore outlives ctx.
-func (e *Leaver) leaveAccepted(ctx context.Context) bool {
+func (l *Leaver) leaveAccepted(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkInterval)
 	defer cancel()
 	leaving := func(s fsm.NodeStatus) bool { return s == fsm.NodeDraining || s == fsm.NodeLeft }
-	for _, o := range e.views.KnownNodes() {
-		if o.ID == e.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead {
+	for _, o := range l.views.KnownNodes() {
+		if o.ID == l.cfg.NodeID || o.Status == fsm.NodeLeft || o.Status == fsm.NodeDead {
 			continue
 		}
-		nodes, err := e.peers.ClientAt(o.APIAddr).Nodes(ctx)
-		if errors.Is(err, api.ErrRemoved) || errors.Is(err, api.ErrLeft) || hasNodeWithStatus(nodes, e.cfg.NodeID, leaving) {
+		nodes, err := l.peers.ClientAt(o.APIAddr).Nodes(ctx)
+		if errors.Is(err, api.ErrRemoved) || errors.Is(err, api.ErrLeft) || hasNodeWithStatus(nodes, l.cfg.NodeID, leaving) {
 			return true
 		}
 	}

@@ -25,22 +25,22 @@ type Quorum struct {
 const voterCheckTimeout = time.Second
 
 // checkVoters calls UnhealthyVoters with fresh reports.
-func (b *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string, why map[string]string, err error) {
+func (q *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string, why map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
-	return b.UnhealthyVoters(v, b.peers.fetchReports(ctx, v))
+	return q.UnhealthyVoters(v, q.peers.fetchReports(ctx, v))
 }
 
 // UnhealthyVoters returns all voters, and a reason for each that cannot acknowledge entries. It
 // uses their reports and, on the leader, its heartbeats; the leader's node reconciler also uses
 // history. A voter that sees no leader counts as unhealthy only if there is one.
-func (b *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (voters []string, why map[string]string, err error) {
+func (q *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (voters []string, why map[string]string, err error) {
 	why = map[string]string{}
-	members, err := b.views.Raft.Members()
+	members, err := q.views.Raft.Members()
 	if err != nil {
 		return nil, why, err
 	}
-	hasLeader, failedHeartbeats := b.views.Leader() != "", b.views.Raft.Silent()
+	hasLeader, failedHeartbeats := q.views.Leader() != "", q.views.Raft.Silent()
 	for _, m := range members {
 		if !m.Voter {
 			continue

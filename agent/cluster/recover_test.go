@@ -79,33 +79,33 @@ func newSurvivor(t *testing.T) *stoppedMember {
 }
 
 // loseQuorum adds a voter that does not exist.
-func (n *stoppedMember) loseQuorum(t *testing.T) {
+func (m *stoppedMember) loseQuorum(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := n.Raft.Bootstrap(ctx); err != nil {
+	if err := m.Raft.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []fsm.Command{
-		fsm.InitCluster{ClusterID: n.Identity.ClusterID()},
-		fsm.PutNode{Node: fsm.Node{ID: "n1", APIAddr: "127.0.0.1:1", RaftAddr: n.Raft.Addr()}},
+		fsm.InitCluster{ClusterID: m.Identity.ClusterID()},
+		fsm.PutNode{Node: fsm.Node{ID: "n1", APIAddr: "127.0.0.1:1", RaftAddr: m.Raft.Addr()}},
 		fsm.PutNode{Node: fsm.Node{ID: "n2", APIAddr: "127.0.0.1:2", RaftAddr: "127.0.0.1:3"}},
 	} {
-		if err := n.proposeOnceLeader(ctx, c); err != nil {
+		if err := m.proposeOnceLeader(ctx, c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := n.Raft.AddVoter(ctx, "n2", "127.0.0.1:3"); err != nil && !errors.Is(err, consensus.ErrUnknown) {
+	if err := m.Raft.AddVoter(ctx, "n2", "127.0.0.1:3"); err != nil && !errors.Is(err, consensus.ErrUnknown) {
 		t.Fatal(err)
 	}
-	testutil.WaitFor(t, "the node has lost leadership", func() bool { return n.recoverOrder(t).Index != 0 })
+	testutil.WaitFor(t, "the node has lost leadership", func() bool { return m.recoverOrder(t).Index != 0 })
 }
 
 // recoverOrder returns the request to recover the current log, or a zero one if that is not
 // allowed.
-func (n *stoppedMember) recoverOrder(t *testing.T) api.RecoverRequest {
+func (m *stoppedMember) recoverOrder(t *testing.T) api.RecoverRequest {
 	t.Helper()
-	p, err := n.Recovery(t.Context())
+	p, err := m.Recovery(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,11 +116,11 @@ func (n *stoppedMember) recoverOrder(t *testing.T) api.RecoverRequest {
 }
 
 // checkEpoch checks the node's epoch in memory and on disk.
-func (n *stoppedMember) checkEpoch(t *testing.T, epoch uint64) {
+func (m *stoppedMember) checkEpoch(t *testing.T, epoch uint64) {
 	t.Helper()
-	id, _, err := n.Identity.Dir.ReadIdentity("n1")
-	if err != nil || id.Epoch != epoch || id.Recovering != 0 || n.Identity.Epoch() != epoch || n.Identity.Get().Recovering != 0 {
-		t.Errorf("epoch = %d, want %d; on disk %+v, %v", n.Identity.Epoch(), epoch, id, err)
+	id, _, err := m.Identity.Dir.ReadIdentity("n1")
+	if err != nil || id.Epoch != epoch || id.Recovering != 0 || m.Identity.Epoch() != epoch || m.Identity.Get().Recovering != 0 {
+		t.Errorf("epoch = %d, want %d; on disk %+v, %v", m.Identity.Epoch(), epoch, id, err)
 	}
 }
 

@@ -23,23 +23,23 @@ type registration struct {
 
 // run updates the record after a start with a new address or version, and returns when it is
 // current. The other nodes cannot find a machine that comes back with a new IP address.
-func (i *registration) run(ctx context.Context) error {
-	if !i.views.identity.WaitJoined(ctx) {
+func (r *registration) run(ctx context.Context) error {
+	if !r.views.identity.WaitJoined(ctx) {
 		return nil
 	}
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	var logged error
 	for {
-		if old, ok := i.currentRecord(); ok {
-			if !i.isOutdated(old) {
+		if old, ok := r.currentRecord(); ok {
+			if !r.isOutdated(old) {
 				return nil
 			}
-			err := i.proposeUpdate(ctx)
+			err := r.proposeUpdate(ctx)
 			// A new address is rejected while the state shows the node as alive, because this could
 			// be a second node with the same name. Gossip resolves that within seconds.
 			if err != nil && !errors.Is(logged, err) && ctx.Err() == nil {
-				i.log.Info("failed to update this node's address or version; retrying", "reason", err)
+				r.log.Info("failed to update this node's address or version; retrying", "reason", err)
 				logged = err
 			}
 		}
@@ -52,18 +52,18 @@ func (i *registration) run(ctx context.Context) error {
 }
 
 // desiredRecord returns the record that the state should have for this node.
-func (i *registration) desiredRecord() fsm.Node { return i.cfg.nodeRecord(i.auth.KeyDigest()) }
+func (r *registration) desiredRecord() fsm.Node { return r.cfg.nodeRecord(r.auth.KeyDigest()) }
 
 // isOutdated reports whether a record differs in the fields that the node itself reports.
-func (i *registration) isOutdated(old fsm.Node) bool {
-	return i.desiredRecord().WithClusterFields(old) != old
+func (r *registration) isOutdated(old fsm.Node) bool {
+	return r.desiredRecord().WithClusterFields(old) != old
 }
 
 // currentRecord returns this node's record in the state or, until there is a state, the one from
 // when it joined.
-func (i *registration) currentRecord() (fsm.Node, bool) {
-	all := i.views.KnownNodes()
-	at := slices.IndexFunc(all, func(x fsm.Node) bool { return x.ID == i.cfg.NodeID })
+func (r *registration) currentRecord() (fsm.Node, bool) {
+	all := r.views.KnownNodes()
+	at := slices.IndexFunc(all, func(x fsm.Node) bool { return x.ID == r.cfg.NodeID })
 	if at < 0 {
 		return fsm.Node{}, false
 	}
@@ -72,20 +72,20 @@ func (i *registration) currentRecord() (fsm.Node, bool) {
 
 // proposeUpdate proposes the new record. A leader that has the old address cannot reach this node,
 // so if no leader is known it tries each of the other nodes.
-func (i *registration) proposeUpdate(ctx context.Context) error {
+func (r *registration) proposeUpdate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
-	c := fsm.PutNode{Node: i.desiredRecord()}
-	if id, _ := i.views.Raft.Leader(); id != "" {
-		_, err := i.proposer.Propose(ctx, c)
+	c := fsm.PutNode{Node: r.desiredRecord()}
+	if id, _ := r.views.Raft.Leader(); id != "" {
+		_, err := r.proposer.Propose(ctx, c)
 		return err
 	}
 	err := errors.New("no other node is known")
-	for _, o := range i.views.KnownNodes() {
-		if o.ID == i.cfg.NodeID || o.Status == fsm.NodeLeft {
+	for _, o := range r.views.KnownNodes() {
+		if o.ID == r.cfg.NodeID || o.Status == fsm.NodeLeft {
 			continue
 		}
-		if _, err = i.peers.ClientAt(o.APIAddr).Propose(ctx, c); err == nil {
+		if _, err = r.peers.ClientAt(o.APIAddr).Propose(ctx, c); err == nil {
 			return nil
 		}
 	}

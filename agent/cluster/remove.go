@@ -10,16 +10,16 @@ import (
 
 // RemoveNode takes a lost node's vote now instead of after a day, and deletes its record if it has
 // no containers. With force it also removes a live node.
-func (e *Leaver) RemoveNode(ctx context.Context, id string, force bool, by string) error {
-	v := e.views.Committed()
+func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by string) error {
+	v := l.views.Committed()
 	x, ok := v.Node(id)
 	switch {
 	case !ok:
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
-	case force && id == e.cfg.NodeID:
+	case force && id == l.cfg.NodeID:
 		return fmt.Errorf("%w: node %s cannot remove itself: run this on another node, or use 'orchctl leave'", api.ErrBadRequest, id)
 	case force:
-		if err := e.quorum.demoteVoter(ctx, v, id); err != nil {
+		if err := l.quorum.demoteVoter(ctx, v, id); err != nil {
 			return err
 		}
 	case x.Status == fsm.NodeDraining:
@@ -31,9 +31,9 @@ func (e *Leaver) RemoveNode(ctx context.Context, id string, force bool, by strin
 	if len(v.RowsOn(id)) == 0 {
 		c = fsm.RemoveNode{ID: id, By: by}
 	}
-	if _, err := e.proposer.Propose(ctx, c); err != nil {
+	if _, err := l.proposer.Propose(ctx, c); err != nil {
 		return err
 	}
-	e.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { now, ok := v.Node(id); return !ok || now.Status == fsm.NodeLeft })
+	l.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { now, ok := v.Node(id); return !ok || now.Status == fsm.NodeLeft })
 	return nil
 }

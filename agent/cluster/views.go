@@ -31,9 +31,9 @@ type Views struct {
 
 // Committed returns the newest committed state, from the log or from the leader. Unlike View, it
 // never returns the saved view.
-func (t *Views) Committed() *fsm.State {
-	v := t.Store.View()
-	if r := t.relayed.Load(); r != nil && r.view.Changed > v.Changed {
+func (vs *Views) Committed() *fsm.State {
+	v := vs.Store.View()
+	if r := vs.relayed.Load(); r != nil && r.view.Changed > v.Changed {
 		return r.view
 	}
 	return v
@@ -41,27 +41,27 @@ func (t *Views) Committed() *fsm.State {
 
 // View returns the newest state that this node knows, which may be the view saved before its
 // restart.
-func (t *Views) View() *fsm.State {
-	v := t.Committed()
-	if t.Saved != nil && t.Saved.Changed > v.Changed {
-		return t.Saved
+func (vs *Views) View() *fsm.State {
+	v := vs.Committed()
+	if vs.Saved != nil && vs.Saved.Changed > v.Changed {
+		return vs.Saved
 	}
 	return v
 }
 
 // KnownNodes returns the nodes in the state or, until there is one, the members from when this node
 // joined.
-func (t *Views) KnownNodes() []fsm.Node {
-	if v := t.View(); len(v.Nodes) > 0 {
+func (vs *Views) KnownNodes() []fsm.Node {
+	if v := vs.View(); len(v.Nodes) > 0 {
 		return v.Nodes
 	}
-	return t.identity.InitialPeers()
+	return vs.identity.InitialPeers()
 }
 
 // Leader returns the leader's ID as known from Raft or else from the API, or "".
-func (t *Views) Leader() string {
-	id, _ := t.Raft.Leader()
-	since, r := t.Raft.LeaderlessSince(), t.relayed.Load()
+func (vs *Views) Leader() string {
+	id, _ := vs.Raft.Leader()
+	since, r := vs.Raft.LeaderlessSince(), vs.relayed.Load()
 	switch {
 	case since.IsZero():
 		return id
@@ -74,43 +74,43 @@ func (t *Views) Leader() string {
 }
 
 // IsLeader reports whether this node is the Raft leader.
-func (t *Views) IsLeader() bool {
-	id, _ := t.Raft.Leader()
-	return id == t.Self
+func (vs *Views) IsLeader() bool {
+	id, _ := vs.Raft.Leader()
+	return id == vs.Self
 }
 
 // isSingleNodeLog reports whether the Raft configuration has this node alone. Such a log belongs to
 // a cluster of its own and must not be carried into another. A log that came from a leader lists
 // that leader.
-func (t *Views) isSingleNodeLog() (bool, error) {
-	members, err := t.Raft.Members()
+func (vs *Views) isSingleNodeLog() (bool, error) {
+	members, err := vs.Raft.Members()
 	if err != nil {
 		return false, err
 	}
-	return t.Raft.HasState() && len(members) == 1 && members[0].ID == t.Self, nil
+	return vs.Raft.HasState() && len(members) == 1 && members[0].ID == vs.Self, nil
 }
 
 // Subscribe returns a channel that signals changes of the state, and a function that unsubscribes.
-func (t *Views) Subscribe() (<-chan struct{}, func()) { return t.Store.Subscribe() }
+func (vs *Views) Subscribe() (<-chan struct{}, func()) { return vs.Store.Subscribe() }
 
 // LeaderView returns the state with all committed entries applied. It fails unless this node is the
 // leader.
-func (t *Views) LeaderView(ctx context.Context) (*fsm.State, error) {
-	if !t.IsLeader() {
-		return nil, fmt.Errorf("%w: node %s is not the leader", api.ErrNoLeader, t.Self)
+func (vs *Views) LeaderView(ctx context.Context) (*fsm.State, error) {
+	if !vs.IsLeader() {
+		return nil, fmt.Errorf("%w: node %s is not the leader", api.ErrNoLeader, vs.Self)
 	}
-	if err := t.Raft.Barrier(ctx); err != nil {
+	if err := vs.Raft.Barrier(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", api.ErrNoLeader, err)
 	}
-	return t.Store.View(), nil
+	return vs.Store.View(), nil
 }
 
 // WaitFor waits until the committed state meets a condition. Unlike Subscribe it also wakes for
 // turns, which may be all that a busy cluster writes.
-func (t *Views) WaitFor(ctx context.Context, condition func(*fsm.State) bool) error {
+func (vs *Views) WaitFor(ctx context.Context, condition func(*fsm.State) bool) error {
 	for {
-		next := t.Store.Next()
-		if condition(t.Committed()) {
+		next := vs.Store.Next()
+		if condition(vs.Committed()) {
 			return nil
 		}
 		select {
@@ -125,7 +125,7 @@ func (t *Views) WaitFor(ctx context.Context, condition func(*fsm.State) bool) er
 type CommittedViews struct{ *Views }
 
 // View returns the committed state.
-func (o CommittedViews) View() *fsm.State { return o.Committed() }
+func (v CommittedViews) View() *fsm.State { return v.Committed() }
 
 // leaderlessGrace allows for several elections in the lan profile, so that a node restarts
 // containers on its own only if there is no leader to do it.
@@ -133,13 +133,13 @@ const leaderlessGrace = 3 * time.Second
 
 // LeaderLost reports whether the cluster has had no leader for so long that this node should
 // restart its containers on its own.
-func (t *Views) LeaderLost() bool {
-	since := t.Raft.LeaderlessSince()
-	return !since.IsZero() && time.Since(since) >= leaderlessGrace && t.Leader() == "" && !t.identity.Excluded.Load()
+func (vs *Views) LeaderLost() bool {
+	since := vs.Raft.LeaderlessSince()
+	return !since.IsZero() && time.Since(since) >= leaderlessGrace && vs.Leader() == "" && !vs.identity.Excluded.Load()
 }
 
 // Unavailable reports whether new clients should use other nodes.
-func (t *Views) Unavailable() bool {
-	self, _ := t.View().Node(t.Self)
-	return t.identity.ClusterID() == "" || t.identity.Excluded.Load() || self.LeaveRequested() || self.Status == fsm.NodeLeft
+func (vs *Views) Unavailable() bool {
+	self, _ := vs.View().Node(vs.Self)
+	return vs.identity.ClusterID() == "" || vs.identity.Excluded.Load() || self.LeaveRequested() || self.Status == fsm.NodeLeft
 }

@@ -171,12 +171,12 @@ func (c *testCluster) open(cfg Config) *testNode {
 	return s
 }
 
-func (s *testNode) close(t testing.TB) {
+func (n *testNode) close(t testing.TB) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	if err := s.Node.Close(ctx); err != nil {
-		t.Errorf("close %s: %v", s.cfg.ID, err)
+	if err := n.Node.Close(ctx); err != nil {
+		t.Errorf("close %s: %v", n.cfg.ID, err)
 	}
 }
 

@@ -25,18 +25,18 @@ type diskLatency struct {
 	n       int
 }
 
-func (p *diskLatency) observe(d time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.samples[p.n%latencySamples] = d
-	p.n++
+func (l *diskLatency) observe(d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.samples[l.n%latencySamples] = d
+	l.n++
 }
 
 // p999 returns the 99.9th percentile. With fewer than 1,000 samples, that is the maximum.
-func (p *diskLatency) p999() time.Duration {
-	p.mu.Lock()
-	s := slices.Clone(p.samples[:min(p.n, latencySamples)])
-	p.mu.Unlock()
+func (l *diskLatency) p999() time.Duration {
+	l.mu.Lock()
+	s := slices.Clone(l.samples[:min(l.n, latencySamples)])
+	l.mu.Unlock()
 	if len(s) == 0 {
 		return 0
 	}
@@ -46,13 +46,13 @@ func (p *diskLatency) p999() time.Duration {
 
 // probe measures small writes to d, each with an fsync. It ignores errors, because the fence
 // detects a failing disk on the first real write.
-func (p *diskLatency) probe(d diskStore) {
+func (l *diskLatency) probe(d diskStore) {
 	end := time.Now().Add(maxProbeDuration)
 	for i := range uint64(maxProbeWrites) {
 		start := time.Now()
 		if start.After(end) || d.SetUint64([]byte("OrchDiskProbe"), i) != nil {
 			return
 		}
-		p.observe(time.Since(start))
+		l.observe(time.Since(start))
 	}
 }

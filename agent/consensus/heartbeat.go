@@ -28,11 +28,11 @@ type followerProgress struct {
 const idleThreshold = 20 * time.Millisecond
 
 // recordCommit records a commit and reports whether it follows an idle period.
-func (b *commitNotifier) recordCommit(now time.Time) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	previous := b.lastCommit
-	b.lastCommit = now
+func (c *commitNotifier) recordCommit(now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	previous := c.lastCommit
+	c.lastCommit = now
 	return now.Sub(previous) >= idleThreshold
 }
 
@@ -42,39 +42,39 @@ func isPlainHeartbeat(req *raft.AppendEntriesRequest) bool {
 }
 
 // recordAck records a request that a follower has accepted.
-func (b *commitNotifier) recordAck(id raft.ServerID, req *raft.AppendEntriesRequest) {
+func (c *commitNotifier) recordAck(id raft.ServerID, req *raft.AppendEntriesRequest) {
 	m := followerProgress{leaderTerm: req.Term, index: req.PrevLogEntry, entryTerm: req.PrevLogTerm}
 	if n := len(req.Entries); n > 0 {
 		m.index, m.entryTerm = req.Entries[n-1].Index, req.Entries[n-1].Term
 	}
 	m.knownCommit = min(req.LeaderCommitIndex, m.index) // it cannot have applied more than it has
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.followers == nil {
-		b.followers = map[raft.ServerID]followerProgress{}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.followers == nil {
+		c.followers = map[raft.ServerID]followerProgress{}
 	}
-	switch known := b.followers[id]; { // responses may arrive out of order
+	switch known := c.followers[id]; { // responses may arrive out of order
 	case known.leaderTerm > m.leaderTerm:
 		return
 	case known.leaderTerm == m.leaderTerm && known.index >= m.index:
 		m.index, m.entryTerm, m.knownCommit = known.index, known.entryTerm, max(known.knownCommit, m.knownCommit)
 	}
-	b.followers[id] = m
+	c.followers[id] = m
 }
 
-func (b *commitNotifier) forget(id raft.ServerID) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.followers, id)
+func (c *commitNotifier) forget(id raft.ServerID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.followers, id)
 }
 
 // withCommitIndex returns a copy of the heartbeat that carries the commit index, or nil if the
 // follower already knows it. The index never exceeds what the follower shares with the leader,
 // because the follower's later entries may conflict with the leader's log.
-func (b *commitNotifier) withCommitIndex(id raft.ServerID, req *raft.AppendEntriesRequest, committed uint64) *raft.AppendEntriesRequest {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	m, ok := b.followers[id]
+func (c *commitNotifier) withCommitIndex(id raft.ServerID, req *raft.AppendEntriesRequest, committed uint64) *raft.AppendEntriesRequest {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m, ok := c.followers[id]
 	committed = min(committed, m.index)
 	if !ok || m.leaderTerm != req.Term || committed <= m.knownCommit {
 		return nil

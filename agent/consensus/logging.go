@@ -38,14 +38,14 @@ func newRaftLogger(log *slog.Logger) *raftLogger {
 }
 
 // named returns an hclog.Logger with the given name that writes to h.
-func (h *raftLogger) named(name string) hclog.Logger {
+func (rl *raftLogger) named(name string) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: name, Output: io.Discard, Level: hclog.Off})
-	l.RegisterSink(h)
+	l.RegisterSink(rl)
 	return l
 }
 
 // Accept implements hclog.SinkAdapter.
-func (h *raftLogger) Accept(name string, level hclog.Level, msg string, args ...any) {
+func (rl *raftLogger) Accept(name string, level hclog.Level, msg string, args ...any) {
 	slogLevel := slog.LevelDebug
 	switch level {
 	case hclog.Info:
@@ -56,7 +56,7 @@ func (h *raftLogger) Accept(name string, level hclog.Level, msg string, args ...
 			slogLevel = slog.LevelInfo
 		}
 	}
-	if !h.log.Enabled(context.Background(), slogLevel) {
+	if !rl.log.Enabled(context.Background(), slogLevel) {
 		return
 	}
 	attrs := []slog.Attr{slog.String("from", name)}
@@ -69,7 +69,7 @@ func (h *raftLogger) Accept(name string, level hclog.Level, msg string, args ...
 		attrs = append(attrs, slog.String(k, v))
 	}
 	if slogLevel == slog.LevelWarn {
-		dropped, ok := h.shouldLog(key, time.Now())
+		dropped, ok := rl.shouldLog(key, time.Now())
 		if !ok {
 			return
 		}
@@ -77,7 +77,7 @@ func (h *raftLogger) Accept(name string, level hclog.Level, msg string, args ...
 			attrs = append(attrs, slog.Int("repeated", dropped))
 		}
 	}
-	h.log.LogAttrs(context.Background(), slogLevel, "raft: "+msg, attrs...)
+	rl.log.LogAttrs(context.Background(), slogLevel, "raft: "+msg, attrs...)
 }
 
 // isStartupWarning reports whether msg is a warning that Raft logs for every new node and that
@@ -99,15 +99,15 @@ func formatValue(v any) string {
 
 // shouldLog reports whether a warning should be logged now, and how many times it was suppressed
 // since it was last logged.
-func (h *raftLogger) shouldLog(key string, now time.Time) (dropped int, ok bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	r := h.seen[key]
+func (rl *raftLogger) shouldLog(key string, now time.Time) (dropped int, ok bool) {
+	rl.mu.Lock()
+	defer rl.mu.Unlock()
+	r := rl.seen[key]
 	if r == nil {
-		if len(h.seen) >= maxTrackedWarnings {
-			clear(h.seen)
+		if len(rl.seen) >= maxTrackedWarnings {
+			clear(rl.seen)
 		}
-		h.seen[key] = &warningState{loggedAt: now}
+		rl.seen[key] = &warningState{loggedAt: now}
 		return 0, true
 	}
 	if now.Sub(r.loggedAt) < repeatInterval {

@@ -80,18 +80,18 @@ func (r *transferRefusals) duration(now time.Time) time.Duration {
 	return now.Sub(r.since)
 }
 
-func (w *monitorState) impairments() []Impairment {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (m *monitorState) impairments() []Impairment {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	var all []Impairment
-	if w.excluded != nil {
-		all = append(all, *w.excluded)
+	if m.excluded != nil {
+		all = append(all, *m.excluded)
 	}
-	if w.slowDisk != nil {
-		all = append(all, *w.slowDisk)
+	if m.slowDisk != nil {
+		all = append(all, *m.slowDisk)
 	}
-	if w.lastRestart != nil && time.Since(w.lastRestart.Since) < restartReportTime {
-		all = append(all, *w.lastRestart)
+	if m.lastRestart != nil && time.Since(m.lastRestart.Since) < restartReportTime {
+		all = append(all, *m.lastRestart)
 	}
 	return all
 }

@@ -32,33 +32,33 @@ type fsmAdapter struct {
 	replayed atomic.Uint64 // index of the latest command that the current Raft instance has delivered
 }
 
-func (m *fsmAdapter) Apply(l *raft.Log) any {
-	m.replayed.Store(l.Index)
-	if l.Index <= m.applied.Load() {
+func (a *fsmAdapter) Apply(l *raft.Log) any {
+	a.replayed.Store(l.Index)
+	if l.Index <= a.applied.Load() {
 		return nil
 	}
-	result := m.StateMachine.Apply(l.Index, l.Term, l.Data)
-	m.applied.Store(l.Index)
+	result := a.StateMachine.Apply(l.Index, l.Term, l.Data)
+	a.applied.Store(l.Index)
 	return result
 }
 
 // Snapshot fails while a restarted Raft replays old entries. The snapshot would label the current
 // state with an old index, and the next start would apply the later entries twice.
-func (m *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
-	if m.replayed.Load() < m.applied.Load() {
+func (a *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
+	if a.replayed.Load() < a.applied.Load() {
 		return nil, errReplaying
 	}
-	return fsmSnapshot(m.StateMachine.Snapshot()), nil
+	return fsmSnapshot(a.StateMachine.Snapshot()), nil
 }
 
 // Restore is called by Raft with a snapshot whose checksum has been verified.
-func (m *fsmAdapter) Restore(r io.ReadCloser) error { return m.load(r) }
+func (a *fsmAdapter) Restore(r io.ReadCloser) error { return a.load(r) }
 
-func (m *fsmAdapter) load(r io.Reader) error {
-	if err := m.StateMachine.Restore(r); err != nil {
+func (a *fsmAdapter) load(r io.Reader) error {
+	if err := a.StateMachine.Restore(r); err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
-	m.applied.Store(0)
+	a.applied.Store(0)
 	return nil
 }
 

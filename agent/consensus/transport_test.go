@@ -137,9 +137,9 @@ type blackholeLayer struct {
 	dialing chan struct{}
 }
 
-func (v blackholeLayer) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (l blackholeLayer) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	select {
-	case v.dialing <- struct{}{}:
+	case l.dialing <- struct{}{}:
 	default:
 	}
 	<-ctx.Done()

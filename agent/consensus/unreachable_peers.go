@@ -42,11 +42,11 @@ func (n *Node) Silent() map[string]time.Time {
 // observe subscribes to the heartbeat and peer events of r. Peer events are needed because a peer
 // that is added again gets a new heartbeat loop, which has never failed and so never reports that
 // it has resumed.
-func (w *monitorState) observe(r *raft.Raft) {
-	if w.observations == nil {
-		w.observations = make(chan raft.Observation, observationBuffer)
+func (m *monitorState) observe(r *raft.Raft) {
+	if m.observations == nil {
+		m.observations = make(chan raft.Observation, observationBuffer)
 	}
-	w.observer = raft.NewObserver(w.observations, false, func(o *raft.Observation) bool {
+	m.observer = raft.NewObserver(m.observations, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
 			return true
@@ -55,27 +55,27 @@ func (w *monitorState) observe(r *raft.Raft) {
 		}
 		return false
 	})
-	r.RegisterObserver(w.observer)
+	r.RegisterObserver(m.observer)
 }
 
-func (w *monitorState) recordObservation(o raft.Observation, now time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (m *monitorState) recordObservation(o raft.Observation, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	switch o := o.Data.(type) {
 	case raft.FailedHeartbeatObservation:
-		if !w.raftIsLeader {
+		if !m.raftIsLeader {
 			return
 		}
-		s, known := w.unreachable[string(o.PeerID)]
+		s, known := m.unreachable[string(o.PeerID)]
 		if !known {
 			s.since = o.LastContact
 		}
 		s.lastFailure = now
-		w.unreachable[string(o.PeerID)] = s
+		m.unreachable[string(o.PeerID)] = s
 	case raft.ResumedHeartbeatObservation:
-		delete(w.unreachable, string(o.PeerID))
+		delete(m.unreachable, string(o.PeerID))
 	case raft.PeerObservation:
-		delete(w.unreachable, string(o.Peer.ID))
+		delete(m.unreachable, string(o.Peer.ID))
 	}
 }
 
@@ -83,17 +83,17 @@ func (w *monitorState) recordObservation(o raft.Observation, now time.Time) {
 // event that heartbeats resumed was dropped, or if the last failure of a removed peer arrived after
 // its removal. Queued observations are processed first, so a delay of this goroutine does not
 // expire a peer.
-func (w *monitorState) expireUnreachable(now time.Time, limit time.Duration) {
-	for range len(w.observations) {
-		w.recordObservation(<-w.observations, now)
+func (m *monitorState) expireUnreachable(now time.Time, limit time.Duration) {
+	for range len(m.observations) {
+		m.recordObservation(<-m.observations, now)
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	maps.DeleteFunc(w.unreachable, func(_ string, s unreachablePeer) bool { return now.Sub(s.lastFailure) > limit })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.unreachable, func(_ string, s unreachablePeer) bool { return now.Sub(s.lastFailure) > limit })
 }
 
-func (w *monitorState) clearUnreachable() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.unreachable = map[string]unreachablePeer{}
+func (m *monitorState) clearUnreachable() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unreachable = map[string]unreachablePeer{}
 }

@@ -225,15 +225,15 @@ func (c *fakeCluster) startDefaultWorkers(nodes ...string) (stop func()) {
 	return c.startWorkers(all...)
 }
 
-func (o *fakeWorker) run(ctx context.Context) {
-	changed, end := o.c.store.Subscribe()
+func (w *fakeWorker) run(ctx context.Context) {
+	changed, end := w.c.store.Subscribe()
 	defer end()
 	runs := map[rowKey]string{} // addresses of the containers that it has started
 	for {
-		for _, row := range o.c.View().RowsOn(o.node) {
-			o.reconcileRow(ctx, row, runs)
+		for _, row := range w.c.View().RowsOn(w.node) {
+			w.reconcileRow(ctx, row, runs)
 		}
-		o.removeOrphans(runs)
+		w.removeOrphans(runs)
 		select {
 		case <-ctx.Done():
 			return
@@ -242,32 +242,32 @@ func (o *fakeWorker) run(ctx context.Context) {
 	}
 }
 
-func (o *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs map[rowKey]string) {
+func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs map[rowKey]string) {
 	observe := func(p fsm.Phase, reason string, taken bool) {
-		_, _ = o.c.Propose(ctx, fsm.Observe{Node: o.node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
+		_, _ = w.c.Propose(ctx, fsm.Observe{Node: w.node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
 	}
 	k := rowKeyOf(row)
 	switch {
 	case row.Desired == fsm.Stopped:
-		o.c.net.stop(rowAddr(row))
+		w.c.net.stop(rowAddr(row))
 		delete(runs, k)
 		observe(fsm.Stopped, "", false)
-		o.c.locked(func() { o.c.stopped[k] = time.Now() })
+		w.c.locked(func() { w.c.stopped[k] = time.Now() })
 	case row.Observed == fsm.Pending && runs[k] == "":
-		o.c.net.stop(rowAddr(row))
+		w.c.net.stop(rowAddr(row))
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(o.startDelay):
+		case <-time.After(w.startDelay):
 		}
-		if o.fails != nil {
-			if why, taken := o.fails(row); why != "" {
+		if w.fails != nil {
+			if why, taken := w.fails(row); why != "" {
 				observe(fsm.Stopped, why, taken)
 				return
 			}
 		}
-		started := o.c.net.start(rowAddr(row))
-		started.setFaults(slices.Contains(o.broken, row.Image), false)
+		started := w.c.net.start(rowAddr(row))
+		started.setFaults(slices.Contains(w.broken, row.Image), false)
 		started.locked(func() { started.hasDefaultPath = row.Image == "photos" })
 		runs[k] = rowAddr(row)
 		observe(fsm.Running, "", false)
@@ -275,15 +275,15 @@ func (o *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs m
 }
 
 // removeOrphans stops the started containers that no longer have a row.
-func (o *fakeWorker) removeOrphans(runs map[rowKey]string) {
-	v := o.c.View()
+func (w *fakeWorker) removeOrphans(runs map[rowKey]string) {
+	v := w.c.View()
 	for k, addr := range runs {
 		row, ok := v.Container(k.service, k.number)
-		if ok && row.Node == o.node && row.Generation == k.generation {
+		if ok && row.Node == w.node && row.Generation == k.generation {
 			continue
 		}
-		if !ok || row.Node != o.node {
-			o.c.net.stop(addr)
+		if !ok || row.Node != w.node {
+			w.c.net.stop(addr)
 		}
 		delete(runs, k)
 	}

@@ -36,22 +36,22 @@ type memberProgress struct {
 }
 
 // update records a member's report. leader is the leader's applied index from before the request.
-func (f *memberProgress) update(r Report, unreachable bool, leader uint64, now time.Time) {
-	f.applied = r.Applied
-	if f.targetIndex == 0 {
-		f.targetIndex, f.targetSetAt = leader, now
+func (p *memberProgress) update(r Report, unreachable bool, leader uint64, now time.Time) {
+	p.applied = r.Applied
+	if p.targetIndex == 0 {
+		p.targetIndex, p.targetSetAt = leader, now
 	}
-	reached := r.Applied >= f.targetIndex
+	reached := r.Applied >= p.targetIndex
 	switch {
 	case r.Fenced || r.NoLeader || unreachable:
-		f.healthySince = time.Time{}
-	case reached && f.healthySince.IsZero():
-		f.healthySince = now
-	case !reached && now.Sub(f.targetSetAt) >= lagLimit:
-		f.healthySince = time.Time{}
+		p.healthySince = time.Time{}
+	case reached && p.healthySince.IsZero():
+		p.healthySince = now
+	case !reached && now.Sub(p.targetSetAt) >= lagLimit:
+		p.healthySince = time.Time{}
 	}
 	if reached {
-		f.targetIndex, f.targetSetAt = leader, now
+		p.targetIndex, p.targetSetAt = leader, now
 	}
 }
 

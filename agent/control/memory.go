@@ -85,16 +85,16 @@ func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 // nodeWithMoreMemory finds a node with capacity for a row whose update raises its memory limit
 // beyond what its current node has left. This is the only case in which memory moves a running
 // container.
-func (p *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (string, bool) {
+func (sr *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (string, bool) {
 	limit := sv.Spec.Resources.MemoryMiB
-	if limit <= sv.SpecOf(row).Resources.MemoryMiB || p.memory.fit(row.Node, 0, false) == hasCapacity || hasData(p.view, sv.Spec) {
+	if limit <= sv.SpecOf(row).Resources.MemoryMiB || sr.memory.fit(row.Node, 0, false) == hasCapacity || hasData(sr.view, sv.Spec) {
 		return "", false
 	}
-	node, ok := p.pickNodeExcluding(func(at nodeService) bool {
-		return p.memory.fit(at.node, limit, false) != hasCapacity || p.atNodeLimit(at) || p.unfit[at] != 0
+	node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
+		return sr.memory.fit(at.node, limit, false) != hasCapacity || sr.atNodeLimit(at) || sr.unfit[at] != 0
 	}, sv.Name)
 	if ok {
-		p.memory.kept[row.Node] -= limit
+		sr.memory.kept[row.Node] -= limit
 	}
 	return node, ok
 }

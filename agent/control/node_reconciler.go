@@ -97,8 +97,8 @@ func (r *nodeReconciler) observeNodes(ctx context.Context, v *fsm.State) map[str
 
 // needsConfirmation reports whether gossip disagrees with a node's recorded status in a way that a
 // request to the node must confirm.
-func (s nodeObservation) needsConfirmation(status fsm.NodeStatus) bool {
-	switch s.Gossip {
+func (o nodeObservation) needsConfirmation(status fsm.NodeStatus) bool {
+	switch o.Gossip {
 	case "alive":
 		return status == fsm.NodeDead
 	case "suspect":

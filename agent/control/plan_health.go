@@ -76,19 +76,19 @@ type repairPlanner struct {
 	plan         []Action
 }
 
-func (h *repairPlanner) scheduler() *scheduler {
-	if h.sched == nil {
-		h.sched = newScheduler(h.v)
+func (rp *repairPlanner) scheduler() *scheduler {
+	if rp.sched == nil {
+		rp.sched = newScheduler(rp.v)
 	}
-	return h.sched
+	return rp.sched
 }
 
 // isBlocked reports whether no other node can take a row, in which case it is restarted in place.
-func (h *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
-	s, known := h.replicaSets[sv.Name]
+func (rp *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
+	s, known := rp.replicaSets[sv.Name]
 	if !known {
-		s = replicaSetOf(h.v, sv, rebalanceMove{}, h.now)
-		h.replicaSets[sv.Name] = s
+		s = replicaSetOf(rp.v, sv, rebalanceMove{}, rp.now)
+		rp.replicaSets[sv.Name] = s
 	}
 	return s.isBlocked(row)
 }
@@ -97,54 +97,54 @@ func (h *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
 // planRows. One that does not is recreated on another node, with the node's death serving as the
 // second opinion. A removed node gets no requests, so its containers are recreated whether or not
 // they respond.
-func (h *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probeState, status fsm.NodeStatus) {
-	if row.Observed == fsm.Running && status != fsm.NodeLeft && !hasStaleVolume(h.v, row) {
+func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probeState, status fsm.NodeStatus) {
+	if row.Observed == fsm.Running && status != fsm.NodeLeft && !hasStaleVolume(rp.v, row) {
 		if o.Probed && o.Healthy && !row.Status {
-			h.setStatus(row, true, "healthy")
+			rp.setStatus(row, true, "healthy")
 		}
 		if !o.Probed || o.Healthy || o.Held || o.Failures < sv.Spec.Health.Failures {
 			return
 		}
 	}
-	if why := awaitsNode(h.v, sv, row); why != "" {
-		h.reportStuck(row, why)
+	if why := awaitsNode(rp.v, sv, row); why != "" {
+		rp.reportStuck(row, why)
 		return
 	}
-	if row.RetryAt > max(h.now, row.Since) {
+	if row.RetryAt > max(rp.now, row.Since) {
 		return
 	}
-	if node, ok := h.scheduler().nodeFor(placementRequest{spec: sv.SpecOf(row), number: row.Number}); ok {
-		h.relaunch(row, node, row.Port, row.Failures, "node "+row.Node+" is down"+dataLeftBehindSuffix(h.v, sv.SpecOf(row), row.Node))
+	if node, ok := rp.scheduler().nodeFor(placementRequest{spec: sv.SpecOf(row), number: row.Number}); ok {
+		rp.relaunch(row, node, row.Port, row.Failures, "node "+row.Node+" is down"+dataLeftBehindSuffix(rp.v, sv.SpecOf(row), row.Node))
 	}
 }
 
 // planExited handles a row whose node reports that it has exited or could not be started.
-func (h *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
+func (rp *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 	if !row.PortTaken {
 		// Strip the backoff details.
 		why, _, _ := strings.Cut(row.Reason, backOffMark)
-		h.restart(row, why)
+		rp.restart(row, why)
 		return
 	}
-	port := h.scheduler().allocatePort(sv.Spec.PortBase)
+	port := rp.scheduler().allocatePort(sv.Spec.PortBase)
 	why := fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)
 	switch {
 	case port == 0:
-		h.restart(row, why+", and no other port is free")
+		rp.restart(row, why+", and no other port is free")
 	case port > row.Port:
-		h.relaunch(row, row.Node, port, row.Failures, why)
+		rp.relaunch(row, row.Node, port, row.Failures, why)
 	default: // the port range has wrapped around, so back off
-		h.restartOn(row, row.Node, port, why)
+		rp.restartOn(row, row.Node, port, why)
 	}
 }
 
 // planRunning handles a running row. Only the probes of this term count.
-func (h *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeState, leaving bool) {
+func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeState, leaving bool) {
 	switch {
 	case o.Probed && o.Healthy && (!row.Status || row.Silent != 0):
-		h.setStatus(row, true, "healthy")
+		rp.setStatus(row, true, "healthy")
 		return
-	case o.Held || !failureConfirmed(row, sv, o, h.now):
+	case o.Held || !failureConfirmed(row, sv, o, rp.now):
 		return
 	}
 	reason := o.Reason
@@ -162,12 +162,12 @@ func (h *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeSt
 	case o.NeedsOpinion && o.Owner == ownerUnreachable, leaving:
 		// Take it out of rotation, but restart it only once its node agrees or is dead.
 		if row.Status {
-			h.setStatus(row, false, reason)
+			rp.setStatus(row, false, reason)
 		}
-	case isUnresponsive(row, sv, o, h.now) && h.v.AtLevel() >= 3: // level 3 added the silent status
-		h.planUnresponsive(row, sv, reason)
+	case isUnresponsive(row, sv, o, rp.now) && rp.v.AtLevel() >= 3: // level 3 added the silent status
+		rp.planUnresponsive(row, sv, reason)
 	default:
-		h.restart(row, reason)
+		rp.restart(row, reason)
 	}
 }
 
@@ -200,26 +200,26 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 
 // planLaunching handles a row that its node has not reported as running yet. A node that takes too
 // long may be unable to start it.
-func (h *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
-	limit := startLimit(h.v, row) + launchLimit.Milliseconds()
+func (rp *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
+	limit := startLimit(rp.v, row) + launchLimit.Milliseconds()
 	why := fmt.Sprintf("node %s has not started it within %s", row.Node, time.Duration(limit)*time.Millisecond)
 	if strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
 		why, _, _ = strings.Cut(row.Reason, backOffMark)
-	} else if h.now-row.Since < limit {
+	} else if rp.now-row.Since < limit {
 		return
 	}
-	if suffix := "; " + pinnedReason(h.v, sv.SpecOf(row), row.Node); suffix != "; " {
+	if suffix := "; " + pinnedReason(rp.v, sv.SpecOf(row), row.Node); suffix != "; " {
 		why = strings.TrimSuffix(why, suffix) // do not append it twice
-		h.reportStuck(row, fsm.ShortenReason(why, len(suffix))+suffix)
-	} else if node, ok := h.scheduler().pickNode(row.Node, row.Service); ok {
-		h.restartOn(row, node, row.Port, why)
+		rp.reportStuck(row, fsm.ShortenReason(why, len(suffix))+suffix)
+	} else if node, ok := rp.scheduler().pickNode(row.Node, row.Service); ok {
+		rp.restartOn(row, node, row.Port, why)
 	}
 }
 
 // reportStuck records in a row's reason why it is not being repaired.
-func (h *repairPlanner) reportStuck(row fsm.Container, why string) {
+func (rp *repairPlanner) reportStuck(row fsm.Container, why string) {
 	if why = fsm.ShortenReason(why, 0); row.Status || row.Reason != why {
-		h.setStatus(row, false, why)
+		rp.setStatus(row, false, why)
 	}
 }
 
@@ -245,58 +245,58 @@ func startLimit(v *fsm.State, row fsm.Container) int64 {
 // restart restarts a row in place, or on another node if its own cannot run it. It moves
 // immediately to a node that may be able to run it. If all nodes have failed, it tries each in turn
 // with backoff.
-func (h *repairPlanner) restart(row fsm.Container, why string) {
-	switch node, fit, ok := h.alternativeNode(row, why); {
+func (rp *repairPlanner) restart(row fsm.Container, why string) {
+	switch node, fit, ok := rp.alternativeNode(row, why); {
 	case !ok:
-		h.restartOn(row, row.Node, row.Port, why)
+		rp.restartOn(row, row.Node, row.Port, why)
 	case fit && strings.HasPrefix(why, fsm.ReasonCannotRun):
-		h.relaunch(row, node, row.Port, row.Failures, why)
+		rp.relaunch(row, node, row.Port, row.Failures, why)
 	case fit:
-		h.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: why, Unfit: true}, why)
+		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: why, Unfit: true}, why)
 	default:
-		h.restartOn(row, node, row.Port, why)
+		rp.restartOn(row, node, row.Port, why)
 	}
 }
 
 // restartOn restarts a row on the given node and port, after a backoff if it keeps crashing.
-func (h *repairPlanner) restartOn(row fsm.Container, node string, port int, why string) {
+func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, why string) {
 	failures := row.Failures
-	if row.Status && h.now-row.Since >= fsm.StableAfter {
+	if row.Status && rp.now-row.Since >= fsm.StableAfter {
 		failures = 0
 	}
-	wait := restartDelay(failures, h.jitter)
+	wait := restartDelay(failures, rp.jitter)
 	waits := row.RetryAt > row.Since // an older RetryAt belongs to an earlier crash
 	switch {
-	case wait == 0, waits && h.now >= row.RetryAt:
-		h.relaunch(row, node, port, failures+1, why)
+	case wait == 0, waits && rp.now >= row.RetryAt:
+		rp.relaunch(row, node, port, failures+1, why)
 	case row.Status:
 		// Take it out of rotation first. The next pass starts the backoff.
-		h.setStatus(row, false, why)
+		rp.setStatus(row, false, why)
 	case !waits:
 		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
-		if sv, ok := h.v.Service(row.Service); ok && (strings.HasPrefix(why, fsm.ReasonCannotRun) || h.nodeAtFault(row)) {
-			if pinned := pinnedReason(h.v, sv.SpecOf(row), row.Node); pinned != "" && !slices.ContainsFunc(h.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
+		if sv, ok := rp.v.Service(row.Service); ok && (strings.HasPrefix(why, fsm.ReasonCannotRun) || rp.nodeAtFault(row)) {
+			if pinned := pinnedReason(rp.v, sv.SpecOf(row), row.Node); pinned != "" && !slices.ContainsFunc(rp.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
 				next += "; " + pinned
 			}
 		}
-		h.add(fsm.BackOff{Row: row.Row(), RetryAt: h.now + max(1, wait.Milliseconds()), Failures: failures, Reason: fsm.ShortenReason(why, len(next)) + next}, why)
+		rp.add(fsm.BackOff{Row: row.Row(), RetryAt: rp.now + max(1, wait.Milliseconds()), Failures: failures, Reason: fsm.ShortenReason(why, len(next)) + next}, why)
 	}
 }
 
-func (h *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, why string) {
-	unfit := node != row.Node && strings.HasPrefix(why, fsm.ReasonCannotRun) && h.v.AtLevel() >= 4
+func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, why string) {
+	unfit := node != row.Node && strings.HasPrefix(why, fsm.ReasonCannotRun) && rp.v.AtLevel() >= 4
 	if strings.HasPrefix(why, fsm.ReasonNoEngine) { // or it would look like a report from the next node
 		why = fsm.ShortenReason("on "+row.Node+" "+why, 0)
 	}
-	h.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: why, Unfit: unfit}, why)
+	rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: why, Unfit: unfit}, why)
 }
 
-func (h *repairPlanner) setStatus(row fsm.Container, healthy bool, why string) {
+func (rp *repairPlanner) setStatus(row fsm.Container, healthy bool, why string) {
 	reason := why
 	if healthy {
 		reason = ""
 	}
-	h.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Reason: reason, Silent: !healthy && row.Silent != 0}, why)
+	rp.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Reason: reason, Silent: !healthy && row.Silent != 0}, why)
 }
 
-func (h *repairPlanner) add(c fsm.Command, why string) { h.plan = append(h.plan, Action{c, why}) }
+func (rp *repairPlanner) add(c fsm.Command, why string) { rp.plan = append(rp.plan, Action{c, why}) }

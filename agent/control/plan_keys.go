@@ -57,12 +57,12 @@ type Keys struct {
 // Plan returns the next step of a key rotation, or what the rotation is waiting for. A new key is
 // distributed to all nodes before any uses it, and an old key is removed only when none does, so
 // any two nodes can communicate at all times.
-func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
+func (ks Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 	t := v.Trust
 	if len(t.Authorities) == 0 {
 		return nil, "", nil
 	}
-	lagging := x.laggingNodes(v)
+	lagging := ks.laggingNodes(v)
 	switch {
 	case len(t.Authorities) > 1 && lagging != "":
 		return nil, "CA rotation is waiting for " + lagging, nil
@@ -76,10 +76,10 @@ func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 		return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[1], t.Gossip[0]}, Reason: "switched to the new gossip key"}, "", nil
 	case len(t.Gossip) > 1:
 		return fsm.SetGossipKeys{Seen: t.Index, Keys: t.Gossip[:1], Reason: "removed the old gossip key"}, "", nil
-	case len(t.Gossip) == 0 || !x.gossipKeyStale(t):
+	case len(t.Gossip) == 0 || !ks.gossipKeyStale(t):
 		return nil, "", nil
 	}
-	k, err := x.Fresh()
+	k, err := ks.Fresh()
 	if err != nil {
 		return nil, "", err
 	}
@@ -89,9 +89,9 @@ func (x Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
 // gossipKeyStale reports whether the gossip key has expired, or is known to a node that has since
 // left or been removed. A node that was removed as lost does not count. It must be able to learn of
 // its removal when it comes back, or it could form a separate cluster with other such nodes.
-func (x Keys) gossipKeyStale(t fsm.Trust) bool {
+func (ks Keys) gossipKeyStale(t fsm.Trust) bool {
 	since := t.Gossip[0].Since
-	if x.Now-since > gossipKeyLifetime.Milliseconds() {
+	if ks.Now-since > gossipKeyLifetime.Milliseconds() {
 		return true
 	}
 	return slices.ContainsFunc(t.Revoked, func(r fsm.Revocation) bool { return !r.Lost && r.At() >= since })
@@ -99,10 +99,10 @@ func (x Keys) gossipKeyStale(t fsm.Trust) bool {
 
 // laggingNodes names the nodes that do not use the newest keys yet. It includes dead nodes, which
 // could not connect to anything if they came back after their keys had been removed.
-func (x Keys) laggingNodes(v *fsm.State) string {
+func (ks Keys) laggingNodes(v *fsm.State) string {
 	var names []string
 	for _, n := range v.Nodes {
-		if n.Status != fsm.NodeLeft && x.Followed[n.ID] < v.Trust.Index {
+		if n.Status != fsm.NodeLeft && ks.Followed[n.ID] < v.Trust.Index {
 			names = append(names, fmt.Sprintf("node %s (%s)", n.ID, n.Status))
 		}
 	}

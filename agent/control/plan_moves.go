@@ -109,41 +109,41 @@ func splitVolumes(v *fsm.State) map[string]bool {
 
 // nextMove moves a volume to the first volume of its group that is staying in place, or else off a
 // drained node.
-func (p *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, bool) {
+func (sr *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolume, bool) {
 	c := fsm.MoveVolume{Key: r.Key, Seen: r.Index, ForDrain: owner.Leaving()}
-	for _, other := range p.view.VolumeGroup(r.Key) {
+	for _, other := range sr.view.VolumeGroup(r.Key) {
 		if other.Moving() {
 			return c, false
 		}
 	}
-	for _, other := range p.view.VolumeGroup(r.Key) {
-		if n, _ := p.view.Node(other.Node); schedulable(n) {
+	for _, other := range sr.view.VolumeGroup(r.Key) {
+		if n, _ := sr.view.Node(other.Node); schedulable(n) {
 			c.To, c.Reason = n.ID, fmt.Sprintf("it is mounted together with %s", other.Key)
-			return c, !p.view.SameLocation(r.Node, n.ID)
+			return c, !sr.view.SameLocation(r.Node, n.ID)
 		}
 	}
 	if !owner.Leaving() {
 		return c, false
 	}
-	c.To, c.Reason = p.moveTarget(r), fmt.Sprintf("node %s is drained or leaving", r.Node)
+	c.To, c.Reason = sr.moveTarget(r), fmt.Sprintf("node %s is drained or leaving", r.Node)
 	return c, c.To != ""
 }
 
 // moveTarget returns a node that can run all services that use a volume, or "". If possible it
 // avoids the target of the last failed move and nodes that have other data under the same name.
-func (p *scheduler) moveTarget(r fsm.VolumeRecord) string {
+func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	var users []string
-	for _, member := range p.view.MoveGroup(r) {
-		users = append(users, p.view.VolumeUsers(member.Name())...)
+	for _, member := range sr.view.MoveGroup(r) {
+		users = append(users, sr.view.VolumeUsers(member.Name())...)
 	}
 	first := ""
 	if len(users) > 0 {
 		first = users[0]
 	}
-	for _, avoid := range [][]string{append(p.view.DataLocations(r.Key), r.Failure.To), {r.Failure.To}, nil} {
-		node, ok := p.pickNodeExcluding(func(at nodeService) bool {
-			return slices.Contains(avoid, at.node) || p.view.SameLocation(r.Node, at.node) || slices.ContainsFunc(users, func(service string) bool {
-				return p.labelMismatch[nodeService{at.node, service}] || p.atNodeLimit(nodeService{at.node, service})
+	for _, avoid := range [][]string{append(sr.view.DataLocations(r.Key), r.Failure.To), {r.Failure.To}, nil} {
+		node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
+			return slices.Contains(avoid, at.node) || sr.view.SameLocation(r.Node, at.node) || slices.ContainsFunc(users, func(service string) bool {
+				return sr.labelMismatch[nodeService{at.node, service}] || sr.atNodeLimit(nodeService{at.node, service})
 			})
 		}, first)
 		if ok {

@@ -19,12 +19,12 @@ type randomState struct {
 }
 
 // apply applies one command and returns its refusal, if any.
-func (w *randomState) apply(c fsm.Command) error {
-	w.index++
-	next, _, err := fsm.Apply(w.s, w.index, 1, w.now, c)
-	w.s = next
+func (rs *randomState) apply(c fsm.Command) error {
+	rs.index++
+	next, _, err := fsm.Apply(rs.s, rs.index, 1, rs.now, c)
+	rs.s = next
 	if broken := fsm.Check(next); broken != nil {
-		w.t.Fatalf("%T %+v: %v", c, c, broken)
+		rs.t.Fatalf("%T %+v: %v", c, c, broken)
 	}
 	return err
 }
@@ -54,113 +54,113 @@ func newRandomState(t *rapid.T) *randomState {
 }
 
 // step performs one random action of an operator, a node or the leader.
-func (w *randomState) step() {
-	t := w.t
+func (rs *randomState) step() {
+	t := rs.t
 	service := fmt.Sprint("s", rapid.IntRange(0, 1).Draw(t, "service"))
 	switch rapid.IntRange(0, 9).Draw(t, "what") {
 	case 0:
-		n, _ := w.s.Node(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "node"))
+		n, _ := rs.s.Node(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "node"))
 		states := []fsm.NodeStatus{fsm.NodeAlive, fsm.NodeAlive, fsm.NodeSuspect, fsm.NodeDead, fsm.NodeDraining}
-		_ = w.apply(fsm.SetNodeStatus{ID: n.ID, Seen: w.index, Status: rapid.SampledFrom(states).Draw(t, "status")})
+		_ = rs.apply(fsm.SetNodeStatus{ID: n.ID, Seen: rs.index, Status: rapid.SampledFrom(states).Draw(t, "status")})
 	case 1:
-		_ = w.apply(fsm.ManualScale{Service: service, Count: rapid.IntRange(0, 10).Draw(t, "count")})
+		_ = rs.apply(fsm.ManualScale{Service: service, Count: rapid.IntRange(0, 10).Draw(t, "count")})
 	case 2:
-		_ = w.apply(fsm.TakeTurns{Service: service, Node: "a", Epoch: 1, Seq: w.index, Count: 1, Served: rapid.Uint64Range(0, 100).Draw(t, "served")})
+		_ = rs.apply(fsm.TakeTurns{Service: service, Node: "a", Epoch: 1, Seq: rs.index, Count: 1, Served: rapid.Uint64Range(0, 100).Draw(t, "served")})
 	case 3:
 		if rapid.IntRange(0, 19).Draw(t, "rarely") == 0 {
-			_ = w.apply(fsm.RemoveService{Name: service})
+			_ = rs.apply(fsm.RemoveService{Name: service})
 		}
 	case 4, 5:
-		w.randomObserve()
+		rs.randomObserve()
 	case 6:
-		w.randomRelease(service)
+		rs.randomRelease(service)
 	default:
-		plan := append(append(planScale(w.s, w.now), planRollout(w.s, w.now)...), planRows(w.s, w.now)...)
-		plan = append(plan, planTasks(w.s, w.now)...)
-		for _, a := range append(plan, planHealth(w.s, w.randomProbeStates(), w.now, 0)...) {
-			_ = w.apply(a.Command) // the plans share one view, so some commands are stale
+		plan := append(append(planScale(rs.s, rs.now), planRollout(rs.s, rs.now)...), planRows(rs.s, rs.now)...)
+		plan = append(plan, planTasks(rs.s, rs.now)...)
+		for _, a := range append(plan, planHealth(rs.s, rs.randomProbeStates(), rs.now, 0)...) {
+			_ = rs.apply(a.Command) // the plans share one view, so some commands are stale
 		}
 	}
 }
 
 // randomRelease deploys another version, rolls back, or drains a node.
-func (w *randomState) randomRelease(service string) {
-	sv, ok := w.s.Service(service)
+func (rs *randomState) randomRelease(service string) {
+	sv, ok := rs.s.Service(service)
 	if !ok {
 		return
 	}
-	if w.s.AtLevel() >= 8 && rapid.IntRange(0, 3).Draw(w.t, "label") == 0 {
-		labels := rapid.SampledFrom([]map[string]string{{"disk": "ssd"}, {"disk": "hdd"}, {"zone": "x"}, {"zone": "y", "disk": "ssd"}}).Draw(w.t, "labels")
-		_ = w.apply(fsm.LabelNode{ID: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(w.t, "labelled"), Set: labels})
+	if rs.s.AtLevel() >= 8 && rapid.IntRange(0, 3).Draw(rs.t, "label") == 0 {
+		labels := rapid.SampledFrom([]map[string]string{{"disk": "ssd"}, {"disk": "hdd"}, {"zone": "x"}, {"zone": "y", "disk": "ssd"}}).Draw(rs.t, "labels")
+		_ = rs.apply(fsm.LabelNode{ID: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rs.t, "labelled"), Set: labels})
 	}
-	switch rapid.IntRange(0, 3).Draw(w.t, "release") {
+	switch rapid.IntRange(0, 3).Draw(rs.t, "release") {
 	case 0:
 		spec := sv.Spec
-		spec.Image = rapid.SampledFrom([]string{"x", "y", "z"}).Draw(w.t, "image")
-		spec.Rollout.Parallel = rapid.IntRange(1, 3).Draw(w.t, "parallel")
-		_ = w.apply(fsm.PutService{Spec: spec})
+		spec.Image = rapid.SampledFrom([]string{"x", "y", "z"}).Draw(rs.t, "image")
+		spec.Rollout.Parallel = rapid.IntRange(1, 3).Draw(rs.t, "parallel")
+		_ = rs.apply(fsm.PutService{Spec: spec})
 	case 1:
-		_ = w.apply(fsm.PutService{Spec: sv.Spec, Restart: fmt.Sprint(w.index)})
+		_ = rs.apply(fsm.PutService{Spec: sv.Spec, Restart: fmt.Sprint(rs.index)})
 	case 2:
-		_ = w.apply(fsm.RollBack{Service: service, Left: sv.Newest().Number, To: sv.Newest().Number - 1})
+		_ = rs.apply(fsm.RollBack{Service: service, Left: sv.Newest().Number, To: sv.Newest().Number - 1})
 	case 3:
-		_ = w.apply(fsm.DrainNode{ID: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(w.t, "drained"), Deadline: rapid.SampledFrom([]int64{0, w.now, w.now + 60_000}).Draw(w.t, "deadline")})
+		_ = rs.apply(fsm.DrainNode{ID: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rs.t, "drained"), Deadline: rapid.SampledFrom([]int64{0, rs.now, rs.now + 60_000}).Draw(rs.t, "deadline")})
 	}
 }
 
-func (w *randomState) randomObserve() {
-	for _, sv := range w.s.Services {
+func (rs *randomState) randomObserve() {
+	for _, sv := range rs.s.Services {
 		if sv.Task.Phase == fsm.Running {
-			end := fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: rapid.IntRange(0, 3).Draw(w.t, "task") > 0}
-			_ = w.apply(end)
+			end := fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: rapid.IntRange(0, 3).Draw(rs.t, "task") > 0}
+			_ = rs.apply(end)
 		}
 	}
-	for _, r := range w.s.Containers {
-		phase := rapid.SampledFrom([]fsm.Phase{"", fsm.Starting, fsm.Running, fsm.Running, fsm.Stopped}).Draw(w.t, "phase")
+	for _, r := range rs.s.Containers {
+		phase := rapid.SampledFrom([]fsm.Phase{"", fsm.Starting, fsm.Running, fsm.Running, fsm.Stopped}).Draw(rs.t, "phase")
 		if phase == "" {
 			continue
 		}
-		taken := phase == fsm.Stopped && rapid.IntRange(0, 3).Draw(w.t, "taken") == 0
-		_ = w.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase, PortTaken: taken, Reason: "seen"})
+		taken := phase == fsm.Stopped && rapid.IntRange(0, 3).Draw(rs.t, "taken") == 0
+		_ = rs.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase, PortTaken: taken, Reason: "seen"})
 	}
 }
 
-func (w *randomState) randomProbeStates() map[rowKey]probeState {
+func (rs *randomState) randomProbeStates() map[rowKey]probeState {
 	seen := map[rowKey]probeState{}
-	for _, r := range w.s.Containers {
+	for _, r := range rs.s.Containers {
 		if r.Observed != fsm.Running {
 			continue
 		}
-		b := rapid.IntRange(0, 1<<11-1).Draw(w.t, "observation")
+		b := rapid.IntRange(0, 1<<11-1).Draw(rs.t, "observation")
 		o := probeState{Probed: b&7 != 0, Healthy: b&8 != 0, WasHealthy: r.Status || b&16 != 0, NeedsOpinion: b&32 != 0, MassFailure: b&32 != 0 && b&64 != 0, Held: b&896 == 0, TimedOut: b&1024 != 0}
 		if o.NeedsOpinion {
-			o.Owner = ownerOpinion(rapid.IntRange(0, 3).Draw(w.t, "owner"))
+			o.Owner = ownerOpinion(rapid.IntRange(0, 3).Draw(rs.t, "owner"))
 		}
 		if !o.Healthy && o.Probed {
-			o.Failures, o.Reason = rapid.IntRange(1, 3).Draw(w.t, "in a row"), "500"
+			o.Failures, o.Reason = rapid.IntRange(1, 3).Draw(rs.t, "in a row"), "500"
 		}
 		seen[rowKeyOf(r)] = o
 	}
 	return seen
 }
 
-func (w *randomState) randomReports() map[string]Report {
+func (rs *randomState) randomReports() map[string]Report {
 	out := map[string]Report{}
-	for _, n := range w.s.Nodes {
-		if rapid.Bool().Draw(w.t, "responds") {
-			out[n.ID] = Report{Serving: w.index - rapid.Uint64Range(0, min(3, w.index)).Draw(w.t, "lag")}
+	for _, n := range rs.s.Nodes {
+		if rapid.Bool().Draw(rs.t, "responds") {
+			out[n.ID] = Report{Serving: rs.index - rapid.Uint64Range(0, min(3, rs.index)).Draw(rs.t, "lag")}
 		}
 	}
 	return out
 }
 
-func (w *randomState) randomNodeObservations() map[string]nodeObservation {
+func (rs *randomState) randomNodeObservations() map[string]nodeObservation {
 	out := map[string]nodeObservation{}
-	for _, n := range w.s.Nodes {
+	for _, n := range rs.s.Nodes {
 		out[n.ID] = nodeObservation{
-			Gossip:      rapid.SampledFrom([]string{"alive", "suspect", "dead", "left", "absent"}).Draw(w.t, "gossip"),
-			For:         time.Duration(rapid.IntRange(0, 5).Draw(w.t, "for")) * time.Second,
-			APIResponds: rapid.Bool().Draw(w.t, "responds"),
+			Gossip:      rapid.SampledFrom([]string{"alive", "suspect", "dead", "left", "absent"}).Draw(rs.t, "gossip"),
+			For:         time.Duration(rapid.IntRange(0, 5).Draw(rs.t, "for")) * time.Second,
+			APIResponds: rapid.Bool().Draw(rs.t, "responds"),
 		}
 	}
 	return out

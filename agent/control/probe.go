@@ -29,7 +29,7 @@ type Unhealthy struct {
 	defaultPathMissing bool
 }
 
-func (e *Unhealthy) Error() string { return e.Reason }
+func (u *Unhealthy) Error() string { return u.Reason }
 
 // prober runs health checks over the network. It reuses HTTP/1 connections, so that a probe per
 // second does not cost a connection per second.

@@ -41,32 +41,32 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 
 // desiredReplicas returns the replica count for a window sum, using the original orchestrator's
 // formula.
-func (d scaleMetric) desiredReplicas(sc fsm.Scale, sum uint64) int {
-	return int(min(max(sum/d.perContainer+1, uint64(max(0, sc.Min))), uint64(max(0, sc.Max))))
+func (m scaleMetric) desiredReplicas(sc fsm.Scale, sum uint64) int {
+	return int(min(max(sum/m.perContainer+1, uint64(max(0, sc.Min))), uint64(max(0, sc.Max))))
 }
 
 // windowSum returns the sum over the window that ends at second.
-func (d scaleMetric) windowSum(sv fsm.Service, second int64) (sum uint64) {
+func (m scaleMetric) windowSum(sv fsm.Service, second int64) (sum uint64) {
 	for _, b := range sv.Buckets {
 		if b.Second > second-wholeSeconds(sv.Spec.Scale.Window) && b.Second <= second {
-			sum += d.value(b)
+			sum += m.value(b)
 		}
 	}
 	return sum
 }
 
 // peakSum returns the highest sum of all windows that end in the cooldown period up to second.
-func (d scaleMetric) peakSum(sv fsm.Service, second int64) uint64 {
+func (m scaleMetric) peakSum(sv fsm.Service, second int64) uint64 {
 	window, cooldown := wholeSeconds(sv.Spec.Scale.Window), wholeSeconds(sv.Spec.Scale.Cooldown)
 	var peak, sum uint64
 	in, out := 0, 0 // b[out:in] are the buckets in sum
 	b := sv.Buckets
 	for end := second - max(1, cooldown) + 1; end <= second; end++ {
 		for ; in < len(b) && b[in].Second <= end; in++ {
-			sum += d.value(b[in])
+			sum += m.value(b[in])
 		}
 		for ; out < in && b[out].Second <= end-window; out++ {
-			sum -= d.value(b[out])
+			sum -= m.value(b[out])
 		}
 		peak = max(peak, sum)
 	}

@@ -62,9 +62,9 @@ func newScheduler(v *fsm.State) *scheduler {
 }
 
 // hasOtherCandidate reports whether any node other than except may be able to run a service.
-func (p *scheduler) hasOtherCandidate(except, service string) bool {
-	for id := range p.rowsOnNode {
-		if at := (nodeService{id, service}); id != except && p.unfit[at] == 0 && !p.labelMismatch[at] && !p.atNodeLimit(at) {
+func (sr *scheduler) hasOtherCandidate(except, service string) bool {
+	for id := range sr.rowsOnNode {
+		if at := (nodeService{id, service}); id != except && sr.unfit[at] == 0 && !sr.labelMismatch[at] && !sr.atNodeLimit(at) {
 			return true
 		}
 	}
@@ -73,9 +73,9 @@ func (p *scheduler) hasOtherCandidate(except, service string) bool {
 
 // atNodeLimit reports whether a service has reached scale.per_node on a node. Stand-ins do not
 // count, because one must not take the only slot that the row it covers for can move to.
-func (p *scheduler) atNodeLimit(at nodeService) bool {
-	limit := p.maxPerNode[at.service]
-	return limit > 0 && p.serviceRows[at]-p.standIns[at] >= limit
+func (sr *scheduler) atNodeLimit(at nodeService) bool {
+	limit := sr.maxPerNode[at.service]
+	return limit > 0 && sr.serviceRows[at]-sr.standIns[at] >= limit
 }
 
 // pickNode returns the best schedulable node for a service, never except. It prefers, in this
@@ -83,61 +83,61 @@ func (p *scheduler) atNodeLimit(at nodeService) bool {
 // with the fewest rows of the service, the node with the fewest rows overall, and the first name. A
 // node that has failed to run the service is picked only if there is no other, least recently tried
 // first.
-func (p *scheduler) pickNode(except, service string) (string, bool) {
-	return p.pickNodeExcluding(func(at nodeService) bool { return at.node == except || p.atNodeLimit(at) }, service)
+func (sr *scheduler) pickNode(except, service string) (string, bool) {
+	return sr.pickNodeExcluding(func(at nodeService) bool { return at.node == except || sr.atNodeLimit(at) }, service)
 }
 
 // pickStandInNode is pickNode for a temporary row, which may exceed scale.per_node.
-func (p *scheduler) pickStandInNode(service string) (string, bool) {
-	return p.chooseNode(func(nodeService) bool { return false }, service, true)
+func (sr *scheduler) pickStandInNode(service string) (string, bool) {
+	return sr.chooseNode(func(nodeService) bool { return false }, service, true)
 }
 
-func (p *scheduler) pickNodeExcluding(exclude func(nodeService) bool, service string) (string, bool) {
-	return p.chooseNode(exclude, service, false)
+func (sr *scheduler) pickNodeExcluding(exclude func(nodeService) bool, service string) (string, bool) {
+	return sr.chooseNode(exclude, service, false)
 }
 
 // chooseNode picks the best node that is not excluded, and counts the new row on it.
-func (p *scheduler) chooseNode(exclude func(nodeService) bool, service string, standIn bool) (string, bool) {
-	sv, _ := p.view.Service(service)
+func (sr *scheduler) chooseNode(exclude func(nodeService) bool, service string, standIn bool) (string, bool) {
+	sv, _ := sr.view.Service(service)
 	best, limit := "", sv.Spec.Resources.MemoryMiB
-	fit := func(node string) memoryFit { return p.memory.fit(node, limit, standIn) }
-	for id := range p.rowsOnNode {
-		if at := (nodeService{id, service}); !p.labelMismatch[at] && !exclude(at) && (best == "" || p.prefers(id, best, service, fit)) {
+	fit := func(node string) memoryFit { return sr.memory.fit(node, limit, standIn) }
+	for id := range sr.rowsOnNode {
+		if at := (nodeService{id, service}); !sr.labelMismatch[at] && !exclude(at) && (best == "" || sr.prefers(id, best, service, fit)) {
 			best = id
 		}
 	}
 	if best != "" {
-		p.memory.add(best, limit, standIn)
-		p.rowsOnNode[best]++
-		p.serviceRows[nodeService{best, service}]++
-		p.zoneRows[nodeService{p.zone[best], service}]++
+		sr.memory.add(best, limit, standIn)
+		sr.rowsOnNode[best]++
+		sr.serviceRows[nodeService{best, service}]++
+		sr.zoneRows[nodeService{sr.zone[best], service}]++
 	}
 	return best, best != ""
 }
 
-func (p *scheduler) prefers(a, b, service string, fit func(node string) memoryFit) bool {
+func (sr *scheduler) prefers(a, b, service string, fit func(node string) memoryFit) bool {
 	return cmp.Or(
-		cmp.Compare(p.unfit[nodeService{a, service}], p.unfit[nodeService{b, service}]),
+		cmp.Compare(sr.unfit[nodeService{a, service}], sr.unfit[nodeService{b, service}]),
 		cmp.Compare(fit(a), fit(b)),
-		cmp.Compare(p.zoneRows[nodeService{p.zone[a], service}], p.zoneRows[nodeService{p.zone[b], service}]),
-		cmp.Compare(p.serviceRows[nodeService{a, service}], p.serviceRows[nodeService{b, service}]),
-		cmp.Compare(p.rowsOnNode[a], p.rowsOnNode[b]),
+		cmp.Compare(sr.zoneRows[nodeService{sr.zone[a], service}], sr.zoneRows[nodeService{sr.zone[b], service}]),
+		cmp.Compare(sr.serviceRows[nodeService{a, service}], sr.serviceRows[nodeService{b, service}]),
+		cmp.Compare(sr.rowsOnNode[a], sr.rowsOnNode[b]),
 		cmp.Compare(a, b)) < 0
 }
 
 // allocatePort returns the port after the highest one in use, and at least base. At the end of the
 // range it returns the lowest free port, searching from base first. It returns 0 if no port is
 // free.
-func (p *scheduler) allocatePort(base int) int {
-	port := max(base, p.highestPort+1)
+func (sr *scheduler) allocatePort(base int) int {
+	port := max(base, sr.highestPort+1)
 	if port > fsm.MaxPort {
-		if port = p.lowestFreePort(base); port == 0 {
-			port = p.lowestFreePort(firstPort)
+		if port = sr.lowestFreePort(base); port == 0 {
+			port = sr.lowestFreePort(firstPort)
 		}
 	}
 	if port != 0 {
-		p.highestPort = max(p.highestPort, port)
-		p.ports[port] = true
+		sr.highestPort = max(sr.highestPort, port)
+		sr.ports[port] = true
 	}
 	return port
 }
@@ -154,12 +154,12 @@ func targetNode(c fsm.Container) string {
 const firstPort = 8000
 
 // lowestFreePort returns the first free port at or above from, or 0.
-func (p *scheduler) lowestFreePort(from int) int {
-	port := max(from, firstPort, p.nextFreePort[from])
-	for port <= fsm.MaxPort && p.ports[port] {
+func (sr *scheduler) lowestFreePort(from int) int {
+	port := max(from, firstPort, sr.nextFreePort[from])
+	for port <= fsm.MaxPort && sr.ports[port] {
 		port++
 	}
-	if p.nextFreePort[from] = port; port > fsm.MaxPort {
+	if sr.nextFreePort[from] = port; port > fsm.MaxPort {
 		return 0
 	}
 	return port

@@ -37,13 +37,13 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 
 // alternativeNode picks another node for a row that its own node cannot run. fit is true if the new
 // node is not known to be unfit as well.
-func (h *repairPlanner) alternativeNode(row fsm.Container, why string) (node string, fit, ok bool) {
-	sv, _ := h.v.Service(row.Service)
+func (rp *repairPlanner) alternativeNode(row fsm.Container, why string) (node string, fit, ok bool) {
+	sv, _ := rp.v.Service(row.Service)
 	cannot := strings.HasPrefix(why, fsm.ReasonCannotRun)
-	if h.v.AtLevel() < 4 || hasData(h.v, sv.SpecOf(row)) || !cannot && !h.nodeAtFault(row) {
+	if rp.v.AtLevel() < 4 || hasData(rp.v, sv.SpecOf(row)) || !cannot && !rp.nodeAtFault(row) {
 		return "", false, false
 	}
-	p := h.scheduler()
+	p := rp.scheduler()
 	fit = p.hasOtherCandidate(row.Node, row.Service)
 	if !fit && !cannot {
 		return "", false, false
@@ -54,11 +54,11 @@ func (h *repairPlanner) alternativeNode(row fsm.Container, why string) (node str
 
 // nodeAtFault reports whether a row keeps crashing while its build runs reliably, but only on other
 // nodes.
-func (h *repairPlanner) nodeAtFault(row fsm.Container) bool {
+func (rp *repairPlanner) nodeAtFault(row fsm.Container) bool {
 	if row.Failures < nodeFaultRestarts {
 		return false
 	}
-	nodes := h.nodesRunningBuild(buildKey{row.Service, row.Build})
+	nodes := rp.nodesRunningBuild(buildKey{row.Service, row.Build})
 	return len(nodes) > 0 && !nodes[row.Node]
 }
 
@@ -69,17 +69,17 @@ type buildKey struct {
 }
 
 // nodesRunningBuild returns the nodes on which a build has been healthy for a while.
-func (h *repairPlanner) nodesRunningBuild(b buildKey) map[string]bool {
-	if nodes, known := h.healthyNodes[b]; known {
+func (rp *repairPlanner) nodesRunningBuild(b buildKey) map[string]bool {
+	if nodes, known := rp.healthyNodes[b]; known {
 		return nodes
 	}
 	nodes := map[string]bool{}
-	for _, o := range h.v.Rows(b.service) {
-		if o.Build == b.number && o.Status && o.Failures == 0 && h.now-o.Since >= fsm.StableAfter {
+	for _, o := range rp.v.Rows(b.service) {
+		if o.Build == b.number && o.Status && o.Failures == 0 && rp.now-o.Since >= fsm.StableAfter {
 			nodes[o.Node] = true
 		}
 	}
-	h.healthyNodes[b] = nodes
+	rp.healthyNodes[b] = nodes
 	return nodes
 }
 

@@ -17,8 +17,8 @@ type placementRequest struct {
 }
 
 // nodeFor chooses the node of a container, at the location of its volumes if they have one.
-func (p *scheduler) nodeFor(s placementRequest) (string, bool) {
-	owner, ok := p.volumeOwner(s.spec, s.number)
+func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
+	owner, ok := sr.volumeOwner(s.spec, s.number)
 	if !ok {
 		return "", false
 	}
@@ -26,22 +26,22 @@ func (p *scheduler) nodeFor(s placementRequest) (string, bool) {
 		owner = s.near
 	}
 	service := s.spec.Name
-	full := func(at nodeService) bool { return !s.standIn && p.atNodeLimit(at) }
-	node, ok := p.chooseNode(func(at nodeService) bool {
-		return at.node == s.except || full(at) || owner != "" && !p.view.SameLocation(owner, at.node)
+	full := func(at nodeService) bool { return !s.standIn && sr.atNodeLimit(at) }
+	node, ok := sr.chooseNode(func(at nodeService) bool {
+		return at.node == s.except || full(at) || owner != "" && !sr.view.SameLocation(owner, at.node)
 	}, service, s.standIn)
 	// Data takes precedence over labels and drains: the container runs there until the data has
 	// moved.
-	if n, _ := p.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && !full(nodeService{owner, service}) {
+	if n, _ := sr.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && !full(nodeService{owner, service}) {
 		node, ok = owner, true
-		p.serviceRows[nodeService{owner, service}]++
+		sr.serviceRows[nodeService{owner, service}]++
 	}
 	if ok && s.standIn {
-		p.standIns[nodeService{node, service}]++
+		sr.standIns[nodeService{node, service}]++
 	}
 	for _, v := range s.spec.Volumes {
-		if scope := p.view.ScopeOf(v); ok && (scope == fsm.ScopeCluster || scope == fsm.ScopeReplica) {
-			p.claimed[v.Key(s.number)] = node
+		if scope := sr.view.ScopeOf(v); ok && (scope == fsm.ScopeCluster || scope == fsm.ScopeReplica) {
+			sr.claimed[v.Key(s.number)] = node
 		}
 	}
 	return node, ok
@@ -49,19 +49,19 @@ func (p *scheduler) nodeFor(s placementRequest) (string, bool) {
 
 // volumeOwner returns the node that a container's volumes tie it to, or "" if there is none yet. ok
 // is false while the container cannot start anywhere.
-func (p *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bool) {
-	if volumeObstacle(p.view, spec, number) != "" {
+func (sr *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bool) {
+	if volumeObstacle(sr.view, spec, number) != "" {
 		return "", false
 	}
 	var unowned []string
 	for _, v := range spec.Volumes {
 		key := v.Key(number)
-		r, recorded := p.view.Volume(key)
-		node := p.ownerOf(key)
+		r, recorded := sr.view.Volume(key)
+		node := sr.ownerOf(key)
 		if recorded && node == "" {
 			unowned = append(unowned, r.Key)
 		}
-		if owner != "" && node != "" && !p.view.SameLocation(owner, node) {
+		if owner != "" && node != "" && !sr.view.SameLocation(owner, node) {
 			return "", false
 		}
 		if node != "" {
@@ -70,9 +70,9 @@ func (p *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok boo
 	}
 	// A new volume goes to the node of any volume that another container mounts together with it.
 	for _, key := range unowned {
-		for _, r := range p.view.VolumeGroup(key) {
+		for _, r := range sr.view.VolumeGroup(key) {
 			if owner == "" {
-				owner = p.ownerOf(r.Key)
+				owner = sr.ownerOf(r.Key)
 			}
 		}
 	}
@@ -80,11 +80,11 @@ func (p *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok boo
 }
 
 // ownerOf returns the node of a volume, including assignments made in this pass.
-func (p *scheduler) ownerOf(key string) string {
-	if r, _ := p.view.Volume(key); r.Node != "" {
+func (sr *scheduler) ownerOf(key string) string {
+	if r, _ := sr.view.Volume(key); r.Node != "" {
 		return r.Node
 	}
-	return p.claimed[key]
+	return sr.claimed[key]
 }
 
 // volumeObstacle returns why a container's volumes keep it from starting on any node, or "".

@@ -47,90 +47,90 @@ func dataSpec(name, scope string, containers int, volumes ...string) fsm.Spec {
 }
 
 // tryApply applies a command and reports whether it was accepted.
-func (w *volumeModel) tryApply(c fsm.Command) bool {
-	next, _, err := fsm.Apply(w.s, w.s.Applied+1, 1, w.now, c)
-	if w.s = next; fsm.Check(next) != nil {
-		w.t.Fatalf("%T %+v: %v", c, c, fsm.Check(next))
+func (m *volumeModel) tryApply(c fsm.Command) bool {
+	next, _, err := fsm.Apply(m.s, m.s.Applied+1, 1, m.now, c)
+	if m.s = next; fsm.Check(next) != nil {
+		m.t.Fatalf("%T %+v: %v", c, c, fsm.Check(next))
 	}
 	return err == nil
 }
 
-func (w *volumeModel) dir(node, key string) nodeService {
-	if w.shared && node == "b" {
+func (m *volumeModel) dir(node, key string) nodeService {
+	if m.shared && node == "b" {
 		node = "a"
 	}
 	return nodeService{node, key}
 }
 
-func (w *volumeModel) isUp(id string) bool {
-	n, _ := w.s.Node(id)
+func (m *volumeModel) isUp(id string) bool {
+	n, _ := m.s.Node(id)
 	return !isDown(n.Status)
 }
 
-func (w *volumeModel) setStatus(id string, status fsm.NodeStatus) {
-	w.tryApply(fsm.SetNodeStatus{ID: id, Seen: w.s.Applied, Status: status})
+func (m *volumeModel) setStatus(id string, status fsm.NodeStatus) {
+	m.tryApply(fsm.SetNodeStatus{ID: id, Seen: m.s.Applied, Status: status})
 }
 
 // step simulates one second.
-func (w *volumeModel) step() {
-	w.now += 1000
-	w.runNodes()
-	w.write()
+func (m *volumeModel) step() {
+	m.now += 1000
+	m.runNodes()
+	m.write()
 	seen, reports := map[rowKey]probeState{}, map[string]Report{}
-	for _, row := range w.s.Containers {
-		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: w.isUp(row.Node), WasHealthy: true, Failures: 3}
+	for _, row := range m.s.Containers {
+		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: m.isUp(row.Node), WasHealthy: true, Failures: 3}
 	}
 	for _, id := range dataNodes {
-		reports[id] = Report{Serving: w.s.Applied}
+		reports[id] = Report{Serving: m.s.Applied}
 	}
 	for _, plan := range []func() []Action{
-		func() []Action { return planHealth(w.s, seen, w.now, 0) },
-		func() []Action { return planScale(w.s, w.now) },
-		func() []Action { return planRollout(w.s, w.now) },
-		func() []Action { return planRows(w.s, w.now) },
-		func() []Action { return planTasks(w.s, w.now) },
-		func() []Action { return planDrain(w.s, reports, w.now) },
-		func() []Action { return planMoves(w.s, w.now) },
+		func() []Action { return planHealth(m.s, seen, m.now, 0) },
+		func() []Action { return planScale(m.s, m.now) },
+		func() []Action { return planRollout(m.s, m.now) },
+		func() []Action { return planRows(m.s, m.now) },
+		func() []Action { return planTasks(m.s, m.now) },
+		func() []Action { return planDrain(m.s, reports, m.now) },
+		func() []Action { return planMoves(m.s, m.now) },
 	} {
-		if !w.lagging() {
+		if !m.lagging() {
 			for _, a := range plan() {
-				w.tryApply(a.Command)
+				m.tryApply(a.Command)
 			}
 		}
 	}
 }
 
-func (w *volumeModel) runNodes() {
-	for _, row := range w.s.Containers {
+func (m *volumeModel) runNodes() {
+	for _, row := range m.s.Containers {
 		phase := fsm.Running
 		if row.Desired == fsm.Stopped {
 			phase = fsm.Stopped
 		}
-		if w.isUp(row.Node) && !w.lagging() {
-			w.tryApply(fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: phase})
+		if m.isUp(row.Node) && !m.lagging() {
+			m.tryApply(fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: phase})
 		}
 	}
-	for _, sv := range w.s.Services {
-		if task := sv.Task; task.Phase == fsm.Running && w.isUp(task.Node) && !w.lagging() {
+	for _, sv := range m.s.Services {
+		if task := sv.Task; task.Phase == fsm.Running && m.isUp(task.Node) && !m.lagging() {
 			if task.Build == sv.Newest().Build { // a node kills any other
-				w.mount(sv.Name+" before", task.Node, w.s.VolumesOf(sv.Spec, 0))
+				m.mount(sv.Name+" before", task.Node, m.s.VolumesOf(sv.Spec, 0))
 			}
-			w.tryApply(fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Good: true})
+			m.tryApply(fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Good: true})
 		}
 	}
-	for _, r := range w.s.Volumes {
-		records := w.s.MoveOf(r.Move.ID)
-		if len(records) == 0 || !w.isUp(r.Node) || !w.isUp(r.Move.To) || w.lagging() {
+	for _, r := range m.s.Volumes {
+		records := m.s.MoveOf(r.Move.ID)
+		if len(records) == 0 || !m.isUp(r.Node) || !m.isUp(r.Move.To) || m.lagging() {
 			continue
 		}
-		w.tryApply(fsm.ReportMove{ID: r.Move.ID, Node: r.Move.To, Copied: true})
+		m.tryApply(fsm.ReportMove{ID: r.Move.ID, Node: r.Move.To, Copied: true})
 		finish := fsm.FinishMove{ID: r.Move.ID, Node: r.Move.To}
 		for _, member := range records {
 			finish.Copied = append(finish.Copied, member.Key)
 		}
-		if w.tryApply(finish) {
+		if m.tryApply(finish) {
 			for _, member := range records {
-				w.disks[w.dir(r.Move.To, member.Key)] = w.disks[w.dir(member.Node, member.Key)]
+				m.disks[m.dir(r.Move.To, member.Key)] = m.disks[m.dir(member.Node, member.Key)]
 			}
 		}
 	}
@@ -138,110 +138,110 @@ func (w *volumeModel) runNodes() {
 
 // write makes every running container check its data and append to it. Containers on a dead node
 // keep running.
-func (w *volumeModel) write() {
+func (m *volumeModel) write() {
 	writers := map[nodeService]int{} // by service and key
-	for _, row := range w.s.Containers {
+	for _, row := range m.s.Containers {
 		if row.Observed != fsm.Running {
 			continue
 		}
-		records := w.s.RowVolumes(row)
-		w.mount(fmt.Sprintf("%s/%d", row.Service, row.Number), row.Node, records)
-		sv, _ := w.s.Service(row.Service)
+		records := m.s.RowVolumes(row)
+		m.mount(fmt.Sprintf("%s/%d", row.Service, row.Number), row.Node, records)
+		sv, _ := m.s.Service(row.Service)
 		for _, r := range records {
 			at := nodeService{row.Service, r.Key}
 			if writers[at]++; writers[at] > 1 && sv.Spec.Scale.Max == 1 {
-				w.t.Fatalf("two writers on %s\n%s", r.Key, w.dump())
+				m.t.Fatalf("two writers on %s\n%s", r.Key, m.dump())
 			}
 		}
 	}
 }
 
-func (w *volumeModel) mount(who, node string, records []fsm.VolumeRecord) {
+func (m *volumeModel) mount(who, node string, records []fsm.VolumeRecord) {
 	for _, r := range records {
-		dir := w.dir(node, r.Key)
-		if w.disks[dir] != w.written[r.Key] {
-			w.t.Fatalf("%s on %s sees %d of %d writes to %s\n%s", who, node, w.disks[dir], w.written[r.Key], r.Key, w.dump())
+		dir := m.dir(node, r.Key)
+		if m.disks[dir] != m.written[r.Key] {
+			m.t.Fatalf("%s on %s sees %d of %d writes to %s\n%s", who, node, m.disks[dir], m.written[r.Key], r.Key, m.dump())
 		}
-		w.disks[dir]++
-		w.written[r.Key]++
+		m.disks[dir]++
+		m.written[r.Key]++
 	}
 }
 
-func (w *volumeModel) dump() string {
+func (m *volumeModel) dump() string {
 	var text strings.Builder
-	for _, e := range w.s.Events[max(0, len(w.s.Events)-30):] {
+	for _, e := range m.s.Events[max(0, len(m.s.Events)-30):] {
 		fmt.Fprintf(&text, "%d %s %s/%d %s: %s\n", e.Index, e.Kind, e.Service, e.Number, e.Node, e.Reason)
 	}
-	return fmt.Sprintf("%srows %+v\nvolumes %+v\nnext %+v", &text, w.s.Containers, w.s.Volumes, Upcoming(w.s, w.now, nil))
+	return fmt.Sprintf("%srows %+v\nvolumes %+v\nnext %+v", &text, m.s.Containers, m.s.Volumes, Upcoming(m.s, m.now, nil))
 }
 
 // settled reports whether each service runs its newest build and nothing is on a drained node.
-func (w *volumeModel) settled() bool {
-	for _, sv := range w.s.Services {
-		rows := w.s.Rows(sv.Name)
+func (m *volumeModel) settled() bool {
+	for _, sv := range m.s.Services {
+		rows := m.s.Rows(sv.Name)
 		if len(rows) != sv.Spec.Scale.Min || countHealthy(rows) != len(rows) || slices.ContainsFunc(rows, func(r fsm.Container) bool { return r.Build != sv.Newest().Build }) {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(w.s.Volumes, fsm.VolumeRecord.Moving) && !slices.ContainsFunc(w.s.Nodes, func(n fsm.Node) bool {
-		return n.Leaving() && len(w.s.RowsOn(n.ID))+len(volumesOwnedBy(w.s, n.ID)) > 0
+	return !slices.ContainsFunc(m.s.Volumes, fsm.VolumeRecord.Moving) && !slices.ContainsFunc(m.s.Nodes, func(n fsm.Node) bool {
+		return n.Leaving() && len(m.s.RowsOn(n.ID))+len(volumesOwnedBy(m.s, n.ID)) > 0
 	})
 }
 
-func (w *volumeModel) runUntil(what string, ok func() bool) {
-	w.t.Helper()
+func (m *volumeModel) runUntil(what string, ok func() bool) {
+	m.t.Helper()
 	for i := 0; !ok(); i++ {
 		if i == 5000 { // longer than the last wait between two moves
-			w.t.Fatalf("timed out waiting for: %s\n%s", what, w.dump())
+			m.t.Fatalf("timed out waiting for: %s\n%s", what, m.dump())
 		}
-		w.step()
+		m.step()
 	}
 }
 
-func (w *volumeModel) run(seconds int) {
+func (m *volumeModel) run(seconds int) {
 	for range seconds {
-		w.step()
+		m.step()
 	}
 }
 
-func (w *volumeModel) drain(id string, abandon bool) {
-	w.tryApply(fsm.DrainNode{ID: id, Deadline: w.now + 1, AbandonData: abandon})
+func (m *volumeModel) drain(id string, abandon bool) {
+	m.tryApply(fsm.DrainNode{ID: id, Deadline: m.now + 1, AbandonData: abandon})
 }
 
-func (w *volumeModel) upcomingContains(text string) bool {
-	return slices.ContainsFunc(Upcoming(w.s, w.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, text) })
+func (m *volumeModel) upcomingContains(text string) bool {
+	return slices.ContainsFunc(Upcoming(m.s, m.now, nil), func(p Pending) bool { return strings.Contains(p.Reason, text) })
 }
 
 // randomEvent performs one random operator action or fault.
-func (w *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
+func (m *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 	spec, node := specs[rapid.IntRange(0, len(specs)-1).Draw(t, "service")], rapid.SampledFrom(dataNodes).Draw(t, "node")
 	switch rapid.SampledFrom([]string{"update", "delete", "stop", "start", "drain", "undrain", "die", "return", "crash", "move", "abort"}).Draw(t, "what") {
 	case "update":
-		spec.Image = fmt.Sprint("x", w.s.Applied)
-		w.tryApply(fsm.PutService{Spec: spec})
+		spec.Image = fmt.Sprint("x", m.s.Applied)
+		m.tryApply(fsm.PutService{Spec: spec})
 	case "delete":
-		w.tryApply(fsm.RemoveService{Name: spec.Name})
+		m.tryApply(fsm.RemoveService{Name: spec.Name})
 	case "stop":
-		w.tryApply(fsm.StopService{Service: spec.Name, Stopped: true})
+		m.tryApply(fsm.StopService{Service: spec.Name, Stopped: true})
 	case "start":
-		w.tryApply(fsm.StopService{Service: spec.Name})
+		m.tryApply(fsm.StopService{Service: spec.Name})
 	case "drain":
-		w.drain(node, false)
+		m.drain(node, false)
 	case "undrain":
-		w.tryApply(fsm.DrainNode{ID: node})
+		m.tryApply(fsm.DrainNode{ID: node})
 	case "die":
-		w.setStatus(node, fsm.NodeDead)
+		m.setStatus(node, fsm.NodeDead)
 	case "return":
-		w.setStatus(node, fsm.NodeAlive)
+		m.setStatus(node, fsm.NodeAlive)
 	case "crash":
-		for _, row := range w.s.RowsOn(node) {
-			w.tryApply(fsm.Observe{Node: node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Stopped})
+		for _, row := range m.s.RowsOn(node) {
+			m.tryApply(fsm.Observe{Node: node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Stopped})
 		}
 	case "move":
-		w.tryApply(fsm.MoveVolume{Key: spec.Volumes[0].Key(1), Seen: w.s.Applied, To: node})
+		m.tryApply(fsm.MoveVolume{Key: spec.Volumes[0].Key(1), Seen: m.s.Applied, To: node})
 	case "abort":
-		r, _ := w.s.Volume(spec.Volumes[0].Key(1))
-		w.tryApply(fsm.AbortMove{ID: r.Move.ID, Reason: "the copy failed"})
+		r, _ := m.s.Volume(spec.Volumes[0].Key(1))
+		m.tryApply(fsm.AbortMove{ID: r.Move.ID, Reason: "the copy failed"})
 	}
 }
 

@@ -14,13 +14,13 @@ func releasedSpec(name string) fsm.Spec {
 	return spec
 }
 
-func (w *volumeModel) reportData(nodes ...string) {
+func (m *volumeModel) reportData(nodes ...string) {
 	for _, id := range dataNodes {
-		report := fsm.ReportVolumes{Node: id, Seen: w.s.Applied}
+		report := fsm.ReportVolumes{Node: id, Seen: m.s.Applied}
 		if slices.Contains(nodes, id) {
 			report.Directories = []fsm.FoundDirectory{{Key: "data"}}
 		}
-		w.tryApply(report)
+		m.tryApply(report)
 	}
 }
 

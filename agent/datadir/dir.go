@@ -87,12 +87,12 @@ func Open(dir string) (*Dir, error) {
 }
 
 // Close releases the lock.
-func (f *Dir) Close() error { return f.lock.Close() }
+func (d *Dir) Close() error { return d.lock.Close() }
 
 // ReadIdentity reads node.json. ok is false if the node is not in a cluster. It fails if the
 // directory belongs to another node, unless nodeID is empty.
-func (f *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
-	path := filepath.Join(f.Path, IdentityFile)
+func (d *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
+	path := filepath.Join(d.Path, IdentityFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, false, nil
@@ -110,17 +110,17 @@ func (f *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
 }
 
 // SaveIdentity writes node.json.
-func (f *Dir) SaveIdentity(id Identity) error {
+func (d *Dir) SaveIdentity(id Identity) error {
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
-	return f.writeFile(IdentityFile, append(b, '\n'))
+	return d.writeFile(IdentityFile, append(b, '\n'))
 }
 
 // writeFile replaces a file atomically, even if the power fails.
-func (f *Dir) writeFile(name string, content []byte) error {
-	path := filepath.Join(f.Path, name)
+func (d *Dir) writeFile(name string, content []byte) error {
+	path := filepath.Join(d.Path, name)
 	if err := atomicfile.WriteFile(path, content); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
@@ -129,31 +129,31 @@ func (f *Dir) writeFile(name string, content []byte) error {
 
 // SetAside moves the data of a cluster that this node has left into a new subdirectory, and returns
 // its path. The node can then join again, and nothing is lost.
-func (f *Dir) SetAside(clusterID string) (string, error) {
-	if err := os.RemoveAll(filepath.Join(f.Path, FilesDir)); err != nil { // its containers are gone
+func (d *Dir) SetAside(clusterID string) (string, error) {
+	if err := os.RemoveAll(filepath.Join(d.Path, FilesDir)); err != nil { // its containers are gone
 		return "", fmt.Errorf("remove the config files of old containers: %w", err)
 	}
-	return f.moveAside(clusterID, clusterFiles)
+	return d.moveAside(clusterID, clusterFiles)
 }
 
 // SetAsideForRejoin is SetAside for a node that will join the same cluster again. It keeps the node
 // key, by which the other nodes know it, and the containers' files.
-func (f *Dir) SetAsideForRejoin(clusterID string) (string, error) {
+func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
 	kept := func(name string) bool { return name == keyFile || name == CrashLogDir }
-	return f.moveAside(clusterID, slices.DeleteFunc(slices.Clone(clusterFiles), kept))
+	return d.moveAside(clusterID, slices.DeleteFunc(slices.Clone(clusterFiles), kept))
 }
 
 // clusterFiles are the files that belong to a cluster. The identity comes first, so that an
 // interrupted move leaves a node that is not in a cluster.
 var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, "raft.db", "snapshots"}, secretFiles...)
 
-func (f *Dir) moveAside(clusterID string, names []string) (string, error) {
-	to, err := os.MkdirTemp(f.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")
+func (d *Dir) moveAside(clusterID string, names []string) (string, error) {
+	to, err := os.MkdirTemp(d.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")
 	if err != nil {
 		return "", fmt.Errorf("move the cluster's data aside: %w", err)
 	}
 	for _, name := range names {
-		err := os.Rename(filepath.Join(f.Path, name), filepath.Join(to, name))
+		err := os.Rename(filepath.Join(d.Path, name), filepath.Join(to, name))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", fmt.Errorf("move the cluster's data aside: %w", err)
 		}

@@ -26,8 +26,8 @@ const (
 var secretFiles = []string{keyFile, CertFile, authorityFile, ClusterKeyFile, gossipFile}
 
 // readPrivateFile reads a file, provided that no other user can read or replace it.
-func (f *Dir) readPrivateFile(name string) ([]byte, error) {
-	path := filepath.Join(f.Path, name)
+func (d *Dir) readPrivateFile(name string) ([]byte, error) {
+	path := filepath.Join(d.Path, name)
 	err := pki.CheckPrivate(path)
 	if err == nil {
 		err = pki.CheckOwner(path)
@@ -42,9 +42,9 @@ func (f *Dir) readPrivateFile(name string) ([]byte, error) {
 }
 
 // CheckPermissions fails if another user owns or can read a key file.
-func (f *Dir) CheckPermissions() error {
+func (d *Dir) CheckPermissions() error {
 	for _, name := range append([]string{IdentityFile}, secretFiles...) {
-		if _, err := f.readPrivateFile(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if _, err := d.readPrivateFile(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -53,12 +53,12 @@ func (f *Dir) CheckPermissions() error {
 
 // NodeKey returns this node's private key. It creates one unless there is one, for example from an
 // interrupted join.
-func (f *Dir) NodeKey() (*ecdsa.PrivateKey, error) {
-	b, err := f.readPrivateFile(keyFile)
+func (d *Dir) NodeKey() (*ecdsa.PrivateKey, error) {
+	b, err := d.readPrivateFile(keyFile)
 	if err == nil {
 		key, err := pki.DecodeKey(b)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %s: %w: move it away, and a new key is created", ErrUnusable, filepath.Join(f.Path, keyFile), err)
+			return nil, fmt.Errorf("%w: %s: %w: move it away, and a new key is created", ErrUnusable, filepath.Join(d.Path, keyFile), err)
 		}
 		return key, nil
 	}
@@ -73,20 +73,20 @@ func (f *Dir) NodeKey() (*ecdsa.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	return key, f.writeFile(keyFile, b)
+	return key, d.writeFile(keyFile, b)
 }
 
 // ClusterKey reads the cluster key. With create set, it creates one if there is none.
-func (f *Dir) ClusterKey(create bool) ([]byte, error) {
-	b, err := f.readPrivateFile(ClusterKeyFile)
+func (d *Dir) ClusterKey(create bool) ([]byte, error) {
+	b, err := d.readPrivateFile(ClusterKeyFile)
 	if create && errors.Is(err, fs.ErrNotExist) {
 		key := pki.NewSealKey()
-		return key, f.SaveClusterKey(key)
+		return key, d.SaveClusterKey(key)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return decodeClusterKey(b, filepath.Join(f.Path, ClusterKeyFile))
+	return decodeClusterKey(b, filepath.Join(d.Path, ClusterKeyFile))
 }
 
 func decodeClusterKey(b []byte, path string) ([]byte, error) {
@@ -98,13 +98,13 @@ func decodeClusterKey(b []byte, path string) ([]byte, error) {
 }
 
 // SaveClusterKey writes the cluster key.
-func (f *Dir) SaveClusterKey(key []byte) error {
-	return f.writeFile(ClusterKeyFile, pki.EncodeSealKey(key))
+func (d *Dir) SaveClusterKey(key []byte) error {
+	return d.writeFile(ClusterKeyFile, pki.EncodeSealKey(key))
 }
 
 // GossipKeys reads the gossip keys. The first one encrypts outgoing messages.
-func (f *Dir) GossipKeys() ([][]byte, error) {
-	b, err := f.readPrivateFile(gossipFile)
+func (d *Dir) GossipKeys() ([][]byte, error) {
+	b, err := d.readPrivateFile(gossipFile)
 	if err != nil {
 		return nil, err
 	}
@@ -112,24 +112,24 @@ func (f *Dir) GossipKeys() ([][]byte, error) {
 	for _, line := range bytes.Fields(b) {
 		k, err := base64.StdEncoding.DecodeString(string(line))
 		if err != nil || len(k) != GossipKeyLen {
-			return nil, fmt.Errorf("%w: %s contains an invalid key: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(f.Path, gossipFile))
+			return nil, fmt.Errorf("%w: %s contains an invalid key: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(d.Path, gossipFile))
 		}
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(f.Path, gossipFile))
+		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(d.Path, gossipFile))
 	}
 	return keys, nil
 }
 
 // SaveGossipKeys writes the gossip keys.
-func (f *Dir) SaveGossipKeys(keys [][]byte) error {
+func (d *Dir) SaveGossipKeys(keys [][]byte) error {
 	var b []byte
 	for _, k := range keys {
 		b = base64.StdEncoding.AppendEncode(b, k)
 		b = append(b, '\n')
 	}
-	return f.writeFile(gossipFile, b)
+	return d.writeFile(gossipFile, b)
 }
 
 // GossipKeyLen selects AES-256.
@@ -137,18 +137,18 @@ const GossipKeyLen = 32
 
 // SaveCredentials writes the trusted CAs and the node's certificate. After a crash between the two
 // writes, the node starts with the old certificate and syncs with the state again.
-func (f *Dir) SaveCredentials(c *pki.Credentials) error {
-	if err := f.writeFile(authorityFile, pki.EncodeCerts(c.CAs...)); err != nil {
+func (d *Dir) SaveCredentials(c *pki.Credentials) error {
+	if err := d.writeFile(authorityFile, pki.EncodeCerts(c.CAs...)); err != nil {
 		return err
 	}
-	return f.writeFile(CertFile, pki.EncodeCerts(c.Cert))
+	return d.writeFile(CertFile, pki.EncodeCerts(c.Cert))
 }
 
 // Credentials reads what SaveCredentials wrote, and the node's key.
-func (f *Dir) Credentials(cluster string) (*pki.Credentials, error) {
+func (d *Dir) Credentials(cluster string) (*pki.Credentials, error) {
 	parts := map[string][]byte{}
 	for _, name := range []string{keyFile, CertFile, authorityFile} {
-		b, err := f.readPrivateFile(name)
+		b, err := d.readPrivateFile(name)
 		if err != nil {
 			return nil, err
 		}

@@ -19,8 +19,8 @@ import (
 // serves from it until the log has caught up.
 
 // LoadView returns the saved view, or nil if there is none.
-func (f *Dir) LoadView() (*fsm.State, error) {
-	path := filepath.Join(f.Path, ViewFile)
+func (d *Dir) LoadView() (*fsm.State, error) {
+	path := filepath.Join(d.Path, ViewFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -36,12 +36,12 @@ func (f *Dir) LoadView() (*fsm.State, error) {
 }
 
 // SaveView writes a view of the state.
-func (f *Dir) SaveView(v *fsm.State) error {
+func (d *Dir) SaveView(v *fsm.State) error {
 	var b bytes.Buffer
 	if err := fsm.WriteSnapshot(&b, v); err != nil {
 		return err
 	}
-	return f.writeFile(ViewFile, b.Bytes())
+	return d.writeFile(ViewFile, b.Bytes())
 }
 
 // viewSaveInterval limits how often the view is written. A rolling update changes the state many
@@ -60,7 +60,7 @@ type ViewSource interface {
 
 // PersistViews saves the view whenever the state changes, until ctx is done. A full disk is logged
 // once and has no other effect.
-func (f *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Logger) error {
+func (d *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Logger) error {
 	changed, end := source.Subscribe()
 	defer end()
 	var saved uint64
@@ -68,7 +68,7 @@ func (f *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Log
 	for {
 		var retry <-chan time.Time
 		if v := source.View(); v.Changed > saved {
-			err := f.SaveView(v)
+			err := d.SaveView(v)
 			if err == nil {
 				saved = v.Changed
 			} else {

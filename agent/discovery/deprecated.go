@@ -3,10 +3,10 @@ package discovery
 import "net/netip"
 
 // Deprecated: Use [Discovery.Allows].
-func (n *Discovery) May(a netip.Addr) bool { return n.Allows(a) }
+func (dy *Discovery) May(a netip.Addr) bool { return dy.Allows(a) }
 
 // Deprecated: Use [Discovery.DNSAddress].
-func (n *Discovery) First() netip.Addr { return n.DNSAddress() }
+func (dy *Discovery) First() netip.Addr { return dy.DNSAddress() }
 
 // Deprecated: Use [Discovery.ProxyAddress].
-func (n *Discovery) Entry() string { return n.ProxyAddress() }
+func (dy *Discovery) Entry() string { return dy.ProxyAddress() }

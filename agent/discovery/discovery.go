@@ -79,88 +79,88 @@ func Open(cfg Config) *Discovery {
 // Run serves DNS and maintains the service listeners until ctx is done. It releases the address
 // block when held is done, so that the node's next process can acquire it while this one still
 // serves.
-func (n *Discovery) Run(ctx, held context.Context) error {
-	if n.block == nil {
+func (dy *Discovery) Run(ctx, held context.Context) error {
+	if dy.block == nil {
 		return nil
 	}
-	defer context.AfterFunc(held, n.Close)()
+	defer context.AfterFunc(held, dy.Close)()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return n.runDNS(ctx) })
-	g.Go(func() error { return n.runListeners(ctx) })
+	g.Go(func() error { return dy.runDNS(ctx) })
+	g.Go(func() error { return dy.runListeners(ctx) })
 	return g.Wait()
 }
 
 // Close releases the address block.
-func (n *Discovery) Close() {
-	if n != nil && n.block != nil {
-		n.block.release()
+func (dy *Discovery) Close() {
+	if dy != nil && dy.block != nil {
+		dy.block.release()
 	}
 }
 
 // Block returns the range of service addresses, or the zero Prefix if there is none.
-func (n *Discovery) Block() netip.Prefix {
-	if n == nil || n.block == nil {
+func (dy *Discovery) Block() netip.Prefix {
+	if dy == nil || dy.block == nil {
 		return netip.Prefix{}
 	}
-	return n.block.prefix
+	return dy.block.prefix
 }
 
 // Address returns the address of the service with the given number, or the zero Addr if it has
 // none.
-func (n *Discovery) Address(number int) netip.Addr {
-	if !n.Block().IsValid() {
+func (dy *Discovery) Address(number int) netip.Addr {
+	if !dy.Block().IsValid() {
 		return netip.Addr{}
 	}
-	return n.block.serviceAddr(number)
+	return dy.block.serviceAddr(number)
 }
 
 // DNSAddress returns the address of the DNS server, or the zero Addr if there is none.
-func (n *Discovery) DNSAddress() netip.Addr {
-	if !n.Block().IsValid() {
+func (dy *Discovery) DNSAddress() netip.Addr {
+	if !dy.Block().IsValid() {
 		return netip.Addr{}
 	}
-	return n.block.firstAddr()
+	return dy.block.firstAddr()
 }
 
 // ProxyAddress returns the address at which containers reach the routes of all services, or "".
-func (n *Discovery) ProxyAddress() string {
-	if !n.Block().IsValid() {
+func (dy *Discovery) ProxyAddress() string {
+	if !dy.Block().IsValid() {
 		return ""
 	}
-	return net.JoinHostPort(n.block.firstAddr().String(), "80")
+	return net.JoinHostPort(dy.block.firstAddr().String(), "80")
 }
 
 // State reports why names or ports cannot be served, and since when. The reason is empty if all is
 // well.
-func (n *Discovery) State() (reason string, since time.Time) {
-	if n == nil {
+func (dy *Discovery) State() (reason string, since time.Time) {
+	if dy == nil {
 		return "", time.Time{}
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for addr, fault := range n.faults { // reporting one fault is enough
+	dy.mu.Lock()
+	defer dy.mu.Unlock()
+	for addr, fault := range dy.faults { // reporting one fault is enough
 		if addr != "" {
 			fault = addr + ": " + fault
 		}
-		return fault, n.since
+		return fault, dy.since
 	}
 	return "", time.Time{}
 }
 
 // setFault records that addr cannot be served, or clears the fault if err is nil.
-func (n *Discovery) setFault(addr string, err error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	was, known := n.faults[addr]
+func (dy *Discovery) setFault(addr string, err error) {
+	dy.mu.Lock()
+	defer dy.mu.Unlock()
+	was, known := dy.faults[addr]
 	switch {
 	case err == nil:
-		delete(n.faults, addr)
+		delete(dy.faults, addr)
 	case !known || was != err.Error():
-		if len(n.faults) == 0 {
-			n.since = time.Now()
+		if len(dy.faults) == 0 {
+			dy.since = time.Now()
 		}
-		n.faults[addr] = err.Error()
-		n.cfg.Logger.Warn("failed to serve service discovery address; will retry", "addr", addr, "reason", err)
+		dy.faults[addr] = err.Error()
+		dy.cfg.Logger.Warn("failed to serve service discovery address; will retry", "addr", addr, "reason", err)
 	}
 }
 

@@ -15,9 +15,9 @@ const Zone = "orch"
 const dnsFaultKey = "DNS"
 
 // runDNS serves DNS over UDP and TCP until ctx is done, retrying after failures.
-func (n *Discovery) runDNS(ctx context.Context) error {
+func (dy *Discovery) runDNS(ctx context.Context) error {
 	for ctx.Err() == nil {
-		n.setFault(dnsFaultKey, n.serveDNS(ctx, net.JoinHostPort(n.block.firstAddr().String(), "53")))
+		dy.setFault(dnsFaultKey, dy.serveDNS(ctx, net.JoinHostPort(dy.block.firstAddr().String(), "53")))
 		select {
 		case <-ctx.Done():
 		case <-time.After(listenRetryInterval):
@@ -26,7 +26,7 @@ func (n *Discovery) runDNS(ctx context.Context) error {
 	return nil
 }
 
-func (n *Discovery) serveDNS(ctx context.Context, addr string) error {
+func (dy *Discovery) serveDNS(ctx context.Context, addr string) error {
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {
 		return fmt.Errorf("%w; containers can only resolve services that existed when they started: stop the process that uses the port", err)
@@ -37,14 +37,14 @@ func (n *Discovery) serveDNS(ctx context.Context, addr string) error {
 		return err
 	}
 	defer stream.Close()
-	n.setFault(dnsFaultKey, nil)
-	return n.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), n.peers.contains})
+	dy.setFault(dnsFaultKey, nil)
+	return dy.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), dy.peers.contains})
 }
 
 // Find returns the address of the named service.
-func (n *Discovery) Find(name string) (netip.Addr, bool) {
-	for _, s := range n.cfg.Services() {
-		if a := n.block.serviceAddr(s.Number); s.Name == name && a.IsValid() {
+func (dy *Discovery) Find(name string) (netip.Addr, bool) {
+	for _, s := range dy.cfg.Services() {
+		if a := dy.block.serviceAddr(s.Number); s.Name == name && a.IsValid() {
 			return a, true
 		}
 	}
@@ -52,8 +52,8 @@ func (n *Discovery) Find(name string) (netip.Addr, bool) {
 }
 
 // Allows reports whether a client may use service discovery.
-func (n *Discovery) Allows(a netip.Addr) bool { return n.peers.contains(a) }
+func (dy *Discovery) Allows(a netip.Addr) bool { return dy.peers.contains(a) }
 
 // Hosts returns the current names and their addresses in Docker's extra-hosts format. A container
 // can resolve these even when no DNS server responds.
-func (n *Discovery) Hosts() []string { return n.HostsFor(nil) }
+func (dy *Discovery) Hosts() []string { return dy.HostsFor(nil) }

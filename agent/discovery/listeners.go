@@ -18,15 +18,15 @@ const listenRetryInterval = 5 * time.Second
 
 // runListeners keeps a listener open for each port of each service, and runs the per-service DNS
 // servers, until ctx is done.
-func (n *Discovery) runListeners(ctx context.Context) error {
-	changed, unsubscribe := n.cfg.Changed()
+func (dy *Discovery) runListeners(ctx context.Context) error {
+	changed, unsubscribe := dy.cfg.Changed()
 	defer unsubscribe()
 	open := map[endpoint]net.Listener{}
 	resolvers := resolverSet{running: map[serviceResolver]context.CancelFunc{}}
 	defer resolvers.close()
 	for {
-		resolvers.update(ctx, n.wantedResolvers(), n.runResolver)
-		wanted := n.wantedEndpoints()
+		resolvers.update(ctx, dy.wantedResolvers(), dy.runResolver)
+		wanted := dy.wantedEndpoints()
 		for d, l := range open {
 			if !wanted[d] {
 				l.Close() // accepted connections stay open
@@ -38,18 +38,18 @@ func (n *Discovery) runListeners(ctx context.Context) error {
 			if open[d] != nil {
 				continue
 			}
-			l, err := n.listen(ctx, d)
-			n.setFault(d.addr, err)
+			l, err := dy.listen(ctx, d)
+			dy.setFault(d.addr, err)
 			if err != nil {
 				retry = true
 				continue
 			}
-			if n.cfg.Serve(ctx, l, d.service) != nil {
+			if dy.cfg.Serve(ctx, l, d.service) != nil {
 				return nil // the node is shutting down
 			}
 			open[d] = l
 		}
-		n.pruneFaults(wanted)
+		dy.pruneFaults(wanted)
 		var retryAfter <-chan time.Time
 		if retry {
 			retryAfter = time.After(listenRetryInterval)
@@ -64,22 +64,22 @@ func (n *Discovery) runListeners(ctx context.Context) error {
 }
 
 // wantedEndpoints returns the endpoints that should have a listener.
-func (n *Discovery) wantedEndpoints() map[endpoint]bool {
+func (dy *Discovery) wantedEndpoints() map[endpoint]bool {
 	all := map[endpoint]bool{}
-	if n.cfg.Covered != 80 {
-		all[endpoint{n.ProxyAddress(), ""}] = true
+	if dy.cfg.Covered != 80 {
+		all[endpoint{dy.ProxyAddress(), ""}] = true
 	}
-	for _, s := range n.cfg.Services() {
-		if a := n.block.serviceAddr(s.Number); a.IsValid() {
+	for _, s := range dy.cfg.Services() {
+		if a := dy.block.serviceAddr(s.Number); a.IsValid() {
 			for _, port := range s.Ports {
-				if port == n.cfg.Covered {
+				if port == dy.cfg.Covered {
 					continue // the proxy's wildcard listener identifies the service by local address
 				}
 				all[endpoint{net.JoinHostPort(a.String(), strconv.Itoa(port)), s.Name}] = true
 			}
 		}
 		if s.Public != 0 {
-			all[endpoint{net.JoinHostPort(n.cfg.Public, strconv.Itoa(s.Public)), s.Name}] = true
+			all[endpoint{net.JoinHostPort(dy.cfg.Public, strconv.Itoa(s.Public)), s.Name}] = true
 		}
 	}
 	return all
@@ -87,15 +87,15 @@ func (n *Discovery) wantedEndpoints() map[endpoint]bool {
 
 // listen opens the listener for d. During a handover, the next process listens on the same address
 // before this one exits.
-func (n *Discovery) listen(ctx context.Context, d endpoint) (net.Listener, error) {
+func (dy *Discovery) listen(ctx context.Context, d endpoint) (net.Listener, error) {
 	l, err := reusePort.Listen(ctx, "tcp", d.addr)
 	if err != nil {
 		return nil, err
 	}
-	if host, _, _ := net.SplitHostPort(d.addr); host == n.cfg.Public {
+	if host, _, _ := net.SplitHostPort(d.addr); host == dy.cfg.Public {
 		return l, nil
 	}
-	return filteredListener{l.(*net.TCPListener), n.peers.contains}, nil
+	return filteredListener{l.(*net.TCPListener), dy.peers.contains}, nil
 }
 
 // reusePort opens sockets with SO_REUSEPORT, so that two processes of the same user can share a
@@ -108,19 +108,19 @@ var reusePort = net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn)
 }}
 
 // pruneFaults drops the faults of addresses that are no longer wanted.
-func (n *Discovery) pruneFaults(wanted map[endpoint]bool) {
+func (dy *Discovery) pruneFaults(wanted map[endpoint]bool) {
 	keep := map[string]bool{dnsFaultKey: true, "": true}
 	for d := range wanted {
 		keep[d.addr] = true
 	}
-	for r := range n.wantedResolvers() {
+	for r := range dy.wantedResolvers() {
 		keep[r.faultKey()] = true
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for addr := range n.faults {
+	dy.mu.Lock()
+	defer dy.mu.Unlock()
+	for addr := range dy.faults {
 		if !keep[addr] {
-			delete(n.faults, addr)
+			delete(dy.faults, addr)
 		}
 	}
 }

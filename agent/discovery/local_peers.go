@@ -20,17 +20,17 @@ type localPeers struct {
 // peerRefreshInterval is how long the list of this host's addresses is cached.
 const peerRefreshInterval = 2 * time.Second
 
-func (n *localPeers) contains(a netip.Addr) bool {
+func (l *localPeers) contains(a netip.Addr) bool {
 	a = a.Unmap()
 	if a.IsLoopback() || inServiceRange(a) {
 		return true
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if time.Since(n.refreshedAt) > peerRefreshInterval {
-		n.refreshedAt, n.ranges = time.Now(), localPrefixes(n.bridge)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.refreshedAt) > peerRefreshInterval {
+		l.refreshedAt, l.ranges = time.Now(), localPrefixes(l.bridge)
 	}
-	for _, p := range n.ranges {
+	for _, p := range l.ranges {
 		if p.Contains(a) {
 			return true
 		}
@@ -72,13 +72,13 @@ type filteredListener struct {
 	allow func(netip.Addr) bool
 }
 
-func (g filteredListener) Accept() (net.Conn, error) {
+func (l filteredListener) Accept() (net.Conn, error) {
 	for {
-		conn, err := g.TCPListener.Accept()
+		conn, err := l.TCPListener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if from, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil && g.allow(from.Addr()) {
+		if from, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil && l.allow(from.Addr()) {
 			return conn, nil
 		}
 		conn.Close()

@@ -15,29 +15,29 @@ import (
 
 // Resolver returns the address of the DNS server for a container of a service whose spec has the
 // given separated names.
-func (n *Discovery) Resolver(service string, separated map[string]string) netip.Addr {
+func (dy *Discovery) Resolver(service string, separated map[string]string) netip.Addr {
 	if len(separated) > 0 {
-		if a, ok := n.Find(service); ok {
+		if a, ok := dy.Find(service); ok {
 			return a
 		}
 	}
-	return n.DNSAddress()
+	return dy.DNSAddress()
 }
 
 // FindAt is like Find, for clients of the DNS server at the given address.
-func (n *Discovery) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
-	for _, s := range n.cfg.Services() {
-		if target, ok := s.Separated[name]; ok && n.block.serviceAddr(s.Number) == server {
-			return n.Find(target)
+func (dy *Discovery) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
+	for _, s := range dy.cfg.Services() {
+		if target, ok := s.Separated[name]; ok && dy.block.serviceAddr(s.Number) == server {
+			return dy.Find(target)
 		}
 	}
-	return n.Find(name)
+	return dy.Find(name)
 }
 
 // HostsFor is like Hosts, for a container with the given separated names. A name whose service does
 // not exist yet is left to DNS, so that it never resolves to another project's service.
-func (n *Discovery) HostsFor(separated map[string]string) (out []string) {
-	if !n.Block().IsValid() {
+func (dy *Discovery) HostsFor(separated map[string]string) (out []string) {
+	if !dy.Block().IsValid() {
 		return nil
 	}
 	addrs := map[string]netip.Addr{}
@@ -46,8 +46,8 @@ func (n *Discovery) HostsFor(separated map[string]string) (out []string) {
 			out = append(out, name+":"+a.String(), name+"."+Zone+":"+a.String())
 		}
 	}
-	for _, s := range n.cfg.Services() {
-		addrs[s.Name] = n.block.serviceAddr(s.Number)
+	for _, s := range dy.cfg.Services() {
+		addrs[s.Name] = dy.block.serviceAddr(s.Number)
 		if _, hidden := separated[s.Name]; !hidden {
 			add(s.Name, addrs[s.Name])
 		}
@@ -66,10 +66,10 @@ type serviceResolver struct {
 
 func (r serviceResolver) faultKey() string { return dnsFaultKey + " at " + r.addr.String() }
 
-func (n *Discovery) wantedResolvers() map[serviceResolver]bool {
+func (dy *Discovery) wantedResolvers() map[serviceResolver]bool {
 	wanted := map[serviceResolver]bool{}
-	for _, s := range n.cfg.Services() {
-		if a := n.block.serviceAddr(s.Number); a.IsValid() && len(s.Separated) > 0 {
+	for _, s := range dy.cfg.Services() {
+		if a := dy.block.serviceAddr(s.Number); a.IsValid() && len(s.Separated) > 0 {
 			wanted[serviceResolver{a, slices.Contains(s.Ports, 53)}] = true
 		}
 	}
@@ -107,10 +107,10 @@ func (s *resolverSet) close() {
 	s.wg.Wait()
 }
 
-func (n *Discovery) runResolver(ctx context.Context, r serviceResolver) {
-	defer n.setFault(r.faultKey(), nil)
+func (dy *Discovery) runResolver(ctx context.Context, r serviceResolver) {
+	defer dy.setFault(r.faultKey(), nil)
 	for ctx.Err() == nil {
-		n.setFault(r.faultKey(), n.serveResolver(ctx, r))
+		dy.setFault(r.faultKey(), dy.serveResolver(ctx, r))
 		select {
 		case <-ctx.Done():
 		case <-time.After(listenRetryInterval):
@@ -118,7 +118,7 @@ func (n *Discovery) runResolver(ctx context.Context, r serviceResolver) {
 	}
 }
 
-func (n *Discovery) serveResolver(ctx context.Context, r serviceResolver) error {
+func (dy *Discovery) serveResolver(ctx context.Context, r serviceResolver) error {
 	addr := net.JoinHostPort(r.addr.String(), "53")
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {
@@ -133,6 +133,6 @@ func (n *Discovery) serveResolver(ctx context.Context, r serviceResolver) error 
 		return err
 	}
 	defer stream.Close()
-	n.setFault(r.faultKey(), nil)
-	return n.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), n.peers.contains})
+	dy.setFault(r.faultKey(), nil)
+	return dy.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), dy.peers.contains})
 }

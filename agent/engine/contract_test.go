@@ -96,38 +96,38 @@ func TestContract(t *testing.T) {
 
 // spec returns a spec with a name unique to this test and a free port. The container is removed
 // when the test ends.
-func (b engineFixture) spec(t *testing.T, env ...string) Spec {
+func (f engineFixture) spec(t *testing.T, env ...string) Spec {
 	t.Helper()
 	name := "orch-engine-" + built.run + "-" + strings.ToLower(filepath.Base(t.Name()))
 	s := Spec{
-		Name: name, Image: b.image, Env: append([]string{"WHO=" + name}, env...),
+		Name: name, Image: f.image, Env: append([]string{"WHO=" + name}, env...),
 		Labels: map[string]string{"orch.test": built.run, "case": t.Name()},
 		HostIP: built.addr, HostPort: freePort(t), ContainerPort: 8000,
 		MemoryBytes: 64 << 20, NanoCPUs: 1e9, PidsLimit: 64,
 	}
-	t.Cleanup(func() { b.kill(t, s.Name) })
+	t.Cleanup(func() { f.kill(t, s.Name) })
 	return s
 }
 
-func (b engineFixture) kill(t *testing.T, id string) {
-	if err := b.Kill(context.WithoutCancel(t.Context()), id); err != nil {
+func (f engineFixture) kill(t *testing.T, id string) {
+	if err := f.Kill(context.WithoutCancel(t.Context()), id); err != nil {
 		t.Error(err)
 	}
 }
 
 // stop stops a container. It fails the test instead of waiting for a grace period of an hour.
-func (b engineFixture) stop(t *testing.T, id string, grace time.Duration) {
+func (f engineFixture) stop(t *testing.T, id string, grace time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if err := b.Stop(ctx, id, grace); err != nil {
+	if err := f.Stop(ctx, id, grace); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (b engineFixture) run(t *testing.T, s Spec) Container {
+func (f engineFixture) run(t *testing.T, s Spec) Container {
 	t.Helper()
-	c, err := b.Run(t.Context(), s)
+	c, err := f.Run(t.Context(), s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,18 +169,18 @@ func waitForHello(t *testing.T, addr, name string) {
 
 func (s Spec) addr() string { return net.JoinHostPort(s.HostIP, fmt.Sprint(s.HostPort)) }
 
-func (b engineFixture) state(t *testing.T, id string) string {
+func (f engineFixture) state(t *testing.T, id string) string {
 	t.Helper()
-	c, err := b.Inspect(t.Context(), id)
+	c, err := f.Inspect(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c.State
 }
 
-func (b engineFixture) wantRemoved(t *testing.T, id string) {
+func (f engineFixture) wantRemoved(t *testing.T, id string) {
 	t.Helper()
-	if c, err := b.Inspect(t.Context(), id); !errors.Is(err, ErrNotFound) {
+	if c, err := f.Inspect(t.Context(), id); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("inspect of a removed container: %+v, %v; want ErrNotFound", c, err)
 	}
 }

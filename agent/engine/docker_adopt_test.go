@@ -11,14 +11,14 @@ import (
 )
 
 // serveReleased starts a container as earlier releases did: the VOLUMEs are left to Docker.
-func (b volumeFixture) serveReleased(t *testing.T, s Spec) Container {
+func (f volumeFixture) serveReleased(t *testing.T, s Spec) Container {
 	t.Helper()
 	for _, m := range s.Mounts {
 		mustAll(t, os.MkdirAll(m.Source, 0o700), os.Chown(m.Source, 1000, 2000))
 	}
-	id, err := b.d.create(t.Context(), containerPlan{s, imageConfig{name: s.Image}, volumeLayout{mounts: s.Mounts}})
-	mustAll(t, err, b.d.start(t.Context(), id))
-	return b.serve(t, s)
+	id, err := f.d.create(t.Context(), containerPlan{s, imageConfig{name: s.Image}, volumeLayout{mounts: s.Mounts}})
+	mustAll(t, err, f.d.start(t.Context(), id))
+	return f.serve(t, s)
 }
 
 func anonymousVolume(t *testing.T, c Container, target string) string {

@@ -64,30 +64,30 @@ type spareContainer struct {
 	plan containerPlan
 }
 
-func (all *spareSet) put(name string, s spareContainer) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if all.byName == nil {
-		all.byName = map[string]spareContainer{}
+func (ss *spareSet) put(name string, s spareContainer) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if ss.byName == nil {
+		ss.byName = map[string]spareContainer{}
 	}
-	all.byName[name] = s
+	ss.byName[name] = s
 }
 
-func (all *spareSet) take(plan containerPlan) (id string) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
+func (ss *spareSet) take(plan containerPlan) (id string) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
 	plan.WaitForSlot, plan.StartWhenPortFree = nil, false
-	for name, s := range all.byName {
+	for name, s := range ss.byName {
 		if s.plan.image.id == plan.image.id && reflect.DeepEqual(s.plan.Spec, plan.Spec) && reflect.DeepEqual(s.plan.layout, plan.layout) {
-			delete(all.byName, name)
+			delete(ss.byName, name)
 			return s.id
 		}
 	}
 	return ""
 }
 
-func (all *spareSet) forget(name string) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	delete(all.byName, name)
+func (ss *spareSet) forget(name string) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	delete(ss.byName, name)
 }

@@ -25,7 +25,7 @@ type versionProxy struct {
 	security           string
 }
 
-func (r versionProxy) start(t *testing.T, path string) (stop func()) {
+func (v versionProxy) start(t *testing.T, path string) (stop func()) {
 	t.Helper()
 	l, err := net.Listen("unix", path)
 	if err != nil {
@@ -38,12 +38,12 @@ func (r versionProxy) start(t *testing.T, path string) (stop func()) {
 		Transport: transport, FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
 		Rewrite: func(p *httputil.ProxyRequest) { p.Out.URL.Scheme, p.Out.URL.Host = "http", "engine" },
 		ModifyResponse: func(a *http.Response) error {
-			a.Header.Set("Api-Version", fmt.Sprintf("1.%d", r.maxMinor))
-			if r.security == "" || !strings.HasSuffix(a.Request.URL.Path, "/info") {
+			a.Header.Set("Api-Version", fmt.Sprintf("1.%d", v.maxMinor))
+			if v.security == "" || !strings.HasSuffix(a.Request.URL.Path, "/info") {
 				return nil
 			}
 			b, err := io.ReadAll(a.Body)
-			b = bytes.Replace(b, []byte(`"SecurityOptions":[`), []byte(`"SecurityOptions":["`+r.security+`",`), 1)
+			b = bytes.Replace(b, []byte(`"SecurityOptions":[`), []byte(`"SecurityOptions":["`+v.security+`",`), 1)
 			a.Body, a.ContentLength = io.NopCloser(bytes.NewReader(b)), int64(len(b))
 			a.Header.Set("Content-Length", strconv.Itoa(len(b)))
 			return err
@@ -51,10 +51,10 @@ func (r versionProxy) start(t *testing.T, path string) (stop func()) {
 	}
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		version, what, _ := strings.Cut(strings.TrimPrefix(q.URL.Path, "/v1."), "/")
-		if minor, err := strconv.Atoi(version); err == nil && (minor < r.minMinor || minor > r.maxMinor) {
+		if minor, err := strconv.Atoi(version); err == nil && (minor < v.minMinor || minor > v.maxMinor) {
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusBadRequest)
-			fmt.Fprintf(w, `{"message":"client version 1.%d is not supported: 1.%d to 1.%d"}`, minor, r.minMinor, r.maxMinor)
+			fmt.Fprintf(w, `{"message":"client version 1.%d is not supported: 1.%d to 1.%d"}`, minor, v.minMinor, v.maxMinor)
 			return
 		} else if err == nil {
 			q.URL.Path = "/" + what // the real engine supports other versions

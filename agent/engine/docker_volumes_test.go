@@ -78,25 +78,25 @@ func importVolumeImage(t *testing.T, instructions ...string) string {
 }
 
 // rowSpec is a container whose VOLUMEs are kept, with the volume "v" at target unless that is "".
-func (b volumeFixture) rowSpec(t *testing.T, row, target string) Spec {
-	s := b.spec(t)
+func (f volumeFixture) rowSpec(t *testing.T, row, target string) Spec {
+	s := f.spec(t)
 	s.Name += "-" + row
 	s.Labels["keep"] = filepath.Join(".kept", row)
 	if target != "" {
-		s.Mounts = []Mount{{Source: b.path(), Target: target}}
+		s.Mounts = []Mount{{Source: f.path(), Target: target}}
 	}
-	t.Cleanup(func() { b.kill(t, s.Name) })
+	t.Cleanup(func() { f.kill(t, s.Name) })
 	return s
 }
 
 // path is a host path in the volume "v".
-func (b volumeFixture) path(below ...string) string {
-	return filepath.Join(b.dir, "v", filepath.Join(below...))
+func (f volumeFixture) path(below ...string) string {
+	return filepath.Join(f.dir, "v", filepath.Join(below...))
 }
 
-func (b volumeFixture) serve(t *testing.T, s Spec) Container {
+func (f volumeFixture) serve(t *testing.T, s Spec) Container {
 	t.Helper()
-	c := b.run(t, s)
+	c := f.run(t, s)
 	waitForHello(t, s.addr(), strings.TrimPrefix(s.Env[0], "WHO="))
 	return c
 }

@@ -30,18 +30,18 @@ type tailBuffer struct {
 	kept []byte
 }
 
-func (e *tailBuffer) Write(b []byte) (int, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.kept = append(e.kept, b...)
-	if over := len(e.kept) - maxExecOutput; over > 0 {
-		e.kept = append(e.kept[:0], e.kept[over:]...)
+func (t *tailBuffer) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.kept = append(t.kept, b...)
+	if over := len(t.kept) - maxExecOutput; over > 0 {
+		t.kept = append(t.kept[:0], t.kept[over:]...)
 	}
 	return len(b), nil
 }
 
-func (e *tailBuffer) String() string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return strings.ToValidUTF8(strings.TrimSpace(string(e.kept)), "")
+func (t *tailBuffer) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return strings.ToValidUTF8(strings.TrimSpace(string(t.kept)), "")
 }

@@ -49,27 +49,27 @@ const (
 
 // shouldPublish reports whether clients should be directed to the node. A state must last for a
 // while before it has an effect. cutsConns means that withdrawing a node breaks its connections.
-func (s observation) shouldPublish(cutsConns bool) bool {
-	switch s.state {
+func (o observation) shouldPublish(cutsConns bool) bool {
+	switch o.state {
 	case stateServing:
-		return s.published || !s.Dead && s.duration >= s.holdDown
+		return o.published || !o.Dead && o.duration >= o.holdDown
 	case stateLeaving:
-		return s.published && cutsConns
+		return o.published && cutsConns
 	case stateUnresponsive:
-		return s.published && s.duration < unresponsiveGrace
+		return o.published && o.duration < unresponsiveGrace
 	}
-	return s.published && !s.Dead && s.duration < unreachableGrace // the cluster's verdict counts as confirmation
+	return o.published && !o.Dead && o.duration < unreachableGrace // the cluster's verdict counts as confirmation
 }
 
 // undecided reports whether decisions must wait because the node's addresses are not known yet.
-func (s observation) undecided() bool {
+func (o observation) undecided() bool {
 	switch {
-	case len(s.To) > 0 || s.state == stateLeaving:
+	case len(o.To) > 0 || o.state == stateLeaving:
 		return false
-	case s.state == stateUnreachable:
-		return !s.Dead && s.duration < unreachableGrace
+	case o.state == stateUnreachable:
+		return !o.Dead && o.duration < unreachableGrace
 	}
-	return s.duration < unresponsiveGrace
+	return o.duration < unresponsiveGrace
 }
 
 // selectNodes returns the IDs of the nodes to publish. If none of those is serving, it returns all

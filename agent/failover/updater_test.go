@@ -24,25 +24,25 @@ type fakeCluster struct {
 	updater     *Updater
 }
 
-func (w *fakeCluster) Nodes(context.Context) ([]Node, bool, error) { return w.nodes, w.isLeader, nil }
+func (c *fakeCluster) Nodes(context.Context) ([]Node, bool, error) { return c.nodes, c.isLeader, nil }
 
-func (w *fakeCluster) Leads(context.Context) error {
-	if w.partitioned {
+func (c *fakeCluster) Leads(context.Context) error {
+	if c.partitioned {
 		return errors.New("leadership lost")
 	}
 	return nil
 }
 
-func (w *fakeCluster) Points(context.Context) ([]string, error) {
-	return slices.Clone(w.published), w.fault
+func (c *fakeCluster) Points(context.Context) ([]string, error) {
+	return slices.Clone(c.published), c.fault
 }
 
-func (w *fakeCluster) Point(_ context.Context, to []string) (bool, error) {
-	if w.fault != nil {
-		return false, w.fault
+func (c *fakeCluster) Point(_ context.Context, to []string) (bool, error) {
+	if c.fault != nil {
+		return false, c.fault
 	}
-	w.writes++
-	w.published = to
+	c.writes++
+	c.published = to
 	return true, nil
 }
 
@@ -61,11 +61,11 @@ func withUpdater(t *testing.T, do func(w *fakeCluster, k *Updater)) {
 }
 
 // runFor runs the updater for d and returns the published addresses.
-func (w *fakeCluster) runFor(d time.Duration) string {
+func (c *fakeCluster) runFor(d time.Duration) string {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(probeInterval) {
-		w.updater.recordResult(context.Background(), w.updater.reconcile(context.Background()))
+		c.updater.recordResult(context.Background(), c.updater.reconcile(context.Background()))
 	}
-	return fmt.Sprint(w.published)
+	return fmt.Sprint(c.published)
 }
 
 func TestNodeIsWithdrawnAndRepublished(t *testing.T) {

@@ -73,15 +73,15 @@ func (network *testNetwork) startFirewall(edit func(*Config), peers ...string) *
 	return g
 }
 
-func (g *runningFirewall) setPeers(peers ...string) {
+func (f *runningFirewall) setPeers(peers ...string) {
 	list := parseAddrs(append(peers, nodeAddr)...)
-	g.peers.Store(&list)
+	f.peers.Store(&list)
 }
 
 // waitForLog waits until the log contains line.
-func (g *runningFirewall) waitForLog(t *testing.T, line string) {
+func (f *runningFirewall) waitForLog(t *testing.T, line string) {
 	t.Helper()
-	testutil.WaitFor(t, line, func() bool { return strings.Contains(g.log.String(), line) })
+	testutil.WaitFor(t, line, func() bool { return strings.Contains(f.log.String(), line) })
 }
 
 // This test sends real packets, both through Docker's DNAT rules, whatever port the container

@@ -37,27 +37,27 @@ func Dial(path string) (*Conn, error) {
 }
 
 // Send sends a message. After an error the connection is unusable.
-func (l *Conn) Send(message any) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (c *Conn) Send(message any) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	b, err := json.Marshal(message)
 	if err != nil {
 		return err
 	}
-	if err := l.conn.SetWriteDeadline(time.Now().Add(messageTimeout)); err != nil {
+	if err := c.conn.SetWriteDeadline(time.Now().Add(messageTimeout)); err != nil {
 		return err
 	}
-	_, err = l.conn.Write(b)
+	_, err = c.conn.Write(b)
 	return err
 }
 
 // Receive waits for the next message, until the deadline unless that is zero. It returns io.EOF if
 // the other process has exited or closed its side.
-func (l *Conn) Receive(message any, end time.Time) error {
-	if err := l.conn.SetReadDeadline(end); err != nil {
+func (c *Conn) Receive(message any, end time.Time) error {
+	if err := c.conn.SetReadDeadline(end); err != nil {
 		return err
 	}
-	err := l.in.Decode(message)
+	err := c.in.Decode(message)
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) {
 		return io.EOF
 	}
@@ -65,16 +65,16 @@ func (l *Conn) Receive(message any, end time.Time) error {
 }
 
 // CloseWrite signals that this side sends nothing more. The other side may continue.
-func (l *Conn) CloseWrite() error { return l.conn.CloseWrite() }
+func (c *Conn) CloseWrite() error { return c.conn.CloseWrite() }
 
 // Close closes both directions.
-func (l *Conn) Close() error { return l.conn.Close() }
+func (c *Conn) Close() error { return c.conn.Close() }
 
 // maxGreeting bounds the first message, in bytes. Only that one carries files.
 const maxGreeting = 32 << 10
 
 // SendGreeting sends the first message, with files.
-func (l *Conn) SendGreeting(message any, files []*os.File) error {
+func (c *Conn) SendGreeting(message any, files []*os.File) error {
 	b, err := json.Marshal(message)
 	if err != nil {
 		return err
@@ -86,17 +86,17 @@ func (l *Conn) SendGreeting(message any, files []*os.File) error {
 	for i, f := range files {
 		fds[i] = int(f.Fd())
 	}
-	_, _, err = l.conn.WriteMsgUnix(b, unix.UnixRights(fds...), nil)
+	_, _, err = c.conn.WriteMsgUnix(b, unix.UnixRights(fds...), nil)
 	return err
 }
 
 // ReceiveGreeting waits for the first message and its file descriptors.
-func (l *Conn) ReceiveGreeting(message any) (fds []int, err error) {
-	if err := l.conn.SetReadDeadline(time.Now().Add(messageTimeout)); err != nil {
+func (c *Conn) ReceiveGreeting(message any) (fds []int, err error) {
+	if err := c.conn.SetReadDeadline(time.Now().Add(messageTimeout)); err != nil {
 		return nil, err
 	}
 	b, rights := make([]byte, maxGreeting), make([]byte, 4<<10)
-	n, with, _, _, err := l.conn.ReadMsgUnix(b, rights)
+	n, with, _, _, err := c.conn.ReadMsgUnix(b, rights)
 	if err != nil {
 		return nil, err
 	}

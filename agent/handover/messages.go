@@ -30,8 +30,8 @@ type inFlight struct {
 	Served map[string]uint64 `json:"served,omitempty"` // unreported requests, by service
 }
 
-func (h inFlight) equal(o inFlight) bool {
-	return h.Index == o.Index && slices.Equal(h.Loads, o.Loads) && maps.Equal(h.Served, o.Served)
+func (f inFlight) equal(o inFlight) bool {
+	return f.Index == o.Index && slices.Equal(f.Loads, o.Loads) && maps.Equal(f.Served, o.Served)
 }
 
 func compareLoads(a, b proxy.RowLoad) int {

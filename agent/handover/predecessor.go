@@ -72,11 +72,11 @@ var errPredecessorExited = errors.New("the old orchd exited during the handover"
 // Run receives the predecessor's reports until it exits, and passes the requests that it served to
 // p. When ctx is done it asks the predecessor to exit soon. If this process is itself being
 // replaced, the predecessor's connections get the full drain time.
-func (f *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
-	defer f.conn.Close()
+func (pr *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
+	defer pr.conn.Close()
 	hangUp := func() {
-		f.conn.CloseWrite()
-		time.AfterFunc(DrainTimeout+time.Second, func() { f.conn.Close() })
+		pr.conn.CloseWrite()
+		time.AfterFunc(DrainTimeout+time.Second, func() { pr.conn.Close() })
 	}
 	defer context.AfterFunc(ctx, func() {
 		if r, ok := context.Cause(ctx).(proxy.TakenOver); ok {
@@ -88,9 +88,9 @@ func (f *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 	counted := map[string]uint64{}
 	for {
 		var w message
-		if err := f.conn.Receive(&w, time.Time{}); err != nil {
-			f.remaining.Store(nil)
-			if !f.serving.Load() && ctx.Err() == nil {
+		if err := pr.conn.Receive(&w, time.Time{}); err != nil {
+			pr.remaining.Store(nil)
+			if !pr.serving.Load() && ctx.Err() == nil {
 				return errPredecessorExited // systemd may have stopped it, and tracks only one of the two processes
 			}
 			return nil
@@ -98,7 +98,7 @@ func (f *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 		if w.InFlight == nil {
 			continue
 		}
-		f.remaining.Store(w.InFlight)
+		pr.remaining.Store(w.InFlight)
 		for service, n := range w.InFlight.Served {
 			p.AddServed(service, n-min(counted[service], n))
 			counted[service] = n
@@ -107,37 +107,37 @@ func (f *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 }
 
 // Close closes the connection to the predecessor.
-func (f *Predecessor) Close() error { return f.conn.Close() }
+func (pr *Predecessor) Close() error { return pr.conn.Close() }
 
 // StopAccepting tells the predecessor that this process now accepts the connections.
-func (f *Predecessor) StopAccepting() {
-	if f != nil {
-		f.serving.Store(true)
-		f.send(message{Serving: true})
+func (pr *Predecessor) StopAccepting() {
+	if pr != nil {
+		pr.serving.Store(true)
+		pr.send(message{Serving: true})
 	}
 }
 
 // SetTable sends the predecessor a routing table, so that it too stops sending requests to draining
 // rows.
-func (f *Predecessor) SetTable(t proxy.Table) {
-	if f != nil && f.remaining.Load() != nil {
-		f.send(message{Table: &t})
+func (pr *Predecessor) SetTable(t proxy.Table) {
+	if pr != nil && pr.remaining.Load() != nil {
+		pr.send(message{Table: &t})
 	}
 }
 
-func (f *Predecessor) send(w message) {
-	if f.conn.Send(w) != nil {
-		f.conn.Close() // it has exited or hangs
+func (pr *Predecessor) send(w message) {
+	if pr.conn.Send(w) != nil {
+		pr.conn.Close() // it has exited or hangs
 	}
 }
 
 // MergeLoads combines this process's routing table index and in-flight requests with the
 // predecessor's. It returns the older index and the requests of both.
-func (f *Predecessor) MergeLoads(index uint64, loads []proxy.RowLoad) (uint64, []proxy.RowLoad) {
-	if f == nil {
+func (pr *Predecessor) MergeLoads(index uint64, loads []proxy.RowLoad) (uint64, []proxy.RowLoad) {
+	if pr == nil {
 		return index, loads
 	}
-	remaining := f.remaining.Load()
+	remaining := pr.remaining.Load()
 	if remaining == nil {
 		return index, loads
 	}

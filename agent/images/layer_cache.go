@@ -61,28 +61,28 @@ func newLayerCache(dir string) *layerCache {
 // acquire returns the entry for an image and whether it is new, in which case the caller must fill
 // it. The caller must release it. Size is the disk space that it may need, in bytes. Expected lists
 // the layers that will arrive; nil means all.
-func (s *layerCache) acquire(key string, size int64, expected []string) (entry *cacheEntry, fresh bool, err error) {
-	if err := s.initDir(); err != nil {
+func (c *layerCache) acquire(key string, size int64, expected []string) (entry *cacheEntry, fresh bool, err error) {
+	if err := c.initDir(); err != nil {
 		return nil, false, err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if entry := s.items[key]; entry != nil && !entry.hasFailed() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if entry := c.items[key]; entry != nil && !entry.hasFailed() {
 		entry.addUsers(1)
 		return entry, false, nil
 	}
-	if free, _, err := diskSpace(s.dir); err != nil || free < size+diskReserve {
-		return nil, false, errors.Join(err, fmt.Errorf("not enough disk space in %s: %s free, %s needed", s.dir, units.HumanSize(float64(free)), units.HumanSize(float64(size+diskReserve))))
+	if free, _, err := diskSpace(c.dir); err != nil || free < size+diskReserve {
+		return nil, false, errors.Join(err, fmt.Errorf("not enough disk space in %s: %s free, %s needed", c.dir, units.HumanSize(float64(free)), units.HumanSize(float64(size+diskReserve))))
 	}
-	dir, err := os.MkdirTemp(s.dir, "image-")
+	dir, err := os.MkdirTemp(c.dir, "image-")
 	if err != nil {
 		return nil, false, err
 	}
 	entry = &cacheEntry{dir: dir, expected: expected, sizes: map[string]int64{}, users: 1, lastUsed: time.Now(), changed: make(chan struct{})}
-	if old := s.items[key]; old != nil {
-		s.items[old.dir] = old // evicted once its users have released it
+	if old := c.items[key]; old != nil {
+		c.items[old.dir] = old // evicted once its users have released it
 	}
-	s.items[key] = entry
+	c.items[key] = entry
 	return entry, true, nil
 }
 
@@ -95,12 +95,12 @@ func diskSpace(dir string) (free, total int64, err error) {
 }
 
 // evictIdle removes the entries without users that have expired or failed.
-func (s *layerCache) evictIdle(now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for key, entry := range s.items {
+func (c *layerCache) evictIdle(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key, entry := range c.items {
 		if entry.isIdle(now) {
-			delete(s.items, key)
+			delete(c.items, key)
 			os.RemoveAll(entry.dir)
 		}
 	}

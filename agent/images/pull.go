@@ -211,10 +211,10 @@ type progressReader struct {
 	progress    func(done, total int64)
 }
 
-func (c *progressReader) Read(p []byte) (int, error) {
-	n, err := c.r.Read(p)
-	c.done += int64(n)
-	c.progress(c.done, c.total)
+func (pr *progressReader) Read(p []byte) (int, error) {
+	n, err := pr.r.Read(p)
+	pr.done += int64(n)
+	pr.progress(pr.done, pr.total)
 	return n, err
 }
 

@@ -53,76 +53,76 @@ type fakeBackend struct {
 	free         int64  // free bytes on a 100 GiB disk; 0 means that it is empty
 }
 
-func (m *fakeBackend) diskSpace(string) (free, total int64, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return cmp.Or(m.free, 100<<30), 100 << 30, nil
+func (f *fakeBackend) diskSpace(string) (free, total int64, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return cmp.Or(f.free, 100<<30), 100 << 30, nil
 }
 
-func (m *fakeBackend) Image(_ context.Context, name string) (LocalImage, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.down {
+func (f *fakeBackend) Image(_ context.Context, name string) (LocalImage, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.down {
 		return LocalImage{}, errors.New("it is down")
 	}
-	return m.images[name], nil
+	return f.images[name], nil
 }
-func (m *fakeBackend) addImage(name string, i LocalImage) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.images[name], m.images[i.ID] = i, i
+func (f *fakeBackend) addImage(name string, i LocalImage) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.images[name], f.images[i.ID] = i, i
 }
-func (m *fakeBackend) Tag(ctx context.Context, id, name string) error {
-	i, _ := m.Image(ctx, id)
-	m.addImage(name, i)
+func (f *fakeBackend) Tag(ctx context.Context, id, name string) error {
+	i, _ := f.Image(ctx, id)
+	f.addImage(name, i)
 	return nil
 }
-func (m *fakeBackend) Untag(_ context.Context, name string) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.images, name)
+func (f *fakeBackend) Untag(_ context.Context, name string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.images, name)
 	return nil
 }
-func (m *fakeBackend) Names(_ context.Context, repository string) (names []string, _ error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for name := range m.images {
+func (f *fakeBackend) Names(_ context.Context, repository string) (names []string, _ error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for name := range f.images {
 		if strings.HasPrefix(name, repository+":") {
 			names = append(names, name)
 		}
 	}
 	return names, nil
 }
-func (m *fakeBackend) Save(context.Context, string) (io.ReadCloser, error) {
-	return io.NopCloser(bytes.NewReader(m.saved)), nil
+func (f *fakeBackend) Save(context.Context, string) (io.ReadCloser, error) {
+	return io.NopCloser(bytes.NewReader(f.saved)), nil
 }
-func (m *fakeBackend) Stack(context.Context, []string) (int, error) { return 1, nil }
-func (m *fakeBackend) Platform(context.Context) (string, error)     { return "linux/arm64", nil }
-func (m *fakeBackend) Load(_ context.Context, r io.Reader) error {
+func (f *fakeBackend) Stack(context.Context, []string) (int, error) { return 1, nil }
+func (f *fakeBackend) Platform(context.Context) (string, error)     { return "linux/arm64", nil }
+func (f *fakeBackend) Load(_ context.Context, r io.Reader) error {
 	b, err := io.ReadAll(r)
 	name, fingerprint, _ := strings.Cut(string(b), " ")
-	m.addImage(name, LocalImage{ID: "loaded", Fingerprint: fingerprint})
+	f.addImage(name, LocalImage{ID: "loaded", Fingerprint: fingerprint})
 	return err
 }
-func (m *fakeBackend) Pinned(name, digest string) string { return name + "@" + digest }
-func (m *fakeBackend) Pull(ctx context.Context, name, digest string, progress func(done, total int64)) error {
-	m.mu.Lock()
-	m.pulls++
-	m.mu.Unlock()
+func (f *fakeBackend) Pinned(name, digest string) string { return name + "@" + digest }
+func (f *fakeBackend) Pull(ctx context.Context, name, digest string, progress func(done, total int64)) error {
+	f.mu.Lock()
+	f.pulls++
+	f.mu.Unlock()
 	progress(1, 2)
-	if err := m.pull(ctx); err != nil {
+	if err := f.pull(ctx); err != nil {
 		return err
 	}
-	m.addImage(m.Pinned(name, digest), LocalImage{ID: "pulled", Digest: digest})
+	f.addImage(f.Pinned(name, digest), LocalImage{ID: "pulled", Digest: digest})
 	return nil
 }
-func (m *fakeBackend) About(context.Context, string, string) (LocalImage, error) {
-	return LocalImage{Platform: cmp.Or(m.peerPlatform, "linux/arm64/v8"), Size: 10}, nil
+func (f *fakeBackend) About(context.Context, string, string) (LocalImage, error) {
+	return LocalImage{Platform: cmp.Or(f.peerPlatform, "linux/arm64/v8"), Size: 10}, nil
 }
-func (m *fakeBackend) Fetch(_ context.Context, node, key string, skip int) (io.ReadCloser, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.archives++
+func (f *fakeBackend) Fetch(_ context.Context, node, key string, skip int) (io.ReadCloser, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.archives++
 	_, digits, _ := strings.Cut(key, ":")
 	return io.NopCloser(strings.NewReader("orch/c1:" + digits + " " + key)), nil
 }

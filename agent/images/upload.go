@@ -184,10 +184,10 @@ func (s *Store) UploadLayer(key, layer string, from, size int64, r io.Reader) er
 }
 
 // acquireUpload returns the entry of an upload in progress, or nil. The caller must release it.
-func (s *layerCache) acquireUpload(key string) *cacheEntry {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	entry := s.items[key]
+func (c *layerCache) acquireUpload(key string) *cacheEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entry := c.items[key]
 	if entry == nil || entry.hasFailed() || entry.expected == nil {
 		return nil
 	}

@@ -46,34 +46,34 @@ func newMemberTable() *memberTable {
 	return &memberTable{nodes: map[string]*memberEntry{}, changed: make(chan struct{}, 1)}
 }
 
-func (r *memberTable) notifyChanged() {
+func (t *memberTable) notifyChanged() {
 	select {
-	case r.changed <- struct{}{}:
+	case t.changed <- struct{}{}:
 	default:
 	}
 }
 
 // recordAlive records that a node has joined or has updated its metadata.
-func (r *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.nodes[id]
+func (t *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.nodes[id]
 	if l == nil {
 		l = &memberEntry{Member: Member{ID: id}}
-		r.nodes[id] = l
+		t.nodes[id] = l
 	}
 	l.Addr, l.Meta, l.leaving = addr, meta.Meta, meta.Leaving
 	if joined || l.Status == "" {
 		l.Status, l.Since, l.lastAck = Alive, now, now
 	}
-	r.notifyChanged()
+	t.notifyChanged()
 }
 
 // recordGone records that memberlist considers a node dead or departed.
-func (r *memberTable) recordGone(id string, now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.nodes[id]
+func (t *memberTable) recordGone(id string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.nodes[id]
 	if l == nil {
 		return
 	}
@@ -81,32 +81,32 @@ func (r *memberTable) recordGone(id string, now time.Time) {
 	if l.leaving {
 		l.Status = Left
 	}
-	r.notifyChanged()
+	t.notifyChanged()
 }
 
 // recordAck records a response to a probe.
-func (r *memberTable) recordAck(id string, now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.nodes[id]
+func (t *memberTable) recordAck(id string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.nodes[id]
 	if l == nil {
 		return
 	}
 	l.lastAck = now
 	if l.Status == Suspect {
 		l.Status, l.Since = Alive, now
-		r.notifyChanged()
+		t.notifyChanged()
 	}
 }
 
 // markSuspects marks the nodes that have not responded for longer than timeout as suspect.
-func (r *memberTable) markSuspects(self string, timeout time.Duration, now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, l := range r.nodes {
+func (t *memberTable) markSuspects(self string, timeout time.Duration, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, l := range t.nodes {
 		if l.ID != self && l.Status == Alive && now.Sub(l.lastAck) > timeout {
 			l.Status, l.Since = Suspect, now
-			r.notifyChanged()
+			t.notifyChanged()
 		}
 	}
 }
@@ -114,29 +114,29 @@ func (r *memberTable) markSuspects(self string, timeout time.Duration, now time.
 // prune removes dead and departed nodes that are no longer allowed, or that have been gone for
 // pruneAfter if there is no Config.Allow. A live node stays even if it is not allowed, because it
 // may be allowed again and memberlist announces it only once.
-func (r *memberTable) prune(allowed func(Member) (ok, known bool), now time.Time) {
-	for _, m := range r.members() {
+func (t *memberTable) prune(allowed func(Member) (ok, known bool), now time.Time) {
+	for _, m := range t.members() {
 		if m.Status != Dead && m.Status != Left {
 			continue
 		}
 		if ok, known := allowed(m); ok && (known || now.Sub(m.Since) < pruneAfter) {
 			continue
 		}
-		r.mu.Lock()
-		if l := r.nodes[m.ID]; l != nil && l.Since.Equal(m.Since) {
-			delete(r.nodes, m.ID)
-			r.notifyChanged()
+		t.mu.Lock()
+		if l := t.nodes[m.ID]; l != nil && l.Since.Equal(m.Since) {
+			delete(t.nodes, m.ID)
+			t.notifyChanged()
 		}
-		r.mu.Unlock()
+		t.mu.Unlock()
 	}
 }
 
 // members returns a copy, sorted by ID.
-func (r *memberTable) members() []Member {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	all := make([]Member, 0, len(r.nodes))
-	for _, l := range r.nodes {
+func (t *memberTable) members() []Member {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := make([]Member, 0, len(t.nodes))
+	for _, l := range t.nodes {
 		all = append(all, l.Member)
 	}
 	slices.SortFunc(all, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
@@ -144,9 +144,9 @@ func (r *memberTable) members() []Member {
 }
 
 // liveAddrs returns the addresses and the number of the nodes that are alive or suspect.
-func (r *memberTable) liveAddrs() (addrs map[string]bool, n int) {
+func (t *memberTable) liveAddrs() (addrs map[string]bool, n int) {
 	addrs = map[string]bool{}
-	for _, m := range r.members() {
+	for _, m := range t.members() {
 		if m.Status == Alive || m.Status == Suspect {
 			addrs[m.Addr] = true
 			n++

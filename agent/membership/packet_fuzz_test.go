@@ -19,17 +19,17 @@ type fakeTransport struct {
 	sentBytes atomic.Int64 // bytes that the node has sent
 }
 
-func (a *fakeTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+func (t *fakeTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	return net.ParseIP(ip), port, nil
 }
-func (a *fakeTransport) WriteTo(b []byte, _ string) (time.Time, error) {
-	a.sentBytes.Add(int64(len(b)))
+func (t *fakeTransport) WriteTo(b []byte, _ string) (time.Time, error) {
+	t.sentBytes.Add(int64(len(b)))
 	return time.Now(), nil
 }
-func (a *fakeTransport) PacketCh() <-chan *memberlist.Packet { return a.packets }
-func (a *fakeTransport) StreamCh() <-chan net.Conn           { return a.streams }
-func (a *fakeTransport) Shutdown() error                     { return nil }
-func (a *fakeTransport) DialTimeout(string, time.Duration) (net.Conn, error) {
+func (t *fakeTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+func (t *fakeTransport) StreamCh() <-chan net.Conn           { return t.streams }
+func (t *fakeTransport) Shutdown() error                     { return nil }
+func (t *fakeTransport) DialTimeout(string, time.Duration) (net.Conn, error) {
 	return nil, errors.New("connection refused")
 }
 

@@ -135,36 +135,36 @@ func newLimitedConn(raw net.Conn, limit time.Duration) *limitedConn {
 	return s
 }
 
-func (s *limitedConn) Read(p []byte) (int, error) {
-	if s.remaining == 0 {
+func (c *limitedConn) Read(p []byte) (int, error) {
+	if c.remaining == 0 {
 		return 0, fmt.Errorf("received more than %d KiB in one stream, which no node of this cluster sends; check what is running at that address", maxStreamBytes>>10)
 	}
-	n, err := s.Conn.Read(p[:min(len(p), s.remaining)])
-	s.remaining -= n
+	n, err := c.Conn.Read(p[:min(len(p), c.remaining)])
+	c.remaining -= n
 	return n, err
 }
 
 // Close unregisters the stream and closes it.
-func (s *limitedConn) Close() error {
-	if s.onClose != nil {
-		s.onClose(s)
+func (c *limitedConn) Close() error {
+	if c.onClose != nil {
+		c.onClose(c)
 	}
-	return s.Conn.Close()
+	return c.Conn.Close()
 }
 
 // The deadline can be shortened but not extended.
 
-func (s *limitedConn) SetDeadline(t time.Time) error { return s.Conn.SetDeadline(s.clampDeadline(t)) }
-func (s *limitedConn) SetReadDeadline(t time.Time) error {
-	return s.Conn.SetReadDeadline(s.clampDeadline(t))
+func (c *limitedConn) SetDeadline(t time.Time) error { return c.Conn.SetDeadline(c.clampDeadline(t)) }
+func (c *limitedConn) SetReadDeadline(t time.Time) error {
+	return c.Conn.SetReadDeadline(c.clampDeadline(t))
 }
-func (s *limitedConn) SetWriteDeadline(t time.Time) error {
-	return s.Conn.SetWriteDeadline(s.clampDeadline(t))
+func (c *limitedConn) SetWriteDeadline(t time.Time) error {
+	return c.Conn.SetWriteDeadline(c.clampDeadline(t))
 }
 
-func (s *limitedConn) clampDeadline(t time.Time) time.Time {
-	if t.IsZero() || t.After(s.deadline) {
-		return s.deadline
+func (c *limitedConn) clampDeadline(t time.Time) time.Time {
+	if t.IsZero() || t.After(c.deadline) {
+		return c.deadline
 	}
 	return t
 }

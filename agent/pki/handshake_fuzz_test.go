@@ -16,7 +16,7 @@ type replayConn struct {
 	written int
 }
 
-func (s *replayConn) Write(b []byte) (int, error) { s.written += len(b); return len(b), nil }
+func (c *replayConn) Write(b []byte) (int, error) { c.written += len(b); return len(b), nil }
 func (*replayConn) Close() error                  { return nil }
 func (*replayConn) LocalAddr() net.Addr           { return &net.TCPAddr{} }
 func (*replayConn) RemoteAddr() net.Addr          { return &net.TCPAddr{} }
@@ -73,4 +73,4 @@ type recordingConn struct {
 	sent io.Writer
 }
 
-func (t *recordingConn) Write(b []byte) (int, error) { return t.sent.Write(b) }
+func (c *recordingConn) Write(b []byte) (int, error) { return c.sent.Write(b) }

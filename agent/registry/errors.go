@@ -58,15 +58,15 @@ func ExplainError(host string, err error) error {
 // interpret.
 type sanitizedError struct{ error }
 
-func (p sanitizedError) Unwrap() error { return p.error }
+func (e sanitizedError) Unwrap() error { return e.error }
 
-func (p sanitizedError) Error() string {
+func (e sanitizedError) Error() string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
 		}
 		return r
-	}, p.error.Error())
+	}, e.error.Error())
 }
 
 var rateLimitPhrases = []string{"toomanyrequests", "too many requests", "rate limit"}

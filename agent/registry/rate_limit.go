@@ -73,10 +73,10 @@ func (k *Keychain) Resolve(target authn.Resource) (authn.Authenticator, error) {
 // retryDelayRecorder is an HTTP transport that records the longest delay requested by any response.
 type retryDelayRecorder struct{ delay time.Duration }
 
-func (h *retryDelayRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+func (rdr *retryDelayRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := http.DefaultTransport.RoundTrip(r)
 	if err == nil {
-		h.delay = max(h.delay, retryDelay(resp.Header, time.Now()))
+		rdr.delay = max(rdr.delay, retryDelay(resp.Header, time.Now()))
 	}
 	return resp, err
 }

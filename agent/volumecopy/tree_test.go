@@ -225,34 +225,34 @@ type roundResult struct {
 	sendErr, receiveErr error
 }
 
-func (m *testCopy) tryRound(ctx context.Context, final bool) (r roundResult) {
+func (c *testCopy) tryRound(ctx context.Context, final bool) (r roundResult) {
 	sourceEnd, targetEnd := net.Pipe()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if m.settle == 0 {
-			r.sent, r.sendErr = m.copier.Send(ctx, sourceEnd, m.source)
+		if c.settle == 0 {
+			r.sent, r.sendErr = c.copier.Send(ctx, sourceEnd, c.source)
 			return
 		}
-		root, _ := openRoot(m.source)
+		root, _ := openRoot(c.source)
 		defer root.Close()
-		r.sent, r.sendErr = send(ctx, sourceEnd, root, m.settle)
+		r.sent, r.sendErr = send(ctx, sourceEnd, root, c.settle)
 	}()
 	var conn io.ReadWriteCloser = targetEnd
-	if m.wrap != nil {
-		conn = m.wrap(targetEnd)
+	if c.wrap != nil {
+		conn = c.wrap(targetEnd)
 	}
-	options := m.options
+	options := c.options
 	options.Final = final
-	r.received, r.receiveErr = m.copier.Receive(ctx, conn, m.target, options)
+	r.received, r.receiveErr = c.copier.Receive(ctx, conn, c.target, options)
 	<-done
 	return r
 }
 
 // round runs a round that must succeed, and after a final one compares the trees.
-func (m *testCopy) round(t testingT, final bool) Stats {
+func (c *testCopy) round(t testingT, final bool) Stats {
 	t.Helper()
-	r := m.tryRound(context.Background(), final)
+	r := c.tryRound(context.Background(), final)
 	if r.sendErr != nil || r.receiveErr != nil {
 		t.Fatalf("Send: %v; Receive: %v; want no errors", r.sendErr, r.receiveErr)
 	}
@@ -260,7 +260,7 @@ func (m *testCopy) round(t testingT, final bool) Stats {
 		t.Fatalf("Send counted %+v and Receive %+v, want the same files and bytes", r.sent, r.received)
 	}
 	if final {
-		requireSameTree(t, m.source, m.target)
+		requireSameTree(t, c.source, c.target)
 	}
 	return r.received
 }

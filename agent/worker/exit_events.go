@@ -50,14 +50,14 @@ func (w *Worker) recordEvent(e Event) {
 
 // exitedBefore reports whether the container had exited before the worker killed it. SIGKILL gives
 // exit code 137 regardless of the sender, so in that case the time decides.
-func (d exitEvent) exitedBefore(killed time.Time) bool {
-	return !d.at.IsZero() && (d.oom || d.code >= 0 && d.code != killedCode || d.at.Before(killed))
+func (e exitEvent) exitedBefore(killed time.Time) bool {
+	return !e.at.IsZero() && (e.oom || e.code >= 0 && e.code != killedCode || e.at.Before(killed))
 }
 
 // applyTo returns c with the exit details from the event.
-func (d exitEvent) applyTo(c Container) Container {
-	c.State, c.ExitCode = stateDying, d.code
-	if d.oom {
+func (e exitEvent) applyTo(c Container) Container {
+	c.State, c.ExitCode = stateDying, e.code
+	if e.oom {
 		c.Reason = "out of memory"
 	}
 	return c

@@ -151,10 +151,10 @@ func TestEngineOutageReportsNothingAsStopped(t *testing.T) {
 // midStartFailureEngine goes down in the middle of a start and returns an unrelated error.
 type midStartFailureEngine struct{ *fakeEngine }
 
-func (b midStartFailureEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	c, err := b.fakeEngine.Run(ctx, s)
+func (e midStartFailureEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+	c, err := e.fakeEngine.Run(ctx, s)
 	if err == nil {
-		b.setDown(true)
+		e.setDown(true)
 		return worker.Container{}, errors.New("unexpected EOF")
 	}
 	return c, err

@@ -10,8 +10,8 @@ import (
 
 // This file simulates external changes to containers, which are addressed by name.
 
-func (m *fakeEngine) find(name string) *fakeContainer {
-	for _, b := range m.containers {
+func (fe *fakeEngine) find(name string) *fakeContainer {
+	for _, b := range fe.containers {
 		if b.Name == name {
 			return b
 		}
@@ -19,45 +19,45 @@ func (m *fakeEngine) find(name string) *fakeContainer {
 	return nil
 }
 
-func (m *fakeEngine) locked(f func()) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (fe *fakeEngine) locked(f func()) {
+	fe.mu.Lock()
+	defer fe.mu.Unlock()
 	f()
 }
 
-func (m *fakeEngine) crash(name string, code int, reason string) {
-	m.locked(func() { m.exit(m.find(name).ID, code, reason) })
+func (fe *fakeEngine) crash(name string, code int, reason string) {
+	fe.locked(func() { fe.exit(fe.find(name).ID, code, reason) })
 }
 
-func (m *fakeEngine) forceRemove(name string) {
-	m.locked(func() {
-		id := m.find(name).ID
-		m.exit(id, 137, "")
-		m.remove(id)
+func (fe *fakeEngine) forceRemove(name string) {
+	fe.locked(func() {
+		id := fe.find(name).ID
+		fe.exit(id, 137, "")
+		fe.remove(id)
 	})
 }
 
-func (m *fakeEngine) setState(name, state string) {
-	m.locked(func() {
-		b := m.find(name)
+func (fe *fakeEngine) setState(name, state string) {
+	fe.locked(func() {
+		b := fe.find(name)
 		b.State = state
-		m.publish(b, state)
+		fe.publish(b, state)
 	})
 }
 
 // addExternal adds a container that the worker did not create.
-func (m *fakeEngine) addExternal(c worker.Container) {
-	m.locked(func() {
-		m.serial++
-		c.ID, c.Created = fmt.Sprintf("id%04d", m.serial), time.Now()
-		m.containers[c.ID] = &fakeContainer{Container: c, log: "planted\n"}
+func (fe *fakeEngine) addExternal(c worker.Container) {
+	fe.locked(func() {
+		fe.serial++
+		c.ID, c.Created = fmt.Sprintf("id%04d", fe.serial), time.Now()
+		fe.containers[c.ID] = &fakeContainer{Container: c, log: "planted\n"}
 	})
 }
 
-func (m *fakeEngine) setDown(down bool) {
-	m.locked(func() {
-		m.down = down
-		for r := range m.subscribers {
+func (fe *fakeEngine) setDown(down bool) {
+	fe.locked(func() {
+		fe.down = down
+		for r := range fe.subscribers {
 			if down {
 				r.stop()
 			}
@@ -66,11 +66,11 @@ func (m *fakeEngine) setDown(down bool) {
 }
 
 // names lists name=state of all containers, sorted.
-func (m *fakeEngine) names() []string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (fe *fakeEngine) names() []string {
+	fe.mu.Lock()
+	defer fe.mu.Unlock()
 	var out []string
-	for _, b := range m.containers {
+	for _, b := range fe.containers {
 		out = append(out, b.Name+"="+b.State)
 	}
 	slices.Sort(out)

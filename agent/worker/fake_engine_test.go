@@ -96,19 +96,19 @@ func holdsPort(c worker.Container) bool {
 	return c.State == "running" || c.State == "paused" || c.State == "removing"
 }
 
-func (m *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	id, err := m.create(s)
+func (fe *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+	id, err := fe.create(s)
 	if err != nil {
 		return worker.Container{}, err
 	}
 	if s.WaitForSlot != nil {
 		if err := s.WaitForSlot(); err != nil {
-			return worker.Container{}, errors.Join(err, m.Kill(ctx, id))
+			return worker.Container{}, errors.Join(err, fe.Kill(ctx, id))
 		}
 	}
-	m.mu.Lock()
-	wait := m.startDelay[s.Name]
-	m.mu.Unlock()
+	fe.mu.Lock()
+	wait := fe.startDelay[s.Name]
+	fe.mu.Unlock()
 	if wait > 0 {
 		select {
 		case <-ctx.Done():
@@ -116,9 +116,9 @@ func (m *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, 
 		case <-time.After(wait):
 		}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	b := m.containers[id]
+	fe.mu.Lock()
+	defer fe.mu.Unlock()
+	b := fe.containers[id]
 	if b == nil {
 		return worker.Container{}, errStart
 	}
@@ -126,41 +126,41 @@ func (m *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, 
 		return copyContainer(b), nil
 	}
 	port := fmt.Sprintf("%s:%d", s.HostIP, s.HostPort)
-	for _, o := range m.containers {
+	for _, o := range fe.containers {
 		if o != b && (holdsPort(o.Container) || time.Now().Before(o.until)) && fmt.Sprintf("%s:%d", o.HostIP, o.HostPort) == port {
 			err = fmt.Errorf("%w: %s by %s", errPort, port, o.Name)
 		}
 	}
 	switch {
-	case m.down:
+	case fe.down:
 		err = errDown
-	case m.taken[port]:
+	case fe.taken[port]:
 		err = errPort
 	case err == nil:
-		err = m.startErr[s.Image]
+		err = fe.startErr[s.Image]
 	}
 	if err != nil {
-		delete(m.containers, id)
+		delete(fe.containers, id)
 		return worker.Container{}, err
 	}
-	b.State, b.Addr = "running", fmt.Sprintf("172.17.0.%d:%d", m.serial%250+2, s.ContainerPort)
-	b.log, b.Exposes = "started "+s.Name+"\n", m.exposes
-	m.starts++
-	m.started[s.Name+" "+s.Labels[worker.LabelCreated]]++
-	m.publish(b, "start")
+	b.State, b.Addr = "running", fmt.Sprintf("172.17.0.%d:%d", fe.serial%250+2, s.ContainerPort)
+	b.log, b.Exposes = "started "+s.Name+"\n", fe.exposes
+	fe.starts++
+	fe.started[s.Name+" "+s.Labels[worker.LabelCreated]]++
+	fe.publish(b, "start")
 	return copyContainer(b), nil
 }
 
-func (m *fakeEngine) create(s worker.Spec) (string, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (fe *fakeEngine) create(s worker.Spec) (string, error) {
+	fe.mu.Lock()
+	defer fe.mu.Unlock()
 	switch {
-	case m.down:
+	case fe.down:
 		return "", errDown
-	case !m.images[s.Image]:
+	case !fe.images[s.Image]:
 		return "", fmt.Errorf("%w: %s", errImage, s.Image)
 	}
-	for id, b := range m.containers {
+	for id, b := range fe.containers {
 		if b.Name != s.Name {
 			continue
 		}
@@ -170,11 +170,11 @@ func (m *fakeEngine) create(s worker.Spec) (string, error) {
 		if b.State == "running" {
 			return id, nil
 		}
-		delete(m.containers, id)
+		delete(fe.containers, id)
 	}
-	m.serial++
-	id := fmt.Sprintf("id%04d", m.serial)
-	m.containers[id] = &fakeContainer{Container: worker.Container{
+	fe.serial++
+	id := fmt.Sprintf("id%04d", fe.serial)
+	fe.containers[id] = &fakeContainer{Container: worker.Container{
 		ID: id, Name: s.Name, Image: s.Image, Labels: maps.Clone(s.Labels), State: "created",
 		HostIP: s.HostIP, HostPort: s.HostPort, Created: time.Now(),
 	}}
@@ -187,59 +187,59 @@ func copyContainer(b *fakeContainer) worker.Container {
 	return c
 }
 
-func (m *fakeEngine) List(_ context.Context, labels map[string]string) ([]worker.Container, error) {
-	out, lag, err := m.snapshot(labels)
+func (fe *fakeEngine) List(_ context.Context, labels map[string]string) ([]worker.Container, error) {
+	out, lag, err := fe.snapshot(labels)
 	if lag > 0 {
 		virtualSleep(lag) // the result is stale by the time it is returned
 	}
 	return out, err
 }
 
-func (m *fakeEngine) snapshot(labels map[string]string) ([]worker.Container, time.Duration, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.lists++
-	if m.down {
-		return nil, m.listDelay, errDown
+func (fe *fakeEngine) snapshot(labels map[string]string) ([]worker.Container, time.Duration, error) {
+	fe.mu.Lock()
+	defer fe.mu.Unlock()
+	fe.lists++
+	if fe.down {
+		return nil, fe.listDelay, errDown
 	}
 	var out []worker.Container
-	for _, id := range slices.Sorted(maps.Keys(m.containers)) {
-		if hasLabels(m.containers[id].Labels, labels) {
-			c := copyContainer(m.containers[id])
-			if time.Now().Before(m.containers[id].until) {
+	for _, id := range slices.Sorted(maps.Keys(fe.containers)) {
+		if hasLabels(fe.containers[id].Labels, labels) {
+			c := copyContainer(fe.containers[id])
+			if time.Now().Before(fe.containers[id].until) {
 				c.State, c.ExitCode, c.Reason, c.Addr = "running", 0, "", "172.17.0.1:1"
 			}
 			out = append(out, c)
 		}
 	}
-	return out, m.listDelay, nil
+	return out, fe.listDelay, nil
 }
 
-func (m *fakeEngine) Kill(_ context.Context, id string) error {
-	m.waitForLinger(id)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, b := range m.containers {
+func (fe *fakeEngine) Kill(_ context.Context, id string) error {
+	fe.waitForLinger(id)
+	fe.mu.Lock()
+	defer fe.mu.Unlock()
+	for _, b := range fe.containers {
 		if b.Name == id {
 			id = b.ID
 		}
 	}
-	if b := m.containers[id]; b != nil && m.stuck[b.Name] {
+	if b := fe.containers[id]; b != nil && fe.stuck[b.Name] {
 		return errStuck
 	}
-	if m.down {
+	if fe.down {
 		return errDown
 	}
-	m.exit(id, cmp.Or(m.killExitCode, 137), "")
-	m.remove(id)
+	fe.exit(id, cmp.Or(fe.killExitCode, 137), "")
+	fe.remove(id)
 	return nil
 }
 
 // waitForLinger waits until an exited container has released its resources, as Docker does.
-func (m *fakeEngine) waitForLinger(id string) {
+func (fe *fakeEngine) waitForLinger(id string) {
 	var wait time.Duration
-	m.locked(func() {
-		if b := m.containers[id]; b != nil {
+	fe.locked(func() {
+		if b := fe.containers[id]; b != nil {
 			wait = time.Until(b.until)
 		}
 	})
@@ -248,12 +248,12 @@ func (m *fakeEngine) waitForLinger(id string) {
 	}
 }
 
-func (m *fakeEngine) Stop(ctx context.Context, id string, grace time.Duration) error {
-	m.waitForLinger(id)
-	m.mu.Lock()
-	b := m.containers[id]
-	ignores := b != nil && (m.ignoresStop[b.Name] || b.State == "paused") // a paused process cannot handle signals
-	m.mu.Unlock()
+func (fe *fakeEngine) Stop(ctx context.Context, id string, grace time.Duration) error {
+	fe.waitForLinger(id)
+	fe.mu.Lock()
+	b := fe.containers[id]
+	ignores := b != nil && (fe.ignoresStop[b.Name] || b.State == "paused") // a paused process cannot handle signals
+	fe.mu.Unlock()
 	if ignores {
 		select {
 		case <-ctx.Done():
@@ -261,20 +261,20 @@ func (m *fakeEngine) Stop(ctx context.Context, id string, grace time.Duration) e
 		case <-time.After(grace):
 		}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.down {
+	fe.mu.Lock()
+	defer fe.mu.Unlock()
+	if fe.down {
 		return errDown
 	}
-	m.exit(id, 0, "")
-	m.remove(id)
+	fe.exit(id, 0, "")
+	fe.remove(id)
 	return nil
 }
 
-func (m *fakeEngine) Logs(ctx context.Context, id string, _ worker.Output, w io.Writer) error {
-	m.mu.Lock()
-	b, busy := m.containers[id], m.logsDelay
-	m.mu.Unlock()
+func (fe *fakeEngine) Logs(ctx context.Context, id string, _ worker.Output, w io.Writer) error {
+	fe.mu.Lock()
+	b, busy := fe.containers[id], fe.logsDelay
+	fe.mu.Unlock()
 	if busy > 0 {
 		select {
 		case <-ctx.Done():
@@ -289,22 +289,22 @@ func (m *fakeEngine) Logs(ctx context.Context, id string, _ worker.Output, w io.
 	return err
 }
 
-func (m *fakeEngine) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
+func (fe *fakeEngine) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
 	ctx, stop := context.WithCancel(ctx)
 	r := &eventSubscriber{labels: labels, out: make(chan worker.Event, 64), stop: stop}
 	out := make(chan worker.Event)
-	m.mu.Lock()
-	if m.down {
+	fe.mu.Lock()
+	if fe.down {
 		stop()
 	}
-	m.subscribers[r] = true
-	m.mu.Unlock()
+	fe.subscribers[r] = true
+	fe.mu.Unlock()
 	go func() {
 		defer close(out)
 		defer func() {
-			m.mu.Lock()
-			delete(m.subscribers, r)
-			m.mu.Unlock()
+			fe.mu.Lock()
+			delete(fe.subscribers, r)
+			fe.mu.Unlock()
 			stop()
 		}()
 		for {
@@ -324,36 +324,36 @@ func (m *fakeEngine) Events(ctx context.Context, labels map[string]string) <-cha
 }
 
 // publish sends an event, which slow subscribers lose. The caller holds m.mu.
-func (m *fakeEngine) publish(b *fakeContainer, kind string) {
+func (fe *fakeEngine) publish(b *fakeContainer, kind string) {
 	labels := maps.Clone(b.Labels)
 	if kind == "die" && labels != nil && b.ExitCode >= 0 {
 		labels["exitCode"] = fmt.Sprint(b.ExitCode)
 	}
-	for r := range m.subscribers {
-		if m.dropEvents || !hasLabels(b.Labels, r.labels) {
+	for r := range fe.subscribers {
+		if fe.dropEvents || !hasLabels(b.Labels, r.labels) {
 			continue
 		}
 		select {
-		case r.out <- worker.Event{Name: b.Name, ID: b.ID, Kind: kind, Labels: labels, At: time.Now().Add(m.eventSkew)}:
+		case r.out <- worker.Event{Name: b.Name, ID: b.ID, Kind: kind, Labels: labels, At: time.Now().Add(fe.eventSkew)}:
 		default:
 		}
 	}
 }
 
-func (m *fakeEngine) exit(id string, code int, reason string) {
-	if b := m.containers[id]; b != nil && holdsPort(b.Container) {
+func (fe *fakeEngine) exit(id string, code int, reason string) {
+	if b := fe.containers[id]; b != nil && holdsPort(b.Container) {
 		b.State, b.ExitCode, b.Reason, b.Addr = "exited", code, reason, ""
-		b.until = time.Now().Add(m.linger)
+		b.until = time.Now().Add(fe.linger)
 		if reason != "" {
-			m.publish(b, "oom")
+			fe.publish(b, "oom")
 		}
-		m.publish(b, "die")
+		fe.publish(b, "die")
 	}
 }
 
-func (m *fakeEngine) remove(id string) {
-	if b := m.containers[id]; b != nil {
-		delete(m.containers, id)
-		m.publish(b, "destroy")
+func (fe *fakeEngine) remove(id string) {
+	if b := fe.containers[id]; b != nil {
+		delete(fe.containers, id)
+		fe.publish(b, "destroy")
 	}
 }

@@ -20,23 +20,23 @@ type slowAdopter struct {
 	runs    atomic.Int32
 }
 
-func (e *slowAdopter) AdoptVolumes(context.Context, string) error {
-	if !e.allowed.Load() {
+func (a *slowAdopter) AdoptVolumes(context.Context, string) error {
+	if !a.allowed.Load() {
 		return errors.New("the copy is still in progress")
 	}
 	return nil
 }
 
-func (e *slowAdopter) Kill(ctx context.Context, id string) error {
-	if err := e.AdoptVolumes(ctx, id); err != nil {
+func (a *slowAdopter) Kill(ctx context.Context, id string) error {
+	if err := a.AdoptVolumes(ctx, id); err != nil {
 		return err
 	}
-	return e.fakeEngine.Kill(ctx, id)
+	return a.fakeEngine.Kill(ctx, id)
 }
 
-func (e *slowAdopter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	e.runs.Add(1)
-	return e.fakeEngine.Run(ctx, s)
+func (a *slowAdopter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+	a.runs.Add(1)
+	return a.fakeEngine.Run(ctx, s)
 }
 
 func startWithAnonymousVolumes(h *testNode) *slowAdopter {

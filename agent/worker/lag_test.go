@@ -170,9 +170,9 @@ type blockingStartEngine struct {
 	release chan struct{}
 }
 
-func (l blockingStartEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	<-l.release
-	return l.fakeEngine.Run(context.WithoutCancel(ctx), s)
+func (e blockingStartEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+	<-e.release
+	return e.fakeEngine.Run(context.WithoutCancel(ctx), s)
 }
 
 func TestRunWaitsForOperationsInProgress(t *testing.T) {
@@ -199,7 +199,7 @@ func TestRunWaitsForOperationsInProgress(t *testing.T) {
 // hungListEngine is an engine whose listings block until they are canceled.
 type hungListEngine struct{ *fakeEngine }
 
-func (p hungListEngine) List(ctx context.Context, _ map[string]string) ([]worker.Container, error) {
+func (e hungListEngine) List(ctx context.Context, _ map[string]string) ([]worker.Container, error) {
 	<-ctx.Done()
 	return nil, errDown
 }
@@ -226,12 +226,12 @@ type blockingKillEngine struct {
 	release chan struct{}
 }
 
-func (l blockingKillEngine) Kill(ctx context.Context, id string) error {
+func (e blockingKillEngine) Kill(ctx context.Context, id string) error {
 	select {
-	case <-l.release:
+	case <-e.release:
 	case <-ctx.Done():
 	}
-	return l.fakeEngine.Kill(ctx, id)
+	return e.fakeEngine.Kill(ctx, id)
 }
 
 func TestReplacementIsCreatedDuringKill(t *testing.T) {

@@ -67,123 +67,123 @@ func withTestNode(t *testing.T, f func(h *testNode)) {
 }
 
 // apply commits a command as the leader would.
-func (h *testNode) apply(c fsm.Command) any {
-	h.t.Helper()
-	result := h.commit(c)
+func (tn *testNode) apply(c fsm.Command) any {
+	tn.t.Helper()
+	result := tn.commit(c)
 	if err, bad := result.(error); bad {
-		h.t.Fatalf("%T: %v", c, err)
+		tn.t.Fatalf("%T: %v", c, err)
 	}
 	return result
 }
 
-func (h *testNode) commit(c fsm.Command) any {
-	h.t.Helper()
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (tn *testNode) commit(c fsm.Command) any {
+	tn.t.Helper()
+	tn.mu.Lock()
+	defer tn.mu.Unlock()
 	data, err := fsm.Encode(time.Now().UnixMilli(), c)
 	if err != nil {
-		h.t.Fatal(err)
+		tn.t.Fatal(err)
 	}
-	h.index++
-	result := h.store.Apply(h.index, 1, data)
-	if err := fsm.Check(h.store.View()); err != nil {
-		h.t.Fatal(err)
+	tn.index++
+	result := tn.store.Apply(tn.index, 1, data)
+	if err := fsm.Check(tn.store.View()); err != nil {
+		tn.t.Fatal(err)
 	}
 	return result
 }
 
 // Propose implements worker.Proposer.
-func (h *testNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
+func (tn *testNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	h.mu.Lock()
-	if !h.leader {
-		h.refused++
-		h.mu.Unlock()
+	tn.mu.Lock()
+	if !tn.leader {
+		tn.refused++
+		tn.mu.Unlock()
 		return nil, errNoLeader
 	}
-	h.mu.Unlock()
-	result := h.commit(c)
+	tn.mu.Unlock()
+	result := tn.commit(c)
 	if err, bad := result.(error); bad {
 		return nil, err
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	tn.mu.Lock()
+	defer tn.mu.Unlock()
 	if o, ok := c.(fsm.Observe); ok {
-		h.observed = append(h.observed, o)
+		tn.observed = append(tn.observed, o)
 	}
 	return result, nil
 }
 
-func (h *testNode) setLeader(present bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.leader = present
+func (tn *testNode) setLeader(present bool) {
+	tn.mu.Lock()
+	defer tn.mu.Unlock()
+	tn.leader = present
 }
 
 // View returns the store's view, or an older one while the view is frozen.
-func (h *testNode) View() *fsm.State {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.frozen != nil {
-		return h.frozen
+func (tn *testNode) View() *fsm.State {
+	tn.mu.Lock()
+	defer tn.mu.Unlock()
+	if tn.frozen != nil {
+		return tn.frozen
 	}
-	return h.store.View()
+	return tn.store.View()
 }
 
-func (h *testNode) Subscribe() (<-chan struct{}, func()) { return h.store.Subscribe() }
+func (tn *testNode) Subscribe() (<-chan struct{}, func()) { return tn.store.Subscribe() }
 
-func (h *testNode) freezeView(on bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.frozen = nil
+func (tn *testNode) freezeView(on bool) {
+	tn.mu.Lock()
+	defer tn.mu.Unlock()
+	tn.frozen = nil
 	if on {
-		h.frozen = h.store.View()
+		tn.frozen = tn.store.View()
 	}
 }
 
 // start starts a new worker. h.stop stops it.
-func (h *testNode) start() { h.startWith(h.engine) }
+func (tn *testNode) start() { tn.startWith(tn.engine) }
 
-func (h *testNode) startWith(e worker.Engine) {
+func (tn *testNode) startWith(e worker.Engine) {
 	cfg := worker.Config{
-		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", WordsDir: h.crashLogDir, FilesDir: h.filesDir, Allowed: []string{"/srv/pictures"}, Reveal: fakeReveal,
-		ClusterID: func() string { return h.View().ClusterID },
+		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", WordsDir: tn.crashLogDir, FilesDir: tn.filesDir, Allowed: []string{"/srv/pictures"}, Reveal: fakeReveal,
+		ClusterID: func() string { return tn.View().ClusterID },
 		CaughtUp: func(ctx context.Context) error {
 			select {
-			case <-h.caughtUp:
+			case <-tn.caughtUp:
 				return nil
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		},
-		Alone: func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.leaderless },
+		Alone: func() bool { tn.mu.Lock(); defer tn.mu.Unlock(); return tn.leaderless },
 		Moved: func(_ fsm.Container, addr string) {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			h.movedAddrs = append(h.movedAddrs, addr)
+			tn.mu.Lock()
+			defer tn.mu.Unlock()
+			tn.movedAddrs = append(tn.movedAddrs, addr)
 		},
-		Classify: classify, Logger: slog.New(slog.NewTextHandler(h.logs, nil)),
+		Classify: classify, Logger: slog.New(slog.NewTextHandler(tn.logs, nil)),
 	}
-	if h.edit != nil {
-		h.edit(&cfg)
+	if tn.edit != nil {
+		tn.edit(&cfg)
 	}
-	h.w = worker.New(cfg, h, h, e)
+	tn.w = worker.New(cfg, tn, tn, e)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- h.w.Run(ctx) }()
-	h.stop = func() {
+	go func() { done <- tn.w.Run(ctx) }()
+	tn.stop = func() {
 		cancel()
 		if err := <-done; err != nil {
-			h.t.Errorf("Run: %v", err)
+			tn.t.Errorf("Run: %v", err)
 		}
-		h.stop = func() {}
+		tn.stop = func() {}
 	}
 }
 
 // advance advances virtual time and waits until all goroutines are blocked.
-func (h *testNode) advance(d time.Duration) {
+func (tn *testNode) advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
@@ -194,66 +194,66 @@ func virtualSleep(d time.Duration) { time.Sleep(d) }
 // soon is long enough for several passes, and shorter than an interval.
 const soon = 100 * time.Millisecond
 
-func (h *testNode) place(number int, node string, port int) {
-	h.t.Helper()
-	h.apply(fsm.Place{Service: "acts", Number: number, Node: node, Port: port, Reason: "test"})
+func (tn *testNode) place(number int, node string, port int) {
+	tn.t.Helper()
+	tn.apply(fsm.Place{Service: "acts", Number: number, Node: node, Port: port, Reason: "test"})
 }
 
-func (h *testNode) row(number int) fsm.Container {
-	h.t.Helper()
-	r, ok := h.store.View().Container("acts", number)
+func (tn *testNode) row(number int) fsm.Container {
+	tn.t.Helper()
+	r, ok := tn.store.View().Container("acts", number)
 	if !ok {
-		h.t.Fatalf("no row acts/%d", number)
+		tn.t.Fatalf("no row acts/%d", number)
 	}
 	return r
 }
 
-func (h *testNode) rowRemoved(number int) bool {
-	_, ok := h.store.View().Container("acts", number)
+func (tn *testNode) rowRemoved(number int) bool {
+	_, ok := tn.store.View().Container("acts", number)
 	return !ok
 }
 
-func (h *testNode) relaunch(number int, node string, port int) {
-	h.t.Helper()
-	h.apply(fsm.Relaunch{Row: h.row(number).Row(), Node: node, Port: port, Reason: "test"})
+func (tn *testNode) relaunch(number int, node string, port int) {
+	tn.t.Helper()
+	tn.apply(fsm.Relaunch{Row: tn.row(number).Row(), Node: node, Port: port, Reason: "test"})
 }
 
 // containerName returns the name of a row's current container.
-func (h *testNode) containerName(number int) string { return worker.Name(clusterID, h.row(number)) }
+func (tn *testNode) containerName(number int) string { return worker.Name(clusterID, tn.row(number)) }
 
-func (h *testNode) wantRow(number int, phase fsm.Phase, reason string) {
-	h.t.Helper()
-	r := h.row(number)
+func (tn *testNode) wantRow(number int, phase fsm.Phase, reason string) {
+	tn.t.Helper()
+	r := tn.row(number)
 	if r.Observed != phase || !strings.Contains(r.Reason, reason) {
-		h.t.Fatalf("acts/%d is %s (%q), want %s (%q); containers: %v", number, r.Observed, r.Reason, phase, reason, h.engine.names())
+		tn.t.Fatalf("acts/%d is %s (%q), want %s (%q); containers: %v", number, r.Observed, r.Reason, phase, reason, tn.engine.names())
 	}
 }
 
-func (h *testNode) wantContainers(want ...string) {
-	h.t.Helper()
+func (tn *testNode) wantContainers(want ...string) {
+	tn.t.Helper()
 	slices.Sort(want)
-	if got := h.engine.names(); !slices.Equal(got, want) {
-		h.t.Fatalf("containers are %v, want %v", got, want)
+	if got := tn.engine.names(); !slices.Equal(got, want) {
+		tn.t.Fatalf("containers are %v, want %v", got, want)
 	}
 }
 
 // starts returns the engine's start count. It is safe to call while a start is in progress.
-func (h *testNode) starts() int {
-	h.engine.mu.Lock()
-	defer h.engine.mu.Unlock()
-	return h.engine.starts
+func (tn *testNode) starts() int {
+	tn.engine.mu.Lock()
+	defer tn.engine.mu.Unlock()
+	return tn.engine.starts
 }
 
-func (h *testNode) localRestartAddrs() []string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Clone(h.movedAddrs)
+func (tn *testNode) localRestartAddrs() []string {
+	tn.mu.Lock()
+	defer tn.mu.Unlock()
+	return slices.Clone(tn.movedAddrs)
 }
 
-func (h *testNode) reports() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.observed)
+func (tn *testNode) reports() int {
+	tn.mu.Lock()
+	defer tn.mu.Unlock()
+	return len(tn.observed)
 }
 
 // logBuffer records log output.

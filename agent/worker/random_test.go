@@ -21,32 +21,32 @@ type invariantEngine struct {
 	h *testNode
 }
 
-func (w invariantEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	for _, r := range w.h.store.View().Containers {
+func (e invariantEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+	for _, r := range e.h.store.View().Containers {
 		same := worker.Name(clusterID, r) == s.Name && s.Labels[worker.LabelCreated] == fmt.Sprint(r.Created)
 		if same && r.Observed != fsm.Pending && r.Observed != fsm.Starting {
-			w.h.t.Errorf("%s is started after it was reported as %s", s.Name, r.Observed)
+			e.h.t.Errorf("%s is started after it was reported as %s", s.Name, r.Observed)
 		}
 	}
-	return w.fakeEngine.Run(ctx, s)
+	return e.fakeEngine.Run(ctx, s)
 }
 
-func (w invariantEngine) check() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (e invariantEngine) check() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	living := map[string]string{}
-	for _, b := range w.containers {
+	for _, b := range e.containers {
 		id := b.Labels[worker.LabelNumber]
 		if other, twice := living[id]; twice && holdsPort(b.Container) {
-			w.h.t.Errorf("number %s is held by %s and %s", id, other, b.Name)
+			e.h.t.Errorf("number %s is held by %s and %s", id, other, b.Name)
 		}
 		if holdsPort(b.Container) {
 			living[id] = b.Name
 		}
 	}
-	for name, n := range w.started {
+	for name, n := range e.started {
 		if n > 1 {
-			w.h.t.Errorf("%s was started %d times", name, n)
+			e.h.t.Errorf("%s was started %d times", name, n)
 		}
 	}
 }
@@ -78,84 +78,84 @@ func TestRandomEventsConverge(t *testing.T) {
 }
 
 // randomEvent applies one random command or fault.
-func (h *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
+func (tn *testNode) randomEvent(r *rand.Rand, e invariantEngine) {
 	number := r.IntN(4) + 1
-	row, exists := h.store.View().Container("acts", number)
+	row, exists := tn.store.View().Container("acts", number)
 	port := 8000 + r.IntN(6)
 	container := func(do func(id string)) {
-		h.engine.locked(func() {
-			if b := h.engine.find(worker.Name(clusterID, row)); exists && b != nil {
+		tn.engine.locked(func() {
+			if b := tn.engine.find(worker.Name(clusterID, row)); exists && b != nil {
 				do(b.ID)
 			}
 		})
 	}
 	switch r.IntN(15) {
 	case 0, 1:
-		h.commit(fsm.Place{Service: "acts", Number: number, Node: "n1", Port: port})
+		tn.commit(fsm.Place{Service: "acts", Number: number, Node: "n1", Port: port})
 	case 2, 3:
-		h.commit(fsm.Relaunch{Row: row.Row(), Node: "n1", Port: row.Port})
+		tn.commit(fsm.Relaunch{Row: row.Row(), Node: "n1", Port: row.Port})
 	case 4:
-		h.commit(fsm.Relaunch{Row: row.Row(), Node: "n" + strconv.Itoa(r.IntN(2)+1), Port: port})
+		tn.commit(fsm.Relaunch{Row: row.Row(), Node: "n" + strconv.Itoa(r.IntN(2)+1), Port: port})
 	case 5:
-		h.commit(fsm.Drain{Row: row.Row()})
+		tn.commit(fsm.Drain{Row: row.Row()})
 	case 6:
-		h.commit(fsm.Stop{Row: row.Row()})
+		tn.commit(fsm.Stop{Row: row.Row()})
 	case 7:
-		container(func(id string) { h.engine.exit(id, 137, "") })
+		container(func(id string) { tn.engine.exit(id, 137, "") })
 	case 8:
-		container(func(id string) { h.engine.exit(id, 137, ""); h.engine.remove(id) })
+		container(func(id string) { tn.engine.exit(id, 137, ""); tn.engine.remove(id) })
 	case 9:
-		h.engine.setDown(r.IntN(2) == 0)
+		tn.engine.setDown(r.IntN(2) == 0)
 	case 10:
-		h.setLeader(r.IntN(3) > 0)
+		tn.setLeader(r.IntN(3) > 0)
 	case 11:
-		h.stop()
-		h.engine.locked(func() { clear(h.engine.started) })
-		h.startWith(e)
+		tn.stop()
+		tn.engine.locked(func() { clear(tn.engine.started) })
+		tn.startWith(e)
 	case 12:
-		h.engine.locked(func() {
-			h.engine.dropEvents = r.IntN(2) == 0
-			h.engine.startDelay[worker.Name(clusterID, row)] = 3 * time.Second
+		tn.engine.locked(func() {
+			tn.engine.dropEvents = r.IntN(2) == 0
+			tn.engine.startDelay[worker.Name(clusterID, row)] = 3 * time.Second
 		})
 	case 13:
-		h.engine.locked(func() {
-			h.engine.listDelay = time.Duration(r.IntN(3)) * 30 * time.Millisecond
-			h.engine.linger = time.Duration(r.IntN(3)) * 200 * time.Millisecond
+		tn.engine.locked(func() {
+			tn.engine.listDelay = time.Duration(r.IntN(3)) * 30 * time.Millisecond
+			tn.engine.linger = time.Duration(r.IntN(3)) * 200 * time.Millisecond
 		})
 	case 14:
-		h.engine.locked(func() {
-			h.engine.ignoresStop[worker.Name(clusterID, row)] = true
-			h.engine.taken[fmt.Sprintf("127.0.0.1:%d", port)] = r.IntN(2) == 0
+		tn.engine.locked(func() {
+			tn.engine.ignoresStop[worker.Name(clusterID, row)] = true
+			tn.engine.taken[fmt.Sprintf("127.0.0.1:%d", port)] = r.IntN(2) == 0
 		})
 	}
 }
 
 // wantContainersMatchRows checks that every row of this node matches its container, and that
 // nothing else is running.
-func (h *testNode) wantContainersMatchRows() {
-	h.t.Helper()
+func (tn *testNode) wantContainersMatchRows() {
+	tn.t.Helper()
 	var want []string
-	for _, row := range h.store.View().RowsOn("n1") {
+	for _, row := range tn.store.View().RowsOn("n1") {
 		switch {
 		case row.Desired == fsm.Stopped:
-			h.t.Errorf("acts/%d was not stopped", row.Number)
+			tn.t.Errorf("acts/%d was not stopped", row.Number)
 		case row.Observed == fsm.Running:
 			want = append(want, worker.Name(clusterID, row)+"=running")
 		case row.Observed != fsm.Stopped:
-			h.t.Errorf("acts/%d is still %s", row.Number, row.Observed)
+			tn.t.Errorf("acts/%d is still %s", row.Number, row.Observed)
 		}
 	}
 	left := map[string]bool{}
 	for _, n := range want {
 		left[n] = true
 	}
-	for _, n := range h.engine.names() {
+	for _, n := range tn.engine.names() {
 		if !left[n] && strings.HasSuffix(n, "=running") {
-			h.t.Errorf("%s has no row", n)
+			tn.t.Errorf("%s has no row", n)
 		}
 		delete(left, n)
 	}
 	for n := range left {
-		h.t.Errorf("%s is missing", n)
+		tn.t.Errorf("%s is missing", n)
 	}
 }

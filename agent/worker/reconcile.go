@@ -111,8 +111,8 @@ func (w *Worker) takeSnapshot(list []Container) passSnapshot {
 	return t
 }
 
-func (t passSnapshot) row(k rowKey) *fsm.Container {
-	if r, ok := t.rows[k]; ok {
+func (s passSnapshot) row(k rowKey) *fsm.Container {
+	if r, ok := s.rows[k]; ok {
 		return &r
 	}
 	return nil
@@ -121,17 +121,17 @@ func (t passSnapshot) row(k rowKey) *fsm.Container {
 // isBlocked reports whether a row must wait for another live container. That container either holds
 // the row's port, or no longer has a row and so may still write to a single-writer volume. The
 // latter also applies to a before command that is being stopped.
-func (t passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
+func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 	if row == nil {
 		return false
 	}
-	sv, _ := t.view.Service(row.Service)
-	_, exclusive := t.view.RequiredVolume(sv.Spec)
-	if exclusive && t.taskMayWrite(sv) {
+	sv, _ := s.view.Service(row.Service)
+	_, exclusive := s.view.RequiredVolume(sv.Spec)
+	if exclusive && s.taskMayWrite(sv) {
 		return true
 	}
-	for other, list := range t.present {
-		_, hasRow := t.rows[other]
+	for other, list := range s.present {
+		_, hasRow := s.rows[other]
 		for _, c := range list {
 			if other != k && c.alive() && (c.HostPort == row.Port || exclusive && !hasRow) {
 				return true
@@ -208,8 +208,8 @@ func (w *Worker) trackOrphans(k rowKey, m *rowState, row *fsm.Container, t passS
 	}
 }
 
-func (t passSnapshot) orphanReason(k rowKey) string {
-	if r, ok := t.view.Container(k.service, k.number); ok {
+func (s passSnapshot) orphanReason(k rowKey) string {
+	if r, ok := s.view.Container(k.service, k.number); ok {
 		return fmt.Sprintf("generation %d is on %s", r.Generation, r.Node)
 	}
 	return "it was removed from the cluster state"

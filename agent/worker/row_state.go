@@ -49,13 +49,13 @@ type rowOperation struct {
 
 // syncWithRow resets the state if the row has a new version, and the backoff if its desired phase
 // has changed.
-func (m *rowState) syncWithRow(row *fsm.Container) {
+func (s *rowState) syncWithRow(row *fsm.Container) {
 	v := versionOfRow(row)
-	if m.version != v {
-		*m = rowState{version: v, orphanSince: m.orphanSince, exitReported: m.exitReported}
+	if s.version != v {
+		*s = rowState{version: v, orphanSince: s.orphanSince, exitReported: s.exitReported}
 	}
-	if row != nil && m.desired != row.Desired {
-		m.desired, m.failures, m.notBefore = row.Desired, 0, time.Time{}
+	if row != nil && s.desired != row.Desired {
+		s.desired, s.failures, s.notBefore = row.Desired, 0, time.Time{}
 	}
 }
 

@@ -48,10 +48,10 @@ type recordingEngine struct {
 	onRun func(worker.Spec, []string)
 }
 
-func (a recordingEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
+func (e recordingEngine) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	virtualSleep(soon)
-	a.onRun(s, a.names())
-	return a.fakeEngine.Run(ctx, s)
+	e.onRun(s, e.names())
+	return e.fakeEngine.Run(ctx, s)
 }
 
 func TestSpareMatchesSpecOfRestart(t *testing.T) {

@@ -19,16 +19,16 @@ type slowRemover struct {
 	removing atomic.Bool
 }
 
-func (e *slowRemover) Stop(ctx context.Context, id string, grace time.Duration) error {
-	e.removing.Store(true)
-	return e.fakeEngine.Stop(ctx, id, grace)
+func (r *slowRemover) Stop(ctx context.Context, id string, grace time.Duration) error {
+	r.removing.Store(true)
+	return r.fakeEngine.Stop(ctx, id, grace)
 }
 
-func (e *slowRemover) Logs(ctx context.Context, id string, o worker.Output, w io.Writer) error {
-	if e.removing.Load() {
+func (r *slowRemover) Logs(ctx context.Context, id string, o worker.Output, w io.Writer) error {
+	if r.removing.Load() {
 		return errors.New("can not get logs from container which is dead or marked for removal")
 	}
-	return e.fakeEngine.Logs(ctx, id, o, w)
+	return r.fakeEngine.Logs(ctx, id, o, w)
 }
 
 func TestBeforeOutputWhileItsContainerIsRemoved(t *testing.T) {

@@ -265,9 +265,9 @@ func (w *Worker) stoppingTasks(list []Container) (keys []taskKey) {
 }
 
 // taskMayWrite reports whether a command that is being stopped may have a volume of sv mounted.
-func (t passSnapshot) taskMayWrite(sv fsm.Service) bool {
-	return slices.ContainsFunc(t.stopping, func(k taskKey) bool {
-		other, known := t.view.Service(k.service)
+func (s passSnapshot) taskMayWrite(sv fsm.Service) bool {
+	return slices.ContainsFunc(s.stopping, func(k taskKey) bool {
+		other, known := s.view.Service(k.service)
 		return !known || k.service == sv.Name || slices.ContainsFunc(sv.Spec.Volumes, func(v fsm.Volume) bool {
 			_, mounts := other.TaskRevision().Spec.Volume(v.Name)
 			return mounts

@@ -22,8 +22,8 @@ func taskContainers(h *testNode) []worker.Container {
 	return list
 }
 
-func (h *testNode) task() fsm.Task {
-	sv, _ := h.View().Service("shop")
+func (tn *testNode) task() fsm.Task {
+	sv, _ := tn.View().Service("shop")
 	return sv.Task
 }
 

@@ -290,22 +290,22 @@ type engineHealth struct {
 
 // update records the result of a call to the engine and logs changes. A canceled call is not an
 // engine failure.
-func (i *engineHealth) update(ctx context.Context, log *slog.Logger, err error) {
+func (h *engineHealth) update(ctx context.Context, log *slog.Logger, err error) {
 	if err != nil && ctx.Err() != nil {
 		return
 	}
-	i.mu.Lock()
-	defer i.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	switch {
-	case err != nil && i.reason == "":
-		i.since = time.Now()
+	case err != nil && h.reason == "":
+		h.since = time.Now()
 		log.Error("container engine is not responding, leaving containers unchanged: start it or check its log", "reason", err)
-	case err == nil && i.reason != "":
-		log.Info("container engine is responding again", "after", time.Since(i.since).Round(time.Millisecond))
+	case err == nil && h.reason != "":
+		log.Info("container engine is responding again", "after", time.Since(h.since).Round(time.Millisecond))
 	}
-	i.reason = ""
+	h.reason = ""
 	if err != nil {
-		i.reason = fmt.Sprint(err)
+		h.reason = fmt.Sprint(err)
 	}
 }
 

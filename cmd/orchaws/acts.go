@@ -78,14 +78,14 @@ any node. Data that acts has stored on the nodes' disks is not migrated.`,
 }
 
 // run applies the spec, and applies it again whenever it changes.
-func (p *actsDeployer) run(ctx context.Context) error {
+func (d *actsDeployer) run(ctx context.Context) error {
 	for {
-		wait, err := p.reconcile(ctx)
+		wait, err := d.reconcile(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
-			p.logOnce(slog.LevelWarn, "failed to apply "+actsFile+"; retrying: "+err.Error())
+			d.logOnce(slog.LevelWarn, "failed to apply "+actsFile+"; retrying: "+err.Error())
 		}
 		select {
 		case <-time.After(wait):
@@ -95,19 +95,19 @@ func (p *actsDeployer) run(ctx context.Context) error {
 	}
 }
 
-func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
-	local, err := p.node.Look(ctx)
+func (d *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
+	local, err := d.node.Look(ctx)
 	if err != nil || local.Cluster == "" || local.Leader != local.Node {
 		return 2 * pollInterval, nil // only the leader deploys; auto-join reports why there is none
 	}
-	file, acmeServer, err := p.readSpec(ctx)
+	file, acmeServer, err := d.readSpec(ctx)
 	if errors.Is(err, fs.ErrNotExist) {
 		return idleInterval, nil
 	}
 	if err != nil {
 		return pollInterval, err
 	}
-	applied, err := p.bucket.ReadObject(ctx, actsAppliedFile)
+	applied, err := d.bucket.ReadObject(ctx, actsAppliedFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return pollInterval, err
 	}
@@ -116,22 +116,22 @@ func (p *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 	}
 	if len(applied) == 0 {
 		if local.Services > 0 {
-			p.logOnce(slog.LevelInfo, "not deploying acts because the cluster already has services; run 'orchaws acts' to deploy it")
+			d.logOnce(slog.LevelInfo, "not deploying acts because the cluster already has services; run 'orchaws acts' to deploy it")
 			return idleInterval, nil
 		}
 		// Auto-join never abandons a cluster that has a service, so wait until this cluster is
 		// final.
-		if n, err := autojoin.Newest(ctx, p.bucket, 1); err != nil || n.Cluster != local.Cluster || !n.Settled {
+		if n, err := autojoin.Newest(ctx, d.bucket, 1); err != nil || n.Cluster != local.Cluster || !n.Settled {
 			if len(local.Nodes) < 3 {
-				p.logOnce(slog.LevelInfo, fmt.Sprintf("waiting for three nodes before deploying acts (%d joined); if 'tofu apply' could not create an instance, check the account's vCPU quota", len(local.Nodes)))
+				d.logOnce(slog.LevelInfo, fmt.Sprintf("waiting for three nodes before deploying acts (%d joined); if 'tofu apply' could not create an instance, check the account's vCPU quota", len(local.Nodes)))
 			}
 			return pollInterval, err
 		}
 	}
-	if _, err := p.adopt(ctx, file, acmeServer); err != nil {
+	if _, err := d.adopt(ctx, file, acmeServer); err != nil {
 		return 2 * pollInterval, err
 	}
-	p.logOnce(slog.LevelInfo, "acts is deployed")
+	d.logOnce(slog.LevelInfo, "acts is deployed")
 	return idleInterval, nil
 }
 
@@ -143,21 +143,21 @@ func specDigest(file []byte, acmeServer string) string {
 // adopt applies the spec and records that the module manages acts from now on. The record is
 // written first, so that after an interruption the next leader continues instead of mistaking acts
 // for a user's own service.
-func (p *actsDeployer) adopt(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
-	if err := p.bucket.WriteObject(ctx, actsAppliedFile, []byte("begun "+specDigest(file, acmeServer))); err != nil {
+func (d *actsDeployer) adopt(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
+	if err := d.bucket.WriteObject(ctx, actsAppliedFile, []byte("begun "+specDigest(file, acmeServer))); err != nil {
 		return "", err
 	}
-	if output, err = p.apply(ctx, file, acmeServer); err != nil {
+	if output, err = d.apply(ctx, file, acmeServer); err != nil {
 		return output, err
 	}
-	return output, p.bucket.WriteObject(ctx, actsAppliedFile, []byte(specDigest(file, acmeServer)))
+	return output, d.bucket.WriteObject(ctx, actsAppliedFile, []byte(specDigest(file, acmeServer)))
 }
 
-func (p *actsDeployer) readSpec(ctx context.Context) (file []byte, acmeServer string, err error) {
-	if file, err = p.bucket.ReadObject(ctx, actsFile); err != nil {
+func (d *actsDeployer) readSpec(ctx context.Context) (file []byte, acmeServer string, err error) {
+	if file, err = d.bucket.ReadObject(ctx, actsFile); err != nil {
 		return nil, "", err
 	}
-	text, err := p.bucket.ReadObject(ctx, actsACMEFile)
+	text, err := d.bucket.ReadObject(ctx, actsACMEFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -166,12 +166,12 @@ func (p *actsDeployer) readSpec(ctx context.Context) (file []byte, acmeServer st
 
 // apply builds the image, which the cluster distributes to the other nodes, and applies the spec.
 // It runs orchctl for that, because orchctl explains errors well.
-func (p *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
+func (d *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string) (output string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	var spec struct{ Image string }
 	if err := yaml.Unmarshal(file, &spec); err != nil || spec.Image == "" {
-		return "", fmt.Errorf("%s in %s is not a valid service spec: run 'tofu apply' to recreate it", actsFile, p.Notices)
+		return "", fmt.Errorf("%s in %s is not a valid service spec: run 'tofu apply' to recreate it", actsFile, d.Notices)
 	}
 	dir, err := os.MkdirTemp("", "orchaws") // mode 0700
 	if err != nil {
@@ -180,24 +180,24 @@ func (p *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string
 	defer os.RemoveAll(dir)
 	// buildx writes to Docker's configuration directory, and the unit hides the home directories.
 	// If the build fails, the image may still exist here or in a registry.
-	built := runCommand(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, p.Acts)
+	built := runCommand(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, d.Acts)
 	path := filepath.Join(dir, actsFile)
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		return "", err
 	}
-	output, err = p.orchctl(ctx, "apply", "-f", path, "--yes", "--wait", "5m")
+	output, err = d.orchctl(ctx, "apply", "-f", path, "--yes", "--wait", "5m")
 	if err != nil {
 		return output, errors.Join(built, err)
 	}
 	if acmeServer == "" {
 		return output, nil
 	}
-	certified, err := p.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // configuring the ACME server implies accepting its terms
+	certified, err := d.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // configuring the ACME server implies accepting its terms
 	return output + certified, err
 }
 
-func (p *actsDeployer) orchctl(ctx context.Context, args ...string) (output string, err error) {
-	out, err := exec.CommandContext(ctx, "orchctl", append([]string{"--addr", p.Socket}, args...)...).CombinedOutput()
+func (d *actsDeployer) orchctl(ctx context.Context, args ...string) (output string, err error) {
+	out, err := exec.CommandContext(ctx, "orchctl", append([]string{"--addr", d.Socket}, args...)...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("orchctl %s: %w: %s", args[0], err, strings.TrimSpace(string(out)))
 	}
@@ -205,9 +205,9 @@ func (p *actsDeployer) orchctl(ctx context.Context, args ...string) (output stri
 }
 
 // logOnce logs a message unless it repeats the previous one.
-func (p *actsDeployer) logOnce(level slog.Level, message string) {
-	if message != p.lastMessage {
-		p.lastMessage = message
-		p.log.Log(context.Background(), level, message)
+func (d *actsDeployer) logOnce(level slog.Level, message string) {
+	if message != d.lastMessage {
+		d.lastMessage = message
+		d.log.Log(context.Background(), level, message)
 	}
 }

@@ -62,7 +62,7 @@ func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int
 
 // probeNode sends requests to one node at a fixed rate until probing is canceled. Requests do not
 // wait for earlier ones.
-func (v *prober) probeNode(ctx, probing context.Context, node string, client *http.Client, t api.ChaosTarget, every time.Duration) {
+func (p *prober) probeNode(ctx, probing context.Context, node string, client *http.Client, t api.ChaosTarget, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
@@ -71,26 +71,26 @@ func (v *prober) probeNode(ctx, probing context.Context, node string, client *ht
 			return
 		case <-tick.C:
 		}
-		v.wg.Go(func() {
+		p.wg.Go(func() {
 			x := probeResult{node: node, start: time.Now()}
 			x.cause = sendProbe(ctx, client, t)
-			v.mu.Lock()
-			defer v.mu.Unlock()
-			v.results = append(v.results, x)
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.results = append(p.results, x)
 		})
 	}
 }
 
 // isServing reports whether a node serves requests. It is true for nodes that are not probed.
-func (v *prober) isServing(ctx context.Context, node string) bool {
-	client := v.clients[node]
+func (p *prober) isServing(ctx context.Context, node string) bool {
+	client := p.clients[node]
 	return client == nil || sendProbe(ctx, client, api.ChaosTarget{Path: "/-/alive"}) == ""
 }
 
 // stop stops sending requests and waits for those in flight.
-func (v *prober) stop() {
-	v.cancel()
-	v.wg.Wait()
+func (p *prober) stop() {
+	p.cancel()
+	p.wg.Wait()
 }
 
 // newProbeClient returns a client that connects to one node regardless of the URL's host, with a
@@ -145,11 +145,11 @@ func sendProbe(ctx context.Context, client *http.Client, t api.ChaosTarget) (cau
 // summarize counts the requests and returns the number of unexpected failures. A failure is
 // expected if the request went to a node whose daemon was down, or started before the faulted
 // container was detected.
-func (v *prober) summarize(result *chaosResult, w *recoveryWatcher) (unexpected int) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (p *prober) summarize(result *chaosResult, w *recoveryWatcher) (unexpected int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	result.Causes = map[string]int{}
-	for _, x := range v.results {
+	for _, x := range p.results {
 		result.Requests++
 		if x.cause == "" {
 			continue

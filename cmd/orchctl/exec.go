@@ -97,14 +97,14 @@ type interruptibleInput struct {
 	in  io.Reader
 }
 
-func (r interruptibleInput) Read(b []byte) (int, error) {
-	n, err := r.in.Read(b)
+func (i interruptibleInput) Read(b []byte) (int, error) {
+	n, err := i.in.Read(b)
 	if err != io.EOF {
 		return n, err
 	}
 	select {
-	case <-r.ctx.Done():
-		return n, context.Cause(r.ctx)
+	case <-i.ctx.Done():
+		return n, context.Cause(i.ctx)
 	case <-time.After(interruptWait):
 		return n, io.EOF
 	}

@@ -49,19 +49,19 @@ func planVolumeRestore(from, to *fsm.State, abandon bool) volumeRestore {
 	return volumeRestore{slices.DeleteFunc(volumesWithData(from), known), abandon, to.AtLevel() < fsm.VolumeLevel}
 }
 
-func (p volumeRestore) describe(w io.Writer) {
-	if len(p.volumes) == 0 {
+func (v volumeRestore) describe(w io.Writer) {
+	if len(v.volumes) == 0 {
 		return
 	}
 	var names []string
-	for _, r := range p.volumes {
+	for _, r := range v.volumes {
 		names = append(names, r.Key)
 	}
 	fmt.Fprintf(w, "\nThese volumes had data, which the snapshot does not contain: %s\n", strings.Join(names, ", "))
 	switch {
-	case p.abandon:
+	case v.abandon:
 		fmt.Fprintln(w, "With --abandon-data, each starts empty unless a node has its directory.")
-	case p.unsupported:
+	case v.unsupported:
 		fmt.Fprintln(w, "warning: they may start empty, because this cluster has not finished its upgrade. To prevent that, run 'orchctl upgrade --finish' first.")
 	default:
 		fmt.Fprint(w, `Each volume stays on the node that has its directory. If no node or several nodes have it, its services wait:
@@ -73,11 +73,11 @@ func (p volumeRestore) describe(w io.Writer) {
 
 // registerExpected must run before the services are restored, because their first container would
 // create a missing volume.
-func (p volumeRestore) registerExpected(ctx context.Context, c *api.Client) error {
-	if p.abandon || p.unsupported {
+func (v volumeRestore) registerExpected(ctx context.Context, c *api.Client) error {
+	if v.abandon || v.unsupported {
 		return nil
 	}
-	for _, r := range p.volumes {
+	for _, r := range v.volumes {
 		if err := c.ExpectVolume(ctx, r.Key, r.Project); err != nil {
 			return fmt.Errorf("volume %s: %w", r.Key, err)
 		}

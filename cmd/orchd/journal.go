@@ -21,7 +21,7 @@ func newJournalHandler(w io.Writer, opts *slog.HandlerOptions) slog.Handler {
 // priorityWriter replaces the level at the start of a line with a syslog priority.
 type priorityWriter struct{ to io.Writer }
 
-func (n priorityWriter) Write(line []byte) (int, error) {
+func (w priorityWriter) Write(line []byte) (int, error) {
 	priority := "<6>"
 	level, rest, _ := bytes.Cut(line, []byte(" "))
 	switch string(level) {
@@ -35,7 +35,7 @@ func (n priorityWriter) Write(line []byte) (int, error) {
 	default:
 		rest = line
 	}
-	if _, err := n.to.Write(append([]byte(priority), rest...)); err != nil {
+	if _, err := w.to.Write(append([]byte(priority), rest...)); err != nil {
 		return 0, err
 	}
 	return len(line), nil

@@ -67,9 +67,9 @@ func onOtherMachine(command string) action {
 }
 
 // then returns an action that runs first and, if that succeeds, next.
-func (first action) then(next action) action {
+func (a action) then(next action) action {
 	return func(m *machines.Machine, ctx context.Context) error {
-		if err := first(m, ctx); err != nil {
+		if err := a(m, ctx); err != nil {
 			return err
 		}
 		return next(m, ctx)

@@ -77,8 +77,8 @@ func requiredFixtures(steps []Step) (all []*fixture) {
 var ErrNotReady = errors.New("cluster is not ready before the first fault")
 
 // withFixtures sets up the fixtures, calls f, and tears them down.
-func (g *Harness) withFixtures(ctx context.Context, all []*fixture, f func() error) (err error) {
-	if err := g.waitReady(ctx); err != nil {
+func (h *Harness) withFixtures(ctx context.Context, all []*fixture, f func() error) (err error) {
+	if err := h.waitReady(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
 	if len(all) == 0 {
@@ -86,32 +86,32 @@ func (g *Harness) withFixtures(ctx context.Context, all []*fixture, f func() err
 	}
 	s, after := all[0], context.WithoutCancel(ctx)
 	if s.testBuild {
-		if err := g.copyTestBuild(ctx); err != nil {
+		if err := h.copyTestBuild(ctx); err != nil {
 			return err
 		}
 	}
-	for _, m := range g.Machines {
+	for _, m := range h.Machines {
 		if err := shellAction(s.setUp)(m, ctx); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, shellAction(s.tearDown)(m, after)) }()
 	}
 	if s.specReplacements != nil {
-		defer func() { err = errors.Join(err, recreateService()(g.Machines[0], after)) }()
-		if err := recreateService(s.specReplacements...)(g.Machines[0], ctx); err != nil {
+		defer func() { err = errors.Join(err, recreateService()(h.Machines[0], after)) }()
+		if err := recreateService(s.specReplacements...)(h.Machines[0], ctx); err != nil {
 			return err
 		}
 	}
-	return g.withFixtures(ctx, all[1:], f)
+	return h.withFixtures(ctx, all[1:], f)
 }
 
 // WithProfile switches the nodes to a timing profile while f runs. An empty profile keeps that of
 // deploy/aws.
-func (g *Harness) WithProfile(ctx context.Context, profile string, f func() error) error {
+func (h *Harness) WithProfile(ctx context.Context, profile string, f func() error) error {
 	if profile == "" {
 		return f()
 	}
-	return g.withFixtures(ctx, []*fixture{{
+	return h.withFixtures(ctx, []*fixture{{
 		setUp:    `sed -i.before -E 's/--profile \w+/--profile ` + profile + `/' /etc/default/orchd; systemctl reload orchd`,
 		tearDown: "mv /etc/default/orchd.before /etc/default/orchd; systemctl reload orchd",
 	}}, f)

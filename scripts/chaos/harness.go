@@ -66,9 +66,9 @@ func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, 
 	return g, nil
 }
 
-func (g *Harness) build(ctx context.Context, args ...string) error {
-	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags", "-s -w", "-o", g.dir}, args...)...)
-	cmd.Dir, cmd.Env = g.root, testutil.StaticBuildEnv()
+func (h *Harness) build(ctx context.Context, args ...string) error {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags", "-s -w", "-o", h.dir}, args...)...)
+	cmd.Dir, cmd.Env = h.root, testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
 	}
@@ -76,14 +76,14 @@ func (g *Harness) build(ctx context.Context, args ...string) error {
 }
 
 // copyBinary copies a built binary into a container.
-func (g *Harness) copyBinary(ctx context.Context, program, container, path string) error {
-	_, err := testcluster.Docker(ctx, "cp", filepath.Join(g.dir, program), container+":"+path)
+func (h *Harness) copyBinary(ctx context.Context, program, container, path string) error {
+	_, err := testcluster.Docker(ctx, "cp", filepath.Join(h.dir, program), container+":"+path)
 	return err
 }
 
 // installTool installs chaostool in a container.
-func (g *Harness) installTool(ctx context.Context, container string) error {
-	return g.copyBinary(ctx, "chaostool", container, "/usr/local/bin/chaostool")
+func (h *Harness) installTool(ctx context.Context, container string) error {
+	return h.copyBinary(ctx, "chaostool", container, "/usr/local/bin/chaostool")
 }
 
 // clusterStatus is the part of `orchctl status -o json` that the harness reads.
@@ -137,14 +137,14 @@ func (s clusterStatus) checkHealthy(nodes int) error {
 }
 
 // waitHealthy waits until every machine reports a healthy cluster.
-func (g *Harness) waitHealthy(ctx context.Context, limit time.Duration) error {
+func (h *Harness) waitHealthy(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return testcluster.Poll(ctx, time.Second, func() error {
-		for _, m := range g.Machines {
+		for _, m := range h.Machines {
 			s, err := readStatus(ctx, m)
 			if err == nil {
-				err = s.checkHealthy(len(g.Machines))
+				err = s.checkHealthy(len(h.Machines))
 			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", m.Instance, err)
@@ -156,11 +156,11 @@ func (g *Harness) waitHealthy(ctx context.Context, limit time.Duration) error {
 
 // waitReady waits until the cluster is healthy and each machine runs one container of the service.
 // Rebalancing after a lost machine is slow.
-func (g *Harness) waitReady(ctx context.Context) error {
-	for _, m := range g.Machines {
+func (h *Harness) waitReady(ctx context.Context) error {
+	for _, m := range h.Machines {
 		if err := shellAction(retryCommand("[ $(orchctl ps | grep -c '^"+serviceName+"/') = 3 -a -n \""+oneContainer+"\" ]"))(m, ctx); err != nil {
 			return fmt.Errorf("expected one container on each machine: %w", err)
 		}
 	}
-	return g.waitHealthy(ctx, readyTimeout)
+	return h.waitHealthy(ctx, readyTimeout)
 }

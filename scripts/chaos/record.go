@@ -119,8 +119,8 @@ func (r *Record) freshSamples() []nodeSample {
 }
 
 // healthyCount returns the number of healthy containers of the service.
-func (g nodeSample) healthyCount() (n int) {
-	for _, row := range g.Rows {
+func (s nodeSample) healthyCount() (n int) {
+	for _, row := range s.Rows {
 		if row.Service == serviceName && row.Status {
 			n++
 		}

@@ -43,27 +43,27 @@ type caseRun struct {
 
 // Run executes a case with the schedule for a seed and returns the observations. An error means
 // that the run cannot be evaluated. logf is called for each step.
-func (g *Harness) Run(ctx context.Context, c Case, seed uint64, logf func(format string, args ...any)) (record *Record, err error) {
-	err = g.withFixtures(ctx, requiredFixtures(c.Steps(seed)), func() (err error) {
-		record, err = g.runCase(ctx, c, seed, logf)
+func (h *Harness) Run(ctx context.Context, c Case, seed uint64, logf func(format string, args ...any)) (record *Record, err error) {
+	err = h.withFixtures(ctx, requiredFixtures(c.Steps(seed)), func() (err error) {
+		record, err = h.runCase(ctx, c, seed, logf)
 		return err
 	})
 	if err != nil { // the schedule may have stopped before the steps that restore three containers for the next case
-		err = errors.Join(err, recreateService()(g.Machines[0], context.WithoutCancel(ctx)))
+		err = errors.Join(err, recreateService()(h.Machines[0], context.WithoutCancel(ctx)))
 	}
 	return record, err
 }
 
-func (g *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(format string, args ...any)) (*Record, error) {
-	r := &caseRun{Harness: g, ctx: ctx, logf: logf, watchers: map[*machines.Machine]*toolStream[observed.Sample]{}, lost: map[string]bool{},
+func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(format string, args ...any)) (*Record, error) {
+	r := &caseRun{Harness: h, ctx: ctx, logf: logf, watchers: map[*machines.Machine]*toolStream[observed.Sample]{}, lost: map[string]bool{},
 		record: &Record{Case: c.Name, Seed: seed, RecoveryLimit: c.RecoveryLimit.Microseconds()}}
 	var err error
-	if r.record.Ledger, err = latestLedgerVersion(ctx, g.Machines[0]); err != nil {
+	if r.record.Ledger, err = latestLedgerVersion(ctx, h.Machines[0]); err != nil {
 		return nil, err
 	}
 	watching, endWatch := context.WithCancel(ctx)
 	defer endWatch()
-	for _, m := range g.Machines {
+	for _, m := range h.Machines {
 		r.watchers[m] = startTool[observed.Sample](watching, m.Name, "watch")
 	}
 	if err := r.chooseTargets(seed); err != nil {
@@ -77,10 +77,10 @@ func (g *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	working, endWork := context.WithCancel(ctx)
 	defer endWork()
 	r.record.Began = nowMicros()
-	r.client = startTool[observed.Request](working, g.Client, "visit", serviceHost)
+	r.client = startTool[observed.Request](working, h.Client, "visit", serviceHost)
 	r.updateClients()
 	var operators []*toolStream[observed.Write]
-	for i, m := range g.Machines {
+	for i, m := range h.Machines {
 		operators = append(operators, startTool[observed.Write](working, m.Name, "write", fmt.Sprintf("%s-%d", c.Name, i)))
 	}
 
@@ -101,7 +101,7 @@ func (g *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	}
 	r.collectFinalState(baseline)
 	endWatch()
-	for i, m := range g.Machines {
+	for i, m := range h.Machines {
 		r.record.Nodes[i].Samples = r.watchers[m].waitAll()
 	}
 	return r.record, ctx.Err()

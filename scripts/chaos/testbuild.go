@@ -89,16 +89,16 @@ func patchFile(to, from string, changes map[string]string) error {
 
 // copyTestBuild builds the test build and copies it to each machine. The first build takes a minute
 // or two.
-func (g *Harness) copyTestBuild(ctx context.Context) error {
-	list, err := writeOverlay(ctx, g.root, g.dir)
+func (h *Harness) copyTestBuild(ctx context.Context) error {
+	list, err := writeOverlay(ctx, h.root, h.dir)
 	if err != nil {
 		return err
 	}
-	if err := g.build(ctx, "-overlay", list, "./cmd/orchd"); err != nil {
+	if err := h.build(ctx, "-overlay", list, "./cmd/orchd"); err != nil {
 		return err
 	}
-	for _, m := range g.Machines {
-		if err := g.copyBinary(ctx, "orchd", m.Name, testBuildFile); err != nil {
+	for _, m := range h.Machines {
+		if err := h.copyBinary(ctx, "orchd", m.Name, testBuildFile); err != nil {
 			return err
 		}
 	}

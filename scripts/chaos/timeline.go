@@ -38,17 +38,17 @@ type timeline struct {
 	y        float64
 }
 
-func (p *timeline) x(at int64) float64 {
-	at = min(max(at, p.from), p.to)
-	return margin + (width-margin-rightMargin)*float64(at-p.from)/float64(p.to-p.from)
+func (t *timeline) x(at int64) float64 {
+	at = min(max(at, t.from), t.to)
+	return margin + (width-margin-rightMargin)*float64(at-t.from)/float64(t.to-t.from)
 }
 
-func (p *timeline) drawBox(x, y, w, h float64, color, title string) {
-	fmt.Fprintf(p, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"><title>%s</title></rect>`+"\n", x, y, w, h, color, html.EscapeString(title))
+func (t *timeline) drawBox(x, y, w, h float64, color, title string) {
+	fmt.Fprintf(t, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"><title>%s</title></rect>`+"\n", x, y, w, h, color, html.EscapeString(title))
 }
 
-func (p *timeline) drawText(x, y float64, anchor, text string) {
-	fmt.Fprintf(p, `<text x="%.1f" y="%.1f" text-anchor="%s">%s</text>`+"\n", x, y, anchor, html.EscapeString(text))
+func (t *timeline) drawText(x, y float64, anchor, text string) {
+	fmt.Fprintf(t, `<text x="%.1f" y="%.1f" text-anchor="%s">%s</text>`+"\n", x, y, anchor, html.EscapeString(text))
 }
 
 // DrawTimeline writes a record as an SVG timeline of faults, leaders, healthy containers and
@@ -69,25 +69,25 @@ func DrawTimeline(w io.Writer, r *Record) error {
 }
 
 // drawFaults draws one lane for each kind of fault.
-func (p *timeline) drawFaults(r *Record) {
+func (t *timeline) drawFaults(r *Record) {
 	lanes := map[string]float64{}
 	for _, b := range r.Injections {
 		name := b.Fault
 		y, ok := lanes[name]
 		if !ok {
-			y = p.y
+			y = t.y
 			lanes[name] = y
-			p.y += laneHeight
-			x, anchor := p.x(max(b.Reverted, b.Injected))+6, "start"
+			t.y += laneHeight
+			x, anchor := t.x(max(b.Reverted, b.Injected))+6, "start"
 			if x > width*0.6 {
-				x, anchor = p.x(b.From)-6, "end"
+				x, anchor = t.x(b.From)-6, "end"
 			}
-			p.drawText(x, y+14, anchor, name+" ("+nodeLabel(r, b.Node)+")")
+			t.drawText(x, y+14, anchor, name+" ("+nodeLabel(r, b.Node)+")")
 		}
-		p.drawBox(p.x(b.From), y+3, max(3, p.x(max(b.Reverted, b.Injected))-p.x(b.From)), laneHeight-6, failureColor, name)
+		t.drawBox(t.x(b.From), y+3, max(3, t.x(max(b.Reverted, b.Injected))-t.x(b.From)), laneHeight-6, failureColor, name)
 	}
-	p.drawText(margin-8, 58, "end", "faults")
-	p.y += gap / 2
+	t.drawText(margin-8, 58, "end", "faults")
+	t.y += gap / 2
 }
 
 // nodeLabel returns a short label for a node, because machine names are long.
@@ -95,8 +95,8 @@ func nodeLabel(r *Record, node string) string {
 	return fmt.Sprintf("node %d", 1+slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == node }))
 }
 
-func (p *timeline) drawLeaders(r *Record) {
-	p.drawText(margin-8, p.y+14, "end", "leader")
+func (t *timeline) drawLeaders(r *Record) {
+	t.drawText(margin-8, t.y+14, "end", "leader")
 	type span struct {
 		node     string
 		from, to int64
@@ -118,55 +118,55 @@ func (p *timeline) drawLeaders(r *Record) {
 	for _, s := range spans {
 		name := nodeLabel(r, s.node)
 		i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == s.node })
-		x, w := p.x(s.from), max(2, p.x(s.to)-p.x(s.from))
-		p.drawBox(x, p.y+2, w, laneHeight-4, nodeColors[max(0, i)%len(nodeColors)], name)
+		x, w := t.x(s.from), max(2, t.x(s.to)-t.x(s.from))
+		t.drawBox(x, t.y+2, w, laneHeight-4, nodeColors[max(0, i)%len(nodeColors)], name)
 		if w > 50 {
-			p.drawText(x+w/2, p.y+15, "middle", name)
+			t.drawText(x+w/2, t.y+15, "middle", name)
 		}
 	}
-	p.y += laneHeight + gap/2
+	t.y += laneHeight + gap/2
 }
 
 // drawContainers draws the number of healthy containers as a step line.
-func (p *timeline) drawContainers(r *Record) {
+func (t *timeline) drawContainers(r *Record) {
 	seen := r.freshSamples()
 	most := r.Wanted
 	for _, g := range seen {
 		most = max(most, g.healthyCount())
 	}
 	high := graphHeight / 2
-	level := func(n int) float64 { return p.y + high - high*float64(n)/float64(max(1, most)) }
-	p.drawText(margin-8, p.y+high/2+4, "end", "healthy")
+	level := func(n int) float64 { return t.y + high - high*float64(n)/float64(max(1, most)) }
+	t.drawText(margin-8, t.y+high/2+4, "end", "healthy")
 	for _, n := range slices.Compact([]int{0, most}) {
-		p.drawGridLine(level(n), fmt.Sprint(n))
+		t.drawGridLine(level(n), fmt.Sprint(n))
 	}
 	path, was := "", -1
 	for _, g := range seen {
 		n := g.healthyCount()
 		switch {
-		case g.At < p.from || g.At > p.to || n == was:
+		case g.At < t.from || g.At > t.to || n == was:
 			continue
 		case path == "":
 			path = fmt.Sprintf("M%.1f %.1f", margin, level(n))
 		default:
-			path += fmt.Sprintf("H%.1fV%.1f", p.x(g.At), level(n))
+			path += fmt.Sprintf("H%.1fV%.1f", t.x(g.At), level(n))
 		}
 		was = n
 	}
 	if path != "" {
-		fmt.Fprintf(p, `<path d="%sH%.1f" fill="none" stroke="%s" stroke-width="2"/>`+"\n", path, width-rightMargin, nodeColors[3])
+		fmt.Fprintf(t, `<path d="%sH%.1f" fill="none" stroke="%s" stroke-width="2"/>`+"\n", path, width-rightMargin, nodeColors[3])
 	}
-	p.y += high + gap
+	t.y += high + gap
 }
 
 // drawRequests draws a histogram of requests by start time, with failures at the bottom.
-func (p *timeline) drawRequests(r *Record) {
-	step := max((p.to-p.from)/maxBins, 250_000)
+func (t *timeline) drawRequests(r *Record) {
+	step := max((t.to-t.from)/maxBins, 250_000)
 	type count struct{ succeeded, failed int }
-	all := make([]count, (p.to-p.from)/step+1)
+	all := make([]count, (t.to-t.from)/step+1)
 	most := 1
 	for _, q := range r.Requests {
-		i := (q.At - p.from) / step
+		i := (q.At - t.from) / step
 		if i < 0 || int(i) >= len(all) {
 			continue
 		}
@@ -178,35 +178,35 @@ func (p *timeline) drawRequests(r *Record) {
 		most = max(most, all[i].succeeded+all[i].failed)
 	}
 	perSecond := 1e6 / float64(step)
-	p.drawText(margin-8, p.y+graphHeight/2-4, "end", "requests")
-	p.drawText(margin-8, p.y+graphHeight/2+12, "end", "per second")
-	p.drawGridLine(p.y, fmt.Sprintf("%.0f", float64(most)*perSecond))
-	p.drawGridLine(p.y+graphHeight, "0")
+	t.drawText(margin-8, t.y+graphHeight/2-4, "end", "requests")
+	t.drawText(margin-8, t.y+graphHeight/2+12, "end", "per second")
+	t.drawGridLine(t.y, fmt.Sprintf("%.0f", float64(most)*perSecond))
+	t.drawGridLine(t.y+graphHeight, "0")
 	for i, c := range all {
-		from := p.from + int64(i)*step
-		x, w := p.x(from), p.x(from+step)-p.x(from)
+		from := t.from + int64(i)*step
+		x, w := t.x(from), t.x(from+step)-t.x(from)
 		red, blue := graphHeight*float64(c.failed)/float64(most), graphHeight*float64(c.succeeded)/float64(most)
 		if c.failed > 0 {
 			red = max(red, 3)
-			p.drawBox(x, p.y+graphHeight-red, w, red, failureColor, fmt.Sprintf("%d failed", c.failed))
+			t.drawBox(x, t.y+graphHeight-red, w, red, failureColor, fmt.Sprintf("%d failed", c.failed))
 		}
 		if c.succeeded > 0 {
-			p.drawBox(x, p.y+graphHeight-red-blue, max(0.5, w-1), blue, successColor, fmt.Sprintf("%d succeeded", c.succeeded))
+			t.drawBox(x, t.y+graphHeight-red-blue, max(0.5, w-1), blue, successColor, fmt.Sprintf("%d succeeded", c.succeeded))
 		}
 	}
-	p.y += graphHeight
+	t.y += graphHeight
 }
 
 // drawGridLine draws a labeled horizontal line.
-func (p *timeline) drawGridLine(y float64, value string) {
-	fmt.Fprintf(p, `<path d="M%.1f %.1fH%.1f" stroke="%s"/>`+"\n", margin, y, width-rightMargin, gridColor)
-	p.drawText(width-rightMargin+4, y+4, "start", value)
+func (t *timeline) drawGridLine(y float64, value string) {
+	fmt.Fprintf(t, `<path d="M%.1f %.1fH%.1f" stroke="%s"/>`+"\n", margin, y, width-rightMargin, gridColor)
+	t.drawText(width-rightMargin+4, y+4, "start", value)
 }
 
-func (p *timeline) drawTimeAxis() {
-	p.y += 16
-	every := 5 * math.Ceil(float64(p.to-p.from)/1e6/60)
-	for s := 0.0; p.from+int64(s*1e6) <= p.to; s += every {
-		p.drawText(p.x(p.from+int64(s*1e6)), p.y, "middle", fmt.Sprintf("%.0f s", s))
+func (t *timeline) drawTimeAxis() {
+	t.y += 16
+	every := 5 * math.Ceil(float64(t.to-t.from)/1e6/60)
+	for s := 0.0; t.from+int64(s*1e6) <= t.to; s += every {
+		t.drawText(t.x(t.from+int64(s*1e6)), t.y, "middle", fmt.Sprintf("%.0f s", s))
 	}
 }

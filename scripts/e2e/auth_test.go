@@ -22,10 +22,10 @@ import (
 // socket.
 type remoteUser struct{ home string }
 
-func (p remoteUser) ctl(ctx context.Context, args ...string) (string, error) {
+func (u remoteUser) ctl(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(binaries.Dir, "orchctl"), args...)
-	cmd.Env = []string{"HOME=" + p.home, "XDG_CONFIG_HOME=" + p.home}
-	cmd.Dir = p.home
+	cmd.Env = []string{"HOME=" + u.home, "XDG_CONFIG_HOME=" + u.home}
+	cmd.Dir = u.home
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -52,12 +52,12 @@ func newTLSClient(nodes []*testcluster.Node, roots *x509.CertPool) *tlsClient {
 }
 
 // visit returns the container that responded and the certificate that was served.
-func (b *tlsClient) visit(ctx context.Context, url string) (container string, served *x509.Certificate, err error) {
+func (tc *tlsClient) visit(ctx context.Context, url string) (container string, served *x509.Certificate, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", nil, err
 	}
-	resp, err := b.http.Do(req)
+	resp, err := tc.http.Do(req)
 	if err != nil {
 		return "", nil, err
 	}
@@ -70,10 +70,10 @@ func (b *tlsClient) visit(ctx context.Context, url string) (container string, se
 }
 
 // waitForCertificate waits until every node serves a matching certificate for a URL.
-func (b *tlsClient) waitForCertificate(t *testing.T, ctx context.Context, url string, matches func(*x509.Certificate) bool) {
+func (tc *tlsClient) waitForCertificate(t *testing.T, ctx context.Context, url string, matches func(*x509.Certificate) bool) {
 	t.Helper()
-	for _, n := range b.nodes {
-		one := newTLSClient([]*testcluster.Node{n}, b.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
+	for _, n := range tc.nodes {
+		one := newTLSClient([]*testcluster.Node{n}, tc.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
 		if err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 			_, c, err := one.visit(ctx, url)
 			if err == nil && !matches(c) {
@@ -176,12 +176,12 @@ func TestAutomaticHTTPS(t *testing.T) {
 
 // keepVisiting requests a URL until ctx is done. The returned function waits for that and returns
 // the first failure.
-func (b *tlsClient) keepVisiting(ctx context.Context, url string) (failed func() string) {
+func (tc *tlsClient) keepVisiting(ctx context.Context, url string) (failed func() string) {
 	first := make(chan string, 1)
 	go func() {
 		what, n := "", 0
 		for ; ctx.Err() == nil; n++ {
-			if _, _, err := b.visit(ctx, url); err != nil && ctx.Err() == nil && what == "" {
+			if _, _, err := tc.visit(ctx, url); err != nil && ctx.Err() == nil && what == "" {
 				what = fmt.Sprintf("visit %d: %v", n, err)
 			}
 		}

@@ -81,17 +81,17 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 }
 
 // firstNode returns a handle for querying the first node.
-func (x *devCluster) firstNode() *testcluster.Node {
-	return &testcluster.Node{ID: "n1", Socket: filepath.Join(x.stateDir, "node1/orchd.sock")}
+func (c *devCluster) firstNode() *testcluster.Node {
+	return &testcluster.Node{ID: "n1", Socket: filepath.Join(c.stateDir, "node1/orchd.sock")}
 }
 
 // killDuringPause kills orchctl as soon as the container that it paused is marked unhealthy.
-func (x *devCluster) killDuringPause(ctx context.Context, n *testcluster.Node) {
-	x.t.Helper()
+func (c *devCluster) killDuringPause(ctx context.Context, n *testcluster.Node) {
+	c.t.Helper()
 	cmd := exec.CommandContext(ctx, "bin/orchctl", "chaos", "pause", "--service", "acts/2", "--pause", "1m", "--rate", "0", "--yes")
-	cmd.Dir, cmd.Env = x.workDir, x.env
+	cmd.Dir, cmd.Env = c.workDir, c.env
 	if err := cmd.Start(); err != nil {
-		x.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	err := testcluster.Poll(ctx, 20*time.Millisecond, func() error {
 		rows, err := n.PS(ctx)
@@ -106,6 +106,6 @@ func (x *devCluster) killDuringPause(ctx context.Context, n *testcluster.Node) {
 	cmd.Process.Kill()
 	cmd.Wait() // it was killed
 	if err != nil {
-		x.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 }

@@ -65,8 +65,8 @@ func clientCommands(t *testing.T) map[string][]string {
 
 // runClient requests the cluster by its domain with a new client, and returns the request's start
 // time and duration.
-func (r *cloudNetwork) runClient(args []string) (began time.Time, took time.Duration, err error) {
-	args = append(slices.Concat([]string{"netns", "exec", r.client.ns}, args), "http://"+actsDomain+"/-/alive")
+func (cn *cloudNetwork) runClient(args []string) (began time.Time, took time.Duration, err error) {
+	args = append(slices.Concat([]string{"netns", "exec", cn.client.ns}, args), "http://"+actsDomain+"/-/alive")
 	out, err := exec.Command("ip", args...).Output()
 	end := time.Now()
 	seconds, perr := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
@@ -76,7 +76,7 @@ func (r *cloudNetwork) runClient(args []string) (began time.Time, took time.Dura
 
 // logClientWaits starts new clients every second after a machine is lost and logs how long each
 // waits.
-func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
+func (cn *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 	lost := time.Now()
 	var wg sync.WaitGroup
 	tick := time.NewTicker(time.Second)
@@ -84,12 +84,12 @@ func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 	for range 12 {
 		for name, args := range all {
 			wg.Go(func() {
-				began, took, err := r.runClient(args)
+				began, took, err := cn.runClient(args)
 				end := "succeeded"
 				if err != nil {
 					end = "gave up"
 				}
-				r.t.Logf("%s: %-6s started %4.1f s after the loss, %s after %4.1f s", what, name, began.Sub(lost).Seconds(), end, took.Seconds())
+				cn.t.Logf("%s: %-6s started %4.1f s after the loss, %s after %4.1f s", what, name, began.Sub(lost).Seconds(), end, took.Seconds())
 			})
 		}
 		<-tick.C
@@ -99,20 +99,20 @@ func (r *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 
 // checkServed checks that new clients succeed, and that every address of the domain serves
 // requests, so that no client has to wait for a lost machine.
-func (r *cloudNetwork) checkServed(all map[string][]string, d *testutil.DNS) {
-	r.t.Helper()
+func (cn *cloudNetwork) checkServed(all map[string][]string, d *testutil.DNS) {
+	cn.t.Helper()
 	for name, args := range all {
-		if _, _, err := r.runClient(args); err != nil {
-			r.t.Errorf("%s: %v", name, err)
+		if _, _, err := cn.runClient(args); err != nil {
+			cn.t.Errorf("%s: %v", name, err)
 		}
 	}
-	addrs, err := d.Resolver().LookupHost(r.t.Context(), actsDomain)
+	addrs, err := d.Resolver().LookupHost(cn.t.Context(), actsDomain)
 	if err != nil {
-		r.t.Fatal(err)
+		cn.t.Fatal(err)
 	}
 	for _, addr := range addrs {
-		if _, _, err := r.runClient(slices.Concat(all["curl"], []string{"--connect-to", "::" + addr + ":"})); err != nil {
-			r.t.Errorf("curl through %s: %v", addr, err)
+		if _, _, err := cn.runClient(slices.Concat(all["curl"], []string{"--connect-to", "::" + addr + ":"})); err != nil {
+			cn.t.Errorf("curl through %s: %v", addr, err)
 		}
 	}
 }

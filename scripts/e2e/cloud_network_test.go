@@ -75,45 +75,45 @@ func newCloudNetwork(t *testing.T) *cloudNetwork {
 }
 
 // mustRun runs a command and fails the test on error.
-func (r *cloudNetwork) mustRun(name, args string) {
+func (cn *cloudNetwork) mustRun(name, args string) {
 	if _, err := runCommand(name, strings.Fields(args)...); err != nil {
-		r.t.Error(err)
+		cn.t.Error(err)
 	}
 }
 
 // mapPublicIP maps a public address to a private one.
-func (r *cloudNetwork) mapPublicIP(public, private string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (cn *cloudNetwork) mapPublicIP(public, private string) {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
 	rule := func(do, to string) {
-		r.mustRun("ip", "netns exec "+r.router.ns+" iptables -w -t nat "+do+" PREROUTING -d "+public+" -j DNAT --to-destination "+to)
+		cn.mustRun("ip", "netns exec "+cn.router.ns+" iptables -w -t nat "+do+" PREROUTING -d "+public+" -j DNAT --to-destination "+to)
 	}
-	if was := r.natRules[public]; was != "" {
+	if was := cn.natRules[public]; was != "" {
 		rule("-D", was)
 	}
 	rule("-A", private)
-	r.natRules[public] = private
+	cn.natRules[public] = private
 }
 
 // loseMachine drops all packets to a machine and kills its node.
-func (r *cloudNetwork) loseMachine(machine int, n *testcluster.Node) {
-	r.mustRun("ip", "netns exec "+r.machines[machine].ns+" iptables -w -I INPUT ! -i lo -j DROP")
+func (cn *cloudNetwork) loseMachine(machine int, n *testcluster.Node) {
+	cn.mustRun("ip", "netns exec "+cn.machines[machine].ns+" iptables -w -I INPUT ! -i lo -j DROP")
 	n.Kill()
 }
 
 // forward forwards an address in the namespace to a test server on this machine.
-func (s *netNamespace) forward(listen, to string) {
-	s.t.Helper()
+func (nn *netNamespace) forward(listen, to string) {
+	nn.t.Helper()
 	var l net.Listener
-	err := s.runInside(func() (err error) {
+	err := nn.runInside(func() (err error) {
 		l, err = net.Listen("tcp", listen)
 		return err
 	})
 	if err != nil {
-		s.t.Fatal(err)
+		nn.t.Fatal(err)
 	}
 	var open sync.WaitGroup
-	s.t.Cleanup(func() { l.Close() })
+	nn.t.Cleanup(func() { l.Close() })
 	go func() {
 		for {
 			in, err := l.Accept()
@@ -141,17 +141,17 @@ func (s *netNamespace) forward(listen, to string) {
 var etcNetnsMu sync.Mutex
 
 // useDNS makes the client's processes use a DNS server, over TCP.
-func (r *cloudNetwork) useDNS(d *testutil.DNS) {
-	r.t.Helper()
-	r.client.forward("127.0.0.1:53", d.Addr)
-	dir := filepath.Join("/etc/netns", r.client.ns) // `ip netns exec` mounts its files in /etc
+func (cn *cloudNetwork) useDNS(d *testutil.DNS) {
+	cn.t.Helper()
+	cn.client.forward("127.0.0.1:53", d.Addr)
+	dir := filepath.Join("/etc/netns", cn.client.ns) // `ip netns exec` mounts its files in /etc
 	etcNetnsMu.Lock()
 	defer etcNetnsMu.Unlock()
 	err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "resolv.conf"), []byte("nameserver 127.0.0.1\noptions use-vc\n"), 0o644))
 	if err != nil {
-		r.t.Fatal(err)
+		cn.t.Fatal(err)
 	}
-	r.t.Cleanup(func() {
+	cn.t.Cleanup(func() {
 		etcNetnsMu.Lock()
 		defer etcNetnsMu.Unlock()
 		os.RemoveAll(dir)
@@ -160,9 +160,9 @@ func (r *cloudNetwork) useDNS(d *testutil.DNS) {
 }
 
 // addNode configures the orchd of a machine.
-func (r *cloudNetwork) addNode(c *testcluster.Cluster, machine int, id string, flags ...string) *testcluster.Node {
+func (cn *cloudNetwork) addNode(c *testcluster.Cluster, machine int, id string, flags ...string) *testcluster.Node {
 	n := testcluster.AddNode(c, id, privateIP(machine))
-	n.Wrapper = []string{"ip", "netns", "exec", r.machines[machine].ns}
+	n.Wrapper = []string{"ip", "netns", "exec", cn.machines[machine].ns}
 	n.ExtraArgs = append([]string{"--metrics-addr=127.0.0.1:7483", "--engine=process"}, flags...)
 	return n
 }

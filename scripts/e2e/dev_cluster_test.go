@@ -63,71 +63,71 @@ func newClone(t *testing.T, engine string, nodes int) *devCluster {
 }
 
 // registerCleanup stops the cluster and removes its files when the test ends.
-func (x *devCluster) registerCleanup() {
-	x.t.Cleanup(func() {
-		if out, err := x.run(x.down); err != nil {
-			x.t.Errorf("%v\n%s", err, out)
+func (c *devCluster) registerCleanup() {
+	c.t.Cleanup(func() {
+		if out, err := c.run(c.down); err != nil {
+			c.t.Errorf("%v\n%s", err, out)
 			return // keep the files for a manual cleanup
 		}
-		os.RemoveAll(x.rootDir)
+		os.RemoveAll(c.rootDir)
 	})
 }
 
-func (x *devCluster) run(command []string) (string, error) {
+func (c *devCluster) run(command []string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Dir, cmd.Env = x.workDir, x.env
+	cmd.Dir, cmd.Env = c.workDir, c.env
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
 // start runs the up command and returns its output. Every URL that it prints must respond
 // immediately.
-func (x *devCluster) start() string {
-	x.t.Helper()
-	out, err := x.run(x.up)
+func (c *devCluster) start() string {
+	c.t.Helper()
+	out, err := c.run(c.up)
 	if err != nil {
-		logs, _ := filepath.Glob(filepath.Join(x.stateDir, "node*/orchd.log"))
+		logs, _ := filepath.Glob(filepath.Join(c.stateDir, "node*/orchd.log"))
 		for _, path := range logs {
 			log, _ := os.ReadFile(path)
 			out += fmt.Sprintf("\n%s:\n%s", path, log[max(0, len(log)-6000):])
 		}
-		x.t.Fatalf("%v\n%s", err, out)
+		c.t.Fatalf("%v\n%s", err, out)
 	}
 	_, line, _ := strings.Cut(out, "The service is available at ")
 	line, _, _ = strings.Cut(line, "\n")
-	x.urls = strings.Fields(line)
-	if !strings.Contains(out, "Cluster is up: ") || len(x.urls) == 0 {
-		x.t.Fatalf("the output has no summary or URLs:\n%s", out)
+	c.urls = strings.Fields(line)
+	if !strings.Contains(out, "Cluster is up: ") || len(c.urls) == 0 {
+		c.t.Fatalf("the output has no summary or URLs:\n%s", out)
 	}
-	for _, url := range x.urls {
-		q, err := http.NewRequestWithContext(x.t.Context(), http.MethodGet, url+"api/v1/categories", nil)
+	for _, url := range c.urls {
+		q, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, url+"api/v1/categories", nil)
 		if err != nil {
-			x.t.Fatal(err)
+			c.t.Fatal(err)
 		}
 		q.Close = true
 		resp, err := http.DefaultClient.Do(q)
 		if err != nil {
-			x.t.Fatal(err)
+			c.t.Fatal(err)
 		}
 		resp.Body.Close()
 		if resp.StatusCode != http.StatusNoContent && resp.StatusCode != http.StatusOK || resp.Header.Get("X-Orch-Container") == "" {
-			x.t.Errorf("%s: %s by container %q", url, resp.Status, resp.Header.Get("X-Orch-Container"))
+			c.t.Errorf("%s: %s by container %q", url, resp.Status, resp.Header.Get("X-Orch-Container"))
 		}
 	}
 	return out
 }
 
-func (x *devCluster) pid(node int) int {
-	x.t.Helper()
-	b, err := os.ReadFile(filepath.Join(x.stateDir, fmt.Sprintf("node%d/pid", node)))
+func (c *devCluster) pid(node int) int {
+	c.t.Helper()
+	b, err := os.ReadFile(filepath.Join(c.stateDir, fmt.Sprintf("node%d/pid", node)))
 	if err != nil {
-		x.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
 	if err != nil {
-		x.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	return pid
 }
@@ -162,18 +162,18 @@ func TestUpAndDown(t *testing.T) {
 }
 
 // checkOneLocation fails unless the nodes know that they share their volume directory.
-func (x *devCluster) checkOneLocation(nodes int) {
-	x.t.Helper()
-	out, err := x.run([]string{"bin/orchctl", "--addr", "run/node1/orchd.sock", "nodes", "-o", "json"})
+func (c *devCluster) checkOneLocation(nodes int) {
+	c.t.Helper()
+	out, err := c.run([]string{"bin/orchctl", "--addr", "run/node1/orchd.sock", "nodes", "-o", "json"})
 	var listed []struct {
 		SharesVolumes []string `json:"shares_volumes"`
 	}
 	if err := errors.Join(err, json.Unmarshal([]byte(out), &listed)); err != nil || len(listed) != nodes {
-		x.t.Fatalf("%v\n%s", err, out)
+		c.t.Fatalf("%v\n%s", err, out)
 	}
 	for _, n := range listed {
 		if len(n.SharesVolumes) != nodes-1 {
-			x.t.Fatalf("a node shares its volumes with %v, want all %d others", n.SharesVolumes, nodes-1)
+			c.t.Fatalf("a node shares its volumes with %v, want all %d others", n.SharesVolumes, nodes-1)
 		}
 	}
 }
@@ -247,43 +247,43 @@ func nodesOfRows(rows []testcluster.Row) []string {
 }
 
 // stopAndCheck runs the down command and checks that nothing is left.
-func (x *devCluster) stopAndCheck(engine string) {
-	x.t.Helper()
-	identity, err := os.ReadFile(filepath.Join(x.stateDir, "node1/data/node.json"))
+func (c *devCluster) stopAndCheck(engine string) {
+	c.t.Helper()
+	identity, err := os.ReadFile(filepath.Join(c.stateDir, "node1/data/node.json"))
 	if err != nil {
-		x.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	m := regexp.MustCompile(`"cluster_id":\s*"([0-9a-f]+)"`).FindSubmatch(identity)
 	if m == nil {
-		x.t.Fatalf("no cluster in node.json: %s", identity)
+		c.t.Fatalf("no cluster in node.json: %s", identity)
 	}
-	x.checkDownLeavesNothing()
+	c.checkDownLeavesNothing()
 	if engine != "docker" {
 		return
 	}
-	left, err := testcluster.Docker(x.t.Context(), "ps", "-aq", "--filter", "label=orch.cluster="+string(m[1]))
+	left, err := testcluster.Docker(c.t.Context(), "ps", "-aq", "--filter", "label=orch.cluster="+string(m[1]))
 	if err != nil || left != "" {
-		x.t.Errorf("containers after down: %q, %v", left, err)
+		c.t.Errorf("containers after down: %q, %v", left, err)
 	}
 }
 
 // checkDownLeavesNothing runs the down command and checks that neither the state directory nor a
 // process started from rootDir remains. Without a Docker Engine, containers are such processes too.
-func (x *devCluster) checkDownLeavesNothing() {
-	x.t.Helper()
-	if out, err := x.run(x.down); err != nil {
-		x.t.Fatalf("%v\n%s", err, out)
+func (c *devCluster) checkDownLeavesNothing() {
+	c.t.Helper()
+	if out, err := c.run(c.down); err != nil {
+		c.t.Fatalf("%v\n%s", err, out)
 	}
-	if _, err := os.Stat(x.stateDir); !errors.Is(err, fs.ErrNotExist) {
-		x.t.Errorf("%s still exists after down: %v", x.stateDir, err)
+	if _, err := os.Stat(c.stateDir); !errors.Is(err, fs.ErrNotExist) {
+		c.t.Errorf("%s still exists after down: %v", c.stateDir, err)
 	}
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil || len(all) == 0 {
-		x.t.Fatalf("%v: no process in /proc", err)
+		c.t.Fatalf("%v: no process in /proc", err)
 	}
 	for _, path := range all {
-		if line, err := os.ReadFile(path); err == nil && strings.Contains(string(line), x.rootDir) {
-			x.t.Errorf("after down %s is %q", path, line)
+		if line, err := os.ReadFile(path); err == nil && strings.Contains(string(line), c.rootDir) {
+			c.t.Errorf("after down %s is %q", path, line)
 		}
 	}
 }

@@ -94,11 +94,11 @@ func runCommand(name string, args ...string) (string, error) {
 
 // runInside calls f on a thread in the namespace, so sockets that f opens belong to it. The thread
 // is never unlocked, so it exits with the goroutine.
-func (s *netNamespace) runInside(f func() error) error {
+func (nn *netNamespace) runInside(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		ns, err := os.Open(filepath.Join("/run/netns", s.ns))
+		ns, err := os.Open(filepath.Join("/run/netns", nn.ns))
 		if err == nil {
 			err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
 			ns.Close()
@@ -112,12 +112,12 @@ func (s *netNamespace) runInside(f func() error) error {
 }
 
 // dial connects from an address in the namespace.
-func (s *netNamespace) dial(from, network, addr string, within time.Duration) (c net.Conn, err error) {
+func (nn *netNamespace) dial(from, network, addr string, within time.Duration) (c net.Conn, err error) {
 	d := net.Dialer{Timeout: within, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	if network == "udp" {
 		d.LocalAddr = &net.UDPAddr{IP: net.ParseIP(from)}
 	}
-	err = s.runInside(func() error {
+	err = nn.runInside(func() error {
 		c, err = d.Dial(network, addr)
 		return err
 	})
@@ -129,18 +129,18 @@ const connectTimeout = 400 * time.Millisecond
 
 // scanPorts connects to every TCP port of this machine from an address in the namespace and returns
 // the open ones.
-func (s *netNamespace) scanPorts(from string) []int {
-	s.t.Helper()
+func (nn *netNamespace) scanPorts(from string) []int {
+	nn.t.Helper()
 	var mu sync.Mutex
 	var open []int
 	var next atomic.Int32
 	var wg sync.WaitGroup
 	for range 64 {
 		wg.Go(func() {
-			err := s.runInside(func() error {
+			err := nn.runInside(func() error {
 				d := net.Dialer{Timeout: connectTimeout, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 				for p := int(next.Add(1)); p <= 65535; p = int(next.Add(1)) {
-					c, err := d.Dial("tcp", net.JoinHostPort(s.hostIP, strconv.Itoa(p)))
+					c, err := d.Dial("tcp", net.JoinHostPort(nn.hostIP, strconv.Itoa(p)))
 					if err == nil {
 						c.Close()
 						mu.Lock()
@@ -151,7 +151,7 @@ func (s *netNamespace) scanPorts(from string) []int {
 				return nil
 			})
 			if err != nil {
-				s.t.Error(err)
+				nn.t.Error(err)
 			}
 		})
 	}
@@ -161,11 +161,11 @@ func (s *netNamespace) scanPorts(from string) []int {
 }
 
 // sendRaw sends bytes to a TCP port and returns what it receives within a short deadline.
-func (s *netNamespace) sendRaw(from string, port int, config *tls.Config, what []byte) []byte {
-	s.t.Helper()
-	c, err := s.dial(from, "tcp", net.JoinHostPort(s.hostIP, strconv.Itoa(port)), 5*time.Second)
+func (nn *netNamespace) sendRaw(from string, port int, config *tls.Config, what []byte) []byte {
+	nn.t.Helper()
+	c, err := nn.dial(from, "tcp", net.JoinHostPort(nn.hostIP, strconv.Itoa(port)), 5*time.Second)
 	if err != nil {
-		s.t.Errorf("port %d: %v", port, err)
+		nn.t.Errorf("port %d: %v", port, err)
 		return nil
 	}
 	defer c.Close()
@@ -179,8 +179,8 @@ func (s *netNamespace) sendRaw(from string, port int, config *tls.Config, what [
 }
 
 // checkReachable returns nil if a container's port responds to the given source address.
-func (s *netNamespace) checkReachable(from string, row testcluster.Row, within time.Duration) error {
-	c, err := s.dial(from, "tcp", row.Addr, within)
+func (nn *netNamespace) checkReachable(from string, row testcluster.Row, within time.Duration) error {
+	c, err := nn.dial(from, "tcp", row.Addr, within)
 	if err != nil {
 		return err
 	}
@@ -195,12 +195,12 @@ func (s *netNamespace) checkReachable(from string, row testcluster.Row, within t
 }
 
 // addNodes configures one node on this machine and its peer in the namespace.
-func (s *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
-	n, peer := testcluster.AddNode(c, "n1", s.hostIP), testcluster.AddNode(c, "n2", s.nodeIP)
+func (nn *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
+	n, peer := testcluster.AddNode(c, "n1", nn.hostIP), testcluster.AddNode(c, "n2", nn.nodeIP)
 	metrics := testcluster.ReserveNetwork() + ".1:7483"
 	n.ExtraArgs = []string{"--metrics-addr=" + metrics}
 	peer.ExtraArgs = []string{"--metrics-addr=127.0.0.1:7483", "--engine=process", "--volume-dir=" + filepath.Join(c.Dir, "beyond")} // Docker publishes ports only outside the namespace
-	peer.Wrapper = []string{"ip", "netns", "exec", s.ns}
+	peer.Wrapper = []string{"ip", "netns", "exec", nn.ns}
 	return n
 }
 
@@ -270,38 +270,38 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 }
 
 // checkOutsidersRejected checks that only the public port responds to an outsider.
-func (s *netNamespace) checkOutsidersRejected(open []int) {
-	s.t.Helper()
+func (nn *netNamespace) checkOutsidersRejected(open []int) {
+	nn.t.Helper()
 	garbage := make([]byte, 2048)
 	rand.Read(garbage)
-	get := []byte("GET / HTTP/1.1\r\nHost: " + s.hostIP + "\r\nConnection: close\r\n\r\n")
+	get := []byte("GET / HTTP/1.1\r\nHost: " + nn.hostIP + "\r\nConnection: close\r\n\r\n")
 	for _, port := range open {
 		if port == 80 {
-			if b := s.sendRaw(s.outsiderIP, port, nil, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
-				s.t.Errorf("response on the public port = %q, want HTTP", b)
+			if b := nn.sendRaw(nn.outsiderIP, port, nil, get); !bytes.HasPrefix(b, []byte("HTTP/1.1 ")) {
+				nn.t.Errorf("response on the public port = %q, want HTTP", b)
 			}
 			continue
 		}
 		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "zeros": make([]byte, 512)} {
-			if b := s.sendRaw(s.outsiderIP, port, nil, what); len(b) > 7 { // a TLS alert is 7 bytes
-				s.t.Errorf("port %d responded to %s with %q", port, name, b)
+			if b := nn.sendRaw(nn.outsiderIP, port, nil, what); len(b) > 7 { // a TLS alert is 7 bytes
+				nn.t.Errorf("port %d responded to %s with %q", port, name, b)
 			}
 		}
 		bare := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}
-		if b := s.sendRaw(s.outsiderIP, port, bare, get); len(b) > 0 {
-			s.t.Errorf("port %d responded without a client certificate: %q", port, b)
+		if b := nn.sendRaw(nn.outsiderIP, port, bare, get); len(b) > 0 {
+			nn.t.Errorf("port %d responded without a client certificate: %q", port, b)
 		}
 	}
-	s.checkGossipIgnoresOutsiders(garbage)
+	nn.checkGossipIgnoresOutsiders(garbage)
 }
 
 // checkGossipIgnoresOutsiders checks that the UDP port does not respond to a sender without the
 // key.
-func (s *netNamespace) checkGossipIgnoresOutsiders(garbage []byte) {
-	s.t.Helper()
-	c, err := s.dial(s.outsiderIP, "udp", s.hostIP+":7482", time.Second)
+func (nn *netNamespace) checkGossipIgnoresOutsiders(garbage []byte) {
+	nn.t.Helper()
+	c, err := nn.dial(nn.outsiderIP, "udp", nn.hostIP+":7482", time.Second)
 	if err != nil {
-		s.t.Error(err)
+		nn.t.Error(err)
 		return
 	}
 	defer c.Close()
@@ -312,20 +312,20 @@ func (s *netNamespace) checkGossipIgnoresOutsiders(garbage []byte) {
 	}
 	c.SetReadDeadline(time.Now().Add(2 * time.Second))
 	if k, err := c.Read(make([]byte, 2048)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		s.t.Errorf("gossip responded to an outsider: %d bytes, %v", k, err)
+		nn.t.Errorf("gossip responded to an outsider: %d bytes, %v", k, err)
 	}
 }
 
 // firewallChain returns the iptables chain that protects this machine's address.
-func (s *netNamespace) firewallChain() string {
-	s.t.Helper()
+func (nn *netNamespace) firewallChain() string {
+	nn.t.Helper()
 	rules, err := runCommand("iptables", "-w", "-S")
 	if err != nil {
-		s.t.Fatal(err)
+		nn.t.Fatal(err)
 	}
-	m := regexp.MustCompile(`(?m)^-A (ORCHD-\S+) .*` + regexp.QuoteMeta(s.hostIP) + `\b`).FindStringSubmatch(rules)
+	m := regexp.MustCompile(`(?m)^-A (ORCHD-\S+) .*` + regexp.QuoteMeta(nn.hostIP) + `\b`).FindStringSubmatch(rules)
 	if m == nil {
-		s.t.Fatalf("no chain protects %s:\n%s", s.hostIP, rules)
+		nn.t.Fatalf("no chain protects %s:\n%s", nn.hostIP, rules)
 	}
 	return m[1]
 }

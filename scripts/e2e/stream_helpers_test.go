@@ -87,10 +87,10 @@ func startEchoSession(t *testing.T, ctx context.Context, c *testcluster.Cluster,
 }
 
 // checkOpen returns nil while the session is open.
-func (x *echoSession) checkOpen() error {
+func (s *echoSession) checkOpen() error {
 	select {
-	case at := <-x.ended:
-		x.ended <- at
+	case at := <-s.ended:
+		s.ended <- at
 		return errors.New("the WebSocket was closed")
 	default:
 		return nil

@@ -58,13 +58,13 @@ func generatePhoto(size int, seed uint64) ([]byte, error) {
 
 // create creates the users and categories. It stops at the first failure, because the run would be
 // meaningless without them.
-func (t *dataset) create(ctx context.Context, v *visitor) error {
-	for _, u := range t.users {
+func (d *dataset) create(ctx context.Context, v *visitor) error {
+	for _, u := range d.users {
 		if err := v.mustSucceed(ctx, http.MethodPost, "/api/v1/users", map[string]string{"username": u, "password": "3d725109c7e7c0bfb9d709836735b56d943d263f"}); err != nil {
 			return fmt.Errorf("create user: %w", err)
 		}
 	}
-	for _, c := range t.categories {
+	for _, c := range d.categories {
 		if err := v.mustSucceed(ctx, http.MethodPost, "/api/v1/categories", []string{c}); err != nil {
 			return fmt.Errorf("create category: %w", err)
 		}
@@ -73,17 +73,17 @@ func (t *dataset) create(ctx context.Context, v *visitor) error {
 }
 
 // remove deletes as much of the dataset as it can. Deleting a category deletes its acts.
-func (t *dataset) remove(ctx context.Context, v *visitor) error {
+func (d *dataset) remove(ctx context.Context, v *visitor) error {
 	var errs []error
 	remove := func(path string) {
 		if ctx.Err() == nil {
 			errs = append(errs, v.mustSucceed(ctx, http.MethodDelete, path, nil))
 		}
 	}
-	for _, c := range t.categories {
+	for _, c := range d.categories {
 		remove("/api/v1/categories/" + url.PathEscape(c))
 	}
-	for _, u := range t.users {
+	for _, u := range d.users {
 		remove("/api/v1/users/" + url.PathEscape(u))
 	}
 	return errors.Join(errs...)

@@ -23,48 +23,48 @@ type requestStats struct {
 
 const maxSamples = 5
 
-func (t *requestStats) add(method string, status int, body string, took time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.responses == nil {
-		t.responses = map[string]int64{}
+func (r *requestStats) add(method string, status int, body string, took time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.responses == nil {
+		r.responses = map[string]int64{}
 	}
 	key := fmt.Sprintf("%s %d", method, status)
 	if status == 0 {
 		key = method + " no response"
 	}
-	t.responses[key]++
-	t.total++
-	t.latency.add(took)
+	r.responses[key]++
+	r.total++
+	r.latency.add(took)
 	if status == 0 || status >= 400 {
-		t.failures++
-		if len(t.samples) < maxSamples {
-			t.samples = append(t.samples, fmt.Sprintf("%s: %.160s", key, body))
+		r.failures++
+		if len(r.samples) < maxSamples {
+			r.samples = append(r.samples, fmt.Sprintf("%s: %.160s", key, body))
 		}
 	}
 }
 
-func (t *requestStats) skip() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.skipped++
+func (r *requestStats) skip() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.skipped++
 }
 
-func (t *requestStats) failed() int64 { t.mu.Lock(); defer t.mu.Unlock(); return t.failures }
-func (t *requestStats) count() int64  { t.mu.Lock(); defer t.mu.Unlock(); return t.total }
+func (r *requestStats) failed() int64 { r.mu.Lock(); defer r.mu.Unlock(); return r.failures }
+func (r *requestStats) count() int64  { r.mu.Lock(); defer r.mu.Unlock(); return r.total }
 
-func (t *requestStats) print(out io.Writer) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	fmt.Fprintf(out, "%d requests, %d failed, p50 %s, p99 %s, longest %s\n", t.total, t.failures, t.latency.quantile(0.50), t.latency.quantile(0.99), t.latency.longest.Round(time.Millisecond))
-	for _, k := range slices.Sorted(maps.Keys(t.responses)) {
-		fmt.Fprintf(out, "  %-16s %d\n", k, t.responses[k])
+func (r *requestStats) print(out io.Writer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintf(out, "%d requests, %d failed, p50 %s, p99 %s, longest %s\n", r.total, r.failures, r.latency.quantile(0.50), r.latency.quantile(0.99), r.latency.longest.Round(time.Millisecond))
+	for _, k := range slices.Sorted(maps.Keys(r.responses)) {
+		fmt.Fprintf(out, "  %-16s %d\n", k, r.responses[k])
 	}
-	for _, s := range t.samples {
+	for _, s := range r.samples {
 		fmt.Fprintf(out, "  failed: %s\n", s)
 	}
-	if t.skipped > 0 {
-		fmt.Fprintf(out, "%d visits were skipped at the concurrency limit: raise -people, or the service is too slow for this rate\n", t.skipped)
+	if r.skipped > 0 {
+		fmt.Fprintf(out, "%d visits were skipped at the concurrency limit: raise -people, or the service is too slow for this rate\n", r.skipped)
 	}
 }
 

@@ -59,12 +59,12 @@ func Build(ctx context.Context, root, dir string, race bool) (*Binaries, error) 
 	return p, p.buildImage(ctx, root)
 }
 
-func (p *Binaries) buildImage(ctx context.Context, root string) error {
-	build := filepath.Join(p.Dir, "context")
+func (b *Binaries) buildImage(ctx context.Context, root string) error {
+	build := filepath.Join(b.Dir, "context")
 	if err := os.MkdirAll(filepath.Join(build, "bin"), 0o755); err != nil {
 		return err
 	}
-	acts, err := os.ReadFile(filepath.Join(p.Dir, "acts"))
+	acts, err := os.ReadFile(filepath.Join(b.Dir, "acts"))
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (p *Binaries) buildImage(ctx context.Context, root string) error {
 		return err
 	}
 	file := filepath.Join(root, "deploy", "Dockerfile.acts")
-	if out, err := exec.CommandContext(ctx, "docker", "build", "-q", "-t", p.Image, "-f", file, build).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, "docker", "build", "-q", "-t", b.Image, "-f", file, build).CombinedOutput(); err != nil {
 		return fmt.Errorf("build image: %w\n%s", err, out)
 	}
 	return nil
@@ -96,11 +96,11 @@ func BuildTemporary(ctx context.Context) (p *Binaries, remove func(), err error)
 }
 
 // Close removes the image.
-func (p *Binaries) Close() error {
-	if p.Engine != "docker" {
+func (b *Binaries) Close() error {
+	if b.Engine != "docker" {
 		return nil
 	}
-	return exec.Command("docker", "rmi", "-f", p.Image).Run()
+	return exec.Command("docker", "rmi", "-f", b.Image).Run()
 }
 
 // Cluster is a set of nodes on loopback.

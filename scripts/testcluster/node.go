@@ -194,12 +194,12 @@ func (n *Node) command(log *os.File, more ...string) *exec.Cmd {
 }
 
 // Running reports whether the process is running.
-func (l nodeProcess) Running() bool {
-	if l.done == nil {
+func (p nodeProcess) Running() bool {
+	if p.done == nil {
 		return false
 	}
 	select {
-	case <-l.done:
+	case <-p.done:
 		return false
 	default:
 		return true
@@ -207,7 +207,7 @@ func (l nodeProcess) Running() bool {
 }
 
 // Pid returns the process ID.
-func (l nodeProcess) Pid() int { return l.process.Pid }
+func (p nodeProcess) Pid() int { return p.process.Pid }
 
 // Kill sends SIGKILL and waits.
 func (n *Node) Kill() {

@@ -23,14 +23,14 @@ type testWriter struct {
 	w  io.Writer
 }
 
-func (o *testWriter) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.w.Write(p)
+func (t *testWriter) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.w.Write(p)
 }
 
-func (o *testWriter) detach() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.w = io.Discard
+func (t *testWriter) detach() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.w = io.Discard
 }

@@ -35,40 +35,40 @@ func NewFakeSystemd(dir string) (*FakeSystemd, error) {
 }
 
 // Address returns the value for NOTIFY_SOCKET.
-func (m *FakeSystemd) Address() string { return m.conn.LocalAddr().String() }
+func (f *FakeSystemd) Address() string { return f.conn.LocalAddr().String() }
 
 // Close stops listening and closes the stored sockets.
-func (m *FakeSystemd) Close() {
-	m.conn.Close()
-	<-m.done
-	m.closeStoredFDs()
+func (f *FakeSystemd) Close() {
+	f.conn.Close()
+	<-f.done
+	f.closeStoredFDs()
 }
 
-func (m *FakeSystemd) closeStoredFDs() {
-	for _, fd := range m.storedFDs {
+func (f *FakeSystemd) closeStoredFDs() {
+	for _, fd := range f.storedFDs {
 		syscall.Close(fd)
 	}
-	m.storedFDs = nil
+	f.storedFDs = nil
 }
 
-func (m *FakeSystemd) listen() {
-	defer close(m.done)
+func (f *FakeSystemd) listen() {
+	defer close(f.done)
 	message, rights := make([]byte, 4096), make([]byte, 4096)
 	for {
-		n, with, _, _, err := m.conn.ReadMsgUnix(message, rights)
+		n, with, _, _, err := f.conn.ReadMsgUnix(message, rights)
 		if err != nil {
 			return
 		}
-		m.handleNotification(string(message[:n]), rights[:with])
+		f.handleNotification(string(message[:n]), rights[:with])
 	}
 }
 
-func (m *FakeSystemd) handleNotification(message string, rights []byte) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.notifications = append(m.notifications, strings.Split(message, "\n")...)
+func (f *FakeSystemd) handleNotification(message string, rights []byte) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.notifications = append(f.notifications, strings.Split(message, "\n")...)
 	if strings.HasPrefix(message, "FDSTOREREMOVE=1") {
-		m.closeStoredFDs()
+		f.closeStoredFDs()
 	}
 	list, err := syscall.ParseSocketControlMessage(rights)
 	if err != nil {
@@ -76,25 +76,25 @@ func (m *FakeSystemd) handleNotification(message string, rights []byte) {
 	}
 	for _, x := range list {
 		fds, _ := syscall.ParseUnixRights(&x)
-		m.storedFDs = append(m.storedFDs, fds...)
+		f.storedFDs = append(f.storedFDs, fds...)
 	}
 }
 
 // CheckNotified returns an error unless the node has sent the given notification.
-func (m *FakeSystemd) CheckNotified(line string) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if !slices.Contains(m.notifications, line) {
-		return fmt.Errorf("received only %q", m.notifications)
+func (f *FakeSystemd) CheckNotified(line string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.Contains(f.notifications, line) {
+		return fmt.Errorf("received only %q", f.notifications)
 	}
 	return nil
 }
 
 // Main returns the last MAINPID that the node has sent, or 0.
-func (m *FakeSystemd) Main() (pid int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, line := range m.notifications {
+func (f *FakeSystemd) Main() (pid int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, line := range f.notifications {
 		if s, ok := strings.CutPrefix(line, "MAINPID="); ok {
 			pid, _ = strconv.Atoi(s)
 		}
@@ -104,10 +104,10 @@ func (m *FakeSystemd) Main() (pid int) {
 
 // Kept returns duplicates of the stored sockets, with the name that a node gives them. The caller
 // must close them.
-func (m *FakeSystemd) Kept() (files []*os.File, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, fd := range m.storedFDs {
+func (f *FakeSystemd) Kept() (files []*os.File, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, fd := range f.storedFDs {
 		fd, err := syscall.Dup(fd)
 		if err != nil {
 			return files, err

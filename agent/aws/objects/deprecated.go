@@ -7,4 +7,4 @@ type Folder = Directory
 func OpenFolder(dir string) (*Directory, error) { return OpenDirectory(dir) }
 
 // Deprecated: Use [S3.WithPrefix].
-func (b S3) Below(prefix string) *S3 { return b.WithPrefix(prefix) }
+func (s S3) Below(prefix string) *S3 { return s.WithPrefix(prefix) }

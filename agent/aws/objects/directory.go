@@ -27,11 +27,11 @@ func OpenDirectory(dir string) (*Directory, error) {
 	return &Directory{dir}, nil
 }
 
-func (f *Directory) path(key string) string { return filepath.Join(f.dir, filepath.FromSlash(key)) }
+func (dy *Directory) path(key string) string { return filepath.Join(dy.dir, filepath.FromSlash(key)) }
 
 // Put writes an object atomically. A crash may leave a .tmp file behind. It does not sync to disk.
-func (f *Directory) Put(ctx context.Context, key, _ string, body []byte) error {
-	path := f.path(key)
+func (dy *Directory) Put(ctx context.Context, key, _ string, body []byte) error {
+	path := dy.path(key)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -50,8 +50,8 @@ func (f *Directory) Put(ctx context.Context, key, _ string, body []byte) error {
 }
 
 // Open returns a reader for an object, and its size.
-func (f *Directory) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, error) {
-	file, err := os.Open(f.path(key))
+func (dy *Directory) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, error) {
+	file, err := os.Open(dy.path(key))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -68,16 +68,16 @@ func (f *Directory) Open(_ context.Context, key string) (io.ReadSeekCloser, int6
 
 // List iterates over the objects whose keys start with prefix. It reads each directory once, and
 // skips those that it cannot read.
-func (f *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
+func (dy *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		err := filepath.WalkDir(f.dir, func(path string, d fs.DirEntry, err error) error {
+		err := filepath.WalkDir(dy.dir, func(path string, d fs.DirEntry, err error) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err != nil || path == f.dir || strings.HasSuffix(path, attrsSuffix) {
+			if err != nil || path == dy.dir || strings.HasSuffix(path, attrsSuffix) {
 				return nil
 			}
-			key, err := filepath.Rel(f.dir, path)
+			key, err := filepath.Rel(dy.dir, path)
 			if err != nil {
 				return err
 			}
@@ -110,11 +110,11 @@ func (f *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, e
 }
 
 // Delete removes an object, and any metadata file that another program wrote for it.
-func (f *Directory) Delete(_ context.Context, key string) error {
-	if err := os.Remove(f.path(key)); err != nil {
+func (dy *Directory) Delete(_ context.Context, key string) error {
+	if err := os.Remove(dy.path(key)); err != nil {
 		return err
 	}
-	if err := os.Remove(f.path(key) + attrsSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(dy.path(key) + attrsSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -157,8 +157,8 @@ func TestS3(t *testing.T) {
 // requestRecorder is an HTTP client that records the last request without sending it.
 type requestRecorder struct{ *http.Request }
 
-func (h *requestRecorder) Do(r *http.Request) (*http.Response, error) {
-	h.Request = r
+func (rr *requestRecorder) Do(r *http.Request) (*http.Response, error) {
+	rr.Request = r
 	_, err := io.Copy(io.Discard, r.Body)
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody}, err
 }

@@ -104,38 +104,38 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 func escapeKey(key string) string { return strings.ReplaceAll(key, "../", "..__0x2f__") }
 
 // WithPrefix returns a view of the objects under an additional prefix.
-func (b S3) WithPrefix(prefix string) *S3 {
-	b.prefix += prefix
-	return &b
+func (s S3) WithPrefix(prefix string) *S3 {
+	s.prefix += prefix
+	return &s
 }
 
 // Put writes an object atomically, overwriting any existing one.
-func (b *S3) Put(ctx context.Context, key, contentType string, body []byte) error {
-	return b.put(ctx, key, contentType, body, nil)
+func (s *S3) Put(ctx context.Context, key, contentType string, body []byte) error {
+	return s.put(ctx, key, contentType, body, nil)
 }
 
 // Create writes an object only if it does not exist. Only one of several concurrent callers
 // succeeds (https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html).
-func (b *S3) Create(ctx context.Context, key, contentType string, body []byte) error {
-	return b.put(ctx, key, contentType, body, aws.String("*"))
+func (s *S3) Create(ctx context.Context, key, contentType string, body []byte) error {
+	return s.put(ctx, key, contentType, body, aws.String("*"))
 }
 
-func (b *S3) put(ctx context.Context, key, contentType string, body []byte, ifNoneMatch *string) error {
+func (s *S3) put(ctx context.Context, key, contentType string, body []byte, ifNoneMatch *string) error {
 	in := &s3.PutObjectInput{
-		Bucket: &b.name, Key: aws.String(b.prefix + key), Body: bytes.NewReader(body), IfNoneMatch: ifNoneMatch,
-		ServerSideEncryption: b.encryption, SSEKMSKeyId: b.kmsKey,
+		Bucket: &s.name, Key: aws.String(s.prefix + key), Body: bytes.NewReader(body), IfNoneMatch: ifNoneMatch,
+		ServerSideEncryption: s.encryption, SSEKMSKeyId: s.kmsKey,
 	}
 	if contentType != "" {
 		in.ContentType = &contentType
 	}
-	_, err := b.client.PutObject(ctx, in)
+	_, err := s.client.PutObject(ctx, in)
 	return translateError(err)
 }
 
 // Open returns a reader for an object, and its size.
-func (b *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error) {
-	in := s3.GetObjectInput{Bucket: &b.name, Key: aws.String(b.prefix + key)}
-	out, err := b.client.GetObject(ctx, &in)
+func (s *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, error) {
+	in := s3.GetObjectInput{Bucket: &s.name, Key: aws.String(s.prefix + key)}
+	out, err := s.client.GetObject(ctx, &in)
 	if err != nil {
 		return nil, 0, translateError(err)
 	}
@@ -143,7 +143,7 @@ func (b *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, er
 	return NewReader(out.Body, size, func(from int64) (io.ReadCloser, error) {
 		rest := in
 		rest.Range = aws.String(fmt.Sprintf("bytes=%d-", from))
-		out, err := b.client.GetObject(ctx, &rest)
+		out, err := s.client.GetObject(ctx, &rest)
 		if err != nil {
 			return nil, translateError(err)
 		}
@@ -152,9 +152,9 @@ func (b *S3) Open(ctx context.Context, key string) (io.ReadSeekCloser, int64, er
 }
 
 // List iterates over the objects whose keys start with prefix, in key order.
-func (b *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
+func (s *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: aws.String(b.prefix + prefix)})
+		pages := s3.NewListObjectsV2Paginator(s.client, &s3.ListObjectsV2Input{Bucket: &s.name, Prefix: aws.String(s.prefix + prefix)})
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
 			if err != nil {
@@ -162,7 +162,7 @@ func (b *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 				return
 			}
 			for _, x := range page.Contents {
-				if !yield(Object{strings.TrimPrefix(aws.ToString(x.Key), b.prefix), aws.ToTime(x.LastModified)}, nil) {
+				if !yield(Object{strings.TrimPrefix(aws.ToString(x.Key), s.prefix), aws.ToTime(x.LastModified)}, nil) {
 					return
 				}
 			}
@@ -171,8 +171,8 @@ func (b *S3) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 }
 
 // Delete removes an object. S3 does not report whether it existed.
-func (b *S3) Delete(ctx context.Context, key string) error {
-	_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.name, Key: aws.String(b.prefix + key)})
+func (s *S3) Delete(ctx context.Context, key string) error {
+	_, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.name, Key: aws.String(s.prefix + key)})
 	return translateError(err)
 }
 

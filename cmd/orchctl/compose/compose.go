@@ -98,37 +98,37 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 func byLine(a, b specfile.Fault) int { return cmp.Compare(a.Line, b.Line) }
 
 // addError records an error for the key at the given path.
-func (r *converter) addError(text string, at ...string) {
-	r.errs = append(r.errs, specfile.Fault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
+func (cr *converter) addError(text string, at ...string) {
+	cr.errs = append(cr.errs, specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
-func (r *converter) addNote(text string, at ...string) {
-	r.notes = append(r.notes, specfile.Fault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
+func (cr *converter) addNote(text string, at ...string) {
+	cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
 // addNoteOnce records a note that applies to the whole file, unless it was already recorded.
-func (r *converter) addNoteOnce(text string, at ...string) {
-	if !r.noted[text] {
-		r.noted[text] = true
-		r.addNote(text, at...)
+func (cr *converter) addNoteOnce(text string, at ...string) {
+	if !cr.noted[text] {
+		cr.noted[text] = true
+		cr.addNote(text, at...)
 	}
 }
 
 // servicesInOrder returns the services in file order, except that dependencies come first.
-func (r *converter) servicesInOrder() (out []types.ServiceConfig) {
+func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 	names := slices.SortedFunc(func(yield func(string) bool) {
-		for name := range r.project.Services {
+		for name := range cr.project.Services {
 			if !yield(name) {
 				return
 			}
 		}
 	}, func(a, b string) int {
-		return cmp.Or(cmp.Compare(r.lines.lineOf("services", a), r.lines.lineOf("services", b)), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(cr.lines.lineOf("services", a), cr.lines.lineOf("services", b)), cmp.Compare(a, b))
 	})
 	seen := map[string]bool{}
 	var visit func(name string)
 	visit = func(name string) {
-		s, ok := r.project.Services[name]
+		s, ok := cr.project.Services[name]
 		if seen[name] || !ok {
 			return
 		}
@@ -147,15 +147,15 @@ func (r *converter) servicesInOrder() (out []types.ServiceConfig) {
 }
 
 // checkProjectKeys notes the top-level settings that are ignored.
-func (r *converter) checkProjectKeys() {
-	if len(r.project.Networks) > 1 {
-		r.addNote("networks do not isolate services: every service in the cluster can reach every other by name", "networks")
+func (cr *converter) checkProjectKeys() {
+	if len(cr.project.Networks) > 1 {
+		cr.addNote("networks do not isolate services: every service in the cluster can reach every other by name", "networks")
 	}
-	for _, name := range r.project.DisabledServiceNames() {
-		r.addNote(fmt.Sprintf("skipped: none of its profiles is active; set COMPOSE_PROFILES=%s to include it", r.project.DisabledServices[name].Profiles[0]), "services", name)
+	for _, name := range cr.project.DisabledServiceNames() {
+		cr.addNote(fmt.Sprintf("skipped: none of its profiles is active; set COMPOSE_PROFILES=%s to include it", cr.project.DisabledServices[name].Profiles[0]), "services", name)
 	}
-	if len(r.project.Jobs)+len(r.project.DisabledJobs) > 0 {
-		r.addNote("ignored: the cluster only runs long-running services", "jobs")
+	if len(cr.project.Jobs)+len(cr.project.DisabledJobs) > 0 {
+		cr.addNote("ignored: the cluster only runs long-running services", "jobs")
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // convertContainerOptions converts user, hostname, init, shm_size and ulimits.
-func (r *converter) convertContainerOptions(s types.ServiceConfig, d specDraft, at func(...string) int) {
+func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft, at func(...string) int) {
 	if s.User != "" {
 		d.set(at("user"), numericRoot(s.User), "user")
 	}
@@ -25,7 +25,7 @@ func (r *converter) convertContainerOptions(s types.ServiceConfig, d specDraft, 
 	keep := func(probe fsm.Spec, value any, key ...string) {
 		probe.Name, probe.Image = "probe", "probe"
 		if fileErr, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
-			r.addNote("ignored: expected "+fileErr[0].Want, append([]string{"services", s.Name}, key...)...)
+			cr.addNote("ignored: expected "+fileErr[0].Want, append([]string{"services", s.Name}, key...)...)
 			return
 		}
 		d.set(at(key...), value, key...)
@@ -57,9 +57,9 @@ func numericRoot(user string) string {
 
 // fileMode converts the mode of a config or secret. A mode meant for another owner could make the
 // file unreadable for the service, so it is ignored.
-func (r *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileMode {
+func (cr *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileMode {
 	if ref.UID != "" || ref.GID != "" {
-		r.addNote("uid, gid and mode are ignored: files belong to the service's user; set user instead, and remove uid and gid", at...)
+		cr.addNote("uid, gid and mode are ignored: files belong to the service's user; set user instead, and remove uid and gid", at...)
 		return ""
 	}
 	if ref.Mode == nil {
@@ -67,7 +67,7 @@ func (r *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.Fi
 	}
 	mode := fsm.FileMode(fmt.Sprintf("%04o", int64(*ref.Mode)))
 	if mode.Perm() == 0 {
-		r.addNote("mode is ignored: expected an octal mode from 0400 to 0777", at...)
+		cr.addNote("mode is ignored: expected an octal mode from 0400 to 0777", at...)
 		return ""
 	}
 	return mode

@@ -18,9 +18,9 @@ const (
 
 // convertHealthCheck converts a service's healthcheck. A service without one gets a TCP check,
 // which convertNetworking adds once it knows the port.
-func (r *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
+func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	h := s.HealthCheck
-	line := r.lines.lineOf("services", s.Name, "healthcheck")
+	line := cr.lines.lineOf("services", s.Name, "healthcheck")
 	d.set(line, minStartTimeout.String(), "health", "start_timeout")
 	switch {
 	case h == nil:
@@ -29,14 +29,14 @@ func (r *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		d.set(line, fsm.HealthNone, "health", "type")
 		return
 	case len(h.Test) < 2:
-		r.addNote("the image's own healthcheck is not used: specify the command in test:", "services", s.Name, "healthcheck")
+		cr.addNote("the image's own healthcheck is not used: specify the command in test:", "services", s.Name, "healthcheck")
 		return
 	}
 	command := []string(h.Test[1:])
 	if h.Test[0] == "CMD-SHELL" {
 		command = append([]string{"/bin/sh", "-c"}, command...)
 	}
-	lineOf := func(key string) int { return r.lines.lineOf("services", s.Name, "healthcheck", key) }
+	lineOf := func(key string) int { return cr.lines.lineOf("services", s.Name, "healthcheck", key) }
 	interval, timeout, retries := durationOr(h.Interval, defaultHealthInterval), durationOr(h.Timeout, defaultHealthTimeout), uint64(defaultHealthRetries)
 	if h.Retries != nil {
 		retries = cmp.Or(*h.Retries, retries)

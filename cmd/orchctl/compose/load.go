@@ -23,17 +23,17 @@ import (
 var unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
 
 // load parses the project as 'docker compose' does, including the .env file in its directory.
-func (r *converter) load(ctx context.Context, content []byte, env map[string]string) (err error) {
-	if fileErr := specfile.CheckEntries(r.file, r.lines.root); fileErr != nil {
+func (cr *converter) load(ctx context.Context, content []byte, env map[string]string) (err error) {
+	if fileErr := specfile.CheckEntries(cr.file, cr.lines.root); fileErr != nil {
 		return fileErr
 	}
-	if line := findRecursiveAlias(r.lines.root, nil); line > 0 {
-		return specfile.Error{{File: r.file, Line: line, Text: "this alias refers to a value that contains it: write the value out"}}
+	if line := findRecursiveAlias(cr.lines.root, nil); line > 0 {
+		return specfile.Error{{File: cr.file, Line: line, Text: "this alias refers to a value that contains it: write the value out"}}
 	}
-	if r.checkUnknownKeys(); len(r.errs) > 0 {
-		return r.errs
+	if cr.checkUnknownKeys(); len(cr.errs) > 0 {
+		return cr.errs
 	}
-	dir, err := filepath.Abs(filepath.Dir(r.file))
+	dir, err := filepath.Abs(filepath.Dir(cr.file))
 	if err != nil {
 		return err
 	}
@@ -54,31 +54,31 @@ func (r *converter) load(ctx context.Context, content []byte, env map[string]str
 			profiles = append(profiles, p)
 		}
 	}
-	files := types.ConfigDetails{WorkingDir: dir, Environment: all, ConfigFiles: []types.ConfigFile{{Filename: r.file, Content: content}}}
+	files := types.ConfigDetails{WorkingDir: dir, Environment: all, ConfigFiles: []types.ConfigFile{{Filename: cr.file, Content: content}}}
 	defer func() { // the parser can panic on input that passes its schema
 		if bad := recover(); bad != nil {
-			err = specfile.Error{{File: r.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", bad)}}
+			err = specfile.Error{{File: cr.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", bad)}}
 		}
 	}()
 	warnings := captureWarnings(func() {
-		r.project, err = loader.LoadWithContext(ctx, files, func(o *loader.Options) {
+		cr.project, err = loader.LoadWithContext(ctx, files, func(o *loader.Options) {
 			o.SetProjectName(projectName(dir), false)
 			o.Profiles = profiles
 		})
 	})
 	if err != nil {
-		return specfile.Error{r.locateError(err, content)}
+		return specfile.Error{cr.locateError(err, content)}
 	}
-	for _, name := range r.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check
-		if n := len(r.project.Services[name].Environment); n > specfile.MaxEntries {
-			r.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, specfile.MaxEntries), "services", name)
-			return r.errs
+	for _, name := range cr.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check
+		if n := len(cr.project.Services[name].Environment); n > specfile.MaxEntries {
+			cr.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, specfile.MaxEntries), "services", name)
+			return cr.errs
 		}
 	}
 	firstUse := variableLines(content)
 	for _, w := range warnings {
 		if m := unsetVariableRE.FindStringSubmatch(w); m != nil {
-			r.notes = append(r.notes, specfile.Fault{File: r.file, Line: firstUse[m[1]], Text: fmt.Sprintf("variable %s is not set: using an empty string", m[1])})
+			cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: firstUse[m[1]], Text: fmt.Sprintf("variable %s is not set: using an empty string", m[1])})
 		}
 	}
 	return nil
@@ -117,9 +117,9 @@ func captureWarnings(f func()) []string {
 
 type warningHook struct{ messages []string }
 
-func (e *warningHook) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
+func (h *warningHook) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
 
-func (e *warningHook) Fire(entry *logrus.Entry) error {
-	e.messages = append(e.messages, entry.Message)
+func (h *warningHook) Fire(entry *logrus.Entry) error {
+	h.messages = append(h.messages, entry.Message)
 	return nil
 }

@@ -20,15 +20,15 @@ import (
 )
 
 // convertMounts converts the volumes, tmpfs mounts, configs and secrets of a service.
-func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
+func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	var volumes []fsm.Volume
 	var files []fsm.File
 	var tmpfs []string
-	line := func(key string) int { return r.lines.lineOf("services", s.Name, key) }
+	line := func(key string) int { return cr.lines.lineOf("services", s.Name, key) }
 	for _, t := range s.Tmpfs {
 		dir, options, _ := strings.Cut(t, ":")
 		if options != "" {
-			r.addNote("options are ignored: each tmpfs mount has 64 MiB", "services", s.Name, "tmpfs")
+			cr.addNote("options are ignored: each tmpfs mount has 64 MiB", "services", s.Name, "tmpfs")
 		}
 		tmpfs = append(tmpfs, containerPath(dir))
 	}
@@ -37,28 +37,28 @@ func (r *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		switch v.Type {
 		case types.VolumeTypeVolume:
 			if _, misplaced := v.Extensions["x-orch"]; misplaced {
-				r.addError("these keys belong to the volume: move them to the top-level volumes, as in 'volumes: {NAME: {x-orch: {scope: node}}}'", append(at, "x-orch")...)
+				cr.addError("these keys belong to the volume: move them to the top-level volumes, as in 'volumes: {NAME: {x-orch: {scope: node}}}'", append(at, "x-orch")...)
 			}
 			if v.Source != "" {
-				volumes = append(volumes, r.namedVolume(v, at))
+				volumes = append(volumes, cr.namedVolume(v, at))
 			}
 		case types.VolumeTypeTmpfs:
 			tmpfs = append(tmpfs, containerPath(v.Target))
 		case types.VolumeTypeBind:
-			files = append(files, r.convertBindMount(s, v, at)...)
+			files = append(files, cr.convertBindMount(s, v, at)...)
 		default:
-			r.addError("mount type "+v.Type+" is not supported: put its content in the image or in a volume", at...)
+			cr.addError("mount type "+v.Type+" is not supported: put its content in the image or in a volume", at...)
 		}
 	}
 	for i, c := range s.Configs {
-		from := types.FileObjectConfig(r.project.Configs[c.Source])
-		if f, ok := r.convertFileObject(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), "services", s.Name, "configs", strconv.Itoa(i)); ok {
+		from := types.FileObjectConfig(cr.project.Configs[c.Source])
+		if f, ok := cr.convertFileObject(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), "services", s.Name, "configs", strconv.Itoa(i)); ok {
 			files = append(files, f)
 		}
 	}
 	for i, c := range s.Secrets {
-		from := types.FileObjectConfig(r.project.Secrets[c.Source])
-		f, ok := r.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services", s.Name, "secrets", strconv.Itoa(i))
+		from := types.FileObjectConfig(cr.project.Secrets[c.Source])
+		f, ok := cr.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services", s.Name, "secrets", strconv.Itoa(i))
 		if path.IsAbs(c.Target) {
 			f.Target = containerPath(c.Target)
 		}
@@ -82,18 +82,18 @@ var secretFileRE = regexp.MustCompile(`(?i)passw|secret|token|credential|\.(key|
 
 // convertBindMount copies the current content of a bind-mounted file, or of all files in a
 // read-only directory.
-func (r *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) []fsm.File {
+func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) []fsm.File {
 	if names := listFiles(v.Source); v.ReadOnly && len(names) > 0 {
 		var files []fsm.File
 		for _, name := range names {
 			one := v
 			one.Source, one.Target = filepath.Join(v.Source, name), path.Join(v.Target, filepath.ToSlash(name))
-			files = append(files, r.convertBindMount(s, one, at)...)
+			files = append(files, cr.convertBindMount(s, one, at)...)
 		}
-		r.addNote("its files are copied as they are now, and added to the image's files in that directory", at...)
+		cr.addNote("its files are copied as they are now, and added to the image's files in that directory", at...)
 		return files
 	}
-	content, executable, problem := specfile.ReadInclude(r.file, v.Source)
+	content, executable, problem := specfile.ReadInclude(cr.file, v.Source)
 	info, err := os.Stat(v.Source)
 	switch {
 	case strings.HasSuffix(v.Source, "docker.sock"):
@@ -103,7 +103,7 @@ func (r *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolum
 			v.Source, s.Name, v.Target, s.Name)
 	}
 	if problem != "" {
-		r.addError(problem, at...)
+		cr.addError(problem, at...)
 		return nil
 	}
 	f := fsm.FileOf(containerPath(v.Target), content)
@@ -133,31 +133,31 @@ func listFiles(dir string) (names []string) {
 }
 
 // convertFileObject converts a top-level config or secret into a file.
-func (r *converter) convertFileObject(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (fsm.File, bool) {
+func (cr *converter) convertFileObject(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (fsm.File, bool) {
 	content := []byte(from.Content)
 	problem := ""
 	switch {
 	case bool(from.External) || from.Driver != "":
 		problem = "external configs and secrets are not supported: specify a file"
 	case from.File != "":
-		content, _, problem = specfile.ReadInclude(r.file, from.File)
+		content, _, problem = specfile.ReadInclude(cr.file, from.File)
 	case from.Environment != "" && from.Content == "":
 		problem = "variable " + from.Environment + " is not set"
 	}
 	if problem != "" {
-		r.addError(problem, at...)
+		cr.addError(problem, at...)
 		return fsm.File{}, false
 	}
 	f := fsm.FileOf(containerPath(target), content)
-	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, r.fileMode(ref, at...)
+	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, cr.fileMode(ref, at...)
 	return f, true
 }
 
 // referenceTexts returns the variables, commands and files of all services except the given one.
 // They may contain its address.
-func (r *converter) referenceTexts(except string) (out []string) {
-	for _, name := range r.project.ServiceNames() {
-		s := r.project.Services[name]
+func (cr *converter) referenceTexts(except string) (out []string) {
+	for _, name := range cr.project.ServiceNames() {
+		s := cr.project.Services[name]
 		if name == except {
 			continue
 		}
@@ -169,14 +169,14 @@ func (r *converter) referenceTexts(except string) (out []string) {
 		out = append(append(out, s.Command...), s.Entrypoint...)
 		for _, v := range s.Volumes {
 			if v.Type == types.VolumeTypeBind {
-				content, _, _ := specfile.ReadInclude(r.file, v.Source)
+				content, _, _ := specfile.ReadInclude(cr.file, v.Source)
 				out = append(out, string(content))
 			}
 		}
 		for _, c := range s.Configs {
-			from := r.project.Configs[c.Source]
+			from := cr.project.Configs[c.Source]
 			if from.File != "" {
-				content, _, _ := specfile.ReadInclude(r.file, from.File)
+				content, _, _ := specfile.ReadInclude(cr.file, from.File)
 				out = append(out, string(content))
 			}
 			out = append(out, from.Content)

@@ -24,13 +24,13 @@ type endpoint struct {
 
 // convertNetworking decides how a service is reached, writes that to the draft and returns a short
 // description. Settings in x-orch take precedence.
-func (r *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d specDraft) string {
-	to := r.publishedEndpoint(s)
+func (cr *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d specDraft) string {
+	to := cr.publishedEndpoint(s)
 	if n := mappingValue(own, "container_port"); n != nil {
 		to.port, _ = strconv.Atoi(n.Value)
 	}
 	if to.port == 0 {
-		to.port, to.protocol = r.inferContainerPort(s)
+		to.port, to.protocol = cr.inferContainerPort(s)
 	}
 	switch {
 	case mappingValue(own, "protocol") != nil:
@@ -40,7 +40,7 @@ func (r *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d s
 	case to.protocol == "" && to.port != 0:
 		to.protocol = guessProtocol(to.port)
 	}
-	line := r.lines.lineOf("services", s.Name, "ports")
+	line := cr.lines.lineOf("services", s.Name, "ports")
 	if to.port != 0 {
 		d.set(line, to.port, "container_port")
 	}
@@ -54,11 +54,11 @@ func (r *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d s
 		}
 		d.set(line, how, "health", "type")
 	}
-	return r.exposeService(s, to, own, d, line)
+	return cr.exposeService(s, to, own, d, line)
 }
 
 // exposeService makes the service public or private and returns a description of the result.
-func (r *converter) exposeService(s types.ServiceConfig, to endpoint, own *yaml.Node, d specDraft, line int) string {
+func (cr *converter) exposeService(s types.ServiceConfig, to endpoint, own *yaml.Node, d specDraft, line int) string {
 	declared := func(key string) bool { return mappingValue(own, key) != nil }
 	routed := declared("hosts") || declared("routes")
 	switch {
@@ -69,21 +69,21 @@ func (r *converter) exposeService(s types.ServiceConfig, to endpoint, own *yaml.
 	case to.protocol == fsm.TCP && (to.published != "" || declared("public_port")):
 		if !declared("public_port") {
 			port, _ := strconv.Atoi(to.published)
-			d.set(r.lines.lineOf("services", s.Name, "ports", to.index), cmp.Or(port, to.port), "public_port")
+			d.set(cr.lines.lineOf("services", s.Name, "ports", to.index), cmp.Or(port, to.port), "public_port")
 			return fmt.Sprintf("TCP on port %d of every node, and %s", cmp.Or(port, to.port), describeInternalAddress(s.Name, to))
 		}
 		return "TCP on the public port in x-orch, and " + describeInternalAddress(s.Name, to)
 	case to.published == "" && !declared("private"):
 		d.set(line, true, "private")
 		return "not public, " + describeInternalAddress(s.Name, to)
-	case r.public != "":
-		r.addError(fmt.Sprintf("%s already serves all hosts and paths on port 80 of every node. Choose how %s is reached by adding one of these lines:\n"+
-			"      x-orch: {hosts: [%s.example.com]}\n      x-orch: {routes: [/%s], strip_prefix: true}\n      x-orch: {protocol: tcp, public_port: %d}", r.public, s.Name, s.Name, s.Name, suggestPublicPort(to)), "services", s.Name, "ports")
+	case cr.public != "":
+		cr.addError(fmt.Sprintf("%s already serves all hosts and paths on port 80 of every node. Choose how %s is reached by adding one of these lines:\n"+
+			"      x-orch: {hosts: [%s.example.com]}\n      x-orch: {routes: [/%s], strip_prefix: true}\n      x-orch: {protocol: tcp, public_port: %d}", cr.public, s.Name, s.Name, s.Name, suggestPublicPort(to)), "services", s.Name, "ports")
 		return ""
 	}
-	r.public = s.Name
+	cr.public = s.Name
 	if to.published != "80" && to.published != "" {
-		r.addNote(fmt.Sprintf("served on port 80 of every node (443 with a certificate), not on %s; for a dedicated port, set x-orch: {protocol: tcp, public_port: …}", to.published), "services", s.Name, "ports", to.index)
+		cr.addNote(fmt.Sprintf("served on port 80 of every node (443 with a certificate), not on %s; for a dedicated port, set x-orch: {protocol: tcp, public_port: …}", to.published), "services", s.Name, "ports", to.index)
 	}
 	return "HTTP on port 80 of every node, and " + describeInternalAddress(s.Name, to)
 }
@@ -113,19 +113,19 @@ func describeInternalAddress(name string, to endpoint) string {
 
 // publishedEndpoint returns the service's single public port: the one published as 80, or else the
 // first.
-func (r *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
+func (cr *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
 	var ports []endpoint
 	for i, p := range s.Ports {
 		at := []string{"services", s.Name, "ports", strconv.Itoa(i)}
 		switch {
 		case p.Protocol != "" && p.Protocol != "tcp":
-			r.addNote(strings.ToUpper(p.Protocol)+" ports are not supported", at...)
+			cr.addNote(strings.ToUpper(p.Protocol)+" ports are not supported", at...)
 		case p.Target == 443 && len(s.Ports) > 1:
-			r.addNote("the nodes terminate TLS with their own certificates ('orchctl cert') and send plain HTTP to containers", at...)
+			cr.addNote("the nodes terminate TLS with their own certificates ('orchctl cert') and send plain HTTP to containers", at...)
 		case p.Target == 443:
-			r.addError("the nodes terminate TLS with their own certificates ('orchctl cert'): make the service listen for plain HTTP, and publish that port", at...)
+			cr.addError("the nodes terminate TLS with their own certificates ('orchctl cert'): make the service listen for plain HTTP, and publish that port", at...)
 		case strings.HasPrefix(p.HostIP, "127.") || p.HostIP == "::1":
-			r.addNote("a loopback port is not made public; set x-orch: {routes: [/]} to expose it", at...)
+			cr.addNote("a loopback port is not made public; set x-orch: {routes: [/]} to expose it", at...)
 			ports = append(ports, endpoint{port: int(p.Target), index: strconv.Itoa(i)})
 		default:
 			ports = append(ports, endpoint{port: int(p.Target), published: cmp.Or(p.Published, strconv.Itoa(int(p.Target))), index: strconv.Itoa(i)})
@@ -137,7 +137,7 @@ func (r *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
 	first := max(0, slices.IndexFunc(ports, func(p endpoint) bool { return p.published == "80" }))
 	for i, p := range ports {
 		if i != first && p.port != ports[first].port {
-			r.addNote(fmt.Sprintf("port %d is ignored: a service has one port, here %d; set x-orch: {container_port: %d} to use this one instead", p.port, ports[first].port, p.port), "services", s.Name, "ports", p.index)
+			cr.addNote(fmt.Sprintf("port %d is ignored: a service has one port, here %d; set x-orch: {container_port: %d} to use this one instead", p.port, ports[first].port, p.port), "services", s.Name, "ports", p.index)
 		}
 	}
 	return ports[first]
@@ -145,7 +145,7 @@ func (r *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
 
 // inferContainerPort finds the port of a service that publishes none: from expose, from the address
 // that other services use for it, or from its image.
-func (r *converter) inferContainerPort(s types.ServiceConfig) (port int, protocol string) {
+func (cr *converter) inferContainerPort(s types.ServiceConfig) (port int, protocol string) {
 	for _, text := range s.Expose {
 		number, _, _ := strings.Cut(text, "/")
 		if port, _ = strconv.Atoi(number); port != 0 {
@@ -153,7 +153,7 @@ func (r *converter) inferContainerPort(s types.ServiceConfig) (port int, protoco
 		}
 	}
 	names := regexp.MustCompile(`(?:([A-Za-z][A-Za-z0-9+.-]*)://(?:[^/\s@"']*@)?|[^\w.-]|^)` + regexp.QuoteMeta(s.Name) + `:(\d{2,5})\b`)
-	for _, text := range r.referenceTexts(s.Name) {
+	for _, text := range cr.referenceTexts(s.Name) {
 		if m := names.FindStringSubmatch(text); m != nil {
 			port, _ = strconv.Atoi(m[2])
 			switch m[1] {

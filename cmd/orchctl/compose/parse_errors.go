@@ -29,11 +29,11 @@ var (
 )
 
 // locateError attaches a line number to a parser error.
-func (r *converter) locateError(err error, content []byte) specfile.Fault {
-	f := specfile.Fault{File: r.file, Text: trimErrorPrefix(err, r.file)}
+func (cr *converter) locateError(err error, content []byte) specfile.Fault {
+	f := specfile.Fault{File: cr.file, Text: trimErrorPrefix(err, cr.file)}
 	f.Text = decodingErrorRE.ReplaceAllString(f.Text, "services.$1$2:")
 	if m := serviceErrorRE.FindStringSubmatch(f.Text); m != nil {
-		f.Line = r.lines.lineOf("services", m[1])
+		f.Line = cr.lines.lineOf("services", m[1])
 		return f
 	}
 	if m := missingEnvFileRE.FindStringSubmatch(f.Text); m != nil {
@@ -53,16 +53,16 @@ func (r *converter) locateError(err error, content []byte) specfile.Fault {
 		at = append(at, m[1])
 	}
 	if len(at) > 0 {
-		f.Line = r.lines.lineOf(at...)
+		f.Line = cr.lines.lineOf(at...)
 	}
 	f.Text = strings.Replace(f.Text, " false schema", ": unknown key", 1)
 	return f
 }
 
 // checkUnknownKeys reports all unknown service keys at once. The parser would stop at the first.
-func (r *converter) checkUnknownKeys() {
+func (cr *converter) checkUnknownKeys() {
 	known, specKeys := yamlKeys(reflect.TypeFor[types.ServiceConfig]()), yamlKeys(reflect.TypeFor[fsm.Spec]())
-	services := mappingValue(r.lines.root, "services")
+	services := mappingValue(cr.lines.root, "services")
 	for i := 0; services != nil && services.Kind == yaml.MappingNode && i+1 < len(services.Content); i += 2 {
 		name, s := services.Content[i].Value, services.Content[i+1]
 		for j := 0; s.Kind == yaml.MappingNode && j+1 < len(s.Content); j += 2 {
@@ -76,7 +76,7 @@ func (r *converter) checkUnknownKeys() {
 			} else if meant, _ := specfile.Closest(key.Value, known); meant != "" {
 				text += fmt.Sprintf("; did you mean %q?", meant)
 			}
-			r.addError(text, "services", name, key.Value)
+			cr.addError(text, "services", name, key.Value)
 		}
 	}
 }

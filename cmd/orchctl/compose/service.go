@@ -30,90 +30,90 @@ const minStartTimeout = time.Minute
 
 // convertService converts one service and describes how it is exposed. If the service has errors,
 // ok is false.
-func (r *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposure string, ok bool) {
-	before := len(r.errs)
-	at := func(keys ...string) int { return r.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
-	own := r.readExtension(s)
+func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposure string, ok bool) {
+	before := len(cr.errs)
+	at := func(keys ...string) int { return cr.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
+	own := cr.readExtension(s)
 	d := newSpecDraft(at())
 	d.set(at(), s.Name, "name")
-	r.checkUnsupportedKeys(s)
-	r.convertImage(s, d)
-	r.convertRuntime(s, d, at)
-	r.convertEnvironment(s, d)
-	r.convertHealthCheck(s, d)
-	r.convertMounts(s, d)
-	r.convertScaleAndLimits(s, d)
-	exposure = r.convertNetworking(s, own, d)
+	cr.checkUnsupportedKeys(s)
+	cr.convertImage(s, d)
+	cr.convertRuntime(s, d, at)
+	cr.convertEnvironment(s, d)
+	cr.convertHealthCheck(s, d)
+	cr.convertMounts(s, d)
+	cr.convertScaleAndLimits(s, d)
+	exposure = cr.convertNetworking(s, own, d)
 	d.applyExtension(own)
-	if len(r.errs) > before {
+	if len(cr.errs) > before {
 		return spec, "", false
 	}
-	spec, fileErr := specfile.ParseDocument(r.file, d.root)
+	spec, fileErr := specfile.ParseDocument(cr.file, d.root)
 	for _, f := range fileErr {
 		f.Text = "services." + s.Name + ": " + f.Text
-		r.errs = append(r.errs, f)
+		cr.errs = append(cr.errs, f)
 	}
 	spec.Source.Compose = true
-	r.anonymousVolumes(s, spec, own)
+	cr.anonymousVolumes(s, spec, own)
 	return spec, s.Name + ": " + exposure, len(fileErr) == 0
 }
 
 // readExtension returns the service's x-orch mapping, with line numbers.
-func (r *converter) readExtension(s types.ServiceConfig) *yaml.Node {
+func (cr *converter) readExtension(s types.ServiceConfig) *yaml.Node {
 	value, there := s.Extensions["x-orch"]
 	var n yaml.Node
 	if there && value != nil && (n.Encode(value) != nil || n.Kind != yaml.MappingNode) {
-		r.addError("expected a mapping of orch spec keys, such as {protocol: tcp}", "services", s.Name, "x-orch")
+		cr.addError("expected a mapping of orch spec keys, such as {protocol: tcp}", "services", s.Name, "x-orch")
 	}
 	if n.Kind != yaml.MappingNode {
 		return newSpecDraft(0).root
 	}
-	r.assignLines(&n, "services", s.Name, "x-orch")
+	cr.assignLines(&n, "services", s.Name, "x-orch")
 	return &n
 }
 
 // assignLines sets the line number of n and its children to their position in the file.
-func (r *converter) assignLines(n *yaml.Node, at ...string) {
-	n.Line = r.lines.lineOf(at...)
+func (cr *converter) assignLines(n *yaml.Node, at ...string) {
+	n.Line = cr.lines.lineOf(at...)
 	for i, c := range n.Content {
 		switch {
 		case n.Kind == yaml.SequenceNode:
-			r.assignLines(c, append(slices.Clone(at), strconv.Itoa(i))...)
+			cr.assignLines(c, append(slices.Clone(at), strconv.Itoa(i))...)
 		case i%2 == 0:
-			c.Line = r.lines.lineOf(append(slices.Clone(at), c.Value)...)
+			c.Line = cr.lines.lineOf(append(slices.Clone(at), c.Value)...)
 		default:
-			r.assignLines(c, append(slices.Clone(at), n.Content[i-1].Value)...)
+			cr.assignLines(c, append(slices.Clone(at), n.Content[i-1].Value)...)
 		}
 	}
 }
 
-func (r *converter) convertImage(s types.ServiceConfig, d specDraft) {
+func (cr *converter) convertImage(s types.ServiceConfig, d specDraft) {
 	switch {
 	case s.Image == "" && s.Build != nil:
-		r.addError("the built image needs a name: add image: "+s.Name+":1, then run 'docker compose build && orchctl push "+s.Name+":1'", "services", s.Name, "build")
+		cr.addError("the built image needs a name: add image: "+s.Name+":1, then run 'docker compose build && orchctl push "+s.Name+":1'", "services", s.Name, "build")
 	case s.Build != nil:
-		r.addNote("orch does not build images: run 'docker compose build && orchctl push "+s.Image+"'", "services", s.Name, "build")
+		cr.addNote("orch does not build images: run 'docker compose build && orchctl push "+s.Image+"'", "services", s.Name, "build")
 	}
 	if s.Image != "" {
-		d.set(r.lines.lineOf("services", s.Name, "image"), s.Image, "image")
+		d.set(cr.lines.lineOf("services", s.Name, "image"), s.Image, "image")
 	}
 	switch policy, _, _ := s.GetPullPolicy(); policy {
 	case types.PullPolicyAlways, types.PullPolicyNever:
-		d.set(r.lines.lineOf("services", s.Name, "pull_policy"), policy, "pull")
+		d.set(cr.lines.lineOf("services", s.Name, "pull_policy"), policy, "pull")
 	case types.PullPolicyRefresh:
-		r.addNote("the registry is only checked by 'orchctl apply'", "services", s.Name, "pull_policy")
+		cr.addNote("the registry is only checked by 'orchctl apply'", "services", s.Name, "pull_policy")
 	}
 }
 
 // convertRuntime converts the settings of the container's process. As with Compose, the root file
 // system is writable and Docker's default capabilities apply, unless the file says otherwise.
-func (r *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(...string) int) {
+func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(...string) int) {
 	for key, args := range map[string][]string{"entrypoint": s.Entrypoint, "command": s.Command} {
 		if args == nil {
 			continue
 		}
 		if len(args) == 0 {
-			r.addNote("an empty value does not clear the image's default", "services", s.Name, key)
+			cr.addNote("an empty value does not clear the image's default", "services", s.Name, key)
 			continue
 		}
 		d.set(at(key), args, key)
@@ -121,7 +121,7 @@ func (r *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(.
 	if s.WorkingDir != "" {
 		d.set(at("working_dir"), containerPath(s.WorkingDir), "working_dir")
 	}
-	r.convertContainerOptions(s, d, at)
+	cr.convertContainerOptions(s, d, at)
 	if s.StopSignal != "" {
 		signal := strings.ToUpper(s.StopSignal)
 		if _, err := strconv.Atoi(signal); err != nil && !strings.HasPrefix(signal, "SIG") {
@@ -170,11 +170,11 @@ var (
 	secretValue = regexp.MustCompile(`://[^/\s:@]*:[^/\s@]+@`)
 )
 
-func (r *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
+func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 	for _, name := range slices.Sorted(maps.Keys(s.Environment)) {
-		value, line := s.Environment[name], r.lines.lineOf("services", s.Name, "environment", name)
+		value, line := s.Environment[name], cr.lines.lineOf("services", s.Name, "environment", name)
 		if value == nil {
-			r.addNote("ignored: it is not set in orchctl's environment", "services", s.Name, "environment", name)
+			cr.addNote("ignored: it is not set in orchctl's environment", "services", s.Name, "environment", name)
 			continue
 		}
 		key := "env"
@@ -187,7 +187,7 @@ func (r *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 
 // convertScaleAndLimits converts the number of replicas, the resource limits and the rolling
 // update's parallelism.
-func (r *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
+func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	deploy := types.DeployConfig{}
 	if s.Deploy != nil {
 		deploy = *s.Deploy
@@ -196,7 +196,7 @@ func (r *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	if deploy.Resources.Limits != nil {
 		limits = *deploy.Resources.Limits
 	}
-	line := func(keys ...string) int { return r.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
+	line := func(keys ...string) int { return cr.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
 	replicas := line("deploy", "replicas")
 	d.set(replicas, s.GetScale(), "scale", "min")
 	d.set(replicas, s.GetScale(), "scale", "max")

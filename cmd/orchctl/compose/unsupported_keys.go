@@ -63,7 +63,7 @@ var defaultValues = map[string][]string{
 }
 
 // checkUnsupportedKeys reports the settings of a service that cannot be converted.
-func (r *converter) checkUnsupportedKeys(s types.ServiceConfig) {
+func (cr *converter) checkUnsupportedKeys(s types.ServiceConfig) {
 	v := reflect.ValueOf(s)
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
@@ -72,26 +72,26 @@ func (r *converter) checkUnsupportedKeys(s types.ServiceConfig) {
 			continue
 		}
 		if text, ok := ignoredKeys[key]; ok {
-			r.addNote(text, "services", s.Name, key)
+			cr.addNote(text, "services", s.Name, key)
 		}
 		if text, ok := rejectedKeys[key]; ok {
-			r.addError(text+"; "+overrideAdvice, "services", s.Name, key)
+			cr.addError(text+"; "+overrideAdvice, "services", s.Name, key)
 		}
 	}
-	r.checkAliases(s)
-	r.checkDeploy(s)
-	r.checkLifecycle(s)
+	cr.checkAliases(s)
+	cr.checkDeploy(s)
+	cr.checkLifecycle(s)
 }
 
 // checkAliases notes aliases and static addresses. A service is only reachable by its own name.
-func (r *converter) checkAliases(s types.ServiceConfig) {
+func (cr *converter) checkAliases(s types.ServiceConfig) {
 	const text = "other containers reach it as %s, not as %s"
 	if s.ContainerName != "" && s.ContainerName != s.Name {
-		r.addNote(fmt.Sprintf(text, s.Name, s.ContainerName), "services", s.Name, "container_name")
+		cr.addNote(fmt.Sprintf(text, s.Name, s.ContainerName), "services", s.Name, "container_name")
 	}
 	for _, l := range s.Links {
 		if service, alias, _ := strings.Cut(l, ":"); alias != "" && alias != service {
-			r.addNote(fmt.Sprintf("%s is only reachable by that name, not as %s", service, alias), "services", s.Name, "links")
+			cr.addNote(fmt.Sprintf("%s is only reachable by that name, not as %s", service, alias), "services", s.Name, "links")
 		}
 	}
 	for _, network := range slices.Sorted(maps.Keys(s.Networks)) {
@@ -101,28 +101,28 @@ func (r *converter) checkAliases(s types.ServiceConfig) {
 		}
 		for _, alias := range n.Aliases {
 			if alias != s.Name {
-				r.addNote(fmt.Sprintf(text, s.Name, alias), "services", s.Name, "networks", network, "aliases")
+				cr.addNote(fmt.Sprintf(text, s.Name, alias), "services", s.Name, "networks", network, "aliases")
 			}
 		}
 		if n.Ipv4Address != "" || n.Ipv6Address != "" {
-			r.addNote("static addresses are ignored: other containers reach it by name", "services", s.Name, "networks", network)
+			cr.addNote("static addresses are ignored: other containers reach it by name", "services", s.Name, "networks", network)
 		}
 	}
 }
 
 // checkDeploy reports the Swarm settings under deploy, other than replicas and limits.
-func (r *converter) checkDeploy(s types.ServiceConfig) {
+func (cr *converter) checkDeploy(s types.ServiceConfig) {
 	if s.Deploy == nil {
 		return
 	}
 	d, at := *s.Deploy, []string{"services", s.Name, "deploy"}
 	noteIf := func(is bool, key, text string) {
 		if is {
-			r.addNote(text, append(slices.Clone(at), key)...)
+			cr.addNote(text, append(slices.Clone(at), key)...)
 		}
 	}
 	if strings.HasSuffix(d.Mode, "-job") {
-		r.addError("jobs are not supported: the cluster restarts containers that exit", append(at, "mode")...)
+		cr.addError("jobs are not supported: the cluster restarts containers that exit", append(at, "mode")...)
 	}
 	noteIf(d.Mode == "global", "mode", "ignored: replicas sets the number of containers, which are spread across the nodes")
 	noteIf(d.EndpointMode != "", "endpoint_mode", "ignored: each node's proxy balances the requests")
@@ -139,23 +139,23 @@ func (r *converter) checkDeploy(s types.ServiceConfig) {
 	if given := d.Resources.Reservations; given != nil {
 		noteIf(true, "resources", "reservations are ignored: only limits are supported")
 		if len(given.Devices)+len(given.GenericResources) > 0 {
-			r.addError(noDevice, append(at, "resources", "reservations")...)
+			cr.addError(noDevice, append(at, "resources", "reservations")...)
 		}
 	}
 }
 
 // checkLifecycle reports restart and depends_on settings. Services are applied in dependency order,
 // and containers that exit are always restarted.
-func (r *converter) checkLifecycle(s types.ServiceConfig) {
+func (cr *converter) checkLifecycle(s types.ServiceConfig) {
 	if s.Restart == types.RestartPolicyNo {
-		r.addNote("ignored: a container that exits is always restarted", "services", s.Name, "restart")
+		cr.addNote("ignored: a container that exits is always restarted", "services", s.Name, "restart")
 	}
 	for _, other := range slices.Sorted(maps.Keys(s.DependsOn)) {
 		if s.DependsOn[other].Condition == types.ServiceConditionCompletedSuccessfully {
-			r.addError(fmt.Sprintf("%s waits for %s to complete, but the cluster only runs long-running services. Run it separately first ('docker compose run %s'), and move that service and this dependency to compose.override.yaml, which only 'docker compose' reads", s.Name, other, other),
+			cr.addError(fmt.Sprintf("%s waits for %s to complete, but the cluster only runs long-running services. Run it separately first ('docker compose run %s'), and move that service and this dependency to compose.override.yaml, which only 'docker compose' reads", s.Name, other, other),
 				"services", s.Name, "depends_on", other)
 			continue
 		}
-		r.addNoteOnce("services are applied in this order but do not wait for each other to be ready: a container that exits because of that is restarted", "services", s.Name, "depends_on")
+		cr.addNoteOnce("services are applied in this order but do not wait for each other to be ready: a container that exits because of that is restarted", "services", s.Name, "depends_on")
 	}
 }

@@ -37,13 +37,13 @@ var volumeKeys = map[string][]string{
 
 // readVolumes reads the top-level volumes, and returns the names of those that belong to the
 // project: a volume with name: or external is meant to be shared.
-func (r *converter) readVolumes() (own []string) {
+func (cr *converter) readVolumes() (own []string) {
 	var shared []string
-	r.volumes = map[string]fsm.Volume{}
-	for _, key := range slices.Sorted(maps.Keys(r.project.Volumes)) {
-		declared := r.project.Volumes[key]
+	cr.volumes = map[string]fsm.Volume{}
+	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
+		declared := cr.project.Volumes[key]
 		// The parser prefixes the project name, which changes if the directory is renamed.
-		name, unnamed := declared.Name, declared.Name == r.project.Name+"_"+key
+		name, unnamed := declared.Name, declared.Name == cr.project.Name+"_"+key
 		if unnamed {
 			name = key
 		}
@@ -53,8 +53,8 @@ func (r *converter) readVolumes() (own []string) {
 		} else {
 			shared = append(shared, name)
 		}
-		options := r.volumeOptions(key, declared.Extensions["x-orch"])
-		r.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
+		options := cr.volumeOptions(key, declared.Extensions["x-orch"])
+		cr.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
 	}
 	return slices.DeleteFunc(own, func(name string) bool { return slices.Contains(shared, name) })
 }
@@ -64,53 +64,53 @@ func volumeName(name string) string {
 }
 
 // volumeOptions returns the valid keys of a top-level volume's x-orch.
-func (r *converter) volumeOptions(volume string, extension any) map[string]string {
+func (cr *converter) volumeOptions(volume string, extension any) map[string]string {
 	keys, isMap := extension.(map[string]any)
 	if !isMap && extension != nil {
-		r.addError(fmt.Sprintf("expected keys and values such as {scope: node}, got %v", extension), "volumes", volume, "x-orch")
+		cr.addError(fmt.Sprintf("expected keys and values such as {scope: node}, got %v", extension), "volumes", volume, "x-orch")
 	}
 	options := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		value, allowed := fmt.Sprint(keys[key]), volumeKeys[key]
 		switch {
 		case allowed == nil:
-			r.addError("unknown key; a volume takes scope and if_lost", "volumes", volume, "x-orch", key)
+			cr.addError("unknown key; a volume takes scope and if_lost", "volumes", volume, "x-orch", key)
 		case !slices.Contains(allowed, value):
-			r.addError(fmt.Sprintf("expected one of %s, got %q", strings.Join(allowed, ", "), value), "volumes", volume, "x-orch", key)
+			cr.addError(fmt.Sprintf("expected one of %s, got %q", strings.Join(allowed, ", "), value), "volumes", volume, "x-orch", key)
 		default:
 			options[key] = value
 		}
 	}
 	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && (scope == fsm.ScopeNode) != (ifLost == fsm.IfLostBegin) {
-		r.addError(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
+		cr.addError(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
 		return nil
 	}
 	return options
 }
 
 // namedVolume converts a service's mount of a top-level volume.
-func (r *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.Volume {
-	declared := r.project.Volumes[v.Source]
+func (cr *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.Volume {
+	declared := cr.project.Volumes[v.Source]
 	if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
-		r.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
+		cr.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
 	if declared.External {
-		r.addNote("data in the Docker volume of this name are not copied; use 'orchctl volume import'", "volumes", v.Source)
+		cr.addNote("data in the Docker volume of this name are not copied; use 'orchctl volume import'", "volumes", v.Source)
 	}
 	if v.ReadOnly {
-		r.addNote("read-only is ignored: the container can write to the volume", at...)
+		cr.addNote("read-only is ignored: the container can write to the volume", at...)
 	}
 	if v.Volume != nil && v.Volume.Subpath != "" {
-		r.addError("subpath is not supported: use a separate volume", at...)
+		cr.addError("subpath is not supported: use a separate volume", at...)
 	}
-	volume := r.volumes[v.Source]
+	volume := cr.volumes[v.Source]
 	volume.Target = containerPath(v.Target)
 	return volume
 }
 
 // anonymousVolumes names the anonymous volumes of a service, and notes those that cannot be kept.
 // Docker gives each container its own, so only those of a single container become a volume.
-func (r *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *yaml.Node) {
+func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *yaml.Node) {
 	for i, v := range s.Volumes {
 		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(own, "volumes") != nil {
 			continue
@@ -126,10 +126,10 @@ func (r *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *
 		kept := spec
 		kept.Volumes = append(slices.Clone(spec.Volumes), volume)
 		if spec.Scale.Max > 1 || kept.Validate() != nil {
-			r.addNote(AnonymousLost, at...)
+			cr.addNote(AnonymousLost, at...)
 			continue
 		}
-		where := specfile.Fault{File: r.file, Line: r.lines.lineOf(at...), Text: dottedPath(at)}
-		r.anonymous = append(r.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: where.String()})
+		where := specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at)}
+		cr.anonymous = append(cr.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: where.String()})
 	}
 }

@@ -22,17 +22,17 @@ type fakeLeader struct{ turn atomic.Uint64 }
 const commitLatency = 1100 * time.Microsecond
 
 // Take implements proxy.Turns.
-func (o *fakeLeader) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
+func (l *fakeLeader) Take(ctx context.Context, r proxy.TakeRequest) (uint64, error) {
 	select {
 	case <-time.After(commitLatency):
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	return o.turn.Add(uint64(r.Count)) - uint64(r.Count), nil
+	return l.turn.Add(uint64(r.Count)) - uint64(r.Count), nil
 }
 
 // Suspect implements proxy.Suspects.
-func (o *fakeLeader) Suspect(string, int, uint64, string) {}
+func (l *fakeLeader) Suspect(string, int, uint64, string) {}
 
 // runProxy runs orch's proxy on its own. The first address in -addr is the listen address and the
 // rest are backends.

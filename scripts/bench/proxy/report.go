@@ -30,11 +30,11 @@ func printReport(out io.Writer, l workload, peers []*childProcess, results map[s
 	}
 }
 
-func (r measurement) rate() float64          { return r.perSecond }
-func (r measurement) medianLatency() float64 { return float64(r.p50) }
-func (r measurement) tailLatency() float64   { return float64(r.p99) }
-func (r measurement) cpuPerRequest() float64 { return r.cpu }
-func (r measurement) memory() float64        { return r.rss }
+func (m measurement) rate() float64          { return m.perSecond }
+func (m measurement) medianLatency() float64 { return float64(m.p50) }
+func (m measurement) tailLatency() float64   { return float64(m.p99) }
+func (m measurement) cpuPerRequest() float64 { return m.cpu }
+func (m measurement) memory() float64        { return m.rss }
 
 // medianRatio returns the median of the per-round ratios, so that other load on the machine during
 // a round affects both sides.

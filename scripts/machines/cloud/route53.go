@@ -72,13 +72,13 @@ func decodeResource(file *hcl.File, kind string, evalCtx *hcl.EvalContext, into 
 }
 
 // run serves DNS on port 53 and runs the health checks until ctx is done.
-func (n *fakeRoute53) run(ctx context.Context) error {
+func (f *fakeRoute53) run(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
-	for _, r := range n.records {
+	for _, r := range f.records {
 		all.Go(func() error { r.check.run(ctx, get); return nil })
 	}
 	for _, network := range []string{"udp", "tcp"} {
-		server := &dns.Server{Addr: ":53", Net: network, Handler: n}
+		server := &dns.Server{Addr: ":53", Net: network, Handler: f}
 		all.Go(server.ListenAndServe)
 		context.AfterFunc(ctx, func() { server.Shutdown() })
 	}
@@ -87,19 +87,19 @@ func (n *fakeRoute53) run(ctx context.Context) error {
 
 // ServeDNS responds with the healthy addresses in random order, or with all addresses if none is
 // healthy.
-func (n *fakeRoute53) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
+func (f *fakeRoute53) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	m := new(dns.Msg).SetReply(q)
 	m.RecursionAvailable = true
 	if len(q.Question) == 1 {
-		m.Answer, m.Rcode = n.lookup(q.Question[0])
+		m.Answer, m.Rcode = f.lookup(q.Question[0])
 	}
 	w.WriteMsg(m)
 }
 
-func (n *fakeRoute53) lookup(q dns.Question) (records []dns.RR, code int) {
+func (f *fakeRoute53) lookup(q dns.Question) (records []dns.RR, code int) {
 	var all, healthy []dns.RR
 	code = dns.RcodeNameError
-	for _, r := range n.records {
+	for _, r := range f.records {
 		if !strings.EqualFold(dns.Fqdn(r.Name), q.Name) {
 			continue
 		}
