@@ -9,7 +9,7 @@ STORE   ?= containerd
 
 # Builds, checks and tests use the same compiler flags, so that they share the build cache.
 # Only the race detector needs cgo. Tests skip go vet, because `make lint` runs it.
-export GOFLAGS += -trimpath
+export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 GO           := CGO_ENABLED=0 go
 GO_TEST      := $(GO) test -vet=off
 GO_TEST_RACE := go test -vet=off -race

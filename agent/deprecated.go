@@ -177,7 +177,7 @@ func (n *Node) Report() api.Report { return n.status.Report() }
 func (n *Node) Status(ctx context.Context) api.Status { return n.status.Status(ctx) }
 
 // Deprecated: Use [api.Client].
-func (n *Node) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
+func (n *Node) LastWords(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
 	return n.logs.CrashLogs(ctx, q)
 }
 

@@ -133,7 +133,7 @@ func TestTableHasHosts(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late declares shop.example/, which shop declared first" || !strings.Contains(i[0].Meaning, "give late routes or hosts of its own") {
+	if i := impairedRoutes(s.View()); len(i) != 1 || i[0].Reason != "late declares shop.example/, which shop declared first" || !strings.Contains(i[0].Meaning, "give late its own routes or hosts") {
 		t.Errorf("status says %+v", i)
 	}
 }

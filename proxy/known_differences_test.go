@@ -17,7 +17,7 @@ type differenceKind string
 const (
 	kindRequest     differenceKind = "Requests"
 	kindChunkedBody differenceKind = "Chunked bodies"
-	kindResponse    differenceKind = "Answers"
+	kindResponse    differenceKind = "Responses"
 	kindExchange    differenceKind = "Connections"
 )
 
@@ -25,9 +25,9 @@ const (
 type stricterSide string
 
 const (
-	nativeRejects  stricterSide = "orch refuses"
-	netHTTPRejects stricterSide = "only net/http refuses"
-	bothAccept     stricterSide = "both take" // but parse it differently
+	nativeRejects  stricterSide = "orch rejects"
+	netHTTPRejects stricterSide = "only net/http rejects"
+	bothAccept     stricterSide = "both accept" // but parse it differently
 )
 
 // knownDifference is an intended difference from net/http. docs/http.md explains it under its name,
@@ -50,65 +50,65 @@ func (d *knownDifference) appliesTo(kind differenceKind) bool {
 const requestTail = " HTTP/1.1\r\nHost: h\r\n\r\n"
 
 var knownDifferences = []knownDifference{
-	{kindRequest, "a line that ends with LF alone", nativeRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByNative(errLineEnding), nil},
-	{kindRequest, "a folded field", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", rejectedByNative(nil, `\n[ \t]`), nil},
-	{kindRequest, "both lengths", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBothLengths), nil},
-	{kindRequest, "chunks in HTTP/1.0", nativeRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
-	{kindRequest, "a length of more than 18 digits", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
-	{kindRequest, "a version other than 1.0 and 1.1", nativeRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByNative(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
-	{kindRequest, "bytes that no target has", nativeRejects, "GET /a#b" + requestTail, rejectedByNative(errTarget, `^\S+ \S*(#|[^\x00-\x7f])`), nil},
-	{kindRequest, "a target of another scheme", nativeRejects, "GET ftp://h/" + requestTail, rejectedByNative(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
-	{kindRequest, "an absolute target with a query and no path", nativeRejects, "GET http://h?x" + requestTail, rejectedByNative(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
-	{kindRequest, "an absolute target that disagrees with Host", nativeRejects, "GET http://other/" + requestTail, rejectedByNative(errHost, `^\S+ (?i:http)://`), nil},
-	{kindRequest, "a Host that is no name, address and port", nativeRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByNative(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
-	{kindRequest, "an expectation beside 100-continue", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByNative(errExpect), nil},
-	{kindRequest, "more fields than the limit", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", rejectedByNative(errTooManyFields), nil},
-	{kindRequest, "Connection with more than 64 members", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByNative(errTooManyOptions), nil},
-	{kindRequest, "a target above the limit", nativeRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByNative(errTargetTooLong), nil},
-	{kindRequest, "bytes of a target that URLs escape", bothAccept, "GET /{" + requestTail, nil, normalizeEscapes},
-	{kindRequest, "an absolute target with Host in another case", bothAccept, "GET http://H/" + requestTail, nil, func(ours, theirs *parsedMessage) {
+	{kindRequest, "bare LF line ending", nativeRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByNative(errLineEnding), nil},
+	{kindRequest, "obsolete line folding", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", rejectedByNative(nil, `\n[ \t]`), nil},
+	{kindRequest, "both Content-Length and Transfer-Encoding", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBothLengths), nil},
+	{kindRequest, "chunked encoding in HTTP/1.0", nativeRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
+	{kindRequest, "Content-Length with more than 18 digits", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindRequest, "version other than 1.0 and 1.1", nativeRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByNative(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
+	{kindRequest, "invalid bytes in the target", nativeRejects, "GET /a#b" + requestTail, rejectedByNative(errTarget, `^\S+ \S*(#|[^\x00-\x7f])`), nil},
+	{kindRequest, "target with another scheme", nativeRejects, "GET ftp://h/" + requestTail, rejectedByNative(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
+	{kindRequest, "absolute target with a query and no path", nativeRejects, "GET http://h?x" + requestTail, rejectedByNative(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
+	{kindRequest, "absolute target that disagrees with Host", nativeRejects, "GET http://other/" + requestTail, rejectedByNative(errHost, `^\S+ (?i:http)://`), nil},
+	{kindRequest, "malformed Host", nativeRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByNative(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
+	{kindRequest, "expectation other than 100-continue", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByNative(errExpect), nil},
+	{kindRequest, "too many header fields", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", rejectedByNative(errTooManyFields), nil},
+	{kindRequest, "more than 64 Connection options", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByNative(errTooManyOptions), nil},
+	{kindRequest, "target too long", nativeRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByNative(errTargetTooLong), nil},
+	{kindRequest, "unescaped special characters in the target", bothAccept, "GET /{" + requestTail, nil, normalizeEscapes},
+	{kindRequest, "absolute target and Host that differ in case", bothAccept, "GET http://H/" + requestTail, nil, func(ours, theirs *parsedMessage) {
 		theirs.host = strings.ToLower(theirs.host)
 		ours.host = strings.ToLower(ours.host)
 	}},
 
-	{kindRequest, "an escape in an absolute target's host", netHTTPRejects, "GET http://%68/ HTTP/1.1\r\nHost: %68\r\n\r\n", rejectedByNetHTTP(`(?m)^\S+ (?i:http)://[^/ ]*%`), nil},
-	{kindRequest, "one length written in two ways", netHTTPRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
+	{kindRequest, "percent-encoding in the host of an absolute target", netHTTPRejects, "GET http://%68/ HTTP/1.1\r\nHost: %68\r\n\r\n", rejectedByNetHTTP(`(?m)^\S+ (?i:http)://[^/ ]*%`), nil},
+	{kindRequest, "equal Content-Length values spelled differently", netHTTPRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
 
-	{kindChunkedBody, "a space behind a chunk's size", nativeRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
-	{kindChunkedBody, "control bytes in a chunk's extension", nativeRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
-	{kindChunkedBody, "a quoted extension without end", nativeRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*"`), nil},
-	{kindChunkedBody, "an extension above the limit", nativeRejects, "5;" + strings.Repeat("x", maxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]{200}`), nil},
-	{kindChunkedBody, "a trailer line that ends with LF alone", nativeRejects, "0\r\nX: y\n\r\n\r\n", rejectedByNative(errChunk, `[^\r]\n`), nil},
-	{kindChunkedBody, "a space in a trailer's name", nativeRejects, "0\r\nX : y\r\n\r\n", rejectedByNative(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
-	{kindChunkedBody, "a folded trailer", nativeRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByNative(errChunk, `\n[ \t]`), nil},
+	{kindChunkedBody, "space after the chunk size", nativeRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
+	{kindChunkedBody, "control characters in a chunk extension", nativeRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
+	{kindChunkedBody, "unterminated quoted chunk extension", nativeRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*"`), nil},
+	{kindChunkedBody, "chunk extension too long", nativeRejects, "5;" + strings.Repeat("x", maxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]{200}`), nil},
+	{kindChunkedBody, "bare LF line ending in a trailer", nativeRejects, "0\r\nX: y\n\r\n\r\n", rejectedByNative(errChunk, `[^\r]\n`), nil},
+	{kindChunkedBody, "space in a trailer name", nativeRejects, "0\r\nX : y\r\n\r\n", rejectedByNative(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{kindChunkedBody, "obsolete line folding in a trailer", nativeRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByNative(errChunk, `\n[ \t]`), nil},
 
-	{kindResponse, "an answer's line that ends with LF alone", nativeRejects, "HTTP/1.1 200 OK\nContent-Length: 0\n\n", rejectedByNative(errLineEnding), nil},
-	{kindResponse, "a folded field of an answer", nativeRejects, "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", rejectedByNative(errBadResponse, `\n[ \t]`), nil},
-	{kindResponse, "a space in a field's name", nativeRejects, "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", rejectedByNative(errBadResponse, `\n[^\n: ]+ [^\n:]*:`), nil},
-	{kindResponse, "both lengths of an answer", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
-	{kindResponse, "an answer in chunks of HTTP/1.0", nativeRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
-	{kindResponse, "a body where none may be", nativeRejects, "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] (1..|204)`, `(?i)\n(content-length|transfer-encoding):`), nil},
-	{kindResponse, "an answer of another version", nativeRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/([^1]\.|1\.[^01])`), nil},
-	{kindResponse, "a status that is no number from 100", nativeRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] *[0+-]`), nil},
-	{kindResponse, "spaces before the status", nativeRejects, "HTTP/1.1  200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01]  `), nil},
-	{kindResponse, "control bytes in the reason", nativeRejects, "HTTP/1.1 200 O\x00K\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] [0-9]+ [^\n]*[\x00-\x08\x0b-\x1f\x7f][^\n]`), nil},
-	{kindResponse, "an answer's length of more than 18 digits", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
-	{kindResponse, "an answer whose Connection names what it needs", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:`), nil},
-	{kindResponse, "an answer's Connection with more than 64 members", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
-	{kindResponse, "an answer's length written in two ways", netHTTPRejects, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
-	{kindExchange, "a request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(ours, theirs *parsedMessage) {
+	{kindResponse, "bare LF line ending in a response", nativeRejects, "HTTP/1.1 200 OK\nContent-Length: 0\n\n", rejectedByNative(errLineEnding), nil},
+	{kindResponse, "obsolete line folding in a response", nativeRejects, "HTTP/1.1 200 OK\r\nX: a\r\n b\r\n\r\n", rejectedByNative(errBadResponse, `\n[ \t]`), nil},
+	{kindResponse, "space in a header name", nativeRejects, "HTTP/1.1 200 OK\r\nX : a\r\n\r\n", rejectedByNative(errBadResponse, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{kindResponse, "both Content-Length and Transfer-Encoding in a response", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "chunked encoding in an HTTP/1.0 response", nativeRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "body in a 1xx or 204 response", nativeRejects, "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] (1..|204)`, `(?i)\n(content-length|transfer-encoding):`), nil},
+	{kindResponse, "response version other than 1.0 and 1.1", nativeRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/([^1]\.|1\.[^01])`), nil},
+	{kindResponse, "invalid status code", nativeRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] *[0+-]`), nil},
+	{kindResponse, "extra spaces before the status code", nativeRejects, "HTTP/1.1  200 OK\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01]  `), nil},
+	{kindResponse, "control characters in the reason phrase", nativeRejects, "HTTP/1.1 200 O\x00K\r\n\r\n", rejectedByNative(errBadResponse, `^HTTP/1\.[01] [0-9]+ [^\n]*[\x00-\x08\x0b-\x1f\x7f][^\n]`), nil},
+	{kindResponse, "response Content-Length with more than 18 digits", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindResponse, "framing header listed in Connection", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:`), nil},
+	{kindResponse, "more than 64 Connection options in a response", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
+	{kindResponse, "equal response Content-Length values spelled differently", netHTTPRejects, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
+	{kindExchange, "request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(ours, theirs *parsedMessage) {
 		if ours.host == "" {
 			theirs.host = ""
 		}
 	}},
-	{kindExchange, "a target that goes on escaped", bothAccept, "GET /{ HTTP/1.1\r\nHost: h\r\n\r\n", nil, normalizeEscapes},
+	{kindExchange, "escaping of the forwarded target", bothAccept, "GET /{ HTTP/1.1\r\nHost: h\r\n\r\n", nil, normalizeEscapes},
 	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(ours, theirs *parsedMessage) {
 		for _, r := range []*parsedMessage{ours, theirs} {
 			r.host, r.fields = strings.ToLower(r.host), strings.ToLower(r.fields)
 		}
 	}},
 	{kindExchange, "empty lines before a request", netHTTPRejects, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", rejectedByNetHTTP(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
-	{kindResponse, "an answer with more fields than the limit", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields+1) + "\r\n", rejectedByNative(errBadResponse, `(?:\n[^\n]*){129}`), nil},
+	{kindResponse, "too many response header fields", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields+1) + "\r\n", rejectedByNative(errBadResponse, `(?:\n[^\n]*){129}`), nil},
 }
 
 // rejectedByNative matches input that contains every pattern, that net/http accepts, and that the

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 
@@ -41,7 +42,7 @@ func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
 		Quorum:        node,
 		Recoverer:     node,
 		Status:        node,
-		Logs:          node,
+		Logs:          nodeLogs{node},
 		Executor:      node,
 		Snapshots:     node,
 		Prober:        node,
@@ -54,6 +55,13 @@ func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
 		Certificates:  node,
 		Faults:        node,
 	}, log, options...)
+}
+
+// nodeLogs adapts a Node to LogReader.
+type nodeLogs struct{ Self }
+
+func (n nodeLogs) CrashLogs(ctx context.Context, q LogQuery) ([]CrashLog, error) {
+	return n.LastWords(ctx, q)
 }
 
 // Table is a part of Node.
@@ -88,7 +96,8 @@ type Operator interface {
 // Deprecated: Use StatusReporter, LogReader, Executor and SnapshotExporter.
 type Self interface {
 	StatusReporter
-	LogReader
+	Logs(ctx context.Context, q LogQuery, w io.Writer) error
+	LastWords(ctx context.Context, q LogQuery) ([]CrashLog, error)
 	Executor
 	SnapshotExporter
 }

@@ -65,7 +65,7 @@ func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 }
 
 func TestCheckBucket(t *testing.T) {
-	for _, to := range []string{"", "bucket", "s3://?region=x", "s3://bucket", "https://bucket?region=x", "s3://me@bucket?region=x", "/folder"} {
+	for _, to := range []string{"", "bucket", "s3://?region=x", "s3://bucket", "https://bucket?region=x", "s3://me@bucket?region=x", "/directory"} {
 		if _, err := CheckBucket(to); err == nil || !strings.Contains(err.Error(), "s3://BUCKET?region=REGION") {
 			t.Errorf("%q: %v", to, err)
 		}

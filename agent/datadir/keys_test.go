@@ -38,30 +38,30 @@ func FuzzKeyFiles(f *testing.F) {
 	f.Add([]byte("BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=\nCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQk=\n"))
 	f.Add([]byte("=\n\n"))
 	dir := f.TempDir()
-	folder, err := Open(filepath.Join(dir, "d"))
+	keyDir, err := Open(filepath.Join(dir, "d"))
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Cleanup(func() { folder.Close() })
+	f.Cleanup(func() { keyDir.Close() })
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, name := range []string{ClusterKeyFile, gossipFile, keyFile, CertFile} {
-			if err := os.WriteFile(filepath.Join(folder.Path, name), data, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(keyDir.Path, name), data, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if key, err := folder.ClusterKey(false); err == nil && len(key) != 32 {
+		if key, err := keyDir.ClusterKey(false); err == nil && len(key) != 32 {
 			t.Fatalf("a key of %d bytes", len(key))
 		}
-		if keys, err := folder.GossipKeys(); err == nil {
-			if err := folder.SaveGossipKeys(keys); err != nil {
+		if keys, err := keyDir.GossipKeys(); err == nil {
+			if err := keyDir.SaveGossipKeys(keys); err != nil {
 				t.Fatal(err)
 			}
-			again, err := folder.GossipKeys()
+			again, err := keyDir.GossipKeys()
 			if err != nil || len(again) != len(keys) {
 				t.Fatalf("%d keys, then %d: %v", len(keys), len(again), err)
 			}
 		}
-		folder.NodeKey()
-		folder.Credentials("c")
+		keyDir.NodeKey()
+		keyDir.Credentials("c")
 	})
 }

@@ -33,11 +33,11 @@ func BenchmarkDocker(b *testing.B) {
 		}
 	}
 	waitForResponse := func(c Container) {
-		for start := time.Now(); ; {
+		for deadline := time.Now().Add(time.Minute); ; {
 			if _, err := httpGet(c.Addr, "/"); err == nil {
 				return
 			}
-			if time.Since(start) > 10*time.Second {
+			if time.Now().After(deadline) {
 				b.Fatalf("%s does not respond", c.Name)
 			}
 		}

@@ -174,7 +174,7 @@ func TestAbortedMoveLeavesNoCopy(t *testing.T) {
 	c.must(c.n1.Prepare(c.v, dbSpec, 1))
 }
 
-func TestLateRemovalSparesANewVolume(t *testing.T) {
+func TestLateRemovalKeepsTheNextVolume(t *testing.T) {
 	c := newCluster(t)
 	c.n2.Dir = c.n1.Dir
 	c.apply(fsm.ShareVolumes{Node: "n1", With: "n2", Shared: true})

@@ -239,16 +239,16 @@ func trustTable(w io.Writer, t api.Trust) {
 	}
 	fmt.Fprintf(w, "Join token\tadmits %s until %s\n", plural(t.Token.Uses, "node"), formatTime(t.Token.Expires))
 	if t.Pending != "" {
-		fmt.Fprintf(w, "Waits\t%s\n", t.Pending)
+		fmt.Fprintf(w, "Waiting\t%s\n", t.Pending)
 	}
 	if len(t.People) > 0 {
-		fmt.Fprintln(w, "\nPERSON\tROLE\tUNTIL\tGRANTED BY")
+		fmt.Fprintln(w, "\nUSER\tROLE\tUNTIL\tGRANTED BY")
 	}
 	for _, p := range t.People {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", p.Name, p.Role, formatTime(p.Until), p.By)
 	}
 	if len(t.Revoked) > 0 {
-		fmt.Fprintln(w, "\nSHUT OUT\tSINCE, AND UNTIL THE CA IS EXCHANGED")
+		fmt.Fprintln(w, "\nREVOKED\tSINCE (UNTIL THE NEXT CA ROTATION)")
 	}
 	for _, r := range t.Revoked {
 		fmt.Fprintf(w, "node %s\t%s\n", r.Node, formatTime(r.Since))

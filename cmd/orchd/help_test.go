@@ -77,7 +77,7 @@ func TestHelpAndManPageShowFlagsInGroups(t *testing.T) {
 	}
 }
 
-func TestResetAndAnewAreTheSameCommand(t *testing.T) {
+func TestResetKeepsItsOldName(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	fail := func(name string) string {
 		err := run(t.Context(), []string{name, "--data-dir", dir}, io.Discard, io.Discard)
@@ -86,7 +86,7 @@ func TestResetAndAnewAreTheSameCommand(t *testing.T) {
 		}
 		return err.Error()
 	}
-	if reset, anew := fail("reset"), fail("anew"); reset != anew {
-		t.Errorf("reset fails with %q, but anew with %q", reset, anew)
+	if reset, old := fail("reset"), fail("anew"); reset != old {
+		t.Errorf("reset fails with %q, but its old name with %q", reset, old)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 var (
 	qualifiedName = regexp.MustCompile(`\b` + modulePath + `/[\w/]+\.\w+`)
+	changedType   = regexp.MustCompile(`: changed from (.+) to (.+)$`)
 	changedObject = regexp.MustCompile(`^\./([\w/]+)\.(\w+): changed from `)
 )
 
@@ -35,6 +36,9 @@ func findAliases(module *apidiff.Module) aliases {
 
 // recheck returns the incompatible changes that remain of one that apidiff has reported.
 func (a aliases) recheck(message string, released, current *apidiff.Module) []string {
+	if sides := changedType.FindStringSubmatch(message); sides != nil && sides[1] != sides[2] && a.resolve(sides[1]) == a.resolve(sides[2]) {
+		return nil // the type of another package was renamed, and is compared there
+	}
 	match := changedObject.FindStringSubmatch(message)
 	if match == nil {
 		return []string{message}
@@ -75,7 +79,12 @@ func (a aliases) describe(t types.Type) string {
 		}
 		return fmt.Sprintf("func(%s%s) (%s)", list(signature.Params()), variadic, list(signature.Results()))
 	}
-	return qualifiedName.ReplaceAllStringFunc(t.String(), func(name string) string {
+	return a.resolve(t.String())
+}
+
+// resolve replaces each alias in a text with the name of its type.
+func (a aliases) resolve(text string) string {
+	return qualifiedName.ReplaceAllStringFunc(text, func(name string) string {
 		if target, ok := a[name]; ok {
 			return target
 		}

@@ -35,6 +35,17 @@ var retiredWords = map[string]string{
 // releasedSpellings are formats and exported names that contain a retired word and cannot change.
 var releasedSpellings = []string{
 	"orchd anew", `"anew"`, // the old name of 'orchd reset'
+	`"unborne"`, "`unborne`", // an error code
+	"last-words", "`LastWords`", // a route, a directory and a method
+	"can not run on",                 // fsm.ReasonCannotRun
+	"roll-out-failed",                // an event kind
+	`"folder"`, "folder=", "$folder", // a log key, and a key in the settings of deploy/database
+	"Folder:", ".Folder", "Folder string", // discovery.Config
+	"Heir",                  // a deprecated field of engine.Spec and worker.Spec
+	"`agent/signpost`",      // an import path
+	"can not get logs",      // Docker's message
+	`"mending,`, `"mended,`, // JSON keys of chaos records
+	"leader-killed-in-roll-out", "roll-out-while-alone", `"roll-out"`, "| roll-out |", // chaos cases
 }
 
 var (
@@ -60,6 +71,8 @@ func checkRetiredWords(t *sourceTree) (found []finding) {
 func keepsOldWording(file string) bool {
 	name, dirs := path.Base(file), strings.Split(path.Dir(file), "/")
 	return strings.HasPrefix(name, "deprecated") || name == "go.sum" || name == "allowed.txt" || isUnder(file, "scripts/tidy") ||
+		file == "deploy/aws/first-boot.sh" || // a change would restart the machines of existing stacks
+
 		slices.Contains(dirs, "testdata") || slices.Contains(dirs, "migrations")
 }
 
