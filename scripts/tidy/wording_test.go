@@ -40,7 +40,7 @@ var releasedSpellings = []string{
 	"can not run on",                 // fsm.ReasonCannotRun
 	"roll-out-failed",                // an event kind
 	`"folder"`, "folder=", "$folder", // a log key, and a key in the settings of deploy/database
-	"Folder:", ".Folder", "Folder string", // discovery.Config
+	"Folder:", ".Folder", "Folder   string", // discovery.Config
 	"Heir",                  // a deprecated field of engine.Spec and worker.Spec
 	"`agent/signpost`",      // an import path
 	"can not get logs",      // Docker's message
