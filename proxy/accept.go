@@ -37,7 +37,7 @@ func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, listen
 		case err == nil:
 			dispatch(conn)
 		case ctx.Err() != nil:
-			if _, kept := unwrapTLS(l).(InheritedListener); kept {
+			if _, inherited := unwrapTLS(l).(InheritedListener); inherited {
 				l.Close() // may be closed already
 				return nil
 			}

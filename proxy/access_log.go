@@ -25,14 +25,14 @@ const (
 )
 
 // recordRequest counts a completed or abandoned request, and logs it if it is sampled.
-func (p *Proxy) recordRequest(t *requestState, code int, method, target, peer, id string) {
-	took := time.Since(t.start)
+func (p *Proxy) recordRequest(state *requestState, code int, method, target, peer, id string) {
+	took := time.Since(state.start)
 	stats, number := &p.unrouted, 0
-	if t.service != nil {
-		stats = t.service.localStats
+	if state.service != nil {
+		stats = state.service.localStats
 	}
-	if t.servedBy != nil {
-		stats, number = t.servedBy.stats, t.servedBy.Number
+	if state.servedBy != nil {
+		stats, number = state.servedBy.stats, state.servedBy.Number
 	}
 	stats.record(code, took)
 	if p.cfg.AccessLog <= 0 || p.requestCount.Add(1)%uint64(p.cfg.AccessLog) != 0 {
@@ -41,12 +41,12 @@ func (p *Proxy) recordRequest(t *requestState, code int, method, target, peer, i
 	// The query may contain private data such as tokens, names and search terms.
 	path, _, _ := strings.Cut(target, "?")
 	// Clone the strings, because they point into a buffer that is reused.
-	v := accessLogEntry{method: strings.Clone(method), host: strings.Clone(t.host), path: strings.Clone(path), peer: peer, id: strings.Clone(id), number: number, code: code, took: took, turn: t.turn, source: t.source}
-	if t.service != nil {
-		v.service = strings.Clone(t.service.Name)
+	entry := accessLogEntry{method: strings.Clone(method), host: strings.Clone(state.host), path: strings.Clone(path), peer: peer, id: strings.Clone(id), number: number, code: code, took: took, turn: state.turn, source: state.source}
+	if state.service != nil {
+		entry.service = strings.Clone(state.service.Name)
 	}
 	select {
-	case p.accessLog <- v:
+	case p.accessLog <- entry:
 	default:
 		p.metrics.droppedLogs.Add(1)
 	}
@@ -54,23 +54,23 @@ func (p *Proxy) recordRequest(t *requestState, code int, method, target, peer, i
 
 // startAccessLog writes the access log in the background, so that a blocked writer does not delay
 // requests. The returned function flushes pending entries and stops it.
-func (p *Proxy) startAccessLog() (end func()) {
+func (p *Proxy) startAccessLog() (stopAndFlush func()) {
 	if p.cfg.AccessLog <= 0 {
 		return func() {}
 	}
-	ended, stop := make(chan struct{}), make(chan struct{})
+	done, stop := make(chan struct{}), make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		for {
 			select {
-			case v := <-p.accessLog:
-				v.log(p.cfg.Logger)
+			case entry := <-p.accessLog:
+				entry.log(p.cfg.Logger)
 				continue
 			default:
 			}
 			select {
-			case v := <-p.accessLog:
-				v.log(p.cfg.Logger)
+			case entry := <-p.accessLog:
+				entry.log(p.cfg.Logger)
 			case <-stop:
 				return
 			}
@@ -79,7 +79,7 @@ func (p *Proxy) startAccessLog() (end func()) {
 	return func() {
 		close(stop)
 		select {
-		case <-ended:
+		case <-done:
 		case <-time.After(accessLogFlushTimeout): // the writer is blocked; only its goroutine leaks
 		}
 	}

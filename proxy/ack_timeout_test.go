@@ -127,12 +127,12 @@ func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 		_, err = slow.Write(make([]byte, 64<<10))
 	}
 	for _, rule := range []string{"mangle -I POSTROUTING -p tcp --dport ", "raw -I PREROUTING -p tcp --dport "} {
-		away, port := dial()
+		partitioned, port := dial()
 		run("iptables -t " + rule + port + " -j DROP")
-		if _, err := away.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
+		if _, err := partitioned.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 			t.Fatal(err)
 		}
-		testutil.WaitFor(t, "the packet loss is detected: "+rule, away.ackTimedOut)
+		testutil.WaitFor(t, "the packet loss is detected: "+rule, partitioned.ackTimedOut)
 	}
 	if slow.ackTimedOut() {
 		t.Error("a row that does not read was treated as unreachable")

@@ -119,7 +119,7 @@ func (p *bodyPump) aborted() bool { return p != nil && p.stopping.Load() }
 func (p *bodyPump) run() {
 	defer close(p.done)
 	defer p.c.recoverRequest(p.rc)
-	r := &p.c.w.req
+	r := &p.c.bufs.req
 	if r.chunked {
 		p.err = p.sendChunked()
 	} else {
@@ -129,8 +129,8 @@ func (p *bodyPump) run() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !p.responded { // now wait for the response
-			p.c.w.state.restartResponseDeadline()
-			p.c.setTimeout(p.c.w.state.service.Timeout)
+			p.c.bufs.state.restartResponseDeadline()
+			p.c.setTimeout(p.c.bufs.state.service.Timeout)
 			p.c.startProbing()
 		}
 		return
@@ -143,10 +143,10 @@ func (p *bodyPump) run() {
 
 // sendFixedLength sends a body of known length.
 func (p *bodyPump) sendFixedLength(left int64) error {
-	c, w := p.c, p.c.w
-	if n := int(min(left, int64(w.w-w.r))); n > 0 {
-		data := w.in[w.r : w.r+n]
-		w.r += n
+	c, bufs := p.c, p.c.bufs
+	if n := int(min(left, int64(bufs.w-bufs.r))); n > 0 {
+		data := bufs.in[bufs.r : bufs.r+n]
+		bufs.r += n
 		left -= int64(n)
 		if err := p.send(data, left == 0); err != nil {
 			return err
@@ -203,15 +203,15 @@ func (p *bodyPump) splice(s *splicePipe, left int64) error {
 
 // sendChunked decodes a chunked body and re-encodes it for the upstream.
 func (p *bodyPump) sendChunked() error {
-	w := p.c.w
-	limit := w.state.service.MaxBody
+	bufs := p.c.bufs
+	limit := bufs.state.service.MaxBody
 	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
 	defer p.c.proxy.copyBufs.Put(buf)
 	var out []byte
-	w.upload.reset()
+	bufs.requestChunks.reset()
 	have := 0
 	for {
-		buffered := w.r < w.w // the data arrived together with the header
+		buffered := bufs.r < bufs.w // the data arrived together with the header
 		n, err := p.readBuffered(buf[have:])
 		if err != nil {
 			return err
@@ -219,7 +219,7 @@ func (p *bodyPump) sendChunked() error {
 		have += n
 		at := 0
 		for at < have {
-			data, n, done, err := w.upload.next(buf[at:have])
+			data, n, done, err := bufs.requestChunks.next(buf[at:have])
 			if err != nil {
 				return err
 			}
@@ -234,7 +234,7 @@ func (p *bodyPump) sendChunked() error {
 			if done {
 				p.unread(buf[at:have], buffered)
 				out = append(out, "0\r\n"...)
-				out = append(out, w.upload.trailers...)
+				out = append(out, bufs.requestChunks.trailers...)
 				return p.send(append(out, "\r\n"...), true)
 			}
 			if n == 0 {
@@ -254,18 +254,18 @@ func (p *bodyPump) sendChunked() error {
 // unread returns bytes of the next request to the client's input buffer. buffered means that they
 // were read from that buffer.
 func (p *bodyPump) unread(b []byte, buffered bool) {
-	w := p.c.w
+	bufs := p.c.bufs
 	if buffered {
-		w.r -= len(b)
+		bufs.r -= len(b)
 		return
 	}
-	if len(b) > len(w.in)-w.w {
-		in := make([]byte, w.w+len(b))
-		copy(in, w.in[:w.w])
-		w.in = in
+	if len(b) > len(bufs.in)-bufs.w {
+		in := make([]byte, bufs.w+len(b))
+		copy(in, bufs.in[:bufs.w])
+		bufs.in = in
 	}
-	w.r = w.w
-	w.w += copy(w.in[w.w:], b)
+	bufs.r = bufs.w
+	bufs.w += copy(bufs.in[bufs.w:], b)
 }
 
 // send writes body data upstream. last means that the whole body has been read.
@@ -282,12 +282,12 @@ func (p *bodyPump) send(b []byte, last bool) error {
 
 // readBuffered reads the data that arrived with the header first, and then from the connection.
 func (p *bodyPump) readBuffered(b []byte) (int, error) {
-	w := p.c.w
-	if w.r == w.w {
+	bufs := p.c.bufs
+	if bufs.r == bufs.w {
 		return p.read(b)
 	}
-	n := copy(b, w.in[w.r:w.w])
-	w.r += n
+	n := copy(b, bufs.in[bufs.r:bufs.w])
+	bufs.r += n
 	return n, nil
 }
 
@@ -326,7 +326,7 @@ func (p *bodyPump) readError(err error) error {
 // recordProgress restarts the body timeout and enforces the minimum body rate. Neither applies once
 // the row has started to respond.
 func (p *bodyPump) recordProgress(n int) error {
-	if !p.c.w.req.chunked {
+	if !p.c.bufs.req.chunked {
 		p.total += int64(n)
 	}
 	if !p.setTimeout(p.c.proxy.cfg.BodyTimeout) {

@@ -14,7 +14,7 @@ type requestBuffers struct {
 	resp    response
 	state   requestState
 
-	chunks, upload chunkReader
+	responseChunks, requestChunks chunkReader
 }
 
 const (
@@ -25,29 +25,29 @@ const (
 )
 
 func newRequestBuffers(limits *headerLimits) *requestBuffers {
-	w := &requestBuffers{in: make([]byte, initialBufferSize), out: make([]byte, 0, initialBufferSize), respIn: make([]byte, responseBufferSize), respOut: make([]byte, 0, responseBufferSize)}
-	w.req.limits = limits
-	return w
+	bufs := &requestBuffers{in: make([]byte, initialBufferSize), out: make([]byte, 0, initialBufferSize), respIn: make([]byte, responseBufferSize), respOut: make([]byte, 0, responseBufferSize)}
+	bufs.req.limits = limits
+	return bufs
 }
 
 // acquireBuffers makes sure that the connection has buffers, with free space for input.
 func (c *clientConn) acquireBuffers() {
-	if c.w == nil {
-		c.w = c.proxy.requestBufs.Get().(*requestBuffers)
+	if c.bufs == nil {
+		c.bufs = c.proxy.requestBufs.Get().(*requestBuffers)
 		c.restorePartialHeader()
 	}
-	w := c.w
-	if w.w < len(w.in) {
+	bufs := c.bufs
+	if bufs.w < len(bufs.in) {
 		return
 	}
-	if w.r > 0 {
-		w.w = copy(w.in, w.in[w.r:w.w])
-		w.r = 0
+	if bufs.r > 0 {
+		bufs.w = copy(bufs.in, bufs.in[bufs.r:bufs.w])
+		bufs.r = 0
 		return
 	}
-	in := make([]byte, 2*len(w.in))
-	copy(in, w.in)
-	w.in = in
+	in := make([]byte, 2*len(bufs.in))
+	copy(in, bufs.in)
+	bufs.in = in
 }
 
 // restorePartialHeader moves a saved partial header back into the input buffer.
@@ -55,12 +55,12 @@ func (c *clientConn) restorePartialHeader() {
 	if len(c.partialHeader) == 0 {
 		return
 	}
-	w := c.w
-	w.scan = c.scan
+	bufs := c.bufs
+	bufs.scan = c.scan
 	if len(c.partialHeader) < maxCopiedHeader {
-		w.w = copy(w.in, c.partialHeader)
+		bufs.w = copy(bufs.in, c.partialHeader)
 	} else {
-		c.savedBuffer, w.in, w.w = w.in, c.partialHeader[:cap(c.partialHeader)], len(c.partialHeader)
+		c.savedBuffer, bufs.in, bufs.w = bufs.in, c.partialHeader[:cap(c.partialHeader)], len(c.partialHeader)
 	}
 	c.partialHeader = nil
 }
@@ -72,38 +72,38 @@ const maxCopiedHeader = initialBufferSize / 2
 // releaseBuffers returns the buffers to the pool if they hold at most a partial header. Only that
 // header's bytes are kept, so a slow client costs only as much memory as it has sent.
 func (c *clientConn) releaseBuffers() {
-	w := c.w
-	if w == nil {
+	bufs := c.bufs
+	if bufs == nil {
 		return
 	}
-	if w.r < w.w && !c.closing {
+	if bufs.r < bufs.w && !c.closing {
 		if c.phase != phaseHeader {
 			return
 		}
-		c.savePartialHeader(w)
+		c.savePartialHeader(bufs)
 	}
-	c.w = nil
+	c.bufs = nil
 	c.savedBuffer = nil
-	w.r, w.w, w.scan, w.respR, w.respW = 0, 0, 0, 0, 0
-	if len(w.in) > maxPooledBuffer || cap(w.out) > maxPooledBuffer || cap(w.respOut) > maxPooledBuffer || len(w.respIn) > maxPooledBuffer {
+	bufs.r, bufs.w, bufs.scan, bufs.respR, bufs.respW = 0, 0, 0, 0, 0
+	if len(bufs.in) > maxPooledBuffer || cap(bufs.out) > maxPooledBuffer || cap(bufs.respOut) > maxPooledBuffer || len(bufs.respIn) > maxPooledBuffer {
 		return
 	}
-	w.state = requestState{tried: w.state.tried[:0]}
-	c.proxy.requestBufs.Put(w)
+	bufs.state = requestState{tried: bufs.state.tried[:0]}
+	c.proxy.requestBufs.Put(bufs)
 }
 
 // savePartialHeader keeps an incomplete header while the buffers are released.
-func (c *clientConn) savePartialHeader(w *requestBuffers) {
-	c.scan = w.scan
-	if w.w-w.r < maxCopiedHeader {
-		c.partialHeader = append([]byte(nil), w.in[w.r:w.w]...)
+func (c *clientConn) savePartialHeader(bufs *requestBuffers) {
+	c.scan = bufs.scan
+	if bufs.w-bufs.r < maxCopiedHeader {
+		c.partialHeader = append([]byte(nil), bufs.in[bufs.r:bufs.w]...)
 		return
 	}
-	if w.r > 0 {
-		w.w, w.r = copy(w.in, w.in[w.r:w.w]), 0
+	if bufs.r > 0 {
+		bufs.w, bufs.r = copy(bufs.in, bufs.in[bufs.r:bufs.w]), 0
 	}
-	c.partialHeader, w.in = w.in[:w.w], c.savedBuffer
-	if w.in == nil {
-		w.in = make([]byte, initialBufferSize)
+	c.partialHeader, bufs.in = bufs.in[:bufs.w], c.savedBuffer
+	if bufs.in == nil {
+		bufs.in = make([]byte, initialBufferSize)
 	}
 }

@@ -51,20 +51,20 @@ type certStore struct {
 	challenges  map[string]string
 }
 
-func newCertStore(n *TLSMaterial) *certStore {
-	if n == nil {
+func newCertStore(material *TLSMaterial) *certStore {
+	if material == nil {
 		return nil
 	}
-	out := &certStore{own: map[string][]*Certificate{}, issued: map[string][]*Certificate{}, challenges: n.Answers}
-	for i := range n.Certificates {
-		c := &n.Certificates[i]
-		in := out.issued
+	out := &certStore{own: map[string][]*Certificate{}, issued: map[string][]*Certificate{}, challenges: material.Answers}
+	for i := range material.Certificates {
+		c := &material.Certificates[i]
+		byName := out.issued
 		if c.Own {
-			in = out.own
+			byName = out.own
 		}
 		for _, name := range c.Names {
-			in[name] = append(in[name], c)
-			slices.SortStableFunc(in[name], func(a, b *Certificate) int {
+			byName[name] = append(byName[name], c)
+			slices.SortStableFunc(byName[name], func(a, b *Certificate) int {
 				return cmp.Or(cmp.Compare(b.Priority, a.Priority), b.Leaf.NotAfter.Compare(a.Leaf.NotAfter))
 			})
 		}
@@ -87,15 +87,15 @@ func firstValid(candidates []*Certificate, now time.Time) *tls.Certificate {
 
 // findCertificate returns the certificate for a name. An exact match wins, unless only the wildcard
 // certificate is still valid.
-func findCertificate(in map[string][]*Certificate, name []byte, now time.Time) *tls.Certificate {
-	exact := firstValid(in[string(name)], now)
+func findCertificate(byName map[string][]*Certificate, name []byte, now time.Time) *tls.Certificate {
+	exact := firstValid(byName[string(name)], now)
 	if exact != nil && isValidAt(exact, now) {
 		return exact
 	}
 	var buf [maxHostLen + 1]byte
 	for i, c := range name {
 		if c == '.' {
-			if wildcard := firstValid(in[string(append(append(buf[:0], '*'), name[i:]...))], now); wildcard != nil && (exact == nil || isValidAt(wildcard, now)) {
+			if wildcard := firstValid(byName[string(append(append(buf[:0], '*'), name[i:]...))], now); wildcard != nil && (exact == nil || isValidAt(wildcard, now)) {
 				return wildcard
 			}
 			break
@@ -118,14 +118,14 @@ func (p *Proxy) selectCertificate(name string, f *certFiles) (*tls.Certificate, 
 			return nil, err
 		}
 	}
-	n := p.routing.Load().certs
-	if n == nil {
+	certs := p.routing.Load().certs
+	if certs == nil {
 		return files, nil
 	}
 	var buf [maxHostLen]byte
 	host, now := appendNormalizedHost(buf[:0], name), time.Now()
 	first := files
-	for _, c := range [...]*tls.Certificate{findCertificate(n.own, host, now), certIfMatches(files, name), findCertificate(n.issued, host, now)} {
+	for _, c := range [...]*tls.Certificate{findCertificate(certs.own, host, now), certIfMatches(files, name), findCertificate(certs.issued, host, now)} {
 		if c != nil && isValidAt(c, now) {
 			return c, nil
 		}
@@ -176,64 +176,64 @@ func (s *certStore) challengeResponse(path string) error {
 
 // httpsOrigin returns the origin to which an HTTP request should be redirected, or "" if it should
 // not be. Liveness checks and ACME challenges are never redirected.
-func (p *Proxy) httpsOrigin(n *certStore, host, path string) string {
-	at := p.tlsEndpoint.Load()
-	if at == nil || p.cfg.Redirects == RedirectOff || path == alivePath || strings.HasPrefix(path, acmeChallengePath) {
+func (p *Proxy) httpsOrigin(certs *certStore, host, path string) string {
+	endpoint := p.tlsEndpoint.Load()
+	if endpoint == nil || p.cfg.Redirects == RedirectOff || path == alivePath || strings.HasPrefix(path, acmeChallengePath) {
 		return ""
 	}
 	var buf [maxHostLen]byte
 	name, now := appendNormalizedHost(buf[:0], host), time.Now()
-	if len(name) == 0 || !p.hasCertificateFor(n, at, name, now) {
+	if len(name) == 0 || !p.hasCertificateFor(certs, endpoint, name, now) {
 		return ""
 	}
-	to := "https://" + string(name)
-	if at.port != 443 {
-		to += ":" + strconv.Itoa(at.port)
+	origin := "https://" + string(name)
+	if endpoint.port != 443 {
+		origin += ":" + strconv.Itoa(endpoint.port)
 	}
-	return to
+	return origin
 }
 
 // hasCertificateFor reports whether there is a valid certificate for name that warrants a redirect
 // in the configured mode.
-func (p *Proxy) hasCertificateFor(n *certStore, at *tlsEndpoint, name []byte, now time.Time) bool {
-	if n != nil {
-		for _, in := range [...]map[string][]*Certificate{n.own, n.issued} {
-			if c := findCertificate(in, name, now); c != nil && isValidAt(c, now) {
+func (p *Proxy) hasCertificateFor(certs *certStore, endpoint *tlsEndpoint, name []byte, now time.Time) bool {
+	if certs != nil {
+		for _, byName := range [...]map[string][]*Certificate{certs.own, certs.issued} {
+			if c := findCertificate(byName, name, now); c != nil && isValidAt(c, now) {
 				return true
 			}
 		}
 	}
-	if p.cfg.Redirects != RedirectAlways || at.files == nil {
+	if p.cfg.Redirects != RedirectAlways || endpoint.files == nil {
 		return false
 	}
-	c, err := at.files.get()
+	c, err := endpoint.files.get()
 	return err == nil && isValidAt(c, now) && certIfMatches(c, string(name)) != nil
 }
 
 // redirectResponse returns a redirect that repeats the request at the origin to.
-func redirectResponse(to, target string) error {
+func redirectResponse(origin, target string) error {
 	if !strings.HasPrefix(target, "/") {
 		return nil // OPTIONS *
 	}
-	return &localResponse{status: 308, location: to + target}
+	return &localResponse{status: 308, location: origin + target}
 }
 
 // intercept returns the response to an ACME challenge or the redirect to HTTPS, or nil if the
 // request should go to a service.
 func (c *clientConn) intercept() error {
-	r := &c.w.req
-	n := c.proxy.routing.Load().certs
-	if n == nil && c.proxy.cfg.Redirects != RedirectAlways {
+	r := &c.bufs.req
+	certs := c.proxy.routing.Load().certs
+	if certs == nil && c.proxy.cfg.Redirects != RedirectAlways {
 		return nil
 	}
-	if a := n.challengeResponse(r.path); a != nil || c.peer.scheme == "https" {
-		return a
+	if resp := certs.challengeResponse(r.path); resp != nil || c.peer.scheme == "https" {
+		return resp
 	}
-	to := c.proxy.httpsOrigin(n, unsafeString(r.host), r.path)
-	if to == "" || r.forwardedAsHTTPS() {
+	origin := c.proxy.httpsOrigin(certs, unsafeString(r.host), r.path)
+	if origin == "" || r.forwardedAsHTTPS() {
 		return nil
 	}
-	return redirectResponse(to, unsafeString(r.target))
+	return redirectResponse(origin, unsafeString(r.target))
 }
 
 // forwardedAsHTTPS reports whether a proxy in front terminated TLS. Any peer is believed, because a
@@ -249,13 +249,13 @@ func (r *request) forwardedAsHTTPS() bool {
 
 // intercept is clientConn.intercept for the net/http path.
 func (e *httpExchange) intercept(r *http.Request, path string) error {
-	n := e.proxy.routing.Load().certs
-	if a := n.challengeResponse(path); a != nil || r.TLS != nil {
-		return a
+	certs := e.proxy.routing.Load().certs
+	if resp := certs.challengeResponse(path); resp != nil || r.TLS != nil {
+		return resp
 	}
-	to := e.proxy.httpsOrigin(n, r.Host, path)
-	if to == "" || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https") {
+	origin := e.proxy.httpsOrigin(certs, r.Host, path)
+	if origin == "" || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https") {
 		return nil
 	}
-	return redirectResponse(to, r.URL.RequestURI())
+	return redirectResponse(origin, r.URL.RequestURI())
 }

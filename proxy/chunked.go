@@ -70,11 +70,11 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 				c.state = chunksDone
 				return nil, i, true, nil
 			}
-			pass, err := trailerAllowed(line)
+			allowed, err := trailerAllowed(line)
 			if err != nil {
 				return nil, i, false, err
 			}
-			if pass {
+			if allowed {
 				c.trailers = append(append(c.trailers, line...), "\r\n"...)
 			}
 		default:
@@ -164,7 +164,7 @@ func (c *chunkReader) skipExtension(x byte) error {
 
 // trailerAllowed validates a trailer line and reports whether it may be forwarded. Fields that
 // affect framing, routing or the connection are not (RFC 9110, 6.5.1).
-func trailerAllowed(line []byte) (pass bool, err error) {
+func trailerAllowed(line []byte) (allowed bool, err error) {
 	colon := bytes.IndexByte(line, ':')
 	if colon < 1 || !allInClass(line[:colon], isToken) || !validFieldValue(line[colon+1:]) {
 		return false, errChunk

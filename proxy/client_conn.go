@@ -23,7 +23,7 @@ type clientConn struct {
 	fd              uintptr         // valid only within onReadable
 	peer            peerInfo
 	listenerService string          // service whose ServiceListener accepted the connection; "" on public ports
-	w               *requestBuffers // nil while idle
+	bufs            *requestBuffers // nil while idle
 	partialHeader   []byte          // start of an incomplete header
 	savedBuffer     []byte          // the pooled input buffer, while partialHeader replaces it
 	scan            int             // offset at which to resume scanning partialHeader
@@ -45,8 +45,8 @@ type clientConn struct {
 func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listenerService string, http2 *connListener) {
 	c := &clientConn{proxy: p, ctx: ctx, conn: conn, listenerService: listenerService}
 	peer, _ := conn.RemoteAddr().(*net.TCPAddr)
-	secure, ok := conn.(*tlsConn)
-	c.peer = p.newPeerInfo(peer.AddrPort().Addr().Unmap(), ok)
+	secure, isTLS := conn.(*tlsConn)
+	c.peer = p.newPeerInfo(peer.AddrPort().Addr().Unmap(), isTLS)
 	if secure != nil {
 		c.sock = rawSocket(secure.tracked.Conn)
 	} else {
@@ -64,7 +64,7 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listenerService st
 		c.proxyTCP(s)
 		return
 	}
-	if ok && !c.handshake(secure, http2) {
+	if isTLS && !c.handshake(secure, http2) {
 		return
 	}
 	c.serve()
@@ -77,7 +77,7 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listenerService st
 		c.resetConn()
 	} else if c.finalResponse != nil {
 		c.lingerClose(c.finalResponse)
-	} else if tcp, ok := conn.(*net.TCPConn); ok && c.lastWrite {
+	} else if tcp, isTLS := conn.(*net.TCPConn); isTLS && c.lastWrite {
 		tcp.CloseWrite() // flushes corked data, which Close would drop if there is unread input
 	}
 	conn.Close()
@@ -122,8 +122,8 @@ func tcpInfo(s syscall.RawConn) (info unix.TCPInfo, ok bool) {
 		return info, false
 	}
 	s.Control(func(fd uintptr) { // fails only on a closed connection
-		if known, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			info, ok = *known, true
+		if result, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			info, ok = *result, true
 		}
 	})
 	return info, ok
@@ -133,8 +133,8 @@ func tcpInfo(s syscall.RawConn) (info unix.TCPInfo, ok bool) {
 func (c *clientConn) recoverConn() {
 	if r := recover(); r != nil {
 		c.conn.Close()
-		if c.w != nil {
-			c.w.state.releaseUpstream()
+		if c.bufs != nil {
+			c.bufs.state.releaseUpstream()
 		}
 		c.proxy.cfg.Logger.Error("panic while serving connection", "reason", r, "stack", string(debug.Stack()))
 	}
@@ -182,8 +182,8 @@ func (c *clientConn) pollRead(fd uintptr) bool {
 	c.fd = fd
 	for {
 		c.acquireBuffers()
-		w := c.w
-		n, err := recv(fd, w.in[w.w:], 0)
+		bufs := c.bufs
+		n, err := recv(fd, bufs.in[bufs.w:], 0)
 		switch {
 		case err == syscall.EAGAIN:
 			if !c.draining() { // while draining, the recheck is what closes the connection
@@ -195,8 +195,8 @@ func (c *clientConn) pollRead(fd uintptr) bool {
 			c.closing = true
 			return true
 		}
-		w.w += n
-		short := w.w < len(w.in)
+		bufs.w += n
+		short := bufs.w < len(bufs.in)
 		if c.serveBuffered() || c.closing {
 			return true
 		}
@@ -213,8 +213,8 @@ func (c *clientConn) blockingRead() {
 	n, err := c.conn.Read(c.tlsReadBuf)
 	for b := c.tlsReadBuf[:n]; len(b) > 0; {
 		c.acquireBuffers()
-		m := copy(c.w.in[c.w.w:], b)
-		c.w.w += m
+		m := copy(c.bufs.in[c.bufs.w:], b)
+		c.bufs.w += m
 		b = b[m:]
 	}
 	if n > 0 && c.serveBuffered() {
@@ -233,29 +233,29 @@ func (c *clientConn) blockingRead() {
 // serveBuffered serves the requests that are completely buffered. It returns true if the next
 // request needs the connection for its body, or if there will be no more requests.
 func (c *clientConn) serveBuffered() bool {
-	w := c.w
-	for w.r < w.w {
-		if w.scan == 0 && w.w-w.r >= 2 && w.in[w.r] == '\r' && w.in[w.r+1] == '\n' {
-			w.r += 2 // an empty line before a request (RFC 9112, 2.2)
+	bufs := c.bufs
+	for bufs.r < bufs.w {
+		if bufs.scan == 0 && bufs.w-bufs.r >= 2 && bufs.in[bufs.r] == '\r' && bufs.in[bufs.r+1] == '\n' {
+			bufs.r += 2 // an empty line before a request (RFC 9112, 2.2)
 			continue
 		}
-		b := w.in[w.r:w.w]
-		end, next, err := scanHeader(b, w.scan)
+		b := bufs.in[bufs.r:bufs.w]
+		end, next, err := scanHeader(b, bufs.scan)
 		switch {
 		case err == nil && (end == 0 || end > c.proxy.limits.size):
-			err = checkPartialHeader(b, w.scan, &c.proxy.limits)
+			err = checkPartialHeader(b, bufs.scan, &c.proxy.limits)
 		}
 		if err == nil && end == 0 {
-			if w.scan = next; c.phase != phaseHeader {
+			if bufs.scan = next; c.phase != phaseHeader {
 				c.phase = phaseHeader
 				c.setTimeout(c.proxy.cfg.HeadTimeout)
 			}
 			c.scheduleRecheck()
 			return false
 		}
-		w.scan = 0
+		bufs.scan = 0
 		if err == nil {
-			err = w.req.parse(b[:max(end, 0)], c.peer.scheme == "https")
+			err = bufs.req.parse(b[:max(end, 0)], c.peer.scheme == "https")
 		}
 		if err != nil {
 			if !c.detectHTTP2(b) {
@@ -263,8 +263,8 @@ func (c *clientConn) serveBuffered() bool {
 			}
 			return true
 		}
-		w.r += end
-		if w.req.chunked || w.req.length > int64(w.w-w.r) || w.req.wantsUpgrade() {
+		bufs.r += end
+		if bufs.req.chunked || bufs.req.length > int64(bufs.w-bufs.r) || bufs.req.wantsUpgrade() {
 			return true
 		}
 		c.serveRequest(false)
@@ -272,7 +272,7 @@ func (c *clientConn) serveBuffered() bool {
 			return true
 		}
 	}
-	w.r, w.w = 0, 0
+	bufs.r, bufs.w = 0, 0
 	if c.phase == phaseForwarding {
 		c.sawHTTP1 = true
 		c.enterIdle()
@@ -308,7 +308,7 @@ func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 // serveStreaming serves requests with streamed bodies, which cannot be done inside the netpoller's
 // callback.
 func (c *clientConn) serveStreaming() {
-	for !c.closing && c.w != nil {
+	for !c.closing && c.bufs != nil {
 		c.serveRequest(true)
 		if c.closing || !c.serveBuffered() {
 			break

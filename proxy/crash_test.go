@@ -109,17 +109,17 @@ func TestNoCrashDetectionWithoutHealthCheck(t *testing.T) {
 }
 
 func testNoCrashDetectionWithoutHealthCheck(t *testing.T) {
-	unasked := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
-	unasked.Unasked = true
-	pathless := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	noHealthCheck := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
+	noHealthCheck.Unasked = true
+	noDefaultPath := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == defaultHealthPath {
 			http.NotFound(w, r)
 			return
 		}
 		w.WriteHeader(http.StatusInternalServerError)
 	})
-	pathless.HealthPath = defaultHealthPath
-	for _, row := range []Row{unasked, pathless} {
+	noDefaultPath.HealthPath = defaultHealthPath
+	for _, row := range []Row{noHealthCheck, noDefaultPath} {
 		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row, startBackend(t, 2, nil)))
 		if resp, _ := doRequest(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError || p.suspected.count() > 0 {
 			t.Errorf("%+v: %s, suspected %v", row, resp.Status, p.suspected.rows)
@@ -176,9 +176,9 @@ func TestBlockedTurnSourceDelaysOnlyFirstRequest(t *testing.T) {
 	}
 }
 
-// TestWebSocketOutlivesTheDrain checks that a WebSocket keeps working during shutdown until the row
+// TestWebSocketWorksDuringShutdown checks that a WebSocket keeps working during shutdown until the row
 // closes it.
-func TestWebSocketOutlivesTheDrain(t *testing.T) {
+func TestWebSocketWorksDuringShutdown(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
 		if err != nil {

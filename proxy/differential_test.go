@@ -54,17 +54,17 @@ func (c *comparison) requireExplained(t *testing.T, kind differenceKind) {
 // isKnown reports whether one entry of list explains a rejection, or several together explain the
 // different results.
 func (c *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
-	ours, others := c.native, c.reference
+	native, reference := c.native, c.reference
 	for i := range list {
 		switch d := &list[i]; {
 		case !d.appliesTo(kind):
 		case d.matches != nil && d.matches(c):
 			return true
 		case d.normalize != nil:
-			d.normalize(&ours, &others)
+			d.normalize(&native, &reference)
 		}
 	}
-	return c.nativeErr == nil && c.referenceErr == nil && ours == others
+	return c.nativeErr == nil && c.referenceErr == nil && native == reference
 }
 
 // newCatchAllProxy returns a proxy that routes every path to one service. It is not started.
@@ -78,7 +78,7 @@ func newCatchAllProxy(reference bool) *Proxy {
 var errIncompleteHeader = errors.New("the header is incomplete")
 
 // parseNative parses a request header as the native path does.
-func parseNative(p *Proxy, b []byte) (end int, what parsedMessage, err error) {
+func parseNative(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
 	if end, _, err = scanHeader(b, 0); err == nil && end == 0 {
 		err = errIncompleteHeader
 	}
@@ -87,11 +87,11 @@ func parseNative(p *Proxy, b []byte) (end int, what parsedMessage, err error) {
 		err = r.parse(b[:end], false)
 	}
 	if err != nil {
-		return 0, what, err
+		return 0, msg, err
 	}
 	var t requestState
 	if err := t.begin(p, "", r.method, unsafeString(r.host), r.path, time.Now(), nil); err != nil {
-		return 0, what, err
+		return 0, msg, err
 	}
 	length := max(r.length, 0)
 	if r.chunked {
@@ -101,19 +101,19 @@ func parseNative(p *Proxy, b []byte) (end int, what parsedMessage, err error) {
 }
 
 // parseReference parses a request header as the net/http path does.
-func parseReference(p *Proxy, b []byte) (what parsedMessage, err error) {
+func parseReference(p *Proxy, b []byte) (msg parsedMessage, err error) {
 	err = errors.New("the handler was not called")
-	took := false
+	called := false
 	l := newMemListener()
 	s := &http.Server{MaxHeaderBytes: p.cfg.MaxHead, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if took {
+		if called {
 			return
 		}
-		took = true
+		called = true
 		x := &httpExchange{proxy: p}
 		if err = x.admit(r); err == nil {
 			expect := r.Header.Get("Expect") != "" && r.ContentLength != 0 && r.ProtoMinor == 1
-			what = parsedMessage{method: r.Method, target: r.URL.RequestURI(), path: x.state.path, host: r.Host, length: r.ContentLength, chunked: len(r.TransferEncoding) > 0, expect: expect}
+			msg = parsedMessage{method: r.Method, target: r.URL.RequestURI(), path: x.state.path, host: r.Host, length: r.ContentLength, chunked: len(r.TransferEncoding) > 0, expect: expect}
 		}
 	})}
 	ended := make(chan struct{})
@@ -122,19 +122,19 @@ func parseReference(p *Proxy, b []byte) (what parsedMessage, err error) {
 	s.Close()
 	<-ended
 	if serr != nil {
-		return what, serr
+		return msg, serr
 	}
-	if !took {
+	if !called {
 		line, _, _ := bytes.Cut(out, []byte("\r\n"))
 		err = fmt.Errorf("%w: %s", err, line)
 	}
-	return what, err
+	return msg, err
 }
 
 // compareRequest compares both parsers on a request header.
 func compareRequest(p *Proxy, b []byte) *comparison {
-	end, what, err := parseNative(p, b)
-	v := &comparison{in: b, nativeErr: err, native: what}
+	end, msg, err := parseNative(p, b)
+	v := &comparison{in: b, nativeErr: err, native: msg}
 	if err == nil {
 		v.in = b[:end]
 	}
@@ -183,8 +183,8 @@ func compareChunks(b []byte) *comparison {
 		body, err = io.ReadAll(req.Body)
 	}
 	if v.referenceErr = err; err == nil {
-		behind, err := io.ReadAll(r)
-		v.reference, v.referenceErr = parsedMessage{body: string(body), rest: len(behind)}, err
+		rest, err := io.ReadAll(r)
+		v.reference, v.referenceErr = parsedMessage{body: string(body), rest: len(rest)}, err
 	}
 	return v
 }
@@ -194,7 +194,7 @@ var untrustedPeer = peerInfo{ip: "192.0.2.1", forwarded: forwardedFor(netip.Must
 // TestKnownDifferencesReproduce checks that each example shows its difference, and that the listed
 // side is the one that rejects.
 func TestKnownDifferencesReproduce(t *testing.T) {
-	p, stream := newCatchAllProxy(false), newProxyPair(t)
+	p, pair := newCatchAllProxy(false), newProxyPair(t)
 	seen := map[string]bool{}
 	for _, d := range knownDifferences {
 		t.Run(d.name, func(t *testing.T) {
@@ -211,7 +211,7 @@ func TestKnownDifferencesReproduce(t *testing.T) {
 			case kindChunkedBody:
 				v = compareChunks([]byte(d.example))
 			case kindExchange:
-				vs := stream.compare(t, []byte(d.example))
+				vs := pair.compare(t, []byte(d.example))
 				if len(vs) != 1 {
 					t.Fatalf("%q shows %d differences, want 1", d.example, len(vs))
 				}

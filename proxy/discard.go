@@ -27,7 +27,7 @@ func bodyTooLarge(limit int64) *localResponse {
 // discardBody reads and drops what a client still sends after its response. Many clients read
 // nothing until they have written the whole body, and would see a reset instead of the response. It
 // reports whether the connection has ended.
-func (c *clientConn) discardBody(buf []byte) (ended bool) {
+func (c *clientConn) discardBody(buf []byte) (closed bool) {
 	start := time.Now()
 	last := start
 	for total := 0; total < discardBytes && time.Since(start) < discardTime && !c.draining(); {

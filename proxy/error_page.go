@@ -77,8 +77,8 @@ func (r *localResponse) content(browser bool) (fields string, body []byte) {
 	if body = r.errorPage(); browser && body != nil {
 		return "Content-Type: text/html; charset=utf-8\r\nCache-Control: no-store\r\nVary: Accept\r\n", body
 	}
-	if kind := r.contentType(); kind != "" {
-		fields = "Content-Type: " + kind + "\r\n"
+	if contentType := r.contentType(); contentType != "" {
+		fields = "Content-Type: " + contentType + "\r\n"
 	}
 	return fields, r.body()
 }

@@ -95,15 +95,15 @@ type proxyPair struct {
 }
 
 func newProxyPair(f testing.TB) *proxyPair {
-	l := &proxyPair{reference: newMemListener()}
+	pair := &proxyPair{reference: newMemListener()}
 	var listeners [2]net.Listener
-	listeners[1] = l.reference
+	listeners[1] = pair.reference
 	for i, reference := range []bool{false, true} {
 		row, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			f.Fatal(err)
 		}
-		l.rows[i] = &recordingRow{}
+		pair.rows[i] = &recordingRow{}
 		var serving sync.WaitGroup
 		serving.Go(func() {
 			for {
@@ -111,14 +111,14 @@ func newProxyPair(f testing.TB) *proxyPair {
 				if err != nil {
 					return
 				}
-				serving.Go(func() { l.rows[i].serve(c) })
+				serving.Go(func() { pair.rows[i].serve(c) })
 			}
 		})
 		if !reference {
 			if listeners[0], err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 				f.Fatal(err)
 			}
-			l.nativeAddr = listeners[0].Addr().String()
+			pair.nativeAddr = listeners[0].Addr().String()
 		}
 		p := New(Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), Hold: time.Millisecond, DrainTimeout: time.Second, NetHTTP: reference}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 		p.SetTable(Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: []Row{{Number: 1, Generation: 1, Addr: row.Addr().String(), Direct: true}}}}})
@@ -134,7 +134,7 @@ func newProxyPair(f testing.TB) *proxyPair {
 			serving.Wait()
 		})
 	}
-	return l
+	return pair
 }
 
 // exchangeResult is the outcome of a client's input on one path.
@@ -145,22 +145,22 @@ type exchangeResult struct {
 	rejections int // error responses from the proxy itself
 }
 
-func (p *proxyPair) sendToBoth(t testing.TB, b []byte) (ours, others exchangeResult) {
+func (p *proxyPair) sendToBoth(t testing.TB, b []byte) (native, reference exchangeResult) {
 	t.Helper()
 	// Use a different loopback address each time, or closed connections would exhaust its ports.
 	p.exchangeCount++
 	from := net.IPv4(127, 1, byte(p.exchangeCount>>8), byte(p.exchangeCount))
-	ours.responses = sendAndHalfClose(t, from, p.nativeAddr, b)
-	ours.seen, ours.bad = p.rows[0].take()
+	native.responses = sendAndHalfClose(t, from, p.nativeAddr, b)
+	native.seen, native.bad = p.rows[0].take()
 	var err error
-	if others.responses, err = p.reference.serve(from, b); err != nil {
+	if reference.responses, err = p.reference.serve(from, b); err != nil {
 		t.Fatal(err)
 	}
-	others.seen, others.bad = p.rows[1].take()
-	for _, c := range []*exchangeResult{&ours, &others} {
+	reference.seen, reference.bad = p.rows[1].take()
+	for _, c := range []*exchangeResult{&native, &reference} {
 		c.rejections = len(errorStatusRE.FindAll(c.responses, -1))
 	}
-	return ours, others
+	return native, reference
 }
 
 // sendAndHalfClose sends b, half-closes the connection, and reads until EOF.
@@ -193,28 +193,28 @@ func (p *proxyPair) requireSame(t *testing.T, b []byte) {
 // compare returns the requests that reached the two rows differently.
 func (p *proxyPair) compare(t testing.TB, b []byte) (out []*comparison) {
 	t.Helper()
-	ours, others := p.sendToBoth(t, b)
-	if len(ours.bad) > 0 || len(others.bad) > 0 {
-		t.Fatalf("%q was forwarded in unparsable form: native %q, net/http %q", b, ours.bad, others.bad)
+	native, reference := p.sendToBoth(t, b)
+	if len(native.bad) > 0 || len(reference.bad) > 0 {
+		t.Fatalf("%q was forwarded in unparsable form: native %q, net/http %q", b, native.bad, reference.bad)
 	}
-	if n := bytes.Count(ours.responses, []byte("HTTP/1.1 200 OK\r\n")); n != len(ours.seen) {
-		t.Fatalf("%q: the row received %d requests, but the client got %d responses: %q", b, len(ours.seen), n, ours.responses)
+	if n := bytes.Count(native.responses, []byte("HTTP/1.1 200 OK\r\n")); n != len(native.seen) {
+		t.Fatalf("%q: the row received %d requests, but the client got %d responses: %q", b, len(native.seen), n, native.responses)
 	}
-	for i := range max(len(ours.seen), len(others.seen)) {
+	for i := range max(len(native.seen), len(reference.seen)) {
 		v := &comparison{in: b}
 		switch {
-		case i >= len(ours.seen):
-			if ours.rejections == 0 {
-				t.Fatalf("%q: the native path silently dropped a request; net/http forwarded %+v", b, others.seen[i])
+		case i >= len(native.seen):
+			if native.rejections == 0 {
+				t.Fatalf("%q: the native path silently dropped a request; net/http forwarded %+v", b, reference.seen[i])
 			}
 			return out // the native path may reject anything
-		case i >= len(others.seen):
-			if v.native, v.referenceErr = ours.seen[i], errRejected; others.rejections == 0 {
-				t.Fatalf("%q: net/http silently dropped a request; the native path forwarded %+v", b, ours.seen[i])
+		case i >= len(reference.seen):
+			if v.native, v.referenceErr = native.seen[i], errRejected; reference.rejections == 0 {
+				t.Fatalf("%q: net/http silently dropped a request; the native path forwarded %+v", b, native.seen[i])
 			}
 			return append(out, v)
 		}
-		if v.native, v.reference = ours.seen[i], others.seen[i]; v.native != v.reference {
+		if v.native, v.reference = native.seen[i], reference.seen[i]; v.native != v.reference {
 			out = append(out, v)
 		}
 	}
@@ -240,16 +240,16 @@ func FuzzExchange(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	l := newProxyPair(f)
+	pair := newProxyPair(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) < maxHeaderBytes/2 {
-			l.requireSame(t, b)
+			pair.requireSame(t, b)
 		}
 	})
 }
 
 func FuzzComposedExchange(f *testing.F) {
-	l := newProxyPair(f)
+	pair := newProxyPair(f)
 	fuzzComposed(f, func(t *testing.T, c fuzzChoices) {
 		var b bytes.Buffer
 		for n := 0; len(c) > 0 && n < 4; n++ {
@@ -262,6 +262,6 @@ func FuzzComposedExchange(f *testing.F) {
 				c.writeChunks(&b)
 			}
 		}
-		l.requireSame(t, b.Bytes())
+		pair.requireSame(t, b.Bytes())
 	})
 }

@@ -11,115 +11,115 @@ import (
 // serveRequest serves the parsed request. streaming means that its body is not completely buffered,
 // or that it asks for an upgrade.
 func (c *clientConn) serveRequest(streaming bool) {
-	w := c.w
-	t := &w.state
+	bufs := c.bufs
+	state := &bufs.state
 	c.recheckAt.Store(0)
 	c.silentSince.Store(0)
 	c.phase = phaseForwarding
 	if !c.setTimeout(0) { // the previous phase timed out, but a request that has arrived gets its own timeouts
 		c.clearTimeout()
 	}
-	err := t.begin(c.proxy, c.listenerService, w.req.method, unsafeString(w.req.host), w.req.path, time.Now(), c.intercept())
-	t.client = c
+	err := state.begin(c.proxy, c.listenerService, bufs.req.method, unsafeString(bufs.req.host), bufs.req.path, time.Now(), c.intercept())
+	state.client = c
 	if err == nil {
 		err = c.admit()
 	}
 	if err != nil {
-		if !streaming && w.req.length > 0 {
-			w.r += int(w.req.length)
+		if !streaming && bufs.req.length > 0 {
+			bufs.r += int(bufs.req.length)
 		}
-		c.writeError(err, streaming || !w.req.keepAlive())
+		c.writeError(err, streaming || !bufs.req.keepAlive())
 		c.finishRequest(responseFor(err).status)
 		return
 	}
-	w.req.stripLen = encodedPrefixLen(w.req.target, t.stripLen)
-	w.out = w.req.append(w.out[:0], &c.peer)
-	var p *bodyPump
+	bufs.req.stripLen = encodedPrefixLen(bufs.req.target, state.stripLen)
+	bufs.out = bufs.req.append(bufs.out[:0], &c.peer)
+	var pump *bodyPump
 	if !streaming {
-		if n := int(w.req.length); n > 0 {
-			w.out = append(w.out, w.in[w.r:w.r+n]...)
-			w.r += n
+		if n := int(bufs.req.length); n > 0 {
+			bufs.out = append(bufs.out, bufs.in[bufs.r:bufs.r+n]...)
+			bufs.r += n
 		}
-	} else if !w.req.wantsUpgrade() {
-		p = newBodyPump(c)
+	} else if !bufs.req.wantsUpgrade() {
+		pump = newBodyPump(c)
 	}
-	c.finishRequest(c.forwardWithRetries(p))
+	c.finishRequest(c.forwardWithRetries(pump))
 }
 
 // finishRequest releases and records a request that completed with the given status code.
 func (c *clientConn) finishRequest(code int) {
-	w := c.w
-	w.state.releaseUpstream()
+	bufs := c.bufs
+	bufs.state.releaseUpstream()
 	c.silentSince.Store(0)
-	c.proxy.recordRequest(&w.state, code, w.req.method, unsafeString(w.req.target), c.peer.ip, unsafeString(w.req.id))
-	if len(w.out) > maxPooledBuffer {
-		w.out = make([]byte, 0, initialBufferSize)
+	c.proxy.recordRequest(&bufs.state, code, bufs.req.method, unsafeString(bufs.req.target), c.peer.ip, unsafeString(bufs.req.id))
+	if len(bufs.out) > maxPooledBuffer {
+		bufs.out = make([]byte, 0, initialBufferSize)
 	}
 }
 
 // admit checks a request against its service's redirects and limits.
 func (c *clientConn) admit() error {
-	if t := &c.w.state; t.listenerService == "" {
-		if err := t.service.matchRedirect(t.host, t.path, unsafeString(c.w.req.target)); err != nil {
+	if state := &c.bufs.state; state.listenerService == "" {
+		if err := state.service.matchRedirect(state.host, state.path, unsafeString(c.bufs.req.target)); err != nil {
 			return err
 		}
 	}
-	if maxBody := c.w.state.service.MaxBody; maxBody > 0 && c.w.req.length > maxBody {
+	if maxBody := c.bufs.state.service.MaxBody; maxBody > 0 && c.bufs.req.length > maxBody {
 		return bodyTooLarge(maxBody)
 	}
-	return checkMaxForwards(c.w.req.method, c.w.req.maxForwards)
+	return checkMaxForwards(c.bufs.req.method, c.bufs.req.maxForwards)
 }
 
 // writeError writes the response for err. end means that the connection must be closed.
-func (c *clientConn) writeError(err error, end bool) {
+func (c *clientConn) writeError(err error, closeAfter bool) {
 	if errors.Is(err, errClientGone) {
 		c.closing = true
 		return
 	}
-	r := responseFor(err).withServicePage(c.w.state.service)
+	r := responseFor(err).withServicePage(c.bufs.state.service)
 	c.proxy.metrics.countLimit(r.limit)
-	end = end || c.draining() || c.timedOut()
-	if end {
+	closeAfter = closeAfter || c.draining() || c.timedOut()
+	if closeAfter {
 		c.closing = true
-		c.finalResponse = r.append(nil, &c.w.req, true)
+		c.finalResponse = r.append(nil, &c.bufs.req, true)
 		// Do not wait for the rest of a body that is malformed or too slow.
-		c.bodyLeft = !c.w.req.hasNoBody() && r.status != http.StatusBadRequest && r.status != http.StatusRequestTimeout
+		c.bodyLeft = !c.bufs.req.hasNoBody() && r.status != http.StatusBadRequest && r.status != http.StatusRequestTimeout
 		return
 	}
 	c.setTimeout(c.proxy.cfg.BodyTimeout)
-	if c.write(r.append(c.w.respOut[:0], &c.w.req, false)) != nil {
+	if c.write(r.append(c.bufs.respOut[:0], &c.bufs.req, false)) != nil {
 		c.closing = true
 	}
 }
 
 // forwardWithRetries sends the request to the row whose turn it is, and retries on other rows when
 // that is safe. It returns the status code that the client got.
-func (c *clientConn) forwardWithRetries(p *bodyPump) int {
-	t := &c.w.state
+func (c *clientConn) forwardWithRetries(pump *bodyPump) int {
+	state := &c.bufs.state
 	for {
-		if err := t.claimUpstream(c.ctx); err != nil {
-			c.writeError(err, p != nil || !c.w.req.keepAlive())
+		if err := state.claimUpstream(c.ctx); err != nil {
+			c.writeError(err, pump != nil || !c.bufs.req.keepAlive())
 			return responseFor(err).status
 		}
-		u := t.upstream
+		u := state.upstream
 		if u.HTTP2 {
-			c.writeError(errHTTP2Required, p != nil || !c.w.req.keepAlive())
+			c.writeError(errHTTP2Required, pump != nil || !c.bufs.req.keepAlive())
 			return errHTTP2Required.status
 		}
-		o := c.attempt(u, p)
-		if o.err == nil && !o.retry {
-			return o.code
+		result := c.attempt(u, pump)
+		if result.err == nil && !result.retry {
+			return result.code
 		}
-		if o.responded {
+		if result.responded {
 			c.closing = true // the client has a partial response, so no other can follow
-			return o.code
+			return result.code
 		}
-		if o.retry {
-			t.prepareRetry(u, errUnreachable)
+		if result.retry {
+			state.prepareRetry(u, errUnreachable)
 			continue
 		}
-		if err := t.handleFailure(u, o.err, o.sent, !p.started()); err != nil {
-			c.writeError(err, p != nil || !c.w.req.keepAlive())
+		if err := state.handleFailure(u, result.err, result.sent, !pump.started()); err != nil {
+			c.writeError(err, pump != nil || !c.bufs.req.keepAlive())
 			return responseFor(err).status
 		}
 	}
@@ -136,9 +136,9 @@ type attemptResult struct {
 
 // attempt sends the request to one row and its response to the client. A request that cannot be
 // retried only reuses a connection that is assumed to be open.
-func (c *clientConn) attempt(u *upstream, p *bodyPump) attemptResult {
-	reached := sentNothing // across all connections of this attempt
-	recentOnly := !isIdempotent(c.w.req.method) || c.w.state.delivered
+func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
+	sent := sentNothing // across all connections of this attempt
+	recentOnly := !isIdempotent(c.bufs.req.method) || c.bufs.state.delivered
 	for rc := u.idle.get(c.proxy.clients.now.Load(), recentOnly); ; rc = nil {
 		if rc == nil {
 			var err error
@@ -146,26 +146,26 @@ func (c *clientConn) attempt(u *upstream, p *bodyPump) attemptResult {
 				if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault
 					err = errClientGone
 				}
-				return attemptResult{err: err, sent: reached}
+				return attemptResult{err: err, sent: sent}
 			}
 		}
 		reused := !rc.fresh
 		c.attachUpstream(rc)
-		o, noResponse := c.forward(u, rc, p)
-		if !isNetworkUnreachable(o.err) {
-			reached = max(reached, o.sent)
-			o.sent = reached
+		result, noResponse := c.forward(u, rc, pump)
+		if !isNetworkUnreachable(result.err) {
+			sent = max(sent, result.sent)
+			result.sent = sent
 		}
 		// The row may have just closed the idle connection. That says nothing about its health, so
 		// try a new connection.
-		if reused && noResponse && !p.started() && (errors.Is(o.err, errStaleConn) || isIdempotent(c.w.req.method) && !errors.Is(o.err, errResponseTimeout) && !errors.Is(o.err, errClientGone)) {
+		if reused && noResponse && !pump.started() && (errors.Is(result.err, errStaleConn) || isIdempotent(c.bufs.req.method) && !errors.Is(result.err, errResponseTimeout) && !errors.Is(result.err, errClientGone)) {
 			c.releaseConn(rc, false)
-			if !errors.Is(o.err, errStaleConn) { // the row may have received the request
+			if !errors.Is(result.err, errStaleConn) { // the row may have received the request
 				c.proxy.metrics.retries.Add(1)
 			}
 			continue
 		}
-		return o
+		return result
 	}
 }
 
@@ -175,54 +175,54 @@ func (c *clientConn) releaseConn(rc *upstreamConn, keep bool) {
 		rc.Close()
 		return
 	}
-	rc.markIdle(c.proxy.clients.now.Load(), c.w.resp.keepAliveSeconds)
-	if !c.w.state.upstream.idle.put(rc) {
+	rc.markIdle(c.proxy.clients.now.Load(), c.bufs.resp.keepAliveSeconds)
+	if !c.bufs.state.upstream.idle.put(rc) {
 		rc.Close()
 	}
 }
 
 // forward sends the request and handles the response on rc. noResponse means that the row sent
 // nothing at all.
-func (c *clientConn) forward(u *upstream, rc *upstreamConn, p *bodyPump) (o attemptResult, noResponse bool) {
-	w := c.w
-	w.respR, w.respW = 0, 0
+func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (result attemptResult, noResponse bool) {
+	bufs := c.bufs
+	bufs.respR, bufs.respW = 0, 0
 	var n int
 	var err error
-	if p == nil {
-		c.setTimeout(w.state.responseTimeout())
+	if pump == nil {
+		c.setTimeout(bufs.state.responseTimeout())
 		c.startProbing()
-		n, err = rc.roundTrip(w.out, w.respIn)
+		n, err = rc.roundTrip(bufs.out, bufs.respIn)
 	} else if !rc.fresh && !rc.isClean() {
 		err = errStaleConn
 	} else if rc.wrote, err = c.sendHeader(rc); err == nil {
-		p.start(rc)
-		n, err = rc.Read(w.respIn)
+		pump.start(rc)
+		n, err = rc.Read(bufs.respIn)
 	}
-	w.respW = n
+	bufs.respW = n
 	if err != nil {
 		if rc.unreachable.Load() {
 			err = errAckTimeout
 		}
-		o := attemptResult{err: c.upstreamError(err), sent: sentMaybe}
+		result := attemptResult{err: c.upstreamError(err), sent: sentMaybe}
 		if errors.Is(err, errStaleConn) || rc.wrote == 0 && u.Direct {
-			o.sent = sentNothing
+			result.sent = sentNothing
 		}
-		if e := p.stop(rc); e != nil {
-			o.err = e
+		if e := pump.stop(rc); e != nil {
+			result.err = e
 		}
 		if !errors.Is(err, errStaleConn) || rc.fresh {
 			c.releaseConn(rc, false)
 		}
-		return o, true
+		return result, true
 	}
-	o = c.handleResponse(u, rc, p)
-	return o, false
+	result = c.handleResponse(u, rc, pump)
+	return result, false
 }
 
 // sendHeader sends the header of a request whose body is streamed.
 func (c *clientConn) sendHeader(rc *upstreamConn) (int, error) {
 	c.setTimeout(c.proxy.cfg.BodyTimeout)
-	return rc.Write(c.w.out)
+	return rc.Write(c.bufs.out)
 }
 
 // upstreamError translates an error on the upstream connection.

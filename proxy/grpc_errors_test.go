@@ -82,7 +82,7 @@ func TestHTTP1RequestToHTTP2ServiceIsRejected(t *testing.T) {
 func TestHTTP2PrefaceAfterRequestIsRejected(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 1)...))
 	const get = "GET / HTTP/1.1\r\nHost: h\r\n\r\n"
-	for _, apart := range []bool{false, true} {
+	for _, separateWrites := range []bool{false, true} {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err != nil {
 			t.Fatal(err)
@@ -90,14 +90,14 @@ func TestHTTP2PrefaceAfterRequestIsRejected(t *testing.T) {
 		defer conn.Close()
 		in := bufio.NewReader(conn)
 		first, rest := get+http2Preface, "SM\r\n\r\n"
-		if apart {
+		if separateWrites {
 			first, rest = get, http2Preface+rest
 		}
 		fmt.Fprint(conn, first)
 		for _, want := range []int{http.StatusOK, http.StatusHTTPVersionNotSupported} {
 			resp, err := http.ReadResponse(in, nil)
 			if err != nil || resp.StatusCode != want {
-				t.Fatalf("separate writes %t: response = %v, %v, want %d", apart, resp, err, want)
+				t.Fatalf("separate writes %t: response = %v, %v, want %d", separateWrites, resp, err, want)
 			}
 			io.Copy(io.Discard, resp.Body)
 			if want == http.StatusOK {
@@ -131,8 +131,8 @@ func TestHTTP2WithoutTLS(t *testing.T) {
 	}
 }
 
-// TestGRPCOutlivesTheDrain checks that a call in progress at shutdown completes.
-func TestGRPCOutlivesTheDrain(t *testing.T) {
+// TestGRPCCallCompletesDuringShutdown checks that a call in progress at shutdown completes.
+func TestGRPCCallCompletesDuringShutdown(t *testing.T) {
 	row, _, _ := serveGRPC(t, 1)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	stream, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).FullDuplexCall(t.Context())

@@ -29,10 +29,10 @@ type grpcServer struct {
 	grpc_testing.UnimplementedTestServiceServer
 	number int
 	served atomic.Int64
-	late   chan error // receives the context error of a blocked call
+	ctxErr chan error // receives the context error of a blocked call
 }
 
-func (s *grpcServer) name() *grpc_testing.Payload {
+func (s *grpcServer) rowPayload() *grpc_testing.Payload {
 	return &grpc_testing.Payload{Body: fmt.Appendf(nil, "row %d", s.number)}
 }
 
@@ -42,7 +42,7 @@ func (s *grpcServer) UnaryCall(ctx context.Context, r *grpc_testing.SimpleReques
 	if r.ResponseSize < 0 {
 		<-ctx.Done()
 		select {
-		case s.late <- ctx.Err():
+		case s.ctxErr <- ctx.Err():
 		default:
 		}
 		// Do not return ctx.Err(): the library has a second timer for the deadline, which cancels
@@ -54,7 +54,7 @@ func (s *grpcServer) UnaryCall(ctx context.Context, r *grpc_testing.SimpleReques
 		return nil, grpcstatus.Error(codes.Code(want.Code), want.Message)
 	}
 	grpc.SetTrailer(ctx, metadata.Pairs("sum", fmt.Sprint(len(r.GetPayload().GetBody()))))
-	return &grpc_testing.SimpleResponse{Payload: s.name()}, nil
+	return &grpc_testing.SimpleResponse{Payload: s.rowPayload()}, nil
 }
 
 // StreamingOutputCall sends one message per requested size.
@@ -101,7 +101,7 @@ func serveGRPC(t *testing.T, number int) (row Row, s *grpcServer, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s = &grpcServer{number: number, late: make(chan error, 1)}
+	s = &grpcServer{number: number, ctxErr: make(chan error, 1)}
 	server := grpc.NewServer()
 	grpc_testing.RegisterTestServiceServer(server, s)
 	ended := make(chan error, 1)
@@ -119,11 +119,11 @@ func serveGRPC(t *testing.T, number int) (row Row, s *grpcServer, stop func()) {
 // newGRPCClient returns a gRPC client, with or without TLS.
 func newGRPCClient(t *testing.T, addr string, secure bool) grpc_testing.TestServiceClient {
 	t.Helper()
-	by := insecure.NewCredentials()
+	creds := insecure.NewCredentials()
 	if secure {
-		by = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
+		creds = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
 	}
-	c, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(by))
+	c, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(creds))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func newGRPCClient(t *testing.T, addr string, secure bool) grpc_testing.TestServ
 
 // TestGRPC runs a real client and server through the proxy.
 func TestGRPC(t *testing.T) {
-	blameless := func(t *testing.T, table Table) *testProxy {
+	startWithoutSuspects := func(t *testing.T, table Table) *testProxy {
 		p := startProxy(t, "n1", &turnCounter{}, table)
 		t.Cleanup(func() {
 			if p.suspected.count() > 0 {
@@ -142,18 +142,20 @@ func TestGRPC(t *testing.T) {
 		})
 		return p
 	}
-	ways := map[string]func(*testing.T, Table) string{
-		"tls":   func(t *testing.T, table Table) string { return startTLS(t, t.TempDir(), table) },
-		"plain": func(t *testing.T, table Table) string { return strings.TrimPrefix(blameless(t, table).url, "http://") },
+	transports := map[string]func(*testing.T, Table) string{
+		"tls": func(t *testing.T, table Table) string { return startTLS(t, t.TempDir(), table) },
+		"plain": func(t *testing.T, table Table) string {
+			return strings.TrimPrefix(startWithoutSuspects(t, table).url, "http://")
+		},
 		"service listener": func(t *testing.T, table Table) string {
 			table.Services[0].Routes = nil
-			return addServiceListener(t, blameless(t, table), "acts")
+			return addServiceListener(t, startWithoutSuspects(t, table), "acts")
 		},
 	}
-	for way, open := range ways {
-		t.Run(way, func(t *testing.T) {
+	for name, open := range transports {
+		t.Run(name, func(t *testing.T) {
 			row, server, _ := serveGRPC(t, 1)
-			c := newGRPCClient(t, open(t, actsTable(1, row)), way == "tls")
+			c := newGRPCClient(t, open(t, actsTable(1, row)), name == "tls")
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			testUnary(t, ctx, c)
@@ -236,7 +238,7 @@ func testDeadline(t *testing.T, ctx context.Context, c grpc_testing.TestServiceC
 		}
 		cancel()
 	}
-	if err := await(t, s.late, "the server to see the call end"); err == nil {
+	if err := await(t, s.ctxErr, "the server to see the call end"); err == nil {
 		t.Error("the server's context has no error")
 	}
 }
@@ -244,15 +246,15 @@ func testDeadline(t *testing.T, ctx context.Context, c grpc_testing.TestServiceC
 // TestGRPCSurvivesRollingUpdate drains and stops rows one at a time under a load of calls and
 // streams. No call may fail.
 func TestGRPCSurvivesRollingUpdate(t *testing.T) {
-	type one struct {
+	type backend struct {
 		row  Row
 		s    *grpcServer
 		stop func()
 	}
-	var rows []one
+	var rows []backend
 	for i := range 4 {
 		row, s, stop := serveGRPC(t, i+1)
-		rows = append(rows, one{row, s, stop})
+		rows = append(rows, backend{row, s, stop})
 	}
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, rows[0].row, rows[1].row))
 	c := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false)

@@ -17,11 +17,11 @@ type peerInfo struct {
 }
 
 func (p *Proxy) newPeerInfo(peer netip.Addr, secure bool) peerInfo {
-	o := peerInfo{ip: peer.String(), forwarded: forwardedFor(peer), scheme: "http", trusted: p.cfg.trusts(peer)}
+	info := peerInfo{ip: peer.String(), forwarded: forwardedFor(peer), scheme: "http", trusted: p.cfg.trusts(peer)}
 	if secure {
-		o.scheme = "https"
+		info.scheme = "https"
 	}
-	return o
+	return info
 }
 
 // forwardedFor returns the for= parameter of Forwarded (RFC 7239). IPv6 addresses are quoted.
@@ -75,7 +75,7 @@ func (f *headerField) append(b []byte) []byte {
 }
 
 // append appends the request header to send upstream.
-func (r *request) append(b []byte, o *peerInfo) []byte {
+func (r *request) append(b []byte, peer *peerInfo) []byte {
 	b = append(b, r.method...)
 	b = append(b, ' ')
 	b = r.appendTarget(b)
@@ -87,13 +87,13 @@ func (r *request) append(b []byte, o *peerInfo) []byte {
 		switch {
 		case f.drop:
 		case f.id == fieldOther, f.id == fieldDate, f.id == fieldMaxForwards && !r.usesMaxForwards(),
-			(f.id == fieldForwarded || f.id == fieldProxyInfo) && o.trusted,
+			(f.id == fieldForwarded || f.id == fieldProxyInfo) && peer.trusted,
 			f.id == fieldTrailer && r.chunked,
 			f.id == fieldExpect && !r.hasNoBody() && r.minor == 1:
 			b = f.append(b)
 		}
 	}
-	b = r.appendForwarded(b, o)
+	b = r.appendForwarded(b, peer)
 	if r.stripLen > 0 {
 		b = appendField(b, forwardedPrefixHeader, r.target[:r.stripLen])
 	}
@@ -126,10 +126,10 @@ func (r *request) append(b []byte, o *peerInfo) []byte {
 
 // appendForwarded appends the X-Forwarded-* and Forwarded fields. The peer's own values are kept
 // only if it is trusted.
-func (r *request) appendForwarded(b []byte, o *peerInfo) []byte {
+func (r *request) appendForwarded(b []byte, peer *peerInfo) []byte {
 	proto, host := false, false
 	b = append(b, "X-Forwarded-For: "...)
-	if o.trusted {
+	if peer.trusted {
 		for i := range r.fields {
 			if f := &r.fields[i]; f.id == fieldForwardedFor && !f.drop && len(f.value) > 0 {
 				b = append(b, f.value...)
@@ -137,9 +137,9 @@ func (r *request) appendForwarded(b []byte, o *peerInfo) []byte {
 			}
 		}
 	}
-	b = append(b, o.ip...)
+	b = append(b, peer.ip...)
 	b = append(b, "\r\n"...)
-	if o.trusted {
+	if peer.trusted {
 		for i := range r.fields {
 			switch f := &r.fields[i]; {
 			case f.id == fieldForwardedProto && !proto:
@@ -151,15 +151,15 @@ func (r *request) appendForwarded(b []byte, o *peerInfo) []byte {
 	}
 	if !proto {
 		b = append(b, "X-Forwarded-Proto: "...)
-		b = append(b, o.scheme...)
+		b = append(b, peer.scheme...)
 		b = append(b, "\r\n"...)
 	}
 	if !host && len(r.host) > 0 {
 		b = appendField(b, "X-Forwarded-Host", r.host)
 	}
 	b = append(b, "Forwarded: "...)
-	b = append(b, o.forwarded...)
-	b = appendForwarded(b, r.host, o.scheme)
+	b = append(b, peer.forwarded...)
+	b = appendForwarded(b, r.host, peer.scheme)
 	return append(b, "\r\n"...)
 }
 
@@ -171,7 +171,7 @@ func appendLength(b []byte, n int64) []byte {
 
 // append appends the response header for the client that sent r. end means that the connection
 // closes after this response.
-func (re *response) append(b []byte, r *request, t *requestState, end bool) []byte {
+func (re *response) append(b []byte, r *request, state *requestState, closeAfter bool) []byte {
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(re.code), 10)
 	b = append(b, ' ')
@@ -183,7 +183,7 @@ func (re *response) append(b []byte, r *request, t *requestState, end bool) []by
 	for i := range re.fields {
 		f := &re.fields[i]
 		switch {
-		case f.drop, len(t.service.Headers) > 0 && t.service.overridesHeader(f.name):
+		case f.drop, len(state.service.Headers) > 0 && state.service.overridesHeader(f.name):
 		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID, f.id == fieldTrailer && re.chunked && r.trailers && r.minor == 1:
 			b = f.append(b)
 		}
@@ -194,9 +194,9 @@ func (re *response) append(b []byte, r *request, t *requestState, end bool) []by
 	if re.code < 200 {
 		return append(b, "\r\n"...)
 	}
-	b = append(b, t.service.headerLines...)
-	if t.service.DebugHeaders {
-		b = t.appendDebugHeaders(b)
+	b = append(b, state.service.headerLines...)
+	if state.service.DebugHeaders {
+		b = state.appendDebugHeaders(b)
 	}
 	switch {
 	case re.code == 204:
@@ -207,7 +207,7 @@ func (re *response) append(b []byte, r *request, t *requestState, end bool) []by
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	}
 	switch {
-	case end:
+	case closeAfter:
 		b = append(b, "Connection: close\r\n"...)
 	case r.minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
@@ -232,8 +232,8 @@ func (rs *requestState) appendDebugHeaders(b []byte) []byte {
 
 // append appends the complete response to q. q is nil if the request could not be parsed, in which
 // case the connection always closes.
-func (r *localResponse) append(b []byte, q *request, end bool) []byte {
-	fields, body := r.content(q != nil && q.acceptsHTML())
+func (r *localResponse) append(b []byte, req *request, closeAfter bool) []byte {
+	fields, body := r.content(req != nil && req.acceptsHTML())
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(r.status), 10)
 	b = append(b, ' ')
@@ -251,13 +251,13 @@ func (r *localResponse) append(b []byte, q *request, end bool) []byte {
 		b = append(b, "Retry-After: 1\r\n"...)
 	}
 	switch {
-	case end:
+	case closeAfter:
 		b = append(b, "Connection: close\r\n"...)
-	case q.minor == 0:
+	case req.minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
 	b = append(b, "\r\n"...)
-	if q != nil && q.method == "HEAD" {
+	if req != nil && req.method == "HEAD" {
 		return b // a body would be read as the next response
 	}
 	return append(b, body...)

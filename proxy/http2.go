@@ -34,16 +34,16 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			p.cfg.Logger.Debug("failed to enable full duplex", "reason", err)
 		}
 	}
-	x := &httpExchange{proxy: p, in: r, out: rec}
+	exchange := &httpExchange{proxy: p, in: r, out: rec}
 	defer func() {
-		x.state.releaseUpstream()
+		exchange.state.releaseUpstream()
 		host, _, _ := net.SplitHostPort(r.RemoteAddr)
-		p.recordRequest(&x.state, rec.status, r.Method, r.RequestURI, host, x.id)
+		p.recordRequest(&exchange.state, rec.status, r.Method, r.RequestURI, host, exchange.id)
 	}()
-	if err := x.admit(r); err != nil {
-		x.writeError(rec, err)
+	if err := exchange.admit(r); err != nil {
+		exchange.writeError(rec, err)
 	} else {
-		x.forward(rec, r)
+		exchange.forward(rec, r)
 	}
 }
 
@@ -94,14 +94,14 @@ func (e *httpExchange) admit(r *http.Request) error {
 	case r.ContentLength > s.MaxBody && s.MaxBody > 0:
 		return bodyTooLarge(s.MaxBody)
 	}
-	if n, counts := maxForwards(r); counts {
+	if n, applies := maxForwards(r); applies {
 		return checkMaxForwards(r.Method, n)
 	}
 	return nil
 }
 
 // maxForwards returns the value of Max-Forwards, if it applies to the request's method.
-func maxForwards(r *http.Request) (n int64, counts bool) {
+func maxForwards(r *http.Request) (n int64, applies bool) {
 	if r.Method != http.MethodOptions && r.Method != http.MethodTrace {
 		return 0, false
 	}
@@ -221,7 +221,7 @@ func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
 	}
 	r.Out.Header.Set("X-Request-Id", e.id)
 	r.Out.Header.Add("Via", fmt.Sprintf("%d.%d orchd", r.In.ProtoMajor, r.In.ProtoMinor))
-	if n, counts := maxForwards(r.In); counts {
+	if n, applies := maxForwards(r.In); applies {
 		r.Out.Header.Set("Max-Forwards", strconv.FormatInt(n-1, 10))
 	}
 }
@@ -234,7 +234,7 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		u := e.state.upstream
-		resp, reached, err := e.send(r, u)
+		resp, sent, err := e.send(r, u)
 		if err != nil {
 			if r.Context().Err() != nil {
 				err = errClientGone
@@ -242,7 +242,7 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			if e.body != nil && e.body.clientErr.Load() != nil { // not the row's fault
 				return nil, requestBodyError(*e.body.clientErr.Load())
 			}
-			if err := e.state.handleFailure(u, err, reached, e.body == nil || !e.body.read.Load()); err != nil {
+			if err := e.state.handleFailure(u, err, sent, e.body == nil || !e.body.read.Load()); err != nil {
 				return nil, err
 			}
 			continue
@@ -285,7 +285,7 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 		e.body.clientTrailers, e.body.trailers = e.in.Trailer, out.Trailer
 		clear(out.Trailer) // keep only the declared trailers that may be forwarded
 		for name := range e.in.Trailer {
-			if pass, err := trailerAllowed([]byte(name + ":")); pass && err == nil {
+			if allowed, err := trailerAllowed([]byte(name + ":")); allowed && err == nil {
 				out.Trailer[name] = nil
 			}
 		}
@@ -315,7 +315,7 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	}
 	if _, upgraded := resp.Body.(io.ReadWriteCloser); !upgraded {
 		resp.Body = newIdleTimeoutBody(resp.Body, e.proxy.cfg.QuietTimeout, func() {
-			e.proxy.metrics.countLimit(limitUpstreamIdle)
+			e.proxy.metrics.countLimit(limitQuietTime)
 			cancel(errResponseTimeout)
 		})
 	}
@@ -339,8 +339,8 @@ func (e *httpExchange) modifyResponse(resp *http.Response) error {
 	if e.hasUnreadBody() {
 		resp.Header.Set("Connection", "close")
 	}
-	t := &e.state
-	for _, h := range t.service.Headers {
+	state := &e.state
+	for _, h := range state.service.Headers {
 		if h.replaces() {
 			resp.Header.Del(h.Name)
 		}
@@ -348,15 +348,15 @@ func (e *httpExchange) modifyResponse(resp *http.Response) error {
 			resp.Header.Add(h.Name, h.Value)
 		}
 	}
-	if t.stripLen > 0 {
+	if state.stripLen > 0 {
 		for i, location := range resp.Header["Location"] {
-			resp.Header["Location"][i] = t.restorePrefix(location, e.in.URL.EscapedPath())
+			resp.Header["Location"][i] = state.restorePrefix(location, e.in.URL.EscapedPath())
 		}
 	}
-	if t.service.DebugHeaders {
+	if state.service.DebugHeaders {
 		resp.Header.Set("X-Orch-Node", e.proxy.cfg.Node)
-		resp.Header.Set("X-Orch-Container", t.service.Name+"/"+strconv.Itoa(t.upstream.Number))
-		resp.Header.Set("X-Orch-Turn", strconv.FormatUint(t.turn, 10)+" "+string(t.source))
+		resp.Header.Set("X-Orch-Container", state.service.Name+"/"+strconv.Itoa(state.upstream.Number))
+		resp.Header.Set("X-Orch-Turn", strconv.FormatUint(state.turn, 10)+" "+string(state.source))
 	}
 	return nil
 }

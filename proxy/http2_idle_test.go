@@ -11,9 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestHTTP2UpstreamIdleTimeout checks that a row may pause within a response, but not for longer
+// TestHTTP2QuietTimeout checks that a row may pause within a response, but not for longer
 // than QuietTimeout.
-func TestHTTP2UpstreamIdleTimeout(t *testing.T) {
+func TestHTTP2QuietTimeout(t *testing.T) {
 	const pause = 200 * time.Millisecond
 	registry := prometheus.NewRegistry()
 	p, addr := startTLSWithConfig(t, Config{QuietTimeout: 5 * pause, Registry: registry}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
@@ -30,12 +30,12 @@ func TestHTTP2UpstreamIdleTimeout(t *testing.T) {
 	})))
 	defer p.stop()
 	client := http2Client(t)
-	for path, whole := range map[string]bool{"/": true, "/silent": false} {
+	for path, wantComplete := range map[string]bool{"/": true, "/silent": false} {
 		resp, err := client.Get("https://" + addr + path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b, err := io.ReadAll(resp.Body); string(b) != "xxxxxx" || (err == nil) != whole {
+		if b, err := io.ReadAll(resp.Body); string(b) != "xxxxxx" || (err == nil) != wantComplete {
 			t.Errorf("%s: %q, %v", path, b, err)
 		}
 		resp.Body.Close()

@@ -81,10 +81,10 @@ func (p *idlePool) open() {
 }
 
 // expire closes the connections that were last used before tick.
-func (p *idlePool) expire(tick int64) {
+func (p *idlePool) expire(cutoff int64) {
 	p.mu.Lock()
 	n := 0
-	for n < len(p.conns) && p.conns[n].idleSince < tick {
+	for n < len(p.conns) && p.conns[n].idleSince < cutoff {
 		n++
 	}
 	old := append([]*upstreamConn(nil), p.conns[:n]...)

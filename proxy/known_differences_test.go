@@ -37,8 +37,8 @@ type knownDifference struct {
 	name      string
 	stricter  stricterSide
 	example   string
-	matches   func(*comparison) bool            // reports whether this difference explains a rejection
-	normalize func(ours, theirs *parsedMessage) // removes this difference from two accepted results
+	matches   func(*comparison) bool                 // reports whether this difference explains a rejection
+	normalize func(native, reference *parsedMessage) // removes this difference from two accepted results
 }
 
 // appliesTo reports whether the difference can occur in a comparison of the given kind. A request
@@ -66,9 +66,9 @@ var knownDifferences = []knownDifference{
 	{kindRequest, "more than 64 Connection options", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByNative(errTooManyOptions), nil},
 	{kindRequest, "target too long", nativeRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByNative(errTargetTooLong), nil},
 	{kindRequest, "unescaped special characters in the target", bothAccept, "GET /{" + requestTail, nil, normalizeEscapes},
-	{kindRequest, "absolute target and Host that differ in case", bothAccept, "GET http://H/" + requestTail, nil, func(ours, theirs *parsedMessage) {
-		theirs.host = strings.ToLower(theirs.host)
-		ours.host = strings.ToLower(ours.host)
+	{kindRequest, "absolute target and Host that differ in case", bothAccept, "GET http://H/" + requestTail, nil, func(native, reference *parsedMessage) {
+		reference.host = strings.ToLower(reference.host)
+		native.host = strings.ToLower(native.host)
 	}},
 
 	{kindRequest, "percent-encoding in the host of an absolute target", netHTTPRejects, "GET http://%68/ HTTP/1.1\r\nHost: %68\r\n\r\n", rejectedByNetHTTP(`(?m)^\S+ (?i:http)://[^/ ]*%`), nil},
@@ -96,14 +96,14 @@ var knownDifferences = []knownDifference{
 	{kindResponse, "framing header listed in Connection", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:`), nil},
 	{kindResponse, "more than 64 Connection options in a response", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(errBadResponse, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
 	{kindResponse, "equal response Content-Length values spelled differently", netHTTPRejects, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
-	{kindExchange, "request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(ours, theirs *parsedMessage) {
-		if ours.host == "" {
-			theirs.host = ""
+	{kindExchange, "request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(native, reference *parsedMessage) {
+		if native.host == "" {
+			reference.host = ""
 		}
 	}},
 	{kindExchange, "escaping of the forwarded target", bothAccept, "GET /{ HTTP/1.1\r\nHost: h\r\n\r\n", nil, normalizeEscapes},
-	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(ours, theirs *parsedMessage) {
-		for _, r := range []*parsedMessage{ours, theirs} {
+	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(native, reference *parsedMessage) {
+		for _, r := range []*parsedMessage{native, reference} {
 			r.host, r.fields = strings.ToLower(r.host), strings.ToLower(r.fields)
 		}
 	}},
@@ -114,16 +114,16 @@ var knownDifferences = []knownDifference{
 // rejectedByNative matches input that contains every pattern, that net/http accepts, and that the
 // native path rejects with err, or with any error if err is nil.
 func rejectedByNative(err error, patterns ...string) func(*comparison) bool {
-	shown := matchesAll(patterns)
+	matches := matchesAll(patterns)
 	return func(v *comparison) bool {
-		return v.nativeErr != nil && (err == nil || errors.Is(v.nativeErr, err)) && v.referenceErr == nil && shown(v.in)
+		return v.nativeErr != nil && (err == nil || errors.Is(v.nativeErr, err)) && v.referenceErr == nil && matches(v.in)
 	}
 }
 
 // rejectedByNetHTTP matches input that contains every pattern and that only net/http rejects.
 func rejectedByNetHTTP(patterns ...string) func(*comparison) bool {
-	shown := matchesAll(patterns)
-	return func(v *comparison) bool { return v.nativeErr == nil && v.referenceErr != nil && shown(v.in) }
+	matches := matchesAll(patterns)
+	return func(v *comparison) bool { return v.nativeErr == nil && v.referenceErr != nil && matches(v.in) }
 }
 
 func matchesAll(patterns []string) func([]byte) bool {
@@ -137,9 +137,9 @@ func matchesAll(patterns []string) func([]byte) bool {
 }
 
 // normalizeEscapes escapes the native target as net/url would.
-func normalizeEscapes(ours, theirs *parsedMessage) {
-	if url, err := url.ParseRequestURI(ours.target); err == nil {
-		ours.target = url.RequestURI()
+func normalizeEscapes(native, reference *parsedMessage) {
+	if url, err := url.ParseRequestURI(native.target); err == nil {
+		native.target = url.RequestURI()
 	}
 }
 

@@ -16,7 +16,7 @@ type leaseRefiller struct {
 
 // runRefiller runs until ctx is done or the service is removed, and then sends a final report.
 func (t *turnAllocator) runRefiller(ctx context.Context) {
-	k := &leaseRefiller{turnAllocator: t, size: 1, last: time.Now()}
+	refiller := &leaseRefiller{turnAllocator: t, size: 1, last: time.Now()}
 	report := time.NewTicker(reportInterval)
 	defer report.Stop()
 	for {
@@ -26,28 +26,28 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 			due = true
 		case <-t.quit:
 			due = true
-		case <-t.kick:
+		case <-t.wakeup:
 		case <-report.C:
 			due = true
 		}
-		ended := ctx.Err() != nil || t.stopped()
+		stopping := ctx.Err() != nil || t.stopped()
 		req := TakeRequest{Service: t.name}
 		var waiting []chan uint64
-		if !ended {
+		if !stopping {
 			waiting = t.takeWaiters()
-			req.Count = len(waiting) + k.nextLeaseSize(time.Now())
+			req.Count = len(waiting) + refiller.nextLeaseSize(time.Now())
 		}
-		if req.Count > 0 || due && t.hasUnreported() || len(k.backlog) > 0 {
+		if req.Count > 0 || due && t.hasUnreported() || len(refiller.backlog) > 0 {
 			req.Seq = t.seq.Add(1)
-			k.propose(ctx, req, k.nextSample(due, ended), waiting)
+			refiller.propose(ctx, req, refiller.nextSample(due, stopping), waiting)
 		}
-		if ended {
+		if stopping {
 			t.failWaiters(t.takeWaiters())
 			return
 		}
-		if len(k.backlog) > 0 {
+		if len(refiller.backlog) > 0 {
 			select {
-			case t.kick <- struct{}{}:
+			case t.wakeup <- struct{}{}:
 			default:
 			}
 		}
@@ -60,11 +60,11 @@ func (l *leaseRefiller) nextSample(due, last bool) usageSample {
 	if !due && !last && len(l.backlog) > 0 {
 		return l.backlog.pop()
 	}
-	all := l.takeSample()
+	sample := l.takeSample()
 	for last && len(l.backlog) > 0 {
-		all.add(l.backlog.pop())
+		sample.add(l.backlog.pop())
 	}
-	return all
+	return sample
 }
 
 // takeSample returns and resets the usage since the previous sample.
@@ -97,8 +97,8 @@ func (l *leaseRefiller) nextLeaseSize(now time.Time) int {
 		return 0 // the demand came from the previous lease
 	}
 	spent := l.spent(Leased) + l.spent(Local)
-	pace := float64(spent-l.spentAtLast) * float64(leaseSpan) / float64(max(now.Sub(l.last), time.Millisecond))
-	l.size = min(max(pace, l.size/2, float64(l.leaseWaiters.Load()), 1), l.size*4+float64(l.leaseWaiters.Load()), maxLease)
+	estimate := float64(spent-l.spentAtLast) * float64(leaseSpan) / float64(max(now.Sub(l.last), time.Millisecond))
+	l.size = min(max(estimate, l.size/2, float64(l.leaseWaiters.Load()), 1), l.size*4+float64(l.leaseWaiters.Load()), maxLease)
 	l.spentAtLast, l.last = spent, now
 	l.leaseSize.Store(int64(l.size))
 	return int(l.size)
@@ -162,6 +162,6 @@ func (t *turnAllocator) failWaiters(waiting []chan uint64) {
 func (t *turnAllocator) wakeWaiters() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	close(t.filled)
-	t.filled = make(chan struct{})
+	close(t.commandDone)
+	t.commandDone = make(chan struct{})
 }

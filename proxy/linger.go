@@ -26,9 +26,9 @@ func (c *clientConn) lingerClose(resp []byte) {
 		return
 	}
 	c.clearTimeout()
-	end := time.Now().Add(lingerTime)
-	last := time.Now().Add(c.proxy.cfg.BodyTimeout)
-	if err := c.conn.SetDeadline(end); err != nil {
+	deadline := time.Now().Add(lingerTime)
+	giveUpAt := time.Now().Add(c.proxy.cfg.BodyTimeout)
+	if err := c.conn.SetDeadline(deadline); err != nil {
 		return
 	}
 	if c.write(resp) != nil {
@@ -40,9 +40,9 @@ func (c *clientConn) lingerClose(resp []byte) {
 	}
 	b := make([]byte, lingerRead)
 	if c.bodyLeft {
-		ended := c.discardBody(b)
-		end, last = time.Now().Add(lingerTime), time.Now().Add(c.proxy.cfg.BodyTimeout)
-		if ended || c.conn.SetDeadline(end) != nil {
+		closed := c.discardBody(b)
+		deadline, giveUpAt = time.Now().Add(lingerTime), time.Now().Add(c.proxy.cfg.BodyTimeout)
+		if closed || c.conn.SetDeadline(deadline) != nil {
 			return
 		}
 	}
@@ -54,8 +54,8 @@ func (c *clientConn) lingerClose(resp []byte) {
 		}
 		n += m
 		now := time.Now()
-		if n < lingerBytes && now.Before(end) {
-			if err != nil && c.conn.SetDeadline(end) != nil { // an interrupt, not the deadline
+		if n < lingerBytes && now.Before(deadline) {
+			if err != nil && c.conn.SetDeadline(deadline) != nil { // an interrupt, not the deadline
 				return
 			}
 			continue
@@ -63,12 +63,12 @@ func (c *clientConn) lingerClose(resp []byte) {
 		// A long response may still be in transit. A client that is sending would lose it on close,
 		// so it gets the usual body timeout. A silent client is waited for as long as it keeps
 		// reading.
-		was := unacked
-		if unacked = c.unackedBytes(); unacked == 0 || n == 0 && unacked >= was || now.After(last) {
+		prevUnacked := unacked
+		if unacked = c.unackedBytes(); unacked == 0 || n == 0 && unacked >= prevUnacked || now.After(giveUpAt) {
 			return
 		}
-		end = now.Add(lingerTime)
-		if c.conn.SetDeadline(end) != nil {
+		deadline = now.Add(lingerTime)
+		if c.conn.SetDeadline(deadline) != nil {
 			return
 		}
 	}

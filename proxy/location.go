@@ -12,8 +12,8 @@ import "strings"
 func (rs *requestState) restorePrefix(location, target string) string {
 	origin, rest := "", location
 	for _, scheme := range [...]string{"http://", "https://"} {
-		if own := scheme + rs.host; strings.HasPrefix(location, own+"/") {
-			origin, rest = own, location[len(own):]
+		if ownOrigin := scheme + rs.host; strings.HasPrefix(location, ownOrigin+"/") {
+			origin, rest = ownOrigin, location[len(ownOrigin):]
 		}
 	}
 	if !strings.HasPrefix(rest, "/") || strings.HasPrefix(rest, "//") || strings.HasPrefix(rest, `/\`) {

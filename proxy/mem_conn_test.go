@@ -34,15 +34,15 @@ func newMemConn(from net.IP, in []byte) *memConn {
 func (m *memConn) Read(b []byte) (int, error) {
 	for {
 		m.mu.Lock()
-		late, wake := m.expired, m.wake
+		expired, wake := m.expired, m.wake
 		var n int
 		var err error
-		if !late {
+		if !expired {
 			n, err = m.in.Read(b)
 		}
 		m.mu.Unlock()
 		switch {
-		case late:
+		case expired:
 			return 0, os.ErrDeadlineExceeded
 		case n > 0 || err == nil || len(b) > 1:
 			return n, err

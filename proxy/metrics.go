@@ -139,7 +139,7 @@ const (
 	limitBodyTime
 	limitIdle
 	limitResponseTime
-	limitUpstreamIdle
+	limitQuietTime
 	limitClientGone
 	limitDial
 	limitRetry

@@ -91,9 +91,9 @@ func testMetricsTrackRequests(t *testing.T) {
 	if strings.Contains(text, "orch_proxy_in_flight{") {
 		t.Errorf("a request is still counted as in flight:\n%s", text)
 	}
-	for _, moved := range []string{`orch_proxy_turns_total{service="acts",source="leased"} `, `orch_proxy_lease_size{service="acts"} `} {
-		if !regexp.MustCompile(regexp.QuoteMeta(moved) + `[1-9]`).MatchString(text) {
-			t.Errorf("%s is 0:\n%s", moved, text)
+	for _, series := range []string{`orch_proxy_turns_total{service="acts",source="leased"} `, `orch_proxy_lease_size{service="acts"} `} {
+		if !regexp.MustCompile(regexp.QuoteMeta(series) + `[1-9]`).MatchString(text) {
+			t.Errorf("%s is 0:\n%s", series, text)
 		}
 	}
 	if !useNetHTTP {

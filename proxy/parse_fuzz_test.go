@@ -164,7 +164,7 @@ func FuzzResponseHeader(f *testing.F) {
 		f.Add([]byte(c.sent))
 	}
 	for _, c := range responseFields {
-		f.Add([]byte(okLine + c.says + "Content-Length: 2\r\n\r\nok"))
+		f.Add([]byte(okLine + c.reply + "Content-Length: 2\r\n\r\nok"))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		compareResponse(b).requireExplained(t, kindResponse)

@@ -13,7 +13,7 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 	for _, u := range s.rows {
 		u.limit = 1
 	}
-	pick := func(want int, why string, tried ...*upstream) *upstream {
+	pick := func(want int, name string, tried ...*upstream) *upstream {
 		t.Helper()
 		got := 0
 		u := s.pick(0, tried, "")
@@ -21,7 +21,7 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 			got = u.Number
 		}
 		if got != want {
-			t.Errorf("%s: row %d, want %d", why, got, want)
+			t.Errorf("%s: row %d, want %d", name, got, want)
 		}
 		return u
 	}

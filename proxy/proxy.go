@@ -55,7 +55,7 @@ type Proxy struct {
 	newListeners    chan net.Listener           // from AddListener to Run
 
 	mu            sync.Mutex // serializes SetTable and guards the fields below
-	pool          map[rowKey]*upstream
+	upstreams     map[rowKey]*upstream
 	turns         map[string]*turnAllocator
 	queues        map[string]*waitQueue
 	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands, kept for the proxy's lifetime
@@ -66,7 +66,7 @@ type Proxy struct {
 // New returns a Proxy. Call Run to start it.
 func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	cfg = cfg.withDefaults()
-	p := &Proxy{cfg: cfg, source: source, suspects: suspects, pool: map[rowKey]*upstream{}, turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{}, stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer), newListeners: make(chan net.Listener)}
+	p := &Proxy{cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{}, turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{}, stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer), newListeners: make(chan net.Listener)}
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 	p.transport = &http.Transport{
 		DialContext:            p.connect,
@@ -125,7 +125,7 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 	p.h2cTransport.CloseIdleConnections()
 	p.pipes.close()
 	p.mu.Lock()
-	for _, u := range p.pool {
+	for _, u := range p.upstreams {
 		u.idle.close()
 	}
 	p.mu.Unlock()
@@ -152,21 +152,21 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	http2Conns := newConnListener()
 	g.Go(func() error { return wrapServeError(server.Serve(http2Conns)) })
 	g.Go(func() error { p.clients.sweep(abortCtx, p); return nil })
-	var own []net.Listener
+	var nativeListeners []net.Listener
 	var accepting sync.WaitGroup
 	startListener := func(l net.Listener) {
 		serviceListener, forService := l.(ServiceListener)
 		if forService {
 			l = serviceListener.Listener
 		}
-		secure, tls := l.(*tlsListener)
-		if tls {
+		secure, isTLS := l.(*tlsListener)
+		if isTLS {
 			p.registerTLSListener(secure)
 		} else if p.cfg.NetHTTP && !forService {
 			g.Go(func() error { return wrapServeError(server.Serve(l)) })
 			return
 		}
-		own = append(own, l)
+		nativeListeners = append(nativeListeners, l)
 		accepting.Add(1)
 		g.Go(func() error {
 			return p.acceptLoop(ctx, abortCtx, l, serviceListener.Service, http2Conns, accepting.Done)
@@ -185,7 +185,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	takeover, takenOver := context.Cause(ctx).(TakenOver)
 	p.clients.takenOver.Store(takenOver)
 	p.shuttingDown.Store(!takenOver) // send new clients to other nodes, unless the next process serves them here
-	for _, l := range own {
+	for _, l := range nativeListeners {
 		interruptAccept(l)
 	}
 	accepting.Wait() // accepted connections are always served
@@ -218,12 +218,12 @@ var errDraining = errors.New("the node is shutting down")
 
 // newHTTPServer returns the server for the net/http path.
 func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
-	all := new(http.Protocols)
-	all.SetHTTP1(true)
-	all.SetHTTP2(true)
-	all.SetUnencryptedHTTP2(true)
+	protocols := new(http.Protocols)
+	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(true)
+	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
-		Protocols: all, ConnContext: withListenerService,
+		Protocols: protocols, ConnContext: withListenerService,
 		Handler: http.HandlerFunc(p.ServeHTTP), ReadHeaderTimeout: p.cfg.HeadTimeout, IdleTimeout: p.cfg.IdleTimeout, MaxHeaderBytes: p.cfg.MaxHead,
 		ErrorLog:    slog.NewLogLogger(p.cfg.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return abortCtx },

@@ -24,15 +24,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // turnCounter is an in-process turn counter that stands in for the cluster.
 type turnCounter struct {
-	mu      sync.Mutex
-	turn    uint64
-	served  uint64
-	busy    uint64 // milliseconds, like worked
-	worked  uint64
-	last    map[string]uint64 // last sequence number of each proxy
-	run     map[string]uint64
-	failing atomic.Bool
-	delay   time.Duration
+	mu       sync.Mutex
+	turn     uint64
+	served   uint64
+	busy     uint64 // milliseconds, like worked
+	worked   uint64
+	lastSeq  map[string]uint64 // last sequence number of each proxy
+	lastFrom map[string]uint64
+	failing  atomic.Bool
+	delay    time.Duration
 }
 
 func (c *turnCounter) load() (busy, worked uint64) {
@@ -66,14 +66,14 @@ func (n nodeTurns) Take(ctx context.Context, r TakeRequest) (uint64, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.last == nil {
-		n.last, n.run = map[string]uint64{}, map[string]uint64{}
+	if n.lastSeq == nil {
+		n.lastSeq, n.lastFrom = map[string]uint64{}, map[string]uint64{}
 	}
-	if n.last[n.name] == r.Seq {
-		return n.run[n.name], nil
+	if n.lastSeq[n.name] == r.Seq {
+		return n.lastFrom[n.name], nil
 	}
 	from := n.turn
-	n.last[n.name], n.run[n.name] = r.Seq, from
+	n.lastSeq[n.name], n.lastFrom[n.name] = r.Seq, from
 	n.turn += uint64(r.Count)
 	n.served += r.Served
 	n.busy += r.Busy
@@ -134,28 +134,28 @@ func startProxy(t testing.TB, name string, source *turnCounter, table Table) *te
 func startProxyWith(t testing.TB, cfg Config, source *turnCounter, table Table, before ...func(*Proxy)) *testProxy {
 	t.Helper()
 	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, 2*time.Second)
-	l := &testProxy{suspected: &suspectRecorder{}}
-	l.Proxy = New(cfg, nodeTurns{source, cfg.Node}, l.suspected)
+	p := &testProxy{suspected: &suspectRecorder{}}
+	p.Proxy = New(cfg, nodeTurns{source, cfg.Node}, p.suspected)
 	for _, f := range before {
-		f(l.Proxy)
+		f(p.Proxy)
 	}
-	l.SetTable(table)
+	p.SetTable(table)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.url = "http://" + listener.Addr().String()
+	p.url = "http://" + listener.Addr().String()
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	go func() { ended <- l.Run(ctx, listener) }()
-	l.stop = sync.OnceFunc(func() {
+	go func() { ended <- p.Run(ctx, listener) }()
+	p.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
 	})
-	t.Cleanup(l.stop)
-	return l
+	t.Cleanup(p.stop)
+	return p
 }
 
 // startBackend starts a row that is served by f, or responds with its number if f is nil.
@@ -344,7 +344,7 @@ func testRetries(t *testing.T) {
 			}
 		})
 	}
-	older := func(number int) Row { // like failing, with a different health path
+	otherHealthPath := func(number int) Row { // like failing, with a different health path
 		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/older" {
 				w.WriteHeader(500)
@@ -353,7 +353,7 @@ func testRetries(t *testing.T) {
 		row.HealthPath = "/older"
 		return row
 	}
-	named := func(number int) Row { // like failing, with a health check that needs a Host header and returns 204
+	withHealthHost := func(number int) Row { // like failing, with a health check that needs a Host header and returns 204
 		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/named" || r.Host != "shop.example" {
 				w.WriteHeader(500)
@@ -378,8 +378,8 @@ func testRetries(t *testing.T) {
 		{"GET, crashed", "GET", "", crashed, 200, true},
 		{"POST, crashed", "POST", "body", crashed, 500, true},
 		{"GET, application error", "GET", "", failing, 500, false},
-		{"GET, application error with another health path", "GET", "", older, 500, false},
-		{"GET, application error with a health host", "GET", "", named, 500, false},
+		{"GET, application error with another health path", "GET", "", otherHealthPath, 500, false},
+		{"GET, application error with a health host", "GET", "", withHealthHost, 500, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, c.first(1), startBackend(t, 2, nil)))

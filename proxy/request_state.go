@@ -57,7 +57,7 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 	if listenerService == "" {
 		rs.stripLen = rs.service.stripLength(path)
 	}
-	if seen := stripPath(path, rs.stripLen); isInternalPath(path) || rs.stripLen > 0 && isInternalPath(seen) {
+	if stripped := stripPath(path, rs.stripLen); isInternalPath(path) || rs.stripLen > 0 && isInternalPath(stripped) {
 		if !rs.service.ExposeInternal {
 			return errInternalPath
 		}
@@ -216,9 +216,9 @@ func (rs *requestState) refresh() {
 		rs.service = s
 		return
 	}
-	gone := *rs.service
-	gone.rows = nil
-	rs.service = &gone
+	removed := *rs.service
+	removed.rows = nil
+	rs.service = &removed
 }
 
 // releaseUpstream releases the request's claim on its row.

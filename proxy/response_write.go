@@ -8,47 +8,47 @@ import (
 )
 
 // handleResponse reads the upstream's response and writes it to the client.
-func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, p *bodyPump) attemptResult {
-	w, a := c.w, &c.w.resp
+func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPump) attemptResult {
+	bufs, resp := c.bufs, &c.bufs.resp
 	for {
 		if err := c.readResponseHeader(rc); err != nil {
-			return c.abortAttempt(rc, p, err)
+			return c.abortAttempt(rc, pump, err)
 		}
-		if a.code >= 200 || a.code == 101 {
+		if resp.code >= 200 || resp.code == 101 {
 			break
 		}
-		if w.req.minor == 1 && (a.code != 100 || w.req.expect) {
-			w.respOut = a.append(w.respOut[:0], &w.req, &w.state, false)
-			if c.write(w.respOut) != nil {
-				return c.abortAttempt(rc, p, errClientGone)
+		if bufs.req.minor == 1 && (resp.code != 100 || bufs.req.expect) {
+			bufs.respOut = resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, false)
+			if c.write(bufs.respOut) != nil {
+				return c.abortAttempt(rc, pump, errClientGone)
 			}
 		}
 	}
-	if a.code == 101 {
-		if !w.req.wantsUpgrade() || !bytes.EqualFold(a.protocol, w.req.protocol) || !a.connUpgrade {
-			return c.abortAttempt(rc, p, errBadResponse)
+	if resp.code == 101 {
+		if !bufs.req.wantsUpgrade() || !bytes.EqualFold(resp.protocol, bufs.req.protocol) || !resp.connUpgrade {
+			return c.abortAttempt(rc, pump, errBadResponse)
 		}
 		return c.tunnel(rc)
 	}
-	noBody := a.hasNoBody(w.req.method)
-	if have := int64(w.respW - w.respR); noBody && have > 0 || !noBody && a.length >= 0 && have > a.length {
-		return c.abortAttempt(rc, p, errBadResponse) // more data than the header declared
+	noBody := resp.hasNoBody(bufs.req.method)
+	if have := int64(bufs.respW - bufs.respR); noBody && have > 0 || !noBody && resp.length >= 0 && have > resp.length {
+		return c.abortAttempt(rc, pump, errBadResponse) // more data than the header declared
 	}
-	if a.code >= 500 {
-		switch retry, err := w.state.afterServerError(c.ctx, a.code, u, p == nil, w.req.acceptsHTML()); {
+	if resp.code >= 500 {
+		switch retry, err := bufs.state.afterServerError(c.ctx, resp.code, u, pump == nil, bufs.req.acceptsHTML()); {
 		case err != nil:
-			return c.abortAttempt(rc, p, err)
+			return c.abortAttempt(rc, pump, err)
 		case retry:
 			c.releaseConn(rc, false)
 			return attemptResult{retry: true}
 		}
 	}
-	return c.writeResponse(rc, p, noBody)
+	return c.writeResponse(rc, pump, noBody)
 }
 
 // abortAttempt ends an attempt whose response the client has not started to receive.
-func (c *clientConn) abortAttempt(rc *upstreamConn, p *bodyPump, err error) attemptResult {
-	if e := p.stop(rc); e != nil {
+func (c *clientConn) abortAttempt(rc *upstreamConn, pump *bodyPump, err error) attemptResult {
+	if e := pump.stop(rc); e != nil {
 		err = e
 	}
 	c.releaseConn(rc, false)
@@ -57,94 +57,94 @@ func (c *clientConn) abortAttempt(rc *upstreamConn, p *bodyPump, err error) atte
 
 // readResponseHeader reads and parses the next response header.
 func (c *clientConn) readResponseHeader(rc *upstreamConn) error {
-	w := c.w
+	bufs := c.bufs
 	scan := 0
 	for {
-		end, next, err := scanHeader(w.respIn[w.respR:w.respW], scan)
+		end, next, err := scanHeader(bufs.respIn[bufs.respR:bufs.respW], scan)
 		switch {
-		case err != nil, end > maxHeaderBytes, end == 0 && w.respW-w.respR > maxHeaderBytes:
+		case err != nil, end > maxHeaderBytes, end == 0 && bufs.respW-bufs.respR > maxHeaderBytes:
 			return errBadResponse
 		case end > 0:
-			err = w.resp.parse(w.respIn[w.respR : w.respR+end])
-			w.respR += end
+			err = bufs.resp.parse(bufs.respIn[bufs.respR : bufs.respR+end])
+			bufs.respR += end
 			return err
 		}
 		scan = next
 		c.makeReadSpace()
-		n, err := rc.Read(w.respIn[w.respW:])
+		n, err := rc.Read(bufs.respIn[bufs.respW:])
 		if err != nil {
 			return c.upstreamError(err)
 		}
-		w.respW += n
+		bufs.respW += n
 	}
 }
 
 // makeReadSpace compacts or grows the response buffer so that more can be read into it.
 func (c *clientConn) makeReadSpace() {
-	w := c.w
-	if w.respR > 0 {
-		w.respW = copy(w.respIn, w.respIn[w.respR:w.respW])
-		w.respR = 0
+	bufs := c.bufs
+	if bufs.respR > 0 {
+		bufs.respW = copy(bufs.respIn, bufs.respIn[bufs.respR:bufs.respW])
+		bufs.respR = 0
 	}
-	if w.respW == len(w.respIn) {
-		grown := make([]byte, 2*len(w.respIn))
-		copy(grown, w.respIn)
-		w.respIn = grown
+	if bufs.respW == len(bufs.respIn) {
+		grown := make([]byte, 2*len(bufs.respIn))
+		copy(grown, bufs.respIn)
+		bufs.respIn = grown
 	}
 }
 
 // writeResponse writes a final response to the client. noBody means that it has no body.
-func (c *clientConn) writeResponse(rc *upstreamConn, p *bodyPump, noBody bool) attemptResult {
-	w, a, r := c.w, &c.w.resp, &c.w.req
-	p.markResponded()
-	o := attemptResult{code: a.code, sent: sentMaybe, responded: true}
-	end := !r.keepAlive() || c.draining() || !p.fullyRead() || !noBody && a.length < 0 && r.minor == 0
+func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, noBody bool) attemptResult {
+	bufs, resp, r := c.bufs, &c.bufs.resp, &c.bufs.req
+	pump.markResponded()
+	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
+	closeAfter := !r.keepAlive() || c.draining() || !pump.fullyRead() || !noBody && resp.length < 0 && r.minor == 0
 	if r.stripLen > 0 {
-		w.restoreLocation()
+		bufs.restoreLocation()
 	}
-	w.respOut = a.append(w.respOut[:0], r, &w.state, end)
-	keep := a.reusable()
+	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, closeAfter)
+	keep := resp.reusable()
 	c.awaitClient()
 	switch {
 	case noBody:
-		c.lastWrite = end
-		o.err = c.flush()
-	case a.chunked:
-		w.chunks.reset()
-		if c.decodeChunks() != nil || w.chunks.done() && w.respR < w.respW {
-			return c.abortAttempt(rc, p, errBadResponse) // nothing has been written to the client yet
+		c.lastWrite = closeAfter
+		result.err = c.flush()
+	case resp.chunked:
+		bufs.responseChunks.reset()
+		if c.decodeChunks() != nil || bufs.responseChunks.done() && bufs.respR < bufs.respW {
+			return c.abortAttempt(rc, pump, errBadResponse) // nothing has been written to the client yet
 		}
-		o.err = c.copyChunked(rc)
-	case a.length >= 0:
-		c.lastWrite = end && a.length == int64(w.respW-w.respR)
-		o.err = c.copyFixedLength(rc, a.length)
+		result.err = c.copyChunked(rc)
+	case resp.length >= 0:
+		c.lastWrite = closeAfter && resp.length == int64(bufs.respW-bufs.respR)
+		result.err = c.copyFixedLength(rc, resp.length)
 	default:
-		o.err = c.copyUntilEOF(rc)
+		result.err = c.copyUntilEOF(rc)
 		keep = false
 	}
-	c.countResponseTimeout(o.err)
-	w.state.servedBy = w.state.upstream
-	c.truncated = o.err != nil && !noBody && a.length < 0 && r.minor == 0
-	if p != nil && !p.fullyRead() {
+	c.countResponseTimeout(result.err)
+	bufs.state.servedBy = bufs.state.upstream
+	c.truncated = result.err != nil && !noBody && resp.length < 0 && r.minor == 0
+	if pump != nil && !pump.fullyRead() {
 		keep = false
 		c.finalResponse, c.bodyLeft = []byte{}, true // the request body is unread, so linger to make sure that the client gets the response
 	}
-	if e := p.stop(rc); e != nil || p.aborted() {
+	if e := pump.stop(rc); e != nil || pump.aborted() {
 		keep = false
 	}
-	c.closing = c.closing || end
-	if end && o.err == nil && c.finalResponse == nil && (r.keepAlive() || w.r < w.w) {
+	c.closing = c.closing || closeAfter
+	if closeAfter && result.err == nil && c.finalResponse == nil && (r.keepAlive() || bufs.r < bufs.w) {
 		c.finalResponse = []byte{} // the client may send more, and closing with unread input would drop the response in transit
 	}
-	c.releaseConn(rc, keep && o.err == nil && w.respR == w.respW)
-	return o
+	c.releaseConn(rc, keep && result.err == nil && bufs.respR == bufs.respW)
+	return result
 }
 
 // countResponseTimeout counts the limit, if any, that aborted a response.
 func (c *clientConn) countResponseTimeout(err error) {
 	switch {
 	case errors.Is(err, errResponseTimeout):
-		c.proxy.metrics.countLimit(limitUpstreamIdle)
+		c.proxy.metrics.countLimit(limitQuietTime)
 	case errors.Is(err, errClientGone) && c.timedOut():
 		c.proxy.metrics.countLimit(limitBodyTime)
 	}
@@ -152,8 +152,8 @@ func (c *clientConn) countResponseTimeout(err error) {
 
 // flush writes the buffered output to the client.
 func (c *clientConn) flush() error {
-	b := c.w.respOut
-	c.w.respOut = b[:0]
+	b := c.bufs.respOut
+	c.bufs.respOut = b[:0]
 	if len(b) == 0 {
 		return nil
 	}
@@ -177,11 +177,11 @@ func (c *clientConn) awaitClient() {
 
 // readMore reads from the upstream into the response buffer.
 func (c *clientConn) readMore(rc *upstreamConn) error {
-	w := c.w
+	bufs := c.bufs
 	c.awaitUpstream()
 	for {
-		n, err := rc.Read(w.respIn[w.respW:])
-		w.respW += n
+		n, err := rc.Read(bufs.respIn[bufs.respW:])
+		bufs.respW += n
 		if n > 0 {
 			c.awaitClient()
 			return nil
@@ -194,10 +194,10 @@ func (c *clientConn) readMore(rc *upstreamConn) error {
 
 // copyFixedLength copies a body of known length.
 func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
-	w := c.w
-	w.respOut = append(w.respOut, w.respIn[w.respR:w.respW]...)
-	left -= int64(w.respW - w.respR)
-	w.respR, w.respW = 0, 0
+	bufs := c.bufs
+	bufs.respOut = append(bufs.respOut, bufs.respIn[bufs.respR:bufs.respW]...)
+	left -= int64(bufs.respW - bufs.respR)
+	bufs.respR, bufs.respW = 0, 0
 	if err := c.flush(); err != nil || left == 0 {
 		return err
 	}
@@ -209,18 +209,18 @@ func (c *clientConn) copyFixedLength(rc *upstreamConn, left int64) error {
 		}
 	}
 	for left > 0 {
-		w.respR, w.respW = 0, 0
+		bufs.respR, bufs.respW = 0, 0
 		if err := c.readMore(rc); err != nil {
 			return c.upstreamError(err)
 		}
-		if left -= int64(w.respW); left < 0 {
+		if left -= int64(bufs.respW); left < 0 {
 			return errBadResponse
 		}
-		if c.write(w.respIn[:w.respW]) != nil {
+		if c.write(bufs.respIn[:bufs.respW]) != nil {
 			return errClientGone
 		}
 	}
-	w.respR, w.respW = 0, 0
+	bufs.respR, bufs.respW = 0, 0
 	return nil
 }
 
@@ -247,12 +247,12 @@ func (c *clientConn) spliceResponse(s *splicePipe, rc *upstreamConn, left int64)
 
 // copyUntilEOF copies a body that ends when the upstream closes the connection.
 func (c *clientConn) copyUntilEOF(rc *upstreamConn) error {
-	w := c.w
+	bufs := c.bufs
 	for {
-		if w.respR < w.respW {
-			c.appendBodyData(w.respIn[w.respR:w.respW])
+		if bufs.respR < bufs.respW {
+			c.appendBodyData(bufs.respIn[bufs.respR:bufs.respW])
 		}
-		w.respR, w.respW = 0, 0
+		bufs.respR, bufs.respW = 0, 0
 		if err := c.flush(); err != nil {
 			return err
 		}
@@ -262,8 +262,8 @@ func (c *clientConn) copyUntilEOF(rc *upstreamConn) error {
 			return c.upstreamError(err)
 		}
 	}
-	if w.req.minor == 1 {
-		w.respOut = append(w.respOut, "0\r\n\r\n"...)
+	if bufs.req.minor == 1 {
+		bufs.respOut = append(bufs.respOut, "0\r\n\r\n"...)
 	}
 	return c.flush()
 }
@@ -271,12 +271,12 @@ func (c *clientConn) copyUntilEOF(rc *upstreamConn) error {
 // appendBodyData buffers part of a body of unknown length, as a chunk unless the client uses
 // HTTP/1.0.
 func (c *clientConn) appendBodyData(data []byte) {
-	w := c.w
-	if w.req.minor == 0 {
-		w.respOut = append(w.respOut, data...)
+	bufs := c.bufs
+	if bufs.req.minor == 0 {
+		bufs.respOut = append(bufs.respOut, data...)
 		return
 	}
-	w.respOut = appendChunk(w.respOut, data)
+	bufs.respOut = appendChunk(bufs.respOut, data)
 }
 
 func appendChunk(b, data []byte) []byte {
@@ -288,16 +288,16 @@ func appendChunk(b, data []byte) []byte {
 
 // decodeChunks decodes the buffered part of a chunked body and re-encodes it for the client.
 func (c *clientConn) decodeChunks() error {
-	w := c.w
-	for w.respR < w.respW {
-		data, n, _, err := w.chunks.next(w.respIn[w.respR:w.respW])
+	bufs := c.bufs
+	for bufs.respR < bufs.respW {
+		data, n, _, err := bufs.responseChunks.next(bufs.respIn[bufs.respR:bufs.respW])
 		if err != nil {
 			return errBadResponse
 		}
 		if len(data) > 0 {
 			c.appendBodyData(data)
 		}
-		if w.respR += n; n == 0 || w.chunks.done() {
+		if bufs.respR += n; n == 0 || bufs.responseChunks.done() {
 			break
 		}
 	}
@@ -306,7 +306,7 @@ func (c *clientConn) decodeChunks() error {
 
 // copyChunked copies the rest of a chunked body, flushing after each read.
 func (c *clientConn) copyChunked(rc *upstreamConn) error {
-	for !c.w.chunks.done() {
+	for !c.bufs.responseChunks.done() {
 		if err := c.flush(); err != nil {
 			return err
 		}
@@ -322,32 +322,32 @@ func (c *clientConn) copyChunked(rc *upstreamConn) error {
 }
 
 func (c *clientConn) endChunks() error {
-	w := c.w
-	if w.req.minor == 1 {
-		w.respOut = append(w.respOut, "0\r\n"...)
-		if w.req.trailers {
-			w.respOut = append(w.respOut, w.chunks.trailers...)
+	bufs := c.bufs
+	if bufs.req.minor == 1 {
+		bufs.respOut = append(bufs.respOut, "0\r\n"...)
+		if bufs.req.trailers {
+			bufs.respOut = append(bufs.respOut, bufs.responseChunks.trailers...)
 		}
-		w.respOut = append(w.respOut, "\r\n"...)
+		bufs.respOut = append(bufs.respOut, "\r\n"...)
 	}
 	return c.flush()
 }
 
 // tunnel relays an upgraded connection until both sides have closed it.
 func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
-	w := c.w
-	o := attemptResult{code: 101, responded: true, sent: sentMaybe}
-	w.state.servedBy = w.state.upstream
+	bufs := c.bufs
+	result := attemptResult{code: 101, responded: true, sent: sentMaybe}
+	bufs.state.servedBy = bufs.state.upstream
 	c.closing = true
 	defer c.releaseConn(rc, false)
-	w.respOut = append(w.resp.append(w.respOut[:0], &w.req, &w.state, false), w.respIn[w.respR:w.respW]...)
-	if o.err = c.flush(); o.err != nil {
-		return o
+	bufs.respOut = append(bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, false), bufs.respIn[bufs.respR:bufs.respW]...)
+	if result.err = c.flush(); result.err != nil {
+		return result
 	}
-	if _, o.err = rc.Write(w.in[w.r:w.w]); o.err != nil {
-		return o
+	if _, result.err = rc.Write(bufs.in[bufs.r:bufs.w]); result.err != nil {
+		return result
 	}
-	w.r, w.w = 0, 0
+	bufs.r, bufs.w = 0, 0
 	c.setTimeout(0)
 	c.silentSince.Store(0) // a half-closed client may still be reading
 	done := make(chan struct{})
@@ -372,5 +372,5 @@ func (c *clientConn) tunnel(rc *upstreamConn) attemptResult {
 		break
 	}
 	<-done
-	return o
+	return result
 }

@@ -42,7 +42,7 @@ func TestPoisonRequestKillsAtMostTwoRows(t *testing.T) {
 }
 
 func testPoisonRequestKillsAtMostTwoRows(t *testing.T) {
-	for method, limit := range map[string]int64{"GET": 2, "PUT": 2, "POST": 1} {
+	for method, wantKilled := range map[string]int64{"GET": 2, "PUT": 2, "POST": 1} {
 		for _, warm := range []bool{false, true} {
 			var died atomic.Int64
 			var rows []Row
@@ -59,8 +59,8 @@ func testPoisonRequestKillsAtMostTwoRows(t *testing.T) {
 			if resp.StatusCode != 502 || !strings.Contains(body, "may have been processed") {
 				t.Errorf("%s: %s %s", method, resp.Status, body)
 			}
-			if n := died.Load(); n != limit {
-				t.Errorf("%s, idle connections %t: %d of 5 died, want %d", method, warm, n, limit)
+			if n := died.Load(); n != wantKilled {
+				t.Errorf("%s, idle connections %t: %d of 5 died, want %d", method, warm, n, wantKilled)
 			}
 			if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 				t.Errorf("surviving rows: status = %s, want 200", resp.Status)
@@ -73,9 +73,9 @@ func testPoisonRequestKillsAtMostTwoRows(t *testing.T) {
 // TestRetryPrefersOtherNodes matters because a container's failure may affect its whole node.
 func TestRetryPrefersOtherNodes(t *testing.T) {
 	var died atomic.Int64
-	one, two, far := killableRow(t, 1, &died), killableRow(t, 2, &died), startBackend(t, 3, nil)
-	far.Node = "n2"
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, one, two, far))
+	one, two, remote := killableRow(t, 1, &died), killableRow(t, 2, &died), startBackend(t, 3, nil)
+	remote.Node = "n2"
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, one, two, remote))
 	if resp, body := doRequest(t, "GET", p.url+"/die", ""); resp.StatusCode != 200 || body != "3" || died.Load() != 1 {
 		t.Errorf("response = %s %s with %d rows killed, want 200 from row 3 with 1", resp.Status, body, died.Load())
 	}

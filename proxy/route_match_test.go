@@ -123,10 +123,10 @@ func TestMatchAgreesWithBruteForce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, owner := &routingTable{}, map[[2]string]*service{}
 		for range rapid.IntRange(0, 12).Draw(t, "routes") {
-			kind := [2]string{rapid.SampledFrom(hosts).Draw(t, "host"), rapid.SampledFrom(prefixes).Draw(t, "prefix")}
-			if owner[kind] == nil {
-				owner[kind] = &service{Service: Service{Name: kind[0] + kind[1]}}
-				r.addRoute(kind[0]+kind[1], owner[kind])
+			key := [2]string{rapid.SampledFrom(hosts).Draw(t, "host"), rapid.SampledFrom(prefixes).Draw(t, "prefix")}
+			if owner[key] == nil {
+				owner[key] = &service{Service: Service{Name: key[0] + key[1]}}
+				r.addRoute(key[0]+key[1], owner[key])
 			}
 		}
 		r.sortRoutes()
@@ -136,18 +136,18 @@ func TestMatchAgreesWithBruteForce(t *testing.T) {
 
 		var want *service
 		best := [3]int{-1}
-		for kind, s := range owner {
-			rank := [3]int{0, 0, len(kind[1])} // exact host, then wildcard, then all hosts
-			switch below, wild := strings.CutPrefix(kind[0], "*"); {
-			case kind[0] == "":
-			case wild && strings.HasSuffix(name, below):
-				rank[0], rank[1] = 1, len(below)
-			case kind[0] == name:
+		for key, s := range owner {
+			rank := [3]int{0, 0, len(key[1])} // exact host, then wildcard, then all hosts
+			switch suffix, wild := strings.CutPrefix(key[0], "*"); {
+			case key[0] == "":
+			case wild && strings.HasSuffix(name, suffix):
+				rank[0], rank[1] = 1, len(suffix)
+			case key[0] == name:
 				rank[0] = 2
 			default:
 				continue
 			}
-			under := path == kind[1] || strings.HasPrefix(path, strings.TrimSuffix(kind[1], "/")+"/")
+			under := path == key[1] || strings.HasPrefix(path, strings.TrimSuffix(key[1], "/")+"/")
 			if under && slices.Compare(rank[:], best[:]) > 0 {
 				want, best = s, rank
 			}
@@ -167,8 +167,8 @@ func FuzzNormalizedHost(f *testing.F) {
 	r := &routingTable{}
 	r.addRoute("*.b/", &service{})
 	f.Fuzz(func(t *testing.T, host string) {
-		var capacity [maxHostLen]byte
-		got := string(appendNormalizedHost(capacity[:0], host))
+		var buf [maxHostLen]byte
+		got := string(appendNormalizedHost(buf[:0], host))
 		if len(got) > maxHostLen || strings.ContainsAny(got, ":ABCDEFGHIJKLMNOPQRSTUVWXYZ") {
 			t.Errorf("%q normalizes to %q, want a lower-case name without a port", host, got)
 		}

@@ -48,18 +48,18 @@ func (p *Proxy) SetTable(t Table) {
 	next.index.Store(t.Index)
 	keep := map[rowKey]bool{}
 	for _, s := range t.Services {
-		x := p.buildService(s, keep)
-		next.services[s.Name] = x
+		svc := p.buildService(s, keep)
+		next.services[s.Name] = svc
 		if s.Inside.IsValid() {
 			next.byAddr[s.Inside] = s.Name
 		}
 		for _, r := range s.Routes {
-			next.addRoute(r, x)
+			next.addRoute(r, svc)
 		}
 	}
 	next.sortRoutes()
 	p.routing.Store(next)
-	for k, u := range p.pool {
+	for k, u := range p.upstreams {
 		if !keep[k] {
 			u.drain()
 			u.idle.close()
@@ -80,16 +80,16 @@ func (p *Proxy) SetTable(t Table) {
 
 // buildService builds the routing state for s and marks its rows in keep. p.mu must be held.
 func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
-	x := &service{Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name], localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers)}
-	x.Redirects = sortRedirects(s.Redirects)
+	svc := &service{Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name], localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers)}
+	svc.Redirects = sortRedirects(s.Redirects)
 	var fallbacks []*upstream
 	for _, r := range s.Rows {
 		k := rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}
-		u := p.pool[k]
+		u := p.upstreams[k]
 		if u == nil {
 			u = &upstream{Row: r, service: s.Name, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, r.Number)}
-			x.slowStart(u)
-			p.pool[k] = u
+			svc.slowStart(u)
+			p.upstreams[k] = u
 		}
 		keep[k] = true
 		if r.Draining {
@@ -103,18 +103,18 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 			fallbacks = append(fallbacks, u)
 			continue
 		}
-		x.rows = append(x.rows, u)
+		svc.rows = append(svc.rows, u)
 	}
-	if len(x.rows) > 0 {
-		x.fallbacks = len(fallbacks)
+	if len(svc.rows) > 0 {
+		svc.fallbacks = len(fallbacks)
 	}
-	x.rows = append(x.rows, fallbacks...)
-	return x
+	svc.rows = append(svc.rows, fallbacks...)
+	return svc
 }
 
 // pruneUpstreams drops the upstreams that have left the table and have no requests in flight.
 func (p *Proxy) pruneUpstreams() {
-	if len(p.pool) == p.tableRowCount() {
+	if len(p.upstreams) == p.tableRowCount() {
 		return
 	}
 	known := map[rowKey]bool{}
@@ -123,9 +123,9 @@ func (p *Proxy) pruneUpstreams() {
 			known[rowKey{s.Name, r.Number, r.Generation, r.Addr, r.Direct}] = true
 		}
 	}
-	for k, u := range p.pool {
+	for k, u := range p.upstreams {
 		if !known[k] && u.inFlight() == 0 {
-			delete(p.pool, k)
+			delete(p.upstreams, k)
 		}
 	}
 }
@@ -188,7 +188,7 @@ func (p *Proxy) InFlight() []RowLoad {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var out []RowLoad
-	for k, u := range p.pool {
+	for k, u := range p.upstreams {
 		if n := u.inFlight(); n > 0 {
 			out = append(out, RowLoad{k.service, k.number, k.generation, n})
 		}

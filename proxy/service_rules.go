@@ -93,7 +93,7 @@ func (r *localResponse) withServicePage(s *service) *localResponse {
 	if s == nil || s.Page == "" || r.status < http.StatusBadGateway || r.status > http.StatusGatewayTimeout {
 		return r
 	}
-	own := *r
-	own.customPage = []byte(s.Page)
-	return &own
+	withPage := *r
+	withPage.customPage = []byte(s.Page)
+	return &withPage
 }

@@ -187,7 +187,7 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	for _, secure := range []bool{false, true} {
-		for name, end := range map[string]func(t *testing.T, c *clientConn, dialled time.Time){
+		for name, interrupt := range map[string]func(t *testing.T, c *clientConn, dialled time.Time){
 			"shutdown": func(t *testing.T, c *clientConn, dialled time.Time) {
 				c.proxy.clients.stopping.Store(true)
 				if c.handleInterrupt(); c.closing || c.recheckAt.Load() == 0 {
@@ -201,25 +201,25 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 			},
 			"idle timeout": func(_ *testing.T, c *clientConn, _ time.Time) { c.deadline.Store(overdue) },
 		} {
-			for _, comes := range []bool{true, false} {
-				t.Run(fmt.Sprintf("%s, tls %t, a request %t", name, secure, comes), func(t *testing.T) {
+			for _, hasRequest := range []bool{true, false} {
+				t.Run(fmt.Sprintf("%s, tls %t, a request %t", name, secure, hasRequest), func(t *testing.T) {
 					l, err := Listen(t.Context(), "127.0.0.1:0")
 					if err != nil {
 						t.Fatal(err)
 					}
 					defer l.Close()
 					dialled := time.Now()
-					far, err := net.Dial("tcp", l.Addr().String())
+					client, err := net.Dial("tcp", l.Addr().String())
 					if err != nil {
 						t.Fatal(err)
 					}
-					defer far.Close()
-					far.SetDeadline(time.Now().Add(testTimeout))
+					defer client.Close()
+					client.SetDeadline(time.Now().Add(testTimeout))
 					if secure {
 						if l, err = NewTLSListener(l, cert, key); err != nil {
 							t.Fatal(err)
 						}
-						far = tls.Client(far, &tls.Config{InsecureSkipVerify: true})
+						client = tls.Client(client, &tls.Config{InsecureSkipVerify: true})
 					}
 					conn, err := l.Accept()
 					if err != nil {
@@ -233,12 +233,12 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					c := &clientConn{proxy: p, ctx: t.Context(), conn: conn}
 					if s, ok := conn.(*tlsConn); ok {
 						c.sock = rawSocket(s.tracked.Conn)
-						shaken := make(chan error, 1)
-						go func() { shaken <- far.(*tls.Conn).Handshake() }()
+						handshakeErr := make(chan error, 1)
+						go func() { handshakeErr <- client.(*tls.Conn).Handshake() }()
 						if err := s.Handshake(); err != nil {
 							t.Fatal(err)
 						}
-						if err := await(t, shaken, "the handshake"); err != nil {
+						if err := await(t, handshakeErr, "the handshake"); err != nil {
 							t.Fatal(err)
 						}
 					} else {
@@ -246,27 +246,27 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 						c.raw = c.sock
 					}
 					c.enterIdle()
-					if comes {
-						io.WriteString(far, strings.Replace(postRequest, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
+					if hasRequest {
+						io.WriteString(client, strings.Replace(postRequest, "\r\n\r\n", "\r\nConnection: close\r\n\r\n", 1))
 						testutil.WaitFor(t, "the request arrives", c.hasPendingInput)
 					}
-					end(t, c, dialled)
+					interrupt(t, c, dialled)
 					conn.SetDeadline(longAgo)
 					c.handleInterrupt()
-					if c.closing == comes {
+					if c.closing == hasRequest {
 						t.Fatalf("closing = %t, want true only without a pending request", c.closing)
 					}
-					if !comes {
+					if !hasRequest {
 						return
 					}
 					served := make(chan struct{})
 					go func() { c.serve(); close(served) }()
-					resp, err := http.ReadResponse(bufio.NewReader(far), nil)
+					resp, err := http.ReadResponse(bufio.NewReader(client), nil)
 					if err != nil || resp.StatusCode != 200 {
 						t.Errorf("unexpected response %+v, %v", resp, err)
 					}
 					await(t, served, "shutdown")
-					for _, u := range p.pool {
+					for _, u := range p.upstreams {
 						u.idle.close()
 					}
 				})

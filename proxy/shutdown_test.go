@@ -43,13 +43,13 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 		t.Fatal(err)
 	}
 	tcp.SetDeadline(time.Now().Add(testTimeout))
-	some := func(is func(*clientConn) bool) (found bool) {
-		p.clients.each(func(c *clientConn) { found = found || is(c) })
+	anyConn := func(match func(*clientConn) bool) (found bool) {
+		p.clients.each(func(c *clientConn) { found = found || match(c) })
 		return found
 	}
-	testutil.WaitFor(t, "the handshake has started", func() bool { return some(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
+	testutil.WaitFor(t, "the handshake has started", func() bool { return anyConn(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
 	stop()
-	testutil.WaitFor(t, "the grace period has started", func() bool { return some(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
+	testutil.WaitFor(t, "the grace period has started", func() bool { return anyConn(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
 	c := tls.Client(tcp, &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error {
 		awaitSweep(t, p, defaultLastCall) // so that the node finds no pending input when it checks
 		return nil
@@ -84,17 +84,17 @@ func TestStalledShutdownAcceptsQueuedConnections(t *testing.T) {
 		dial()
 	}
 	testutil.WaitFor(t, "all connections are queued", func() bool { info, _ := tcpInfo(listenerSocket(l)); return info.Unacked == waiting })
-	taken := 0
+	accepted := 0
 	synctest.Test(t, func(*testing.T) {
 		acceptQueued(l, func(c net.Conn) {
 			c.Close()
-			if taken++; taken == 1 {
+			if accepted++; accepted == 1 {
 				dial()
 				time.Sleep(acceptQueuedTimeout)
 			}
 		}, testTimeout)
 	})
-	if taken != waiting {
-		t.Errorf("accepted %d connections, want the %d that were queued", taken, waiting)
+	if accepted != waiting {
+		t.Errorf("accepted %d connections, want the %d that were queued", accepted, waiting)
 	}
 }

@@ -109,20 +109,20 @@ func sendAmbiguousRequests(t *testing.T, p *testProxy, respondsEarly bool) {
 
 var statusLine = regexp.MustCompile(`HTTP/1\.1 (\d{3}) `)
 
-func expectOnlyHonestPaths(t *testing.T, paths []string) {
+func expectOnlyValidPaths(t *testing.T, paths []string) {
 	t.Helper()
-	honest := 0
+	valid := 0
 	for _, p := range paths {
 		switch p {
 		case "/honest", "/after":
-			honest++
+			valid++
 		case "/": // forwarding may have started before the body turned out to be malformed
 		default:
 			t.Errorf("the backend saw %q", p)
 		}
 	}
-	if honest != 2*len(ambiguousRequests) {
-		t.Errorf("the backend saw %d honest requests of %d", honest, 2*len(ambiguousRequests))
+	if valid != 2*len(ambiguousRequests) {
+		t.Errorf("the backend saw %d honest requests of %d", valid, 2*len(ambiguousRequests))
 	}
 }
 
@@ -131,12 +131,12 @@ func TestSmugglingPastNetHTTP(t *testing.T) {
 	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, s.ServeHTTP))), false)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	expectOnlyHonestPaths(t, s.paths)
+	expectOnlyValidPaths(t, s.paths)
 }
 
 // TestSmugglingPastNginx uses a different HTTP implementation as the backend.
 func TestSmugglingPastNginx(t *testing.T) {
-	program, err := exec.LookPath("nginx")
+	binary, err := exec.LookPath("nginx")
 	if err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal("nginx is not installed (apt-get install nginx-light)")
@@ -160,7 +160,7 @@ http {
 	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(program, "-p", dir, "-c", filepath.Join(dir, "nginx.conf"))
+	cmd := exec.Command(binary, "-p", dir, "-c", filepath.Join(dir, "nginx.conf"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -192,5 +192,5 @@ http {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectOnlyHonestPaths(t, strings.Fields(string(log)))
+	expectOnlyValidPaths(t, strings.Fields(string(log)))
 }

@@ -59,9 +59,9 @@ func TestLargeBodiesAreSpliced(t *testing.T) {
 	}
 }
 
-// TestPipesOutliveResets aborts bodies from either side. No data may remain in a pooled pipe, and
+// TestAbortedSplicesLeaveNoDataInPipes aborts bodies from either side. No data may remain in a pooled pipe, and
 // later large bodies must arrive intact.
-func TestPipesOutliveResets(t *testing.T) {
+func TestAbortedSplicesLeaveNoDataInPipes(t *testing.T) {
 	body := randomBytes(700_000)
 	table := actsTable(1, fixedLengthRow(t, body))
 	cut := scriptedRow(t, 1, func(c *scriptedConn) { // sends half a response and resets
@@ -105,24 +105,24 @@ func TestFailedSplicePipeIsDiscarded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	far, err := net.Dial("tcp", l.Addr().String())
+	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	near, err := l.Accept()
+	server, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer near.Close()
-	far.(*net.TCPConn).SetLinger(0)
-	far.Close()
+	defer server.Close()
+	client.(*net.TCPConn).SetLinger(0)
+	client.Close()
 	s := newSplicePipe()
-	if n, err := s.fillFrom(rawSocket(near), 1<<20); n != 0 || err == nil || s.buffered != 0 {
+	if n, err := s.fillFrom(rawSocket(server), 1<<20); n != 0 || err == nil || s.buffered != 0 {
 		t.Errorf("fillFrom = %d, %v with %d buffered, want an error and an empty pipe", n, err, s.buffered)
 	}
-	var kept pipePool
-	kept.put(s)
-	if len(kept.free) != 0 {
+	var pool pipePool
+	pool.put(s)
+	if len(pool.free) != 0 {
 		t.Error("the faulty pipe was pooled")
 	}
 }

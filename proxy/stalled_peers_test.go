@@ -163,12 +163,12 @@ func TestByteByByteHeaderAllocatesNothing(t *testing.T) {
 // TestDescriptorShortageIsNotBlamedOnRow checks that the row is neither ejected nor reported, and
 // that the client is told to retry.
 func TestDescriptorShortageIsNotBlamedOnRow(t *testing.T) {
-	h := &suspectRecorder{}
-	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, h)
-	var lacks atomic.Bool
-	lacks.Store(true)
+	suspects := &suspectRecorder{}
+	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, suspects)
+	var exhausted atomic.Bool
+	exhausted.Store(true)
 	p.dialer.Control = func(string, string, syscall.RawConn) error {
-		if lacks.Load() {
+		if exhausted.Load() {
 			return fmt.Errorf("socket: %w", syscall.EMFILE)
 		}
 		return nil
@@ -191,18 +191,18 @@ func TestDescriptorShortageIsNotBlamedOnRow(t *testing.T) {
 	if resp, body := doRequest(t, "GET", url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "this node is out of resources") {
 		t.Errorf("unexpected response %s %s", resp.Status, body)
 	}
-	if h.count() > 0 || p.metrics.ejections.Load() > 0 {
-		t.Errorf("suspected = %v, want none", h.rows)
+	if suspects.count() > 0 || p.metrics.ejections.Load() > 0 {
+		t.Errorf("suspected = %v, want none", suspects.rows)
 	}
-	lacks.Store(false)
+	exhausted.Store(false)
 	if resp, _ := doRequest(t, "GET", url, ""); resp.StatusCode != 200 {
 		t.Errorf("unexpected status %s", resp.Status)
 	}
 }
 
 func TestDialAbortedByDrainIsNotBlamedOnRow(t *testing.T) {
-	h := &suspectRecorder{}
-	p := New(Config{Node: "n1", DrainTimeout: 100 * time.Millisecond, DialTimeout: testTimeout}, nodeTurns{&turnCounter{}, "n1"}, h)
+	suspects := &suspectRecorder{}
+	p := New(Config{Node: "n1", DrainTimeout: 100 * time.Millisecond, DialTimeout: testTimeout}, nodeTurns{&turnCounter{}, "n1"}, suspects)
 	dials := make(chan struct{}, 8)
 	p.dialer.ControlContext = func(ctx context.Context, _, _ string, _ syscall.RawConn) error {
 		dials <- struct{}{}
@@ -228,8 +228,8 @@ func TestDialAbortedByDrainIsNotBlamedOnRow(t *testing.T) {
 	if err := await(t, ended, "Run to return"); err != nil {
 		t.Error(err)
 	}
-	if h.count() > 0 || len(dials) > 0 {
-		t.Errorf("suspected %v with %d further dials, want none", h.rows, len(dials))
+	if suspects.count() > 0 || len(dials) > 0 {
+		t.Errorf("suspected %v with %d further dials, want none", suspects.rows, len(dials))
 	}
 }
 

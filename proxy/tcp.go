@@ -14,16 +14,16 @@ import (
 func (c *clientConn) proxyTCP(s *service) {
 	c.detached.Store(true) // a drain does not interrupt it before the drain timeout
 	p := c.proxy
-	t := &requestState{proxy: p, routing: p.routing.Load(), service: s, listenerService: s.Name, start: time.Now()}
+	state := &requestState{proxy: p, routing: p.routing.Load(), service: s, listenerService: s.Name, start: time.Now()}
 	if s.CountAll {
 		s.turns.served.Add(1)
 	}
 	code := http.StatusOK
 	defer func() {
-		t.releaseUpstream()
-		p.recordRequest(t, code, "TCP", "", c.peer.ip, "")
+		state.releaseUpstream()
+		p.recordRequest(state, code, "TCP", "", c.peer.ip, "")
 	}()
-	rc, err := c.dialAnyUpstream(t)
+	rc, err := c.dialAnyUpstream(state)
 	if err != nil {
 		code = responseFor(err).status
 		p.metrics.countLimit(responseFor(err).limit)
@@ -32,25 +32,25 @@ func (c *clientConn) proxyTCP(s *service) {
 	}
 	defer rc.Close()
 	defer c.conn.Close()
-	t.servedBy = t.upstream
+	state.servedBy = state.upstream
 	c.attachUpstream(rc) // so that a shutdown aborts both connections
 	c.copyBothWays(rc)
 }
 
 // dialAnyUpstream connects to a row, trying each in turn.
-func (c *clientConn) dialAnyUpstream(t *requestState) (*upstreamConn, error) {
+func (c *clientConn) dialAnyUpstream(state *requestState) (*upstreamConn, error) {
 	for {
-		if err := t.claimUpstream(c.ctx); err != nil {
+		if err := state.claimUpstream(c.ctx); err != nil {
 			return nil, err
 		}
-		rc, err := c.proxy.dial(c.ctx, t.upstream.Addr)
+		rc, err := c.proxy.dial(c.ctx, state.upstream.Addr)
 		if err == nil {
 			return rc, nil
 		}
 		if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault
 			return nil, errClientGone
 		}
-		if err := t.handleFailure(t.upstream, err, sentNothing, true); err != nil {
+		if err := state.handleFailure(state.upstream, err, sentNothing, true); err != nil {
 			return nil, err
 		}
 	}
@@ -63,8 +63,8 @@ func (c *clientConn) copyBothWays(rc *upstreamConn) {
 	if !ok {
 		return
 	}
-	var up sync.WaitGroup
-	up.Go(func() {
+	var upload sync.WaitGroup
+	upload.Go(func() {
 		if _, err := io.Copy(rc.TCPConn, client); err != nil {
 			rc.SetDeadline(longAgo) // fails only on a closed connection, like the calls below
 			return
@@ -77,5 +77,5 @@ func (c *clientConn) copyBothWays(rc *upstreamConn) {
 		client.CloseWrite()
 		c.setTimeout(c.proxy.cfg.QuietTimeout)
 	}
-	up.Wait()
+	upload.Wait()
 }

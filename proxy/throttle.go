@@ -116,9 +116,9 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 	path, host := s.healthEndpoint(u)
 	t.probedAt = time.Now()
 	p.probeHealth(ctx, u, path, host, s.HealthTimeout)
-	now, was := time.Now(), u.capacity()
+	now, previous := time.Now(), u.capacity()
 	ratio := float64(now.Sub(t.probedAt)) / float64(s.HealthTimeout)
-	capacity := t.nextCapacity(was, u.limit, inFlight, ratio, now)
+	capacity := t.nextCapacity(previous, u.limit, inFlight, ratio, now)
 	if unthrottled && ratio < 1 && (ratio < fastProbeRatio || s.queue.waiting.Load() == 0) {
 		capacity = u.limit
 	}
@@ -126,11 +126,11 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 		s.queue.throttledAt.Store(&now)
 	}
 	u.setCapacity(capacity)
-	for range min(int64(capacity)-int64(was), s.queue.waiting.Load()) {
+	for range min(int64(capacity)-int64(previous), s.queue.waiting.Load()) {
 		s.queue.notifyRelease()
 	}
 	switch {
-	case capacity < was && !t.logged:
+	case capacity < previous && !t.logged:
 		t.logged = true
 		p.cfg.Logger.Warn("container throttled", "service", s.Name, "number", u.Number, "reason", "requests are piling up and the health check is slow")
 	case capacity == u.limit && t.logged:

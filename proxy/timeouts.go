@@ -322,7 +322,7 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 	defer tick.Stop()
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	interval, next, nextThrottleCheck, responses := sweepInterval, int64(0), int64(0), p.upstreamResponseCount()
+	interval, nextMaintenance, nextThrottleCheck, responses := sweepInterval, int64(0), int64(0), p.upstreamResponseCount()
 	for {
 		select {
 		case <-ctx.Done():
@@ -332,11 +332,11 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 		}
 		now := r.elapsedMillis()
 		r.now.Store(now)
-		if now >= next {
-			next = now + 1000
-			all := p.upstreamResponseCount()
-			p.retryBudget.refill(all - responses)
-			responses = all
+		if now >= nextMaintenance {
+			nextMaintenance = now + 1000
+			total := p.upstreamResponseCount()
+			p.retryBudget.refill(total - responses)
+			responses = total
 			p.pipes.trim(now)
 			p.expireIdle(now - upstreamIdleTimeout.Milliseconds())
 		}
@@ -353,11 +353,11 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 }
 
 // expireIdle closes the upstream connections that became idle before tick.
-func (p *Proxy) expireIdle(tick int64) {
+func (p *Proxy) expireIdle(cutoff int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, u := range p.pool {
-		u.idle.expire(tick)
+	for _, u := range p.upstreams {
+		u.idle.expire(cutoff)
 	}
 }
 

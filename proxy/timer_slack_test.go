@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestThreadsWakeTogether checks that Tune sets the timer slack of both existing and new threads.
-func TestThreadsWakeTogether(t *testing.T) {
+// TestTuneSetsTimerSlackOfAllThreads checks that Tune sets the timer slack of both existing and new threads.
+func TestTuneSetsTimerSlackOfAllThreads(t *testing.T) {
 	if _, _, err := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0); errors.Is(err, syscall.ENOTSUP) {
 		t.Skip("not supported with cgo, which the race detector needs")
 	}
 	Tune()
-	var there, done sync.WaitGroup
-	there.Add(8)
+	var started, done sync.WaitGroup
+	started.Add(8)
 	for range 8 {
 		done.Go(func() {
 			runtime.LockOSThread() // the thread exits with this goroutine
-			there.Done()
-			there.Wait()
+			started.Done()
+			started.Wait()
 			if slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil || time.Duration(slack) != TimerSlack {
 				t.Errorf("timer slack = %v, want %v: %v", time.Duration(slack), TimerSlack, err)
 			}

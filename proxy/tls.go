@@ -77,8 +77,8 @@ type tlsConn struct {
 // handshake and does not block.
 func rejectConn(conn net.Conn) {
 	if raw := rawSocket(conn); raw != nil {
-		full := errTooManyConns.append(nil, nil, true)
-		if err := raw.Control(func(fd uintptr) { send(fd, full, 0) }); err == nil {
+		response := errTooManyConns.append(nil, nil, true)
+		if err := raw.Control(func(fd uintptr) { send(fd, response, 0) }); err == nil {
 			conn.(*net.TCPConn).CloseWrite() // Close follows immediately
 		}
 	}

@@ -166,7 +166,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	if n := serial(); n != 1 {
 		t.Fatalf("serial = %d, want 1", n)
 	}
-	until := func(want int64) {
+	awaitSerial := func(want int64) {
 		t.Helper()
 		deadline := time.Now().Add(10 * time.Second)
 		for serial() != want {
@@ -176,7 +176,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		}
 	}
 	writeCertFiles(t, dir, 2)
-	until(2)
+	awaitSerial(2)
 	if err := os.WriteFile(filepath.Join(dir, "key.pem"), []byte("none"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -186,5 +186,5 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		}
 	}
 	writeCertFiles(t, dir, 3)
-	until(3)
+	awaitSerial(3)
 }

@@ -80,18 +80,18 @@ type turnAllocator struct {
 	leaseWaiters atomic.Int64 // requests waiting for a lease
 	leaseSize    atomic.Int64 // size of the last lease
 
-	kick chan struct{}
-	quit chan struct{}
+	wakeup chan struct{}
+	quit   chan struct{}
 
-	mu      sync.Mutex
-	filled  chan struct{} // closed and replaced when a command completes
-	waiting []chan uint64 // requests waiting for exact turns
+	mu          sync.Mutex
+	commandDone chan struct{} // closed and replaced when a command completes
+	waiting     []chan uint64 // requests waiting for exact turns
 }
 
 func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turnAllocator {
 	h := fnv.New64a()
 	h.Write([]byte(node + "\x00" + name))
-	t := &turnAllocator{name: name, source: source, seq: seq, kick: make(chan struct{}, 1), quit: make(chan struct{}), filled: make(chan struct{}), first: h.Sum64() >> 16}
+	t := &turnAllocator{name: name, source: source, seq: seq, wakeup: make(chan struct{}, 1), quit: make(chan struct{}), commandDone: make(chan struct{}), first: h.Sum64() >> 16}
 	t.local.Store(t.first)
 	t.current.Store(&turnLease{})
 	return t
@@ -120,14 +120,14 @@ func (t *turnAllocator) waitForLease(ctx context.Context) (uint64, Source) {
 		defer timeout.Stop()
 		for t.localSince.Load() == 0 {
 			t.mu.Lock()
-			filled := t.filled
+			commandDone := t.commandDone
 			t.mu.Unlock()
 			if turn, ok := t.spend(); ok {
 				return turn, Leased
 			}
 			t.requestLease()
 			select {
-			case <-filled:
+			case <-commandDone:
 				continue
 			case <-timeout.C:
 				t.fallBackToLocal()
@@ -193,7 +193,7 @@ func (t *turnAllocator) spent(s Source) uint64 {
 
 func (t *turnAllocator) wakeRefiller() {
 	select {
-	case t.kick <- struct{}{}:
+	case t.wakeup <- struct{}{}:
 	default:
 	}
 }

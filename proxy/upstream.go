@@ -46,11 +46,11 @@ const (
 // claim reserves a slot for a request, unless the row is draining, ejected or full.
 func (u *upstream) claim() bool {
 	for {
-		was := u.state.Load()
-		if was >= u.capacity() {
+		state := u.state.Load()
+		if state >= u.capacity() {
 			return false
 		}
-		if u.state.CompareAndSwap(was, was+1) {
+		if u.state.CompareAndSwap(state, state+1) {
 			return true
 		}
 	}
@@ -59,11 +59,11 @@ func (u *upstream) claim() bool {
 // claimEjected is like claim, but ignores an ejection.
 func (u *upstream) claimEjected() bool {
 	for {
-		was := u.state.Load()
-		if was&^stateEjected >= u.capacity() {
+		state := u.state.Load()
+		if state&^stateEjected >= u.capacity() {
 			return false
 		}
-		if u.state.CompareAndSwap(was, was+1) {
+		if u.state.CompareAndSwap(state, state+1) {
 			return true
 		}
 	}

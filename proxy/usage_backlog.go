@@ -25,23 +25,23 @@ type usageBacklog []usageSample
 // windows of the default length. Older usage is merged into the first sample.
 const maxBacklog = 600
 
-func (b *usageBacklog) push(t usageSample) {
-	all := *b
-	switch n := len(all); {
-	case t == usageSample{at: t.at}:
-	case n > 0 && t.at.Sub(all[n-1].at) < reportInterval:
-		all[n-1].add(t)
+func (b *usageBacklog) push(sample usageSample) {
+	samples := *b
+	switch n := len(samples); {
+	case sample == usageSample{at: sample.at}:
+	case n > 0 && sample.at.Sub(samples[n-1].at) < reportInterval:
+		samples[n-1].add(sample)
 	case n == maxBacklog:
-		all[0].add(all[1])
-		*b = append(slices.Delete(all, 1, 2), t)
+		samples[0].add(samples[1])
+		*b = append(slices.Delete(samples, 1, 2), sample)
 	default:
-		*b = append(all, t)
+		*b = append(samples, sample)
 	}
 }
 
 // pop removes and returns the newest sample, which autoscaling needs first.
-func (b *usageBacklog) pop() (t usageSample) {
+func (b *usageBacklog) pop() (sample usageSample) {
 	last := len(*b) - 1
-	t, *b = (*b)[last], (*b)[:last]
-	return t
+	sample, *b = (*b)[last], (*b)[:last]
+	return sample
 }

@@ -46,16 +46,16 @@ func testQueuedRequestUsesNewRow(t *testing.T) {
 // TestQueueServesAllWaiters sends many concurrent requests to one row with a single slot. No wakeup
 // may be lost and no request rejected.
 func TestQueueServesAllWaiters(t *testing.T) {
-	var inside, limit atomic.Int64
+	var concurrent, maxConcurrent atomic.Int64
 	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(startBackend(t, 1, func(http.ResponseWriter, *http.Request) {
-		if n := inside.Add(1); n > limit.Load() {
-			limit.Store(n)
+		if n := concurrent.Add(1); n > maxConcurrent.Load() {
+			maxConcurrent.Store(n)
 		}
-		inside.Add(-1)
+		concurrent.Add(-1)
 	})))
-	var probes sync.WaitGroup
+	var clients sync.WaitGroup
 	for range 16 {
-		probes.Go(func() {
+		clients.Go(func() {
 			for range 200 {
 				resp, err := testClient.Get(p.url + "/")
 				if err != nil {
@@ -69,58 +69,58 @@ func TestQueueServesAllWaiters(t *testing.T) {
 			}
 		})
 	}
-	probes.Wait()
+	clients.Wait()
 	testClient.CloseIdleConnections()
-	if limit.Load() != 1 {
-		t.Errorf("%d concurrent requests, want 1", limit.Load())
+	if maxConcurrent.Load() != 1 {
+		t.Errorf("%d concurrent requests, want 1", maxConcurrent.Load())
 	}
 }
 
 // TestWaitersPassWakeupOn checks that a wakeup that one waiter cannot use reaches another.
 func TestWaitersPassWakeupOn(t *testing.T) {
-	l := newWaitQueue(8)
+	queue := newWaitQueue(8)
 	never := func() <-chan struct{} { return nil }
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiting sync.WaitGroup
 	for range 4 { // these waiters are first in the queue
 		waiting.Go(func() {
-			if l.wait(ctx, testTimeout, never, func() bool { return false }) == nil {
+			if queue.wait(ctx, testTimeout, never, func() bool { return false }) == nil {
 				t.Error("a waiter succeeded although its claim always fails")
 			}
 		})
 	}
-	testutil.WaitFor(t, "four wait", func() bool { return l.waiting.Load() == 4 })
+	testutil.WaitFor(t, "four wait", func() bool { return queue.waiting.Load() == 4 })
 	served := make(chan struct{})
 	var capacity atomic.Bool
 	waiting.Go(func() {
-		if err := l.wait(ctx, testTimeout, never, capacity.Load); err != nil {
+		if err := queue.wait(ctx, testTimeout, never, capacity.Load); err != nil {
 			t.Error(err)
 		}
 		close(served)
 	})
-	testutil.WaitFor(t, "five wait", func() bool { return l.waiting.Load() == 5 })
+	testutil.WaitFor(t, "five wait", func() bool { return queue.waiting.Load() == 5 })
 	capacity.Store(true)
-	l.notifyRelease()
+	queue.notifyRelease()
 	await(t, served, "the last waiter to be served")
 	cancel()
 	waiting.Wait()
 }
 
 func TestWaitersPollAfterLostWakeup(t *testing.T) {
-	l := newWaitQueue(8)
+	queue := newWaitQueue(8)
 	var capacity atomic.Bool
-	looked := make(chan struct{}, 1)
+	attempted := make(chan struct{}, 1)
 	served := make(chan error, 1)
 	go func() {
-		served <- l.wait(t.Context(), testTimeout, func() <-chan struct{} { return nil }, func() bool {
+		served <- queue.wait(t.Context(), testTimeout, func() <-chan struct{} { return nil }, func() bool {
 			select {
-			case looked <- struct{}{}:
+			case attempted <- struct{}{}:
 			default:
 			}
 			return capacity.Load()
 		})
 	}()
-	await(t, looked, "the first claim attempt")
+	await(t, attempted, "the first claim attempt")
 	capacity.Store(true)
 	if err := await(t, served, "the next poll"); err != nil {
 		t.Error(err)

@@ -30,55 +30,55 @@ func TestWireVersions(t *testing.T) {
 
 // TestWirePipelines checks that pipelined requests are served one at a time, in order.
 func TestWirePipelines(t *testing.T) {
-	const gotSecond = "GET /second HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"
+	const forwardedSecond = "GET /second HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"
 	const one, two, three = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n2", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n3"
-	const post, gotPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello"
-	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n"
+	const post, forwardedPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello"
+	const chunked, forwardedChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\nX: 1\r\n\r\n"
 	runWireCases(t, []wireCase{
-		{name: "two", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: gotSecond, reply: two}}, want: one + two},
-		{name: "bodies between", sent: post + getRequest + post, row: []upstreamStep{{expect: gotPost, reply: one}, {expect: forwardedGet, reply: two}, {expect: gotPost, reply: three}}, want: one + two + three},
-		{name: "chunks between", sent: chunked + "\r\n" + getRequest + chunked, row: []upstreamStep{{expect: gotChunked, reply: one}, {expect: forwardedGet, reply: two}, {expect: gotChunked, reply: three}}, want: one + two + three},
-		{name: "a row that closes between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n1"}, {expect: gotSecond, reply: two, newConn: true}}, want: one + two},
-		{name: "a bad response between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}, {expect: gotSecond, reply: two, newConn: true}}, want: errorResponse(502, errBadResponse, "") + two},
+		{name: "two", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: forwardedSecond, reply: two}}, want: one + two},
+		{name: "bodies between", sent: post + getRequest + post, row: []upstreamStep{{expect: forwardedPost, reply: one}, {expect: forwardedGet, reply: two}, {expect: forwardedPost, reply: three}}, want: one + two + three},
+		{name: "chunks between", sent: chunked + "\r\n" + getRequest + chunked, row: []upstreamStep{{expect: forwardedChunked, reply: one}, {expect: forwardedGet, reply: two}, {expect: forwardedChunked, reply: three}}, want: one + two + three},
+		{name: "a row that closes between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n1"}, {expect: forwardedSecond, reply: two, newConn: true}}, want: one + two},
+		{name: "a bad response between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}, {expect: forwardedSecond, reply: two, newConn: true}}, want: errorResponse(502, errBadResponse, "") + two},
 		{name: "followed by a rejected request", sent: getRequest + "GET / HTTP/1.1\r\nHost : h\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}}, want: one + errorAndClose(400, errField), closesClient: true},
-		{name: "followed by half a request", sent: getRequest + "GET /second HT", row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: gotSecond, reply: two}}, want: one, more: []clientStep{{"TP/1.1\r\nHost: h\r\n\r\n", two}}},
+		{name: "followed by half a request", sent: getRequest + "GET /second HT", row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: forwardedSecond, reply: two}}, want: one, more: []clientStep{{"TP/1.1\r\nHost: h\r\n\r\n", two}}},
 		{name: "after a declined upgrade", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n" + secondRequest,
-			row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", reply: one}, {expect: gotSecond, reply: two}}, want: one + two},
+			row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", reply: one}, {expect: forwardedSecond, reply: two}}, want: one + two},
 	})
 }
 
 // TestWireBodies checks that a body that arrives after its header is streamed, and may get an early
 // response.
 func TestWireBodies(t *testing.T) {
-	const post, gotPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\n"
-	const wait, gotWait = "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\n{proxy}Content-Length: 5\r\n\r\n"
-	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n"
-	const go100, early, hint = "HTTP/1.1 100 Continue\r\n\r\n", "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\n\r\nno", "HTTP/1.1 103 Early Hints\r\n\r\n"
-	const earlyEnd = "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno"
+	const post, forwardedPost = "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\n"
+	const expecting, forwardedExpecting = "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\nContent-Length: 5\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-Continue\r\n{proxy}Content-Length: 5\r\n\r\n"
+	const chunked, forwardedChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n"
+	const continue100, early, hint = "HTTP/1.1 100 Continue\r\n\r\n", "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\n\r\nno", "HTTP/1.1 103 Early Hints\r\n\r\n"
+	const earlyWithClose = "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno"
 	runWireCases(t, []wireCase{
-		{name: "a length, later", sent: post, row: []upstreamStep{{expect: gotPost, reply: hint}, {expect: "hello", reply: emptyResponse}}, want: hint, more: []clientStep{{"hello", emptyResponse}}},
-		{name: "chunks, later", sent: chunked, row: []upstreamStep{{expect: gotChunked, reply: hint}, {expect: "5\r\nhello\r\n", reply: hint}, {expect: "0\r\n\r\n", reply: emptyResponse}}, want: hint, more: []clientStep{{"5\r\nhello\r\n", hint}, {"0\r\n\r\n", emptyResponse}}},
-		{name: "a chunk in pieces", sent: chunked, row: []upstreamStep{{expect: gotChunked, reply: hint}, {expect: "2\r\nhe\r\n", reply: hint}, {expect: "3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: hint, more: []clientStep{{"5;a\r\nhe", hint}, {"llo\r\n0\r\n\r\n", emptyResponse}}},
-		{name: "100-continue", sent: wait, row: []upstreamStep{{expect: gotWait, reply: go100}, {expect: "hello", reply: emptyResponse}}, want: go100, more: []clientStep{{"hello", emptyResponse}}},
-		{name: "100-continue and 103", sent: wait, row: []upstreamStep{{expect: gotWait, reply: hint + go100}, {expect: "hello", reply: emptyResponse}}, want: hint + go100, more: []clientStep{{"hello", emptyResponse}}},
-		{name: "100-continue with the body already sent", sent: wait + "hello", row: []upstreamStep{{expect: gotWait + "hello", reply: go100 + emptyResponse}}, want: go100 + emptyResponse},
-		{name: "no 100-continue", sent: wait, row: []upstreamStep{{expect: gotWait, reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "a response before the body", sent: post, row: []upstreamStep{{expect: gotPost, reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "a response within the body", sent: post + "he", row: []upstreamStep{{expect: gotPost + "he", reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "a response within the chunks", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: gotChunked + "5\r\nhello\r\n", reply: early}}, want: earlyEnd, closesClient: true, closesUpstream: true},
-		{name: "a bad response before the body", sent: post, row: []upstreamStep{{expect: gotPost, reply: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"}}, want: errorAndClose(502, errBadResponse), closesClient: true, closesUpstream: true},
-		{name: "a bad chunk after a response", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: gotChunked + "5\r\nhello\r\n", reply: hint}}, want: hint, more: []clientStep{{"zz\r\n" + secondRequest, errorAndClose(400, errChunk)}}, closesClient: true, closesUpstream: true},
+		{name: "a length, later", sent: post, row: []upstreamStep{{expect: forwardedPost, reply: hint}, {expect: "hello", reply: emptyResponse}}, want: hint, more: []clientStep{{"hello", emptyResponse}}},
+		{name: "chunks, later", sent: chunked, row: []upstreamStep{{expect: forwardedChunked, reply: hint}, {expect: "5\r\nhello\r\n", reply: hint}, {expect: "0\r\n\r\n", reply: emptyResponse}}, want: hint, more: []clientStep{{"5\r\nhello\r\n", hint}, {"0\r\n\r\n", emptyResponse}}},
+		{name: "a chunk in pieces", sent: chunked, row: []upstreamStep{{expect: forwardedChunked, reply: hint}, {expect: "2\r\nhe\r\n", reply: hint}, {expect: "3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: hint, more: []clientStep{{"5;a\r\nhe", hint}, {"llo\r\n0\r\n\r\n", emptyResponse}}},
+		{name: "100-continue", sent: expecting, row: []upstreamStep{{expect: forwardedExpecting, reply: continue100}, {expect: "hello", reply: emptyResponse}}, want: continue100, more: []clientStep{{"hello", emptyResponse}}},
+		{name: "100-continue and 103", sent: expecting, row: []upstreamStep{{expect: forwardedExpecting, reply: hint + continue100}, {expect: "hello", reply: emptyResponse}}, want: hint + continue100, more: []clientStep{{"hello", emptyResponse}}},
+		{name: "100-continue with the body already sent", sent: expecting + "hello", row: []upstreamStep{{expect: forwardedExpecting + "hello", reply: continue100 + emptyResponse}}, want: continue100 + emptyResponse},
+		{name: "no 100-continue", sent: expecting, row: []upstreamStep{{expect: forwardedExpecting, reply: early}}, want: earlyWithClose, closesClient: true, closesUpstream: true},
+		{name: "a response before the body", sent: post, row: []upstreamStep{{expect: forwardedPost, reply: early}}, want: earlyWithClose, closesClient: true, closesUpstream: true},
+		{name: "a response within the body", sent: post + "he", row: []upstreamStep{{expect: forwardedPost + "he", reply: early}}, want: earlyWithClose, closesClient: true, closesUpstream: true},
+		{name: "a response within the chunks", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: forwardedChunked + "5\r\nhello\r\n", reply: early}}, want: earlyWithClose, closesClient: true, closesUpstream: true},
+		{name: "a bad response before the body", sent: post, row: []upstreamStep{{expect: forwardedPost, reply: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"}}, want: errorAndClose(502, errBadResponse), closesClient: true, closesUpstream: true},
+		{name: "a bad chunk after a response", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: forwardedChunked + "5\r\nhello\r\n", reply: hint}}, want: hint, more: []clientStep{{"zz\r\n" + secondRequest, errorAndClose(400, errChunk)}}, closesClient: true, closesUpstream: true},
 	})
 }
 
 // TestWireUpgrade checks that WebSocket data is relayed unchanged in both directions.
 func TestWireUpgrade(t *testing.T) {
-	const send = "GET /ws HTTP/1.1\r\nHost: h\r\nConnection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Key: a\r\n\r\n"
+	const request = "GET /ws HTTP/1.1\r\nHost: h\r\nConnection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Key: a\r\n\r\n"
 	const forwarded = "GET /ws HTTP/1.1\r\nHost: h\r\nSec-WebSocket-Key: a\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	const reply = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: WebSocket\r\nConnection: upgrade\r\nSec-WebSocket-Accept: b\r\nX-Orch-Node: forged\r\n\r\n"
-	const got = "HTTP/1.1 101 Switching Protocols\r\nSec-WebSocket-Accept: b\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+	const want = "HTTP/1.1 101 Switching Protocols\r\nSec-WebSocket-Accept: b\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	runWireCases(t, []wireCase{
-		{name: "after the response", sent: send, row: []upstreamStep{{expect: forwarded, reply: reply}, {expect: "GET /", reply: "\x00HTTP", hangup: true}}, want: got, more: []clientStep{{"GET /", "\x00HTTP"}}, closesClient: true},
-		{name: "together with the response", sent: send + "early", row: []upstreamStep{{expect: forwarded, reply: reply + "hello"}, {expect: "early", hangup: true}}, want: got + "hello", closesClient: true},
+		{name: "after the response", sent: request, row: []upstreamStep{{expect: forwarded, reply: reply}, {expect: "GET /", reply: "\x00HTTP", hangup: true}}, want: want, more: []clientStep{{"GET /", "\x00HTTP"}}, closesClient: true},
+		{name: "together with the response", sent: request + "early", row: []upstreamStep{{expect: forwarded, reply: reply + "hello"}, {expect: "early", hangup: true}}, want: want + "hello", closesClient: true},
 	})
 }

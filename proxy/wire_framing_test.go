@@ -77,7 +77,7 @@ func TestWireFraming(t *testing.T) {
 func TestWireNormalization(t *testing.T) {
 	const post = "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello"
 	var cases []wireCase
-	for _, c := range []struct{ name, sent, saw string }{
+	for _, c := range []struct{ name, sent, forwarded string }{
 		{"a request", getRequest, forwardedGet},
 		{"empty lines before it", "\r\n\r\n" + getRequest, forwardedGet},
 		{"a body", "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", post},
@@ -88,7 +88,7 @@ func TestWireNormalization(t *testing.T) {
 		{"bytes above ASCII in a value", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \xe9\t\xff\r\n{proxy}\r\n"},
 		{"an empty value", "GET / HTTP/1.1\r\nHost: h\r\nX:\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: \r\n{proxy}\r\n"},
 	} {
-		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.saw, reply: emptyResponse}}, want: emptyResponse})
+		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.forwarded, reply: emptyResponse}}, want: emptyResponse})
 	}
 	runWireCases(t, cases)
 }

@@ -77,8 +77,8 @@ func TestWireTrusted(t *testing.T) {
 // responseFields lists response header fields, their forwarded form, and whether the upstream
 // connection is closed.
 var responseFields = []struct {
-	name, says, got string
-	spent           bool
+	name, reply, got string
+	spent            bool
 }{
 	{"unknown fields", "Server: x\r\nSet-Cookie: a\r\nset-cookie: b\r\nX: \xe9\r\n", "Server: x\r\nSet-Cookie: a\r\nset-cookie: b\r\nX: \xe9\r\n", false},
 	{"hop by hop", "Keep-Alive: timeout=5\r\nProxy-Connection: close\r\nProxy-Authenticate: a\r\nConnection: keep-alive\r\nX: 1\r\n", "X: 1\r\n", false},
@@ -94,7 +94,7 @@ var responseFields = []struct {
 func TestWireResponseHeaders(t *testing.T) {
 	var cases []wireCase
 	for _, c := range responseFields {
-		cases = append(cases, wireCase{name: c.name, sent: getRequest, closesUpstream: c.spent, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n" + c.says + "Content-Length: 2\r\n\r\nok"}},
+		cases = append(cases, wireCase{name: c.name, sent: getRequest, closesUpstream: c.spent, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n" + c.reply + "Content-Length: 2\r\n\r\nok"}},
 			want: "HTTP/1.1 200 OK\r\n" + c.got + "Content-Length: 2\r\n\r\nok"})
 	}
 	runWireCases(t, cases)

@@ -17,7 +17,7 @@ func TestWireLimits(t *testing.T) {
 		return "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", n-len(around)) + "\r\n\r\n"
 	}
 	target := func(n int) string { return "/" + strings.Repeat("t", n-1) }
-	const chunked, gotChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n"
+	const chunked, forwardedChunked = "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Transfer-Encoding: chunked\r\n\r\n"
 	const hint = "HTTP/1.1 103 Early Hints\r\n\r\n"
 	tooLarge := errorAndClose(413, bodyTooLarge(5))
 	runWireCases(t, []wireCase{
@@ -36,34 +36,34 @@ func TestWireLimits(t *testing.T) {
 		{name: "a buffered body above the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", want: errorResponse(413, bodyTooLarge(5), "")},
 		{name: "an unsent body above the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 600\r\n\r\n" + secondRequest, want: tooLarge, closesClient: true},
 		{name: "a body above the limit that waits for 100", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 6\r\n\r\n", want: tooLarge, closesClient: true},
-		{name: "chunks at the limit", configure: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []upstreamStep{{expect: gotChunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: emptyResponse},
-		{name: "a chunk above the limit", configure: body, sent: chunked + "6\r\nhello!\r\n0\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: gotChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
-		{name: "chunks above the limit together", configure: body, sent: chunked + "3\r\nhel\r\n", row: []upstreamStep{{expect: gotChunked + "3\r\nhel\r\n", reply: hint}}, want: hint, more: []clientStep{{"3\r\nlo!\r\n0\r\n\r\n" + secondRequest, tooLarge}}, closesClient: true, closesUpstream: true},
-		{name: "a huge chunk size", configure: body, sent: chunked + "ffffffff\r\nhello!", row: []upstreamStep{{expect: gotChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
+		{name: "chunks at the limit", configure: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []upstreamStep{{expect: forwardedChunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "a chunk above the limit", configure: body, sent: chunked + "6\r\nhello!\r\n0\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
+		{name: "chunks above the limit together", configure: body, sent: chunked + "3\r\nhel\r\n", row: []upstreamStep{{expect: forwardedChunked + "3\r\nhel\r\n", reply: hint}}, want: hint, more: []clientStep{{"3\r\nlo!\r\n0\r\n\r\n" + secondRequest, tooLarge}}, closesClient: true, closesUpstream: true},
+		{name: "a huge chunk size", configure: body, sent: chunked + "ffffffff\r\nhello!", row: []upstreamStep{{expect: forwardedChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
 
 		{name: "a stalled request line", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HT", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
 		{name: "a stalled header", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HTTP/1.1\r\nHost: h\r\n", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
 		{name: "a stalled body", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n",
 			row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\n"}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
 		{name: "a stalled chunked body", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: chunked,
-			row: []upstreamStep{{expect: gotChunked}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
+			row: []upstreamStep{{expect: forwardedChunked}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
 	})
 }
 
 // TestWireLocalResponses covers requests that no row serves. The connection stays open if the
 // request's end is known.
 func TestWireLocalResponses(t *testing.T) {
-	closed := func(_ *Config, s *Service) { s.Routes = []string{"/honest"} }
+	noRoute := func(_ *Config, s *Service) { s.Routes = []string{"/honest"} }
 	runWireCases(t, []wireCase{
-		{name: "no service", configure: closed, sent: getRequest, want: errorResponse(404, errNoService, "")},
-		{name: "no service, and close", configure: closed, sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
-		{name: "no service, with a body", configure: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", want: errorResponse(404, errNoService, "")},
-		{name: "no service, with a body to come", configure: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 500\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
-		{name: "no service, with chunks", configure: closed, sent: "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
-		{name: "no service, HTTP/1.0 with keep-alive", configure: closed, sent: "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", want: errorResponse(404, errNoService, "Connection: keep-alive\r\n")},
-		{name: "no service, HEAD", configure: closed, sent: "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", want: withoutBody(errorResponse(404, errNoService, ""))},
-		{name: "no service, HEAD and close", configure: closed, sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + secondRequest, want: withoutBody(errorAndClose(404, errNoService)), closesClient: true},
-		{name: "the node itself", configure: closed, sent: "GET /-/alive HTTP/1.1\r\nHost: h\r\n\r\n", want: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"},
+		{name: "no service", configure: noRoute, sent: getRequest, want: errorResponse(404, errNoService, "")},
+		{name: "no service, and close", configure: noRoute, sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
+		{name: "no service, with a body", configure: noRoute, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", want: errorResponse(404, errNoService, "")},
+		{name: "no service, with a body to come", configure: noRoute, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 500\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
+		{name: "no service, with chunks", configure: noRoute, sent: "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n" + secondRequest, want: errorAndClose(404, errNoService), closesClient: true},
+		{name: "no service, HTTP/1.0 with keep-alive", configure: noRoute, sent: "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", want: errorResponse(404, errNoService, "Connection: keep-alive\r\n")},
+		{name: "no service, HEAD", configure: noRoute, sent: "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", want: withoutBody(errorResponse(404, errNoService, ""))},
+		{name: "no service, HEAD and close", configure: noRoute, sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + secondRequest, want: withoutBody(errorAndClose(404, errNoService)), closesClient: true},
+		{name: "the node itself", configure: noRoute, sent: "GET /-/alive HTTP/1.1\r\nHost: h\r\n\r\n", want: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"},
 		{name: "internals", sent: "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", want: errorResponse(403, errInternalPath, "")},
 		{name: "internals, in an absolute target", sent: "POST http://h/x/../api/v1/%5Fcrash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", want: errorResponse(403, errInternalPath, "")},
 	})

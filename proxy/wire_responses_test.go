@@ -73,7 +73,7 @@ func TestWireBadResponses(t *testing.T) {
 	}
 	const upgrade = "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	const upgraded = "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
-	for _, c := range []struct{ name, sent, saw, says string }{
+	for _, c := range []struct{ name, sent, forwarded, reply string }{
 		{"a body to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", okLine + "Content-Length: 5\r\n\r\nhello"},
 		{"chunks to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", okLine + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
 		{"an upgrade to something else", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n"},
@@ -84,7 +84,7 @@ func TestWireBadResponses(t *testing.T) {
 		if strings.HasPrefix(c.sent, "HEAD") {
 			got = withoutBody(got)
 		}
-		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.saw, reply: c.says}}, want: got, closesUpstream: true})
+		cases = append(cases, wireCase{name: c.name, sent: c.sent, row: []upstreamStep{{expect: c.forwarded, reply: c.reply}}, want: got, closesUpstream: true})
 	}
 	runWireCases(t, append(cases,
 		wireCase{name: "nothing at all", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, hangup: true}}, want: errorResponse(502, errUpstreamClosed, "")},
@@ -97,8 +97,8 @@ func TestWireBadResponses(t *testing.T) {
 // TestWireResponses checks that valid responses are forwarded in the form that the client's version
 // and request allow.
 func TestWireResponses(t *testing.T) {
-	const header, headGotten = "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"
-	const te, teGotten = "GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: TE\r\nTE: trailers\r\n\r\n"
+	const headRequest, forwardedHead = "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"
+	const te, forwardedTE = "GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: TE\r\nTE: trailers\r\n\r\n"
 	const chunks = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 	const framing = "Content-Length: 5\r\nTransfer-Encoding: chunked\r\nHost: i\r\nConnection: close\r\nSet-Cookie: a\r\nLocation: /\r\nX-Orch-Turn: 9\r\nTrailer: X\r\nCache-Control: no-store\r\n"
 	ok := func(fields string) string { return "HTTP/1.1 200 OK\r\n" + fields + "Content-Length: 2\r\n\r\nok" }
@@ -112,9 +112,9 @@ func TestWireResponses(t *testing.T) {
 		{name: "a row of HTTP/1.0 with keep-alive", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok"}}, want: ok("")},
 		{name: "a row that closes", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok("Connection: close\r\n")}}, want: ok(""), closesUpstream: true},
 
-		{name: "HEAD with a length", sent: header, row: []upstreamStep{{expect: headGotten, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"},
-		{name: "HEAD with chunked", sent: header, row: []upstreamStep{{expect: headGotten, reply: chunks}}, want: "HTTP/1.1 200 OK\r\n\r\n"},
-		{name: "HEAD with neither", sent: header, row: []upstreamStep{{expect: headGotten, reply: "HTTP/1.1 200 OK\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\n\r\n"},
+		{name: "HEAD with a length", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"},
+		{name: "HEAD with chunked", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: chunks}}, want: "HTTP/1.1 200 OK\r\n\r\n"},
+		{name: "HEAD with neither", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\n\r\n"},
 		{name: "204", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 204 No Content\r\n\r\n"}}, want: "HTTP/1.1 204 No Content\r\n\r\n"},
 		{name: "204 with a length of 0", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"}}, want: "HTTP/1.1 204 No Content\r\n\r\n"},
 		{name: "304", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 304 Not Modified\r\nETag: \"a\"\r\n\r\n"}}, want: "HTTP/1.1 304 Not Modified\r\nETag: \"a\"\r\n\r\n"},
@@ -125,8 +125,8 @@ func TestWireResponses(t *testing.T) {
 		{name: "103 and a bad response", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}}, want: "HTTP/1.1 103 Early Hints\r\n\r\n" + errorResponse(502, errBadResponse, ""), closesUpstream: true},
 
 		{name: "trailers without TE", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, want: chunks + "0\r\n\r\n"},
-		{name: "trailers", sent: te, row: []upstreamStep{{expect: teGotten, reply: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"},
-		{name: "trailers that frame or route", sent: te, row: []upstreamStep{{expect: teGotten, reply: chunks + "0\r\n" + framing + "X-Sum: 1\r\n\r\n"}}, want: chunks + "0\r\nX-Sum: 1\r\n\r\n"},
+		{name: "trailers", sent: te, row: []upstreamStep{{expect: forwardedTE, reply: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nTrailer: X-Sum\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 1\r\n\r\n"},
+		{name: "trailers that frame or route", sent: te, row: []upstreamStep{{expect: forwardedTE, reply: chunks + "0\r\n" + framing + "X-Sum: 1\r\n\r\n"}}, want: chunks + "0\r\nX-Sum: 1\r\n\r\n"},
 
 		// A truncated response must close the client connection, because there is no other way to
 		// signal it.
@@ -138,6 +138,6 @@ func TestWireResponses(t *testing.T) {
 		// Data after a delivered response must not be used as the next response.
 		{name: "an unsolicited response", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok(""), lateReply: "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nanother"}}, want: ok(""), closesUpstream: true},
 		{name: "a body of a 204, late", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 204 No Content\r\n\r\n", lateReply: "hello"}}, want: "HTTP/1.1 204 No Content\r\n\r\n", closesUpstream: true},
-		{name: "a body of a HEAD, late", sent: header, row: []upstreamStep{{expect: headGotten, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", lateReply: "hello"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", closesUpstream: true},
+		{name: "a body of a HEAD, late", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", lateReply: "hello"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", closesUpstream: true},
 	})
 }

@@ -195,10 +195,10 @@ type wireRow struct {
 	late      chan struct{} // closed once the late reply has been sent
 	serving   sync.WaitGroup
 
-	mu     sync.Mutex
-	at     int // index of the next step
-	quit   string
-	faults []string
+	mu            sync.Mutex
+	at            int // index of the next step
+	finalConnAddr string
+	faults        []string
 }
 
 func startWireRow(t *testing.T, steps []upstreamStep) *wireRow {
@@ -223,7 +223,7 @@ func (r *wireRow) accept() {
 			return
 		}
 		r.mu.Lock()
-		last := c.RemoteAddr().String() == r.quit
+		last := c.RemoteAddr().String() == r.finalConnAddr
 		r.mu.Unlock()
 		if last {
 			closeWithReset(c)
@@ -336,7 +336,7 @@ func (r *wireRow) finish(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.quit = c.LocalAddr().String()
+	r.finalConnAddr = c.LocalAddr().String()
 	r.mu.Unlock()
 	r.serving.Wait()
 	c.Close()

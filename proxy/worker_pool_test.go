@@ -12,19 +12,19 @@ func TestWorkerPoolServesConcurrentlyAndKeepsFewIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var started atomic.Int32
 		done := make(chan struct{})
-		c := newWorkerPool(func(net.Conn) { started.Add(1); <-done })
-		defer c.close()
+		pool := newWorkerPool(func(net.Conn) { started.Add(1); <-done })
+		defer pool.close()
 		defer close(done)
 		want := func(served, idle int32) {
 			t.Helper()
 			synctest.Wait()
-			if started.Load() != served || c.idle.Load() != idle {
-				t.Fatalf("%d served and %d idle, want %d and %d", started.Load(), c.idle.Load(), served, idle)
+			if started.Load() != served || pool.idle.Load() != idle {
+				t.Fatalf("%d served and %d idle, want %d and %d", started.Load(), pool.idle.Load(), served, idle)
 			}
 		}
 		const many = 3 * maxIdleWorkers
 		for range many {
-			c.dispatch(new(net.TCPConn))
+			pool.dispatch(new(net.TCPConn))
 		}
 		want(many, 0)
 		for range many {
@@ -32,7 +32,7 @@ func TestWorkerPoolServesConcurrentlyAndKeepsFewIdle(t *testing.T) {
 			synctest.Wait()
 		}
 		want(many, maxIdleWorkers)
-		c.dispatch(new(net.TCPConn))
+		pool.dispatch(new(net.TCPConn))
 		want(many+1, maxIdleWorkers-1)
 		time.Sleep(workerLifetime)
 		want(many+1, 0)

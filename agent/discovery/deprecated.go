@@ -3,10 +3,10 @@ package discovery
 import "net/netip"
 
 // Deprecated: Use [Discovery.Allows].
-func (dy *Discovery) May(a netip.Addr) bool { return dy.Allows(a) }
+func (d *Discovery) May(a netip.Addr) bool { return d.Allows(a) }
 
 // Deprecated: Use [Discovery.DNSAddress].
-func (dy *Discovery) First() netip.Addr { return dy.DNSAddress() }
+func (d *Discovery) First() netip.Addr { return d.DNSAddress() }
 
 // Deprecated: Use [Discovery.ProxyAddress].
-func (dy *Discovery) Entry() string { return dy.ProxyAddress() }
+func (d *Discovery) Entry() string { return d.ProxyAddress() }

@@ -66,101 +66,101 @@ func Open(cfg Config) *Discovery {
 	if cfg.Bridge == "" {
 		cfg.Bridge = "docker0"
 	}
-	n := &Discovery{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge}, faults: map[string]string{}}
+	d := &Discovery{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge}, faults: map[string]string{}}
 	b, err := acquireBlock(cfg.Folder)
 	if err != nil {
-		n.setFault("", err)
-		return n
+		d.setFault("", err)
+		return d
 	}
-	n.block = b
-	return n
+	d.block = b
+	return d
 }
 
 // Run serves DNS and maintains the service listeners until ctx is done. It releases the address
 // block when held is done, so that the node's next process can acquire it while this one still
 // serves.
-func (dy *Discovery) Run(ctx, held context.Context) error {
-	if dy.block == nil {
+func (d *Discovery) Run(ctx, held context.Context) error {
+	if d.block == nil {
 		return nil
 	}
-	defer context.AfterFunc(held, dy.Close)()
+	defer context.AfterFunc(held, d.Close)()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return dy.runDNS(ctx) })
-	g.Go(func() error { return dy.runListeners(ctx) })
+	g.Go(func() error { return d.runDNS(ctx) })
+	g.Go(func() error { return d.runListeners(ctx) })
 	return g.Wait()
 }
 
 // Close releases the address block.
-func (dy *Discovery) Close() {
-	if dy != nil && dy.block != nil {
-		dy.block.release()
+func (d *Discovery) Close() {
+	if d != nil && d.block != nil {
+		d.block.release()
 	}
 }
 
 // Block returns the range of service addresses, or the zero Prefix if there is none.
-func (dy *Discovery) Block() netip.Prefix {
-	if dy == nil || dy.block == nil {
+func (d *Discovery) Block() netip.Prefix {
+	if d == nil || d.block == nil {
 		return netip.Prefix{}
 	}
-	return dy.block.prefix
+	return d.block.prefix
 }
 
 // Address returns the address of the service with the given number, or the zero Addr if it has
 // none.
-func (dy *Discovery) Address(number int) netip.Addr {
-	if !dy.Block().IsValid() {
+func (d *Discovery) Address(number int) netip.Addr {
+	if !d.Block().IsValid() {
 		return netip.Addr{}
 	}
-	return dy.block.serviceAddr(number)
+	return d.block.serviceAddr(number)
 }
 
 // DNSAddress returns the address of the DNS server, or the zero Addr if there is none.
-func (dy *Discovery) DNSAddress() netip.Addr {
-	if !dy.Block().IsValid() {
+func (d *Discovery) DNSAddress() netip.Addr {
+	if !d.Block().IsValid() {
 		return netip.Addr{}
 	}
-	return dy.block.firstAddr()
+	return d.block.firstAddr()
 }
 
 // ProxyAddress returns the address at which containers reach the routes of all services, or "".
-func (dy *Discovery) ProxyAddress() string {
-	if !dy.Block().IsValid() {
+func (d *Discovery) ProxyAddress() string {
+	if !d.Block().IsValid() {
 		return ""
 	}
-	return net.JoinHostPort(dy.block.firstAddr().String(), "80")
+	return net.JoinHostPort(d.block.firstAddr().String(), "80")
 }
 
 // State reports why names or ports cannot be served, and since when. The reason is empty if all is
 // well.
-func (dy *Discovery) State() (reason string, since time.Time) {
-	if dy == nil {
+func (d *Discovery) State() (reason string, since time.Time) {
+	if d == nil {
 		return "", time.Time{}
 	}
-	dy.mu.Lock()
-	defer dy.mu.Unlock()
-	for addr, fault := range dy.faults { // reporting one fault is enough
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for addr, fault := range d.faults { // reporting one fault is enough
 		if addr != "" {
 			fault = addr + ": " + fault
 		}
-		return fault, dy.since
+		return fault, d.since
 	}
 	return "", time.Time{}
 }
 
 // setFault records that addr cannot be served, or clears the fault if err is nil.
-func (dy *Discovery) setFault(addr string, err error) {
-	dy.mu.Lock()
-	defer dy.mu.Unlock()
-	was, known := dy.faults[addr]
+func (d *Discovery) setFault(addr string, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	previous, known := d.faults[addr]
 	switch {
 	case err == nil:
-		delete(dy.faults, addr)
-	case !known || was != err.Error():
-		if len(dy.faults) == 0 {
-			dy.since = time.Now()
+		delete(d.faults, addr)
+	case !known || previous != err.Error():
+		if len(d.faults) == 0 {
+			d.since = time.Now()
 		}
-		dy.faults[addr] = err.Error()
-		dy.cfg.Logger.Warn("failed to serve service discovery address; will retry", "addr", addr, "reason", err)
+		d.faults[addr] = err.Error()
+		d.cfg.Logger.Warn("failed to serve service discovery address; will retry", "addr", addr, "reason", err)
 	}
 }
 

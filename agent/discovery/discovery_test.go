@@ -218,7 +218,7 @@ func TestListenersFilterClients(t *testing.T) {
 	}
 	defer l.Close()
 	checks := 0
-	g := filteredListener{l.(*net.TCPListener), func(netip.Addr) bool { checks++; return checks > 1 }}
+	filtering := filteredListener{l.(*net.TCPListener), func(netip.Addr) bool { checks++; return checks > 1 }}
 	for range 2 {
 		conn, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -226,7 +226,7 @@ func TestListenersFilterClients(t *testing.T) {
 		}
 		defer conn.Close()
 	}
-	conn, err := g.Accept()
+	conn, err := filtering.Accept()
 	if err != nil || checks != 2 {
 		t.Fatalf("Accept: err = %v after %d checks, want success after 2", err, checks)
 	}
@@ -237,7 +237,7 @@ func TestListenersFilterClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	if _, guarded := listener.(filteredListener); !guarded {
+	if _, filtered := listener.(filteredListener); !filtered {
 		t.Error("a service listener has no client filter")
 	}
 }
@@ -245,9 +245,9 @@ func TestListenersFilterClients(t *testing.T) {
 // TestOnlyLocalPeersAreAllowed checks that a route to the service addresses is not enough for
 // access.
 func TestOnlyLocalPeersAreAllowed(t *testing.T) {
-	n := localPeers{bridge: "lo"}
+	peers := localPeers{bridge: "lo"}
 	for addr, want := range map[string]bool{"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false, "2001:db8::1": false} {
-		if got := n.contains(netip.MustParseAddr(addr)); got != want {
+		if got := peers.contains(netip.MustParseAddr(addr)); got != want {
 			t.Errorf("contains(%s) = %t, want the opposite", addr, got)
 		}
 	}

@@ -15,9 +15,9 @@ const Zone = "orch"
 const dnsFaultKey = "DNS"
 
 // runDNS serves DNS over UDP and TCP until ctx is done, retrying after failures.
-func (dy *Discovery) runDNS(ctx context.Context) error {
+func (d *Discovery) runDNS(ctx context.Context) error {
 	for ctx.Err() == nil {
-		dy.setFault(dnsFaultKey, dy.serveDNS(ctx, net.JoinHostPort(dy.block.firstAddr().String(), "53")))
+		d.setFault(dnsFaultKey, d.serveDNS(ctx, net.JoinHostPort(d.block.firstAddr().String(), "53")))
 		select {
 		case <-ctx.Done():
 		case <-time.After(listenRetryInterval):
@@ -26,7 +26,7 @@ func (dy *Discovery) runDNS(ctx context.Context) error {
 	return nil
 }
 
-func (dy *Discovery) serveDNS(ctx context.Context, addr string) error {
+func (d *Discovery) serveDNS(ctx context.Context, addr string) error {
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {
 		return fmt.Errorf("%w; containers can only resolve services that existed when they started: stop the process that uses the port", err)
@@ -37,14 +37,14 @@ func (dy *Discovery) serveDNS(ctx context.Context, addr string) error {
 		return err
 	}
 	defer stream.Close()
-	dy.setFault(dnsFaultKey, nil)
-	return dy.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), dy.peers.contains})
+	d.setFault(dnsFaultKey, nil)
+	return d.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), d.peers.contains})
 }
 
 // Find returns the address of the named service.
-func (dy *Discovery) Find(name string) (netip.Addr, bool) {
-	for _, s := range dy.cfg.Services() {
-		if a := dy.block.serviceAddr(s.Number); s.Name == name && a.IsValid() {
+func (d *Discovery) Find(name string) (netip.Addr, bool) {
+	for _, s := range d.cfg.Services() {
+		if a := d.block.serviceAddr(s.Number); s.Name == name && a.IsValid() {
 			return a, true
 		}
 	}
@@ -52,8 +52,8 @@ func (dy *Discovery) Find(name string) (netip.Addr, bool) {
 }
 
 // Allows reports whether a client may use service discovery.
-func (dy *Discovery) Allows(a netip.Addr) bool { return dy.peers.contains(a) }
+func (d *Discovery) Allows(a netip.Addr) bool { return d.peers.contains(a) }
 
 // Hosts returns the current names and their addresses in Docker's extra-hosts format. A container
 // can resolve these even when no DNS server responds.
-func (dy *Discovery) Hosts() []string { return dy.HostsFor(nil) }
+func (d *Discovery) Hosts() []string { return d.HostsFor(nil) }

@@ -18,38 +18,38 @@ const listenRetryInterval = 5 * time.Second
 
 // runListeners keeps a listener open for each port of each service, and runs the per-service DNS
 // servers, until ctx is done.
-func (dy *Discovery) runListeners(ctx context.Context) error {
-	changed, unsubscribe := dy.cfg.Changed()
+func (d *Discovery) runListeners(ctx context.Context) error {
+	changed, unsubscribe := d.cfg.Changed()
 	defer unsubscribe()
 	open := map[endpoint]net.Listener{}
 	resolvers := resolverSet{running: map[serviceResolver]context.CancelFunc{}}
 	defer resolvers.close()
 	for {
-		resolvers.update(ctx, dy.wantedResolvers(), dy.runResolver)
-		wanted := dy.wantedEndpoints()
-		for d, l := range open {
-			if !wanted[d] {
+		resolvers.update(ctx, d.wantedResolvers(), d.runResolver)
+		wanted := d.wantedEndpoints()
+		for ep, l := range open {
+			if !wanted[ep] {
 				l.Close() // accepted connections stay open
-				delete(open, d)
+				delete(open, ep)
 			}
 		}
 		retry := false
-		for d := range wanted {
-			if open[d] != nil {
+		for ep := range wanted {
+			if open[ep] != nil {
 				continue
 			}
-			l, err := dy.listen(ctx, d)
-			dy.setFault(d.addr, err)
+			l, err := d.listen(ctx, ep)
+			d.setFault(ep.addr, err)
 			if err != nil {
 				retry = true
 				continue
 			}
-			if dy.cfg.Serve(ctx, l, d.service) != nil {
+			if d.cfg.Serve(ctx, l, ep.service) != nil {
 				return nil // the node is shutting down
 			}
-			open[d] = l
+			open[ep] = l
 		}
-		dy.pruneFaults(wanted)
+		d.pruneFaults(wanted)
 		var retryAfter <-chan time.Time
 		if retry {
 			retryAfter = time.After(listenRetryInterval)
@@ -64,38 +64,38 @@ func (dy *Discovery) runListeners(ctx context.Context) error {
 }
 
 // wantedEndpoints returns the endpoints that should have a listener.
-func (dy *Discovery) wantedEndpoints() map[endpoint]bool {
-	all := map[endpoint]bool{}
-	if dy.cfg.Covered != 80 {
-		all[endpoint{dy.ProxyAddress(), ""}] = true
+func (d *Discovery) wantedEndpoints() map[endpoint]bool {
+	wanted := map[endpoint]bool{}
+	if d.cfg.Covered != 80 {
+		wanted[endpoint{d.ProxyAddress(), ""}] = true
 	}
-	for _, s := range dy.cfg.Services() {
-		if a := dy.block.serviceAddr(s.Number); a.IsValid() {
+	for _, s := range d.cfg.Services() {
+		if a := d.block.serviceAddr(s.Number); a.IsValid() {
 			for _, port := range s.Ports {
-				if port == dy.cfg.Covered {
+				if port == d.cfg.Covered {
 					continue // the proxy's wildcard listener identifies the service by local address
 				}
-				all[endpoint{net.JoinHostPort(a.String(), strconv.Itoa(port)), s.Name}] = true
+				wanted[endpoint{net.JoinHostPort(a.String(), strconv.Itoa(port)), s.Name}] = true
 			}
 		}
 		if s.Public != 0 {
-			all[endpoint{net.JoinHostPort(dy.cfg.Public, strconv.Itoa(s.Public)), s.Name}] = true
+			wanted[endpoint{net.JoinHostPort(d.cfg.Public, strconv.Itoa(s.Public)), s.Name}] = true
 		}
 	}
-	return all
+	return wanted
 }
 
 // listen opens the listener for d. During a handover, the next process listens on the same address
 // before this one exits.
-func (dy *Discovery) listen(ctx context.Context, d endpoint) (net.Listener, error) {
-	l, err := reusePort.Listen(ctx, "tcp", d.addr)
+func (d *Discovery) listen(ctx context.Context, ep endpoint) (net.Listener, error) {
+	l, err := reusePort.Listen(ctx, "tcp", ep.addr)
 	if err != nil {
 		return nil, err
 	}
-	if host, _, _ := net.SplitHostPort(d.addr); host == dy.cfg.Public {
+	if host, _, _ := net.SplitHostPort(ep.addr); host == d.cfg.Public {
 		return l, nil
 	}
-	return filteredListener{l.(*net.TCPListener), dy.peers.contains}, nil
+	return filteredListener{l.(*net.TCPListener), d.peers.contains}, nil
 }
 
 // reusePort opens sockets with SO_REUSEPORT, so that two processes of the same user can share a
@@ -108,19 +108,19 @@ var reusePort = net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn)
 }}
 
 // pruneFaults drops the faults of addresses that are no longer wanted.
-func (dy *Discovery) pruneFaults(wanted map[endpoint]bool) {
+func (d *Discovery) pruneFaults(wanted map[endpoint]bool) {
 	keep := map[string]bool{dnsFaultKey: true, "": true}
-	for d := range wanted {
-		keep[d.addr] = true
+	for ep := range wanted {
+		keep[ep.addr] = true
 	}
-	for r := range dy.wantedResolvers() {
+	for r := range d.wantedResolvers() {
 		keep[r.faultKey()] = true
 	}
-	dy.mu.Lock()
-	defer dy.mu.Unlock()
-	for addr := range dy.faults {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for addr := range d.faults {
 		if !keep[addr] {
-			delete(dy.faults, addr)
+			delete(d.faults, addr)
 		}
 	}
 }

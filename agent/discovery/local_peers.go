@@ -46,11 +46,11 @@ func inServiceRange(a netip.Addr) bool {
 
 // localPrefixes returns this host's addresses and the bridge's network.
 func localPrefixes(bridge string) (out []netip.Prefix) {
-	all, err := net.Interfaces()
+	interfaces, err := net.Interfaces()
 	if err != nil {
 		return out
 	}
-	for _, i := range all {
+	for _, i := range interfaces {
 		addrs, _ := i.Addrs() // empty if the interface was just removed
 		for _, a := range addrs {
 			p, err := netip.ParsePrefix(a.String())

@@ -27,11 +27,11 @@ const responseTTL = 30
 func (s *Server) Serve(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 	var g errgroup.Group
 	for _, d := range []*dns.Server{{PacketConn: packets}, {Listener: stream}} {
-		up := make(chan struct{})
-		d.Handler, d.NotifyStartedFunc = dns.HandlerFunc(s.handleQuery), func() { close(up) }
+		started := make(chan struct{})
+		d.Handler, d.NotifyStartedFunc = dns.HandlerFunc(s.handleQuery), func() { close(started) }
 		g.Go(func() error {
 			defer context.AfterFunc(ctx, func() {
-				<-up
+				<-started
 				d.Shutdown() // clients retry interrupted queries
 			})()
 			return d.ActivateAndServe()

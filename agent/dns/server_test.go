@@ -57,15 +57,15 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	if err != nil {
 		t.Skipf("cannot listen on port 53: %v", err)
 	}
-	up := make(chan struct{})
-	r := &dns.Server{PacketConn: packets, NotifyStartedFunc: func() { close(up) }, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
+	started := make(chan struct{})
+	r := &dns.Server{PacketConn: packets, NotifyStartedFunc: func() { close(started) }, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
 		reply := new(dns.Msg).SetReply(q)
 		reply.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.IPv4(10, 9, 8, 7)}}
 		w.WriteMsg(reply)
 	})}
 	ended := make(chan error, 1)
 	go func() { ended <- r.ActivateAndServe() }()
-	<-up
+	<-started
 	t.Cleanup(func() { r.Shutdown(); <-ended })
 
 	self := netip.MustParseAddr("127.0.77.1")

@@ -55,15 +55,15 @@ func CheckKey(file string) error {
 
 // Points returns the name's current addresses according to the authoritative server.
 func (n *Name) Points(ctx context.Context) ([]string, error) {
-	var all []string
+	var addrs []string
 	for _, rrtype := range addressTypes {
 		records, err := n.lookupRecords(ctx, rrtype)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, sortedAddresses(records)...)
+		addrs = append(addrs, sortedAddresses(records)...)
 	}
-	return all, nil
+	return addrs, nil
 }
 
 // rrsetChange holds the current and the desired records of one type.
@@ -72,10 +72,10 @@ type rrsetChange struct{ have, want []dns.RR }
 // Point sets the name's addresses to exactly to. If to has no address of a family, the records of
 // that family are left alone, so that clients that only have that family are not left without an
 // address.
-func (n *Name) Point(ctx context.Context, to []string) (changed bool, err error) {
+func (n *Name) Point(ctx context.Context, addrs []string) (changed bool, err error) {
 	var changes []rrsetChange
 	for _, rrtype := range addressTypes {
-		want, err := n.desiredRecords(to, rrtype)
+		want, err := n.desiredRecords(addrs, rrtype)
 		if err != nil {
 			return false, err
 		}
@@ -114,8 +114,8 @@ func (n *Name) buildUpdate(zone string, changes []rrsetChange) *dns.Msg {
 }
 
 // desiredRecords returns the records of one type for the given addresses, sorted by address.
-func (n *Name) desiredRecords(to []string, rrtype uint16) (records []dns.RR, err error) {
-	for _, text := range slices.Sorted(slices.Values(to)) {
+func (n *Name) desiredRecords(addrs []string, rrtype uint16) (records []dns.RR, err error) {
+	for _, text := range slices.Sorted(slices.Values(addrs)) {
 		a, err := netip.ParseAddr(text)
 		if err != nil {
 			return nil, err
@@ -131,17 +131,17 @@ func (n *Name) desiredRecords(to []string, rrtype uint16) (records []dns.RR, err
 	return records, nil
 }
 
-func sortedAddresses(records []dns.RR) (all []string) {
+func sortedAddresses(records []dns.RR) (addrs []string) {
 	for _, r := range records {
 		switch r := r.(type) {
 		case *dns.A:
-			all = append(all, r.A.String())
+			addrs = append(addrs, r.A.String())
 		case *dns.AAAA:
-			all = append(all, r.AAAA.String())
+			addrs = append(addrs, r.AAAA.String())
 		}
 	}
-	slices.Sort(all)
-	return all
+	slices.Sort(addrs)
+	return addrs
 }
 
 // lookupRecords returns the name's records of one type.

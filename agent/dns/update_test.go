@@ -20,8 +20,8 @@ func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if now, err := n.Points(t.Context()); err != nil || len(now) != 0 {
-		t.Fatalf("before the name exists: Points = %q, %v, want none", now, err)
+	if got, err := n.Points(t.Context()); err != nil || len(got) != 0 {
+		t.Fatalf("before the name exists: Points = %q, %v, want none", got, err)
 	}
 	for _, c := range []struct {
 		to, want []string
@@ -34,10 +34,10 @@ func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 		{nil, []string{"127.0.0.9", "::1"}, false},
 	} {
 		changed, err := n.Point(t.Context(), c.to)
-		now, rerr := d.Resolver().LookupHost(t.Context(), "acts.example.com")
-		slices.Sort(now)
-		if err != nil || rerr != nil || changed != c.changed || !slices.Equal(now, c.want) {
-			t.Errorf("Point(%q) = %t, %v; lookup = %q, %v, want %q", c.to, changed, err, now, rerr, c.want)
+		got, rerr := d.Resolver().LookupHost(t.Context(), "acts.example.com")
+		slices.Sort(got)
+		if err != nil || rerr != nil || changed != c.changed || !slices.Equal(got, c.want) {
+			t.Errorf("Point(%q) = %t, %v; lookup = %q, %v, want %q", c.to, changed, err, got, rerr, c.want)
 		}
 	}
 	stale := n.buildUpdate("example.com.", []rrsetChange{{want: mustRecords(t, n, "127.0.0.4")}})
@@ -46,9 +46,9 @@ func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 	}
 }
 
-func mustRecords(t *testing.T, n *Name, to ...string) []dns.RR {
+func mustRecords(t *testing.T, n *Name, addrs ...string) []dns.RR {
 	t.Helper()
-	records, err := n.desiredRecords(to, dns.TypeA)
+	records, err := n.desiredRecords(addrs, dns.TypeA)
 	if err != nil {
 		t.Fatal(err)
 	}

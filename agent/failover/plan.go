@@ -75,19 +75,19 @@ func (o observation) undecided() bool {
 // selectNodes returns the IDs of the nodes to publish. If none of those is serving, it returns all
 // serving nodes instead. If no node is serving it returns nil, which means no change: a stale
 // address is better than none.
-func selectNodes(all []observation, cutsConns bool) []string {
+func selectNodes(observations []observation, cutsConns bool) []string {
 	var selected, serving []string
 	anyServing := false
-	for _, s := range all {
-		if s.undecided() {
+	for _, o := range observations {
+		if o.undecided() {
 			return nil
 		}
-		if s.state == stateServing {
-			serving = append(serving, s.ID)
+		if o.state == stateServing {
+			serving = append(serving, o.ID)
 		}
-		if s.shouldPublish(cutsConns) {
-			selected = append(selected, s.ID)
-			anyServing = anyServing || s.state == stateServing
+		if o.shouldPublish(cutsConns) {
+			selected = append(selected, o.ID)
+			anyServing = anyServing || o.state == stateServing
 		}
 	}
 	if !anyServing {

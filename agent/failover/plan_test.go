@@ -8,11 +8,11 @@ import (
 )
 
 func TestSelectNodes(t *testing.T) {
-	n := func(id string, is nodeState, since time.Duration, in bool) observation {
-		return observation{Node: Node{ID: id, To: []string{id}}, state: is, duration: since, published: in, holdDown: 5 * time.Second}
+	n := func(id string, state nodeState, duration time.Duration, published bool) observation {
+		return observation{Node: Node{ID: id, To: []string{id}}, state: state, duration: duration, published: published, holdDown: 5 * time.Second}
 	}
-	unknown := func(s observation) observation { s.To = nil; return s }
-	dead := func(s observation) observation { s.Dead = true; return s }
+	unknown := func(o observation) observation { o.To = nil; return o }
+	dead := func(o observation) observation { o.Dead = true; return o }
 	a, b := n("a", stateServing, time.Minute, true), n("b", stateServing, time.Minute, true)
 	for _, c := range []struct {
 		what string
@@ -51,19 +51,19 @@ func TestSelectionAlwaysIncludesServingNode(t *testing.T) {
 	states := []nodeState{stateServing, stateLeaving, stateUnresponsive, stateUnreachable}
 	times := []time.Duration{0, unreachableGrace, unresponsiveGrace}
 	for i := range 1 << 16 {
-		var all []observation
-		able := false
+		var observations []observation
+		anyServing := false
 		for id := range 3 {
 			x := i >> (5 * id)
-			s := observation{Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, state: states[x&3], duration: times[(x>>2)%3], published: x>>4&1 == 1, holdDown: time.Second}
-			able = able || s.state == stateServing
-			all = append(all, s)
+			o := observation{Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, state: states[x&3], duration: times[(x>>2)%3], published: x>>4&1 == 1, holdDown: time.Second}
+			anyServing = anyServing || o.state == stateServing
+			observations = append(observations, o)
 		}
 		for _, cutsConns := range []bool{false, true} {
-			in := selectNodes(all, cutsConns)
-			serves := slices.ContainsFunc(all, func(s observation) bool { return s.state == stateServing && slices.Contains(in, s.ID) })
-			if serves != able || !able && len(in) > 0 {
-				t.Fatalf("selectNodes(%+v) = %q, want a serving node if there is one, and otherwise none", all, in)
+			selected := selectNodes(observations, cutsConns)
+			serves := slices.ContainsFunc(observations, func(o observation) bool { return o.state == stateServing && slices.Contains(selected, o.ID) })
+			if serves != anyServing || !anyServing && len(selected) > 0 {
+				t.Fatalf("selectNodes(%+v) = %q, want a serving node if there is one, and otherwise none", observations, selected)
 			}
 		}
 	}

@@ -34,15 +34,15 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 		if state == stateServing && n.Goes {
 			state = stateLeaving
 		}
-		m, known := u.history[n.ID]
+		history, known := u.history[n.ID]
 		if !known {
-			m.holdDown = u.cfg.Pause
+			history.holdDown = u.cfg.Pause
 		}
-		if !known || m.state != state {
-			m.state, m.since = state, now
+		if !known || history.state != state {
+			history.state, history.since = state, now
 		}
-		next[n.ID] = m
-		out[i] = observation{Node: n, state: state, duration: now.Sub(m.since), published: m.published, holdDown: m.holdDown}
+		next[n.ID] = history
+		out[i] = observation{Node: n, state: state, duration: now.Sub(history.since), published: history.published, holdDown: history.holdDown}
 	}
 	u.history = next
 	return out
@@ -68,19 +68,19 @@ const (
 // setPublished records whether a node is published. If a node is withdrawn soon after it was
 // published again, its hold-down time doubles.
 func (u *Updater) setPublished(id string, published bool) {
-	m := u.history[id]
+	history := u.history[id]
 	switch {
-	case published == m.published:
-	case published && m.withdrawn:
-		m.republishedAt = time.Now()
+	case published == history.published:
+	case published && history.withdrawn:
+		history.republishedAt = time.Now()
 	case published:
-	case time.Since(m.republishedAt) < stablePeriod:
-		m.holdDown = min(2*m.holdDown, maxHoldDown)
+	case time.Since(history.republishedAt) < stablePeriod:
+		history.holdDown = min(2*history.holdDown, maxHoldDown)
 	default:
-		m.holdDown = u.cfg.Pause
+		history.holdDown = u.cfg.Pause
 	}
-	m.published, m.withdrawn = published, m.withdrawn || !published
-	u.history[id] = m
+	history.published, history.withdrawn = published, history.withdrawn || !published
+	u.history[id] = history
 }
 
 // probeTimeout limits one probe. Half of it is allowed for connecting.

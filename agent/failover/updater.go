@@ -108,21 +108,21 @@ func (u *Updater) reconcile(ctx context.Context) error {
 	if !isLeader {
 		return u.checkAccess(ctx)
 	}
-	all := u.observe(ctx, nodes)
+	observations := u.observe(ctx, nodes)
 	if time.Now().Before(u.retryAt) {
 		return errSkipped
 	}
 	if time.Since(u.lastRead) >= refreshInterval {
-		if err := u.readTarget(ctx, all); err != nil {
+		if err := u.readTarget(ctx, observations); err != nil {
 			return err
 		}
 	}
-	selected := selectNodes(all, u.cfg.Cuts)
-	to := addressesOf(all, selected)
-	if len(to) == 0 || slices.Equal(to, u.lastWritten) {
+	selected := selectNodes(observations, u.cfg.Cuts)
+	addrs := addressesOf(observations, selected)
+	if len(addrs) == 0 || slices.Equal(addrs, u.lastWritten) {
 		return nil
 	}
-	return u.writeTarget(ctx, all, selected, to)
+	return u.writeTarget(ctx, observations, selected, addrs)
 }
 
 // checkAccess lets a follower verify that it could reach the target. Otherwise a bad key or network
@@ -139,7 +139,7 @@ func (u *Updater) checkAccess(ctx context.Context) error {
 }
 
 // readTarget adopts the target's current addresses, which another leader or a user may have set.
-func (u *Updater) readTarget(ctx context.Context, all []observation) error {
+func (u *Updater) readTarget(ctx context.Context, observations []observation) error {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	current, err := u.target.Points(ctx)
@@ -147,49 +147,49 @@ func (u *Updater) readTarget(ctx context.Context, all []observation) error {
 		return err
 	}
 	u.lastWritten, u.lastRead = nil, time.Now()
-	for i := range all {
-		s := &all[i]
-		s.published = slices.ContainsFunc(s.To, func(to string) bool { return slices.Contains(current, to) })
-		m := u.history[s.ID]
-		m.published = s.published
-		u.history[s.ID] = m
+	for i := range observations {
+		o := &observations[i]
+		o.published = slices.ContainsFunc(o.To, func(addr string) bool { return slices.Contains(current, addr) })
+		history := u.history[o.ID]
+		history.published = o.published
+		u.history[o.ID] = history
 	}
 	return nil
 }
 
-func (u *Updater) writeTarget(ctx context.Context, all []observation, selected, to []string) error {
+func (u *Updater) writeTarget(ctx context.Context, observations []observation, selected, addrs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	if u.cluster.Leads(ctx) != nil { // the new leader will do it
 		return errSkipped
 	}
-	changed, err := u.target.Point(ctx, to)
+	changed, err := u.target.Point(ctx, addrs)
 	if err != nil {
 		return err
 	}
-	u.lastWritten = to
+	u.lastWritten = addrs
 	var reasons []any
-	for _, s := range all {
-		if published := slices.Contains(selected, s.ID); published != s.published {
-			reasons = append(reasons, s.ID, string(s.state))
-			u.setPublished(s.ID, published)
+	for _, o := range observations {
+		if published := slices.Contains(selected, o.ID); published != o.published {
+			reasons = append(reasons, o.ID, string(o.state))
+			u.setPublished(o.ID, published)
 		}
 	}
 	if changed {
-		u.cfg.Logger.Info("updated failover addresses", "name", u.cfg.Name, "to", strings.Join(to, " "), slog.Group("because", reasons...))
+		u.cfg.Logger.Info("updated failover addresses", "name", u.cfg.Name, "to", strings.Join(addrs, " "), slog.Group("because", reasons...))
 	}
 	return nil
 }
 
 // addressesOf returns the sorted, distinct addresses of the selected nodes.
-func addressesOf(all []observation, selected []string) (to []string) {
-	for _, s := range all {
-		if slices.Contains(selected, s.ID) {
-			to = append(to, s.To...)
+func addressesOf(observations []observation, selected []string) (addrs []string) {
+	for _, o := range observations {
+		if slices.Contains(selected, o.ID) {
+			addrs = append(addrs, o.To...)
 		}
 	}
-	slices.Sort(to)
-	return slices.Compact(to)
+	slices.Sort(addrs)
+	return slices.Compact(addrs)
 }
 
 // recordResult stores the result of a pass. It logs changes rather than every failure.

@@ -47,16 +47,16 @@ func (c *fakeCluster) Point(_ context.Context, to []string) (bool, error) {
 }
 
 // withUpdater runs do in a synctest bubble, with an Updater for three published nodes.
-func withUpdater(t *testing.T, do func(w *fakeCluster, k *Updater)) {
+func withUpdater(t *testing.T, do func(cluster *fakeCluster, updater *Updater)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &fakeCluster{states: map[string]nodeState{}, isLeader: true}
+		cluster := &fakeCluster{states: map[string]nodeState{}, isLeader: true}
 		for _, id := range []string{"a", "b", "c"} {
-			w.nodes = append(w.nodes, Node{ID: id, Public: id, To: []string{id}})
-			w.states[id], w.published = stateServing, append(w.published, id)
+			cluster.nodes = append(cluster.nodes, Node{ID: id, Public: id, To: []string{id}})
+			cluster.states[id], cluster.published = stateServing, append(cluster.published, id)
 		}
-		w.updater = New(Config{Name: "x", Logger: slog.New(slog.DiscardHandler), Pause: 5 * time.Second}, w, w)
-		w.updater.probe = func(_ context.Context, id string) nodeState { return w.states[id] }
-		do(w, w.updater)
+		cluster.updater = New(Config{Name: "x", Logger: slog.New(slog.DiscardHandler), Pause: 5 * time.Second}, cluster, cluster)
+		cluster.updater.probe = func(_ context.Context, id string) nodeState { return cluster.states[id] }
+		do(cluster, cluster.updater)
 	})
 }
 
@@ -69,54 +69,54 @@ func (c *fakeCluster) runFor(d time.Duration) string {
 }
 
 func TestNodeIsWithdrawnAndRepublished(t *testing.T) {
-	withUpdater(t, func(w *fakeCluster, _ *Updater) {
-		want := func(now, want string) {
+	withUpdater(t, func(cluster *fakeCluster, _ *Updater) {
+		want := func(got, want string) {
 			t.Helper()
-			if now != want {
-				t.Errorf("published = %s, want %s", now, want)
+			if got != want {
+				t.Errorf("published = %s, want %s", got, want)
 			}
 		}
-		want(w.runFor(time.Minute), "[a b c]")
-		if w.writes > 2 {
-			t.Errorf("%d updates without a change, want at most 2", w.writes)
+		want(cluster.runFor(time.Minute), "[a b c]")
+		if cluster.writes > 2 {
+			t.Errorf("%d updates without a change, want at most 2", cluster.writes)
 		}
-		w.states["c"] = stateUnreachable
-		want(w.runFor(time.Second), "[a b c]")
-		want(w.runFor(2*time.Second), "[a b]")
-		w.states["c"] = stateServing
-		want(w.runFor(4*time.Second), "[a b]")
-		want(w.runFor(2*time.Second), "[a b c]")
-		w.states["c"] = stateUnreachable // flapping doubles the hold-down time
-		want(w.runFor(3*time.Second), "[a b]")
-		w.states["c"] = stateServing
-		want(w.runFor(9*time.Second), "[a b]")
-		want(w.runFor(2*time.Second), "[a b c]")
-		w.published = []string{"b", "elsewhere"} // changed by a user
-		want(w.runFor(refreshInterval+6*time.Second), "[a b c]")
-		w.states["a"], w.states["b"], w.states["c"] = stateUnreachable, stateUnreachable, stateUnreachable
-		want(w.runFor(time.Hour), "[a b c]")
+		cluster.states["c"] = stateUnreachable
+		want(cluster.runFor(time.Second), "[a b c]")
+		want(cluster.runFor(2*time.Second), "[a b]")
+		cluster.states["c"] = stateServing
+		want(cluster.runFor(4*time.Second), "[a b]")
+		want(cluster.runFor(2*time.Second), "[a b c]")
+		cluster.states["c"] = stateUnreachable // flapping doubles the hold-down time
+		want(cluster.runFor(3*time.Second), "[a b]")
+		cluster.states["c"] = stateServing
+		want(cluster.runFor(9*time.Second), "[a b]")
+		want(cluster.runFor(2*time.Second), "[a b c]")
+		cluster.published = []string{"b", "elsewhere"} // changed by a user
+		want(cluster.runFor(refreshInterval+6*time.Second), "[a b c]")
+		cluster.states["a"], cluster.states["b"], cluster.states["c"] = stateUnreachable, stateUnreachable, stateUnreachable
+		want(cluster.runFor(time.Hour), "[a b c]")
 	})
 }
 
 // TestNewLeaderResumesFromTarget checks that a new leader does not immediately publish a withdrawn
 // node.
 func TestNewLeaderResumesFromTarget(t *testing.T) {
-	withUpdater(t, func(w *fakeCluster, _ *Updater) {
-		w.isLeader, w.states["c"], w.published = false, stateUnreachable, []string{"a", "b"}
-		w.runFor(time.Minute)
-		w.isLeader, w.writes = true, 0
-		if now := w.runFor(time.Minute); now != "[a b]" {
-			t.Errorf("published = %s, want [a b]", now)
+	withUpdater(t, func(cluster *fakeCluster, _ *Updater) {
+		cluster.isLeader, cluster.states["c"], cluster.published = false, stateUnreachable, []string{"a", "b"}
+		cluster.runFor(time.Minute)
+		cluster.isLeader, cluster.writes = true, 0
+		if got := cluster.runFor(time.Minute); got != "[a b]" {
+			t.Errorf("published = %s, want [a b]", got)
 		}
-		w.isLeader, w.states["c"] = false, stateServing
-		w.runFor(time.Second)
-		w.isLeader = true
-		if now := w.runFor(4 * time.Second); now != "[a b]" {
-			t.Errorf("during the hold-down time: published = %s, want [a b]", now)
+		cluster.isLeader, cluster.states["c"] = false, stateServing
+		cluster.runFor(time.Second)
+		cluster.isLeader = true
+		if got := cluster.runFor(4 * time.Second); got != "[a b]" {
+			t.Errorf("during the hold-down time: published = %s, want [a b]", got)
 		}
-		w.partitioned, w.states["a"], w.states["b"] = true, stateUnreachable, stateUnreachable
-		if now := w.runFor(time.Hour); now != "[a b]" {
-			t.Errorf("partitioned leader: published = %s, want [a b]", now)
+		cluster.partitioned, cluster.states["a"], cluster.states["b"] = true, stateUnreachable, stateUnreachable
+		if got := cluster.runFor(time.Hour); got != "[a b]" {
+			t.Errorf("partitioned leader: published = %s, want [a b]", got)
 		}
 	})
 }
@@ -125,17 +125,17 @@ func TestNewLeaderResumesFromTarget(t *testing.T) {
 // lasts.
 func TestTargetErrorsAreReported(t *testing.T) {
 	for _, isLeader := range []bool{true, false} {
-		withUpdater(t, func(w *fakeCluster, k *Updater) {
-			w.isLeader = isLeader
-			w.runFor(time.Second)
-			w.fault = errors.New("invalid key")
-			w.runFor(refreshInterval + 5*time.Second)
-			if reason, since := k.Impaired(); !strings.Contains(reason, "invalid key") || time.Since(since) > refreshInterval {
+		withUpdater(t, func(cluster *fakeCluster, updater *Updater) {
+			cluster.isLeader = isLeader
+			cluster.runFor(time.Second)
+			cluster.fault = errors.New("invalid key")
+			cluster.runFor(refreshInterval + 5*time.Second)
+			if reason, since := updater.Impaired(); !strings.Contains(reason, "invalid key") || time.Since(since) > refreshInterval {
 				t.Errorf("leader %t: Impaired = %q since %s, want the recent error", isLeader, reason, since)
 			}
-			w.fault = nil
-			w.runFor(refreshInterval + 5*time.Second)
-			if reason, _ := k.Impaired(); reason != "" {
+			cluster.fault = nil
+			cluster.runFor(refreshInterval + 5*time.Second)
+			if reason, _ := updater.Impaired(); reason != "" {
 				t.Errorf("leader %t: Impaired = %q after recovery, want none", isLeader, reason)
 			}
 		})

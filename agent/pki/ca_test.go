@@ -57,7 +57,7 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	greedy, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{
 		Subject: pkix.Name{CommonName: "node n1"}, DNSNames: []string{"evil"}, IPAddresses: []net.IP{{10, 0, 0, 1}},
 		URIs:            []*url.URL{{Scheme: identityScheme, Host: cluster, Path: "/node/n1"}},
 		ExtraExtensions: []pkix.Extension{{Id: []int{2, 5, 29, 19}, Critical: true, Value: []byte{0x30, 0x03, 0x01, 0x01, 0xff}}}, // a CA
@@ -65,7 +65,7 @@ func TestSignerTakesOnlyTheKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	public, digest, err := ParseCSR(greedy)
+	public, digest, err := ParseCSR(csr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,11 +97,11 @@ func TestInvalidRequestsAndIdentitiesAreRejected(t *testing.T) {
 	}
 	forged := bytes.Clone(good)
 	forged[len(forged)-1] ^= 1
-	weak, err := rsa.GenerateKey(rand.Reader, 2048)
+	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, weak)
+	other, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, rsaKey)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,11 +198,11 @@ func TestIdentityOfRejectsMalformedURIs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, odd := range []string{
+	for _, uri := range []string{
 		"orch://" + cluster + "/node/n1?role=admin", "orch://" + cluster + "/node/n1/x", "orch://" + cluster + "/king/n1", "orch://" + cluster + "/node/",
 		"http://" + cluster + "/node/n1", "orch://x@" + cluster + "/node/n1", "orch://" + cluster + ":1/node/n1", "orch:node", "orch://" + cluster + "/node/N1",
 	} {
-		u, err := url.Parse(odd)
+		u, err := url.Parse(uri)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -220,7 +220,7 @@ func TestIdentityOfRejectsMalformedURIs(t *testing.T) {
 			continue // crypto/x509 already rejects it
 		}
 		if id, err := IdentityOf(c); !errors.Is(err, ErrIdentity) {
-			t.Errorf("IdentityOf(%s) = %+v, %v, want ErrIdentity", odd, id, err)
+			t.Errorf("IdentityOf(%s) = %+v, %v, want ErrIdentity", uri, id, err)
 		}
 	}
 }

@@ -46,33 +46,33 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-func (c *Conns) remove(x *Conn) {
+func (c *Conns) remove(conn *Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.open, x)
-	c.anonymous = slices.DeleteFunc(c.anonymous, func(s *Conn) bool { return s == x })
+	delete(c.open, conn)
+	c.anonymous = slices.DeleteFunc(c.anonymous, func(s *Conn) bool { return s == conn })
 }
 
 // add starts tracking a connection after its handshake.
-func (c *Conns) add(x *Conn, t *tls.Conn, config *tls.Config) {
+func (c *Conns) add(conn *Conn, t *tls.Conn, config *tls.Config) {
 	cs := t.ConnectionState()
 	peer, _ := PeerOf(&cs)
 	c.mu.Lock()
-	x.peer, x.reverify = peer, func() error { return nil }
+	conn.peer, conn.reverify = peer, func() error { return nil }
 	if config.VerifyConnection != nil {
-		x.reverify = func() error { return config.VerifyConnection(cs) }
+		conn.reverify = func() error { return config.VerifyConnection(cs) }
 	}
-	c.open[x] = struct{}{}
-	var surplus *Conn
+	c.open[conn] = struct{}{}
+	var evicted *Conn
 	if peer.Anonymous() {
-		c.anonymous = append(c.anonymous, x)
+		c.anonymous = append(c.anonymous, conn)
 		if len(c.anonymous) > maxAnonymousConns {
-			surplus = c.anonymous[0]
+			evicted = c.anonymous[0]
 		}
 	}
 	c.mu.Unlock()
-	if surplus != nil {
-		surplus.Close()
+	if evicted != nil {
+		evicted.Close()
 	}
 }
 
@@ -80,27 +80,27 @@ func (c *Conns) add(x *Conn, t *tls.Conn, config *tls.Config) {
 // expired, its CA is no longer trusted, or check fails. It returns the identities of those peers.
 func (c *Conns) Recheck(check Check) []Identity {
 	c.mu.Lock()
-	all := slices.Collect(maps.Keys(c.open))
+	conns := slices.Collect(maps.Keys(c.open))
 	c.mu.Unlock()
-	var identity []Identity
-	for _, x := range all {
-		if x.peer.Anonymous() || x.reverify() == nil && check(x.peer) == nil {
+	var closed []Identity
+	for _, conn := range conns {
+		if conn.peer.Anonymous() || conn.reverify() == nil && check(conn.peer) == nil {
 			continue
 		}
-		x.Close() // close the raw connection, because a TLS close would block on a peer that does not read
-		if !slices.Contains(identity, x.peer) {
-			identity = append(identity, x.peer)
+		conn.Close() // close the raw connection, because a TLS close would block on a peer that does not read
+		if !slices.Contains(closed, conn.peer) {
+			closed = append(closed, conn.peer)
 		}
 	}
-	return identity
+	return closed
 }
 
 // Connected reports whether a peer has an open connection.
 func (c *Conns) Connected(identity Identity) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for x := range c.open {
-		if x.peer == identity {
+	for conn := range c.open {
+		if conn.peer == identity {
 			return true
 		}
 	}
@@ -114,15 +114,15 @@ func (c *Conns) Dial(ctx context.Context, addr string, config *tls.Config) (*tls
 	if err != nil {
 		return nil, err
 	}
-	x := &Conn{Conn: raw, conns: c}
-	t := tls.Client(x, config)
+	conn := &Conn{Conn: raw, conns: c}
+	t := tls.Client(conn, config)
 	if err := t.HandshakeContext(ctx); err != nil {
-		x.Close()
+		conn.Close()
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: raw.RemoteAddr(), Err: err}
 	}
-	c.add(x, t, config)
-	if err := x.reverify(); err != nil { // the cluster state may have changed between the handshake and add
-		x.Close()
+	c.add(conn, t, config)
+	if err := conn.reverify(); err != nil { // the cluster state may have changed between the handshake and add
+		conn.Close()
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: raw.RemoteAddr(), Err: err}
 	}
 	return t, nil

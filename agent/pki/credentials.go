@@ -129,8 +129,8 @@ func (l *Live) keyPair() (*tls.Certificate, error) {
 }
 
 func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtKeyUsage, check Check) (Identity, error) {
-	own := l.Get()
-	if own == nil {
+	creds := l.Get()
+	if creds == nil {
 		return Identity{}, ErrNoCertificate
 	}
 	if len(cs.PeerCertificates) == 0 {
@@ -147,10 +147,10 @@ func (l *Live) verify(cs tls.ConnectionState, allowAnonymous bool, use x509.ExtK
 		}
 		return id, nil
 	}
-	if id.Cluster != own.Cluster {
-		return id, fmt.Errorf("%w: %s belongs to cluster %s, expected %s", ErrUntrusted, id, id.Cluster, own.Cluster)
+	if id.Cluster != creds.Cluster {
+		return id, fmt.Errorf("%w: %s belongs to cluster %s, expected %s", ErrUntrusted, id, id.Cluster, creds.Cluster)
 	}
-	if err := own.verifyChain(leaf, use, time.Now()); err != nil {
+	if err := creds.verifyChain(leaf, use, time.Now()); err != nil {
 		return id, fmt.Errorf("%w: %s: %w", ErrUntrusted, id, err)
 	}
 	if check != nil {
@@ -191,22 +191,22 @@ const maxVerifyCacheSize = 1024
 func (c *Credentials) verifyChain(leaf *x509.Certificate, use x509.ExtKeyUsage, now time.Time) error {
 	key := verifyCacheKey{sha256.Sum256(leaf.Raw), use}
 	c.verified.mu.Lock()
-	l, ok := c.verified.entries[key]
+	period, ok := c.verified.entries[key]
 	c.verified.mu.Unlock()
-	if ok && !now.Before(l.from) && !now.After(l.to) {
+	if ok && !now.Before(period.from) && !now.After(period.to) {
 		return nil
 	}
 	chains, err := leaf.Verify(x509.VerifyOptions{Roots: c.pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use}})
 	if err != nil {
 		return err
 	}
-	l = validityPeriod{leaf.NotBefore, leaf.NotAfter}
+	period = validityPeriod{leaf.NotBefore, leaf.NotAfter}
 	for _, x := range chains[0] {
-		if x.NotBefore.After(l.from) {
-			l.from = x.NotBefore
+		if x.NotBefore.After(period.from) {
+			period.from = x.NotBefore
 		}
-		if x.NotAfter.Before(l.to) {
-			l.to = x.NotAfter
+		if x.NotAfter.Before(period.to) {
+			period.to = x.NotAfter
 		}
 	}
 	c.verified.mu.Lock()
@@ -214,7 +214,7 @@ func (c *Credentials) verifyChain(leaf *x509.Certificate, use x509.ExtKeyUsage, 
 	if len(c.verified.entries) >= maxVerifyCacheSize {
 		clear(c.verified.entries)
 	}
-	c.verified.entries[key] = l
+	c.verified.entries[key] = period
 	return nil
 }
 

@@ -152,8 +152,8 @@ func TestRemovedPeerIsDisconnected(t *testing.T) {
 	}
 	name := "n2"
 	s.removed.Store(&name)
-	if identity := s.conns.Recheck(s.check); len(identity) != 1 || identity[0].Node != "n2" {
-		t.Errorf("Recheck = %v, want only n2", identity)
+	if closed := s.conns.Recheck(s.check); len(closed) != 1 || closed[0].Node != "n2" {
+		t.Errorf("Recheck = %v, want only n2", closed)
 	}
 	if err := checkEcho(bad); err == nil {
 		t.Error("the removed peer's connection is still open")
@@ -165,25 +165,25 @@ func TestRemovedPeerIsDisconnected(t *testing.T) {
 		t.Error("the removed peer reconnected")
 	}
 	// Certificate times are whole seconds, so this one is valid for two to three.
-	short := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n4"}, time.Now())
-	if short.Cert, err = ca.Sign(Identity{Cluster: cluster, Node: "n4"}, short.Key.Public(), time.Now(), 3*time.Second); err != nil {
+	shortLived := issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n4"}, time.Now())
+	if shortLived.Cert, err = ca.Sign(Identity{Cluster: cluster, Node: "n4"}, shortLived.Key.Public(), time.Now(), 3*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	if short, err = short.Complete(); err != nil {
+	if shortLived, err = shortLived.Complete(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.dialAndEcho(t, clientConfig(short, "n1")); err != nil {
+	if _, err := s.dialAndEcho(t, clientConfig(shortLived, "n1")); err != nil {
 		t.Fatal(err)
 	}
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(20 * time.Second); ; <-tick.C {
-		identity := s.conns.Recheck(s.check)
-		if len(identity) == 1 && identity[0].Node == "n4" {
+		closed := s.conns.Recheck(s.check)
+		if len(closed) == 1 && closed[0].Node == "n4" {
 			break
 		}
-		if len(identity) > 0 || time.Now().After(deadline) {
-			t.Fatalf("after its certificate expired: Recheck = %v, want only n4", identity)
+		if len(closed) > 0 || time.Now().After(deadline) {
+			t.Fatalf("after its certificate expired: Recheck = %v, want only n4", closed)
 		}
 	}
 }
@@ -203,24 +203,24 @@ func TestDroppingCAClosesItsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Connection states as the listener would see them.
-	seen := map[string]*tls.ConnectionState{}
+	states := map[string]*tls.ConnectionState{}
 	s.conns.mu.Lock()
-	up := len(s.conns.open)
+	open := len(s.conns.open)
 	s.conns.mu.Unlock()
 	for node, ca := range map[string]*CA{"n99": old, "n2": next} {
-		seen[node] = &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{issueCredentials(t, ca, identity(node), time.Now()).Cert}}
-		if err := s.live.Reverify(seen[node]); err != nil {
+		states[node] = &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{issueCredentials(t, ca, identity(node), time.Now()).Cert}}
+		if err := s.live.Reverify(states[node]); err != nil {
 			t.Errorf("%s while both CAs are trusted: %v", node, err)
 		}
 	}
-	if identity := s.conns.Recheck(s.check); len(identity) != 0 || up != 2 {
-		t.Errorf("while both CAs are trusted: Recheck = %v with %d open, want none of 2 closed", identity, up)
+	if identity := s.conns.Recheck(s.check); len(identity) != 0 || open != 2 {
+		t.Errorf("while both CAs are trusted: Recheck = %v with %d open, want none of 2 closed", identity, open)
 	}
 	s.live.Set(issueCredentials(t, next, identity("n1"), time.Now()))
-	if err := s.live.Reverify(seen["n99"]); !errors.Is(err, ErrUntrusted) {
+	if err := s.live.Reverify(states["n99"]); !errors.Is(err, ErrUntrusted) {
 		t.Errorf("request under the old CA: err = %v, want ErrUntrusted", err)
 	}
-	if err := s.live.Reverify(seen["n2"]); err != nil {
+	if err := s.live.Reverify(states["n2"]); err != nil {
 		t.Error(err)
 	}
 	if identity := s.conns.Recheck(s.check); len(identity) != 1 || identity[0].Node != "n99" {
@@ -292,8 +292,8 @@ func TestJoiningNodeVerifiesCluster(t *testing.T) {
 	if err := join(foreign, time.Now); !errors.Is(err, ErrUntrusted) || !strings.Contains(err.Error(), "orchctl token show") {
 		t.Errorf("a token of another cluster: %v", err)
 	}
-	late := func() time.Time { return time.Now().Add(-24 * time.Hour) }
-	if err := join(ca, late); !errors.Is(err, ErrUntrusted) || !strings.Contains(err.Error(), "set the clock") {
+	slowClock := func() time.Time { return time.Now().Add(-24 * time.Hour) }
+	if err := join(ca, slowClock); !errors.Is(err, ErrUntrusted) || !strings.Contains(err.Error(), "set the clock") {
 		t.Errorf("a clock a day behind: %v", err)
 	}
 	impostor := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Person: "eve"}, time.Now()), true)

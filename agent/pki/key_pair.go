@@ -173,7 +173,7 @@ func (f *parsedFiles) findPair() (Pair, error) {
 	}
 	for _, k := range f.keys {
 		for _, c := range f.certs {
-			if own, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok && own.Equal(k.Public()) {
+			if public, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok && public.Equal(k.Public()) {
 				return Pair{f.buildChain(c), k}, nil
 			}
 		}

@@ -24,11 +24,11 @@ func newSignedPair(t testing.TB, name string, until time.Time, parent *Pair, hos
 		t.Fatal(err)
 	}
 	c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: hosts, NotBefore: time.Now().Add(-time.Hour), NotAfter: until, IsCA: len(hosts) == 0, BasicConstraintsValid: true}
-	by, signer := c, crypto.Signer(k)
+	issuer, signer := c, crypto.Signer(k)
 	if parent != nil {
-		by, signer = parent.Chain[0], parent.Key
+		issuer, signer = parent.Chain[0], parent.Key
 	}
-	der, err := x509.CreateCertificate(rand.Reader, c, by, k.Public(), signer)
+	der, err := x509.CreateCertificate(rand.Reader, c, issuer, k.Public(), signer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,11 +65,11 @@ func encodeUTF16(text []byte) []byte {
 // TestReadPairAcceptsCommonFormats covers different orders, encodings and line endings, and the
 // errors for unusable input.
 func TestReadPairAcceptsCommonFormats(t *testing.T) {
-	far := time.Now().Add(1000 * time.Hour)
-	root := newSignedPair(t, "root", far, nil)
-	middle := newSignedPair(t, "middle", far, &root)
-	leaf, other := newSignedPair(t, "", far, &middle, "shop.example"), newSignedPair(t, "other", far, nil, "other.example")
-	certs, key := certPEM(leaf, middle), keyPEM(t, leaf)
+	notAfter := time.Now().Add(1000 * time.Hour)
+	root := newSignedPair(t, "root", notAfter, nil)
+	intermediate := newSignedPair(t, "middle", notAfter, &root)
+	leaf, other := newSignedPair(t, "", notAfter, &intermediate, "shop.example"), newSignedPair(t, "other", notAfter, nil, "other.example")
+	certs, key := certPEM(leaf, intermediate), keyPEM(t, leaf)
 	ecDER, err := x509.MarshalECPrivateKey(leaf.Key.(*ecdsa.PrivateKey))
 	if err != nil {
 		t.Fatal(err)
@@ -79,19 +79,19 @@ func TestReadPairAcceptsCommonFormats(t *testing.T) {
 		"standard":               {certs, key},
 		"the key first":          {key, certs},
 		"one file":               {append(bytes.Clone(key), certs...)},
-		"a chain out of order":   {certPEM(root, middle, leaf), key},
-		"unrelated certificates": {certPEM(other, leaf, middle, middle), key},
+		"a chain out of order":   {certPEM(root, intermediate, leaf), key},
+		"unrelated certificates": {certPEM(other, leaf, intermediate, intermediate), key},
 		"UTF-8 byte order mark":  {append([]byte("\xef\xbb\xbf"), certs...), key},
 		"Windows":                {crlf(certs), append([]byte("\xef\xbb\xbf"), crlf(key)...)},
 		"UTF-16":                 {encodeUTF16(certs), encodeUTF16(key)},
 		"CR line endings":        {bytes.ReplaceAll(certs, []byte("\n"), []byte("\r")), key},
 		"indented":               {bytes.ReplaceAll(certs, []byte("\n"), []byte("\n    ")), key},
 		"environment value":      {[]byte(`"` + strings.ReplaceAll(string(certs), "\n", `\n`) + `"`), key},
-		"DER":                    {append(bytes.Clone(leaf.Chain[0].Raw), middle.Chain[0].Raw...), ecDER},
+		"DER":                    {append(bytes.Clone(leaf.Chain[0].Raw), intermediate.Chain[0].Raw...), ecDER},
 		"surrounding text":       {append([]byte("subject=CN = shop.example\n"), certs...), append([]byte("-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"), pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: ecDER})...)},
 	} {
 		p, err := ReadPair(time.Now(), files...)
-		if err != nil || len(p.Chain) != 2 || !p.Chain[0].Equal(leaf.Chain[0]) || !p.Chain[1].Equal(middle.Chain[0]) {
+		if err != nil || len(p.Chain) != 2 || !p.Chain[0].Equal(leaf.Chain[0]) || !p.Chain[1].Equal(intermediate.Chain[0]) {
 			t.Errorf("%s: got %d certificates, %v, want the leaf and the intermediate", name, len(p.Chain), err)
 		}
 	}

@@ -98,8 +98,8 @@ func (l *Listener) closePending() {
 
 func (l *Listener) handshake(ctx context.Context, c *Conn) {
 	t := tls.Server(c, l.config)
-	limit, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	err := t.HandshakeContext(limit)
+	handshakeCtx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	err := t.HandshakeContext(handshakeCtx)
 	cancel()
 	l.removePending(c)
 	if err == nil {

@@ -37,13 +37,13 @@ func CheckOwner(path string) error {
 	if err != nil {
 		return err
 	}
-	own, uid := info.Sys().(*syscall.Stat_t).Uid, os.Geteuid() // always this type on Linux
-	if own == 0 || int(own) == uid {
+	owner, uid := info.Sys().(*syscall.Stat_t).Uid, os.Geteuid() // always this type on Linux
+	if owner == 0 || int(owner) == uid {
 		return nil
 	}
-	what := path
+	chownArgs := path
 	if info.IsDir() {
-		what += " " + path + "/*"
+		chownArgs += " " + path + "/*"
 	}
-	return fmt.Errorf("%s %w (uid %d), who could replace its contents: run 'chown %d %s', or run this command as that user", path, ErrOwner, own, uid, what)
+	return fmt.Errorf("%s %w (uid %d), who could replace its contents: run 'chown %d %s', or run this command as that user", path, ErrOwner, owner, uid, chownArgs)
 }

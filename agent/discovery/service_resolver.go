@@ -15,29 +15,29 @@ import (
 
 // Resolver returns the address of the DNS server for a container of a service whose spec has the
 // given separated names.
-func (dy *Discovery) Resolver(service string, separated map[string]string) netip.Addr {
+func (d *Discovery) Resolver(service string, separated map[string]string) netip.Addr {
 	if len(separated) > 0 {
-		if a, ok := dy.Find(service); ok {
+		if a, ok := d.Find(service); ok {
 			return a
 		}
 	}
-	return dy.DNSAddress()
+	return d.DNSAddress()
 }
 
 // FindAt is like Find, for clients of the DNS server at the given address.
-func (dy *Discovery) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
-	for _, s := range dy.cfg.Services() {
-		if target, ok := s.Separated[name]; ok && dy.block.serviceAddr(s.Number) == server {
-			return dy.Find(target)
+func (d *Discovery) FindAt(server netip.Addr, name string) (netip.Addr, bool) {
+	for _, s := range d.cfg.Services() {
+		if target, ok := s.Separated[name]; ok && d.block.serviceAddr(s.Number) == server {
+			return d.Find(target)
 		}
 	}
-	return dy.Find(name)
+	return d.Find(name)
 }
 
 // HostsFor is like Hosts, for a container with the given separated names. A name whose service does
 // not exist yet is left to DNS, so that it never resolves to another project's service.
-func (dy *Discovery) HostsFor(separated map[string]string) (out []string) {
-	if !dy.Block().IsValid() {
+func (d *Discovery) HostsFor(separated map[string]string) (out []string) {
+	if !d.Block().IsValid() {
 		return nil
 	}
 	addrs := map[string]netip.Addr{}
@@ -46,8 +46,8 @@ func (dy *Discovery) HostsFor(separated map[string]string) (out []string) {
 			out = append(out, name+":"+a.String(), name+"."+Zone+":"+a.String())
 		}
 	}
-	for _, s := range dy.cfg.Services() {
-		addrs[s.Name] = dy.block.serviceAddr(s.Number)
+	for _, s := range d.cfg.Services() {
+		addrs[s.Name] = d.block.serviceAddr(s.Number)
 		if _, hidden := separated[s.Name]; !hidden {
 			add(s.Name, addrs[s.Name])
 		}
@@ -66,10 +66,10 @@ type serviceResolver struct {
 
 func (r serviceResolver) faultKey() string { return dnsFaultKey + " at " + r.addr.String() }
 
-func (dy *Discovery) wantedResolvers() map[serviceResolver]bool {
+func (d *Discovery) wantedResolvers() map[serviceResolver]bool {
 	wanted := map[serviceResolver]bool{}
-	for _, s := range dy.cfg.Services() {
-		if a := dy.block.serviceAddr(s.Number); a.IsValid() && len(s.Separated) > 0 {
+	for _, s := range d.cfg.Services() {
+		if a := d.block.serviceAddr(s.Number); a.IsValid() && len(s.Separated) > 0 {
 			wanted[serviceResolver{a, slices.Contains(s.Ports, 53)}] = true
 		}
 	}
@@ -107,10 +107,10 @@ func (s *resolverSet) close() {
 	s.wg.Wait()
 }
 
-func (dy *Discovery) runResolver(ctx context.Context, r serviceResolver) {
-	defer dy.setFault(r.faultKey(), nil)
+func (d *Discovery) runResolver(ctx context.Context, r serviceResolver) {
+	defer d.setFault(r.faultKey(), nil)
 	for ctx.Err() == nil {
-		dy.setFault(r.faultKey(), dy.serveResolver(ctx, r))
+		d.setFault(r.faultKey(), d.serveResolver(ctx, r))
 		select {
 		case <-ctx.Done():
 		case <-time.After(listenRetryInterval):
@@ -118,7 +118,7 @@ func (dy *Discovery) runResolver(ctx context.Context, r serviceResolver) {
 	}
 }
 
-func (dy *Discovery) serveResolver(ctx context.Context, r serviceResolver) error {
+func (d *Discovery) serveResolver(ctx context.Context, r serviceResolver) error {
 	addr := net.JoinHostPort(r.addr.String(), "53")
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {
@@ -133,6 +133,6 @@ func (dy *Discovery) serveResolver(ctx context.Context, r serviceResolver) error
 		return err
 	}
 	defer stream.Close()
-	dy.setFault(r.faultKey(), nil)
-	return dy.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), dy.peers.contains})
+	d.setFault(r.faultKey(), nil)
+	return d.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), d.peers.contains})
 }
