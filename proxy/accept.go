@@ -11,6 +11,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Listen opens a public port. It sets socket options on the listener, from which connections
+// inherit them, to save system calls per connection.
+func Listen(ctx context.Context, addr string) (net.Listener, error) {
+	c := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, raw syscall.RawConn) (err error) {
+		if cerr := raw.Control(func(fd uintptr) { err = enableKeepAlive(int(fd)) }); cerr != nil {
+			return cerr
+		}
+		return err
+	}}
+	return c.Listen(ctx, "tcp", addr)
+}
+
+// enableKeepAlive turns on TCP keepalive. A vanished peer is detected after 15 + 9 × 15 s.
+func enableKeepAlive(fd int) error {
+	return errors.Join(
+		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
+		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, 15),
+		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, 15),
+		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 9),
+	)
+}
+
 // acceptLoop serves a listener's connections until ctx is done, including those in the accept queue
 // at that point. HTTP/2 connections go to net/http through http2. onDone is called once no more
 // connections will be accepted.
@@ -62,6 +84,18 @@ const (
 	// arriving.
 	acceptQueuedTimeout = 500 * time.Millisecond
 )
+
+// rejectConn closes a connection that exceeds MaxConns. It first sends a 503 if that needs no TLS
+// handshake and does not block.
+func rejectConn(conn net.Conn) {
+	if raw := rawSocket(conn); raw != nil {
+		response := errTooManyConns.append(nil, nil, true)
+		if err := raw.Control(func(fd uintptr) { send(fd, response, 0) }); err == nil {
+			conn.(*net.TCPConn).CloseWrite() // Close follows immediately
+		}
+	}
+	conn.Close()
+}
 
 // acceptQueued accepts the connections that the kernel has already established, and then closes the
 // listener. Closing it first would reset them and lose their requests. Connections that are queued

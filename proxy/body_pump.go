@@ -87,8 +87,8 @@ func (p *bodyPump) stop(rc *upstreamConn) error {
 }
 
 // finishes reports whether the pump completes on its own, which requires that the body has been
-// fully read and that the row accepts the last write. A row that responds has usually done so, but
-// on a busy CPU the pump may take a long time to notice.
+// fully read and that the row accepts the last write. A row that responds has usually accepted it
+// already, but on a busy CPU the pump may take a long time to notice.
 func (p *bodyPump) finishes() bool {
 	if !p.consumed.Load() {
 		return false

@@ -210,7 +210,7 @@ func (p *Proxy) hasCertificateFor(certs *certStore, endpoint *tlsEndpoint, name 
 	return err == nil && isValidAt(c, now) && certIfMatches(c, string(name)) != nil
 }
 
-// redirectResponse returns a redirect that repeats the request at the origin to.
+// redirectResponse returns a redirect that repeats the request at origin.
 func redirectResponse(origin, target string) error {
 	if !strings.HasPrefix(target, "/") {
 		return nil // OPTIONS *

@@ -44,20 +44,20 @@ func TestCertificatePrecedence(t *testing.T) {
 		t.Error("without TLS material, want the certificate from the files or none")
 	}
 	p.SetTable(Table{Names: &TLSMaterial{Certificates: []Certificate{
-		certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, time.Hour, "both.example"),
+		certificateOf(t, false, 2, time.Hour, "acme.example"), certificateOf(t, false, 3, time.Hour, "both.example"),
 		certificateOf(t, true, 4, time.Hour, "*.own.example"), certificateOf(t, true, 5, time.Hour, "a.own.example"), certificateOf(t, false, 6, time.Hour, "b.own.example"),
 		certificateOf(t, true, 7, -time.Hour, "old.example"), certificateOf(t, false, 8, time.Hour, "old.example"),
 		certificateOf(t, true, 9, -time.Hour, "c.own.example"), certificateOf(t, true, 10, -time.Hour, "gone.example"),
 	}}})
 	for name, want := range map[string]int64{
-		"made.example": 2, "MADE.example.": 2, "both.example": 1, "x.wide.example": 1, "a.own.example": 5, "b.own.example": 4, "c.own.example": 4,
-		"old.example": 8, "gone.example": 1, "a.b.own.example": 1, "": 1, "nobody.example": 1,
+		"acme.example": 2, "ACME.example.": 2, "both.example": 1, "x.wide.example": 1, "a.own.example": 5, "b.own.example": 4, "c.own.example": 4,
+		"old.example": 8, "gone.example": 1, "a.b.own.example": 1, "": 1, "unknown.example": 1,
 	} {
 		if got := serial(name, files); got != want {
 			t.Errorf("%q: certificate = %d, want %d", name, got, want)
 		}
 	}
-	if serial("nobody.example", nil) != 0 || serial("gone.example", nil) != 10 {
+	if serial("unknown.example", nil) != 0 || serial("gone.example", nil) != 10 {
 		t.Error("without files, want no certificate for an unknown name and the expired one for its own name")
 	}
 }
@@ -69,7 +69,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
 		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
 		table.Names = &TLSMaterial{
-			Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example"), certificateOf(t, false, 3, -time.Hour, "old.example")},
+			Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example"), certificateOf(t, false, 3, -time.Hour, "old.example")},
 			Answers:      map[string]string{"tok": "tok.thumb"},
 		}
 		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, table)
@@ -95,7 +95,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 				t.Errorf("net/http %v, %s%s: %q, %v, want %q", netHTTP, host, path, got, err, want)
 			}
 		}
-		send("made.example", "/x", "200 service /x")
+		send("acme.example", "/x", "200 service /x")
 		l, err := Listen(t.Context(), "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -112,16 +112,16 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		send("Made.example:80", "/x%2Fy?q=%31&r", "308 https://made.example:"+port+"/x%2Fy?q=%31&r")
-		send("made.example", "/x", "200 service /x", "X-Forwarded-Proto", "https")
+		send("Acme.example:80", "/x%2Fy?q=%31&r", "308 https://acme.example:"+port+"/x%2Fy?q=%31&r")
+		send("acme.example", "/x", "200 service /x", "X-Forwarded-Proto", "https")
 		send("old.example", "/x", "200 service /x")
 		send("other.example", "/x", "200 service /x")
-		send("made.example", alivePath, "200")
-		send("made.example", acmeChallengePath+"tok", "200 tok.thumb")
+		send("acme.example", alivePath, "200")
+		send("acme.example", acmeChallengePath+"tok", "200 tok.thumb")
 		send("other.example", acmeChallengePath+"tok", "200 tok.thumb")
-		send("made.example", acmeChallengePath+"other", "200 service "+acmeChallengePath+"other")
+		send("acme.example", acmeChallengePath+"other", "200 service "+acmeChallengePath+"other")
 
-		conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "made.example", InsecureSkipVerify: true})
+		conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "acme.example", InsecureSkipVerify: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,7 +134,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 		}
 		p.SetTable(actsTable(2))
 		testutil.WaitFor(t, "the last certificate is removed", func() bool {
-			_, err := p.selectCertificate("made.example", nil)
+			_, err := p.selectCertificate("acme.example", nil)
 			return err == nil && p.routing.Load().certs == nil
 		})
 	}
@@ -143,11 +143,11 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 // TestRedirectModes checks that certificate files alone only cause redirects in the always mode.
 func TestRedirectModes(t *testing.T) {
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
-	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}})
-	for redirects, want := range map[RedirectMode][2]string{RedirectAuto: {"", "https://made.example"}, RedirectAlways: {"https://h", "https://made.example"}, RedirectOff: {}} {
+	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example")}})
+	for redirects, want := range map[RedirectMode][2]string{RedirectAuto: {"", "https://acme.example"}, RedirectAlways: {"https://h", "https://acme.example"}, RedirectOff: {}} {
 		p := New(Config{Node: "n1", Redirects: redirects}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 		p.tlsEndpoint.Store(&tlsEndpoint{443, &certFiles{certFile: cert, keyFile: key}})
-		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(store, "made.example:80", "/")}; got != want {
+		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(store, "acme.example:80", "/")}; got != want {
 			t.Errorf("%s: %q, want %q", redirects, got, want)
 		}
 	}
@@ -161,7 +161,7 @@ func TestPlainHTTPAllocatesNothing(t *testing.T) {
 	}
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.tlsEndpoint.Store(&tlsEndpoint{port: 443})
-	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "made.example")}, Answers: map[string]string{"tok": "x"}})
+	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example")}, Answers: map[string]string{"tok": "x"}})
 	if n := allocsPerRun(100_000, func() {
 		if store.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(store, "www.other.example:80", "/api/v1/photos") != "" {
 			t.Fatal("the request was intercepted")

@@ -286,7 +286,7 @@ func (c *clientConn) serveBuffered() bool {
 // bytes before seen have already been checked.
 func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 	if seen == 0 {
-		const lineOverhead = 64 // room in the request line for the method and version
+		const lineOverhead = 64 // bytes of the request line that the method and version may take
 		line := bytes.IndexByte(b[:min(len(b), limits.target+lineOverhead)], '\n')
 		if line < 0 && len(b) > limits.target+lineOverhead {
 			return errTargetTooLong

@@ -28,8 +28,8 @@ type Config struct {
 	DialTimeout time.Duration
 	// HeadTimeout limits reading a request header, from its first byte. The default is 10 s.
 	HeadTimeout time.Duration
-	// IdleTimeout is how long a client connection may be idle between requests. The default is 75
-	// s, above the 60 s of common load balancers.
+	// IdleTimeout is how long a client connection may be idle between requests.
+	// The default is 75 s, above the 60 s of common load balancers.
 	IdleTimeout time.Duration
 	// BodyTimeout is how long a client may stall while sending a body or reading a response. The
 	// default is 60 s, enough for a phone to switch networks.
@@ -47,8 +47,8 @@ type Config struct {
 	// the client is assumed to be gone and the row is released. The default is 10 s, so a client
 	// that only closed its sending side still gets any earlier response.
 	GoneAfter time.Duration
-	// MaxConns limits this node's client connections. The default is 20,000, which is 200 MiB at 10
-	// KiB per idle connection.
+	// MaxConns limits this node's client connections.
+	// The default is 20,000, which is 200 MiB at 10 KiB per idle connection.
 	MaxConns int
 	// MaxInFlight limits this node's in-flight requests per row; further requests are queued. The
 	// default is 1,024; beyond that, a single-CPU container only responds more slowly.
@@ -76,11 +76,12 @@ type Config struct {
 	NetHTTP bool
 }
 
-// Limits that are not configurable.
+// Fixed limits for upstream connections. The first three are also the defaults of MaxHead,
+// MaxFields and MaxTarget.
 const (
 	maxHeaderBytes      = 64 << 10 // size of a response header
 	maxHeaderFields     = 128      // fields in a response header
-	maxTargetBytes      = 16 << 10 // default size of a request target
+	maxTargetBytes      = 16 << 10 // size of a request target
 	upstreamIdleTimeout = 30 * time.Second
 	// continueTimeout is how long the net/http path waits for a row's 100 Continue before it sends
 	// the body anyway, as in http.DefaultTransport. The native path leaves that to the client.

@@ -176,8 +176,7 @@ func TestBlockedTurnSourceDelaysOnlyFirstRequest(t *testing.T) {
 	}
 }
 
-// TestWebSocketWorksDuringShutdown checks that a WebSocket keeps working during shutdown until the row
-// closes it.
+// TestWebSocketWorksDuringShutdown checks that the connection lasts until the row closes it.
 func TestWebSocketWorksDuringShutdown(t *testing.T) {
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)

@@ -70,7 +70,7 @@ func (c *clientConn) admit() error {
 	return checkMaxForwards(c.bufs.req.method, c.bufs.req.maxForwards)
 }
 
-// writeError writes the response for err. end means that the connection must be closed.
+// writeError writes the response for err. closeAfter means that the connection must be closed.
 func (c *clientConn) writeError(err error, closeAfter bool) {
 	if errors.Is(err, errClientGone) {
 		c.closing = true
@@ -135,7 +135,7 @@ type attemptResult struct {
 }
 
 // attempt sends the request to one row and its response to the client. A request that cannot be
-// retried only reuses a connection that is assumed to be open.
+// retried only reuses a connection that has been idle for at most safeIdleMillis.
 func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 	sent := sentNothing // across all connections of this attempt
 	recentOnly := !isIdempotent(c.bufs.req.method) || c.bufs.state.delivered

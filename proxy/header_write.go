@@ -169,8 +169,8 @@ func appendLength(b []byte, n int64) []byte {
 	return append(b, "\r\n"...)
 }
 
-// append appends the response header for the client that sent r. end means that the connection
-// closes after this response.
+// append appends the response header for the client that sent r. closeAfter means that the
+// connection closes after this response.
 func (re *response) append(b []byte, r *request, state *requestState, closeAfter bool) []byte {
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(re.code), 10)
@@ -230,8 +230,8 @@ func (rs *requestState) appendDebugHeaders(b []byte) []byte {
 	return append(b, "\r\n"...)
 }
 
-// append appends the complete response to q. q is nil if the request could not be parsed, in which
-// case the connection always closes.
+// append appends the complete response to req. req is nil if the request could not be parsed, in
+// which case closeAfter must be true.
 func (r *localResponse) append(b []byte, req *request, closeAfter bool) []byte {
 	fields, body := r.content(req != nil && req.acceptsHTML())
 	b = append(b, "HTTP/1.1 "...)

@@ -130,7 +130,7 @@ func (e *httpExchange) checkHeaderLimits(r *http.Request) error {
 	return nil
 }
 
-// forward sends the request through httputil.ReverseProxy with x as the transport. The reverse
+// forward sends the request through httputil.ReverseProxy with e as the transport. The reverse
 // proxy removes hop-by-hop headers, handles upgrades, and streams in both directions.
 func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {

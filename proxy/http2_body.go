@@ -87,8 +87,9 @@ type requestBody struct {
 	attemptDone bool // the attempt that was reading the body has ended
 }
 
-// attemptBody is the request body for one HTTP/2 attempt. net/http only ends an attempt once its
-// body read returns, which a client that is waiting for the response would block.
+// attemptBody is the request body for one HTTP/2 attempt. net/http ends an attempt only once its
+// read of the body returns. That read blocks while the client waits for the response, so Close has
+// to abort it.
 type attemptBody struct{ *requestBody }
 
 // Close aborts the current read and all later ones.

@@ -80,7 +80,7 @@ func (p *idlePool) open() {
 	p.closed = false
 }
 
-// expire closes the connections that were last used before tick.
+// expire closes the connections that became idle before cutoff, in registry milliseconds.
 func (p *idlePool) expire(cutoff int64) {
 	p.mu.Lock()
 	n := 0

@@ -60,9 +60,9 @@ func (c *clientConn) lingerClose(resp []byte) {
 			}
 			continue
 		}
-		// A long response may still be in transit. A client that is sending would lose it on close,
-		// so it gets the usual body timeout. A silent client is waited for as long as it keeps
-		// reading.
+		// A long response may still be in transit. Closing would make a client that is still
+		// sending lose it, so that client gets up to BodyTimeout. A client that sends nothing is
+		// waited for only while it keeps reading.
 		prevUnacked := unacked
 		if unacked = c.unackedBytes(); unacked == 0 || n == 0 && unacked >= prevUnacked || now.After(giveUpAt) {
 			return

@@ -69,8 +69,8 @@ var (
 // errClientGone means that the client disconnected, so no response can be sent.
 var errClientGone = errors.New("the client disconnected")
 
-// errClientClosedRequest counts such a request under nginx's status 499. A 502 would wrongly blame
-// the container.
+// errClientClosedRequest records a request whose client disconnected under nginx's status 499. A
+// 502 would wrongly blame the container.
 var errClientClosedRequest = &localResponse{status: 499, message: errClientGone.Error()}
 
 // requestBodyError returns the response for a request body that net/http failed to read.

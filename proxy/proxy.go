@@ -58,7 +58,7 @@ type Proxy struct {
 	upstreams     map[rowKey]*upstream
 	turns         map[string]*turnAllocator
 	queues        map[string]*waitQueue
-	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands, kept for the proxy's lifetime
+	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands by service, kept for the proxy's lifetime
 	stats         map[statsKey]*rowStats
 	startRefiller func(*turnAllocator) // starts a service's lease refiller; nil before Run
 }

@@ -33,9 +33,9 @@ type requestState struct {
 	lastErr          error       // error for the client if no other row is left
 }
 
-// begin resets the state, finds the service and counts the request, or returns the response that
-// rejects it. If intercepted is not nil, it is the response on public ports and no service gets the
-// request. The tried slice is reused.
+// begin resets the state, finds the service and counts the request for autoscaling, or returns the
+// response that rejects it. If intercepted is not nil, a request on a public port gets it as the
+// response instead of going to a service.
 func (rs *requestState) begin(p *Proxy, listenerService, method, host, path string, now time.Time, intercepted error) error {
 	r := p.routing.Load()
 	*rs = requestState{proxy: p, routing: r, listenerService: listenerService, host: host, path: path, method: method, start: now, tried: rs.tried[:0]}

@@ -122,7 +122,7 @@ func expectOnlyValidPaths(t *testing.T, paths []string) {
 		}
 	}
 	if valid != 2*len(ambiguousRequests) {
-		t.Errorf("the backend saw %d honest requests of %d", valid, 2*len(ambiguousRequests))
+		t.Errorf("the backend saw %d valid requests of %d", valid, 2*len(ambiguousRequests))
 	}
 }
 

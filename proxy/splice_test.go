@@ -59,8 +59,8 @@ func TestLargeBodiesAreSpliced(t *testing.T) {
 	}
 }
 
-// TestAbortedSplicesLeaveNoDataInPipes aborts bodies from either side. No data may remain in a pooled pipe, and
-// later large bodies must arrive intact.
+// TestAbortedSplicesLeaveNoDataInPipes aborts bodies from either side. No data may remain in a
+// pooled pipe, and later large bodies must arrive intact.
 func TestAbortedSplicesLeaveNoDataInPipes(t *testing.T) {
 	body := randomBytes(700_000)
 	table := actsTable(1, fixedLengthRow(t, body))

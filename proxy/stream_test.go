@@ -10,7 +10,7 @@ import (
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-// TestExpectContinue checks that the client is told to send its body only when the row says so.
+// TestExpectContinue checks that the client gets 100 Continue only when the row sends it.
 func TestExpectContinue(t *testing.T) { onBothPaths(t, testExpectContinue) }
 
 func testExpectContinue(t *testing.T) {

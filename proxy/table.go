@@ -42,8 +42,8 @@ type Service struct {
 	HealthTimeout time.Duration // timeout of one health check; 0 means defaultHealthTimeout
 	StripPrefix   bool          // remove the route's prefix before forwarding
 	TCP           bool          `json:",omitzero"` // proxy connections as plain TCP
-	// Inside is the service's service discovery address on this host. All of its ports belong to
-	// the service.
+	// Inside is the service discovery address of the service on this host. All ports of that
+	// address belong to the service.
 	Inside         netip.Addr `json:",omitzero"`
 	Headers        []Header   `json:",omitempty"`
 	Redirects      []Redirect `json:",omitempty"`
@@ -72,7 +72,7 @@ type Table struct {
 type TakeRequest struct {
 	Service string
 	Count   int           // number of turns wanted; 0 only reports usage
-	Served  uint64        // counted requests since the last report
+	Served  uint64        // requests that count for autoscaling, since the last report
 	Busy    uint64        // milliseconds that requests were in flight since the last report; see AddLoad
 	Worked  uint64        // milliseconds of CPU time
 	Ago     time.Duration // age of Served, Busy and Worked, if they had to wait for a leader

@@ -33,8 +33,8 @@ const (
 	throttleCooldown = 5 * time.Second
 )
 
-// throttleState tracks how much load a row can sustain. The sweep owns it, except that
-// adjustThrottle does while probing is set.
+// throttleState tracks how much load a row can sustain. It is owned by adjustThrottle while probing
+// is set, and otherwise by the sweep.
 type throttleState struct {
 	probing   atomic.Bool
 	responses uint64  // the row's response count at the last check

@@ -121,6 +121,7 @@ func (c *clientConn) attachUpstream(rc *upstreamConn) bool {
 	return !timedOut && !c.clientGone.Load()
 }
 
+// longAgo is a deadline in the past. Setting it interrupts pending I/O.
 var longAgo = time.Unix(1, 0)
 
 // checkTimeouts interrupts the connection if its deadline or recheck is due, and probes the sockets
@@ -242,7 +243,7 @@ func (c *clientConn) interrupt() {
 // connRegistry tracks the open client connections.
 type connRegistry struct {
 	start     time.Time
-	now       atomic.Int64 // milliseconds since start, as of the last sweep
+	now       atomic.Int64 // "registry milliseconds": time since start, as of the last sweep
 	stopping  atomic.Bool
 	takenOver atomic.Bool   // another process is serving; set before stopping
 	idle      atomic.Bool   // the last sweep found no clients, so now is not kept current
@@ -352,7 +353,8 @@ func (r *connRegistry) sweep(ctx context.Context, p *Proxy) {
 	}
 }
 
-// expireIdle closes the upstream connections that became idle before tick.
+// expireIdle closes the upstream connections that became idle before cutoff, in registry
+// milliseconds.
 func (p *Proxy) expireIdle(cutoff int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestTuneSetsTimerSlackOfAllThreads checks that Tune sets the timer slack of both existing and new threads.
+// TestTuneSetsTimerSlackOfAllThreads covers both existing and new threads.
 func TestTuneSetsTimerSlackOfAllThreads(t *testing.T) {
 	if _, _, err := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0); errors.Is(err, syscall.ENOTSUP) {
 		t.Skip("not supported with cgo, which the race detector needs")

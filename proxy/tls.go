@@ -1,17 +1,12 @@
 package proxy
 
 import (
-	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
 	"os"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // NewTLSListener wraps l with TLS. It serves the certificates of the proxy that it is passed to,
@@ -28,28 +23,6 @@ func NewTLSListener(l net.Listener, certFile, keyFile string) (net.Listener, err
 		return nil, err
 	}
 	return t, nil
-}
-
-// Listen opens a public port. It sets socket options on the listener, from which connections
-// inherit them, to save system calls per connection.
-func Listen(ctx context.Context, addr string) (net.Listener, error) {
-	c := net.ListenConfig{KeepAlive: -1, Control: func(_, _ string, raw syscall.RawConn) (err error) {
-		if cerr := raw.Control(func(fd uintptr) { err = enableKeepAlive(int(fd)) }); cerr != nil {
-			return cerr
-		}
-		return err
-	}}
-	return c.Listen(ctx, "tcp", addr)
-}
-
-// enableKeepAlive turns on TCP keepalive. A vanished peer is detected after 15 + 9 × 15 s.
-func enableKeepAlive(fd int) error {
-	return errors.Join(
-		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),
-		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, 15),
-		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, 15),
-		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 9),
-	)
 }
 
 type tlsListener struct {
@@ -71,18 +44,6 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 type tlsConn struct {
 	*tls.Conn
 	tracked *trackedConn
-}
-
-// rejectConn closes a connection that exceeds MaxConns. It first sends a 503 if that needs no TLS
-// handshake and does not block.
-func rejectConn(conn net.Conn) {
-	if raw := rawSocket(conn); raw != nil {
-		response := errTooManyConns.append(nil, nil, true)
-		if err := raw.Control(func(fd uintptr) { send(fd, response, 0) }); err == nil {
-			conn.(*net.TCPConn).CloseWrite() // Close follows immediately
-		}
-	}
-	conn.Close()
 }
 
 // certFiles is a certificate file and key file, reloaded when either changes.

@@ -80,8 +80,8 @@ func (u *upstream) release() { u.state.Add(^uint64(0)) }
 
 func (u *upstream) drain() { u.state.Or(stateDrained) }
 
-// restore puts a row back into rotation in the same generation. A row that is meant to drain is
-// never restored, because the table marks it as draining first.
+// restore clears the draining flag, for a row that has returned to rotation in the same generation.
+// It is never called for a row that the table marks as draining.
 func (u *upstream) restore() { u.state.And(^uint64(stateDrained)) }
 
 func (u *upstream) inFlight() int { return int(u.state.Load() & inFlightMask) }

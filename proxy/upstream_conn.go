@@ -140,7 +140,7 @@ func (c *upstreamConn) ackTimedOut() bool {
 }
 
 // sendStalled reports whether no ACK has arrived for ackTimeout while data is unacknowledged, or is
-// unsent although the peer's window has room. A row that merely reads slowly closes its window.
+// unsent although it fits the peer's window. A row that merely reads slowly closes its window.
 func sendStalled(i *unix.TCPInfo) bool {
 	return time.Duration(i.Last_ack_recv)*time.Millisecond >= ackTimeout &&
 		(i.Unacked > 0 || i.Notsent_bytes > 0 && i.Notsent_bytes <= i.Snd_wnd)

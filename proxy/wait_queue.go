@@ -10,7 +10,7 @@ import (
 type waitQueue struct {
 	capacity int64 // maximum number of waiters
 	waiting  atomic.Int64
-	wakeups  chan int // each value means that a row has capacity, and is the number of waiters that may see it
+	wakeups  chan int // each value signals free capacity, and is the number of waiters that may pass the signal on
 
 	throttledAt atomic.Pointer[time.Time]
 }

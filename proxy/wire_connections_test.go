@@ -17,7 +17,7 @@ func TestWireVersions(t *testing.T) {
 		{name: "HTTP/1.0 with a body", sent: "POST / HTTP/1.0\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\nhello", row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\nhello", reply: ok}}, want: closed, closesClient: true},
 		{name: "chunks to HTTP/1.0", sent: old, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2\r\nok\r\n0\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
 		{name: "chunks to HTTP/1.0 with keep-alive", sent: keep + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2\r\nok\r\n0\r\nX: 1\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
-		{name: "until it closes to HTTP/1.0", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n\r\nok", hangup: true}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
+		{name: "a body until close to HTTP/1.0", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n\r\nok", hangup: true}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
 		{name: "1xx to HTTP/1.0", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok}}, want: kept},
 		{name: "an upgrade of HTTP/1.0", sent: "GET / HTTP/1.0\r\nHost: h\r\nConnection: Upgrade, keep-alive\r\nUpgrade: websocket\r\n\r\n", row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: kept},
 		{name: "rejected in HTTP/1.0", sent: "GET /#a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" + secondRequest, want: errorAndClose(400, errTarget), closesClient: true},

@@ -23,12 +23,12 @@ func TestWireLimits(t *testing.T) {
 	runWireCases(t, []wireCase{
 		{name: "a header at the limit", configure: headerLimit, sent: header(1024), row: []upstreamStep{{expect: strings.Replace(header(1024), "\r\n\r\n", "\r\n{proxy}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
 		{name: "a header above the limit", configure: headerLimit, sent: header(1025) + secondRequest, want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
-		{name: "a header above the limit without end", configure: headerLimit, sent: "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 2000), want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
+		{name: "a header above the limit, unterminated", configure: headerLimit, sent: "GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 2000), want: errorAndClose(431, errHeaderTooLarge), closesClient: true},
 		{name: "fields at the limit", configure: headerLimit, sent: fields(8), row: []upstreamStep{{expect: strings.Replace(fields(8), "\r\n\r\n", "\r\n{proxy}\r\n", 1), reply: emptyResponse}}, want: emptyResponse},
 		{name: "fields above the limit", configure: headerLimit, sent: fields(9) + secondRequest, want: errorAndClose(431, errTooManyFields), closesClient: true},
 		{name: "a target at the limit", configure: headerLimit, sent: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n\r\n", row: []upstreamStep{{expect: "GET " + target(64) + " HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", reply: emptyResponse}}, want: emptyResponse},
 		{name: "a target above the limit", configure: headerLimit, sent: "GET " + target(65) + " HTTP/1.1\r\nHost: h\r\n\r\n" + secondRequest, want: errorAndClose(414, errTargetTooLong), closesClient: true},
-		{name: "a target above the limit without end", configure: headerLimit, sent: "GET " + target(200), want: errorAndClose(414, errTargetTooLong), closesClient: true},
+		{name: "a target above the limit, unterminated", configure: headerLimit, sent: "GET " + target(200), want: errorAndClose(414, errTargetTooLong), closesClient: true},
 		{name: "a target above the limit of the header", configure: headerLimit, sent: "GET " + target(2000) + " HTTP/1.1\r\nHost: h\r\n\r\n" + secondRequest, want: errorAndClose(414, errTargetTooLong), closesClient: true},
 		{name: "a long line that is not a request", configure: headerLimit, sent: strings.Repeat("x", 2000), want: errorAndClose(414, errTargetTooLong), closesClient: true},
 
@@ -63,9 +63,9 @@ func TestWireLocalResponses(t *testing.T) {
 		{name: "no service, HTTP/1.0 with keep-alive", configure: noRoute, sent: "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", want: errorResponse(404, errNoService, "Connection: keep-alive\r\n")},
 		{name: "no service, HEAD", configure: noRoute, sent: "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", want: withoutBody(errorResponse(404, errNoService, ""))},
 		{name: "no service, HEAD and close", configure: noRoute, sent: "HEAD / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + secondRequest, want: withoutBody(errorAndClose(404, errNoService)), closesClient: true},
-		{name: "the node itself", configure: noRoute, sent: "GET /-/alive HTTP/1.1\r\nHost: h\r\n\r\n", want: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"},
-		{name: "internals", sent: "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", want: errorResponse(403, errInternalPath, "")},
-		{name: "internals, in an absolute target", sent: "POST http://h/x/../api/v1/%5Fcrash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", want: errorResponse(403, errInternalPath, "")},
+		{name: "the liveness endpoint", configure: noRoute, sent: "GET /-/alive HTTP/1.1\r\nHost: h\r\n\r\n", want: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"},
+		{name: "an internal path", sent: "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello", want: errorResponse(403, errInternalPath, "")},
+		{name: "an internal path, in an absolute target", sent: "POST http://h/x/../api/v1/%5Fcrash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", want: errorResponse(403, errInternalPath, "")},
 	})
 }
 

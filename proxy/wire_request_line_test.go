@@ -51,14 +51,14 @@ var badRequestLines = []badRequest{
 	{"two ports", "GET / HTTP/1.1\r\nHost: h:1:2\r\n\r\n", 400, errHost},
 	{"a port of six digits", "GET / HTTP/1.1\r\nHost: h:100000\r\n\r\n", 400, errHost},
 	{"a port without a Host", "GET / HTTP/1.1\r\nHost: :80\r\n\r\n", 400, errHost},
-	{"an address without end", "GET / HTTP/1.1\r\nHost: [::1\r\n\r\n", 400, errHost},
+	{"an unterminated IPv6 address", "GET / HTTP/1.1\r\nHost: [::1\r\n\r\n", 400, errHost},
 	{"an address and a name", "GET / HTTP/1.1\r\nHost: [::1]h\r\n\r\n", 400, errHost},
 	{"an escape in Host without digits", "GET / HTTP/1.1\r\nHost: %zz\r\n\r\n", 400, errHost},
 	// The target has a different host or scheme.
 	{"a target of another host", "GET http://other/" + requestTail, 400, errHost},
 	{"a target of another port", "GET http://h:8080/" + requestTail, 400, errHost},
 	{"a target with a user", "GET http://u@h/" + requestTail, 400, errHost},
-	{"a target of no host", "GET http:///" + requestTail, 400, errHost},
+	{"a target without a host", "GET http:///" + requestTail, 400, errHost},
 	{"a target with a host and no Host", "GET http://h/ HTTP/1.1\r\n\r\n", 400, errHost},
 	{"a target of https on the plain port", "GET https://h/" + requestTail, 400, errTarget},
 	{"a target of another scheme", "GET ftp://h/" + requestTail, 400, errTarget},
@@ -100,7 +100,7 @@ var goodRequestLines = []forwardedCase{
 	{"empty and dot segments", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n\r\n", "GET //a/../b/./c HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
 	{"an extension method", "brew /pot HTTP/1.1\r\nHost: h\r\n\r\n", "brew /pot HTTP/1.1\r\nHost: h\r\n{proxy}\r\n"},
 	{"an address", "GET / HTTP/1.1\r\nhost: [2001:db8::1]:8080\r\n\r\n", "GET / HTTP/1.1\r\nHost: [2001:db8::1]:8080\r\n" + proxyFieldsForHost("[2001:db8::1]:8080") + "\r\n"},
-	{"Host is the last", "GET / HTTP/1.1\r\nX: 1\r\nHost:h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: 1\r\n{proxy}\r\n"},
+	{"Host is the last field", "GET / HTTP/1.1\r\nX: 1\r\nHost:h\r\n\r\n", "GET / HTTP/1.1\r\nHost: h\r\nX: 1\r\n{proxy}\r\n"},
 }
 
 // TestWireTargets checks that the path is forwarded unchanged, along with Host.

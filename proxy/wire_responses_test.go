@@ -13,7 +13,7 @@ var badResponses = []rejectedCase{
 	{"two lengths", okLine + "Content-Length: 2\r\nContent-Length: 3\r\n\r\nabc"},
 	{"a list of lengths", okLine + "Content-Length: 2, 2\r\n\r\nok"},
 	{"a length with a plus", okLine + "Content-Length: +2\r\n\r\nok"},
-	{"a length below zero", okLine + "Content-Length: -1\r\n\r\n"},
+	{"a negative length", okLine + "Content-Length: -1\r\n\r\n"},
 	{"an empty length", okLine + "Content-Length:\r\n\r\n"},
 	{"another coding", okLine + "Transfer-Encoding: gzip\r\n\r\nok"},
 	{"two codings", okLine + "Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n"},
@@ -54,10 +54,10 @@ var badResponses = []rejectedCase{
 	{"a size that is not a number", okLine + "Transfer-Encoding: chunked\r\n\r\nzz\r\nok\r\n0\r\n\r\n"},
 	{"a size with 0x", okLine + "Transfer-Encoding: chunked\r\n\r\n0x2\r\nok\r\n0\r\n\r\n"},
 	{"a size with a space", okLine + "Transfer-Encoding: chunked\r\n\r\n2 \r\nok\r\n0\r\n\r\n"},
-	{"a size below zero", okLine + "Transfer-Encoding: chunked\r\n\r\n-2\r\nok\r\n0\r\n\r\n"},
+	{"a negative size", okLine + "Transfer-Encoding: chunked\r\n\r\n-2\r\nok\r\n0\r\n\r\n"},
 	{"a size above 2^64", okLine + "Transfer-Encoding: chunked\r\n\r\n10000000000000002\r\nok\r\n0\r\n\r\n"},
 	{"a bare LF after the size", okLine + "Transfer-Encoding: chunked\r\n\r\n2\nok\r\n0\r\n\r\n"},
-	{"a quoted extension without end", okLine + "Transfer-Encoding: chunked\r\n\r\n2;a=\"b\r\nok\r\n0\r\n\r\n"},
+	{"an unterminated quoted extension", okLine + "Transfer-Encoding: chunked\r\n\r\n2;a=\"b\r\nok\r\n0\r\n\r\n"},
 	{"a control byte in an extension", okLine + "Transfer-Encoding: chunked\r\n\r\n2;a\x01\r\nok\r\n0\r\n\r\n"},
 	{"nothing after a chunk", okLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nok0\r\n\r\n"},
 	{"a bad second chunk", okLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\nzz\r\n0\r\n\r\n"},
@@ -78,7 +78,7 @@ func TestWireBadResponses(t *testing.T) {
 		{"chunks to a HEAD", "HEAD / HTTP/1.1\r\nHost: h\r\n\r\n", "HEAD / HTTP/1.1\r\nHost: h\r\n{proxy}\r\n", okLine + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"},
 		{"an upgrade to something else", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n"},
 		{"an upgrade to nothing", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\r\n"},
-		{"an upgrade that Connection does not name", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"},
+		{"an upgrade that Connection does not list", upgrade, upgraded, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"},
 	} {
 		got := errorResponse(502, errBadResponse, "")
 		if strings.HasPrefix(c.sent, "HEAD") {
@@ -107,9 +107,9 @@ func TestWireResponses(t *testing.T) {
 		{name: "no reason", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 299\r\nContent-Length: 0\r\n\r\n"}}, want: "HTTP/1.1 299 \r\nContent-Length: 0\r\n\r\n"},
 		{name: "chunks", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "2;a=b\r\nok\r\n0A\r\n, the end.\r\n0;c\r\n\r\n"}}, want: chunks + "2\r\nok\r\na\r\n, the end.\r\n0\r\n\r\n"},
 		{name: "no chunk", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: chunks + "0\r\n\r\n"}}, want: chunks + "0\r\n\r\n"},
-		{name: "until it closes", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n\r\nto the end", hangup: true}}, want: chunks + "a\r\nto the end\r\n0\r\n\r\n"},
-		{name: "a row of HTTP/1.0", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok"}}, want: ok(""), closesUpstream: true},
-		{name: "a row of HTTP/1.0 with keep-alive", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok"}}, want: ok("")},
+		{name: "a body until close", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n\r\nto the end", hangup: true}}, want: chunks + "a\r\nto the end\r\n0\r\n\r\n"},
+		{name: "an HTTP/1.0 row", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok"}}, want: ok(""), closesUpstream: true},
+		{name: "an HTTP/1.0 row with keep-alive", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok"}}, want: ok("")},
 		{name: "a row that closes", sent: getRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok("Connection: close\r\n")}}, want: ok(""), closesUpstream: true},
 
 		{name: "HEAD with a length", sent: headRequest, row: []upstreamStep{{expect: forwardedHead, reply: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"}}, want: "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"},

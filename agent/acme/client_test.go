@@ -2,6 +2,7 @@ package acme
 
 import (
 	"context"
+	"crypto"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -79,7 +80,7 @@ func TestObtainCertificateFromPebble(t *testing.T) {
 	if _, err := leaf.Verify(x509.VerifyOptions{DNSName: "shop.example", Roots: server.Roots, Intermediates: intermediates}); err != nil {
 		t.Error(err)
 	}
-	if own, ok := leaf.PublicKey.(interface{ Equal(x any) bool }); ok && !own.Equal(issued.Key.Public()) {
+	if own, ok := leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); !ok || !own.Equal(issued.Key.Public()) {
 		t.Error("the certificate does not match the returned key")
 	}
 

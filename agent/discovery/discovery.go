@@ -28,7 +28,8 @@ type Service struct {
 	Number int   // index of its address in the block, starting at 1
 	Ports  []int // ports to serve on that address
 	Public int   // port to serve to external clients; 0 means none
-	// Separated maps names to the services that they resolve to in this service's containers.
+	// Separated overrides names for this service's containers. It maps a name that they look up,
+	// such as db, to the service that it resolves to, such as shop-db.
 	Separated map[string]string
 }
 
@@ -77,8 +78,8 @@ func Open(cfg Config) *Discovery {
 }
 
 // Run serves DNS and maintains the service listeners until ctx is done. It releases the address
-// block when held is done, so that the node's next process can acquire it while this one still
-// serves.
+// block as soon as held is done, so that the node's next process can acquire the block while this
+// one still serves.
 func (d *Discovery) Run(ctx, held context.Context) error {
 	if d.block == nil {
 		return nil

@@ -248,7 +248,7 @@ func TestOnlyLocalPeersAreAllowed(t *testing.T) {
 	peers := localPeers{bridge: "lo"}
 	for addr, want := range map[string]bool{"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false, "2001:db8::1": false} {
 		if got := peers.contains(netip.MustParseAddr(addr)); got != want {
-			t.Errorf("contains(%s) = %t, want the opposite", addr, got)
+			t.Errorf("contains(%s) = %t, want %t", addr, got, want)
 		}
 	}
 }

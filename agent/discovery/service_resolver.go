@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// A DNS query does not say which container sent it. So the containers of a service with separated
-// names use a DNS server of their own, on port 53 of that service's address.
+// A DNS query does not identify the container that sent it. The containers of a service with
+// separated names (see Service.Separated) therefore use a DNS server of their own, on port 53 of
+// that service's address.
 
 // Resolver returns the address of the DNS server for a container of a service whose spec has the
 // given separated names.
@@ -126,7 +127,7 @@ func (d *Discovery) serveResolver(ctx context.Context, r serviceResolver) error 
 	}
 	defer packets.Close()
 	if r.udpOnly {
-		addr = net.JoinHostPort(r.addr.String(), "0") // Answer needs a listener
+		addr = net.JoinHostPort(r.addr.String(), "0") // Config.Answer needs a listener, even an unused one
 	}
 	stream, err := reusePort.Listen(ctx, "tcp", addr)
 	if err != nil {

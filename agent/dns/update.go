@@ -69,9 +69,8 @@ func (n *Name) Points(ctx context.Context) ([]string, error) {
 // rrsetChange holds the current and the desired records of one type.
 type rrsetChange struct{ have, want []dns.RR }
 
-// Point sets the name's addresses to exactly to. If to has no address of a family, the records of
-// that family are left alone, so that clients that only have that family are not left without an
-// address.
+// Point sets the name's addresses to exactly addrs. If addrs has no address of a family, that
+// family's records are kept, so that its clients can still resolve the name.
 func (n *Name) Point(ctx context.Context, addrs []string) (changed bool, err error) {
 	var changes []rrsetChange
 	for _, rrtype := range addressTypes {

@@ -58,7 +58,7 @@ func (o observation) shouldPublish(cutsConns bool) bool {
 	case stateUnresponsive:
 		return o.published && o.duration < unresponsiveGrace
 	}
-	return o.published && !o.Dead && o.duration < unreachableGrace // the cluster's verdict counts as confirmation
+	return o.published && !o.Dead && o.duration < unreachableGrace // a node that the cluster considers dead gets no grace period
 }
 
 // undecided reports whether decisions must wait because the node's addresses are not known yet.
@@ -73,8 +73,8 @@ func (o observation) undecided() bool {
 }
 
 // selectNodes returns the IDs of the nodes to publish. If none of those is serving, it returns all
-// serving nodes instead. If no node is serving it returns nil, which means no change: a stale
-// address is better than none.
+// serving nodes instead. It returns nil, which means no change, while a node is undecided or if no
+// node is serving: a stale address is better than none.
 func selectNodes(observations []observation, cutsConns bool) []string {
 	var selected, serving []string
 	anyServing := false

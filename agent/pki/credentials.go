@@ -112,8 +112,8 @@ func (l *Live) Client(node string, check Check) *tls.Config {
 }
 
 // baseTLSConfig allows only TLS 1.3 and disables resumption, so that every connection is fully
-// verified. VerifyConnection does the verification, because the names in certificates are not host
-// names.
+// verified. It skips the standard verification, because the names in certificates are not host
+// names: the caller must set VerifyConnection.
 func baseTLSConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, InsecureSkipVerify: true,

@@ -7,7 +7,7 @@ import (
 
 // RenewAt returns when to renew a certificate: after two thirds of its lifetime, plus up to one
 // twelfth scaled by jitter (0 to 1), so that nodes that joined together do not renew together. That
-// leaves a quarter of the lifetime in case the cluster has no leader.
+// leaves at least a quarter of the lifetime for retries while the cluster has no leader.
 func RenewAt(c *x509.Certificate, jitter float64) time.Time {
 	lifetime := c.NotAfter.Sub(c.NotBefore)
 	return c.NotBefore.Add(lifetime*2/3 + time.Duration(min(max(jitter, 0), 1)*float64(lifetime/12)))
