@@ -41,7 +41,10 @@ func (p *Proxy) recordRequest(state *requestState, code int, method, target, pee
 	// The query may contain private data such as tokens, names and search terms.
 	path, _, _ := strings.Cut(target, "?")
 	// Clone the strings, because they point into a buffer that is reused.
-	entry := accessLogEntry{method: strings.Clone(method), host: strings.Clone(state.host), path: strings.Clone(path), peer: peer, id: strings.Clone(id), number: number, code: code, took: took, turn: state.turn, source: state.source}
+	entry := accessLogEntry{
+		method: strings.Clone(method), host: strings.Clone(state.host), path: strings.Clone(path), peer: peer,
+		id: strings.Clone(id), number: number, code: code, took: took, turn: state.turn, source: state.source,
+	}
 	if state.service != nil {
 		entry.service = strings.Clone(state.service.Name)
 	}

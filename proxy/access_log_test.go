@@ -61,7 +61,8 @@ func testAccessLog(t *testing.T) {
 			if err := json.Unmarshal([]byte(line), &x); err != nil {
 				t.Fatal(err)
 			}
-			if x.Msg != "request" || x.Service != "acts" || x.Number != 1 || x.Method != "POST" || x.Path != "/api/v1/acts" || !strings.HasSuffix(p.url, x.Host) || x.Status != 200 ||
+			if x.Msg != "request" || x.Service != "acts" || x.Number != 1 || x.Method != "POST" || x.Path != "/api/v1/acts" ||
+				!strings.HasSuffix(p.url, x.Host) || x.Status != 200 ||
 				x.Took <= 0 || x.Turn == nil || x.Source != "leased" || x.Peer != "127.0.0.1" {
 				t.Errorf("log line has unexpected fields: %s", line)
 			}

@@ -332,7 +332,8 @@ func (p *bodyPump) recordProgress(n int) error {
 	if !p.setTimeout(p.c.proxy.cfg.BodyTimeout) {
 		return nil
 	}
-	if d := time.Since(p.startedAt); d > p.c.proxy.cfg.MinBodyAfter && p.total < int64(d/time.Second)*int64(p.c.proxy.cfg.MinBodyRate) && !p.consumed.Load() {
+	if d := time.Since(p.startedAt); d > p.c.proxy.cfg.MinBodyAfter &&
+		p.total < int64(d/time.Second)*int64(p.c.proxy.cfg.MinBodyRate) && !p.consumed.Load() {
 		return errBodyTimeout
 	}
 	return nil

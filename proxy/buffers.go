@@ -25,7 +25,10 @@ const (
 )
 
 func newRequestBuffers(limits *headerLimits) *requestBuffers {
-	bufs := &requestBuffers{in: make([]byte, initialBufferSize), out: make([]byte, 0, initialBufferSize), respIn: make([]byte, responseBufferSize), respOut: make([]byte, 0, responseBufferSize)}
+	bufs := &requestBuffers{
+		in: make([]byte, initialBufferSize), out: make([]byte, 0, initialBufferSize),
+		respIn: make([]byte, responseBufferSize), respOut: make([]byte, 0, responseBufferSize),
+	}
 	bufs.req.limits = limits
 	return bufs
 }
@@ -85,7 +88,8 @@ func (c *clientConn) releaseBuffers() {
 	c.bufs = nil
 	c.savedBuffer = nil
 	bufs.r, bufs.w, bufs.scan, bufs.respR, bufs.respW = 0, 0, 0, 0, 0
-	if len(bufs.in) > maxPooledBuffer || cap(bufs.out) > maxPooledBuffer || cap(bufs.respOut) > maxPooledBuffer || len(bufs.respIn) > maxPooledBuffer {
+	if len(bufs.in) > maxPooledBuffer || cap(bufs.out) > maxPooledBuffer || cap(bufs.respOut) > maxPooledBuffer ||
+		len(bufs.respIn) > maxPooledBuffer {
 		return
 	}
 	bufs.state = requestState{tried: bufs.state.tried[:0]}

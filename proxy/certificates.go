@@ -95,7 +95,8 @@ func findCertificate(byName map[string][]*Certificate, name []byte, now time.Tim
 	var buf [maxHostLen + 1]byte
 	for i, c := range name {
 		if c == '.' {
-			if wildcard := firstValid(byName[string(append(append(buf[:0], '*'), name[i:]...))], now); wildcard != nil && (exact == nil || isValidAt(wildcard, now)) {
+			if wildcard := firstValid(byName[string(append(append(buf[:0], '*'), name[i:]...))], now); wildcard != nil &&
+				(exact == nil || isValidAt(wildcard, now)) {
 				return wildcard
 			}
 			break
@@ -125,7 +126,9 @@ func (p *Proxy) selectCertificate(name string, f *certFiles) (*tls.Certificate, 
 	var buf [maxHostLen]byte
 	host, now := appendNormalizedHost(buf[:0], name), time.Now()
 	first := files
-	for _, c := range [...]*tls.Certificate{findCertificate(certs.own, host, now), certIfMatches(files, name), findCertificate(certs.issued, host, now)} {
+	for _, c := range [...]*tls.Certificate{
+		findCertificate(certs.own, host, now), certIfMatches(files, name), findCertificate(certs.issued, host, now),
+	} {
 		if c != nil && isValidAt(c, now) {
 			return c, nil
 		}

@@ -45,7 +45,8 @@ func TestCertificatePrecedence(t *testing.T) {
 	}
 	p.SetTable(Table{Names: &TLSMaterial{Certificates: []Certificate{
 		certificateOf(t, false, 2, time.Hour, "acme.example"), certificateOf(t, false, 3, time.Hour, "both.example"),
-		certificateOf(t, true, 4, time.Hour, "*.own.example"), certificateOf(t, true, 5, time.Hour, "a.own.example"), certificateOf(t, false, 6, time.Hour, "b.own.example"),
+		certificateOf(t, true, 4, time.Hour, "*.own.example"), certificateOf(t, true, 5, time.Hour, "a.own.example"), certificateOf(t,
+			false, 6, time.Hour, "b.own.example"),
 		certificateOf(t, true, 7, -time.Hour, "old.example"), certificateOf(t, false, 8, time.Hour, "old.example"),
 		certificateOf(t, true, 9, -time.Hour, "c.own.example"), certificateOf(t, true, 10, -time.Hour, "gone.example"),
 	}}})
@@ -69,8 +70,11 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
 		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
 		table.Names = &TLSMaterial{
-			Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example"), certificateOf(t, false, 3, -time.Hour, "old.example")},
-			Answers:      map[string]string{"tok": "tok.thumb"},
+			Certificates: []Certificate{
+				certificateOf(t, false, 2, time.Hour, "acme.example"),
+				certificateOf(t, false, 3, -time.Hour, "old.example"),
+			},
+			Answers: map[string]string{"tok": "tok.thumb"},
 		}
 		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, table)
 		c := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -129,7 +133,8 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 			t.Errorf("certificate = %d, want 2", n)
 		}
 		conn.Close()
-		if _, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "other.example", InsecureSkipVerify: true}); err == nil || !strings.Contains(err.Error(), "unrecognized name") {
+		if _, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "other.example", InsecureSkipVerify: true}); err == nil ||
+			!strings.Contains(err.Error(), "unrecognized name") {
 			t.Errorf("a name without a certificate: %v", err)
 		}
 		p.SetTable(actsTable(2))
@@ -144,7 +149,10 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 func TestRedirectModes(t *testing.T) {
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
 	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example")}})
-	for redirects, want := range map[RedirectMode][2]string{RedirectAuto: {"", "https://acme.example"}, RedirectAlways: {"https://h", "https://acme.example"}, RedirectOff: {}} {
+	for redirects, want := range map[RedirectMode][2]string{
+		RedirectAuto: {"", "https://acme.example"}, RedirectAlways: {"https://h", "https://acme.example"},
+		RedirectOff: {},
+	} {
 		p := New(Config{Node: "n1", Redirects: redirects}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 		p.tlsEndpoint.Store(&tlsEndpoint{443, &certFiles{certFile: cert, keyFile: key}})
 		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(store, "acme.example:80", "/")}; got != want {
@@ -161,7 +169,10 @@ func TestPlainHTTPAllocatesNothing(t *testing.T) {
 	}
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.tlsEndpoint.Store(&tlsEndpoint{port: 443})
-	store := newCertStore(&TLSMaterial{Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example")}, Answers: map[string]string{"tok": "x"}})
+	store := newCertStore(&TLSMaterial{
+		Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example")},
+		Answers:      map[string]string{"tok": "x"},
+	})
 	if n := allocsPerRun(100_000, func() {
 		if store.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(store, "www.other.example:80", "/api/v1/photos") != "" {
 			t.Fatal("the request was intercepted")

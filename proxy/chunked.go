@@ -173,7 +173,10 @@ func trailerAllowed(line []byte) (allowed bool, err error) {
 	if classifyField(n) != fieldOther || isEssentialField(n) {
 		return false, nil
 	}
-	for _, s := range [...]string{"content-encoding", "content-type", "content-range", "cache-control", "max-forwards", "set-cookie", "age", "date", "location", "retry-after", "vary", "warning", "expires"} {
+	for _, s := range [...]string{
+		"content-encoding", "content-type", "content-range", "cache-control", "max-forwards", "set-cookie", "age",
+		"date", "location", "retry-after", "vary", "warning", "expires",
+	} {
 		if equalFold(n, s) {
 			return false, nil
 		}

@@ -121,7 +121,8 @@ func testNoCrashDetectionWithoutHealthCheck(t *testing.T) {
 	noDefaultPath.HealthPath = defaultHealthPath
 	for _, row := range []Row{noHealthCheck, noDefaultPath} {
 		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row, startBackend(t, 2, nil)))
-		if resp, _ := doRequest(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError || p.suspected.count() > 0 {
+		if resp, _ := doRequest(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError ||
+			p.suspected.count() > 0 {
 			t.Errorf("%+v: %s, suspected %v", row, resp.Status, p.suspected.rows)
 		}
 	}
@@ -228,7 +229,8 @@ func TestWebSocketWorksDuringShutdown(t *testing.T) {
 			t.Fatalf("echo while draining = %s", got)
 		}
 	}
-	if got := echo("end"); websocket.CloseStatus(nextReadError(ctx, c)) != websocket.StatusGoingAway && !strings.Contains(got, "StatusGoingAway") {
+	if got := echo("end"); websocket.CloseStatus(nextReadError(ctx, c)) != websocket.StatusGoingAway &&
+		!strings.Contains(got, "StatusGoingAway") {
 		t.Errorf("close = %s, want StatusGoingAway", got)
 	}
 	<-stopped

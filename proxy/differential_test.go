@@ -48,7 +48,8 @@ func (c *comparison) requireExplained(t *testing.T, kind differenceKind) {
 	if c.agree() || c.isKnown(kind, knownDifferences) {
 		return
 	}
-	t.Fatalf("%s %q\nnative: %+v, %v\nnet/http: %+v, %v\nno known difference explains that", kind, c.in, c.native, c.nativeErr, c.reference, c.referenceErr)
+	t.Fatalf("%s %q\nnative: %+v, %v\nnet/http: %+v, %v\nno known difference explains that",
+		kind, c.in, c.native, c.nativeErr, c.reference, c.referenceErr)
 }
 
 // isKnown reports whether one entry of list explains a rejection, or several together explain the
@@ -97,7 +98,10 @@ func parseNative(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
 	if r.chunked {
 		length = -1
 	}
-	return end, parsedMessage{method: r.method, target: string(r.target), path: r.path, host: string(r.host), length: length, chunked: r.chunked, expect: r.expect && !r.hasNoBody()}, nil
+	return end, parsedMessage{
+		method: r.method, target: string(r.target), path: r.path, host: string(r.host), length: length,
+		chunked: r.chunked, expect: r.expect && !r.hasNoBody(),
+	}, nil
 }
 
 // parseReference parses a request header as the net/http path does.
@@ -113,7 +117,10 @@ func parseReference(p *Proxy, b []byte) (msg parsedMessage, err error) {
 		x := &httpExchange{proxy: p}
 		if err = x.admit(r); err == nil {
 			expect := r.Header.Get("Expect") != "" && r.ContentLength != 0 && r.ProtoMinor == 1
-			msg = parsedMessage{method: r.Method, target: r.URL.RequestURI(), path: x.state.path, host: r.Host, length: r.ContentLength, chunked: len(r.TransferEncoding) > 0, expect: expect}
+			msg = parsedMessage{
+				method: r.Method, target: r.URL.RequestURI(), path: x.state.path, host: r.Host, length: r.ContentLength,
+				chunked: len(r.TransferEncoding) > 0, expect: expect,
+			}
 		}
 	})}
 	ended := make(chan struct{})

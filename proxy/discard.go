@@ -21,7 +21,10 @@ func bodyTooLarge(limit int64) *localResponse {
 	if limit%(1<<20) == 0 {
 		size += fmt.Sprintf(" (%d MiB)", limit>>20)
 	}
-	return &localResponse{status: http.StatusRequestEntityTooLarge, message: "the body is larger than the " + size + " that this service accepts", limit: limitBody}
+	return &localResponse{
+		status:  http.StatusRequestEntityTooLarge,
+		message: "the body is larger than the " + size + " that this service accepts", limit: limitBody,
+	}
 }
 
 // discardBody reads and drops what a client still sends after its response. Many clients read

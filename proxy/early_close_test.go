@@ -41,7 +41,8 @@ func testEarlyResponse(t *testing.T) {
 			})))
 			w := dialProxy(t, p)
 			w.send("POST / HTTP/1.1\r\nHost: h\r\n" + c.framing + "\r\n")
-			if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 413 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
+			if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 413 ") ||
+				!strings.Contains(header, "\r\nConnection: close\r\n") {
 				t.Errorf("unexpected response header %q", header)
 			}
 			w.expect("no")

@@ -38,7 +38,8 @@ const (
 
 var (
 	pageNotFound    = renderErrorPage("Page not found", "There is no such page here. Check the address for typos.", iconCompass, "")
-	pageUnavailable = renderErrorPage("One moment, please", "This site is temporarily unavailable. The page will reload automatically when it’s back.", iconClock, autoRefresh)
+	pageUnavailable = renderErrorPage("One moment, please",
+		"This site is temporarily unavailable. The page will reload automatically when it’s back.", iconClock, autoRefresh)
 )
 
 // errorPage returns the HTML page for the response, or nil if browsers get the JSON error too, as

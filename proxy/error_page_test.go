@@ -44,8 +44,10 @@ func TestBrowsersGetHTMLErrorPage(t *testing.T) {
 			body, err := io.ReadAll(a.Body)
 			a.Body.Close()
 			page := strings.HasPrefix(a.Header.Get("Content-Type"), "text/html")
-			if err != nil || a.StatusCode != c.code || !strings.Contains(string(body), c.want) || c.method != "HEAD" && page != strings.HasPrefix(string(body), "<!doctype") {
-				t.Errorf("native path %t, %s %s for %q: %d %v %q, %v", native, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
+			if err != nil || a.StatusCode != c.code || !strings.Contains(string(body), c.want) ||
+				c.method != "HEAD" && page != strings.HasPrefix(string(body), "<!doctype") {
+				t.Errorf("native path %t, %s %s for %q: %d %v %q, %v",
+					native, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
 			}
 		}
 	}

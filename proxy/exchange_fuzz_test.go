@@ -57,7 +57,10 @@ func (r *recordingRow) serve(c net.Conn) {
 			return // the client did not finish the body
 		}
 		r.mu.Lock()
-		r.seen = append(r.seen, parsedMessage{method: req.Method, target: req.RequestURI, host: req.Host, fields: comparableFields(req), body: string(body)})
+		r.seen = append(r.seen, parsedMessage{
+			method: req.Method, target: req.RequestURI, host: req.Host, fields: comparableFields(req),
+			body: string(body),
+		})
 		r.mu.Unlock()
 		length := "0"
 		if req.Method == http.MethodHead {
@@ -120,8 +123,14 @@ func newProxyPair(f testing.TB) *proxyPair {
 			}
 			pair.nativeAddr = listeners[0].Addr().String()
 		}
-		p := New(Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), Hold: time.Millisecond, DrainTimeout: time.Second, NetHTTP: reference}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
-		p.SetTable(Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: []Row{{Number: 1, Generation: 1, Addr: row.Addr().String(), Direct: true}}}}})
+		p := New(Config{
+			Node: "n1", Logger: slog.New(slog.DiscardHandler), Hold: time.Millisecond, DrainTimeout: time.Second,
+			NetHTTP: reference,
+		}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+		p.SetTable(Table{Index: 1, Services: []Service{{
+			Name: "acts", Routes: []string{"/"}, Mode: "leased",
+			Rows: []Row{{Number: 1, Generation: 1, Addr: row.Addr().String(), Direct: true}},
+		}}})
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
 		go func() { ended <- p.Run(ctx, listeners[i]) }()

@@ -100,7 +100,8 @@ func testAmbiguousFramingIsRejected(t *testing.T) {
 func TestBadBodyIsTheClientsFault(t *testing.T) { onBothPaths(t, testBadBodyIsTheClientsFault) }
 
 func testBadBodyIsTheClientsFault(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
+	p := startProxy(t, "n1", &turnCounter{},
+		actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
 	got := rawStatusLine(t, p, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nZZ\r\n")
 	if !strings.Contains(got, " 400 ") {
 		t.Errorf("status line = %s, want 400", got)
@@ -178,12 +179,16 @@ func testHeaders(t *testing.T) {
 	if got := h.Get("Forwarded"); got != `for=127.0.0.1;host="acts.example";proto=http` {
 		t.Errorf("Forwarded: %s", got)
 	}
-	for _, gone := range []string{"X-Mine", "Keep-Alive", "Upgrade", "Http2-Settings", "X-Real-Ip", "X-Forwarded-Port", "X_forwarded_for", "X-Original-Url", "Proxy", "X-Orch-Node"} {
+	for _, gone := range []string{
+		"X-Mine", "Keep-Alive", "Upgrade", "Http2-Settings", "X-Real-Ip", "X-Forwarded-Port", "X_forwarded_for",
+		"X-Original-Url", "Proxy", "X-Orch-Node",
+	} {
 		if h.Get(gone) != "" {
 			t.Errorf("%s reached the row", gone)
 		}
 	}
-	if resp.Header.Get("X-Hop") != "" || !strings.HasSuffix(resp.Header.Get("X-Orch-Turn"), "leased") || resp.Header.Get("X-Orch-Container") != "acts/1" {
+	if resp.Header.Get("X-Hop") != "" || !strings.HasSuffix(resp.Header.Get("X-Orch-Turn"), "leased") ||
+		resp.Header.Get("X-Orch-Container") != "acts/1" {
 		t.Errorf("response headers = %v, want the proxy's debug headers and no X-Hop", resp.Header)
 	}
 }
@@ -312,7 +317,8 @@ func TestRunDrains(t *testing.T) { onBothPaths(t, testRunDrains) }
 
 func testRunDrains(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
+	p := startProxy(t, "n1", &turnCounter{},
+		actsTable(1, startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
 	done := make(chan error, 1)
 	go func() {
 		resp, err := testClient.Get(p.url + "/")

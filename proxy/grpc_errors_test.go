@@ -59,8 +59,10 @@ func TestGRPCRedirectBecomesError(t *testing.T) {
 	w := httptest.NewRecorder()
 	rec := &responseRecorder{ResponseWriter: w}
 	rec.writeGRPCError(redirectResponse("https://a.example", "/s/m%20n").(*localResponse))
-	if w.Code != http.StatusOK || rec.status != http.StatusPermanentRedirect || w.Header().Get("Grpc-Status") != "9" || w.Header().Get("Grpc-Message") != "redirected to https://a.example/s/m%2520n" {
-		t.Errorf("response = %d %v, counted as %d, want FailedPrecondition with the location, counted as 308", w.Code, w.Header(), rec.status)
+	if w.Code != http.StatusOK || rec.status != http.StatusPermanentRedirect || w.Header().Get("Grpc-Status") != "9" ||
+		w.Header().Get("Grpc-Message") != "redirected to https://a.example/s/m%2520n" {
+		t.Errorf("response = %d %v, counted as %d, want FailedPrecondition with the location, counted as 308",
+			w.Code, w.Header(), rec.status)
 	}
 }
 
@@ -70,7 +72,8 @@ func TestHTTP1RequestToHTTP2ServiceIsRejected(t *testing.T) {
 	row, _, _ := serveGRPC(t, 1)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	for range 2 {
-		if resp, body := doRequest(t, "POST", p.url+"/x", "abc"); resp.StatusCode != http.StatusHTTPVersionNotSupported || !strings.Contains(body, "requires HTTP/2") {
+		if resp, body := doRequest(t, "POST", p.url+"/x", "abc"); resp.StatusCode != http.StatusHTTPVersionNotSupported ||
+			!strings.Contains(body, "requires HTTP/2") {
 			t.Errorf("unexpected response %s %s", resp.Status, body)
 		}
 	}
@@ -175,7 +178,8 @@ func TestGRPCRowFailureIsUnavailable(t *testing.T) {
 		t.Fatal(err)
 	}
 	stop()
-	if _, err := stream.Recv(); grpcstatus.Code(err) != codes.Unavailable || grpcstatus.Convert(err).Message() != errResponseTruncated.message {
+	if _, err := stream.Recv(); grpcstatus.Code(err) != codes.Unavailable ||
+		grpcstatus.Convert(err).Message() != errResponseTruncated.message {
 		t.Error(err)
 	}
 }
@@ -186,7 +190,9 @@ func TestGRPCStreamsIgnoreBodyLimits(t *testing.T) {
 	t.Parallel()
 	row, _, _ := serveGRPC(t, 1)
 	pause := 500 * time.Millisecond // the response must be written within this time
-	p := startProxyWith(t, Config{Node: "n1", BodyTimeout: pause, MinBodyAfter: pause, MinBodyRate: 1 << 20}, &turnCounter{}, actsTable(1, row))
+	p := startProxyWith(t, Config{
+		Node: "n1", BodyTimeout: pause, MinBodyAfter: pause, MinBodyRate: 1 << 20,
+	}, &turnCounter{}, actsTable(1, row))
 	in, err := newGRPCClient(t, strings.TrimPrefix(p.url, "http://"), false).StreamingInputCall(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,8 @@ import (
 // TestHalfClose checks that a client that sends and half-closes at once gets its response and then
 // EOF, without waiting for the idle timeout.
 func TestHalfClose(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })))
+	p := startProxy(t, "n1", &turnCounter{},
+		actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") })))
 	for range 50 {
 		for sent, want := range map[string]string{
 			"GET / HTTP/1.1\r\nHost: h\r\n\r\n":                                       "hello",

@@ -138,7 +138,11 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		if n := e.state.service.MaxBody; n > 0 && !isGRPCCall {
 			limited = http.MaxBytesReader(w, r.Body, n)
 		}
-		e.body = &requestBody{ReadCloser: limited, cfg: &e.proxy.cfg, remaining: r.ContentLength, start: time.Now(), expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}), done: make(chan struct{})}
+		e.body = &requestBody{
+			ReadCloser: limited, cfg: &e.proxy.cfg, remaining: r.ContentLength, start: time.Now(),
+			expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}),
+			done: make(chan struct{}),
+		}
 		if isGRPCCall {
 			e.body.cfg = &e.proxy.grpcCfg
 		}

@@ -156,7 +156,8 @@ func (b *requestBody) readWithTimeout(p []byte) (int, error) {
 		return 0, errStopped
 	}
 	b.total += int64(n)
-	if d := time.Since(b.start); err == nil && !b.responded.Load() && d > b.cfg.MinBodyAfter && b.total < int64(d/time.Second)*int64(b.cfg.MinBodyRate) {
+	if d := time.Since(b.start); err == nil && !b.responded.Load() && d > b.cfg.MinBodyAfter &&
+		b.total < int64(d/time.Second)*int64(b.cfg.MinBodyRate) {
 		err = errBodyTimeout
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

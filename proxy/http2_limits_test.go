@@ -117,7 +117,9 @@ func (c *http2TestConn) sendHeaders(end bool, pairs ...string) uint32 {
 	}
 	id := c.next
 	c.next += 2
-	if err := c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: b.Bytes(), EndStream: end, EndHeaders: true}); err != nil {
+	if err := c.WriteHeaders(http2.HeadersFrameParam{
+		StreamID: id, BlockFragment: b.Bytes(), EndStream: end, EndHeaders: true,
+	}); err != nil {
 		c.t.Fatal(err)
 	}
 	return id

@@ -52,7 +52,8 @@ func traversesInternal(p string) bool {
 			segments = segments[:max(len(segments)-1, 0)]
 		default:
 			segments = append(segments, s)
-			if internal := "/" + strings.Join(segments, "/"); len(segments) == internalDepth && strings.EqualFold(internal[:min(len(internalPrefix), len(internal))], internalPrefix) {
+			if internal := "/" + strings.Join(segments, "/"); len(segments) == internalDepth &&
+				strings.EqualFold(internal[:min(len(internalPrefix), len(internal))], internalPrefix) {
 				return true
 			}
 		}

@@ -8,7 +8,10 @@ import (
 
 // FuzzIsInternalPath checks that a path is internal if any interpretation of it is.
 func FuzzIsInternalPath(f *testing.F) {
-	for _, s := range []string{"/api/v1/_crash", "/%61pi/x/../v1//_CRASH;x", "/..", "", "/%2525", "/api/v1/_crash/..", "/api/v1/_x/../../v1/photos", "\\api\\v1\\_crash"} {
+	for _, s := range []string{
+		"/api/v1/_crash", "/%61pi/x/../v1//_CRASH;x", "/..", "", "/%2525", "/api/v1/_crash/..",
+		"/api/v1/_x/../../v1/photos", "\\api\\v1\\_crash",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, p string) {
@@ -27,7 +30,10 @@ func FuzzIsInternalPath(f *testing.F) {
 }
 
 func TestOrdinaryPathsAreNotInternal(t *testing.T) {
-	for _, p := range []string{"/", "/api/v1/photos", "/api/v1", "/api/v1/", "/api/v1/x_y", "/api/v2/_x", "/_x", "/api/v1/a%20b", "/api/v1/caf\u00e9", "/x/api/v1/_x", "/api/v1/../_x"} {
+	for _, p := range []string{
+		"/", "/api/v1/photos", "/api/v1", "/api/v1/", "/api/v1/x_y", "/api/v2/_x", "/_x", "/api/v1/a%20b",
+		"/api/v1/caf\u00e9", "/x/api/v1/_x", "/api/v1/../_x",
+	} {
 		if isInternalPath(p) {
 			t.Errorf("isInternalPath(%q) = true, want false", p)
 		}

@@ -127,7 +127,9 @@ func TestStalledReaderTimesOut(t *testing.T) {
 		ended <- err
 	}))
 	t.Cleanup(s.Close)
-	p := startWithConfig(t, Config{BodyTimeout: 400 * time.Millisecond}, untimedTable(Row{Number: 1, Generation: 1, Addr: s.Listener.Addr().String(), Direct: true}))
+	p := startWithConfig(t, Config{BodyTimeout: 400 * time.Millisecond}, untimedTable(Row{
+		Number: 1, Generation: 1, Addr: s.Listener.Addr().String(), Direct: true,
+	}))
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 	if err != nil {
 		t.Fatal(err)

@@ -49,7 +49,8 @@ func TestConnectionsAreBounded(t *testing.T) {
 	if _, resp := dialAndGet(t, p); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !resp.Close {
 		t.Errorf("fourth connection: response = %s %v, want 503 with Retry-After and close", resp.Status, resp.Header)
 	}
-	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="connections"} 1`, `orch_proxy_connections 3`, `orch_proxy_limit{limit="connections"} 3`)
+	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="connections"} 1`, `orch_proxy_connections 3`,
+		`orch_proxy_limit{limit="connections"} 3`)
 	held[0].Close()
 	awaitMetrics(t, registry, `orch_proxy_connections 2`)
 	if _, resp := dialAndGet(t, p); resp.StatusCode != 200 {
@@ -122,7 +123,9 @@ func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 	for name, pieces := range map[string][]string{"whole": {"\r\n"}, "in halves": {"\r", "\n"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := startWithConfig(t, Config{IdleTimeout: 250 * time.Millisecond, HeadTimeout: 250 * time.Millisecond}, actsTable(1, startBackend(t, 1, nil)))
+			p := startWithConfig(t, Config{
+				IdleTimeout: 250 * time.Millisecond, HeadTimeout: 250 * time.Millisecond,
+			}, actsTable(1, startBackend(t, 1, nil)))
 			c := dialProxy(t, p)
 			tick := time.NewTicker(10 * time.Millisecond)
 			defer tick.Stop()
@@ -161,7 +164,9 @@ func TestHandshakeTimesOut(t *testing.T) {
 func TestBusyRowsAreCounted(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	registry := prometheus.NewRegistry()
-	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: 50 * time.Millisecond, Registry: registry}, untimedTable(startBackend(t, 1, func(http.ResponseWriter, *http.Request) {
+	p := startWithConfig(t, Config{
+		MaxInFlight: 1, Hold: 50 * time.Millisecond, Registry: registry,
+	}, untimedTable(startBackend(t, 1, func(http.ResponseWriter, *http.Request) {
 		entered <- struct{}{}
 		<-release
 	})))
@@ -179,7 +184,9 @@ func TestBusyRowsAreCounted(t *testing.T) {
 // TestMinBodyRateIsEnforced checks that a body that never stalls but arrives too slowly gets a 408.
 func TestMinBodyRateIsEnforced(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	p := startWithConfig(t, Config{MinBodyRate: 1000, MinBodyAfter: 100 * time.Millisecond, Registry: registry}, untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	p := startWithConfig(t, Config{
+		MinBodyRate: 1000, MinBodyAfter: 100 * time.Millisecond, Registry: registry,
+	}, untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 	})))
 	c, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))

@@ -28,14 +28,15 @@ func newMetrics(p *Proxy) *proxyMetrics {
 		return prometheus.NewDesc("orch_proxy_"+name, help, labels, nil)
 	}
 	return &proxyMetrics{
-		proxy:         p,
-		requests:      d("requests_total", "Total requests by service, container number (0 if the proxy responded) and status code (499 if the client disconnected first).", "service", "number", "code"),
-		seconds:       d("request_seconds", "Time from receiving a request header to the end of the response.", "service"),
-		turns:         d("turns_total", "Total turns used, by source: leased, exact or local.", "service", "source"),
-		lease:         d("lease_size", "Number of turns in the most recent lease.", "service"),
-		inFlight:      d("in_flight", "Number of in-flight requests per container.", "service", "number", "generation"),
-		waiting:       d("waiting", "Number of requests waiting for a container with spare capacity.", "service"),
-		throttled:     d("throttled", "Number of containers with reduced concurrency because their health check is slow under load.", "service"),
+		proxy:    p,
+		requests: d("requests_total", "Total requests by service, container number (0 if the proxy responded) and status code (499 if the client disconnected first).", "service", "number", "code"),
+		seconds:  d("request_seconds", "Time from receiving a request header to the end of the response.", "service"),
+		turns:    d("turns_total", "Total turns used, by source: leased, exact or local.", "service", "source"),
+		lease:    d("lease_size", "Number of turns in the most recent lease.", "service"),
+		inFlight: d("in_flight", "Number of in-flight requests per container.", "service", "number", "generation"),
+		waiting:  d("waiting", "Number of requests waiting for a container with spare capacity.", "service"),
+		throttled: d("throttled",
+			"Number of containers with reduced concurrency because their health check is slow under load.", "service"),
 		retried:       d("retries_total", "Total request retries, on another container or on a new connection to the same one."),
 		ejectedDesc:   d("ejections_total", "Total times this node temporarily ejected a container after a failure."),
 		limitHitsDesc: d("limits_total", "Total requests and connections rejected, by the limit they hit.", "limit"),
@@ -48,7 +49,10 @@ func newMetrics(p *Proxy) *proxyMetrics {
 
 // Describe implements prometheus.Collector.
 func (m *proxyMetrics) Describe(c chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.throttled, m.retried, m.ejectedDesc, m.limitHitsDesc, m.open, m.acceptedDesc, m.limitDesc, m.dropped} {
+	for _, d := range []*prometheus.Desc{
+		m.requests, m.seconds, m.turns, m.lease, m.inFlight, m.waiting, m.throttled, m.retried, m.ejectedDesc,
+		m.limitHitsDesc, m.open, m.acceptedDesc, m.limitDesc, m.dropped,
+	} {
 		c <- d
 	}
 }
@@ -146,7 +150,10 @@ const (
 	numLimits
 )
 
-var limitNames = [numLimits]string{"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time", "idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries"}
+var limitNames = [numLimits]string{
+	"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time",
+	"idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries",
+}
 
 // countLimit records that a limit was hit.
 func (m *proxyMetrics) countLimit(l limitKind) {

@@ -66,7 +66,12 @@ type Proxy struct {
 // New returns a Proxy. Call Run to start it.
 func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	cfg = cfg.withDefaults()
-	p := &Proxy{cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{}, turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{}, stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer), newListeners: make(chan net.Listener)}
+	p := &Proxy{
+		cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{},
+		turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{},
+		stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer),
+		newListeners: make(chan net.Listener),
+	}
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 	p.transport = &http.Transport{
 		DialContext:            p.connect,

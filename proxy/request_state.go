@@ -38,7 +38,10 @@ type requestState struct {
 // response instead of going to a service.
 func (rs *requestState) begin(p *Proxy, listenerService, method, host, path string, now time.Time, intercepted error) error {
 	r := p.routing.Load()
-	*rs = requestState{proxy: p, routing: r, listenerService: listenerService, host: host, path: path, method: method, start: now, tried: rs.tried[:0]}
+	*rs = requestState{
+		proxy: p, routing: r, listenerService: listenerService, host: host, path: path, method: method, start: now,
+		tried: rs.tried[:0],
+	}
 	rs.service = rs.findService(r)
 	if listenerService == "" {
 		if path == alivePath {

@@ -15,7 +15,8 @@ func (re *response) parse(b []byte) error {
 	*re = response{header: re.header}
 	end := bytes.IndexByte(b, '\n')
 	line, rest := b[:end-1], b[end+1:]
-	if len(line) < 12 || unsafeString(line[:7]) != "HTTP/1." || line[7] != '0' && line[7] != '1' || line[8] != ' ' || len(line) > 12 && line[12] != ' ' {
+	if len(line) < 12 || unsafeString(line[:7]) != "HTTP/1." || line[7] != '0' && line[7] != '1' || line[8] != ' ' ||
+		len(line) > 12 && line[12] != ' ' {
 		return errBadResponse
 	}
 	re.minor = line[7] - '0'

@@ -70,7 +70,10 @@ func testHostRouting(t *testing.T) {
 		}
 	}
 	p.SetTable(tableWithRoutes(row, []string{"shop.example.com/x"}))
-	for host, want := range map[string]string{"other.example.com": "no service is configured for this host name", "shop.example.com": "no service has a route for this path"} {
+	for host, want := range map[string]string{
+		"other.example.com": "no service is configured for this host name",
+		"shop.example.com":  "no service has a route for this path",
+	} {
 		if code, got := getRawTarget(t, p, "/", host); code != 404 || !strings.Contains(got, want) {
 			t.Errorf("%s: %d %s, want %q", host, code, got, want)
 		}

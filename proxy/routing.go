@@ -39,12 +39,16 @@ func (p *Proxy) SetTable(t Table) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old := p.routing.Load()
-	if old != nil && old.table.Away == t.Away && old.table.Names == t.Names && slices.EqualFunc(old.table.Services, t.Services, sameService) {
+	if old != nil && old.table.Away == t.Away && old.table.Names == t.Names &&
+		slices.EqualFunc(old.table.Services, t.Services, sameService) {
 		old.index.Store(t.Index)
 		p.pruneUpstreams()
 		return
 	}
-	next := &routingTable{table: t, services: map[string]*service{}, byAddr: map[netip.Addr]string{}, certs: newCertStore(t.Names), changed: make(chan struct{})}
+	next := &routingTable{
+		table: t, services: map[string]*service{}, byAddr: map[netip.Addr]string{}, certs: newCertStore(t.Names),
+		changed: make(chan struct{}),
+	}
 	next.index.Store(t.Index)
 	keep := map[rowKey]bool{}
 	for _, s := range t.Services {
@@ -80,7 +84,10 @@ func (p *Proxy) SetTable(t Table) {
 
 // buildService builds the routing state for s and marks its rows in keep. p.mu must be held.
 func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
-	svc := &service{Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name], localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers)}
+	svc := &service{
+		Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
+		localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers),
+	}
 	svc.Redirects = sortRedirects(s.Redirects)
 	var fallbacks []*upstream
 	for _, r := range s.Rows {
@@ -139,7 +146,10 @@ func (p *Proxy) tableRowCount() int {
 }
 
 func sameService(a, b Service) bool {
-	return a.Name == b.Name && a.Mode == b.Mode && a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost && a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix && a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) && a.CountAll == b.CountAll && a.Inside == b.Inside &&
+	return a.Name == b.Name && a.Mode == b.Mode && a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost &&
+		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
+		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
+		a.CountAll == b.CountAll && a.Inside == b.Inside &&
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout &&
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }

@@ -119,7 +119,9 @@ func TestTCPConnectionsAreBalanced(t *testing.T) {
 // ones, and that the connection does not outlast the drain timeout.
 func TestTCPConnectionHoldsDrainingRow(t *testing.T) {
 	one, two := tcpEchoRow(t, 1), tcpEchoRow(t, 2)
-	p := startProxyWith(t, Config{Node: "n1", Hold: 200 * time.Millisecond, DrainTimeout: 300 * time.Millisecond}, &turnCounter{}, tcpTable(1, one))
+	p := startProxyWith(t, Config{
+		Node: "n1", Hold: 200 * time.Millisecond, DrainTimeout: 300 * time.Millisecond,
+	}, &turnCounter{}, tcpTable(1, one))
 	addr := addServiceListener(t, p, "db")
 	conn, r, _ := dialTCPService(t, addr)
 	one.Draining = true

@@ -54,7 +54,10 @@ func (s *service) matchRedirect(host, path, target string) error {
 		}
 		from := strings.TrimSuffix(r.From, "/")
 		if strings.HasPrefix(path, from) && (len(path) == len(from) || path[len(from)] == '/') {
-			return &localResponse{status: http.StatusPermanentRedirect, location: redirectLocation(r.To, target[encodedPrefixLen(target, len(from)):])}
+			return &localResponse{
+				status:   http.StatusPermanentRedirect,
+				location: redirectLocation(r.To, target[encodedPrefixLen(target, len(from)):]),
+			}
 		}
 	}
 	return nil

@@ -46,7 +46,9 @@ func testServiceHeadersOverrideContainer(t *testing.T) {
 	}))
 	table.Services[0].Headers = []Header{{"X-Frame-Options", "DENY"}, {"X-Powered-By", ""}, {"Referrer-Policy", "no-referrer"}}
 	resp, _ := getAsBrowser(t, startProxy(t, "n1", &turnCounter{}, table).url, "h")
-	for name, want := range map[string]string{"X-Frame-Options": "DENY", "X-Powered-By": "", "Referrer-Policy": "no-referrer", "X-Kept": "yes"} {
+	for name, want := range map[string]string{
+		"X-Frame-Options": "DENY", "X-Powered-By": "", "Referrer-Policy": "no-referrer", "X-Kept": "yes",
+	} {
 		if got := strings.Join(resp.Header.Values(name), ", "); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
@@ -58,7 +60,10 @@ func TestServiceRedirects(t *testing.T) { onBothPaths(t, testServiceRedirects) }
 
 func testServiceRedirects(t *testing.T) {
 	table := actsTable(1, startBackends(t, 1)...)
-	table.Services[0].Redirects = []Redirect{{"/old", "/new"}, {"/old/blog", "https://blog.example"}, {"/home", "/"}, {"/docs", "/manual/"}, {"/über", "/about"}, {"www.shop.example", "https://shop.example/"}}
+	table.Services[0].Redirects = []Redirect{
+		{"/old", "/new"}, {"/old/blog", "https://blog.example"}, {"/home", "/"}, {"/docs", "/manual/"},
+		{"/über", "/about"}, {"www.shop.example", "https://shop.example/"},
+	}
 	p := startProxy(t, "n1", &turnCounter{}, table)
 	for from, want := range map[string]string{
 		"h/old": "/new", "h/old/": "/new/", "h/old/a%20b?q=1": "/new/a%20b?q=1", "h/older": "", "h/old/blog/7": "https://blog.example/7", "h/%C3%BCber/x": "/about/x",
@@ -91,7 +96,10 @@ func testCustomErrorPage(t *testing.T) {
 
 // TestRedirectCannotChangeHost covers request paths that browsers would read as a host.
 func TestRedirectCannotChangeHost(t *testing.T) {
-	for rest, want := range map[string]string{"": "/", "/": "/", "//evil.example": "/evil.example", `/\evil.example`: "/evil.example", "?q": "/?q", "/a//b": "/a//b"} {
+	for rest, want := range map[string]string{
+		"": "/", "/": "/", "//evil.example": "/evil.example", `/\evil.example`: "/evil.example", "?q": "/?q",
+		"/a//b": "/a//b",
+	} {
 		if got := redirectLocation("/", rest); got != want {
 			t.Errorf("redirectLocation(/, %q) = %q, want %q", rest, got, want)
 		}

@@ -226,7 +226,8 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 						t.Fatal(err)
 					}
 					defer conn.Close()
-					p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{}) // its clock does not advance without Run
+					// its clock does not advance without Run
+					p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 					p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 					p.routing.Load().services["acts"].turns.spare.Store(&turnLease{end: 1, half: 1})
 					defer p.transport.CloseIdleConnections()

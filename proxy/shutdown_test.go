@@ -27,7 +27,9 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 		t.Fatal(err)
 	}
 	const grace = 2 * time.Second
-	p := New(Config{Node: "n1", LastCall: grace, HeadTimeout: testTimeout, DrainTimeout: testTimeout, DialTimeout: testTimeout}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+	p := New(Config{
+		Node: "n1", LastCall: grace, HeadTimeout: testTimeout, DrainTimeout: testTimeout, DialTimeout: testTimeout,
+	}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -47,9 +49,11 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 		p.clients.each(func(c *clientConn) { found = found || match(c) })
 		return found
 	}
-	testutil.WaitFor(t, "the handshake has started", func() bool { return anyConn(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
+	testutil.WaitFor(t, "the handshake has started",
+		func() bool { return anyConn(func(c *clientConn) bool { return c.deadline.Load() > 0 }) })
 	stop()
-	testutil.WaitFor(t, "the grace period has started", func() bool { return anyConn(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
+	testutil.WaitFor(t, "the grace period has started",
+		func() bool { return anyConn(func(c *clientConn) bool { return c.recheckAt.Load() > 0 }) })
 	c := tls.Client(tcp, &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error {
 		awaitSweep(t, p, defaultLastCall) // so that the node finds no pending input when it checks
 		return nil

@@ -93,7 +93,8 @@ func sendAmbiguousRequests(t *testing.T, p *testProxy, respondsEarly bool) {
 		// nginx responds to a valid header before it reads the body. The connection then closes
 		// after that response.
 		early := respondsEarly && strings.HasPrefix(s, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
-		if err != nil || len(responses) != 2 || responses[0][1] != "200" || responses[1][1] < "400" && !(early && responses[1][1] == "200") {
+		if err != nil || len(responses) != 2 || responses[0][1] != "200" ||
+			responses[1][1] < "400" && !(early && responses[1][1] == "200") {
 			t.Errorf("%d: %.90q: responses %v, %v: %.300q", i, s, responses, err, got)
 		}
 		resp, err := testClient.Get(p.url + "/after")
@@ -185,7 +186,9 @@ http {
 			t.Fatalf("nginx does not listen: %v\n%s", err, log)
 		}
 	}
-	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, Row{Number: 1, Generation: 1, Node: "n1", Addr: addr, Direct: true})), true)
+	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, Row{
+		Number: 1, Generation: 1, Node: "n1", Addr: addr, Direct: true,
+	})), true)
 	testClient.CloseIdleConnections()
 	stop()
 	log, err := os.ReadFile(filepath.Join(dir, "access.log"))

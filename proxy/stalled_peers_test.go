@@ -188,7 +188,8 @@ func TestDescriptorShortageIsNotBlamedOnRow(t *testing.T) {
 		}
 	}()
 	url := "http://" + l.Addr().String()
-	if resp, body := doRequest(t, "GET", url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "this node is out of resources") {
+	if resp, body := doRequest(t, "GET", url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" ||
+		!strings.Contains(body, "this node is out of resources") {
 		t.Errorf("unexpected response %s %s", resp.Status, body)
 	}
 	if suspects.count() > 0 || p.metrics.ejections.Load() > 0 {
@@ -252,8 +253,10 @@ func TestLimitsAreCounted(t *testing.T) {
 		"hold":       {cfg: Config{Hold: 50 * time.Millisecond}, sent: followUpRequest, got: "HTTP/1.1 503 "},
 		"fields":     {cfg: Config{MaxFields: 8}, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", 9) + "\r\n", got: "HTTP/1.1 431 "},
 		"quiet_time": {cfg: Config{QuietTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, half)} }, sent: getRequest, got: "HTTP/1.1 200 "},
-		"dial_time":  {cfg: Config{DialTimeout: 100 * time.Millisecond, Hold: 50 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{unreachableRow(t)} }, sent: followUpRequest, got: "HTTP/1.1 502 "},
-		"gone_time":  {cfg: Config{GoneAfter: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, silent)} }, sent: getRequest, close: true},
+		"dial_time": {cfg: Config{
+			DialTimeout: 100 * time.Millisecond, Hold: 50 * time.Millisecond,
+		}, rows: func(t *testing.T) []Row { return []Row{unreachableRow(t)} }, sent: followUpRequest, got: "HTTP/1.1 502 "},
+		"gone_time": {cfg: Config{GoneAfter: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, silent)} }, sent: getRequest, close: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			registry := prometheus.NewRegistry()
@@ -268,7 +271,8 @@ func TestLimitsAreCounted(t *testing.T) {
 			if c.close {
 				client.CloseWrite()
 			}
-			if got, err := io.ReadAll(client.in); err != nil && !strings.Contains(err.Error(), "reset") || !strings.HasPrefix(string(got), c.got) {
+			if got, err := io.ReadAll(client.in); err != nil && !strings.Contains(err.Error(), "reset") ||
+				!strings.HasPrefix(string(got), c.got) {
 				t.Errorf("unexpected data %q, %v", got, err)
 			}
 			awaitMetrics(t, registry, fmt.Sprintf(`orch_proxy_limits_total{limit=%q} 1`, name))

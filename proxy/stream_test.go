@@ -46,7 +46,8 @@ func testExpectContinue(t *testing.T) {
 				w.expectEOF() // the rest of the body would be read as a request
 			},
 			func(w *scriptedConn) {
-				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 417 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
+				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 417 ") ||
+					!strings.Contains(header, "\r\nConnection: close\r\n") {
 					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("no")
@@ -60,7 +61,8 @@ func testExpectContinue(t *testing.T) {
 				w.expectEOF()
 			},
 			func(w *scriptedConn) {
-				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") || !strings.Contains(header, "\r\nConnection: close\r\n") {
+				if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") ||
+					!strings.Contains(header, "\r\nConnection: close\r\n") {
 					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("ok")
@@ -160,7 +162,8 @@ func testEventsAreNotBuffered(t *testing.T) {
 		})))
 		w := dialProxy(t, p)
 		w.send("GET /events HTTP/1.1\r\nHost: h\r\nAccept: text/event-stream\r\n\r\n")
-		if header := w.readHeader(); !strings.Contains(header, "\r\nContent-Type: text/event-stream\r\n") || !strings.Contains(header, "\r\nTransfer-Encoding: chunked\r\n") {
+		if header := w.readHeader(); !strings.Contains(header, "\r\nContent-Type: text/event-stream\r\n") ||
+			!strings.Contains(header, "\r\nTransfer-Encoding: chunked\r\n") {
 			t.Fatalf("unexpected response header %q", header)
 		}
 		for i := range 5 {
@@ -210,7 +213,10 @@ func TestLongPoll(t *testing.T) { onBothPaths(t, testLongPoll) }
 func testLongPoll(t *testing.T) {
 	const short = 200 * time.Millisecond
 	limits := Config{HeadTimeout: short, IdleTimeout: short, BodyTimeout: short, Hold: short, DialTimeout: testTimeout}
-	for _, request := range []string{"GET / HTTP/1.1\r\nHost: h\r\n\r\n", "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n"} {
+	for _, request := range []string{
+		"GET / HTTP/1.1\r\nHost: h\r\n\r\n",
+		"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n",
+	} {
 		p := startWithConfig(t, limits, Table{})
 		p.SetTable(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			w.readHeader()

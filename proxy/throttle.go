@@ -132,7 +132,8 @@ func (p *Proxy) adjustThrottle(ctx context.Context, s *service, u *upstream) {
 	switch {
 	case capacity < previous && !t.logged:
 		t.logged = true
-		p.cfg.Logger.Warn("container throttled", "service", s.Name, "number", u.Number, "reason", "requests are piling up and the health check is slow")
+		p.cfg.Logger.Warn("container throttled", "service", s.Name, "number", u.Number,
+			"reason", "requests are piling up and the health check is slow")
 	case capacity == u.limit && t.logged:
 		t.logged = false
 		p.cfg.Logger.Info("container no longer throttled", "service", s.Name, "number", u.Number)

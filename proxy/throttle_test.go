@@ -101,7 +101,8 @@ func startBacklogged(t *testing.T, healthTimeout time.Duration) *overloadedProxy
 	for range backlogThreshold {
 		s.send(t)
 	}
-	testutil.WaitFor(t, "the row is probed", func() bool { return s.entered.Load() == backlogThreshold && s.service().throttledRows() == 1 })
+	testutil.WaitFor(t, "the row is probed",
+		func() bool { return s.entered.Load() == backlogThreshold && s.service().throttledRows() == 1 })
 	return s
 }
 
@@ -139,7 +140,8 @@ func TestThrottledRowGetsNoMoreRequests(t *testing.T) {
 		start := time.Now()
 		wantStatus(t, s.send(t), http.StatusServiceUnavailable)
 		if took := time.Since(start); took < timeout || s.entered.Load() != backlogThreshold {
-			t.Errorf("rejected after %v, want at least %v; the row has %d requests, want %d", took, timeout, s.entered.Load(), backlogThreshold)
+			t.Errorf("rejected after %v, want at least %v; the row has %d requests, want %d",
+				took, timeout, s.entered.Load(), backlogThreshold)
 		}
 	})
 }

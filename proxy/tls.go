@@ -18,7 +18,8 @@ func NewTLSListener(l net.Listener, certFile, keyFile string) (net.Listener, err
 		return t, nil
 	}
 	t.files = &certFiles{certFile: certFile, keyFile: keyFile}
-	t.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.files.get() } // until a proxy takes over the listener
+	// until a proxy takes over the listener
+	t.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.files.get() }
 	if _, err := t.files.get(); err != nil {
 		return nil, err
 	}
@@ -82,7 +83,8 @@ func (c *certFiles) get() (*tls.Certificate, error) {
 	case err == nil:
 		c.pair, c.modTimes = &pair, modTimes
 	case c.pair == nil:
-		return nil, fmt.Errorf("read certificate %s and key %s: %w; expected a PEM certificate and its matching key", c.certFile, c.keyFile, err)
+		return nil, fmt.Errorf("read certificate %s and key %s: %w; expected a PEM certificate and its matching key",
+			c.certFile, c.keyFile, err)
 	}
 	return c.pair, nil
 }

@@ -35,7 +35,10 @@ func writeCertFilesFor(t *testing.T, dir string, serial int64, lifetime time.Dur
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := x509.Certificate{SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: names[0]}, DNSNames: names, NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(lifetime)}
+	c := x509.Certificate{
+		SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: names[0]}, DNSNames: names,
+		NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(lifetime),
+	}
 	der, err := x509.CreateCertificate(rand.Reader, &c, &c, &k.PublicKey, k)
 	if err != nil {
 		t.Fatal(err)

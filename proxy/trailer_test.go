@@ -83,7 +83,8 @@ func testChunksToHTTP10(t *testing.T) {
 		})))
 		w := dialProxy(t, p)
 		w.send("GET / HTTP/1.0\r\n" + keep + "\r\n")
-		if header := w.readHeader(); !strings.Contains(header, " 200 OK\r\n") || strings.Contains(header, "Transfer-Encoding") || strings.Contains(header, "keep-alive") {
+		if header := w.readHeader(); !strings.Contains(header, " 200 OK\r\n") ||
+			strings.Contains(header, "Transfer-Encoding") || strings.Contains(header, "keep-alive") {
 			t.Errorf("unexpected response header %q", header)
 		}
 		w.expect("hello world")

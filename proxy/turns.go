@@ -91,7 +91,10 @@ type turnAllocator struct {
 func newTurnAllocator(name, node string, source Turns, seq *atomic.Uint64) *turnAllocator {
 	h := fnv.New64a()
 	h.Write([]byte(node + "\x00" + name))
-	t := &turnAllocator{name: name, source: source, seq: seq, wakeup: make(chan struct{}, 1), quit: make(chan struct{}), commandDone: make(chan struct{}), first: h.Sum64() >> 16}
+	t := &turnAllocator{
+		name: name, source: source, seq: seq, wakeup: make(chan struct{}, 1), quit: make(chan struct{}),
+		commandDone: make(chan struct{}), first: h.Sum64() >> 16,
+	}
 	t.local.Store(t.first)
 	t.current.Store(&turnLease{})
 	return t

@@ -68,7 +68,8 @@ func FuzzUpgradeAllowed(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, protocol string) {
-		if upgradeAllowed("GET", protocol) && (protocol == "" || strings.ContainsAny(protocol, ",; \t\r\n\"") || strings.HasPrefix(strings.ToLower(protocol), "h2")) {
+		if upgradeAllowed("GET", protocol) &&
+			(protocol == "" || strings.ContainsAny(protocol, ",; \t\r\n\"") || strings.HasPrefix(strings.ToLower(protocol), "h2")) {
 			t.Errorf("Upgrade: %q is allowed", protocol)
 		}
 	})

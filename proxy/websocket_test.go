@@ -76,7 +76,9 @@ func runWebSocketSession(t *testing.T, url string, closed <-chan error) {
 		return c
 	}
 	c := dial()
-	for kind, message := range map[websocket.MessageType][]byte{websocket.MessageText: []byte("hello"), websocket.MessageBinary: randomBytes(300_000)} {
+	for kind, message := range map[websocket.MessageType][]byte{
+		websocket.MessageText: []byte("hello"), websocket.MessageBinary: randomBytes(300_000),
+	} {
 		if err := c.Write(ctx, kind, message); err != nil {
 			t.Fatal(err)
 		}

@@ -188,5 +188,6 @@ func authorize(ctx context.Context, c *acme.Client, url string, present func(ctx
 		_, err = c.WaitAuthorization(ctx, url)
 		return err
 	}
-	return fmt.Errorf("the server offers no HTTP-01 challenge (port 80) for %s, and no other challenge type is supported", authz.Identifier.Value)
+	return fmt.Errorf("the server offers no HTTP-01 challenge (port 80) for %s, and no other challenge type is supported",
+		authz.Identifier.Value)
 }

@@ -45,7 +45,8 @@ func TestObtainCertificateFromPebble(t *testing.T) {
 	challenges := &challengeServer{keyAuths: map[string]string{}}
 	site := httptest.NewServer(challenges)
 	defer site.Close()
-	server := testutil.ACME(t, site.Listener.Addr().(*net.TCPAddr).Port, time.Hour, func(string) []net.IP { return []net.IP{net.IPv4(127, 0, 0, 1)} })
+	server := testutil.ACME(t, site.Listener.Addr().(*net.TCPAddr).Port, time.Hour,
+		func(string) []net.IP { return []net.IP{net.IPv4(127, 0, 0, 1)} })
 	ca, err := os.ReadFile(server.CA)
 	if err != nil {
 		t.Fatal(err)

@@ -121,11 +121,14 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 }
 
 func FuzzRetryAfter(f *testing.F) {
-	for _, seed := range []string{"", "5", "-5", "99999999999999999999999", "Fri, 31 Dec 9999 23:59:59 GMT", "Thu, 01 Jan 1970 00:00:00 GMT"} {
+	for _, seed := range []string{
+		"", "5", "-5", "99999999999999999999999", "Fri, 31 Dec 9999 23:59:59 GMT", "Thu, 01 Jan 1970 00:00:00 GMT",
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		if d := retryAfter(&http.Response{StatusCode: 503, Header: http.Header{"Retry-After": {value}}}, time.Now()); d < 0 || d > maxRetryAfter {
+		if d := retryAfter(&http.Response{StatusCode: 503, Header: http.Header{"Retry-After": {value}}}, time.Now()); d < 0 ||
+			d > maxRetryAfter {
 			t.Errorf("retryAfter(%q) = %s, want 0 to %s", value, d, maxRetryAfter)
 		}
 	})

@@ -134,7 +134,9 @@ func expectService(t *testing.T, addr, service string) {
 // TestServicesAreReachableByName checks that a name leads to its service on each port, for as long
 // as the service exists.
 func TestServicesAreReachableByName(t *testing.T) {
-	users, db := Service{Name: "users", Number: 1, Ports: []int{8000, 80}}, Service{Name: "db", Number: 700, Ports: []int{5432}, Public: 25432}
+	users, db := Service{Name: "users", Number: 1, Ports: []int{8000, 80}}, Service{
+		Name: "db", Number: 700, Ports: []int{5432}, Public: 25432,
+	}
 	node, _, _ := startNode(t, t.TempDir(), users, db)
 	for name, number := range map[string]int{"users": 1, "db": 700, "nobody": 0} {
 		if a, found := node.Find(name); found != (number != 0) || a != node.Address(number) {
@@ -246,7 +248,10 @@ func TestListenersFilterClients(t *testing.T) {
 // access.
 func TestOnlyLocalPeersAreAllowed(t *testing.T) {
 	peers := localPeers{bridge: "lo"}
-	for addr, want := range map[string]bool{"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false, "2001:db8::1": false} {
+	for addr, want := range map[string]bool{
+		"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false,
+		"2001:db8::1": false,
+	} {
 		if got := peers.contains(netip.MustParseAddr(addr)); got != want {
 			t.Errorf("contains(%s) = %t, want %t", addr, got, want)
 		}

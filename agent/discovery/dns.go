@@ -29,7 +29,8 @@ func (d *Discovery) runDNS(ctx context.Context) error {
 func (d *Discovery) serveDNS(ctx context.Context, addr string) error {
 	packets, err := reusePort.ListenPacket(ctx, "udp", addr)
 	if err != nil {
-		return fmt.Errorf("%w; containers can only resolve services that existed when they started: stop the process that uses the port", err)
+		return fmt.Errorf("%w; containers can only resolve services that existed when they started: stop the process that uses the port",
+			err)
 	}
 	defer packets.Close()
 	stream, err := reusePort.Listen(ctx, "tcp", addr)

@@ -43,7 +43,8 @@ func (n *Name) rejectionReason(r *dns.Msg, k tsigKey) string {
 	if t := r.IsTsig(); t != nil {
 		switch t.Error {
 		case dns.RcodeBadKey:
-			return fmt.Sprintf("key %s was rejected: check that the server has the key in %s and allows it to update %s", keyName, n.keyFile, name)
+			return fmt.Sprintf("key %s was rejected: check that the server has the key in %s and allows it to update %s",
+				keyName, n.keyFile, name)
 		case dns.RcodeBadSig:
 			return fmt.Sprintf("the secret of key %s in %s does not match the server's", keyName, n.keyFile)
 		case dns.RcodeBadTime:

@@ -51,7 +51,8 @@ func (c ResolvConf) ForContainer(zone string) (servers, search []string) {
 			continue
 		}
 		for _, s := range conf.Servers {
-			if a, err := netip.ParseAddr(s); err == nil && !a.IsLoopback() && len(servers) < maxNameservers && !slices.Contains(servers, s) {
+			if a, err := netip.ParseAddr(s); err == nil && !a.IsLoopback() && len(servers) < maxNameservers &&
+				!slices.Contains(servers, s) {
 				servers = append(servers, s)
 			}
 		}

@@ -59,7 +59,10 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 	case !found:
 		reply.Rcode = dns.RcodeNameError
 	case q.Question[0].Qtype == dns.TypeA:
-		reply.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: responseTTL}, A: a.AsSlice()}}
+		reply.Answer = []dns.RR{&dns.A{
+			Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: responseTTL},
+			A:   a.AsSlice(),
+		}}
 	}
 	w.WriteMsg(reply)
 }

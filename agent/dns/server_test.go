@@ -60,7 +60,10 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	started := make(chan struct{})
 	r := &dns.Server{PacketConn: packets, NotifyStartedFunc: func() { close(started) }, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
 		reply := new(dns.Msg).SetReply(q)
-		reply.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.IPv4(10, 9, 8, 7)}}
+		reply.Answer = []dns.RR{&dns.A{
+			Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET},
+			A:   net.IPv4(10, 9, 8, 7),
+		}}
 		w.WriteMsg(reply)
 	})}
 	ended := make(chan error, 1)
@@ -83,7 +86,8 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 	addr := startServer(t, s)
 	for _, network := range []string{"udp", "tcp"} {
 		for _, name := range []string{"users.orch.", "USERS.Orch."} {
-			if reply := query(t, addr, network, name, dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "169.254.32.2" {
+			if reply := query(t, addr, network, name, dns.TypeA); len(reply.Answer) != 1 ||
+				reply.Answer[0].(*dns.A).A.String() != "169.254.32.2" {
 				t.Errorf("%s over %s: reply = %v, want the service's address", name, network, reply)
 			}
 		}
@@ -96,10 +100,12 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 			}
 		}
 	}
-	if reply := query(t, addr, "udp", "shop.example.com.", dns.TypeA); len(reply.Answer) != 1 || reply.Answer[0].(*dns.A).A.String() != "10.9.8.7" {
+	if reply := query(t, addr, "udp", "shop.example.com.", dns.TypeA); len(reply.Answer) != 1 ||
+		reply.Answer[0].(*dns.A).A.String() != "10.9.8.7" {
 		t.Errorf("external name: reply = %v, want the resolver's address", reply)
 	}
-	if servers, search := s.Conf.ForContainer("orch"); !slices.Equal(servers, []string{self.String()}) || !slices.Equal(search, []string{"orch", "example.com"}) {
+	if servers, search := s.Conf.ForContainer("orch"); !slices.Equal(servers, []string{self.String()}) ||
+		!slices.Equal(search, []string{"orch", "example.com"}) {
 		t.Errorf("ForContainer = %q, %q, want this server and both search domains", servers, search)
 	}
 	noResolvers := startServer(t, &Server{Zone: "orch", May: s.May, Conf: ResolvConf{Files: []string{conf + ".gone"}}})

@@ -15,7 +15,10 @@ import (
 type tsigKey struct{ name, algorithm, secret string }
 
 // tsigAlgorithms lists the supported algorithms. MD5 and SHA-1 are deliberately left out.
-var tsigAlgorithms = map[string]string{"hmac-sha224": dns.HmacSHA224, "hmac-sha256": dns.HmacSHA256, "hmac-sha384": dns.HmacSHA384, "hmac-sha512": dns.HmacSHA512}
+var tsigAlgorithms = map[string]string{
+	"hmac-sha224": dns.HmacSHA224, "hmac-sha256": dns.HmacSHA256, "hmac-sha384": dns.HmacSHA384,
+	"hmac-sha512": dns.HmacSHA512,
+}
 
 var (
 	// tokenRE matches strings and words as well as comments, because base64 can contain //.

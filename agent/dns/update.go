@@ -154,7 +154,8 @@ func (n *Name) lookupRecords(ctx context.Context, rrtype uint16) (records []dns.
 	}
 	for _, rr := range r.Answer {
 		if c, ok := rr.(*dns.CNAME); ok {
-			return nil, fmt.Errorf("%s is a CNAME for %s: remove the CNAME, because a name cannot have both a CNAME and addresses", n.name, c.Target)
+			return nil, fmt.Errorf("%s is a CNAME for %s: remove the CNAME, because a name cannot have both a CNAME and addresses",
+				n.name, c.Target)
 		}
 		if rr.Header().Rrtype == rrtype {
 			records = append(records, rr)

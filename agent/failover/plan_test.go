@@ -9,7 +9,10 @@ import (
 
 func TestSelectNodes(t *testing.T) {
 	n := func(id string, state nodeState, duration time.Duration, published bool) observation {
-		return observation{Node: Node{ID: id, To: []string{id}}, state: state, duration: duration, published: published, holdDown: 5 * time.Second}
+		return observation{
+			Node: Node{ID: id, To: []string{id}}, state: state, duration: duration, published: published,
+			holdDown: 5 * time.Second,
+		}
 	}
 	unknown := func(o observation) observation { o.To = nil; return o }
 	dead := func(o observation) observation { o.Dead = true; return o }
@@ -32,12 +35,25 @@ func TestSelectNodes(t *testing.T) {
 		{"just recovered", []observation{a, n("b", stateServing, 4*time.Second, false)}, false, []string{"a"}},
 		{"recovered", []observation{a, n("b", stateServing, 5*time.Second, false)}, false, []string{"a", "b"}},
 		{"recovered but still marked dead", []observation{a, dead(n("b", stateServing, time.Minute, false))}, false, []string{"a"}},
-		{"last node unreachable, another just recovered", []observation{n("a", stateUnreachable, 0, true), n("b", stateServing, 0, false)}, false, []string{"b"}},
-		{"all leaving or unreachable", []observation{n("a", stateLeaving, 0, true), n("b", stateUnreachable, time.Hour, false)}, false, nil},
+		{
+			"last node unreachable, another just recovered",
+			[]observation{n("a", stateUnreachable, 0, true), n("b", stateServing, 0, false)}, false, []string{"b"},
+		},
+		{
+			"all leaving or unreachable",
+			[]observation{n("a", stateLeaving, 0, true), n("b", stateUnreachable, time.Hour, false)}, false, nil,
+		},
 		{"none serving", []observation{n("a", stateUnreachable, time.Hour, true), n("b", stateUnresponsive, time.Hour, true)}, false, nil},
 		{"addresses unknown for long", []observation{a, unknown(b), n("c", stateUnreachable, time.Hour, true)}, false, []string{"a", "b"}},
-		{"addresses not known yet", []observation{a, unknown(n("b", stateServing, 0, false)), n("c", stateUnreachable, time.Hour, true)}, false, nil},
-		{"unreachable with unknown addresses", []observation{a, unknown(n("b", stateUnreachable, unreachableGrace, false))}, false, []string{"a"}},
+		{
+			"addresses not known yet",
+			[]observation{a, unknown(n("b", stateServing, 0, false)), n("c", stateUnreachable, time.Hour, true)}, false,
+			nil,
+		},
+		{
+			"unreachable with unknown addresses",
+			[]observation{a, unknown(n("b", stateUnreachable, unreachableGrace, false))}, false, []string{"a"},
+		},
 	} {
 		if got := selectNodes(c.all, c.cuts); !slices.Equal(got, c.want) {
 			t.Errorf("%s: selectNodes = %q, want %q", c.what, got, c.want)
@@ -55,13 +71,17 @@ func TestSelectionAlwaysIncludesServingNode(t *testing.T) {
 		anyServing := false
 		for id := range 3 {
 			x := i >> (5 * id)
-			o := observation{Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, state: states[x&3], duration: times[(x>>2)%3], published: x>>4&1 == 1, holdDown: time.Second}
+			o := observation{
+				Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, state: states[x&3],
+				duration: times[(x>>2)%3], published: x>>4&1 == 1, holdDown: time.Second,
+			}
 			anyServing = anyServing || o.state == stateServing
 			observations = append(observations, o)
 		}
 		for _, cutsConns := range []bool{false, true} {
 			selected := selectNodes(observations, cutsConns)
-			serves := slices.ContainsFunc(observations, func(o observation) bool { return o.state == stateServing && slices.Contains(selected, o.ID) })
+			serves := slices.ContainsFunc(observations,
+				func(o observation) bool { return o.state == stateServing && slices.Contains(selected, o.ID) })
 			if serves != anyServing || !anyServing && len(selected) > 0 {
 				t.Fatalf("selectNodes(%+v) = %q, want a serving node if there is one, and otherwise none", observations, selected)
 			}

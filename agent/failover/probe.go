@@ -42,7 +42,10 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 			history.state, history.since = state, now
 		}
 		next[n.ID] = history
-		out[i] = observation{Node: n, state: state, duration: now.Sub(history.since), published: history.published, holdDown: history.holdDown}
+		out[i] = observation{
+			Node: n, state: state, duration: now.Sub(history.since), published: history.published,
+			holdDown: history.holdDown,
+		}
 	}
 	u.history = next
 	return out

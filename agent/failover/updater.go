@@ -176,7 +176,8 @@ func (u *Updater) writeTarget(ctx context.Context, observations []observation, s
 		}
 	}
 	if changed {
-		u.cfg.Logger.Info("updated failover addresses", "name", u.cfg.Name, "to", strings.Join(addrs, " "), slog.Group("because", reasons...))
+		u.cfg.Logger.Info("updated failover addresses", "name", u.cfg.Name, "to", strings.Join(addrs, " "),
+			slog.Group("because", reasons...))
 	}
 	return nil
 }

@@ -105,12 +105,17 @@ func TestInvalidRequestsAndIdentitiesAreRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, der := range map[string][]byte{"forged": forged, "another kind of key": other, "empty": nil, "longer": append(bytes.Clone(good), 0)} {
+	for name, der := range map[string][]byte{
+		"forged": forged, "another kind of key": other, "empty": nil, "longer": append(bytes.Clone(good), 0),
+	} {
 		if _, _, err := ParseCSR(der); err == nil {
 			t.Errorf("%s: request accepted, want an error", name)
 		}
 	}
-	for _, identity := range []Identity{{}, {Cluster: cluster}, {Cluster: cluster, Node: "../x"}, {Cluster: "x", Node: "n1"}, {Cluster: cluster, Node: "a", Person: "b"}, {Cluster: cluster, Person: "a?role=admin"}} {
+	for _, identity := range []Identity{
+		{}, {Cluster: cluster}, {Cluster: cluster, Node: "../x"}, {Cluster: "x", Node: "n1"},
+		{Cluster: cluster, Node: "a", Person: "b"}, {Cluster: cluster, Person: "a?role=admin"},
+	} {
 		if _, err := newCA(t, cluster).Sign(identity, key.Public(), time.Now(), NodeCertLifetime); err == nil {
 			t.Errorf("invalid identity %+v was signed", identity)
 		}
@@ -158,7 +163,9 @@ func TestPEMRoundTrip(t *testing.T) {
 	if key, err := DecodeKey(b); err != nil || !key.Equal(c.Key) {
 		t.Errorf("DecodeKey: err = %v, want the original key", err)
 	}
-	for name, bad := range map[string][]byte{"empty": nil, "text": []byte("hello"), "a key": b, "more": append(EncodeCerts(c.Cert), "x"...)} {
+	for name, bad := range map[string][]byte{
+		"empty": nil, "text": []byte("hello"), "a key": b, "more": append(EncodeCerts(c.Cert), "x"...),
+	} {
 		if _, err := DecodeCerts(bad); !errors.Is(err, ErrPEM) {
 			t.Errorf("DecodeCerts(%s): err = %v, want ErrPEM", name, err)
 		}
@@ -238,7 +245,10 @@ func TestCheckPrivate(t *testing.T) {
 		path string
 		mode os.FileMode
 		want string
-	}{{dir, 0o700, ""}, {file, 0o600, ""}, {file, 0o400, ""}, {file, 0o640, "chmod 0600 " + file}, {file, 0o604, "chmod 0600"}, {dir, 0o750, "chmod 0700 " + dir}} {
+	}{
+		{dir, 0o700, ""}, {file, 0o600, ""}, {file, 0o400, ""}, {file, 0o640, "chmod 0600 " + file},
+		{file, 0o604, "chmod 0600"}, {dir, 0o750, "chmod 0700 " + dir},
+	} {
 		if err := os.Chmod(c.path, c.mode); err != nil {
 			t.Fatal(err)
 		}

@@ -259,7 +259,9 @@ func verifyPinnedChain(chain []*x509.Certificate, ca [32]byte, now time.Time) er
 		}
 		pool := x509.NewCertPool()
 		pool.AddCert(c)
-		_, err := chain[0].Verify(x509.VerifyOptions{Roots: pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+		_, err := chain[0].Verify(x509.VerifyOptions{
+			Roots: pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		})
 		var invalid x509.CertificateInvalidError
 		if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
 			return fmt.Errorf("%w: this host's clock says %s, but the remote node's certificate is valid from %s to %s: set the clock ('timedatectl set-ntp true') and try again",

@@ -113,9 +113,20 @@ func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 		{"a node, to any node", clientConfig(n2, ""), true},
 		{"a user", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), ""), true},
 		{"a node, to the wrong node", clientConfig(n2, "n3"), false},
-		{"an expired certificate", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(-2*NodeCertLifetime)), "n1"), false},
-		{"a certificate that is not valid yet", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(time.Hour)), "n1"), false},
-		{"another CA of the same name", clientConfig(issueCredentials(t, foreign, Identity{Cluster: cluster, Node: "n2"}, now, ca), "n1"), false},
+		{
+			"an expired certificate",
+			clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(-2*NodeCertLifetime)), "n1"),
+			false,
+		},
+		{
+			"a certificate that is not valid yet",
+			clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Node: "n2"}, now.Add(time.Hour)), "n1"),
+			false,
+		},
+		{
+			"another CA of the same name",
+			clientConfig(issueCredentials(t, foreign, Identity{Cluster: cluster, Node: "n2"}, now, ca), "n1"), false,
+		},
 		{"another cluster of the same CA", clientConfig(issueCredentials(t, ca, Identity{Cluster: other, Node: "n2"}, now), "n1"), false},
 		{"a joiner where none is expected", joiner, false},
 		{"no certificate", plain, false},
@@ -194,7 +205,8 @@ func TestDroppingCAClosesItsConnections(t *testing.T) {
 	old, next := newCA(t, cluster), newCA(t, cluster)
 	identity := func(node string) Identity { return Identity{Cluster: cluster, Node: node} }
 	s := startEchoServer(t, issueCredentials(t, next, identity("n1"), time.Now(), old), false)
-	intruder, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, old, identity("n99"), time.Now(), next), "n1")) // signed with a leaked CA key
+	// signed with a leaked CA key
+	intruder, err := s.dialAndEcho(t, clientConfig(issueCredentials(t, old, identity("n99"), time.Now(), next), "n1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +220,10 @@ func TestDroppingCAClosesItsConnections(t *testing.T) {
 	open := len(s.conns.open)
 	s.conns.mu.Unlock()
 	for node, ca := range map[string]*CA{"n99": old, "n2": next} {
-		states[node] = &tls.ConnectionState{HandshakeComplete: true, PeerCertificates: []*x509.Certificate{issueCredentials(t, ca, identity(node), time.Now()).Cert}}
+		states[node] = &tls.ConnectionState{
+			HandshakeComplete: true,
+			PeerCertificates:  []*x509.Certificate{issueCredentials(t, ca, identity(node), time.Now()).Cert},
+		}
 		if err := s.live.Reverify(states[node]); err != nil {
 			t.Errorf("%s while both CAs are trusted: %v", node, err)
 		}

@@ -178,7 +178,8 @@ func (f *parsedFiles) findPair() (Pair, error) {
 			}
 		}
 	}
-	return Pair{}, fmt.Errorf("the key does not match the certificate for %s: pass the key that the certificate was issued for", displayName(f.certs[0]))
+	return Pair{}, fmt.Errorf("the key does not match the certificate for %s: pass the key that the certificate was issued for",
+		displayName(f.certs[0]))
 }
 
 // buildChain follows signatures from c towards the root. It omits the root, which clients already
@@ -200,11 +201,13 @@ func (f *parsedFiles) buildChain(c *x509.Certificate) []*x509.Certificate {
 func (p Pair) checkValidity(now time.Time) error {
 	switch c := p.Chain[0]; {
 	case len(c.DNSNames) == 0:
-		return fmt.Errorf("certificate for %s has no DNS names, so browsers would reject it: request one that lists your host names", displayName(c))
+		return fmt.Errorf("certificate for %s has no DNS names, so browsers would reject it: request one that lists your host names",
+			displayName(c))
 	case now.After(c.NotAfter):
 		return fmt.Errorf("certificate for %s expired on %s: renew it", displayName(c), c.NotAfter.Format(time.DateOnly))
 	case now.Before(c.NotBefore.Add(-2 * MaxSkew)):
-		return fmt.Errorf("certificate for %s is not valid until %s: upload it then, or correct this host's clock", displayName(c), c.NotBefore.Format(time.DateTime))
+		return fmt.Errorf("certificate for %s is not valid until %s: upload it then, or correct this host's clock",
+			displayName(c), c.NotBefore.Format(time.DateTime))
 	}
 	return nil
 }

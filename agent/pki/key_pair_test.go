@@ -23,7 +23,10 @@ func newSignedPair(t testing.TB, name string, until time.Time, parent *Pair, hos
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: hosts, NotBefore: time.Now().Add(-time.Hour), NotAfter: until, IsCA: len(hosts) == 0, BasicConstraintsValid: true}
+	c := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: hosts,
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: until, IsCA: len(hosts) == 0, BasicConstraintsValid: true,
+	}
 	issuer, signer := c, crypto.Signer(k)
 	if parent != nil {
 		issuer, signer = parent.Chain[0], parent.Key

@@ -45,5 +45,6 @@ func CheckOwner(path string) error {
 	if info.IsDir() {
 		chownArgs += " " + path + "/*"
 	}
-	return fmt.Errorf("%s %w (uid %d), who could replace its contents: run 'chown %d %s', or run this command as that user", path, ErrOwner, owner, uid, chownArgs)
+	return fmt.Errorf("%s %w (uid %d), who could replace its contents: run 'chown %d %s', or run this command as that user",
+		path, ErrOwner, owner, uid, chownArgs)
 }

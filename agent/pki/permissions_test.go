@@ -33,7 +33,8 @@ func TestCheckOwner(t *testing.T) {
 		if err := os.Chown(path, 65534, 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := CheckOwner(path); !errors.Is(err, ErrOwner) || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "uid 65534") {
+		if err := CheckOwner(path); !errors.Is(err, ErrOwner) || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), "uid 65534") {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}

@@ -89,7 +89,8 @@ func ParseToken(text string) (Token, error) {
 	case !ok:
 		return t, fmt.Errorf("%w: expected the prefix %q; run 'orchctl token show' on a cluster node to get one", ErrToken, tokenPrefix)
 	case len(body) != tokenEncoding.EncodedLen(tokenLen):
-		return t, fmt.Errorf("%w: got %d characters, expected %d: copy the whole line", ErrToken, len(text), len(tokenPrefix)+tokenEncoding.EncodedLen(tokenLen))
+		return t, fmt.Errorf("%w: got %d characters, expected %d: copy the whole line",
+			ErrToken, len(text), len(tokenPrefix)+tokenEncoding.EncodedLen(tokenLen))
 	}
 	b, err := tokenEncoding.DecodeString(body)
 	if err != nil || tokenEncoding.EncodeToString(b) != body { // unused trailing bits must be zero
