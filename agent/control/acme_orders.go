@@ -13,7 +13,7 @@ import (
 // acmeOrders tracks the certificate orders in progress in this term.
 type acmeOrders struct {
 	*leaderTerm
-	ended chan struct{} // receives a value when an order ends
+	orderDone chan struct{} // receives a value when an order ends
 
 	mu     sync.Mutex
 	active map[string]bool // by name
@@ -26,17 +26,17 @@ func (t *leaderTerm) certificatesLoop(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	o := &acmeOrders{leaderTerm: t, ended: make(chan struct{}, 1), active: map[string]bool{}}
+	o := &acmeOrders{leaderTerm: t, orderDone: make(chan struct{}, 1), active: map[string]bool{}}
 	defer o.wg.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	return t.runPasses(ctx, func() <-chan struct{} { return o.ended }, o.pass)
+	return t.runPasses(ctx, func() <-chan struct{} { return o.orderDone }, o.pass)
 }
 
 func (o *acmeOrders) pass(ctx context.Context) (time.Duration, error) {
 	v := o.views.View()
-	names, forget, again := planCertificates(v, o.cfg.Now())
-	if err := o.proposeAll(ctx, forget); err != nil {
+	names, removals, recheckIn := planCertificates(v, o.cfg.Now())
+	if err := o.proposeAll(ctx, removals); err != nil {
 		return 0, err
 	}
 	for _, name := range names {
@@ -47,7 +47,7 @@ func (o *acmeOrders) pass(ctx context.Context) (time.Duration, error) {
 			})
 		}
 	}
-	return again, nil
+	return recheckIn, nil
 }
 
 // acquire reports whether an order for name may start. If so, the caller must call release.
@@ -66,7 +66,7 @@ func (o *acmeOrders) release(name string) {
 	delete(o.active, name)
 	o.mu.Unlock()
 	select {
-	case o.ended <- struct{}{}:
+	case o.orderDone <- struct{}{}:
 	default:
 	}
 }

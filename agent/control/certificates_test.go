@@ -159,9 +159,9 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 				beginOrderCommand(w.s, name, w.now), fsm.EndOrder{Name: name, Pair: pair}, failedOrderCommand(beginOrderCommand(w.s, name, w.now), w.now, 0, errors.New("no")),
 			}).Draw(t, "command"))
 		}
-		orders, forget, again := planCertificates(w.s, w.now)
-		if again <= 0 || again > certificateInterval || !slices.IsSorted(orders) || w.s.ACME.Directory == "" && len(orders) > 0 {
-			t.Fatalf("invalid plan: orders = %q, next check in %s", orders, again)
+		orders, removals, recheckIn := planCertificates(w.s, w.now)
+		if recheckIn <= 0 || recheckIn > certificateInterval || !slices.IsSorted(orders) || w.s.ACME.Directory == "" && len(orders) > 0 {
+			t.Fatalf("invalid plan: orders = %q, next check in %s", orders, recheckIn)
 		}
 		for _, name := range orders {
 			c, _ := w.s.Certificate(name)
@@ -174,7 +174,7 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 			}
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.KeyPair{Chain: []byte("newer"), Key: "k", From: w.now, Until: w.now + 1e6}})
 		}
-		for _, a := range forget {
+		for _, a := range removals {
 			if c, _ := w.s.Certificate(a.Command.(fsm.RemoveCertificate).Names...); c.Own || c.Asked || c.Pair.Until > w.now {
 				t.Fatalf("plan removes %+v, which must be kept", c)
 			}
@@ -182,8 +182,8 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if orders, forget, _ := planCertificates(w.s, w.now); len(orders)+len(forget) > 0 {
-			t.Fatalf("second plan = %q %v, want none", orders, forget)
+		if orders, removals, _ := planCertificates(w.s, w.now); len(orders)+len(removals) > 0 {
+			t.Fatalf("second plan = %q %v, want none", orders, removals)
 		}
 	})
 }

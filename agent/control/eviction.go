@@ -47,9 +47,9 @@ func (s replicaSet) isBlocked(row fsm.Container) bool {
 
 // freeSlots returns how many rows of the service can move, given node labels and scale.per_node.
 func (s replicaSet) freeSlots(v *fsm.State) int {
-	perNode, on := s.service.Spec.Scale.PerNode, map[string]int{}
+	perNode, rowsOnNode := s.service.Spec.Scale.PerNode, map[string]int{}
 	for _, row := range s.kept {
-		on[targetNode(row)]++
+		rowsOnNode[targetNode(row)]++
 	}
 	free := len(s.kept) - s.wanted // missing rows are placed first
 	for _, n := range v.Nodes {
@@ -59,7 +59,7 @@ func (s replicaSet) freeSlots(v *fsm.State) int {
 		if perNode == 0 {
 			return math.MaxInt
 		}
-		free += max(0, perNode-on[n.ID])
+		free += max(0, perNode-rowsOnNode[n.ID])
 	}
 	return max(0, free)
 }
@@ -70,8 +70,8 @@ func isEligible(spec fsm.Spec, n fsm.Node) bool {
 	return !isDown(n.Status) && !n.Leaving() && spec.MatchesNode(n)
 }
 
-// whyBlocked explains why no node can take the blocked rows of a service, and what to do about it.
-func whyBlocked(v *fsm.State, sv fsm.Service) string {
+// blockedReason explains why no node can take the blocked rows of a service, and what to do about it.
+func blockedReason(v *fsm.State, sv fsm.Service) string {
 	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return isEligible(sv.Spec, n) }) {
 		return noNodeReason(sv.Spec)
 	}
@@ -90,8 +90,8 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 		if i < 0 {
 			continue
 		}
-		if why := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, node, now); why != "" {
-			reasons = append(reasons, fmt.Sprintf("%s cannot move: %s", sv.Name, why))
+		if reason := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, node, now); reason != "" {
+			reasons = append(reasons, fmt.Sprintf("%s cannot move: %s", sv.Name, reason))
 		}
 	}
 	if more := len(reasons) - maxListed; more > 0 {
@@ -102,8 +102,8 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 
 // drainObstaclesSuffix formats DrainObstacles for appending to a message.
 func drainObstaclesSuffix(v *fsm.State, node string, now int64) string {
-	if why := DrainObstacles(v, node, now); why != "" {
-		return "; " + why
+	if reason := DrainObstacles(v, node, now); reason != "" {
+		return "; " + reason
 	}
 	return ""
 }
@@ -111,7 +111,7 @@ func drainObstaclesSuffix(v *fsm.State, node string, now int64) string {
 // moveObstacle returns what keeps the rows of a service on a node that they have to leave, or "".
 func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	if slices.ContainsFunc(s.blocked, func(row fsm.Container) bool { return row.Node == node }) {
-		return whyBlocked(v, s.service)
+		return blockedReason(v, s.service)
 	}
 	if s.awaitsTask || s.pull.failed {
 		return s.pull.waitReason
@@ -121,8 +121,8 @@ func (s replicaSet) moveObstacle(v *fsm.State, node string, now int64) string {
 	}
 	for _, row := range slices.Concat(s.extra, s.kept) {
 		if row.Node != node && !row.Status && (row.Failures > 0 || !s.mayRecover(row, now)) {
-			why, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
-			return fmt.Sprintf("waiting for %s/%d on %s to become healthy (%s)", row.Service, row.Number, row.Node, why)
+			reason, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
+			return fmt.Sprintf("waiting for %s/%d on %s to become healthy (%s)", row.Service, row.Number, row.Node, reason)
 		}
 	}
 	if len(s.extra) == 0 {
@@ -137,12 +137,12 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 	n, _ := v.Node(row.Node)
 	name := fmt.Sprintf("%s/%d", row.Service, row.Number)
 	switch {
-	case awaitsNode(v, sv, row) == "" && mustMove(v, sv, row, now):
-		why := fmt.Sprintf("node %s is dead; a replacement on another node must become healthy first", n.ID)
+	case awaitsNodeReason(v, sv, row) == "" && mustMove(v, sv, row, now):
+		reason := fmt.Sprintf("node %s is dead; a replacement on another node must become healthy first", n.ID)
 		if obstacle := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
-			why = fmt.Sprintf("node %s is dead; %s", n.ID, obstacle)
+			reason = fmt.Sprintf("node %s is dead; %s", n.ID, obstacle)
 		}
-		return Pending{"replace " + name, why, noDueTime}
+		return Pending{"replace " + name, reason, noDueTime}
 	case canReplaceUnstopped(v, sv, row):
 		return Pending{"replace " + name, fmt.Sprintf("unless node %s comes back first", n.ID), replacementDue(n) - now}
 	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):

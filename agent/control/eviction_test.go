@@ -42,7 +42,7 @@ func (m *planModel) join(id string) {
 func (m *planModel) run(d time.Duration, checks ...func()) {
 	for range d / time.Second {
 		m.now += 1000
-		seen, reports := map[rowKey]probeState{}, map[string]Report{}
+		observations, reports := map[rowKey]probeState{}, map[string]Report{}
 		for _, row := range m.s.Containers {
 			observed := fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Running}
 			if row.Desired == fsm.Stopped || m.fails(row) {
@@ -51,13 +51,13 @@ func (m *planModel) run(d time.Duration, checks ...func()) {
 			if m.isUp(row.Node) {
 				m.tryApply(observed)
 			}
-			seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+			observations[rowKeyOf(row)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 		}
 		for _, n := range m.s.Nodes {
 			reports[n.ID] = Report{Serving: m.s.Applied}
 		}
 		for _, plan := range []func() []Action{
-			func() []Action { return planHealth(m.s, seen, m.now, 0) },
+			func() []Action { return planHealth(m.s, observations, m.now, 0) },
 			func() []Action { return planScale(m.s, m.now) },
 			func() []Action { return planRollout(m.s, m.now) },
 			func() []Action { return planRows(m.s, m.now) },
@@ -205,8 +205,8 @@ func TestLeaveWithOneFreeNodeFinishes(t *testing.T) {
 	m := newPlanModel(t, onePerNode(2))
 	m.setStatus("b", fsm.NodeDraining)
 	m.run(time.Minute, m.checkServing("web", 2), func() {
-		if why := DrainObstacles(m.s, "b", m.now); why != "" {
-			t.Fatalf("obstacle = %q, want none", why)
+		if reason := DrainObstacles(m.s, "b", m.now); reason != "" {
+			t.Fatalf("obstacle = %q, want none", reason)
 		}
 	})
 	m.wantNodes("web", "a c")
@@ -274,9 +274,9 @@ func TestLeaveFinishesOrReportsObstacle(t *testing.T) {
 		node := rapid.SampledFrom(dataNodes).Draw(t, "node")
 		m.setStatus(node, fsm.NodeDraining)
 		m.run(time.Minute, m.checkServing("web", spec.Scale.Min))
-		fits, empty, why := spec.Scale.Min <= 2*perNode, len(m.s.RowsOn(node)) == 0, DrainObstacles(m.s, node, m.now)
-		if empty != fits || (why == "") != fits || len(m.s.Containers) != spec.Scale.Min {
-			t.Fatalf("web runs on %q with obstacle %q; the other nodes can take all: %t", m.nodesOf("web"), why, fits)
+		fits, empty, reason := spec.Scale.Min <= 2*perNode, len(m.s.RowsOn(node)) == 0, DrainObstacles(m.s, node, m.now)
+		if empty != fits || (reason == "") != fits || len(m.s.Containers) != spec.Scale.Min {
+			t.Fatalf("web runs on %q with obstacle %q; the other nodes can take all: %t", m.nodesOf("web"), reason, fits)
 		}
 	})
 }

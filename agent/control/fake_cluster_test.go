@@ -258,7 +258,7 @@ func (c *fakeCluster) waitUntil(d time.Duration, what string, ok func(v *fsm.Sta
 	c.t.Helper()
 	changed, end := c.store.Subscribe()
 	defer end()
-	began := time.Now()
+	startedAt := time.Now()
 	limit := time.After(d)
 	for !ok(c.store.View()) {
 		select {
@@ -268,7 +268,7 @@ func (c *fakeCluster) waitUntil(d time.Duration, what string, ok func(v *fsm.Sta
 			c.t.Fatalf("timed out after %s waiting for: %s\n%s", d, what, c.dump())
 		}
 	}
-	return time.Since(began)
+	return time.Since(startedAt)
 }
 
 // holdsFor checks that ok stays true for d.

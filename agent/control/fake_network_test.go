@@ -261,8 +261,8 @@ func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs m
 		case <-time.After(w.startDelay):
 		}
 		if w.fails != nil {
-			if why, taken := w.fails(row); why != "" {
-				observe(fsm.Stopped, why, taken)
+			if reason, taken := w.fails(row); reason != "" {
+				observe(fsm.Stopped, reason, taken)
 				return
 			}
 		}

@@ -26,11 +26,11 @@ type ExecResult struct {
 func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) error {
 	s := sv.SpecOf(row)
 	n, _ := v.Node(row.Node)
-	switch how := s.HealthType(); {
-	case how != fsm.HealthCommand && how != fsm.HealthNone:
+	switch healthType := s.HealthType(); {
+	case healthType != fsm.HealthCommand && healthType != fsm.HealthNone:
 	case isDown(n.Status): // the node cannot report on the container, so try its port
 		s.Health.Type = fsm.HealthTCP
-	case how == fsm.HealthNone:
+	case healthType == fsm.HealthNone:
 		return nil
 	case row.Node == c.cfg.Node:
 		return c.runHealthCommand(ctx, row, s.Health.Command, c.probeTimeout(sv.Spec))
@@ -44,22 +44,22 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, command []string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	end, err := c.cfg.Exec(ctx, row, command)
-	why := ""
+	result, err := c.cfg.Exec(ctx, row, command)
+	reason := ""
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
-	case end.Late:
-		why = "health.command timed out after " + timeout.String()
-	case end.Code != 0:
-		why = fmt.Sprintf("health.command exited with code %d", end.Code)
+	case result.Late:
+		reason = "health.command timed out after " + timeout.String()
+	case result.Code != 0:
+		reason = fmt.Sprintf("health.command exited with code %d", result.Code)
 	default:
 		return nil
 	}
-	if output := strings.Join(strings.Fields(end.Output), " "); output != "" {
-		why += ": " + fsm.ShortenReason(output, fsm.MaxReason/2)
+	if output := strings.Join(strings.Fields(result.Output), " "); output != "" {
+		reason += ": " + fsm.ShortenReason(output, fsm.MaxReason/2)
 	}
-	return &Unhealthy{Reason: why, Silent: end.Late, responded: !end.Late}
+	return &Unhealthy{Reason: reason, Silent: result.Late, responded: !result.Late}
 }
 
 // probeFromOwner asks a row's node to run its health check.

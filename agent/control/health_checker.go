@@ -88,8 +88,8 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 	}
 	releaseHeldFailures(h.watches, now)
 	h.startProbes(ctx, v, now)
-	stamp := h.cfg.Now()
-	plan := planHealth(v, h.observations(), stamp, h.cfg.Jitter())
+	clusterNow := h.cfg.Now()
+	plan := planHealth(v, h.observations(), clusterNow, h.cfg.Jitter())
 	if err := h.proposeAll(ctx, plan); err != nil {
 		return 0, err
 	}
@@ -247,7 +247,7 @@ func (h *healthChecker) observations() map[rowKey]probeState {
 
 // nextWakeup returns the time until a probe is due, a hold or backoff expires, or the next round
 // starts.
-func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, stamp int64) time.Duration {
+func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, clusterNow int64) time.Duration {
 	next := h.roundStart.Add(h.cfg.Interval)
 	soonest := func(t time.Time) {
 		if t.Before(next) {
@@ -263,8 +263,8 @@ func (h *healthChecker) nextWakeup(v *fsm.State, now time.Time, stamp int64) tim
 		}
 	}
 	for _, row := range v.Containers {
-		if row.RetryAt > stamp {
-			soonest(now.Add(time.Duration(row.RetryAt-stamp) * time.Millisecond))
+		if row.RetryAt > clusterNow {
+			soonest(now.Add(time.Duration(row.RetryAt-clusterNow) * time.Millisecond))
 		}
 	}
 	return max(0, next.Sub(now))

@@ -31,9 +31,9 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 		return pullProgress{available: true}
 	}
 	s, failure, otherWait := pullProgress{failed: true}, "", ""
-	runs := map[string]bool{} // by node
+	runsService := map[string]bool{} // by node
 	for _, row := range v.Rows(sv.Name) {
-		runs[row.Node] = true
+		runsService[row.Node] = true
 	}
 	for _, n := range v.Nodes {
 		if !schedulable(n) {
@@ -44,19 +44,19 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 			s.available, s.failed = true, false
 			continue
 		}
-		if c.Failed && !(runs[n.ID] && hasData(v, sv.Spec)) { // the node with the service's data must get the image
+		if c.Failed && !(runsService[n.ID] && hasData(v, sv.Spec)) { // the node with the service's data must get the image
 			failure = fmt.Sprintf("no node can pull the image; %s: %s", n.ID, c.Reason)
 			continue
 		}
 		s.failed = false
-		if otherWait != "" && (s.waitReason != "" || !runs[n.ID]) {
+		if otherWait != "" && (s.waitReason != "" || !runsService[n.ID]) {
 			continue
 		}
-		why := fmt.Sprintf("waiting for the image; %s: %s", n.ID, reasonOrDefault(c.Reason))
-		if runs[n.ID] {
-			s.waitReason = cmp.Or(s.waitReason, why)
+		reason := fmt.Sprintf("waiting for the image; %s: %s", n.ID, reasonOrDefault(c.Reason))
+		if runsService[n.ID] {
+			s.waitReason = cmp.Or(s.waitReason, reason)
 		}
-		otherWait = cmp.Or(otherWait, why)
+		otherWait = cmp.Or(otherWait, reason)
 	}
 	switch recent := now-sv.Newest().At < newNodePullWait.Milliseconds(); {
 	case s.failed:

@@ -81,8 +81,8 @@ func TestLabelsMoveContainers(t *testing.T) {
 			t.Errorf("with %v: %+v", nodes, plan)
 		}
 	}
-	if why := noNodeReason(s); !strings.Contains(why, "disk=ssd") || !strings.Contains(why, "orchctl label") {
-		t.Errorf("reason = %q, want it to name the label and the command", why)
+	if reason := noNodeReason(s); !strings.Contains(reason, "disk=ssd") || !strings.Contains(reason, "orchctl label") {
+		t.Errorf("reason = %q, want it to name the label and the command", reason)
 	}
 	sv.Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	if violatesLabels(stateWithLabels(sv, "a", "b disk=ssd"), sv, row) {

@@ -36,10 +36,10 @@ type memberProgress struct {
 }
 
 // update records a member's report. leader is the leader's applied index from before the request.
-func (p *memberProgress) update(r Report, unreachable bool, leader uint64, now time.Time) {
+func (p *memberProgress) update(r Report, unreachable bool, leaderIndex uint64, now time.Time) {
 	p.applied = r.Applied
 	if p.targetIndex == 0 {
-		p.targetIndex, p.targetSetAt = leader, now
+		p.targetIndex, p.targetSetAt = leaderIndex, now
 	}
 	reached := r.Applied >= p.targetIndex
 	switch {
@@ -51,7 +51,7 @@ func (p *memberProgress) update(r Report, unreachable bool, leader uint64, now t
 		p.healthySince = time.Time{}
 	}
 	if reached {
-		p.targetIndex, p.targetSetAt = leader, now
+		p.targetIndex, p.targetSetAt = leaderIndex, now
 	}
 }
 
@@ -68,25 +68,25 @@ func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []
 		if m.ID == r.cfg.Node || !ok || n.Status != fsm.NodeAlive && n.Status != fsm.NodeDraining {
 			continue
 		}
-		f := old[m.ID]
-		if f == nil {
-			f = &memberProgress{}
+		progress := old[m.ID]
+		if progress == nil {
+			progress = &memberProgress{}
 		}
-		r.progress[m.ID] = f
+		r.progress[m.ID] = progress
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 			defer cancel()
 			report, err := r.peers.Report(ctx, m.ID)
 			now := time.Now()
 			if err != nil {
-				f.healthySince = time.Time{}
+				progress.healthySince = time.Time{}
 				return
 			}
 			_, isUnreachable := unreachable[m.ID]
-			f.update(report, isUnreachable, v.Applied, now)
+			progress.update(report, isUnreachable, v.Applied, now)
 			mu.Lock()
 			defer mu.Unlock()
-			out[m.ID] = memberHealth{Healthy: !f.healthySince.IsZero(), For: now.Sub(f.healthySince), Applied: f.applied}
+			out[m.ID] = memberHealth{Healthy: !progress.healthySince.IsZero(), For: now.Sub(progress.healthySince), Applied: progress.applied}
 		})
 	}
 	wg.Wait()

@@ -107,7 +107,7 @@ func MemoryNotes(v *fsm.State) (notes []string) {
 		s, limit := splitRows(v, sv), sv.Spec.Resources.ExplicitMemoryMiB()
 		m.addService(s, limit)
 		for _, row := range s.kept {
-			if limit > 0 && len(v.RowVolumes(row)) == 0 && awaitsNode(v, sv, row) == "" {
+			if limit > 0 && len(v.RowVolumes(row)) == 0 && awaitsNodeReason(v, sv, row) == "" {
 				movable[targetNode(row)] = append(movable[targetNode(row)], sv.Spec)
 			}
 		}

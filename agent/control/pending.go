@@ -66,7 +66,7 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	sv, _ := v.Service(row.Service)
 	switch {
 	case row.Desired != fsm.Running && isDown(n.Status) && stopUnconfirmed(v, row):
-		return Pending{"stop " + name, awaitsNode(v, sv, row), noDueTime}, true
+		return Pending{"stop " + name, awaitsNodeReason(v, sv, row), noDueTime}, true
 	case row.Desired == fsm.Stopped:
 		return Pending{}, false // its node is about to stop it
 	case row.Desired == fsm.Draining && row.NextNode != "":
@@ -79,7 +79,7 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 		return upcomingReplacement(v, sv, row, now), true
 	case row.Status:
 		return Pending{}, false
-	case isDown(n.Status) && awaitsNode(v, sv, row) != "":
+	case isDown(n.Status) && awaitsNodeReason(v, sv, row) != "":
 		return Pending{"relaunch " + name, row.Reason, noDueTime}, true
 	case isDown(n.Status):
 		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; the container moves to a live node", noDueTime}, true
@@ -112,11 +112,11 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 	case n.Status == fsm.NodeDead && inUse && deadTooLong(n, now):
 		return Pending{"remove node " + n.ID, "it has data that a service is waiting for", noDueTime}, true
 	case n.Status == fsm.NodeDead:
-		why := "it is dead and will be removed as a voter unless it comes back"
+		reason := "it is dead and will be removed as a voter unless it comes back"
 		if n.Leaves {
-			why = "it died while leaving; it will continue to leave if it comes back, and be removed as a voter if it does not"
+			reason = "it died while leaving; it will continue to leave if it comes back, and be removed as a voter if it does not"
 		}
-		return Pending{"remove node " + n.ID, why, max(0, n.Since+reapAfter.Milliseconds()-now)}, true
+		return Pending{"remove node " + n.ID, reason, max(0, n.Since+reapAfter.Milliseconds()-now)}, true
 	}
 	return Pending{}, false
 }
@@ -124,17 +124,17 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 // majorityWithout reports whether a majority of the nodes other than id can acknowledge writes. A
 // view does not say who is a voter, so every node counts as one.
 func majorityWithout(v *fsm.State, id string, unable map[string]string) bool {
-	all, alive := 0, 0
+	total, alive := 0, 0
 	for _, n := range v.Nodes {
 		if n.ID == id || n.Status == fsm.NodeLeft {
 			continue
 		}
-		all++
-		if _, not := unable[n.ID]; !not && !isDown(n.Status) {
+		total++
+		if _, isUnable := unable[n.ID]; !isUnable && !isDown(n.Status) {
 			alive++
 		}
 	}
-	return fsm.Majority(alive, all)
+	return fsm.Majority(alive, total)
 }
 
 // upcomingScaleDown finds the second at which a service will scale down if no more requests arrive.

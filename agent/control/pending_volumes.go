@@ -15,19 +15,19 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 		owner, _ := v.Node(r.Node)
 		switch {
 		case r.Moving():
-			why := v.MoveProgress(r)
+			reason := v.MoveProgress(r)
 			if obstacle := freezeObstacle(v, r.Move); r.Move.Phase == fsm.MoveCopied && obstacle != "" {
-				why += "; waiting: " + obstacle
+				reason += "; waiting: " + obstacle
 			}
-			out = append(out, Pending{fmt.Sprintf("move volume %s from %s to %s", r.Key, r.Node, r.Move.To), why, noDueTime})
+			out = append(out, Pending{fmt.Sprintf("move volume %s from %s to %s", r.Key, r.Node, r.Move.To), reason, noDueTime})
 		case nodeRunning(owner) && !r.Missing && (owner.Leaving() || split[r.Key] && r.Failure.Count > 0):
 			out = append(out, upcomingMove(v, r, now))
 		}
 	}
 	for _, sv := range v.Services {
-		if why := startObstacle(v, sv); why != "" {
+		if reason := startObstacle(v, sv); reason != "" {
 			// 'orchctl start' looks for this What, so it must not change.
-			out = append(out, Pending{"start " + sv.Name, why, noDueTime})
+			out = append(out, Pending{"start " + sv.Name, reason, noDueTime})
 		}
 	}
 	return out
@@ -53,8 +53,8 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 	if len(sv.Spec.Volumes) == 0 || sv.Removing || sv.Stopped {
 		return ""
 	}
-	if _, why := formerNodes(v, sv); why != "" {
-		return why
+	if _, reason := formerNodes(v, sv); reason != "" {
+		return reason
 	}
 	rows := v.Rows(sv.Name)
 	for number := 1; number <= max(1, sv.Decision.Desired); number++ {
@@ -63,8 +63,8 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 		}) {
 			continue
 		}
-		if why := volumeObstacle(v, sv.Spec, number); why != "" {
-			return why
+		if reason := volumeObstacle(v, sv.Spec, number); reason != "" {
+			return reason
 		}
 		for _, r := range v.VolumesOf(sv.Spec, number) {
 			if n, member := v.Node(r.Node); r.Node != "" && (!member || isDown(n.Status)) && sharedStoragePeer(v, r.Node) == "" {
@@ -82,8 +82,8 @@ func DrainedData(v *fsm.State, node string) string {
 
 // drainedDataSuffix formats DrainedData for appending to a message.
 func drainedDataSuffix(v *fsm.State, node string) string {
-	var keys, held []string
-	var stay string
+	var keys, pinned []string
+	var leftBehind string
 	for _, r := range volumesOwnedBy(v, node) {
 		keys = append(keys, r.Key)
 	}
@@ -92,14 +92,14 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 		switch {
 		case len(v.RowVolumes(row)) > 0:
 		case !isEvicted(v, sv, row):
-			held = append(held, fmt.Sprintf("%s/%d (volume %s)", row.Service, row.Number, pinningVolume(v, sv, row)))
-		case sharedStoragePeer(v, node) == "" && stay == "":
-			stay = dataLeftBehindSuffix(v, sv.SpecOf(row), node)
+			pinned = append(pinned, fmt.Sprintf("%s/%d (volume %s)", row.Service, row.Number, pinningVolume(v, sv, row)))
+		case sharedStoragePeer(v, node) == "" && leftBehind == "":
+			leftBehind = dataLeftBehindSuffix(v, sv.SpecOf(row), node)
 		}
 	}
 	n, _ := v.Node(node)
-	for _, service := range stoppedOn(v, n) {
-		held = append(held, service+" (stopped)")
+	for _, service := range stoppedServicesOn(v, n) {
+		pinned = append(pinned, service+" (stopped)")
 	}
 	text := ""
 	switch {
@@ -109,14 +109,14 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 	default:
 		text = fmt.Sprintf("; volumes are copied first, regardless of the deadline, and their services pause briefly: %s", joinNames(keys))
 	}
-	if len(held) > 0 {
+	if len(pinned) > 0 {
 		fix := fmt.Sprintf("apply scope: cluster to move the data too, or leave it behind with 'orchctl drain %s --abandon-data'", node)
 		if v.AtLevel() < fsm.VolumeLevel {
 			fix = "volumes move after 'orchctl upgrade --finish'; if_lost: begin leaves them behind"
 		}
-		text += fmt.Sprintf("; kept in place with data that cannot move: %s: %s", joinNames(held), fix)
+		text += fmt.Sprintf("; kept in place with data that cannot move: %s: %s", joinNames(pinned), fix)
 	}
-	return text + stay
+	return text + leftBehind
 }
 
 // maxListed is the maximum number of names in a message.

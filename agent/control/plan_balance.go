@@ -32,7 +32,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		return rebalanceMove{}
 	}
 	var candidates []fsm.Container // rows that may move
-	tied := map[string]bool{}      // services that must stay at a volume's location
+	pinned := map[string]bool{}    // services that must stay at a volume's location
 	total, perService := map[string]int{}, map[nodeService]int{}
 	memory, limit := newMemoryUse(v), map[string]int64{}
 	for _, sv := range v.Services {
@@ -40,7 +40,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		if len(s.kept) < s.wanted || s.renewing+len(s.outdated)+s.unresponsive > 0 {
 			return rebalanceMove{}
 		}
-		tied[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.MemoryMiB
+		pinned[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.MemoryMiB
 		memory.addService(s, limit[sv.Name])
 		stays := s.stopFirst || hasUnscoped(v, sv.Spec)
 		for _, row := range s.kept {
@@ -63,7 +63,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	}
 	allowed := func(from, to, service string) bool {
 		at := nodeService{to, service}
-		if tied[service] && !v.SameLocation(from, to) || !memory.allowsRebalance(from, to, limit[service]) {
+		if pinned[service] && !v.SameLocation(from, to) || !memory.allowsRebalance(from, to, limit[service]) {
 			return false
 		}
 		return unfitAt[at] == 0 && !mismatch[at] && (zone[from] == zone[to] || perZone[nodeService{zone[from], service}] > perZone[nodeService{zone[to], service}])

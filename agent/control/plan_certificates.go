@@ -11,8 +11,8 @@ import (
 
 // planCertificates returns the names to order certificates for now, the actions that remove unused
 // certificates, and the time until the next check.
-func planCertificates(v *fsm.State, now int64) (orders []string, forget []Action, again time.Duration) {
-	again = certificateInterval
+func planCertificates(v *fsm.State, now int64) (orders []string, removals []Action, recheckIn time.Duration) {
+	recheckIn = certificateInterval
 	wanted := v.ACMENames(now)
 	for _, name := range wanted {
 		c, exists := v.Certificate(name)
@@ -21,20 +21,20 @@ func planCertificates(v *fsm.State, now int64) (orders []string, forget []Action
 		case v.ACME.NextOrder(c) <= now:
 			orders = append(orders, name)
 		default:
-			again = min(again, time.Duration(v.ACME.NextOrder(c)-now)*time.Millisecond)
+			recheckIn = min(recheckIn, time.Duration(v.ACME.NextOrder(c)-now)*time.Millisecond)
 		}
 	}
 	for _, c := range v.Certificates {
 		if at := c.Pair.ExpiringAt(); c.Own && at > now {
-			again = min(again, time.Duration(min(at-now, again.Milliseconds()+1))*time.Millisecond)
+			recheckIn = min(recheckIn, time.Duration(min(at-now, recheckIn.Milliseconds()+1))*time.Millisecond)
 		}
 		// Keep a certificate that is still valid: the service may come back, and servers issue only
 		// a few per week.
 		if !c.Own && !c.Asked && c.Pair.Until <= now && c.RetryAt <= now && !containsSorted(wanted, c.Names[0]) {
-			forget = append(forget, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service uses this name"}, "certificate is unused"})
+			removals = append(removals, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service uses this name"}, "certificate is unused"})
 		}
 	}
-	return orders, limitActions(forget), again
+	return orders, limitActions(removals), recheckIn
 }
 
 // serverUnavailable reports whether err means that the ACME server accepts no orders for any name.
@@ -52,11 +52,11 @@ func containsSorted(names []string, name string) bool {
 // orderBackoff returns the wait after the nth consecutive failed order. Public servers allow five
 // failures per name and hour, and this causes at most four.
 func orderBackoff(n int) time.Duration {
-	pauses := [...]time.Duration{time.Minute, 5 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour, 4 * time.Hour, 8 * time.Hour}
-	if n > len(pauses) {
+	delays := [...]time.Duration{time.Minute, 5 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour, 4 * time.Hour, 8 * time.Hour}
+	if n > len(delays) {
 		return 12 * time.Hour
 	}
-	return pauses[max(n, 1)-1]
+	return delays[max(n, 1)-1]
 }
 
 // interruptedOrderBackoff returns the wait after the nth consecutive order if the leader did not

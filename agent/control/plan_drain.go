@@ -60,7 +60,7 @@ func isDown(s fsm.NodeStatus) bool { return s == fsm.NodeDead || s == fsm.NodeLe
 // stop.
 func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 	var plan []Action
-	busy := inFlight(v, reports)
+	busy := rowsWithRequests(v, reports)
 	for _, row := range v.Containers {
 		if row.Desired == fsm.Running {
 			continue
@@ -68,14 +68,14 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 		n, _ := v.Node(row.Node)
 		blocker := drainBlocker(v, row, reports, busy)
 		free, expired := blocker == "", now >= row.DrainDeadline
-		stop := func(reason, why string) {
-			plan = append(plan, Action{fsm.Stop{Row: row.Row(), Reason: reason}, why})
+		stop := func(stopReason, reason string) {
+			plan = append(plan, Action{fsm.Stop{Row: row.Row(), Reason: stopReason}, reason})
 		}
 		switch {
 		case isDown(n.Status) && stopUnconfirmed(v, row):
 		case isDown(n.Status) && (row.Desired == fsm.Stopped || free || expired):
-			why := "node " + row.Node + " is down and cannot confirm that the container has stopped"
-			plan = append(plan, Action{fsm.Forget{Row: row.Row(), Reason: why}, why})
+			reason := "node " + row.Node + " is down and cannot confirm that the container has stopped"
+			plan = append(plan, Action{fsm.Forget{Row: row.Row(), Reason: reason}, reason})
 		case row.Desired == fsm.Stopped:
 		case row.Observed == fsm.Stopped:
 			stop(row.Reason, "container has exited")
@@ -105,18 +105,18 @@ type nodeRow struct {
 	row  rowKey
 }
 
-// inFlight returns the nodes that have requests in flight to rows that are being stopped.
-func inFlight(v *fsm.State, reports map[string]Report) map[nodeRow]bool {
-	ends := map[rowKey]bool{}
+// rowsWithRequests returns the nodes that have requests in flight to rows that are being stopped.
+func rowsWithRequests(v *fsm.State, reports map[string]Report) map[nodeRow]bool {
+	stopping := map[rowKey]bool{}
 	for _, row := range v.Containers {
 		if row.Desired != fsm.Running {
-			ends[rowKeyOf(row)] = true
+			stopping[rowKeyOf(row)] = true
 		}
 	}
 	out := map[nodeRow]bool{}
 	for id, r := range reports {
 		for _, l := range r.Loads {
-			if k := (rowKey{l.Service, l.Number, l.Generation}); l.InFlight > 0 && ends[k] {
+			if k := (rowKey{l.Service, l.Number, l.Generation}); l.InFlight > 0 && stopping[k] {
 				out[nodeRow{id, k}] = true
 			}
 		}

@@ -36,39 +36,39 @@ func restartDelay(failures int, jitter float64) time.Duration {
 
 // planHealth turns probe results into status changes and restarts. Rows that this term has not
 // probed are left alone, unless their node reports that they have exited.
-func planHealth(v *fsm.State, seen map[rowKey]probeState, now int64, jitter float64) []Action {
-	h := repairPlanner{v: v, seen: seen, serving: map[string]bool{}, healthyNodes: map[buildKey]map[string]bool{}, replicaSets: map[string]replicaSet{}, now: now, jitter: jitter}
+func planHealth(v *fsm.State, observations map[rowKey]probeState, now int64, jitter float64) []Action {
+	rp := repairPlanner{v: v, probes: observations, responsive: map[string]bool{}, healthyNodes: map[buildKey]map[string]bool{}, replicaSets: map[string]replicaSet{}, now: now, jitter: jitter}
 	for _, row := range v.Containers {
 		sv, ok := v.Service(row.Service)
 		if !ok || row.Desired != fsm.Running || sv.Removing {
 			continue
 		}
 		n, _ := v.Node(row.Node)
-		leaving := isEvicted(v, sv, row) && !h.isBlocked(sv, row)
-		switch o := seen[rowKeyOf(row)]; {
+		leaving := isEvicted(v, sv, row) && !rp.isBlocked(sv, row)
+		switch o := observations[rowKeyOf(row)]; {
 		case n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft:
-			h.planLostNode(row, sv, o, n.Status)
+			rp.planLostNode(row, sv, o, n.Status)
 		case hasStaleVolume(v, row), row.Observed == fsm.Stopped && leaving:
 			// planRows restarts it on another node.
 		case row.Observed == fsm.Stopped || row.PortTaken:
-			h.planExited(row, sv)
+			rp.planExited(row, sv)
 		case row.Observed == fsm.Running:
-			h.planRunning(row, sv, o, leaving)
+			rp.planRunning(row, sv, o, leaving)
 		default:
-			h.planLaunching(row, sv)
+			rp.planLaunching(row, sv)
 		}
 	}
-	return limitActions(h.plan)
+	return limitActions(rp.plan)
 }
 
 // repairPlanner holds the state of one planHealth call.
 type repairPlanner struct {
 	v     *fsm.State
-	seen  map[rowKey]probeState
+	probes  map[rowKey]probeState
 	sched *scheduler // created on first use
-	// serving caches whether each service has a responsive row. healthyNodes caches the nodes on
+	// responsive caches whether each service has a responsive row. healthyNodes caches the nodes on
 	// which each build runs reliably.
-	serving      map[string]bool
+	responsive      map[string]bool
 	healthyNodes map[buildKey]map[string]bool
 	replicaSets  map[string]replicaSet // cache, by service
 	now          int64
@@ -106,8 +106,8 @@ func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probe
 			return
 		}
 	}
-	if why := awaitsNode(rp.v, sv, row); why != "" {
-		rp.reportStuck(row, why)
+	if reason := awaitsNodeReason(rp.v, sv, row); reason != "" {
+		rp.reportStuck(row, reason)
 		return
 	}
 	if row.RetryAt > max(rp.now, row.Since) {
@@ -122,19 +122,19 @@ func (rp *repairPlanner) planLostNode(row fsm.Container, sv fsm.Service, o probe
 func (rp *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 	if !row.PortTaken {
 		// Strip the backoff details.
-		why, _, _ := strings.Cut(row.Reason, backOffMark)
-		rp.restart(row, why)
+		reason, _, _ := strings.Cut(row.Reason, backOffMark)
+		rp.restart(row, reason)
 		return
 	}
 	port := rp.scheduler().allocatePort(sv.Spec.PortBase)
-	why := fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)
+	reason := fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)
 	switch {
 	case port == 0:
-		rp.restart(row, why+", and no other port is free")
+		rp.restart(row, reason+", and no other port is free")
 	case port > row.Port:
-		rp.relaunch(row, row.Node, port, row.Failures, why)
+		rp.relaunch(row, row.Node, port, row.Failures, reason)
 	default: // the port range has wrapped around, so back off
-		rp.restartOn(row, row.Node, port, why)
+		rp.restartOn(row, row.Node, port, reason)
 	}
 }
 
@@ -148,11 +148,11 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 		return
 	}
 	reason := o.Reason
-	switch previous, _, waits := strings.Cut(row.Reason, backOffMark); {
+	switch previous, _, inBackoff := strings.Cut(row.Reason, backOffMark); {
 	case o.WasHealthy:
 	case row.RetryAt <= row.Since:
 		reason = fmt.Sprintf("not healthy within %s of starting: %s", time.Duration(sv.Spec.Health.StartTimeout), startFailureReason(row, sv.SpecOf(row), o))
-	case waits: // in backoff, so keep the reason that was already recorded
+	case inBackoff: // in backoff, so keep the reason that was already recorded
 		reason = previous
 	}
 	switch {
@@ -188,38 +188,38 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 	if o.Responded {
 		return o.Reason
 	}
-	why := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
+	reason := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
 	if s.Protocol == fsm.HTTP2 {
-		why = strings.TrimSuffix(why, "?") + ", and serve HTTP/2 there without TLS?"
+		reason = strings.TrimSuffix(reason, "?") + ", and serve HTTP/2 there without TLS?"
 	}
 	if i := strings.Index(row.Reason, fsm.ReasonExposedPort); i >= 0 {
-		why += " " + row.Reason[i:]
+		reason += " " + row.Reason[i:]
 	}
-	return why
+	return reason
 }
 
 // planLaunching handles a row that its node has not reported as running yet. A node that takes too
 // long may be unable to start it.
 func (rp *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 	limit := startLimit(rp.v, row) + launchLimit.Milliseconds()
-	why := fmt.Sprintf("node %s has not started it within %s", row.Node, time.Duration(limit)*time.Millisecond)
+	reason := fmt.Sprintf("node %s has not started it within %s", row.Node, time.Duration(limit)*time.Millisecond)
 	if strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
-		why, _, _ = strings.Cut(row.Reason, backOffMark)
+		reason, _, _ = strings.Cut(row.Reason, backOffMark)
 	} else if rp.now-row.Since < limit {
 		return
 	}
 	if suffix := "; " + pinnedReason(rp.v, sv.SpecOf(row), row.Node); suffix != "; " {
-		why = strings.TrimSuffix(why, suffix) // do not append it twice
-		rp.reportStuck(row, fsm.ShortenReason(why, len(suffix))+suffix)
+		reason = strings.TrimSuffix(reason, suffix) // do not append it twice
+		rp.reportStuck(row, fsm.ShortenReason(reason, len(suffix))+suffix)
 	} else if node, ok := rp.scheduler().pickNode(row.Node, row.Service); ok {
-		rp.restartOn(row, node, row.Port, why)
+		rp.restartOn(row, node, row.Port, reason)
 	}
 }
 
 // reportStuck records in a row's reason why it is not being repaired.
-func (rp *repairPlanner) reportStuck(row fsm.Container, why string) {
-	if why = fsm.ShortenReason(why, 0); row.Status || row.Reason != why {
-		rp.setStatus(row, false, why)
+func (rp *repairPlanner) reportStuck(row fsm.Container, reason string) {
+	if reason = fsm.ShortenReason(reason, 0); row.Status || row.Reason != reason {
+		rp.setStatus(row, false, reason)
 	}
 }
 
@@ -245,58 +245,58 @@ func startLimit(v *fsm.State, row fsm.Container) int64 {
 // restart restarts a row in place, or on another node if its own cannot run it. It moves
 // immediately to a node that may be able to run it. If all nodes have failed, it tries each in turn
 // with backoff.
-func (rp *repairPlanner) restart(row fsm.Container, why string) {
-	switch node, fit, ok := rp.alternativeNode(row, why); {
+func (rp *repairPlanner) restart(row fsm.Container, reason string) {
+	switch node, fit, ok := rp.alternativeNode(row, reason); {
 	case !ok:
-		rp.restartOn(row, row.Node, row.Port, why)
-	case fit && strings.HasPrefix(why, fsm.ReasonCannotRun):
-		rp.relaunch(row, node, row.Port, row.Failures, why)
+		rp.restartOn(row, row.Node, row.Port, reason)
+	case fit && strings.HasPrefix(reason, fsm.ReasonCannotRun):
+		rp.relaunch(row, node, row.Port, row.Failures, reason)
 	case fit:
-		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: why, Unfit: true}, why)
+		rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: row.Port, Reason: reason, Unfit: true}, reason)
 	default:
-		rp.restartOn(row, node, row.Port, why)
+		rp.restartOn(row, node, row.Port, reason)
 	}
 }
 
 // restartOn restarts a row on the given node and port, after a backoff if it keeps crashing.
-func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, why string) {
+func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, reason string) {
 	failures := row.Failures
 	if row.Status && rp.now-row.Since >= fsm.StableAfter {
 		failures = 0
 	}
 	wait := restartDelay(failures, rp.jitter)
-	waits := row.RetryAt > row.Since // an older RetryAt belongs to an earlier crash
+	inBackoff := row.RetryAt > row.Since // an older RetryAt belongs to an earlier crash
 	switch {
-	case wait == 0, waits && rp.now >= row.RetryAt:
-		rp.relaunch(row, node, port, failures+1, why)
+	case wait == 0, inBackoff && rp.now >= row.RetryAt:
+		rp.relaunch(row, node, port, failures+1, reason)
 	case row.Status:
 		// Take it out of rotation first. The next pass starts the backoff.
-		rp.setStatus(row, false, why)
-	case !waits:
+		rp.setStatus(row, false, reason)
+	case !inBackoff:
 		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
-		if sv, ok := rp.v.Service(row.Service); ok && (strings.HasPrefix(why, fsm.ReasonCannotRun) || rp.nodeAtFault(row)) {
+		if sv, ok := rp.v.Service(row.Service); ok && (strings.HasPrefix(reason, fsm.ReasonCannotRun) || rp.nodeAtFault(row)) {
 			if pinned := pinnedReason(rp.v, sv.SpecOf(row), row.Node); pinned != "" && !slices.ContainsFunc(rp.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
 				next += "; " + pinned
 			}
 		}
-		rp.add(fsm.BackOff{Row: row.Row(), RetryAt: rp.now + max(1, wait.Milliseconds()), Failures: failures, Reason: fsm.ShortenReason(why, len(next)) + next}, why)
+		rp.add(fsm.BackOff{Row: row.Row(), RetryAt: rp.now + max(1, wait.Milliseconds()), Failures: failures, Reason: fsm.ShortenReason(reason, len(next)) + next}, reason)
 	}
 }
 
-func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, why string) {
-	unfit := node != row.Node && strings.HasPrefix(why, fsm.ReasonCannotRun) && rp.v.AtLevel() >= 4
-	if strings.HasPrefix(why, fsm.ReasonNoEngine) { // or it would look like a report from the next node
-		why = fsm.ShortenReason("on "+row.Node+" "+why, 0)
+func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, reason string) {
+	unfit := node != row.Node && strings.HasPrefix(reason, fsm.ReasonCannotRun) && rp.v.AtLevel() >= 4
+	if strings.HasPrefix(reason, fsm.ReasonNoEngine) { // or it would look like a report from the next node
+		reason = fsm.ShortenReason("on "+row.Node+" "+reason, 0)
 	}
-	rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: why, Unfit: unfit}, why)
+	rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: reason, Unfit: unfit}, reason)
 }
 
-func (rp *repairPlanner) setStatus(row fsm.Container, healthy bool, why string) {
-	reason := why
+func (rp *repairPlanner) setStatus(row fsm.Container, healthy bool, reason string) {
+	recorded := reason
 	if healthy {
-		reason = ""
+		recorded = ""
 	}
-	rp.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Reason: reason, Silent: !healthy && row.Silent != 0}, why)
+	rp.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Reason: recorded, Silent: !healthy && row.Silent != 0}, reason)
 }
 
-func (rp *repairPlanner) add(c fsm.Command, why string) { rp.plan = append(rp.plan, Action{c, why}) }
+func (rp *repairPlanner) add(c fsm.Command, reason string) { rp.plan = append(rp.plan, Action{c, reason}) }

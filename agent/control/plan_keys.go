@@ -15,7 +15,7 @@ import (
 func (t *leaderTerm) keysLoop(ctx context.Context) error {
 	tick := time.NewTicker(t.cfg.Interval)
 	defer tick.Stop()
-	failing := ""
+	lastErr := ""
 	for {
 		select {
 		case <-ctx.Done():
@@ -23,15 +23,15 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 		case <-tick.C:
 		}
 		v := t.views.View()
-		x := Keys{Now: t.cfg.Now(), Followed: map[string]uint64{}, Fresh: t.cfg.GossipKey}
+		keys := Keys{Now: t.cfg.Now(), Followed: map[string]uint64{}, Fresh: t.cfg.GossipKey}
 		if len(v.Trust.Authorities) > 1 || len(v.Trust.Gossip) > 1 {
 			for id, r := range t.collectReports(ctx, v) {
-				x.Followed[id] = r.Trust
+				keys.Followed[id] = r.Trust
 			}
 		}
-		c, _, err := x.Plan(v)
-		if err != nil && err.Error() != failing {
-			failing = err.Error()
+		c, _, err := keys.Plan(v)
+		if err != nil && err.Error() != lastErr {
+			lastErr = err.Error()
 			t.cfg.Logger.Warn("failed to rotate keys, retrying", "reason", err)
 		}
 		if c == nil || err != nil {
@@ -57,7 +57,7 @@ type Keys struct {
 // Plan returns the next step of a key rotation, or what the rotation is waiting for. A new key is
 // distributed to all nodes before any uses it, and an old key is removed only when none does, so
 // any two nodes can communicate at all times.
-func (ks Keys) Plan(v *fsm.State) (c fsm.Command, waits string, err error) {
+func (ks Keys) Plan(v *fsm.State) (c fsm.Command, waitReason string, err error) {
 	t := v.Trust
 	if len(t.Authorities) == 0 {
 		return nil, "", nil

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// firstMoveRetry and lastMoveRetry bound the wait after a failed move. Each attempt may pause a
+	// minMoveRetry and maxMoveRetry bound the wait after a failed move. Each attempt may pause a
 	// service, so the wait grows quickly.
-	firstMoveRetry = 10 * time.Second
-	lastMoveRetry  = time.Hour
+	minMoveRetry = 10 * time.Second
+	maxMoveRetry = time.Hour
 	// freezeMargin is how long containers may take to stop for a move, on top of their grace
 	// period.
 	freezeMargin = time.Minute
@@ -36,10 +36,10 @@ func (t *leaderTerm) volumesLoop(ctx context.Context) error {
 func planMoves(v *fsm.State, now int64) []Action {
 	var plan []Action
 	var p *scheduler
-	busy, seen := map[string]bool{}, map[uint64]bool{}
+	busy, advanced := map[string]bool{}, map[uint64]bool{}
 	for _, r := range v.Volumes {
-		if r.Moving() && !seen[r.Move.ID] {
-			busy[r.Node], seen[r.Move.ID] = true, true
+		if r.Moving() && !advanced[r.Move.ID] {
+			busy[r.Node], advanced[r.Move.ID] = true, true
 			plan = append(plan, advanceMove(v, r, now)...)
 		}
 	}
@@ -50,8 +50,8 @@ func planMoves(v *fsm.State, now int64) []Action {
 			continue
 		}
 		if to := sharedStoragePeer(v, r.Node); to != "" && (owner.Leaving() || isDown(owner.Status)) {
-			why := fmt.Sprintf("%s shares the volume directory", to)
-			plan = append(plan, Action{fsm.MoveVolume{Key: r.Key, Seen: r.Index, To: to, Reason: why}, why})
+			reason := fmt.Sprintf("%s shares the volume directory", to)
+			plan = append(plan, Action{fsm.MoveVolume{Key: r.Key, Seen: r.Index, To: to, Reason: reason}, reason})
 			continue
 		}
 		if busy[r.Node] || !nodeRunning(owner) || now < moveRetryAt(r) || checkCopyable(v, r) != nil {
@@ -75,7 +75,7 @@ func moveRetryAt(r fsm.VolumeRecord) int64 {
 	if r.Failure.Count == 0 {
 		return 0
 	}
-	return r.Failure.At + min(firstMoveRetry<<min(r.Failure.Count-1, 12), lastMoveRetry).Milliseconds()
+	return r.Failure.At + min(minMoveRetry<<min(r.Failure.Count-1, 12), maxMoveRetry).Milliseconds()
 }
 
 func checkCopyable(v *fsm.State, r fsm.VolumeRecord) error {
@@ -156,8 +156,8 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 // advanceMove aborts a move that cannot succeed, and stops the volume's containers once the target
 // is ready.
 func advanceMove(v *fsm.State, r fsm.VolumeRecord, now int64) []Action {
-	if why := abortReason(v, r, now); why != "" {
-		return []Action{{fsm.AbortMove{ID: r.Move.ID, Reason: why}, why}}
+	if reason := abortReason(v, r, now); reason != "" {
+		return []Action{{fsm.AbortMove{ID: r.Move.ID, Reason: reason}, reason}}
 	}
 	if r.Move.Phase == fsm.MoveCopied && freezeObstacle(v, r.Move) == "" {
 		return []Action{{fsm.FreezeMove{ID: r.Move.ID}, "the first copy is complete"}}
@@ -247,5 +247,5 @@ func oldCopiesOn(v *fsm.State, node string) (keys []string) {
 
 // nodeInUse reports whether a node still has containers, or data that the cluster needs.
 func nodeInUse(v *fsm.State, n fsm.Node) bool {
-	return len(v.RowsOn(n.ID))+len(volumesOwnedBy(v, n.ID))+len(stoppedOn(v, n)) > 0
+	return len(v.RowsOn(n.ID))+len(volumesOwnedBy(v, n.ID))+len(stoppedServicesOn(v, n)) > 0
 }

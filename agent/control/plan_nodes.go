@@ -10,15 +10,15 @@ import (
 
 // planNodes updates the status of nodes. Marking a node dead, or alive again, requires gossip and a
 // request to the node's API to agree.
-func planNodes(v *fsm.State, self string, seen map[string]nodeObservation) []Action {
+func planNodes(v *fsm.State, self string, observations map[string]nodeObservation) []Action {
 	var plan []Action
 	for _, n := range v.Nodes {
-		s, ok := seen[n.ID]
+		s, ok := observations[n.ID]
 		if !ok || n.Status == fsm.NodeLeft {
 			continue
 		}
-		set := func(status fsm.NodeStatus, why string) {
-			plan = append(plan, Action{fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: status, Reason: why}, why})
+		set := func(status fsm.NodeStatus, reason string) {
+			plan = append(plan, Action{fsm.SetNodeStatus{ID: n.ID, Seen: n.Index, Status: status, Reason: reason}, reason})
 		}
 		lost := s.Gossip == "dead" || s.Gossip == "left" || s.Gossip == "absent" && s.For >= absentAfter
 		switch {
@@ -66,7 +66,7 @@ func (c membershipChange) describe() string { return string(c.kind) + " " + c.no
 // removed once it has no rows. A voter is removed only if a majority of the remaining voters is
 // healthy.
 func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg Config) []membershipChange {
-	p := membershipPlanner{v: v, list: list, health: health, self: cfg.Node}
+	p := membershipPlanner{v: v, members: list, health: health, self: cfg.Node}
 	for _, n := range v.Nodes {
 		m, member := p.member(n.ID)
 		switch {
@@ -101,11 +101,11 @@ func deadTooLong(n fsm.Node, now int64) bool {
 
 // membershipPlanner holds the state of one planVoters call.
 type membershipPlanner struct {
-	v      *fsm.State
-	list   []Voter
-	health map[string]memberHealth
-	self   string
-	plan   []membershipChange
+	v       *fsm.State
+	members []Voter
+	health  map[string]memberHealth
+	self    string
+	plan    []membershipChange
 }
 
 func (p *membershipPlanner) addChange(c membershipChange) { p.plan = append(p.plan, c) }
@@ -114,12 +114,12 @@ func (p *membershipPlanner) member(id string) (Voter, bool) {
 	return p.find(func(m Voter) bool { return m.ID == id })
 }
 
-func (p *membershipPlanner) find(is func(Voter) bool) (Voter, bool) {
-	i := slices.IndexFunc(p.list, is)
+func (p *membershipPlanner) find(match func(Voter) bool) (Voter, bool) {
+	i := slices.IndexFunc(p.members, match)
 	if i < 0 {
 		return Voter{}, false
 	}
-	return p.list[i], true
+	return p.members[i], true
 }
 
 // planJoin adds a node to the Raft configuration, or updates its address. If another member still
@@ -145,33 +145,33 @@ func (p *membershipPlanner) planJoin(n fsm.Node) {
 // planLeave removes a node step by step. Its rows and volumes move first (see planRows and
 // planMoves), then it gives up leadership, then it is removed from Raft, and finally it is marked
 // as left. Marking comes last because a node may exit as soon as it sees that it has left.
-func (p *membershipPlanner) planLeave(n fsm.Node, member bool, why string) {
+func (p *membershipPlanner) planLeave(n fsm.Node, member bool, reason string) {
 	inUse := nodeInUse(p.v, n)
 	switch {
 	case n.Status == fsm.NodeDead && len(movableRows(p.v, n.ID)) > 0, n.Status != fsm.NodeDead && inUse:
 	case n.Status != fsm.NodeDead && len(oldCopiesOn(p.v, n.ID)) > 0:
 	case !member && inUse: // it has data that a service is waiting for
 	case !member:
-		p.addChange(membershipChange{kind: markLeft, node: n.ID, reason: why})
+		p.addChange(membershipChange{kind: markLeft, node: n.ID, reason: reason})
 	default:
-		p.planRemoval(n.ID, why)
+		p.planRemoval(n.ID, reason)
 	}
 }
 
 // planRemoval removes a member if a quorum remains. The leader transfers leadership first.
-func (p *membershipPlanner) planRemoval(id, why string) {
+func (p *membershipPlanner) planRemoval(id, reason string) {
 	switch {
 	case id == p.self:
-		p.planTransfer(why)
-	case quorumWithout(p.list, p.health, id):
-		p.addChange(membershipChange{kind: removeMember, node: id, reason: why})
+		p.planTransfer(reason)
+	case quorumWithout(p.members, p.health, id):
+		p.addChange(membershipChange{kind: removeMember, node: id, reason: reason})
 	}
 }
 
 // planTransfer offers leadership to each healthy voter, the most up-to-date first.
-func (p *membershipPlanner) planTransfer(why string) {
+func (p *membershipPlanner) planTransfer(reason string) {
 	var targets []string
-	for _, m := range p.list {
+	for _, m := range p.members {
 		n, ok := p.v.Node(m.ID)
 		if ok && m.Voter && m.ID != p.self && n.Status == fsm.NodeAlive && p.health[m.ID].Healthy {
 			targets = append(targets, m.ID)
@@ -181,7 +181,7 @@ func (p *membershipPlanner) planTransfer(why string) {
 		return cmp.Or(cmp.Compare(p.health[b].Applied, p.health[a].Applied), cmp.Compare(a, b))
 	})
 	for _, id := range targets {
-		p.addChange(membershipChange{kind: transferLeadership, node: id, reason: "the leader steps down: " + why})
+		p.addChange(membershipChange{kind: transferLeadership, node: id, reason: "the leader steps down: " + reason})
 	}
 }
 

@@ -24,25 +24,25 @@ func planRollout(v *fsm.State, now int64) []Action {
 		}
 		s := replicaSetOf(v, sv, rebalanceMove{}, now)
 		if !s.awaitsTask && s.rolledOut(newest, now) {
-			why := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
-			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Good, Reason: why}, why})
+			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
+			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Good, Reason: reason}, reason})
 			continue
 		}
-		why, bad := rolloutFailure(v, sv, now)
+		reason, bad := rolloutFailure(v, sv, now)
 		if s.pull.failed && !buildWasGood(sv, newest.Build) && len(v.Rows(sv.Name)) > 0 {
-			why, bad = s.pull.waitReason, true
+			reason, bad = s.pull.waitReason, true
 		}
 		if t := sv.Task; sv.NeedsBeforeTask() && t.Build == newest.TaskID() && t.Failed() {
-			why, bad = taskWaitReason(v, sv), true
+			reason, bad = taskWaitReason(v, sv), true
 		}
 		if !bad || newest.Outcome != fsm.Rolling {
 			continue
 		}
-		if back, ok := rollbackTarget(v, sv); ok && newest.From == 0 {
-			plan = append(plan, Action{fsm.RollBack{Service: sv.Name, Left: newest.Number, To: back.Number, Failed: true, By: "orchd", Reason: why}, why})
+		if target, ok := rollbackTarget(v, sv); ok && newest.From == 0 {
+			plan = append(plan, Action{fsm.RollBack{Service: sv.Name, Left: newest.Number, To: target.Number, Failed: true, By: "orchd", Reason: reason}, reason})
 			continue
 		}
-		plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Failed, Reason: why}, why})
+		plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Failed, Reason: reason}, reason})
 	}
 	return limitActions(plan)
 }
@@ -103,13 +103,13 @@ func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 
 // rolloutFailure looks for rows that show a service's newest build to be bad. Rows on nodes that
 // are not alive are ignored. Every crash of a previously healthy row counts.
-func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (why string, bad bool) {
+func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad bool) {
 	newest := sv.Newest()
 	if buildWasGood(sv, newest.Build) {
 		return "", false
 	}
 	within := time.Duration(sv.Spec.Rollout.HealthyWithin)
-	deaths, last := 0, fsm.Container{}
+	crashes, last := 0, fsm.Container{}
 	for _, row := range v.Rows(sv.Name) {
 		n, _ := v.Node(row.Node)
 		switch {
@@ -117,13 +117,13 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (why string, bad bo
 		case !row.Status && !row.Proven && now-row.Began >= within.Milliseconds():
 			return withRowReason(fmt.Sprintf("%s/%d on %s was not healthy within %s: ", row.Service, row.Number, row.Node, within), row), true
 		case row.Proven && row.Failures > 0:
-			deaths += row.Failures
+			crashes += row.Failures
 			if !row.Status && row.Since >= last.Since {
 				last = row
 			}
 		}
 	}
-	if deaths < crashLoopRestarts || last.Service == "" {
+	if crashes < crashLoopRestarts || last.Service == "" {
 		return "", false
 	}
 	return withRowReason(fmt.Sprintf("%s/%d on %s keeps crashing: ", last.Service, last.Number, last.Node), last), true
@@ -132,8 +132,8 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (why string, bad bo
 // withRowReason appends a row's reason to what, shortened in the middle so that both fit in a
 // reason.
 func withRowReason(what string, row fsm.Container) string {
-	why, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
-	return what + fsm.ShortenReason(why, len(what))
+	reason, _, _ := strings.Cut(reasonOrDefault(row.Reason), backOffMark)
+	return what + fsm.ShortenReason(reason, len(what))
 }
 
 func reasonOrDefault(reason string) string {
@@ -181,10 +181,10 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Reason += "; " + s.pull.waitReason
 		return p, true
 	}
-	if why := standInObstacle(sched, s); why != "" && updated < s.wanted {
-		p.Reason += "; " + why
+	if reason := standInObstacle(sched, s); reason != "" && updated < s.wanted {
+		p.Reason += "; " + reason
 	}
-	back, ok := rollbackTarget(v, sv)
+	target, ok := rollbackTarget(v, sv)
 	if !ok || newest.From != 0 || buildWasGood(sv, newest.Build) {
 		return p, true
 	}
@@ -192,7 +192,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		left := row.Began + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
 		if row.Build == newest.Build && row.Desired == fsm.Running && !row.Proven && left > 0 && (p.DueMS == noDueTime || left < p.DueMS) {
 			p.DueMS = left
-			p.What = fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, back.Number)
+			p.What = fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, target.Number)
 			p.Reason = fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, reasonOrDefault(row.Reason))
 		}
 	}

@@ -46,9 +46,9 @@ func (s replicaSet) planPlacements(p *scheduler) []Action {
 		return nil
 	}
 	for i, number := range s.freeNumbers() {
-		why, standIn := s.service.Decision.Reason, len(s.kept)+len(s.standIns)+i >= s.wanted
+		reason, standIn := s.service.Decision.Reason, len(s.kept)+len(s.standIns)+i >= s.wanted
 		if standIn {
-			why = "temporary replacement for other containers"
+			reason = "temporary replacement for other containers"
 		}
 		// Allocate the port first, so that no node is counted as used if there is no free port.
 		port := p.allocatePort(s.service.Spec.PortBase)
@@ -66,7 +66,7 @@ func (s replicaSet) planPlacements(p *scheduler) []Action {
 		if !ok {
 			return plan
 		}
-		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: number, Node: node, Port: port, Reason: why, StandIn: standIn}, why})
+		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: number, Node: node, Port: port, Reason: reason, StandIn: standIn}, reason})
 	}
 	return plan
 }
@@ -94,16 +94,16 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 	busy, covered, standIns := s.renewing+s.starting, s.notServing, countHealthy(s.standIns)
 	for _, row := range s.outdated {
 		n, _ := v.Node(row.Node)
-		older := row.Build != s.service.Newest().Build
+		olderBuild := row.Build != s.service.Newest().Build
 		// Writes to a stale volume directory are lost, so such a row does not wait either.
 		forced := n.DrainDeadline != 0 && now >= n.DrainDeadline && !isDown(n.Status) && s.leavesNode(v, row) || hasStaleVolume(v, row)
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
 		uncovered := row.Status && standIns <= covered && !s.stopFirst
-		if s.awaitsTask || older && !s.proven && !s.stopFirst || !forced && (older && full || row.Status && full || uncovered) {
+		if s.awaitsTask || olderBuild && !s.proven && !s.stopFirst || !forced && (olderBuild && full || row.Status && full || uncovered) {
 			remaining = append(remaining, row)
 			continue
 		}
-		node, why, ok := s.nextNode(v, p, rebalance, row)
+		node, reason, ok := s.nextNode(v, p, rebalance, row)
 		if !ok {
 			remaining = append(remaining, row)
 			continue
@@ -119,7 +119,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		} else if !row.Proven {
 			s.unproven--
 		}
-		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build, Deadline: deadline, Reason: why}, why})
+		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build, Deadline: deadline, Reason: reason}, reason})
 	}
 	return plan
 }
@@ -132,11 +132,11 @@ func (s replicaSet) leavesNode(v *fsm.State, row fsm.Container) bool {
 }
 
 // nextNode returns the node on which a replaced row restarts, and the reason.
-func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove, row fsm.Container) (node, why string, ok bool) {
+func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove, row fsm.Container) (node, reason string, ok bool) {
 	n, _ := v.Node(row.Node)
 	next := placementRequest{spec: s.service.Spec, number: row.Number}
 	owner, ok := p.volumeOwner(next.spec, next.number)
-	why = fmt.Sprintf("revision %d", s.service.Newest().Number)
+	reason = fmt.Sprintf("revision %d", s.service.Newest().Number)
 	switch {
 	case !ok:
 		return "", "", false
@@ -146,24 +146,24 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 			next.near = row.Node
 		}
 		node, ok = p.nodeFor(next)
-		why = fmt.Sprintf("moving from node %s to %s", row.Node, node)
+		reason = fmt.Sprintf("moving from node %s to %s", row.Node, node)
 		if !v.SameLocation(row.Node, node) {
-			why += dataLeftBehindSuffix(v, s.service.SpecOf(row), row.Node)
+			reason += dataLeftBehindSuffix(v, s.service.SpecOf(row), row.Node)
 		}
-		return node, why, ok
+		return node, reason, ok
 	case ownedElsewhere(v, v.VolumesOf(next.spec, next.number), row.Node) || owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
 		node, ok = p.nodeFor(next)
 		return node, fmt.Sprintf("moving from node %s to %s, which has its volumes", row.Node, node), ok
 	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.hasOtherCandidate(row.Node, row.Service):
 		node, _ = p.pickNode(row.Node, row.Service)
-		return node, fmt.Sprintf("%s; moving to %s because %s could not run it", why, node, row.Node), true
+		return node, fmt.Sprintf("%s; moving to %s because %s could not run it", reason, node, row.Node), true
 	case rebalance.matches(row):
 		return rebalance.to, fmt.Sprintf("moving from node %s to %s to rebalance", row.Node, rebalance.to), true
 	}
 	if node, ok := p.nodeWithMoreMemory(s.service, row); ok {
-		return node, fmt.Sprintf("%s; moving to %s, which has memory for the new limit", why, node), true
+		return node, fmt.Sprintf("%s; moving to %s, which has memory for the new limit", reason, node), true
 	}
-	return row.Node, why, true
+	return row.Node, reason, true
 }
 
 // planDrains drains surplus rows, highest port first. A healthy row stays as long as a kept row is
@@ -189,11 +189,11 @@ func (s replicaSet) planDrains(now int64) []Action {
 		if row.Status {
 			surplusHealthy--
 		}
-		why := s.service.Decision.Reason
+		reason := s.service.Decision.Reason
 		if row.StandIn {
-			why = "temporary replacement no longer needed: " + why
+			reason = "temporary replacement no longer needed: " + reason
 		}
-		plan = append(plan, Action{fsm.Drain{Row: row.Row(), Deadline: deadline, Reason: why}, why})
+		plan = append(plan, Action{fsm.Drain{Row: row.Row(), Deadline: deadline, Reason: reason}, reason})
 	}
 	return plan
 }

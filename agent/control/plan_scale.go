@@ -56,28 +56,28 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 		d.Desired, d.Reason = sv.Manual, fmt.Sprintf("manually scaled to %d", sv.Manual)
 		return d
 	}
-	for _, x := range scaleMetrics(sv.Spec) {
-		now, peak := x.windowSum(sv, second), x.peakSum(sv, second)
-		desired := x.desiredReplicas(sc, peak)
+	for _, metric := range scaleMetrics(sv.Spec) {
+		now, peak := metric.windowSum(sv, second), metric.peakSum(sv, second)
+		desired := metric.desiredReplicas(sc, peak)
 		if desired <= d.Desired {
 			continue
 		}
 		d.Desired = desired
-		busiest := ""
-		if x.desiredReplicas(sc, now) != desired {
-			busiest = fmt.Sprintf("; peak of %s in the last %s", x.format(peak), time.Duration(sc.Cooldown))
+		peakNote := ""
+		if metric.desiredReplicas(sc, now) != desired {
+			peakNote = fmt.Sprintf("; peak of %s in the last %s", metric.format(peak), time.Duration(sc.Cooldown))
 		}
-		d.Reason = fmt.Sprintf("%s %s in %s%s, %s per container", x.format(now), x.unit, time.Duration(sc.Window), busiest, x.format(x.perContainer))
+		d.Reason = fmt.Sprintf("%s %s in %s%s, %s per container", metric.format(now), metric.unit, time.Duration(sc.Window), peakNote, metric.format(metric.perContainer))
 	}
 	return d
 }
 
 // replicasForWindow returns the replica count that the window ending at second calls for.
-func replicasForWindow(sv fsm.Service, second int64) (most int) {
-	for _, x := range scaleMetrics(sv.Spec) {
-		most = max(most, x.desiredReplicas(sv.Spec.Scale, x.windowSum(sv, second)))
+func replicasForWindow(sv fsm.Service, second int64) (replicas int) {
+	for _, metric := range scaleMetrics(sv.Spec) {
+		replicas = max(replicas, metric.desiredReplicas(sv.Spec.Scale, metric.windowSum(sv, second)))
 	}
-	return most
+	return replicas
 }
 
 // ScaleReason explains the replica count that the load up to now calls for.

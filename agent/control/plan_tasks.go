@@ -58,14 +58,14 @@ func planTasks(v *fsm.State, now int64) []Action {
 // have stopped.
 func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action {
 	task, limit := sv.Task, time.Duration(sv.Spec.BeforeTimeout)
-	began := cmp.Or(task.Began, sv.Newest().At) // it may have started below TaskLevel
+	startedAt := cmp.Or(task.Began, sv.Newest().At) // it may have started below TaskLevel
 	switch {
 	case lost:
-		why := fmt.Sprintf("canceled: node %s was lost while running it", task.Node)
-		return []Action{{fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Canceled: true, Reason: why}, why}}
-	case v.TaskWanted(sv) && limit > 0 && now-began >= limit.Milliseconds():
-		why := fmt.Sprintf("it did not finish within before_timeout (%s); see 'orchctl logs %s'", limit, sv.Name)
-		return []Action{{fsm.TimeOutTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Reason: why}, why}}
+		reason := fmt.Sprintf("canceled: node %s was lost while running it", task.Node)
+		return []Action{{fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node, Canceled: true, Reason: reason}, reason}}
+	case v.TaskWanted(sv) && limit > 0 && now-startedAt >= limit.Milliseconds():
+		reason := fmt.Sprintf("it did not finish within before_timeout (%s); see 'orchctl logs %s'", limit, sv.Name)
+		return []Action{{fsm.TimeOutTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Reason: reason}, reason}}
 	}
 	return nil
 }
@@ -124,8 +124,8 @@ func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 
 // taskWaitReason explains why a service's newest revision is still waiting for its before command.
 func taskWaitReason(v *fsm.State, sv fsm.Service) string {
-	switch own := sv.Task.Build == sv.Newest().TaskID(); {
-	case own && sv.Task.Failed():
+	switch isCurrent := sv.Task.Build == sv.Newest().TaskID(); {
+	case isCurrent && sv.Task.Failed():
 		return "the before command failed: " + reasonOrDefault(sv.Task.Reason)
 	case v.TaskWanted(sv):
 		return fmt.Sprintf("the before command is running on %s", sv.Task.Node)

@@ -126,7 +126,7 @@ func (rs *randomState) randomObserve() {
 }
 
 func (rs *randomState) randomProbeStates() map[rowKey]probeState {
-	seen := map[rowKey]probeState{}
+	observations := map[rowKey]probeState{}
 	for _, r := range rs.s.Containers {
 		if r.Observed != fsm.Running {
 			continue
@@ -139,9 +139,9 @@ func (rs *randomState) randomProbeStates() map[rowKey]probeState {
 		if !o.Healthy && o.Probed {
 			o.Failures, o.Reason = rapid.IntRange(1, 3).Draw(rs.t, "in a row"), "500"
 		}
-		seen[rowKeyOf(r)] = o
+		observations[rowKeyOf(r)] = o
 	}
-	return seen
+	return observations
 }
 
 func (rs *randomState) randomReports() map[string]Report {
@@ -173,13 +173,13 @@ func (rs *randomState) randomNodeObservations() map[string]nodeObservation {
 func TestPlansAreBoundedAndReachFixedPoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newRandomState(t)
-		seen, reports, nodes := w.randomProbeStates(), w.randomReports(), w.randomNodeObservations()
+		observations, reports, nodes := w.randomProbeStates(), w.randomReports(), w.randomNodeObservations()
 		for _, p := range []struct {
 			name   string
 			passes int
 			make   func() []Action
 		}{
-			{"health", 2, func() []Action { return planHealth(w.s, seen, w.now, 0) }},
+			{"health", 2, func() []Action { return planHealth(w.s, observations, w.now, 0) }},
 			{"scale", 1, func() []Action { return planScale(w.s, w.now) }},
 			{"rollout", 2, func() []Action { return planRollout(w.s, w.now) }},
 			{"rows", 1, func() []Action { return planRows(w.s, w.now) }},
@@ -253,18 +253,18 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 					_ = w.apply(fsm.PutService{Spec: sv.Spec})
 				}
 			}
-			seen := map[rowKey]probeState{}
+			observations := map[rowKey]probeState{}
 			for _, r := range w.s.Containers {
 				phase := fsm.Running
 				if r.Desired == fsm.Stopped {
 					phase = fsm.Stopped
 				}
 				_ = w.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+				observations[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 			}
 			all := map[string]Report{"a": {Serving: w.index}, "b": {Serving: w.index}, "c": {Serving: w.index}}
 			for _, plan := range []func() []Action{
-				func() []Action { return planHealth(w.s, seen, w.now, 0) },
+				func() []Action { return planHealth(w.s, observations, w.now, 0) },
 				func() []Action { return planScale(w.s, w.now) },
 				func() []Action { return planRollout(w.s, w.now) },
 				func() []Action { return planRows(w.s, w.now) },

@@ -43,20 +43,20 @@ func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, e
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
-	marked := func(ctx context.Context, network, addr string) (net.Conn, error) {
+	wrappedDial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
 			return nil, &dialError{err}
 		}
 		return conn, nil
 	}
-	plain := &http.Transport{
-		DialContext: marked, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second,
+	http1 := &http.Transport{
+		DialContext: wrappedDial, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second,
 		DisableCompression: true, MaxResponseHeaderBytes: 64 << 10,
 	}
-	prior := &http.Transport{DialContext: marked, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 64 << 10, Protocols: new(http.Protocols)}
-	prior.Protocols.SetUnencryptedHTTP2(true)
-	return &prober{marked, plain, prior}
+	http2 := &http.Transport{DialContext: wrappedDial, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 64 << 10, Protocols: new(http.Protocols)}
+	http2.Protocols.SetUnencryptedHTTP2(true)
+	return &prober{wrappedDial, http1, http2}
 }
 
 // dialError wraps an error that occurred before a connection was made.

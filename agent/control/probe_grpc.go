@@ -58,8 +58,8 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 	case code == codes.Unimplemented, code == codes.NotFound:
 		return nil
 	case code != codes.OK:
-		why := cmp.Or(resp.Trailer.Get("Grpc-Message"), resp.Header.Get("Grpc-Message"))
-		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("gRPC health check returned %s: %s", code, why), ": "), responded: true}
+		reason := cmp.Or(resp.Trailer.Get("Grpc-Message"), resp.Header.Get("Grpc-Message"))
+		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("gRPC health check returned %s: %s", code, reason), ": "), responded: true}
 	}
 	status, ok := parseServingStatus(body)
 	if !ok {

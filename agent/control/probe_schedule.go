@@ -10,11 +10,11 @@ import (
 // interval applies only to healthy containers. New, unresponsive and out-of-rotation containers are
 // probed every round, so that limits counted in rounds do not depend on the interval.
 func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.Time, starting bool) {
-	stamp := h.cfg.Now()
+	clusterNow := h.cfg.Now()
 	switch {
 	case starting && !w.state.Healthy && sv.SpecOf(w.row).HealthType() == fsm.HealthCommand:
 		w.next = now.Add(fastCommandInterval)
-	case starting, !w.row.Status, w.row.Silent != 0, w.state.TimedOut, stamp-w.row.Since < sv.Spec.SteadyFor().Milliseconds():
+	case starting, !w.row.Status, w.row.Silent != 0, w.state.TimedOut, clusterNow-w.row.Since < sv.Spec.SteadyFor().Milliseconds():
 	default:
 		w.next = w.next.Add(max(0, time.Duration(sv.Spec.Health.Interval)-h.cfg.Interval))
 	}

@@ -75,12 +75,12 @@ func (w *rowWatch) recordProbe(err error, now, nextRound time.Time, starting, lo
 	}
 	w.state = probeState{Probed: true, WasHealthy: old.WasHealthy, Failures: old.Failures + 1, Reason: err.Error(), Held: true}
 	w.heldUntil = now
-	pe, _ := err.(*Unhealthy)
-	if pe == nil || !pe.responded {
+	unhealthy, _ := err.(*Unhealthy)
+	if unhealthy == nil || !unhealthy.responded {
 		w.heldUntil = now.Add(failureHold)
 	}
-	w.state.NeedsOpinion = pe != nil && pe.dialFailed && !local
-	w.state.TimedOut, w.state.Responded = pe != nil && pe.Silent, pe != nil && pe.responded
+	w.state.NeedsOpinion = unhealthy != nil && unhealthy.dialFailed && !local
+	w.state.TimedOut, w.state.Responded = unhealthy != nil && unhealthy.Silent, unhealthy != nil && unhealthy.responded
 	w.next = nextRound
 	if starting {
 		w.next = now.Add(min(fastProbeInterval, firstProbeInterval+time.Duration(old.Failures)*time.Millisecond))

@@ -7,10 +7,10 @@ import (
 
 func TestStartingContainerIsProbedOften(t *testing.T) {
 	var w rowWatch
-	began := time.Now()
-	for now := began; now.Sub(began) < 2*time.Second; now = w.next {
+	startedAt := time.Now()
+	for now := startedAt; now.Sub(startedAt) < 2*time.Second; now = w.next {
 		w.recordProbe(&Unhealthy{Reason: "refused"}, now, now.Add(time.Second), true, true)
-		age, pause := now.Sub(began), w.next.Sub(now)
+		age, pause := now.Sub(startedAt), w.next.Sub(now)
 		if age < 100*time.Millisecond && pause > fastProbeInterval/2 || age > time.Second && pause != fastProbeInterval {
 			t.Fatalf("at age %v, the next probe is in %v", age, pause)
 		}

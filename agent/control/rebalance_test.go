@@ -78,8 +78,8 @@ func TestDrainDeadlineDoesNotMoveToUnprovenBuild(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
 		c.mustPropose(fsm.DrainNode{ID: "b", Deadline: nowMillis() + 5_000})
 		c.waitUntil(40*time.Second, "rolled back", func(v *fsm.State) bool {
-			back := revisionIs(2, fsm.Failed)(v)
-			return back || !withRowBounds(t, 3, 4, func(*fsm.State) bool { return true })(v)
+			target := revisionIs(2, fsm.Failed)(v)
+			return target || !withRowBounds(t, 3, 4, func(*fsm.State) bool { return true })(v)
 		})
 		c.waitUntil(10*time.Second, "and moved", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && allRunning(3, "acts:1")(v) })
 	}, "broken")
@@ -238,11 +238,11 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 			}
 		}
 		health := func() []Action {
-			seen := map[rowKey]probeState{}
+			observations := map[rowKey]probeState{}
 			for _, r := range w.s.Containers {
-				seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+				observations[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 			}
-			return planHealth(w.s, seen, w.now, 0)
+			return planHealth(w.s, observations, w.now, 0)
 		}
 		all := func() []Action {
 			return planDrain(w.s, map[string]Report{"a": {Serving: w.index}, "b": {Serving: w.index}, "c": {Serving: w.index}}, w.now)

@@ -94,7 +94,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int
 	_, awaitsData := v.RequiredVolume(sv.Spec)
 	needsReplacement := func(row fsm.Container) bool {
 		n, _ := v.Node(row.Node)
-		if isDown(n.Status) && (awaitsData || awaitsNode(v, sv, row) != "") { // it cannot start without its data
+		if isDown(n.Status) && (awaitsData || awaitsNodeReason(v, sv, row) != "") { // it cannot start without its data
 			return false
 		}
 		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || rebalance.matches(row) || mustMove(v, sv, row, now) && !s.isBlocked(row)

@@ -22,10 +22,10 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 	if len(v.Nodes) > 0 {
 		cfg.Node = v.Nodes[0].ID
 	}
-	reports, seen, members := sampleReports(v), map[string]nodeObservation{}, make([]Voter, 0, len(v.Nodes))
+	reports, observations, members := sampleReports(v), map[string]nodeObservation{}, make([]Voter, 0, len(v.Nodes))
 	for _, n := range v.Nodes {
 		alive := !isDown(n.Status)
-		seen[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive], For: time.Hour, APIResponds: alive}
+		observations[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive], For: time.Hour, APIResponds: alive}
 		members = append(members, Voter{ID: n.ID, Addr: n.RaftAddr, Voter: true})
 	}
 	h := newHealthChecker(&leaderTerm{Control: &Control{cfg: cfg}})
@@ -38,11 +38,11 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 		{"volumes", func() []Action { return planMoves(v, now) }},
 		{"nodes", func() []Action {
 			planVoters(v, members, assumeAllHealthy(members), cfg)
-			return planNodes(v, cfg.Node, seen)
+			return planNodes(v, cfg.Node, observations)
 		}},
 		{"certificates", func() []Action {
-			_, forget, _ := planCertificates(v, now)
-			return forget
+			_, removals, _ := planCertificates(v, now)
+			return removals
 		}},
 	}
 }

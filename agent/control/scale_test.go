@@ -30,7 +30,7 @@ func TestAutoscalingByRequestCount(t *testing.T) {
 		var seq uint64
 		c.reportRequests(&seq, 19)
 		c.holdsFor(5*time.Minute, "19 requests need one container", healthyRows(1))
-		began := time.Now()
+		startedAt := time.Now()
 		c.reportRequests(&seq, 20)
 		c.waitUntil(2*time.Second, "two", healthyRows(2))
 		c.holdsFor(141*time.Second, "still two", healthyRows(2))
@@ -43,7 +43,7 @@ func TestAutoscalingByRequestCount(t *testing.T) {
 		if d := due - took; d > 2*time.Second || d < -2*time.Second {
 			t.Errorf("scale-down was announced in %s, but happened in %s", due, took)
 		}
-		if all := time.Since(began); all > 4*time.Minute+5*time.Second || all < 4*time.Minute-5*time.Second {
+		if all := time.Since(startedAt); all > 4*time.Minute+5*time.Second || all < 4*time.Minute-5*time.Second {
 			t.Errorf("scaled down after %s, want about 4m", all)
 		}
 		if r := c.View().Rows("acts"); len(r) == 2 && r[1].Desired == fsm.Running {
@@ -118,10 +118,10 @@ func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (
 		_, stop := c.startLeader("a")
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
 		c.waitUntil(time.Second, "one", healthyRows(1))
-		began, names := time.Now(), []string{"b", "c", "a"}
+		startedAt, names := time.Now(), []string{"b", "c", "a"}
 		var seq uint64
-		for i := 0; time.Since(began) < 7*time.Minute; i++ {
-			if len(changes) > 0 && time.Since(began) >= changes[0] {
+		for i := 0; time.Since(startedAt) < 7*time.Minute; i++ {
+			if len(changes) > 0 && time.Since(startedAt) >= changes[0] {
 				stop()
 				time.Sleep(gap)
 				_, stop = c.startLeader(names[i%3])
@@ -130,7 +130,7 @@ func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (
 			if i < 1200 && i%3 == 0 {
 				c.reportRequests(&seq, uint64(1+(i/100)%7))
 			}
-			time.Sleep(time.Duration(i+1)*99*time.Millisecond - time.Since(began))
+			time.Sleep(time.Duration(i+1)*99*time.Millisecond - time.Since(startedAt))
 		}
 		stop()
 		for _, cmd := range c.commands() {

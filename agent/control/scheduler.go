@@ -29,36 +29,36 @@ type scheduler struct {
 type nodeService struct{ node, service string }
 
 func newScheduler(v *fsm.State) *scheduler {
-	p := &scheduler{view: v, claimed: map[string]string{}, rowsOnNode: map[string]int{}, serviceRows: map[nodeService]int{}, standIns: map[nodeService]int{}, unfit: unfitNodes(v), labelMismatch: labelMismatches(v), maxPerNode: map[string]int{}, zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: map[int]bool{}, nextFreePort: map[int]int{}}
+	sr := &scheduler{view: v, claimed: map[string]string{}, rowsOnNode: map[string]int{}, serviceRows: map[nodeService]int{}, standIns: map[nodeService]int{}, unfit: unfitNodes(v), labelMismatch: labelMismatches(v), maxPerNode: map[string]int{}, zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: map[int]bool{}, nextFreePort: map[int]int{}}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
-			p.rowsOnNode[n.ID] = 0
+			sr.rowsOnNode[n.ID] = 0
 		}
 	}
 	for _, n := range v.Nodes {
-		p.zone[n.ID] = n.Zone()
+		sr.zone[n.ID] = n.Zone()
 	}
-	p.memory = newMemoryUse(v)
+	sr.memory = newMemoryUse(v)
 	for _, sv := range v.Services {
-		p.maxPerNode[sv.Name] = sv.Spec.Scale.PerNode
+		sr.maxPerNode[sv.Name] = sv.Spec.Scale.PerNode
 		s := splitRows(v, sv)
-		p.memory.addService(s, sv.Spec.Resources.MemoryMiB)
+		sr.memory.addService(s, sv.Spec.Resources.MemoryMiB)
 		if !s.stopFirst {
 			for _, row := range s.extra {
-				p.standIns[nodeService{targetNode(row), sv.Name}]++
+				sr.standIns[nodeService{targetNode(row), sv.Name}]++
 			}
 		}
 	}
 	for _, c := range v.Containers {
-		if _, takes := p.rowsOnNode[targetNode(c)]; takes {
-			p.rowsOnNode[targetNode(c)]++
-			p.serviceRows[nodeService{targetNode(c), c.Service}]++
-			p.zoneRows[nodeService{p.zone[targetNode(c)], c.Service}]++
+		if _, isSchedulable := sr.rowsOnNode[targetNode(c)]; isSchedulable {
+			sr.rowsOnNode[targetNode(c)]++
+			sr.serviceRows[nodeService{targetNode(c), c.Service}]++
+			sr.zoneRows[nodeService{sr.zone[targetNode(c)], c.Service}]++
 		}
-		p.ports[c.Port] = true
-		p.highestPort = max(p.highestPort, c.Port)
+		sr.ports[c.Port] = true
+		sr.highestPort = max(sr.highestPort, c.Port)
 	}
-	return p
+	return sr
 }
 
 // hasOtherCandidate reports whether any node other than except may be able to run a service.

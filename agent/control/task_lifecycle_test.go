@@ -61,20 +61,20 @@ func (c *beforeCluster) endTask(end fsm.EndTask) {
 func (c *beforeCluster) run(d time.Duration) {
 	for range d / time.Second {
 		c.now += 1000
-		seen, reports := map[rowKey]probeState{}, map[string]Report{}
+		observations, reports := map[rowKey]probeState{}, map[string]Report{}
 		for _, r := range c.s.Containers {
 			phase := fsm.Running
 			if r.Desired == fsm.Stopped {
 				phase = fsm.Stopped
 			}
 			c.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase})
-			seen[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
+			observations[rowKeyOf(r)] = probeState{Probed: true, Healthy: true, WasHealthy: true}
 		}
 		for _, n := range c.s.Nodes {
 			reports[n.ID] = Report{Serving: c.s.Applied}
 		}
 		for _, plan := range []func(*fsm.State, int64) []Action{
-			func(v *fsm.State, now int64) []Action { return planHealth(v, seen, now, 0) },
+			func(v *fsm.State, now int64) []Action { return planHealth(v, observations, now, 0) },
 			planScale, planRollout, planRows, planTasks,
 			func(v *fsm.State, now int64) []Action { return planDrain(v, reports, now) },
 		} {

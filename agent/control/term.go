@@ -41,14 +41,14 @@ func (c *Control) Run(ctx context.Context, leadership <-chan bool) error {
 // startLeading starts a term. The returned function ends it and waits for all its goroutines.
 func (c *Control) startLeading(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		c.lead(ctx)
 	}()
 	return func() {
 		cancel(errLeadershipLost)
-		<-ended
+		<-done
 	}
 }
 
@@ -58,12 +58,12 @@ func (c *Control) lead(ctx context.Context) {
 	c.metrics.leading.Set(1)
 	defer c.metrics.leading.Set(0)
 	log := c.cfg.Logger
-	for pause := minTermRetry; ; pause = min(2*pause, maxTermRetry) {
+	for retryDelay := minTermRetry; ; retryDelay = min(2*retryDelay, maxTermRetry) {
 		log.Info("became leader")
-		began := time.Now()
+		startedAt := time.Now()
 		err := c.runTerm(ctx)
-		if time.Since(began) > maxTermRetry {
-			pause = minTermRetry // the term was stable for a while
+		if time.Since(startedAt) > maxTermRetry {
+			retryDelay = minTermRetry // the term was stable for a while
 		}
 		if ctx.Err() != nil {
 			log.Info("no longer leader", "reason", context.Cause(ctx))
@@ -71,8 +71,8 @@ func (c *Control) lead(ctx context.Context) {
 		}
 		c.metrics.failed.Inc()
 		log.Error("control loop failed, transferring leadership", "reason", err)
-		move, cancel := context.WithTimeout(ctx, transferTimeout)
-		err = c.voters.Transfer(move, "")
+		transferCtx, cancel := context.WithTimeout(ctx, transferTimeout)
+		err = c.voters.Transfer(transferCtx, "")
 		cancel()
 		if err != nil && ctx.Err() == nil {
 			log.Error("failed to transfer leadership, retrying as leader", "reason", err)
@@ -80,7 +80,7 @@ func (c *Control) lead(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(pause):
+		case <-time.After(retryDelay):
 		}
 	}
 }
@@ -116,8 +116,8 @@ func (t *leaderTerm) loops() []leaderLoop {
 }
 
 func (c *Control) runTerm(ctx context.Context) error {
-	barrier, cancel := context.WithTimeout(ctx, barrierTimeout)
-	err := c.proposer.Barrier(barrier)
+	barrierCtx, cancel := context.WithTimeout(ctx, barrierTimeout)
+	err := c.proposer.Barrier(barrierCtx)
 	cancel()
 	if err != nil {
 		return fmt.Errorf("barrier: %w", err)

@@ -37,15 +37,15 @@ func unfitNodes(v *fsm.State) map[nodeService]int64 {
 
 // alternativeNode picks another node for a row that its own node cannot run. fit is true if the new
 // node is not known to be unfit as well.
-func (rp *repairPlanner) alternativeNode(row fsm.Container, why string) (node string, fit, ok bool) {
+func (rp *repairPlanner) alternativeNode(row fsm.Container, reason string) (node string, fit, ok bool) {
 	sv, _ := rp.v.Service(row.Service)
-	cannot := strings.HasPrefix(why, fsm.ReasonCannotRun)
-	if rp.v.AtLevel() < 4 || hasData(rp.v, sv.SpecOf(row)) || !cannot && !rp.nodeAtFault(row) {
+	cannotRun := strings.HasPrefix(reason, fsm.ReasonCannotRun)
+	if rp.v.AtLevel() < 4 || hasData(rp.v, sv.SpecOf(row)) || !cannotRun && !rp.nodeAtFault(row) {
 		return "", false, false
 	}
 	p := rp.scheduler()
 	fit = p.hasOtherCandidate(row.Node, row.Service)
-	if !fit && !cannot {
+	if !fit && !cannotRun {
 		return "", false, false
 	}
 	node, ok = p.pickNode(row.Node, row.Service)
@@ -97,6 +97,6 @@ func pinnedReason(v *fsm.State, s fsm.Spec, node string) string {
 func movableRows(v *fsm.State, node string) []fsm.Container {
 	return slices.DeleteFunc(v.RowsOn(node), func(row fsm.Container) bool {
 		sv, _ := v.Service(row.Service)
-		return awaitsNode(v, sv, row) != ""
+		return awaitsNodeReason(v, sv, row) != ""
 	})
 }

@@ -101,18 +101,18 @@ func TestRowWithDataStaysOnUnfitNode(t *testing.T) {
 func TestCrashLoopingRowMovesOffFaultyNode(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		time.Sleep(10 * time.Second) // let the others stay healthy for a while
-		deaths := 0
+		crashes := 0
 		c.waitUntil(5*time.Minute, "it is elsewhere", func(v *fsm.State) bool {
 			for _, r := range v.RowsOn("b") {
 				if r.Status && r.Observed == fsm.Running {
-					deaths++
+					crashes++
 					_, _ = c.Propose(t.Context(), fsm.Observe{Node: "b", Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 137"})
 				}
 			}
 			return len(v.RowsOn("b")) == 0 && len(v.Rotation("acts")) == 3
 		})
-		if deaths < nodeFaultRestarts || deaths > nodeFaultRestarts+2 {
-			t.Errorf("moved after %d crashes, want about nodeFaultRestarts", deaths)
+		if crashes < nodeFaultRestarts || crashes > nodeFaultRestarts+2 {
+			t.Errorf("moved after %d crashes, want about nodeFaultRestarts", crashes)
 		}
 		c.holdsFor(10*time.Minute, "and stays there", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 })
 	})
@@ -225,20 +225,20 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
 	well := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
-	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Responded: true, Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
+	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Responded: true, Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
 	plan := func(row fsm.Container) []Action {
 		v.Containers = []fsm.Container{row, well}
-		return planHealth(v, seen, now, 0)
+		return planHealth(v, observations, now, 0)
 	}
-	waits := plan(row)
-	if len(waits) != 1 {
-		t.Fatalf("plan = %+v, want one action", waits)
+	required := plan(row)
+	if len(required) != 1 {
+		t.Fatalf("plan = %+v, want one action", required)
 	}
-	back, is := waits[0].Command.(fsm.BackOff)
-	if !is || len(back.Reason) > fsm.MaxReason || !strings.Contains(back.Reason, "is health.path correct?; relaunches so far: 6") || !strings.HasSuffix(back.Reason, "it stays on a, which has its data") {
-		t.Fatalf("plan = %+v, want a backoff with the full reason", waits)
+	target, is := required[0].Command.(fsm.BackOff)
+	if !is || len(target.Reason) > fsm.MaxReason || !strings.Contains(target.Reason, "is health.path correct?; relaunches so far: 6") || !strings.HasSuffix(target.Reason, "it stays on a, which has its data") {
+		t.Fatalf("plan = %+v, want a backoff with the full reason", required)
 	}
-	row.RetryAt, row.Reason, row.Status = now, back.Reason, false
+	row.RetryAt, row.Reason, row.Status = now, target.Reason, false
 	begins := plan(row)
 	if len(begins) != 1 {
 		t.Fatalf("plan = %+v, want one action", begins)
@@ -260,8 +260,8 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 		t.Fatalf("plan = %+v, want a move to b", moves)
 	}
 	moved, _, err := fsm.Apply(v, 1, 1, now, moves[0].Command)
-	if again := planHealth(moved, nil, now, 0); err != nil || len(again) != 0 {
-		t.Errorf("plan after the move = %+v, %v; want none", again, err)
+	if recheckIn := planHealth(moved, nil, now, 0); err != nil || len(recheckIn) != 0 {
+		t.Errorf("plan after the move = %+v, %v; want none", recheckIn, err)
 	}
 	v.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	plan := planHealth(v, nil, now, 0)
@@ -273,7 +273,7 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 		t.Errorf("plan = %+v, want a status that says why the row stays", plan)
 	}
 	v.Containers[0].Reason = cmd.Reason
-	if again := planHealth(v, nil, now+1000, 0); len(again) != 0 {
-		t.Errorf("second plan = %+v, want none", again)
+	if recheckIn := planHealth(v, nil, now+1000, 0); len(recheckIn) != 0 {
+		t.Errorf("second plan = %+v, want none", recheckIn)
 	}
 }

@@ -21,26 +21,26 @@ func isUnresponsive(row fsm.Container, sv fsm.Service, o probeState, now int64) 
 // planUnresponsive handles a container that is running but busy or hung. It leaves the rotation if
 // another container responds, gets a stand-in (see replicaSet), and is replaced after
 // health.silence.
-func (rp *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, why string) {
+func (rp *repairPlanner) planUnresponsive(row fsm.Container, sv fsm.Service, reason string) {
 	if limit := sv.Spec.SilentFor(); row.Silent != 0 && rp.now-row.Silent >= limit.Milliseconds() {
-		rp.restart(row, fmt.Sprintf("unresponsive for %s: %s", limit, why))
+		rp.restart(row, fmt.Sprintf("unresponsive for %s: %s", limit, reason))
 		return
 	}
 	serves := row.Status && !rp.hasResponsiveRow(sv)
 	if row.Silent == 0 || row.Status != serves {
-		why = "busy or hung: " + why
-		rp.add(fsm.SetStatus{Row: row.Row(), Status: serves, Silent: true, Reason: why}, why)
+		reason = "busy or hung: " + reason
+		rp.add(fsm.SetStatus{Row: row.Row(), Status: serves, Silent: true, Reason: reason}, reason)
 	}
 }
 
 // hasResponsiveRow reports whether a service has a serving container that is not unresponsive.
 func (rp *repairPlanner) hasResponsiveRow(sv fsm.Service) bool {
-	responsive, known := rp.serving[sv.Name]
+	responsive, known := rp.responsive[sv.Name]
 	if !known {
 		responsive = slices.ContainsFunc(rp.v.Rows(sv.Name), func(row fsm.Container) bool {
-			return row.Status && row.Desired == fsm.Running && row.Silent == 0 && !isUnresponsive(row, sv, rp.seen[rowKeyOf(row)], rp.now)
+			return row.Status && row.Desired == fsm.Running && row.Silent == 0 && !isUnresponsive(row, sv, rp.probes[rowKeyOf(row)], rp.now)
 		})
-		rp.serving[sv.Name] = responsive
+		rp.responsive[sv.Name] = responsive
 	}
 	return responsive
 }

@@ -55,10 +55,10 @@ func TestBusyContainerIsReplacedOnlyAfterSilenceLimit(t *testing.T) {
 func TestUnresponsiveRowIsRestartedBelowLevel3(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running}
 	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
-	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
+	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
 	for level, want := range map[int]string{2: "relaunch", 3: "setstatus"} {
 		v.Level = level
-		if plan := planHealth(v, seen, 1, 0); len(plan) != 1 || commandName(plan[0].Command) != want {
+		if plan := planHealth(v, observations, 1, 0); len(plan) != 1 || commandName(plan[0].Command) != want {
 			t.Errorf("level %d: %+v, want %s", level, plan, want)
 		}
 	}
@@ -80,13 +80,13 @@ func TestPausedContainerIsReplaced(t *testing.T) {
 func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 3, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running, Failures: 2, Since: 1, Silent: 1}
 	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
-	seen := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
-	plan := planHealth(v, seen, 1500, 0)
+	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
+	plan := planHealth(v, observations, 1500, 0)
 	if c, ok := plan[0].Command.(fsm.SetStatus); !ok || c.Status || !c.Silent {
 		t.Fatalf("out of rotation first: %+v", plan)
 	}
 	v.Containers[0].Status = false
-	if plan = planHealth(v, seen, 1500, 0); len(plan) != 1 || commandName(plan[0].Command) != "backoff" {
+	if plan = planHealth(v, observations, 1500, 0); len(plan) != 1 || commandName(plan[0].Command) != "backoff" {
 		t.Errorf("then it waits: %+v", plan)
 	}
 }

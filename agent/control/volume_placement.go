@@ -169,7 +169,7 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	if n, _ := v.Node(row.Node); n.AbandonData || row.StandIn {
 		return ""
 	}
-	if volume, waits := v.RequiredVolume(sv.Spec); waits {
+	if volume, required := v.RequiredVolume(sv.Spec); required {
 		if _, mounted := sv.SpecOf(row).Volume(volume); mounted {
 			return volume
 		}
@@ -192,9 +192,9 @@ func runsElsewhere(v *fsm.State, row fsm.Container) bool {
 	})
 }
 
-// keptUnscoped returns a volume of a spec that has no scope and whose data is not declared
+// persistentUnscopedVolume returns a volume of a spec that has no scope and whose data is not declared
 // disposable, or "".
-func keptUnscoped(v *fsm.State, spec fsm.Spec) string {
+func persistentUnscopedVolume(v *fsm.State, spec fsm.Spec) string {
 	i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin })
 	if i < 0 {
 		return ""
@@ -206,8 +206,8 @@ func keptUnscoped(v *fsm.State, spec fsm.Spec) string {
 // data of its unscoped volumes: where it was stopped, where its before command ran, or where its
 // directories are. It applies only to a service without containers. why is set if the service has
 // to wait instead.
-func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
-	volume := keptUnscoped(v, sv.Spec)
+func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
+	volume := persistentUnscopedVolume(v, sv.Spec)
 	switch {
 	case len(v.Rows(sv.Name)) > 0 || len(v.VolumesOf(sv.Spec, 0)) > 0:
 		return nil, ""
@@ -223,11 +223,11 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 	default:
 		nodes = v.DataLocations(volume)
 	}
-	_, waits := v.RequiredVolume(sv.Spec)
+	_, required := v.RequiredVolume(sv.Spec)
 	lost := ""
 	nodes = slices.DeleteFunc(nodes, func(id string) bool {
 		n, member := v.Node(id)
-		givenUp := n.AbandonData || (!member || n.Status == fsm.NodeLeft) && !waits
+		givenUp := n.AbandonData || (!member || n.Status == fsm.NodeLeft) && !required
 		unreachable := !nodeRunning(n) && sharedStoragePeer(v, id) == ""
 		if unreachable && !givenUp {
 			lost = id
@@ -235,16 +235,16 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, why string) {
 		return givenUp || unreachable
 	})
 	if len(nodes) == 0 && lost != "" {
-		why = fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec", lost, volume)
+		reason = fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec", lost, volume)
 	}
-	return nodes, why
+	return nodes, reason
 }
 
-// stoppedOn returns the stopped services whose only data is on a node, in a volume that cannot
+// stoppedServicesOn returns the stopped services whose only data is on a node, in a volume that cannot
 // move.
-func stoppedOn(v *fsm.State, n fsm.Node) (services []string) {
+func stoppedServicesOn(v *fsm.State, n fsm.Node) (services []string) {
 	for _, sv := range v.Services {
-		if slices.Equal(sv.LastNodes, []string{n.ID}) && keptUnscoped(v, sv.Spec) != "" && !n.AbandonData && sharedStoragePeer(v, n.ID) == "" {
+		if slices.Equal(sv.LastNodes, []string{n.ID}) && persistentUnscopedVolume(v, sv.Spec) != "" && !n.AbandonData && sharedStoragePeer(v, n.ID) == "" {
 			services = append(services, sv.Name)
 		}
 	}
@@ -269,9 +269,9 @@ func isEvicted(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	return n.Leaving() && (pinningVolume(v, sv, row) == "" || sharedStoragePeer(v, row.Node) != "")
 }
 
-// awaitsNode returns why a row on a lost node is not replaced on another node, or "".
-func awaitsNode(v *fsm.State, sv fsm.Service, row fsm.Container) string {
-	volume, waits := v.RequiredVolume(sv.Spec)
+// awaitsNodeReason returns why a row on a lost node is not replaced on another node, or "".
+func awaitsNodeReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
+	volume, required := v.RequiredVolume(sv.Spec)
 	n, _ := v.Node(row.Node)
 	records := v.RowVolumes(row)
 	switch {
@@ -279,9 +279,9 @@ func awaitsNode(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		return ""
 	case len(records) > 0 && sharedStoragePeer(v, row.Node) == "":
 		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume move %[2]s NODE --abandon-data'", row.Node, records[0].Key)
-	case len(records) > 0 && waits && n.Status != fsm.NodeLeft:
+	case len(records) > 0 && required && n.Status != fsm.NodeLeft:
 		return fmt.Sprintf("node %s is down, and its container may still write to volume %s; start that node, or run 'orchctl remove %[1]s'", row.Node, records[0].Key)
-	case len(records) == 0 && waits:
+	case len(records) == 0 && required:
 		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec", row.Node, volume)
 	}
 	return ""

@@ -76,15 +76,15 @@ func (m *volumeModel) step() {
 	m.now += 1000
 	m.runNodes()
 	m.write()
-	seen, reports := map[rowKey]probeState{}, map[string]Report{}
+	observations, reports := map[rowKey]probeState{}, map[string]Report{}
 	for _, row := range m.s.Containers {
-		seen[rowKeyOf(row)] = probeState{Probed: true, Healthy: m.isUp(row.Node), WasHealthy: true, Failures: 3}
+		observations[rowKeyOf(row)] = probeState{Probed: true, Healthy: m.isUp(row.Node), WasHealthy: true, Failures: 3}
 	}
 	for _, id := range dataNodes {
 		reports[id] = Report{Serving: m.s.Applied}
 	}
 	for _, plan := range []func() []Action{
-		func() []Action { return planHealth(m.s, seen, m.now, 0) },
+		func() []Action { return planHealth(m.s, observations, m.now, 0) },
 		func() []Action { return planScale(m.s, m.now) },
 		func() []Action { return planRollout(m.s, m.now) },
 		func() []Action { return planRows(m.s, m.now) },

@@ -38,8 +38,8 @@ func (p *Process) CPUTime(_ context.Context, id string) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	proc, runs := p.runningProcess(c)
-	if !runs {
+	proc, running := p.runningProcess(c)
+	if !running {
 		return 0, fmt.Errorf("%w: %.64s is not running", ErrNotFound, id)
 	}
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", proc.Pid))

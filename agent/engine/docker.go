@@ -111,7 +111,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 	d.apiVersion, d.rootless = p.APIVersion, slices.Contains(info.SecurityOptions, "name=rootless")
 	d.selinux = slices.Contains(info.SecurityOptions, "name=selinux")
 	d.root, d.checked = info.DockerRootDir, max(d.checked, disconnects)
-	d.containerdStore = slices.ContainsFunc(info.DriverStatus, func(about [2]string) bool { return about[0] == "driver-type" })
+	d.containerdStore = slices.ContainsFunc(info.DriverStatus, func(status [2]string) bool { return status[0] == "driver-type" })
 	d.containerdRoot = ""
 	if d.containerdStore {
 		d.containerdRoot = systemContainerdRoot(info.Containerd, containerdConfigFile)

@@ -105,12 +105,12 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	if d.volumes.KeepIn == nil {
 		return nil, nil
 	}
-	limited, cancel := context.WithTimeout(ctx, changeTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	if err := d.connect(limited); err != nil {
+	if err := d.connect(timeoutCtx); err != nil {
 		return nil, err
 	}
-	c, err := d.api().ContainerInspect(limited, id)
+	c, err := d.api().ContainerInspect(timeoutCtx, id)
 	if errdefs.IsNotFound(err) {
 		return nil, nil
 	}
@@ -125,7 +125,7 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	anonymous := slices.DeleteFunc(slices.Clone(c.Mounts), func(m container.MountPoint) bool {
 		return !isAnonymous(m) || layout.covers(path.Join("/", m.Destination))
 	})
-	if err := d.killAndWait(limited, c.ID); err != nil {
+	if err := d.killAndWait(timeoutCtx, c.ID); err != nil {
 		return nil, err
 	}
 	err = d.adoptions.join(ctx, c.ID, func(ctx context.Context) error {
@@ -161,9 +161,9 @@ func layoutOf(c container.InspectResponse) (l volumeLayout) {
 // killAndWait kills a container's process, if it has one, and waits until Docker has seen it exit.
 func (d *Docker) killAndWait(ctx context.Context, id string) error {
 	killErr := d.api().ContainerKill(ctx, id, "KILL") // fails if it has already exited
-	ended, failed := d.api().ContainerWait(ctx, id, container.WaitConditionNotRunning)
+	exited, failed := d.api().ContainerWait(ctx, id, container.WaitConditionNotRunning)
 	select {
-	case <-ended:
+	case <-exited:
 		return nil
 	case err := <-failed:
 		return fmt.Errorf("wait for %.12s to exit: %w", id, errors.Join(classify(err), killErr))

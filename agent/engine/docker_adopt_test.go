@@ -89,15 +89,15 @@ func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
 	wantDockerVolume(t, anonymous, false)
 
 	impatient, cancel := context.WithCancel(t.Context())
-	release, ended := make(chan struct{}), make(chan error, 1)
+	release, exited := make(chan struct{}), make(chan error, 1)
 	err := b.d.adoptions.join(impatient, "id", func(ctx context.Context) error {
 		cancel()
 		<-release
-		ended <- ctx.Err()
+		exited <- ctx.Err()
 		return nil
 	})
 	close(release)
-	if cut := <-ended; err == nil || cut != nil {
+	if cut := <-exited; err == nil || cut != nil {
 		t.Errorf("the caller got %v and the copy %v; want only the caller to give up", err, cut)
 	}
 }

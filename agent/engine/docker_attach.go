@@ -48,8 +48,8 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, res
 	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup
 	defer resizing.Wait()
-	ctx, end := context.WithCancel(ctx)
-	defer end()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	resizing.Go(func() {
 		for {
 			select {
@@ -63,7 +63,7 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, res
 	inputFailed, copied := make(chan error, 1), make(chan error, 1)
 	if s.In != nil {
 		go func() { // exits when the caller closes In
-			in := &failingReader{Reader: s.In}
+			in := &errorRecordingReader{Reader: s.In}
 			io.Copy(r.Conn, in) // writing fails if the command has exited
 			if in.err != nil {
 				inputFailed <- in.err
@@ -98,13 +98,13 @@ func (s *Session) copyOutput(from io.Reader) (err error) {
 	return err
 }
 
-// failingReader records read errors, which io.Copy does not distinguish from write errors.
-type failingReader struct {
+// errorRecordingReader records read errors, which io.Copy does not distinguish from write errors.
+type errorRecordingReader struct {
 	io.Reader
 	err error
 }
 
-func (r *failingReader) Read(b []byte) (int, error) {
+func (r *errorRecordingReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if err != io.EOF {
 		r.err = err

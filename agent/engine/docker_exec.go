@@ -19,11 +19,11 @@ func (d *Docker) Exec(ctx context.Context, id string, command []string) (ExecRes
 	if err != nil {
 		return ExecResult{}, err
 	}
-	end := ExecResult{Code: code, Output: out.String(), Late: killed}
+	result := ExecResult{Code: code, Output: out.String(), Late: killed}
 	if code != 0 && !killed {
-		end.Output = strings.TrimSpace(end.Output + "\n" + d.pidsNote(ctx, id)) // last, because a long reason loses its middle
+		result.Output = strings.TrimSpace(result.Output + "\n" + d.pidsNote(ctx, id)) // last, because a long reason loses its middle
 	}
-	return end, nil
+	return result, nil
 }
 
 // runExec runs a command until it exits. killed is true if it had to be killed.
@@ -37,10 +37,10 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
 	// Closing the connection ends the command's input, so it stays open until the command is killed.
-	attached, detach := context.WithCancel(context.WithoutCancel(ctx))
+	attachCtx, detach := context.WithCancel(context.WithoutCancel(ctx))
 	defer detach()
 	streamDone := make(chan error, 1) // buffered, so that a hung engine blocks only the goroutine
-	go func() { streamDone <- s.startExec(attached, cli, created.ID) }()
+	go func() { streamDone <- s.startExec(attachCtx, cli, created.ID) }()
 	select {
 	case err = <-streamDone:
 	case <-ctx.Done():
@@ -51,8 +51,8 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		}
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
-	code, ended, err := waitForExec(ctx, cli, created.ID)
-	if ended || err != nil && ctx.Err() == nil {
+	code, exited, err := waitForExec(ctx, cli, created.ID)
+	if exited || err != nil && ctx.Err() == nil {
 		return code, false, err
 	}
 	if err := d.killExec(cli, id, created.ID); err != nil {
@@ -62,7 +62,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 }
 
 // waitForExec waits for a command that has closed its output to exit.
-func waitForExec(ctx context.Context, cli *client.Client, id string) (code int, ended bool, err error) {
+func waitForExec(ctx context.Context, cli *client.Client, id string) (code int, exited bool, err error) {
 	for {
 		i, err := cli.ContainerExecInspect(ctx, id)
 		if err != nil {

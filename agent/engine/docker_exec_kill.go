@@ -41,8 +41,8 @@ func (d *Docker) killExec(cli *client.Client, id, exec string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), killExecTimeout)
 	defer cancel()
 	i, err := cli.ContainerExecInspect(ctx, exec)
-	for limit := time.Now().Add(execStartTimeout); err == nil && i.Pid == 0 && i.ExitCode == 0; { // it is about to start
-		if time.Now().After(limit) {
+	for deadline := time.Now().Add(execStartTimeout); err == nil && i.Pid == 0 && i.ExitCode == 0; { // it is about to start
+		if time.Now().After(deadline) {
 			return classify(context.DeadlineExceeded)
 		}
 		<-time.After(execPollInterval)
@@ -61,7 +61,7 @@ func (d *Docker) killExec(cli *client.Client, id, exec string) error {
 	}
 	switch tree := e.processes(0); {
 	case len(tree) <= 1:
-	case !slices.ContainsFunc(tree, outOfReach):
+	case !slices.ContainsFunc(tree, lacksPrivileges):
 		e.killChildrenFirst(tree[0].TPGID)
 		return nil
 	default:
@@ -98,13 +98,13 @@ func (e runningExec) interrupt(ctx context.Context, exec string) {
 // its children. foreground is the process group that has the command's terminal, if there is one.
 func (e runningExec) killChildrenFirst(foreground int) {
 	tree := e.processes(foreground)
-	for limit := time.Now().Add(reapTimeout); ; {
+	for deadline := time.Now().Add(reapTimeout); ; {
 		for _, p := range tree {
 			syscall.Kill(p.PID, syscall.SIGSTOP) // here and below, an error means that it has exited
 		}
 		<-time.After(execPollInterval) // let a fork in progress complete
 		tree = e.processes(foreground)
-		if len(tree) <= 1 || time.Now().After(limit) {
+		if len(tree) <= 1 || time.Now().After(deadline) {
 			break
 		}
 		for _, p := range tree {
@@ -135,8 +135,8 @@ func restrictProcess(pid int) error {
 	return err
 }
 
-// outOfReach reports whether this process lacks the privileges to signal or restrict p.
-func outOfReach(p procfs.ProcStat) bool {
+// lacksPrivileges reports whether this process lacks the privileges to signal or restrict p.
+func lacksPrivileges(p procfs.ProcStat) bool {
 	err := errors.Join(syscall.Kill(p.PID, 0), unix.Prlimit(p.PID, unix.RLIMIT_NOFILE, nil, &unix.Rlimit{}))
 	return errors.Is(err, os.ErrPermission)
 }

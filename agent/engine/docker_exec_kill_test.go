@@ -55,14 +55,14 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 		in, keys := io.Pipe()
 		session.In, session.Out, session.Err = io.MultiReader(strings.NewReader(script), in), io.Discard, io.Discard
 		ctx, interrupt := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
+		exited := make(chan error, 1)
 		go func() {
 			_, err := d.Attach(ctx, c.ID, session)
-			ended <- err
+			exited <- err
 		}()
 		testutil.WaitFor(t, "three sleeping processes", func() bool { return strings.Count(processesIn(t, d, c.ID), "(sleep)") == 3 })
 		interrupt()
-		mustAll(t, <-ended, keys.Close())
+		mustAll(t, <-exited, keys.Close())
 		if left := processesIn(t, d, c.ID); strings.Contains(left, "(sleep)") {
 			t.Fatalf("%s: the container has %s, want no child of the command", name, left)
 		}

@@ -34,9 +34,9 @@ func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageC
 		return fmt.Errorf("create helper image: %w", classify(err))
 	}
 	err = use(imageConfig{name: empty, id: empty})
-	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
+	removeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
-	if _, err := d.api().ImageRemove(removing, empty, image.RemoveOptions{}); err != nil {
+	if _, err := d.api().ImageRemove(removeCtx, empty, image.RemoveOptions{}); err != nil {
 		d.volumes.log().Warn("failed to remove empty helper image: remove it with 'docker rmi'", "image", empty, "reason", err)
 	}
 	return err

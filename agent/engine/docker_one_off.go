@@ -29,7 +29,7 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
 	}
 	// Closing the connection ends the container's input, so it stays open until the container is gone.
-	attached, detach := context.WithCancel(context.WithoutCancel(ctx))
+	attachCtx, detach := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
 	defer func() {
 		err = errors.Join(err, d.Kill(context.WithoutCancel(ctx), id))
@@ -43,12 +43,12 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	ended, failed := cli.ContainerWait(ctx, id, container.WaitConditionNextExit)
+	exited, failed := cli.ContainerWait(ctx, id, container.WaitConditionNextExit)
 	if err := d.start(ctx, id); err != nil {
 		r.Close()
 		cancel()
 		select { // one of them always receives a value
-		case <-ended:
+		case <-exited:
 		case <-failed:
 		}
 		if errdefs.IsInvalidArgument(err) && !errors.Is(err, errNoInit) { // the program is missing or not executable
@@ -59,7 +59,7 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 	}
 	copied := make(chan error, 1)
 	copying.Go(func() {
-		copied <- s.Attach.copyStreams(attached, r, func(ctx context.Context, size container.ResizeOptions) error {
+		copied <- s.Attach.copyStreams(attachCtx, r, func(ctx context.Context, size container.ResizeOptions) error {
 			return cli.ContainerResize(ctx, id, size)
 		})
 	})
@@ -72,8 +72,8 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 		cancel()
 	}
 	select {
-	case end := <-ended:
-		return int(end.StatusCode), err
+	case result := <-exited:
+		return int(result.StatusCode), err
 	case waitErr := <-failed:
 		return 0, fmt.Errorf("wait for %s to exit: %w", s.Name, classify(cmp.Or(err, waitErr)))
 	}

@@ -44,7 +44,7 @@ func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged
 		return err
 	}
 	if d.volumes.Dir != "" {
-		if err := closeToOthers(d.volumes.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := restrictToOwner(d.volumes.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.volumes.log().Warn("other users of this host may be able to read volumes: give the volume directory mode 0700", "reason", err)
 		}
 	}
@@ -61,12 +61,12 @@ func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged
 		return err
 	}
 	err = use(staged)
-	left := os.RemoveAll(staged)
+	cleanupErr := os.RemoveAll(staged)
 	if unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-		left = d.removeLeftovers(context.WithoutCancel(ctx), parent)
+		cleanupErr = d.removeLeftovers(context.WithoutCancel(ctx), parent)
 	}
-	if left != nil {
-		d.volumes.log().Warn("failed to remove temporary copies of a volume", "directory", parent, "reason", left)
+	if cleanupErr != nil {
+		d.volumes.log().Warn("failed to remove temporary copies of a volume", "directory", parent, "reason", cleanupErr)
 	}
 	return err
 }
@@ -99,9 +99,9 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 	}
 	cfg := &container.Config{Image: image.id, Entrypoint: []string{"/never-started"}, WorkingDir: "/", Labels: map[string]string{helperLabel: filepath.Dir(staged)}}
 	// Docker completes a canceled create, and the container's ID would be lost.
-	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
+	createCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
-	created, err := d.api().ContainerCreate(creating, cfg, host, nil, nil, "")
+	created, err := d.api().ContainerCreate(createCtx, cfg, host, nil, nil, "")
 	if err != nil {
 		return fmt.Errorf("create helper container: %w", classifyCreate(err))
 	}

@@ -61,14 +61,14 @@ func (v versionProxy) start(t *testing.T, path string) (stop func()) {
 		}
 		engine.ServeHTTP(w, q)
 	})}
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(exited)
 		server.Serve(l)
 	}()
 	return func() {
 		server.Close()
-		<-ended
+		<-exited
 		transport.CloseIdleConnections()
 	}
 }

@@ -77,7 +77,7 @@ func (d *Docker) planContainer(ctx context.Context, s Spec) (containerPlan, erro
 		return containerPlan{}, err
 	}
 	own := volumeLayout{mounts: s.Mounts, tmpfs: append([]string{"/tmp"}, s.Tmpfs...)}
-	l := volumeLayout{mounts: slices.Clone(own.mounts), tmpfs: own.tmpfs, declared: image.volumes}
+	l := volumeLayout{mounts: slices.Clone(own.mounts), tmpfs: own.tmpfs, imageVolumes: image.volumes}
 	keepDir := d.volumes.keepDir(s.Labels)
 	for _, target := range image.volumes {
 		if own.covers(target) {

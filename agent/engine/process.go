@@ -46,8 +46,8 @@ type Process struct {
 	children map[string]*childProcess // by ID
 	closed   bool
 
-	stop    context.CancelFunc
-	watched chan struct{}
+	stop      context.CancelFunc
+	watchDone chan struct{}
 }
 
 // OpenProcess loads the records that an earlier daemon left in cfg.Dir, and watches their processes
@@ -62,7 +62,7 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create process directory: %w", err)
 	}
-	p := &Process{cfg: cfg, children: map[string]*childProcess{}, watched: make(chan struct{})}
+	p := &Process{cfg: cfg, children: map[string]*childProcess{}, watchDone: make(chan struct{})}
 	records, err := loadRecords(cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (p *Process) Close() error {
 	p.closed = true
 	p.mu.Unlock()
 	p.stop()
-	<-p.watched
+	<-p.watchDone
 	return nil
 }
 
@@ -194,7 +194,7 @@ func (p *Process) refreshState(c *childProcess) {
 	case alive && paused != c.paused:
 		c.paused = paused
 		p.hub.publish(c.event(map[bool]string{true: "pause", false: "unpause"}[paused]))
-	case !alive && !c.own: // for our own children, wait gets the exit code
+	case !alive && !c.startedByUs: // for our own children, wait gets the exit code
 		p.recordExit(c, -1, "exit code unknown: started by an earlier daemon")
 	}
 }
@@ -217,7 +217,7 @@ func (p *Process) recordExit(c *childProcess, code int, reason string) {
 
 // watch polls every container until Close.
 func (p *Process) watch(ctx context.Context) {
-	defer close(p.watched)
+	defer close(p.watchDone)
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for {

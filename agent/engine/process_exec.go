@@ -48,8 +48,8 @@ func (p *Process) runExec(ctx context.Context, id string, s Session) (code int, 
 	if err != nil {
 		return 0, false, err
 	}
-	proc, runs := p.runningProcess(c)
-	if !runs {
+	proc, running := p.runningProcess(c)
+	if !running {
 		return 0, false, fmt.Errorf("run a command in %.12s: container is not running", id)
 	}
 	cmd, err := proc.execCommand(ctx, s.Command)

@@ -26,7 +26,7 @@ func (p *Process) signalGroup(id string, s syscall.Signal) error {
 	if err != nil {
 		return err
 	}
-	if proc, runs := p.runningProcess(c); runs {
+	if proc, running := p.runningProcess(c); running {
 		_ = syscall.Kill(-proc.Pid, s) // the whole group; it may have just exited
 	}
 	p.refreshState(c)

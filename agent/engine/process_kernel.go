@@ -49,8 +49,8 @@ func procStat(pid int) (state byte, start uint64, err error) {
 
 // status reports whether the process is alive, and whether it is stopped (state T).
 func (p processIdentity) status() (alive, paused bool) {
-	now, err := identifyProcess(p.Pid)
-	if err != nil || now != p {
+	current, err := identifyProcess(p.Pid)
+	if err != nil || current != p {
 		return false, false
 	}
 	state, _, err := procStat(p.Pid)

@@ -98,37 +98,37 @@ func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tai
 		return err
 	}
 	defer f.Close()
-	now, err := io.ReadAll(f)
+	current, err := io.ReadAll(f)
 	if err != nil {
 		return err
 	}
-	if _, err := w.Write(lastLines(append(old, now...), tail)); err != nil {
+	if _, err := w.Write(lastLines(append(old, current...), tail)); err != nil {
 		return err
 	}
 	tick := time.NewTicker(followInterval)
 	defer tick.Stop()
-	for at := int64(len(now)); follow; {
-		ended := false
+	for offset := int64(len(current)); follow; {
+		exited := false
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-c.done:
-			ended = true // read once more for the last lines
+			exited = true // read once more for the last lines
 		case <-tick.C:
 		}
 		info, err := f.Stat()
 		if err != nil {
 			return err
 		}
-		if info.Size() < at { // it was rotated
-			at = 0
+		if info.Size() < offset { // it was rotated
+			offset = 0
 		}
-		n, err := io.Copy(w, io.NewSectionReader(f, at, info.Size()-at))
+		n, err := io.Copy(w, io.NewSectionReader(f, offset, info.Size()-offset))
 		if err != nil {
 			return err
 		}
-		at += n
-		follow = !ended
+		offset += n
+		follow = !exited
 	}
 	return nil
 }

@@ -35,9 +35,9 @@ type containerRecord struct {
 // ExitCode, Reason and Process change. Process.mu guards those and the fields below.
 type childProcess struct {
 	containerRecord
-	own    bool // started by this daemon, which waits for it
-	paused bool
-	done   chan struct{} // closed when the process exits
+	startedByUs bool // started by this daemon, which waits for it
+	paused      bool
+	done        chan struct{} // closed when the process exits
 }
 
 func (c *childProcess) addr() string { return net.JoinHostPort(c.HostIP, strconv.Itoa(c.HostPort)) }

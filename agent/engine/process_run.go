@@ -44,14 +44,14 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	}
 	defer unlock()
 	if c, err := p.find(s.Name); err == nil {
-		now := p.inspectChild(c)
+		existing := p.inspectChild(c)
 		switch {
-		case !hasLabels(now.Labels, s.Labels):
-			return Container{}, fmt.Errorf("%w: container %.12s", ErrNameTaken, now.ID)
-		case now.State == stateRunning:
-			return now, nil
+		case !hasLabels(existing.Labels, s.Labels):
+			return Container{}, fmt.Errorf("%w: container %.12s", ErrNameTaken, existing.ID)
+		case existing.State == stateRunning:
+			return existing, nil
 		}
-		if err := p.Kill(ctx, now.ID); err != nil {
+		if err := p.Kill(ctx, existing.ID); err != nil {
 			return Container{}, err
 		}
 	}
@@ -177,7 +177,7 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	proc, err := identifyProcess(cmd.Process.Pid) // it exists, at least as a zombie, until it is waited for
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.Process, c.State, c.own = proc, stateRunning, true
+	c.Process, c.State, c.startedByUs = proc, stateRunning, true
 	go p.wait(c, cmd)
 	if err == nil {
 		err = c.save(p.cfg.Dir)

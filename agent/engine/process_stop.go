@@ -28,7 +28,7 @@ func (p *Process) Kill(ctx context.Context, id string) error {
 }
 
 func (p *Process) kill(ctx context.Context, c *childProcess) error {
-	if proc, runs := p.runningProcess(c); runs {
+	if proc, running := p.runningProcess(c); running {
 		proc.killGroup()
 		if !p.waitForExit(ctx, c, killTimeout) {
 			return fmt.Errorf("kill %s: process %d did not exit", c.Name, proc.Pid)
@@ -45,7 +45,7 @@ func (p *Process) Stop(ctx context.Context, id string, grace time.Duration) erro
 	if err != nil {
 		return nil
 	}
-	if proc, runs := p.runningProcess(c); runs {
+	if proc, running := p.runningProcess(c); running {
 		proc.signal(syscall.SIGTERM)
 		proc.signal(syscall.SIGCONT) // a paused process cannot handle SIGTERM
 		p.waitForExit(ctx, c, grace)

@@ -59,11 +59,11 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := openProcess(t, dir)
 	b := engineFixture{engineUnderTest: p, image: processImage}
-	runs, unrecorded, ends := b.spec(t), b.spec(t), b.spec(t)
+	running, unrecorded, ends := b.spec(t), b.spec(t), b.spec(t)
 	unrecorded.Name, ends.Name = unrecorded.Name+"-unsure", ends.Name+"-ends"
-	kept, unrecordedWas, ended := b.run(t, runs), b.run(t, unrecorded), b.run(t, ends)
-	waitForHello(t, runs.addr(), runs.Name)
-	endedPid := p.children[ended.ID].Process
+	kept, unrecordedWas, exited := b.run(t, running), b.run(t, unrecorded), b.run(t, ends)
+	waitForHello(t, running.addr(), running.Name)
+	endedPid := p.children[exited.ID].Process
 	p.mu.Lock()
 	before := *p.children[unrecordedWas.ID]
 	p.mu.Unlock()
@@ -80,20 +80,20 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	q := openProcess(t, dir)
 	b = engineFixture{engineUnderTest: q, image: processImage}
 	t.Cleanup(func() {
-		for _, s := range []Spec{runs, unrecorded, ends} {
+		for _, s := range []Spec{running, unrecorded, ends} {
 			if err := q.Kill(context.WithoutCancel(t.Context()), s.Name); err != nil {
 				t.Error(err)
 			}
 		}
 	})
 	events := q.Events(t.Context(), map[string]string{"case": t.Name()})
-	if again := b.run(t, runs); again.ID != kept.ID || again.Addr != kept.Addr {
+	if again := b.run(t, running); again.ID != kept.ID || again.Addr != kept.Addr {
 		t.Fatalf("run after a restart gave %+v; before it was %+v", again, kept)
 	}
 	if again := b.run(t, unrecorded); again.ID != unrecordedWas.ID {
 		t.Fatalf("an unrecorded process was not adopted: %+v", again)
 	}
-	if c, err := q.Inspect(t.Context(), ended.ID); err != nil || c.State != "exited" || c.ExitCode != -1 || c.Reason == "" {
+	if c, err := q.Inspect(t.Context(), exited.ID); err != nil || c.State != "exited" || c.ExitCode != -1 || c.Reason == "" {
 		t.Fatalf("container that exited in the meantime = %+v, %v", c, err)
 	}
 	// The exit of an adopted process is noticed without an Inspect.

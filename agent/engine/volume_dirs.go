@@ -42,9 +42,9 @@ func isMissing(name string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// closeToOthers removes all permissions on dir for other users of the host. Volumes have the modes
+// restrictToOwner removes all permissions on dir for other users of the host. Volumes have the modes
 // of their images, so this directory is what protects them.
-func closeToOthers(dir string) error {
+func restrictToOwner(dir string) error {
 	info, err := os.Stat(dir)
 	switch {
 	case err != nil:

@@ -58,9 +58,9 @@ const (
 type volumeLayout struct {
 	mounts []Mount
 	tmpfs  []string
-	// declared is the list of the image's VOLUMEs; nested are those that are part of a volume.
-	declared []string
-	nested   []nestedVolume
+	// imageVolumes is the list of the image's VOLUMEs; nested are those that are part of a volume.
+	imageVolumes []string
+	nested       []nestedVolume
 }
 
 // nestedVolume is a VOLUME of the image below the target of a volume.
@@ -117,32 +117,32 @@ func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string)
 		return l.mounts, l.tmpfs
 	}
 	// A volume with a nested VOLUME is mounted late, and so is everything below it.
-	killed := func(target string) bool {
+	mountedLate := func(target string) bool {
 		return slices.ContainsFunc(l.mounts, func(m Mount) bool {
 			return m.isVolume() && isBelow(target+"/", m.Target) &&
 				slices.ContainsFunc(l.nested, func(n nestedVolume) bool { return isBelow(n.target, m.Target) })
 		})
 	}
 	depth := 0
-	for _, target := range l.declared {
-		if killed(target) {
+	for _, target := range l.imageVolumes {
+		if mountedLate(target) {
 			tmpfs = append(tmpfs, target)
 			depth = max(depth, strings.Count(target, "/"))
 		}
 	}
-	detour := func(target string) string {
-		if !killed(target) {
+	lateTarget := func(target string) string {
+		if !mountedLate(target) {
 			return target
 		}
 		return strings.Repeat(linksTarget+"/"+rootLink, (depth+1)/2) + target // each repetition adds two levels
 	}
 	binds = []Mount{{Source: links, Target: linksTarget, ReadOnly: true}}
 	for _, m := range l.mounts {
-		m.Target = detour(m.Target)
+		m.Target = lateTarget(m.Target)
 		binds = append(binds, m)
 	}
 	for _, target := range l.tmpfs {
-		tmpfs = append(tmpfs, detour(target))
+		tmpfs = append(tmpfs, lateTarget(target))
 	}
 	return binds, tmpfs
 }

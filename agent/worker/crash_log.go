@@ -49,16 +49,16 @@ type crashedContainer struct {
 // captureCrashLog reads a container's last output before it is removed. It returns nil for a
 // container that is only being stopped on request.
 func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
-	l := &crashedContainer{container: c, died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
-	l.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation, Node: w.cfg.Node, Ended: l.killed}
-	if !l.died {
+	crashed := &crashedContainer{container: c, died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
+	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation, Node: w.cfg.Node, Ended: crashed.killed}
+	if !crashed.died {
 		if row == nil || row.Desired != fsm.Running || !isNewer(versionOfRow(row), versionOf(c)) {
 			return nil
 		}
-		l.log.How = row.Reason
+		crashed.log.How = row.Reason
 	}
 	if w.cfg.WordsDir == "" {
-		return l
+		return crashed
 	}
 	ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 	defer cancel()
@@ -66,8 +66,8 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines}, &text); err != nil {
 		w.log.Warn("failed to read crash log", "service", k.service, "number", k.number, "reason", err)
 	}
-	l.log.Text = lastBytes(text.String(), crashLogSize)
-	return l
+	crashed.log.Text = lastBytes(text.String(), crashLogSize)
+	return crashed
 }
 
 // lastBytes returns at most the last n bytes of text, starting at a line boundary if there is one.
@@ -76,31 +76,31 @@ func lastBytes(text string, n int) string {
 		return text
 	}
 	text = text[len(text)-n:]
-	if _, whole, ok := strings.Cut(text, "\n"); ok && whole != "" {
-		return whole
+	if _, fullLines, ok := strings.Cut(text, "\n"); ok && fullLines != "" {
+		return fullLines
 	}
 	return text
 }
 
 // recordCrash saves the crash log of a removed container and reports its exit in an event. By now
 // it is known whether the container exited before it was killed.
-func (w *Worker) recordCrash(ctx context.Context, k rowKey, m *rowState, l *crashedContainer) {
+func (w *Worker) recordCrash(ctx context.Context, k rowKey, state *rowState, crashed *crashedContainer) {
 	w.mu.Lock()
-	d := w.exits[l.container.ID]
+	exit := w.exits[crashed.container.ID]
 	w.mu.Unlock()
-	if !l.died && d.exitedBefore(l.killed) {
-		l.container, l.died = d.applyTo(l.container), true
+	if !crashed.died && exit.exitedBefore(crashed.killed) {
+		crashed.container, crashed.died = exit.applyTo(crashed.container), true
 	}
-	if l.died {
-		l.log.How = exitReason(l.container)
-		if m.exitReported != versionOf(l.container) {
-			w.reportExit(ctx, k, l.container)
+	if crashed.died {
+		crashed.log.How = exitReason(crashed.container)
+		if state.exitReported != versionOf(crashed.container) {
+			w.reportExit(ctx, k, crashed.container)
 		}
 	}
 	if w.cfg.WordsDir == "" {
 		return
 	}
-	if err := w.saveCrashLog(l.log); err != nil {
+	if err := w.saveCrashLog(crashed.log); err != nil {
 		w.log.Warn("failed to save crash log", "service", k.service, "number", k.number, "reason", err)
 	}
 }
@@ -126,14 +126,14 @@ func (w *Worker) pruneCrashLogs() error {
 	if err != nil || len(list) <= maxCrashLogs {
 		return err
 	}
-	age := func(e os.DirEntry) int64 {
+	modTime := func(e os.DirEntry) int64 {
 		info, err := e.Info()
 		if err != nil {
 			return 0 // removed in the meantime
 		}
 		return info.ModTime().UnixNano()
 	}
-	slices.SortFunc(list, func(a, b os.DirEntry) int { return cmp.Compare(age(a), age(b)) })
+	slices.SortFunc(list, func(a, b os.DirEntry) int { return cmp.Compare(modTime(a), modTime(b)) })
 	for _, e := range list[:len(list)-maxCrashLogs] {
 		if err := os.Remove(filepath.Join(w.cfg.WordsDir, e.Name())); err != nil && !os.IsNotExist(err) {
 			return err
@@ -197,8 +197,8 @@ func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	why := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
-	if _, err := w.proposer.Propose(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service, Number: k.number, Node: w.cfg.Node, Reason: why}); err != nil {
+	reason := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
+	if _, err := w.proposer.Propose(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service, Number: k.number, Node: w.cfg.Node, Reason: reason}); err != nil {
 		w.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
 	}
 }

@@ -41,22 +41,22 @@ const (
 var errSuperseded = errors.New("superseded by a newer desired state")
 
 // startOperation starts an operation for a row. The caller holds w.mu.
-func (w *Worker) startOperation(ctx context.Context, k rowKey, m *rowState, row *fsm.Container, t passSnapshot, a rowAction) {
+func (w *Worker) startOperation(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, snap passSnapshot, a rowAction) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	m.op = &rowOperation{verb: a.verb, starts: a.run, version: m.version, cancel: cancel}
+	state.op = &rowOperation{verb: a.verb, starts: a.run, version: state.version, cancel: cancel}
 	w.running++
 	if a.run {
 		w.starts++
 	}
 	var revision fsm.Revision // the row's own revision; the service may have a newer one
 	if row != nil {
-		sv, _ := t.view.Service(row.Service)
+		sv, _ := snap.view.Service(row.Service)
 		revision = sv.RevisionOf(*row)
 	}
 	w.ops.Go(func() {
-		err := w.adoptVolumes(ctx, t.present[k])
+		err := w.adoptVolumes(ctx, snap.present[k])
 		if err == nil {
-			err = w.execute(ctx, k, m, row, revision, a)
+			err = w.execute(ctx, k, state, row, revision, a)
 		}
 		cause := context.Cause(ctx)
 		cancel(nil)
@@ -67,25 +67,25 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, m *rowState, row 
 		if a.run {
 			w.starts--
 		}
-		m.op = nil
-		w.recordOutcome(k, m, a, err, cause)
+		state.op = nil
+		w.recordOutcome(k, state, a, err, cause)
 		w.wake()
 	})
 }
 
 // recordOutcome records the result of an operation. It logs the first failure and the recovery.
-func (w *Worker) recordOutcome(k rowKey, m *rowState, a rowAction, err, cause error) {
+func (w *Worker) recordOutcome(k rowKey, state *rowState, a rowAction, err, cause error) {
 	switch {
-	case err == nil && m.failures > 0:
-		w.log.Info("container operation succeeded after retries", "service", k.service, "number", k.number, "action", string(a.verb), "failures", m.failures)
+	case err == nil && state.failures > 0:
+		w.log.Info("container operation succeeded after retries", "service", k.service, "number", k.number, "action", string(a.verb), "failures", state.failures)
 		fallthrough
 	case err == nil:
-		m.failures, m.notBefore = 0, time.Time{}
+		state.failures, state.notBefore = 0, time.Time{}
 	case cause != nil: // superseded, or the node is shutting down
 	default:
-		m.failures++
-		m.notBefore = time.Now().Add(backoff(m.failures))
-		if m.failures == 1 {
+		state.failures++
+		state.notBefore = time.Now().Add(backoff(state.failures))
+		if state.failures == 1 {
 			w.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number, "action", string(a.verb), "reason", err)
 		}
 	}
@@ -93,10 +93,10 @@ func (w *Worker) recordOutcome(k rowKey, m *rowState, a rowAction, err, cause er
 
 // execute performs the steps of an action in order and stops at the first failure, so that only
 // completed work is reported.
-func (w *Worker) execute(ctx context.Context, k rowKey, m *rowState, row *fsm.Container, revision fsm.Revision, a rowAction) error {
+func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, revision fsm.Revision, a rowAction) error {
 	observed := a.report
 	if a.verb == verbReport && observed != nil && !a.stopsAnonymousVolumes() {
-		if err := w.reportObserved(ctx, m, *observed); err != nil {
+		if err := w.reportObserved(ctx, state, *observed); err != nil {
 			return err
 		}
 		observed = nil
@@ -108,11 +108,11 @@ func (w *Worker) execute(ctx context.Context, k rowKey, m *rowState, row *fsm.Co
 	var crashed []*crashedContainer
 	var clearErr error
 	var clearing sync.WaitGroup
-	clearing.Go(func() { crashed, clearErr = w.removeOldContainers(ctx, k, m, row, a, grace) })
+	clearing.Go(func() { crashed, clearErr = w.removeOldContainers(ctx, k, state, row, a, grace) })
 	cleared := func() error { clearing.Wait(); return clearErr }
 	defer func() { // even if the replacement does not start
 		for _, l := range crashed {
-			w.recordCrash(ctx, k, m, l)
+			w.recordCrash(ctx, k, state, l)
 		}
 	}()
 	if !w.canCreateConcurrently(row, a) && cleared() != nil {
@@ -120,16 +120,16 @@ func (w *Worker) execute(ctx context.Context, k rowKey, m *rowState, row *fsm.Co
 	}
 	if a.run {
 		var err error
-		if observed, err = w.startContainer(ctx, m, *row, revision, cleared, w.canStartWhenPortFree(*row, a)); err != nil {
+		if observed, err = w.startContainer(ctx, state, *row, revision, cleared, w.canStartWhenPortFree(*row, a)); err != nil {
 			return err
 		}
 		if a.localRestart {
-			w.recordLocalRestart(m, *row, observed)
+			w.recordLocalRestart(state, *row, observed)
 			observed = nil // there is no leader; a later pass reports it
 		}
 	}
 	if observed != nil {
-		if err := w.reportObserved(ctx, m, *observed); err != nil {
+		if err := w.reportObserved(ctx, state, *observed); err != nil {
 			return err
 		}
 	}
@@ -160,9 +160,9 @@ func (w *Worker) canStartWhenPortFree(row fsm.Container, a rowAction) bool {
 }
 
 // recordLocalRestart records a restart without a leader and doubles the delay before the next one.
-func (w *Worker) recordLocalRestart(m *rowState, row fsm.Container, observed *fsm.Observe) {
-	m.localRestartAt = time.Now().Add(min(minLocalRestartDelay<<min(m.localRestarts, 10), maxLocalRestartDelay))
-	m.localRestarts++
+func (w *Worker) recordLocalRestart(state *rowState, row fsm.Container, observed *fsm.Observe) {
+	state.localRestartAt = time.Now().Add(min(minLocalRestartDelay<<min(state.localRestarts, 10), maxLocalRestartDelay))
+	state.localRestarts++
 	if w.cfg.Moved != nil && observed.Phase == fsm.Running {
 		w.cfg.Moved(row, observed.LocalAddr)
 	}
@@ -170,9 +170,9 @@ func (w *Worker) recordLocalRestart(m *rowState, row fsm.Container, observed *fs
 
 // removeOldContainers kills and stops the containers that an action names, and returns those that
 // had crashed or were unhealthy.
-func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, m *rowState, row *fsm.Container, a rowAction, grace time.Duration) (crashed []*crashedContainer, err error) {
+func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, a rowAction, grace time.Duration) (crashed []*crashedContainer, err error) {
 	logOnce := func(what string, c Container) {
-		if m.failures == 0 {
+		if state.failures == 0 {
 			w.logRemoval(k, c, what, a.reason)
 		}
 	}
@@ -218,7 +218,7 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) err
 
 // reportObserved proposes a report. A refusal means that the report is stale, and the view shows
 // what to do once it has caught up.
-func (w *Worker) reportObserved(ctx context.Context, m *rowState, o fsm.Observe) error {
+func (w *Worker) reportObserved(ctx context.Context, state *rowState, o fsm.Observe) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	_, err := w.proposer.Propose(ctx, o)
@@ -230,9 +230,9 @@ func (w *Worker) reportObserved(ctx context.Context, m *rowState, o fsm.Observe)
 	default:
 		return fmt.Errorf("report %s/%d as %s: %w", o.Service, o.Number, o.Phase, err)
 	}
-	m.sent, m.sentAt = o, time.Now()
+	state.sent, state.sentAt = o, time.Now()
 	if o.Phase == fsm.Stopped && err == nil {
-		m.exitReason, m.exitReported = o.Reason, rowVersion{o.Created, o.Generation}
+		state.exitReason, state.exitReported = o.Reason, rowVersion{o.Created, o.Generation}
 	}
 	return nil
 }

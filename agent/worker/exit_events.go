@@ -29,23 +29,23 @@ type exitEvent struct {
 func (w *Worker) recordEvent(e Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	d := w.exits[e.ID]
+	exit := w.exits[e.ID]
 	switch e.Kind {
 	case "oom":
-		d.oom = true
+		exit.oom = true
 	case "die":
 		code, err := strconv.Atoi(e.Labels["exitCode"])
 		if err != nil {
 			code = -1
 		}
-		d.at, d.code = e.At, code
+		exit.at, exit.code = e.At, code
 	case "start":
 		delete(w.exits, e.ID)
 		return
 	default:
 		return
 	}
-	w.exits[e.ID] = d
+	w.exits[e.ID] = exit
 }
 
 // exitedBefore reports whether the container had exited before the worker killed it. SIGKILL gives
@@ -69,23 +69,23 @@ func (w *Worker) markDying(list []Container, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	kept := map[string]exitEvent{}
-	for id, d := range w.exits {
-		if !d.at.IsZero() && now.Sub(d.at) < exitEventRetention {
-			kept[id] = d
+	for id, exit := range w.exits {
+		if !exit.at.IsZero() && now.Sub(exit.at) < exitEventRetention {
+			kept[id] = exit
 		}
 	}
 	for i := range list {
 		c := &list[i]
-		d, hasEvent := w.exits[c.ID]
+		exit, hasEvent := w.exits[c.ID]
 		if !hasEvent || !c.alive() {
 			continue
 		}
-		if d.at.IsZero() {
-			kept[c.ID] = d // out of memory, but still running
+		if exit.at.IsZero() {
+			kept[c.ID] = exit // out of memory, but still running
 			continue
 		}
-		if now.Sub(d.at) < exitEventWindow {
-			*c = d.applyTo(*c)
+		if now.Sub(exit.at) < exitEventWindow {
+			*c = exit.applyTo(*c)
 		}
 	}
 	w.exits = kept

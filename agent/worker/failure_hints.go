@@ -51,15 +51,15 @@ func hintFromLog(output string) string {
 			return failed[1] + ": check entrypoint and command"
 		}
 		line := strings.ToLower(lines[i])
-		for _, w := range knownFailures {
-			if !strings.Contains(line, w.text) {
+		for _, failure := range knownFailures {
+			if !strings.Contains(line, failure.text) {
 				continue
 			}
-			at := quotedPath.FindStringSubmatch(lines[i])
-			if at == nil || w.hint != hintReadOnly && w.hint != hintOwnInit || path.Dir(at[1]) == "/" {
-				return w.hint
+			quoted := quotedPath.FindStringSubmatch(lines[i])
+			if quoted == nil || failure.hint != hintReadOnly && failure.hint != hintOwnInit || path.Dir(quoted[1]) == "/" {
+				return failure.hint
 			}
-			return "the root file system is read-only: set tmpfs: [" + path.Dir(at[1]) + "] to allow writes there, or read_only: false for everywhere"
+			return "the root file system is read-only: set tmpfs: [" + path.Dir(quoted[1]) + "] to allow writes there, or read_only: false for everywhere"
 		}
 	}
 	return ""

@@ -69,8 +69,8 @@ func (w *Worker) sweepFiles(list []Container, busy map[rowKey]bool) {
 	}
 	for _, f := range dirs {
 		needed := slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
-		for k, is := range busy {
-			needed = needed || is && strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
+		for k, isBusy := range busy {
+			needed = needed || isBusy && strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
 		}
 		if !needed {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(w.cfg.FilesDir, f.Name())))

@@ -52,9 +52,9 @@ type volumeAdopter interface {
 func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout) // a longer copy continues, and the next attempt waits for it
 	defer cancel()
-	adopter, can := w.engine.(volumeAdopter)
+	adopter, canAdopt := w.engine.(volumeAdopter)
 	for _, c := range present {
-		if can && c.AnonymousVolumes && c.hasExited() {
+		if canAdopt && c.AnonymousVolumes && c.hasExited() {
 			if err := adopter.AdoptVolumes(ctx, c.ID); err != nil {
 				return err
 			}
@@ -77,16 +77,16 @@ type volumeSweeper struct {
 
 // sweepImageVolumes frees the image volumes of rows that this node no longer has. It runs within a
 // pass, so no container starts between the decision and the rename into the trash.
-func (w *Worker) sweepImageVolumes(t passSnapshot, busy map[rowKey]bool) {
-	if w.cfg.VolumeDir == "" || t.now.Before(w.sweeper.next) || w.sweeper.busy.Load() {
+func (w *Worker) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
+	if w.cfg.VolumeDir == "" || snap.now.Before(w.sweeper.next) || w.sweeper.busy.Load() {
 		return
 	}
-	w.sweeper.next = t.now.Add(volumeSweepInterval)
+	w.sweeper.next = snap.now.Add(volumeSweepInterval)
 	dir := filepath.Join(w.cfg.VolumeDir, imageVolumesDir, w.cfg.Node)
-	expired, err := expireImageVolumes(dir, t.now, func(k rowKey) bool {
-		_, exists := t.view.Service(k.service)
-		stopped := exists && len(t.view.Rows(k.service)) == 0
-		return stopped || t.row(k) != nil || len(t.present[k]) > 0 || busy[k]
+	expired, err := expireImageVolumes(dir, snap.now, func(k rowKey) bool {
+		_, exists := snap.view.Service(k.service)
+		stopped := exists && len(snap.view.Rows(k.service)) == 0
+		return stopped || snap.row(k) != nil || len(snap.present[k]) > 0 || busy[k]
 	})
 	for _, k := range expired {
 		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service, "number", k.number, "unused_for", imageVolumeRetention)
@@ -157,10 +157,10 @@ func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 	if err := os.MkdirAll(trash, 0o700); err != nil {
 		return false, err
 	}
-	bin, err := os.MkdirTemp(trash, "")
+	trashEntry, err := os.MkdirTemp(trash, "")
 	if err != nil {
 		return false, err
 	}
-	err = os.Rename(dir, filepath.Join(bin, "row"))
+	err = os.Rename(dir, filepath.Join(trashEntry, "row"))
 	return err == nil, err
 }

@@ -102,7 +102,7 @@ func sortedKeys[A, B any](a map[rowKey]A, b map[rowKey]B) []rowKey {
 		keys = append(keys, k)
 	}
 	for k := range b {
-		if _, twice := a[k]; !twice {
+		if _, inBoth := a[k]; !inBoth {
 			keys = append(keys, k)
 		}
 	}

@@ -22,8 +22,8 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 	defer w.trackOneOff(id, row.Service)()
 	spec, err := w.prepareSpecAs(ctx, row, revision, replica)
 	if err != nil {
-		if v := w.classifyStartError(ctx, row, err); !v.retry {
-			err = fmt.Errorf("%s", v.reason)
+		if failure := w.classifyStartError(ctx, row, err); !failure.retry {
+			err = fmt.Errorf("%s", failure.reason)
 		}
 		return 0, err
 	}

@@ -83,23 +83,23 @@ func planOrphans(in planInput) rowAction {
 
 // splitContainers splits a row's containers into the current version and the others, live or
 // exited. A container that is being removed counts as live, because it may still hold its port.
-func (in planInput) splitContainers() (current *Container, living, ended []Container) {
+func (in planInput) splitContainers() (current *Container, live, exited []Container) {
 	for _, c := range in.present {
 		switch {
 		case current == nil && versionOf(c) == versionOfRow(in.row):
 			current = &c
 		case c.alive() || c.State == stateRemoving:
-			living = append(living, c)
+			live = append(live, c)
 		default:
-			ended = append(ended, c)
+			exited = append(exited, c)
 		}
 	}
-	return current, living, ended
+	return current, live, exited
 }
 
 func planStop(in planInput) rowAction {
-	current, living, ended := in.splitContainers()
-	a := rowAction{verb: verbStop, reason: "stop requested", kill: living, sweep: ended}
+	current, live, exited := in.splitContainers()
+	a := rowAction{verb: verbStop, reason: "stop requested", kill: live, sweep: exited}
 	switch {
 	case current == nil:
 	case current.State == statePaused || !current.alive():
@@ -107,20 +107,20 @@ func planStop(in planInput) rowAction {
 	default:
 		a.stop = []Container{*current}
 	}
-	why := in.state.exitReason
-	if why == "" {
-		why = "stopped as requested"
+	reason := in.state.exitReason
+	if reason == "" {
+		reason = "stopped as requested"
 	}
 	if in.row.Observed != fsm.Stopped {
-		a.report = in.observation(fsm.Stopped, why)
+		a.report = in.observation(fsm.Stopped, reason)
 	}
 	return a.dropIfIdle(in)
 }
 
 func planRow(in planInput) rowAction {
-	r, m := in.row, in.state
-	current, living, ended := in.splitContainers()
-	a := rowAction{verb: verbReap, reason: "outdated generation", kill: living, sweep: ended}
+	r, state := in.row, in.state
+	current, live, exited := in.splitContainers()
+	a := rowAction{verb: verbReap, reason: "outdated generation", kill: live, sweep: exited}
 	if current != nil && current.State == stateCreated && beforeRunning(r.Observed) {
 		// A daemon exited between creating and starting it.
 		a.kill, current = append(a.kill, *current), nil
@@ -135,7 +135,7 @@ func planRow(in planInput) rowAction {
 		a.verb, a.report = verbReport, in.observation(fsm.Stopped, exitReason(*current))
 	case current.hasExited():
 		// Already reported. It is kept for its logs until the next generation.
-	case r.Observed == fsm.Stopped || m.exitReason != "":
+	case r.Observed == fsm.Stopped || state.exitReason != "":
 		a.kill = append(a.kill, *current)
 		a.reason = "this generation was reported as stopped; waiting for the leader to start the next one"
 	case r.Observed != fsm.Running || r.LocalAddr != current.Addr && current.State == stateRunning:
@@ -147,28 +147,28 @@ func planRow(in planInput) rowAction {
 
 // planMissing handles a row that has no container of its current version.
 func planMissing(in planInput, a rowAction) rowAction {
-	r, m := in.row, in.state
-	why := ""
+	r, state := in.row, in.state
+	reason := ""
 	switch {
 	case r.Observed == fsm.Stopped:
 		return a
-	case m.exitReason == "" && in.restartsLocally():
+	case state.exitReason == "" && in.restartsLocally():
 		return a.asLocalRestart(in)
-	case m.exitReason != "":
-		why = m.exitReason
-	case r.Observed == fsm.Running || m.started:
-		why = "removed externally"
+	case state.exitReason != "":
+		reason = state.exitReason
+	case r.Observed == fsm.Running || state.started:
+		reason = "removed externally"
 	case r.Desired == fsm.Draining:
-		why = "drained before it was started"
+		reason = "drained before it was started"
 	}
 	switch {
-	case why != "":
-		a.verb, a.report = verbReport, in.observation(fsm.Stopped, why)
-	case m.portTakenReason != "" && !r.PortTaken:
-		a.verb, a.report = verbReport, in.observation(r.Observed, m.portTakenReason)
+	case reason != "":
+		a.verb, a.report = verbReport, in.observation(fsm.Stopped, reason)
+	case state.portTakenReason != "" && !r.PortTaken:
+		a.verb, a.report = verbReport, in.observation(r.Observed, state.portTakenReason)
 		a.report.PortTaken = true
-	case m.portTakenReason != "" && in.now.Before(m.portRetryAt):
-		a.recheckAt = m.portRetryAt
+	case state.portTakenReason != "" && in.now.Before(state.portRetryAt):
+		a.recheckAt = state.portRetryAt
 	case in.blocked:
 		// The blocking container is being stopped, and its exit triggers the next pass.
 	default:
@@ -230,17 +230,17 @@ func (c Container) hasExited() bool { return !c.alive() || c.State == stateDying
 
 // exitReason describes in one line how a container exited.
 func exitReason(c Container) string {
-	what := fmt.Sprintf("exit code %d", c.ExitCode)
+	reason := fmt.Sprintf("exit code %d", c.ExitCode)
 	switch {
 	case c.State == stateRemoving:
-		what = "removed externally"
+		reason = "removed externally"
 	case c.State == stateCreated:
-		what = "never started"
+		reason = "never started"
 	case c.ExitCode < 0:
-		what = "exited"
+		reason = "exited"
 	}
 	if c.Reason != "" {
-		what += ": " + c.Reason
+		reason += ": " + c.Reason
 	}
-	return what
+	return reason
 }

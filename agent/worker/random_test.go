@@ -34,14 +34,14 @@ func (e invariantEngine) Run(ctx context.Context, s worker.Spec) (worker.Contain
 func (e invariantEngine) check() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	living := map[string]string{}
+	live := map[string]string{}
 	for _, b := range e.containers {
 		id := b.Labels[worker.LabelNumber]
-		if other, twice := living[id]; twice && holdsPort(b.Container) {
+		if other, twice := live[id]; twice && holdsPort(b.Container) {
 			e.h.t.Errorf("number %s is held by %s and %s", id, other, b.Name)
 		}
 		if holdsPort(b.Container) {
-			living[id] = b.Name
+			live[id] = b.Name
 		}
 	}
 	for name, n := range e.started {

@@ -47,28 +47,28 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	list = w.reconcileTasks(ctx, list)
 	w.markDying(list, time.Now())
 	w.addHints(ctx, list)
-	t := w.takeSnapshot(list)
-	t.stopping = stopping
+	snap := w.takeSnapshot(list)
+	snap.stopping = stopping
 	w.metrics.recordPass(len(list))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	wait := w.cfg.Interval
 	settled := true
-	for _, k := range sortedKeys(t.rows, t.present) {
-		at, done := w.reconcileRow(ctx, k, t, busy[k])
+	for _, k := range sortedKeys(snap.rows, snap.present) {
+		at, done := w.reconcileRow(ctx, k, snap, busy[k])
 		settled = settled && done
 		if !at.IsZero() {
-			wait = min(wait, max(at.Sub(t.now), passGap))
+			wait = min(wait, max(at.Sub(snap.now), passGap))
 		}
 	}
-	w.reconcileSpares(ctx, t, spares)
-	w.sweepImageVolumes(t, busy)
+	w.reconcileSpares(ctx, snap, spares)
+	w.sweepImageVolumes(snap, busy)
 	w.pruneRowStates(func(k rowKey) bool {
-		_, wanted := t.rows[k]
-		return wanted || len(t.present[k]) > 0
+		_, wanted := snap.rows[k]
+		return wanted || len(snap.present[k]) > 0
 	})
 	if settled && !w.Ready() {
-		w.log.Info("initial reconciliation complete", "rows", len(t.rows))
+		w.log.Info("initial reconciliation complete", "rows", len(snap.rows))
 		close(w.reconciled)
 	}
 	return wait, nil
@@ -78,8 +78,8 @@ func (w *Worker) busyRows() map[rowKey]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	busy := map[rowKey]bool{}
-	for k, m := range w.rowStates {
-		busy[k] = m.op != nil
+	for k, state := range w.rowStates {
+		busy[k] = state.op != nil
 	}
 	for k := range w.activeTasks {
 		busy[rowKey{k.service, 0}] = true
@@ -102,13 +102,13 @@ func (w *Worker) listContainers(ctx context.Context) ([]Container, error) {
 
 // takeSnapshot reads the view after the listing, so that rows are never older than the containers.
 func (w *Worker) takeSnapshot(list []Container) passSnapshot {
-	t := passSnapshot{view: w.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list), neededPorts: map[int]bool{}, now: time.Now()}
-	for _, r := range t.view.RowsOn(w.cfg.Node) {
+	snap := passSnapshot{view: w.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list), neededPorts: map[int]bool{}, now: time.Now()}
+	for _, r := range snap.view.RowsOn(w.cfg.Node) {
 		k := rowKey{r.Service, r.Number}
-		t.rows[k] = r
-		t.neededPorts[r.Port] = true
+		snap.rows[k] = r
+		snap.neededPorts[r.Port] = true
 	}
-	return t
+	return snap
 }
 
 func (s passSnapshot) row(k rowKey) *fsm.Container {
@@ -143,36 +143,36 @@ func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 
 // reconcileRow plans one row and starts the operation that it needs. It returns when to check the
 // row again, and whether Ready has nothing left to wait for.
-func (w *Worker) reconcileRow(ctx context.Context, k rowKey, t passSnapshot, wasBusy bool) (at time.Time, settled bool) {
-	m, row := w.rowState(k), t.row(k)
-	if m.op != nil {
-		if m.op.superseded(row) {
-			m.op.cancel(errSuperseded)
+func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, wasBusy bool) (at time.Time, settled bool) {
+	state, row := w.rowState(k), snap.row(k)
+	if state.op != nil {
+		if state.op.superseded(row) {
+			state.op.cancel(errSuperseded)
 		}
-		return time.Time{}, !blocksReady(m.op.verb)
+		return time.Time{}, !blocksReady(state.op.verb)
 	}
 	if wasBusy {
 		w.wake()
 		return time.Time{}, false
 	}
-	m.syncWithRow(row)
-	w.trackOrphans(k, m, row, t)
+	state.syncWithRow(row)
+	w.trackOrphans(k, state, row, snap)
 	a := planAction(planInput{
-		row: row, present: t.present[k], state: *m, neededPorts: t.neededPorts,
-		blocked: t.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: t.now,
+		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
+		blocked: snap.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: snap.now,
 		leaderless: w.cfg.Alone != nil && w.cfg.Alone(),
 	})
 	if a.verb == verbNone {
-		w.logAdopted(k, m, row, t)
+		w.logAdopted(k, state, row, snap)
 		return a.recheckAt, true
 	}
-	if t.now.Before(m.notBefore) {
-		return m.notBefore, a.verb != verbReap
+	if snap.now.Before(state.notBefore) {
+		return state.notBefore, a.verb != verbReap
 	}
 	if w.running >= maxOperations || a.run && w.starts >= maxStarts {
 		return time.Time{}, !blocksReady(a.verb) // the end of an operation triggers the next pass
 	}
-	w.startOperation(ctx, k, m, row, t, a)
+	w.startOperation(ctx, k, state, row, snap, a)
 	return a.recheckAt, !blocksReady(a.verb)
 }
 
@@ -181,27 +181,27 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, t passSnapshot, was
 func blocksReady(v actionVerb) bool { return v == verbReap || v == verbReport }
 
 // logAdopted logs, once, a container that was already running at startup.
-func (w *Worker) logAdopted(k rowKey, m *rowState, row *fsm.Container, t passSnapshot) {
-	if row == nil || w.Ready() || m.adopted || m.started {
+func (w *Worker) logAdopted(k rowKey, state *rowState, row *fsm.Container, snap passSnapshot) {
+	if row == nil || w.Ready() || state.adopted || state.started {
 		return
 	}
-	for _, c := range t.present[k] {
+	for _, c := range snap.present[k] {
 		if c.alive() {
-			m.adopted = true
+			state.adopted = true
 			w.log.Info("container adopted", "service", k.service, "number", k.number, "generation", row.Generation, "phase", row.Observed)
 		}
 	}
 }
 
 // trackOrphans records since when a container has had no row, and logs each change.
-func (w *Worker) trackOrphans(k rowKey, m *rowState, row *fsm.Container, t passSnapshot) {
-	orphans := row == nil && slices.ContainsFunc(t.present[k], Container.alive)
+func (w *Worker) trackOrphans(k rowKey, state *rowState, row *fsm.Container, snap passSnapshot) {
+	orphans := row == nil && slices.ContainsFunc(snap.present[k], Container.alive)
 	switch {
-	case orphans && m.orphanSince.IsZero():
-		m.orphanSince = t.now
-		w.log.Info("container is no longer assigned to this node and will be stopped", "service", k.service, "number", k.number, "reason", t.orphanReason(k))
-	case !orphans && !m.orphanSince.IsZero():
-		m.orphanSince = time.Time{}
+	case orphans && state.orphanSince.IsZero():
+		state.orphanSince = snap.now
+		w.log.Info("container is no longer assigned to this node and will be stopped", "service", k.service, "number", k.number, "reason", snap.orphanReason(k))
+	case !orphans && !state.orphanSince.IsZero():
+		state.orphanSince = time.Time{}
 		if row != nil {
 			w.log.Info("container is assigned to this node again", "service", k.service, "number", k.number, "generation", row.Generation)
 		}

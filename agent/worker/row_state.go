@@ -69,18 +69,18 @@ func (o *rowOperation) superseded(row *fsm.Container) bool {
 
 // pruneRowStates drops the state of rows that are neither live nor busy.
 func (w *Worker) pruneRowStates(live func(rowKey) bool) {
-	for k, m := range w.rowStates {
-		if m.op == nil && !live(k) {
+	for k, state := range w.rowStates {
+		if state.op == nil && !live(k) {
 			delete(w.rowStates, k)
 		}
 	}
 }
 
 func (w *Worker) rowState(k rowKey) *rowState {
-	m := w.rowStates[k]
-	if m == nil {
-		m = &rowState{}
-		w.rowStates[k] = m
+	state := w.rowStates[k]
+	if state == nil {
+		state = &rowState{}
+		w.rowStates[k] = state
 	}
-	return m
+	return state
 }

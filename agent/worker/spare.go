@@ -56,12 +56,12 @@ func withoutSpares(list []Container) (others, spares []Container) {
 
 // reconcileSpares removes one unneeded spare, or creates one if no other operation is in progress.
 // The caller holds w.mu.
-func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing []Container) {
+func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existing []Container) {
 	if w.cfg.Spare == nil || w.spares.busy.Load() {
 		return
 	}
 	wanted := map[string]fsm.Container{}
-	for _, row := range t.rows {
+	for _, row := range snap.rows {
 		if !beforeRunning(row.Observed) { // otherwise it is about to use its spare
 			row.Generation++
 		}
@@ -80,11 +80,11 @@ func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing [
 		switch {
 		case !row.Status:
 		case !known:
-			w.spares.due[name] = spareDue{at: t.now.Add(spareAfter)}
-		case w.running > 0 || t.now.Before(due.at):
+			w.spares.due[name] = spareDue{at: snap.now.Add(spareAfter)}
+		case w.running > 0 || snap.now.Before(due.at):
 		case !due.tried || !slices.ContainsFunc(existing, func(c Container) bool { return c.Name == name }):
-			w.spares.due[name] = spareDue{t.now.Add(spareRetry), true}
-			sv, _ := t.view.Service(row.Service)
+			w.spares.due[name] = spareDue{snap.now.Add(spareRetry), true}
+			sv, _ := snap.view.Service(row.Service)
 			w.runSpareOp(name, func() error { return w.createSpare(ctx, name, row, sv.RevisionOf(row)) })
 			return
 		}
@@ -95,14 +95,14 @@ func (w *Worker) reconcileSpares(ctx context.Context, t passSnapshot, existing [
 // That includes spares that no longer exist, so that the engine forgets them too.
 func (s *spareTracker) findUnneeded(wanted map[string]fsm.Container, existing []Container) string {
 	for _, c := range existing {
-		if _, is := wanted[c.Name]; !is || c.State != stateCreated {
+		if _, isWanted := wanted[c.Name]; !isWanted || c.State != stateCreated {
 			return c.Name
 		}
 	}
 	for name, due := range s.due {
-		if _, is := wanted[name]; !is && due.tried {
+		if _, isWanted := wanted[name]; !isWanted && due.tried {
 			return name
-		} else if !is {
+		} else if !isWanted {
 			delete(s.due, name)
 		}
 	}

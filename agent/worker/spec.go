@@ -68,7 +68,7 @@ func (e mountNotAllowedError) Error() string {
 // containerEnv returns the spec's variables, followed by those that identify the container. In the
 // spec's values, ${ORCH_PROXY} expands to the address of the node's proxy, through which a
 // container reaches every service in the cluster.
-func containerEnv(row fsm.Container, own map[string]string, proxy string) []string {
+func containerEnv(row fsm.Container, specEnv map[string]string, proxy string) []string {
 	identity := []string{
 		"ORCH_GENERATION=" + fmt.Sprint(row.Generation),
 		"ORCH_NODE=" + row.Node,
@@ -77,9 +77,9 @@ func containerEnv(row fsm.Container, own map[string]string, proxy string) []stri
 		"ORCH_SERVICE=" + row.Service,
 	}
 	var env []string
-	for k, v := range own {
-		ours := slices.ContainsFunc(identity, func(s string) bool { return strings.HasPrefix(s, k+"=") })
-		if !ours {
+	for k, v := range specEnv {
+		reserved := slices.ContainsFunc(identity, func(s string) bool { return strings.HasPrefix(s, k+"=") })
+		if !reserved {
 			env = append(env, k+"="+strings.ReplaceAll(v, "${ORCH_PROXY}", proxy))
 		}
 	}

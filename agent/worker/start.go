@@ -12,7 +12,7 @@ import (
 
 // startContainer starts a row's container and returns the state to report. An error means that the
 // engine did not respond, so the row's state is unknown.
-func (w *Worker) startContainer(ctx context.Context, m *rowState, row fsm.Container, revision fsm.Revision, waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
+func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Container, revision fsm.Revision, waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
 	observed := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: row.Observed}
 	spec, err := w.prepareSpec(ctx, row, revision)
 	var c Container
@@ -24,7 +24,7 @@ func (w *Worker) startContainer(ctx context.Context, m *rowState, row fsm.Contai
 		return nil, err
 	}
 	if err == nil {
-		m.started, m.portTakenReason = true, ""
+		state.started, state.portTakenReason = true, ""
 		w.log.Info("container started", "service", row.Service, "number", row.Number, "generation", row.Generation, "port", row.Port)
 		observed.Phase, observed.LocalAddr = fsm.Running, c.Addr
 		if w.views.View().AtLevel() >= 4 {
@@ -38,19 +38,19 @@ func (w *Worker) startContainer(ctx context.Context, m *rowState, row fsm.Contai
 		}
 		return observed, nil
 	}
-	switch why := w.classifyStartError(ctx, row, err); {
-	case why.retry:
+	switch failure := w.classifyStartError(ctx, row, err); {
+	case failure.retry:
 		return nil, err
-	case why.portTaken:
-		again := m.portTakenReason == why.reason
-		m.portTakenReason, m.portRetryAt = why.reason, time.Now().Add(portRetry)
-		observed.PortTaken, observed.Reason = true, why.reason
-		if again {
+	case failure.portTaken:
+		alreadyLogged := state.portTakenReason == failure.reason
+		state.portTakenReason, state.portRetryAt = failure.reason, time.Now().Add(portRetry)
+		observed.PortTaken, observed.Reason = true, failure.reason
+		if alreadyLogged {
 			return observed, nil
 		}
 	default:
-		m.exitReason = truncateReason(why.reason)
-		observed.Phase, observed.Reason = fsm.Stopped, m.exitReason
+		state.exitReason = truncateReason(failure.reason)
+		observed.Phase, observed.Reason = fsm.Stopped, state.exitReason
 	}
 	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation, "reason", observed.Reason)
 	return observed, nil
@@ -96,9 +96,9 @@ func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revisio
 	}
 	ctx, cancel := context.WithTimeout(ctx, imageWait)
 	defer cancel()
-	id, why, err := w.cfg.Image(ctx, revision)
-	if why != "" {
-		return noImageError(why)
+	id, reason, err := w.cfg.Image(ctx, revision)
+	if reason != "" {
+		return noImageError(reason)
 	}
 	s.ImageID = id
 	return err
@@ -109,19 +109,19 @@ func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revisio
 func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
-	slow, end := context.WithCancel(ctx)
+	reportCtx, cancelReport := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
-		if row.Observed == fsm.Pending && sleep(slow, slowStart) {
+		if row.Observed == fsm.Pending && sleep(reportCtx, slowStart) {
 			// A failure does not matter, because the next report supersedes this one.
-			_, _ = w.proposer.Propose(slow, fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
+			_, _ = w.proposer.Propose(reportCtx, fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
 		}
 	})
 	c, err := w.engine.Run(ctx, spec)
 	if err != nil && w.cfg.Classify(err) == NameTaken && w.clearName(ctx, row, spec.Name) {
 		c, err = w.engine.Run(ctx, spec)
 	}
-	end()
+	cancelReport()
 	reporting.Wait()
 	return c, err
 }
@@ -153,8 +153,8 @@ type startFailure struct {
 }
 
 func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err error) startFailure {
-	if why := noImageError(""); errors.As(err, &why) {
-		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, why)}
+	if noImage := noImageError(""); errors.As(err, &noImage) {
+		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, noImage)}
 	}
 	if denied := mountNotAllowedError(""); errors.As(err, &denied) {
 		return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.ReasonCannotRun, row.Node, err)}

@@ -134,8 +134,8 @@ func (w *Worker) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
 		return nil
 	}
 	for line := range strings.Lines(lastLines(text, o.Lines)) {
-		stamp, rest, _ := strings.Cut(line, " ")
-		at, err := time.Parse(time.RFC3339Nano, stamp)
+		timestamp, rest, _ := strings.Cut(line, " ")
+		at, err := time.Parse(time.RFC3339Nano, timestamp)
 		if err == nil && at.Before(o.Since) {
 			continue
 		}

@@ -120,8 +120,8 @@ func (w *Worker) superviseTask(ctx context.Context, k taskKey) {
 		if _, awaited, _ := w.taskState(k); !awaited || end.Canceled && w.views.View().AtLevel() < fsm.TaskLevel {
 			break
 		}
-		limited, cancel := context.WithTimeout(ctx, proposeTimeout)
-		_, err := w.proposer.Propose(limited, end)
+		timeoutCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
+		_, err := w.proposer.Propose(timeoutCtx, end)
 		cancel()
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
 			w.log.Debug("failed to report result of before command", "service", k.service, "reason", err)
@@ -212,13 +212,13 @@ func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision
 	if err == nil {
 		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), revision.Spec.Before)
 		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
-		limited, cancel := context.WithTimeout(ctx, runTimeout)
-		_, err = w.engine.Run(limited, spec)
+		timeoutCtx, cancel := context.WithTimeout(ctx, runTimeout)
+		_, err = w.engine.Run(timeoutCtx, spec)
 		cancel()
 	}
 	if err != nil {
-		if v := w.classifyStartError(ctx, row, err); !v.retry {
-			return v.reason, nil
+		if startErr := w.classifyStartError(ctx, row, err); !startErr.retry {
+			return startErr.reason, nil
 		}
 	}
 	return "", err
@@ -291,15 +291,15 @@ func (s *Spec) setOneOffCommand(labels map[string]string, command []string) {
 
 // taskExitReason describes how a command exited, including its last output if it failed.
 func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
-	why := fmt.Sprintf("exit code %d", c.ExitCode)
+	reason := fmt.Sprintf("exit code %d", c.ExitCode)
 	if c.Reason != "" {
-		why += ", " + c.Reason
+		reason += ", " + c.Reason
 	}
 	var out bytes.Buffer
 	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
 		if output := strings.Join(strings.Fields(strings.ToValidUTF8(out.String(), "")), " "); output != "" {
-			why += ": " + output
+			reason += ": " + output
 		}
 	}
-	return why
+	return reason
 }

@@ -81,7 +81,7 @@ type Config struct {
 	// Image returns the ID of a revision's image in this engine, and waits while it is being
 	// pulled. why is set if the image cannot be obtained. If Image is nil, the row's image is used
 	// as is.
-	Image func(ctx context.Context, r fsm.Revision) (id, why string, err error)
+	Image func(ctx context.Context, r fsm.Revision) (id, reason string, err error)
 	// Alone reports whether there has been no leader for a while. The worker then restarts exited
 	// containers itself, on the same port, and calls Moved with their new address. Both may be nil.
 	Alone func() bool
@@ -118,7 +118,7 @@ type Worker struct {
 	log      *slog.Logger
 	metrics  *metrics
 
-	kick         chan struct{} // 1-buffered
+	wakeup       chan struct{} // 1-buffered
 	reconciled   chan struct{} // closed once this process has reconciled
 	ops          sync.WaitGroup
 	engineHealth engineHealth
@@ -149,8 +149,8 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 	}
 	w := &Worker{
 		cfg: cfg, views: views, proposer: propose, engine: engine,
-		log:  cfg.Logger.With("node", cfg.Node),
-		kick: make(chan struct{}, 1), reconciled: make(chan struct{}),
+		log:    cfg.Logger.With("node", cfg.Node),
+		wakeup: make(chan struct{}, 1), reconciled: make(chan struct{}),
 		rowStates: map[rowKey]*rowState{}, activeTasks: map[taskKey]bool{}, oneOffs: map[string]string{}, exits: map[string]exitEvent{},
 	}
 	w.spares.due = map[string]spareDue{}
@@ -235,7 +235,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 		select {
 		case <-ctx.Done():
 		case <-changes:
-		case <-w.kick:
+		case <-w.wakeup:
 		case <-timer.C:
 		}
 		timer.Stop()
@@ -258,7 +258,7 @@ func (w *Worker) watchEvents(ctx context.Context) {
 
 func (w *Worker) wake() {
 	select {
-	case w.kick <- struct{}{}:
+	case w.wakeup <- struct{}{}:
 	default:
 	}
 }
