@@ -175,8 +175,8 @@ func (c *fakeCluster) Silent() map[string]time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := map[string]time.Time{}
-	for id, is := range c.heartbeatLost {
-		if is {
+	for id, lost := range c.heartbeatLost {
+		if lost {
 			out[id] = time.Now()
 		}
 	}
@@ -221,14 +221,14 @@ func (c *fakeCluster) newControl(node string) *Control {
 }
 
 // execHealthCommand fakes a health command in a row's container.
-func (c *fakeCluster) execHealthCommand(_ context.Context, row fsm.Container, _ []string) (end ExecResult, err error) {
+func (c *fakeCluster) execHealthCommand(_ context.Context, row fsm.Container, _ []string) (result ExecResult, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.net.locked(func() { c.net.probes[rowAddr(row)]++ })
 	if c.exec != nil {
 		return c.exec(row)
 	}
-	return end, nil
+	return result, nil
 }
 
 // startLeader runs the Control of node as leader. stop ends its term and waits for it.
@@ -256,8 +256,8 @@ func runControl(t *testing.T, ctl *Control, states ...bool) (stop func()) {
 // waitUntil waits for at most d of virtual time until ok is true, and returns how long that took.
 func (c *fakeCluster) waitUntil(d time.Duration, what string, ok func(v *fsm.State) bool) time.Duration {
 	c.t.Helper()
-	changed, end := c.store.Subscribe()
-	defer end()
+	changed, unsubscribe := c.store.Subscribe()
+	defer unsubscribe()
 	startedAt := time.Now()
 	limit := time.After(d)
 	for !ok(c.store.View()) {
@@ -274,8 +274,8 @@ func (c *fakeCluster) waitUntil(d time.Duration, what string, ok func(v *fsm.Sta
 // holdsFor checks that ok stays true for d.
 func (c *fakeCluster) holdsFor(d time.Duration, what string, ok func(v *fsm.State) bool) {
 	c.t.Helper()
-	changed, end := c.store.Subscribe()
-	defer end()
+	changed, unsubscribe := c.store.Subscribe()
+	defer unsubscribe()
 	limit := time.After(d)
 	for {
 		if v := c.store.View(); !ok(v) {

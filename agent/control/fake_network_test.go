@@ -35,9 +35,9 @@ func (n *fakeNetwork) locked(f func()) {
 // dial connects the leader to a container.
 func (n *fakeNetwork) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	n.mu.Lock()
-	cut, mute := n.cut[addr], n.blackholed[addr]
+	cut, blackholed := n.cut[addr], n.blackholed[addr]
 	n.mu.Unlock()
-	if mute {
+	if blackholed {
 		ours, _ := net.Pipe()
 		return ours, nil
 	}
@@ -226,14 +226,14 @@ func (c *fakeCluster) startDefaultWorkers(nodes ...string) (stop func()) {
 }
 
 func (w *fakeWorker) run(ctx context.Context) {
-	changed, end := w.c.store.Subscribe()
-	defer end()
-	runs := map[rowKey]string{} // addresses of the containers that it has started
+	changed, unsubscribe := w.c.store.Subscribe()
+	defer unsubscribe()
+	running := map[rowKey]string{} // addresses of the containers that it has started
 	for {
 		for _, row := range w.c.View().RowsOn(w.node) {
-			w.reconcileRow(ctx, row, runs)
+			w.reconcileRow(ctx, row, running)
 		}
-		w.removeOrphans(runs)
+		w.removeOrphans(running)
 		select {
 		case <-ctx.Done():
 			return
@@ -242,7 +242,7 @@ func (w *fakeWorker) run(ctx context.Context) {
 	}
 }
 
-func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs map[rowKey]string) {
+func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, running map[rowKey]string) {
 	observe := func(p fsm.Phase, reason string, taken bool) {
 		_, _ = w.c.Propose(ctx, fsm.Observe{Node: w.node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
 	}
@@ -250,10 +250,10 @@ func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs m
 	switch {
 	case row.Desired == fsm.Stopped:
 		w.c.net.stop(rowAddr(row))
-		delete(runs, k)
+		delete(running, k)
 		observe(fsm.Stopped, "", false)
 		w.c.locked(func() { w.c.stopped[k] = time.Now() })
-	case row.Observed == fsm.Pending && runs[k] == "":
+	case row.Observed == fsm.Pending && running[k] == "":
 		w.c.net.stop(rowAddr(row))
 		select {
 		case <-ctx.Done():
@@ -269,15 +269,15 @@ func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runs m
 		started := w.c.net.start(rowAddr(row))
 		started.setFaults(slices.Contains(w.broken, row.Image), false)
 		started.locked(func() { started.hasDefaultPath = row.Image == "photos" })
-		runs[k] = rowAddr(row)
+		running[k] = rowAddr(row)
 		observe(fsm.Running, "", false)
 	}
 }
 
 // removeOrphans stops the started containers that no longer have a row.
-func (w *fakeWorker) removeOrphans(runs map[rowKey]string) {
+func (w *fakeWorker) removeOrphans(running map[rowKey]string) {
 	v := w.c.View()
-	for k, addr := range runs {
+	for k, addr := range running {
 		row, ok := v.Container(k.service, k.number)
 		if ok && row.Node == w.node && row.Generation == k.generation {
 			continue
@@ -285,6 +285,6 @@ func (w *fakeWorker) removeOrphans(runs map[rowKey]string) {
 		if !ok || row.Node != w.node {
 			w.c.net.stop(addr)
 		}
-		delete(runs, k)
+		delete(running, k)
 	}
 }

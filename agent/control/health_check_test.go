@@ -36,18 +36,18 @@ func setHealthCommand(c *fakeCluster, f func(row fsm.Container) (ExecResult, err
 func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		gens := c.generations()
-		left := func(*fsm.State) bool { return c.sameGenerations(gens)(nil) && healthyRows(3)(c.View()) }
+		unchanged := func(*fsm.State) bool { return c.sameGenerations(gens)(nil) && healthyRows(3)(c.View()) }
 		setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{}, errors.New("no engine") })
-		c.holdsFor(20*time.Second, "the engines are down", left)
+		c.holdsFor(20*time.Second, "the engines are down", unchanged)
 		setHealthCommand(c, nil)
 		c.locked(func() { c.apiDown["b"] = true })
-		c.holdsFor(20*time.Second, "a node is unreachable", left)
+		c.holdsFor(20*time.Second, "a node is unreachable", unchanged)
 		c.locked(func() { c.apiDown["b"] = false })
-		setHealthCommand(c, func(row fsm.Container) (end ExecResult, err error) {
+		setHealthCommand(c, func(row fsm.Container) (result ExecResult, err error) {
 			if row.Node == "b" && row.Generation == 1 {
-				end = ExecResult{Code: 2, Output: "no\n response\n"}
+				result = ExecResult{Code: 2, Output: "no\n response\n"}
 			}
-			return end, nil
+			return result, nil
 		})
 		c.waitUntil(3*time.Second, "replaced", func(v *fsm.State) bool { return v.RowsOn("b")[0].Generation == 2 && healthyRows(3)(v) })
 		if !strings.Contains(c.dump(), "health.command exited with code 2: no response") {
@@ -59,12 +59,12 @@ func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 // A timeout may only mean that the container is busy.
 func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
-		late := func(row fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: row.Node == "b"}, nil }
-		setHealthCommand(c, func(row fsm.Container) (end ExecResult, err error) {
+		timedOut := func(row fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: row.Node == "b"}, nil }
+		setHealthCommand(c, func(row fsm.Container) (result ExecResult, err error) {
 			if row.Node == "b" {
-				return late(row)
+				return timedOut(row)
 			}
-			return end, nil
+			return result, nil
 		})
 		c.waitUntil(5*time.Second, "out of rotation", healthyRows(2))
 		if r := c.View().RowsOn("b")[0]; r.Generation != 1 || !strings.Contains(r.Reason, "busy or hung: health.command timed out after 750ms") {
@@ -133,15 +133,15 @@ func TestRolloutWithDefaultHealthPath(t *testing.T) {
 		defer c.startDefaultWorkers("a", "b")()
 		_, stop := c.startLeader("a")
 		defer stop()
-		roll := func(image string) {
+		deploy := func(image string) {
 			s := fsm.Spec{Name: "acts", Image: image, Scale: fsm.Scale{Min: 2}}.WithDefaults()
 			c.mustPropose(fsm.PutService{Spec: s})
 		}
-		roll("site")
+		deploy("site")
 		c.waitUntil(30*time.Second, "an application without the path", revisionIs(1, fsm.Good))
-		roll("photos")
+		deploy("photos")
 		c.waitUntil(2*time.Minute, "one that has it", withRowBounds(t, 2, 3, revisionIs(2, fsm.Good)))
-		roll("wrong")
+		deploy("wrong")
 		c.waitUntil(2*time.Minute, "one without it again", withRowBounds(t, 2, 3, revisionIs(3, fsm.Failed)))
 		c.waitUntil(2*time.Minute, "back", withRowBounds(t, 2, 3, allRunning(2, "photos")))
 		if !strings.Contains(c.dump(), "GET /api/v1/_health returned 404; is health.path correct?") {

@@ -217,13 +217,13 @@ func TestCrashLoopBacksOffExponentially(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
 		bad := false
-		stopOwner := c.startWorkers(&fakeWorker{c: c, node: "a", fails: func(r fsm.Container) (string, bool) {
+		stopWorker := c.startWorkers(&fakeWorker{c: c, node: "a", fails: func(r fsm.Container) (string, bool) {
 			if r.Number == 2 && bad {
 				return "exit code 1", false
 			}
 			return "", false
 		}})
-		defer stopOwner()
+		defer stopWorker()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(3)})

@@ -85,8 +85,8 @@ func TestOvercommittedNodesAreStillRebalanced(t *testing.T) {
 func TestRebalancingWithMemorySettles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := sizedModel(t, rapid.SliceOfN(rapid.SampledFrom([]int64{500, 1000, 4000}), 3, 3).Draw(t, "nodes")...)
-		late := rapid.SampledFrom(dataNodes).Draw(t, "drained at first")
-		m.tryApply(fsm.DrainNode{ID: late, Deadline: m.now + 1})
+		lateNode := rapid.SampledFrom(dataNodes).Draw(t, "drained at first")
+		m.tryApply(fsm.DrainNode{ID: lateNode, Deadline: m.now + 1})
 		containers := 0
 		for i := range rapid.IntRange(1, 2).Draw(t, "services") {
 			spec := specWithMemory(fmt.Sprint("s", i), rapid.IntRange(1, 4).Draw(t, "containers"), rapid.SampledFrom([]int64{100, 450, 900, 3000}).Draw(t, "limit"))
@@ -96,7 +96,7 @@ func TestRebalancingWithMemorySettles(t *testing.T) {
 		m.run(15 * time.Second)
 		overcommitted := func() bool { return strings.Contains(fmt.Sprint(MemoryNotes(m.s)), "add up to more") }
 		before := overcommitted()
-		m.tryApply(fsm.DrainNode{ID: late})
+		m.tryApply(fsm.DrainNode{ID: lateNode})
 		m.run(100 * time.Second)
 		m.run(20*time.Second, m.checkUnchanged())
 		if countHealthy(m.s.Containers) != containers || overcommitted() && !before {

@@ -103,12 +103,12 @@ func TestNewNodeIsPromotedWhenStable(t *testing.T) {
 
 // A voter that is alive but cannot acknowledge writes does not count toward the remaining majority.
 func TestVoterIsNotRemovedWithoutHealthyMajority(t *testing.T) {
-	for name, fault := range map[string]func(c *fakeCluster, is bool){
-		"its disk is full":            func(c *fakeCluster, is bool) { c.fenced["c"] = is },
-		"its API does not respond":    func(c *fakeCluster, is bool) { c.apiDown["c"] = is },
-		"heartbeats do not reach it":  func(c *fakeCluster, is bool) { c.heartbeatLost["c"] = is },
-		"it reports having no leader": func(c *fakeCluster, is bool) { c.noLeader["c"] = is },
-		"its applied index lags":      func(c *fakeCluster, is bool) { c.lag["c"] = map[bool]uint64{true: 4}[is] },
+	for name, fault := range map[string]func(c *fakeCluster, on bool){
+		"its disk is full":            func(c *fakeCluster, on bool) { c.fenced["c"] = on },
+		"its API does not respond":    func(c *fakeCluster, on bool) { c.apiDown["c"] = on },
+		"heartbeats do not reach it":  func(c *fakeCluster, on bool) { c.heartbeatLost["c"] = on },
+		"it reports having no leader": func(c *fakeCluster, on bool) { c.noLeader["c"] = on },
+		"its applied index lags":      func(c *fakeCluster, on bool) { c.lag["c"] = map[bool]uint64{true: 4}[on] },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -147,9 +147,9 @@ func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 func TestTransferPrefersMostUpToDateVoter(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeAlive}, {ID: "d", Status: fsm.NodeSuspect}}}
 	list := []Voter{{"a", "", true}, {"b", "", true}, {"c", "", true}, {"d", "", true}}
-	fit := map[string]memberHealth{"b": {Healthy: true, Applied: 7}, "c": {Healthy: true, Applied: 9}, "d": {Healthy: true, Applied: 9}}
+	health := map[string]memberHealth{"b": {Healthy: true, Applied: 7}, "c": {Healthy: true, Applied: 9}, "d": {Healthy: true, Applied: 9}}
 	var got []string
-	for _, ch := range planVoters(v, list, fit, Config{Node: "a", Now: func() int64 { return 0 }}) {
+	for _, ch := range planVoters(v, list, health, Config{Node: "a", Now: func() int64 { return 0 }}) {
 		got = append(got, ch.describe())
 	}
 	if want := []string{"transfer leadership to c", "transfer leadership to b"}; !slices.Equal(got, want) {
@@ -327,13 +327,13 @@ func TestPlanVoters(t *testing.T) {
 		"bootstrap":                        {nil, nil, all[:1], nil, ""},
 	} {
 		v := &fsm.State{Nodes: tc.nodes, Containers: tc.rows}
-		fit := map[string]memberHealth{}
+		health := map[string]memberHealth{}
 		for _, n := range tc.nodes {
-			able := (n.Status == fsm.NodeAlive || n.Status == fsm.NodeDraining) && !tc.unfit[n.ID]
-			fit[n.ID] = memberHealth{Healthy: able, For: time.Minute}
+			healthy := (n.Status == fsm.NodeAlive || n.Status == fsm.NodeDraining) && !tc.unfit[n.ID]
+			health[n.ID] = memberHealth{Healthy: healthy, For: time.Minute}
 		}
 		got := ""
-		if plan := planVoters(v, tc.list, fit, cfg); len(plan) > 0 {
+		if plan := planVoters(v, tc.list, health, cfg); len(plan) > 0 {
 			ch := plan[0]
 			got = ch.describe() + " " + ch.addr
 			if ch.reason == "" {

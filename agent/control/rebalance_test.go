@@ -216,7 +216,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 			_ = w.apply(fsm.DrainNode{ID: n.ID})
 		}
 		served := func(sv fsm.Service) int { return len(w.s.Rotation(sv.Name)) }
-		followed := func(row fsm.Container, always bool) {
+		observe := func(row fsm.Container, always bool) {
 			phase := fsm.Running
 			if row.Desired == fsm.Stopped {
 				phase = fsm.Stopped
@@ -229,7 +229,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 		pass := func(always bool, plans ...func() []Action) {
 			w.now += 300
 			for _, row := range w.s.Containers {
-				followed(row, always)
+				observe(row, always)
 			}
 			for _, plan := range plans {
 				for _, a := range plan() {
@@ -244,7 +244,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 			}
 			return planHealth(w.s, observations, w.now, 0)
 		}
-		all := func() []Action {
+		drain := func() []Action {
 			return planDrain(w.s, map[string]Report{"a": {Serving: w.index}, "b": {Serving: w.index}, "c": {Serving: w.index}}, w.now)
 		}
 		scale := func() []Action { return planScale(w.s, w.now) }
@@ -252,7 +252,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 		rows := func() []Action { return planRows(w.s, w.now) }
 		for quiet := 0; quiet < 3; quiet++ { // reach a stable state first
 			before := w.s.Changed
-			pass(true, health, scale, rollout, rows, all)
+			pass(true, health, scale, rollout, rows, drain)
 			if w.s.Changed != before {
 				quiet = -1
 			}
@@ -278,7 +278,7 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 			for _, sv := range w.s.Services {
 				enough[sv.Name] = min(served(sv), sv.Decision.Desired)
 			}
-			for _, plan := range rapid.Permutation([]func() []Action{health, rollout, rows, all}).Draw(t, "order") {
+			for _, plan := range rapid.Permutation([]func() []Action{health, rollout, rows, drain}).Draw(t, "order") {
 				pass(false, plan)
 				for _, sv := range w.s.Services {
 					if n := served(sv); n < enough[sv.Name] {

@@ -26,11 +26,11 @@ func withDeployedService(t *testing.T, n int, fails func(fsm.Container) (string,
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		var owners []*fakeWorker
+		var workers []*fakeWorker
 		for _, id := range []string{"a", "b", "c"} {
-			owners = append(owners, &fakeWorker{c: c, node: id, startDelay: 50 * time.Millisecond, broken: broken, fails: fails})
+			workers = append(workers, &fakeWorker{c: c, node: id, startDelay: 50 * time.Millisecond, broken: broken, fails: fails})
 		}
-		defer c.startWorkers(owners...)()
+		defer c.startWorkers(workers...)()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
@@ -151,11 +151,11 @@ func TestBadRevisionIsRolledBack(t *testing.T) {
 					t.Errorf("rolled back after %s, want at least 25s", took)
 				}
 				sv, _ := c.View().Service("acts")
-				if left := sv.Revisions[1]; !strings.Contains(left.Reason, "acts/4 on ") || !strings.Contains(left.Reason, "was not healthy within 30s: ") {
-					t.Errorf("reason %q", left.Reason)
+				if failed := sv.Revisions[1]; !strings.Contains(failed.Reason, "acts/4 on ") || !strings.Contains(failed.Reason, "was not healthy within 30s: ") {
+					t.Errorf("reason %q", failed.Reason)
 				}
-				if now := sv.Newest(); now.From != 1 || now.Build != 1 || now.By != "orchd" || sv.Spec.Image != "acts:1" {
-					t.Errorf("newest revision = %+v, want a rollback to 1", now)
+				if newest := sv.Newest(); newest.From != 1 || newest.Build != 1 || newest.By != "orchd" || sv.Spec.Image != "acts:1" {
+					t.Errorf("newest revision = %+v, want a rollback to 1", newest)
 				}
 				c.waitUntil(5*time.Second, "back", withRowBounds(t, 3, 4, allRunning(3, "acts:1")))
 				c.waitUntil(3*time.Second, "which is good", revisionIs(3, fsm.Good))
@@ -211,7 +211,7 @@ func TestCrashLoopingRevisionIsRolledBack(t *testing.T) {
 // A revision whose containers crash some time after their first successful health check replaces no
 // other container, and is rolled back.
 func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
-	const lives = 6 * time.Second
+	const lifetime = 6 * time.Second
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Rollout.Steady = 0 })}) // the default
 		c.waitUntil(2*time.Minute, "revision failed", withRowBounds(t, 3, 4, func(v *fsm.State) bool {
@@ -222,7 +222,7 @@ func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 				if !r.StandIn {
 					t.Fatalf("the new revision has replaced acts/%d", r.Number)
 				}
-				if r.Status && time.Duration(nowMillis()-r.Since)*time.Millisecond > lives {
+				if r.Status && time.Duration(nowMillis()-r.Since)*time.Millisecond > lifetime {
 					_, _ = c.Propose(t.Context(), fsm.Observe{Node: r.Node, Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
 				}
 			}

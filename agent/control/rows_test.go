@@ -148,8 +148,8 @@ func TestDrainingRowDoesNotCountAsStandIn(t *testing.T) {
 func TestStandInCoversOnlyOneRow(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining, DrainDeadline: 1e9}, {ID: "b", Status: fsm.NodeAlive}}}
 	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 2}}}}
-	row := func(number int, build uint64, node string, well bool) fsm.Container {
-		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number, Build: build, Desired: fsm.Running, Observed: fsm.Running, Status: well, Proven: true}
+	row := func(number int, build uint64, node string, healthy bool) fsm.Container {
+		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number, Build: build, Desired: fsm.Running, Observed: fsm.Running, Status: healthy, Proven: true}
 	}
 	v.Containers = []fsm.Container{row(1, 1, "b", false), row(2, 2, "a", true), row(3, 2, "b", true)}
 	v.Containers[2].StandIn = true
@@ -229,7 +229,7 @@ func TestSchedulerAssignsNodesAndPorts(t *testing.T) {
 }
 
 // Scaling down never removes the last healthy container.
-func TestScaleDownKeepsTheLastHealthy(t *testing.T) {
+func TestScaleDownKeepsLastHealthyContainer(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
 	sv := fsm.Service{Name: "acts", Spec: testSpec(1), Decision: fsm.Decision{Desired: 1}}
 	v.Services = []fsm.Service{sv}

@@ -182,7 +182,7 @@ func TestBeforeTimeoutFailsTheRollout(t *testing.T) {
 	c.wantRows(1, "shop:1")
 }
 
-func TestNextBeforeBeginsWhenTheLastHasEndedOrIsLost(t *testing.T) {
+func TestNextBeforeStartsWhenPreviousHasExitedOrIsLost(t *testing.T) {
 	c := newBeforeCluster(t, noEdit)
 	c.put(nextImage)
 	c.put(nextImage)

@@ -45,7 +45,7 @@ func TestRegainedLeadershipStartsNewTerm(t *testing.T) {
 		c := newFakeCluster(t, "a")
 		var running, most atomic.Int32
 		ctl := c.newControl("a")
-		ctl.proposer = countTerms{c, &running, &most}
+		ctl.proposer = termCounter{c, &running, &most}
 		leadership := make(chan bool)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
@@ -70,13 +70,13 @@ func TestRegainedLeadershipStartsNewTerm(t *testing.T) {
 	})
 }
 
-// countTerms blocks each term in its barrier and counts the concurrent terms.
-type countTerms struct {
+// termCounter blocks each term in its barrier and counts the concurrent terms.
+type termCounter struct {
 	*fakeCluster
 	running, most *atomic.Int32
 }
 
-func (c countTerms) Barrier(ctx context.Context) error {
+func (c termCounter) Barrier(ctx context.Context) error {
 	_ = c.fakeCluster.Barrier(ctx)
 	c.most.Store(max(c.most.Load(), c.running.Add(1)))
 	defer c.running.Add(-1)
@@ -112,7 +112,7 @@ func TestRunReturnsWhenLeadershipChannelCloses(t *testing.T) {
 	})
 }
 
-func TestLoopErrorMovesLeadership(t *testing.T) {
+func TestLoopErrorTransfersLeadership(t *testing.T) {
 	for name, fault := range map[string]func(c *fakeCluster, ctl *Control){
 		"commit": func(c *fakeCluster, _ *Control) {
 			c.locked(func() { c.commitHook = func(fsm.Command) error { return errors.New("disk is full") } })
@@ -121,7 +121,7 @@ func TestLoopErrorMovesLeadership(t *testing.T) {
 			c.mustPropose(fsm.PutService{Spec: testSpec(1)})
 			ctl.cfg.Jitter = func() float64 { panic("no chance") }
 		},
-		"barrier": func(c *fakeCluster, ctl *Control) { ctl.proposer = noBarrier{c} },
+		"barrier": func(c *fakeCluster, ctl *Control) { ctl.proposer = failingBarrier{c} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -139,17 +139,17 @@ func TestLoopErrorMovesLeadership(t *testing.T) {
 	}
 }
 
-type noBarrier struct{ *fakeCluster }
+type failingBarrier struct{ *fakeCluster }
 
-func (noBarrier) Barrier(context.Context) error { return errors.New("not the leader") }
+func (failingBarrier) Barrier(context.Context) error { return errors.New("not the leader") }
 
 // Neither a brief commit failure nor any number of refusals transfers leadership.
 func TestBriefCommitFailureKeepsLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
 		defer c.startDefaultWorkers("a")()
-		hiccup := errors.New("outcome unknown")
-		c.commitHook = func(fsm.Command) error { return hiccup }
+		errUnknown := errors.New("outcome unknown")
+		c.commitHook = func(fsm.Command) error { return errUnknown }
 		_, stop := c.startLeader("a")
 		defer stop()
 		time.Sleep(commitLimit - 1500*time.Millisecond)

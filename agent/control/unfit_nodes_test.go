@@ -49,21 +49,21 @@ func TestRevisionThatRunsNowhereIsRolledBack(t *testing.T) {
 
 // The image arrives on one node after all nodes have been tried.
 func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
-	for _, home := range []string{"a", "b", "c"} {
-		t.Run(home, func(t *testing.T) {
+	for _, nodeWithImage := range []string{"a", "b", "c"} {
+		t.Run(nodeWithImage, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeCluster(t, "a", "b", "c")
 				var has atomic.Bool
-				var owners []*fakeWorker
+				var workers []*fakeWorker
 				for _, id := range []string{"a", "b", "c"} {
-					owners = append(owners, &fakeWorker{c: c, node: id, fails: func(row fsm.Container) (string, bool) {
-						if has.Load() && row.Node == home {
+					workers = append(workers, &fakeWorker{c: c, node: id, fails: func(row fsm.Container) (string, bool) {
+						if has.Load() && row.Node == nodeWithImage {
 							return "", false
 						}
 						return fsm.ReasonCannotRun + row.Node + ": no such image", false
 					}})
 				}
-				defer c.startWorkers(owners...)()
+				defer c.startWorkers(workers...)()
 				_, stop := c.startLeader("a")
 				defer stop()
 				c.mustPropose(fsm.PutService{Spec: testSpec(1)})
@@ -72,7 +72,7 @@ func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
 					t.Errorf("%d commands in five minutes", n)
 				}
 				has.Store(true)
-				c.waitUntil(5*time.Minute, "it runs on "+home, healthyRows(1))
+				c.waitUntil(5*time.Minute, "it runs on "+nodeWithImage, healthyRows(1))
 			})
 		})
 	}
@@ -149,11 +149,11 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 				})
 				c.holdsFor(time.Minute, "it waits", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 && len(v.Rows("acts")) == 1 })
 				tomorrow := Config{Node: "b", Now: func() int64 { return nowMillis() + (25 * time.Hour).Milliseconds() }}
-				fit, voters := map[string]memberHealth{"b": {Healthy: true}, "c": {Healthy: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
-				if plan := planVoters(c.View(), voters, fit, tomorrow); len(plan) != 1 || plan[0].describe() != "remove a" {
+				health, voters := map[string]memberHealth{"b": {Healthy: true}, "c": {Healthy: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
+				if plan := planVoters(c.View(), voters, health, tomorrow); len(plan) != 1 || plan[0].describe() != "remove a" {
 					t.Errorf("plan = %+v, want a removed as a voter", plan)
 				}
-				if plan := planVoters(c.View(), voters[1:], fit, tomorrow); len(plan) != 0 {
+				if plan := planVoters(c.View(), voters[1:], health, tomorrow); len(plan) != 0 {
 					t.Errorf("plan = %+v, want none while a has the data", plan)
 				}
 				c.locked(func() { c.gossip["a"], c.apiDown["a"] = "alive", false })
@@ -223,28 +223,28 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	s := testSpec(2)
 	s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
-	well := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
+	healthy := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
 	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
 	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Responded: true, Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
 	plan := func(row fsm.Container) []Action {
-		v.Containers = []fsm.Container{row, well}
+		v.Containers = []fsm.Container{row, healthy}
 		return planHealth(v, observations, now, 0)
 	}
 	required := plan(row)
 	if len(required) != 1 {
 		t.Fatalf("plan = %+v, want one action", required)
 	}
-	target, is := required[0].Command.(fsm.BackOff)
-	if !is || len(target.Reason) > fsm.MaxReason || !strings.Contains(target.Reason, "is health.path correct?; relaunches so far: 6") || !strings.HasSuffix(target.Reason, "it stays on a, which has its data") {
+	target, ok := required[0].Command.(fsm.BackOff)
+	if !ok || len(target.Reason) > fsm.MaxReason || !strings.Contains(target.Reason, "is health.path correct?; relaunches so far: 6") || !strings.HasSuffix(target.Reason, "it stays on a, which has its data") {
 		t.Fatalf("plan = %+v, want a backoff with the full reason", required)
 	}
 	row.RetryAt, row.Reason, row.Status = now, target.Reason, false
-	begins := plan(row)
-	if len(begins) != 1 {
-		t.Fatalf("plan = %+v, want one action", begins)
+	restartPlan := plan(row)
+	if len(restartPlan) != 1 {
+		t.Fatalf("plan = %+v, want one action", restartPlan)
 	}
-	if r, is := begins[0].Command.(fsm.Relaunch); !is || r.Node != "a" || !strings.HasSuffix(r.Reason, "is health.path correct?") {
-		t.Errorf("plan = %+v, want a restart on a with the original reason", begins)
+	if r, ok := restartPlan[0].Command.(fsm.Relaunch); !ok || r.Node != "a" || !strings.HasSuffix(r.Reason, "is health.path correct?") {
+		t.Errorf("plan = %+v, want a restart on a with the original reason", restartPlan)
 	}
 }
 

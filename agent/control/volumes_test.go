@@ -279,7 +279,7 @@ func TestContainersAlwaysSeeTheirData(t *testing.T) {
 	})
 }
 
-func TestUpdateOfOneWriterDoesNotWaitForConnections(t *testing.T) {
+func TestSingleWriterUpdateDoesNotWaitForConnections(t *testing.T) {
 	spec := dataSpec("db", fsm.ScopeCluster, 1, "db")
 	w := newVolumeModel(t, false, spec)
 	w.runUntil("it runs", w.settled)

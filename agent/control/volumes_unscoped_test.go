@@ -50,7 +50,7 @@ func TestServiceWithoutScopeReturnsToItsData(t *testing.T) {
 	}
 }
 
-func TestStoppingAUserDoesNotChooseAmongDirectories(t *testing.T) {
+func TestStoppedServiceKeepsItsOwnDirectory(t *testing.T) {
 	w := newVolumeModel(t, false)
 	w.s.Level = fsm.VolumeLevel - 1
 	w.tryApply(fsm.PutService{Spec: dataSpec("one", "", 1, "data")})
@@ -70,7 +70,7 @@ func TestStoppingAUserDoesNotChooseAmongDirectories(t *testing.T) {
 	}
 }
 
-func TestDrainsDoNotLeaveEveryDirectoryBehind(t *testing.T) {
+func TestDrainOfAllDataNodesKeepsContainersInPlace(t *testing.T) {
 	w := newVolumeModel(t, false, dataSpec("db", "", 2, "data"))
 	w.runUntil("it runs", w.settled)
 	w.drain("a", false)
@@ -95,12 +95,12 @@ func TestStalledMoveTargetDoesNotKeepServiceDown(t *testing.T) {
 		}
 		w.tryApply(fsm.ReportMove{ID: id, Node: "b", Bytes: w.now})
 	}
-	silent := planMoves(w.s, w.now+finalStallTimeout.Milliseconds())
-	if len(silent) != 1 {
-		t.Fatalf("plan = %+v, want an abort", silent)
+	abortPlan := planMoves(w.s, w.now+finalStallTimeout.Milliseconds())
+	if len(abortPlan) != 1 {
+		t.Fatalf("plan = %+v, want an abort", abortPlan)
 	}
 	frozen := w.s
-	for _, end := range []fsm.Command{silent[0].Command, fsm.MoveVolume{Key: "db", To: "a"}} {
+	for _, end := range []fsm.Command{abortPlan[0].Command, fsm.MoveVolume{Key: "db", To: "a"}} {
 		w.s = frozen
 		if w.tryApply(end); w.s.Containers[0].Desired != fsm.Running || w.s.Containers[0].Node != "a" {
 			t.Errorf("after %T: row = %+v, want it to start again on a", end, w.s.Containers[0])

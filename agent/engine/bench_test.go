@@ -10,7 +10,7 @@ import (
 // BenchmarkDocker measures a restart on the real engine, from the request to the first response, in
 // ms. Run it with -benchtime 10x on an idle machine.
 func BenchmarkDocker(b *testing.B) {
-	if built.image == "" {
+	if service.image == "" {
 		b.Skip("no Docker Engine here")
 	}
 	d, err := NewDocker("")
@@ -26,10 +26,10 @@ func BenchmarkDocker(b *testing.B) {
 		}
 	}
 	spec := func(i int) Spec {
-		name := fmt.Sprintf("orch-engine-%s-bench-%d", built.run, i)
+		name := fmt.Sprintf("orch-engine-%s-bench-%d", service.run, i)
 		return Spec{
-			Name: name, Image: built.image, Labels: map[string]string{"orch.test": built.run},
-			HostIP: built.addr, HostPort: 18999, ContainerPort: 8000, MemoryBytes: 64 << 20, NanoCPUs: 1e9,
+			Name: name, Image: service.image, Labels: map[string]string{"orch.test": service.run},
+			HostIP: service.addr, HostPort: 18999, ContainerPort: 8000, MemoryBytes: 64 << 20, NanoCPUs: 1e9,
 		}
 	}
 	waitForResponse := func(c Container) {

@@ -41,7 +41,7 @@ func testNoImage(t *testing.T, b engineFixture) {
 	if ok, err := b.HasImage(t.Context(), s.Image); !ok || err != nil {
 		t.Fatalf("has image: %v, %v", ok, err)
 	}
-	s.Image = "orch-engine-test:not-" + built.run
+	s.Image = "orch-engine-test:not-" + service.run
 	if ok, err := b.HasImage(t.Context(), s.Image); ok || err != nil {
 		t.Fatalf("has an image that is not there: %v, %v", ok, err)
 	}
@@ -55,7 +55,7 @@ func testNameHeldByForeignContainer(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	other := s
-	other.Labels = map[string]string{"orch.test": built.run, "case": "foreign"}
+	other.Labels = map[string]string{"orch.test": service.run, "case": "foreign"}
 	other.HostPort = freePort(t)
 	if _, err := b.Run(t.Context(), other); !errors.Is(err, ErrNameTaken) {
 		t.Fatalf("run with a foreign container's name: %v; want ErrNameTaken", err)
@@ -85,7 +85,7 @@ func testInvalidSpecs(t *testing.T, b engineFixture) {
 			b.kill(t, c.ID)
 		}
 	}
-	if list, err := b.List(t.Context(), map[string]string{"orch.test": built.run, "case": t.Name()}); err != nil || len(list) != 0 {
+	if list, err := b.List(t.Context(), map[string]string{"orch.test": service.run, "case": t.Name()}); err != nil || len(list) != 0 {
 		t.Fatalf("refused specs left %+v, %v", list, err)
 	}
 }

@@ -34,7 +34,7 @@ func testRunListStop(t *testing.T, b engineFixture) {
 		l.HostIP != c.HostIP || l.HostPort != c.HostPort || !hasLabels(l.Labels, s.Labels) || c.Created.Unix() != l.Created.Unix() {
 		t.Fatalf("list gave %+v, run %+v", l, c)
 	}
-	if list, err := b.List(t.Context(), map[string]string{"orch.test": built.run, "case": "another"}); err != nil || len(list) != 0 {
+	if list, err := b.List(t.Context(), map[string]string{"orch.test": service.run, "case": "another"}); err != nil || len(list) != 0 {
 		t.Fatalf("list by a label that is not there gave %+v, %v", list, err)
 	}
 	for range 2 { // stopping a removed container succeeds

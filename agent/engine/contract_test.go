@@ -98,11 +98,11 @@ func TestContract(t *testing.T) {
 // when the test ends.
 func (f engineFixture) spec(t *testing.T, env ...string) Spec {
 	t.Helper()
-	name := "orch-engine-" + built.run + "-" + strings.ToLower(filepath.Base(t.Name()))
+	name := "orch-engine-" + service.run + "-" + strings.ToLower(filepath.Base(t.Name()))
 	s := Spec{
 		Name: name, Image: f.image, Env: append([]string{"WHO=" + name}, env...),
-		Labels: map[string]string{"orch.test": built.run, "case": t.Name()},
-		HostIP: built.addr, HostPort: freePort(t), ContainerPort: 8000,
+		Labels: map[string]string{"orch.test": service.run, "case": t.Name()},
+		HostIP: service.addr, HostPort: freePort(t), ContainerPort: 8000,
 		MemoryBytes: 64 << 20, NanoCPUs: 1e9, PidsLimit: 64,
 	}
 	t.Cleanup(func() { f.kill(t, s.Name) })
@@ -136,7 +136,7 @@ func (f engineFixture) run(t *testing.T, s Spec) Container {
 
 func freePort(t *testing.T) int {
 	t.Helper()
-	l, err := net.Listen("tcp", built.addr+":0")
+	l, err := net.Listen("tcp", service.addr+":0")
 	if err != nil {
 		t.Fatal(err)
 	}

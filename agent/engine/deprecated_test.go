@@ -24,7 +24,7 @@ func TestReplaceReusesNameAndPort(t *testing.T) {
 			waitForHello(t, s.addr(), s.Name)
 			b.wantRemoved(t, old.ID)
 
-			s.Image = "orch-engine-test:not-" + built.run
+			s.Image = "orch-engine-test:not-" + service.run
 			if _, err := engine.Replace(t.Context(), next.ID, s); !errors.Is(err, ErrNoImage) {
 				t.Errorf("Replace with a missing image = %v, want ErrNoImage", err)
 			}
@@ -34,10 +34,10 @@ func TestReplaceReusesNameAndPort(t *testing.T) {
 }
 
 func TestImageIDMatchesDocker(t *testing.T) {
-	d := newDockerT(t)
+	d := newTestDocker(t)
 	for image, want := range map[string]string{
-		built.image:                         dockerCLI(t, "image", "inspect", "-f", "{{.Id}}", built.image),
-		"orch-engine-test:not-" + built.run: "",
+		service.image:                         dockerCLI(t, "image", "inspect", "-f", "{{.Id}}", service.image),
+		"orch-engine-test:not-" + service.run: "",
 	} {
 		if got, err := d.ImageID(t.Context(), image); got != want || err != nil {
 			t.Errorf("ImageID(%s) = %q, %v, want %q", image, got, err, want)
@@ -81,7 +81,7 @@ func TestRunOnceUsesDeprecatedTalks(t *testing.T) {
 	s := b.spec(t)
 	s.Unpublished, s.Entrypoint, s.Command = true, []string{b.programPath}, []string{"echo"}
 	s.Talks = &Session{In: strings.NewReader("input"), Out: &out, Err: io.Discard}
-	if _, err := newDockerT(t).RunOnce(t.Context(), s); err != nil || out.String() != "input" {
+	if _, err := newTestDocker(t).RunOnce(t.Context(), s); err != nil || out.String() != "input" {
 		t.Errorf("output = %q, %v; want the input echoed", &out, err)
 	}
 }

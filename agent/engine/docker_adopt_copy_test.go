@@ -19,14 +19,14 @@ func TestAdoptionDoesNotNeedTheImage(t *testing.T) {
 	s := b.rowSpec(t, "1", "/store")
 	old := s
 	old.Image = importVolumeImage(t, "USER app", "VOLUME /store/data", "LABEL release=old")
-	c := b.serveReleased(t, old)
+	c := b.serveAsEarlierRelease(t, old)
 	anonymous := anonymousVolume(t, c, "/store/data")
-	writeIn(t, old, "/store/data/note", "before")
+	writeInContainer(t, old, "/store/data/note", "before")
 	b.killExternally(t, c)
 	dockerCLI(t, "rmi", "-f", old.Image)
 
 	b.serve(t, s)
-	wantIn(t, s, "/store/data/note", "before")
+	wantInContainer(t, s, "/store/data/note", "before")
 	wantOwner(t, b.path("data"), "1000:2000 700")
 	wantDockerVolume(t, anonymous, false)
 	if left := dockerCLI(t, "images", "-aq", "-f", "label="+helperImageLabel, "-f", "since="+b.image); left != "" {
@@ -37,7 +37,7 @@ func TestAdoptionDoesNotNeedTheImage(t *testing.T) {
 // The original is deleted after dockerd has copied it, so the copy must be exact on every engine.
 func TestAdoptionCopiesEveryKindOfFile(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
-	c := b.serveReleased(t, b.rowSpec(t, "1", "/store"))
+	c := b.serveAsEarlierRelease(t, b.rowSpec(t, "1", "/store"))
 	source := dockerCLI(t, "volume", "inspect", "-f", "{{.Mountpoint}}", anonymousVolume(t, c, "/store/data"))
 	in := func(name string) string { return filepath.Join(source, name) }
 	for _, name := range []string{"setuid", "linked", ".wh.seed", ".wh..wh..opq", "not-utf8-\xff", "new\nline", strings.Repeat("long", 60)} {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// serveReleased starts a container as earlier releases did: the VOLUMEs are left to Docker.
-func (f volumeFixture) serveReleased(t *testing.T, s Spec) Container {
+// serveAsEarlierRelease starts a container as earlier releases did: the VOLUMEs are left to Docker.
+func (f volumeFixture) serveAsEarlierRelease(t *testing.T, s Spec) Container {
 	t.Helper()
 	for _, m := range s.Mounts {
 		mustAll(t, os.MkdirAll(m.Source, 0o700), os.Chown(m.Source, 1000, 2000))
@@ -44,27 +44,27 @@ func wantDockerVolume(t *testing.T, name string, want bool) {
 
 func TestAnonymousVolumesAreAdopted(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
-	ends := map[string]func(t *testing.T, c Container){
+	stops := map[string]func(t *testing.T, c Container){
 		"kill":   func(t *testing.T, c Container) { b.kill(t, c.ID) },
 		"stop":   func(t *testing.T, c Container) { mustAll(t, b.Stop(t.Context(), c.ID, time.Minute)) },
 		"paused": func(t *testing.T, c Container) { b.pause(t, c); b.kill(t, c.ID) },
 		"crash":  b.killExternally, // Run removes it
 	}
 	for kind, target := range map[string]string{"nested": "/store", "other": ""} {
-		for name, end := range ends {
+		for name, end := range stops {
 			t.Run(kind+"_"+name, func(t *testing.T) {
 				mustAll(t, os.RemoveAll(b.dir))
 				s := b.rowSpec(t, "1", target)
-				c := b.serveReleased(t, s)
+				c := b.serveAsEarlierRelease(t, s)
 				if list, err := b.List(t.Context(), s.Labels); err != nil || len(list) != 1 || !list[0].AnonymousVolumes {
 					t.Errorf("List = %+v, %v; want one container with anonymous volumes", list, err)
 				}
 				anonymous := anonymousVolume(t, c, "/store/data")
-				writeIn(t, s, "/store/data/note", "before")
+				writeInContainer(t, s, "/store/data/note", "before")
 				end(t, c)
 				b.serve(t, s)
-				wantIn(t, s, "/store/data/note", "before")
-				writeIn(t, s, "/store/data/note", "after")
+				wantInContainer(t, s, "/store/data/note", "before")
+				writeInContainer(t, s, "/store/data/note", "after")
 				wantDockerVolume(t, anonymous, false)
 				wantEntries(t, filepath.Join(b.dir, adoptedDir))
 				if target != "" {
@@ -79,7 +79,7 @@ func TestAnonymousVolumesAreAdopted(t *testing.T) {
 func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	s := b.rowSpec(t, "1", "/store")
-	c := b.serveReleased(t, s)
+	c := b.serveAsEarlierRelease(t, s)
 	anonymous := anonymousVolume(t, c, "/store/data")
 	mustAll(t, b.d.AdoptVolumes(t.Context(), c.ID))
 	wantOnHost(t, b.path("data", "seed"), "nested")
@@ -88,17 +88,17 @@ func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
 	wantEntries(t, b.dir, adoptedDir)
 	wantDockerVolume(t, anonymous, false)
 
-	impatient, cancel := context.WithCancel(t.Context())
+	callerCtx, cancel := context.WithCancel(t.Context())
 	release, exited := make(chan struct{}), make(chan error, 1)
-	err := b.d.adoptions.join(impatient, "id", func(ctx context.Context) error {
+	err := b.d.adoptions.join(callerCtx, "id", func(ctx context.Context) error {
 		cancel()
 		<-release
 		exited <- ctx.Err()
 		return nil
 	})
 	close(release)
-	if cut := <-exited; err == nil || cut != nil {
-		t.Errorf("the caller got %v and the copy %v; want only the caller to give up", err, cut)
+	if copyErr := <-exited; err == nil || copyErr != nil {
+		t.Errorf("the caller got %v and the copy %v; want only the caller to give up", err, copyErr)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestAdoptionOverwritesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			mustAll(t, os.RemoveAll(b.dir))
-			c := b.serveReleased(t, b.rowSpec(t, "1", "/store"))
+			c := b.serveAsEarlierRelease(t, b.rowSpec(t, "1", "/store"))
 			anonymous := anonymousVolume(t, c, "/store/data/deep")
 			b.killExternally(t, c)
 			mustAll(t, occupy())
@@ -131,8 +131,8 @@ func TestAdoptionOverwritesNothing(t *testing.T) {
 func TestFailedAdoptionDeletesNothing(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store")
 	s := b.rowSpec(t, "1", "")
-	c := b.serveReleased(t, s)
-	writeIn(t, s, "/store/note", "before")
+	c := b.serveAsEarlierRelease(t, s)
+	writeInContainer(t, s, "/store/note", "before")
 	obstacle := filepath.Join(b.dir, ".kept")
 	mustAll(t, os.MkdirAll(b.dir, 0o700), os.WriteFile(obstacle, nil, 0o600))
 	if err := b.Kill(t.Context(), c.ID); err == nil || !strings.Contains(err.Error(), "/store") {
@@ -140,31 +140,31 @@ func TestFailedAdoptionDeletesNothing(t *testing.T) {
 	}
 	mustAll(t, os.Remove(obstacle))
 	b.serve(t, s)
-	wantIn(t, s, "/store/note", "before")
+	wantInContainer(t, s, "/store/note", "before")
 }
 
 // In a start-first update the new container starts while the old one still has the data.
 func TestStandInKeepsAdoptionTargetFree(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	old, standIn := b.rowSpec(t, "1", "/store"), b.rowSpec(t, "2", "/store")
-	c := b.serveReleased(t, old)
-	writeIn(t, old, "/store/data/note", "real")
+	c := b.serveAsEarlierRelease(t, old)
+	writeInContainer(t, old, "/store/data/note", "real")
 	b.serve(t, standIn)
-	writeIn(t, standIn, "/store/data/note", "stand-in")
-	wantIn(t, old, "/store/data/note", "real")
+	writeInContainer(t, standIn, "/store/data/note", "stand-in")
+	wantInContainer(t, old, "/store/data/note", "real")
 	b.kill(t, c.ID)
 	b.serve(t, old)
-	wantIn(t, old, "/store/data/note", "real")
+	wantInContainer(t, old, "/store/data/note", "real")
 }
 
 func TestAdoptionLeavesRunningNeighbourAlone(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	first, last := b.rowSpec(t, "1", "/store"), b.rowSpec(t, "2", "/store")
-	anonymous := anonymousVolume(t, b.serveReleased(t, first), "/store/data")
-	b.serveReleased(t, last)
-	writeIn(t, last, "/store/data/note", "last")
+	anonymous := anonymousVolume(t, b.serveAsEarlierRelease(t, first), "/store/data")
+	b.serveAsEarlierRelease(t, last)
+	writeInContainer(t, last, "/store/data/note", "last")
 	b.kill(t, first.Name)
-	wantIn(t, last, "/store/data/note", "last")
+	wantInContainer(t, last, "/store/data/note", "last")
 	wantDockerVolume(t, anonymous, true)
 	b.kill(t, last.Name)
 	wantOnHost(t, b.path("data", "note"), "last")

@@ -82,7 +82,7 @@ func TestFailedUnpackIsAnError(t *testing.T) {
 	}
 }
 
-func TestChangeOfStoreIsNoticed(t *testing.T) {
+func TestImageStoreChangeIsDetected(t *testing.T) {
 	d, e := dockerOfKind(t, testutil.ClassicStore)
 	ctx, cancel := context.WithCancel(t.Context())
 	events := d.Events(ctx, map[string]string{"case": t.Name()})

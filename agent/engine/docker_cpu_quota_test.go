@@ -30,9 +30,9 @@ func engineWithoutCPUQuota(t *testing.T) *testutil.Engine {
 }
 
 func TestEngineWithoutCPUQuota(t *testing.T) {
-	newDockerT(t)
+	newTestDocker(t)
 	archive := filepath.Join(t.TempDir(), "image.tar")
-	dockerCLI(t, "save", "-o", archive, built.image)
+	dockerCLI(t, "save", "-o", archive, service.image)
 	t.Setenv("DOCKER_HOST", engineWithoutCPUQuota(t).Host)
 	dockerCLI(t, "load", "-i", archive)
 	b := dockerFixture(t)

@@ -30,9 +30,9 @@ func withShell(t *testing.T, s *Spec) (shared string) {
 // docker top leaves out.
 func processesIn(t *testing.T, d *Docker, id string) string {
 	t.Helper()
-	end, err := d.Exec(t.Context(), id, []string{"sh", "-c", `for f in /proc/[0-9]*/stat; do read pid name state rest < $f && [ $pid != $$ ] && echo $name; done; true`})
+	result, err := d.Exec(t.Context(), id, []string{"sh", "-c", `for f in /proc/[0-9]*/stat; do read pid name state rest < $f && [ $pid != $$ ] && echo $name; done; true`})
 	mustAll(t, err)
-	return strings.Join(strings.Fields(end.Output), " ")
+	return strings.Join(strings.Fields(result.Output), " ")
 }
 
 // The test service does not reap orphans, so each one that a kill leaves to it stays as a zombie.
@@ -40,7 +40,7 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root may stop the processes of a container")
 	}
-	b, d := dockerFixture(t), newDockerT(t)
+	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	shared := withShell(t, &s)
 	const script = "sleep 600 | sh -c 'sleep 601 | sleep 602; true'\n: > /shared/went-on\nmv /shared/script /shared/went-on\n"
@@ -72,7 +72,7 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 }
 
 func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
-	b, d := dockerFixture(t), newDockerT(t)
+	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	s.Init = true
 	shared := withShell(t, &s)

@@ -10,7 +10,7 @@ import (
 // A one-off container gets its input, returns its exit code or is killed on cancellation, and is
 // removed in every case.
 func TestDockerRunOnce(t *testing.T) {
-	b, d := dockerFixture(t), newDockerT(t)
+	b, d := dockerFixture(t), newTestDocker(t)
 	once := func(ctx context.Context, command ...string) (code int, out, errs string, err error) {
 		var o, e strings.Builder
 		s := b.spec(t)

@@ -18,7 +18,7 @@ import (
 )
 
 func TestContainerOptions(t *testing.T) {
-	b, d := dockerFixture(t), newDockerT(t)
+	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	withShell(t, &s)
 	s.Hostname, s.Init, s.ShmBytes, s.Ulimits = "db-1", true, 3<<20, map[string]Ulimit{"cpu": {500, 600}}
@@ -35,7 +35,7 @@ func TestContainerOptions(t *testing.T) {
 }
 
 func TestInitForwardsTheStopSignalToAnotherUser(t *testing.T) {
-	b, d := dockerFixture(t), newDockerT(t)
+	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	shared := withShell(t, &s)
 	s.Init, s.Capabilities = true, []string{"SETUID"}
@@ -46,7 +46,7 @@ func TestInitForwardsTheStopSignalToAnotherUser(t *testing.T) {
 	wantEntries(t, shared, "started", "stopped")
 }
 
-func TestDefaultInitYieldsToTheImagesOwn(t *testing.T) {
+func TestDefaultInitIsOmittedIfImageHasOne(t *testing.T) {
 	optional := Spec{Init: true, InitOptional: true}
 	task := optional
 	task.Entrypoint = []string{"/migrate"}
@@ -96,7 +96,7 @@ func withoutDockerInit(t *testing.T, real *Docker) *Docker {
 
 func TestEngineWithoutDockerInit(t *testing.T) {
 	b := dockerFixture(t)
-	d, s := withoutDockerInit(t, newDockerT(t)), b.spec(t)
+	d, s := withoutDockerInit(t, newTestDocker(t)), b.spec(t)
 	s.Init = true
 	if _, err := d.Run(t.Context(), s); err == nil || !strings.Contains(err.Error(), "init: false") {
 		t.Errorf("with init: true: %v, want an error that names init: false", err)
@@ -112,7 +112,7 @@ func TestEngineWithoutDockerInit(t *testing.T) {
 }
 
 func TestFailedCommandNamesTheProcessLimit(t *testing.T) {
-	b, d := dockerFixture(t), newDockerT(t)
+	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	withShell(t, &s)
 	s.PidsLimit = 32
@@ -123,7 +123,7 @@ func TestFailedCommandNamesTheProcessLimit(t *testing.T) {
 	}
 }
 
-func TestFilesAndVolumesGoToTheUser(t *testing.T) {
+func TestFilesAndVolumesAreOwnedByContainerUser(t *testing.T) {
 	b := newVolumeFixture(t, "USER app")
 	for i, tc := range []struct{ user, secret, withMode, volume string }{
 		{"", "1000:2000 400", "1000:2000 640", "1000:2000 755"},
@@ -137,8 +137,8 @@ func TestFilesAndVolumesGoToTheUser(t *testing.T) {
 		s.User, s.OwnedFiles = tc.user, []OwnedFile{{secret, 0o400, true}, {withMode, 0o640, false}}
 		s.Mounts = []Mount{{Source: secret, Target: "/key", ReadOnly: true}, {Source: withMode, Target: "/config", ReadOnly: true}, {Source: volume, Target: "/new"}}
 		b.serve(t, s)
-		wantIn(t, s, "/key", "key")
-		wantIn(t, s, "/config", "setting")
+		wantInContainer(t, s, "/key", "key")
+		wantInContainer(t, s, "/config", "setting")
 		wantOwner(t, secret, tc.secret)
 		wantOwner(t, withMode, tc.withMode)
 		wantOwner(t, volume, tc.volume)

@@ -22,7 +22,7 @@ func TestSpareIsUsedOnlyForIdenticalSpec(t *testing.T) {
 	}
 	t.Run("is started under its final name", func(t *testing.T) {
 		s := b.spec(t)
-		former := spare(t, newDockerT(t), s)
+		former := spare(t, newTestDocker(t), s)
 		id := spare(t, d, s)
 		b.wantRemoved(t, former)
 		s.WaitForSlot, s.StartWhenPortFree = func() error { return nil }, true

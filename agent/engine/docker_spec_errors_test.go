@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestStartErrorsOfTheSpecHaveAShortReason(t *testing.T) {
+func TestSpecErrorsHaveShortReason(t *testing.T) {
 	for text, want := range map[string]string{
 		"Error response from daemon: unable to find user web: no matching entries in passwd file": "the image has no user web; use a user that exists in the image, or a numeric ID",
 		"Error response from daemon: unable to find group db: no matching entries in group file":  "the image has no group db; use a group that exists in the image, or a numeric ID",

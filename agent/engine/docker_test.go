@@ -18,7 +18,7 @@ import (
 
 func dockerFixture(t *testing.T) engineFixture {
 	return engineFixture{
-		engineUnderTest: newDockerT(t), image: built.image, programPath: "/served",
+		engineUnderTest: newTestDocker(t), image: service.image, programPath: "/served",
 		pause:          func(t *testing.T, c Container) { dockerCLI(t, "pause", c.ID) },
 		killExternally: func(t *testing.T, c Container) { dockerCLI(t, "kill", c.ID) },
 		createOnly: func(t *testing.T, s Spec) {
@@ -382,11 +382,11 @@ func TestOtherExposedPortsAreReported(t *testing.T) {
 	if c.Exposes != "81" {
 		t.Errorf("exposes %q, want 81", c.Exposes)
 	}
-	found, err := newDockerT(t).api().ImageInspect(t.Context(), s.Image)
+	found, err := newTestDocker(t).api().ImageInspect(t.Context(), s.Image)
 	if got := otherExposedPorts(found, 81); err != nil || got != "" {
 		t.Errorf("that port is published, and it exposes %q, %v", got, err)
 	}
-	if i, err := newDockerT(t).Image(t.Context(), s.Image); err != nil || i.ID != c.ImageID || i.Fingerprint != c.Fingerprint || i.ID == "" || i.Fingerprint == "" {
+	if i, err := newTestDocker(t).Image(t.Context(), s.Image); err != nil || i.ID != c.ImageID || i.Fingerprint != c.Fingerprint || i.ID == "" || i.Fingerprint == "" {
 		t.Errorf("its image is %+v, %v; it was started from %q, %q", i, err, c.ImageID, c.Fingerprint)
 	}
 }

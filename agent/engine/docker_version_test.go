@@ -75,7 +75,7 @@ func (v versionProxy) start(t *testing.T, path string) (stop func()) {
 
 // This covers both an upgrade and a downgrade of the engine under a running node.
 func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
-	newDockerT(t)
+	newTestDocker(t)
 	dir, err := os.MkdirTemp("", "engine") // a unix socket's path has at most 108 bytes
 	if err != nil {
 		t.Fatal(err)

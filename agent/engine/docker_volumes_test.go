@@ -42,7 +42,7 @@ func newVolumeFixture(t *testing.T, instructions ...string) volumeFixture {
 // user app (1000:2000), who owns /store and /store/data, each with a file.
 func importVolumeImage(t *testing.T, instructions ...string) string {
 	t.Helper()
-	program, err := os.ReadFile(built.binary)
+	program, err := os.ReadFile(service.binary)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,15 +101,15 @@ func (f volumeFixture) serve(t *testing.T, s Spec) Container {
 	return c
 }
 
-func writeIn(t *testing.T, s Spec, path, text string) {
+func writeInContainer(t *testing.T, s Spec, path, text string) {
 	t.Helper()
 	if _, err := httpGet(s.addr(), "/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
 		t.Fatalf("write %s in the container: %v", path, err)
 	}
 }
 
-// wantIn checks a file as the container sees it. "" means that it cannot be read.
-func wantIn(t *testing.T, s Spec, path, want string) {
+// wantInContainer checks a file as the container sees it. "" means that it cannot be read.
+func wantInContainer(t *testing.T, s Spec, path, want string) {
 	t.Helper()
 	got, err := httpGet(s.addr(), "/file?path="+path)
 	if err != nil {
@@ -166,7 +166,7 @@ func TestNewVolumeOwner(t *testing.T) {
 			s := b.rowSpec(t, "1", c.target)
 			s.User = c.specUser
 			b.serve(t, s)
-			writeIn(t, s, c.target+"/note", "x")
+			writeInContainer(t, s, c.target+"/note", "x")
 			wantOwner(t, b.path(), c.want)
 			wantOwner(t, b.dir, "0:0 700")
 			wantEntries(t, b.dir, "v")
@@ -181,7 +181,7 @@ func TestNewVolumeOwner(t *testing.T) {
 func TestExistingVolumeIsNotTouched(t *testing.T) {
 	for name, b := range map[string]engineFixture{"docker": newVolumeFixture(t).engineFixture, "process": processFixture(t)} {
 		t.Run(name, func(t *testing.T) {
-			dir := filepath.Join(filepath.Dir(built.binary), "existing-"+name) // other users can reach it
+			dir := filepath.Join(filepath.Dir(service.binary), "existing-"+name) // other users can reach it
 			mustAll(t, os.MkdirAll(dir, 0o700), os.Chown(dir, 5, 6), os.Chmod(dir, 0o777))
 			s := b.spec(t)
 			s.User, s.Mounts = "77", []Mount{{Source: dir, Target: "/store"}}
@@ -199,7 +199,7 @@ func TestRacingContainersCreateOneVolume(t *testing.T) {
 	var specs []Spec
 	var starts sync.WaitGroup
 	for n := range 3 {
-		s, d := b.rowSpec(t, fmt.Sprint(n), "/store"), newDockerT(t)
+		s, d := b.rowSpec(t, fmt.Sprint(n), "/store"), newTestDocker(t)
 		specs = append(specs, s)
 		starts.Go(func() {
 			if _, err := d.Run(t.Context(), s); err != nil {
@@ -210,9 +210,9 @@ func TestRacingContainersCreateOneVolume(t *testing.T) {
 	starts.Wait()
 	for _, s := range specs {
 		b.serve(t, s)
-		writeIn(t, s, "/store/"+s.Name, "x")
+		writeInContainer(t, s, "/store/"+s.Name, "x")
 		wantOnHost(t, b.path(s.Name), "x")
-		wantIn(t, s, "/store/seed", "top")
+		wantInContainer(t, s, "/store/seed", "top")
 	}
 	wantEntries(t, b.dir, "v")
 }
@@ -227,14 +227,14 @@ func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
 	if c.AnonymousVolumes {
 		t.Error("the container has anonymous volumes")
 	}
-	wantIn(t, s, "/store/data/seed", "nested")
-	wantIn(t, s, "/store/config", "setting")
+	wantInContainer(t, s, "/store/data/seed", "nested")
+	wantInContainer(t, s, "/store/config", "setting")
 	for _, file := range []string{"data/note", "a/b/c/absent/note"} {
-		writeIn(t, s, "/store/"+file, "kept")
+		writeInContainer(t, s, "/store/"+file, "kept")
 		wantOnHost(t, b.path(file), "kept")
 	}
 	mustAll(t, os.WriteFile(b.path("cache", "hidden"), []byte("x"), 0o644))
-	wantIn(t, s, "/store/cache/hidden", "")
+	wantInContainer(t, s, "/store/cache/hidden", "")
 
 	// A spare that was created before a move sees the directory that is there at its start.
 	t.Cleanup(func() { b.kill(t, s.Name+"-spare") })
@@ -244,7 +244,7 @@ func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
 	if c := b.serve(t, s); c.ID != spare {
 		t.Errorf("container %s runs, want the spare %s", c.ID, spare)
 	}
-	wantIn(t, s, "/store/data/note", "imported")
+	wantInContainer(t, s, "/store/data/note", "imported")
 }
 
 func TestSpareCreatesNoVolume(t *testing.T) {
@@ -262,7 +262,7 @@ func TestLinkInVolumeDoesNotLeadToHost(t *testing.T) {
 		os.Symlink(outside, b.path("data")), os.Symlink(outside, b.path("link")))
 	s := b.rowSpec(t, "1", "/store")
 	b.serve(t, s)
-	wantIn(t, s, "/store/data/host-file", "")
+	wantInContainer(t, s, "/store/data/host-file", "")
 	wantEntries(t, outside, "host-file")
 }
 
@@ -270,17 +270,17 @@ func TestOtherImageVolumeIsKeptForItsRow(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store relative")
 	s := b.rowSpec(t, "1", "")
 	c := b.serve(t, s)
-	wantIn(t, s, "/store/seed", "top")
-	writeIn(t, s, "/store/note", "kept")
-	writeIn(t, s, "/relative/note", "kept")
+	wantInContainer(t, s, "/store/seed", "top")
+	writeInContainer(t, s, "/store/note", "kept")
+	writeInContainer(t, s, "/relative/note", "kept")
 	b.killExternally(t, c)
 	b.serve(t, s)
-	wantIn(t, s, "/store/note", "kept")
-	wantIn(t, s, "/relative/note", "kept")
+	wantInContainer(t, s, "/store/note", "kept")
+	wantInContainer(t, s, "/relative/note", "kept")
 
 	other := b.rowSpec(t, "2", "")
 	b.serve(t, other)
-	wantIn(t, other, "/store/note", "")
+	wantInContainer(t, other, "/store/note", "")
 
 	oneOff := b.rowSpec(t, "3", "")
 	delete(oneOff.Labels, "keep")
@@ -295,14 +295,14 @@ func TestNewVolumeTakesOverTheImageVolumeAtItsTarget(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store")
 	without, with := b.rowSpec(t, "1", ""), b.rowSpec(t, "1", "/store")
 	c := b.serve(t, without)
-	writeIn(t, without, "/store/note", "before")
+	writeInContainer(t, without, "/store/note", "before")
 	b.kill(t, c.ID)
 
 	c = b.serve(t, with)
-	wantIn(t, with, "/store/note", "before")
-	writeIn(t, with, "/store/note", "after")
+	wantInContainer(t, with, "/store/note", "before")
+	writeInContainer(t, with, "/store/note", "after")
 	b.kill(t, c.ID)
 
 	b.serve(t, without) // a rollback
-	wantIn(t, without, "/store/note", "after")
+	wantInContainer(t, without, "/store/note", "after")
 }

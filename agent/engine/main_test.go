@@ -24,7 +24,7 @@ type testService struct {
 	addr   string // a loopback address whose ports other tests do not use up
 }
 
-var built testService
+var service testService
 
 func TestMain(m *testing.M) {
 	clean, err := buildTestService()
@@ -58,9 +58,9 @@ func buildTestService() (clean func(), err error) {
 	}
 	var id [4]byte
 	rand.Read(id[:])
-	built = testService{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
-	built.addr = fmt.Sprintf("127.%d.%d.%d", 100+id[0]%100, id[1], 1+id[2]%254)
-	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", built.binary, "./testdata/served")
+	service = testService{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
+	service.addr = fmt.Sprintf("127.%d.%d.%d", 100+id[0]%100, id[1], 1+id[2]%254)
+	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", service.binary, "./testdata/served")
 	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return clean, fmt.Errorf("build the test service: %w\n%s", err, out)
@@ -75,14 +75,14 @@ func buildTestService() (clean func(), err error) {
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte(dockerfile), 0o600); err != nil {
 		return clean, err
 	}
-	image := "orch-engine-test:" + built.run
+	image := "orch-engine-test:" + service.run
 	if out, err := exec.Command("docker", "build", "-q", "-t", image, dir).CombinedOutput(); err != nil {
 		return clean, fmt.Errorf("build the test image: %w\n%s", err, out)
 	}
-	built.image = image
+	service.image = image
 	return func() {
 		// Remove what failed tests left behind, selected only by this run's label.
-		out, err := exec.Command("docker", "ps", "-aq", "--filter", "label=orch.test="+built.run).Output()
+		out, err := exec.Command("docker", "ps", "-aq", "--filter", "label=orch.test="+service.run).Output()
 		if ids := strings.Fields(string(out)); err == nil && len(ids) > 0 {
 			err = exec.Command("docker", append([]string{"rm", "-f"}, ids...)...).Run()
 		}
@@ -106,11 +106,11 @@ func dockerCLI(t *testing.T, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// newDockerT returns a client for the real engine, and skips the test if there is none. In CI,
+// newTestDocker returns a client for the real engine, and skips the test if there is none. In CI,
 // TestMain fails instead.
-func newDockerT(t *testing.T) *Docker {
+func newTestDocker(t *testing.T) *Docker {
 	t.Helper()
-	if built.image == "" {
+	if service.image == "" {
 		t.Skip("no Docker Engine here")
 	}
 	d, err := NewDocker("")

@@ -15,7 +15,7 @@ const processImage = "served:latest"
 
 func openProcess(t *testing.T, dir string) *Process {
 	t.Helper()
-	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: built.binary}, Dir: dir})
+	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: service.binary}, Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func processFixture(t *testing.T) engineFixture {
 		}
 	})
 	return engineFixture{
-		engineUnderTest: p, image: processImage, programPath: built.binary,
+		engineUnderTest: p, image: processImage, programPath: service.binary,
 		pause:          func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGSTOP) },
 		killExternally: func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGKILL) },
 		createOnly: func(t *testing.T, s Spec) {
@@ -59,13 +59,13 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := openProcess(t, dir)
 	b := engineFixture{engineUnderTest: p, image: processImage}
-	running, unrecorded, ends := b.spec(t), b.spec(t), b.spec(t)
-	unrecorded.Name, ends.Name = unrecorded.Name+"-unsure", ends.Name+"-ends"
-	kept, unrecordedWas, exited := b.run(t, running), b.run(t, unrecorded), b.run(t, ends)
+	running, unrecorded, exitingSpec := b.spec(t), b.spec(t), b.spec(t)
+	unrecorded.Name, exitingSpec.Name = unrecorded.Name+"-unsure", exitingSpec.Name+"-ends"
+	kept, unrecordedContainer, exited := b.run(t, running), b.run(t, unrecorded), b.run(t, exitingSpec)
 	waitForHello(t, running.addr(), running.Name)
-	endedPid := p.children[exited.ID].Process
+	exitedProcess := p.children[exited.ID].Process
 	p.mu.Lock()
-	before := *p.children[unrecordedWas.ID]
+	before := *p.children[unrecordedContainer.ID]
 	p.mu.Unlock()
 	before.State, before.Process = stateCreated, processIdentity{}
 	if err := p.Close(); err != nil {
@@ -74,13 +74,13 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	if err := before.save(dir); err != nil {
 		t.Fatal(err)
 	}
-	endedPid.killGroup()
-	testutil.WaitFor(t, "the end of the process", func() bool { alive, _ := endedPid.status(); return !alive })
+	exitedProcess.killGroup()
+	testutil.WaitFor(t, "the end of the process", func() bool { alive, _ := exitedProcess.status(); return !alive })
 
 	q := openProcess(t, dir)
 	b = engineFixture{engineUnderTest: q, image: processImage}
 	t.Cleanup(func() {
-		for _, s := range []Spec{running, unrecorded, ends} {
+		for _, s := range []Spec{running, unrecorded, exitingSpec} {
 			if err := q.Kill(context.WithoutCancel(t.Context()), s.Name); err != nil {
 				t.Error(err)
 			}
@@ -90,7 +90,7 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	if again := b.run(t, running); again.ID != kept.ID || again.Addr != kept.Addr {
 		t.Fatalf("run after a restart gave %+v; before it was %+v", again, kept)
 	}
-	if again := b.run(t, unrecorded); again.ID != unrecordedWas.ID {
+	if again := b.run(t, unrecorded); again.ID != unrecordedContainer.ID {
 		t.Fatalf("an unrecorded process was not adopted: %+v", again)
 	}
 	if c, err := q.Inspect(t.Context(), exited.ID); err != nil || c.State != "exited" || c.ExitCode != -1 || c.Reason == "" {
@@ -113,7 +113,7 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	if err := q.Logs(t.Context(), kept.ID, Output{Follow: true}, &out); err != nil || !strings.Contains(out.String(), "listening") {
 		t.Fatalf("logs of a container that exited under an earlier daemon: %q, %v", out.String(), err)
 	}
-	engineFixture{engineUnderTest: q}.stop(t, unrecordedWas.ID, time.Hour) // SIGTERM must end it
+	engineFixture{engineUnderTest: q}.stop(t, unrecordedContainer.ID, time.Hour) // SIGTERM must end it
 }
 
 func TestReusedPIDIsNotTheContainer(t *testing.T) {
@@ -195,7 +195,7 @@ func TestProcessLogIsLimited(t *testing.T) {
 func TestProcessEnvironment(t *testing.T) {
 	t.Setenv("A_SECRET_OF_THE_DAEMON", "1")
 	p, err := OpenProcess(ProcessConfig{
-		Binaries: map[string]string{processImage: built.binary}, Dir: t.TempDir(), KeepUser: true,
+		Binaries: map[string]string{processImage: service.binary}, Dir: t.TempDir(), KeepUser: true,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -224,13 +224,13 @@ func TestProcessEnvironment(t *testing.T) {
 
 // A plain process would see the host's file at that path.
 func TestProcessRejectsFileMounts(t *testing.T) {
-	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: built.binary}, Dir: t.TempDir(), KeepUser: true})
+	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: service.binary}, Dir: t.TempDir(), KeepUser: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Close() })
 	s := engineFixture{engineUnderTest: p, image: processImage}.spec(t)
-	s.Mounts = []Mount{{Source: built.binary, Target: "/etc/app.conf", ReadOnly: true}}
+	s.Mounts = []Mount{{Source: service.binary, Target: "/etc/app.conf", ReadOnly: true}}
 	if _, err := p.Run(t.Context(), s); err == nil || !strings.Contains(err.Error(), "files: ") {
 		t.Errorf("run with a file: %v", err)
 	}

@@ -88,7 +88,7 @@ func TestCreatedButUnstartedContainerIsRecreated(t *testing.T) {
 	})
 }
 
-func TestFreshStartTouchesNothingBeforeItHasCaughtUp(t *testing.T) {
+func TestWorkerChangesNothingUntilCaughtUp(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.place(2, "n1", 8001)
@@ -235,7 +235,7 @@ func TestStaleContainerWithSameNameIsReplaced(t *testing.T) {
 }
 
 // A newer row's container on another node of this engine is never removed.
-func TestNewerNameIsNotTouched(t *testing.T) {
+func TestNewerContainerWithSameNameIsKept(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		name := h.containerName(1)

@@ -6,7 +6,7 @@ import (
 )
 
 func TestHintsMatchRealProgramOutput(t *testing.T) {
-	for printed, want := range map[string]string{
+	for output, want := range map[string]string{
 		"starting\n2026/12/21 20:00:00 [emerg] 1#1: mkdir() \"/var/cache/nginx/client_temp\" failed (30: Read-only file system)\n": "tmpfs: [/var/cache/nginx]",
 		"OSError: [Errno 30] Read-only file system: '/app/data/x.db'\n":                                                            "tmpfs: [/app/data]",
 		"Error: EROFS: read-only file system, open '/state'\n":                                                                     "add the directory to tmpfs",
@@ -15,16 +15,16 @@ func TestHintsMatchRealProgramOutput(t *testing.T) {
 		"panic: secret=hunter2": "",
 		"":                      "",
 	} {
-		if got := hintFromLog(printed); !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("hintFromLog(%q) = %q, want %q", printed, got, want)
+		if got := hintFromLog(output); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("hintFromLog(%q) = %q, want %q", output, got, want)
 		}
 	}
 }
 
 func FuzzHintFromLog(f *testing.F) {
 	f.Add("x\nmkdir \"/a/b\": read-only file system")
-	f.Fuzz(func(t *testing.T, printed string) {
-		if got := hintFromLog(printed); len(got) > 250 || strings.ContainsAny(got, "\n\x00") {
+	f.Fuzz(func(t *testing.T, output string) {
+		if got := hintFromLog(output); len(got) > 250 || strings.ContainsAny(got, "\n\x00") {
 			t.Errorf("hint = %q, want one short line", got)
 		}
 	})

@@ -37,7 +37,7 @@ func TestPortConflictIsReported(t *testing.T) {
 	})
 }
 
-func TestPortFreedBeforeTheLeaderChoseAnother(t *testing.T) {
+func TestStartIsRetriedWhenPortBecomesFree(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.engine.locked(func() { h.engine.taken["127.0.0.1:8000"] = true })
 		h.engine.locked(func() {
@@ -175,7 +175,7 @@ func TestEngineFailureDuringStartIsRetried(t *testing.T) {
 	})
 }
 
-func TestHungEngineIsImpaired(t *testing.T) {
+func TestHungStartIsRetried(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.engine.locked(func() { h.engine.startDelay[h.containerName(1)] = time.Hour })

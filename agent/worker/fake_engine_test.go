@@ -65,8 +65,8 @@ type fakeEngine struct {
 
 type fakeContainer struct {
 	worker.Container
-	log   string
-	until time.Time // it has exited, but is listed as running and holds its port until then
+	log         string
+	listedUntil time.Time // it has exited, but is listed as running and holds its port until then
 }
 
 type eventSubscriber struct {
@@ -127,7 +127,7 @@ func (fe *fakeEngine) Run(ctx context.Context, s worker.Spec) (worker.Container,
 	}
 	port := fmt.Sprintf("%s:%d", s.HostIP, s.HostPort)
 	for _, o := range fe.containers {
-		if o != b && (holdsPort(o.Container) || time.Now().Before(o.until)) && fmt.Sprintf("%s:%d", o.HostIP, o.HostPort) == port {
+		if o != b && (holdsPort(o.Container) || time.Now().Before(o.listedUntil)) && fmt.Sprintf("%s:%d", o.HostIP, o.HostPort) == port {
 			err = fmt.Errorf("%w: %s by %s", errPort, port, o.Name)
 		}
 	}
@@ -206,7 +206,7 @@ func (fe *fakeEngine) snapshot(labels map[string]string) ([]worker.Container, ti
 	for _, id := range slices.Sorted(maps.Keys(fe.containers)) {
 		if hasLabels(fe.containers[id].Labels, labels) {
 			c := copyContainer(fe.containers[id])
-			if time.Now().Before(fe.containers[id].until) {
+			if time.Now().Before(fe.containers[id].listedUntil) {
 				c.State, c.ExitCode, c.Reason, c.Addr = "running", 0, "", "172.17.0.1:1"
 			}
 			out = append(out, c)
@@ -240,7 +240,7 @@ func (fe *fakeEngine) waitForLinger(id string) {
 	var wait time.Duration
 	fe.locked(func() {
 		if b := fe.containers[id]; b != nil {
-			wait = time.Until(b.until)
+			wait = time.Until(b.listedUntil)
 		}
 	})
 	if wait > 0 {
@@ -343,7 +343,7 @@ func (fe *fakeEngine) publish(b *fakeContainer, kind string) {
 func (fe *fakeEngine) exit(id string, code int, reason string) {
 	if b := fe.containers[id]; b != nil && holdsPort(b.Container) {
 		b.State, b.ExitCode, b.Reason, b.Addr = "exited", code, reason, ""
-		b.until = time.Now().Add(fe.linger)
+		b.listedUntil = time.Now().Add(fe.linger)
 		if reason != "" {
 			fe.publish(b, "oom")
 		}

@@ -76,7 +76,7 @@ func TestSpareMatchesSpecOfRestart(t *testing.T) {
 }
 
 // A free port proves nothing about an old container that still runs on another port.
-func TestStartWhenPortFreeOnlyIfPortProvesExit(t *testing.T) {
+func TestEarlyStartRequiresSamePortOrExit(t *testing.T) {
 	for name, c := range map[string]struct {
 		dead bool
 		port int

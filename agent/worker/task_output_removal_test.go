@@ -34,7 +34,7 @@ func (r *slowRemover) Logs(ctx context.Context, id string, o worker.Output, w io
 func TestBeforeOutputWhileItsContainerIsRemoved(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.crashLogDir = t.TempDir()
-		runStubbornTask(h, fsm.TaskLevel, shopSpec("acts:1"))
+		runTaskIgnoringStop(h, fsm.TaskLevel, shopSpec("acts:1"))
 		h.stop()
 		h.startWith(&slowRemover{fakeEngine: h.engine})
 		h.apply(fsm.TimeOutTask{Service: "shop", Build: 1, Attempt: 1})

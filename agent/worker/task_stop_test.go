@@ -15,9 +15,9 @@ func shopSpec(image string) fsm.Spec {
 	return fsm.Spec{Name: "shop", Image: image, Before: []string{"migrate"}, Grace: fsm.Duration(shopGrace), Private: true}.WithDefaults()
 }
 
-// runStubbornTask starts the worker with a before command that has printed a line and ignores its
+// runTaskIgnoringStop starts the worker with a before command that has printed a line and ignores its
 // stop signal.
-func runStubbornTask(h *testNode, level int, spec fsm.Spec) {
+func runTaskIgnoringStop(h *testNode, level int, spec fsm.Spec) {
 	h.apply(fsm.SetLevel{Level: level, Seen: 1 << 20})
 	h.apply(fsm.PutService{Spec: spec})
 	h.apply(fsm.BeginTask{Service: "shop", Build: 1, Node: "n1"})
@@ -43,7 +43,7 @@ func TestUnwantedBeforeGetsItsGracePeriod(t *testing.T) {
 		"timeout": fsm.TimeOutTask{Service: "shop", Build: 1, Attempt: 1},
 	} {
 		withTestNode(t, func(h *testNode) {
-			runStubbornTask(h, fsm.TaskLevel, shopSpec("acts:1"))
+			runTaskIgnoringStop(h, fsm.TaskLevel, shopSpec("acts:1"))
 			h.apply(c)
 			h.advance(shopGrace - time.Second)
 			if len(taskContainers(h)) != 1 || h.task().Phase != fsm.Running {
@@ -61,7 +61,7 @@ func TestUnwantedBeforeGetsItsGracePeriod(t *testing.T) {
 // Below TaskLevel the leader does not wait for a superseded command, so the node has to.
 func TestNodeRunsOneBeforeAtATime(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
-		runStubbornTask(h, fsm.TaskLevel-1, shopSpec("acts:1"))
+		runTaskIgnoringStop(h, fsm.TaskLevel-1, shopSpec("acts:1"))
 		h.apply(fsm.PutService{Spec: shopSpec("acts:1"), Restart: "again"})
 		h.apply(fsm.BeginTask{Service: "shop", Build: 2, Node: "n1"})
 		for _, want := range []string{"1-1", "2-1"} {
@@ -77,7 +77,7 @@ func TestSingleWriterWaitsForStoppingBefore(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		spec := shopSpec("acts:1")
 		spec.Volumes, spec.Scale.Max = []fsm.Volume{{Name: "data", Target: "/data"}}, 1
-		runStubbornTask(h, fsm.VolumeLevel-1, spec)
+		runTaskIgnoringStop(h, fsm.VolumeLevel-1, spec)
 		spec.Before = nil
 		h.apply(fsm.PutService{Spec: spec, Restart: "again"})
 		h.apply(fsm.Place{Service: "shop", Number: 1, Node: "n1", Port: 8500})
@@ -104,7 +104,7 @@ func TestBeforeOutputOutlivesItsContainer(t *testing.T) {
 				}
 				return out.String()
 			}
-			runStubbornTask(h, fsm.TaskLevel, shopSpec("acts:1"))
+			runTaskIgnoringStop(h, fsm.TaskLevel, shopSpec("acts:1"))
 			if got := logs(worker.Output{}); !strings.Contains(got, "table 1 of 2") {
 				t.Errorf("%s: output while it runs = %q", name, got)
 			}
@@ -126,7 +126,7 @@ func TestBeforeOutputOutlivesItsContainer(t *testing.T) {
 func TestBeforeThatExitsOnItsStopSignalDuringARestartIsCanceled(t *testing.T) {
 	for _, code := range []int{0, 143} {
 		withTestNode(t, func(h *testNode) {
-			runStubbornTask(h, fsm.TaskLevel, shopSpec("acts:1"))
+			runTaskIgnoringStop(h, fsm.TaskLevel, shopSpec("acts:1"))
 			h.apply(fsm.StopService{Service: "shop", Stopped: true})
 			h.advance(time.Second)
 			h.stop()

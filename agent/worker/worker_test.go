@@ -62,7 +62,7 @@ func TestExitWithoutLeaderIsRestartedLocally(t *testing.T) {
 		h.start()
 		h.advance(soon)
 		h.apply(fsm.Drain{Row: h.row(2).Row(), Deadline: 1 << 60})
-		setLeaderless := func(is bool) { h.setLeader(!is); h.mu.Lock(); h.leaderless = is; h.mu.Unlock() }
+		setLeaderless := func(on bool) { h.setLeader(!on); h.mu.Lock(); h.leaderless = on; h.mu.Unlock() }
 		setLeaderless(true)
 		h.engine.crash(h.containerName(1), 137, "out of memory")
 		h.engine.crash(h.containerName(2), 0, "")
@@ -129,7 +129,7 @@ func TestExitWithUnknownCodeIsReported(t *testing.T) {
 
 // An event overrides listings only briefly. A container that was restarted manually without an
 // event is then killed, because its exit was already reported.
-func TestEventDoesNotOutweighTheListingForLong(t *testing.T) {
+func TestEventOverridesListingOnlyBriefly(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
@@ -219,7 +219,7 @@ func TestExternalRemovalIsReported(t *testing.T) {
 	})
 }
 
-func TestLostEventCostsAnInterval(t *testing.T) {
+func TestLostEventDelaysReportByOneInterval(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.place(1, "n1", 8000)
 		h.start()
