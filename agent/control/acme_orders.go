@@ -112,8 +112,8 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 	o.commit(ctx, end, "certificate order finished")
 }
 
-// commit proposes c until it is resolved, however long that takes, because servers issue only a few
-// certificates per name and week. It returns false if the term ends first.
+// commit proposes c until it is accepted or refused, however long that takes, because servers issue
+// only a few certificates per name each week. It returns false if the term ends first.
 func (o *acmeOrders) commit(ctx context.Context, c fsm.Command, reason string) bool {
 	for {
 		if resolved, _ := o.propose(ctx, Action{c, reason}); resolved { // the other loops end a term that cannot commit

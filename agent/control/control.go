@@ -79,7 +79,7 @@ type Peers interface {
 	ProbeFrom(ctx context.Context, node string, row fsm.Container) error
 }
 
-// Voter is a member of the Raft configuration.
+// Voter is a member of the Raft configuration, whether or not it votes.
 type Voter struct {
 	ID, Addr string
 	Voter    bool

@@ -45,7 +45,8 @@ func (s replicaSet) isBlocked(row fsm.Container) bool {
 	return slices.ContainsFunc(s.blocked, func(o fsm.Container) bool { return o.Number == row.Number })
 }
 
-// freeSlots returns how many rows of the service can move, given node labels and scale.per_node.
+// freeSlots returns how many rows of the service other nodes can take, given their labels and
+// scale.per_node.
 func (s replicaSet) freeSlots(v *fsm.State) int {
 	perNode, rowsOnNode := s.service.Spec.Scale.PerNode, map[string]int{}
 	for _, row := range s.kept {

@@ -73,8 +73,8 @@ func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 	})
 }
 
-// These containers count as healthy while they run, and are recreated elsewhere when their node is
-// lost.
+// Containers whose health check does not use the network count as healthy while they run, and are
+// recreated elsewhere when their node is lost.
 func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
 	for name, h := range map[string]fsm.Health{"none": {Type: fsm.HealthNone}, "command": {Command: []string{"ready"}}} {
 		t.Run(name, func(t *testing.T) {

@@ -91,7 +91,7 @@ func TestFailedPullOnAllNodesRollsBack(t *testing.T) {
 	})
 }
 
-// It does not wait for the slowest node.
+// A new service waits for the first node to get its image, not for the slowest.
 func TestNewServiceWaitsForItsImage(t *testing.T) {
 	withThreeNodes(t, 1, func(c *fakeCluster, _ *Control) {
 		put := putWithDigest("sha256:d2")

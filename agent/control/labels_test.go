@@ -48,7 +48,7 @@ func TestPlacementFollowsLabelsZonesAndLimits(t *testing.T) {
 	}
 }
 
-// Otherwise no rollout could start.
+// If stand-ins respected scale.per_node, no rollout could start once every node is at the limit.
 func TestStandInMayExceedPerNodeLimit(t *testing.T) {
 	s := testSpec(1)
 	s.Scale.PerNode = 1

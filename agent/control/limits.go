@@ -35,8 +35,8 @@ const (
 	// fastProbeInterval is the time between probes of a starting container, and the minimum time
 	// between probes of a suspected one. It is short compared with a start of 0.2 s.
 	fastProbeInterval = 30 * time.Millisecond
-	// firstProbeInterval is the initial time between probes of a starting container, when most
-	// start listening. It grows by 1 ms per probe.
+	// firstProbeInterval is the initial time between probes of a starting container. It is short
+	// because most containers listen almost immediately, and it grows by 1 ms per probe.
 	firstProbeInterval = 4 * time.Millisecond
 	// dialTimeout limits connecting. The bridge address of a removed container takes 3 s to fail,
 	// while a host on the same network responds within a few ms.
@@ -63,7 +63,7 @@ const (
 	commitLimit = 5 * time.Second
 	// barrierTimeout limits how long a new leader takes to catch up.
 	barrierTimeout = 10 * time.Second
-	// transferTimeout limits a leadership transfer.
+	// transferTimeout limits a leadership transfer or a membership change.
 	transferTimeout = 5 * time.Second
 	// minTermRetry and maxTermRetry bound the wait before a failed term is retried when leadership
 	// could not be transferred, for example in a single-node cluster.
@@ -85,8 +85,8 @@ const (
 	// absentAfter is how long a node may be unknown to gossip before it counts as dead. A new
 	// leader needs this time to discover it.
 	absentAfter = 3 * time.Second
-	// maxOrders limits concurrent certificate orders. A hundred names take a few minutes, and one
-	// hung order does not block the others.
+	// maxOrders limits concurrent certificate orders. With four, a hundred names take a few
+	// minutes, and one hung order does not block the others.
 	maxOrders = 4
 	// orderTimeout limits one order. Servers normally respond within seconds.
 	orderTimeout = 3 * time.Minute

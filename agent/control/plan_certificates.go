@@ -50,7 +50,7 @@ func containsSorted(names []string, name string) bool {
 }
 
 // orderBackoff returns the wait after the nth consecutive failed order. Public servers allow five
-// failures per name and hour, and this causes at most four.
+// failures per name each hour, and this schedule causes at most four.
 func orderBackoff(n int) time.Duration {
 	delays := [...]time.Duration{time.Minute, 5 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour, 4 * time.Hour, 8 * time.Hour}
 	if n > len(delays) {

@@ -63,12 +63,12 @@ func planHealth(v *fsm.State, observations map[rowKey]probeState, now int64, jit
 
 // repairPlanner holds the state of one planHealth call.
 type repairPlanner struct {
-	v     *fsm.State
-	probes  map[rowKey]probeState
-	sched *scheduler // created on first use
+	v      *fsm.State
+	probes map[rowKey]probeState
+	sched  *scheduler // created on first use
 	// responsive caches whether each service has a responsive row. healthyNodes caches the nodes on
 	// which each build runs reliably.
-	responsive      map[string]bool
+	responsive   map[string]bool
 	healthyNodes map[buildKey]map[string]bool
 	replicaSets  map[string]replicaSet // cache, by service
 	now          int64
@@ -230,7 +230,7 @@ func failureConfirmed(row fsm.Container, sv fsm.Service, o probeState, now int64
 		return false
 	case o.WasHealthy && o.TimedOut:
 		return o.Failures >= max(maxProbeTimeouts, sv.Spec.Health.Failures)
-	case o.WasHealthy, row.RetryAt > row.Since: // or a previous leader has already found it unhealthy
+	case o.WasHealthy, row.RetryAt > row.Since: // in backoff, so a previous leader has already found it unhealthy
 		return o.Failures >= sv.Spec.Health.Failures
 	}
 	return now-row.Since >= time.Duration(sv.Spec.Health.StartTimeout).Milliseconds()
@@ -285,7 +285,7 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, rea
 
 func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, reason string) {
 	unfit := node != row.Node && strings.HasPrefix(reason, fsm.ReasonCannotRun) && rp.v.AtLevel() >= 4
-	if strings.HasPrefix(reason, fsm.ReasonNoEngine) { // or it would look like a report from the next node
+	if strings.HasPrefix(reason, fsm.ReasonNoEngine) { // otherwise it would look like a report from the next node
 		reason = fsm.ShortenReason("on "+row.Node+" "+reason, 0)
 	}
 	rp.add(fsm.Relaunch{Row: row.Row(), Node: node, Port: port, Failures: failures, Reason: reason, Unfit: unfit}, reason)
@@ -299,4 +299,6 @@ func (rp *repairPlanner) setStatus(row fsm.Container, healthy bool, reason strin
 	rp.add(fsm.SetStatus{Row: row.Row(), Status: healthy, Reason: recorded, Silent: !healthy && row.Silent != 0}, reason)
 }
 
-func (rp *repairPlanner) add(c fsm.Command, reason string) { rp.plan = append(rp.plan, Action{c, reason}) }
+func (rp *repairPlanner) add(c fsm.Command, reason string) {
+	rp.plan = append(rp.plan, Action{c, reason})
+}

@@ -47,7 +47,7 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 // unnoticed leaks, such as an old backup or a decommissioned machine.
 const gossipKeyLifetime = 30 * 24 * time.Hour
 
-// Keys is the input for planning a key rotation.
+// Keys is the input for planning a key rotation. Fresh generates a new gossip key.
 type Keys struct {
 	Now      int64             // cluster time in ms
 	Followed map[string]uint64 // the Trust.Index that each node uses

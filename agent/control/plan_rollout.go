@@ -173,7 +173,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if newest.Outcome == fsm.Failed {
 		p.Reason = newest.Reason + "; there is no good revision to roll back to: apply a fixed spec"
 		if newest.From != 0 {
-			p.Reason = newest.Reason + "; a revision that was chosen manually is not rolled back automatically: apply a fixed spec, or choose another revision from `orchctl history " + sv.Name + "`"
+			p.Reason = newest.Reason + "; a revision that was chosen manually is not rolled back automatically: apply a fixed spec, or choose another revision from 'orchctl history " + sv.Name + "'"
 		}
 		return p, true
 	}

@@ -80,11 +80,12 @@ func dataLeftBehindSuffix(v *fsm.State, s fsm.Spec, node string) string {
 	return "; its volume data stays on " + node
 }
 
-// planRenewals replaces outdated rows, each only while a healthy stand-in covers for it. Until one
-// row of a new build has stayed healthy, only the stand-in runs that build. An unhealthy row needs
-// no stand-in. A row on a node whose drain deadline has passed moves without one, but never to an
-// unproven build. The deadline does not apply to a row on a lost node, which waits for its
-// stand-in. Rows that cannot have a stand-in are replaced one after another without it.
+// planRenewals replaces outdated rows. A healthy row is replaced only while a healthy stand-in
+// covers for it, and a new build runs only in stand-ins until one of its rows has stayed healthy.
+//
+// An unhealthy row needs no stand-in. Neither does a row on a node whose drain deadline has passed,
+// but it never moves to an unproven build, and the deadline does not apply on a dead node. Rows
+// that cannot have a stand-in are replaced one after another.
 //
 // planRenewals updates s for planDrains.
 func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanceMove, now int64) []Action {

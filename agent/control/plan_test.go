@@ -44,7 +44,7 @@ func newRandomState(t *rapid.T) *randomState {
 			s.Before = rapid.SampledFrom([][]string{nil, nil, {"migrate"}}).Draw(t, "before")
 		}
 		_ = w.apply(fsm.PutService{Spec: s})
-		_ = w.apply(fsm.ManualScale{Service: s.Name, Count: rapid.IntRange(0, 10).Draw(t, "by hand")})
+		_ = w.apply(fsm.ManualScale{Service: s.Name, Count: rapid.IntRange(0, 10).Draw(t, "manual count")})
 	}
 	for range rapid.IntRange(0, 80).Draw(t, "history") {
 		w.now += rapid.Int64Range(0, 20_000).Draw(t, "ms")

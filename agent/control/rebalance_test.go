@@ -183,7 +183,7 @@ func TestPlacementSpreadsEachService(t *testing.T) {
 	})
 }
 
-// This also applies if every node has the same total.
+// A service is spread even if every node has the same total.
 func TestBalanceSpreadsEachService(t *testing.T) {
 	const now = 1e9
 	v := &fsm.State{}

@@ -13,8 +13,8 @@ type replicaSet struct {
 	service       fsm.Service
 	wanted        int
 	highestNumber int // over all rows
-	// kept are the wanted number of rows, those with the lowest ports. extra are the rest, highest
-	// port first. A stand-in is kept only if there are not enough other rows.
+	// kept holds up to the wanted number of rows, those with the lowest ports. extra holds the
+	// rest, highest port first. A stand-in is kept only if there are not enough other rows.
 	kept, extra []fsm.Container
 	// outdated are the kept rows that must be replaced, in the order of replacement. They have an
 	// older build, are on a node that is drained or has been dead for too long, or are being moved.
@@ -138,8 +138,8 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int
 	return s
 }
 
-// sortRows puts the rows to keep first, and returns how many those are. Replica volumes belong to
-// the numbers from 1, so that scaling down and up again finds them.
+// sortRows puts the rows to keep first, and returns how many there are. With replica volumes it
+// keeps the numbers 1 to wanted, so that scaling down and up again finds the same volumes.
 func (s replicaSet) sortRows(v *fsm.State, rows []fsm.Container) int {
 	if !s.service.Spec.HasScope(fsm.ScopeReplica) {
 		slices.SortFunc(rows, standInsLast)
@@ -181,8 +181,9 @@ func (s replicaSet) drainTime() int64 {
 	return time.Duration(s.service.Spec.Drain).Milliseconds()
 }
 
-// mayRecover reports whether a row that is not serving may do so soon. A new row may until
-// rollout.healthy_within has passed. A previously healthy row may unless it is crash-looping.
+// mayRecover reports whether a row that is not serving is expected to serve soon. That holds for a
+// new row until rollout.healthy_within has passed, and for a previously healthy row unless it is
+// crash-looping.
 func (s replicaSet) mayRecover(row fsm.Container, now int64) bool {
 	if row.Proven {
 		return row.Failures < crashLoopRestarts

@@ -176,11 +176,11 @@ func TestBadRevisionIsRolledBackAfterUnrelatedChange(t *testing.T) {
 	}, "broken")
 }
 
-// It stays until a user chooses another revision.
+// A failed revision that a user rolled back to stays until the user chooses another.
 func TestManuallyChosenBadRevisionIsNotRolledBack(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
-		c.waitUntil(40*time.Second, "revision failed", revisionIs(3, fsm.Good))
+		c.waitUntil(40*time.Second, "the rollback is good", revisionIs(3, fsm.Good))
 		c.mustPropose(fsm.RollBack{Service: "acts", Left: 3, To: 2})
 		c.waitUntil(40*time.Second, "failed again", withRowBounds(t, 3, 5, revisionIs(4, fsm.Failed)))
 		if p := fmt.Sprint(Upcoming(c.View(), nowMillis(), nil)); !strings.Contains(p, "chosen manually is not rolled back") {
@@ -192,7 +192,7 @@ func TestManuallyChosenBadRevisionIsNotRolledBack(t *testing.T) {
 	}, "broken")
 }
 
-// Its containers are healthy for a moment after each start.
+// The revision's containers are healthy for a moment after each start.
 func TestCrashLoopingRevisionIsRolledBack(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})
@@ -229,7 +229,7 @@ func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 			return revisionIs(2, fsm.Failed)(v)
 		}))
 		if sv, _ := c.View().Service("acts"); !strings.Contains(sv.Revisions[1].Reason, "keeps crashing: exit code 3") {
-			t.Errorf("why: %q", sv.Revisions[1].Reason)
+			t.Errorf("reason = %q, want the crash loop and its exit code", sv.Revisions[1].Reason)
 		}
 		c.waitUntil(time.Minute, "back", allRunning(3, "acts:1"))
 	})
@@ -302,7 +302,7 @@ func TestNewRevisionSupersedesRollout(t *testing.T) {
 	})
 }
 
-// Scales both up and down.
+// The service is scaled up in one case and down in the other.
 func TestScaleDuringRollout(t *testing.T) {
 	for _, n := range []int{2, 8} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {

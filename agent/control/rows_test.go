@@ -123,7 +123,7 @@ func TestLeaveOfTheLastNodeWaits(t *testing.T) {
 		c.waitUntil(time.Second, "healthy", healthyRows(2))
 		n, _ := c.View().Node("a")
 		c.mustPropose(fsm.SetNodeStatus{ID: "a", Seen: n.Index, Status: fsm.NodeDraining})
-		c.holdsFor(time.Minute, "nowhere to go: it serves on", healthyRows(2))
+		c.holdsFor(time.Minute, "it keeps serving with no other node to move to", healthyRows(2))
 		if p := Upcoming(c.View(), nowMillis(), nil); len(p) != 1 || p[0].What != "remove node a" || p[0].DueMS != noDueTime {
 			t.Errorf("pending: %+v", p)
 		}

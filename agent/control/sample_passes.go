@@ -63,7 +63,7 @@ func sampleReports(v *fsm.State) map[string]Report {
 	return out
 }
 
-// samplePass does the work of pass for a round whose probes have all finished.
+// samplePass does the planning of healthChecker.pass for a round whose probes have all finished.
 func (h *healthChecker) samplePass(v *fsm.State, now int64, unresponsive bool) []Action {
 	at := time.UnixMilli(now)
 	h.roundStart = at

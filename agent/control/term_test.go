@@ -119,7 +119,7 @@ func TestLoopErrorTransfersLeadership(t *testing.T) {
 		},
 		"panic": func(c *fakeCluster, ctl *Control) {
 			c.mustPropose(fsm.PutService{Spec: testSpec(1)})
-			ctl.cfg.Jitter = func() float64 { panic("no chance") }
+			ctl.cfg.Jitter = func() float64 { panic("injected panic") }
 		},
 		"barrier": func(c *fakeCluster, ctl *Control) { ctl.proposer = failingBarrier{c} },
 	} {

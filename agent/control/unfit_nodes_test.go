@@ -35,7 +35,8 @@ func TestRowMovesToNodeThatCanRunIt(t *testing.T) {
 	})
 }
 
-// It is rolled back after the same time as a revision that never becomes healthy.
+// A revision that no node can run is rolled back after the same time as one that never becomes
+// healthy.
 func TestRevisionThatRunsNowhereIsRolledBack(t *testing.T) {
 	withDeployedService(t, 3, imageOnlyOn("", "acts:2"), func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2")})

@@ -91,7 +91,7 @@ func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
 	}
 }
 
-// Otherwise one container fewer would serve.
+// If the stand-in also covered for an outdated row, one container fewer would serve.
 func TestStandInForUnresponsiveRowCoversNoOtherRow(t *testing.T) {
 	old := fsm.Container{Service: "acts", Number: 1, Node: "a", Desired: fsm.Running, Status: true, Proven: true, Build: 1}
 	s := replicaSet{service: fsm.Service{Name: "acts", Spec: testSpec(2)}, wanted: 2, proven: true, unresponsive: 1, notServing: 1, outdated: []fsm.Container{old}}

@@ -204,8 +204,8 @@ func persistentUnscopedVolume(v *fsm.State, spec fsm.Spec) string {
 
 // formerNodes returns the nodes on which the first containers of a service must start to find the
 // data of its unscoped volumes: where it was stopped, where its before command ran, or where its
-// directories are. It applies only to a service without containers. why is set if the service has
-// to wait instead.
+// directories are. It applies only to a service without containers. reason is set if the service
+// has to wait instead.
 func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
 	volume := persistentUnscopedVolume(v, sv.Spec)
 	switch {

@@ -245,8 +245,8 @@ func (m *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 	}
 }
 
-// This holds across any operator actions and node faults. When the faults end, every service runs
-// again and a drained node becomes empty.
+// Containers see all earlier writes across any operator actions and node faults. When the faults
+// end, every service runs again and a drained node becomes empty.
 func TestContainersAlwaysSeeTheirData(t *testing.T) {
 	migrating := dataSpec("db", fsm.ScopeCluster, 1, "db")
 	migrating.Before = []string{"migrate"}

@@ -7,7 +7,8 @@ import (
 	"orch/fsm"
 )
 
-// releasedSpec is what an earlier release stored for a file with a volume and no scale.
+// releasedSpec is what an earlier release stored for a spec file with a volume and no scale
+// section.
 func releasedSpec(name string) fsm.Spec {
 	spec := dataSpec(name, "", 1, "data")
 	spec.Scale.Max = 10

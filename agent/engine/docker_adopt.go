@@ -88,7 +88,8 @@ func (d *Docker) hasAnonymous(c Container, mounts []container.MountPoint) bool {
 	return c.State != stateCreated && slices.ContainsFunc(mounts, isAnonymous) && d.volumes.keepDir(c.Labels) != ""
 }
 
-// isAnonymous relies on the engine giving containers no named Docker volumes.
+// isAnonymous reports whether m is an anonymous volume. orch never mounts named Docker volumes, so
+// every Docker volume is one.
 func isAnonymous(m container.MountPoint) bool { return m.Type == mount.TypeVolume }
 
 // AdoptVolumes kills a container that has AnonymousVolumes and copies their data to where its
@@ -219,7 +220,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	return os.WriteFile(d.recordPath(m.Name), []byte(record), 0o600)
 }
 
-// checkNestedFree returns errOccupied if nothing may be put at a nested VOLUME's place. Replacing
+// checkNestedFree returns errOccupied if the path of a nested VOLUME must not be filled. Replacing
 // the mount point of a running container would detach that container's own anonymous volume.
 func (d *Docker) checkNestedFree(ctx context.Context, n nestedVolume) error {
 	if isMissing(n.volume.Source) {

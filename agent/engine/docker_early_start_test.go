@@ -59,7 +59,7 @@ func TestReplacementStartsWhenPortIsFree(t *testing.T) {
 	waitForHello(t, s.addr(), s.Name)
 }
 
-// This holds even if nothing listens on the old container's port.
+// The replacement does not start early even if nothing listens on the old container's port.
 func TestReplacementNeverOverlapsOldContainer(t *testing.T) {
 	t.Parallel()
 	b := dockerFixture(t)

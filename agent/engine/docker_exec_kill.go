@@ -70,8 +70,8 @@ func (d *Docker) killExec(cli *client.Client, id, exec string) error {
 	return e.signalGroup(ctx, syscall.SIGKILL)
 }
 
-// signalGroup signals the command's process group. If this process may not, the container's shell
-// does it.
+// signalGroup signals the command's process group. If this process lacks the permission, it has the
+// container's shell send the signal.
 func (e runningExec) signalGroup(ctx context.Context, sig syscall.Signal) error {
 	if err := syscall.Kill(-e.pid, sig); err == nil || errors.Is(err, syscall.ESRCH) {
 		return nil
@@ -83,8 +83,8 @@ func (e runningExec) signalGroup(ctx context.Context, sig syscall.Signal) error 
 	return classify(err)
 }
 
-// interrupt is what an unprivileged daemon can do: after a Ctrl-C, sh -c and bash wait for their
-// children before they exit.
+// interrupt sends SIGINT and waits for the command to exit. It is the fallback for an unprivileged
+// daemon: after a Ctrl-C, sh -c and bash wait for their children before they exit.
 func (e runningExec) interrupt(ctx context.Context, exec string) {
 	if e.signalGroup(ctx, syscall.SIGINT) != nil {
 		return

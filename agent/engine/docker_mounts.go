@@ -26,7 +26,7 @@ func (d *Docker) addMounts(host *container.HostConfig, mounts []Mount) error {
 	selinux := d.selinux
 	d.mu.Unlock()
 	for _, m := range mounts {
-		// A user's own path keeps its label, which other programs of the host may need.
+		// A host path from the spec keeps its label, which other programs on the host may need.
 		if !selinux || m.There {
 			host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
 			continue
@@ -48,7 +48,7 @@ func (d *Docker) labelledBind(m Mount) (string, error) {
 	if _, err := os.Stat(m.Source); err != nil {
 		return "", err
 	}
-	if m.ReadOnly { // it lives as long as its container
+	if m.ReadOnly { // the source is removed only with its container, so it needs no link
 		return m.Source + ":" + m.Target + ":ro,z", nil
 	}
 	dir := filepath.Join(cmp.Or(d.volumes.Dir, filepath.Dir(m.Source)), bindLinksDir)

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Docker ignores the option z on a host without SELinux. There this shows everything but the labels.
+// Docker ignores the option z on a host without SELinux, so there this test checks everything
+// except the labels.
 func TestSELinuxBinds(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	mustAll(t, b.d.Ping(t.Context()))

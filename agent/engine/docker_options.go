@@ -24,7 +24,8 @@ func (p containerPlan) runsInit() bool {
 	if !p.Init || !p.InitOptional {
 		return p.Init
 	}
-	// Docker ignores the image's command if the entrypoint is replaced, but then that comes first.
+	// Docker ignores the image's command if the entrypoint is overridden. Only argv[0] matters
+	// here, and the override comes first.
 	argv := slices.Concat(p.Entrypoint, p.image.entrypoint, p.Command, p.image.command)
 	return len(argv) == 0 || !slices.Contains(initPrograms, path.Base(argv[0]))
 }

@@ -103,7 +103,8 @@ func otherExposedPorts(found image.InspectResponse, port int) string {
 func (d *Docker) prepare(ctx context.Context, s Spec) (p containerPlan, adopted Container, err error) {
 	p, err = d.planContainer(ctx, s)
 	if err == nil && len(p.image.volumes) > 0 {
-		// A container of this name may have anonymous volumes, whose places must stay free.
+		// A container of this name may have anonymous volumes, whose destinations must stay free
+		// until they are adopted.
 		if adopted, err = d.freeName(ctx, s); err != nil || adopted.ID != "" {
 			return p, adopted, err
 		}

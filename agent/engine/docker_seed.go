@@ -92,7 +92,7 @@ func (d *Docker) removeLeftovers(ctx context.Context, parent string) error {
 func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged string, mounts []mount.Mount, use func(id string) error) error {
 	host := &container.HostConfig{Mounts: mounts, NetworkMode: "none", Tmpfs: map[string]string{}}
 	for _, target := range image.volumes {
-		host.Tmpfs[target] = "" // or Docker would fill an anonymous volume
+		host.Tmpfs[target] = "" // otherwise Docker would fill an anonymous volume
 	}
 	for _, m := range mounts {
 		delete(host.Tmpfs, filepath.Clean(m.Target))

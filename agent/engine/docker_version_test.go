@@ -73,7 +73,7 @@ func (v versionProxy) start(t *testing.T, path string) (stop func()) {
 	}
 }
 
-// This covers both an upgrade and a downgrade of the engine under a running node.
+// The engine is upgraded and then downgraded under a running node.
 func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 	newTestDocker(t)
 	dir, err := os.MkdirTemp("", "engine") // a unix socket's path has at most 108 bytes

@@ -85,7 +85,8 @@ func (d *Docker) planContainer(ctx context.Context, s Spec) (containerPlan, erro
 		}
 		n, nested := own.enclosingVolume(target)
 		if nested && stateBelow(n.volume.Source, n.subpath()) != dirOccupied {
-			// The place is reserved for the data that an older container still has.
+			// Keep the path free for the data that an older container still has in an anonymous
+			// volume.
 			holders, err := d.anonymousHolders(ctx, n)
 			if err != nil {
 				return containerPlan{}, err
@@ -135,8 +136,9 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 	return nil
 }
 
-// promoteKept makes the directory that has held a container's VOLUME so far the new volume at that
-// path. A link stays behind, so that a rollback to the spec without the volume finds the data too.
+// promoteKept turns the directory that has held a container's VOLUME into the new volume at that
+// path. It leaves a symlink, so that a rollback to the spec without the volume still finds the
+// data.
 func (d *Docker) promoteKept(p containerPlan, volume Mount) (promoted bool, err error) {
 	keepDir := d.volumes.keepDir(p.Labels)
 	if keepDir == "" {
@@ -156,8 +158,9 @@ func (d *Docker) promoteKept(p containerPlan, volume Mount) (promoted bool, err 
 	return true, os.Symlink(link, kept)
 }
 
-// seedNested creates a VOLUME that its volume lacks: programs expect that it exists. A mount point
-// that is left from an anonymous volume counts as missing, because only root could write to it.
+// seedNested creates the directory of a nested VOLUME if it is missing, because programs expect it
+// to exist. A mount point left by an anonymous volume counts as missing, because only root could
+// write to it.
 func (d *Docker) seedNested(ctx context.Context, p containerPlan, n nestedVolume) error {
 	state := stateBelow(n.volume.Source, n.subpath())
 	if state != dirMissing && state != dirMountPoint {

@@ -24,7 +24,7 @@ type volumeFixture struct {
 	dir string
 }
 
-// newVolumeFixture has an image with these Dockerfile instructions: see importVolumeImage.
+// newVolumeFixture builds an image with these Dockerfile instructions. See importVolumeImage.
 func newVolumeFixture(t *testing.T, instructions ...string) volumeFixture {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -77,7 +77,8 @@ func importVolumeImage(t *testing.T, instructions ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// rowSpec is a container whose VOLUMEs are kept, with the volume "v" at target unless that is "".
+// rowSpec returns the spec of a container whose VOLUMEs are kept. It mounts the volume "v" at
+// target unless that is "".
 func (f volumeFixture) rowSpec(t *testing.T, row, target string) Spec {
 	s := f.spec(t)
 	s.Name += "-" + row
@@ -251,7 +252,7 @@ func TestSpareCreatesNoVolume(t *testing.T) {
 	b := newVolumeFixture(t, "VOLUME /store/data")
 	s := b.rowSpec(t, "1", "/store")
 	if err := b.d.CreateSpare(t.Context(), s.Name, s); err == nil || !isMissing(b.path()) {
-		t.Errorf("Spare = %v, volume missing = %v; want an error and no volume", err, isMissing(b.path()))
+		t.Errorf("CreateSpare = %v, volume missing = %v; want an error and no volume", err, isMissing(b.path()))
 	}
 }
 

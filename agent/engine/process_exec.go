@@ -96,7 +96,7 @@ func (p processIdentity) execCommand(ctx context.Context, command []string) (*ex
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Err = dir, nil
 	for kv := range bytes.SplitSeq(bytes.TrimRight(env, "\x00"), []byte{0}) {
-		if !bytes.HasPrefix(kv, []byte(containerIDEnv+"=")) { // or it would be mistaken for the container
+		if !bytes.HasPrefix(kv, []byte(containerIDEnv+"=")) { // otherwise it would be mistaken for the container
 			cmd.Env = append(cmd.Env, string(kv))
 		}
 	}

@@ -162,7 +162,7 @@ func hostPath(v string, mounts []Mount) string {
 }
 
 // start starts the process. It gets the container's ID in its environment, so that findStarted can
-// match it to its record if the daemon dies before saving that.
+// match it to its record if the daemon dies before the record is updated.
 func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	logFile, err := os.OpenFile(c.logPath(p.cfg.Dir), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -190,7 +190,7 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 	return nil
 }
 
-// wait waits for the child to exit, which may be after Close or after this daemon has exited.
+// wait waits for the child to exit and records that. The child may outlive Close and this daemon.
 func (p *Process) wait(c *childProcess, cmd *exec.Cmd) {
 	err := cmd.Wait()
 	c.Process.killGroup() // kill any remaining children

@@ -60,7 +60,7 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	p := openProcess(t, dir)
 	b := engineFixture{engineUnderTest: p, image: processImage}
 	running, unrecorded, exitingSpec := b.spec(t), b.spec(t), b.spec(t)
-	unrecorded.Name, exitingSpec.Name = unrecorded.Name+"-unsure", exitingSpec.Name+"-ends"
+	unrecorded.Name, exitingSpec.Name = unrecorded.Name+"-unrecorded", exitingSpec.Name+"-ends"
 	kept, unrecordedContainer, exited := b.run(t, running), b.run(t, unrecorded), b.run(t, exitingSpec)
 	waitForHello(t, running.addr(), running.Name)
 	exitedProcess := p.children[exited.ID].Process

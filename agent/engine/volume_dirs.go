@@ -69,8 +69,8 @@ func renameNew(from, to string) error {
 	return err
 }
 
-// openBelow opens a directory in a volume without following any link in subpath. With create it
-// makes the directories that are missing.
+// openBelow opens a directory in a volume without following any symlink in subpath. If create is
+// set, it creates missing directories.
 func openBelow(volume, subpath string, create bool) (*os.File, error) {
 	const flags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC
 	fd, err := unix.Open(volume, flags, 0)
@@ -94,8 +94,8 @@ func openBelow(volume, subpath string, create bool) (*os.File, error) {
 	return os.NewFile(uintptr(fd), filepath.Join(volume, subpath)), nil
 }
 
-// renameBelow moves the directory from to subpath in a volume, where it replaces at most an empty
-// directory. It returns errOccupied for anything else, also for a link on the way.
+// renameBelow moves the directory from to subpath in a volume, replacing at most an empty
+// directory. It returns errOccupied if anything else is there, or if the path contains a symlink.
 func renameBelow(from, volume, subpath string) error {
 	parent, err := openBelow(volume, path.Dir(subpath), true)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 
 // VolumeConfig tells a Docker engine where to keep the data of an image's VOLUME instructions.
 type VolumeConfig struct {
-	// Dir is the volume directory. The engine closes it to other users when it creates a volume,
-	// and uses the names .links, .adopted and .seed-* in it.
+	// Dir is the volume directory. The engine makes it inaccessible to other users when it creates
+	// a volume, and reserves the names .links, .binds, .adopted and .seed-* in it.
 	Dir string
 	// KeepIn returns the directory, relative to Dir, that keeps the VOLUMEs of the container with
 	// these labels. If it returns "", they are anonymous volumes that are deleted with the container.
@@ -42,8 +42,8 @@ func (c VolumeConfig) log() *slog.Logger {
 }
 
 // Docker mounts an anonymous volume on every VOLUME that is not exactly the target of another
-// mount, and has no option against it. Binding a subdirectory of the declared volume there would be
-// unsafe, because a container can replace that subdirectory with a link to any host path.
+// mount, and this cannot be turned off. Binding a subdirectory of the declared volume there would
+// be unsafe, because a container can replace that subdirectory with a link to any host path.
 //
 // Instead, such a VOLUME gets a placeholder tmpfs, and the declared volume is mounted over it.
 // Docker mounts in the order of path depth, so the volume's target is written as a longer path to
@@ -58,7 +58,7 @@ const (
 type volumeLayout struct {
 	mounts []Mount
 	tmpfs  []string
-	// imageVolumes is the list of the image's VOLUMEs; nested are those that are part of a volume.
+	// imageVolumes are all VOLUMEs of the image. nested are those that lie inside a volume.
 	imageVolumes []string
 	nested       []nestedVolume
 }
@@ -103,7 +103,8 @@ func (l volumeLayout) enclosingVolume(target string) (nestedVolume, bool) {
 	return nestedVolume{}, false
 }
 
-// keptMount is the directory in keepDir for the VOLUME at target. The hash tells /a/b from /a-b.
+// keptMount returns the mount in keepDir for the VOLUME at target. The hash distinguishes /a/b from
+// /a-b.
 func keptMount(keepDir, target string) Mount {
 	name := strings.ReplaceAll(strings.TrimLeft(target, "/."), "/", "-")
 	sum := sha256.Sum256([]byte(target))

@@ -11,8 +11,8 @@ import (
 	"orch/fsm"
 )
 
-// This also holds if the leader noticed the failure first and has already replaced the container.
-// An event reports how it exited.
+// The crash log is kept, and an event reports the exit, even if the leader noticed the failure
+// first and has already replaced the container.
 func TestCrashLogOutlivesContainer(t *testing.T) {
 	dir := t.TempDir()
 	withTestNode(t, func(h *testNode) {
@@ -144,10 +144,10 @@ func TestCrashLogOfHungContainerHasLeadersReason(t *testing.T) {
 		h.start()
 		h.advance(soon)
 		r := h.row(1)
-		h.apply(fsm.Relaunch{Row: r.Row(), Node: "n1", Port: 8000, Reason: "silent for 30s: timeout 750ms"})
+		h.apply(fsm.Relaunch{Row: r.Row(), Node: "n1", Port: 8000, Reason: "unresponsive for 30s: timeout 750ms"})
 		h.advance(soon)
 		logs, err := h.w.CrashLogs("acts", 0, 0)
-		if err != nil || len(logs) != 1 || !strings.HasPrefix(logs[0].How, "silent for 30s") {
+		if err != nil || len(logs) != 1 || !strings.HasPrefix(logs[0].How, "unresponsive for 30s") {
 			t.Errorf("crash logs = %+v, %v; want one with the leader's reason", logs, err)
 		}
 		if n := countDiedEvents(h, ""); n != 0 {

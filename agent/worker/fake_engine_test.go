@@ -323,7 +323,7 @@ func (fe *fakeEngine) Events(ctx context.Context, labels map[string]string) <-ch
 	return out
 }
 
-// publish sends an event, which slow subscribers lose. The caller holds m.mu.
+// publish sends an event, which slow subscribers lose. The caller holds fe.mu.
 func (fe *fakeEngine) publish(b *fakeContainer, kind string) {
 	labels := maps.Clone(b.Labels)
 	if kind == "die" && labels != nil && b.ExitCode >= 0 {

@@ -46,9 +46,9 @@ type volumeAdopter interface {
 	AdoptVolumes(ctx context.Context, id string) error
 }
 
-// adoptVolumes saves the anonymous volumes of containers that have ended. It precedes every action,
-// because the next container needs the data, and a volume may be moved once its row is reported as
-// stopped. Kill and Stop do the same for containers that still run.
+// adoptVolumes saves the anonymous volumes of exited containers. It precedes every action, because
+// the next container needs the data, and a volume may be moved once its row is reported as stopped.
+// Kill and Stop do the same for running containers.
 func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout) // a longer copy continues, and the next attempt waits for it
 	defer cancel()

@@ -22,8 +22,8 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 		h.start()
 		h.advance(time.Second)
 		row := h.View().Rows("shop")[0]
-		code, err := h.w.RunOneOff(t.Context(), row, []string{"look", "around"}, func(s worker.Spec) (int, error) {
-			if len(s.Entrypoint) != 1 || s.Entrypoint[0] != "look" || len(s.Command) != 1 || !s.Unpublished || s.Env[0] != "A=1" {
+		code, err := h.w.RunOneOff(t.Context(), row, []string{"ls", "-l"}, func(s worker.Spec) (int, error) {
+			if len(s.Entrypoint) != 1 || s.Entrypoint[0] != "ls" || len(s.Command) != 1 || !s.Unpublished || s.Env[0] != "A=1" {
 				t.Errorf("the engine got %+v", s)
 			}
 			h.advance(time.Minute) // a slow engine
@@ -48,7 +48,7 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 			t.Errorf("%d containers are left, want the service's", len(list))
 		}
 		row.Service = "nothing"
-		if _, err := h.w.RunOneOff(t.Context(), row, []string{"look"}, nil); !errors.Is(err, fsm.ErrNoSuchService) {
+		if _, err := h.w.RunOneOff(t.Context(), row, []string{"ls"}, nil); !errors.Is(err, fsm.ErrNoSuchService) {
 			t.Errorf("unknown service: err = %v, want ErrNoSuchService", err)
 		}
 	})

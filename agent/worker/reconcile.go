@@ -142,7 +142,7 @@ func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 }
 
 // reconcileRow plans one row and starts the operation that it needs. It returns when to check the
-// row again, and whether Ready has nothing left to wait for.
+// row again, and whether the row is settled, so that it does not delay Ready.
 func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, wasBusy bool) (at time.Time, settled bool) {
 	state, row := w.rowState(k), snap.row(k)
 	if state.op != nil {

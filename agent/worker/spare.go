@@ -23,8 +23,8 @@ const (
 	spareAfter = 10 * time.Second
 	// spareRetry is the wait after a spare could not be created or was removed externally.
 	spareRetry = time.Minute
-	// spareTimeout limits creating a spare. Shutdown waits for that, or the spare would be left
-	// behind.
+	// spareTimeout limits creating a spare. Shutdown waits for the creation to finish, because the
+	// spare would otherwise be left behind.
 	spareTimeout = 3 * time.Second
 )
 
@@ -34,7 +34,7 @@ type spareTracker struct {
 	due  map[string]spareDue
 }
 
-// spareDue is when to create a spare, unless that was already tried and the spare exists.
+// spareDue records when a spare is due and whether its creation has been attempted.
 type spareDue struct {
 	at    time.Time
 	tried bool
@@ -62,7 +62,7 @@ func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 	}
 	wanted := map[string]fsm.Container{}
 	for _, row := range snap.rows {
-		if !beforeRunning(row.Observed) { // otherwise it is about to use its spare
+		if !beforeRunning(row.Observed) { // a row that has not started yet is about to use the spare of its current generation
 			row.Generation++
 		}
 		if row.Desired == fsm.Running {

@@ -27,7 +27,7 @@ func (tn *testNode) task() fsm.Task {
 	return sv.Task
 }
 
-// The node then reports the result.
+// A before command keeps running while the daemon restarts, and the new daemon reports its result.
 func TestTaskRunsOnceAcrossDaemonRestart(t *testing.T) {
 	for code, good := range map[int]bool{0: true, 3: false} {
 		withTestNode(t, func(h *testNode) {

@@ -79,8 +79,8 @@ type Config struct {
 	// Reveal decrypts the secrets of a spec. It may be nil if no spec has secrets.
 	Reveal func(fsm.Spec) (fsm.Spec, error)
 	// Image returns the ID of a revision's image in this engine, and waits while it is being
-	// pulled. why is set if the image cannot be obtained. If Image is nil, the row's image is used
-	// as is.
+	// pulled. reason is set if the image cannot be obtained. If Image is nil, the row's image is
+	// used as is.
 	Image func(ctx context.Context, r fsm.Revision) (id, reason string, err error)
 	// Alone reports whether there has been no leader for a while. The worker then restarts exited
 	// containers itself, on the same port, and calls Moved with their new address. Both may be nil.

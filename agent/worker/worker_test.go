@@ -71,7 +71,7 @@ func TestExitWithoutLeaderIsRestartedLocally(t *testing.T) {
 		if h.starts() != 3 || len(h.localRestartAddrs()) != 1 {
 			t.Errorf("%d starts, moved %q", h.starts(), h.localRestartAddrs())
 		}
-		h.engine.remove(h.containerName(1)) // removed externally
+		h.engine.forceRemove(h.containerName(1)) // removed externally
 		h.advance(5 * time.Second)
 		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited")
 		before := h.starts()
@@ -196,7 +196,7 @@ func TestRelaunchOnTheSamePort(t *testing.T) {
 	}
 }
 
-// They are reported with the start, to help diagnose a failing health check.
+// The image's other ports are reported with the start, to help diagnose a failing health check.
 func TestOtherExposedPortsAreReported(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.engine.exposes = "80, 443"
