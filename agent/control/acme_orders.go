@@ -82,7 +82,8 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 	if !o.commit(ctx, begin, "certificate order started") {
 		return
 	}
-	orderCtx, cancel := context.WithTimeoutCause(ctx, orderTimeout, errors.New("the ACME server did not issue the certificate within "+orderTimeout.String()))
+	orderCtx, cancel := context.WithTimeoutCause(ctx, orderTimeout,
+		errors.New("the ACME server did not issue the certificate within "+orderTimeout.String()))
 	defer cancel()
 	pair, wait, err := o.cfg.Issuer.Issue(orderCtx, v.ACME, name, func(ctx context.Context, token, keyAuth string) error {
 		challenge := begin

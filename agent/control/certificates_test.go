@@ -41,7 +41,8 @@ func (i *fakeIssuer) Issue(ctx context.Context, _ fsm.ACME, name string, present
 			return p, 0, err
 		}
 	}
-	return fsm.KeyPair{Chain: []byte(time.Now().String()), Key: "sealed", Issuer: "test", From: nowMillis(), Until: nowMillis() + time.Hour.Milliseconds()}, 0, nil
+	return fsm.KeyPair{Chain: []byte(time.Now().String()), Key: "sealed", Issuer: "test", From: nowMillis(),
+		Until: nowMillis() + time.Hour.Milliseconds()}, 0, nil
 }
 
 func (i *fakeIssuer) orderTimes(name string) []time.Time {
@@ -93,7 +94,8 @@ func TestCertificatesAreIssuedAndRenewed(t *testing.T) {
 		if n := len(i.orderTimes("shop.example")); n != 8 {
 			t.Errorf("got %d orders in five hours, want 8 (one every 40 minutes)", n)
 		}
-		c.mustPropose(fsm.PutCertificate{Names: []string{"*.shop.example"}, Pair: fsm.KeyPair{Chain: []byte("x"), Key: "x", From: nowMillis(), Until: nowMillis() + 1e9}})
+		c.mustPropose(fsm.PutCertificate{Names: []string{"*.shop.example"},
+			Pair: fsm.KeyPair{Chain: []byte("x"), Key: "x", From: nowMillis(), Until: nowMillis() + 1e9}})
 		c.putSite("www.shop.example")
 		c.waitUntil(2*time.Hour, "unused certificates are removed", func(v *fsm.State) bool { return len(v.Certificates) == 1 })
 	})
@@ -152,11 +154,15 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 		for range rapid.IntRange(0, 40).Draw(t, "history") {
 			w.now += rapid.Int64Range(0, 1e6).Draw(t, "ms")
 			name := rapid.SampledFrom(names).Draw(t, "name")
-			pair := fsm.KeyPair{Chain: []byte{byte(w.index)}, Key: "k", From: w.now, Until: w.now + rapid.Int64Range(1, 5e6).Draw(t, "life")}
+			pair := fsm.KeyPair{Chain: []byte{byte(w.index)}, Key: "k", From: w.now,
+				Until: w.now + rapid.Int64Range(1, 5e6).Draw(t, "life")}
 			_ = w.apply(rapid.SampledFrom([]fsm.Command{
-				setACMEServer, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: fsm.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()}, fsm.RemoveService{Name: "s" + name[:1]},
-				fsm.RequestCertificate{Name: name}, fsm.PutCertificate{Names: []string{name}, Pair: pair}, fsm.RemoveCertificate{Names: []string{name}},
-				beginOrderCommand(w.s, name, w.now), fsm.EndOrder{Name: name, Pair: pair}, failedOrderCommand(beginOrderCommand(w.s, name, w.now), w.now, 0, errors.New("no")),
+				setACMEServer, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: fsm.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()},
+				fsm.RemoveService{Name: "s" + name[:1]},
+				fsm.RequestCertificate{Name: name}, fsm.PutCertificate{Names: []string{name}, Pair: pair},
+				fsm.RemoveCertificate{Names: []string{name}},
+				beginOrderCommand(w.s, name, w.now), fsm.EndOrder{Name: name, Pair: pair},
+				failedOrderCommand(beginOrderCommand(w.s, name, w.now), w.now, 0, errors.New("no")),
 			}).Draw(t, "command"))
 		}
 		orders, removals, recheckIn := planCertificates(w.s, w.now)
@@ -165,7 +171,8 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 		}
 		for _, name := range orders {
 			c, _ := w.s.Certificate(name)
-			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' || c.RetryAt != fsm.RetryNow && p.Until-w.now > (p.Until-p.From)/3+1 {
+			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' ||
+				c.RetryAt != fsm.RetryNow && p.Until-w.now > (p.Until-p.From)/3+1 {
 				t.Fatalf("%s is ordered at %d: %+v", name, w.now, c)
 			}
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.KeyPair{Chain: []byte("new"), Key: "k", From: w.now, Until: w.now + 1e6}})

@@ -76,7 +76,8 @@ func blockedReason(v *fsm.State, sv fsm.Service) string {
 	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return isEligible(sv.Spec, n) }) {
 		return noNodeReason(sv.Spec)
 	}
-	return fmt.Sprintf("every other eligible node is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers", sv.Spec.Scale.PerNode)
+	return fmt.Sprintf("every other eligible node is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers",
+		sv.Spec.Scale.PerNode)
 }
 
 // DrainObstacles explains why containers cannot move off a node that is drained or leaving. It is
@@ -149,5 +150,6 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):
 		return Pending{"keep " + name + " on " + n.ID, "its data is on that node: start orchd there", noDueTime}
 	}
-	return Pending{"keep " + name + " on " + n.ID, "it must stop before its replacement starts (rollout.order): start orchd on that node", noDueTime}
+	return Pending{"keep " + name + " on " + n.ID,
+		"it must stop before its replacement starts (rollout.order): start orchd on that node", noDueTime}
 }

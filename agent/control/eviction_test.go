@@ -44,7 +44,8 @@ func (m *planModel) run(d time.Duration, checks ...func()) {
 		m.now += 1000
 		observations, reports := map[rowKey]probeState{}, map[string]Report{}
 		for _, row := range m.s.Containers {
-			observed := fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: fsm.Running}
+			observed := fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number,
+				Generation: row.Generation, Phase: fsm.Running}
 			if row.Desired == fsm.Stopped || m.fails(row) {
 				observed.Phase, observed.Reason = fsm.Stopped, "exit code 1"
 			}
@@ -252,7 +253,8 @@ func TestBlockedDrainReportsObstacle(t *testing.T) {
 		spec.Nodes = map[string]string{"disk": "ssd"}
 		m.putServices(spec)
 		m.tryApply(fsm.DrainNode{ID: "a", Deadline: m.now + 600_000})
-		m.wantUpcoming("move remaining containers off node a", "web cannot move: waiting for a node that is alive, not drained and labelled disk=ssd")
+		m.wantUpcoming("move remaining containers off node a",
+			"web cannot move: waiting for a node that is alive, not drained and labelled disk=ssd")
 	})
 	t.Run("a stand-in that fails", func(t *testing.T) {
 		m := newPlanModel(t, dataSpec("web", "", 1))

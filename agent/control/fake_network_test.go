@@ -23,7 +23,8 @@ type fakeNetwork struct {
 }
 
 func newFakeNetwork() *fakeNetwork {
-	return &fakeNetwork{containers: map[string]*fakeContainer{}, cut: map[string]bool{}, blackholed: map[string]bool{}, probes: map[string]int{}}
+	return &fakeNetwork{containers: map[string]*fakeContainer{}, cut: map[string]bool{}, blackholed: map[string]bool{},
+		probes: map[string]int{}}
 }
 
 func (n *fakeNetwork) locked(f func()) {
@@ -244,7 +245,8 @@ func (w *fakeWorker) run(ctx context.Context) {
 
 func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, running map[rowKey]string) {
 	observe := func(p fsm.Phase, reason string, taken bool) {
-		_, _ = w.c.Propose(ctx, fsm.Observe{Node: w.node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
+		_, _ = w.c.Propose(ctx, fsm.Observe{Node: w.node, Service: row.Service, Number: row.Number,
+			Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
 	}
 	k := rowKeyOf(row)
 	switch {

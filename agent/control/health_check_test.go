@@ -67,7 +67,8 @@ func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 			return result, nil
 		})
 		c.waitUntil(5*time.Second, "out of rotation", healthyRows(2))
-		if r := c.View().RowsOn("b")[0]; r.Generation != 1 || !strings.Contains(r.Reason, "busy or hung: health.command timed out after 750ms") {
+		if r := c.View().RowsOn("b")[0]; r.Generation != 1 ||
+			!strings.Contains(r.Reason, "busy or hung: health.command timed out after 750ms") {
 			t.Errorf("row = %+v, want generation 1 and a timeout as reason", r)
 		}
 	})

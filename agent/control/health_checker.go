@@ -34,7 +34,8 @@ type probeResult struct {
 }
 
 func newHealthChecker(t *leaderTerm) *healthChecker {
-	return &healthChecker{leaderTerm: t, watches: map[rowKey]*rowWatch{}, results: make(chan probeResult, maxProbes), defaultPaths: defaultPathBuilds{}}
+	return &healthChecker{leaderTerm: t, watches: map[rowKey]*rowWatch{}, results: make(chan probeResult, maxProbes),
+		defaultPaths: defaultPathBuilds{}}
 }
 
 func (h *healthChecker) run(ctx context.Context) error {
@@ -137,7 +138,8 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 		if !ok {
 			continue
 		}
-		switch needsOpinion := w.state.NeedsOpinion && !w.state.Held && w.state.Owner == ownerNotAsked && failureConfirmed(row, sv, w.state, h.cfg.Now()); {
+		switch needsOpinion := w.state.NeedsOpinion && !w.state.Held && w.state.Owner == ownerNotAsked &&
+			failureConfirmed(row, sv, w.state, h.cfg.Now()); {
 		case needsOpinion:
 			h.spawn(w, func() probeResult {
 				return probeResult{key: rowKeyOf(row), owner: h.secondOpinion(ctx, v, row, sv), isOpinion: true}
@@ -195,7 +197,8 @@ func (h *healthChecker) handleResult(r probeResult) {
 	w.busy = false
 	if r.isOpinion {
 		w.state.Owner = r.owner
-		h.cfg.Logger.Info("received second opinion on failed health check", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "agrees", r.owner == ownerAgrees, "answered", r.owner != ownerUnreachable, "reason", w.state.Reason)
+		h.cfg.Logger.Info("received second opinion on failed health check", "service", r.key.service, "number", r.key.number,
+			"owner", w.row.Node, "agrees", r.owner == ownerAgrees, "answered", r.owner != ownerUnreachable, "reason", w.state.Reason)
 		return
 	}
 	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
@@ -218,7 +221,8 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 	h.metrics.probes.WithLabelValues(verdict).Inc()
 	if changed {
-		h.cfg.Logger.Info("health check result changed", "service", r.key.service, "number", r.key.number, "owner", w.row.Node, "verdict", verdict, "reason", w.state.Reason)
+		h.cfg.Logger.Info("health check result changed", "service", r.key.service, "number", r.key.number,
+			"owner", w.row.Node, "verdict", verdict, "reason", w.state.Reason)
 	}
 	if w.reprobe {
 		w.next = now

@@ -43,5 +43,6 @@ func noNodeReason(s fsm.Spec) string {
 		want = append(want, k+"="+v)
 	}
 	slices.Sort(want)
-	return fmt.Sprintf("waiting for a node that is alive, not drained and labelled %s: start one, or run 'orchctl label'", strings.Join(want, " "))
+	return fmt.Sprintf("waiting for a node that is alive, not drained and labelled %s: start one, or run 'orchctl label'",
+		strings.Join(want, " "))
 }

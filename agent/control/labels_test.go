@@ -75,7 +75,8 @@ func TestLabelsMoveContainers(t *testing.T) {
 	}
 	row.Port, row.Generation, row.Status, row.Proven, row.Desired, row.Observed = 8000, 1, true, true, fsm.Running, fsm.Running
 	for want, nodes := range map[int][]string{1: {"a", "b disk=ssd"}, 0: {"a", "b"}} {
-		v := stateWithLabels(fsm.Service{Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 1}, Revisions: []fsm.Revision{{Number: 1, Spec: s, Outcome: fsm.Good}}}, nodes...)
+		v := stateWithLabels(fsm.Service{Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 1},
+			Revisions: []fsm.Revision{{Number: 1, Spec: s, Outcome: fsm.Good}}}, nodes...)
 		v.Containers = []fsm.Container{row}
 		if plan := planRows(v, 1_000_000); len(plan) != want || want == 1 && plan[0].Command.(fsm.Place).Node != "b" {
 			t.Errorf("with %v: %+v", nodes, plan)

@@ -86,7 +86,8 @@ func (r *nodeReconciler) checkMembers(ctx context.Context, v *fsm.State, list []
 			progress.update(report, isUnreachable, v.Applied, now)
 			mu.Lock()
 			defer mu.Unlock()
-			out[m.ID] = memberHealth{Healthy: !progress.healthySince.IsZero(), For: now.Sub(progress.healthySince), Applied: progress.applied}
+			out[m.ID] = memberHealth{Healthy: !progress.healthySince.IsZero(), For: now.Sub(progress.healthySince),
+				Applied: progress.applied}
 		})
 	}
 	wg.Wait()

@@ -123,10 +123,14 @@ func MemoryNotes(v *fsm.State) (notes []string) {
 	}
 	const advice = "add a node or memory, or lower resources.memory_mib"
 	if len(over) > 0 {
-		notes = append(notes, fmt.Sprintf("memory limits add up to more than the node has on %s; containers may be killed for lack of memory: %s", joinNames(over), advice))
+		notes = append(notes, fmt.Sprintf(
+			"memory limits add up to more than the node has on %s; containers may be killed for lack of memory: %s",
+			joinNames(over), advice))
 	}
 	if len(uncovered) > 0 {
-		notes = append(notes, fmt.Sprintf("the other nodes do not have the memory for the containers of %s if that node is lost; they would start anyway: %s", joinNames(uncovered), advice))
+		notes = append(notes, fmt.Sprintf(
+			"the other nodes do not have the memory for the containers of %s if that node is lost; they would start anyway: %s",
+			joinNames(uncovered), advice))
 	}
 	return notes
 }

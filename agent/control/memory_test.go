@@ -89,7 +89,8 @@ func TestRebalancingWithMemorySettles(t *testing.T) {
 		m.tryApply(fsm.DrainNode{ID: lateNode, Deadline: m.now + 1})
 		containers := 0
 		for i := range rapid.IntRange(1, 2).Draw(t, "services") {
-			spec := specWithMemory(fmt.Sprint("s", i), rapid.IntRange(1, 4).Draw(t, "containers"), rapid.SampledFrom([]int64{100, 450, 900, 3000}).Draw(t, "limit"))
+			spec := specWithMemory(fmt.Sprint("s", i), rapid.IntRange(1, 4).Draw(t, "containers"),
+				rapid.SampledFrom([]int64{100, 450, 900, 3000}).Draw(t, "limit"))
 			m.tryApply(fsm.PutService{Spec: spec})
 			containers += spec.Scale.Min
 		}
@@ -100,7 +101,8 @@ func TestRebalancingWithMemorySettles(t *testing.T) {
 		m.run(100 * time.Second)
 		m.run(20*time.Second, m.checkUnchanged())
 		if countHealthy(m.s.Containers) != containers || overcommitted() && !before {
-			t.Fatalf("containers = %+v, notes = %q; want %d healthy and no new overcommitment", m.s.Containers, MemoryNotes(m.s), containers)
+			t.Fatalf("containers = %+v, notes = %q; want %d healthy and no new overcommitment",
+				m.s.Containers, MemoryNotes(m.s), containers)
 		}
 	})
 }

@@ -145,7 +145,8 @@ func TestLeadershipTransfersToHealthyVoter(t *testing.T) {
 }
 
 func TestTransferPrefersMostUpToDateVoter(t *testing.T) {
-	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeAlive}, {ID: "d", Status: fsm.NodeSuspect}}}
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive},
+		{ID: "c", Status: fsm.NodeAlive}, {ID: "d", Status: fsm.NodeSuspect}}}
 	list := []Voter{{"a", "", true}, {"b", "", true}, {"c", "", true}, {"d", "", true}}
 	health := map[string]memberHealth{"b": {Healthy: true, Applied: 7}, "c": {Healthy: true, Applied: 9}, "d": {Healthy: true, Applied: 9}}
 	var got []string

@@ -70,7 +70,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case row.Desired == fsm.Stopped:
 		return Pending{}, false // its node is about to stop it
 	case row.Desired == fsm.Draining && row.NextNode != "":
-		return Pending{"restart " + name + " on " + row.NextNode, row.Reason + "; sooner if no requests are in flight", max(0, row.DrainDeadline-now)}, true
+		return Pending{"restart " + name + " on " + row.NextNode, row.Reason + "; sooner if no requests are in flight",
+			max(0, row.DrainDeadline-now)}, true
 	case row.Desired == fsm.Draining:
 		return Pending{"stop " + name, row.Reason + "; sooner if no requests are in flight", max(0, row.DrainDeadline-now)}, true
 	case row.Silent != 0 && !isDown(n.Status) && row.Observed == fsm.Running:
@@ -82,7 +83,8 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case isDown(n.Status) && awaitsNodeReason(v, sv, row) != "":
 		return Pending{"relaunch " + name, row.Reason, noDueTime}, true
 	case isDown(n.Status):
-		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; the container moves to a live node", noDueTime}, true
+		return Pending{"relaunch " + name, "node " + row.Node + " is " + string(n.Status) + "; the container moves to a live node",
+			noDueTime}, true
 	case row.RetryAt > max(row.Since, now):
 		return Pending{"relaunch " + name, row.Reason, row.RetryAt - now}, true
 	case row.Observed == fsm.Running:
@@ -98,17 +100,30 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 	inUse := nodeInUse(v, n)
 	switch old := oldCopiesOn(v, n.ID); {
 	case n.Status == fsm.NodeDraining && !inUse && len(old) > 0:
-		return Pending{"remove node " + n.ID, "it is leaving; waiting for the new owner to confirm the data and for the old copy to be set aside: " + joinNames(old), noDueTime}, true
+		return Pending{"remove node " + n.ID,
+			"it is leaving; waiting for the new owner to confirm the data and for the old copy to be set aside: " + joinNames(old),
+			noDueTime}, true
 	case n.Status == fsm.NodeDraining && !inUse && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID, "it is leaving, but remains a voter until a majority of the other nodes is healthy: start or repair the unhealthy nodes, or run 'orchctl remove' for those that are permanently lost", noDueTime}, true
+		return Pending{"remove node " + n.ID,
+			"it is leaving, but remains a voter until a majority of the other nodes is healthy: " +
+				"start or repair the unhealthy nodes, or run 'orchctl remove' for those that are permanently lost", noDueTime}, true
 	case n.Status == fsm.NodeDraining:
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it is leaving; containers still to move: %d", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
+		return Pending{"remove node " + n.ID,
+			fmt.Sprintf("it is leaving; containers still to move: %d", rows) +
+				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
 	case n.DrainDeadline != 0 && inUse:
-		return Pending{"move remaining containers off node " + n.ID, fmt.Sprintf("it is drained; containers still to move: %d; after the deadline they move without waiting for a replacement", rows) + drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), max(0, n.DrainDeadline-now)}, true
+		return Pending{"move remaining containers off node " + n.ID,
+			fmt.Sprintf("it is drained; containers still to move: %d; after the deadline they move without waiting for a replacement", rows) +
+				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID),
+			max(0, n.DrainDeadline-now)}, true
 	case n.Status == fsm.NodeDead && !majorityWithout(v, n.ID, unable):
-		return Pending{"remove node " + n.ID, "it is dead, but remains a voter until a majority of the other nodes is healthy: start or repair the unhealthy nodes", noDueTime}, true
+		return Pending{"remove node " + n.ID,
+			"it is dead, but remains a voter until a majority of the other nodes is healthy: start or repair the unhealthy nodes",
+			noDueTime}, true
 	case n.Status == fsm.NodeDead && len(movableRows(v, n.ID)) > 0 && deadTooLong(n, now):
-		return Pending{"remove node " + n.ID, fmt.Sprintf("it has been dead for too long; containers that still respond and must be replaced first: %d", len(movableRows(v, n.ID))) + drainObstaclesSuffix(v, n.ID, now), noDueTime}, true
+		return Pending{"remove node " + n.ID,
+			fmt.Sprintf("it has been dead for too long; containers that still respond and must be replaced first: %d",
+				len(movableRows(v, n.ID))) + drainObstaclesSuffix(v, n.ID, now), noDueTime}, true
 	case n.Status == fsm.NodeDead && inUse && deadTooLong(n, now):
 		return Pending{"remove node " + n.ID, "it has data that a service is waiting for", noDueTime}, true
 	case n.Status == fsm.NodeDead:

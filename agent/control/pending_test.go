@@ -11,7 +11,8 @@ func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 	const now = int64(1_000_000)
 	good := fsm.Revision{Number: 1, Build: 1, Spec: testSpec(1), Outcome: fsm.Good}
 	next := fsm.Revision{Number: 2, Build: 2, Spec: testSpec(1), Outcome: fsm.Rolling}
-	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true, Desired: fsm.Running, Observed: fsm.Running, Build: 1}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true,
+		Desired: fsm.Running, Observed: fsm.Running, Build: 1}
 	rolling := []fsm.Service{{Name: "acts", Spec: testSpec(1), Revisions: []fsm.Revision{good, next}, Decision: fsm.Decision{Desired: 1}}}
 	full := func() (rows []fsm.Container) {
 		rows = append(rows, row)
@@ -39,7 +40,8 @@ func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 			t.Errorf("%s: %+v", name, Upcoming(&c.v, now, nil)[:min(3, len(Upcoming(&c.v, now, nil)))])
 		}
 	}
-	for _, p := range Upcoming(&fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}, now, nil) {
+	for _, p := range Upcoming(&fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}},
+		Containers: []fsm.Container{row}}, now, nil) {
 		if strings.Contains(p.Reason, "waiting for") {
 			t.Errorf("pending = %+v, want no obstacle", p)
 		}
@@ -49,19 +51,23 @@ func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 // No voter is removed without a healthy majority, and without a leader nothing happens at all.
 func TestUpcomingHasNoDueTimeWithoutQuorum(t *testing.T) {
 	const now = int64(1_000_000)
-	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeDead, Since: now}}}
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive},
+		{ID: "c", Status: fsm.NodeDead, Since: now}}}
 	if p := Upcoming(v, now, nil); len(p) != 1 || p[0].DueMS != reapAfter.Milliseconds() {
 		t.Errorf("upcoming = %+v, want the removal of c in a day", p)
 	}
-	if p := Upcoming(v, now, map[string]string{"b": "is fenced"}); len(p) != 1 || p[0].DueMS != noDueTime || !strings.Contains(p[0].Reason, "majority of the other nodes is healthy") {
+	if p := Upcoming(v, now, map[string]string{"b": "is fenced"}); len(p) != 1 || p[0].DueMS != noDueTime ||
+		!strings.Contains(p[0].Reason, "majority of the other nodes is healthy") {
 		t.Errorf("b is fenced: %+v", p)
 	}
-	if p := MarkLeaderless(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime || !strings.HasPrefix(p[0].Reason, "waiting for a leader") {
+	if p := MarkLeaderless(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime ||
+		!strings.HasPrefix(p[0].Reason, "waiting for a leader") {
 		t.Errorf("without a leader: %+v", p)
 	}
 	onC := fsm.Container{Service: "acts", Number: 1, Node: "c", Status: true, Desired: fsm.Running, Observed: fsm.Running}
 	v.Containers = []fsm.Container{onC}
-	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 2 || p[0].DueMS != noDueTime || p[1].DueMS != noDueTime || !strings.Contains(p[0].Reason, "must be replaced first: 1") {
+	if p := Upcoming(v, now+reapAfter.Milliseconds(), nil); len(p) != 2 || p[0].DueMS != noDueTime ||
+		p[1].DueMS != noDueTime || !strings.Contains(p[0].Reason, "must be replaced first: 1") {
 		t.Errorf("dead for a day, with a row: %+v", p)
 	}
 }

@@ -35,7 +35,8 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 
 // upcomingMove explains why a volume that has to move is not moving.
 func upcomingMove(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
-	p := Pending{What: fmt.Sprintf("move volume %s off node %s", r.Key, r.Node), Reason: "its containers keep running there until it has been copied"}
+	p := Pending{What: fmt.Sprintf("move volume %s off node %s", r.Key, r.Node),
+		Reason: "its containers keep running there until it has been copied"}
 	switch err := checkCopyable(v, r); {
 	case err != nil:
 		p.Reason += "; " + err.Error()
@@ -43,7 +44,8 @@ func upcomingMove(v *fsm.State, r fsm.VolumeRecord, now int64) Pending {
 		p.Reason += fmt.Sprintf("; the move to %s failed: %s", r.Failure.To, r.Failure.Reason)
 		p.DueMS = max(0, moveRetryAt(r)-now)
 	case sharedStoragePeer(v, r.Node) == "" && newScheduler(v).moveTarget(r) == "":
-		p.Reason += "; no other node can take it: the target must be alive, not drained, and satisfy nodes: and scale.per_node of each service that uses it"
+		p.Reason += "; no other node can take it: " +
+			"the target must be alive, not drained, and satisfy nodes: and scale.per_node of each service that uses it"
 	}
 	return p
 }
@@ -68,7 +70,8 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 		}
 		for _, r := range v.VolumesOf(sv.Spec, number) {
 			if n, member := v.Node(r.Node); r.Node != "" && (!member || isDown(n.Status)) && sharedStoragePeer(v, r.Node) == "" {
-				return fmt.Sprintf("volume %s is on node %s, which is down: start that node, or give up the data with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, r.Node)
+				return fmt.Sprintf("volume %s is on node %s, which is down: start that node, "+
+					"or give up the data with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, r.Node)
 			}
 		}
 	}

@@ -66,13 +66,15 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		if pinned[service] && !v.SameLocation(from, to) || !memory.allowsRebalance(from, to, limit[service]) {
 			return false
 		}
-		return unfitAt[at] == 0 && !mismatch[at] && (zone[from] == zone[to] || perZone[nodeService{zone[from], service}] > perZone[nodeService{zone[to], service}])
+		return unfitAt[at] == 0 && !mismatch[at] &&
+			(zone[from] == zone[to] || perZone[nodeService{zone[from], service}] > perZone[nodeService{zone[to], service}])
 	}
 	unevenService := func(from, to, service string) bool {
 		return perService[nodeService{from, service}]-perService[nodeService{to, service}] >= 2 && allowed(from, to, service)
 	}
 	unevenTotal := func(from, to, service string) bool {
-		return total[from]-total[to] >= 2 && perService[nodeService{from, service}] > perService[nodeService{to, service}] && allowed(from, to, service)
+		return total[from]-total[to] >= 2 && perService[nodeService{from, service}] > perService[nodeService{to, service}] &&
+			allowed(from, to, service)
 	}
 	for _, uneven := range []func(from, to, service string) bool{unevenService, unevenTotal} {
 		if m := bestRebalance(candidates, nodes, total, uneven); m != (rebalanceMove{}) {
@@ -107,7 +109,8 @@ func bestRebalance(rows []fsm.Container, nodes []string, total map[string]int, u
 			if !uneven(row.Node, id, row.Service) {
 				continue
 			}
-			if to == "" || cmp.Or(cmp.Compare(total[row.Node]-total[id], total[best.Node]-total[to]), cmp.Compare(row.Port, best.Port), cmp.Compare(to, id)) > 0 {
+			if to == "" || cmp.Or(cmp.Compare(total[row.Node]-total[id], total[best.Node]-total[to]),
+				cmp.Compare(row.Port, best.Port), cmp.Compare(to, id)) > 0 {
 				best, to = row, id
 			}
 		}

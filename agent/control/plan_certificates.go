@@ -31,7 +31,8 @@ func planCertificates(v *fsm.State, now int64) (orders []string, removals []Acti
 		// Keep a certificate that is still valid: the service may come back, and servers issue only
 		// a few per week.
 		if !c.Own && !c.Asked && c.Pair.Until <= now && c.RetryAt <= now && !containsSorted(wanted, c.Names[0]) {
-			removals = append(removals, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service uses this name"}, "certificate is unused"})
+			removals = append(removals, Action{fsm.RemoveCertificate{Names: c.Names, Reason: "no service uses this name"},
+				"certificate is unused"})
 		}
 	}
 	return orders, limitActions(removals), recheckIn
@@ -80,5 +81,6 @@ func beginOrderCommand(v *fsm.State, name string, now int64) fsm.BeginOrder {
 
 // failedOrderCommand returns the command that ends a failed order.
 func failedOrderCommand(b fsm.BeginOrder, now int64, wait time.Duration, err error) fsm.EndOrder {
-	return fsm.EndOrder{Name: b.Name, RetryAt: now + max(wait, orderBackoff(b.Tries)).Milliseconds(), Reason: fsm.ShortenReason(fmt.Sprint(err), len(b.Name)+2)}
+	return fsm.EndOrder{Name: b.Name, RetryAt: now + max(wait, orderBackoff(b.Tries)).Milliseconds(),
+		Reason: fsm.ShortenReason(fmt.Sprint(err), len(b.Name)+2)}
 }

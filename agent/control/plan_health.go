@@ -37,7 +37,8 @@ func restartDelay(failures int, jitter float64) time.Duration {
 // planHealth turns probe results into status changes and restarts. Rows that this term has not
 // probed are left alone, unless their node reports that they have exited.
 func planHealth(v *fsm.State, observations map[rowKey]probeState, now int64, jitter float64) []Action {
-	rp := repairPlanner{v: v, probes: observations, responsive: map[string]bool{}, healthyNodes: map[buildKey]map[string]bool{}, replicaSets: map[string]replicaSet{}, now: now, jitter: jitter}
+	rp := repairPlanner{v: v, probes: observations, responsive: map[string]bool{},
+		healthyNodes: map[buildKey]map[string]bool{}, replicaSets: map[string]replicaSet{}, now: now, jitter: jitter}
 	for _, row := range v.Containers {
 		sv, ok := v.Service(row.Service)
 		if !ok || row.Desired != fsm.Running || sv.Removing {
@@ -151,7 +152,8 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	switch previous, _, inBackoff := strings.Cut(row.Reason, backOffMark); {
 	case o.WasHealthy:
 	case row.RetryAt <= row.Since:
-		reason = fmt.Sprintf("not healthy within %s of starting: %s", time.Duration(sv.Spec.Health.StartTimeout), startFailureReason(row, sv.SpecOf(row), o))
+		reason = fmt.Sprintf("not healthy within %s of starting: %s",
+			time.Duration(sv.Spec.Health.StartTimeout), startFailureReason(row, sv.SpecOf(row), o))
 	case inBackoff: // in backoff, so keep the reason that was already recorded
 		reason = previous
 	}
@@ -275,11 +277,13 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, rea
 	case !inBackoff:
 		next := fmt.Sprintf("%s%d, next in %s", backOffMark, failures, wait.Round(100*time.Millisecond))
 		if sv, ok := rp.v.Service(row.Service); ok && (strings.HasPrefix(reason, fsm.ReasonCannotRun) || rp.nodeAtFault(row)) {
-			if pinned := pinnedReason(rp.v, sv.SpecOf(row), row.Node); pinned != "" && !slices.ContainsFunc(rp.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
+			if pinned := pinnedReason(rp.v, sv.SpecOf(row), row.Node); pinned != "" &&
+				!slices.ContainsFunc(rp.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
 				next += "; " + pinned
 			}
 		}
-		rp.add(fsm.BackOff{Row: row.Row(), RetryAt: rp.now + max(1, wait.Milliseconds()), Failures: failures, Reason: fsm.ShortenReason(reason, len(next)) + next}, reason)
+		rp.add(fsm.BackOff{Row: row.Row(), RetryAt: rp.now + max(1, wait.Milliseconds()), Failures: failures,
+			Reason: fsm.ShortenReason(reason, len(next)) + next}, reason)
 	}
 }
 

@@ -73,7 +73,8 @@ func (ks Keys) Plan(v *fsm.State) (c fsm.Command, waitReason string, err error) 
 	case len(t.Gossip) > 1 && lagging != "":
 		return nil, "gossip key rotation is waiting for " + lagging, nil
 	case len(t.Gossip) > 1 && t.Gossip[1].Since > t.Gossip[0].Since:
-		return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[1], t.Gossip[0]}, Reason: "switched to the new gossip key"}, "", nil
+		return fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[1], t.Gossip[0]},
+			Reason: "switched to the new gossip key"}, "", nil
 	case len(t.Gossip) > 1:
 		return fsm.SetGossipKeys{Seen: t.Index, Keys: t.Gossip[:1], Reason: "removed the old gossip key"}, "", nil
 	case len(t.Gossip) == 0 || !ks.gossipKeyStale(t):

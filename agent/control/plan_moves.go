@@ -142,9 +142,10 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	}
 	for _, avoid := range [][]string{append(sr.view.DataLocations(r.Key), r.Failure.To), {r.Failure.To}, nil} {
 		node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
-			return slices.Contains(avoid, at.node) || sr.view.SameLocation(r.Node, at.node) || slices.ContainsFunc(users, func(service string) bool {
-				return sr.labelMismatch[nodeService{at.node, service}] || sr.atNodeLimit(nodeService{at.node, service})
-			})
+			return slices.Contains(avoid, at.node) || sr.view.SameLocation(r.Node, at.node) ||
+				slices.ContainsFunc(users, func(service string) bool {
+					return sr.labelMismatch[nodeService{at.node, service}] || sr.atNodeLimit(nodeService{at.node, service})
+				})
 		}, first)
 		if ok {
 			return node

@@ -82,7 +82,8 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 		case !member || m.Addr != n.RaftAddr:
 			p.planJoin(n)
 		case !m.Voter && health[n.ID].Healthy && health[n.ID].For >= cfg.Stable:
-			p.addChange(membershipChange{kind: addVoter, node: n.ID, addr: n.RaftAddr, reason: fmt.Sprintf("it has kept up for %s", cfg.Stable)})
+			p.addChange(membershipChange{kind: addVoter, node: n.ID, addr: n.RaftAddr,
+				reason: fmt.Sprintf("it has kept up for %s", cfg.Stable)})
 		}
 	}
 	for _, m := range list {

@@ -25,7 +25,8 @@ func planRollout(v *fsm.State, now int64) []Action {
 		s := replicaSetOf(v, sv, rebalanceMove{}, now)
 		if !s.awaitsTask && s.rolledOut(newest, now) {
 			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
-			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Good, Reason: reason}, reason})
+			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number,
+				Outcome: fsm.Good, Reason: reason}, reason})
 			continue
 		}
 		reason, bad := rolloutFailure(v, sv, now)
@@ -39,7 +40,8 @@ func planRollout(v *fsm.State, now int64) []Action {
 			continue
 		}
 		if target, ok := rollbackTarget(v, sv); ok && newest.From == 0 {
-			plan = append(plan, Action{fsm.RollBack{Service: sv.Name, Left: newest.Number, To: target.Number, Failed: true, By: "orchd", Reason: reason}, reason})
+			plan = append(plan, Action{fsm.RollBack{Service: sv.Name, Left: newest.Number, To: target.Number,
+				Failed: true, By: "orchd", Reason: reason}, reason})
 			continue
 		}
 		plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number, Outcome: fsm.Failed, Reason: reason}, reason})
@@ -115,7 +117,8 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 		switch {
 		case row.Build != newest.Build || row.Desired != fsm.Running || n.Status != fsm.NodeAlive:
 		case !row.Status && !row.Proven && now-row.Began >= within.Milliseconds():
-			return withRowReason(fmt.Sprintf("%s/%d on %s was not healthy within %s: ", row.Service, row.Number, row.Node, within), row), true
+			return withRowReason(fmt.Sprintf("%s/%d on %s was not healthy within %s: ",
+				row.Service, row.Number, row.Node, within), row), true
 		case row.Proven && row.Failures > 0:
 			crashes += row.Failures
 			if !row.Status && row.Since >= last.Since {
@@ -173,7 +176,8 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if newest.Outcome == fsm.Failed {
 		p.Reason = newest.Reason + "; there is no good revision to roll back to: apply a fixed spec"
 		if newest.From != 0 {
-			p.Reason = newest.Reason + "; a revision that was chosen manually is not rolled back automatically: apply a fixed spec, or choose another revision from 'orchctl history " + sv.Name + "'"
+			p.Reason = newest.Reason + "; a revision that was chosen manually is not rolled back automatically: " +
+				"apply a fixed spec, or choose another revision from 'orchctl history " + sv.Name + "'"
 		}
 		return p, true
 	}

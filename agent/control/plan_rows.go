@@ -66,7 +66,8 @@ func (s replicaSet) planPlacements(p *scheduler) []Action {
 		if !ok {
 			return plan
 		}
-		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: number, Node: node, Port: port, Reason: reason, StandIn: standIn}, reason})
+		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: number, Node: node, Port: port,
+			Reason: reason, StandIn: standIn}, reason})
 	}
 	return plan
 }
@@ -120,7 +121,8 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		} else if !row.Proven {
 			s.unproven--
 		}
-		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build, Deadline: deadline, Reason: reason}, reason})
+		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build,
+			Deadline: deadline, Reason: reason}, reason})
 	}
 	return plan
 }
@@ -152,7 +154,8 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 			reason += dataLeftBehindSuffix(v, s.service.SpecOf(row), row.Node)
 		}
 		return node, reason, ok
-	case ownedElsewhere(v, v.VolumesOf(next.spec, next.number), row.Node) || owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
+	case ownedElsewhere(v, v.VolumesOf(next.spec, next.number), row.Node) ||
+		owner != "" && !v.SameLocation(owner, row.Node) && !hasData(v, s.service.SpecOf(row)):
 		node, ok = p.nodeFor(next)
 		return node, fmt.Sprintf("moving from node %s to %s, which has its volumes", row.Node, node), ok
 	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.hasOtherCandidate(row.Node, row.Service):

@@ -67,7 +67,8 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 		if metric.desiredReplicas(sc, now) != desired {
 			peakNote = fmt.Sprintf("; peak of %s in the last %s", metric.format(peak), time.Duration(sc.Cooldown))
 		}
-		d.Reason = fmt.Sprintf("%s %s in %s%s, %s per container", metric.format(now), metric.unit, time.Duration(sc.Window), peakNote, metric.format(metric.perContainer))
+		d.Reason = fmt.Sprintf("%s %s in %s%s, %s per container",
+			metric.format(now), metric.unit, time.Duration(sc.Window), peakNote, metric.format(metric.perContainer))
 	}
 	return d
 }

@@ -65,7 +65,8 @@ func (rs *randomState) step() {
 	case 1:
 		_ = rs.apply(fsm.ManualScale{Service: service, Count: rapid.IntRange(0, 10).Draw(t, "count")})
 	case 2:
-		_ = rs.apply(fsm.TakeTurns{Service: service, Node: "a", Epoch: 1, Seq: rs.index, Count: 1, Served: rapid.Uint64Range(0, 100).Draw(t, "served")})
+		_ = rs.apply(fsm.TakeTurns{Service: service, Node: "a", Epoch: 1, Seq: rs.index, Count: 1,
+			Served: rapid.Uint64Range(0, 100).Draw(t, "served")})
 	case 3:
 		if rapid.IntRange(0, 19).Draw(t, "rarely") == 0 {
 			_ = rs.apply(fsm.RemoveService{Name: service})
@@ -90,7 +91,8 @@ func (rs *randomState) randomRelease(service string) {
 		return
 	}
 	if rs.s.AtLevel() >= 8 && rapid.IntRange(0, 3).Draw(rs.t, "label") == 0 {
-		labels := rapid.SampledFrom([]map[string]string{{"disk": "ssd"}, {"disk": "hdd"}, {"zone": "x"}, {"zone": "y", "disk": "ssd"}}).Draw(rs.t, "labels")
+		labels := rapid.SampledFrom([]map[string]string{{"disk": "ssd"}, {"disk": "hdd"}, {"zone": "x"},
+			{"zone": "y", "disk": "ssd"}}).Draw(rs.t, "labels")
 		_ = rs.apply(fsm.LabelNode{ID: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rs.t, "labelled"), Set: labels})
 	}
 	switch rapid.IntRange(0, 3).Draw(rs.t, "release") {
@@ -104,14 +106,16 @@ func (rs *randomState) randomRelease(service string) {
 	case 2:
 		_ = rs.apply(fsm.RollBack{Service: service, Left: sv.Newest().Number, To: sv.Newest().Number - 1})
 	case 3:
-		_ = rs.apply(fsm.DrainNode{ID: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rs.t, "drained"), Deadline: rapid.SampledFrom([]int64{0, rs.now, rs.now + 60_000}).Draw(rs.t, "deadline")})
+		_ = rs.apply(fsm.DrainNode{ID: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rs.t, "drained"),
+			Deadline: rapid.SampledFrom([]int64{0, rs.now, rs.now + 60_000}).Draw(rs.t, "deadline")})
 	}
 }
 
 func (rs *randomState) randomObserve() {
 	for _, sv := range rs.s.Services {
 		if sv.Task.Phase == fsm.Running {
-			end := fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: rapid.IntRange(0, 3).Draw(rs.t, "task") > 0}
+			end := fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt,
+				Node: sv.Task.Node, Good: rapid.IntRange(0, 3).Draw(rs.t, "task") > 0}
 			_ = rs.apply(end)
 		}
 	}
@@ -121,7 +125,8 @@ func (rs *randomState) randomObserve() {
 			continue
 		}
 		taken := phase == fsm.Stopped && rapid.IntRange(0, 3).Draw(rs.t, "taken") == 0
-		_ = rs.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Phase: phase, PortTaken: taken, Reason: "seen"})
+		_ = rs.apply(fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation,
+			Phase: phase, PortTaken: taken, Reason: "seen"})
 	}
 }
 
@@ -132,7 +137,8 @@ func (rs *randomState) randomProbeStates() map[rowKey]probeState {
 			continue
 		}
 		b := rapid.IntRange(0, 1<<11-1).Draw(rs.t, "observation")
-		o := probeState{Probed: b&7 != 0, Healthy: b&8 != 0, WasHealthy: r.Status || b&16 != 0, NeedsOpinion: b&32 != 0, MassFailure: b&32 != 0 && b&64 != 0, Held: b&896 == 0, TimedOut: b&1024 != 0}
+		o := probeState{Probed: b&7 != 0, Healthy: b&8 != 0, WasHealthy: r.Status || b&16 != 0,
+			NeedsOpinion: b&32 != 0, MassFailure: b&32 != 0 && b&64 != 0, Held: b&896 == 0, TimedOut: b&1024 != 0}
 		if o.NeedsOpinion {
 			o.Owner = ownerOpinion(rapid.IntRange(0, 3).Draw(rs.t, "owner"))
 		}
@@ -236,7 +242,8 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 						return false
 					}
 				}
-				if sv.Newest().Outcome != fsm.Good || len(rows) != sv.Decision.Desired || countHealthy(rows) != len(rows) || sv.Decision.Desired == 0 {
+				if sv.Newest().Outcome != fsm.Good || len(rows) != sv.Decision.Desired ||
+					countHealthy(rows) != len(rows) || sv.Decision.Desired == 0 {
 					return false
 				}
 			}
@@ -246,7 +253,8 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 			w.now += 1000
 			for _, sv := range w.s.Services { // a rollback may have led to such a revision too
 				if sv.Task.Phase == fsm.Running {
-					_ = w.apply(fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: true})
+					_ = w.apply(fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt,
+						Node: sv.Task.Node, Good: true})
 				}
 				if sv.Spec.Scale.PerNode > 0 && !sv.Removing {
 					sv.Spec.Scale.PerNode = 0
@@ -294,7 +302,8 @@ func TestPlanHealth(t *testing.T) {
 		return o
 	}
 	row := func(f func(*fsm.Container)) fsm.Container {
-		r := fsm.Container{Service: "acts", Number: 1, Generation: 4, Node: "a", Port: 8000, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 60_000, Index: 9}
+		r := fsm.Container{Service: "acts", Number: 1, Generation: 4, Node: "a", Port: 8000, Status: true,
+			Desired: fsm.Running, Observed: fsm.Running, Since: now - 60_000, Index: 9}
 		f(&r)
 		return r
 	}
@@ -350,7 +359,8 @@ func TestPlanHealth(t *testing.T) {
 }
 
 func TestRestartDelay(t *testing.T) {
-	for failures, want := range map[int]time.Duration{-1: 0, 0: 0, 1: time.Second, 2: 2 * time.Second, 6: 32 * time.Second, 7: time.Minute, 1000: time.Minute} {
+	for failures, want := range map[int]time.Duration{-1: 0, 0: 0, 1: time.Second, 2: 2 * time.Second,
+		6: 32 * time.Second, 7: time.Minute, 1000: time.Minute} {
 		if got := restartDelay(failures, 0); got != want {
 			t.Errorf("%d failures: %s, want %s", failures, got, want)
 		}

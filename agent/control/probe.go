@@ -54,7 +54,8 @@ func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, e
 		DialContext: wrappedDial, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second,
 		DisableCompression: true, MaxResponseHeaderBytes: 64 << 10,
 	}
-	http2 := &http.Transport{DialContext: wrappedDial, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: 64 << 10, Protocols: new(http.Protocols)}
+	http2 := &http.Transport{DialContext: wrappedDial, DisableKeepAlives: true, DisableCompression: true,
+		MaxResponseHeaderBytes: 64 << 10, Protocols: new(http.Protocols)}
 	http2.Protocols.SetUnencryptedHTTP2(true)
 	return &prober{wrappedDial, http1, http2}
 }

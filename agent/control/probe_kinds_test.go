@@ -88,7 +88,8 @@ func TestProbeGRPC(t *testing.T) {
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()
 	p := newProber(nil)
-	if err := p.probe(t.Context(), old.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, time.Minute); err == nil || strings.Contains(err.Error(), "timeout") {
+	if err := p.probe(t.Context(), old.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, time.Minute); err == nil ||
+		strings.Contains(err.Error(), "timeout") {
 		t.Errorf("a server that speaks HTTP/1.1 only: %v", err)
 	}
 }

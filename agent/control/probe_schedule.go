@@ -35,7 +35,8 @@ func (h *healthChecker) handleProbeUnavailable(w *rowWatch, err error, next time
 	w.next = next
 	h.metrics.probes.WithLabelValues("unasked").Inc()
 	if !w.unavailable {
-		h.cfg.Logger.Warn("failed to run health check", "service", w.row.Service, "number", w.row.Number, "owner", w.row.Node, "reason", err)
+		h.cfg.Logger.Warn("failed to run health check", "service", w.row.Service, "number", w.row.Number,
+			"owner", w.row.Node, "reason", err)
 	}
 	w.unavailable = true
 }

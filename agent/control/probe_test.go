@@ -132,7 +132,8 @@ func TestProbeReusesConnection(t *testing.T) {
 	p := newProber(nil)
 	defer p.close()
 	for range 20 {
-		if err := p.probe(context.Background(), srv.Listener.Addr().String(), fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Minute); err != nil {
+		if err := p.probe(context.Background(), srv.Listener.Addr().String(), fsm.Spec{Health: fsm.Health{Path: "/"}},
+			time.Minute); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -27,7 +27,8 @@ func rowsPerNode(v *fsm.State) map[string]int {
 func TestDrainMovesContainersAndUndrainRebalances(t *testing.T) {
 	withDeployedService(t, 6, nil, func(c *fakeCluster, stop func()) {
 		c.mustPropose(fsm.DrainNode{ID: "b", Deadline: nowMillis() + 600_000})
-		if p := Upcoming(c.View(), nowMillis(), nil); len(p) != 1 || p[0].What != "move remaining containers off node b" || p[0].DueMS < 599_000 {
+		if p := Upcoming(c.View(), nowMillis(), nil); len(p) != 1 || p[0].What != "move remaining containers off node b" ||
+			p[0].DueMS < 599_000 {
 			t.Errorf("pending: %+v", p)
 		}
 		c.waitUntil(10*time.Second, "its rows are elsewhere", withRowBounds(t, 6, 7, func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && allRunning(6, "acts:1")(v) }))
@@ -192,9 +193,11 @@ func TestBalanceSpreadsEachService(t *testing.T) {
 	}
 	for service, nodes := range map[string][]string{"many": {"a", "a", "b"}, "one": {"b"}, "two": {"c"}, "three": {"c"}} {
 		good := fsm.Revision{Number: 1, Build: 1, Outcome: fsm.Good}
-		v.Services = append(v.Services, fsm.Service{Name: service, Spec: testSpec(1), Revisions: []fsm.Revision{good}, Decision: fsm.Decision{Desired: len(nodes)}})
+		v.Services = append(v.Services, fsm.Service{Name: service, Spec: testSpec(1), Revisions: []fsm.Revision{good},
+			Decision: fsm.Decision{Desired: len(nodes)}})
 		for i, node := range nodes {
-			v.Containers = append(v.Containers, fsm.Container{Service: service, Number: i + 1, Node: node, Port: 8000 + i, Build: 1, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running})
+			v.Containers = append(v.Containers, fsm.Container{Service: service, Number: i + 1, Node: node,
+				Port: 8000 + i, Build: 1, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running})
 		}
 	}
 	slices.SortFunc(v.Services, func(a, b fsm.Service) int { return strings.Compare(a.Name, b.Name) })
@@ -282,7 +285,8 @@ func TestPlansKeepEnoughContainersServing(t *testing.T) {
 				pass(false, plan)
 				for _, sv := range w.s.Services {
 					if n := served(sv); n < enough[sv.Name] {
-						t.Fatalf("%s: %d rows serve, down from %d, with %d wanted\n%+v", sv.Name, n, enough[sv.Name], sv.Decision.Desired, w.s.Rows(sv.Name))
+						t.Fatalf("%s: %d rows serve, down from %d, with %d wanted\n%+v",
+							sv.Name, n, enough[sv.Name], sv.Decision.Desired, w.s.Rows(sv.Name))
 					}
 				}
 			}

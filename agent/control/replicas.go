@@ -97,7 +97,8 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int
 		if isDown(n.Status) && (awaitsData || awaitsNodeReason(v, sv, row) != "") { // it cannot start without its data
 			return false
 		}
-		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || rebalance.matches(row) || mustMove(v, sv, row, now) && !s.isBlocked(row)
+		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || rebalance.matches(row) ||
+			mustMove(v, sv, row, now) && !s.isBlocked(row)
 	}
 	for _, row := range rows {
 		s.proven = s.proven || row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)

@@ -22,7 +22,8 @@ func specWithImage(image string, change ...func(*fsm.Spec)) fsm.Spec {
 
 // withDeployedService runs test on three nodes with n healthy rows. Containers of the broken images
 // respond with 500, and those for which fails returns a reason do not start.
-func withDeployedService(t *testing.T, n int, fails func(fsm.Container) (string, bool), test func(c *fakeCluster, stop func()), broken ...string) {
+func withDeployedService(t *testing.T, n int, fails func(fsm.Container) (string, bool),
+	test func(c *fakeCluster, stop func()), broken ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -140,7 +141,8 @@ func TestBadRevisionIsRolledBack(t *testing.T) {
 				c.mustPropose(fsm.PutService{Spec: specWithImage(image)})
 				c.waitUntil(2*time.Second, "the stand-in is there", func(v *fsm.State) bool { return len(v.Rows("acts")) == 4 })
 				p := Upcoming(c.View(), nowMillis(), nil)
-				if pending := fmt.Sprint(p); !strings.Contains(pending, "roll acts back from revision 2 to 1") || !strings.Contains(pending, "unless acts/4 is healthy") {
+				if pending := fmt.Sprint(p); !strings.Contains(pending, "roll acts back from revision 2 to 1") ||
+					!strings.Contains(pending, "unless acts/4 is healthy") {
 					t.Errorf("pending: %s", pending)
 				}
 				stop() // the deadline is in the state, so it survives the leader
@@ -151,7 +153,8 @@ func TestBadRevisionIsRolledBack(t *testing.T) {
 					t.Errorf("rolled back after %s, want at least 25s", took)
 				}
 				sv, _ := c.View().Service("acts")
-				if failed := sv.Revisions[1]; !strings.Contains(failed.Reason, "acts/4 on ") || !strings.Contains(failed.Reason, "was not healthy within 30s: ") {
+				if failed := sv.Revisions[1]; !strings.Contains(failed.Reason, "acts/4 on ") ||
+					!strings.Contains(failed.Reason, "was not healthy within 30s: ") {
 					t.Errorf("reason %q", failed.Reason)
 				}
 				if newest := sv.Newest(); newest.From != 1 || newest.Build != 1 || newest.By != "orchd" || sv.Spec.Image != "acts:1" {
@@ -199,7 +202,8 @@ func TestCrashLoopingRevisionIsRolledBack(t *testing.T) {
 		c.waitUntil(time.Minute, "revision failed", func(v *fsm.State) bool {
 			for _, r := range v.Rows("acts") {
 				if r.Image == "acts:2" && r.Status && time.Duration(nowMillis()-r.Since)*time.Millisecond > 20*time.Millisecond {
-					_, _ = c.Propose(t.Context(), fsm.Observe{Node: r.Node, Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
+					_, _ = c.Propose(t.Context(), fsm.Observe{Node: r.Node, Service: "acts", Number: r.Number,
+						Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
 				}
 			}
 			return revisionIs(2, fsm.Failed)(v)
@@ -223,7 +227,8 @@ func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 					t.Fatalf("the new revision has replaced acts/%d", r.Number)
 				}
 				if r.Status && time.Duration(nowMillis()-r.Since)*time.Millisecond > lifetime {
-					_, _ = c.Propose(t.Context(), fsm.Observe{Node: r.Node, Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
+					_, _ = c.Propose(t.Context(), fsm.Observe{Node: r.Node, Service: "acts", Number: r.Number,
+						Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
 				}
 			}
 			return revisionIs(2, fsm.Failed)(v)
@@ -239,7 +244,8 @@ func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 func TestRollbackToSupersededRevisionThatStillServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startWorkers(&fakeWorker{c: c, node: "a", broken: []string{"broken"}}, &fakeWorker{c: c, node: "b", broken: []string{"broken"}})()
+		defer c.startWorkers(&fakeWorker{c: c, node: "a", broken: []string{"broken"}},
+			&fakeWorker{c: c, node: "b", broken: []string{"broken"}})()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *fsm.Spec) { s.Rollout.Steady = 0 })})

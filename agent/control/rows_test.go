@@ -52,7 +52,8 @@ func TestContainerDrainEndsAtDeadline(t *testing.T) {
 
 // A drain that ends at its deadline names the node that delayed it, and how.
 func TestDrainDeadlineNamesBlockingNode(t *testing.T) {
-	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Desired: fsm.Draining, Observed: fsm.Running, DrainDeadline: 1, Index: 7}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Desired: fsm.Draining,
+		Observed: fsm.Running, DrainDeadline: 1, Index: 7}
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
 	passed := Report{Serving: 7}
 	for want, b := range map[string]*Report{
@@ -147,9 +148,11 @@ func TestDrainingRowDoesNotCountAsStandIn(t *testing.T) {
 // acts/1 is down and waits for the new build to be proven, and acts/2 has to leave its node.
 func TestStandInCoversOnlyOneRow(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining, DrainDeadline: 1e9}, {ID: "b", Status: fsm.NodeAlive}}}
-	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 2}}}}
+	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2},
+		Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 2}}}}
 	row := func(number int, build uint64, node string, healthy bool) fsm.Container {
-		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number, Build: build, Desired: fsm.Running, Observed: fsm.Running, Status: healthy, Proven: true}
+		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number,
+			Build: build, Desired: fsm.Running, Observed: fsm.Running, Status: healthy, Proven: true}
 	}
 	v.Containers = []fsm.Container{row(1, 1, "b", false), row(2, 2, "a", true), row(3, 2, "b", true)}
 	v.Containers[2].StandIn = true
@@ -166,9 +169,11 @@ func TestStandInCoversOnlyOneRow(t *testing.T) {
 // acts/1 keeps crashing, it gets its own stand-in.
 func TestCrashLoopingRowGetsItsOwnStandIn(t *testing.T) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining, DrainDeadline: 1e9}, {ID: "b", Status: fsm.NodeAlive}}}
-	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2}, Revisions: []fsm.Revision{{Number: 1, Build: 1}}}}
+	v.Services = []fsm.Service{{Name: "acts", Spec: testSpec(2), Decision: fsm.Decision{Desired: 2},
+		Revisions: []fsm.Revision{{Number: 1, Build: 1}}}}
 	row := func(number int, node string) fsm.Container {
-		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number, Build: 1, Desired: fsm.Running, Observed: fsm.Running, Status: number > 1, Proven: true, StandIn: number > 2}
+		return fsm.Container{Service: "acts", Number: number, Generation: 1, Node: node, Port: 7999 + number,
+			Build: 1, Desired: fsm.Running, Observed: fsm.Running, Status: number > 1, Proven: true, StandIn: number > 2}
 	}
 	v.Containers = []fsm.Container{row(1, "b"), row(2, "a"), row(3, "b")}
 	if plan := planRows(v, 0); len(plan) != 0 {
@@ -190,7 +195,8 @@ func TestCrashLoopingRowGetsItsOwnStandIn(t *testing.T) {
 
 func TestSchedulerAssignsNodesAndPorts(t *testing.T) {
 	v := &fsm.State{
-		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeSuspect}, {ID: "d", Status: fsm.NodeDraining}},
+		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive},
+			{ID: "c", Status: fsm.NodeSuspect}, {ID: "d", Status: fsm.NodeDraining}},
 		Containers: []fsm.Container{
 			{Service: "acts", Number: 1, Node: "a", Port: 8000}, {Service: "acts", Number: 2, Node: "c", Port: 8998},
 		},

@@ -18,14 +18,16 @@ type Pass struct {
 // responds and has a request in flight to every row in rotation. The containers respond too, unless
 // unresponsive is set.
 func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
-	cfg := Config{Interval: defaultInterval, Stable: defaultStableTime, Now: func() int64 { return now }, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{Interval: defaultInterval, Stable: defaultStableTime, Now: func() int64 { return now },
+		Logger: slog.New(slog.DiscardHandler)}
 	if len(v.Nodes) > 0 {
 		cfg.Node = v.Nodes[0].ID
 	}
 	reports, observations, members := sampleReports(v), map[string]nodeObservation{}, make([]Voter, 0, len(v.Nodes))
 	for _, n := range v.Nodes {
 		alive := !isDown(n.Status)
-		observations[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive], For: time.Hour, APIResponds: alive}
+		observations[n.ID] = nodeObservation{Gossip: map[bool]string{true: "alive", false: "dead"}[alive],
+			For: time.Hour, APIResponds: alive}
 		members = append(members, Voter{ID: n.ID, Addr: n.RaftAddr, Voter: true})
 	}
 	h := newHealthChecker(&leaderTerm{Control: &Control{cfg: cfg}})

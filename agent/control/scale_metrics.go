@@ -30,7 +30,8 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 			func(sum uint64) string { return strconv.FormatUint(sum, 10) }})
 	}
 	if sc.InFlight > 0 {
-		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Busy }, uint64(float64(sc.InFlight) * window), "concurrent requests", mean})
+		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Busy }, uint64(float64(sc.InFlight) * window),
+			"concurrent requests", mean})
 	}
 	if sc.CPU > 0 {
 		each := float64(sc.CPU) / 100 * sp.Resources.CPUs * window

@@ -85,7 +85,8 @@ func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 		defer c.startDefaultWorkers("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
-		sp := fsm.Spec{Name: "acts", Image: "acts:1", Scale: fsm.Scale{InFlight: 4, CPU: 25}, Resources: fsm.Resources{CPUs: 2}}.WithDefaults()
+		sp := fsm.Spec{Name: "acts", Image: "acts:1", Scale: fsm.Scale{InFlight: 4, CPU: 25},
+			Resources: fsm.Resources{CPUs: 2}}.WithDefaults()
 		c.mustPropose(fsm.PutService{Spec: sp})
 		c.waitUntil(time.Second, "one", healthyRows(1))
 		seq := uint64(0)
@@ -100,7 +101,8 @@ func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 		c.waitUntil(2*time.Second, "many short requests need one container", healthyRows(1))
 		load(time.Minute, 1, 9000, 400)
 		c.waitUntil(2*time.Second, "9 concurrent requests", healthyRows(3))
-		if d, _ := c.View().Service("acts"); d.Decision.Reason == "" || !strings.Contains(d.Decision.Reason, "concurrent requests in 30s, 4 per container") {
+		if d, _ := c.View().Service("acts"); d.Decision.Reason == "" ||
+			!strings.Contains(d.Decision.Reason, "concurrent requests in 30s, 4 per container") {
 			t.Errorf("reason %q", d.Decision.Reason)
 		}
 		load(time.Minute, 1, 9000, 2100)

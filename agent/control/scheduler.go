@@ -29,7 +29,12 @@ type scheduler struct {
 type nodeService struct{ node, service string }
 
 func newScheduler(v *fsm.State) *scheduler {
-	sr := &scheduler{view: v, claimed: map[string]string{}, rowsOnNode: map[string]int{}, serviceRows: map[nodeService]int{}, standIns: map[nodeService]int{}, unfit: unfitNodes(v), labelMismatch: labelMismatches(v), maxPerNode: map[string]int{}, zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: map[int]bool{}, nextFreePort: map[int]int{}}
+	sr := &scheduler{
+		view: v, claimed: map[string]string{}, rowsOnNode: map[string]int{},
+		serviceRows: map[nodeService]int{}, standIns: map[nodeService]int{},
+		unfit: unfitNodes(v), labelMismatch: labelMismatches(v), maxPerNode: map[string]int{},
+		zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: map[int]bool{}, nextFreePort: map[int]int{},
+	}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
 			sr.rowsOnNode[n.ID] = 0

@@ -19,7 +19,8 @@ type beforeCluster struct {
 
 // newBeforeCluster has three nodes and the good revision 1 of service shop.
 func newBeforeCluster(t *testing.T, edit func(*fsm.Spec)) *beforeCluster {
-	c := &beforeCluster{t: t, s: &fsm.State{}, now: 1e12, spec: fsm.Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}}.WithDefaults()}
+	c := &beforeCluster{t: t, s: &fsm.State{}, now: 1e12,
+		spec: fsm.Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}}.WithDefaults()}
 	edit(&c.spec)
 	c.apply(fsm.InitCluster{ClusterID: "c1", Level: fsm.TaskLevel})
 	for _, id := range []string{"a", "b", "c"} {

@@ -18,7 +18,8 @@ func TestRolloutWaitsForBeforeCommand(t *testing.T) {
 		Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}},
 		Services: []fsm.Service{{
 			Name: "acts", Spec: s, Decision: fsm.Decision{Desired: 2},
-			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: old, Outcome: fsm.Good}, {Number: 2, Build: 2, Spec: s, Outcome: fsm.Rolling}},
+			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: old, Outcome: fsm.Good},
+				{Number: 2, Build: 2, Spec: s, Outcome: fsm.Rolling}},
 		}},
 		Containers: []fsm.Container{
 			{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Build: 1, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running},
@@ -29,7 +30,8 @@ func TestRolloutWaitsForBeforeCommand(t *testing.T) {
 	if plan := planTasks(v, now); len(plan) != 1 || plan[0].Command.(fsm.BeginTask).Build != 2 {
 		t.Errorf("plan = %+v, want the before command of build 2", plan)
 	}
-	for _, *task = range []fsm.Task{{}, {Build: 1, Phase: fsm.Stopped, Good: true}, {Build: 2, Attempt: 1, Node: "a", Phase: fsm.Running}, {Build: 2, Attempt: 1, Node: "a", Phase: fsm.Stopped}} {
+	for _, *task = range []fsm.Task{{}, {Build: 1, Phase: fsm.Stopped, Good: true},
+		{Build: 2, Attempt: 1, Node: "a", Phase: fsm.Running}, {Build: 2, Attempt: 1, Node: "a", Phase: fsm.Stopped}} {
 		if plan := planRows(v, now); len(plan) != 0 {
 			t.Errorf("with %+v: %+v", *task, plan)
 		}

@@ -177,7 +177,8 @@ func TestStaleLeaderCannotRelaunch(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: testSpec(3)})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(3))
 		old := c.View()
-		stale := planHealth(old, map[rowKey]probeState{{"acts", 1, 1}: {Probed: true, WasHealthy: true, Failures: 1, Reason: "500"}}, nowMillis(), 0)
+		stale := planHealth(old, map[rowKey]probeState{{"acts", 1, 1}: {Probed: true, WasHealthy: true,
+			Failures: 1, Reason: "500"}}, nowMillis(), 0)
 		if len(stale) != 1 {
 			t.Fatalf("plan: %+v", stale)
 		}

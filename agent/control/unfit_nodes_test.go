@@ -91,7 +91,8 @@ func TestRowWithDataStaysOnUnfitNode(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: s})
 		hasReason := func(v *fsm.State) bool {
 			r := v.Rows("acts")
-			return len(r) == 1 && r[0].Node == "a" && strings.Contains(r[0].Reason, "no such image") && strings.HasSuffix(r[0].Reason, "; it stays on a, which has its data")
+			return len(r) == 1 && r[0].Node == "a" && strings.Contains(r[0].Reason, "no such image") &&
+				strings.HasSuffix(r[0].Reason, "; it stays on a, which has its data")
 		}
 		c.waitUntil(10*time.Second, "the reason is reported", hasReason)
 		c.holdsFor(time.Minute, "on a", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 })
@@ -107,7 +108,8 @@ func TestCrashLoopingRowMovesOffFaultyNode(t *testing.T) {
 			for _, r := range v.RowsOn("b") {
 				if r.Status && r.Observed == fsm.Running {
 					crashes++
-					_, _ = c.Propose(t.Context(), fsm.Observe{Node: "b", Service: "acts", Number: r.Number, Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 137"})
+					_, _ = c.Propose(t.Context(), fsm.Observe{Node: "b", Service: "acts", Number: r.Number,
+						Generation: r.Generation, Phase: fsm.Stopped, Reason: "exit code 137"})
 				}
 			}
 			return len(v.RowsOn("b")) == 0 && len(v.Rotation("acts")) == 3
@@ -146,11 +148,13 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 				s.Image = "acts:2"
 				c.mustPropose(fsm.PutService{Spec: s}) // an update does not start without the data either
 				c.waitUntil(5*time.Second, "the reason is reported", func(v *fsm.State) bool {
-					return strings.Contains(v.Rows("acts")[0].Reason, "node a is down and has the data of volume db") && !v.Rows("acts")[0].Status
+					return strings.Contains(v.Rows("acts")[0].Reason, "node a is down and has the data of volume db") &&
+						!v.Rows("acts")[0].Status
 				})
 				c.holdsFor(time.Minute, "it waits", func(v *fsm.State) bool { return rowsPerNode(v)["a"] == 1 && len(v.Rows("acts")) == 1 })
 				tomorrow := Config{Node: "b", Now: func() int64 { return nowMillis() + (25 * time.Hour).Milliseconds() }}
-				health, voters := map[string]memberHealth{"b": {Healthy: true}, "c": {Healthy: true}}, []Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
+				health, voters := map[string]memberHealth{"b": {Healthy: true}, "c": {Healthy: true}},
+					[]Voter{{"a", "raft-a", true}, {"b", "raft-b", true}, {"c", "raft-c", true}}
 				if plan := planVoters(c.View(), voters, health, tomorrow); len(plan) != 1 || plan[0].describe() != "remove a" {
 					t.Errorf("plan = %+v, want a removed as a voter", plan)
 				}
@@ -209,8 +213,10 @@ func TestNodeIsFitAgainAfterImageArrives(t *testing.T) {
 	const now = int64(10_000_000)
 	v := &fsm.State{Stamp: now, Services: []fsm.Service{{
 		Name: "acts", Revisions: []fsm.Revision{{Number: 1, Build: 1, Fingerprint: "f"}},
-		Unfit: []fsm.Unfit{{Node: "a", Build: 1, At: now - 2000}, {Node: "b", Build: 1, At: now - 2000}, {Node: "c", Build: 1, At: now - 2000}},
-	}}, Images: []fsm.KeptImage{{Key: "f", Copies: []fsm.ImageCopy{{Node: "a", Has: true, At: now - 1000}, {Node: "b", Has: true, At: now - 3000}}}}}
+		Unfit: []fsm.Unfit{{Node: "a", Build: 1, At: now - 2000}, {Node: "b", Build: 1, At: now - 2000},
+			{Node: "c", Build: 1, At: now - 2000}},
+	}}, Images: []fsm.KeptImage{{Key: "f", Copies: []fsm.ImageCopy{{Node: "a", Has: true, At: now - 1000},
+		{Node: "b", Has: true, At: now - 3000}}}}}
 	got := unfitNodes(v)
 	if got[nodeService{"a", "acts"}] != 0 || got[nodeService{"b", "acts"}] == 0 || got[nodeService{"c", "acts"}] == 0 {
 		t.Errorf("unfit nodes = %v, want b and c", got)
@@ -223,10 +229,14 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	const now = int64(10_000_000)
 	s := testSpec(2)
 	s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
-	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
-	healthy := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true, Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
-	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
-	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Responded: true, Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running,
+		Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
+	healthy := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true,
+		Desired: fsm.Running, Observed: fsm.Running, Since: now - 600_000, Build: 1}
+	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}},
+		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
+	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, Failures: 9, Responded: true,
+		Reason: "GET /health returned 404 " + strings.Repeat("x", fsm.MaxReason)}}
 	plan := func(row fsm.Container) []Action {
 		v.Containers = []fsm.Container{row, healthy}
 		return planHealth(v, observations, now, 0)
@@ -236,7 +246,9 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 		t.Fatalf("plan = %+v, want one action", required)
 	}
 	target, ok := required[0].Command.(fsm.BackOff)
-	if !ok || len(target.Reason) > fsm.MaxReason || !strings.Contains(target.Reason, "is health.path correct?; relaunches so far: 6") || !strings.HasSuffix(target.Reason, "it stays on a, which has its data") {
+	if !ok || len(target.Reason) > fsm.MaxReason ||
+		!strings.Contains(target.Reason, "is health.path correct?; relaunches so far: 6") ||
+		!strings.HasSuffix(target.Reason, "it stays on a, which has its data") {
 		t.Fatalf("plan = %+v, want a backoff with the full reason", required)
 	}
 	row.RetryAt, row.Reason, row.Status = now, target.Reason, false
@@ -253,8 +265,10 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 	const now = int64(10_000_000)
 	s := testSpec(1)
-	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
-	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Desired: fsm.Running, Observed: fsm.Pending, Since: now - 5000, Reason: fsm.ReasonNoEngine + fsm.ShortenReason(strings.Repeat("x", 300), 80)}
+	v := &fsm.State{Services: []fsm.Service{{Name: "acts", Spec: s}},
+		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Desired: fsm.Running,
+		Observed: fsm.Pending, Since: now - 5000, Reason: fsm.ReasonNoEngine + fsm.ShortenReason(strings.Repeat("x", 300), 80)}
 	v.Containers = []fsm.Container{row}
 	moves := planHealth(v, nil, now, 0)
 	if len(moves) != 1 || moves[0].Command.(fsm.Relaunch).Node != "b" {
@@ -270,7 +284,8 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 		t.Fatalf("plan = %+v, want one action", plan)
 	}
 	cmd, ok := plan[0].Command.(fsm.SetStatus)
-	if !ok || !strings.HasPrefix(cmd.Reason, fsm.ReasonNoEngine) || !strings.HasSuffix(cmd.Reason, "; it stays on a, which has its data") || len(cmd.Reason) > fsm.MaxReason {
+	if !ok || !strings.HasPrefix(cmd.Reason, fsm.ReasonNoEngine) ||
+		!strings.HasSuffix(cmd.Reason, "; it stays on a, which has its data") || len(cmd.Reason) > fsm.MaxReason {
 		t.Errorf("plan = %+v, want a status that says why the row stays", plan)
 	}
 	v.Containers[0].Reason = cmd.Reason

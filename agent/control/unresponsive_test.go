@@ -53,9 +53,12 @@ func TestBusyContainerIsReplacedOnlyAfterSilenceLimit(t *testing.T) {
 
 // Older nodes cannot read the silent status, so the row is restarted as they would do it.
 func TestUnresponsiveRowIsRestartedBelowLevel3(t *testing.T) {
-	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running}
-	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
-	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 1, Node: "a", Port: 8000, Status: true,
+		Proven: true, Desired: fsm.Running, Observed: fsm.Running}
+	v := &fsm.State{Level: 2, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}},
+		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
+	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true,
+		Failures: maxProbeTimeouts, Reason: "timeout"}}
 	for level, want := range map[int]string{2: "relaunch", 3: "setstatus"} {
 		v.Level = level
 		if plan := planHealth(v, observations, 1, 0); len(plan) != 1 || commandName(plan[0].Command) != want {
@@ -78,9 +81,12 @@ func TestPausedContainerIsReplaced(t *testing.T) {
 
 // A container that has hung before waits for its backoff without losing its silent status.
 func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
-	row := fsm.Container{Service: "acts", Number: 1, Generation: 3, Node: "a", Port: 8000, Status: true, Proven: true, Desired: fsm.Running, Observed: fsm.Running, Failures: 2, Since: 1, Silent: 1}
-	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}}, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
-	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true, Failures: maxProbeTimeouts, Reason: "timeout"}}
+	row := fsm.Container{Service: "acts", Number: 1, Generation: 3, Node: "a", Port: 8000, Status: true,
+		Proven: true, Desired: fsm.Running, Observed: fsm.Running, Failures: 2, Since: 1, Silent: 1}
+	v := &fsm.State{Level: 3, Services: []fsm.Service{{Name: "acts", Spec: testSpec(1)}},
+		Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
+	observations := map[rowKey]probeState{rowKeyOf(row): {Probed: true, WasHealthy: true, TimedOut: true,
+		Failures: maxProbeTimeouts, Reason: "timeout"}}
 	plan := planHealth(v, observations, 1500, 0)
 	if c, ok := plan[0].Command.(fsm.SetStatus); !ok || c.Status || !c.Silent {
 		t.Fatalf("out of rotation first: %+v", plan)
@@ -94,7 +100,8 @@ func TestUnresponsiveStatusSurvivesBackoff(t *testing.T) {
 // If the stand-in also covered for an outdated row, one container fewer would serve.
 func TestStandInForUnresponsiveRowCoversNoOtherRow(t *testing.T) {
 	old := fsm.Container{Service: "acts", Number: 1, Node: "a", Desired: fsm.Running, Status: true, Proven: true, Build: 1}
-	s := replicaSet{service: fsm.Service{Name: "acts", Spec: testSpec(2)}, wanted: 2, proven: true, unresponsive: 1, notServing: 1, outdated: []fsm.Container{old}}
+	s := replicaSet{service: fsm.Service{Name: "acts", Spec: testSpec(2)}, wanted: 2, proven: true,
+		unresponsive: 1, notServing: 1, outdated: []fsm.Container{old}}
 	s.standIns = []fsm.Container{{Service: "acts", Number: 3, Desired: fsm.Running, Status: true, StandIn: true}}
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}}
 	if plan := s.planRenewals(v, newScheduler(v), rebalanceMove{}, 0); len(plan) != 0 {

@@ -126,11 +126,14 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 	switch nodes := v.DataLocations(r.Key); {
 	case v.Unreported() != "":
-		return fmt.Sprintf("node %s may have the data of volume %s, and has not reported since the upgrade: start it, or 'orchctl remove' it", v.Unreported(), r.Key)
+		return fmt.Sprintf("node %s may have the data of volume %s, and has not reported since the upgrade: start it, or 'orchctl remove' it",
+			v.Unreported(), r.Key)
 	case len(nodes) > 1:
-		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, joinNames(nodes))
+		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'",
+			r.Key, joinNames(nodes))
 	}
-	return fmt.Sprintf("no node has the data of volume %s: join the node that has it, run 'orchctl volume import %[1]s', or start empty with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key)
+	return fmt.Sprintf("no node has the data of volume %s: join the node that has it, run 'orchctl volume import %[1]s', "+
+		"or start empty with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key)
 }
 
 // nodeRunning reports whether a node's orchd is known to be running.
@@ -178,7 +181,8 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		return ""
 	}
 	for _, x := range sv.Spec.Volumes {
-		if _, mounted := sv.SpecOf(row).Volume(x.Name); mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin && !runsElsewhere(v, row) {
+		if _, mounted := sv.SpecOf(row).Volume(x.Name); mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin &&
+			!runsElsewhere(v, row) {
 			return x.Name
 		}
 	}
@@ -235,7 +239,8 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
 		return givenUp || unreachable
 	})
 	if len(nodes) == 0 && lost != "" {
-		reason = fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec", lost, volume)
+		reason = fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec",
+			lost, volume)
 	}
 	return nodes, reason
 }
@@ -244,7 +249,8 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
 // move.
 func stoppedServicesOn(v *fsm.State, n fsm.Node) (services []string) {
 	for _, sv := range v.Services {
-		if slices.Equal(sv.LastNodes, []string{n.ID}) && persistentUnscopedVolume(v, sv.Spec) != "" && !n.AbandonData && sharedStoragePeer(v, n.ID) == "" {
+		if slices.Equal(sv.LastNodes, []string{n.ID}) && persistentUnscopedVolume(v, sv.Spec) != "" &&
+			!n.AbandonData && sharedStoragePeer(v, n.ID) == "" {
 			services = append(services, sv.Name)
 		}
 	}
@@ -278,11 +284,14 @@ func awaitsNodeReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	case hasStaleVolume(v, row):
 		return ""
 	case len(records) > 0 && sharedStoragePeer(v, row.Node) == "":
-		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume move %[2]s NODE --abandon-data'", row.Node, records[0].Key)
+		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume move %[2]s NODE --abandon-data'",
+			row.Node, records[0].Key)
 	case len(records) > 0 && required && n.Status != fsm.NodeLeft:
-		return fmt.Sprintf("node %s is down, and its container may still write to volume %s; start that node, or run 'orchctl remove %[1]s'", row.Node, records[0].Key)
+		return fmt.Sprintf("node %s is down, and its container may still write to volume %s; start that node, or run 'orchctl remove %[1]s'",
+			row.Node, records[0].Key)
 	case len(records) == 0 && required:
-		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec", row.Node, volume)
+		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec",
+			row.Node, volume)
 	}
 	return ""
 }

@@ -215,7 +215,8 @@ func (m *volumeModel) upcomingContains(text string) bool {
 // randomEvent performs one random operator action or fault.
 func (m *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 	spec, node := specs[rapid.IntRange(0, len(specs)-1).Draw(t, "service")], rapid.SampledFrom(dataNodes).Draw(t, "node")
-	switch rapid.SampledFrom([]string{"update", "delete", "stop", "start", "drain", "undrain", "die", "return", "crash", "move", "abort"}).Draw(t, "what") {
+	switch rapid.SampledFrom([]string{"update", "delete", "stop", "start", "drain", "undrain", "die",
+		"return", "crash", "move", "abort"}).Draw(t, "what") {
 	case "update":
 		spec.Image = fmt.Sprint("x", m.s.Applied)
 		m.tryApply(fsm.PutService{Spec: spec})

@@ -21,7 +21,8 @@ func testExecReturnsResult(t *testing.T, b engineFixture) {
 			t.Errorf("%s: %+v, %v", arg, got, err)
 		}
 	}
-	if got, err := b.Exec(t.Context(), c.ID, []string{"/no/such/program"}); err != nil || got.Code == 0 || !strings.Contains(got.Output, "no such file") {
+	if got, err := b.Exec(t.Context(), c.ID, []string{"/no/such/program"}); err != nil || got.Code == 0 ||
+		!strings.Contains(got.Output, "no such file") {
 		t.Errorf("missing program: got %+v, %v; want a failure that names the cause", got, err)
 	}
 	if _, err := b.Exec(t.Context(), "no-such-container", []string{b.programPath, "0"}); !errors.Is(err, ErrNotFound) {
@@ -70,7 +71,8 @@ func testAttachStreamsInput(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	c := b.run(t, s)
 	var out, errs strings.Builder
-	code, err := b.Attach(t.Context(), c.ID, Session{Command: []string{b.programPath, "echo"}, In: strings.NewReader("good deeds"), Out: &out, Err: &errs})
+	code, err := b.Attach(t.Context(), c.ID, Session{Command: []string{b.programPath, "echo"},
+		In: strings.NewReader("good deeds"), Out: &out, Err: &errs})
 	if err != nil || code != 4 || out.String() != "good deeds" || errs.String() != "read 10" {
 		t.Errorf("code %d, %v: %q, %q", code, err, out.String(), errs.String())
 	}

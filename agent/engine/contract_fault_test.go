@@ -38,7 +38,8 @@ func testCrashLeavesContainer(t *testing.T, b engineFixture) {
 		t.Fatalf("after a crash: %+v, %v; want exit code 137", now, err)
 	}
 	b.kill(t, c.ID)
-	if err := errors.Join(b.Pause(t.Context(), c.ID), b.Resume(t.Context(), c.ID), b.Crash(t.Context(), c.ID)); !errors.Is(err, ErrNotFound) {
+	if err := errors.Join(b.Pause(t.Context(), c.ID), b.Resume(t.Context(), c.ID),
+		b.Crash(t.Context(), c.ID)); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("removed container: err = %v, want ErrNotFound", err)
 	}
 }

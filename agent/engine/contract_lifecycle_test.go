@@ -132,7 +132,8 @@ func testExitAtStart(t *testing.T, b engineFixture) {
 		t.Fatalf("list of a container that exited with 7 gave %+v, %v", list, err)
 	}
 	var out bytes.Buffer
-	if err := b.Logs(t.Context(), s.Name, Output{Follow: true}, &out); err != nil || !strings.Contains(out.String(), "line 2: requested exit 7") {
+	if err := b.Logs(t.Context(), s.Name, Output{Follow: true}, &out); err != nil ||
+		!strings.Contains(out.String(), "line 2: requested exit 7") {
 		t.Fatalf("its logs: %q, %v", out.String(), err)
 	}
 }

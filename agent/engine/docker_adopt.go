@@ -132,7 +132,8 @@ func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, e
 	err = d.adoptions.join(ctx, c.ID, func(ctx context.Context) error {
 		for _, m := range anonymous {
 			if err := d.adoptVolume(ctx, c, m); err != nil {
-				return fmt.Errorf("%s (Docker volume %s): %w; to continue without this data, 'docker rm' the container, which keeps the volume", m.Destination, m.Name, err)
+				return fmt.Errorf("%s (Docker volume %s): %w; to continue without this data, 'docker rm' the container, which keeps the volume",
+					m.Destination, m.Name, err)
 			}
 		}
 		return nil
@@ -193,7 +194,8 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	if err == nil && stateBelow(parent, subpath) == dirOccupied {
 		err = errOccupied
 	}
-	log := d.volumes.log().With("container", path.Base(c.Name), "path", target, "docker_volume", m.Name, "directory", filepath.Join(parent, subpath))
+	log := d.volumes.log().With("container", path.Base(c.Name), "path", target, "docker_volume", m.Name,
+		"directory", filepath.Join(parent, subpath))
 	if err == nil {
 		log.Info("adopting an anonymous volume")
 		err = d.withStaging(ctx, filepath.Dir(sibling), func(staged string) error {
@@ -209,7 +211,8 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 	}
 	record := recordCopied
 	if errors.Is(err, errOccupied) {
-		log.Warn("an anonymous volume was not adopted and stays in Docker: copy what you need from it, then remove it with 'docker volume rm'", "reason", err)
+		log.Warn("an anonymous volume was not adopted and stays in Docker: copy what you need from it, then remove it with 'docker volume rm'",
+			"reason", err)
 		record = recordLeft
 	} else if err != nil {
 		return err
@@ -280,7 +283,8 @@ func (d *Docker) releaseAdopted(ctx context.Context, names []string) {
 	for _, name := range names {
 		if record, _ := os.ReadFile(d.recordPath(name)); string(record) == recordCopied {
 			if err := d.api().VolumeRemove(ctx, name, false); err != nil && !errdefs.IsNotFound(err) {
-				d.volumes.log().Warn("failed to remove adopted volume: remove it with 'docker volume rm'", "docker_volume", name, "reason", err)
+				d.volumes.log().Warn("failed to remove adopted volume: remove it with 'docker volume rm'",
+					"docker_volume", name, "reason", err)
 			}
 		}
 		os.Remove(d.recordPath(name)) // a leftover record is harmless

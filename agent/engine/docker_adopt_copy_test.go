@@ -40,13 +40,15 @@ func TestAdoptionCopiesEveryKindOfFile(t *testing.T) {
 	c := b.serveAsEarlierRelease(t, b.rowSpec(t, "1", "/store"))
 	source := dockerCLI(t, "volume", "inspect", "-f", "{{.Mountpoint}}", anonymousVolume(t, c, "/store/data"))
 	in := func(name string) string { return filepath.Join(source, name) }
-	for _, name := range []string{"setuid", "linked", ".wh.seed", ".wh..wh..opq", "not-utf8-\xff", "new\nline", strings.Repeat("long", 60)} {
+	for _, name := range []string{"setuid", "linked", ".wh.seed", ".wh..wh..opq", "not-utf8-\xff", "new\nline",
+		strings.Repeat("long", 60)} {
 		mustAll(t, os.WriteFile(in(name), []byte(name), 0o640))
 	}
 	past := time.Date(2020, 2, 3, 4, 5, 6, 0, time.UTC)
 	mustAll(t,
 		os.Chown(in("setuid"), 3_000_000, 70), os.Chmod(in("setuid"), fs.ModeSetuid|0o711), os.Chtimes(in("linked"), past, past),
-		os.Mkdir(in("closed"), 0), os.Link(in("linked"), in("closed/link")), os.Mkdir(in("empty"), 0o700), syscall.Mkfifo(in("fifo"), 0o600),
+		os.Mkdir(in("closed"), 0), os.Link(in("linked"), in("closed/link")), os.Mkdir(in("empty"), 0o700),
+		syscall.Mkfifo(in("fifo"), 0o600),
 		os.Symlink("/etc/passwd", in("absolute")), os.Symlink("../../../outside", in("upward")), os.Symlink("missing", in("dangling")),
 	)
 	want := describeTree(t, source)

@@ -44,7 +44,8 @@ func (s *Session) startExec(ctx context.Context, cli *client.Client, id string) 
 // copyStreams copies input and output until the other side closes its output, a stream fails or ctx
 // is done. The connection is closed only when ctx is done. The command would see that as the end of
 // its input, so the caller kills it first.
-func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse, resize func(context.Context, container.ResizeOptions) error) (err error) {
+func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
+	resize func(context.Context, container.ResizeOptions) error) (err error) {
 	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup
 	defer resizing.Wait()

@@ -23,13 +23,15 @@ func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, hos
 		return "", err
 	}
 	if host.NanoCPUs != defaultNanoCPUs {
-		return "", fmt.Errorf("resources.cpus is %g, but this node cannot limit CPU time: remove that key, or enable the cpu controller of cgroups: %w", float64(host.NanoCPUs)/1e9, err)
+		return "", fmt.Errorf("resources.cpus is %g, but this node cannot limit CPU time: remove that key, or enable the cpu controller of cgroups: %w",
+			float64(host.NanoCPUs)/1e9, err)
 	}
 	unlimited := *host
 	unlimited.NanoCPUs = 0
 	created, err = d.api().ContainerCreate(ctx, cfg, &unlimited, nil, nil, name)
 	if err == nil {
-		d.volumes.log().Warn("container created without a CPU limit: the Docker Engine has no CPU quota support; enable the cpu controller of cgroups", "container", name)
+		d.volumes.log().Warn("container created without a CPU limit: the Docker Engine has no CPU quota support; enable the cpu controller of cgroups",
+			"container", name)
 	}
 	return created.ID, err
 }

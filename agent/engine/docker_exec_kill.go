@@ -76,7 +76,8 @@ func (e runningExec) signalGroup(ctx context.Context, sig syscall.Signal) error 
 	if err := syscall.Kill(-e.pid, sig); err == nil || errors.Is(err, syscall.ESRCH) {
 		return nil
 	}
-	created, err := e.cli.ContainerExecCreate(ctx, e.container, container.ExecOptions{Cmd: []string{"sh", "-c", fmt.Sprintf("kill -%d -%d", sig, e.pidInside)}})
+	created, err := e.cli.ContainerExecCreate(ctx, e.container,
+		container.ExecOptions{Cmd: []string{"sh", "-c", fmt.Sprintf("kill -%d -%d", sig, e.pidInside)}})
 	if err == nil {
 		err = e.cli.ContainerExecStart(ctx, created.ID, container.ExecStartOptions{Detach: true})
 	}

@@ -30,7 +30,8 @@ func withShell(t *testing.T, s *Spec) (shared string) {
 // docker top leaves out.
 func processesIn(t *testing.T, d *Docker, id string) string {
 	t.Helper()
-	result, err := d.Exec(t.Context(), id, []string{"sh", "-c", `for f in /proc/[0-9]*/stat; do read pid name state rest < $f && [ $pid != $$ ] && echo $name; done; true`})
+	result, err := d.Exec(t.Context(), id, []string{"sh", "-c",
+		`for f in /proc/[0-9]*/stat; do read pid name state rest < $f && [ $pid != $$ ] && echo $name; done; true`})
 	mustAll(t, err)
 	return strings.Join(strings.Fields(result.Output), " ")
 }
@@ -92,7 +93,8 @@ func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			succeeded := make(chan bool, 1)
 			go func() {
-				code, err := attach(ctx, Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in), Out: io.Discard, Err: io.Discard})
+				code, err := attach(ctx, Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in),
+					Out: io.Discard, Err: io.Discard})
 				succeeded <- code == 0 && err == nil
 			}()
 			testutil.WaitFor(t, "the first part", func() bool { got, _ := os.ReadFile(filepath.Join(shared, "part")); return string(got) == "half" })

@@ -59,7 +59,8 @@ func archiveFiles(files []OwnedFile, uid, gid int) (*bytes.Buffer, error) {
 		if err != nil {
 			return nil, err
 		}
-		err = w.WriteHeader(&tar.Header{Name: filepath.Base(f.Path), Mode: int64(f.Mode), Uid: uid, Gid: gid, Size: int64(len(content)), ModTime: time.Now()})
+		err = w.WriteHeader(&tar.Header{Name: filepath.Base(f.Path), Mode: int64(f.Mode), Uid: uid, Gid: gid,
+			Size: int64(len(content)), ModTime: time.Now()})
 		if _, werr := w.Write(content); err != nil || werr != nil {
 			return nil, errors.Join(err, werr)
 		}

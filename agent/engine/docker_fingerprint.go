@@ -23,7 +23,8 @@ func fingerprint(i image.InspectResponse) string {
 		Ports, Volumes            map[string]struct{} `json:",omitempty"`
 		Labels                    map[string]string   `json:",omitempty"`
 	}{
-		i.Os, i.Architecture, i.Variant, i.RootFS.Layers, c.User, c.WorkingDir, c.StopSignal, c.Env, c.Entrypoint, c.Cmd, c.ExposedPorts, c.Volumes, c.Labels,
+		i.Os, i.Architecture, i.Variant, i.RootFS.Layers,
+		c.User, c.WorkingDir, c.StopSignal, c.Env, c.Entrypoint, c.Cmd, c.ExposedPorts, c.Volumes, c.Labels,
 	})
 	if err != nil {
 		return ""

@@ -16,7 +16,8 @@ func TestSELinuxBinds(t *testing.T) {
 	b.d.selinux = true
 	s, config := b.rowSpec(t, "1", "/store"), filepath.Join(t.TempDir(), "config")
 	mustAll(t, os.WriteFile(config, []byte("setting"), 0o644))
-	s.Mounts = append(s.Mounts, Mount{Source: config, Target: "/store/config", ReadOnly: true}, Mount{Source: config, Target: "/store/users", There: true, ReadOnly: true})
+	s.Mounts = append(s.Mounts, Mount{Source: config, Target: "/store/config", ReadOnly: true},
+		Mount{Source: config, Target: "/store/users", There: true, ReadOnly: true})
 	c := b.serve(t, s)
 	wantInContainer(t, s, "/store/config", "setting")
 	wantInContainer(t, s, "/store/users", "setting")
@@ -25,7 +26,8 @@ func TestSELinuxBinds(t *testing.T) {
 	found, err := b.d.api().ContainerInspect(t.Context(), c.ID)
 	mustAll(t, err)
 	for _, m := range found.Mounts {
-		if labelled := slices.Contains(strings.Split(m.Mode, ","), "z"); m.Type == "bind" && labelled == strings.HasSuffix(m.Destination, "/users") {
+		if labelled := slices.Contains(strings.Split(m.Mode, ","), "z"); m.Type == "bind" &&
+			labelled == strings.HasSuffix(m.Destination, "/users") {
 			t.Errorf("%s has the options %q; want z on every bind but the user's own", m.Destination, m.Mode)
 		}
 	}

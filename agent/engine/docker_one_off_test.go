@@ -22,10 +22,12 @@ func TestDockerRunOnce(t *testing.T) {
 		}
 		return code, o.String(), e.String(), err
 	}
-	if code, out, errs, err := once(t.Context(), b.programPath, "echo"); err != nil || code != 4 || out != "good deeds" || errs != "read 10" {
+	if code, out, errs, err := once(t.Context(), b.programPath, "echo"); err != nil || code != 4 ||
+		out != "good deeds" || errs != "read 10" {
 		t.Errorf("code %d, %v: %q, %q", code, err, out, errs)
 	}
-	if code, _, errs, err := once(t.Context(), "/no/such/program"); err != nil || code != exitCodeNotStarted || !strings.Contains(errs, "no such file") {
+	if code, _, errs, err := once(t.Context(), "/no/such/program"); err != nil || code != exitCodeNotStarted ||
+		!strings.Contains(errs, "no such file") {
 		t.Errorf("missing program: code %d, %v: %q", code, err, errs)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)

@@ -17,7 +17,8 @@ var errNoInit = errors.New("this Docker Engine has no docker-init: install it (D
 
 // initPrograms are the usual names of programs that are designed to be PID 1. s6-overlay's is
 // /init.
-var initPrograms = []string{"init", "systemd", "s6-svscan", "runit", "runit-init", "openrc-init", "my_init", "tini", "tini-static", "dumb-init", "catatonit"}
+var initPrograms = []string{"init", "systemd", "s6-svscan", "runit", "runit-init", "openrc-init", "my_init",
+	"tini", "tini-static", "dumb-init", "catatonit"}
 
 // runsInit reports whether the container gets Docker's init process.
 func (p containerPlan) runsInit() bool {
@@ -74,5 +75,6 @@ func (d *Docker) pidsNote(ctx context.Context, id string) string {
 	if err != nil || pids.Limit == 0 || pids.Current+min(execThreads, pids.Limit/4) < pids.Limit {
 		return ""
 	}
-	return fmt.Sprintf("(the container has %d of the %d processes that resources.pids allows: raise it, or set init: true if they are zombies)", pids.Current, pids.Limit)
+	return fmt.Sprintf("(the container has %d of the %d processes that resources.pids allows: raise it, or set init: true if they are zombies)",
+		pids.Current, pids.Limit)
 }

@@ -39,7 +39,8 @@ func TestInitForwardsTheStopSignalToAnotherUser(t *testing.T) {
 	s := b.spec(t)
 	shared := withShell(t, &s)
 	s.Init, s.Capabilities = true, []string{"SETUID"}
-	s.Entrypoint = []string{"setpriv", "--reuid=1000", "sh", "-c", "trap ': > /shared/stopped; exit' TERM; : > /shared/started; sleep 600 & wait"}
+	s.Entrypoint = []string{"setpriv", "--reuid=1000", "sh", "-c",
+		"trap ': > /shared/stopped; exit' TERM; : > /shared/started; sleep 600 & wait"}
 	c := b.run(t, s)
 	testutil.WaitFor(t, "the program's start", func() bool { return !isMissing(filepath.Join(shared, "started")) })
 	mustAll(t, d.Stop(t.Context(), c.ID, time.Minute))
@@ -135,7 +136,8 @@ func TestFilesAndVolumesAreOwnedByContainerUser(t *testing.T) {
 		secret, withMode, volume := filepath.Join(dir, "0"), filepath.Join(dir, "1"), filepath.Join(b.dir, fmt.Sprint(i))
 		mustAll(t, os.WriteFile(secret, []byte("key"), 0o444), os.WriteFile(withMode, []byte("setting"), 0o444))
 		s.User, s.OwnedFiles = tc.user, []OwnedFile{{secret, 0o400, true}, {withMode, 0o640, false}}
-		s.Mounts = []Mount{{Source: secret, Target: "/key", ReadOnly: true}, {Source: withMode, Target: "/config", ReadOnly: true}, {Source: volume, Target: "/new"}}
+		s.Mounts = []Mount{{Source: secret, Target: "/key", ReadOnly: true}, {Source: withMode, Target: "/config", ReadOnly: true},
+			{Source: volume, Target: "/new"}}
 		b.serve(t, s)
 		wantInContainer(t, s, "/key", "key")
 		wantInContainer(t, s, "/config", "setting")

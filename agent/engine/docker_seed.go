@@ -97,7 +97,8 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 	for _, m := range mounts {
 		delete(host.Tmpfs, filepath.Clean(m.Target))
 	}
-	cfg := &container.Config{Image: image.id, Entrypoint: []string{"/never-started"}, WorkingDir: "/", Labels: map[string]string{helperLabel: filepath.Dir(staged)}}
+	cfg := &container.Config{Image: image.id, Entrypoint: []string{"/never-started"}, WorkingDir: "/",
+		Labels: map[string]string{helperLabel: filepath.Dir(staged)}}
 	// Docker completes a canceled create, and the container's ID would be lost.
 	createCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()

@@ -386,7 +386,8 @@ func TestOtherExposedPortsAreReported(t *testing.T) {
 	if got := otherExposedPorts(found, 81); err != nil || got != "" {
 		t.Errorf("that port is published, and it exposes %q, %v", got, err)
 	}
-	if i, err := newTestDocker(t).Image(t.Context(), s.Image); err != nil || i.ID != c.ImageID || i.Fingerprint != c.Fingerprint || i.ID == "" || i.Fingerprint == "" {
+	if i, err := newTestDocker(t).Image(t.Context(), s.Image); err != nil || i.ID != c.ImageID ||
+		i.Fingerprint != c.Fingerprint || i.ID == "" || i.Fingerprint == "" {
 		t.Errorf("its image is %+v, %v; it was started from %q, %q", i, err, c.ImageID, c.Fingerprint)
 	}
 }

@@ -192,7 +192,8 @@ func (d *Docker) Untag(ctx context.Context, name string) error {
 		return fmt.Errorf("inspect image %s: %w", name, classify(err))
 	}
 	for _, n := range referencesToRemove(name, found) {
-		if _, err := d.api().ImageRemove(ctx, n, image.RemoveOptions{PruneChildren: true}); err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) {
+		if _, err := d.api().ImageRemove(ctx, n, image.RemoveOptions{PruneChildren: true}); err != nil &&
+			!errdefs.IsNotFound(err) && !errdefs.IsConflict(err) {
 			return fmt.Errorf("remove image %s: %w", n, classify(err))
 		}
 	}

@@ -115,7 +115,8 @@ func checkTraversable(path string, uid, gid int) error {
 			need = 0o010
 		}
 		if info.Mode().Perm()&need == 0 && uid != 0 {
-			return fmt.Errorf("user %d cannot enter %s to reach %s: allow it with chmod o+x, or choose another volume directory", uid, dir, path)
+			return fmt.Errorf("user %d cannot enter %s to reach %s: allow it with chmod o+x, or choose another volume directory",
+				uid, dir, path)
 		}
 		if dir == filepath.Dir(dir) {
 			return nil

@@ -17,7 +17,8 @@ func TestAdoptionAfterRestart(t *testing.T) {
 		h.start()
 		h.advance(soon)
 		h.stop()
-		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=running", h.containerName(3)+"=running", h.containerName(4)+"=running")
+		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=running", h.containerName(3)+"=running",
+			h.containerName(4)+"=running")
 		h.engine.crash(h.containerName(2), 137, "") // while the worker is down
 		h.engine.forceRemove(h.containerName(3))
 		h.relaunch(4, "n1", 8003)
@@ -198,7 +199,8 @@ func TestContainerOfRemovedRowIsStopped(t *testing.T) {
 func TestForeignContainersAreLeftAlone(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		other := map[string]string{worker.LabelCluster: "c-2", worker.LabelNode: "n1", worker.LabelService: "acts", worker.LabelNumber: "1"}
-		peer := map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: "n2", worker.LabelService: "acts", worker.LabelNumber: "9"}
+		peer := map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: "n2", worker.LabelService: "acts",
+			worker.LabelNumber: "9"}
 		broken := map[string]string{worker.LabelCluster: clusterID, worker.LabelNode: "n1", worker.LabelNumber: "x"}
 		h.engine.addExternal(worker.Container{Name: "other", State: "running", Labels: other})
 		h.engine.addExternal(worker.Container{Name: "peer", State: "running", Labels: peer})
@@ -218,10 +220,11 @@ func TestStaleContainerWithSameNameIsReplaced(t *testing.T) {
 			withTestNode(t, func(h *testNode) {
 				h.place(1, "n1", 8000)
 				name := h.containerName(1)
-				h.engine.addExternal(worker.Container{Name: name, State: state, HostIP: "127.0.0.2", HostPort: 8000, Labels: map[string]string{
-					worker.LabelCluster: clusterID, worker.LabelNode: node, worker.LabelService: "acts",
-					worker.LabelNumber: "1", worker.LabelGeneration: "1", worker.LabelCreated: "1",
-				}})
+				h.engine.addExternal(worker.Container{Name: name, State: state, HostIP: "127.0.0.2",
+					HostPort: 8000, Labels: map[string]string{
+						worker.LabelCluster: clusterID, worker.LabelNode: node, worker.LabelService: "acts",
+						worker.LabelNumber: "1", worker.LabelGeneration: "1", worker.LabelCreated: "1",
+					}})
 				h.start()
 				h.advance(soon)
 				h.wantRow(1, fsm.Running, "")
@@ -262,10 +265,11 @@ func TestUnkillableContainerBlocksOnlyReady(t *testing.T) {
 		h.engine.locked(func() { h.engine.stuck[old] = true })
 		h.relaunch(1, "n1", 8001)
 		now := h.row(1)
-		h.engine.addExternal(worker.Container{Name: h.containerName(1), State: "running", HostIP: "127.0.0.1", HostPort: 8001, Labels: map[string]string{
-			worker.LabelCluster: clusterID, worker.LabelNode: "n1", worker.LabelService: "acts", worker.LabelNumber: "1",
-			worker.LabelGeneration: fmt.Sprint(now.Generation), worker.LabelCreated: fmt.Sprint(now.Created),
-		}})
+		h.engine.addExternal(worker.Container{Name: h.containerName(1), State: "running", HostIP: "127.0.0.1",
+			HostPort: 8001, Labels: map[string]string{
+				worker.LabelCluster: clusterID, worker.LabelNode: "n1", worker.LabelService: "acts", worker.LabelNumber: "1",
+				worker.LabelGeneration: fmt.Sprint(now.Generation), worker.LabelCreated: fmt.Sprint(now.Created),
+			}})
 		h.start()
 		h.advance(10 * time.Second)
 		h.wantRow(1, fsm.Running, "")

@@ -49,8 +49,10 @@ type crashedContainer struct {
 // captureCrashLog reads a container's last output before it is removed. It returns nil for a
 // container that is only being stopped on request.
 func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
-	crashed := &crashedContainer{container: c, died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
-	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation, Node: w.cfg.Node, Ended: crashed.killed}
+	crashed := &crashedContainer{container: c,
+		died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
+	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation,
+		Node: w.cfg.Node, Ended: crashed.killed}
 	if !crashed.died {
 		if row == nil || row.Desired != fsm.Running || !isNewer(versionOfRow(row), versionOf(c)) {
 			return nil
@@ -198,7 +200,8 @@ func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	reason := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
-	if _, err := w.proposer.Propose(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service, Number: k.number, Node: w.cfg.Node, Reason: reason}); err != nil {
+	if _, err := w.proposer.Propose(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service,
+		Number: k.number, Node: w.cfg.Node, Reason: reason}); err != nil {
 		w.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
 	}
 }

@@ -30,7 +30,8 @@ func TestCrashLogOutlivesContainer(t *testing.T) {
 		h.advance(soon)
 		h.wantRow(1, fsm.Running, "")
 		logs, err := h.w.CrashLogs("acts", 0, 2)
-		if err != nil || len(logs) != 1 || logs[0].Text != "two\nthree\n" || logs[0].Number != 1 || logs[0].Generation != 1 || logs[0].How != "exit code 137: out of memory" {
+		if err != nil || len(logs) != 1 || logs[0].Text != "two\nthree\n" || logs[0].Number != 1 ||
+			logs[0].Generation != 1 || logs[0].How != "exit code 137: out of memory" {
 			t.Fatalf("crash logs = %+v, %v; want the last two lines of generation 1", logs, err)
 		}
 		if n := countDiedEvents(h, "generation 1: exit code 137: out of memory"); n != 1 {
@@ -41,7 +42,8 @@ func TestCrashLogOutlivesContainer(t *testing.T) {
 		h.advance(soon) // this time the node reports it first
 		h.relaunch(1, "n1", 8000)
 		h.advance(soon)
-		if logs, err = h.w.CrashLogs("acts", 1, 0); err != nil || len(logs) != 1 || logs[0].Generation != 2 || logs[0].How != "exit code 3" {
+		if logs, err = h.w.CrashLogs("acts", 1, 0); err != nil || len(logs) != 1 || logs[0].Generation != 2 ||
+			logs[0].How != "exit code 3" {
 			t.Fatalf("the next one: %+v, %v", logs, err)
 		}
 		if n := countDiedEvents(h, "exit code 3"); n != 1 {

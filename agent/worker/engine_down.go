@@ -21,7 +21,8 @@ func (w *Worker) reportEngineDown(ctx context.Context) {
 		return
 	}
 	for _, row := range w.views.View().RowsOn(w.cfg.Node) {
-		if row.Desired != fsm.Running || !beforeRunning(row.Observed) || row.PortTaken || strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
+		if row.Desired != fsm.Running || !beforeRunning(row.Observed) || row.PortTaken ||
+			strings.HasPrefix(row.Reason, fsm.ReasonNoEngine) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)

@@ -77,7 +77,8 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, state *rowState, 
 func (w *Worker) recordOutcome(k rowKey, state *rowState, a rowAction, err, cause error) {
 	switch {
 	case err == nil && state.failures > 0:
-		w.log.Info("container operation succeeded after retries", "service", k.service, "number", k.number, "action", string(a.verb), "failures", state.failures)
+		w.log.Info("container operation succeeded after retries", "service", k.service, "number", k.number,
+			"action", string(a.verb), "failures", state.failures)
 		fallthrough
 	case err == nil:
 		state.failures, state.notBefore = 0, time.Time{}
@@ -86,7 +87,8 @@ func (w *Worker) recordOutcome(k rowKey, state *rowState, a rowAction, err, caus
 		state.failures++
 		state.notBefore = time.Now().Add(backoff(state.failures))
 		if state.failures == 1 {
-			w.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number, "action", string(a.verb), "reason", err)
+			w.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number,
+				"action", string(a.verb), "reason", err)
 		}
 	}
 }
@@ -148,7 +150,8 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 // being removed. It needs their port only to start, but needs its name and their adopted volumes to
 // be created.
 func (w *Worker) canCreateConcurrently(row *fsm.Container, a rowAction) bool {
-	return a.run && !a.stopsAnonymousVolumes() && !slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(w.cfg.ClusterID(), *row) })
+	return a.run && !a.stopsAnonymousVolumes() &&
+		!slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(w.cfg.ClusterID(), *row) })
 }
 
 // canStartWhenPortFree reports whether a free port proves that none of the old containers still has
@@ -170,7 +173,8 @@ func (w *Worker) recordLocalRestart(state *rowState, row fsm.Container, observed
 
 // removeOldContainers kills and stops the containers that an action names, and returns those that
 // had crashed or were unhealthy.
-func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, a rowAction, grace time.Duration) (crashed []*crashedContainer, err error) {
+func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowState, row *fsm.Container,
+	a rowAction, grace time.Duration) (crashed []*crashedContainer, err error) {
 	logOnce := func(what string, c Container) {
 		if state.failures == 0 {
 			w.logRemoval(k, c, what, a.reason)
@@ -224,7 +228,8 @@ func (w *Worker) reportObserved(ctx context.Context, state *rowState, o fsm.Obse
 	_, err := w.proposer.Propose(ctx, o)
 	switch {
 	case err == nil:
-		w.log.Debug("reported container state", "service", o.Service, "number", o.Number, "generation", o.Generation, "phase", o.Phase, "reason", o.Reason)
+		w.log.Debug("reported container state", "service", o.Service, "number", o.Number, "generation", o.Generation,
+			"phase", o.Phase, "reason", o.Reason)
 	case errors.Is(err, fsm.ErrStale) || errors.Is(err, fsm.ErrNoSuchRow):
 		w.log.Debug("container state report was stale", "service", o.Service, "number", o.Number, "reason", err)
 	default:

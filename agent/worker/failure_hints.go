@@ -34,8 +34,10 @@ var knownFailures = []struct{ text, hint string }{
 	{"operation not permitted", hintCapabilities}, {"eperm", hintCapabilities},
 	{"as pid 1", hintOwnInit}, {"must be pid 1", hintOwnInit}, // s6-overlay, runit and others
 	{"telinit implementation", hintOwnInit}, {"run as user instance", hintOwnInit}, {"run as user manager", hintOwnInit}, // systemd
-	{"can't fork", hintTooManyPids}, {"cannot fork", hintTooManyPids}, {"fork: retry", hintTooManyPids}, {"fork: resource temporarily unavailable", hintTooManyPids},
-	{"failed to create new os thread", hintTooManyPids}, {"unable to create native thread", hintTooManyPids}, {"can't start new thread", hintTooManyPids},
+	{"can't fork", hintTooManyPids}, {"cannot fork", hintTooManyPids}, {"fork: retry", hintTooManyPids},
+	{"fork: resource temporarily unavailable", hintTooManyPids},
+	{"failed to create new os thread", hintTooManyPids}, {"unable to create native thread", hintTooManyPids},
+	{"can't start new thread", hintTooManyPids},
 }
 
 // quotedPath matches the path in such an error. No other container output leaves the node, because

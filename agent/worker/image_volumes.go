@@ -89,7 +89,8 @@ func (w *Worker) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
 		return stopped || snap.row(k) != nil || len(snap.present[k]) > 0 || busy[k]
 	})
 	for _, k := range expired {
-		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service, "number", k.number, "unused_for", imageVolumeRetention)
+		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service,
+			"number", k.number, "unused_for", imageVolumeRetention)
 	}
 	if err != nil && !w.sweeper.failing {
 		w.log.Warn("failed to free unused image volumes", "reason", err)

@@ -154,7 +154,8 @@ func TestLogsOfExitedContainer(t *testing.T) {
 		h.engine.crash(h.containerName(1), 1, "")
 		h.advance(soon)
 		var b strings.Builder
-		if err := h.w.Logs(context.Background(), "acts", 1, worker.Output{}, &b); err != nil || b.String() != "started "+h.containerName(1)+"\n" {
+		if err := h.w.Logs(context.Background(), "acts", 1, worker.Output{}, &b); err != nil ||
+			b.String() != "started "+h.containerName(1)+"\n" {
 			t.Errorf("logs of an ended container: %q, %v", b.String(), err)
 		}
 		err := h.w.Logs(context.Background(), "acts", 2, worker.Output{}, &b)

@@ -20,7 +20,8 @@ func newMetrics(w *Worker) *metrics {
 		return prometheus.Opts{Namespace: "orch", Subsystem: "worker", Name: n, Help: help}
 	}
 	m := &metrics{
-		passes: prometheus.NewCounter(prometheus.CounterOpts(name("passes_total", "Number of reconciliation passes over this node's containers."))),
+		passes: prometheus.NewCounter(prometheus.CounterOpts(name("passes_total",
+			"Number of reconciliation passes over this node's containers."))),
 		actions: prometheus.NewCounterVec(prometheus.CounterOpts(name("actions_total",
 			"Number of container operations, by action and result.")), []string{"action", "result"}),
 	}
@@ -29,7 +30,8 @@ func newMetrics(w *Worker) *metrics {
 	}
 	m.all = []prometheus.Collector{
 		m.passes, m.actions,
-		gauge("containers", "Number of containers on this node at the last pass, including exited ones.", func() float64 { return float64(m.present.Load()) }),
+		gauge("containers", "Number of containers on this node at the last pass, including exited ones.",
+			func() float64 { return float64(m.present.Load()) }),
 		gauge("engine_up", "Whether the container engine is responding (1) or not (0).", func() float64 {
 			if reason, _ := w.Impaired(); reason != "" {
 				return 0

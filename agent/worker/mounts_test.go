@@ -26,7 +26,8 @@ func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 				}
 				return
 			}
-			if got := spy.last().Mounts; len(got) != 1 || got[0] != (worker.Mount{Source: source, Target: "/a", There: true, ReadOnly: true}) {
+			if got := spy.last().Mounts; len(got) != 1 ||
+				got[0] != (worker.Mount{Source: source, Target: "/a", There: true, ReadOnly: true}) {
 				t.Errorf("%s: mounts = %+v, reason = %q; want one read-only mount", source, got, row.Reason)
 			}
 		})

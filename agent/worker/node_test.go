@@ -53,13 +53,15 @@ var errNoLeader = errors.New("no leader")
 func withTestNode(t *testing.T, f func(h *testNode)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		h := &testNode{t: t, store: fsm.NewStore(), engine: newFakeEngine(), caughtUp: make(chan struct{}), logs: &logBuffer{}, leader: true, stop: func() {}}
+		h := &testNode{t: t, store: fsm.NewStore(), engine: newFakeEngine(), caughtUp: make(chan struct{}),
+			logs: &logBuffer{}, leader: true, stop: func() {}}
 		close(h.caughtUp)
 		h.apply(fsm.InitCluster{ClusterID: clusterID})
 		for _, id := range []string{"n1", "n2"} {
 			h.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: "127.0.0.1", APIAddr: id + ":1", RaftAddr: id + ":2"}})
 		}
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1", Env: map[string]string{"B": "2", "A": "1", "C": "http://${ORCH_PROXY}/x", "ORCH_NODE": "liar"},
+		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1",
+			Env:  map[string]string{"B": "2", "A": "1", "C": "http://${ORCH_PROXY}/x", "ORCH_NODE": "liar"},
 			User: "1000:1000", Volumes: []fsm.Volume{{Name: "data", Target: "/data"}}}.WithDefaults()})
 		defer func() { h.stop() }()
 		f(h)

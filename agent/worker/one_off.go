@@ -17,7 +17,8 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
 	}
 	revision, replica := sv.RevisionOf(row), row.Number
-	row.Number, row.Port, row.Generation, row.Image, row.ImageID = 0, 0, rand.Uint64()|1<<63, revision.Spec.Image, revision.ImageID // higher than any task's generation
+	row.Number, row.Port, row.Image, row.ImageID = 0, 0, revision.Spec.Image, revision.ImageID
+	row.Generation = rand.Uint64() | 1<<63 // higher than any task's generation
 	id := strconv.FormatUint(row.Generation, 10)
 	defer w.trackOneOff(id, row.Service)()
 	spec, err := w.prepareSpecAs(ctx, row, revision, replica)

@@ -214,7 +214,8 @@ func (a rowAction) dropIfIdle(in planInput) rowAction {
 
 func (in planInput) observation(p fsm.Phase, reason string) *fsm.Observe {
 	r := in.row
-	return &fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation, Created: r.Created, Phase: p, Reason: truncateReason(reason)}
+	return &fsm.Observe{Node: r.Node, Service: r.Service, Number: r.Number, Generation: r.Generation,
+		Created: r.Created, Phase: p, Reason: truncateReason(reason)}
 }
 
 // leaderReasonReserve is how many bytes of a reason are left for the leader to append to.

@@ -17,7 +17,8 @@ func TestTruncatedReasonKeepsItsEnd(t *testing.T) {
 	for n := range 4 { // a cut within a character
 		long := "start: Error response from daemon: " + strings.Repeat("x", n) + strings.Repeat("é世", 99) + end
 		got := truncateReason(long)
-		if len(got) > fsm.MaxReason || !utf8.ValidString(got) || !strings.HasPrefix(got, "start: Error response") || !strings.HasSuffix(got, end) {
+		if len(got) > fsm.MaxReason || !utf8.ValidString(got) || !strings.HasPrefix(got, "start: Error response") ||
+			!strings.HasSuffix(got, end) {
 			t.Errorf("%d bytes: %q", len(got), got)
 		}
 	}

@@ -102,7 +102,8 @@ func (w *Worker) listContainers(ctx context.Context) ([]Container, error) {
 
 // takeSnapshot reads the view after the listing, so that rows are never older than the containers.
 func (w *Worker) takeSnapshot(list []Container) passSnapshot {
-	snap := passSnapshot{view: w.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list), neededPorts: map[int]bool{}, now: time.Now()}
+	snap := passSnapshot{view: w.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list),
+		neededPorts: map[int]bool{}, now: time.Now()}
 	for _, r := range snap.view.RowsOn(w.cfg.Node) {
 		k := rowKey{r.Service, r.Number}
 		snap.rows[k] = r
@@ -199,7 +200,8 @@ func (w *Worker) trackOrphans(k rowKey, state *rowState, row *fsm.Container, sna
 	switch {
 	case orphans && state.orphanSince.IsZero():
 		state.orphanSince = snap.now
-		w.log.Info("container is no longer assigned to this node and will be stopped", "service", k.service, "number", k.number, "reason", snap.orphanReason(k))
+		w.log.Info("container is no longer assigned to this node and will be stopped", "service", k.service,
+			"number", k.number, "reason", snap.orphanReason(k))
 	case !orphans && !state.orphanSince.IsZero():
 		state.orphanSince = time.Time{}
 		if row != nil {

@@ -30,7 +30,8 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		HostIP: w.cfg.HostIP, HostPort: row.Port, ContainerPort: s.ContainerPort,
 		MemoryBytes: s.Resources.MemoryMiB << 20, NanoCPUs: int64(s.Resources.CPUs * 1e9), PidsLimit: s.Resources.Pids,
 		LogMaxSize: logMaxSize, LogMaxFiles: logMaxFiles,
-		Hostname: s.HostnameOf(row.Number), Init: s.HasInit(), InitOptional: s.HasInit() && s.Init == nil, ShmBytes: s.ShmSize.Bytes(), Ulimits: s.Ulimits,
+		Hostname: s.HostnameOf(row.Number), Init: s.HasInit(), InitOptional: s.HasInit() && s.Init == nil,
+		ShmBytes: s.ShmSize.Bytes(), Ulimits: s.Ulimits,
 	}
 	if w.cfg.NamesFor != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.NamesFor(s)
@@ -62,7 +63,8 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 type mountNotAllowedError string
 
 func (e mountNotAllowedError) Error() string {
-	return fmt.Sprintf("mounting %s is not allowed on that node: start orchd with --allow-mount %s, or choose other nodes", string(e), string(e))
+	return fmt.Sprintf("mounting %s is not allowed on that node: start orchd with --allow-mount %s, or choose other nodes",
+		string(e), string(e))
 }
 
 // containerEnv returns the spec's variables, followed by those that identify the container. In the

@@ -12,8 +12,10 @@ import (
 
 // startContainer starts a row's container and returns the state to report. An error means that the
 // engine did not respond, so the row's state is unknown.
-func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Container, revision fsm.Revision, waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
-	observed := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: row.Observed}
+func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Container, revision fsm.Revision,
+	waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
+	observed := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation,
+		Created: row.Created, Phase: row.Observed}
 	spec, err := w.prepareSpec(ctx, row, revision)
 	var c Container
 	if err == nil {
@@ -52,7 +54,8 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		state.exitReason = truncateReason(failure.reason)
 		observed.Phase, observed.Reason = fsm.Stopped, state.exitReason
 	}
-	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation, "reason", observed.Reason)
+	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
+		"reason", observed.Reason)
 	return observed, nil
 }
 
@@ -114,7 +117,8 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 	reporting.Go(func() {
 		if row.Observed == fsm.Pending && sleep(reportCtx, slowStart) {
 			// A failure does not matter, because the next report supersedes this one.
-			_, _ = w.proposer.Propose(reportCtx, fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
+			_, _ = w.proposer.Propose(reportCtx, fsm.Observe{Node: row.Node, Service: row.Service,
+				Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
 		}
 	})
 	c, err := w.engine.Run(ctx, spec)
@@ -138,7 +142,8 @@ func (w *Worker) clearName(ctx context.Context, row fsm.Container, name string) 
 	}
 	for _, c := range list {
 		if v := versionOf(c); c.Name == name && v.created < row.Created {
-			w.logRemoval(rowKey{row.Service, row.Number}, c, "stale container killed", "its name is needed by a newer container; it was created on "+c.Labels[LabelNode])
+			w.logRemoval(rowKey{row.Service, row.Number}, c, "stale container killed",
+				"its name is needed by a newer container; it was created on "+c.Labels[LabelNode])
 			return w.kill(ctx, c) == nil
 		}
 	}
@@ -168,9 +173,11 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	case PortTaken:
 		return startFailure{portTaken: true, reason: fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)}
 	case NoImage:
-		return startFailure{reason: fmt.Sprintf("%s%s: image %s not found: build or load it on that node", fsm.ReasonCannotRun, row.Node, row.Image)}
+		return startFailure{reason: fmt.Sprintf("%s%s: image %s not found: build or load it on that node",
+			fsm.ReasonCannotRun, row.Node, row.Image)}
 	case NameTaken:
-		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is in use by a container that orch does not manage: remove it", fsm.ReasonCannotRun, row.Node, Name(w.cfg.ClusterID(), row))}
+		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is in use by a container that orch does not manage: remove it",
+			fsm.ReasonCannotRun, row.Node, Name(w.cfg.ClusterID(), row))}
 	case Unavailable:
 		return startFailure{retry: true}
 	}

@@ -47,13 +47,15 @@ func TestUnwantedBeforeGetsItsGracePeriod(t *testing.T) {
 			h.apply(c)
 			h.advance(shopGrace - time.Second)
 			if len(taskContainers(h)) != 1 || h.task().Phase != fsm.Running {
-				t.Errorf("%s: within the grace period there are %d containers and task %+v, want it running", name, len(taskContainers(h)), h.task())
+				t.Errorf("%s: within the grace period there are %d containers and task %+v, want it running",
+					name, len(taskContainers(h)), h.task())
 			}
 			h.advance(5 * time.Second)
 			// The fake engine gives a stopped container exit code 0, which must not count as
 			// success.
 			if got := h.task(); len(taskContainers(h)) != 0 || got.Phase == fsm.Running || got.Good {
-				t.Errorf("%s: after the grace period there are %d containers and task %+v, want it ended without success", name, len(taskContainers(h)), got)
+				t.Errorf("%s: after the grace period there are %d containers and task %+v, want it ended without success",
+					name, len(taskContainers(h)), got)
 			}
 		})
 	}

@@ -207,7 +207,8 @@ func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision
 	if len(revision.Spec.Before) == 0 { // below fsm.TaskLevel, removing it does not supersede the task
 		return "it was removed from the spec", nil
 	}
-	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: w.cfg.Node, Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
+	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: w.cfg.Node,
+		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	spec, err := w.prepareSpec(ctx, row, revision)
 	if err == nil {
 		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), revision.Spec.Before)

@@ -35,7 +35,8 @@ func TestTaskRunsOnceAcrossDaemonRestart(t *testing.T) {
 			spy := &spyEngine{fakeEngine: h.engine}
 			h.startWith(spy)
 			h.advance(time.Second)
-			if got := spy.last(); len(taskContainers(h)) != 1 || len(got.Entrypoint) != 1 || got.Entrypoint[0] != "migrate" || len(got.Command) != 1 || !got.Unpublished {
+			if got := spy.last(); len(taskContainers(h)) != 1 || len(got.Entrypoint) != 1 ||
+				got.Entrypoint[0] != "migrate" || len(got.Command) != 1 || !got.Unpublished {
 				t.Fatalf("%d containers run it; the engine got %+v", len(taskContainers(h)), got)
 			}
 			h.stop()

@@ -352,11 +352,13 @@ func TestContainerSpecHasEnvLimitsAndLabels(t *testing.T) {
 		h.startWith(spy)
 		h.advance(soon)
 		s := spy.last()
-		wantEnv := []string{"A=1", "B=2", "C=http://10.0.0.1:80/x", "ORCH_GENERATION=1", "ORCH_NODE=n1", "ORCH_NUMBER=1", "ORCH_PROXY=10.0.0.1:80", "ORCH_SERVICE=acts"}
+		wantEnv := []string{"A=1", "B=2", "C=http://10.0.0.1:80/x", "ORCH_GENERATION=1", "ORCH_NODE=n1",
+			"ORCH_NUMBER=1", "ORCH_PROXY=10.0.0.1:80", "ORCH_SERVICE=acts"}
 		if !slices.Equal(s.Env, wantEnv) {
 			t.Errorf("env %v, want %v", s.Env, wantEnv)
 		}
-		if s.MemoryBytes != 256<<20 || s.NanoCPUs != 1e9 || s.PidsLimit != 256 || s.User != "1000:1000" || s.LogMaxSize != "10m" || s.LogMaxFiles != 3 {
+		if s.MemoryBytes != 256<<20 || s.NanoCPUs != 1e9 || s.PidsLimit != 256 || s.User != "1000:1000" ||
+			s.LogMaxSize != "10m" || s.LogMaxFiles != 3 {
 			t.Errorf("limits: %+v", s)
 		}
 		if want := (worker.Mount{Source: "/var/lib/orchd/volumes/data", Target: "/data"}); len(s.Mounts) != 1 || s.Mounts[0] != want {
@@ -365,7 +367,8 @@ func TestContainerSpecHasEnvLimitsAndLabels(t *testing.T) {
 		if s.HostIP != "127.0.0.1" || s.HostPort != 8000 || s.ContainerPort != 8000 || s.Image != "acts:1" {
 			t.Errorf("address: %+v", s)
 		}
-		for k, v := range map[string]string{"orch.cluster": clusterID, "orch.node": "n1", "orch.service": "acts", "orch.number": "1", "orch.generation": "1"} {
+		for k, v := range map[string]string{"orch.cluster": clusterID, "orch.node": "n1", "orch.service": "acts",
+			"orch.number": "1", "orch.generation": "1"} {
 			if s.Labels[k] != v {
 				t.Errorf("label %s is %q, want %q", k, s.Labels[k], v)
 			}
@@ -388,7 +391,8 @@ func TestContainerOptionsReachEngine(t *testing.T) {
 		h.startWith(spy)
 		h.advance(soon)
 		got := spy.last()
-		if !slices.Equal(got.Entrypoint, s.Entrypoint) || got.WorkingDir != "/srv" || got.StopSignal != "SIGQUIT" || !slices.Equal(got.Tmpfs, s.Tmpfs) || !got.Writable || !slices.Equal(got.Capabilities, s.Capabilities) {
+		if !slices.Equal(got.Entrypoint, s.Entrypoint) || got.WorkingDir != "/srv" || got.StopSignal != "SIGQUIT" ||
+			!slices.Equal(got.Tmpfs, s.Tmpfs) || !got.Writable || !slices.Equal(got.Capabilities, s.Capabilities) {
 			t.Errorf("the engine gets %+v", got)
 		}
 		if got.Labels["team"] != "photos" || got.Labels["orch.node"] != "n1" {
