@@ -14,8 +14,8 @@ func TestExpiringOwnCertificateIsReplacedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, i := newFakeCluster(t, "a"), &fakeIssuer{}
 		c.mustPropose(setACMEServer)
-		isCurrent := fsm.KeyPair{Chain: []byte("own"), Key: "own", From: nowMillis(), Until: nowMillis() + (8 * time.Minute).Milliseconds()}
-		c.mustPropose(fsm.PutCertificate{Names: []string{"shop.example"}, Pair: isCurrent})
+		uploaded := fsm.KeyPair{Chain: []byte("own"), Key: "own", From: nowMillis(), Until: nowMillis() + (8 * time.Minute).Milliseconds()}
+		c.mustPropose(fsm.PutCertificate{Names: []string{"shop.example"}, Pair: uploaded})
 		c.putSite("shop.example")
 		start := time.Now()
 		defer c.leadWithIssuer("a", i)()

@@ -79,8 +79,8 @@ func TestDrainDeadlineDoesNotMoveToUnprovenBuild(t *testing.T) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
 		c.mustPropose(fsm.DrainNode{ID: "b", Deadline: nowMillis() + 5_000})
 		c.waitUntil(40*time.Second, "rolled back", func(v *fsm.State) bool {
-			target := revisionIs(2, fsm.Failed)(v)
-			return target || !withRowBounds(t, 3, 4, func(*fsm.State) bool { return true })(v)
+			rolledBack := revisionIs(2, fsm.Failed)(v)
+			return rolledBack || !withRowBounds(t, 3, 4, func(*fsm.State) bool { return true })(v)
 		})
 		c.waitUntil(10*time.Second, "and moved", func(v *fsm.State) bool { return len(v.RowsOn("b")) == 0 && allRunning(3, "acts:1")(v) })
 	}, "broken")

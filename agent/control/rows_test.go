@@ -264,13 +264,13 @@ func TestScaleDownKeepsEnoughHealthyRows(t *testing.T) {
 			Service: "acts", Number: n, Generation: 1, Node: "a", Port: 7999 + n, Desired: fsm.Running, Observed: fsm.Running, Status: true, Proven: true,
 		})
 	}
-	target := &v.Containers[1]
-	target.Status, target.Observed, target.Failures = false, fsm.Stopped, 3
+	inBackoff := &v.Containers[1]
+	inBackoff.Status, inBackoff.Observed, inBackoff.Failures = false, fsm.Stopped, 3
 	plan := planRows(v, 0)
 	if len(plan) != 1 || plan[0].Command.(fsm.Drain).Row.Number != 4 {
 		t.Fatalf("two have to serve: %+v", plan)
 	}
-	target.Status, target.Observed = true, fsm.Running
+	inBackoff.Status, inBackoff.Observed = true, fsm.Running
 	if plan = planRows(v, 0); len(plan) != 2 {
 		t.Fatalf("both serve again: %+v", plan)
 	}

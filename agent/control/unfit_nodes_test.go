@@ -241,17 +241,17 @@ func TestFailureReasonSurvivesBackoff(t *testing.T) {
 		v.Containers = []fsm.Container{row, healthy}
 		return planHealth(v, observations, now, 0)
 	}
-	required := plan(row)
-	if len(required) != 1 {
-		t.Fatalf("plan = %+v, want one action", required)
+	backoffPlan := plan(row)
+	if len(backoffPlan) != 1 {
+		t.Fatalf("plan = %+v, want one action", backoffPlan)
 	}
-	target, ok := required[0].Command.(fsm.BackOff)
-	if !ok || len(target.Reason) > fsm.MaxReason ||
-		!strings.Contains(target.Reason, "is health.path correct?; relaunches so far: 6") ||
-		!strings.HasSuffix(target.Reason, "it stays on a, which has its data") {
-		t.Fatalf("plan = %+v, want a backoff with the full reason", required)
+	backoff, ok := backoffPlan[0].Command.(fsm.BackOff)
+	if !ok || len(backoff.Reason) > fsm.MaxReason ||
+		!strings.Contains(backoff.Reason, "is health.path correct?; relaunches so far: 6") ||
+		!strings.HasSuffix(backoff.Reason, "it stays on a, which has its data") {
+		t.Fatalf("plan = %+v, want a backoff with the full reason", backoffPlan)
 	}
-	row.RetryAt, row.Reason, row.Status = now, target.Reason, false
+	row.RetryAt, row.Reason, row.Status = now, backoff.Reason, false
 	restartPlan := plan(row)
 	if len(restartPlan) != 1 {
 		t.Fatalf("plan = %+v, want one action", restartPlan)
@@ -275,8 +275,8 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 		t.Fatalf("plan = %+v, want a move to b", moves)
 	}
 	moved, _, err := fsm.Apply(v, 1, 1, now, moves[0].Command)
-	if recheckIn := planHealth(moved, nil, now, 0); err != nil || len(recheckIn) != 0 {
-		t.Errorf("plan after the move = %+v, %v; want none", recheckIn, err)
+	if secondPlan := planHealth(moved, nil, now, 0); err != nil || len(secondPlan) != 0 {
+		t.Errorf("plan after the move = %+v, %v; want none", secondPlan, err)
 	}
 	v.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
 	plan := planHealth(v, nil, now, 0)
@@ -289,7 +289,7 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 		t.Errorf("plan = %+v, want a status that says why the row stays", plan)
 	}
 	v.Containers[0].Reason = cmd.Reason
-	if recheckIn := planHealth(v, nil, now+1000, 0); len(recheckIn) != 0 {
-		t.Errorf("second plan = %+v, want none", recheckIn)
+	if secondPlan := planHealth(v, nil, now+1000, 0); len(secondPlan) != 0 {
+		t.Errorf("second plan = %+v, want none", secondPlan)
 	}
 }

@@ -45,8 +45,8 @@ func testLogsFollowAndTail(t *testing.T, b engineFixture) {
 			t.Error(err)
 		}
 	})
-	exited := make(chan error, 1)
-	go func() { exited <- b.Logs(ctx, c.ID, Output{Follow: true, Lines: 1}, &tail) }()
+	done := make(chan error, 1)
+	go func() { done <- b.Logs(ctx, c.ID, Output{Follow: true, Lines: 1}, &tail) }()
 	testutil.WaitFor(t, "the lines so far", func() bool {
 		return strings.Contains(all.String(), "line 1") && strings.Contains(tail.String(), "line 2")
 	})
@@ -57,7 +57,7 @@ func testLogsFollowAndTail(t *testing.T, b engineFixture) {
 		return strings.HasSuffix(all.String(), "next\n") && strings.HasSuffix(tail.String(), "next\n")
 	})
 	cancel()
-	if err := <-exited; err != nil {
+	if err := <-done; err != nil {
 		t.Fatalf("Logs after cancellation = %v, want nil", err)
 	}
 	if strings.Contains(tail.String(), "line 1") {

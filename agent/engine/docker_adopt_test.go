@@ -89,15 +89,15 @@ func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
 	wantDockerVolume(t, anonymous, false)
 
 	callerCtx, cancel := context.WithCancel(t.Context())
-	release, exited := make(chan struct{}), make(chan error, 1)
+	release, done := make(chan struct{}), make(chan error, 1)
 	err := b.d.adoptions.join(callerCtx, "id", func(ctx context.Context) error {
 		cancel()
 		<-release
-		exited <- ctx.Err()
+		done <- ctx.Err()
 		return nil
 	})
 	close(release)
-	if copyErr := <-exited; err == nil || copyErr != nil {
+	if copyErr := <-done; err == nil || copyErr != nil {
 		t.Errorf("the caller got %v and the copy %v; want only the caller to give up", err, copyErr)
 	}
 }

@@ -61,14 +61,14 @@ func (v versionProxy) start(t *testing.T, path string) (stop func()) {
 		}
 		engine.ServeHTTP(w, q)
 	})}
-	exited := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(exited)
+		defer close(done)
 		server.Serve(l)
 	}()
 	return func() {
 		server.Close()
-		<-exited
+		<-done
 		transport.CloseIdleConnections()
 	}
 }

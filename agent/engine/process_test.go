@@ -59,10 +59,10 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := openProcess(t, dir)
 	b := engineFixture{engineUnderTest: p, image: processImage}
-	running, unrecorded, exitingSpec := b.spec(t), b.spec(t), b.spec(t)
+	runningSpec, unrecorded, exitingSpec := b.spec(t), b.spec(t), b.spec(t)
 	unrecorded.Name, exitingSpec.Name = unrecorded.Name+"-unrecorded", exitingSpec.Name+"-ends"
-	kept, unrecordedContainer, exited := b.run(t, running), b.run(t, unrecorded), b.run(t, exitingSpec)
-	waitForHello(t, running.addr(), running.Name)
+	kept, unrecordedContainer, exited := b.run(t, runningSpec), b.run(t, unrecorded), b.run(t, exitingSpec)
+	waitForHello(t, runningSpec.addr(), runningSpec.Name)
 	exitedProcess := p.children[exited.ID].Process
 	p.mu.Lock()
 	before := *p.children[unrecordedContainer.ID]
@@ -80,14 +80,14 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	q := openProcess(t, dir)
 	b = engineFixture{engineUnderTest: q, image: processImage}
 	t.Cleanup(func() {
-		for _, s := range []Spec{running, unrecorded, exitingSpec} {
+		for _, s := range []Spec{runningSpec, unrecorded, exitingSpec} {
 			if err := q.Kill(context.WithoutCancel(t.Context()), s.Name); err != nil {
 				t.Error(err)
 			}
 		}
 	})
 	events := q.Events(t.Context(), map[string]string{"case": t.Name()})
-	if again := b.run(t, running); again.ID != kept.ID || again.Addr != kept.Addr {
+	if again := b.run(t, runningSpec); again.ID != kept.ID || again.Addr != kept.Addr {
 		t.Fatalf("run after a restart gave %+v; before it was %+v", again, kept)
 	}
 	if again := b.run(t, unrecorded); again.ID != unrecordedContainer.ID {
