@@ -59,7 +59,7 @@ func (k EngineKind) Programs(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("find the module: %w", err)
 	}
 	var stderr bytes.Buffer
-	script := exec.CommandContext(ctx, filepath.Join(filepath.Dir(string(module)), "scripts", "local", "debian13-docker"))
+	script := exec.CommandContext(ctx, filepath.Join(filepath.Dir(string(module)), "scripts", "testutil", "debian13-docker"))
 	script.Stderr = &stderr
 	dir, err := script.Output()
 	if err != nil {

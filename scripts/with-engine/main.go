@@ -3,7 +3,7 @@
 //	go run ./scripts/with-engine -store containerd go test -count=1 ./agent/engine
 //
 // The command finds the engine in DOCKER_HOST, and further engines that it starts through
-// package local are of the same kind. It needs root, and leaves this machine's engine and firewall alone.
+// package testutil are of the same kind. It needs root, and leaves this machine's engine and firewall alone.
 package main
 
 import (
