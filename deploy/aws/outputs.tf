@@ -24,7 +24,7 @@ output "next" {
     The machines form a cluster within a few minutes${var.acts ? ", and then run acts" : ""}. With ssh_key and ssh_from set:
 
       ssh admin@${aws_eip.node["n1"].public_ip}
-      sudo orchctl nodes                                   # three, alive
+      sudo orchctl nodes                                   # three nodes, all alive
       sudo orchctl ps
 
     'systemctl status orchaws' shows what a machine is waiting for.
