@@ -70,7 +70,7 @@ func (e workerEngineAdapter) Run(ctx context.Context, s worker.Spec) (worker.Con
 
 // AdoptVolumes does nothing for processes, which have no anonymous volumes.
 func (e workerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error {
-	if docker, is := e.containerEngine.(*engine.Docker); is {
+	if docker, ok := e.containerEngine.(*engine.Docker); ok {
 		return docker.AdoptVolumes(ctx, id)
 	}
 	return nil
@@ -78,8 +78,8 @@ func (e workerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error 
 
 // spareCreator returns nil for the process engine, which cannot create a container ahead of time.
 func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec) error {
-	docker, is := eng.(*engine.Docker)
-	if !is {
+	docker, ok := eng.(*engine.Docker)
+	if !ok {
 		return nil
 	}
 	return func(ctx context.Context, name string, s worker.Spec) error {
@@ -140,11 +140,11 @@ func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]strin
 // healthCommandRunner returns a function that runs health check commands in this node's containers.
 func healthCommandRunner(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.ExecResult, error) {
 	return func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
-		end, err := eng.Exec(ctx, worker.Name(clusterID(), row), command)
+		result, err := eng.Exec(ctx, worker.Name(clusterID(), row), command)
 		if err != nil && !errors.Is(err, engine.ErrUnavailable) && !errors.Is(err, engine.ErrNotFound) {
-			end, err = engine.ExecResult{Code: 1, Output: err.Error()}, nil // the container is paused or exiting
+			result, err = engine.ExecResult{Code: 1, Output: err.Error()}, nil // the container is paused or exiting
 		}
-		return control.ExecResult(end), err
+		return control.ExecResult(result), err
 	}
 }
 

@@ -56,12 +56,12 @@ func (s backupSource) View(ctx context.Context) (*fsm.State, error) {
 }
 
 // newBackupSchedule returns nil if --snapshot-to is not set.
-func newBackupSchedule(a *snapshotService, log *slog.Logger) *backup.Schedule {
-	if a.cfg.SnapshotTo == "" {
+func newBackupSchedule(snapshots *snapshotService, log *slog.Logger) *backup.Schedule {
+	if snapshots.cfg.SnapshotTo == "" {
 		return nil
 	}
 	return backup.NewSchedule(backup.Config{
-		To: a.cfg.SnapshotTo, Every: a.cfg.SnapshotEvery, Keep: a.cfg.SnapshotKeep, Node: a.cfg.NodeID, Version: a.cfg.Version,
-		Logger: log, Registry: a.cfg.Registry,
-	}, backupSource{a})
+		To: snapshots.cfg.SnapshotTo, Every: snapshots.cfg.SnapshotEvery, Keep: snapshots.cfg.SnapshotKeep, Node: snapshots.cfg.NodeID, Version: snapshots.cfg.Version,
+		Logger: log, Registry: snapshots.cfg.Registry,
+	}, backupSource{snapshots})
 }

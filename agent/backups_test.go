@@ -37,8 +37,8 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := blockedStore{n.Views.Store, make(chan struct{})}
-	if n.Views.Raft, err = consensus.Open(consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir.Path, Timings: timings}, h); err != nil {
+	store := blockedStore{n.Views.Store, make(chan struct{})}
+	if n.Views.Raft, err = consensus.Open(consensus.Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir.Path, Timings: timings}, store); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closeLog(t, n.Views.Raft) })
@@ -64,7 +64,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 	if v, err := s.View(short); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("before anything is applied: %+v, %v", v, err)
 	}
-	close(h.release)
+	close(store.release)
 	if v, err := s.View(ctx); err != nil || v.ClusterID != "c" {
 		t.Errorf("View = %+v, %v; want cluster c", v, err)
 	}

@@ -47,7 +47,7 @@ func (c *certificateService) proxyCertificates(v *fsm.State) *proxy.TLSMaterial 
 		return c.served
 	}
 	decrypted := map[string]proxy.Certificate{}
-	names := &proxy.TLSMaterial{Answers: map[string]string{}}
+	material := &proxy.TLSMaterial{Answers: map[string]string{}}
 	add := func(x fsm.Certificate) {
 		if x.Pair.Key == "" {
 			return
@@ -63,16 +63,16 @@ func (c *certificateService) proxyCertificates(v *fsm.State) *proxy.TLSMaterial 
 		}
 		served.Priority = x.Priority
 		decrypted[x.Pair.Key] = served
-		names.Certificates = append(names.Certificates, served)
+		material.Certificates = append(material.Certificates, served)
 	}
 	for _, x := range v.Certificates {
 		if x.Token != "" {
-			names.Answers[x.Token] = x.Answer
+			material.Answers[x.Token] = x.Answer
 		}
 		add(x)
 		add(fsm.Certificate{Names: x.Names, Pair: x.Fallback})
 	}
-	c.rows, c.decrypted, c.served = v.Certificates, decrypted, names
+	c.rows, c.decrypted, c.served = v.Certificates, decrypted, material
 	if len(v.Certificates) == 0 {
 		c.served = nil
 	}

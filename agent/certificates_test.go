@@ -19,9 +19,9 @@ import (
 )
 
 // newTestCertificateService returns a service with a state of its own.
-func newTestCertificateService() (c *certificateService, table *fsm.State) {
-	table, key := &fsm.State{Level: fsm.NewestLevel}, pki.NewSealKey()
-	return &certificateService{version: "test", state: func() *fsm.State { return table }, clusterKey: func() []byte { return key }, log: slog.New(slog.DiscardHandler)}, table
+func newTestCertificateService() (c *certificateService, state *fsm.State) {
+	state, key := &fsm.State{Level: fsm.NewestLevel}, pki.NewSealKey()
+	return &certificateService{version: "test", state: func() *fsm.State { return state }, clusterKey: func() []byte { return key }, log: slog.New(slog.DiscardHandler)}, state
 }
 
 func ownCertificate(t *testing.T, c *certificateService, hosts ...string) fsm.PutCertificate {
@@ -68,16 +68,16 @@ func TestProxyGetsTheStoredCertificates(t *testing.T) {
 	foreign.Names = []string{"foreign.example"}
 	apply(foreign)
 	apply(fsm.BeginOrder{Name: "www.example", Tries: 1, Token: "tok", Answer: "tok.thumb"})
-	names := c.proxyCertificates(v)
-	if len(names.Certificates) != 1 || !names.Certificates[0].Own || names.Certificates[0].PrivateKey == nil || names.Answers["tok"] != "tok.thumb" {
-		t.Fatalf("TLS configuration = %+v, want one own certificate and the challenge", names)
+	material := c.proxyCertificates(v)
+	if len(material.Certificates) != 1 || !material.Certificates[0].Own || material.Certificates[0].PrivateKey == nil || material.Answers["tok"] != "tok.thumb" {
+		t.Fatalf("TLS configuration = %+v, want one own certificate and the challenge", material)
 	}
-	key := names.Certificates[0].PrivateKey
-	if c.proxyCertificates(v) != names {
+	key := material.Certificates[0].PrivateKey
+	if c.proxyCertificates(v) != material {
 		t.Error("an unchanged state gave a new configuration")
 	}
 	apply(fsm.EndOrder{Name: "www.example", RetryAt: 1, Reason: "refused"})
-	if next := c.proxyCertificates(v); next == names || len(next.Answers) != 0 || next.Certificates[0].PrivateKey != key {
+	if next := c.proxyCertificates(v); next == material || len(next.Answers) != 0 || next.Certificates[0].PrivateKey != key {
 		t.Errorf("after the order = %+v, want no challenge and the cached key", next)
 	}
 }
@@ -98,9 +98,9 @@ func TestStatusReportsCertificateProblems(t *testing.T) {
 			{Names: []string{"old.example"}, Own: true, Pair: fsm.KeyPair{From: at(-80 * day), Until: at(10 * day)}},
 		},
 	}
-	unasked := *v
-	unasked.ACME = fsm.ACME{}
-	if i := impairedCertificates(&unasked, now); len(i) != 2 || !strings.HasPrefix(i[0].Reason, "the certificate for c.example expires at") {
+	withoutACME := *v
+	withoutACME.ACME = fsm.ACME{}
+	if i := impairedCertificates(&withoutACME, now); len(i) != 2 || !strings.HasPrefix(i[0].Reason, "the certificate for c.example expires at") {
 		t.Errorf("without an ACME server: %+v", i)
 	}
 	var got []string

@@ -42,38 +42,38 @@ const (
 
 // Chaos injects a fault. The node that receives the request runs the safety checks and forwards it
 // to the target node.
-func (i *faultInjector) Chaos(ctx context.Context, o api.ChaosRequest, by string) (t api.ChaosTarget, err error) {
-	if o.Local {
-		return t, i.injectLocally(ctx, o)
+func (i *faultInjector) Chaos(ctx context.Context, req api.ChaosRequest, by string) (t api.ChaosTarget, err error) {
+	if req.Local {
+		return t, i.injectLocally(ctx, req)
 	}
-	t, err = i.chooseTarget(ctx, o)
+	t, err = i.chooseTarget(ctx, req)
 	if err != nil {
 		return t, err
 	}
-	if !o.Try {
-		i.log.Warn("injecting a fault", "fault", string(o.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
+	if !req.Try {
+		i.log.Warn("injecting a fault", "fault", string(req.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
 	}
-	if t.From != "" && !o.Try {
+	if t.From != "" && !req.Try {
 		if err := i.transferLeadership(ctx, t.Node); err != nil {
 			return t, err
 		}
 	}
-	o.Local, o.Service, o.Number = true, t.Service, t.Number
+	req.Local, req.Service, req.Number = true, t.Service, t.Number
 	if t.Node == i.self {
-		return t, i.injectLocally(ctx, o)
+		return t, i.injectLocally(ctx, req)
 	}
 	c, err := i.peers.Client(t.Node)
 	if err == nil {
-		_, err = c.Chaos(ctx, o)
+		_, err = c.Chaos(ctx, req)
 	}
-	if o.Fault == api.LeaderKilled && !o.Try && errors.Is(api.ClassifyForwardError(err), api.ErrUnknown) {
+	if req.Fault == api.LeaderKilled && !req.Try && errors.Is(api.ClassifyForwardError(err), api.ErrUnknown) {
 		return t, nil // the leader died before it sent its response
 	}
 	return t, err
 }
 
 // chooseTarget picks the target of a fault, or returns why the fault is unsafe.
-func (i *faultInjector) chooseTarget(ctx context.Context, o api.ChaosRequest) (t api.ChaosTarget, err error) {
+func (i *faultInjector) chooseTarget(ctx context.Context, req api.ChaosRequest) (t api.ChaosTarget, err error) {
 	if err := i.peers.WaitCaughtUp(ctx); err != nil {
 		return t, err
 	}
@@ -87,8 +87,8 @@ func (i *faultInjector) chooseTarget(ctx context.Context, o api.ChaosRequest) (t
 	if err := safety.checkStable(); err != nil {
 		return t, err
 	}
-	t.Fault = o.Fault
-	if o.Fault == api.LeaderKilled {
+	t.Fault = req.Fault
+	if req.Fault == api.LeaderKilled {
 		if err := safety.checkLeaderLoss(); err != nil {
 			return t, err
 		}
@@ -98,7 +98,7 @@ func (i *faultInjector) chooseTarget(ctx context.Context, o api.ChaosRequest) (t
 		t.Host, t.Path = publicRoute(v, "")
 		return t, nil
 	}
-	row, err := safety.chooseContainer(o)
+	row, err := safety.chooseContainer(req)
 	if err != nil {
 		return t, err
 	}
@@ -151,19 +151,19 @@ func (i *faultInjector) transferLeadership(ctx context.Context, to string) error
 }
 
 // injectLocally injects a fault on this node. With o.Try set it only checks that it could.
-func (i *faultInjector) injectLocally(ctx context.Context, o api.ChaosRequest) error {
-	if o.Fault == api.LeaderKilled {
-		return i.killSelf(ctx, o.Try)
+func (i *faultInjector) injectLocally(ctx context.Context, req api.ChaosRequest) error {
+	if req.Fault == api.LeaderKilled {
+		return i.killSelf(ctx, req.Try)
 	}
-	row, ok := i.views.Committed().Container(o.Service, o.Number)
+	row, ok := i.views.Committed().Container(req.Service, req.Number)
 	if !ok || row.Node != i.self {
-		return fmt.Errorf("%w: %s/%d is no longer on node %s", fsm.ErrStale, o.Service, o.Number, i.self)
+		return fmt.Errorf("%w: %s/%d is no longer on node %s", fsm.ErrStale, req.Service, req.Number, i.self)
 	}
-	if o.Try {
+	if req.Try {
 		return nil
 	}
 	name := worker.Name(i.identity.ClusterID(), row)
-	if o.Fault == api.ContainerCrashed {
+	if req.Fault == api.ContainerCrashed {
 		return i.engine.Crash(ctx, name)
 	}
 	if err := i.engine.Pause(ctx, name); err != nil {
@@ -171,7 +171,7 @@ func (i *faultInjector) injectLocally(ctx context.Context, o api.ChaosRequest) e
 	}
 	select {
 	case <-ctx.Done():
-	case <-time.After(time.Duration(o.PauseMS) * time.Millisecond):
+	case <-time.After(time.Duration(req.PauseMS) * time.Millisecond):
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()

@@ -63,30 +63,30 @@ func (c safetyCheck) checkContainerLoss(sv fsm.Service) error {
 
 // chooseContainer picks the target in the requested service, or in the first service that can
 // tolerate the fault.
-func (c safetyCheck) chooseContainer(o api.ChaosRequest) (fsm.Container, error) {
-	var why error
+func (c safetyCheck) chooseContainer(req api.ChaosRequest) (fsm.Container, error) {
+	var firstRefusal error
 	for _, sv := range c.state.Services {
-		if o.Service != "" && sv.Name != o.Service {
+		if req.Service != "" && sv.Name != req.Service {
 			continue
 		}
 		if err := c.checkContainerLoss(sv); err != nil {
-			if why == nil {
-				why = err
+			if firstRefusal == nil {
+				firstRefusal = err
 			}
 			continue
 		}
 		for _, row := range c.state.Rotation(sv.Name) {
-			if o.Number == 0 || row.Number == o.Number {
+			if req.Number == 0 || row.Number == req.Number {
 				return row, nil
 			}
 		}
-		return fsm.Container{}, fmt.Errorf("%w: %s/%d", fsm.ErrNoSuchRow, sv.Name, o.Number)
+		return fsm.Container{}, fmt.Errorf("%w: %s/%d", fsm.ErrNoSuchRow, sv.Name, req.Number)
 	}
 	switch {
-	case why != nil:
-		return fsm.Container{}, why
-	case o.Service != "":
-		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
+	case firstRefusal != nil:
+		return fsm.Container{}, firstRefusal
+	case req.Service != "":
+		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, req.Service)
 	}
 	return fsm.Container{}, fmt.Errorf("%w: no service is running: deploy one with 'orchctl apply -f FILE'", api.ErrUnsafeFault)
 }

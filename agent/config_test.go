@@ -46,11 +46,11 @@ func TestValidateNamesEveryInvalidFlag(t *testing.T) {
 // Bind mounts need absolute paths.
 func TestDirectoriesBecomeAbsolute(t *testing.T) {
 	t.Chdir(t.TempDir())
-	here, err := os.Getwd()
+	cwd, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := (Config{DataDir: "data"}).Complete(); c.DataDir != here+"/data" || c.VolumeDir != here+"/data/volumes" {
+	if c := (Config{DataDir: "data"}).Complete(); c.DataDir != cwd+"/data" || c.VolumeDir != cwd+"/data/volumes" {
 		t.Errorf("%q, %q", c.DataDir, c.VolumeDir)
 	}
 	if c := (Config{}).Complete(); c.DataDir != "" {

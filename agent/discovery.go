@@ -21,8 +21,8 @@ func openDiscovery(n *Node) *discovery.Discovery {
 		return nil
 	}
 	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
-	var names *discovery.Discovery
-	names = discovery.Open(discovery.Config{
+	var d *discovery.Discovery
+	d = discovery.Open(discovery.Config{
 		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.wildcardProxyPort(), Logger: n.log,
 		Services: func() []discovery.Service { return discoveryServices(n.member.Views.View()) },
 		Changed:  n.member.Views.Subscribe,
@@ -34,12 +34,12 @@ func openDiscovery(n *Node) *discovery.Discovery {
 		},
 		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
-			find := func(name string) (netip.Addr, bool) { return names.FindAt(server, name) }
-			s := dns.Server{Zone: discovery.Zone, Find: find, May: names.Allows, Conf: dns.HostResolvConf(names.DNSAddress())}
+			find := func(name string) (netip.Addr, bool) { return d.FindAt(server, name) }
+			s := dns.Server{Zone: discovery.Zone, Find: find, May: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
 			return s.Serve(ctx, packets, stream)
 		},
 	})
-	return names
+	return d
 }
 
 // wildcardProxyPort returns the proxy's port if it listens on all addresses, and 0 otherwise.
@@ -95,8 +95,8 @@ func (n *Node) containerProxyAddr() string {
 }
 
 // impairedDiscovery reports if service discovery is down and a service depends on it.
-func impairedDiscovery(names *discovery.Discovery, v *fsm.State) []api.Impairment {
-	reason, since := names.State()
+func impairedDiscovery(d *discovery.Discovery, v *fsm.State) []api.Impairment {
+	reason, since := d.State()
 	if reason == "" || !slices.ContainsFunc(v.Services, func(s fsm.Service) bool { return !s.Spec.Public() }) {
 		return nil
 	}
@@ -110,5 +110,5 @@ func (n *Node) runDiscovery(ctx context.Context) error {
 	if n.discovery == nil {
 		return nil
 	}
-	return n.successor.RunUntilReplaced(ctx, func(on context.Context) error { return n.discovery.Run(on, ctx) })
+	return n.successor.RunUntilReplaced(ctx, func(servingCtx context.Context) error { return n.discovery.Run(servingCtx, ctx) })
 }

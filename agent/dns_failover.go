@@ -61,7 +61,7 @@ type failoverCluster struct {
 const publicAddrInterval = 10 * time.Second
 
 // Nodes implements failover.Cluster.
-func (c *failoverCluster) Nodes(ctx context.Context) (out []failover.Node, leads bool, err error) {
+func (c *failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLeader bool, err error) {
 	v := c.views.Committed()
 	if !c.views.IsLeader() || len(v.Nodes) == 0 {
 		return nil, false, nil

@@ -28,29 +28,29 @@ type execService struct {
 
 // Exec runs a command in a container, or in a one-off container like it. It forwards the request to
 // the container's node, which has the image and the data.
-func (e *execService) Exec(ctx context.Context, o api.ExecRequest, streams api.ExecStreams) (int, error) {
-	if err := o.Check(); err != nil {
+func (e *execService) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {
+	if err := req.Check(); err != nil {
 		return 0, err
 	}
 	v := e.views.Committed()
-	sv, _ := v.Service(o.Service)
-	row, err := execTarget(v, o)
-	if o.Own && sv.Stopped && errors.Is(err, fsm.ErrNoSuchRow) {
-		row, err = stoppedRow(v, sv, o.Number, e.self)
+	sv, _ := v.Service(req.Service)
+	row, err := execTarget(v, req)
+	if req.Own && sv.Stopped && errors.Is(err, fsm.ErrNoSuchRow) {
+		row, err = stoppedRow(v, sv, req.Number, e.self)
 	}
 	if err != nil {
 		return 0, err
 	}
 	if row.Node != e.self {
-		if o.Local {
+		if req.Local {
 			return 0, fmt.Errorf("%w: %s/%d has just moved from %s to %s", fsm.ErrStale, row.Service, row.Number, e.self, row.Node)
 		}
 		c, err := e.peers.Client(row.Node)
 		if err != nil {
 			return 0, err
 		}
-		o.Number, o.Local = row.Number, true
-		return c.Exec(ctx, o, streams)
+		req.Number, req.Local = row.Number, true
+		return c.Exec(ctx, req, streams)
 	}
 	resized := make(chan engine.Size)
 	ctx, cancel := context.WithCancel(ctx)
@@ -69,14 +69,14 @@ func (e *execService) Exec(ctx context.Context, o api.ExecRequest, streams api.E
 		}
 	}()
 	session := engine.Session{
-		Command: o.Command, Terminal: o.Terminal, Size: engine.Size(o.Size), Resized: resized, In: streams.In, Out: streams.Out, Err: streams.Err,
+		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out, Err: streams.Err,
 	}
-	if !o.Own {
+	if !req.Own {
 		return e.engine.Attach(ctx, worker.Name(e.identity.ClusterID(), row), session)
 	}
 	e.oneOffs.count(sv.SpecOf(row))
 	defer e.oneOffs.count(sv.SpecOf(row))
-	return e.worker.RunOneOff(ctx, row, o.Command, func(s worker.Spec) (int, error) {
+	return e.worker.RunOneOff(ctx, row, req.Command, func(s worker.Spec) (int, error) {
 		spec := engineSpec(s)
 		spec.Attach = &session
 		return e.engine.RunOnce(ctx, spec)
@@ -85,21 +85,21 @@ func (e *execService) Exec(ctx context.Context, o api.ExecRequest, streams api.E
 
 // execTarget returns the requested row, or the first healthy one. A one-off container may also be
 // modelled on a row that is not running.
-func execTarget(v *fsm.State, o api.ExecRequest) (fsm.Container, error) {
-	if _, ok := v.Service(o.Service); !ok {
-		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
+func execTarget(v *fsm.State, req api.ExecRequest) (fsm.Container, error) {
+	if _, ok := v.Service(req.Service); !ok {
+		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, req.Service)
 	}
 	for _, serving := range []bool{true, false} {
-		for _, row := range v.Rows(o.Service) {
-			if (row.Observed == fsm.Running || o.Own && !serving) && (row.Number == o.Number || o.Number == 0 && (row.Status || !serving)) {
+		for _, row := range v.Rows(req.Service) {
+			if (row.Observed == fsm.Running || req.Own && !serving) && (row.Number == req.Number || req.Number == 0 && (row.Status || !serving)) {
 				return row, nil
 			}
 		}
 	}
-	if o.Number == 0 {
-		return fsm.Container{}, fmt.Errorf("%w: %s has no running container", fsm.ErrNoSuchRow, o.Service)
+	if req.Number == 0 {
+		return fsm.Container{}, fmt.Errorf("%w: %s has no running container", fsm.ErrNoSuchRow, req.Service)
 	}
-	return fsm.Container{}, fmt.Errorf("%w: %s/%d is not running", fsm.ErrNoSuchRow, o.Service, o.Number)
+	return fsm.Container{}, fmt.Errorf("%w: %s/%d is not running", fsm.ErrNoSuchRow, req.Service, req.Number)
 }
 
 // stoppedRow describes the container that a stopped service would have, for a one-off container

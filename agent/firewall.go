@@ -55,8 +55,8 @@ func (f *firewallSync) run(ctx context.Context) error {
 		return nil
 	}
 	f.rules.Store(fw)
-	changed, end := f.views.Store.Subscribe()
-	defer end()
+	changed, unsubscribe := f.views.Store.Subscribe()
+	defer unsubscribe()
 	return fw.Run(ctx, f.peerAddrs, changed)
 }
 

@@ -41,7 +41,7 @@ func TestHandoverSocketIsOpenAtStart(t *testing.T) {
 // Handovers can be repeated, and no client waits or is refused. A new run with other addresses is
 // rejected.
 func TestHandoverFailsNoRequest(t *testing.T) {
-	m := startServiceManager(t)
+	m := startFakeSystemd(t)
 	d := startNode(t, "n1", nextLoopback())
 	d.handOver() // not in a cluster yet
 	if _, err := d.Init(t.Context()); err != nil {
@@ -50,10 +50,10 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	d.waitFor("it serves requests", respondsWith(d.cfg.Addr, 200))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	var asked atomic.Int64
+	var requests atomic.Int64
 	ended := make(chan error, 2)
-	for _, kept := range []bool{true, false} {
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: !kept}}
+	for _, keepAlive := range []bool{true, false} {
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: !keepAlive}}
 		go func() {
 			for ctx.Err() == nil {
 				resp, err := client.Get("http://" + d.cfg.ProxyAddr + "/-/alive")
@@ -64,19 +64,19 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 					}
 				}
 				if err != nil {
-					ended <- fmt.Errorf("kept %v: %w", kept, err)
+					ended <- fmt.Errorf("kept %v: %w", keepAlive, err)
 					return
 				}
-				asked.Add(1)
+				requests.Add(1)
 			}
 			ended <- nil
 		}()
 	}
 	for range 3 {
-		before := asked.Load()
+		before := requests.Load()
 		d.handOver()
 		d.waitFor("it serves requests", d.checkReady)
-		if asked.Load() == before {
+		if requests.Load() == before {
 			t.Error("no request was served during the handover")
 		}
 	}

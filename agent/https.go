@@ -35,8 +35,8 @@ func (h *httpsListener) run(ctx context.Context, open func(addr string) (net.Lis
 	if h.cfg.Requests.TLSCert != "" || addr == tlsOff {
 		return nil
 	}
-	changed, end := h.views.Subscribe()
-	defer end()
+	changed, unsubscribe := h.views.Subscribe()
+	defer unsubscribe()
 	inherited, err := h.cfg.Sockets.Listen(addr) // a port that systemd has opened is served at once, so that clients do not hang
 	if inherited != nil && err == nil {
 		inherited.Close()

@@ -85,9 +85,9 @@ func (c *imageCluster) About(ctx context.Context, node, key string) (images.Loca
 	return c.node(node).store.About(ctx, key)
 }
 
-func (c *imageCluster) Fetch(ctx context.Context, node, key string, without int) (io.ReadCloser, error) {
+func (c *imageCluster) Fetch(ctx context.Context, node, key string, skipLayers int) (io.ReadCloser, error) {
 	var archive bytes.Buffer
-	return io.NopCloser(&archive), c.node(node).store.Send(ctx, key, without, &archive)
+	return io.NopCloser(&archive), c.node(node).store.Send(ctx, key, skipLayers, &archive)
 }
 
 func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {

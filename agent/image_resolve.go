@@ -27,32 +27,32 @@ var digestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // Image resolves a spec's image name to an ID, a fingerprint and a digest. If the engine does not
 // respond, the result is empty and the spec can still be applied.
-func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) (m api.ResolvedImage, err error) {
+func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) (resolved api.ResolvedImage, err error) {
 	if s.docker == nil {
-		return m, nil
+		return resolved, nil
 	}
 	v := s.state()
 	name, err := registry.Parse(spec.Image)
 	if err != nil && v.AtLevel() >= 5 {
-		return m, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+		return resolved, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
-	limited, cancel := context.WithTimeout(ctx, imageTimeout)
-	local, err := s.docker.Image(limited, spec.Image)
+	timeoutCtx, cancel := context.WithTimeout(ctx, imageTimeout)
+	local, err := s.docker.Image(timeoutCtx, spec.Image)
 	cancel()
 	if err != nil {
 		s.log.Warn("failed to inspect the image; a rebuild under the same tag will not be detected", "image", spec.Image, "reason", err)
-		return m, nil
+		return resolved, nil
 	}
-	m.ID, m.Fingerprint = local.ID, local.Fingerprint
+	resolved.ID, resolved.Fingerprint = local.ID, local.Fingerprint
 	switch {
 	case v.AtLevel() < 4:
-		m.Fingerprint = ""
-		return m, nil
+		resolved.Fingerprint = ""
+		return resolved, nil
 	case v.AtLevel() < 5:
-		return m, nil
+		return resolved, nil
 	}
 	if digest != "" && !digestRE.MatchString(digest) {
-		return m, fmt.Errorf("%w: digest=%.80q: expected the digest from the plan, or none", api.ErrBadRequest, digest)
+		return resolved, fmt.Errorf("%w: digest=%.80q: expected the digest from the plan, or none", api.ErrBadRequest, digest)
 	}
 	digest = cmp.Or(name.Digest, digest)
 	containerd := s.docker.UsesContainerdStore()
@@ -65,7 +65,7 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 		_, pushed := v.PushedImage(spec.Image)
 		switch {
 		case !ok || spec.Pull == fsm.PullAlways:
-			digest, m.Note, err = s.resolveDigest(ctx, v, spec, name, local.Digest)
+			digest, resolved.Note, err = s.resolveDigest(ctx, v, spec, name, local.Digest)
 		case !containerd || pushed || own.ID == "" || !s.useRegistries || spec.Pull == fsm.PullNever:
 			return api.ResolvedImage{Image: own, Note: note}, nil
 		default:
@@ -75,13 +75,13 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 		}
 	}
 	if digest != "" && digest != local.Digest && digest != local.ID {
-		m.ID, m.Fingerprint = sameImageByID(v, spec.Image, digest)
+		resolved.ID, resolved.Fingerprint = sameImageByID(v, spec.Image, digest)
 	}
-	m.Digest = digest
-	if m.Missing = m.Image == (fsm.Image{}) && err == nil; m.Missing {
-		m.Note = strings.TrimPrefix(m.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built", s.node, spec.Image, spec.Image)
+	resolved.Digest = digest
+	if resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil; resolved.Missing {
+		resolved.Note = strings.TrimPrefix(resolved.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built", s.node, spec.Image, spec.Image)
 	}
-	return m, err
+	return resolved, err
 }
 
 // ImageVolumes returns the VOLUMEs of an image for a plan: from this node's engine if it has the
@@ -90,11 +90,11 @@ func (s *imageService) ImageVolumes(ctx context.Context, name string, image api.
 	if s.docker == nil || image.Image == (fsm.Image{}) {
 		return nil, nil
 	}
-	here := []string{image.ID}
+	localIDs := []string{image.ID}
 	if kept, err := s.store.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); err == nil {
-		here = append(here, kept.ID)
+		localIDs = append(localIDs, kept.ID)
 	}
-	for _, id := range here {
+	for _, id := range localIDs {
 		if id == "" {
 			continue
 		}

@@ -165,8 +165,8 @@ func registryPurpose(host string) string { return "registry " + host }
 
 // Login checks a registry password and returns the command that stores it. With --registries=off it
 // skips the check.
-func (s *imageService) Login(ctx context.Context, text, user, password string) (fsm.PutRegistry, error) {
-	host, err := registry.ParseHost(text)
+func (s *imageService) Login(ctx context.Context, server, user, password string) (fsm.PutRegistry, error) {
+	host, err := registry.ParseHost(server)
 	if err != nil {
 		return fsm.PutRegistry{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
@@ -234,12 +234,12 @@ func (s *imageService) About(ctx context.Context, node, key string) (images.Loca
 }
 
 // Fetch implements images.Peers.
-func (s *imageService) Fetch(ctx context.Context, node, key string, without int) (io.ReadCloser, error) {
+func (s *imageService) Fetch(ctx context.Context, node, key string, skipLayers int) (io.ReadCloser, error) {
 	c, err := s.peers.Client(node)
 	if err != nil {
 		return nil, err
 	}
-	return c.ImageArchive(ctx, key, without)
+	return c.ImageArchive(ctx, key, skipLayers)
 }
 
 // AboutImage describes a stored image to another node.
@@ -249,8 +249,8 @@ func (s *imageService) AboutImage(ctx context.Context, key string) (api.ImageDet
 }
 
 // SendImage writes an image archive to w, leaving out the first without layers.
-func (s *imageService) SendImage(ctx context.Context, key string, without int, w io.Writer) error {
-	return imageAPIError(s.store.Send(ctx, key, without, w))
+func (s *imageService) SendImage(ctx context.Context, key string, skipLayers int, w io.Writer) error {
+	return imageAPIError(s.store.Send(ctx, key, skipLayers, w))
 }
 
 // Machine reports this node's platform and which of the layers it has.

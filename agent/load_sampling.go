@@ -59,15 +59,15 @@ func (l *loadSampler) sampleCPU(ctx context.Context) error {
 	used := map[string]time.Duration{} // by container name
 	failing := false
 	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services map[string]bool, _ time.Duration) {
-		now := map[string]time.Duration{}
+		current := map[string]time.Duration{}
 		var errs error
 		for _, row := range l.views.Committed().RowsOn(l.self) {
 			if !services[row.Service] || row.Observed != fsm.Running {
 				continue
 			}
 			name := worker.Name(l.clusterID(), row)
-			limited, cancel := context.WithTimeout(ctx, cpuSampleTimeout)
-			sum, err := l.engine.CPUTime(limited, name)
+			timeoutCtx, cancel := context.WithTimeout(ctx, cpuSampleTimeout)
+			sum, err := l.engine.CPUTime(timeoutCtx, name)
 			cancel()
 			if err != nil {
 				if !errors.Is(err, engine.ErrNotFound) { // it has just exited
@@ -75,13 +75,13 @@ func (l *loadSampler) sampleCPU(ctx context.Context) error {
 				}
 				continue
 			}
-			now[name] = sum
+			current[name] = sum
 			if before, known := used[name]; known && sum > before {
 				l.proxy.AddLoad(row.Service, 0, uint64((sum-before)/time.Millisecond))
-				now[name] = before + (sum - before).Truncate(time.Millisecond)
+				current[name] = before + (sum - before).Truncate(time.Millisecond)
 			}
 		}
-		used = now
+		used = current
 		switch {
 		case ctx.Err() != nil:
 		case errs != nil && !failing:
@@ -96,8 +96,8 @@ func (l *loadSampler) sampleCPU(ctx context.Context) error {
 // sampleWhileNeeded calls f at each interval while a service autoscales on this metric, and sleeps
 // otherwise. span is the time since the last call, or 0 after a sleep.
 func (l *loadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services map[string]bool, span time.Duration)) error {
-	changed, end := l.views.Store.Subscribe()
-	defer end()
+	changed, unsubscribe := l.views.Store.Subscribe()
+	defer unsubscribe()
 	var last time.Time
 	for {
 		services := map[string]bool{}

@@ -10,8 +10,8 @@ import (
 func TestProxyFindsLocallyRestartedContainer(t *testing.T) {
 	s := newTestStore(t)
 	row := s.View().Containers[0]
-	poked := 0
-	m := newLocalRestarts(func() { poked++ })
+	notified := 0
+	m := newLocalRestarts(func() { notified++ })
 	dialed := func() string {
 		for _, r := range routingTable(s.View(), row.Node, m).Services[0].Rows {
 			if r.Number == row.Number {
@@ -22,8 +22,8 @@ func TestProxyFindsLocallyRestartedContainer(t *testing.T) {
 	}
 	was := dialed()
 	m.record(row, "172.17.0.99:8000")
-	if got := dialed(); got != "172.17.0.99:8000" || poked != 1 {
-		t.Errorf("dialed at %s, before at %s; the proxy was notified %d times", got, was, poked)
+	if got := dialed(); got != "172.17.0.99:8000" || notified != 1 {
+		t.Errorf("dialed at %s, before at %s; the proxy was notified %d times", got, was, notified)
 	}
 	if got := routingTable(s.View(), "another", m).Services[0].Rows[0].Addr; got == "172.17.0.99:8000" {
 		t.Errorf("another node dials the local address %s", got)

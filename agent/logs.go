@@ -30,12 +30,12 @@ type logService struct {
 func (s *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
 	if q.Before && q.Local && q.Follow && !s.views.IsLeader() {
 		// The requesting node may have seen the command start before this one.
-		limited, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
-		_ = s.peers.WaitCaughtUp(limited) // logs need no leader
+		timeoutCtx, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
+		_ = s.peers.WaitCaughtUp(timeoutCtx) // logs need no leader
 		cancel()
 	}
-	changed, end := s.views.Store.Subscribe()
-	defer end()
+	changed, unsubscribe := s.views.Store.Subscribe()
+	defer unsubscribe()
 	r := &logStreams{service: s, query: q, lines: &lineWriter{w: w}, seen: map[logSource]bool{}}
 	defer r.running.Wait()
 	for first := true; ; first = false {

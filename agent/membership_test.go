@@ -103,20 +103,20 @@ func TestNewNameAtAnOldAddress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, fresh := range []string{"n0", "n9"} {
+	for _, newID := range []string{"n0", "n9"} {
 		id := old.cfg.NodeID
-		if err := joinWithAPIAddr(t, fresh, old.cfg.APIAddr, one.cfg.APIAddr, token.Token); !errors.Is(err, fsm.ErrAddrInUse) || !strings.Contains(err.Error(), "node "+id) {
-			t.Errorf("%s at the address of %s, which is alive: %v", fresh, id, err)
+		if err := joinWithAPIAddr(t, newID, old.cfg.APIAddr, one.cfg.APIAddr, token.Token); !errors.Is(err, fsm.ErrAddrInUse) || !strings.Contains(err.Error(), "node "+id) {
+			t.Errorf("%s at the address of %s, which is alive: %v", newID, id, err)
 		}
 		old.stop()
-		d := startNode(t, fresh, old.cfg.Addr)
+		d := startNode(t, newID, old.cfg.Addr)
 		if _, err := d.Join(t.Context(), one.cfg.APIAddr, token.Token); err != nil {
 			t.Fatal(err)
 		}
 		d.waitFor("ready", d.checkReady)
-		one.waitForNode(fresh, func(n api.NodeInfo) bool { return n.Role == "voter" && n.Status == fsm.NodeAlive && n.AppliedIndex > 0 })
+		one.waitForNode(newID, func(n api.NodeInfo) bool { return n.Role == "voter" && n.Status == fsm.NodeAlive && n.AppliedIndex > 0 })
 		one.waitForNode(id, func(n api.NodeInfo) bool { return n.Role == "nonvoter" && n.Status == fsm.NodeDead })
-		nodes[1].waitForNode(fresh, func(n api.NodeInfo) bool { return n.Role == "voter" })
+		nodes[1].waitForNode(newID, func(n api.NodeInfo) bool { return n.Role == "voter" })
 		old = d
 	}
 }
@@ -153,11 +153,11 @@ func openMember(t *testing.T, id, apiAddr string) *cluster.Member {
 func TestLeaveContinuesAfterRestart(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	one, three := nodes[0], nodes[2]
-	ask := three.peerProposer(one, nodes[1])
+	propose := three.peerProposer(one, nodes[1])
 	three.stop()
 	one.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
 	one.waitFor("n3 is marked as leaving", func(ctx context.Context) error {
-		return ask(ctx, fsm.SetNodeStatus{ID: "n3", Seen: math.MaxInt64, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: "root on n3"})
+		return propose(ctx, fsm.SetNodeStatus{ID: "n3", Seen: math.MaxInt64, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: "root on n3"})
 	})
 	// It is declared dead before the leader checks which nodes can leave, unless a pass runs in
 	// between.

@@ -38,14 +38,14 @@ func nextLoopback() string {
 }
 
 // startNode starts a node with an empty data directory. more modifies its configuration.
-func startNode(t *testing.T, id, ip string, more ...func(*Config)) *testNode {
+func startNode(t *testing.T, id, ip string, options ...func(*Config)) *testNode {
 	t.Helper()
 	dir := testutil.TempDir(t)
 	c := Default()
 	c.NodeID, c.Addr, c.DataDir, c.Socket = id, ip, filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	c.ProxyAddr, c.MetricsAddr = ip+":8480", ip+":7483"
 	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, firewallOff, "v1"
-	for _, f := range more {
+	for _, f := range options {
 		f(&c)
 	}
 	d := &testNode{t: t, cfg: c.Complete()}
@@ -94,14 +94,14 @@ func (tn *testNode) start() {
 const testTimeout = 30 * time.Second
 
 // waitFor polls until the check returns nil.
-func (tn *testNode) waitFor(what string, is func(ctx context.Context) error) {
+func (tn *testNode) waitFor(what string, check func(ctx context.Context) error) {
 	tn.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		err := is(ctx)
+		err := check(ctx)
 		if err == nil {
 			return
 		}
@@ -162,11 +162,11 @@ func (tn *testNode) nodeInfo(ctx context.Context, id string) (api.NodeInfo, erro
 }
 
 // waitForNode waits until this node's view of another meets a condition.
-func (tn *testNode) waitForNode(id string, is func(api.NodeInfo) bool) {
+func (tn *testNode) waitForNode(id string, cond func(api.NodeInfo) bool) {
 	tn.t.Helper()
 	tn.waitFor("the expected state of "+id, func(ctx context.Context) error {
 		n, err := tn.nodeInfo(ctx, id)
-		if err == nil && !is(n) {
+		if err == nil && !cond(n) {
 			err = fmt.Errorf("%+v", n)
 		}
 		return err

@@ -24,8 +24,8 @@ type suspectReporter struct {
 // maxSuspects bounds the queue. The leader's own health checks find what is dropped.
 const maxSuspects = 64
 
-func newSuspectReporter(p *probeService, others *cluster.Peers, log *slog.Logger) *suspectReporter {
-	return &suspectReporter{p, others, log, make(chan api.RowRef, maxSuspects)}
+func newSuspectReporter(p *probeService, peers *cluster.Peers, log *slog.Logger) *suspectReporter {
+	return &suspectReporter{p, peers, log, make(chan api.RowRef, maxSuspects)}
 }
 
 // Suspect implements proxy.Suspects.

@@ -41,8 +41,8 @@ func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 }
 
 func TestProxyFlagsReachTheProxy(t *testing.T) {
-	usual := defaultProxyConfig()
-	if d, want := usual.proxyConfig(), proxy.Default(); d.Hold != 2*time.Second || d.Hold != want.Hold || d.GoneAfter != want.GoneAfter || d.MinBodyAfter != want.MinBodyAfter || d.AccessLog != 0 {
+	defaults := defaultProxyConfig()
+	if d, want := defaults.proxyConfig(), proxy.Default(); d.Hold != 2*time.Second || d.Hold != want.Hold || d.GoneAfter != want.GoneAfter || d.MinBodyAfter != want.MinBodyAfter || d.AccessLog != 0 {
 		t.Errorf("by default %+v", d)
 	}
 	r := defaultProxyConfig()

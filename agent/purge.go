@@ -36,19 +36,19 @@ func CheckEngine(ctx context.Context, cfg Config) error {
 // containers. It fails while the node's daemon runs, which would restart them, and if cfg.NodeID is
 // set to another node.
 func Purge(ctx context.Context, cfg Config) (node string, removed int, err error) {
-	f, err := datadir.Open(cfg.DataDir)
+	dir, err := datadir.Open(cfg.DataDir)
 	if err != nil {
 		return "", 0, err
 	}
-	defer f.Close()
-	id, ok, err := f.ReadIdentity(cfg.NodeID)
+	defer dir.Close()
+	id, ok, err := dir.ReadIdentity(cfg.NodeID)
 	if err != nil || !ok {
 		return "", 0, err
 	}
-	if in := rejoinedParent(f.Path, id); in != "" {
-		parent, err := datadir.Open(in)
+	if parentPath := rejoinedParent(dir.Path, id); parentPath != "" {
+		parent, err := datadir.Open(parentPath)
 		if err != nil {
-			return id.NodeID, 0, fmt.Errorf("%s was set aside, but node %s has rejoined that cluster and owns the running containers; nothing was removed: %w", f.Path, id.NodeID, err)
+			return id.NodeID, 0, fmt.Errorf("%s was set aside, but node %s has rejoined that cluster and owns the running containers; nothing was removed: %w", dir.Path, id.NodeID, err)
 		}
 		defer parent.Close()
 	}
@@ -67,13 +67,13 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			return id.NodeID, i, fmt.Errorf("remove %s: %w", c.Name, err)
 		}
 	}
-	if err := os.RemoveAll(filepath.Join(f.Path, datadir.FilesDir)); err != nil {
+	if err := os.RemoveAll(filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
 	if err := removeImages(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
-	discovery.Remove(f.Path)
+	discovery.Remove(dir.Path)
 	if cfg.Firewall == firewallOff {
 		return id.NodeID, len(list), nil
 	}
@@ -82,7 +82,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	}
 	// The node's last address decides whether unreadable rules are an error: on loopback there
 	// never were any.
-	if v, err := f.LoadView(); err == nil && v != nil {
+	if v, err := dir.LoadView(); err == nil && v != nil {
 		if self, ok := v.Node(id.NodeID); ok {
 			cfg.Addr = self.Addr
 		}

@@ -25,13 +25,13 @@ func purgeConfig(t *testing.T, addr string) Config {
 	cfg := Default()
 	cfg.NodeID, cfg.DataDir, cfg.Engine = "", filepath.Join(t.TempDir(), "data"), "process"
 	cfg.ProcessImages = map[string]string{"acts": "/bin/true"}
-	f := openDir(t, cfg.DataDir)
-	defer f.Close()
-	err := f.SaveIdentity(datadir.Identity{ClusterID: "c", NodeID: "n1"})
+	dir := openDir(t, cfg.DataDir)
+	defer dir.Close()
+	err := dir.SaveIdentity(datadir.Identity{ClusterID: "c", NodeID: "n1"})
 	if addr != "" {
 		store := fsm.NewStore()
 		applyCommand(t, store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: addr, RaftAddr: "r", APIAddr: "a"}})
-		err = errors.Join(err, f.SaveView(store.View()))
+		err = errors.Join(err, dir.SaveView(store.View()))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func purgeConfig(t *testing.T, addr string) Config {
 }
 
 // Purge must work without a node ID, a logger or a metrics registry.
-func TestPurge(t *testing.T) {
+func TestPurgeChecksTheDataDirectory(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	cfg := purgeConfig(t, "127.0.0.1")
 	if node, n, err := Purge(t.Context(), cfg); node != "n1" || n != 0 || err != nil {
@@ -51,21 +51,21 @@ func TestPurge(t *testing.T) {
 		t.Errorf("as another node: %v", err)
 	}
 	cfg.NodeID = ""
-	runs := openDir(t, cfg.DataDir)
-	for cluster, again := range map[string]bool{"c": true, "another": false} {
-		aside := cfg
-		aside.DataDir = filepath.Join(cfg.DataDir, "left-"+cluster)
-		f := openDir(t, aside.DataDir)
+	locked := openDir(t, cfg.DataDir)
+	for cluster, rejoined := range map[string]bool{"c": true, "another": false} {
+		setAside := cfg
+		setAside.DataDir = filepath.Join(cfg.DataDir, "left-"+cluster)
+		f := openDir(t, setAside.DataDir)
 		err := f.SaveIdentity(datadir.Identity{ClusterID: cluster, NodeID: "n1"})
 		f.Close()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := Purge(t.Context(), aside); again != errors.Is(err, datadir.ErrUnusable) || again == (err == nil) {
+		if _, _, err := Purge(t.Context(), setAside); rejoined != errors.Is(err, datadir.ErrUnusable) || rejoined == (err == nil) {
 			t.Errorf("set aside, and in cluster c again: of %s: %v", cluster, err)
 		}
 	}
-	runs.Close()
+	locked.Close()
 	stopped := cfg
 	stopped.DataDir = filepath.Join(cfg.DataDir, "left-c")
 	if _, _, err := Purge(t.Context(), stopped); err != nil {
@@ -85,8 +85,8 @@ func TestPurgeReportsUnreadableFirewall(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", path)
-	for addr, loud := range map[string]bool{"127.0.0.2": false, "10.77.0.1": os.Geteuid() == 0} {
-		if _, _, err := Purge(t.Context(), purgeConfig(t, addr)); (err != nil) != loud || loud && !strings.Contains(err.Error(), "denied") {
+	for addr, wantErr := range map[string]bool{"127.0.0.2": false, "10.77.0.1": os.Geteuid() == 0} {
+		if _, _, err := Purge(t.Context(), purgeConfig(t, addr)); (err != nil) != wantErr || wantErr && !strings.Contains(err.Error(), "denied") {
 			t.Errorf("%s: %v", addr, err)
 		}
 	}
@@ -149,10 +149,10 @@ func installRules(ctx context.Context, cfg Config, cluster string) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	changed, looks := make(chan struct{}, 1), 0
+	changed, passes := make(chan struct{}, 1), 0
 	changed <- struct{}{}
 	err = fw.Run(ctx, func() []netip.Addr {
-		if looks++; looks > 1 { // the second pass starts after the first has installed the rules
+		if passes++; passes > 1 { // the second pass starts after the first has installed the rules
 			cancel()
 		}
 		return nil

@@ -11,10 +11,10 @@ import (
 )
 
 // A follower's next response includes what was committed through it, even while the leader changes.
-func TestACommandSeesWhatItWrote(t *testing.T) {
+func TestFollowerReadsItsOwnWrites(t *testing.T) {
 	nodes := startCluster(t, "n1", "n2", "n3")
 	two := nodes[1]
-	has := func(i int) error {
+	applyAndRead := func(i int) error {
 		name := fmt.Sprintf("s%d", i)
 		if err := two.Apply(t.Context(), fsm.Spec{Name: name, Image: "none", Routes: []string{"/" + name}}.WithDefaults(), api.ApplyOptions{}); err != nil {
 			return err
@@ -23,7 +23,7 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 		return err
 	}
 	for i := range 10 {
-		if err := has(i); err != nil {
+		if err := applyAndRead(i); err != nil {
 			t.Errorf("n2 does not show what it wrote: %v", err)
 		}
 	}
@@ -31,7 +31,7 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 	for i, to := range []string{"n3", "n1", "n3", "n1"} {
 		moved := make(chan error, 1)
 		go func() { moved <- nodes[2].Transfer(t.Context(), to) }()
-		if err := has(10 + i); err != nil {
+		if err := applyAndRead(10 + i); err != nil {
 			t.Errorf("while %s takes over: %v", to, err)
 		}
 		if err := <-moved; err != nil && !errors.Is(err, api.ErrUnknown) { // the transfer may time out on a busy machine
@@ -49,7 +49,7 @@ func TestACommandSeesWhatItWrote(t *testing.T) {
 
 // A follower learns of a commit a moment after the leader. A command that it receives in that
 // moment must not be rejected as stale.
-func TestACommandLooksAgain(t *testing.T) {
+func TestFollowerCatchesUpBeforeItRejectsACommand(t *testing.T) {
 	type command func(context.Context, *testNode) error
 	ca := func(ctx context.Context, d *testNode) error { _, err := d.RotateCA(ctx); return err }
 	gossip := func(ctx context.Context, d *testNode) error { return d.RotateGossip(ctx) }

@@ -18,7 +18,7 @@ const resetLockTimeout = 5 * time.Second
 // stay. It returns the new directory and the API address of a node to join through.
 //
 // It fails, and changes nothing, while the node's daemon runs or the other nodes have no leader.
-func ResetState(ctx context.Context, cfg Config) (aside, via string, err error) {
+func ResetState(ctx context.Context, cfg Config) (backupDir, leaderAddr string, err error) {
 	dir, err := datadir.Open(cfg.DataDir)
 	deadline := time.Now().Add(resetLockTimeout)
 	for tick := time.Tick(20 * time.Millisecond); errors.Is(err, datadir.ErrInUse) && time.Now().Before(deadline); <-tick {

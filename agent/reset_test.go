@@ -12,30 +12,30 @@ import (
 // Running the reset on one node too many must lose nothing.
 func TestResetStateNeedsALeader(t *testing.T) {
 	all := startCluster(t, "n1", "n2", "n3")
-	hit := all[2]
-	hit.stop()
+	damaged := all[2]
+	damaged.stop()
 	all[1].stop()
-	identity := filepath.Join(hit.cfg.DataDir, datadir.IdentityFile)
-	if _, _, err := ResetState(t.Context(), hit.cfg); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+	identity := filepath.Join(damaged.cfg.DataDir, datadir.IdentityFile)
+	if _, _, err := ResetState(t.Context(), damaged.cfg); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
 		t.Errorf("reset without a quorum: error = %v, want a refusal", err)
 	}
 	if _, err := os.Stat(identity); err != nil {
 		t.Error(err)
 	}
 	all[1].start()
-	aside, via, err := ResetState(t.Context(), hit.cfg)
+	backupDir, via, err := ResetState(t.Context(), damaged.cfg)
 	if err != nil || via != all[0].cfg.APIAddr && via != all[1].cfg.APIAddr {
 		t.Fatalf("via = %q, error = %v; want the address of n1 or n2", via, err)
 	}
-	if _, err := os.Stat(filepath.Join(aside, datadir.IdentityFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(backupDir, datadir.IdentityFile)); err != nil {
 		t.Error(err)
 	}
-	hit.start()
+	damaged.start()
 	token, err := all[0].JoinToken(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := hit.Join(t.Context(), via, token.Token); err != nil {
+	if _, err := damaged.Join(t.Context(), via, token.Token); err != nil {
 		t.Errorf("rejoin with the old key: %v", err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // routingTable builds the proxy's routing table from a state.
-func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
+func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Table {
 	owners := v.RouteOwners()
 	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
 	for _, s := range v.Services {
@@ -29,7 +29,7 @@ func routingTable(v *fsm.State, self string, m *localRestarts) proxy.Table {
 			if !draining && !v.InRotation(c) {
 				continue
 			}
-			c.LocalAddr = m.localAddr(c)
+			c.LocalAddr = restarts.localAddr(c)
 			addr, direct := dialAddr(v, c, self)
 			if addr == "" {
 				continue
@@ -118,8 +118,8 @@ func dialAddr(v *fsm.State, c fsm.Container, self string) (addr string, direct b
 // done.
 func (n *Node) updateRouting(ctx context.Context) error {
 	views := n.member.Views
-	changed, end := views.Subscribe()
-	defer end()
+	changed, unsubscribe := views.Subscribe()
+	defer unsubscribe()
 	for {
 		v := views.View()
 		next := routingTable(v, n.cfg.NodeID, n.restarts)

@@ -54,17 +54,17 @@ func TestTableDialsOwnContainersDirectly(t *testing.T) {
 	}
 }
 
-func TestTableHasWhatTheSpecSays(t *testing.T) {
+func TestTableHasTheSpecsProxySettings(t *testing.T) {
 	s := newTestStore(t)
 	applyCommand(t, s, s.View().Applied+1, fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
-	said := fsm.Spec{
+	spec := fsm.Spec{
 		Name: "shop", Image: "x", Routes: []string{"/shop"}, StripPrefix: true, Hosts: []string{"www.shop.example"}, Page: "<p>Soon", Scale: fsm.Scale{Count: fsm.AllRequests},
 		Headers: map[string]string{"B": "2", "A": ""}, Redirect: map[string]string{"WWW.shop.example": "https://shop.example", "/Old/": "/new"},
 	}
-	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: said.WithDefaults()})
+	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: spec.WithDefaults()})
 	applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP}.WithDefaults()})
 	for _, sv := range routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services {
-		if is := sv.Name == "shop"; sv.StripPrefix != is || sv.CountAll != is || (sv.Page == "<p>Soon") != is || sv.TCP != (sv.Name == "db") {
+		if isShop := sv.Name == "shop"; sv.StripPrefix != isShop || sv.CountAll != isShop || (sv.Page == "<p>Soon") != isShop || sv.TCP != (sv.Name == "db") {
 			t.Errorf("%+v", sv)
 		}
 		if sv.Name == "shop" && (!slices.Equal(sv.Headers, []proxy.Header{{Name: "A"}, {Name: "B", Value: "2"}}) ||
@@ -151,7 +151,7 @@ func TestTableKeepsOldHealthPathDuringRollout(t *testing.T) {
 		spec.Health.Type = kind
 		applyCommand(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
 		got = routingTable(s.View(), "n1", newLocalRestarts(func() {})).Services[0]
-		if asked := kind == fsm.HealthHTTP; (got.HealthPath != "") != asked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
+		if checked := kind == fsm.HealthHTTP; (got.HealthPath != "") != checked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
 			t.Errorf("with type %s: asked at %q, row 1 %+v", kind, got.HealthPath, got.Rows[0])
 		}
 	}

@@ -97,8 +97,8 @@ func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	if err := removeImages(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)
 	}
-	aside, err := dir.SetAside(clusterID)
+	backupDir, err := dir.SetAside(clusterID)
 	n.log.Info("left the cluster and set its data aside; remove remaining containers with 'orchd purge --data-dir' and that directory",
-		"cluster", clusterID, "folder", aside)
+		"cluster", clusterID, "folder", backupDir)
 	return err
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // The saved view must not be overwritten while the log is behind it.
-func TestLastViewDoesNotGoBack(t *testing.T) {
+func TestSavedViewDoesNotGoBack(t *testing.T) {
 	d := startCluster(t, "n1")[0]
 	f, path := &datadir.Dir{Path: d.cfg.DataDir}, filepath.Join(d.cfg.DataDir, datadir.ViewFile)
 	testutil.WaitFor(t, "a view is saved", func() bool { v, _ := f.LoadView(); return v != nil && len(v.Nodes) > 0 })

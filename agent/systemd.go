@@ -45,7 +45,7 @@ func (n *systemdNotifier) run(ctx context.Context) error {
 	watchdog := systemd.WatchdogTimeout()
 	tick := time.NewTicker(notifyInterval)
 	defer tick.Stop()
-	ready, lastStatus, began, alive := false, "", time.Now(), time.Now()
+	ready, lastStatus, began, lastPing := false, "", time.Now(), time.Now()
 	for {
 		now, status := time.Now(), "serving requests"
 		err := n.ready()
@@ -63,8 +63,8 @@ func (n *systemdNotifier) run(ctx context.Context) error {
 			lastStatus = status
 			systemd.Status(status)
 		}
-		if watchdog > 0 && now.Sub(alive) >= watchdog/4 && apiResponds(ctx, client, watchdog/4) {
-			alive = now
+		if watchdog > 0 && now.Sub(lastPing) >= watchdog/4 && apiResponds(ctx, client, watchdog/4) {
+			lastPing = now
 			systemd.PingWatchdog()
 		}
 		select {

@@ -15,8 +15,8 @@ import (
 	"orch/scripts/testutil"
 )
 
-// startServiceManager makes the test's nodes notify a stand-in for systemd.
-func startServiceManager(t *testing.T) *testutil.FakeSystemd {
+// startFakeSystemd makes the test's nodes notify a stand-in for systemd.
+func startFakeSystemd(t *testing.T) *testutil.FakeSystemd {
 	t.Helper()
 	m, err := testutil.NewFakeSystemd(testutil.TempDir(t))
 	if err != nil {
@@ -67,7 +67,7 @@ func respondsWith(ip string, want int) func(context.Context) error {
 // The service manager holds the public port during a restart, so a client that connects meanwhile
 // waits and gets a response.
 func TestRestartDropsNoConnection(t *testing.T) {
-	m := startServiceManager(t)
+	m := startFakeSystemd(t)
 	d := startNode(t, "n1", nextLoopback())
 	waitForNotification := func(line string) {
 		t.Helper()
@@ -82,7 +82,7 @@ func TestRestartDropsNoConnection(t *testing.T) {
 	d.waitFor("it serves requests", respondsWith(d.cfg.Addr, 200))
 	waitForNotification("STATUS=serving requests")
 	waitForNotification("FDSTORE=1")
-	again := func(inherited systemd.Sockets) {
+	restart := func(inherited systemd.Sockets) {
 		for _, f := range d.cfg.Sockets { // a process exit would have closed them
 			f.Close()
 		}
@@ -98,7 +98,7 @@ func TestRestartDropsNoConnection(t *testing.T) {
 		}
 		defer conn.Close()
 		fmt.Fprint(conn, "GET /-/alive HTTP/1.0\r\n\r\n")
-		again(storedSockets(t, m))
+		restart(storedSockets(t, m))
 		conn.SetReadDeadline(time.Now().Add(testTimeout))
 		b := make([]byte, 100)
 		if n, err := conn.Read(b); err != nil || !strings.HasPrefix(string(b[:n]), "HTTP/1.1 200") {
@@ -111,7 +111,7 @@ func TestRestartDropsNoConnection(t *testing.T) {
 		t.Errorf("%d sockets are stored, want 1", len(last))
 	}
 	d.cfg.ProxyAddr = d.cfg.Addr + ":8481"
-	again(last)
+	restart(last)
 	if conn, err := net.Dial("tcp", d.cfg.Addr+":8480"); err == nil {
 		conn.Close()
 		t.Error("the old port is still open")

@@ -34,18 +34,18 @@ func TestTurnsResumeAfterTheClockWentBack(t *testing.T) {
 	if from, err := first.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 0 {
 		t.Errorf("the same again from %d: %v", from, err)
 	}
-	reborn := newTurnSource("n1", now.Add(-time.Hour), propose, s.View)
-	_, err := reborn.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1})
+	restarted := newTurnSource("n1", now.Add(-time.Hour), propose, s.View)
+	_, err := restarted.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1})
 	if !errors.Is(err, fsm.ErrStale) {
 		t.Fatalf("an older epoch took turns: %v", err)
 	}
-	if from, err := reborn.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 5 {
+	if from, err := restarted.Take(t.Context(), proxy.TakeRequest{Service: "acts", Count: 5, Seq: 1}); err != nil || from != 5 {
 		t.Errorf("after the refusal, from %d: %v; want 5", from, err)
 	}
 }
 
 // Requests that are reported late count in the second in which they were served, from level 10 on.
-func TestLateRequests(t *testing.T) {
+func TestLateRequestsCountWhenTheyWereServed(t *testing.T) {
 	for level, want := range map[int][]fsm.Bucket{
 		9:  {{Second: 100, Count: 12}},
 		10: {{Second: 70, Count: 6}, {Second: 95, Count: 3}, {Second: 100, Count: 3}},

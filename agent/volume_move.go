@@ -31,8 +31,8 @@ const (
 
 // receiveMoves runs the target's side of each move to this node, until the move or ctx ends.
 func (nv *nodeVolumes) receiveMoves(ctx context.Context) error {
-	changed, end := nv.views.Subscribe()
-	defer end()
+	changed, unsubscribe := nv.views.Subscribe()
+	defer unsubscribe()
 	var receivers sync.WaitGroup
 	defer receivers.Wait()
 	active := map[uint64]context.CancelFunc{}

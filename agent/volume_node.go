@@ -79,8 +79,8 @@ func (nv *nodeVolumes) run(ctx context.Context) error {
 // runPeriodically calls pass after each state change and each interval. It logs when passes start
 // to fail.
 func (nv *nodeVolumes) runPeriodically(ctx context.Context, what string, pass func(context.Context, *fsm.State) error) error {
-	changed, end := nv.views.Subscribe()
-	defer end()
+	changed, unsubscribe := nv.views.Subscribe()
+	defer unsubscribe()
 	tick := time.NewTicker(volumeInterval)
 	defer tick.Stop()
 	for failing := false; ; {

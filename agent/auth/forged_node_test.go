@@ -52,10 +52,10 @@ func (tc *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
 	}
 	l := pki.Listen(raw, n.live.Server(false, check), n.conns, nil)
 	ctx, cancel := context.WithCancel(context.Background())
-	followed, taken := make(chan error, 1), make(chan struct{})
-	go func() { followed <- n.Run(ctx, tc.store.Subscribe, func([][]byte) error { return nil }) }()
+	runDone, acceptDone := make(chan error, 1), make(chan struct{})
+	go func() { runDone <- n.Run(ctx, tc.store.Subscribe, func([][]byte) error { return nil }) }()
 	go func() {
-		defer close(taken)
+		defer close(acceptDone)
 		for {
 			c, err := l.Accept()
 			if err != nil {
@@ -68,8 +68,8 @@ func (tc *testCluster) listen(n *Manager, check pki.Check) *pki.Listener {
 	tc.t.Cleanup(func() {
 		cancel()
 		l.Close()
-		<-taken
-		if err := <-followed; err != nil {
+		<-acceptDone
+		if err := <-runDone; err != nil {
 			tc.t.Error(err)
 		}
 	})
@@ -103,25 +103,25 @@ func waitForClose(t *testing.T, c net.Conn) {
 func TestUnknownNodesMayOnlyUseRaft(t *testing.T) {
 	r := newTestCluster(t)
 	n1, n2 := r.addNode("n1"), r.addNode("n2")
-	leads := ""
-	leader := func() string { return leads }
+	leaderID := ""
+	leader := func() string { return leaderID }
 	n1.leader.Store(&leader)
 	l := r.listen(n1, n1.checkRaft)
-	early, in := tryConnect(t, r.forgeNode("n99"), l)
-	if !in {
+	early, accepted := tryConnect(t, r.forgeNode("n99"), l)
+	if !accepted {
 		t.Fatal("a new leader cannot reach a node that was down")
 	}
-	leads = "n2" // the Raft leader, but not connected yet
-	if _, in := tryConnect(t, r.forgeNode("n98"), l); !in {
+	leaderID = "n2" // the Raft leader, but not connected yet
+	if _, accepted := tryConnect(t, r.forgeNode("n98"), l); !accepted {
 		t.Error("an unknown node was rejected before the leader connected")
 	}
-	if _, in := tryConnect(t, n2, l); !in {
+	if _, accepted := tryConnect(t, n2, l); !accepted {
 		t.Fatal("n2 was rejected")
 	}
 	r.mustApply(fsm.Note{What: "poke"})
 	waitForClose(t, early)
 	for _, id := range []string{"n99", "n2"} {
-		if _, in := tryConnect(t, r.forgeNode(id), l); in {
+		if _, accepted := tryConnect(t, r.forgeNode(id), l); accepted {
 			t.Errorf("%s with another key was accepted while the leader is connected", id)
 		}
 	}
@@ -152,8 +152,8 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 	intruder := r.forgeNode("n99")
 	key := intruder.KeyDigest()
 	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: "n99", Addr: "10.0.0.99", RaftAddr: "10.0.0.99:1", APIAddr: "10.0.0.99:2", Key: key}}) // even with a record in the state
-	conn, in := tryConnect(t, intruder, l)
-	if !in {
+	conn, accepted := tryConnect(t, intruder, l)
+	if !accepted {
 		t.Fatal("the intruder was rejected before the rotation")
 	}
 	a, err := NewAuthority(r.store.View().ClusterID, r.key)
@@ -164,8 +164,8 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 	r.mustApply(fsm.AddAuthority{Seen: r.store.View().Trust.Index, Authority: a})
 	r.mustApply(fsm.SetSigner{Seen: r.store.View().Trust.Index, Digest: a.Digest})
 	n2.syncKeys(time.Now(), func([][]byte) error { return nil })
-	honest, in := tryConnect(t, n2, l)
-	if !in {
+	honest, accepted := tryConnect(t, n2, l)
+	if !accepted {
 		t.Fatal("n2 was rejected")
 	}
 	if peer := n1.Identify(requestFrom(intruder)); peer.Node != "n99" {
@@ -176,7 +176,7 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 	if peer := n1.Identify(requestFrom(intruder)); peer.Node != "" || !errors.Is(peer.Refused, api.ErrForbidden) || !strings.Contains(peer.Refused.Error(), "certificate") {
 		t.Errorf("after: %+v", peer)
 	}
-	if _, in := tryConnect(t, intruder, l); in {
+	if _, accepted := tryConnect(t, intruder, l); accepted {
 		t.Error("the intruder was accepted after the rotation")
 	}
 	honest.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
@@ -190,8 +190,8 @@ func TestDroppedCAClosesConnections(t *testing.T) {
 func TestDroppedCAWithAFullDisk(t *testing.T) {
 	r := newTestCluster(t)
 	n := r.addNode("n1")
-	none := func([][]byte) error { return nil }
-	n.syncKeys(time.Now(), none)
+	ignoreGossip := func([][]byte) error { return nil }
+	n.syncKeys(time.Now(), ignoreGossip)
 	intruder := r.forgeNode("n99")
 	away := n.dir.Path + ".away"
 	if err := os.Rename(n.dir.Path, away); err != nil {
@@ -208,20 +208,20 @@ func TestDroppedCAWithAFullDisk(t *testing.T) {
 		func(seen uint64) fsm.Command { return fsm.DropAuthority{Seen: seen, Digest: old} },
 	} {
 		r.mustApply(c(r.store.View().Trust.Index))
-		n.syncKeys(time.Now(), none)
+		n.syncKeys(time.Now(), ignoreGossip)
 	}
 	if err := n.live.Reverify(requestFrom(intruder).TLS); err == nil {
 		t.Error("the old CA is trusted")
 	}
-	if followed, _, syncErr := n.SyncStatus(); syncErr == nil || followed == r.store.View().Trust.Index {
-		t.Errorf("followed %d, %v", followed, syncErr)
+	if synced, _, syncErr := n.SyncStatus(); syncErr == nil || synced == r.store.View().Trust.Index {
+		t.Errorf("followed %d, %v", synced, syncErr)
 	}
 	if err := os.Rename(away, n.dir.Path); err != nil {
 		t.Fatal(err)
 	}
-	n.syncKeys(time.Now(), none)
+	n.syncKeys(time.Now(), ignoreGossip)
 	kept, err := n.dir.Credentials(r.store.View().ClusterID)
-	if followed, _, syncErr := n.SyncStatus(); syncErr != nil || followed != r.store.View().Trust.Index || err != nil || kept.Issuer() != a.Digest {
-		t.Errorf("followed %d, %v; on disk: %v", followed, syncErr, err)
+	if synced, _, syncErr := n.SyncStatus(); syncErr != nil || synced != r.store.View().Trust.Index || err != nil || kept.Issuer() != a.Digest {
+		t.Errorf("followed %d, %v; on disk: %v", synced, syncErr, err)
 	}
 }

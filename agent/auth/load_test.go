@@ -29,8 +29,8 @@ func TestReadableOrInvalidKeyFilesAreRejected(t *testing.T) {
 		if err := f.CheckPermissions(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		tr := NewManager("n1", f, fsm.NewStore().View, slog.New(slog.DiscardHandler))
-		if err := tr.Load(datadir.Identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, datadir.ErrUnusable) || !strings.Contains(err.Error(), "orchctl remove n1") {
+		manager := NewManager("n1", f, fsm.NewStore().View, slog.New(slog.DiscardHandler))
+		if err := manager.Load(datadir.Identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, datadir.ErrUnusable) || !strings.Contains(err.Error(), "orchctl remove n1") {
 			t.Errorf("%s alone: %v", name, err)
 		}
 		if b, err := os.ReadFile(path); err != nil || string(b) != "x" {

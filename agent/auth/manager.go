@@ -46,9 +46,9 @@ type Manager struct {
 }
 
 // NewManager returns a Manager without credentials. state returns the current state.
-func NewManager(id string, f *datadir.Dir, state func() *fsm.State, log *slog.Logger) *Manager {
+func NewManager(id string, dir *datadir.Dir, state func() *fsm.State, log *slog.Logger) *Manager {
 	known := func() []fsm.Node { return state().Nodes }
-	return &Manager{id: id, dir: f, state: state, KnownNodes: known, log: log, conns: pki.NewConns(), jitter: rand.Float64()}
+	return &Manager{id: id, dir: dir, state: state, KnownNodes: known, log: log, conns: pki.NewConns(), jitter: rand.Float64()}
 }
 
 // Load reads a member's credentials and keys from the data directory.
@@ -77,11 +77,11 @@ func (m *Manager) Load(member datadir.Identity) error {
 }
 
 // SetCredentials starts using a certificate, a cluster key and gossip keys.
-func (m *Manager) SetCredentials(c *pki.Credentials, cluster []byte, gossip [][]byte) {
+func (m *Manager) SetCredentials(c *pki.Credentials, clusterKey []byte, gossip [][]byte) {
 	m.live.Set(c)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.clusterSecret, m.gossip = cluster, gossip
+	m.clusterSecret, m.gossip = clusterKey, gossip
 }
 
 // SetClusterKey sets the cluster key before the node has credentials, so that it can sign its own.
@@ -136,14 +136,14 @@ func (m *Manager) CheckRevoked(peer pki.Identity) error {
 		}
 		return nil
 	}
-	r, gone := v.Trust.Revocation(peer.Key)
+	r, revoked := v.Trust.Revocation(peer.Key)
 	n, ok := v.Node(peer.Node)
 	switch {
-	case gone && r.Left && !r.Lost:
+	case revoked && r.Left && !r.Lost:
 		return fmt.Errorf("%w: node %s was asked to leave and has left: it can join again with an empty data directory", api.ErrRemoved, peer.Node)
-	case gone && r.Left, !gone && ok && n.Key == peer.Key && n.Status == fsm.NodeLeft:
+	case revoked && r.Left, !revoked && ok && n.Key == peer.Key && n.Status == fsm.NodeLeft:
 		return fmt.Errorf("node %s %w: stop orchd there, move its data directory away and join again", peer.Node, api.ErrLeft)
-	case gone:
+	case revoked:
 		return fmt.Errorf("%w: node %s was removed from this cluster and its key was revoked: it can join again with an empty data directory", api.ErrRemoved, peer.Node)
 	}
 	return nil
@@ -275,7 +275,7 @@ func (m *Manager) UnsealGossipKeys(v *fsm.State) ([][]byte, error) {
 
 // SyncStatus returns the Trust.Index whose keys are in use and, if syncing fails, since when and
 // why.
-func (m *Manager) SyncStatus() (followed uint64, since time.Time, syncErr error) {
+func (m *Manager) SyncStatus() (index uint64, since time.Time, syncErr error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.syncedIndex, m.failingSince, m.syncErr

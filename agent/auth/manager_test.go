@@ -62,9 +62,9 @@ func (tc *testCluster) addNode(id string) *Manager {
 	tc.t.Helper()
 	f := openDir(tc.t, tc.t.TempDir()+"/"+id)
 	tc.t.Cleanup(func() { f.Close() })
-	t := NewManager(id, f, tc.store.View, slog.New(slog.DiscardHandler))
-	t.jitter = 0
-	t.clusterSecret = tc.key
+	m := NewManager(id, f, tc.store.View, slog.New(slog.DiscardHandler))
+	m.jitter = 0
+	m.clusterSecret = tc.key
 	key, err := f.NodeKey()
 	if err != nil {
 		tc.t.Fatal(err)
@@ -72,7 +72,7 @@ func (tc *testCluster) addNode(id string) *Manager {
 	ip := "10.0.0." + id[1:]
 	tc.mustApply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: ip, RaftAddr: ip + ":1", APIAddr: ip + ":2", Key: digestOf(tc.t, key)}})
 	v := tc.store.View()
-	cert, err := t.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.NodeCertLifetime)
+	cert, err := m.Sign(v, pki.Identity{Cluster: v.ClusterID, Node: id}, key.Public(), pki.NodeCertLifetime)
 	if err != nil {
 		tc.t.Fatal(err)
 	}
@@ -84,12 +84,12 @@ func (tc *testCluster) addNode(id string) *Manager {
 	if err != nil {
 		tc.t.Fatal(err)
 	}
-	gossip, err := t.UnsealGossipKeys(v)
+	gossip, err := m.UnsealGossipKeys(v)
 	if err != nil {
 		tc.t.Fatal(err)
 	}
-	t.SetCredentials(c, tc.key, gossip)
-	return t
+	m.SetCredentials(c, tc.key, gossip)
+	return m
 }
 
 func digestOf(t *testing.T, key *ecdsa.PrivateKey) string {
@@ -179,8 +179,8 @@ func handshake(a, b *Manager) error {
 func TestKeysAreKeptWhenSyncFails(t *testing.T) {
 	r := newTestCluster(t)
 	n := r.addNode("n1")
-	fails := func([][]byte) error { return nil }
-	n.syncKeys(time.Now(), fails)
+	ignoreGossip := func([][]byte) error { return nil }
+	n.syncKeys(time.Now(), ignoreGossip)
 	if _, _, syncErr := n.SyncStatus(); syncErr != nil {
 		t.Fatal(syncErr)
 	}
@@ -190,12 +190,12 @@ func TestKeysAreKeptWhenSyncFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.mustApply(fsm.AddAuthority{Seen: r.store.View().Trust.Index, Authority: a})
-	n.syncKeys(time.Now(), fails)
+	n.syncKeys(time.Now(), ignoreGossip)
 	r.mustApply(fsm.SetSigner{Seen: r.store.View().Trust.Index, Digest: a.Digest})
-	n.syncKeys(time.Now(), fails)
-	followed, _, syncErr := n.SyncStatus()
-	if syncErr == nil || !strings.Contains(syncErr.Error(), "cluster.key") || followed == r.store.View().Trust.Index || n.live.Get().Issuer() != before.Issuer() {
-		t.Errorf("followed %d, %v", followed, syncErr)
+	n.syncKeys(time.Now(), ignoreGossip)
+	synced, _, syncErr := n.SyncStatus()
+	if syncErr == nil || !strings.Contains(syncErr.Error(), "cluster.key") || synced == r.store.View().Trust.Index || n.live.Get().Issuer() != before.Issuer() {
+		t.Errorf("followed %d, %v", synced, syncErr)
 	}
 	registry := prometheus.NewRegistry()
 	if _, err := n.RegisterMetrics(registry); err != nil || readGauges(t, registry)["orch_trust_behind"] != 1 {
@@ -235,11 +235,11 @@ func TestRevokedConnectionsAreClosed(t *testing.T) {
 	l := pki.Listen(raw, n1.live.Server(false, n1.CheckRevoked), n1.conns, nil)
 	defer l.Close()
 	ctx, cancel := context.WithCancel(t.Context())
-	followed := make(chan error, 1)
-	go func() { followed <- n1.Run(ctx, r.store.Subscribe, func([][]byte) error { return nil }) }()
+	runDone := make(chan error, 1)
+	go func() { runDone <- n1.Run(ctx, r.store.Subscribe, func([][]byte) error { return nil }) }()
 	defer func() {
 		cancel()
-		if err := <-followed; err != nil {
+		if err := <-runDone; err != nil {
 			t.Error(err)
 		}
 	}()
@@ -256,10 +256,10 @@ func TestRevokedConnectionsAreClosed(t *testing.T) {
 		t.Cleanup(func() { c.Close(); other.Close() })
 		return c
 	}
-	removed, person, stays := dial(n2), dial(bob), dial(n3)
+	removed, user, stays := dial(n2), dial(bob), dial(n3)
 	r.mustApply(fsm.RemoveNode{ID: "n2"})
 	r.mustApply(fsm.Revoke{Name: "bob"})
-	for name, c := range map[string]net.Conn{"the removed node": removed, "the revoked user": person} {
+	for name, c := range map[string]net.Conn{"the removed node": removed, "the revoked user": user} {
 		c.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s is still connected: %v", name, err)

@@ -79,7 +79,7 @@ func (r *Rejections) logRejection(port, from string, err error) {
 // countJoin counts a join from an address. If too many have failed or are in progress, it returns
 // how long to wait. Otherwise the caller passes the result to ended, which counts a failure only if
 // the client caused it.
-func (r *Rejections) countJoin(from string) (ended func(error), wait time.Duration, tooConcurrent bool) {
+func (r *Rejections) countJoin(from string) (finish func(error), wait time.Duration, tooConcurrent bool) {
 	client := clientNetwork(from)
 	r.mu.Lock()
 	now := r.now()
@@ -144,11 +144,11 @@ func clientNetwork(from string) netip.Addr {
 }
 
 // BeginJoin applies the per-address rate limit to a join. The caller reports the result to ended.
-func (r *Rejections) BeginJoin(from string) (ended func(error), err error) {
-	ended, wait, tooConcurrent := r.countJoin(from)
+func (r *Rejections) BeginJoin(from string) (finish func(error), err error) {
+	finish, wait, tooConcurrent := r.countJoin(from)
 	switch {
 	case wait == 0:
-		return ended, nil
+		return finish, nil
 	case tooConcurrent:
 		return nil, fmt.Errorf("%w: %d joins from this address are in progress: wait %s, then run the command again", api.ErrTooMany, maxConcurrentJoins, wait)
 	}

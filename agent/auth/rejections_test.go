@@ -20,10 +20,10 @@ func TestFailedJoinsAreRateLimited(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	r := NewRejections(slog.New(slog.NewTextHandler(&out, nil)), func() time.Time { return now })
 	wrong := fmt.Errorf("%w: the token", fsm.ErrRefused)
-	try := func(from string, how error) time.Duration {
+	try := func(from string, result error) time.Duration {
 		ended, wait, _ := r.countJoin(from)
 		if ended != nil {
-			ended(how)
+			ended(result)
 		}
 		return wait
 	}
@@ -50,9 +50,9 @@ func TestFailedJoinsAreRateLimited(t *testing.T) {
 		t.Errorf("%d lines:\n%s", n, out.String())
 	}
 	for range 10 * maxFailedJoins { // successes, and failures that the client did not cause
-		for _, how := range []error{nil, api.ErrNoLeader, api.ErrUnknown, api.ErrUnreachable} {
-			if wait := try("192.0.2.9:1", how); wait != 0 {
-				t.Fatalf("%v costs %s", how, wait)
+		for _, result := range []error{nil, api.ErrNoLeader, api.ErrUnknown, api.ErrUnreachable} {
+			if wait := try("192.0.2.9:1", result); wait != 0 {
+				t.Fatalf("%v costs %s", result, wait)
 			}
 		}
 	}
@@ -76,18 +76,18 @@ func TestFailedJoinsAreRateLimited(t *testing.T) {
 // that starts together does not count as guessing.
 func TestConcurrentJoinsAreLimited(t *testing.T) {
 	n := NewRejections(slog.New(slog.DiscardHandler), time.Now)
-	var under []func(error)
+	var inProgress []func(error)
 	for range maxConcurrentJoins {
 		ended, err := n.BeginJoin("192.0.2.7:1")
 		if err != nil {
 			t.Fatal(err)
 		}
-		under = append(under, ended)
+		inProgress = append(inProgress, ended)
 	}
 	if _, err := n.BeginJoin("192.0.2.7:2"); !errors.Is(err, api.ErrTooMany) || !strings.Contains(err.Error(), "in progress: wait 1s") {
 		t.Errorf("one more at once: %v", err)
 	}
-	for i, ended := range under {
+	for i, ended := range inProgress {
 		ended([]error{nil, context.Canceled, api.ErrNoLeader}[i%3])
 	}
 	again, err := n.BeginJoin("192.0.2.7:3")

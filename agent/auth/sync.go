@@ -13,9 +13,9 @@ import (
 
 // Run keeps the keys in sync with the state, renews the certificate and closes revoked connections,
 // until ctx is done. It passes new gossip keys to setGossip.
-func (m *Manager) Run(ctx context.Context, changes func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
-	changed, end := changes()
-	defer end()
+func (m *Manager) Run(ctx context.Context, subscribe func() (<-chan struct{}, func()), setGossip func([][]byte) error) error {
+	changed, unsubscribe := subscribe()
+	defer unsubscribe()
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
@@ -111,26 +111,26 @@ func (m *Manager) syncCertificate(v *fsm.State, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	same := slices.EqualFunc(cas, c.CAs, (*x509.Certificate).Equal)
-	ours := c.Issuer() == v.Trust.Signer && !pki.RenewalDue(c.Cert, m.jitter, now)
-	if same && ours && !m.unsaved {
+	sameCAs := slices.EqualFunc(cas, c.CAs, (*x509.Certificate).Equal)
+	certCurrent := c.Issuer() == v.Trust.Signer && !pki.RenewalDue(c.Cert, m.jitter, now)
+	if sameCAs && certCurrent && !m.unsaved {
 		return nil
 	}
 	next := pki.Credentials{Cluster: c.Cluster, Key: c.Key, Cert: c.Cert, CAs: cas}
-	if self, ok := v.Node(m.id); !ours && ok && self.Status != fsm.NodeLeft {
+	if self, ok := v.Node(m.id); !certCurrent && ok && self.Status != fsm.NodeLeft {
 		if next.Cert, err = m.Sign(v, pki.Identity{Cluster: c.Cluster, Node: m.id}, c.Key.Public(), pki.NodeCertLifetime); err != nil {
 			return fmt.Errorf("renew the certificate: %w", err)
 		}
 	}
-	done, err := next.Complete()
+	complete, err := next.Complete()
 	if err != nil {
 		return err
 	}
-	m.live.Set(done) // before saving, so that a full disk does not keep a dropped CA trusted
-	if !ours {
-		m.log.Info("certificate renewed", "until", done.Cert.NotAfter)
+	m.live.Set(complete) // before saving, so that a full disk does not keep a dropped CA trusted
+	if !certCurrent {
+		m.log.Info("certificate renewed", "until", complete.Cert.NotAfter)
 	}
-	err = m.dir.SaveCredentials(done)
+	err = m.dir.SaveCredentials(complete)
 	m.unsaved = err != nil
 	return err
 }

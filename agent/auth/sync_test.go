@@ -18,7 +18,7 @@ import (
 // A certificate that has expired, or was issued by a clock that ran ahead, is renewed from the
 // local state before the node contacts another.
 func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
-	for name, away := range map[string]time.Duration{"expired": -pki.NodeCertLifetime - time.Hour, "not begun": 365 * 24 * time.Hour} {
+	for name, offset := range map[string]time.Duration{"expired": -pki.NodeCertLifetime - time.Hour, "not begun": 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestCluster(t)
@@ -30,7 +30,7 @@ func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
 					t.Fatal(err)
 				}
 				old := *c
-				if old.Cert, err = ca.Sign(pki.Identity{Cluster: c.Cluster, Node: "n1"}, c.Key.Public(), time.Now().Add(away), pki.NodeCertLifetime); err != nil {
+				if old.Cert, err = ca.Sign(pki.Identity{Cluster: c.Cluster, Node: "n1"}, c.Key.Public(), time.Now().Add(offset), pki.NodeCertLifetime); err != nil {
 					t.Fatal(err)
 				}
 				done, err := old.Complete()
@@ -50,11 +50,11 @@ func TestInvalidCertificateIsRenewedAtStart(t *testing.T) {
 					t.Fatal("the invalid certificate was accepted")
 				}
 				registry := prometheus.NewRegistry()
-				unmeasure, err := again.RegisterMetrics(registry)
+				unregister, err := again.RegisterMetrics(registry)
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer unmeasure()
+				defer unregister()
 				if got := readGauges(t, registry); got["orch_trust_certificate_end_seconds"] != done.Cert.NotAfter.Unix() || got["orch_trust_ca_end_seconds"] != done.CAs[0].NotAfter.Unix() {
 					t.Errorf("metrics: %v", got)
 				}
@@ -123,13 +123,13 @@ func TestKeysDoNotGoBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		n1, n2, late := r.addNode("n1"), r.addNode("n2"), r.addNode("n3")
-		none := func([][]byte) error { return nil }
+		ignoreGossip := func([][]byte) error { return nil }
 		var past []*fsm.State
 		do := func(c fsm.Command) {
 			past = append(past, r.store.View())
 			r.mustApply(c)
-			n1.syncKeys(time.Now(), none)
-			n2.syncKeys(time.Now(), none)
+			n1.syncKeys(time.Now(), ignoreGossip)
+			n2.syncKeys(time.Now(), ignoreGossip)
 		}
 		for range 2 {
 			time.Sleep(time.Minute)
@@ -144,12 +144,12 @@ func TestKeysDoNotGoBack(t *testing.T) {
 		}
 		for i, v := range past {
 			n1.state = func() *fsm.State { return v }
-			n1.syncKeys(time.Now(), none)
+			n1.syncKeys(time.Now(), ignoreGossip)
 			if err := errors.Join(handshake(n1, n2), handshake(n2, n1)); err != nil {
 				t.Fatalf("state %d: %v", i, err)
 			}
 		}
-		late.syncKeys(time.Now(), none)
+		late.syncKeys(time.Now(), ignoreGossip)
 		if err := handshake(late, n2); err != nil {
 			t.Errorf("a node that has seen only the last state: %v", err)
 		}

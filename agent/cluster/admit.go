@@ -34,41 +34,41 @@ type Admitter struct {
 
 // Admit adds a node to the state, from which the leader adds it to Raft, and then issues its
 // certificate.
-func (a *Admitter) Admit(ctx context.Context, q api.AdmitRequest, key string) (api.Admitted, error) {
-	public, err := a.checkJoinRequest(q, key)
+func (a *Admitter) Admit(ctx context.Context, req api.AdmitRequest, key string) (api.Admitted, error) {
+	public, err := a.checkJoinRequest(req, key)
 	if err != nil {
 		return api.Admitted{}, err
 	}
-	q.Node.Key = key
-	if _, err := a.proposer.Propose(ctx, fsm.Admit{Node: q.Node, Token: pki.SecretDigest(q.Secret)}); err != nil {
-		return api.Admitted{}, a.explainAddrInUse(ctx, q.Node, err)
+	req.Node.Key = key
+	if _, err := a.proposer.Propose(ctx, fsm.Admit{Node: req.Node, Token: pki.SecretDigest(req.Secret)}); err != nil {
+		return api.Admitted{}, a.explainAddrInUse(ctx, req.Node, err)
 	}
-	if err := a.quorum.removeVoterViaLeader(ctx, q.Node.ID); err != nil {
+	if err := a.quorum.removeVoterViaLeader(ctx, req.Node.ID); err != nil {
 		return api.Admitted{}, err
 	}
 	var v *fsm.State
 	err = a.views.WaitFor(ctx, func(now *fsm.State) bool {
-		x, ok := now.Node(q.Node.ID)
+		x, ok := now.Node(req.Node.ID)
 		v = now
 		return ok && x.Key == key
 	})
 	if err != nil {
-		return api.Admitted{}, fmt.Errorf("admit %s: %w", q.Node.ID, err)
+		return api.Admitted{}, fmt.Errorf("admit %s: %w", req.Node.ID, err)
 	}
-	a.log.Info("node admitted", "joiner", q.Node.ID, "addr", q.Node.RaftAddr)
-	return a.buildAdmission(v, q.Node.ID, public)
+	a.log.Info("node admitted", "joiner", req.Node.ID, "addr", req.Node.RaftAddr)
+	return a.buildAdmission(v, req.Node.ID, public)
 }
 
 // explainAddrInUse turns an address conflict into api.ErrUnreachable if none of the nodes that hold
 // the address responds. The joiner then retries, because the address is free once they are declared
 // dead.
-func (a *Admitter) explainAddrInUse(ctx context.Context, x fsm.Node, err error) error {
+func (a *Admitter) explainAddrInUse(ctx context.Context, joiner fsm.Node, err error) error {
 	if !errors.Is(err, fsm.ErrAddrInUse) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
-	for _, o := range a.views.Committed().AddressConflicts(x) {
+	for _, o := range a.views.Committed().AddressConflicts(joiner) {
 		if _, unreachable := a.peers.fetchReport(ctx, o.ID); unreachable == nil {
 			return err
 		}
@@ -78,30 +78,30 @@ func (a *Admitter) explainAddrInUse(ctx context.Context, x fsm.Node, err error) 
 
 // checkJoinRequest runs the checks that need no leader, so that guessing tokens costs the cluster
 // nothing. It returns the joiner's public key.
-func (a *Admitter) checkJoinRequest(q api.AdmitRequest, key string) (public any, err error) {
+func (a *Admitter) checkJoinRequest(req api.AdmitRequest, key string) (public any, err error) {
 	if a.identity.ClusterID() == "" {
 		return nil, fmt.Errorf("%w: run 'orchctl init' there, or give the address of a cluster member", api.ErrNotMember)
 	}
 	v := a.views.Committed()
-	if err := v.Trust.CheckAdmission(v, q.Node.ID, key, pki.SecretDigest(q.Secret), a.clock.Now()); err != nil {
+	if err := v.Trust.CheckAdmission(v, req.Node.ID, key, pki.SecretDigest(req.Secret), a.clock.Now()); err != nil {
 		return nil, err
 	}
-	public, digest, err := pki.ParseCSR(q.Request)
-	switch skew := time.Since(time.UnixMilli(q.Now)); { // certificates use the system clock, not the cluster's
+	public, digest, err := pki.ParseCSR(req.Request)
+	switch skew := time.Since(time.UnixMilli(req.Now)); { // certificates use the system clock, not the cluster's
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	case key == "" || digest != key:
 		return nil, fmt.Errorf("%w: the key in the request does not match the key of the connection", api.ErrBadRequest)
-	case !pki.ValidName(q.Node.ID):
-		return nil, fmt.Errorf("%w: node ID %q: use 1 to 63 lower-case letters, digits, dots and dashes (--node-id)", api.ErrBadRequest, q.Node.ID)
+	case !pki.ValidName(req.Node.ID):
+		return nil, fmt.Errorf("%w: node ID %q: use 1 to 63 lower-case letters, digits, dots and dashes (--node-id)", api.ErrBadRequest, req.Node.ID)
 	case skew.Abs() > pki.MaxSkew:
-		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again", api.ErrBadRequest, q.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
-	case q.Level < v.AtLevel():
+		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again", api.ErrBadRequest, req.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
+	case req.Level < v.AtLevel():
 		return nil, fmt.Errorf("%w: %s runs orchd %s, which supports state level %d, but the cluster is at level %d: install the release that the other nodes run (%s here), then join again",
-			api.ErrBadRequest, q.Node.ID, q.Node.Version, q.Level, v.AtLevel(), a.cfg.Version)
-	case q.Protocol < Protocol-1 || q.Protocol > Protocol+1:
+			api.ErrBadRequest, req.Node.ID, req.Node.Version, req.Level, v.AtLevel(), a.cfg.Version)
+	case req.Protocol < Protocol-1 || req.Protocol > Protocol+1:
 		return nil, fmt.Errorf("%w: %s (version %s) uses node protocol %d and this node (version %s) uses protocol %d, but they may differ by at most one: install a closer version there, or upgrade this cluster first",
-			api.ErrBadRequest, q.Node.ID, q.Node.Version, q.Protocol, a.cfg.Version, Protocol)
+			api.ErrBadRequest, req.Node.ID, req.Node.Version, req.Protocol, a.cfg.Version, Protocol)
 	}
 	return public, nil
 }
@@ -141,11 +141,11 @@ func (a *Admitter) JoinToken(context.Context) (api.JoinToken, error) {
 }
 
 // NewJoinToken replaces the join token and returns the new one.
-func (a *Admitter) NewJoinToken(ctx context.Context, o api.TokenRequest, by string) (api.JoinToken, error) {
+func (a *Admitter) NewJoinToken(ctx context.Context, req api.TokenRequest, by string) (api.JoinToken, error) {
 	if a.identity.ClusterID() == "" {
 		return api.JoinToken{}, fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
 	}
-	t, err := auth.NewJoinToken(a.views.View().Trust.Signer, a.auth.ClusterKey(), a.clock.Now()+o.TTLMS, o.Uses)
+	t, err := auth.NewJoinToken(a.views.View().Trust.Signer, a.auth.ClusterKey(), a.clock.Now()+req.TTLMS, req.Uses)
 	if err != nil {
 		return api.JoinToken{}, err
 	}

@@ -18,11 +18,11 @@ import (
 func TestJoinRequestsAreChecked(t *testing.T) {
 	n := newFounder(t, Config{Version: "v1.0", APIAddr: "10.0.0.1:7480"}).Admitter
 	n.clock.observe(time.Now().UnixMilli(), true, time.Now())
-	inherited, err := n.JoinToken(t.Context())
+	current, err := n.JoinToken(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, err := pki.ParseToken(inherited.Token)
+	token, err := pki.ParseToken(current.Token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestJoinRequestsAreChecked(t *testing.T) {
 	if _, err := n.checkJoinRequest(good(), digest); !errors.Is(err, api.ErrNotMember) {
 		t.Errorf("node not in a cluster: %v", err)
 	}
-	if strings.Contains(fmt.Sprint(n.checkJoinRequest(good(), digest)), inherited.Token[10:40]) {
+	if strings.Contains(fmt.Sprint(n.checkJoinRequest(good(), digest)), current.Token[10:40]) {
 		t.Error("an error shows the token")
 	}
 }

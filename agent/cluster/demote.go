@@ -35,11 +35,11 @@ func (q *Quorum) TakeVote(ctx context.Context, id string) error {
 	if leader, _ := q.views.Raft.Leader(); leader != q.views.Self || id == leader {
 		return fmt.Errorf("%w: node %s cannot remove voter %s; a different leader has to do that", api.ErrNoLeader, q.views.Self, id)
 	}
-	voters, why, err := q.checkVoters(ctx, q.views.Committed())
+	voters, unhealthy, err := q.checkVoters(ctx, q.views.Committed())
 	if err != nil {
 		return err
 	}
-	if lost := QuorumObstacle(voters, why, id); lost != "" {
+	if lost := QuorumObstacle(voters, unhealthy, id); lost != "" {
 		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first, check 'orchctl status', then run the command again", api.ErrBadRequest, id, lost)
 	}
 	q.log.Warn("removing Raft voter: the node is rejoining or being removed by force", "member", id)
@@ -49,15 +49,15 @@ func (q *Quorum) TakeVote(ctx context.Context, id string) error {
 // demoteVoter takes leadership and the vote from a live node before its key is revoked, so that the
 // others no longer depend on it. It does nothing if they would have no quorum without it.
 func (q *Quorum) demoteVoter(ctx context.Context, v *fsm.State, id string) error {
-	voters, why, err := q.checkVoters(ctx, v)
+	voters, unhealthy, err := q.checkVoters(ctx, v)
 	if err != nil {
 		return err
 	}
-	if lost := QuorumObstacle(voters, why, id); lost != "" {
+	if lost := QuorumObstacle(voters, unhealthy, id); lost != "" {
 		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first; if they are permanently lost, stop orchd on %s or disconnect it, then run 'orchctl recover' here", api.ErrBadRequest, id, lost, id)
 	}
 	if q.views.Leader() == id {
-		if err := q.forceStepDown(ctx, id, transferTarget(voters, why, id, q.views.Self)); err != nil {
+		if err := q.forceStepDown(ctx, id, transferTarget(voters, unhealthy, id, q.views.Self)); err != nil {
 			return fmt.Errorf("%w: node %s is the leader and does not step down (%w): stop orchd there or disconnect it; once 'orchctl status' shows another leader, run the command again", api.ErrBadRequest, id, err)
 		}
 	}
@@ -65,10 +65,10 @@ func (q *Quorum) demoteVoter(ctx context.Context, v *fsm.State, id string) error
 }
 
 // transferTarget picks the healthy voter to replace id as the leader, preferring this node.
-func transferTarget(voters []string, why map[string]string, id, self string) string {
+func transferTarget(voters []string, reasons map[string]string, id, self string) string {
 	best := ""
 	for _, m := range voters {
-		if _, unhealthy := why[m]; !unhealthy && m != id && (best == "" || m == self) {
+		if _, unhealthy := reasons[m]; !unhealthy && m != id && (best == "" || m == self) {
 			best = m
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // DrainNode marks a node as drained. The leader then moves its containers.
 func (l *Leaver) DrainNode(ctx context.Context, id string, within time.Duration, by string) error {
 	v := l.views.Committed()
-	x, ok := v.Node(id)
+	node, ok := v.Node(id)
 	if !ok {
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
 	}
@@ -23,7 +23,7 @@ func (l *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 		}
 	}
 	switch {
-	case x.Status == fsm.NodeDraining:
+	case node.Status == fsm.NodeDraining:
 		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress", api.ErrBadRequest, id)
 	case others == 0:
 		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first", api.ErrBadRequest, id)

@@ -18,17 +18,17 @@ import (
 func FuzzJoin(f *testing.F) {
 	store := fsm.NewStore()
 	sealKey := pki.NewSealKey()
-	begin, err := auth.NewCluster(sealKey, time.Now().UnixMilli(), "root on n1")
+	initCluster, err := auth.NewCluster(sealKey, time.Now().UnixMilli(), "root on n1")
 	if err != nil {
 		f.Fatal(err)
 	}
-	data, err := fsm.Encode(time.Now().UnixMilli(), begin)
+	data, err := fsm.Encode(time.Now().UnixMilli(), initCluster)
 	if err != nil {
 		f.Fatal(err)
 	}
 	store.Apply(1, 1, data)
 	n := newStoppedMember(f, Config{NodeID: "n1"}, store)
-	n.Identity.UpdateInMemory(func(at *datadir.Identity) { at.ClusterID = begin.ClusterID })
+	n.Identity.UpdateInMemory(func(at *datadir.Identity) { at.ClusterID = initCluster.ClusterID })
 	key, err := pki.NewKey()
 	if err != nil {
 		f.Fatal(err)
@@ -56,8 +56,8 @@ func FuzzJoin(f *testing.F) {
 		if json.Unmarshal(body, &q) != nil {
 			return
 		}
-		for _, shown := range []string{"", digest, q.Node.Key} {
-			if _, err := n.checkJoinRequest(q, shown); err == nil && pki.SecretDigest(q.Secret) != begin.Token.Digest {
+		for _, connKey := range []string{"", digest, q.Node.Key} {
+			if _, err := n.checkJoinRequest(q, connKey); err == nil && pki.SecretDigest(q.Secret) != initCluster.Token.Digest {
 				t.Fatalf("%s was accepted", body)
 			}
 		}

@@ -31,7 +31,7 @@ type Joiner struct {
 // becomeMember saves the keys first and the identity last, so that a node with an identity has its
 // keys.
 func (j *Joiner) becomeMember(c pki.Credentials, clusterKey []byte, gossip [][]byte, id datadir.Identity) error {
-	done, err := c.Complete()
+	complete, err := c.Complete()
 	if err != nil {
 		return err
 	}
@@ -41,10 +41,10 @@ func (j *Joiner) becomeMember(c pki.Credentials, clusterKey []byte, gossip [][]b
 	if err := j.identity.Dir.SaveGossipKeys(gossip); err != nil {
 		return err
 	}
-	if err := j.identity.Dir.SaveCredentials(done); err != nil {
+	if err := j.identity.Dir.SaveCredentials(complete); err != nil {
 		return err
 	}
-	j.auth.SetCredentials(done, clusterKey, gossip)
+	j.auth.SetCredentials(complete, clusterKey, gossip)
 	return j.identity.Save(id)
 }
 
@@ -74,10 +74,10 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 
 // waitForAdmission retries while an unreachable node holds this node's address. A machine that is
 // reinstalled under a new name may be back before the cluster has declared the old node dead.
-func (j *Joiner) waitForAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
+func (j *Joiner) waitForAdmission(ctx context.Context, addr string, token pki.Token) (api.Admitted, error) {
 	var addrInUse error
 	for {
-		a, err := j.requestAdmission(ctx, addr, t)
+		a, err := j.requestAdmission(ctx, addr, token)
 		var rejection *api.Error // sent by the cluster; an unreachable cluster is not retried
 		switch {
 		case errors.As(err, &rejection) && errors.Is(rejection, api.ErrUnreachable):
@@ -103,7 +103,7 @@ const admissionRetryInterval = 500 * time.Millisecond
 
 // requestAdmission presents the token to the cluster whose CA it pins, and saves the credentials
 // that it gets.
-func (j *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token) (api.Admitted, error) {
+func (j *Joiner) requestAdmission(ctx context.Context, addr string, token pki.Token) (api.Admitted, error) {
 	key, err := j.identity.Dir.NodeKey()
 	if err != nil {
 		return api.Admitted{}, err
@@ -112,7 +112,7 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 	if err != nil {
 		return api.Admitted{}, err
 	}
-	tls, err := pki.JoinTLSConfig(key, t.CA, time.Now)
+	tlsConfig, err := pki.JoinTLSConfig(key, token.CA, time.Now)
 	if err != nil {
 		return api.Admitted{}, err
 	}
@@ -120,14 +120,14 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 	c := api.NewClient(addr, &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, joinDialTimeout)
 		defer cancel()
-		return conns.Dial(ctx, addr, tls)
+		return conns.Dial(ctx, addr, tlsConfig)
 	}})
 	defer c.Close()
-	q := api.AdmitRequest{Node: j.cfg.nodeRecord(j.auth.KeyDigest()), Secret: t.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: Protocol}
-	if q.Node.Key, err = pki.KeyDigest(key.Public()); err != nil {
+	req := api.AdmitRequest{Node: j.cfg.nodeRecord(j.auth.KeyDigest()), Secret: token.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: Protocol}
+	if req.Node.Key, err = pki.KeyDigest(key.Public()); err != nil {
 		return api.Admitted{}, err
 	}
-	a, err := c.Admit(ctx, q)
+	a, err := c.Admit(ctx, req)
 	if err != nil {
 		return a, err
 	}
@@ -158,18 +158,18 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, t pki.Token)
 // it off, and would tell clients that there are no services. Replication starts as soon as the
 // credentials are in use, so the state is fetched first.
 func (j *Joiner) fetchInitialState(ctx context.Context, creds pki.Credentials, a api.Admitted) error {
-	done, err := creds.Complete()
+	complete, err := creds.Complete()
 	if err != nil {
 		return err
 	}
-	t := auth.NewManager(j.cfg.NodeID, j.identity.Dir, func() *fsm.State { return new(fsm.State) }, j.log)
-	t.SetCredentials(done, nil, nil)
-	now, err := waitForLeaderState(ctx, t, j.cfg.NodeID, a.Nodes, a.ClusterID)
+	keys := auth.NewManager(j.cfg.NodeID, j.identity.Dir, func() *fsm.State { return new(fsm.State) }, j.log)
+	keys.SetCredentials(complete, nil, nil)
+	current, err := waitForLeaderState(ctx, keys, j.cfg.NodeID, a.Nodes, a.ClusterID)
 	if err != nil {
 		return err
 	}
-	j.views.relayed.Store(now)
-	return j.identity.Dir.SaveView(now.view) // in case the process exits before its log has caught up
+	j.views.relayed.Store(current)
+	return j.identity.Dir.SaveView(current.view) // in case the process exits before its log has caught up
 }
 
 // joinDialTimeout suits any network, and a user who is waiting.

@@ -35,8 +35,8 @@ type Leaver struct {
 
 // WaitUntilRemoved waits until this node has left the cluster or was removed, and then stops it.
 func (l *Leaver) WaitUntilRemoved(ctx context.Context) error {
-	changed, end := l.views.Store.Subscribe()
-	defer end()
+	changed, unsubscribe := l.views.Store.Subscribe()
+	defer unsubscribe()
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
@@ -121,9 +121,9 @@ func (l *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
 }
 
 // hasNodeWithStatus reports whether the list has the node with a matching status.
-func hasNodeWithStatus(nodes []api.NodeInfo, id string, is func(fsm.NodeStatus) bool) bool {
+func hasNodeWithStatus(nodes []api.NodeInfo, id string, matches func(fsm.NodeStatus) bool) bool {
 	for _, x := range nodes {
-		if x.ID == id && is(x.Status) {
+		if x.ID == id && matches(x.Status) {
 			return true
 		}
 	}
@@ -147,11 +147,11 @@ func (l *Leaver) Leave(ctx context.Context, by string) error {
 	if others == 0 {
 		return fmt.Errorf("%w: no other node is alive to take over its containers: start or join one first", api.ErrBadRequest)
 	}
-	voters, why, err := l.quorum.checkVoters(ctx, v)
+	voters, unhealthy, err := l.quorum.checkVoters(ctx, v)
 	if err != nil {
 		return err
 	}
-	if lost := QuorumObstacle(voters, why, self.ID); lost != "" {
+	if lost := QuorumObstacle(voters, unhealthy, self.ID); lost != "" {
 		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave", api.ErrBadRequest, lost)
 	}
 	_, err = l.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by})

@@ -31,8 +31,8 @@ type Peers struct {
 // responds.
 const peerDialTimeout = 500 * time.Millisecond
 
-func newPeers(v *Views, t *auth.Manager, c *Clock, own func() api.Report) *Peers {
-	p := &Peers{views: v, auth: t, clock: c, localReport: own, clients: map[string]*api.Client{}}
+func newPeers(v *Views, keys *auth.Manager, c *Clock, localReport func() api.Report) *Peers {
+	p := &Peers{views: v, auth: keys, clock: c, localReport: localReport, clients: map[string]*api.Client{}}
 	p.transport = &http.Transport{DialContext: p.dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second}
 	return p
 }

@@ -15,10 +15,10 @@ const propagationTimeout = time.Second
 // waitForAllNodes waits until this node's state meets the condition and every reachable node has
 // caught up, so that a credential that is returned afterwards works on all nodes.
 func (p *Proposer) waitForAllNodes(ctx context.Context, condition func(*fsm.State) bool) {
-	until, cancel := context.WithTimeout(ctx, propagationTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
-	if p.views.WaitFor(until, condition) == nil {
-		p.Unconfirmed(until)
+	if p.views.WaitFor(timeoutCtx, condition) == nil {
+		p.Unconfirmed(timeoutCtx)
 	}
 }
 

@@ -25,7 +25,7 @@ type Quorum struct {
 const voterCheckTimeout = time.Second
 
 // checkVoters calls UnhealthyVoters with fresh reports.
-func (q *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string, why map[string]string, err error) {
+func (q *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string, unhealthy map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, voterCheckTimeout)
 	defer cancel()
 	return q.UnhealthyVoters(v, q.peers.fetchReports(ctx, v))
@@ -34,11 +34,11 @@ func (q *Quorum) checkVoters(ctx context.Context, v *fsm.State) (voters []string
 // UnhealthyVoters returns all voters, and a reason for each that cannot acknowledge entries. It
 // uses their reports and, on the leader, its heartbeats; the leader's node reconciler also uses
 // history. A voter that sees no leader counts as unhealthy only if there is one.
-func (q *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (voters []string, why map[string]string, err error) {
-	why = map[string]string{}
+func (q *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (voters []string, unhealthy map[string]string, err error) {
+	unhealthy = map[string]string{}
 	members, err := q.views.Raft.Members()
 	if err != nil {
-		return nil, why, err
+		return nil, unhealthy, err
 	}
 	hasLeader, failedHeartbeats := q.views.Leader() != "", q.views.Raft.Silent()
 	for _, m := range members {
@@ -51,23 +51,23 @@ func (q *Quorum) UnhealthyVoters(v *fsm.State, reports map[string]api.Report) (v
 		_, heartbeatFails := failedHeartbeats[m.ID]
 		switch {
 		case !ok || x.Status == fsm.NodeDead || x.Status == fsm.NodeLeft:
-			why[m.ID] = "is " + cmp.Or(string(x.Status), "not a member")
+			unhealthy[m.ID] = "is " + cmp.Or(string(x.Status), "not a member")
 		case !responded:
-			why[m.ID] = "does not respond"
+			unhealthy[m.ID] = "does not respond"
 		case r.Fenced:
-			why[m.ID] = "is fenced (its disk is not writable)"
+			unhealthy[m.ID] = "is fenced (its disk is not writable)"
 		case heartbeatFails, r.NoLeader && hasLeader:
-			why[m.ID] = "has no contact with the leader (is its Raft port, 7481, open?)"
+			unhealthy[m.ID] = "has no contact with the leader (is its Raft port, 7481, open?)"
 		}
 	}
-	return voters, why, nil
+	return voters, unhealthy, nil
 }
 
 // CountVotes counts the healthy voters, and how many more can fail without losing quorum.
-func CountVotes(voters []string, why map[string]string) api.Votes {
+func CountVotes(voters []string, reasons map[string]string) api.Votes {
 	v := api.Votes{All: len(voters)}
 	for _, m := range voters {
-		if _, unhealthy := why[m]; !unhealthy {
+		if _, unhealthy := reasons[m]; !unhealthy {
 			v.Able++
 		}
 	}
@@ -79,21 +79,21 @@ func CountVotes(voters []string, why map[string]string) api.Votes {
 
 // QuorumObstacle lists the unhealthy voters if the voters other than id have no quorum, and returns
 // "" otherwise.
-func QuorumObstacle(voters []string, why map[string]string, id string) string {
-	all, able := 0, 0
+func QuorumObstacle(voters []string, reasons map[string]string, id string) string {
+	all, healthy := 0, 0
 	var lost []string
 	for _, m := range voters {
 		if m == id {
 			continue
 		}
 		all++
-		if reason, unhealthy := why[m]; unhealthy {
+		if reason, unhealthy := reasons[m]; unhealthy {
 			lost = append(lost, fmt.Sprintf("%s %s", m, reason))
 		} else {
-			able++
+			healthy++
 		}
 	}
-	if all == 0 || fsm.Majority(able, all) {
+	if all == 0 || fsm.Majority(healthy, all) {
 		return ""
 	}
 	return strings.Join(lost, ", ")

@@ -35,7 +35,7 @@ func newTestQuorum(t *testing.T) *testQuorum {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := []fsm.Command{fsm.InitCluster{ClusterID: "c"}}
+	commands := []fsm.Command{fsm.InitCluster{ClusterID: "c"}}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := newStoppedMember(t, Config{NodeID: id}, fsm.NewStore())
 		if n.Raft, err = consensus.Open(consensus.Config{ID: id, Addr: "127.0.0.1:0", Dir: filepath.Join(testutil.TempDir(t), id), Timings: timings}, fsm.NewStore()); err != nil {
@@ -46,11 +46,11 @@ func newTestQuorum(t *testing.T) *testQuorum {
 		n.Peers.localReport = func() api.Report { return api.Report{Node: id} }
 		n.Peers.transport.DialContext = (&net.Dialer{}).DialContext
 		t.Cleanup(n.Peers.Close)
-		table = append(table, fsm.PutNode{Node: fsm.Node{ID: id, RaftAddr: n.Raft.Addr(), APIAddr: q.serveReports(id)}})
+		commands = append(commands, fsm.PutNode{Node: fsm.Node{ID: id, RaftAddr: n.Raft.Addr(), APIAddr: q.serveReports(id)}})
 		q.nodes = append(q.nodes, n)
 	}
 	for _, n := range q.nodes {
-		for i, c := range table {
+		for i, c := range commands {
 			applyCommand(t, n.Store, uint64(i+1), c)
 		}
 	}
@@ -100,13 +100,13 @@ func (q *testQuorum) setReport(r api.Report) {
 
 // checkVoterKept checks that the leader refuses to remove a voter for this reason, and can still
 // commit.
-func (q *testQuorum) checkVoterKept(id, why string) {
+func (q *testQuorum) checkVoterKept(id, reason string) {
 	q.t.Helper()
 	ctx, cancel := context.WithTimeout(q.t.Context(), testTimeout)
 	defer cancel()
 	err := q.nodes[0].TakeVote(ctx, id)
-	if !errors.Is(err, api.ErrBadRequest) || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "start or repair") {
-		q.t.Errorf("%v, want %q", err, why)
+	if !errors.Is(err, api.ErrBadRequest) || !strings.Contains(err.Error(), reason) || !strings.Contains(err.Error(), "start or repair") {
+		q.t.Errorf("%v, want %q", err, reason)
 	}
 	if err := q.nodes[0].Raft.Barrier(ctx); err != nil {
 		q.t.Errorf("the quorum is lost: %v", err)
@@ -155,21 +155,21 @@ func TestVoterCutOffFromLeaderIsUnhealthy(t *testing.T) {
 	q := newTestQuorum(t)
 	one, three := q.nodes[0], q.nodes[2]
 	reports := map[string]api.Report{"n1": {Node: "n1"}, "n2": {Node: "n2", NoLeader: true}, "n3": {Node: "n3"}}
-	voters, why, err := three.UnhealthyVoters(three.Store.View(), reports)
-	if err != nil || len(voters) != 3 || len(why) != 1 || !strings.Contains(why["n2"], "7481") {
-		t.Fatalf("%v, %v, %v", voters, why, err)
+	voters, unhealthy, err := three.UnhealthyVoters(three.Store.View(), reports)
+	if err != nil || len(voters) != 3 || len(unhealthy) != 1 || !strings.Contains(unhealthy["n2"], "7481") {
+		t.Fatalf("%v, %v, %v", voters, unhealthy, err)
 	}
-	if lost := QuorumObstacle(voters, why, "n1"); !strings.Contains(lost, "n2 has no contact with the leader") {
+	if lost := QuorumObstacle(voters, unhealthy, "n1"); !strings.Contains(lost, "n2 has no contact with the leader") {
 		t.Errorf("QuorumObstacle without the leader = %q, want n2", lost)
 	}
-	if to := transferTarget(voters, why, "n1", "n2"); to != "n3" {
+	if to := transferTarget(voters, unhealthy, "n1", "n2"); to != "n3" {
 		t.Errorf("transferTarget on n2 = %q, want n3", to)
 	}
 	closeLog(t, one.Raft)
 	closeLog(t, q.nodes[1].Raft)
 	testutil.WaitFor(q.t, "there is no leader", func() bool { return three.Leader() == "" })
 	reports["n3"] = api.Report{Node: "n3", NoLeader: true}
-	if _, why, err := three.UnhealthyVoters(three.Store.View(), reports); err != nil || len(why) != 0 {
-		t.Errorf("without a leader: unhealthy = %v, %v; want none", why, err)
+	if _, unhealthy, err := three.UnhealthyVoters(three.Store.View(), reports); err != nil || len(unhealthy) != 0 {
+		t.Errorf("without a leader: unhealthy = %v, %v; want none", unhealthy, err)
 	}
 }

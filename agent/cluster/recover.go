@@ -38,30 +38,30 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 		return api.Recovery{}, fmt.Errorf("%w: there is nothing to recover", api.ErrNotMember)
 	}
 	v := r.views.View()
-	p := api.Recovery{ClusterID: me.ClusterID, Node: me.NodeID, Epoch: me.Epoch, Services: len(v.Services), Rows: len(v.Containers), Members: []api.Survivor{}}
-	p.Leader, _ = r.views.Raft.Leader()
-	p.Holds = r.logPosition()
+	plan := api.Recovery{ClusterID: me.ClusterID, Node: me.NodeID, Epoch: me.Epoch, Services: len(v.Services), Rows: len(v.Containers), Members: []api.Survivor{}}
+	plan.Leader, _ = r.views.Raft.Leader()
+	plan.Holds = r.logPosition()
 	members, err := r.views.Raft.Members()
 	if err != nil {
-		return p, err
+		return plan, err
 	}
 	for _, m := range members {
 		if m.ID != me.NodeID {
-			p.Members = append(p.Members, api.Survivor{ID: m.ID, Addr: m.Addr, Voter: m.Voter})
+			plan.Members = append(plan.Members, api.Survivor{ID: m.ID, Addr: m.Addr, Voter: m.Voter})
 		}
 	}
-	rejectedBy := r.querySurvivors(ctx, p.Members)
+	rejectedBy := r.querySurvivors(ctx, plan.Members)
 	self := slices.IndexFunc(members, func(m consensus.Member) bool { return m.ID == me.NodeID })
 	switch {
 	case rejectedBy != "":
-		p.Refused = fmt.Sprintf("node %s reports that this node has left, so the cluster continues without it: move the data directory away and join again", rejectedBy)
+		plan.Refused = fmt.Sprintf("node %s reports that this node has left, so the cluster continues without it: move the data directory away and join again", rejectedBy)
 	default:
-		p.Refused = recoveryObstacle(p, r.views.Raft.Fenced(), self >= 0 && members[self].Voter)
+		plan.Refused = recoveryObstacle(plan, r.views.Raft.Fenced(), self >= 0 && members[self].Voter)
 	}
-	if self < 0 && p.Refused == "" {
-		p.Refused = "this node is not in its own Raft configuration: recover a node that is, and this one will be added again"
+	if self < 0 && plan.Refused == "" {
+		plan.Refused = "this node is not in its own Raft configuration: recover a node that is, and this one will be added again"
 	}
-	return p, nil
+	return plan, nil
 }
 
 func (r *Recoverer) logPosition() api.LogPosition {
@@ -99,20 +99,20 @@ func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) 
 
 // recoveryObstacle returns why the cluster must not be recovered from this node, or "". fenced
 // means that this node's disk rejects writes.
-func recoveryObstacle(p api.Recovery, fenced, isVoter bool) string {
+func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 	switch {
-	case p.Leader != "":
-		return fmt.Sprintf("node %s is the leader: the cluster has a quorum and needs no recovery", p.Leader)
+	case plan.Leader != "":
+		return fmt.Sprintf("node %s is the leader: the cluster has a quorum and needs no recovery", plan.Leader)
 	case fenced:
-		return fmt.Sprintf("the disk of node %s is not writable (see 'orchctl status' there): free space on it or repair it, then run 'orchctl recover' again", p.Node)
+		return fmt.Sprintf("the disk of node %s is not writable (see 'orchctl status' there): free space on it or repair it, then run 'orchctl recover' again", plan.Node)
 	}
 	voters, responding := 0, 0
 	if isVoter {
 		voters, responding = 1, 1
 	}
-	best := p.Holds
-	where, follower := p.Node, api.Survivor{}
-	for _, m := range p.Members {
+	best := plan.Holds
+	bestNode, follower := plan.Node, api.Survivor{}
+	for _, m := range plan.Members {
 		if m.Voter {
 			voters++
 			if m.Answers {
@@ -120,9 +120,9 @@ func recoveryObstacle(p api.Recovery, fenced, isVoter bool) string {
 			}
 		}
 		if m.Answers && best.Less(m.Holds) {
-			best, where = m.Holds, m.ID
+			best, bestNode = m.Holds, m.ID
 		}
-		if m.Answers && m.Leader != "" && m.Leader != p.Node { // a member that still follows this node has only not noticed the failure
+		if m.Answers && m.Leader != "" && m.Leader != plan.Node { // a member that still follows this node has only not noticed the failure
 			follower = m
 		}
 	}
@@ -131,8 +131,8 @@ func recoveryObstacle(p api.Recovery, fenced, isVoter bool) string {
 		return fmt.Sprintf("%d of %d voters respond, which is a quorum, so they can elect a leader; 'orchctl status' on each shows what prevents that", responding, voters)
 	case follower.ID != "":
 		return fmt.Sprintf("node %s follows the leader %s, so the cluster may have a quorum that this node cannot reach; if node %s failed only a moment ago, run 'orchctl recover' again", follower.ID, follower.Leader, follower.Leader)
-	case where != p.Node:
-		return fmt.Sprintf("node %s has a newer log (term %d, index %d): run 'orchctl recover' there", where, best.Term, best.Index)
+	case bestNode != plan.Node:
+		return fmt.Sprintf("node %s has a newer log (term %d, index %d): run 'orchctl recover' there", bestNode, best.Term, best.Index)
 	}
 	return ""
 }
@@ -147,62 +147,62 @@ const recordTimeout = 20 * time.Second
 // is interrupted before that, nothing has changed, and the old cluster continues if its majority
 // returns. If it is interrupted afterwards, this node is the cluster, and announces that at its
 // next start at the latest.
-func (r *Recoverer) Recover(ctx context.Context, o api.RecoverRequest, by string) (api.Recovery, error) {
+func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by string) (api.Recovery, error) {
 	r.identity.Transition.Lock()
 	defer r.identity.Transition.Unlock()
-	p, err := r.Recovery(ctx)
+	plan, err := r.Recovery(ctx)
 	switch {
 	case err != nil:
-		return p, err
+		return plan, err
 	case ctx.Err() != nil: // members that could not be queried in time are not lost
-		return p, fmt.Errorf("nothing was recovered: %w", context.Cause(ctx))
-	case p.Refused != "":
-		return p, fmt.Errorf("%w: %s", api.ErrBadRequest, p.Refused)
-	case o.ClusterID != p.ClusterID || o.Term != p.Holds.Term || o.Index != p.Holds.Index:
-		return p, fmt.Errorf("%w: cluster %s, term %d, index %d does not match this node (cluster %s, term %d, index %d): run 'orchctl recover' again",
-			api.ErrBadRequest, o.ClusterID, o.Term, o.Index, p.ClusterID, p.Holds.Term, p.Holds.Index)
+		return plan, fmt.Errorf("nothing was recovered: %w", context.Cause(ctx))
+	case plan.Refused != "":
+		return plan, fmt.Errorf("%w: %s", api.ErrBadRequest, plan.Refused)
+	case req.ClusterID != plan.ClusterID || req.Term != plan.Holds.Term || req.Index != plan.Holds.Index:
+		return plan, fmt.Errorf("%w: cluster %s, term %d, index %d does not match this node (cluster %s, term %d, index %d): run 'orchctl recover' again",
+			api.ErrBadRequest, req.ClusterID, req.Term, req.Index, plan.ClusterID, plan.Holds.Term, plan.Holds.Index)
 	}
 	ctx, cancel := r.detachContext(ctx)
 	defer cancel()
-	p.Epoch = nextEpoch(p.Epoch, r.clock.Now())
-	const next = "nothing was changed, and the cluster continues as before if a majority returns: fix this, then run 'orchctl recover' again"
-	if err := r.identity.Update(func(id *datadir.Identity) { id.Recovering = p.Epoch }); err != nil {
-		return p, fmt.Errorf("%w; %s", err, next)
+	plan.Epoch = nextEpoch(plan.Epoch, r.clock.Now())
+	const advice = "nothing was changed, and the cluster continues as before if a majority returns: fix this, then run 'orchctl recover' again"
+	if err := r.identity.Update(func(id *datadir.Identity) { id.Recovering = plan.Epoch }); err != nil {
+		return plan, fmt.Errorf("%w; %s", err, advice)
 	}
-	r.log.Warn("recovering the cluster from this node alone", "cluster", p.ClusterID, "term", p.Holds.Term, "index", p.Holds.Index, "epoch", p.Epoch)
+	r.log.Warn("recovering the cluster from this node alone", "cluster", plan.ClusterID, "term", plan.Holds.Term, "index", plan.Holds.Index, "epoch", plan.Epoch)
 	recovered := false
 	err = r.views.Raft.Recover(ctx, fsm.NewStore(), func() {
 		recovered = true
-		r.commitEpoch(p.Epoch)
+		r.commitEpoch(plan.Epoch)
 		// This must happen before there is a leader that could make them voters.
-		r.makeSurvivorsFollow(ctx, p)
+		r.makeSurvivorsFollow(ctx, plan)
 	})
 	if !recovered {
-		if left := r.identity.Update(func(id *datadir.Identity) { id.Recovering = 0 }); left != nil {
-			r.log.Warn("failed to clear the marker of an aborted recovery; the next start clears it", "reason", left)
+		if clearErr := r.identity.Update(func(id *datadir.Identity) { id.Recovering = 0 }); clearErr != nil {
+			r.log.Warn("failed to clear the marker of an aborted recovery; the next start clears it", "reason", clearErr)
 		}
-		return p, fmt.Errorf("%w; %s", err, next)
+		return plan, fmt.Errorf("%w; %s", err, advice)
 	}
-	r.gossip.announceEpoch(p.Epoch)
-	return p, r.recordRecovery(ctx, p, by, err)
+	r.gossip.announceEpoch(plan.Epoch)
+	return plan, r.recordRecovery(ctx, plan, by, err)
 }
 
 // recordRecovery writes the recovery and the lost nodes to the state. err is an earlier error to
 // include.
-func (r *Recoverer) recordRecovery(ctx context.Context, p api.Recovery, by string, err error) error {
+func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by string, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	var lost []string
-	for _, m := range p.Members {
+	for _, m := range plan.Members {
 		if !m.Answers {
 			lost = append(lost, m.ID)
 			err = errors.Join(err, r.markLeft(ctx, m.ID))
 		}
 	}
-	what := fmt.Sprintf("recovered on %s from term %d, index %d; left behind: %s", p.Node, p.Holds.Term, p.Holds.Index, strings.Join(lost, ", "))
-	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{ID: fmt.Sprintf("recover-%d", p.Epoch), What: "cluster-recovered", Node: p.Node, Reason: what, By: by}))
+	reason := fmt.Sprintf("recovered on %s from term %d, index %d; left behind: %s", plan.Node, plan.Holds.Term, plan.Holds.Index, strings.Join(lost, ", "))
+	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{ID: fmt.Sprintf("recover-%d", plan.Epoch), What: "cluster-recovered", Node: plan.Node, Reason: reason, By: by}))
 	if err != nil {
-		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl remove'", p.Node, err)
+		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl remove'", plan.Node, err)
 	}
 	return nil
 }
@@ -273,23 +273,23 @@ const (
 )
 
 // makeSurvivorsFollow asks all survivors concurrently. One that does not follow counts as lost.
-func (r *Recoverer) makeSurvivorsFollow(ctx context.Context, p api.Recovery) {
+func (r *Recoverer) makeSurvivorsFollow(ctx context.Context, plan api.Recovery) {
 	var wg sync.WaitGroup
-	for i := range p.Members {
-		m := &p.Members[i]
+	for i := range plan.Members {
+		m := &plan.Members[i]
 		wg.Go(func() {
-			m.Answers = m.Answers && r.requestFollow(ctx, m.ID, api.FollowRequest{ClusterID: p.ClusterID, Node: p.Node, Epoch: p.Epoch})
+			m.Answers = m.Answers && r.requestFollow(ctx, m.ID, api.FollowRequest{ClusterID: plan.ClusterID, Node: plan.Node, Epoch: plan.Epoch})
 		})
 	}
 	wg.Wait()
 }
 
-func (r *Recoverer) requestFollow(ctx context.Context, id string, o api.FollowRequest) bool {
+func (r *Recoverer) requestFollow(ctx context.Context, id string, req api.FollowRequest) bool {
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
 	c, err := r.peers.Client(id)
 	for try := 0; c != nil && try < followAttempts; try++ {
-		if err = c.Follow(ctx, o); err == nil {
+		if err = c.Follow(ctx, req); err == nil {
 			return true
 		}
 	}

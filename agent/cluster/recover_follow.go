@@ -10,32 +10,32 @@ import (
 
 // Follow makes this node follow a recovered one. It sets its own log aside, because that may have
 // entries that the recovered log lacks.
-func (r *Recoverer) Follow(ctx context.Context, o api.FollowRequest) error {
+func (r *Recoverer) Follow(ctx context.Context, req api.FollowRequest) error {
 	r.identity.Transition.Lock()
 	defer r.identity.Transition.Unlock()
 	me := r.identity.Get()
 	switch leader, _ := r.views.Raft.Leader(); {
 	case ctx.Err() != nil: // the caller has given up on this node
 		return context.Cause(ctx)
-	case o.ClusterID != me.ClusterID:
-		return fmt.Errorf("%w: this node is in cluster %q, not in %q", api.ErrBadRequest, me.ClusterID, o.ClusterID)
-	case o.Epoch == me.Epoch:
+	case req.ClusterID != me.ClusterID:
+		return fmt.Errorf("%w: this node is in cluster %q, not in %q", api.ErrBadRequest, me.ClusterID, req.ClusterID)
+	case req.Epoch == me.Epoch:
 		return nil // already following
-	case o.Epoch < me.Epoch:
-		return fmt.Errorf("%w: this node belongs to a later recovery of the cluster than node %s: 'orchctl status' here shows the leader", api.ErrBadRequest, o.Node)
-	case leader != "" && leader != o.Node: // the caller is no longer the leader, or it would not ask
+	case req.Epoch < me.Epoch:
+		return fmt.Errorf("%w: this node belongs to a later recovery of the cluster than node %s: 'orchctl status' here shows the leader", api.ErrBadRequest, req.Node)
+	case leader != "" && leader != req.Node: // the caller is no longer the leader, or it would not ask
 		return fmt.Errorf("%w: node %s is the leader here: the cluster has a quorum and needs no recovery", api.ErrBadRequest, leader)
 	}
 	r.views.relayed.Store(nil)
-	aside, err := r.views.Raft.ResetLog(ctx)
+	backupDir, err := r.views.Raft.ResetLog(ctx)
 	if err != nil {
 		return err
 	}
-	r.log.Warn("following a recovered cluster; the log was set aside", "recovered", o.Node, "epoch", o.Epoch, "folder", aside)
-	if err := r.identity.SetEpoch(o.Epoch); err != nil {
+	r.log.Warn("following a recovered cluster; the log was set aside", "recovered", req.Node, "epoch", req.Epoch, "folder", backupDir)
+	if err := r.identity.SetEpoch(req.Epoch); err != nil {
 		return err
 	}
-	r.gossip.announceEpoch(o.Epoch)
+	r.gossip.announceEpoch(req.Epoch)
 	return nil
 }
 

@@ -98,12 +98,12 @@ func (m *stoppedMember) loseQuorum(t *testing.T) {
 	if err := m.Raft.AddVoter(ctx, "n2", "127.0.0.1:3"); err != nil && !errors.Is(err, consensus.ErrUnknown) {
 		t.Fatal(err)
 	}
-	testutil.WaitFor(t, "the node has lost leadership", func() bool { return m.recoverOrder(t).Index != 0 })
+	testutil.WaitFor(t, "the node has lost leadership", func() bool { return m.recoverRequest(t).Index != 0 })
 }
 
-// recoverOrder returns the request to recover the current log, or a zero one if that is not
+// recoverRequest returns the request to recover the current log, or a zero one if that is not
 // allowed.
-func (m *stoppedMember) recoverOrder(t *testing.T) api.RecoverRequest {
+func (m *stoppedMember) recoverRequest(t *testing.T) api.RecoverRequest {
 	t.Helper()
 	p, err := m.Recovery(t.Context())
 	if err != nil {
@@ -131,7 +131,7 @@ func TestInterruptedRecovery(t *testing.T) {
 	n.loseQuorum(t)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := n.Recover(gone, n.recoverOrder(t), "ann"); !errors.Is(err, context.Canceled) {
+	if _, err := n.Recover(gone, n.recoverRequest(t), "ann"); !errors.Is(err, context.Canceled) {
 		t.Errorf("with a cancelled request: %v", err)
 	}
 	n.checkEpoch(t, 0)
@@ -140,7 +140,7 @@ func TestInterruptedRecovery(t *testing.T) {
 	if err := errors.Join(os.Rename(snapshots, snapshots+"-kept"), os.WriteFile(snapshots, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Recover(t.Context(), n.recoverOrder(t), "ann"); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+	if _, err := n.Recover(t.Context(), n.recoverRequest(t), "ann"); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
 		t.Errorf("no snapshot can be written: %v", err)
 	}
 	n.checkEpoch(t, 0)
@@ -154,19 +154,19 @@ func TestInterruptedRecovery(t *testing.T) {
 	}
 	n.checkEpoch(t, 0)
 
-	asks, hangsUp := context.WithCancel(t.Context())
-	defer hangsUp()
+	request, cancelRequest := context.WithCancel(t.Context())
+	defer cancelRequest()
 	go func() {
 		for tick := time.Tick(time.Millisecond); ; <-tick {
-			if id, _, err := n.Identity.Dir.ReadIdentity("n1"); err != nil || id.Epoch > 0 || asks.Err() != nil {
-				hangsUp()
+			if id, _, err := n.Identity.Dir.ReadIdentity("n1"); err != nil || id.Epoch > 0 || request.Err() != nil {
+				cancelRequest()
 				return
 			}
 		}
 	}()
-	p, err := n.Recover(asks, n.recoverOrder(t), "ann")
-	if err != nil || asks.Err() == nil {
-		t.Fatalf("%v; hung up: %v", err, asks.Err())
+	p, err := n.Recover(request, n.recoverRequest(t), "ann")
+	if err != nil || request.Err() == nil {
+		t.Fatalf("%v; hung up: %v", err, request.Err())
 	}
 	n.checkEpoch(t, p.Epoch)
 	v := n.Store.View()
@@ -215,16 +215,16 @@ func TestSurvivorIsExcludedUntilItFollows(t *testing.T) {
 		return n.Follow(ctx, api.FollowRequest{ClusterID: n.Identity.ClusterID(), Node: "n2", Epoch: epoch})
 	}
 	n.Identity.Transition.Lock()
-	if aside := n.applyEpoch(0, "n3", 5); aside != 0 || excluded() {
-		t.Errorf("while switching: excluded by epoch %d", aside)
+	if excludedBy := n.applyEpoch(0, "n3", 5); excludedBy != 0 || excluded() {
+		t.Errorf("while switching: excluded by epoch %d", excludedBy)
 	}
 	n.Identity.Transition.Unlock()
-	aside := n.applyEpoch(0, "n3", 5)
-	if aside != 5 || !excluded() || !n.Identity.Excluded.Load() {
-		t.Errorf("left behind: excluded by epoch %d", aside)
+	excludedBy := n.applyEpoch(0, "n3", 5)
+	if excludedBy != 5 || !excluded() || !n.Identity.Excluded.Load() {
+		t.Errorf("left behind: excluded by epoch %d", excludedBy)
 	}
-	if aside = n.applyEpoch(aside, "", 0); aside != 5 || !excluded() {
-		t.Errorf("epoch gone from gossip: excluded by epoch %d", aside)
+	if excludedBy = n.applyEpoch(excludedBy, "", 0); excludedBy != 5 || !excluded() {
+		t.Errorf("epoch gone from gossip: excluded by epoch %d", excludedBy)
 	}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -240,24 +240,24 @@ func TestSurvivorIsExcludedUntilItFollows(t *testing.T) {
 		t.Errorf("follows an older recovery: %v", err)
 	}
 	n.checkEpoch(t, 5)
-	if aside = n.applyEpoch(aside, "n3", 5); aside != 0 || excluded() || n.Identity.Excluded.Load() {
-		t.Errorf("after following: excluded by epoch %d", aside)
+	if excludedBy = n.applyEpoch(excludedBy, "n3", 5); excludedBy != 0 || excluded() || n.Identity.Excluded.Load() {
+		t.Errorf("after following: excluded by epoch %d", excludedBy)
 	}
-	if aside = n.applyEpoch(aside, "n3", 6); aside != 6 || !excluded() {
-		t.Errorf("left behind by the next recovery: excluded by epoch %d", aside)
+	if excludedBy = n.applyEpoch(excludedBy, "n3", 6); excludedBy != 6 || !excluded() {
+		t.Errorf("left behind by the next recovery: excluded by epoch %d", excludedBy)
 	}
 }
 
 func TestRecoveryOutlivesItsRequest(t *testing.T) {
-	life, stops := context.WithCancel(t.Context())
-	asked, hangsUp := context.WithCancel(t.Context())
-	ctx, cancel := (&Recoverer{nodeCtx: life}).detachContext(asked)
+	nodeCtx, stopNode := context.WithCancel(t.Context())
+	request, cancelRequest := context.WithCancel(t.Context())
+	ctx, cancel := (&Recoverer{nodeCtx: nodeCtx}).detachContext(request)
 	defer cancel()
-	hangsUp()
+	cancelRequest()
 	if ctx.Err() != nil {
 		t.Error("the context was cancelled with the request")
 	}
-	stops()
+	stopNode()
 	select {
 	case <-ctx.Done():
 	case <-time.After(testTimeout):
@@ -266,7 +266,7 @@ func TestRecoveryOutlivesItsRequest(t *testing.T) {
 }
 
 // An epoch written by an earlier release counts as completed, and later epochs are higher.
-func TestEpochs(t *testing.T) {
+func TestEpochsLoadAndIncrease(t *testing.T) {
 	f := openDir(t, filepath.Join(t.TempDir(), "data"))
 	if err := os.WriteFile(filepath.Join(f.Path, datadir.IdentityFile), []byte(`{"cluster_id": "c", "node_id": "n1", "peers": null, "epoch": 1}`), 0o600); err != nil {
 		t.Fatal(err)

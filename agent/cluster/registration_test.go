@@ -15,7 +15,7 @@ func TestRegistrationConverges(t *testing.T) {
 	}}
 	desired := n.desiredRecord()
 	old := desired
-	columns := reflect.ValueOf(&old).Elem()
+	fields := reflect.ValueOf(&old).Elem()
 	set := func(c reflect.Value) {
 		switch c.Kind() {
 		case reflect.String:
@@ -30,29 +30,29 @@ func TestRegistrationConverges(t *testing.T) {
 			t.Fatalf("a field of kind %s: add a nonzero value for it here", c.Kind())
 		}
 	}
-	for i := range columns.NumField() {
-		if c := columns.Field(i); c.IsZero() {
+	for i := range fields.NumField() {
+		if c := fields.Field(i); c.IsZero() {
 			set(c)
 		}
 	}
 	if n.isOutdated(old) {
 		t.Errorf("a current record counts as outdated: %+v", old)
 	}
-	table := &fsm.State{Applied: 9, Nodes: []fsm.Node{old}}
-	next, _, err := fsm.Apply(table, 10, 1, 8, fsm.PutNode{Node: desired})
-	if err != nil || next.Nodes[0] != old || next.Changed != table.Changed {
+	state := &fsm.State{Applied: 9, Nodes: []fsm.Node{old}}
+	next, _, err := fsm.Apply(state, 10, 1, 8, fsm.PutNode{Node: desired})
+	if err != nil || next.Nodes[0] != old || next.Changed != state.Changed {
 		t.Errorf("the update changed fields that the node does not report: %+v, %v", next.Nodes, err)
 	}
-	for i := range columns.NumField() {
-		name := columns.Type().Field(i).Name
+	for i := range fields.NumField() {
+		name := fields.Type().Field(i).Name
 		if reflect.ValueOf(desired).Field(i).IsZero() || name == "ID" {
 			continue
 		}
-		was := columns.Field(i).Interface()
-		set(columns.Field(i))
+		was := fields.Field(i).Interface()
+		set(fields.Field(i))
 		if !n.isOutdated(old) {
 			t.Errorf("a change of %s was not detected", name)
 		}
-		columns.Field(i).Set(reflect.ValueOf(was))
+		fields.Field(i).Set(reflect.ValueOf(was))
 	}
 }

@@ -55,11 +55,11 @@ func (r *stateRelay) run(ctx context.Context) error {
 		case <-time.After(wait):
 		}
 		next := time.Now().Add(relayInterval)
-		at := r.views.Store.View().Applied
+		applied := r.views.Store.View().Applied
 		switch since, old := r.views.Raft.LeaderlessSince(), r.views.relayed.Load(); {
-		case since.IsZero() && old != nil && at >= old.view.Applied:
+		case since.IsZero() && old != nil && applied >= old.view.Applied:
 			if r.views.relayed.CompareAndSwap(old, nil) {
-				r.log.Info("the log has caught up; no longer fetching the state from the leader", "index", at)
+				r.log.Info("the log has caught up; no longer fetching the state from the leader", "index", applied)
 			}
 		case old != nil, !since.IsZero() && time.Since(since) >= RelayAfter: // also while the log catches up
 			r.refresh(ctx)
@@ -86,11 +86,11 @@ func (r *stateRelay) leaderCandidates(old *relayedState) []fsm.Node {
 }
 
 // fetchLeaderState tries the nodes in turn. Only a leader that has a quorum returns its state.
-func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, at func(addr string) *api.Client) (*relayedState, error) {
+func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, clientAt func(addr string) *api.Client) (*relayedState, error) {
 	failed := errors.New("no leader returned its state")
 	for _, o := range nodes {
-		limited, cancel := context.WithTimeout(ctx, relayTimeout)
-		v, err := at(o.APIAddr).Table(limited)
+		timeoutCtx, cancel := context.WithTimeout(ctx, relayTimeout)
+		v, err := clientAt(o.APIAddr).Table(timeoutCtx)
 		cancel()
 		switch {
 		case err != nil:
@@ -105,37 +105,37 @@ func fetchLeaderState(ctx context.Context, nodes []fsm.Node, cluster string, at 
 // refresh fetches the state from the current leader.
 func (r *stateRelay) refresh(ctx context.Context) {
 	old, epoch := r.views.relayed.Load(), r.views.identity.Epoch()
-	now, err := fetchLeaderState(ctx, r.leaderCandidates(old), r.views.identity.ClusterID(), r.peers.ClientAt)
+	current, err := fetchLeaderState(ctx, r.leaderCandidates(old), r.views.identity.ClusterID(), r.peers.ClientAt)
 	if err != nil {
 		if old != nil && old.leader != "" {
 			r.views.relayed.CompareAndSwap(old, &relayedState{"", old.view}) // the state stays valid, but its source is no longer the leader
 		}
 		return
 	}
-	if r.views.identity.Epoch() != epoch || !r.views.relayed.CompareAndSwap(old, now) {
+	if r.views.identity.Epoch() != epoch || !r.views.relayed.CompareAndSwap(old, current) {
 		return // the cluster was recovered meanwhile, so the state may be obsolete
 	}
 	if old == nil {
-		r.log.Warn("no Raft contact with the leader; using the state from its API", "leader", now.leader, "index", now.view.Applied)
+		r.log.Warn("no Raft contact with the leader; using the state from its API", "leader", current.leader, "index", current.view.Applied)
 	}
-	if old == nil || now.view.Applied != old.view.Applied {
+	if old == nil || current.view.Applied != old.view.Applied {
 		r.views.Store.Poke()
 	}
 }
 
 // waitForLeaderState fetches the leader's state for a node that has credentials but no state of its
 // own. It waits for an election if necessary.
-func waitForLeaderState(ctx context.Context, t *auth.Manager, self string, nodes []fsm.Node, cluster string) (*relayedState, error) {
+func waitForLeaderState(ctx context.Context, keys *auth.Manager, self string, nodes []fsm.Node, cluster string) (*relayedState, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderStateTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(nodes), func(o fsm.Node) bool { return o.ID == self || o.Status == fsm.NodeLeft })
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return t.DialRaft(ctx, addr, "") // without a state, the node at an address is unknown
+		return keys.DialRaft(ctx, addr, "") // without a state, the node at an address is unknown
 	}}
 	for {
-		now, err := fetchLeaderState(ctx, others, cluster, func(addr string) *api.Client { return api.NewClient(addr, transport) })
+		current, err := fetchLeaderState(ctx, others, cluster, func(addr string) *api.Client { return api.NewClient(addr, transport) })
 		if err == nil {
-			return now, nil
+			return current, nil
 		}
 		select {
 		case <-ctx.Done():

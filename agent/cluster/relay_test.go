@@ -18,16 +18,16 @@ func TestStateIsRelayedWithoutRaft(t *testing.T) {
 	n.Identity.UpdateInMemory(func(at *datadir.Identity) { at.ClusterID = "c" })
 	n.Peers.transport.DialContext = (&net.Dialer{}).DialContext
 	defer n.Peers.Close()
-	there := fsm.NewStore() // the leader's state
-	leads := false
+	leaderStore := fsm.NewStore() // the leader's state
+	isLeader := false
 	follower := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer follower.Close()
 	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/v1/node/table" || !leads {
+		if r.URL.Path != "/v1/node/table" || !isLeader {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		if err := there.Snapshot()(w); err != nil {
+		if err := leaderStore.Snapshot()(w); err != nil {
 			t.Error(err)
 		}
 	}))
@@ -39,19 +39,19 @@ func TestStateIsRelayedWithoutRaft(t *testing.T) {
 		fsm.DrainNode{ID: "n1", Deadline: 1},
 	}
 	for i, c := range log {
-		applyCommand(t, there, uint64(i+1), c)
+		applyCommand(t, leaderStore, uint64(i+1), c)
 		if i < 4 { // the last one does not arrive
 			applyCommand(t, n.Store, uint64(i+1), c)
 		}
 	}
 	drained := func(v *fsm.State) bool { self, _ := v.Node("n1"); return self.Leaving() }
-	changed, end := n.Store.Subscribe()
-	defer end()
+	changed, unsubscribe := n.Store.Subscribe()
+	defer unsubscribe()
 	n.relay.refresh(t.Context())
 	if n.relayed.Load() != nil {
 		t.Error("got a state from a node that is not the leader")
 	}
-	leads = true
+	isLeader = true
 	n.relay.refresh(t.Context())
 	select {
 	case <-changed:
@@ -61,9 +61,9 @@ func TestStateIsRelayedWithoutRaft(t *testing.T) {
 	if r := n.relayed.Load(); r == nil || r.leader != "n3" || !drained(n.View()) || !drained(n.Committed()) {
 		t.Fatalf("%+v", r)
 	}
-	soon, cancel := context.WithTimeout(t.Context(), testTimeout)
+	timeoutCtx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := n.WaitFor(soon, func(v *fsm.State) bool { return v.Applied >= there.View().Applied && drained(v) }); err != nil {
+	if err := n.WaitFor(timeoutCtx, func(v *fsm.State) bool { return v.Applied >= leaderStore.View().Applied && drained(v) }); err != nil {
 		t.Errorf("WaitFor did not see the relayed state: %v", err)
 	}
 	if v := (CommittedViews{n.Views}).View(); !drained(v) {
@@ -75,7 +75,7 @@ func TestStateIsRelayedWithoutRaft(t *testing.T) {
 		t.Error("subscribers were notified without a change")
 	default:
 	}
-	leads = false
+	isLeader = false
 	n.relay.refresh(t.Context())
 	if r := n.relayed.Load(); r.leader != "" || !drained(n.Committed()) {
 		t.Errorf("without a leader: relayed = %+v, want the committed state and no leader", r)

@@ -12,7 +12,7 @@ import (
 // no containers. With force it also removes a live node.
 func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by string) error {
 	v := l.views.Committed()
-	x, ok := v.Node(id)
+	node, ok := v.Node(id)
 	switch {
 	case !ok:
 		return fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
@@ -22,12 +22,12 @@ func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by strin
 		if err := l.quorum.demoteVoter(ctx, v, id); err != nil {
 			return err
 		}
-	case x.Status == fsm.NodeDraining:
+	case node.Status == fsm.NodeDraining:
 		return fmt.Errorf("%w: node %s is already leaving; 'orchctl status' shows the progress", api.ErrBadRequest, id)
-	case x.Status != fsm.NodeDead && x.Status != fsm.NodeLeft:
-		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force", api.ErrBadRequest, id, x.Status)
+	case node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft:
+		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force", api.ErrBadRequest, id, node.Status)
 	}
-	var c fsm.Command = fsm.SetNodeStatus{ID: id, Seen: x.Index, Status: fsm.NodeLeft, Reason: "it was removed by an operator", Revoke: true, By: by}
+	var c fsm.Command = fsm.SetNodeStatus{ID: id, Seen: node.Index, Status: fsm.NodeLeft, Reason: "it was removed by an operator", Revoke: true, By: by}
 	if len(v.RowsOn(id)) == 0 {
 		c = fsm.RemoveNode{ID: id, By: by}
 	}

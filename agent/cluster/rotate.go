@@ -18,16 +18,16 @@ import (
 // rotation is in progress.
 func (k *Keyring) RotationProgress(ctx context.Context) control.Keys {
 	v := k.views.Store.View()
-	x := control.Keys{Now: k.clock.Now(), Followed: map[string]uint64{}, Fresh: k.NewGossipKey}
+	progress := control.Keys{Now: k.clock.Now(), Followed: map[string]uint64{}, Fresh: k.NewGossipKey}
 	if len(v.Trust.Authorities) < 2 && len(v.Trust.Gossip) < 2 {
-		return x
+		return progress
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	for id, r := range k.peers.fetchReports(ctx, v) {
-		x.Followed[id] = r.TrustIndex
+		progress.Followed[id] = r.TrustIndex
 	}
-	return x
+	return progress
 }
 
 // NewGossipKey creates a sealed gossip key.
@@ -69,12 +69,12 @@ func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypt
 	if peer.Key, err = pki.KeyDigest(key); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
-	p, ok := v.Trust.User(name)
-	if !ok || p.Key != peer.Key { // revoked since the request arrived
+	user, ok := v.Trust.User(name)
+	if !ok || user.Key != peer.Key { // revoked since the request arrived
 		return nil, nil, k.auth.CheckRevoked(peer)
 	}
 	k.waitForKeyRollout(ctx, v.Trust.Index)
-	issued, err := k.auth.Sign(v, peer, key, time.Until(time.UnixMilli(p.Until)))
+	issued, err := k.auth.Sign(v, peer, key, time.Until(time.UnixMilli(user.Until)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -92,8 +92,8 @@ func (k *Keyring) waitForKeyRollout(ctx context.Context, index uint64) {
 	defer cancel()
 	for {
 		behind := false
-		for _, followed := range k.RotationProgress(ctx).Followed {
-			behind = behind || followed < index
+		for _, synced := range k.RotationProgress(ctx).Followed {
+			behind = behind || synced < index
 		}
 		if !behind {
 			return

@@ -37,8 +37,8 @@ func TestSecretsAreSealedPerService(t *testing.T) {
 	if _, err := n.Seal(other); err == nil || !strings.Contains(err.Error(), "secret_env.") {
 		t.Errorf("for another service: %v", err)
 	}
-	stranger := newFounder(t, Config{}).Keyring
-	if _, err := stranger.Unseal(one); err == nil {
+	otherCluster := newFounder(t, Config{}).Keyring
+	if _, err := otherCluster.Unseal(one); err == nil {
 		t.Error("another cluster can unseal the spec")
 	}
 	if _, err := n.Unseal(spec); err == nil || strings.Contains(err.Error(), "postgres") {

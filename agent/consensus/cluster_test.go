@@ -223,8 +223,8 @@ func (c *testCluster) startVoters(n int, edit func(i int, cfg *Config)) *testClu
 	c.leader()
 	for _, s := range c.nodes[1:] { // on the real clock, leadership can change in between
 		testutil.WaitFor(t, s.cfg.ID+" is a member", func() bool { return c.leader().AddNonvoter(ctx, s.cfg.ID, s.Addr()) == nil })
-		addr := c.leader().Status().Commit
-		testutil.WaitFor(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= addr })
+		commit := c.leader().Status().Commit
+		testutil.WaitFor(t, s.cfg.ID+" has caught up", func() bool { return s.Status().Applied >= commit })
 		testutil.WaitFor(t, s.cfg.ID+" is a voter", func() bool { return c.leader().AddVoter(ctx, s.cfg.ID, s.Addr()) == nil })
 	}
 	for _, s := range c.nodes {

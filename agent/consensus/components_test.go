@@ -89,18 +89,18 @@ func TestTrailingLogsFollowTheRate(t *testing.T) {
 		<-s.monitorDone
 		index := s.raft.Load().LastIndex()
 		now := time.Now()
-		w := &s.monitor
-		w.rateIndex, w.rateAt = index-1, now.Add(-time.Second) // one command a second, far below the profile's rate
+		mon := &s.monitor
+		mon.rateIndex, mon.rateAt = index-1, now.Add(-time.Second) // one command a second, far below the profile's rate
 		s.checkTrailing(now)
 		if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != lanTimings(t).TrailingLogs {
 			t.Errorf("TrailingLogs = %d at a low rate, want the profile's value", got)
 		}
-		w.rateIndex, w.rateAt = index-1, now.Add(-time.Millisecond) // a thousand a second
+		mon.rateIndex, mon.rateAt = index-1, now.Add(-time.Millisecond) // a thousand a second
 		s.checkTrailing(now)
 		if got, want := s.raft.Load().ReloadableConfig().TrailingLogs, uint64(1000*trailingWindow/time.Second); got != want {
 			t.Errorf("TrailingLogs = %d, want %d", got, want)
 		}
-		w.rateIndex, w.rateAt = index-1, now.Add(-time.Microsecond)
+		mon.rateIndex, mon.rateAt = index-1, now.Add(-time.Microsecond)
 		s.checkTrailing(now)
 		if got := s.raft.Load().ReloadableConfig().TrailingLogs; got != maxTrailing {
 			t.Errorf("TrailingLogs = %d, want the limit %d", got, maxTrailing)

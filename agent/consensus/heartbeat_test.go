@@ -24,37 +24,37 @@ func TestHeartbeatsAnnounceCommits(t *testing.T) {
 }
 
 func TestHeartbeatCarriesOnlyASharedCommitIndex(t *testing.T) {
-	var b commitNotifier
+	var notifier commitNotifier
 	beat := &raft.AppendEntriesRequest{Term: 5}
-	if got := b.withCommitIndex("n2", beat, 10); got != nil {
+	if got := notifier.withCommitIndex("n2", beat, 10); got != nil {
 		t.Errorf("heartbeat for an unknown follower = %+v, want nil", got)
 	}
-	b.recordAck("n2", &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 6, PrevLogTerm: 4, LeaderCommitIndex: 900,
+	notifier.recordAck("n2", &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 6, PrevLogTerm: 4, LeaderCommitIndex: 900,
 		Entries: []*raft.Log{{Index: 7, Term: 4}, {Index: 8, Term: 5}}})
-	if got := b.withCommitIndex("n2", beat, 10); got != nil {
+	if got := notifier.withCommitIndex("n2", beat, 10); got != nil {
 		t.Errorf("heartbeat for a follower that knows its 8 entries are committed = %+v, want nil", got)
 	}
-	b.recordAck("n3", &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 8, PrevLogTerm: 5, LeaderCommitIndex: 7})
-	got := b.withCommitIndex("n3", beat, 10)
+	notifier.recordAck("n3", &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 8, PrevLogTerm: 5, LeaderCommitIndex: 7})
+	got := notifier.withCommitIndex("n3", beat, 10)
 	if got == nil || got.Term != 5 || got.PrevLogEntry != 8 || got.PrevLogTerm != 5 || got.LeaderCommitIndex != 8 {
 		t.Errorf("heartbeat for a follower with 8 entries = %+v, want commit index 8", got)
 	}
-	b.recordAck("n3", &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 6, PrevLogTerm: 4, LeaderCommitIndex: 6})
-	if got := b.withCommitIndex("n3", beat, 10); got == nil || got.PrevLogEntry != 8 || got.LeaderCommitIndex != 8 {
+	notifier.recordAck("n3", &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 6, PrevLogTerm: 4, LeaderCommitIndex: 6})
+	if got := notifier.withCommitIndex("n3", beat, 10); got == nil || got.PrevLogEntry != 8 || got.LeaderCommitIndex != 8 {
 		t.Errorf("heartbeat after a late response to an older request = %+v, want commit index 8", got)
 	}
-	b.recordAck("n3", &raft.AppendEntriesRequest{Term: 4, PrevLogEntry: 9, PrevLogTerm: 4, LeaderCommitIndex: 9})
-	if got := b.withCommitIndex("n3", beat, 10); got == nil || got.PrevLogEntry != 8 {
+	notifier.recordAck("n3", &raft.AppendEntriesRequest{Term: 4, PrevLogEntry: 9, PrevLogTerm: 4, LeaderCommitIndex: 9})
+	if got := notifier.withCommitIndex("n3", beat, 10); got == nil || got.PrevLogEntry != 8 {
 		t.Errorf("heartbeat after a late response from an earlier term = %+v, want previous entry 8", got)
 	}
 	if !isPlainHeartbeat(beat) {
 		t.Errorf("Raft's own request was modified: %+v", beat)
 	}
-	if got := b.withCommitIndex("n3", &raft.AppendEntriesRequest{Term: 6}, 10); got != nil {
+	if got := notifier.withCommitIndex("n3", &raft.AppendEntriesRequest{Term: 6}, 10); got != nil {
 		t.Errorf("heartbeat in a new term = %+v, want nil", got)
 	}
-	b.forget("n3")
-	if got := b.withCommitIndex("n3", beat, 10); got != nil {
+	notifier.forget("n3")
+	if got := notifier.withCommitIndex("n3", beat, 10); got != nil {
 		t.Errorf("heartbeat for a follower that lost its log = %+v, want nil", got)
 	}
 }

@@ -23,8 +23,8 @@ func TestFencedFollowerIsLeaderless(t *testing.T) {
 			return s.Fenced && full.Fenced() && !s.Leaderless.IsZero()
 		})
 		testutil.WaitFor(t, "the leader reports the follower as unreachable", func() bool {
-			_, silent := c.leader(full).Silent()[full.cfg.ID]
-			return silent
+			_, unreachable := c.leader(full).Silent()[full.cfg.ID]
+			return unreachable
 		})
 		disks[full.cfg.ID].fail(nil)
 		testutil.WaitFor(t, "the follower has a leader again", func() bool { return full.LeaderlessSince().IsZero() && !full.Fenced() })

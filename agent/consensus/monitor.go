@@ -100,8 +100,8 @@ func (m *monitorState) impairments() []Impairment {
 // the fence, and detects the Raft bugs that only a restart fixes.
 func (n *Node) runMonitor(ctx context.Context) {
 	defer close(n.monitorDone)
-	w := &n.monitor
-	w.trailing, w.rateAt = n.cfg.Timings.TrailingLogs, time.Now()
+	mon := &n.monitor
+	mon.trailing, mon.rateAt = n.cfg.Timings.TrailingLogs, time.Now()
 	tick, slow := time.NewTicker(fastCheckInterval), time.NewTicker(slowCheckInterval)
 	defer tick.Stop()
 	defer slow.Stop()
@@ -115,18 +115,18 @@ func (n *Node) runMonitor(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			n.publishLeadership(false)
-			n.raft.Load().DeregisterObserver(w.observer)
-			if w.confirmation != nil {
-				<-w.confirmation
+			n.raft.Load().DeregisterObserver(mon.observer)
+			if mon.confirmation != nil {
+				<-mon.confirmation
 			}
 			return
 		case isLeader := <-n.raft.Load().LeaderCh():
-			w.raftIsLeader, w.needsConfirmation = isLeader, isLeader && n.fence.isRaised()
-			w.clearUnreachable() // the entries are from another term
-			n.publishLeadership(isLeader && !w.needsConfirmation)
+			mon.raftIsLeader, mon.needsConfirmation = isLeader, isLeader && n.fence.isRaised()
+			mon.clearUnreachable() // the entries are from another term
+			n.publishLeadership(isLeader && !mon.needsConfirmation)
 		case <-n.fence.changed:
-			if n.fence.isRaised() && w.raftIsLeader {
-				w.needsConfirmation = true
+			if n.fence.isRaised() && mon.raftIsLeader {
+				mon.needsConfirmation = true
 				n.publishLeadership(false)
 			}
 		case <-n.gate.peerClosed:
@@ -135,12 +135,12 @@ func (n *Node) runMonitor(ctx context.Context) {
 			if err := checkLeaderNow(n.raft.Load().Raft); err != nil {
 				n.log.Warn("failed to check for a lost leader; the election may be delayed", "reason", err)
 			}
-		case o := <-w.observations:
-			w.recordObservation(o, time.Now())
-		case err := <-w.confirmation:
-			w.confirmation = nil
-			if err == nil && w.needsConfirmation && !n.fence.isRaised() && n.raft.Load().State() == raft.Leader {
-				w.needsConfirmation = false
+		case o := <-mon.observations:
+			mon.recordObservation(o, time.Now())
+		case err := <-mon.confirmation:
+			mon.confirmation = nil
+			if err == nil && mon.needsConfirmation && !n.fence.isRaised() && n.raft.Load().State() == raft.Leader {
+				mon.needsConfirmation = false
 				n.publishLeadership(true)
 			}
 		case j := <-n.jobs:
@@ -148,13 +148,13 @@ func (n *Node) runMonitor(ctx context.Context) {
 		case <-fastTick:
 			n.confirmLeadership(ctx)
 			n.checkTransfer()
-			w.expireUnreachable(time.Now(), unreachableExpiry(n.cfg.Timings))
+			mon.expireUnreachable(time.Now(), unreachableExpiry(n.cfg.Timings))
 		case <-slow.C:
 			n.checkDiskLatency()
 			n.checkTrailing(time.Now())
 			n.checkConflict()
-			if w.stopReason != "" {
-				n.restart(w.stopReason)
+			if mon.stopReason != "" {
+				n.restart(mon.stopReason)
 			}
 		}
 	}
@@ -163,8 +163,8 @@ func (n *Node) runMonitor(ctx context.Context) {
 // needsAttention reports whether the fast checks should run. As a side effect, it records when the
 // leader was lost even if there is no other caller of LeaderlessSince.
 func (n *Node) needsAttention() bool {
-	w := &n.monitor
-	return !n.LeaderlessSince().IsZero() || w.needsConfirmation || w.transfer.duration(time.Now()) > 0 || len(n.Silent()) > 0
+	mon := &n.monitor
+	return !n.LeaderlessSince().IsZero() || mon.needsConfirmation || mon.transfer.duration(time.Now()) > 0 || len(n.Silent()) > 0
 }
 
 // publishLeadership sends isLeader on the Leadership channel, replacing an unread older value.
@@ -183,16 +183,16 @@ func (n *Node) publishLeadership(isLeader bool) {
 // confirmLeadership tries to commit an entry if the fence has been lifted and Raft still considers
 // this node the leader. Success proves that no other leader was elected, so the term can continue.
 func (n *Node) confirmLeadership(ctx context.Context) {
-	w := &n.monitor
+	mon := &n.monitor
 	r := n.raft.Load()
-	if !w.needsConfirmation || w.confirmation != nil || n.fence.isRaised() || r.State() != raft.Leader {
+	if !mon.needsConfirmation || mon.confirmation != nil || n.fence.isRaised() || r.State() != raft.Leader {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, enqueueTimeout)
-	w.confirmation = make(chan error, 1)
+	mon.confirmation = make(chan error, 1)
 	go func() {
 		defer cancel()
-		w.confirmation <- n.Barrier(ctx)
+		mon.confirmation <- n.Barrier(ctx)
 	}()
 }
 
@@ -205,33 +205,33 @@ func (n *Node) LeaderlessSince() time.Time {
 	if n.fence.isRaised() {
 		id = ""
 	}
-	w := &n.monitor
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	mon := &n.monitor
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
 	switch {
 	case id != "":
-		w.leaderlessSince = time.Time{}
-	case w.leaderlessSince.IsZero():
-		w.leaderlessSince = time.Now()
+		mon.leaderlessSince = time.Time{}
+	case mon.leaderlessSince.IsZero():
+		mon.leaderlessSince = time.Now()
 	}
-	return w.leaderlessSince
+	return mon.leaderlessSince
 }
 
 // checkDiskLatency reports an impairment if heartbeats may queue behind writes for longer than the
 // timeouts allow.
 func (n *Node) checkDiskLatency() {
 	p, limit := n.latency.p999(), n.cfg.Timings.Heartbeat/writesPerHeartbeat
-	w := &n.monitor
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	mon := &n.monitor
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
 	switch {
-	case p > limit && w.slowDisk == nil:
-		w.slowDisk = &Impairment{What: "slow disk", Since: time.Now(), Reason: fmt.Sprintf(
+	case p > limit && mon.slowDisk == nil:
+		mon.slowDisk = &Impairment{What: "slow disk", Since: time.Now(), Reason: fmt.Sprintf(
 			"one in a thousand appends takes %v or more, but a heartbeat timeout of %v requires less than %v; use a faster disk, or a slower --profile (lan, cloud, wan)",
 			p.Round(time.Millisecond), n.cfg.Timings.Heartbeat, limit)}
-		n.log.Warn("slow disk", "reason", w.slowDisk.Reason)
-	case p <= limit && w.slowDisk != nil:
-		w.slowDisk = nil
+		n.log.Warn("slow disk", "reason", mon.slowDisk.Reason)
+	case p <= limit && mon.slowDisk != nil:
+		mon.slowDisk = nil
 		n.log.Info("disk latency is back to normal")
 	}
 }
@@ -240,31 +240,31 @@ func (n *Node) checkDiskLatency() {
 // trailingWindow, if that is more than the profile specifies. After a burst, the number is halved
 // every trailingWindow, so that the log shrinks again.
 func (n *Node) checkTrailing(now time.Time) {
-	w := &n.monitor
+	mon := &n.monitor
 	r := n.raft.Load()
 	index := r.LastIndex()
-	elapsed := now.Sub(w.rateAt)
-	if w.rateIndex > 0 && index >= w.rateIndex && elapsed > 0 {
-		want := min(uint64(float64(index-w.rateIndex)*float64(trailingWindow)/float64(elapsed)), maxTrailing)
-		if w.trailing < want || w.lowRateSince.IsZero() {
-			w.lowRateSince = now
+	elapsed := now.Sub(mon.rateAt)
+	if mon.rateIndex > 0 && index >= mon.rateIndex && elapsed > 0 {
+		want := min(uint64(float64(index-mon.rateIndex)*float64(trailingWindow)/float64(elapsed)), maxTrailing)
+		if mon.trailing < want || mon.lowRateSince.IsZero() {
+			mon.lowRateSince = now
 		}
 		// Ignore increases of less than a quarter as noise.
-		change := want > w.trailing+w.trailing/4
-		if shrink := now.Sub(w.lowRateSince) >= trailingWindow; shrink && !change {
-			want = max(want, w.trailing/2, n.cfg.Timings.TrailingLogs)
-			change = want < w.trailing
-			w.lowRateSince = now
+		change := want > mon.trailing+mon.trailing/4
+		if shrink := now.Sub(mon.lowRateSince) >= trailingWindow; shrink && !change {
+			want = max(want, mon.trailing/2, n.cfg.Timings.TrailingLogs)
+			change = want < mon.trailing
+			mon.lowRateSince = now
 		}
 		if change && n.cfg.Timings.TrailingLogs >= minScaledTrailing {
 			c := r.ReloadableConfig()
 			c.TrailingLogs = want
 			if err := r.ReloadConfig(c); err == nil {
-				w.trailing = want
+				mon.trailing = want
 			}
 		}
 	}
-	w.rateIndex, w.rateAt = index, now
+	mon.rateIndex, mon.rateAt = index, now
 }
 
 // minScaledTrailing is the smallest TrailingLogs that is scaled. No profile has a smaller value, so
@@ -304,8 +304,8 @@ func (n *Node) checkConflict() {
 func (n *Node) restart(reason string) {
 	n.gate.block()
 	defer n.gate.unblock()
-	w := &n.monitor
-	isRetry := w.stopReason != ""
+	mon := &n.monitor
+	isRetry := mon.stopReason != ""
 	if err := n.stopRaft(reason); err != nil {
 		return // the node was fenced after the check; the next check retries
 	}

@@ -88,9 +88,9 @@ func TestProposeOutcomes(t *testing.T) {
 		if _, _, err := c.others(leader)[0].Propose(ctx, []byte("x")); !errors.Is(err, ErrNotLeader) {
 			t.Fatalf("Propose on a follower = %v, want ErrNotLeader", err)
 		}
-		over, cancel := context.WithCancel(ctx)
+		canceled, cancel := context.WithCancel(ctx)
 		cancel()
-		if _, _, err := leader.Propose(over, []byte("never")); !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnknown) {
+		if _, _, err := leader.Propose(canceled, []byte("never")); !errors.Is(err, context.Canceled) || errors.Is(err, ErrUnknown) {
 			t.Fatalf("Propose with a canceled context = %v, want a definite error", err)
 		}
 		leader.close(t)

@@ -52,14 +52,14 @@ func TestShutdownCompletesRequestsWaitingForStateMachine(t *testing.T) {
 			}()
 			testutil.WaitFor(t, "the entry is passed to the state machine", func() bool { return r.AppliedIndex() > before })
 		}
-		forgotten := make(chan error, 1)
+		resetDone := make(chan error, 1)
 		go func() {
 			_, err := s.ResetLog(ctx)
-			forgotten <- err
+			resetDone <- err
 		}()
 		testutil.WaitFor(t, "Raft shuts down", func() bool { return r.State() == raft.Shutdown })
 		release()
-		must(t, <-forgotten)
+		must(t, <-resetDone)
 		for range proposals {
 			if err := <-results; err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 				t.Fatalf("got %v, want nil or ErrRaftShutdown", err)

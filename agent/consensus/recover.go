@@ -121,13 +121,13 @@ func (n *Node) ResetLog(ctx context.Context) (backupDir string, err error) {
 // Exclude blocks this node's Raft connections until Include is called, so the cluster continues
 // without it. It returns false if the node was already excluded.
 func (n *Node) Exclude(reason string) bool {
-	w := &n.monitor
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.excluded != nil {
+	mon := &n.monitor
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
+	if mon.excluded != nil {
 		return false
 	}
-	w.excluded = &Impairment{What: "excluded", Reason: reason, Since: time.Now()}
+	mon.excluded = &Impairment{What: "excluded", Reason: reason, Since: time.Now()}
 	n.gate.block()
 	n.log.Error("node excluded: it no longer takes part in Raft", "reason", reason)
 	return true
@@ -136,11 +136,11 @@ func (n *Node) Exclude(reason string) bool {
 // Include undoes Exclude. The node must have reset its log or been recovered in the meantime, so
 // that its outdated state does not reach the cluster.
 func (n *Node) Include(reason string) {
-	w := &n.monitor
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.excluded != nil {
-		w.excluded = nil
+	mon := &n.monitor
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
+	if mon.excluded != nil {
+		mon.excluded = nil
 		n.gate.unblock()
 		n.log.Info("node no longer excluded: it takes part in Raft again", "reason", reason)
 	}
@@ -151,11 +151,11 @@ func (n *Node) stopRaft(reason string) error {
 		_, reason, _ := n.fence.state()
 		return fmt.Errorf("%w (%s)", ErrFenced, reason)
 	}
-	w := &n.monitor
-	if w.stopReason == "" {
+	mon := &n.monitor
+	if mon.stopReason == "" {
 		n.log.Warn("stopping raft inside the process", "reason", reason)
-		w.raftIsLeader, w.needsConfirmation = false, false
-		w.clearUnreachable()
+		mon.raftIsLeader, mon.needsConfirmation = false, false
+		mon.clearUnreachable()
 		n.publishLeadership(false)
 		if err := n.raft.Load().shutDown(); err != nil {
 			n.log.Warn("failed to stop raft", "reason", err)
@@ -166,16 +166,16 @@ func (n *Node) stopRaft(reason string) error {
 
 // resumeRaft starts Raft from the state on disk. If that fails, the monitor keeps retrying.
 func (n *Node) resumeRaft(reason string) error {
-	w := &n.monitor
+	mon := &n.monitor
 	if err := n.startFromDisk(); err != nil {
-		w.stopReason = reason
+		mon.stopReason = reason
 		return err
 	}
-	w.stopReason = ""
-	w.transfer.record(nil)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lastRestart = &Impairment{What: "restarted", Reason: reason, Since: time.Now()}
+	mon.stopReason = ""
+	mon.transfer.record(nil)
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
+	mon.lastRestart = &Impairment{What: "restarted", Reason: reason, Since: time.Now()}
 	return nil
 }
 

@@ -157,11 +157,11 @@ func TestNodeRejoinsAfterLogReset(t *testing.T) {
 		survivors := c.others(leader)
 		leader.close(t)
 		kept, other := survivors[0], survivors[1]
-		aside, err := other.ResetLog(timeoutCtx(t, testTimeout))
+		backupDir, err := other.ResetLog(timeoutCtx(t, testTimeout))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := os.Stat(filepath.Join(aside, dbFile)); err != nil {
+		if _, err := os.Stat(filepath.Join(backupDir, dbFile)); err != nil {
 			t.Error(err)
 		}
 		if other.HasState() {

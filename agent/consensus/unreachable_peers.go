@@ -29,11 +29,11 @@ func unreachableExpiry(t Timings) time.Duration { return 2 * (2*t.RPC + t.Heartb
 // their last contact. It complements gossip as a failure detector. The result is empty on other
 // nodes.
 func (n *Node) Silent() map[string]time.Time {
-	w := &n.monitor
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	out := make(map[string]time.Time, len(w.unreachable))
-	for id, s := range w.unreachable {
+	mon := &n.monitor
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
+	out := make(map[string]time.Time, len(mon.unreachable))
+	for id, s := range mon.unreachable {
 		out[id] = s.since
 	}
 	return out

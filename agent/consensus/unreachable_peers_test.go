@@ -41,34 +41,34 @@ func TestUnreachablePeerExpiresWithoutNewFailures(t *testing.T) {
 	if least := 2*lanTimings(t).RPC + lanTimings(t).Heartbeat; limit <= least {
 		t.Fatalf("an entry expires after %v, but Raft may take %v to report the next failure", limit, least)
 	}
-	w := &monitorState{raftIsLeader: true, observations: make(chan raft.Observation, observationBuffer)}
-	w.clearUnreachable()
-	addr := time.Unix(1e9, 0)
-	contact := addr.Add(-time.Second)
+	mon := &monitorState{raftIsLeader: true, observations: make(chan raft.Observation, observationBuffer)}
+	mon.clearUnreachable()
+	now := time.Unix(1e9, 0)
+	contact := now.Add(-time.Second)
 	fails := raft.Observation{Data: raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: contact}}
 	expect := func(what string, want bool) {
 		t.Helper()
-		if s, silent := w.unreachable["n2"]; silent != want || want && !s.since.Equal(contact) {
-			t.Errorf("%s: unreachable = %v, entry = %+v", what, silent, s)
+		if s, unreachable := mon.unreachable["n2"]; unreachable != want || want && !s.since.Equal(contact) {
+			t.Errorf("%s: unreachable = %v, entry = %+v", what, unreachable, s)
 		}
 	}
-	w.recordObservation(fails, addr)
-	fails.Data = raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: addr} // the first contact time is kept
-	w.expireUnreachable(addr.Add(limit), limit)
+	mon.recordObservation(fails, now)
+	fails.Data = raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: now} // the first contact time is kept
+	mon.expireUnreachable(now.Add(limit), limit)
 	expect("within the limit", true)
-	w.observations <- fails // queued while the monitor was delayed
-	w.expireUnreachable(addr.Add(time.Hour), limit)
+	mon.observations <- fails // queued while the monitor was delayed
+	mon.expireUnreachable(now.Add(time.Hour), limit)
 	expect("renewed", true)
-	w.expireUnreachable(addr.Add(time.Hour+limit+1), limit)
+	mon.expireUnreachable(now.Add(time.Hour+limit+1), limit)
 	expect("no further failure", false)
 	for what, o := range map[string]any{
 		"resumed": raft.ResumedHeartbeatObservation{PeerID: "n2"},
 		"removed": raft.PeerObservation{Peer: raft.Server{ID: "n2"}, Removed: true},
 		"added":   raft.PeerObservation{Peer: raft.Server{ID: "n2"}},
 	} {
-		w.recordObservation(raft.Observation{Data: raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: contact}}, addr)
+		mon.recordObservation(raft.Observation{Data: raft.FailedHeartbeatObservation{PeerID: "n2", LastContact: contact}}, now)
 		expect("before "+what, true)
-		w.recordObservation(raft.Observation{Data: o}, addr)
+		mon.recordObservation(raft.Observation{Data: o}, now)
 		expect(what, false)
 	}
 }

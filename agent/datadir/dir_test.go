@@ -118,7 +118,7 @@ func TestViewIsPersisted(t *testing.T) {
 func TestSetAsideLosesNothing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	f := openDir(t, dir)
-	for life := 1; life <= 2; life++ { // it joins again, and leaves again
+	for round := 1; round <= 2; round++ { // it joins again, and leaves again
 		if err := f.SaveIdentity(Identity{ClusterID: "0123456789", NodeID: "n1"}); err != nil {
 			t.Fatal(err)
 		}
@@ -131,8 +131,8 @@ func TestSetAsideLosesNothing(t *testing.T) {
 		if _, ok, err := f.ReadIdentity("n1"); ok || err != nil {
 			t.Errorf("still a member: %v, %v", ok, err)
 		}
-		if kept, err := filepath.Glob(filepath.Join(dir, "left-01234567-*", IdentityFile)); err != nil || len(kept) != life {
-			t.Errorf("after leaving %d times: %v, %v", life, kept, err)
+		if kept, err := filepath.Glob(filepath.Join(dir, "left-01234567-*", IdentityFile)); err != nil || len(kept) != round {
+			t.Errorf("after leaving %d times: %v, %v", round, kept, err)
 		}
 	}
 }

@@ -23,8 +23,8 @@ type IdentityStore struct {
 }
 
 // NewIdentityStore returns the store of a node that is not in a cluster yet.
-func NewIdentityStore(f *Dir, notify func()) *IdentityStore {
-	return &IdentityStore{Dir: f, Notify: notify, joined: make(chan struct{})}
+func NewIdentityStore(dir *Dir, notify func()) *IdentityStore {
+	return &IdentityStore{Dir: dir, Notify: notify, joined: make(chan struct{})}
 }
 
 // Restore sets an identity that is already on disk.

@@ -61,8 +61,8 @@ type ViewSource interface {
 // PersistViews saves the view whenever the state changes, until ctx is done. A full disk is logged
 // once and has no other effect.
 func (d *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Logger) error {
-	changed, end := source.Subscribe()
-	defer end()
+	changed, unsubscribe := source.Subscribe()
+	defer unsubscribe()
 	var saved uint64
 	failing := false
 	for {

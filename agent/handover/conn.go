@@ -53,8 +53,8 @@ func (c *Conn) Send(message any) error {
 
 // Receive waits for the next message, until the deadline unless that is zero. It returns io.EOF if
 // the other process has exited or closed its side.
-func (c *Conn) Receive(message any, end time.Time) error {
-	if err := c.conn.SetReadDeadline(end); err != nil {
+func (c *Conn) Receive(message any, deadline time.Time) error {
+	if err := c.conn.SetReadDeadline(deadline); err != nil {
 		return err
 	}
 	err := c.in.Decode(message)
@@ -96,20 +96,20 @@ func (c *Conn) ReceiveGreeting(message any) (fds []int, err error) {
 		return nil, err
 	}
 	b, rights := make([]byte, maxGreeting), make([]byte, 4<<10)
-	n, with, _, _, err := c.conn.ReadMsgUnix(b, rights)
+	n, rightsLen, _, _, err := c.conn.ReadMsgUnix(b, rights)
 	if err != nil {
 		return nil, err
 	}
-	list, err := unix.ParseSocketControlMessage(rights[:with])
+	list, err := unix.ParseSocketControlMessage(rights[:rightsLen])
 	if err != nil {
 		return nil, err
 	}
 	for _, m := range list {
-		some, err := unix.ParseUnixRights(&m)
+		received, err := unix.ParseUnixRights(&m)
 		if err != nil {
 			return nil, err
 		}
-		fds = append(fds, some...)
+		fds = append(fds, received...)
 	}
 	for _, fd := range fds {
 		unix.CloseOnExec(fd)

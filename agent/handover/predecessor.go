@@ -43,28 +43,28 @@ func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predec
 		return nil, fmt.Errorf("no running orchd to take over from: %w; start it with 'systemctl restart orchd'", err)
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	var offer, w message
+	var offer, msg message
 	fds, err := conn.ReceiveGreeting(&offer)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("take over from the running orchd: %w", err)
 	}
 	sockets := systemd.SocketsFromFDs(fds, offer.SocketNames)
-	if strays := sockets.UnwantedAddrs(publicAddrs...); len(strays) > 0 {
+	if unwanted := sockets.UnwantedAddrs(publicAddrs...); len(unwanted) > 0 {
 		conn.Close()
-		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses", strings.Join(strays, ", "))
+		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses", strings.Join(unwanted, ", "))
 	}
 	if err = conn.Send(message{TakeOverPID: os.Getpid()}); err == nil {
-		err = conn.Receive(&w, time.Time{})
+		err = conn.Receive(&msg, time.Time{})
 	}
-	if err != nil || !w.Released {
+	if err != nil || !msg.Released {
 		conn.Close()
 		return nil, errors.Join(errPredecessorExited, err)
 	}
 	systemd.SetNotifyEnv(offer.SystemdEnv)
-	f := &Predecessor{Sockets: sockets, conn: conn}
-	f.remaining.Store(w.InFlight)
-	return f, nil
+	pr := &Predecessor{Sockets: sockets, conn: conn}
+	pr.remaining.Store(msg.InFlight)
+	return pr, nil
 }
 
 var errPredecessorExited = errors.New("the old orchd exited during the handover")
@@ -87,19 +87,19 @@ func (pr *Predecessor) Run(ctx context.Context, p *proxy.Proxy) error {
 	})()
 	counted := map[string]uint64{}
 	for {
-		var w message
-		if err := pr.conn.Receive(&w, time.Time{}); err != nil {
+		var msg message
+		if err := pr.conn.Receive(&msg, time.Time{}); err != nil {
 			pr.remaining.Store(nil)
 			if !pr.serving.Load() && ctx.Err() == nil {
 				return errPredecessorExited // systemd may have stopped it, and tracks only one of the two processes
 			}
 			return nil
 		}
-		if w.InFlight == nil {
+		if msg.InFlight == nil {
 			continue
 		}
-		pr.remaining.Store(w.InFlight)
-		for service, n := range w.InFlight.Served {
+		pr.remaining.Store(msg.InFlight)
+		for service, n := range msg.InFlight.Served {
 			p.AddServed(service, n-min(counted[service], n))
 			counted[service] = n
 		}
@@ -125,8 +125,8 @@ func (pr *Predecessor) SetTable(t proxy.Table) {
 	}
 }
 
-func (pr *Predecessor) send(w message) {
-	if pr.conn.Send(w) != nil {
+func (pr *Predecessor) send(msg message) {
+	if pr.conn.Send(msg) != nil {
 		pr.conn.Close() // it has exited or hangs
 	}
 }

@@ -28,11 +28,11 @@ func CanReexec() bool { return os.Getenv(reexecEnv) != "" }
 // Reexec starts this binary again with the same arguments. The new process waits until this one has
 // exited, for whatever reason.
 func Reexec() error {
-	program, err := os.Executable()
+	binary, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("start the next process: %w", err)
 	}
-	cmd := exec.Command(program, os.Args[1:]...)
+	cmd := exec.Command(binary, os.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), waitForEnv+"="+strconv.Itoa(os.Getpid()))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -45,12 +45,12 @@ func Reexec() error {
 // WaitForParent waits for the old process if this one was started by Reexec, and otherwise returns
 // at once.
 func WaitForParent() {
-	before, err := strconv.Atoi(os.Getenv(waitForEnv))
+	parent, err := strconv.Atoi(os.Getenv(waitForEnv))
 	os.Unsetenv(waitForEnv)
 	if err != nil {
 		return
 	}
-	waitForExit(before)
+	waitForExit(parent)
 	// The PID file is only for operators, so a failure to write it is ignored.
 	_ = os.WriteFile(os.Getenv(reexecEnv), []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600)
 }

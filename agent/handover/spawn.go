@@ -28,7 +28,7 @@ var errExited = errors.New("the new process exited before it was ready: see its 
 // or with an error if that exits. The process becomes a child of this one's parent, so that the
 // service manager sees it exit.
 func Spawn(ctx context.Context) error {
-	program, err := os.Executable()
+	binary, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("start the new process: %w", err)
 	}
@@ -37,7 +37,7 @@ func Spawn(ctx context.Context) error {
 		return fmt.Errorf("start the new process: %w", err)
 	}
 	defer ready.Close()
-	cmd := exec.Command(program, os.Args[1:]...)
+	cmd := exec.Command(binary, os.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.ExtraFiles = []*os.File{readyPipe}
 	cmd.Env = append(os.Environ(), readyFDEnv+"=3")

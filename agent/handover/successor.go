@@ -102,14 +102,14 @@ func (s *Successor) offerSockets(conn *Conn) (pid int, err error) {
 	if err := conn.SendGreeting(message{SocketNames: sockets.Names(), SystemdEnv: systemd.NotifyEnv()}, sockets); err != nil {
 		return 0, err
 	}
-	var w message
-	if err := conn.Receive(&w, time.Now().Add(takeOverTimeout)); err != nil {
+	var msg message
+	if err := conn.Receive(&msg, time.Now().Add(takeOverTimeout)); err != nil {
 		return 0, err
 	}
-	if w.TakeOverPID == 0 {
+	if msg.TakeOverPID == 0 {
 		return 0, errors.New("unexpected handover message")
 	}
-	return w.TakeOverPID, nil
+	return msg.TakeOverPID, nil
 }
 
 // takeOverTimeout bounds the new process's response. It only has to compare addresses.
@@ -145,19 +145,19 @@ func (s *Successor) Finish(ctx context.Context) error {
 	systemd.SetMainPID(int(s.pid.Load()))
 	last := s.currentInFlight()
 	s.conn.Send(message{Released: true, InFlight: &last}) // if this fails the successor has exited, which readMessages detects
-	until, cut := context.WithCancel(context.Background())
-	defer cut()
-	cutAfterDrain := func() { time.AfterFunc(DrainTimeout, cut) }
+	drainCtx, endDrain := context.WithCancel(context.Background())
+	defer endDrain()
+	endDrainSoon := func() { time.AfterFunc(DrainTimeout, endDrain) }
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		s.readMessages(until, cut)
-		cutAfterDrain() // nothing supervises this process any longer
+		s.readMessages(drainCtx, endDrain)
+		endDrainSoon() // nothing supervises this process any longer
 	})
 	defer context.AfterFunc(ctx, func() {
 		if s.servingCtx.Err() == nil { // the successor is not serving yet, and must stop too
 			s.conn.Close()
 		}
-		cutAfterDrain()
+		endDrainSoon()
 	})()
 	ended := make(chan error, 1)
 	go func() { ended <- s.tasks.Wait() }()
@@ -185,20 +185,20 @@ func (s *Successor) Finish(ctx context.Context) error {
 }
 
 // readMessages acts on the successor's messages until it exits.
-func (s *Successor) readMessages(until context.Context, cut func()) {
-	defer s.stopServing(proxy.TakenOver{Until: until})
+func (s *Successor) readMessages(drainCtx context.Context, endDrain func()) {
+	defer s.stopServing(proxy.TakenOver{Until: drainCtx})
 	for {
-		var w message
-		if s.conn.Receive(&w, time.Time{}) != nil {
+		var msg message
+		if s.conn.Receive(&msg, time.Time{}) != nil {
 			return
 		}
-		if w.Table != nil && w.Table.Index > s.cfg.Proxy.TableIndex() { // the successor may still be replaying its log
-			s.cfg.Proxy.Follow(*w.Table)
-			s.cfg.Predecessor.SetTable(*w.Table)
+		if msg.Table != nil && msg.Table.Index > s.cfg.Proxy.TableIndex() { // the successor may still be replaying its log
+			s.cfg.Proxy.Follow(*msg.Table)
+			s.cfg.Predecessor.SetTable(*msg.Table)
 		}
-		if w.Serving {
-			time.AfterFunc(s.cfg.LongestDrain(), cut)
-			s.stopServing(proxy.TakenOver{Until: until})
+		if msg.Serving {
+			time.AfterFunc(s.cfg.LongestDrain(), endDrain)
+			s.stopServing(proxy.TakenOver{Until: drainCtx})
 		}
 	}
 }

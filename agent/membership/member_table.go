@@ -57,14 +57,14 @@ func (t *memberTable) notifyChanged() {
 func (t *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := t.nodes[id]
-	if l == nil {
-		l = &memberEntry{Member: Member{ID: id}}
-		t.nodes[id] = l
+	entry := t.nodes[id]
+	if entry == nil {
+		entry = &memberEntry{Member: Member{ID: id}}
+		t.nodes[id] = entry
 	}
-	l.Addr, l.Meta, l.leaving = addr, meta.Meta, meta.Leaving
-	if joined || l.Status == "" {
-		l.Status, l.Since, l.lastAck = Alive, now, now
+	entry.Addr, entry.Meta, entry.leaving = addr, meta.Meta, meta.Leaving
+	if joined || entry.Status == "" {
+		entry.Status, entry.Since, entry.lastAck = Alive, now, now
 	}
 	t.notifyChanged()
 }
@@ -73,13 +73,13 @@ func (t *memberTable) recordAlive(id, addr string, meta wireMeta, joined bool, n
 func (t *memberTable) recordGone(id string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := t.nodes[id]
-	if l == nil {
+	entry := t.nodes[id]
+	if entry == nil {
 		return
 	}
-	l.Status, l.Since = Dead, now
-	if l.leaving {
-		l.Status = Left
+	entry.Status, entry.Since = Dead, now
+	if entry.leaving {
+		entry.Status = Left
 	}
 	t.notifyChanged()
 }
@@ -88,13 +88,13 @@ func (t *memberTable) recordGone(id string, now time.Time) {
 func (t *memberTable) recordAck(id string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := t.nodes[id]
-	if l == nil {
+	entry := t.nodes[id]
+	if entry == nil {
 		return
 	}
-	l.lastAck = now
-	if l.Status == Suspect {
-		l.Status, l.Since = Alive, now
+	entry.lastAck = now
+	if entry.Status == Suspect {
+		entry.Status, entry.Since = Alive, now
 		t.notifyChanged()
 	}
 }
@@ -103,9 +103,9 @@ func (t *memberTable) recordAck(id string, now time.Time) {
 func (t *memberTable) markSuspects(self string, timeout time.Duration, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, l := range t.nodes {
-		if l.ID != self && l.Status == Alive && now.Sub(l.lastAck) > timeout {
-			l.Status, l.Since = Suspect, now
+	for _, entry := range t.nodes {
+		if entry.ID != self && entry.Status == Alive && now.Sub(entry.lastAck) > timeout {
+			entry.Status, entry.Since = Suspect, now
 			t.notifyChanged()
 		}
 	}
@@ -123,7 +123,7 @@ func (t *memberTable) prune(allowed func(Member) (ok, known bool), now time.Time
 			continue
 		}
 		t.mu.Lock()
-		if l := t.nodes[m.ID]; l != nil && l.Since.Equal(m.Since) {
+		if entry := t.nodes[m.ID]; entry != nil && entry.Since.Equal(m.Since) {
 			delete(t.nodes, m.ID)
 			t.notifyChanged()
 		}

@@ -15,58 +15,58 @@ import (
 )
 
 // formatStatuses formats a member table as "id=status ...".
-func formatStatuses(r *memberTable) string {
+func formatStatuses(table *memberTable) string {
 	var all []string
-	for _, m := range r.members() {
+	for _, m := range table.members() {
 		all = append(all, m.ID+"="+m.Status)
 	}
 	return strings.Join(all, " ")
 }
 
 func TestMemberTableTransitions(t *testing.T) {
-	r := newMemberTable()
+	table := newMemberTable()
 	now := time.Unix(1000, 0)
 	later := func(d time.Duration) time.Time { return now.Add(d) }
-	r.recordAlive("b", "127.0.0.2:1", wireMeta{}, true, now)
-	r.recordAlive("a", "127.0.0.1:1", wireMeta{}, true, now)
+	table.recordAlive("b", "127.0.0.2:1", wireMeta{}, true, now)
+	table.recordAlive("a", "127.0.0.1:1", wireMeta{}, true, now)
 	expect := func(want string) {
 		t.Helper()
-		if got := formatStatuses(r); got != want {
+		if got := formatStatuses(table); got != want {
 			t.Fatalf("members = %s, want %s", got, want)
 		}
 	}
 	expect("a=alive b=alive")
-	r.markSuspects("a", time.Second, later(time.Second))
+	table.markSuspects("a", time.Second, later(time.Second))
 	expect("a=alive b=alive") // the timeout has not been exceeded, and a node never suspects itself
-	r.markSuspects("a", time.Second, later(2*time.Second))
+	table.markSuspects("a", time.Second, later(2*time.Second))
 	expect("a=alive b=suspect")
-	r.recordAck("b", later(3*time.Second))
+	table.recordAck("b", later(3*time.Second))
 	expect("a=alive b=alive")
-	r.recordGone("b", later(4*time.Second))
+	table.recordGone("b", later(4*time.Second))
 	expect("a=alive b=dead")
-	r.recordAck("b", later(5*time.Second)) // a late response does not revive a node
+	table.recordAck("b", later(5*time.Second)) // a late response does not revive a node
 	expect("a=alive b=dead")
-	r.recordAlive("b", "127.0.0.2:1", wireMeta{}, false, later(5*time.Second)) // neither does late metadata
+	table.recordAlive("b", "127.0.0.2:1", wireMeta{}, false, later(5*time.Second)) // neither does late metadata
 	expect("a=alive b=dead")
-	r.recordAlive("b", "127.0.0.2:2", wireMeta{Leaving: true}, true, later(6*time.Second))
-	r.recordGone("b", later(7*time.Second))
+	table.recordAlive("b", "127.0.0.2:2", wireMeta{Leaving: true}, true, later(6*time.Second))
+	table.recordGone("b", later(7*time.Second))
 	expect("a=alive b=left")
-	r.recordGone("unknown", now)
-	r.recordAck("unknown", now)
-	if since := r.members()[1].Since; !since.Equal(later(7 * time.Second)) {
+	table.recordGone("unknown", now)
+	table.recordAck("unknown", now)
+	if since := table.members()[1].Since; !since.Equal(later(7 * time.Second)) {
 		t.Errorf("Since = %v, want the time at which b left", since)
 	}
 
 	var known, allowed atomic.Bool
 	isAllowed := func(m Member) (bool, bool) { return m.ID == "a" || allowed.Load(), known.Load() }
 	allowed.Store(true)
-	r.prune(isAllowed, later(pruneAfter))
+	table.prune(isAllowed, later(pruneAfter))
 	expect("a=alive b=left")
 	known.Store(true)
-	r.prune(isAllowed, later(3*pruneAfter)) // b is still allowed
+	table.prune(isAllowed, later(3*pruneAfter)) // b is still allowed
 	expect("a=alive b=left")
 	allowed.Store(false)
-	r.prune(isAllowed, later(8*time.Second))
+	table.prune(isAllowed, later(8*time.Second))
 	expect("a=alive")
 }
 

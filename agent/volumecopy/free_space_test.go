@@ -34,7 +34,7 @@ func TestVolumeThatDoesNotFitIsRefusedFirst(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBothProcesses(t, func(t *testing.T, copier Copier) {
 				disk := mountTmpfs(t, "size=8m,nr_inodes=100")
-				m := newMoveTo(t.TempDir(), disk)
+				m := newTestCopyIn(t.TempDir(), disk)
 				m.copier, m.options.MinFree = copier, 4<<20
 				for i := range c.files {
 					writeAt(t, fmt.Sprint(m.source, "/", i), 0, randomBytes(1, c.size))
@@ -52,7 +52,7 @@ func TestVolumeThatDoesNotFitIsRefusedFirst(t *testing.T) {
 
 func TestDiskThatFillsDuringRoundKeepsMinFree(t *testing.T) {
 	disk := mountTmpfs(t, "size=32m")
-	m := newMoveTo(t.TempDir(), disk)
+	m := newTestCopyIn(t.TempDir(), disk)
 	m.options.MinFree = 4 << 20
 	writeAt(t, m.source+"/data", 0, randomBytes(1, 20<<20))
 	m.wrap = afterReading(blockSize, func(net.Conn) { writeAt(t, disk+"/other", 0, make([]byte, 16<<20)) })
@@ -65,7 +65,7 @@ func TestDiskThatFillsDuringRoundKeepsMinFree(t *testing.T) {
 }
 
 func TestLaterRoundNeedsSpaceOnlyForTheDifference(t *testing.T) {
-	m := newMoveTo(t.TempDir(), mountTmpfs(t, "size=8m"))
+	m := newTestCopyIn(t.TempDir(), mountTmpfs(t, "size=8m"))
 	m.options.MinFree = 1 << 20
 	writeAt(t, m.source+"/old", 0, randomBytes(1, 6<<20))
 	m.round(t, false)
@@ -78,7 +78,7 @@ func TestCompletelyFullDiskIsErrNoSpace(t *testing.T) {
 	for _, options := range []string{"size=64k", "nr_inodes=1"} {
 		disk := mountTmpfs(t, options)
 		os.WriteFile(disk+"/other", make([]byte, 1<<20), 0o600) // fails, and takes what there is
-		r := newMoveTo(t.TempDir(), disk).tryRound(t.Context(), true)
+		r := newTestCopyIn(t.TempDir(), disk).tryRound(t.Context(), true)
 		requireNoSpace(t, r.sendErr, r.receiveErr)
 	}
 }

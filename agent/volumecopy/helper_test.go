@@ -108,7 +108,7 @@ func TestMissingCapabilityIsNeverSilent(t *testing.T) {
 		},
 	} {
 		t.Run(want[:8], func(t *testing.T) {
-			m := newMove(t)
+			m := newTestCopy(t)
 			m.copier, _ = listenAsSystemd(t, orchdCapabilities)
 			writeAt(t, m.source+"/program", 0, []byte("x"))
 			must(t, prepare(m.source+"/program"))
@@ -122,7 +122,7 @@ func TestMissingCapabilityIsNeverSilent(t *testing.T) {
 }
 
 func TestRoundSucceedsAfterHelperWasKilled(t *testing.T) {
-	m := newMove(t)
+	m := newTestCopy(t)
 	copier, started := listenAsSystemd(t, helperCapabilities)
 	m.copier = copier
 	writeAt(t, m.source+"/data", 0, randomBytes(1, 8<<20))
@@ -139,7 +139,7 @@ func TestRoundSucceedsAfterHelperWasKilled(t *testing.T) {
 }
 
 func TestSocketWithoutListenerIsAnError(t *testing.T) {
-	m := newMove(t)
+	m := newTestCopy(t)
 	m.copier.HelperSocket = filepath.Join(t.TempDir(), "s")
 	must(t, unix.Mknod(m.copier.HelperSocket, unix.S_IFSOCK|0o600, 0))
 	r := m.tryRound(t.Context(), true)

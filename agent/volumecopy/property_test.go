@@ -128,7 +128,7 @@ func TestFinalRoundMatchesSourceAfterAnyEditsAndInterruptions(t *testing.T) {
 	sources, targets := t.TempDir(), mountTmpfs(t, "")
 	skipWithoutUserXattrs(t, targets)
 	rapid.Check(t, func(t *rapid.T) {
-		m := newMoveTo(tempDirIn(t, sources), tempDirIn(t, targets))
+		m := newTestCopyIn(tempDirIn(t, sources), tempDirIn(t, targets))
 		m.settle = -time.Hour // every stamp is trusted, so that a wrong record shows
 		e := treeEditor{t, m.source}
 		e.edit()
@@ -154,7 +154,7 @@ func TestFinalRoundMatchesSourceAfterAnyEditsAndInterruptions(t *testing.T) {
 func TestHardLinksMayRegroupBetweenRounds(t *testing.T) {
 	disk := mountTmpfs(t, "")
 	rapid.Check(t, func(t *rapid.T) {
-		m := newMoveTo(tempDirIn(t, disk), tempDirIn(t, disk))
+		m := newTestCopyIn(tempDirIn(t, disk), tempDirIn(t, disk))
 		for round := range 3 {
 			must(t, errors.Join(os.RemoveAll(m.source), os.MkdirAll(m.source+"/d", 0o755)))
 			first := map[int]string{}

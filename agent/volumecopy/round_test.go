@@ -19,7 +19,7 @@ import (
 
 func TestRoundKeepsEveryKindOfEntry(t *testing.T) {
 	inBothProcesses(t, func(t *testing.T, copier Copier) {
-		m := newMove(t)
+		m := newTestCopy(t)
 		var reported Stats
 		m.copier, m.options.Progress = copier, func(s Stats) { reported = s }
 		fillDeeply(t, m.source)
@@ -37,7 +37,7 @@ func TestRoundKeepsEveryKindOfEntry(t *testing.T) {
 }
 
 func TestOnlyChangedBlocksAreSent(t *testing.T) {
-	m := newMove(t)
+	m := newTestCopy(t)
 	const size = 200*blockSize + 1
 	writeAt(t, m.source+"/data", 0, randomBytes(1, size))
 	m.round(t, false)
@@ -49,7 +49,7 @@ func TestOnlyChangedBlocksAreSent(t *testing.T) {
 }
 
 func TestNewHoleIsPunchedIntoTheCopy(t *testing.T) {
-	m := newMove(t)
+	m := newTestCopy(t)
 	writeAt(t, m.source+"/data", 0, randomBytes(1, 10*blockSize))
 	m.round(t, false)
 	file, err := os.OpenFile(m.source+"/data", os.O_WRONLY, 0)
@@ -85,7 +85,7 @@ func TestSettledFileIsNotComparedAgain(t *testing.T) {
 		"copy modified":    {-time.Hour, func(m *testCopy) error { writeAt(t, m.target+"/data", 5, []byte("x")); return nil }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newMove(t)
+			m := newTestCopy(t)
 			requireTrustedTimes(t, m.source)
 			m.settle = c.settle
 			writeAt(t, m.source+"/data", 0, randomBytes(1, 100*blockSize))
@@ -106,7 +106,7 @@ func TestWriteThroughMmapIsFound(t *testing.T) {
 		"tmpfs": func(t *testing.T) string { return mountTmpfs(t, "") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newMoveTo(source(t), mountTmpfs(t, "")) // a sync of the copy must not clean the page
+			m := newTestCopyIn(source(t), mountTmpfs(t, "")) // a sync of the copy must not clean the page
 			m.settle = 20 * time.Millisecond
 			writeAt(t, m.source+"/data", 0, make([]byte, pageSize))
 			file, err := os.OpenFile(m.source+"/data", os.O_RDWR, 0)
@@ -136,7 +136,7 @@ func TestChangeDuringRoundFailsOnlyTheFinalOne(t *testing.T) {
 	} {
 		for _, final := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s final=%v", name, final), func(t *testing.T) {
-				m := newMove(t)
+				m := newTestCopy(t)
 				writeAt(t, m.source+"/small", 0, []byte("x"))
 				writeAt(t, m.source+"/large", 0, randomBytes(1, 2<<20))
 				m.wrap = afterReading(blockSize, func(net.Conn) { must(t, change(m.source)) })
@@ -156,7 +156,7 @@ func TestChangeDuringRoundFailsOnlyTheFinalOne(t *testing.T) {
 
 func TestSocketsAndDevicesAreLeftOut(t *testing.T) {
 	requireRoot(t)
-	m := newMove(t)
+	m := newTestCopy(t)
 	writeAt(t, m.source+"/socket", 0, []byte("a file at first"))
 	m.round(t, false)
 	must(t, os.Remove(m.source+"/socket"))
@@ -170,7 +170,7 @@ func TestSocketsAndDevicesAreLeftOut(t *testing.T) {
 }
 
 func TestLinksInTheCopyAreNotFollowed(t *testing.T) {
-	m, outside := newMove(t), t.TempDir()
+	m, outside := newTestCopy(t), t.TempDir()
 	writeAt(t, outside+"/file", 0, []byte("outside"))
 	before := describeTree(t, outside)
 	for name, target := range map[string]string{"dir": outside, "file": outside + "/file", "deleted": outside} {
@@ -195,7 +195,7 @@ func requireUnchanged(t testingT, dir string, before map[string]string) {
 }
 
 func TestEntriesSwappedWhileTheyAreReadLeakNothing(t *testing.T) {
-	m, outside := newMoveTo(t.TempDir(), mountTmpfs(t, "")), t.TempDir()
+	m, outside := newTestCopyIn(t.TempDir(), mountTmpfs(t, "")), t.TempDir()
 	const secret = "only outside the volume"
 	writeAt(t, outside+"/secret", 0, []byte(secret))
 	must(t, os.Mkdir(m.source+"/0", 0o755))
@@ -226,7 +226,7 @@ func TestEntriesSwappedWhileTheyAreReadLeakNothing(t *testing.T) {
 
 func TestCancelStopsBothSides(t *testing.T) {
 	inBothProcesses(t, func(t *testing.T, copier Copier) {
-		m := newMove(t)
+		m := newTestCopy(t)
 		writeAt(t, m.source+"/data", 0, randomBytes(1, 2<<20))
 		ctx, cancel := context.WithCancel(t.Context())
 		m.copier, m.wrap = copier, afterReading(blockSize, func(net.Conn) { cancel() })
@@ -239,7 +239,7 @@ func TestCancelStopsBothSides(t *testing.T) {
 }
 
 func TestMissingSourceLeavesTheCopyAlone(t *testing.T) {
-	m := newMove(t)
+	m := newTestCopy(t)
 	writeAt(t, m.source+"/data", 0, []byte("x"))
 	m.round(t, false)
 	source := m.source
@@ -249,7 +249,7 @@ func TestMissingSourceLeavesTheCopyAlone(t *testing.T) {
 }
 
 func TestDamagedBlockIsAnError(t *testing.T) {
-	m := newMove(t)
+	m := newTestCopy(t)
 	writeAt(t, m.source+"/data", 0, bytes.Repeat([]byte("a"), blockSize))
 	m.wrap = func(conn net.Conn) io.ReadWriteCloser {
 		return duplex{readerFunc(func(p []byte) (int, error) {
@@ -262,7 +262,7 @@ func TestDamagedBlockIsAnError(t *testing.T) {
 }
 
 func TestMoreFilesThanMayBeOpen(t *testing.T) {
-	m := newMoveTo(mountTmpfs(t, ""), mountTmpfs(t, ""))
+	m := newTestCopyIn(mountTmpfs(t, ""), mountTmpfs(t, ""))
 	for i := range 5 * maxOpenFiles {
 		writeAt(t, fmt.Sprint(m.source, "/", i), 0, randomBytes(uint64(i), i))
 	}
@@ -289,7 +289,7 @@ func openDescriptors(t testingT) int {
 }
 
 func TestNestingIsLimited(t *testing.T) {
-	m := newMoveTo(mountTmpfs(t, ""), mountTmpfs(t, ""))
+	m := newTestCopyIn(mountTmpfs(t, ""), mountTmpfs(t, ""))
 	root, err := os.OpenRoot(m.source)
 	must(t, err)
 	defer root.Close()

@@ -39,7 +39,7 @@ func TestStalledPeerEndsTheRound(t *testing.T) {
 	} {
 		for _, side := range []string{"source", "target"} {
 			t.Run(name+" "+side, func(t *testing.T) {
-				m := newMove(t)
+				m := newTestCopy(t)
 				synctest.Test(t, func(t *testing.T) {
 					ours, theirs := net.Pipe()
 					go c.peer(theirs)
@@ -59,7 +59,7 @@ func TestStalledPeerEndsTheRound(t *testing.T) {
 }
 
 func TestSecondRoundWaitsForTheFirst(t *testing.T) {
-	m := newMove(t)
+	m := newTestCopy(t)
 	synctest.Test(t, func(t *testing.T) {
 		first, _ := net.Pipe()
 		firstEnded := make(chan struct{})
@@ -100,7 +100,7 @@ func TestReceiverRefusesMalformedFrames(t *testing.T) {
 		"huge frame":         {byte(frameNames), 0xff, 0xff, 0xff, 0xff},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newMove(t)
+			m := newTestCopy(t)
 			input := append(encodeFrame(frameTotals, payload{0, 0, 0}), frames...)
 			if _, err := m.copier.Receive(t.Context(), replay(input), m.target, m.options); !errors.Is(err, errProtocol) {
 				t.Errorf("Receive = %v, want a protocol error", err)
@@ -164,7 +164,7 @@ func recordRound(f *testing.F, m *testCopy) (fromSender, fromReceiver []byte) {
 
 func FuzzReceive(f *testing.F) {
 	sandbox := newFuzzSandbox(f)
-	withData, _ := recordRound(f, newMoveTo(smallTree(f), f.TempDir()))
+	withData, _ := recordRound(f, newTestCopyIn(smallTree(f), f.TempDir()))
 	f.Add(withData)
 	// The hashes of a recorded round fail under a new key, so this seed gets further.
 	group, meta := linkGroup{inodeID{1, 2}, 3}, metadata{mode: 0o755, xattrs: map[string]string{"user.a": "b"}}
@@ -180,14 +180,14 @@ func FuzzReceive(f *testing.F) {
 		encodeFrame(frameEnd, nil),
 	}, nil))
 	f.Fuzz(func(t *testing.T, input []byte) {
-		m := newMoveTo("", sandbox.dir)
+		m := newTestCopyIn("", sandbox.dir)
 		m.copier.Receive(t.Context(), replay(input), m.target, m.options)
 		sandbox.check(t)
 	})
 }
 
 func FuzzSend(f *testing.F) {
-	m := newMoveTo(smallTree(f), f.TempDir())
+	m := newTestCopyIn(smallTree(f), f.TempDir())
 	for range 2 {
 		_, replies := recordRound(f, m)
 		f.Add(replies)

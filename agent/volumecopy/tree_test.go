@@ -214,9 +214,9 @@ type testCopy struct {
 	copier Copier
 }
 
-func newMove(t testing.TB) *testCopy { return newMoveTo(t.TempDir(), t.TempDir()) }
+func newTestCopy(t testing.TB) *testCopy { return newTestCopyIn(t.TempDir(), t.TempDir()) }
 
-func newMoveTo(source, parent string) *testCopy {
+func newTestCopyIn(source, parent string) *testCopy {
 	return &testCopy{source: source, target: filepath.Join(parent, "copy"), options: ReceiveOptions{StateDir: filepath.Join(parent, "state")}}
 }
 

@@ -22,11 +22,11 @@ func (s Store) Reconcile(v *fsm.State) error {
 	}
 	for _, r := range v.Volumes {
 		switch {
-		case r.Node == s.Node && r.State != fsm.VolumeReady && (r.State != fsm.VolumeNew || exists(s.Path(r.Key))):
+		case r.Node == s.Node && r.State != fsm.VolumeReady && (r.State != fsm.VolumeNew || dirExists(s.Path(r.Key))):
 			if err := s.Open(v, r); !errors.Is(err, ErrMissing) && !errors.Is(err, ErrNotYet) {
 				errs = append(errs, err)
 			}
-		case r.State == fsm.VolumeReady && r.Replaces != 0 && !v.SameLocation(r.Node, s.Node) && exists(s.Path(r.Key)):
+		case r.State == fsm.VolumeReady && r.Replaces != 0 && !v.SameLocation(r.Node, s.Node) && dirExists(s.Path(r.Key)):
 			errs = append(errs, s.withLock(func() error { return s.release(v.ClusterID, r) }))
 		}
 	}
@@ -40,7 +40,7 @@ func (s Store) remove(cluster string, dir fsm.VolumeDirectory) error {
 	if err != nil || epoch >= dir.Remove {
 		return err
 	}
-	if exists(s.Path(dir.Key)) {
+	if dirExists(s.Path(dir.Key)) {
 		if err := s.setAside(dir.Key, deleteNow); err != nil {
 			return fmt.Errorf("remove volume %s: %w", dir.Key, err)
 		}
@@ -68,7 +68,7 @@ func (s Store) List(cluster string) ([]fsm.FoundDirectory, error) {
 	}
 	var found []fsm.FoundDirectory
 	for _, e := range entries {
-		if _, _, ok := fsm.ParseVolumeKey(e.Name()); !ok || !exists(s.Path(e.Name())) {
+		if _, _, ok := fsm.ParseVolumeKey(e.Name()); !ok || !dirExists(s.Path(e.Name())) {
 			continue
 		}
 		epoch, err := s.readEpoch(cluster, e.Name())
@@ -82,7 +82,7 @@ func (s Store) List(cluster string) ([]fsm.FoundDirectory, error) {
 
 // Report returns the command that tells the cluster what is in the directory, and whether the
 // state lacks anything that it says.
-func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, news bool, err error) {
+func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err error) {
 	found, err := s.List(v.ClusterID)
 	if err != nil {
 		return report, false, err
@@ -92,8 +92,8 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, news bool, err er
 	return report, err == nil && next.Changed != v.Changed, err
 }
 
-// inUse reports whether the state still needs what is staged under a name.
-func inUse(v *fsm.State, incoming string) bool {
+// isStagingInUse reports whether the state still needs what is staged under a name.
+func isStagingInUse(v *fsm.State, incoming string) bool {
 	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		return r.Moving() && r.Move.Incoming() == incoming || r.Incoming == incoming && r.State != fsm.VolumeReady
 	})

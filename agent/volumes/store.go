@@ -65,17 +65,17 @@ func (s Store) Sync(incoming string) error { return syncDir(s.Staging(incoming))
 
 // Bounds of the space that a copy leaves free, in bytes: the Raft log is on the same disk by default.
 const (
-	leastReserve = 64 << 20
-	mostReserve  = 1 << 30
+	minReserve = 64 << 20
+	maxReserve = 1 << 30
 )
 
 // Reserve is the space that a copy has to leave free: a twentieth of the disk, within bounds.
 func (s Store) Reserve() int64 {
 	var disk unix.Statfs_t
 	if unix.Statfs(s.Dir, &disk) != nil {
-		return mostReserve
+		return maxReserve
 	}
-	return min(max(int64(disk.Blocks)*int64(disk.Bsize)/20, leastReserve), mostReserve)
+	return min(max(int64(disk.Blocks)*int64(disk.Bsize)/20, minReserve), maxReserve)
 }
 
 // Prepare returns nil if a container of that spec and number may mount its volumes on this node.
@@ -120,9 +120,9 @@ func (s Store) open(v *fsm.State, r fsm.VolumeRecord) error {
 		return err
 	case epoch > v.Applied: // written by a node that shares the directory and knows more
 		return fmt.Errorf("%w: its directory has epoch %d, newer than this node's state", ErrNotYet, epoch)
-	case r.Incoming != "" && exists(s.Staged(r.Incoming, r.Key)):
+	case r.Incoming != "" && dirExists(s.Staged(r.Incoming, r.Key)):
 		return s.install(v.ClusterID, r, epoch)
-	case r.State != fsm.VolumeNew && !exists(s.Path(r.Key)):
+	case r.State != fsm.VolumeNew && !dirExists(s.Path(r.Key)):
 		return fmt.Errorf("%w: %s does not exist", ErrMissing, s.Path(r.Key))
 	case epoch == r.Epoch:
 		return nil
@@ -135,7 +135,7 @@ func (s Store) open(v *fsm.State, r fsm.VolumeRecord) error {
 // install puts a staged copy in place. The rename comes last, so that an interrupted install is
 // repeated, and the marker never describes the old directory.
 func (s Store) install(cluster string, r fsm.VolumeRecord, oldEpoch uint64) error {
-	if exists(s.Path(r.Key)) {
+	if dirExists(s.Path(r.Key)) {
 		expiry := keepForever // not a copy of this volume: it only has the same name
 		if oldEpoch == r.Replaces && oldEpoch != 0 || isEmpty(s.Path(r.Key)) {
 			expiry = keepOneDay
@@ -217,8 +217,8 @@ func (s Store) withLock(f func() error) error {
 	return f()
 }
 
-// exists follows a symbolic link: an operator may have put a volume on another disk that way.
-func exists(path string) bool {
+// dirExists follows a symbolic link: an operator may have put a volume on another disk that way.
+func dirExists(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
 }

@@ -62,7 +62,7 @@ func (c *cluster) sync(s Store) {
 	report, _, err := s.Report(c.v)
 	c.must(err)
 	c.apply(report)
-	if _, news, _ := s.Report(c.v); news {
+	if _, changed, _ := s.Report(c.v); changed {
 		c.t.Fatal("a node has news right after its report")
 	}
 }
@@ -134,7 +134,7 @@ func TestMoveSwitchesDirectories(t *testing.T) {
 	c.must(c.n2.Prepare(c.v, dbSpec, 1))
 	c.sync(c.n2)
 	c.sync(c.n1)
-	if got := content(c.n2.Path("data")); got != "first" || exists(c.n1.Path("data")) {
+	if got := content(c.n2.Path("data")); got != "first" || dirExists(c.n1.Path("data")) {
 		t.Errorf("target has %q; want the copy there, and the source's set aside", got)
 	}
 	for _, step := range []struct {
@@ -163,12 +163,12 @@ func TestAbortedMoveLeavesNoCopy(t *testing.T) {
 	c := newCluster(t)
 	stale, m := c.v, c.stageMove()
 	for _, v := range []*fsm.State{stale, c.v} {
-		if c.must(c.n2.Sweep(v, time.Now())); !exists(c.n2.Staging(m.Incoming())) {
+		if c.must(c.n2.Sweep(v, time.Now())); !dirExists(c.n2.Staging(m.Incoming())) {
 			t.Fatal("the copy of a move under way was deleted")
 		}
 	}
 	c.apply(fsm.AbortMove{ID: m.ID, Reason: "test"})
-	if c.must(c.n2.Sweep(c.v, time.Now())); exists(c.n2.Staging(m.Incoming())) {
+	if c.must(c.n2.Sweep(c.v, time.Now())); dirExists(c.n2.Staging(m.Incoming())) {
 		t.Error("the copy of an aborted move stays")
 	}
 	c.must(c.n1.Prepare(c.v, dbSpec, 1))
@@ -187,7 +187,7 @@ func TestLateRemovalKeepsTheNextVolume(t *testing.T) {
 	}
 	c.sync(c.n1)
 	c.must(c.n1.Sweep(c.v, time.Now()))
-	if exists(c.n1.Path("data")) || len(c.setAside(c.n1)) > 0 || len(c.v.Directories) > 0 {
+	if dirExists(c.n1.Path("data")) || len(c.setAside(c.n1)) > 0 || len(c.v.Directories) > 0 {
 		t.Fatalf("directories = %+v, set aside %q; want nothing left", c.v.Directories, c.setAside(c.n1))
 	}
 	c.write(c.n1.Path("data"), "second")

@@ -24,8 +24,8 @@ const (
 const (
 	// KeepReplaced is how long the old copy of a volume stays after a move or an import.
 	KeepReplaced = 24 * time.Hour
-	// asideTime is the format of the time in the name of a directory that was set aside.
-	asideTime = "20060102T150405.000000000Z"
+	// setAsideTimeFormat is the format of the time in the name of a directory that was set aside.
+	setAsideTimeFormat = "20060102T150405.000000000Z"
 )
 
 // setAside renames a volume to .previous/KEY_TIME_EXPIRY.
@@ -34,7 +34,7 @@ func (s Store) setAside(key string, until expiry) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	name := key + "_" + time.Now().UTC().Format(asideTime) + "_" + string(until)
+	name := key + "_" + time.Now().UTC().Format(setAsideTimeFormat) + "_" + string(until)
 	if err := os.Rename(s.Path(key), filepath.Join(dir, name)); err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (s Store) setAside(key string, until expiry) error {
 func (s Store) Sweep(v *fsm.State, now time.Time) error {
 	return errors.Join(
 		s.sweep(previousDir, func(e fs.DirEntry) bool { return isExpired(e.Name(), now) }),
-		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !inUse(v, e.Name()) && isAbandoned(v, e, now) }),
+		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !isStagingInUse(v, e.Name()) && isAbandoned(v, e, now) }),
 	)
 }
 
@@ -68,7 +68,7 @@ func isExpired(name string, now time.Time) bool {
 	if len(parts) != 3 {
 		return false
 	}
-	at, err := time.Parse(asideTime, parts[1])
+	at, err := time.Parse(setAsideTimeFormat, parts[1])
 	return err == nil && (expiry(parts[2]) == deleteNow || expiry(parts[2]) == keepOneDay && now.Sub(at) >= KeepReplaced)
 }
 

@@ -37,8 +37,8 @@ func (m *Member) ReportMemory(ctx context.Context) error {
 		wake, retry := changed, (<-chan time.Time)(nil)
 		v := m.Views.Committed()
 		if self, member := v.Node(m.cfg.NodeID); member && v.AtLevel() >= fsm.MemoryLevel && self.MemoryMiB != total {
-			limited, cancel := context.WithTimeout(ctx, checkInterval)
-			if _, err := m.Proposer.Propose(limited, fsm.ReportMemory{Node: self.ID, MemoryMiB: total}); err != nil {
+			timeoutCtx, cancel := context.WithTimeout(ctx, checkInterval)
+			if _, err := m.Proposer.Propose(timeoutCtx, fsm.ReportMemory{Node: self.ID, MemoryMiB: total}); err != nil {
 				m.log.Debug("memory not reported; retrying", "reason", err)
 			}
 			cancel()

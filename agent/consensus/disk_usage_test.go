@@ -62,11 +62,11 @@ func dirSize(t *testing.T, dir string) (n int64) {
 // slow for the race detector.
 func TestAMillionCommandsStayBounded(t *testing.T) {
 	const (
-		commands = 1_000_000
-		workers  = 256
-		size     = 160       // size of a TakeTurns command
-		busy     = 768 << 20 // 1<<20 entries of about 250 bytes, plus the B+tree's unused space
-		rested   = 96 << 20
+		commands     = 1_000_000
+		workers      = 256
+		size         = 160       // size of a TakeTurns command
+		busy         = 768 << 20 // 1<<20 entries of about 250 bytes, plus the B+tree's unused space
+		afterRestart = 96 << 20
 	)
 	dir := filepath.Join(t.TempDir(), "raft")
 	cfg := Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: lanTimings(t)}
@@ -123,8 +123,8 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := dirSize(t, dir); got > rested {
-		t.Errorf("after a restart the directory has %d bytes, want at most %d", got, rested)
+	if got := dirSize(t, dir); got > afterRestart {
+		t.Errorf("after a restart the directory has %d bytes, want at most %d", got, afterRestart)
 	}
 	if m.total.Load() != commands {
 		t.Errorf("sum = %d, want a million", m.total.Load())

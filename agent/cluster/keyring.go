@@ -35,11 +35,11 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api
 	}
 	ttl := time.Duration(g.TTLMS) * time.Millisecond // the API has checked the range
 	until := time.Now().Add(ttl)
-	p := fsm.User{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by}
-	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: p}); err != nil {
+	user := fsm.User{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by}
+	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: user}); err != nil {
 		return api.Granted{}, err
 	}
-	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.User(p.Name); return ok && x.Key == key })
+	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.User(user.Name); return ok && x.Key == key })
 	v := k.views.View()
 	cert, err := k.auth.Sign(v, pki.Identity{Cluster: k.identity.ClusterID(), Person: g.Name}, public, ttl)
 	if err != nil {
