@@ -17,7 +17,8 @@ import (
 	"orch/fsm"
 )
 
-// The packages below agent do not import each other. This file converts between their types.
+// The engine, worker, control and consensus packages do not import each other. This file converts
+// between their types.
 
 // containerEngine is the interface that the Docker and process engines share.
 type containerEngine interface {
@@ -90,9 +91,11 @@ func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec
 func engineSpec(s worker.Spec) engine.Spec {
 	spec := engine.Spec{
 		Name: s.Name, Image: s.Image, ImageID: s.ImageID, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Command: s.Command,
-		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable, Capabilities: s.Capabilities, HostIP: s.HostIP, HostPort: s.HostPort,
-		ContainerPort: s.ContainerPort, Unpublished: s.Unpublished, MemoryBytes: s.MemoryBytes, NanoCPUs: s.NanoCPUs, PidsLimit: s.PidsLimit,
-		DNS: s.DNS, Search: s.Search, Hosts: s.Hosts, User: s.User, LogMaxSize: s.LogMaxSize, LogMaxFiles: s.LogMaxFiles, WaitForSlot: s.WaitForSlot, StartWhenPortFree: s.StartWhenPortFree,
+		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable, Capabilities: s.Capabilities,
+		HostIP: s.HostIP, HostPort: s.HostPort, ContainerPort: s.ContainerPort, Unpublished: s.Unpublished,
+		MemoryBytes: s.MemoryBytes, NanoCPUs: s.NanoCPUs, PidsLimit: s.PidsLimit,
+		DNS: s.DNS, Search: s.Search, Hosts: s.Hosts, User: s.User, LogMaxSize: s.LogMaxSize, LogMaxFiles: s.LogMaxFiles,
+		WaitForSlot: s.WaitForSlot, StartWhenPortFree: s.StartWhenPortFree,
 		Hostname: s.Hostname, Init: s.Init, InitOptional: s.InitOptional, ShmBytes: s.ShmBytes, Ulimits: map[string]engine.Ulimit{},
 	}
 	for name, limit := range s.Ulimits {

@@ -60,8 +60,9 @@ func newBackupSchedule(snapshots *snapshotService, log *slog.Logger) *backup.Sch
 	if snapshots.cfg.SnapshotTo == "" {
 		return nil
 	}
+	cfg := snapshots.cfg
 	return backup.NewSchedule(backup.Config{
-		To: snapshots.cfg.SnapshotTo, Every: snapshots.cfg.SnapshotEvery, Keep: snapshots.cfg.SnapshotKeep, Node: snapshots.cfg.NodeID, Version: snapshots.cfg.Version,
-		Logger: log, Registry: snapshots.cfg.Registry,
+		To: cfg.SnapshotTo, Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Node: cfg.NodeID, Version: cfg.Version,
+		Logger: log, Registry: cfg.Registry,
 	}, backupSource{snapshots})
 }

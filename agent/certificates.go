@@ -29,8 +29,8 @@ type certificateService struct {
 	clusterKey func() []byte
 	log        *slog.Logger
 
-	// A cache of the last result of proxyCertificates: the result, its input, and the decrypted
-	// certificates by encrypted key.
+	// The last result of proxyCertificates, the records that it was built from, and the decrypted
+	// certificates by their encrypted key.
 	served    *proxy.TLSMaterial
 	rows      []fsm.Certificate
 	decrypted map[string]proxy.Certificate
@@ -147,7 +147,8 @@ func (c *certificateService) Pair(files [][]byte) (fsm.PutCertificate, error) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	if len(names) == 0 {
-		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, but no service can have such a host name", api.ErrBadRequest, pair.Chain[0].DNSNames)
+		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, but no service can have such a host name",
+			api.ErrBadRequest, pair.Chain[0].DNSNames)
 	}
 	p, err := c.encryptPair(names, pair.Chain, pair.Key)
 	return fsm.PutCertificate{Names: names, Pair: p}, err

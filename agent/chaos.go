@@ -150,7 +150,7 @@ func (i *faultInjector) transferLeadership(ctx context.Context, to string) error
 	return nil
 }
 
-// injectLocally injects a fault on this node. With o.Try set it only checks that it could.
+// injectLocally injects a fault on this node. With req.Try set it only checks that it could.
 func (i *faultInjector) injectLocally(ctx context.Context, req api.ChaosRequest) error {
 	if req.Fault == api.LeaderKilled {
 		return i.killSelf(ctx, req.Try)
@@ -192,7 +192,8 @@ func (i *faultInjector) killSelf(ctx context.Context, try bool) error {
 	case handover.CanReexec():
 		restart = handover.Reexec
 	default:
-		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')", api.ErrUnsafeFault, i.self)
+		return fmt.Errorf("%w: nothing would restart orchd on node %s: run it as a service there ('systemctl enable --now orchd')",
+			api.ErrUnsafeFault, i.self)
 	}
 	if try {
 		return nil

@@ -25,7 +25,8 @@ func (c safetyCheck) checkStable() error {
 		case n.Leaving():
 			return fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %s' first", api.ErrUnsafeFault, n.ID, n.ID)
 		case n.Status != fsm.NodeAlive:
-			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl remove %s' if it is permanently lost", api.ErrUnsafeFault, n.ID, n.Status, n.ID)
+			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl remove %s' if it is permanently lost",
+				api.ErrUnsafeFault, n.ID, n.Status, n.ID)
 		}
 	}
 	if !c.upgrade.Finished() {
@@ -33,10 +34,12 @@ func (c safetyCheck) checkStable() error {
 	}
 	for _, sv := range c.state.Services {
 		if newest := sv.Newest(); sv.Removing || newest.Outcome == fsm.Rolling {
-			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service is being removed: wait until 'orchctl status' shows that it is done", api.ErrUnsafeFault, newest.Number, sv.Name)
+			return fmt.Errorf("%w: revision %d of %s is being rolled out, or the service is being removed: wait until 'orchctl status' shows that it is done",
+				api.ErrUnsafeFault, newest.Number, sv.Name)
 		}
 		if healthy := len(c.state.Rotation(sv.Name)); healthy < sv.Decision.Desired || healthy < len(c.state.Rows(sv.Name)) {
-			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'", api.ErrUnsafeFault, sv.Name, healthy, max(sv.Decision.Desired, len(c.state.Rows(sv.Name))), sv.Name)
+			return fmt.Errorf("%w: %s has %d healthy containers of %d: wait, or see 'orchctl ps %s'",
+				api.ErrUnsafeFault, sv.Name, healthy, max(sv.Decision.Desired, len(c.state.Rows(sv.Name))), sv.Name)
 		}
 	}
 	return nil
@@ -45,7 +48,8 @@ func (c safetyCheck) checkStable() error {
 // checkLeaderLoss returns an error if the cluster cannot tolerate losing its leader.
 func (c safetyCheck) checkLeaderLoss() error {
 	if c.votes.MayLose < 1 {
-		return fmt.Errorf("%w: stopping the leader would lose quorum (%d of %d voters healthy): add a third node with 'orchctl join', or fix what 'orchctl status' reports", api.ErrUnsafeFault, c.votes.Able, c.votes.All)
+		return fmt.Errorf("%w: stopping the leader would lose quorum (%d of %d voters healthy): add a third node with 'orchctl join', or fix what 'orchctl status' reports",
+			api.ErrUnsafeFault, c.votes.Able, c.votes.All)
 	}
 	return nil
 }
@@ -53,10 +57,12 @@ func (c safetyCheck) checkLeaderLoss() error {
 // checkContainerLoss returns an error if a service cannot tolerate losing a container.
 func (c safetyCheck) checkContainerLoss(sv fsm.Service) error {
 	if volume, waits := c.state.RequiredVolume(sv.Spec); waits {
-		return fmt.Errorf("%w: a container of %s cannot be replaced on another node, because its volume %s is on one node only: choose another service (--service)", api.ErrUnsafeFault, sv.Name, volume)
+		return fmt.Errorf("%w: a container of %s cannot be replaced on another node, because its volume %s is on one node only: choose another service (--service)",
+			api.ErrUnsafeFault, sv.Name, volume)
 	}
 	if len(c.state.Rotation(sv.Name)) < 2 {
-		return fmt.Errorf("%w: %s has only one healthy container: run 'orchctl scale %s 2' first, or choose another service (--service)", api.ErrUnsafeFault, sv.Name, sv.Name)
+		return fmt.Errorf("%w: %s has only one healthy container: run 'orchctl scale %s 2' first, or choose another service (--service)",
+			api.ErrUnsafeFault, sv.Name, sv.Name)
 	}
 	return nil
 }

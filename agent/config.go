@@ -88,7 +88,8 @@ func Default() Config {
 	}
 	return Config{
 		NodeID: strings.ToLower(host), DataDir: "/var/lib/orchd", Addr: "127.0.0.1",
-		Socket: "/run/orchd/orchd.sock", SocketGroup: "orch", Engine: "docker", Firewall: firewallAuto, Registries: registriesAuto, Profile: "lan",
+		Socket: "/run/orchd/orchd.sock", SocketGroup: "orch", Engine: "docker",
+		Firewall: firewallAuto, Registries: registriesAuto, Profile: "lan",
 		MetricsAddr: fmt.Sprintf("127.0.0.1:%d", PortMetrics), SnapshotEvery: time.Hour, SnapshotKeep: 48,
 		Requests: defaultProxyConfig(),
 	}
@@ -165,7 +166,8 @@ func (c Config) Validate() error {
 		report("addr", c.Addr, "expected the IP address at which the other nodes reach this machine")
 	}
 	for _, a := range []struct{ flag, value string }{
-		{"proxy-addr", c.ProxyAddr}, {"api-addr", c.APIAddr}, {"raft-addr", c.RaftAddr}, {"gossip-addr", c.GossipAddr}, {"metrics-addr", c.MetricsAddr},
+		{"proxy-addr", c.ProxyAddr}, {"api-addr", c.APIAddr}, {"raft-addr", c.RaftAddr}, {"gossip-addr", c.GossipAddr},
+		{"metrics-addr", c.MetricsAddr},
 	} {
 		host, port, err := net.SplitHostPort(a.value)
 		if _, perr := net.LookupPort("tcp", port); err != nil || perr != nil {

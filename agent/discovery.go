@@ -94,7 +94,7 @@ func (n *Node) containerProxyAddr() string {
 	return own
 }
 
-// impairedDiscovery reports if service discovery is down and a service depends on it.
+// impairedDiscovery returns an impairment if service discovery is down and a service depends on it.
 func impairedDiscovery(d *discovery.Discovery, v *fsm.State) []api.Impairment {
 	reason, since := d.State()
 	if reason == "" || !slices.ContainsFunc(v.Services, func(s fsm.Service) bool { return !s.Spec.Public() }) {

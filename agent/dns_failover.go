@@ -69,7 +69,10 @@ func (c *failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLea
 	c.refreshAddrs(ctx, v)
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
-			out = append(out, failover.Node{ID: o.ID, Public: failover.ProbeAddress(o.Addr, o.ProxyAddr), To: c.publicAddrs[o.ID], Goes: o.Leaving(), Dead: o.Status == fsm.NodeDead})
+			out = append(out, failover.Node{
+				ID: o.ID, Public: failover.ProbeAddress(o.Addr, o.ProxyAddr), To: c.publicAddrs[o.ID], Goes: o.Leaving(),
+				Dead: o.Status == fsm.NodeDead,
+			})
 		}
 	}
 	return out, true, nil
@@ -111,7 +114,7 @@ func newDNSFailover(cfg Config, v *cluster.Views, p *cluster.Peers, log *slog.Lo
 	return failover.New(failover.Config{Name: cfg.DNSName, Logger: log, Pause: failbackDelay}, nodes, name)
 }
 
-// impairedDNSFailover reports if this node cannot update the DNS name.
+// impairedDNSFailover returns an impairment if this node cannot update the DNS name.
 func (sr *statusReporter) impairedDNSFailover() []api.Impairment {
 	if sr.failover == nil {
 		return nil

@@ -26,8 +26,8 @@ type execService struct {
 	oneOffs oneOffCounter
 }
 
-// Exec runs a command in a container, or in a one-off container like it. It forwards the request to
-// the container's node, which has the image and the data.
+// Exec runs a command in a container, or in a one-off container with the same spec. It forwards the
+// request to the container's node, which has the image and the data.
 func (e *execService) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {
 	if err := req.Check(); err != nil {
 		return 0, err
@@ -69,7 +69,8 @@ func (e *execService) Exec(ctx context.Context, req api.ExecRequest, streams api
 		}
 	}()
 	session := engine.Session{
-		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out, Err: streams.Err,
+		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out,
+		Err: streams.Err,
 	}
 	if !req.Own {
 		return e.engine.Attach(ctx, worker.Name(e.identity.ClusterID(), row), session)
@@ -91,7 +92,8 @@ func execTarget(v *fsm.State, req api.ExecRequest) (fsm.Container, error) {
 	}
 	for _, serving := range []bool{true, false} {
 		for _, row := range v.Rows(req.Service) {
-			if (row.Observed == fsm.Running || req.Own && !serving) && (row.Number == req.Number || req.Number == 0 && (row.Status || !serving)) {
+			if (row.Observed == fsm.Running || req.Own && !serving) &&
+				(row.Number == req.Number || req.Number == 0 && (row.Status || !serving)) {
 				return row, nil
 			}
 		}
@@ -102,8 +104,8 @@ func execTarget(v *fsm.State, req api.ExecRequest) (fsm.Container, error) {
 	return fsm.Container{}, fmt.Errorf("%w: %s/%d is not running", fsm.ErrNoSuchRow, req.Service, req.Number)
 }
 
-// stoppedRow describes the container that a stopped service would have, for a one-off container
-// that is like it. It is on a node with the volumes, and on self if that is possible.
+// stoppedRow returns the row that a stopped service would have, as the template for a one-off
+// container. It chooses a node that has the volumes, and otherwise prefers self.
 func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Container, error) {
 	row := fsm.Container{Service: sv.Name, Number: max(number, 1), Build: sv.Newest().Build}
 	var owners, withData []string
@@ -114,7 +116,8 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 		case !recorded && volume.Scope != fsm.ScopeReplica:
 			withData = append(withData, v.DataLocations(key)...)
 		case record.Node == "":
-			return row, fmt.Errorf("%w: %s is on no node yet: start %s once, or see 'orchctl volume ls'", fsm.ErrVolumeConflict, key, sv.Name)
+			return row, fmt.Errorf("%w: %s is on no node yet: start %s once, or see 'orchctl volume ls'",
+				fsm.ErrVolumeConflict, key, sv.Name)
 		default:
 			owners = append(owners, record.Node)
 		}

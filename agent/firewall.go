@@ -87,7 +87,8 @@ func newFirewall(c Config, cluster string, discoveryBlock netip.Prefix, containe
 		return nil, fmt.Errorf("--addr: %w", err)
 	}
 	return firewall.New(firewall.Config{
-		Cluster: cluster, Node: c.NodeID, Address: addr, Open: c.daemonPorts(), Containers: containers, Shut: c.blockedAddrs(), Inside: discoveryBlock, Logger: c.Logger.With("node", c.NodeID),
+		Cluster: cluster, Node: c.NodeID, Address: addr, Open: c.daemonPorts(), Containers: containers, Shut: c.blockedAddrs(),
+		Inside: discoveryBlock, Logger: c.Logger.With("node", c.NodeID),
 	})
 }
 
@@ -96,7 +97,9 @@ func newFirewall(c Config, cluster string, discoveryBlock netip.Prefix, containe
 // (https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/instancedata-data-retrieval.html), and most
 // other clouds use the first. The last is Alibaba's
 // (https://www.alibabacloud.com/help/en/ecs/user-guide/view-instance-metadata/).
-var metadataAddrs = []netip.Addr{netip.MustParseAddr("169.254.169.254"), netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("100.100.100.200")}
+var metadataAddrs = []netip.Addr{
+	netip.MustParseAddr("169.254.169.254"), netip.MustParseAddr("fd00:ec2::254"), netip.MustParseAddr("100.100.100.200"),
+}
 
 // blockedAddrs returns the addresses that containers must not reach.
 func (c Config) blockedAddrs() []netip.Addr {
@@ -141,7 +144,7 @@ func (f *firewallSync) containerAddrs() (addrs []netip.Addr) {
 	return addrs
 }
 
-// impairments reports if the container ports may be open.
+// impairments returns an impairment if the container ports may be open.
 func (f *firewallSync) impairments() []api.Impairment {
 	fw := f.rules.Load()
 	if fw == nil {

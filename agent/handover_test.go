@@ -64,7 +64,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 					}
 				}
 				if err != nil {
-					ended <- fmt.Errorf("kept %v: %w", keepAlive, err)
+					ended <- fmt.Errorf("keep-alive %v: %w", keepAlive, err)
 					return
 				}
 				requests.Add(1)
@@ -96,7 +96,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	elsewhere := d.runConfig()
 	elsewhere.Relieve, elsewhere.ProxyAddr = true, d.cfg.Addr+":8481"
 	if err := Run(t.Context(), elsewhere); err == nil || !strings.Contains(err.Error(), "systemctl restart orchd") {
-		t.Errorf("one with another address: %v", err)
+		t.Errorf("takeover with another address: error = %v, want the advice to restart", err)
 	}
 	d.waitFor("it still serves", respondsWith(d.cfg.Addr, 200))
 }

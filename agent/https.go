@@ -86,7 +86,7 @@ func (h *httpsListener) recordResult(err error) {
 	}
 }
 
-// impairments reports if the port cannot be opened.
+// impairments returns an impairment if the port cannot be opened.
 func (h *httpsListener) impairments() []api.Impairment {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -127,7 +127,7 @@ func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {
 	return n
 }
 
-// resolveImage returns what an apply through a node would take an image name for.
+// resolveImage resolves an image name as an apply through that node would.
 func (c *imageCluster) resolveImage(n *imageNode, image string) api.ResolvedImage {
 	c.t.Helper()
 	var m api.ResolvedImage

@@ -67,7 +67,8 @@ func (s *imageService) digestIfPulled(ctx context.Context, image string, name re
 	if err == nil && digest != id { // the tag may have moved since the pull
 		_, err = s.docker.Resolve(ctx, name.Pinned(id), auth)
 		if err = registry.ExplainError(name.Registry, err); errors.Is(err, registry.ErrNotFound) {
-			return "", fmt.Sprintf("%s is used as a locally built image; registry %s has another image with that name, which 'pull: always' selects", image, name.Registry)
+			return "", fmt.Sprintf("%s is used as a locally built image; registry %s has another image with that name, which 'pull: always' selects",
+				image, name.Registry)
 		}
 	}
 	switch {

@@ -79,7 +79,8 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 	}
 	resolved.Digest = digest
 	if resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil; resolved.Missing {
-		resolved.Note = strings.TrimPrefix(resolved.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built", s.node, spec.Image, spec.Image)
+		resolved.Note = strings.TrimPrefix(resolved.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built",
+			s.node, spec.Image, spec.Image)
 	}
 	return resolved, err
 }
@@ -114,7 +115,8 @@ func (s *imageService) clusterImage(v *fsm.State, name string, local engine.Imag
 	builtLocally := local.ID != "" && local.Digest == ""
 	if pushed, ok := v.PushedImage(name); ok {
 		if builtLocally && local.Fingerprint != pushed.Key {
-			note = fmt.Sprintf("using the image that was pushed as %s, not the one that %s has under that name: run 'orchctl push %s' there to change that", name, s.node, name)
+			note = fmt.Sprintf("using the image that was pushed as %s, not the one that %s has under that name: run 'orchctl push %s' there to change that",
+				name, s.node, name)
 			local.ID = ""
 		}
 		return fsm.Image{ID: local.ID, Fingerprint: pushed.Key}, note, true
@@ -147,7 +149,8 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 		return known, "", nil
 	}
 	if !s.useRegistries {
-		return "", "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)", api.ErrBadRequest, name.Registry, s.node)
+		return "", "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)",
+			api.ErrBadRequest, name.Registry, s.node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

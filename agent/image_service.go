@@ -46,7 +46,10 @@ type imageService struct {
 }
 
 func newImageService(n *Node, eng containerEngine) *imageService {
-	s := &imageService{node: n.cfg.NodeID, useRegistries: n.cfg.Registries != registriesOff, state: n.member.Views.Committed, clusterKey: n.member.Auth.ClusterKey, peers: n.member.Peers, log: n.log}
+	s := &imageService{
+		node: n.cfg.NodeID, useRegistries: n.cfg.Registries != registriesOff, state: n.member.Views.Committed,
+		clusterKey: n.member.Auth.ClusterKey, peers: n.member.Peers, log: n.log,
+	}
 	s.credentials = registry.NewKeychain(s.registryPassword)
 	cfg := images.Config{
 		Node: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, imageStagingDir), Logger: n.log, Life: n.ctx,
@@ -148,7 +151,8 @@ func (s *imageService) registryPassword(host string) (user, password string, ok 
 	}
 	text, err := pki.OpenText(s.clusterKey(), registryPurpose(host), r.Secret)
 	if err != nil {
-		return "", "", false, fmt.Errorf("password for registry %s: %w: log in again with 'orchctl registry login %s -u %s'", host, err, host, r.User)
+		return "", "", false, fmt.Errorf("password for registry %s: %w: log in again with 'orchctl registry login %s -u %s'",
+			host, err, host, r.User)
 	}
 	return r.User, text, true, nil
 }
@@ -248,7 +252,7 @@ func (s *imageService) AboutImage(ctx context.Context, key string) (api.ImageDet
 	return api.ImageDetails(about), imageAPIError(err)
 }
 
-// SendImage writes an image archive to w, leaving out the first without layers.
+// SendImage writes an image archive to w, leaving out the first skipLayers layers.
 func (s *imageService) SendImage(ctx context.Context, key string, skipLayers int, w io.Writer) error {
 	return imageAPIError(s.store.Send(ctx, key, skipLayers, w))
 }

@@ -93,7 +93,9 @@ func (s *logStreams) startRow(ctx context.Context, row fsm.Container, first bool
 	if !first {
 		q.Tail = 0
 	}
-	s.copyInBackground(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error { return s.service.rowLogs(ctx, q, row, s.lines) })
+	s.copyInBackground(ctx, fmt.Sprintf("%s/%d on %s", row.Service, row.Number, row.Node), func() error {
+		return s.service.rowLogs(ctx, q, row, s.lines)
+	})
 }
 
 // startTask starts copying the log of the service's last before command, once for each attempt.
@@ -111,7 +113,9 @@ func (s *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
 	if !first {
 		q.Tail = 0
 	}
-	s.copyInBackground(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error { return s.service.taskLogs(ctx, q, sv.Task.Node, s.lines) })
+	s.copyInBackground(ctx, fmt.Sprintf("%s/before on %s", sv.Name, sv.Task.Node), func() error {
+		return s.service.taskLogs(ctx, q, sv.Task.Node, s.lines)
+	})
 }
 
 // copyInBackground runs copyOutput in a goroutine and reports its error.
@@ -138,7 +142,8 @@ func (s *logService) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Contai
 	if row.Node == s.self {
 		out := lines.prefixed(fmt.Sprintf("%s/%d | ", row.Service, row.Number))
 		defer out.flush()
-		return s.worker.Logs(ctx, row.Service, row.Number, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+		options := worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}
+		return s.worker.Logs(ctx, row.Service, row.Number, options, out)
 	}
 	c, err := s.peers.Client(row.Node)
 	if err != nil {

@@ -30,7 +30,7 @@ type Node struct {
 	log *slog.Logger
 	// ctx is done when the node stops. It is for work that outlives a request.
 	ctx  context.Context
-	stop context.CancelCauseFunc
+	stop context.CancelCauseFunc // cancels ctx
 
 	member *cluster.Member
 
@@ -113,7 +113,8 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.https = &httpsListener{cfg: cfg, views: m.Views, proxy: n.proxy, log: n.log}
 	n.failover = newDNSFailover(cfg, m.Views, m.Peers, n.log)
 	n.sampler = &loadSampler{
-		self: cfg.NodeID, clusterID: m.Identity.ClusterID, views: m.Views, proxy: n.proxy, predecessor: n.predecessor, engine: eng, log: n.log,
+		self: cfg.NodeID, clusterID: m.Identity.ClusterID, views: m.Views, proxy: n.proxy, predecessor: n.predecessor, engine: eng,
+		log: n.log,
 	}
 }
 
@@ -123,7 +124,9 @@ func (n *Node) wireAPI(eng containerEngine) {
 	n.backups = newBackupSchedule(n.snapshots, n.log)
 	n.logs = &logService{self: cfg.NodeID, views: m.Views, peers: m.Peers, worker: n.worker}
 	n.exec = &execService{self: cfg.NodeID, identity: m.Identity, views: m.Views, peers: m.Peers, engine: eng, worker: n.worker}
-	n.faults = &faultInjector{self: cfg.NodeID, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, engine: eng, log: n.log}
+	n.faults = &faultInjector{
+		self: cfg.NodeID, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, engine: eng, log: n.log,
+	}
 	n.status = &statusReporter{
 		cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, keyring: m.Keyring, auth: m.Auth,
 		clock: m.Clock, gossip: m.Gossip, firewall: n.firewall, discovery: n.discovery, https: n.https, worker: n.worker,

@@ -37,7 +37,7 @@ func nextLoopback() string {
 	return fmt.Sprintf("127.%d.%d.%d", 20+os.Getpid()%200, 1+n/200, 1+n%200)
 }
 
-// startNode starts a node with an empty data directory. more modifies its configuration.
+// startNode starts a node with an empty data directory. options modify its configuration.
 func startNode(t *testing.T, id, ip string, options ...func(*Config)) *testNode {
 	t.Helper()
 	dir := testutil.TempDir(t)

@@ -72,7 +72,8 @@ func (p *probeService) Suspect(r api.RowRef) { p.control.Suspect(r.Service, r.Nu
 func (p *probeService) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, error) {
 	row, ok := p.views.Committed().Container(r.Service, r.Number)
 	if !ok || row.Generation != r.Generation || row.Node != p.views.Self {
-		return api.ProbeResult{}, fmt.Errorf("%w: %s/%d generation %d on node %s", fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.views.Self)
+		return api.ProbeResult{}, fmt.Errorf("%w: %s/%d generation %d on node %s",
+			fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.views.Self)
 	}
 	err := p.control.Probe(ctx, row)
 	var unhealthy *control.Unhealthy

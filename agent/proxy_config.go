@@ -48,8 +48,10 @@ func defaultProxyConfig() ProxyConfig {
 	p := proxy.Default()
 	return ProxyConfig{
 		RedirectHTTP: string(p.Redirects),
-		MaxConns:     p.MaxConns, MaxInFlight: p.MaxInFlight, MaxQueue: p.MaxQueue, MaxHead: p.MaxHead, MaxFields: p.MaxFields, MaxTarget: p.MaxTarget, MinBodyRate: p.MinBodyRate,
-		Hold: p.Hold, DialTimeout: p.DialTimeout, HeadTimeout: p.HeadTimeout, BodyTimeout: p.BodyTimeout, IdleTimeout: p.IdleTimeout, QuietTimeout: p.QuietTimeout, GoneAfter: p.GoneAfter, MinBodyAfter: p.MinBodyAfter,
+		MaxConns:     p.MaxConns, MaxInFlight: p.MaxInFlight, MaxQueue: p.MaxQueue, MaxHead: p.MaxHead, MaxFields: p.MaxFields,
+		MaxTarget: p.MaxTarget, MinBodyRate: p.MinBodyRate,
+		Hold: p.Hold, DialTimeout: p.DialTimeout, HeadTimeout: p.HeadTimeout, BodyTimeout: p.BodyTimeout, IdleTimeout: p.IdleTimeout,
+		QuietTimeout: p.QuietTimeout, GoneAfter: p.GoneAfter, MinBodyAfter: p.MinBodyAfter,
 	}
 }
 
@@ -61,8 +63,10 @@ func (c *ProxyConfig) proxyConfig() proxy.Config {
 	}
 	return proxy.Config{
 		Redirects: proxy.RedirectMode(c.RedirectHTTP), TrustedProxies: trusted, AccessLog: c.AccessLog, DrainTimeout: handover.DrainTimeout,
-		MaxConns: c.MaxConns, MaxInFlight: c.MaxInFlight, MaxQueue: c.MaxQueue, MaxHead: c.MaxHead, MaxFields: c.MaxFields, MaxTarget: c.MaxTarget, MinBodyRate: c.MinBodyRate,
-		Hold: c.Hold, DialTimeout: c.DialTimeout, HeadTimeout: c.HeadTimeout, BodyTimeout: c.BodyTimeout, IdleTimeout: c.IdleTimeout, QuietTimeout: c.QuietTimeout, GoneAfter: c.GoneAfter, MinBodyAfter: c.MinBodyAfter,
+		MaxConns: c.MaxConns, MaxInFlight: c.MaxInFlight, MaxQueue: c.MaxQueue, MaxHead: c.MaxHead, MaxFields: c.MaxFields,
+		MaxTarget: c.MaxTarget, MinBodyRate: c.MinBodyRate,
+		Hold: c.Hold, DialTimeout: c.DialTimeout, HeadTimeout: c.HeadTimeout, BodyTimeout: c.BodyTimeout, IdleTimeout: c.IdleTimeout,
+		QuietTimeout: c.QuietTimeout, GoneAfter: c.GoneAfter, MinBodyAfter: c.MinBodyAfter,
 	}
 }
 
@@ -104,7 +108,8 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 	checkInt("max-target", c.MaxTarget, 256, 1<<20)
 	checkInt("min-body-rate", c.MinBodyRate, 1, 1<<30)
 	if c.MaxTarget > c.MaxHead {
-		report("max-target", strconv.Itoa(c.MaxTarget), fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", c.MaxHead))
+		report("max-target", strconv.Itoa(c.MaxTarget),
+			fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", c.MaxHead))
 	}
 	checkDuration := func(flag string, v, lowest, highest time.Duration) {
 		if v < lowest || v > highest {

@@ -1,12 +1,16 @@
 package agent
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"orch/proxy"
 )
+
+// notPEMFile is readable, but holds neither a certificate nor a key.
+const notPEMFile = "proxy_config_test.go"
 
 func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 	for flag, edit := range map[string]func(*ProxyConfig){
@@ -28,8 +32,8 @@ func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 		"gone-after":      func(r *ProxyConfig) { r.GoneAfter = 0 },
 		"min-body-after":  func(r *ProxyConfig) { r.MinBodyAfter = 0 },
 		"tls-cert":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey = "/nowhere/cert.pem", "/nowhere/key.pem" },
-		"tls-key":         func(r *ProxyConfig) { r.TLSCert = "requests_test.go" },
-		"tls-addr":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey, r.TLSAddr = "requests_test.go", "requests_test.go", "443" },
+		"tls-key":         func(r *ProxyConfig) { r.TLSCert = notPEMFile },
+		"tls-addr":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey, r.TLSAddr = notPEMFile, notPEMFile, "443" },
 	} {
 		c := Default()
 		c.NodeID = "n1"
@@ -55,7 +59,10 @@ func TestProxyFlagsReachTheProxy(t *testing.T) {
 }
 
 func TestInvalidTLSFilesFailAtStart(t *testing.T) {
-	r := ProxyConfig{TLSAddr: "127.0.0.1:0", TLSCert: "requests_test.go", TLSKey: "requests_test.go"}
+	r := ProxyConfig{TLSAddr: "127.0.0.1:0", TLSCert: notPEMFile, TLSKey: notPEMFile}
+	if _, err := os.Stat(notPEMFile); err != nil {
+		t.Fatal(err)
+	}
 	if err := r.checkPorts("127.0.0.1:0", nil); err == nil || !strings.Contains(err.Error(), "--tls-cert") {
 		t.Errorf("error = %v, want one that names --tls-cert", err)
 	}

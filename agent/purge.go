@@ -48,7 +48,8 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if parentPath := rejoinedParent(dir.Path, id); parentPath != "" {
 		parent, err := datadir.Open(parentPath)
 		if err != nil {
-			return id.NodeID, 0, fmt.Errorf("%s was set aside, but node %s has rejoined that cluster and owns the running containers; nothing was removed: %w", dir.Path, id.NodeID, err)
+			return id.NodeID, 0, fmt.Errorf("%s was set aside, but node %s has rejoined that cluster and owns the running containers; nothing was removed: %w",
+				dir.Path, id.NodeID, err)
 		}
 		defer parent.Close()
 	}

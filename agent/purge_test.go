@@ -62,7 +62,7 @@ func TestPurgeChecksTheDataDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, _, err := Purge(t.Context(), setAside); rejoined != errors.Is(err, datadir.ErrUnusable) || rejoined == (err == nil) {
-			t.Errorf("set aside, and in cluster c again: of %s: %v", cluster, err)
+			t.Errorf("directory set aside from cluster %s while the daemon runs in cluster c: %v", cluster, err)
 		}
 	}
 	locked.Close()

@@ -20,8 +20,11 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
 	for _, s := range v.Services {
 		p := proxy.Service{
-			Name: s.Name, Routes: ownedRoutes(s, owners), Mode: s.Spec.Turn, HealthPath: healthPath(s.Spec), HealthHost: s.Spec.Health.Host, HealthTimeout: time.Duration(s.Spec.Health.Timeout),
-			StripPrefix: s.Spec.StripPrefix, TCP: s.Spec.Protocol == fsm.TCP, ExposeInternal: s.Spec.ExposeInternal, DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page, Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
+			Name: s.Name, Routes: ownedRoutes(s, owners), Mode: s.Spec.Turn, HealthPath: healthPath(s.Spec), HealthHost: s.Spec.Health.Host,
+			HealthTimeout: time.Duration(s.Spec.Health.Timeout),
+			StripPrefix:   s.Spec.StripPrefix, TCP: s.Spec.Protocol == fsm.TCP, ExposeInternal: s.Spec.ExposeInternal,
+			DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page,
+			Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
 		}
 		for _, c := range v.Rows(s.Name) {

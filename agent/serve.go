@@ -100,7 +100,10 @@ func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.cfg.Registry, promhttp.HandlerOpts{}))
 	mux.Handle("GET /", api.DashboardHandler(n.member.Views, n.status))
 	mux.Handle("GET /-/", api.HealthHandler(n.status))
-	s := &http.Server{Handler: api.RequireDirectHost(mux), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second}
+	s := &http.Server{
+		Handler: api.RequireDirectHost(mux), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
+		WriteTimeout: 30 * time.Second,
+	}
 	stop := context.AfterFunc(ctx, func() { s.Close() })
 	defer stop()
 	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {

@@ -77,7 +77,10 @@ func (sr *statusReporter) notReadyReason() string {
 
 // Report returns what other nodes need to know about this one.
 func (sr *statusReporter) Report() api.Report {
-	r := api.Report{Node: sr.cfg.NodeID, AppliedIndex: sr.views.Store.View().Applied, Fenced: sr.views.Raft.Fenced(), Version: sr.cfg.Version, Level: fsm.NewestLevel, Now: sr.clock.Now(), InFlight: []api.Load{}}
+	r := api.Report{
+		Node: sr.cfg.NodeID, AppliedIndex: sr.views.Store.View().Applied, Fenced: sr.views.Raft.Fenced(), Version: sr.cfg.Version,
+		Level: fsm.NewestLevel, Now: sr.clock.Now(), InFlight: []api.Load{},
+	}
 	r.LastTerm, r.LastIndex = sr.views.Raft.LastEntry()
 	since := sr.views.Raft.LeaderlessSince()
 	r.NoLeader = !since.IsZero() && time.Since(since) >= cluster.RelayAfter // longer than an election
@@ -101,7 +104,8 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	voters, unhealthy, _ := sr.quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
 	s := api.Status{
 		ClusterID: sr.identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
-		TurnMode: sr.turnMode(), Services: api.Services(v, now), Nodes: sr.nodeInfos(v, leader, reports), Votes: cluster.CountVotes(voters, unhealthy),
+		TurnMode: sr.turnMode(), Services: api.Services(v, now), Nodes: sr.nodeInfos(v, leader, reports),
+		Votes:   cluster.CountVotes(voters, unhealthy),
 		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
 	for i, sv := range v.Services { // use the current request count, not that of the last decision
@@ -149,8 +153,8 @@ func (sr *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now 
 	return out
 }
 
-// turnMode returns "leased" or "exact", as the services request, or "local" if any service is
-// running without the cluster.
+// turnMode returns "leased" or "exact", as the services request, or "local" if the proxy takes any
+// service's turns without the cluster.
 func (sr *statusReporter) turnMode() string {
 	mode := "leased"
 	for _, m := range sr.proxy.Status() {
@@ -181,7 +185,10 @@ func (sr *statusReporter) nodeInfos(v *fsm.State, leader string, reports map[str
 	}
 	out := make([]api.NodeInfo, len(v.Nodes))
 	for i, o := range v.Nodes {
-		out[i] = api.NodeInfo{ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: displayStatus(o), Version: o.Version, AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].SupportedLevel(), Labels: o.LabelSet()}
+		out[i] = api.NodeInfo{
+			ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: displayStatus(o), Version: o.Version,
+			AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].SupportedLevel(), Labels: o.LabelSet(),
+		}
 		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
 		if o.Leaving() {
 			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, sr.clock.Now())

@@ -16,7 +16,8 @@ func deadNodes(v *fsm.State) (out []api.Impairment) {
 		if o.Status == fsm.NodeDead {
 			out = append(out, api.Impairment{
 				What: "node", Reason: fmt.Sprintf("%s is dead: %s", o.ID, o.Reason), Since: time.UnixMilli(o.Since),
-				Meaning: fmt.Sprintf("%s; start it again, or remove it with 'orchctl remove %s' if it is permanently lost", containersOfDeadNode(v, o.ID), o.ID),
+				Meaning: fmt.Sprintf("%s; start it again, or remove it with 'orchctl remove %s' if it is permanently lost",
+					containersOfDeadNode(v, o.ID), o.ID),
 			})
 		}
 	}

@@ -70,9 +70,9 @@ func (n *Node) workTasks(l nodeListeners) []task {
 // runTasks runs all tasks until the node stops or one fails. It stops them in dependency order, and
 // closes the Raft log last.
 func (n *Node) runTasks(l nodeListeners) error {
-	uncancelled, stopSupport := context.WithCancel(context.WithoutCancel(n.ctx))
+	detached, stopSupport := context.WithCancel(context.WithoutCancel(n.ctx))
 	defer stopSupport()
-	support, supportCtx := startTasks(uncancelled, n.supportTasks(l))
+	support, supportCtx := startTasks(detached, n.supportTasks(l))
 	context.AfterFunc(supportCtx, func() { n.stop(context.Cause(supportCtx)) })
 	work, _ := startTasks(n.ctx, n.workTasks(l))
 

@@ -14,8 +14,8 @@ import (
 	"orch/proxy"
 )
 
-// takeTimeout bounds one TakeTurns command at two elections in the lan profile. The proxy falls
-// back to local turns long before that.
+// takeTimeout bounds one TakeTurns command, and allows for elections in the lan profile. The proxy
+// falls back to local turns long before that.
 const takeTimeout = 2 * time.Second
 
 // turnSource takes turns for this node's proxy from the replicated counter.
@@ -54,8 +54,11 @@ func (t *turnSource) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
 	defer cancel()
-	c := fsm.TakeTurns{Service: r.Service, Node: t.node, Epoch: t.epoch.Load(), Seq: r.Seq, Count: uint64(r.Count), Served: r.Served, Busy: r.Busy, Worked: r.Worked}
-	if t.view().AtLevel() >= 10 { // at lower levels the requests count as current
+	c := fsm.TakeTurns{
+		Service: r.Service, Node: t.node, Epoch: t.epoch.Load(), Seq: r.Seq, Count: uint64(r.Count), Served: r.Served, Busy: r.Busy,
+		Worked: r.Worked,
+	}
+	if t.view().AtLevel() >= 10 { // at lower levels, late requests count as served now
 		c.Ago = uint32(r.Ago / time.Second)
 	}
 	result, err := t.propose(ctx, c)

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxLiveRounds bounds the rounds that are copied while the containers run. They end sooner when
-	// one has taken less than shortRound, since the last one will not take longer.
+	// maxLiveRounds bounds the rounds that are copied while the containers run. They end early once
+	// a round takes less than shortRound, because the final round will then be as short.
 	maxLiveRounds = 4
 	shortRound    = time.Second
 	// progressInterval is the time between two reports of a copy's progress.
@@ -120,7 +120,8 @@ func (nv *nodeVolumes) copyRound(ctx context.Context, m fsm.VolumeMove, final bo
 		if err != nil {
 			return nil, fmt.Errorf("copy %s: %w", r.Key, err)
 		}
-		nv.log.Info("volume copied", "volume", r.Key, "from", r.Node, "final", final, "files", stats.Files, "bytes", stats.Bytes, "sent", stats.SentBytes)
+		nv.log.Info("volume copied", "volume", r.Key, "from", r.Node, "final", final, "files", stats.Files, "bytes", stats.Bytes,
+			"sent", stats.SentBytes)
 		copied = append(copied, r.Key)
 	}
 	return copied, nil
@@ -186,7 +187,8 @@ func (nv *nodeVolumes) OpenCopy(ctx context.Context, target string, c api.CopyRe
 
 func (nv *nodeVolumes) checkCopy(ctx context.Context, target string, c api.CopyRequest) error {
 	if c.Arch != runtime.GOARCH {
-		return fmt.Errorf("%w: data written on %s may not work on %s: use 'orchctl volume export' and 'import' if they do", fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
+		return fmt.Errorf("%w: data written on %s may not work on %s: if the data are portable, use 'orchctl volume export' and 'orchctl volume import'",
+			fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
 	}
 	// This node's own state has to show the phase, because its worker acts on that.
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)

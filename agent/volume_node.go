@@ -67,10 +67,14 @@ func (nv *nodeVolumes) run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { return nv.runPeriodically(ctx, "reconcile volumes", nv.reconcile) })
 	g.Go(func() error {
-		return nv.runPeriodically(ctx, "test for a shared volume directory", func(ctx context.Context, v *fsm.State) error { return nv.probeSharing(ctx, v, probed) })
+		return nv.runPeriodically(ctx, "test for a shared volume directory", func(ctx context.Context, v *fsm.State) error {
+			return nv.probeSharing(ctx, v, probed)
+		})
 	})
 	g.Go(func() error {
-		return nv.runPeriodically(ctx, "delete old copies of volumes", func(_ context.Context, v *fsm.State) error { return nv.store.Sweep(v, time.Now()) })
+		return nv.runPeriodically(ctx, "delete old copies of volumes", func(_ context.Context, v *fsm.State) error {
+			return nv.store.Sweep(v, time.Now())
+		})
 	})
 	g.Go(func() error { return nv.receiveMoves(ctx) })
 	return g.Wait()

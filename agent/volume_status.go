@@ -19,7 +19,8 @@ func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 		case r.Missing:
 			reason, remedy = fmt.Sprintf("the data of %s are missing on %s", r.Key, r.Node), "put that node's volume directory back"
 		case r.Node != "" && (!member || owner.Status == fsm.NodeLeft):
-			reason, remedy = fmt.Sprintf("%s is on %s, which is no longer in the cluster", r.Key, r.Node), "join that node again under its name"
+			reason = fmt.Sprintf("%s is on %s, which is no longer in the cluster", r.Key, r.Node)
+			remedy = "join that node again under its name"
 		case r.Node == "" && r.State == fsm.VolumeExpected:
 			reason, remedy = fmt.Sprintf("the data of %s have not been found on exactly one node", r.Key), "join the node that has them"
 		default:
@@ -31,7 +32,7 @@ func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 	return out
 }
 
-// volumeNotes lists what works, but puts data at risk or leaves them unused.
+// volumeNotes returns warnings about volumes that work, but whose data are at risk or unused.
 func volumeNotes(v *fsm.State) (notes []string) {
 	for _, sv := range v.Services {
 		if sv.Removing || len(v.Rows(sv.Name)) == 0 {

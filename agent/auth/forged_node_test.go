@@ -118,7 +118,7 @@ func TestUnknownNodesMayOnlyUseRaft(t *testing.T) {
 	if _, accepted := tryConnect(t, n2, l); !accepted {
 		t.Fatal("n2 was rejected")
 	}
-	r.mustApply(fsm.Note{What: "poke"})
+	r.mustApply(fsm.Note{What: "wake the subscribers"})
 	waitForClose(t, early)
 	for _, id := range []string{"n99", "n2"} {
 		if _, accepted := tryConnect(t, r.forgeNode(id), l); accepted {

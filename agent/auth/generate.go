@@ -10,8 +10,8 @@ import (
 	"orch/fsm"
 )
 
-// The limits of the first join token. A cluster's nodes are set up within a day, and no cluster has
-// more than fifteen voters.
+// The limits of the first join token. A cluster's nodes are set up within a day, and a cluster needs
+// no more than fifteen voters.
 const (
 	firstTokenTTL  = 24 * time.Hour
 	firstTokenUses = 16

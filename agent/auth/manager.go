@@ -132,7 +132,8 @@ func (m *Manager) CheckRevoked(peer pki.Identity) error {
 	v := m.state()
 	if peer.Person != "" {
 		if p, ok := v.Trust.User(peer.Person); !ok || p.Key != peer.Key {
-			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE'", api.ErrRemoved, peer.Person, peer.Person)
+			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE'",
+				api.ErrRemoved, peer.Person, peer.Person)
 		}
 		return nil
 	}
@@ -140,11 +141,13 @@ func (m *Manager) CheckRevoked(peer pki.Identity) error {
 	n, ok := v.Node(peer.Node)
 	switch {
 	case revoked && r.Left && !r.Lost:
-		return fmt.Errorf("%w: node %s was asked to leave and has left: it can join again with an empty data directory", api.ErrRemoved, peer.Node)
+		return fmt.Errorf("%w: node %s was asked to leave and has left: it can join again with an empty data directory",
+			api.ErrRemoved, peer.Node)
 	case revoked && r.Left, !revoked && ok && n.Key == peer.Key && n.Status == fsm.NodeLeft:
 		return fmt.Errorf("node %s %w: stop orchd there, move its data directory away and join again", peer.Node, api.ErrLeft)
 	case revoked:
-		return fmt.Errorf("%w: node %s was removed from this cluster and its key was revoked: it can join again with an empty data directory", api.ErrRemoved, peer.Node)
+		return fmt.Errorf("%w: node %s was removed from this cluster and its key was revoked: it can join again with an empty data directory",
+			api.ErrRemoved, peer.Node)
 	}
 	return nil
 }
@@ -236,13 +239,14 @@ func (m *Manager) openCA(a fsm.Authority) (*pki.CA, error) {
 	}
 	key, err := pki.Open(m.ClusterKey(), caPurpose(a.Digest), a.Key)
 	if err != nil {
-		return nil, fmt.Errorf("%w: check that %s belongs to this cluster: copy it from another node, with mode 0600, and restart orchd", err, datadir.ClusterKeyFile)
+		return nil, fmt.Errorf("%w: check that %s belongs to this cluster: copy it from another node, with mode 0600, and restart orchd",
+			err, datadir.ClusterKeyFile)
 	}
 	return pki.OpenCA(cert, key)
 }
 
-// The purposes of sealed values. A value can be decrypted only for the purpose that it was sealed
-// for.
+// caPurpose, TokenPurpose and gossipPurpose name the purposes of sealed values. A value can be
+// decrypted only for the purpose that it was sealed for.
 func caPurpose(digest string) string    { return "ca " + digest }
 func TokenPurpose(digest string) string { return "token " + digest }
 func gossipPurpose(id string) string    { return "gossip " + id }

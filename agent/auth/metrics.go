@@ -20,7 +20,8 @@ func (m *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err e
 		})
 	}
 	all := []prometheus.Collector{
-		gauge("certificate_end_seconds", "Expiry of this node's certificate, in Unix time. It is renewed a month earlier.", func(c *pki.Credentials) time.Time { return c.Cert.NotAfter }),
+		gauge("certificate_end_seconds", "Expiry of this node's certificate, in Unix time. It is renewed a month earlier.",
+			func(c *pki.Credentials) time.Time { return c.Cert.NotAfter }),
 		gauge("ca_end_seconds", "Expiry of the CA that signed this node's certificate, in Unix time.", func(c *pki.Credentials) time.Time {
 			for _, ca := range c.CAs {
 				if pki.Digest(ca) == c.Issuer() {
@@ -29,7 +30,9 @@ func (m *Manager) RegisterMetrics(r prometheus.Registerer) (remove func(), err e
 			}
 			return time.Unix(0, 0)
 		}),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "orch", Subsystem: "trust", Name: "behind", Help: "1 while this node cannot update its keys."}, func() float64 {
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Namespace: "orch", Subsystem: "trust", Name: "behind", Help: "1 while this node cannot update its keys.",
+		}, func() float64 {
 			if _, _, syncErr := m.SyncStatus(); syncErr != nil {
 				return 1
 			}

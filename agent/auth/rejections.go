@@ -37,14 +37,14 @@ type joinAttempts struct {
 const (
 	// rejectionLogInterval is how often rejections are logged.
 	rejectionLogInterval = time.Minute
-	// maxFailedJoins is the limit for one address within joinWindow. It exceeds the nodes of a
-	// cluster behind one address, and is useless for guessing 128 bits.
+	// maxFailedJoins is the limit for one address within joinWindow. It is more than a cluster has
+	// nodes behind one address, and far too few to guess a 128-bit token.
 	maxFailedJoins = 30
 	joinWindow     = time.Minute
 	// maxConcurrentJoins is the limit for one address. Whole racks start together, and each join
 	// costs a signature and a commit.
 	maxConcurrentJoins = 30
-	// concurrentJoinWait is the wait that is suggested beyond that. A join takes a fraction of it.
+	// concurrentJoinWait is how long a client over that limit is told to wait. A join takes less.
 	concurrentJoinWait = time.Second
 	// maxAddresses bounds the memory. Beyond it the oldest address is forgotten, which resets its
 	// limit but locks no client out.
@@ -77,8 +77,8 @@ func (r *Rejections) logRejection(port, from string, err error) {
 }
 
 // countJoin counts a join from an address. If too many have failed or are in progress, it returns
-// how long to wait. Otherwise the caller passes the result to ended, which counts a failure only if
-// the client caused it.
+// how long to wait. Otherwise the caller passes the result to finish, which counts a failure only
+// if the client caused it.
 func (r *Rejections) countJoin(from string) (finish func(error), wait time.Duration, tooConcurrent bool) {
 	client := clientNetwork(from)
 	r.mu.Lock()
@@ -143,14 +143,15 @@ func clientNetwork(from string) netip.Addr {
 	return ip
 }
 
-// BeginJoin applies the per-address rate limit to a join. The caller reports the result to ended.
+// BeginJoin applies the per-address rate limit to a join. The caller reports the result to finish.
 func (r *Rejections) BeginJoin(from string) (finish func(error), err error) {
 	finish, wait, tooConcurrent := r.countJoin(from)
 	switch {
 	case wait == 0:
 		return finish, nil
 	case tooConcurrent:
-		return nil, fmt.Errorf("%w: %d joins from this address are in progress: wait %s, then run the command again", api.ErrTooMany, maxConcurrentJoins, wait)
+		return nil, fmt.Errorf("%w: %d joins from this address are in progress: wait %s, then run the command again",
+			api.ErrTooMany, maxConcurrentJoins, wait)
 	}
 	return nil, fmt.Errorf("%w: %d joins from this address have failed within %s: wait %s, then use the command that 'orchctl token show' prints",
 		api.ErrTooMany, maxFailedJoins, joinWindow, wait)

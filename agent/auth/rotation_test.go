@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-// A node that was removed or has left knows the gossip key.
+// A node that was removed or has left still knows the gossip key, so the key must change.
 func TestGossipKeyRotatesAfterANodeLeaves(t *testing.T) {
 	r := newTestCluster(t)
 	for _, id := range []string{"n1", "n2", "n3"} {

@@ -73,7 +73,8 @@ func (a *Admitter) explainAddrInUse(ctx context.Context, joiner fsm.Node, err er
 			return err
 		}
 	}
-	return fmt.Errorf("%w from the node that has this address; the address is free once 'orchctl nodes' shows that node as dead, then run the command again (%v)", api.ErrUnreachable, err)
+	return fmt.Errorf("%w from the node that has this address; the address is free once 'orchctl nodes' shows that node as dead, then run the command again (%v)",
+		api.ErrUnreachable, err)
 }
 
 // checkJoinRequest runs the checks that need no leader, so that guessing tokens costs the cluster
@@ -93,9 +94,11 @@ func (a *Admitter) checkJoinRequest(req api.AdmitRequest, key string) (public an
 	case key == "" || digest != key:
 		return nil, fmt.Errorf("%w: the key in the request does not match the key of the connection", api.ErrBadRequest)
 	case !pki.ValidName(req.Node.ID):
-		return nil, fmt.Errorf("%w: node ID %q: use 1 to 63 lower-case letters, digits, dots and dashes (--node-id)", api.ErrBadRequest, req.Node.ID)
+		return nil, fmt.Errorf("%w: node ID %q: use 1 to 63 lower-case letters, digits, dots and dashes (--node-id)",
+			api.ErrBadRequest, req.Node.ID)
 	case skew.Abs() > pki.MaxSkew:
-		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again", api.ErrBadRequest, req.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
+		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again",
+			api.ErrBadRequest, req.Node.ID, skew.Abs().Round(time.Second), pki.MaxSkew)
 	case req.Level < v.AtLevel():
 		return nil, fmt.Errorf("%w: %s runs orchd %s, which supports state level %d, but the cluster is at level %d: install the release that the other nodes run (%s here), then join again",
 			api.ErrBadRequest, req.Node.ID, req.Node.Version, req.Level, v.AtLevel(), a.cfg.Version)

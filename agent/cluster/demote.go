@@ -29,8 +29,8 @@ func (q *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
 	return api.ClassifyForwardError(c.RemoveVoter(ctx, id))
 }
 
-// TakeVote removes a voter. The leader checks the quorum again, whatever the caller has checked:
-// without one, the new configuration would never commit.
+// TakeVote removes a voter from the Raft configuration. The leader checks the quorum again,
+// whatever the caller has checked: without one, the new configuration would never commit.
 func (q *Quorum) TakeVote(ctx context.Context, id string) error {
 	if leader, _ := q.views.Raft.Leader(); leader != q.views.Self || id == leader {
 		return fmt.Errorf("%w: node %s cannot remove voter %s; a different leader has to do that", api.ErrNoLeader, q.views.Self, id)
@@ -40,25 +40,29 @@ func (q *Quorum) TakeVote(ctx context.Context, id string) error {
 		return err
 	}
 	if lost := QuorumObstacle(voters, unhealthy, id); lost != "" {
-		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first, check 'orchctl status', then run the command again", api.ErrBadRequest, id, lost)
+		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first, check 'orchctl status', then run the command again",
+			api.ErrBadRequest, id, lost)
 	}
 	q.log.Warn("removing Raft voter: the node is rejoining or being removed by force", "member", id)
 	return toAPIError(q.views.Raft.Remove(ctx, id))
 }
 
-// demoteVoter takes leadership and the vote from a live node before its key is revoked, so that the
-// others no longer depend on it. It does nothing if they would have no quorum without it.
+// demoteVoter makes a live node step down and removes it as a voter before its key is revoked, so
+// that the others no longer depend on it. It fails, and changes nothing, if they would have no
+// quorum without it.
 func (q *Quorum) demoteVoter(ctx context.Context, v *fsm.State, id string) error {
 	voters, unhealthy, err := q.checkVoters(ctx, v)
 	if err != nil {
 		return err
 	}
 	if lost := QuorumObstacle(voters, unhealthy, id); lost != "" {
-		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first; if they are permanently lost, stop orchd on %s or disconnect it, then run 'orchctl recover' here", api.ErrBadRequest, id, lost, id)
+		return fmt.Errorf("%w: without node %s the other voters would lose quorum, because %s: start or repair them first; if they are permanently lost, stop orchd on %s or disconnect it, then run 'orchctl recover' here",
+			api.ErrBadRequest, id, lost, id)
 	}
 	if q.views.Leader() == id {
 		if err := q.forceStepDown(ctx, id, transferTarget(voters, unhealthy, id, q.views.Self)); err != nil {
-			return fmt.Errorf("%w: node %s is the leader and does not step down (%w): stop orchd there or disconnect it; once 'orchctl status' shows another leader, run the command again", api.ErrBadRequest, id, err)
+			return fmt.Errorf("%w: node %s is the leader and does not step down (%w): stop orchd there or disconnect it; once 'orchctl status' shows another leader, run the command again",
+				api.ErrBadRequest, id, err)
 		}
 	}
 	return q.removeVoterViaLeader(ctx, id)

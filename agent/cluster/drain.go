@@ -24,9 +24,11 @@ func (l *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 	}
 	switch {
 	case node.Status == fsm.NodeDraining:
-		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress", api.ErrBadRequest, id)
+		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress",
+			api.ErrBadRequest, id)
 	case others == 0:
-		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first", api.ErrBadRequest, id)
+		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first",
+			api.ErrBadRequest, id)
 	}
 	_, err := l.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: l.clock.Now() + max(1, within.Milliseconds()), By: by})
 	return err

@@ -71,7 +71,9 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 
 // nodeMeta returns the metadata that this node advertises.
 func (g *Gossip) nodeMeta() membership.Meta {
-	return membership.Meta{API: g.cfg.APIAddr, Raft: g.cfg.RaftAddr, Proxy: g.cfg.ProxyAddr, Version: g.cfg.Version, Epoch: g.identity.Epoch()}
+	return membership.Meta{
+		API: g.cfg.APIAddr, Raft: g.cfg.RaftAddr, Proxy: g.cfg.ProxyAddr, Version: g.cfg.Version, Epoch: g.identity.Epoch(),
+	}
 }
 
 // allowMember rejects nodes that are not in the state. A node without a state allows all.

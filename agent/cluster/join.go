@@ -56,14 +56,16 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first", api.ErrMember, id)
 	}
 	if host, _, err := net.SplitHostPort(addr); err != nil || net.ParseIP(host) == nil {
-		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:7480", api.ErrBadRequest, addr)
+		return api.Admission{}, fmt.Errorf("%w: address %q: expected the API address of a cluster member as IP:PORT, for example 10.0.0.1:7480",
+			api.ErrBadRequest, addr)
 	}
 	t, err := pki.ParseToken(token)
 	if err != nil {
 		return api.Admission{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
 	if alone, err := j.views.isSingleNodeLog(); err != nil || alone {
-		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was interrupted here: finish it with 'orchctl init', or stop orchd and move %s away, then join", api.ErrMember, j.cfg.DataDir))
+		return api.Admission{}, errors.Join(err, fmt.Errorf("%w: an init was interrupted here: finish it with 'orchctl init', or stop orchd and move %s away, then join",
+			api.ErrMember, j.cfg.DataDir))
 	}
 	a, err := j.waitForAdmission(ctx, addr, t)
 	if err != nil {
@@ -123,7 +125,10 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, token pki.To
 		return conns.Dial(ctx, addr, tlsConfig)
 	}})
 	defer c.Close()
-	req := api.AdmitRequest{Node: j.cfg.nodeRecord(j.auth.KeyDigest()), Secret: token.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: Protocol}
+	req := api.AdmitRequest{
+		Node: j.cfg.nodeRecord(j.auth.KeyDigest()), Secret: token.Secret[:], Request: request, Now: time.Now().UnixMilli(),
+		Protocol: Protocol,
+	}
 	if req.Node.Key, err = pki.KeyDigest(key.Public()); err != nil {
 		return api.Admitted{}, err
 	}
@@ -146,17 +151,19 @@ func (j *Joiner) requestAdmission(ctx context.Context, addr string, token pki.To
 	if err := j.fetchInitialState(ctx, creds, a); err != nil {
 		j.log.Warn("failed to fetch the leader's state; replaying the log from the start", "reason", err)
 	}
-	err = j.becomeMember(creds, a.ClusterKey, a.GossipKeys, datadir.Identity{ClusterID: a.ClusterID, NodeID: j.cfg.NodeID, Peers: a.Nodes, Epoch: a.Epoch})
+	err = j.becomeMember(creds, a.ClusterKey, a.GossipKeys, datadir.Identity{
+		ClusterID: a.ClusterID, NodeID: j.cfg.NodeID, Peers: a.Nodes, Epoch: a.Epoch,
+	})
 	if err != nil {
 		j.views.relayed.Store(nil) // this node is not in that cluster
 	}
 	return a, err
 }
 
-// fetchInitialState lets this node start from the current state until its log has caught up. With
-// the state of an early log entry it would switch to keys that were rotated since, which would cut
-// it off, and would tell clients that there are no services. Replication starts as soon as the
-// credentials are in use, so the state is fetched first.
+// fetchInitialState lets this node work from the current state until its log has caught up. From an
+// early state it would switch to keys that have since been rotated, which would cut it off, and it
+// would tell clients that there are no services. Replication starts as soon as the credentials are
+// in use, so the state is fetched first.
 func (j *Joiner) fetchInitialState(ctx context.Context, creds pki.Credentials, a api.Admitted) error {
 	complete, err := creds.Complete()
 	if err != nil {
@@ -187,7 +194,8 @@ func (j *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s ('orchctl status' there has details); the node is promoted automatically once it can", cluster, j.cfg.RaftAddr)
+			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s ('orchctl status' there has details); the node is promoted automatically once it can",
+				cluster, j.cfg.RaftAddr)
 		}
 	}
 }

@@ -27,7 +27,8 @@ type Keyring struct {
 // Grant gives a user a role and issues a certificate for the user's key.
 func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api.Granted, error) {
 	if !pki.ValidName(g.Name) {
-		return api.Granted{}, fmt.Errorf("%w: name %q: use 1 to 63 lower-case letters, digits, dots, dashes and underscores", api.ErrBadRequest, g.Name)
+		return api.Granted{}, fmt.Errorf("%w: name %q: use 1 to 63 lower-case letters, digits, dots, dashes and underscores",
+			api.ErrBadRequest, g.Name)
 	}
 	public, key, err := pki.ParseCSR(g.Request)
 	if err != nil {
@@ -49,7 +50,10 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api
 	if err != nil {
 		return api.Granted{}, err
 	}
-	out := api.Granted{ClusterID: k.identity.ClusterID(), Name: g.Name, Role: g.Role, Certificate: pki.EncodeCerts(cert), Authorities: pki.EncodeCerts(cas...), Until: cert.NotAfter}
+	out := api.Granted{
+		ClusterID: k.identity.ClusterID(), Name: g.Name, Role: g.Role, Certificate: pki.EncodeCerts(cert),
+		Authorities: pki.EncodeCerts(cas...), Until: cert.NotAfter,
+	}
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
 			out.Addrs = append(out.Addrs, o.APIAddr)

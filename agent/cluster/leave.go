@@ -48,7 +48,8 @@ func (l *Leaver) WaitUntilRemoved(ctx context.Context) error {
 		case verdictExcluded:
 			l.identity.Excluded.Store(true)
 			l.identity.Notify()
-			l.views.Raft.Exclude(fmt.Sprintf("the other nodes consider this node to have left (it was down for too long, or left out of a recovery): stop orchd, move %s away, start it and join again", l.cfg.DataDir))
+			l.views.Raft.Exclude(fmt.Sprintf("the other nodes consider this node to have left (it was down for too long, or left out of a recovery): stop orchd, move %s away, start it and join again",
+				l.cfg.DataDir))
 			return nil
 		}
 		select {
@@ -152,9 +153,12 @@ func (l *Leaver) Leave(ctx context.Context, by string) error {
 		return err
 	}
 	if lost := QuorumObstacle(voters, unhealthy, self.ID); lost != "" {
-		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave", api.ErrBadRequest, lost)
+		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave",
+			api.ErrBadRequest, lost)
 	}
-	_, err = l.proposer.Propose(ctx, fsm.SetNodeStatus{ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by})
+	_, err = l.proposer.Propose(ctx, fsm.SetNodeStatus{
+		ID: self.ID, Seen: self.Index, Status: fsm.NodeDraining, Reason: "it was asked to leave", By: by,
+	})
 	if errors.Is(err, api.ErrUnknown) && l.leaveAccepted(ctx) {
 		return nil
 	}

@@ -18,8 +18,8 @@ import (
 // counts.
 func TestNodeLeavesOnlyWhenPeersConfirm(t *testing.T) {
 	for name, c := range map[string]struct {
-		say  []fsm.NodeStatus // the status of n1 according to each peer
-		want bool
+		reported []fsm.NodeStatus // the status of n1 according to each peer
+		want     bool
 	}{
 		"all report left":   {[]fsm.NodeStatus{fsm.NodeLeft, fsm.NodeLeft}, true},
 		"one disagrees":     {[]fsm.NodeStatus{fsm.NodeLeft, fsm.NodeAlive}, false},
@@ -34,7 +34,7 @@ func TestNodeLeavesOnlyWhenPeersConfirm(t *testing.T) {
 			index := uint64(0)
 			do := func(c fsm.Command) { index++; applyCommand(t, n.Store, index, c) }
 			do(fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}})
-			for i, status := range c.say {
+			for i, status := range c.reported {
 				s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					json.NewEncoder(w).Encode([]api.NodeInfo{{ID: "n1", Status: status}})
 				}))

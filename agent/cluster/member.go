@@ -25,7 +25,7 @@ import (
 // checkInterval is the period, and the timeout, of the background checks.
 const checkInterval = time.Second
 
-// Config describes this node. The names are those of agent.Config.
+// Config describes this node. The string fields have the same meaning as in agent.Config.
 type Config struct {
 	NodeID, Version, DataDir, Profile              string
 	Addr, APIAddr, RaftAddr, GossipAddr, ProxyAddr string
@@ -176,7 +176,8 @@ func (m *Member) WatchFatalErrors(ctx context.Context) error {
 	defer unsubscribe()
 	for {
 		if err := store.Fatal(); errors.Is(err, fsm.ErrCorrupt) {
-			return fmt.Errorf("%w: the log in %s is damaged: if the other nodes are healthy, run 'orchd reset' to resync this node from them", err, m.cfg.DataDir)
+			return fmt.Errorf("%w: the log in %s is damaged: if the other nodes are healthy, run 'orchd reset' to resync this node from them",
+				err, m.cfg.DataDir)
 		} else if err != nil {
 			return err
 		}

@@ -99,8 +99,8 @@ func (p *Proposer) proposeOnceLeader(ctx context.Context, c fsm.Command) error {
 	}
 }
 
-// CatchUp waits until this node shows what it has just committed. The leader does already. A
-// follower that takes too long continues with the state that it has.
+// CatchUp waits until this node has applied what was just committed through it. The leader always
+// has. A follower that takes too long continues with the state that it has.
 func (p *Proposer) CatchUp(ctx context.Context) {
 	if p.views.IsLeader() {
 		return

@@ -77,8 +77,8 @@ func CountVotes(voters []string, reasons map[string]string) api.Votes {
 	return v
 }
 
-// QuorumObstacle lists the unhealthy voters if the voters other than id have no quorum, and returns
-// "" otherwise.
+// QuorumObstacle returns "" if the voters other than id have a quorum. Otherwise it describes the
+// unhealthy ones.
 func QuorumObstacle(voters []string, reasons map[string]string, id string) string {
 	all, healthy := 0, 0
 	var lost []string

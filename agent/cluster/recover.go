@@ -16,8 +16,8 @@ import (
 	"orch/fsm"
 )
 
-// Recoverer rebuilds a cluster that has lost its quorum from this node, or makes this node follow
-// another that does.
+// Recoverer handles a lost quorum. It rebuilds the cluster from this node, or makes this node
+// follow another node that does.
 type Recoverer struct {
 	cfg      Config
 	identity *datadir.IdentityStore
@@ -38,7 +38,10 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 		return api.Recovery{}, fmt.Errorf("%w: there is nothing to recover", api.ErrNotMember)
 	}
 	v := r.views.View()
-	plan := api.Recovery{ClusterID: me.ClusterID, Node: me.NodeID, Epoch: me.Epoch, Services: len(v.Services), Rows: len(v.Containers), Members: []api.Survivor{}}
+	plan := api.Recovery{
+		ClusterID: me.ClusterID, Node: me.NodeID, Epoch: me.Epoch, Services: len(v.Services), Rows: len(v.Containers),
+		Members: []api.Survivor{},
+	}
 	plan.Leader, _ = r.views.Raft.Leader()
 	plan.Holds = r.logPosition()
 	members, err := r.views.Raft.Members()
@@ -54,7 +57,8 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 	self := slices.IndexFunc(members, func(m consensus.Member) bool { return m.ID == me.NodeID })
 	switch {
 	case rejectedBy != "":
-		plan.Refused = fmt.Sprintf("node %s reports that this node has left, so the cluster continues without it: move the data directory away and join again", rejectedBy)
+		plan.Refused = fmt.Sprintf("node %s reports that this node has left, so the cluster continues without it: move the data directory away and join again",
+			rejectedBy)
 	default:
 		plan.Refused = recoveryObstacle(plan, r.views.Raft.Fenced(), self >= 0 && members[self].Voter)
 	}
@@ -104,7 +108,8 @@ func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 	case plan.Leader != "":
 		return fmt.Sprintf("node %s is the leader: the cluster has a quorum and needs no recovery", plan.Leader)
 	case fenced:
-		return fmt.Sprintf("the disk of node %s is not writable (see 'orchctl status' there): free space on it or repair it, then run 'orchctl recover' again", plan.Node)
+		return fmt.Sprintf("the disk of node %s is not writable (see 'orchctl status' there): free space on it or repair it, then run 'orchctl recover' again",
+			plan.Node)
 	}
 	voters, responding := 0, 0
 	if isVoter {
@@ -128,9 +133,11 @@ func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 	}
 	switch {
 	case fsm.Majority(responding, voters):
-		return fmt.Sprintf("%d of %d voters respond, which is a quorum, so they can elect a leader; 'orchctl status' on each shows what prevents that", responding, voters)
+		return fmt.Sprintf("%d of %d voters respond, which is a quorum, so they can elect a leader; 'orchctl status' on each shows what prevents that",
+			responding, voters)
 	case follower.ID != "":
-		return fmt.Sprintf("node %s follows the leader %s, so the cluster may have a quorum that this node cannot reach; if node %s failed only a moment ago, run 'orchctl recover' again", follower.ID, follower.Leader, follower.Leader)
+		return fmt.Sprintf("node %s follows the leader %s, so the cluster may have a quorum that this node cannot reach; if node %s failed only a moment ago, run 'orchctl recover' again",
+			follower.ID, follower.Leader, follower.Leader)
 	case bestNode != plan.Node:
 		return fmt.Sprintf("node %s has a newer log (term %d, index %d): run 'orchctl recover' there", bestNode, best.Term, best.Index)
 	}
@@ -169,7 +176,8 @@ func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by stri
 	if err := r.identity.Update(func(id *datadir.Identity) { id.Recovering = plan.Epoch }); err != nil {
 		return plan, fmt.Errorf("%w; %s", err, advice)
 	}
-	r.log.Warn("recovering the cluster from this node alone", "cluster", plan.ClusterID, "term", plan.Holds.Term, "index", plan.Holds.Index, "epoch", plan.Epoch)
+	r.log.Warn("recovering the cluster from this node alone", "cluster", plan.ClusterID, "term", plan.Holds.Term, "index", plan.Holds.Index,
+		"epoch", plan.Epoch)
 	recovered := false
 	err = r.views.Raft.Recover(ctx, fsm.NewStore(), func() {
 		recovered = true
@@ -199,10 +207,14 @@ func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by st
 			err = errors.Join(err, r.markLeft(ctx, m.ID))
 		}
 	}
-	reason := fmt.Sprintf("recovered on %s from term %d, index %d; left behind: %s", plan.Node, plan.Holds.Term, plan.Holds.Index, strings.Join(lost, ", "))
-	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{ID: fmt.Sprintf("recover-%d", plan.Epoch), What: "cluster-recovered", Node: plan.Node, Reason: reason, By: by}))
+	reason := fmt.Sprintf("recovered on %s from term %d, index %d; left behind: %s",
+		plan.Node, plan.Holds.Term, plan.Holds.Index, strings.Join(lost, ", "))
+	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{
+		ID: fmt.Sprintf("recover-%d", plan.Epoch), What: "cluster-recovered", Node: plan.Node, Reason: reason, By: by,
+	}))
 	if err != nil {
-		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl remove'", plan.Node, err)
+		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl remove'",
+			plan.Node, err)
 	}
 	return nil
 }
@@ -244,7 +256,8 @@ func (r *Recoverer) FinishInterrupted() error {
 	epoch := me.Epoch
 	if alone {
 		epoch = me.Recovering
-		r.log.Warn("an interrupted recovery had already made this node the cluster; remove each lost node with 'orchctl remove'", "epoch", epoch)
+		r.log.Warn("an interrupted recovery had already made this node the cluster; remove each lost node with 'orchctl remove'",
+			"epoch", epoch)
 	} else {
 		r.log.Warn("an interrupted recovery changed nothing; if the quorum is still lost, run 'orchctl recover' again")
 	}
@@ -265,7 +278,7 @@ func (r *Recoverer) retrySaveEpoch() {
 }
 
 const (
-	// followAttempts is above one so that a lost response does not leave a survivor behind.
+	// followAttempts allows for retries, so that a lost response does not leave a survivor behind.
 	followAttempts = 3
 	// followTimeout bounds all attempts for one survivor, so that it cannot block the others.
 	// Stopping its Raft may take one RPC timeout, which is 10 s in the wan profile.
@@ -304,7 +317,9 @@ func (r *Recoverer) markLeft(ctx context.Context, id string) error {
 		if !ok || m.Status == fsm.NodeLeft {
 			return nil
 		}
-		err := r.proposer.proposeOnceLeader(ctx, fsm.SetNodeStatus{ID: id, Seen: m.Index, Status: fsm.NodeLeft, Reason: "lost, and left behind when the cluster was recovered"})
+		err := r.proposer.proposeOnceLeader(ctx, fsm.SetNodeStatus{
+			ID: id, Seen: m.Index, Status: fsm.NodeLeft, Reason: "lost, and left behind when the cluster was recovered",
+		})
 		if !errors.Is(err, fsm.ErrStale) {
 			return err
 		}

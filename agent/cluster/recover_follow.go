@@ -22,7 +22,8 @@ func (r *Recoverer) Follow(ctx context.Context, req api.FollowRequest) error {
 	case req.Epoch == me.Epoch:
 		return nil // already following
 	case req.Epoch < me.Epoch:
-		return fmt.Errorf("%w: this node belongs to a later recovery of the cluster than node %s: 'orchctl status' here shows the leader", api.ErrBadRequest, req.Node)
+		return fmt.Errorf("%w: this node belongs to a later recovery of the cluster than node %s: 'orchctl status' here shows the leader",
+			api.ErrBadRequest, req.Node)
 	case leader != "" && leader != req.Node: // the caller is no longer the leader, or it would not ask
 		return fmt.Errorf("%w: node %s is the leader here: the cluster has a quorum and needs no recovery", api.ErrBadRequest, leader)
 	}

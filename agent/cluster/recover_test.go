@@ -26,7 +26,7 @@ func TestRecoveryObstacles(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		p    api.Recovery
-		says string // empty if the recovery is allowed
+		want string // empty if the recovery is allowed
 	}{
 		"the only one of three":               {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}, ""},
 		"a leader":                            {api.Recovery{Leader: "n2", Members: []api.Survivor{lost("n2"), lost("n3")}}, "node n2 is the leader"},
@@ -41,8 +41,8 @@ func TestRecoveryObstacles(t *testing.T) {
 		"another one still follows this node": {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9), Leader: "n1"}, lost("n3"), lost("n4")}}, ""},
 		"alone in its cluster":                {api.Recovery{Holds: at(2, 9)}, "1 of 1 voters respond"},
 	} {
-		if got := recoveryObstacle(c.p, false, true); !strings.Contains(got, c.says) || (c.says == "") != (got == "") {
-			t.Errorf("%s: %q, want %q", name, got, c.says)
+		if got := recoveryObstacle(c.p, false, true); !strings.Contains(got, c.want) || (c.want == "") != (got == "") {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
 	p := api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}

@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// RemoveNode takes a lost node's vote now instead of after a day, and deletes its record if it has
-// no containers. With force it also removes a live node.
+// RemoveNode removes a lost node as a voter now instead of after a day, and deletes its record if
+// it has no containers. With force it also removes a live node.
 func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by string) error {
 	v := l.views.Committed()
 	node, ok := v.Node(id)
@@ -25,9 +25,12 @@ func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by strin
 	case node.Status == fsm.NodeDraining:
 		return fmt.Errorf("%w: node %s is already leaving; 'orchctl status' shows the progress", api.ErrBadRequest, id)
 	case node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft:
-		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force", api.ErrBadRequest, id, node.Status)
+		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force",
+			api.ErrBadRequest, id, node.Status)
 	}
-	var c fsm.Command = fsm.SetNodeStatus{ID: id, Seen: node.Index, Status: fsm.NodeLeft, Reason: "it was removed by an operator", Revoke: true, By: by}
+	var c fsm.Command = fsm.SetNodeStatus{
+		ID: id, Seen: node.Index, Status: fsm.NodeLeft, Reason: "it was removed by an operator", Revoke: true, By: by,
+	}
 	if len(v.RowsOn(id)) == 0 {
 		c = fsm.RemoveNode{ID: id, By: by}
 	}

@@ -33,7 +33,8 @@ func ResetState(ctx context.Context, dir *datadir.Dir, nodeID string) (backupDir
 	}
 	current, err := waitForLeaderState(ctx, keys, id.NodeID, view.Nodes, id.ClusterID)
 	if err != nil {
-		return "", "", fmt.Errorf("nothing was changed: the other nodes must have a leader and know node %s (see 'orchctl status' there): %w", id.NodeID, err)
+		return "", "", fmt.Errorf("nothing was changed: the other nodes must have a leader and know node %s (see 'orchctl status' there): %w",
+			id.NodeID, err)
 	}
 	leader, _ := current.view.Node(current.leader)
 	backupDir, err = dir.SetAsideForRejoin(id.ClusterID)

@@ -119,7 +119,9 @@ func (k *Keyring) RotateGossip(ctx context.Context, by string) error {
 	if err != nil {
 		return err
 	}
-	_, err = k.proposer.Propose(ctx, fsm.SetGossipKeys{Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], fresh}, Reason: "a new gossip key was added", By: by})
+	_, err = k.proposer.Propose(ctx, fsm.SetGossipKeys{
+		Seen: t.Index, Keys: []fsm.GossipKey{t.Gossip[0], fresh}, Reason: "a new gossip key was added", By: by,
+	})
 	return err
 }
 
@@ -141,7 +143,9 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 		return out, err
 	}
 	for i, a := range t.Authorities {
-		out.Authorities = append(out.Authorities, api.AuthorityInfo{Digest: a.Digest, Signs: a.Digest == t.Signer, Since: at(a.Since), Until: cas[i].NotAfter})
+		out.Authorities = append(out.Authorities, api.AuthorityInfo{
+			Digest: a.Digest, Signs: a.Digest == t.Signer, Since: at(a.Since), Until: cas[i].NotAfter,
+		})
 	}
 	for _, g := range t.Gossip {
 		out.Gossip = append(out.Gossip, api.KeyInfo{ID: g.ID, Since: at(g.Since)})

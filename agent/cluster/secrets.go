@@ -23,7 +23,8 @@ func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 			return pki.SealEnv(sealKey, s.Name, name, v)
 		}
 		if _, err := pki.OpenEnv(sealKey, s.Name, name, v); err != nil {
-			return "", fmt.Errorf("%w: %s was sealed by another cluster or for another service: give the plaintext value", api.ErrBadRequest, key)
+			return "", fmt.Errorf("%w: %s was sealed by another cluster or for another service: give the plaintext value",
+				api.ErrBadRequest, key)
 		}
 		return v, nil
 	})

@@ -14,10 +14,10 @@ import (
 
 // Views gives access to the versions of the state that a node has:
 //
-//   - Store is what the node's own log has delivered. Its commands are checked against it.
-//   - Committed is the same or, while the log is stalled by a full disk or a blocked port, the
-//     state fetched from the leader. The worker and all decisions use it.
-//   - View is the same or, until the log has caught up after a restart, the saved view. The proxy
+//   - Store holds what the node's own log has delivered. Its commands are checked against it.
+//   - Committed is the state in Store or, while the log is stalled by a full disk or a blocked port,
+//     the state fetched from the leader. The worker and all decisions use it.
+//   - View is Committed or, until the log has caught up after a restart, the saved view. The proxy
 //     and 'orchctl ps' use it.
 type Views struct {
 	Self     string

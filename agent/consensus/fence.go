@@ -87,7 +87,8 @@ func (f *fence) raise(w *pendingWrite, reason string) {
 	f.since, f.reason = time.Now(), reason
 	close(f.raised)
 	f.gate.block()
-	f.log.Error("node fenced: it takes no part in Raft until its disk accepts writes again; free space or replace the disk", "reason", reason)
+	f.log.Error("node fenced: it takes no part in Raft until its disk accepts writes again; free space or replace the disk",
+		"reason", reason)
 	f.notifyChanged()
 }
 

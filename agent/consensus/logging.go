@@ -37,7 +37,7 @@ func newRaftLogger(log *slog.Logger) *raftLogger {
 	return &raftLogger{log: log, seen: map[string]*warningState{}}
 }
 
-// named returns an hclog.Logger with the given name that writes to h.
+// named returns an hclog.Logger with the given name that writes to rl.
 func (rl *raftLogger) named(name string) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: name, Output: io.Discard, Level: hclog.Off})
 	l.RegisterSink(rl)

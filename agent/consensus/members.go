@@ -72,7 +72,8 @@ func (n *Node) addServer(ctx context.Context, id, addr string, voter bool) error
 	}
 	for _, m := range all {
 		if m.Addr == addr && m.ID != id {
-			return fmt.Errorf("%w: %s is the address of node %s; remove that node first, or give %s a different --raft-addr", ErrMember, addr, m.ID, id)
+			return fmt.Errorf("%w: %s is the address of node %s; remove that node first, or give %s a different --raft-addr",
+				ErrMember, addr, m.ID, id)
 		}
 		if m.ID == id && m.Addr == addr && m.Voter == (m.Voter || voter) && n.leading.Load() {
 			return nil
@@ -122,9 +123,8 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// TransferLeadership transfers leadership to the given voter, or to the most up-to-date one if to
-// is empty. It returns when Raft has stepped down; Leadership reports the change shortly
-// afterwards.
+// Transfer transfers leadership to the given voter, or to the most up-to-date one if to is empty.
+// It returns when Raft has stepped down; Leadership reports the change shortly afterwards.
 func (n *Node) Transfer(ctx context.Context, to string) error {
 	if !n.leading.Load() {
 		return fmt.Errorf("transfer leadership: %w", ErrNotLeader)

@@ -277,7 +277,8 @@ func (n *Node) HasState() bool {
 // ErrHasState if the directory holds any state.
 func (n *Node) Bootstrap(ctx context.Context) error {
 	if n.HasState() {
-		return fmt.Errorf("create cluster: %w: %s; choose an empty directory, or start the node with its existing data", ErrHasState, n.cfg.Dir)
+		return fmt.Errorf("create cluster: %w: %s; choose an empty directory, or start the node with its existing data",
+			ErrHasState, n.cfg.Dir)
 	}
 	err := n.await(ctx, func(r *raft.Raft) raft.Future {
 		return r.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
@@ -295,7 +296,7 @@ func (n *Node) Bootstrap(ctx context.Context) error {
 
 // Close stops everything that Open started. It returns an error if ctx expires first, because a
 // write that hangs in the kernel cannot be canceled. Close does not transfer leadership; call
-// TransferLeadership for that. It is idempotent.
+// Transfer for that. It is idempotent.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() { n.closeErr = n.close(ctx) })
 	return n.closeErr

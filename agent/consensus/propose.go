@@ -110,7 +110,7 @@ func (i *inflightRequests) enter() error {
 		return ErrClosed
 	}
 	if i.n >= maxInflight {
-		return fmt.Errorf("%w: %d", ErrBusy, i.n)
+		return fmt.Errorf("%w: %d are in flight", ErrBusy, i.n)
 	}
 	i.n++
 	return nil

@@ -73,7 +73,9 @@ func (n *Node) Recover(ctx context.Context, scratch StateMachine, onRecovered fu
 		if err == nil {
 			// Recovery falls back to an older snapshot if the latest one is unreadable. It then
 			// needs every real entry, so placeholders must not be returned.
-			fullLog := &logStore{diskStore: n.rawStore, fence: n.fence, latency: n.latency, snapshotTerm: func(uint64) (uint64, bool) { return 0, false }}
+			fullLog := &logStore{
+				diskStore: n.rawStore, fence: n.fence, latency: n.latency, snapshotTerm: func(uint64) (uint64, bool) { return 0, false },
+			}
 			err = raft.RecoverCluster(c, &fsmAdapter{StateMachine: scratch}, fullLog, n.stable, n.snaps, n.trans, raft.Configuration{Servers: []raft.Server{{
 				Suffrage: raft.Voter, ID: raft.ServerID(n.cfg.ID), Address: n.trans.LocalAddr(),
 			}}})

@@ -183,7 +183,8 @@ func verifySnapshot(dir string) (*raft.SnapshotMeta, error) {
 		return nil, corruptError(path, "%v", err)
 	}
 	if meta.ID != filepath.Base(dir) || meta.Index == 0 || meta.Term == 0 || meta.Version != 1 {
-		return nil, corruptError(path, "invalid metadata: snapshot %q, index %d, term %d, version %d", meta.ID, meta.Index, meta.Term, meta.Version)
+		return nil, corruptError(path, "invalid metadata: snapshot %q, index %d, term %d, version %d", meta.ID, meta.Index, meta.Term,
+			meta.Version)
 	}
 	path = filepath.Join(dir, stateFile)
 	f, err := os.Open(path)

@@ -25,9 +25,9 @@ type unreachablePeer struct {
 // The result is twice that sum, because one observation may be dropped.
 func unreachableExpiry(t Timings) time.Duration { return 2 * (2*t.RPC + t.Heartbeat/2 + t.Heartbeat/5) }
 
-// UnreachablePeers returns the members that this leader's heartbeats do not reach, with the time of
-// their last contact. It complements gossip as a failure detector. The result is empty on other
-// nodes.
+// Silent returns the unreachable members: those that this leader's heartbeats do not reach, each
+// with the time of its last contact. It complements gossip as a failure detector. The result is
+// empty on other nodes.
 func (n *Node) Silent() map[string]time.Time {
 	mon := &n.monitor
 	mon.mu.Lock()

@@ -70,7 +70,8 @@ func Open(dir string) (*Dir, error) {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("%w: %s has mode %04o, so other users can read it: run chmod 0700 %s", ErrUnusable, dir, info.Mode().Perm(), dir)
+		return nil, fmt.Errorf("%w: %s has mode %04o, so other users can read it: run chmod 0700 %s",
+			ErrUnusable, dir, info.Mode().Perm(), dir)
 	}
 	if err := pki.CheckOwner(dir); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
@@ -101,10 +102,12 @@ func (d *Dir) ReadIdentity(nodeID string) (id Identity, ok bool, err error) {
 		return id, false, fmt.Errorf("read identity: %w", err)
 	}
 	if err := json.Unmarshal(b, &id); err != nil || id.ClusterID == "" || id.NodeID == "" {
-		return id, false, fmt.Errorf("%w: %s is not a valid identity file (%v): restore it from a backup, or move the directory away and join again", ErrUnusable, path, err)
+		return id, false, fmt.Errorf("%w: %s is not a valid identity file (%v): restore it from a backup, or move the directory away and join again",
+			ErrUnusable, path, err)
 	}
 	if nodeID != "" && id.NodeID != nodeID {
-		return id, false, fmt.Errorf("%w: %s belongs to node %q, but this is node %q: start with --node-id %s, or use another --data-dir", ErrUnusable, path, id.NodeID, nodeID, id.NodeID)
+		return id, false, fmt.Errorf("%w: %s belongs to node %q, but this is node %q: start with --node-id %s, or use another --data-dir",
+			ErrUnusable, path, id.NodeID, nodeID, id.NodeID)
 	}
 	return id, true, nil
 }

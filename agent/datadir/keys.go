@@ -92,7 +92,8 @@ func (d *Dir) ClusterKey(create bool) ([]byte, error) {
 func decodeClusterKey(b []byte, path string) ([]byte, error) {
 	key, err := pki.DecodeSealKey(b)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s is not a valid cluster key: copy it from another node of this cluster, with mode 0600", ErrUnusable, path)
+		return nil, fmt.Errorf("%w: %s is not a valid cluster key: copy it from another node of this cluster, with mode 0600",
+			ErrUnusable, path)
 	}
 	return key, nil
 }
@@ -112,12 +113,14 @@ func (d *Dir) GossipKeys() ([][]byte, error) {
 	for _, line := range bytes.Fields(b) {
 		k, err := base64.StdEncoding.DecodeString(string(line))
 		if err != nil || len(k) != GossipKeyLen {
-			return nil, fmt.Errorf("%w: %s contains an invalid key: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(d.Path, gossipFile))
+			return nil, fmt.Errorf("%w: %s contains an invalid key: copy it from another node of this cluster, with mode 0600",
+				ErrUnusable, filepath.Join(d.Path, gossipFile))
 		}
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, with mode 0600", ErrUnusable, filepath.Join(d.Path, gossipFile))
+		return nil, fmt.Errorf("%w: %s is empty: copy it from another node of this cluster, with mode 0600",
+			ErrUnusable, filepath.Join(d.Path, gossipFile))
 	}
 	return keys, nil
 }

@@ -54,7 +54,7 @@ const viewRetryInterval = 5 * time.Second
 // ViewSource provides the newest state. While the log is replayed, it must return the saved view,
 // so that a state from the middle of the log does not overwrite it.
 type ViewSource interface {
-	Subscribe() (changed <-chan struct{}, end func())
+	Subscribe() (changed <-chan struct{}, unsubscribe func())
 	View() *fsm.State
 }
 

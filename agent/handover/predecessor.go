@@ -13,8 +13,8 @@ import (
 	"orch/proxy"
 )
 
-// DrainTimeout is how long requests in flight get when a process has to exit soon. systemd waits
-// 10 s.
+// DrainTimeout is how long requests in flight may take when a process has to exit soon. It is below
+// the 10 s that systemd waits.
 const DrainTimeout = 6 * time.Second
 
 // SocketSuffix is appended to the path of the admin socket to name the socket for handovers.
@@ -52,7 +52,8 @@ func TakeOver(ctx context.Context, socket string, publicAddrs []string) (*Predec
 	sockets := systemd.SocketsFromFDs(fds, offer.SocketNames)
 	if unwanted := sockets.UnwantedAddrs(publicAddrs...); len(unwanted) > 0 {
 		conn.Close()
-		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses", strings.Join(unwanted, ", "))
+		return nil, fmt.Errorf("the running orchd listens on %s, but the new one would not: use 'systemctl restart orchd' to change addresses",
+			strings.Join(unwanted, ", "))
 	}
 	if err = conn.Send(message{TakeOverPID: os.Getpid()}); err == nil {
 		err = conn.Receive(&msg, time.Time{})

@@ -21,7 +21,7 @@ import (
 // readyFDEnv names the file descriptor on which a spawned process reports that it is ready.
 const readyFDEnv = "ORCHD_BEGUN_BY"
 
-// errExited has no cause, because the process has logged that itself.
+// errExited does not give the cause, because the new process has logged it.
 var errExited = errors.New("the new process exited before it was ready: see its log")
 
 // Spawn starts this binary again with the same arguments. It returns when the new process is ready,

@@ -137,7 +137,8 @@ func newLimitedConn(raw net.Conn, limit time.Duration) *limitedConn {
 
 func (c *limitedConn) Read(p []byte) (int, error) {
 	if c.remaining == 0 {
-		return 0, fmt.Errorf("received more than %d KiB in one stream, which no node of this cluster sends; check what is running at that address", maxStreamBytes>>10)
+		return 0, fmt.Errorf("received more than %d KiB in one stream, which no node of this cluster sends; check what is running at that address",
+			maxStreamBytes>>10)
 	}
 	n, err := c.Conn.Read(p[:min(len(p), c.remaining)])
 	c.remaining -= n

@@ -90,7 +90,7 @@ func (h *helperProcess) wait(ctx context.Context, progress func(Stats)) (Stats, 
 	return report.Stats, &remoteError{report.Error, report.NoSpace}
 }
 
-// relay copies until either side fails, and returns the error of reading, if it was that.
+// relay copies until either side fails. It returns the read error, or nil if a write failed.
 func relay(to io.Writer, from io.Reader) error {
 	buf := make([]byte, maxQueuedBytes)
 	for {

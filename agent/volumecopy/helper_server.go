@@ -41,8 +41,8 @@ type helperReport struct {
 	NoSpace bool   `json:"no_space,omitempty"`
 }
 
-// ServeHelper serves one request of a Copier on a connected Unix socket. A failure of the work is
-// reported to the Copier; the result says only whether the report could be sent.
+// ServeHelper serves one request of a Copier on a connected Unix socket. If the work fails, that is
+// reported to the Copier; ServeHelper itself fails only if it cannot talk to the Copier.
 func ServeHelper(ctx context.Context, socket *os.File) error {
 	control, err := unixConn(socket)
 	if err != nil {
@@ -126,7 +126,8 @@ func serveRequest(ctx context.Context, control *net.UnixConn, progress func(Stat
 		return Stats{}, fmt.Errorf("read the request to the volume helper: %w", err)
 	}
 	if wanted := map[string]int{operationReceive: 3, operationImport: 2}[request.Operation]; wanted == 0 || wanted != len(files) {
-		return Stats{}, fmt.Errorf("the volume helper has no operation %q with %d descriptors; reload orchd, so that both run the same release", request.Operation, len(files))
+		return Stats{}, fmt.Errorf("the volume helper has no operation %q with %d descriptors; reload orchd, so that both run the same release",
+			request.Operation, len(files))
 	}
 	data, err := unixConn(files[0])
 	if err != nil {

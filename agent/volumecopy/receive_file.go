@@ -193,7 +193,8 @@ func (r *receiver) handleContent(f *frame, file *targetFile) error {
 		return err
 	}
 	if r.hasher.sum(data) != hash {
-		return fmt.Errorf("the block at offset %d does not match its hash after it was written; check the memory and disks of both nodes", offset)
+		return fmt.Errorf("the block at offset %d does not match its hash after it was written; check the memory and disks of both nodes",
+			offset)
 	}
 	return nil
 }

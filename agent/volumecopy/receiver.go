@@ -217,7 +217,7 @@ func (r *receiver) remove(dir *openDir, name string) error {
 	return removeAll(r.ctx, dir.fd, name)
 }
 
-// prepareEntry prepares the creation of an entry.
+// prepareEntry removes what has the name of a new entry, and reserves space for that entry.
 func (r *receiver) prepareEntry(dir *openDir, name string) error {
 	if err := r.remove(dir, name); err != nil {
 		return err

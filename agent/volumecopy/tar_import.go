@@ -299,7 +299,8 @@ func (im *importer) leaveUntil(depth int) error {
 
 func (im *importer) extractFile(dir int, name string, header *tar.Header, meta *metadata, content io.Reader) error {
 	// archive/tar returns holes as zeros and does not say where they were.
-	sparse := header.Typeflag == tar.TypeGNUSparse || header.PAXRecords["GNU.sparse.major"] != "" || header.PAXRecords["GNU.sparse.size"] != ""
+	sparse := header.Typeflag == tar.TypeGNUSparse || header.PAXRecords["GNU.sparse.major"] != "" ||
+		header.PAXRecords["GNU.sparse.size"] != ""
 	if !sparse {
 		if _, _, err := im.space.check(header.Size, 0); err != nil {
 			return err

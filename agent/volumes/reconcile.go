@@ -10,9 +10,10 @@ import (
 	"orch/fsm"
 )
 
-// Reconcile makes the directory match the state: it removes what was ordered to be removed, opens
-// the volumes of this node, and sets aside those that have arrived on another one. It goes on
-// after an error, and returns all of them. Missing data are not an error here; List shows them.
+// Reconcile makes the directory match the state: it deletes the volumes that are marked for
+// removal, opens the volumes of this node, and sets aside those that have moved to another one. It
+// continues after an error, and returns all errors. Missing data are not an error here; List shows
+// them.
 func (s Store) Reconcile(v *fsm.State) error {
 	var errs []error
 	for _, dir := range v.Directories {
@@ -33,8 +34,9 @@ func (s Store) Reconcile(v *fsm.State) error {
 	return errors.Join(errs...)
 }
 
-// remove takes a directory away; Sweep deletes its files. The marker then has the index of the
-// order, so that a node which shares the directory and sees the order late spares a newer volume.
+// remove sets a directory aside for Sweep to delete. The marker then has the index of the removal
+// command, so that a node which shares the directory and applies that command late keeps a newer
+// volume.
 func (s Store) remove(cluster string, dir fsm.VolumeDirectory) error {
 	epoch, err := s.readEpoch(cluster, dir.Key)
 	if err != nil || epoch >= dir.Remove {
@@ -80,8 +82,8 @@ func (s Store) List(cluster string) ([]fsm.FoundDirectory, error) {
 	return found, nil
 }
 
-// Report returns the command that tells the cluster what is in the directory, and whether the
-// state lacks anything that it says.
+// Report returns the command that reports the directory's content to the cluster, and whether that
+// command would change the state.
 func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err error) {
 	found, err := s.List(v.ClusterID)
 	if err != nil {

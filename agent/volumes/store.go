@@ -98,8 +98,8 @@ func (s Store) Prepare(v *fsm.State, spec fsm.Spec, number int) error {
 	return nil
 }
 
-// Open returns nil if Path is the directory of the record's epoch, or may be created as that. It
-// first installs a staged copy, or adopts a directory, where the record allows it.
+// Open returns nil if Path is the directory of the record's epoch, or may be created for that
+// epoch. It first installs a staged copy, or adopts an existing directory, if the record allows it.
 func (s Store) Open(v *fsm.State, r fsm.VolumeRecord) error {
 	if r.Node == "" || !v.SameLocation(r.Node, s.Node) {
 		return fmt.Errorf("%w: %s is not on node %s", ErrNotYet, r.Key, s.Node)
@@ -240,7 +240,7 @@ func syncDir(path string) error {
 		return err
 	}
 	defer dir.Close()
-	if err := dir.Sync(); !errors.Is(err, unix.EINVAL) { // some network file systems cannot
+	if err := dir.Sync(); !errors.Is(err, unix.EINVAL) { // some network file systems cannot sync a directory
 		return err
 	}
 	return nil

@@ -19,7 +19,8 @@ type cluster struct {
 
 var dbSpec = fsm.Spec{Name: "db", Image: "db", Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}}.WithDefaults()
 
-// newCluster has the volume ready on n1, with the content "first", and no container.
+// newCluster returns a cluster whose volume is ready on n1, with the content "first" and no
+// container.
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, v: &fsm.State{}, n1: Store{t.TempDir(), "n1"}, n2: Store{t.TempDir(), "n2"}}
 	c.apply(fsm.InitCluster{ClusterID: "c1", Level: fsm.VolumeLevel})
@@ -55,7 +56,7 @@ func (c *cluster) record() fsm.VolumeRecord {
 	return r
 }
 
-// sync is one pass of a node.
+// sync runs one reconcile pass of a node and applies its report.
 func (c *cluster) sync(s Store) {
 	c.t.Helper()
 	c.must(s.Reconcile(c.v))
@@ -63,7 +64,7 @@ func (c *cluster) sync(s Store) {
 	c.must(err)
 	c.apply(report)
 	if _, changed, _ := s.Report(c.v); changed {
-		c.t.Fatal("a node has news right after its report")
+		c.t.Fatal("the state still lacks something right after the node's report")
 	}
 }
 
@@ -86,7 +87,7 @@ func (c *cluster) setAside(s Store) (contents []string) {
 	return contents
 }
 
-// stageMove takes a move to n2 up to the switch.
+// stageMove starts a move to n2, and advances it until only FinishMove remains.
 func (c *cluster) stageMove() fsm.VolumeMove {
 	c.apply(fsm.MoveVolume{Key: "data", Seen: c.v.Applied, To: "n2"})
 	m := c.record().Move
@@ -192,7 +193,7 @@ func TestLateRemovalKeepsTheNextVolume(t *testing.T) {
 	}
 	c.write(c.n1.Path("data"), "second")
 	if c.must(c.n2.Reconcile(late)); content(c.n1.Path("data")) != "second" {
-		t.Error("a node that saw the order late removed the new volume")
+		t.Error("a node that applied the removal late removed the new volume")
 	}
 }
 

@@ -12,7 +12,8 @@ import (
 	"orch/fsm"
 )
 
-// expiry says how long a directory that was set aside is kept. It ends the directory's name.
+// expiry is how long a directory that was set aside is kept. It is the last part of the directory's
+// name.
 type expiry string
 
 const (
@@ -72,8 +73,9 @@ func isExpired(name string, now time.Time) bool {
 	return err == nil && (expiry(parts[2]) == deleteNow || expiry(parts[2]) == keepOneDay && now.Sub(at) >= KeepReplaced)
 }
 
-// isAbandoned reports whether a staged copy that the state does not name never will be named. A move
-// is in the state before its copy begins; an import only afterwards, so it gets a day.
+// isAbandoned reports whether the state will never refer to a staged copy that it does not refer to
+// now. A move is in the state before its copy begins. An import is recorded only afterwards, so its
+// copy is kept for a day.
 func isAbandoned(v *fsm.State, staged fs.DirEntry, now time.Time) bool {
 	if id, isMove := strings.CutPrefix(staged.Name(), "move-"); isMove {
 		index, err := strconv.ParseUint(id, 10, 64)

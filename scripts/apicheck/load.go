@@ -66,7 +66,9 @@ func loadRelease(root, commit string, libraries types.Importer) (*apidiff.Module
 	if err != nil {
 		return nil, err
 	}
-	return importModule(paths, &sourceImporter{root: dir, libraries: libraries, files: token.NewFileSet(), loaded: map[string]*types.Package{}})
+	return importModule(paths, &sourceImporter{
+		root: dir, libraries: libraries, files: token.NewFileSet(), loaded: map[string]*types.Package{},
+	})
 }
 
 // listPackages returns the import paths of the packages below root that make up the API.

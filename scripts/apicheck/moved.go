@@ -36,7 +36,8 @@ func findAliases(module *apidiff.Module) aliases {
 
 // recheck returns the incompatible changes that remain of one that apidiff has reported.
 func (a aliases) recheck(message string, released, current *apidiff.Module) []string {
-	if sides := changedType.FindStringSubmatch(message); sides != nil && sides[1] != sides[2] && a.resolve(sides[1]) == a.resolve(sides[2]) {
+	if sides := changedType.FindStringSubmatch(message); sides != nil && sides[1] != sides[2] &&
+		a.resolve(sides[1]) == a.resolve(sides[2]) {
 		return nil // the type of another package was renamed, and is compared there
 	}
 	match := changedObject.FindStringSubmatch(message)

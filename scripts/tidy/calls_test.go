@@ -21,7 +21,8 @@ func checkBannedCalls(t *sourceTree) (found []finding) {
 			case pkg == "os" && name == "Exit" && !(program && within == "main") && !(f.test && within == "TestMain"):
 				found = append(found, f.findingAt(call, "os.Exit belongs in main and TestMain; return an error"))
 			case !prints && (pkg == "fmt" && strings.HasPrefix(name, "Print") || pkg == "" && (name == "print" || name == "println")):
-				found = append(found, f.findingAt(call, "%s writes to standard output; log with the logger that was passed in, or write to an io.Writer", name))
+				found = append(found, f.findingAt(call,
+					"%s writes to standard output; log with the logger that was passed in, or write to an io.Writer", name))
 			}
 		})
 	}
@@ -81,7 +82,8 @@ func checkSingleRaftApply(t *sourceTree) (found []finding) {
 				return true
 			}
 			if s, ok := call.Fun.(*ast.SelectorExpr); ok && (s.Sel.Name == "Apply" || s.Sel.Name == "ApplyLog") {
-				places = append(places, f.findingAt(call, "call Propose instead of raft.%s: it tells an unknown outcome from a failure", s.Sel.Name))
+				places = append(places, f.findingAt(call,
+					"call Propose instead of raft.%s: it tells an unknown outcome from a failure", s.Sel.Name))
 			}
 			return true
 		})
@@ -105,7 +107,8 @@ func checkPureFSM(t *sourceTree) (found []finding) {
 		}
 		f.forEachImport(func(from string, at *ast.ImportSpec) {
 			if slices.ContainsFunc(outside, func(p string) bool { return isUnder(from, p) }) {
-				found = append(found, f.findingAt(at, "the state may not depend on %s; let the proposer put the value into the command", from))
+				found = append(found, f.findingAt(at,
+					"the state may not depend on %s; let the proposer put the value into the command", from))
 			}
 		})
 		ast.Inspect(f.ast, func(n ast.Node) bool {

@@ -92,7 +92,8 @@ func checkImports(t *sourceTree) (found []finding) {
 			case t.isForwardingPackage(dir) && f.dir != dir:
 				found = append(found, f.findingAt(at, "%s is deprecated; import the package that replaces it", dir))
 			case !mayImport(from, to) && !(f.test && slices.Contains(testLibraries, to)):
-				found = append(found, f.findingAt(at, "%s may not import %s; declare the interface that you need, and let a higher tier pass it in", from, dir))
+				found = append(found, f.findingAt(at,
+					"%s may not import %s; declare the interface that you need, and let a higher tier pass it in", from, dir))
 			}
 		})
 	}
@@ -127,7 +128,8 @@ func checkLibraries(t *sourceTree) (found []finding) {
 		f.forEachImport(func(from string, at *ast.ImportSpec) {
 			for library, owner := range owners {
 				if isUnder(from, library) && !isUnder(f.dir, owner) {
-					found = append(found, f.findingAt(at, "%s may be imported only by %s; add what you need to that package", library, owner))
+					found = append(found, f.findingAt(at, "%s may be imported only by %s; add what you need to that package", library,
+						owner))
 				}
 			}
 		})
@@ -145,7 +147,8 @@ func checkPackageNames(t *sourceTree) (found []finding) {
 		seen[f.dir] = true
 		name := strings.TrimSuffix(f.ast.Name.Name, "_test")
 		if slices.Contains(vague, name) || slices.ContainsFunc(strings.Split(f.dir, "/"), func(s string) bool { return slices.Contains(vague, s) }) {
-			found = append(found, f.findingAt(f.ast.Name, "the name of %s is too vague; name it for its job, or move the code next to its first user", f.dir))
+			found = append(found, f.findingAt(f.ast.Name,
+				"the name of %s is too vague; name it for its job, or move the code next to its first user", f.dir))
 		}
 	}
 	return found

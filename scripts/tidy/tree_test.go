@@ -95,7 +95,9 @@ func (t *sourceTree) read(top fs.FS, p string) error {
 	if !strings.HasSuffix(p, ".go") || slices.Contains(strings.Split(p, "/"), "testdata") {
 		return nil
 	}
-	f := goFile{textFile: text, dir: path.Dir(p), test: strings.HasSuffix(p, "_test.go"), set: token.NewFileSet(), names: map[string]string{}}
+	f := goFile{
+		textFile: text, dir: path.Dir(p), test: strings.HasSuffix(p, "_test.go"), set: token.NewFileSet(), names: map[string]string{},
+	}
 	f.ast, err = parser.ParseFile(f.set, p, data, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return err
@@ -134,8 +136,8 @@ func (f goFile) forEachImport(yield func(from string, at *ast.ImportSpec)) {
 	}
 }
 
-// forEachCall visits each call of a function of a package, as import path and name, with
-// the top-level function it stands in.
+// forEachCall visits each function call with the callee's import path and name, and the name of the
+// enclosing top-level function.
 func (f goFile) forEachCall(visit func(pkg, name string, call *ast.CallExpr, within string)) {
 	for _, d := range f.ast.Decls {
 		within := ""
