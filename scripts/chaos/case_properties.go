@@ -18,8 +18,10 @@ type property struct {
 // Properties that only some cases check, in addition to commonProperties.
 var (
 	leaderChanges = property{"another node becomes leader", func(r *Record) []string {
-		targets := r.Injections[0]
-		if !slices.ContainsFunc(r.freshSamples(), func(g nodeSample) bool { return g.At > targets.From && g.IsLeader && g.node != targets.Node }) {
+		injection := r.Injections[0]
+		if !slices.ContainsFunc(r.freshSamples(), func(sample nodeSample) bool {
+			return sample.At > injection.From && sample.IsLeader && sample.node != injection.Node
+		}) {
 			return []string{"no other leader was observed"}
 		}
 		return nil
@@ -34,10 +36,10 @@ var (
 	}}
 	keepsServing       = property{"affected machines keep serving", checkKeepsServing}
 	healthyDuringFault = property{"all are healthy before the fault ends", func(r *Record) []string {
-		healthy, b := 0, r.Injections[0]
-		for _, g := range r.freshSamples() {
-			if b.Reverting == 0 || g.At < b.Reverting {
-				healthy = g.healthyCount()
+		healthy, injection := 0, r.Injections[0]
+		for _, sample := range r.freshSamples() {
+			if injection.Reverting == 0 || sample.At < injection.Reverting {
+				healthy = sample.healthyCount()
 			}
 		}
 		if healthy < r.Wanted {
@@ -69,7 +71,7 @@ func compareRows(r *Record, same func(a, b observed.Row) bool) (violations []str
 		if row.Service != serviceName {
 			continue
 		}
-		if now, there := after[row.Number]; !there || !same(row, now) {
+		if now, ok := after[row.Number]; !ok || !same(row, now) {
 			violations = append(violations, fmt.Sprintf("%s/%d changed from %s, port %d, generation %d to %s, port %d, generation %d",
 				serviceName, row.Number, row.Node, row.Port, row.Generation, now.Node, now.Port, now.Generation))
 		}
@@ -80,18 +82,18 @@ func compareRows(r *Record, same func(a, b observed.Row) bool) (violations []str
 // checkKeepsServing checks that each affected machine that clients can reach served a request while
 // its fault lasted, or afterwards if the fault needs no revert.
 func checkKeepsServing(r *Record) (violations []string) {
-	for _, b := range r.Injections {
-		if b.MachineLost {
+	for _, injection := range r.Injections {
+		if injection.MachineLost {
 			continue
 		}
-		served, until := 0, cmp.Or(b.Reverted, r.Ended)
+		served, until := 0, cmp.Or(injection.Reverted, r.Ended)
 		for _, q := range r.Requests {
-			if q.To == b.IP && q.At >= b.Injected && q.End() <= until && !q.Failed() {
+			if q.To == injection.IP && q.At >= injection.Injected && q.End() <= until && !q.Failed() {
 				served++
 			}
 		}
 		if served == 0 {
-			violations = append(violations, fmt.Sprintf("%s served no request for %.0f s after %q", b.Node, float64(until-b.Injected)/1e6, b.Fault))
+			violations = append(violations, fmt.Sprintf("%s served no request for %.0f s after %q", injection.Node, float64(until-injection.Injected)/1e6, injection.Fault))
 		}
 	}
 	return violations

@@ -160,7 +160,7 @@ func operatorCases() []Case {
 		}, []property{keepsServing}},
 		{"node-left", "a node is drained and leaves shortly after", longRecovery, func(r *rand.Rand) []Step {
 			at := firstFaultDelay(r)
-			return []Step{{at, Follower, nodeDrainedForGood, 0}, {at + time.Duration(r.Int64N(int64(time.Second))), Follower, nodeLeft, 15 * time.Second}}
+			return []Step{{at, Follower, nodeDrainedPermanently, 0}, {at + time.Duration(r.Int64N(int64(time.Second))), Follower, nodeLeft, 15 * time.Second}}
 		}, nil},
 		{"node-removed", nodeRemoved.Name, longRecovery, singleFault(Follower, nodeRemoved, 15*time.Second), nil},
 		{"ten-joins", tenNodesJoined.Name + ", and leave again", longRecovery, singleFault(Follower, tenNodesJoined, 20*time.Second), []property{keepsServing}},

@@ -15,8 +15,8 @@ var (
 // syscallFault injects errors or delays into orchd's system calls. The injection is complete when
 // the first call has been affected. strace is stopped with SIGKILL, because if it is asked to exit
 // while delaying a call it may hang, and orchd with it.
-func syscallFault(name, calls, what string) Fault {
-	return shellFault(name, "rm -f /run/injected; "+backgroundCommand("inject")+"-p KillSignal=KILL strace -qq -f -o /run/injected -e signal=none -e trace="+calls+" -e inject="+calls+":"+what+
+func syscallFault(name, calls, injection string) Fault {
+	return shellFault(name, "rm -f /run/injected; "+backgroundCommand("inject")+"-p KillSignal=KILL strace -qq -f -o /run/injected -e signal=none -e trace="+calls+" -e inject="+calls+":"+injection+
 		" -p $(systemctl show -P MainPID orchd); "+retryCommand("grep -Eqs 'INJECTED|DELAYED' /run/injected"), "systemctl stop inject")
 }
 
@@ -47,6 +47,6 @@ const (
 
 // corruptionFault runs a command in the data directory. orchd must then refuse to start, and name
 // both the damaged file and the command that fixes it.
-func corruptionFault(name, what, command string) Fault {
-	return losesMachine(shellFault(name, "systemctl stop orchd; cd /var/lib/orchd\n"+command+"\nsystemctl start orchd && exit 1; "+retryCommand(logContains(what+".*orchd reset")), "orchd reset"))
+func corruptionFault(name, damaged, command string) Fault {
+	return losesMachine(shellFault(name, "systemctl stop orchd; cd /var/lib/orchd\n"+command+"\nsystemctl start orchd && exit 1; "+retryCommand(logContains(damaged+".*orchd reset")), "orchd reset"))
 }

@@ -42,10 +42,10 @@ const delayRule = "PREROUTING -i eth0 -s $PEERS -j NFQUEUE --queue-bypass"
 // rules.
 func dropPackets(name, inbound, outbound string) Fault {
 	var inject, revert []string
-	for where, which := range map[string]string{"raw %s PREROUTING -i eth0": inbound, "mangle %s POSTROUTING -o eth0": outbound} {
-		if which != "-" {
-			inject = append(inject, fmt.Sprintf("iptables -w -t "+where+" %s -j DROP", "-I", which))
-			revert = append(revert, fmt.Sprintf("iptables -w -t "+where+" %s -j DROP", "-D", which))
+	for chain, match := range map[string]string{"raw %s PREROUTING -i eth0": inbound, "mangle %s POSTROUTING -o eth0": outbound} {
+		if match != "-" {
+			inject = append(inject, fmt.Sprintf("iptables -w -t "+chain+" %s -j DROP", "-I", match))
+			revert = append(revert, fmt.Sprintf("iptables -w -t "+chain+" %s -j DROP", "-D", match))
 		}
 	}
 	return shellFault(name, strings.Join(inject, "; "), strings.Join(revert, "; "))

@@ -4,14 +4,14 @@ import "orch/scripts/machines"
 
 // Operator actions.
 var (
-	leadershipTransferred = shellFault("leadership is transferred", "orchctl transfer || true", "")
-	scaledUp              = shellFault("the service is scaled to nine", "orchctl scale "+serviceName+" 9", "")
-	autoscalingResumed    = shellFault("the service returns to autoscaling", "orchctl scale "+serviceName+" auto", "")
-	rolledOut             = shellFault("a new version is rolled out", applyCommand("", `RELEASE: "1"`, `RELEASE: "$EPOCHSECONDS"`), "")
-	initRepeated          = shellFault("orchctl init is run on a cluster member", "! orchctl init", "") // must be rejected
-	serviceRestarted      = shellFault("every container is replaced", "orchctl restart "+serviceName, "")
-	nodeDrained           = shellFault("the node is drained", "orchctl drain $SELF", "orchctl undrain $SELF")
-	nodeDrainedForGood    = shellFault("the node is drained", "orchctl drain $SELF", "")
+	leadershipTransferred  = shellFault("leadership is transferred", "orchctl transfer || true", "")
+	scaledUp               = shellFault("the service is scaled to nine", "orchctl scale "+serviceName+" 9", "")
+	autoscalingResumed     = shellFault("the service returns to autoscaling", "orchctl scale "+serviceName+" auto", "")
+	rolledOut              = shellFault("a new version is rolled out", applyCommand("", `RELEASE: "1"`, `RELEASE: "$EPOCHSECONDS"`), "")
+	initRepeated           = shellFault("orchctl init is run on a cluster member", "! orchctl init", "") // must be rejected
+	serviceRestarted       = shellFault("every container is replaced", "orchctl restart "+serviceName, "")
+	nodeDrained            = shellFault("the node is drained", "orchctl drain $SELF", "orchctl undrain $SELF")
+	nodeDrainedPermanently = shellFault("the node is drained", "orchctl drain $SELF", "")
 	// Machines from deploy/aws rejoin automatically.
 	nodeLeft         = losesMachine(shellFault("the node leaves", "orchctl leave", "true"))
 	nodeRemoved      = losesMachine(Fault{Name: "a healthy node is removed", inject: onOtherMachine("orchctl remove $NODE --force"), revert: shellAction("true")})

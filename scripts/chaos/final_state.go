@@ -36,21 +36,21 @@ func (r *caseRun) latestSamples() map[*machines.Machine]observed.Sample {
 // baselineSamples returns the resource use of the machines before any fault.
 func (r *caseRun) baselineSamples() (map[*machines.Machine]observed.Sample, error) {
 	all := r.latestSamples()
-	for m, l := range all {
-		if err := addDiskUsage(r.ctx, m, &l); err != nil {
+	for m, sample := range all {
+		if err := addDiskUsage(r.ctx, m, &sample); err != nil {
 			return nil, err
 		}
-		all[m] = l
+		all[m] = sample
 	}
 	return all, nil
 }
 
 // addDiskUsage adds the size of the data directory and the number of dead containers to a sample.
-func addDiskUsage(ctx context.Context, m *machines.Machine, l *observed.Sample) error {
+func addDiskUsage(ctx context.Context, m *machines.Machine, sample *observed.Sample) error {
 	text, err := m.Exec(ctx, "du -sm --exclude=volumes /var/lib/orchd | cut -f 1; docker ps -a --filter label=orch.service --format '{{.Names}} {{.State}}'")
 	if err == nil {
-		l.Dead = countDeadContainers(text)
-		_, err = fmt.Sscan(text, &l.Disk)
+		sample.Dead = countDeadContainers(text)
+		_, err = fmt.Sscan(text, &sample.Disk)
 	}
 	return err
 }
@@ -76,50 +76,50 @@ func (r *caseRun) collectFinalState(baseline map[*machines.Machine]observed.Samp
 				after.Fault = err.Error()
 			}
 			r.record.Nodes = append(r.record.Nodes, Node{ID: m.Instance, IP: m.IP, Before: baseline[m], After: after})
-			held, err := readFinalState(r.ctx, m)
+			final, err := readFinalState(r.ctx, m)
 			if err != nil {
 				r.logf("%5.1f s  %s: %v", r.elapsedSeconds(), m.Instance, err)
 				continue
 			}
-			r.record.FinalStates = append(r.record.FinalStates, held)
+			r.record.FinalStates = append(r.record.FinalStates, final)
 			r.record.Elections = append(r.record.Elections, readElections(r.ctx, m)...)
-			if sv, ok := held.State.Service(serviceName); ok {
+			if sv, ok := final.State.Service(serviceName); ok {
 				r.record.Wanted = cmp.Or(sv.Manual, sv.Decision.Desired)
 				r.record.Counted = sv.Buckets
 			}
 		}
-		if wrong := slices.Concat(checkEqualState(r.record), checkContainers(r.record), checkNoLeaks(r.record)); len(wrong) > 0 {
-			return errors.New(wrong[0])
+		if violations := slices.Concat(checkEqualState(r.record), checkContainers(r.record), checkNoLeaks(r.record)); len(violations) > 0 {
+			return errors.New(violations[0])
 		}
 		return nil
 	}) // Verify reports any remaining problem
 }
 
 // readFinalState fetches a node's state and the containers that run in its engine.
-func readFinalState(ctx context.Context, m *machines.Machine) (l FinalState, err error) {
-	l.Node = m.Instance
+func readFinalState(ctx context.Context, m *machines.Machine) (final FinalState, err error) {
+	final.Node = m.Instance
 	text, err := m.Exec(ctx, "set -o pipefail; curl -fsS -m 5 --unix-socket /run/orchd/orchd.sock 'http://orchd/v1/snapshot?stale=1' | tar -xO state.bin | base64 -w0")
 	if err != nil {
-		return l, err
+		return final, err
 	}
-	if l.Bytes, err = base64.StdEncoding.DecodeString(text); err != nil {
-		return l, err
+	if final.Bytes, err = base64.StdEncoding.DecodeString(text); err != nil {
+		return final, err
 	}
-	if l.State, err = fsm.ReadSnapshot(bytes.NewReader(l.Bytes)); err != nil {
-		return l, err
+	if final.State, err = fsm.ReadSnapshot(bytes.NewReader(final.Bytes)); err != nil {
+		return final, err
 	}
 	text, err = m.Exec(ctx, `docker ps --filter label=orch.service --format '{{.Names}}|{{.Label "orch.service"}}|{{.Label "orch.number"}}|{{.Ports}}'`)
-	for command := range strings.Lines(text) {
-		l.Containers = append(l.Containers, parseContainer(strings.TrimSpace(command)))
+	for line := range strings.Lines(text) {
+		final.Containers = append(final.Containers, parseContainer(strings.TrimSpace(line)))
 	}
-	return l, err
+	return final, err
 }
 
 // publishedPortRE matches the host port in the Ports column of docker ps.
 var publishedPortRE = regexp.MustCompile(`:(\d+)->`)
 
-func parseContainer(command string) (c Container) {
-	fields := strings.SplitN(command+"|||", "|", 4)
+func parseContainer(line string) (c Container) {
+	fields := strings.SplitN(line+"|||", "|", 4)
 	c.Name, c.Service = fields[0], fields[1]
 	c.Number, _ = strconv.Atoi(fields[2])
 	if found := publishedPortRE.FindStringSubmatch(fields[3]); found != nil {

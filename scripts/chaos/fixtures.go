@@ -84,21 +84,21 @@ func (h *Harness) withFixtures(ctx context.Context, all []*fixture, f func() err
 	if len(all) == 0 {
 		return f()
 	}
-	s, after := all[0], context.WithoutCancel(ctx)
-	if s.testBuild {
+	first, teardownCtx := all[0], context.WithoutCancel(ctx)
+	if first.testBuild {
 		if err := h.copyTestBuild(ctx); err != nil {
 			return err
 		}
 	}
 	for _, m := range h.Machines {
-		if err := shellAction(s.setUp)(m, ctx); err != nil {
+		if err := shellAction(first.setUp)(m, ctx); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, shellAction(s.tearDown)(m, after)) }()
+		defer func() { err = errors.Join(err, shellAction(first.tearDown)(m, teardownCtx)) }()
 	}
-	if s.specReplacements != nil {
-		defer func() { err = errors.Join(err, recreateService()(h.Machines[0], after)) }()
-		if err := recreateService(s.specReplacements...)(h.Machines[0], ctx); err != nil {
+	if first.specReplacements != nil {
+		defer func() { err = errors.Join(err, recreateService()(h.Machines[0], teardownCtx)) }()
+		if err := recreateService(first.specReplacements...)(h.Machines[0], ctx); err != nil {
 			return err
 		}
 	}

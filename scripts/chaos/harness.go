@@ -46,15 +46,15 @@ type Harness struct {
 // Prepare deploys the services under test. The lab's machines must already form a cluster and have
 // the acts image. dir holds binaries and must exist until the last case has run.
 func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, error) {
-	g := &Harness{Lab: l, root: root, dir: dir}
-	if err := g.build(ctx, "./scripts/chaos/chaostool"); err != nil {
+	h := &Harness{Lab: l, root: root, dir: dir}
+	if err := h.build(ctx, "./scripts/chaos/chaostool"); err != nil {
 		return nil, err
 	}
-	if err := g.installTool(ctx, l.Client); err != nil {
+	if err := h.installTool(ctx, l.Client); err != nil {
 		return nil, err
 	}
 	for _, m := range l.Machines {
-		if err := g.installTool(ctx, m.Name); err != nil {
+		if err := h.installTool(ctx, m.Name); err != nil {
 			return nil, err
 		}
 	}
@@ -63,7 +63,7 @@ func Prepare(ctx context.Context, l *machines.Lab, root, dir string) (*Harness, 
 			return nil, err
 		}
 	}
-	return g, nil
+	return h, nil
 }
 
 func (h *Harness) build(ctx context.Context, args ...string) error {
@@ -76,8 +76,8 @@ func (h *Harness) build(ctx context.Context, args ...string) error {
 }
 
 // copyBinary copies a built binary into a container.
-func (h *Harness) copyBinary(ctx context.Context, program, container, path string) error {
-	_, err := testcluster.Docker(ctx, "cp", filepath.Join(h.dir, program), container+":"+path)
+func (h *Harness) copyBinary(ctx context.Context, binary, container, path string) error {
+	_, err := testcluster.Docker(ctx, "cp", filepath.Join(h.dir, binary), container+":"+path)
 	return err
 }
 
@@ -110,28 +110,28 @@ func readStatus(ctx context.Context, m *machines.Machine) (s clusterStatus, err 
 
 // checkHealthy returns an error that lists everything that is wrong with the cluster.
 func (s clusterStatus) checkHealthy(nodes int) error {
-	var found []string
+	var problems []string
 	if !s.Quorum {
-		found = append(found, "no quorum")
+		problems = append(problems, "no quorum")
 	}
 	if len(s.Nodes) != nodes {
-		found = append(found, fmt.Sprintf("%d nodes", len(s.Nodes)))
+		problems = append(problems, fmt.Sprintf("%d nodes", len(s.Nodes)))
 	}
 	for _, n := range s.Nodes {
 		if n.Status != "alive" || n.Role == "nonvoter" {
-			found = append(found, strings.Join([]string{n.ID, n.Status, n.Role}, " "))
+			problems = append(problems, strings.Join([]string{n.ID, n.Status, n.Role}, " "))
 		}
 	}
 	for _, v := range s.Services {
 		if v.Desired != v.Healthy {
-			found = append(found, fmt.Sprintf("%d of %d containers of %s are healthy", v.Healthy, v.Desired, v.Name))
+			problems = append(problems, fmt.Sprintf("%d of %d containers of %s are healthy", v.Healthy, v.Desired, v.Name))
 		}
 		if v.Rollout != nil && v.Rollout.Outcome == "rolling" {
-			found = append(found, v.Name+" is being rolled out")
+			problems = append(problems, v.Name+" is being rolled out")
 		}
 	}
-	if found != nil {
-		return errors.New(strings.Join(found, ", "))
+	if problems != nil {
+		return errors.New(strings.Join(problems, ", "))
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func (r *caseRun) runSchedule(steps []Step) (err error) {
 		for i := range steps {
 			revert(i)
 		}
-		r.returning.Wait()
+		r.resuming.Wait()
 		err = errors.Join(err, revertErr)
 	}()
 	for i, s := range steps {
@@ -77,22 +77,22 @@ func (r *caseRun) resolveTarget(t Target) ([]*machines.Machine, error) {
 // injectFault injects a fault and returns a function that reverts it.
 func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error, err error) {
 	r.logf("%5.1f s  %s: %s", r.elapsedSeconds(), m.Instance, f.Name)
-	b := Injection{Fault: f.Name, Node: m.Instance, IP: m.IP, MachineLost: f.MachineLost, KillsContainers: f.KillsContainers, Hangs: f.Hangs, AddsLoad: f.AddsLoad, Overloads: f.Overloads, From: nowMicros()}
+	injection := Injection{Fault: f.Name, Node: m.Instance, IP: m.IP, MachineLost: f.MachineLost, KillsContainers: f.KillsContainers, Hangs: f.Hangs, AddsLoad: f.AddsLoad, Overloads: f.Overloads, From: nowMicros()}
 	err = f.inject(m, r.ctx)
-	b.Injected = nowMicros()
+	injection.Injected = nowMicros()
 	if f.timed && err == nil {
 		var text string
 		if text, err = m.Exec(r.ctx, "cat "+stopwatchFile); err == nil {
-			_, err = fmt.Sscan(text, &b.From, &b.Done)
-			b.Injected = b.Done + effectDelay.Microseconds()
+			_, err = fmt.Sscan(text, &injection.From, &injection.Done)
+			injection.Injected = injection.Done + effectDelay.Microseconds()
 		}
 	}
 	r.mu.Lock()
 	if f.writesLedger {
-		r.record.Writes = append(r.record.Writes, observed.Write{At: b.From, Why: f.Name})
+		r.record.Writes = append(r.record.Writes, observed.Write{At: injection.From, Why: f.Name})
 	}
 	i := len(r.record.Injections)
-	r.record.Injections = append(r.record.Injections, b)
+	r.record.Injections = append(r.record.Injections, injection)
 	r.mu.Unlock()
 	if f.MachineLost {
 		r.setLost(m.IP, true)
@@ -104,15 +104,15 @@ func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error
 			return nil
 		}
 		began := nowMicros()
-		failed := f.revert(m, ctx)
+		revertErr := f.revert(m, ctx)
 		r.mu.Lock()
 		r.record.Injections[i].Reverting, r.record.Injections[i].Reverted = began, nowMicros()
 		r.mu.Unlock()
-		r.logf("%5.1f s  %s: reverted%s", r.elapsedSeconds(), m.Instance, errorSuffix(failed))
+		r.logf("%5.1f s  %s: reverted%s", r.elapsedSeconds(), m.Instance, errorSuffix(revertErr))
 		if f.MachineLost {
-			r.returning.Go(func() { r.resumeClients(m, i) })
+			r.resuming.Go(func() { r.resumeClients(m, i) })
 		}
-		return failed
+		return revertErr
 	}, err
 }
 

@@ -17,20 +17,20 @@ import (
 // checkAcknowledged checks that every revision acknowledged to orchctl is stored as it was written.
 // Only the newest revisions are kept; checkLinearizable covers older ones through their numbers.
 func checkAcknowledged(r *Record) (violations []string) {
-	for _, l := range r.FinalStates {
-		kept := map[uint64]string{}
+	for _, final := range r.FinalStates {
+		stored := map[uint64]string{}
 		newest := uint64(0)
-		for _, v := range ledgerRevisions(l.State) {
-			kept[v.Number], newest = v.Why, max(newest, v.Number)
+		for _, v := range ledgerRevisions(final.State) {
+			stored[v.Number], newest = v.Why, max(newest, v.Number)
 		}
 		for _, w := range r.Writes {
-			why, there := kept[w.Revision]
+			storedWhy, ok := stored[w.Revision]
 			switch {
 			case w.Revision == 0:
 			case w.Revision > newest:
-				violations = append(violations, fmt.Sprintf("the newest revision on %s is %d, but %d was acknowledged to %s", l.Node, newest, w.Revision, w.Why))
-			case there && why != w.Why:
-				violations = append(violations, fmt.Sprintf("%s has %q as revision %d, which was acknowledged to %s", l.Node, why, w.Revision, w.Why))
+				violations = append(violations, fmt.Sprintf("the newest revision on %s is %d, but %d was acknowledged to %s", final.Node, newest, w.Revision, w.Why))
+			case ok && storedWhy != w.Why:
+				violations = append(violations, fmt.Sprintf("%s has %q as revision %d, which was acknowledged to %s", final.Node, storedWhy, w.Revision, w.Why))
 			}
 		}
 	}
@@ -79,8 +79,8 @@ func checkLinearizable(r *Record) []string {
 	for i, w := range committedWrites(r) {
 		ops = append(ops, porcupine.Operation{ClientId: i, Input: w.Why, Call: w.At, Output: w.Revision, Return: cmp.Or(w.Ended, math.MaxInt64)})
 	}
-	for i, l := range r.FinalStates {
-		if all := ledgerRevisions(l.State); len(all) > 0 {
+	for i, final := range r.FinalStates {
+		if all := ledgerRevisions(final.State); len(all) > 0 {
 			newest := all[len(all)-1]
 			ops = append(ops, porcupine.Operation{ClientId: len(r.Writes) + i, Call: r.Ended, Return: r.Ended + 1, Output: LedgerVersion{newest.Number, newest.Why}})
 		}
@@ -100,10 +100,10 @@ func checkLinearizable(r *Record) []string {
 // never have happened, which is always valid.
 func committedWrites(r *Record) (all []observed.Write) {
 	missing, newest := map[uint64]bool{}, r.Ledger.Revision
-	named := map[string]uint64{}
-	for _, l := range r.FinalStates {
-		for _, v := range ledgerRevisions(l.State) {
-			named[v.Why], newest = v.Number, max(newest, v.Number)
+	storedRevision := map[string]uint64{}
+	for _, final := range r.FinalStates {
+		for _, v := range ledgerRevisions(final.State) {
+			storedRevision[v.Why], newest = v.Number, max(newest, v.Number)
 		}
 	}
 	for n := r.Ledger.Revision + 1; n <= newest; n++ {
@@ -112,7 +112,7 @@ func committedWrites(r *Record) (all []observed.Write) {
 	var unknown []observed.Write
 	for _, w := range r.Writes {
 		if w.Ended == 0 {
-			w.Revision = named[w.Why]
+			w.Revision = storedRevision[w.Why]
 		}
 		switch {
 		case w.Refused:

@@ -25,14 +25,14 @@ type Measurements struct {
 
 // Measure computes the measurements of a record.
 func Measure(r *Record) Measurements {
-	n := Measurements{RequestCount: len(r.Requests), Failed: map[string]int{}}
+	m := Measurements{RequestCount: len(r.Requests), Failed: map[string]int{}}
 	for _, q := range r.Requests {
 		if q.Failed() {
-			n.Failed[failureCause(r, q)]++
+			m.Failed[failureCause(r, q)]++
 		}
 	}
 	if len(r.Injections) == 0 {
-		return n
+		return m
 	}
 	first := r.Injections[0]
 	after := func(at int64) *float64 {
@@ -41,53 +41,53 @@ func Measure(r *Record) Measurements {
 	}
 	var before nodeSample
 	oldLeader := ""
-	for _, g := range r.freshSamples() {
-		if g.At < first.From {
-			before = g
-			if g.IsLeader {
-				oldLeader = g.node
+	for _, sample := range r.freshSamples() {
+		if sample.At < first.From {
+			before = sample
+			if sample.IsLeader {
+				oldLeader = sample.node
 			}
 			continue
 		}
-		if n.Noticed == nil && (formatRows(g) != formatRows(before) || g.IsLeader && g.node != oldLeader) {
-			n.Noticed = after(g.At)
+		if m.Noticed == nil && (formatRows(sample) != formatRows(before) || sample.IsLeader && sample.node != oldLeader) {
+			m.Noticed = after(sample.At)
 		}
-		if n.NewLeader == nil && g.IsLeader && g.node != oldLeader && oldLeader == first.Node {
-			n.NewLeader = after(g.At)
+		if m.NewLeader == nil && sample.IsLeader && sample.node != oldLeader && oldLeader == first.Node {
+			m.NewLeader = after(sample.At)
 		}
-		if n.Polled == nil && g.Polled > first.From {
-			n.Polled = after(g.Polled)
+		if m.Polled == nil && sample.Polled > first.From {
+			m.Polled = after(sample.Polled)
 		}
-		if !g.IsLeader { // a node that replays its log reports the current index before it has the rows
+		if !sample.IsLeader { // a node that replays its log reports the current index before it has the rows
 			continue
 		}
-		if g.healthyCount() < min(r.Wanted, before.healthyCount()) {
-			if n.OutOfRotation == nil {
-				n.OutOfRotation = after(g.At)
+		if sample.healthyCount() < min(r.Wanted, before.healthyCount()) {
+			if m.OutOfRotation == nil {
+				m.OutOfRotation = after(sample.At)
 			}
-			n.HealthyAgain = nil
-		} else if n.OutOfRotation != nil && n.HealthyAgain == nil {
-			n.HealthyAgain = after(g.At)
+			m.HealthyAgain = nil
+		} else if m.OutOfRotation != nil && m.HealthyAgain == nil {
+			m.HealthyAgain = after(sample.At)
 		}
 	}
 	if won := r.electionsSince(first.From); len(won) > 0 && oldLeader == first.Node {
-		n.NewLeader = after(won[0].At) // the journal is more precise than a sample
+		m.NewLeader = after(won[0].At) // the journal is more precise than a sample
 	}
-	n.CaughtUp = catchUpTime(r, first)
-	return n
+	m.CaughtUp = catchUpTime(r, first)
+	return m
 }
 
-func catchUpTime(r *Record, b Injection) *float64 {
+func catchUpTime(r *Record, injection Injection) *float64 {
 	index := uint64(0)
-	for _, g := range r.freshSamples() {
-		if g.At <= b.Reverted {
-			index = g.Applied
+	for _, sample := range r.freshSamples() {
+		if sample.At <= injection.Reverted {
+			index = sample.Applied
 		}
 	}
 	for _, n := range r.Nodes {
-		for _, l := range n.Samples {
-			if n.ID == b.Node && index > 0 && l.At >= b.Reverted && l.Applied >= index {
-				return new(float64(l.At-b.Reverted) / 1e6)
+		for _, sample := range n.Samples {
+			if n.ID == injection.Node && index > 0 && sample.At >= injection.Reverted && sample.Applied >= index {
+				return new(float64(sample.At-injection.Reverted) / 1e6)
 			}
 		}
 	}
@@ -95,9 +95,9 @@ func catchUpTime(r *Record, b Injection) *float64 {
 }
 
 // formatRows formats the service's rows in a sample for comparison.
-func formatRows(g nodeSample) string {
+func formatRows(sample nodeSample) string {
 	var b strings.Builder
-	for _, row := range g.Rows {
+	for _, row := range sample.Rows {
 		if row.Service == serviceName {
 			fmt.Fprintln(&b, row)
 		}
@@ -118,17 +118,17 @@ func failureCause(r *Record, q observed.Request) string {
 	if q.Fault == observed.FaultMachineLost {
 		return causeMachineLost
 	}
-	for _, b := range r.Injections {
-		if b.MachineLost && b.IP == q.To && q.End() >= b.From && (b.ClientsBack == 0 || q.At <= b.ClientsBack) {
+	for _, injection := range r.Injections {
+		if injection.MachineLost && injection.IP == q.To && q.End() >= injection.From && (injection.ClientsBack == 0 || q.At <= injection.ClientsBack) {
 			return causeMachineLost
 		}
-		if b.KillsContainers && q.At <= b.Injected && q.End() >= b.From {
+		if injection.KillsContainers && q.At <= injection.Injected && q.End() >= injection.From {
 			return causeInFlight
 		}
-		if b.Hangs && q.End() >= b.From && q.Took >= observed.RequestTimeout.Microseconds() && q.At <= r.outOfRotationAfter(b.From) {
+		if injection.Hangs && q.End() >= injection.From && q.Took >= observed.RequestTimeout.Microseconds() && q.At <= r.outOfRotationAfter(injection.From) {
 			return causeInFlight
 		}
-		if b.Overloads && q.At <= b.Injected && q.End() >= b.From && (q.Code == http.StatusServiceUnavailable || q.Took >= observed.RequestTimeout.Microseconds()) {
+		if injection.Overloads && q.At <= injection.Injected && q.End() >= injection.From && (q.Code == http.StatusServiceUnavailable || q.Took >= observed.RequestTimeout.Microseconds()) {
 			return causeOverload
 		}
 	}
@@ -138,9 +138,9 @@ func failureCause(r *Record, q observed.Request) string {
 // outOfRotationAfter returns the first time after at when a container was seen out of rotation, or
 // 0 if none was.
 func (r *Record) outOfRotationAfter(at int64) int64 {
-	for _, g := range r.freshSamples() {
-		if g.At > at && g.healthyCount() < r.Wanted {
-			return g.At
+	for _, sample := range r.freshSamples() {
+		if sample.At > at && sample.healthyCount() < r.Wanted {
+			return sample.At
 		}
 	}
 	return 0

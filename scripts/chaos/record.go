@@ -101,20 +101,20 @@ type nodeSample struct {
 // freshSamples returns the samples of all nodes in time order, without those that lag behind an
 // earlier sample.
 func (r *Record) freshSamples() []nodeSample {
-	var every []nodeSample
+	var all []nodeSample
 	for _, n := range r.Nodes {
-		for _, l := range n.Samples {
-			if l.Fault == "" {
-				every = append(every, nodeSample{l, n.ID})
+		for _, sample := range n.Samples {
+			if sample.Fault == "" {
+				all = append(all, nodeSample{sample, n.ID})
 			}
 		}
 	}
-	slices.SortStableFunc(every, func(a, b nodeSample) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(all, func(a, b nodeSample) int { return cmp.Compare(a.At, b.At) })
 	newest := uint64(0)
-	return slices.DeleteFunc(every, func(g nodeSample) bool {
-		late := g.Applied < newest
-		newest = max(newest, g.Applied)
-		return late
+	return slices.DeleteFunc(all, func(sample nodeSample) bool {
+		stale := sample.Applied < newest
+		newest = max(newest, sample.Applied)
+		return stale
 	})
 }
 

@@ -35,10 +35,10 @@ type caseRun struct {
 	watchers map[*machines.Machine]*toolStream[observed.Sample]
 	client   *toolStream[observed.Request]
 
-	mu        sync.Mutex
-	record    *Record
-	lost      map[string]bool // addresses that clients avoid
-	returning sync.WaitGroup  // machines that clients are waiting to use again
+	mu       sync.Mutex
+	record   *Record
+	lost     map[string]bool // addresses that clients avoid
+	resuming sync.WaitGroup  // machines that clients are waiting to use again
 }
 
 // Run executes a case with the schedule for a seed and returns the observations. An error means
@@ -61,10 +61,10 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 	if r.record.Ledger, err = latestLedgerVersion(ctx, h.Machines[0]); err != nil {
 		return nil, err
 	}
-	watching, endWatch := context.WithCancel(ctx)
-	defer endWatch()
+	watchCtx, stopWatchers := context.WithCancel(ctx)
+	defer stopWatchers()
 	for _, m := range h.Machines {
-		r.watchers[m] = startTool[observed.Sample](watching, m.Name, "watch")
+		r.watchers[m] = startTool[observed.Sample](watchCtx, m.Name, "watch")
 	}
 	if err := r.chooseTargets(seed); err != nil {
 		return nil, err
@@ -74,14 +74,14 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 		return nil, err
 	}
 
-	working, endWork := context.WithCancel(ctx)
-	defer endWork()
+	loadCtx, stopLoad := context.WithCancel(ctx)
+	defer stopLoad()
 	r.record.Began = nowMicros()
-	r.client = startTool[observed.Request](working, h.Client, "visit", serviceHost)
+	r.client = startTool[observed.Request](loadCtx, h.Client, "visit", serviceHost)
 	r.updateClients()
 	var operators []*toolStream[observed.Write]
 	for i, m := range h.Machines {
-		operators = append(operators, startTool[observed.Write](working, m.Name, "write", fmt.Sprintf("%s-%d", c.Name, i)))
+		operators = append(operators, startTool[observed.Write](loadCtx, m.Name, "write", fmt.Sprintf("%s-%d", c.Name, i)))
 	}
 
 	scheduleErr := r.runSchedule(c.Steps(seed))
@@ -89,7 +89,7 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 		r.waitForRecovery(c)
 		r.pause(trailingLoad)
 	}
-	endWork()
+	stopLoad()
 	r.record.Requests = r.client.waitAll()
 	r.record.Ended = nowMicros()
 	for _, o := range operators {
@@ -100,7 +100,7 @@ func (h *Harness) runCase(ctx context.Context, c Case, seed uint64, logf func(fo
 		return nil, err
 	}
 	r.collectFinalState(baseline)
-	endWatch()
+	stopWatchers()
 	for i, m := range h.Machines {
 		r.record.Nodes[i].Samples = r.watchers[m].waitAll()
 	}
@@ -114,8 +114,8 @@ func (r *caseRun) chooseTargets(seed uint64) error {
 	defer cancel()
 	err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 		for m, watcher := range r.watchers {
-			if l := watcher.last(); l.At == 0 || l.Fault != "" {
-				return fmt.Errorf("no sample from %s: %s", m.Instance, l.Fault)
+			if sample := watcher.last(); sample.At == 0 || sample.Fault != "" {
+				return fmt.Errorf("no sample from %s: %s", m.Instance, sample.Fault)
 			}
 		}
 		return nil
@@ -143,8 +143,8 @@ func (r *caseRun) waitForLeader() (leader *machines.Machine, err error) {
 	err = testcluster.Poll(ctx, 50*time.Millisecond, func() error {
 		newest := uint64(0)
 		for m, watcher := range r.watchers {
-			if l := watcher.last(); l.IsLeader && l.Applied >= newest && l.At > r.lastInjection(m) && nowMicros()-l.At < time.Second.Microseconds() && !r.isLost(m.IP) {
-				leader, newest = m, l.Applied
+			if sample := watcher.last(); sample.IsLeader && sample.Applied >= newest && sample.At > r.lastInjection(m) && nowMicros()-sample.At < time.Second.Microseconds() && !r.isLost(m.IP) {
+				leader, newest = m, sample.Applied
 			}
 		}
 		if leader == nil {
@@ -159,9 +159,9 @@ func (r *caseRun) waitForLeader() (leader *machines.Machine, err error) {
 func (r *caseRun) lastInjection(m *machines.Machine) (at int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, b := range r.record.Injections {
-		if b.Node == m.Instance {
-			at = b.Injected
+	for _, injection := range r.record.Injections {
+		if injection.Node == m.Instance {
+			at = injection.Injected
 		}
 	}
 	return at
@@ -191,9 +191,9 @@ func (r *caseRun) isLost(ip string) bool {
 }
 
 // setLost tells the clients whether to avoid an address.
-func (r *caseRun) setLost(ip string, alone bool) {
+func (r *caseRun) setLost(ip string, lost bool) {
 	r.mu.Lock()
-	r.lost[ip] = alone
+	r.lost[ip] = lost
 	r.mu.Unlock()
 	r.updateClients()
 }
@@ -202,13 +202,13 @@ func (r *caseRun) setLost(ip string, alone bool) {
 func (r *caseRun) updateClients() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var there []string
+	var reachable []string
 	for _, m := range r.Machines {
 		if !r.lost[m.IP] {
-			there = append(there, m.IP)
+			reachable = append(reachable, m.IP)
 		}
 	}
-	r.client.send(strings.Join(there, " "))
+	r.client.send(strings.Join(reachable, " "))
 }
 
 // waitForRecovery waits until the cluster is healthy and records the time.

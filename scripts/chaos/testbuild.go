@@ -18,8 +18,8 @@ const (
 	clockFile     = "/run/clock" // seconds to add to the wall clock; the monotonic clock is unaffected
 )
 
-// settableClock is added to package time.
-const settableClock = `
+// adjustableClock is added to package time.
+const adjustableClock = `
 var added atomic.Int64
 
 func readAdded() {
@@ -53,7 +53,7 @@ func writeOverlay(ctx context.Context, root, dir string) (string, error) {
 	for path, changes := range map[string]map[string]string{
 		filepath.Join(strings.TrimSpace(string(goroot)), "src/time/time.go"): {
 			"\nimport (": "\nimport (\n\"sync/atomic\"",
-			"func Now() Time {\n\tsec, nsec, mono := runtimeNow()": settableClock + "func Now() Time {\nsec, nsec, mono := runtimeNow()\nsec += added.Load()",
+			"func Now() Time {\n\tsec, nsec, mono := runtimeNow()": adjustableClock + "func Now() Time {\nsec, nsec, mono := runtimeNow()\nsec += added.Load()",
 		},
 		filepath.Join(root, "agent/consensus/timings.go"): {
 			"return t, nil": "t.SnapshotThreshold, t.SnapshotInterval, t.TrailingLogs = 32, time.Second, 128\nreturn t, nil",

@@ -54,37 +54,37 @@ func (t *timeline) drawText(x, y float64, anchor, text string) {
 // DrawTimeline writes a record as an SVG timeline of faults, leaders, healthy containers and
 // requests.
 func DrawTimeline(w io.Writer, r *Record) error {
-	p := &timeline{from: r.Began, to: max(r.Ended, r.Began+1), y: 44}
-	p.drawFaults(r)
-	p.drawLeaders(r)
-	p.drawContainers(r)
-	p.drawRequests(r)
-	p.drawTimeAxis()
+	t := &timeline{from: r.Began, to: max(r.Ended, r.Began+1), y: 44}
+	t.drawFaults(r)
+	t.drawLeaders(r)
+	t.drawContainers(r)
+	t.drawRequests(r)
+	t.drawTimeAxis()
 	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %.0f %.0f" font-family="sans-serif" font-size="12" fill="%s">
 <rect width="100%%" height="100%%" fill="white"/>
 <text x="%.0f" y="24" font-size="15" font-weight="bold">%s, seed %d</text>
 %s</svg>
-`, width, p.y+14, textColor, margin, html.EscapeString(r.Case), r.Seed, p.String())
+`, width, t.y+14, textColor, margin, html.EscapeString(r.Case), r.Seed, t.String())
 	return err
 }
 
 // drawFaults draws one lane for each kind of fault.
 func (t *timeline) drawFaults(r *Record) {
 	lanes := map[string]float64{}
-	for _, b := range r.Injections {
-		name := b.Fault
+	for _, injection := range r.Injections {
+		name := injection.Fault
 		y, ok := lanes[name]
 		if !ok {
 			y = t.y
 			lanes[name] = y
 			t.y += laneHeight
-			x, anchor := t.x(max(b.Reverted, b.Injected))+6, "start"
+			x, anchor := t.x(max(injection.Reverted, injection.Injected))+6, "start"
 			if x > width*0.6 {
-				x, anchor = t.x(b.From)-6, "end"
+				x, anchor = t.x(injection.From)-6, "end"
 			}
-			t.drawText(x, y+14, anchor, name+" ("+nodeLabel(r, b.Node)+")")
+			t.drawText(x, y+14, anchor, name+" ("+nodeLabel(r, injection.Node)+")")
 		}
-		t.drawBox(t.x(b.From), y+3, max(3, t.x(max(b.Reverted, b.Injected))-t.x(b.From)), laneHeight-6, failureColor, name)
+		t.drawBox(t.x(injection.From), y+3, max(3, t.x(max(injection.Reverted, injection.Injected))-t.x(injection.From)), laneHeight-6, failureColor, name)
 	}
 	t.drawText(margin-8, 58, "end", "faults")
 	t.y += gap / 2
@@ -104,14 +104,14 @@ func (t *timeline) drawLeaders(r *Record) {
 	var spans []span
 	for _, n := range r.Nodes {
 		isLeader := false
-		for _, l := range n.Samples {
+		for _, sample := range n.Samples {
 			if isLeader {
-				spans[len(spans)-1].to = l.At
+				spans[len(spans)-1].to = sample.At
 			}
-			if l.IsLeader && !isLeader {
-				spans = append(spans, span{n.ID, l.At, l.At})
+			if sample.IsLeader && !isLeader {
+				spans = append(spans, span{n.ID, sample.At, sample.At})
 			}
-			isLeader = l.IsLeader
+			isLeader = sample.IsLeader
 		}
 	}
 	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.from, b.from) }) // if two nodes claim leadership, the newer one is drawn on top
@@ -129,34 +129,34 @@ func (t *timeline) drawLeaders(r *Record) {
 
 // drawContainers draws the number of healthy containers as a step line.
 func (t *timeline) drawContainers(r *Record) {
-	seen := r.freshSamples()
+	samples := r.freshSamples()
 	most := r.Wanted
-	for _, g := range seen {
-		most = max(most, g.healthyCount())
+	for _, sample := range samples {
+		most = max(most, sample.healthyCount())
 	}
-	high := graphHeight / 2
-	level := func(n int) float64 { return t.y + high - high*float64(n)/float64(max(1, most)) }
-	t.drawText(margin-8, t.y+high/2+4, "end", "healthy")
+	height := graphHeight / 2
+	level := func(n int) float64 { return t.y + height - height*float64(n)/float64(max(1, most)) }
+	t.drawText(margin-8, t.y+height/2+4, "end", "healthy")
 	for _, n := range slices.Compact([]int{0, most}) {
 		t.drawGridLine(level(n), fmt.Sprint(n))
 	}
 	path, was := "", -1
-	for _, g := range seen {
-		n := g.healthyCount()
+	for _, sample := range samples {
+		n := sample.healthyCount()
 		switch {
-		case g.At < t.from || g.At > t.to || n == was:
+		case sample.At < t.from || sample.At > t.to || n == was:
 			continue
 		case path == "":
 			path = fmt.Sprintf("M%.1f %.1f", margin, level(n))
 		default:
-			path += fmt.Sprintf("H%.1fV%.1f", t.x(g.At), level(n))
+			path += fmt.Sprintf("H%.1fV%.1f", t.x(sample.At), level(n))
 		}
 		was = n
 	}
 	if path != "" {
 		fmt.Fprintf(t, `<path d="%sH%.1f" fill="none" stroke="%s" stroke-width="2"/>`+"\n", path, width-rightMargin, nodeColors[3])
 	}
-	t.y += high + gap
+	t.y += height + gap
 }
 
 // drawRequests draws a histogram of requests by start time, with failures at the bottom.

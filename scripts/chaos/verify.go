@@ -51,12 +51,12 @@ func Verify(r *Record, extra ...property) (found []Finding) {
 }
 
 func checkEqualState(r *Record) (violations []string) {
-	for _, l := range r.FinalStates[min(1, len(r.FinalStates)):] {
+	for _, final := range r.FinalStates[min(1, len(r.FinalStates)):] {
 		first := r.FinalStates[0]
-		if l.State.Applied != first.State.Applied {
-			violations = append(violations, fmt.Sprintf("%s is at index %d, but %s is at %d", l.Node, l.State.Applied, first.Node, first.State.Applied))
-		} else if !bytes.Equal(l.Bytes, first.Bytes) {
-			violations = append(violations, fmt.Sprintf("%s and %s differ at index %d", l.Node, first.Node, l.State.Applied))
+		if final.State.Applied != first.State.Applied {
+			violations = append(violations, fmt.Sprintf("%s is at index %d, but %s is at %d", final.Node, final.State.Applied, first.Node, first.State.Applied))
+		} else if !bytes.Equal(final.Bytes, first.Bytes) {
+			violations = append(violations, fmt.Sprintf("%s and %s differ at index %d", final.Node, first.Node, final.State.Applied))
 		}
 	}
 	if len(r.FinalStates) != len(r.Nodes) {
@@ -66,9 +66,9 @@ func checkEqualState(r *Record) (violations []string) {
 }
 
 func checkInvariants(r *Record) (violations []string) {
-	for _, l := range r.FinalStates {
-		if err := fsm.Check(l.State); err != nil {
-			violations = append(violations, l.Node+": "+err.Error())
+	for _, final := range r.FinalStates {
+		if err := fsm.Check(final.State); err != nil {
+			violations = append(violations, final.Node+": "+err.Error())
 		}
 	}
 	return violations
@@ -106,22 +106,22 @@ func checkOneLeaderPerTerm(r *Record) (violations []string) {
 }
 
 func checkContainers(r *Record) (violations []string) {
-	for _, l := range r.FinalStates {
+	for _, final := range r.FinalStates {
 		ports := map[int]string{}
-		for _, c := range l.Containers {
+		for _, c := range final.Containers {
 			if other, taken := ports[c.Port]; taken {
-				violations = append(violations, fmt.Sprintf("%s: %s and %s are both on port %d", l.Node, other, c.Name, c.Port))
+				violations = append(violations, fmt.Sprintf("%s: %s and %s are both on port %d", final.Node, other, c.Name, c.Port))
 			}
 			ports[c.Port] = c.Name
-			if !slices.ContainsFunc(l.State.Containers, func(row fsm.Container) bool {
-				return row.Node == l.Node && row.Service == c.Service && row.Number == c.Number && row.Port == c.Port
+			if !slices.ContainsFunc(final.State.Containers, func(row fsm.Container) bool {
+				return row.Node == final.Node && row.Service == c.Service && row.Number == c.Number && row.Port == c.Port
 			}) {
-				violations = append(violations, fmt.Sprintf("%s: %s runs on port %d without a row", l.Node, c.Name, c.Port))
+				violations = append(violations, fmt.Sprintf("%s: %s runs on port %d without a row", final.Node, c.Name, c.Port))
 			}
 		}
-		for _, row := range l.State.Containers {
-			if row.Node == l.Node && row.Status && ports[row.Port] == "" {
-				violations = append(violations, fmt.Sprintf("%s: %s/%d is reported healthy but is not running", l.Node, row.Service, row.Number))
+		for _, row := range final.State.Containers {
+			if row.Node == final.Node && row.Status && ports[row.Port] == "" {
+				violations = append(violations, fmt.Sprintf("%s: %s/%d is reported healthy but is not running", final.Node, row.Service, row.Number))
 			}
 		}
 	}
@@ -130,8 +130,8 @@ func checkContainers(r *Record) (violations []string) {
 
 func checkRecoveryTime(r *Record) []string {
 	reverted := int64(0)
-	for _, b := range r.Injections {
-		reverted = max(reverted, b.Injected, b.Reverted)
+	for _, injection := range r.Injections {
+		reverted = max(reverted, injection.Injected, injection.Reverted)
 	}
 	took := float64(r.Recovered-reverted) / 1e6
 	switch {
@@ -181,8 +181,8 @@ func checkFailedRequests(r *Record) (violations []string) {
 		if !q.Failed() {
 			continue
 		}
-		if why := failureCause(r, q); why != causeMachineLost && why != causeInFlight && why != causeOverload {
-			violations = append(violations, fmt.Sprintf("request at %.2f s through %s failed after %.2f s: %s", float64(q.At-r.Began)/1e6, q.To, float64(q.Took)/1e6, why))
+		if cause := failureCause(r, q); cause != causeMachineLost && cause != causeInFlight && cause != causeOverload {
+			violations = append(violations, fmt.Sprintf("request at %.2f s through %s failed after %.2f s: %s", float64(q.At-r.Began)/1e6, q.To, float64(q.Took)/1e6, cause))
 		}
 	}
 	if len(r.Requests) == 0 {

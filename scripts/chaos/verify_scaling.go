@@ -29,15 +29,15 @@ func checkScaling(r *Record) []string {
 	}
 	// Requests before the start belong to the previous case.
 	window := min(time.Duration(sv.Spec.Scale.Window), time.Duration(last-r.Began)*time.Microsecond).Truncate(time.Second)
-	least, most := r.countAnswered(last-(window-windowTolerance).Microseconds(), last), r.countAnswered(last-(window+windowTolerance).Microseconds(), last)
-	most += r.countUnanswered()
+	least, most := r.countResponded(last-(window-windowTolerance).Microseconds(), last), r.countResponded(last-(window+windowTolerance).Microseconds(), last)
+	most += r.countWithoutResponse()
 	// The cluster has its own clock, so both windows are aligned on the last request.
 	if counted := int(sv.Requests(r.lastSecond(sv.Buckets)*1000, window.Milliseconds())); counted < least-r.countUnreported() || counted > most {
 		return []string{fmt.Sprintf("%d requests were counted in the last %s, but %d to %d were sent", counted, window, least, most)}
 	}
 	// The cooldown keeps the replica count of the busiest window.
 	for at := last; at > max(r.Began, last-time.Duration(sv.Spec.Scale.Cooldown).Microseconds()); at -= time.Second.Microseconds() {
-		most = max(most, r.countAnswered(at-(window+windowTolerance).Microseconds(), at))
+		most = max(most, r.countResponded(at-(window+windowTolerance).Microseconds(), at))
 	}
 	if from, to := expectedReplicas(sv, least), expectedReplicas(sv, most); sv.Decision.Desired < from || sv.Decision.Desired > to {
 		return []string{fmt.Sprintf("the cluster chose %d containers, but the load requires %d to %d: %s", sv.Decision.Desired, from, to, sv.Decision.Reason)}
@@ -49,7 +49,7 @@ func checkScaling(r *Record) []string {
 // sent during a partition may arrive long after its client gave up, because the kernel keeps
 // retransmitting it.
 func (r *Record) lastSecond(buckets []fsm.Bucket) int64 {
-	last, late := len(buckets)-1, len(r.Requests)-r.countAnswered(0, r.Ended)
+	last, late := len(buckets)-1, len(r.Requests)-r.countResponded(0, r.Ended)
 	for i := last; i > 0; i-- {
 		if late -= int(buckets[i].Count); late < 0 {
 			break
@@ -67,8 +67,8 @@ func expectedReplicas(sv fsm.Service, requests int) int {
 	return min(max(requests/s.RequestsPerContainer+1, s.Min), s.Max)
 }
 
-// countAnswered counts the requests in an interval that got a response.
-func (r *Record) countAnswered(from, to int64) (n int) {
+// countResponded counts the requests in an interval that got a response.
+func (r *Record) countResponded(from, to int64) (n int) {
 	for _, q := range r.Requests {
 		if q.Code != 0 && q.At > from && q.At <= to {
 			n++
@@ -77,18 +77,18 @@ func (r *Record) countAnswered(from, to int64) (n int) {
 	return n
 }
 
-// countUnanswered counts the requests that the cluster may or may not have counted. Each client has
+// countWithoutResponse counts the requests that the cluster may or may not have counted. Each client has
 // one such request when it stops.
-func (r *Record) countUnanswered() int {
-	return len(r.Requests) - r.countAnswered(0, r.Ended) + observed.ClientsPerMachine*len(r.Nodes)
+func (r *Record) countWithoutResponse() int {
+	return len(r.Requests) - r.countResponded(0, r.Ended) + observed.ClientsPerMachine*len(r.Nodes)
 }
 
 // countUnreported counts the requests in the last second before a crash, whose count may have been
 // lost.
 func (r *Record) countUnreported() (n int) {
-	for _, b := range r.Injections {
-		if b.KillsContainers {
-			n += r.countAnswered(b.From-time.Second.Microseconds(), b.From) / len(r.Nodes)
+	for _, injection := range r.Injections {
+		if injection.KillsContainers {
+			n += r.countResponded(injection.From-time.Second.Microseconds(), injection.From) / len(r.Nodes)
 		}
 	}
 	return n

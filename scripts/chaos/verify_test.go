@@ -32,12 +32,12 @@ func passingRecord(t *testing.T) *Record {
 		n := Node{ID: id, IP: "10.0.0." + id[1:], Before: observed.Sample{At: 1, Goroutines: 200, Descriptors: 50, Memory: 60 << 20, Disk: 20}}
 		n.After = n.Before
 		for at := r.Began; at < r.Ended; at += 200_000 {
-			l := observed.Sample{At: at + int64(i), Applied: uint64(at / 1000), IsLeader: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
+			sample := observed.Sample{At: at + int64(i), Applied: uint64(at / 1000), IsLeader: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
 			for c := 1; c <= 3; c++ {
 				out := c == 1 && at >= 106*second && at < 107*second
-				l.Rows = append(l.Rows, observed.Row{Service: serviceName, Number: c, Node: fmt.Sprintf("n%d", c), Port: 8200 + c, Status: !out, Generation: 1})
+				sample.Rows = append(sample.Rows, observed.Row{Service: serviceName, Number: c, Node: fmt.Sprintf("n%d", c), Port: 8200 + c, Status: !out, Generation: 1})
 			}
-			n.Samples = append(n.Samples, l)
+			n.Samples = append(n.Samples, sample)
 		}
 		r.Nodes = append(r.Nodes, n)
 		r.FinalStates = append(r.FinalStates, passingFinalState(t, id))

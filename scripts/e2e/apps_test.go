@@ -31,20 +31,20 @@ func applicationsImage(t *testing.T, packages ...string) string {
 		t.Skip("no mmdebstrap: apt-get install mmdebstrap")
 	}
 	ctx := t.Context()
-	buildInput := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
+	args := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
 		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
-	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(buildInput, " "))))
+	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(args, " "))))
 	if _, err := testcluster.Docker(ctx, "image", "inspect", image); err == nil {
 		return image
 	}
 	file := filepath.Join(testutil.TempDir(t), "apps.tar")
-	do := func(name string, args ...string) {
+	mustRun := func(name string, args ...string) {
 		if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
 	}
-	do("mmdebstrap", append(buildInput, file)...)
-	do("docker", "import", file, image)
+	mustRun("mmdebstrap", append(args, file)...)
+	mustRun("docker", "import", file, image)
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestThirdPartyApplications(t *testing.T) {
 		"etcd is not public":         expectResponse("ledger.orch", "/etcdserverpb.KV/Range", "404 "),
 		"caddy by host name, over TLS": func(n *testcluster.Node) error {
 			b := newTLSClient([]*testcluster.Node{n}, roots)
-			_, _, err := b.visit(ctx, "https://shop.example/")
+			_, _, err := b.get(ctx, "https://shop.example/")
 			return err
 		},
 	} {

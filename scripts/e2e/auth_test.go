@@ -33,18 +33,18 @@ func (u remoteUser) ctl(ctx context.Context, args ...string) (string, error) {
 // grantAndLogIn returns a logged-in user with the given role.
 func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name, role string) remoteUser {
 	t.Helper()
-	p := remoteUser{t.TempDir()}
-	bundle := filepath.Join(p.home, name+".bundle")
+	user := remoteUser{t.TempDir()}
+	bundle := filepath.Join(user.home, name+".bundle")
 	if out, err := by.Ctl(ctx, "grant", name, "--role", role, "--out", bundle); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	if info, err := os.Stat(bundle); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the bundle: %v, %v", info, err)
 	}
-	if out, err := p.ctl(ctx, "login", bundle); err != nil {
+	if out, err := user.ctl(ctx, "login", bundle); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	return p
+	return user
 }
 
 // Remote users can do exactly what their role allows, on every node, and lose access as soon as
@@ -72,9 +72,9 @@ func TestRolesAreEnforced(t *testing.T) {
 		{[]string{"drain", "n3", "--deadline", "10s"}, "admin"},
 		{[]string{"undrain", "n3"}, "admin"},
 	} {
-		for role, p := range users {
-			out, err := p.ctl(ctx, append([]string{"--addr", n2.IP + ":7480"}, x.args...)...)
-			if may := slices.Contains(strings.Fields(x.may), role); (err == nil) != may || !may && !strings.Contains(out, "orchctl grant p-"+role) {
+		for role, user := range users {
+			out, err := user.ctl(ctx, append([]string{"--addr", n2.IP + ":7480"}, x.args...)...)
+			if allowed := slices.Contains(strings.Fields(x.may), role); (err == nil) != allowed || !allowed && !strings.Contains(out, "orchctl grant p-"+role) {
 				t.Errorf("%s: %v: %v, %s", role, x.args, err, out)
 			}
 		}
@@ -216,35 +216,35 @@ func differentLetter(c byte) string {
 func TestRemovedNodeIsExcluded(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, actsSpec(3, 3))
-	n1, gone := c.Nodes[0], c.Nodes[2]
+	n1, removed := c.Nodes[0], c.Nodes[2]
 	if _, err := n1.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := n1.Ctl(ctx, "transfer", n1.ID); err != nil && !strings.Contains(out, "saw no new leader") {
 		t.Log(out)
 	}
-	if out, err := n1.Ctl(ctx, "remove", gone.ID); err == nil || !strings.Contains(out, "--force") {
+	if out, err := n1.Ctl(ctx, "remove", removed.ID); err == nil || !strings.Contains(out, "--force") {
 		t.Errorf("a live node was removed without --force: %v, %s", err, out)
 	}
-	if out, err := n1.Ctl(ctx, "remove", gone.ID, "--force"); err != nil {
+	if out, err := n1.Ctl(ctx, "remove", removed.ID, "--force"); err != nil {
 		t.Fatal(out)
 	}
 	err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error {
-		if gone.Running() {
-			return fmt.Errorf("the removed node is still running: %s", gone.Log(3))
+		if removed.Running() {
+			return fmt.Errorf("the removed node is still running: %s", removed.Log(3))
 		}
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if log := gone.Log(20); !strings.Contains(log, "set its data aside") {
+	if log := removed.Log(20); !strings.Contains(log, "set its data aside") {
 		t.Errorf("the log does not mention the moved data:\n%s", log)
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
 		rows, err := n1.WaitHealthy(ctx, 3)
 		for _, r := range rows {
-			if r.Node == gone.ID {
+			if r.Node == removed.ID {
 				return fmt.Errorf("a row is still on the removed node: %+v", r)
 			}
 		}
@@ -264,10 +264,10 @@ func TestRemovedNodeIsExcluded(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	if err := gone.Start(ctx); err != nil {
+	if err := removed.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := gone.Join(ctx, n1); err != nil {
+	if out, err := removed.Join(ctx, n1); err != nil {
 		t.Errorf("rejoin failed: %s", out)
 	}
 }
@@ -282,7 +282,7 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	if _, err := n1.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
-	p := grantAndLogIn(t, ctx, n1, "bob", "read")
+	user := grantAndLogIn(t, ctx, n1, "bob", "read")
 	before := raftTerm(t, ctx, n1)
 	load, stop := context.WithCancel(ctx)
 	var l testcluster.Load
@@ -331,11 +331,11 @@ func TestCARotatesUnderLoad(t *testing.T) {
 	if after := raftTerm(t, ctx, n1); after != before {
 		t.Errorf("the leader was lost: term %d, then %d", before, after)
 	}
-	if out, err := p.ctl(ctx, "ps"); err == nil || !strings.Contains(out, "orchctl grant bob --role read") {
+	if out, err := user.ctl(ctx, "ps"); err == nil || !strings.Contains(out, "orchctl grant bob --role read") {
 		t.Errorf("a bundle of the old CA: %v, %s", err, out)
 	}
-	p = grantAndLogIn(t, ctx, n1, "bob", "read")
-	if out, err := p.ctl(ctx, "ps"); err != nil {
+	user = grantAndLogIn(t, ctx, n1, "bob", "read")
+	if out, err := user.ctl(ctx, "ps"); err != nil {
 		t.Error(out)
 	}
 	late := testcluster.AddNode(c, "n4", strings.TrimSuffix(n1.IP, ".1")+".4")

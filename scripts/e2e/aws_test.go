@@ -75,11 +75,11 @@ func (a *fakeAWS) launch(ip string) *awsInstance {
 
 // command returns an orchaws command for this machine, with the fake systemctl in PATH.
 func (i *awsInstance) command(args ...string) *exec.Cmd {
-	words := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "orchaws")}, args, []string{
+	argv := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "orchaws")}, args, []string{
 		"--notices=" + i.aws.bucket + "&prefix=notices/", "--snapshots=" + i.aws.bucket + "&prefix=snapshots/",
 		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s", "--acts=" + filepath.Join(binaries.Dir, "context"),
 	})
-	cmd := exec.CommandContext(i.aws.ctx, words[0], words[1:]...)
+	cmd := exec.CommandContext(i.aws.ctx, argv[0], argv[1:]...)
 	cmd.Env = append(slices.Clone(i.aws.env), "MACHINE="+i.Dir, "PATH="+i.Dir+":"+binaries.Dir+":"+os.Getenv("PATH"))
 	return cmd
 }
@@ -106,13 +106,13 @@ func (i *awsInstance) startOrchaws() {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(i.aws.ctx)
-	var ends sync.WaitGroup
-	ends.Go(func() { i.handleSystemctl(ctx) })
+	var wg sync.WaitGroup
+	wg.Go(func() { i.handleSystemctl(ctx) })
 	i.stop = sync.OnceFunc(func() {
 		cancel()
 		cmd.Process.Signal(syscall.SIGTERM)
 		wait()
-		ends.Wait()
+		wg.Wait()
 		log.Close()
 	})
 	t.Cleanup(func() {
@@ -146,10 +146,10 @@ func (i *awsInstance) handleSystemctl(ctx context.Context) {
 // uploadService provides a service's spec and its image's build context, as deploy/aws does.
 func (a *fakeAWS) uploadService(yaml string) {
 	a.t.Helper()
-	buildInput, err := os.ReadFile("../../deploy/Dockerfile.acts")
-	context, notices := filepath.Join(binaries.Dir, "context"), filepath.Join(a.bucketDir, "notices")
-	err = errors.Join(err, os.MkdirAll(context, 0o755), os.MkdirAll(notices, 0o755),
-		os.WriteFile(filepath.Join(context, "Dockerfile"), buildInput, 0o600),
+	dockerfile, err := os.ReadFile("../../deploy/Dockerfile.acts")
+	buildDir, notices := filepath.Join(binaries.Dir, "context"), filepath.Join(a.bucketDir, "notices")
+	err = errors.Join(err, os.MkdirAll(buildDir, 0o755), os.MkdirAll(notices, 0o755),
+		os.WriteFile(filepath.Join(buildDir, "Dockerfile"), dockerfile, 0o600),
 		os.WriteFile(filepath.Join(notices, "acts.yaml"), []byte(strings.ReplaceAll(yaml, "IMAGE", binaries.Image)), 0o600))
 	if err != nil {
 		a.t.Fatal(err)

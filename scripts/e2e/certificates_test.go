@@ -32,7 +32,7 @@ type tlsClient struct {
 }
 
 func newTLSClient(nodes []*testcluster.Node, roots *x509.CertPool) *tlsClient {
-	b := &tlsClient{nodes: nodes}
+	client := &tlsClient{nodes: nodes}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		_, port, err := net.SplitHostPort(addr)
 		if err != nil {
@@ -44,15 +44,15 @@ func newTLSClient(nodes []*testcluster.Node, roots *x509.CertPool) *tlsClient {
 		case "443":
 			port = tlsPort()
 		}
-		n := b.nodes[int(b.next.Add(1))%len(b.nodes)]
+		n := client.nodes[int(client.next.Add(1))%len(client.nodes)]
 		return (&net.Dialer{}).DialContext(ctx, network, net.JoinHostPort(n.IP, port))
 	}
-	b.http = http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
-	return b
+	client.http = http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	return client
 }
 
-// visit returns the container that responded and the certificate that was served.
-func (tc *tlsClient) visit(ctx context.Context, url string) (container string, served *x509.Certificate, err error) {
+// get returns the container that responded and the certificate that was served.
+func (tc *tlsClient) get(ctx context.Context, url string) (container string, served *x509.Certificate, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", nil, err
@@ -75,7 +75,7 @@ func (tc *tlsClient) waitForCertificate(t *testing.T, ctx context.Context, url s
 	for _, n := range tc.nodes {
 		one := newTLSClient([]*testcluster.Node{n}, tc.http.Transport.(*http.Transport).TLSClientConfig.RootCAs)
 		if err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
-			_, c, err := one.visit(ctx, url)
+			_, c, err := one.get(ctx, url)
 			if err == nil && !matches(c) {
 				err = fmt.Errorf("%s serves a certificate issued by %s, valid until %s", n.ID, c.Issuer.CommonName, c.NotAfter)
 			}
@@ -106,8 +106,8 @@ func TestAutomaticHTTPS(t *testing.T) {
 	}
 	var up atomic.Pointer[[]*testcluster.Node] // the nodes that the names resolve to
 	up.Store(&c.Nodes)
-	const life = 90 * time.Second
-	server := testutil.ACME(t, port, life, func(string) []net.IP {
+	const lifetime = 90 * time.Second
+	server := testutil.ACME(t, port, lifetime, func(string) []net.IP {
 		hold.Lock()
 		defer hold.Unlock()
 		nodes := *up.Load()
@@ -116,17 +116,17 @@ func TestAutomaticHTTPS(t *testing.T) {
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "auto", server.Directory, "--ca", server.CA, "--agree", "--mail", "ops@shop.example"); err != nil {
 		t.Fatal(err)
 	}
-	b := newTLSClient(c.Nodes, server.Roots)
-	b.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", anyCertificate)
-	if container, _, err := b.visit(ctx, "http://shop.example/"); err != nil || !strings.HasPrefix(container, "shop/") {
+	client := newTLSClient(c.Nodes, server.Roots)
+	client.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", anyCertificate)
+	if container, _, err := client.get(ctx, "http://shop.example/"); err != nil || !strings.HasPrefix(container, "shop/") {
 		t.Errorf("HTTP is not redirected to HTTPS: %q, %v", container, err)
 	}
-	_, first, err := b.visit(ctx, "https://shop.example/")
+	_, first, err := client.get(ctx, "https://shop.example/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	load, end := context.WithCancel(ctx)
-	failed := b.keepVisiting(load, "https://shop.example/")
+	load, stopLoad := context.WithCancel(ctx)
+	firstFailure := client.startRequests(load, "https://shop.example/")
 
 	// The leader dies in the middle of an order.
 	leader, err := c.Leader(ctx)
@@ -136,52 +136,52 @@ func TestAutomaticHTTPS(t *testing.T) {
 	hold.Lock()
 	applySpec(t, c, c.Nodes[0], "blog", siteSpec("blog", "hosts: [blog.example]"))
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return checkOrderStarted(ctx, leader, "blog.example") })
-	left := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
-	end() // requests through a killed node would fail
-	if what := failed(); what != "" {
-		t.Error(what)
+	survivors := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
+	stopLoad() // requests through a killed node would fail
+	if failure := firstFailure(); failure != "" {
+		t.Error(failure)
 	}
 	leader.Kill()
-	up.Store(&left)
+	up.Store(&survivors)
 	hold.Unlock()
 	if err != nil {
 		t.Fatal(err)
 	}
-	newTLSClient(left, server.Roots).waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
+	newTLSClient(survivors, server.Roots).waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
 	if err := leader.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	b.waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
+	client.waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
 	up.Store(&c.Nodes)
 
 	// Renewal must not fail a request. The client uses a whole core, so it starts shortly before
 	// renewal is due, which is when a third of the certificate's lifetime is left.
 	if err := testcluster.Poll(ctx, 200*time.Millisecond, func() error {
-		if time.Now().Before(first.NotAfter.Add(-life/3 - 5*time.Second)) {
+		if time.Now().Before(first.NotAfter.Add(-lifetime/3 - 5*time.Second)) {
 			return errors.New("renewal is not due yet")
 		}
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	load, end = context.WithCancel(ctx)
-	failed = b.keepVisiting(load, "https://shop.example/")
-	b.waitForCertificate(t, stepContext(t, ctx, 90*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return c.NotAfter.After(first.NotAfter) })
-	end()
-	if what := failed(); what != "" {
-		t.Error(what)
+	load, stopLoad = context.WithCancel(ctx)
+	firstFailure = client.startRequests(load, "https://shop.example/")
+	client.waitForCertificate(t, stepContext(t, ctx, 90*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return c.NotAfter.After(first.NotAfter) })
+	stopLoad()
+	if failure := firstFailure(); failure != "" {
+		t.Error(failure)
 	}
 	checkUploadedCertificateWins(t, ctx, c, server)
 }
 
-// keepVisiting requests a URL until ctx is done. The returned function waits for that and returns
+// startRequests requests a URL until ctx is done. The returned function waits for that and returns
 // the first failure.
-func (tc *tlsClient) keepVisiting(ctx context.Context, url string) (failed func() string) {
+func (tc *tlsClient) startRequests(ctx context.Context, url string) (failed func() string) {
 	first := make(chan string, 1)
 	go func() {
 		what, n := "", 0
 		for ; ctx.Err() == nil; n++ {
-			if _, _, err := tc.visit(ctx, url); err != nil && ctx.Err() == nil && what == "" {
+			if _, _, err := tc.get(ctx, url); err != nil && ctx.Err() == nil && what == "" {
 				what = fmt.Sprintf("visit %d: %v", n, err)
 			}
 		}
@@ -221,30 +221,30 @@ func checkOrderStarted(ctx context.Context, n *testcluster.Node, name string) er
 func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testcluster.Cluster, server testutil.ACMEServer) {
 	t.Helper()
 	cert, key := testutil.Certificate(t, t.TempDir(), "shop.example")
-	own, err := os.ReadFile(cert)
+	uploaded, err := os.ReadFile(cert)
 	if err != nil {
 		t.Fatal(err)
 	}
 	roots := server.Roots.Clone() // other goroutines may still read the original
-	roots.AppendCertsFromPEM(own)
-	b := newTLSClient(c.Nodes, roots)
+	roots.AppendCertsFromPEM(uploaded)
+	client := newTLSClient(c.Nodes, roots)
 	if _, err := c.Nodes[2].Ctl(ctx, "cert", "put", cert, key); err != nil {
 		t.Fatal(err)
 	}
-	mine := func(c *x509.Certificate) bool { return c.Issuer.CommonName == "self-signed" }
-	b.waitForCertificate(t, stepContext(t, ctx, 10*time.Second), "https://shop.example/", mine)
-	again := c.Nodes[0]
-	if err := again.Stop(20 * time.Second); err != nil {
+	isUploaded := func(c *x509.Certificate) bool { return c.Issuer.CommonName == "self-signed" }
+	client.waitForCertificate(t, stepContext(t, ctx, 10*time.Second), "https://shop.example/", isUploaded)
+	restarted := c.Nodes[0]
+	if err := restarted.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
-	if err := again.Start(ctx); err != nil {
+	if err := restarted.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	b.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", mine)
+	client.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", isUploaded)
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "rm", "shop.example"); err != nil {
 		t.Fatal(err)
 	}
-	b.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return !mine(c) })
+	client.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return !isUploaded(c) })
 }
 
 // tlsPort is 443 for root.

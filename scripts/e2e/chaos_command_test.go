@@ -19,24 +19,24 @@ import (
 // impact. It reverts its faults even if it is killed.
 func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	runParallel(t)
-	x := newClone(t, "process", 3)
-	file := filepath.Join(x.workDir, "deploy/acts.yaml")
+	dev := newClone(t, "process", 3)
+	file := filepath.Join(dev.workDir, "deploy/acts.yaml")
 	spec, err := os.ReadFile(file)
 	changed := strings.NewReplacer("min: 1\n", "min: 3\n", "healthy_within: 30s", "healthy_within: 30s\n  steady: 1s").Replace(string(spec))
 	if err = errors.Join(err, os.WriteFile(file, []byte(changed), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	x.start()
-	node := x.firstNode()
+	dev.start()
+	node := dev.firstNode()
 	ctx := stepContext(t, t.Context(), time.Minute)
 	chaos := func(args ...string) (string, error) {
-		return x.run(append([]string{"bin/orchctl", "chaos", "--yes"}, args...))
+		return dev.run(append([]string{"bin/orchctl", "chaos", "--yes"}, args...))
 	}
-	if out, err := x.run([]string{"bin/orchctl", "chaos", "crash"}); err == nil || !strings.Contains(out, "nothing was done") {
+	if out, err := dev.run([]string{"bin/orchctl", "chaos", "crash"}); err == nil || !strings.Contains(out, "nothing was done") {
 		t.Errorf("without a terminal or --yes: %v, %s", err, out)
 	}
 
-	var costs []struct {
+	var results []struct {
 		Fault, Node, Service, Broken string
 		Number, Requests, Failed     int
 		Noticed                      float64 `json:"noticed_s"`
@@ -53,10 +53,10 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	}); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if err := json.Unmarshal([]byte(out), &costs); err != nil || len(costs) != 3 {
+	if err := json.Unmarshal([]byte(out), &results); err != nil || len(results) != 3 {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, c := range costs {
+	for _, c := range results {
 		if c.Broken != "" || c.Requests == 0 || c.Healthy == 0 || c.Fault == "leader" && (c.Noticed == 0 || c.NewLeader < c.Noticed) || c.Fault != "leader" && c.Service != "acts" {
 			t.Errorf("result = %+v, want a complete and successful one", c)
 		}
@@ -67,12 +67,12 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x.killDuringPause(ctx, node)
+	dev.killDuringPause(ctx, node)
 	if after, err := node.WaitHealthy(ctx, 3); err != nil || after[1].Generation != before[1].Generation {
 		t.Errorf("the paused container did not resume: before %+v, after %+v, %v", before, after, err)
 	}
 
-	if out, err := x.run([]string{"bin/orchctl", "drain", "n3"}); err != nil {
+	if out, err := dev.run([]string{"bin/orchctl", "drain", "n3"}); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if out, err := chaos("crash"); err == nil || !strings.Contains(out, "orchctl undrain n3") {

@@ -76,13 +76,13 @@ func (cn *cloudNetwork) runClient(args []string) (began time.Time, took time.Dur
 
 // logClientWaits starts new clients every second after a machine is lost and logs how long each
 // waits.
-func (cn *cloudNetwork) logClientWaits(all map[string][]string, what string) {
+func (cn *cloudNetwork) logClientWaits(clients map[string][]string, what string) {
 	lost := time.Now()
 	var wg sync.WaitGroup
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for range 12 {
-		for name, args := range all {
+		for name, args := range clients {
 			wg.Go(func() {
 				began, took, err := cn.runClient(args)
 				end := "succeeded"
@@ -99,9 +99,9 @@ func (cn *cloudNetwork) logClientWaits(all map[string][]string, what string) {
 
 // checkServed checks that new clients succeed, and that every address of the domain serves
 // requests, so that no client has to wait for a lost machine.
-func (cn *cloudNetwork) checkServed(all map[string][]string, d *testutil.DNS) {
+func (cn *cloudNetwork) checkServed(clients map[string][]string, d *testutil.DNS) {
 	cn.t.Helper()
-	for name, args := range all {
+	for name, args := range clients {
 		if _, _, err := cn.runClient(args); err != nil {
 			cn.t.Errorf("%s: %v", name, err)
 		}
@@ -111,7 +111,7 @@ func (cn *cloudNetwork) checkServed(all map[string][]string, d *testutil.DNS) {
 		cn.t.Fatal(err)
 	}
 	for _, addr := range addrs {
-		if _, _, err := cn.runClient(slices.Concat(all["curl"], []string{"--connect-to", "::" + addr + ":"})); err != nil {
+		if _, _, err := cn.runClient(slices.Concat(clients["curl"], []string{"--connect-to", "::" + addr + ":"})); err != nil {
 			cn.t.Errorf("curl through %s: %v", addr, err)
 		}
 	}
@@ -121,21 +121,21 @@ func (cn *cloudNetwork) checkServed(all map[string][]string, d *testutil.DNS) {
 // clients wait in the seconds after the loss, with and without DNS failover.
 func TestDNSFailoverServesNewClients(t *testing.T) {
 	runParallelIdle(t)
-	all := clientCommands(t)
+	clients := clientCommands(t)
 	for _, failover := range []bool{true, false} {
 		if !failover && !testing.Verbose() {
 			continue
 		}
 		t.Run(fmt.Sprintf("failover=%t", failover), func(t *testing.T) {
-			r, d := newCloudNetwork(t), testutil.NewDNS(t)
-			r.useDNS(d)
+			cn, d := newCloudNetwork(t), testutil.NewDNS(t)
+			cn.useDNS(d)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			t.Cleanup(cancel)
 			c := testcluster.New(binaries, testutil.TempDir(t), 0)
 			cleanUpCluster(t, c)
-			for i, s := range r.machines {
+			for i, s := range cn.machines {
 				s.forward(d.Addr, d.Addr)
-				r.addNode(c, i, fmt.Sprint("n", i+1), "--dns-name="+actsDomain, "--dns-server="+d.Addr, "--dns-key="+d.Key)
+				cn.addNode(c, i, fmt.Sprint("n", i+1), "--dns-name="+actsDomain, "--dns-server="+d.Addr, "--dns-key="+d.Key)
 			}
 			if err := c.Up(ctx, ""); err != nil {
 				t.Fatal(err)
@@ -146,13 +146,13 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			r.loseMachine(0, c.Nodes[0])
+			cn.loseMachine(0, c.Nodes[0])
 			if testing.Verbose() {
-				r.logClientWaits(all, map[bool]string{true: "--dns-name", false: "three addresses"}[failover])
+				cn.logClientWaits(clients, map[bool]string{true: "--dns-name", false: "three addresses"}[failover])
 			}
 			if failover {
 				waitForDNS(t, ctx, d, "a machine is lost", c.Nodes[1:]...)
-				r.checkServed(all, d)
+				cn.checkServed(clients, d)
 			}
 		})
 	}
@@ -162,10 +162,10 @@ func TestDNSFailoverServesNewClients(t *testing.T) {
 // clients are served there.
 func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	runParallelIdle(t)
-	r, d, a := newCloudNetwork(t), testutil.NewDNS(t), newFakeAWS(t)
-	r.useDNS(d)
-	all := clientCommands(t)
-	a.ec2.Moved = r.mapPublicIP
+	cn, d, a := newCloudNetwork(t), testutil.NewDNS(t), newFakeAWS(t)
+	cn.useDNS(d)
+	clients := clientCommands(t)
+	a.ec2.Moved = cn.mapPublicIP
 	bucket, err := url.Parse(a.bucket)
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 		a.ec2.Allocate(public, "orch-moves="+bucket.Host)
 	}
 	var machines []*awsInstance
-	for i, s := range r.machines {
+	for i, s := range cn.machines {
 		m := a.launch(privateIP(i))
 		m.Wrapper = []string{"ip", "netns", "exec", s.ns}
 		m.ExtraArgs = append(m.ExtraArgs, "--metrics-addr=127.0.0.1:7483", "--engine=process")
@@ -193,12 +193,12 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitForAddresses := func(what string, not *awsInstance) {
+	waitForAddresses := func(what string, except *awsInstance) {
 		t.Helper()
 		began := time.Now()
 		err := testcluster.Poll(stepContext(t, a.ctx, 30*time.Second), 20*time.Millisecond, func() error {
 			one, two := a.ec2.InstanceFor(public1), a.ec2.InstanceFor(public2)
-			if one == "" || two == "" || one == two || not != nil && (one == not.ID || two == not.ID) {
+			if one == "" || two == "" || one == two || except != nil && (one == except.ID || two == except.ID) {
 				return fmt.Errorf("%s is at %q, %s at %q", public1, one, public2, two)
 			}
 			return nil
@@ -212,11 +212,11 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 
 	at := slices.IndexFunc(machines, func(m *awsInstance) bool { return m.ID == a.ec2.InstanceFor(public1) })
 	lost := machines[at]
-	r.loseMachine(at, lost.Node)
+	cn.loseMachine(at, lost.Node)
 	go lost.stop()
 	if testing.Verbose() {
-		r.logClientWaits(all, "Elastic IP failover")
+		cn.logClientWaits(clients, "Elastic IP failover")
 	}
 	waitForAddresses("a machine is lost", lost)
-	r.checkServed(all, d)
+	cn.checkServed(clients, d)
 }

@@ -41,37 +41,37 @@ func newCloudNetwork(t *testing.T) *cloudNetwork {
 	t.Helper()
 	newNetNamespace(t) // skips the test if namespaces are unavailable
 	tag := fmt.Sprintf("%04x", mrand.Uint32()&0xffff)
-	r := &cloudNetwork{t: t, natRules: map[string]string{}}
+	cn := &cloudNetwork{t: t, natRules: map[string]string{}}
 	newNamespace := func(name string) *netNamespace {
 		s := &netNamespace{t: t, ns: "orche2e-" + tag + name}
-		r.mustRun("ip", "netns add "+s.ns)
-		t.Cleanup(func() { r.mustRun("ip", "netns del "+s.ns) })
-		r.mustRun("ip", "-n "+s.ns+" link set lo up")
+		cn.mustRun("ip", "netns add "+s.ns)
+		t.Cleanup(func() { cn.mustRun("ip", "netns del "+s.ns) })
+		cn.mustRun("ip", "-n "+s.ns+" link set lo up")
 		return s
 	}
-	r.router, r.client = newNamespace("hub"), newNamespace("far")
+	cn.router, cn.client = newNamespace("hub"), newNamespace("far")
 	connect := func(at *netNamespace, name, addr, gateway string) {
-		r.mustRun("ip", "-n "+r.router.ns+" link add "+name+" type veth peer name eth0 netns "+at.ns)
-		r.mustRun("ip", "-n "+r.router.ns+" link set "+name+" up")
-		r.mustRun("ip", "-n "+at.ns+" addr add "+addr+"/24 dev eth0")
-		r.mustRun("ip", "-n "+at.ns+" link set eth0 up")
-		r.mustRun("ip", "-n "+at.ns+" route add default via "+gateway)
+		cn.mustRun("ip", "-n "+cn.router.ns+" link add "+name+" type veth peer name eth0 netns "+at.ns)
+		cn.mustRun("ip", "-n "+cn.router.ns+" link set "+name+" up")
+		cn.mustRun("ip", "-n "+at.ns+" addr add "+addr+"/24 dev eth0")
+		cn.mustRun("ip", "-n "+at.ns+" link set eth0 up")
+		cn.mustRun("ip", "-n "+at.ns+" route add default via "+gateway)
 	}
-	r.mustRun("ip", "-n "+r.router.ns+" link add net type bridge")
-	r.mustRun("ip", "-n "+r.router.ns+" addr add 10.77.0.1/24 dev net")
-	r.mustRun("ip", "-n "+r.router.ns+" link set net up")
-	for i := range r.machines {
-		r.machines[i] = newNamespace(fmt.Sprint("m", i+1))
+	cn.mustRun("ip", "-n "+cn.router.ns+" link add net type bridge")
+	cn.mustRun("ip", "-n "+cn.router.ns+" addr add 10.77.0.1/24 dev net")
+	cn.mustRun("ip", "-n "+cn.router.ns+" link set net up")
+	for i := range cn.machines {
+		cn.machines[i] = newNamespace(fmt.Sprint("m", i+1))
 		port := fmt.Sprint("m", i+1)
-		connect(r.machines[i], port, privateIP(i), "10.77.0.1")
-		r.mustRun("ip", "-n "+r.router.ns+" link set "+port+" master net")
-		r.mustRun("ip", "-n "+r.router.ns+" route add "+secondaryIP(i)+"/32 via "+privateIP(i))
+		connect(cn.machines[i], port, privateIP(i), "10.77.0.1")
+		cn.mustRun("ip", "-n "+cn.router.ns+" link set "+port+" master net")
+		cn.mustRun("ip", "-n "+cn.router.ns+" route add "+secondaryIP(i)+"/32 via "+privateIP(i))
 	}
-	connect(r.client, "far", clientIP, "192.0.2.1")
-	r.mustRun("ip", "-n "+r.router.ns+" addr add 192.0.2.1/24 dev far")
+	connect(cn.client, "far", clientIP, "192.0.2.1")
+	cn.mustRun("ip", "-n "+cn.router.ns+" addr add 192.0.2.1/24 dev far")
 	// The short conntrack timeout lets a retransmitted SYN follow an address that has moved.
-	r.mustRun("ip", "netns exec "+r.router.ns+" sysctl -qw net.ipv4.ip_forward=1 net.netfilter.nf_conntrack_tcp_timeout_syn_sent=1")
-	return r
+	cn.mustRun("ip", "netns exec "+cn.router.ns+" sysctl -qw net.ipv4.ip_forward=1 net.netfilter.nf_conntrack_tcp_timeout_syn_sent=1")
+	return cn
 }
 
 // mustRun runs a command and fails the test on error.

@@ -48,18 +48,18 @@ func newClone(t *testing.T, engine string, nodes int) *devCluster {
 	makefile, err := os.ReadFile("../../Makefile")
 	err = errors.Join(err, os.Mkdir(filepath.Join(dir, "bin"), 0o755), os.Mkdir(filepath.Join(dir, "deploy"), 0o755),
 		os.WriteFile(filepath.Join(dir, "deploy/acts.yaml"), spec, 0o644), os.WriteFile(filepath.Join(dir, "Makefile"), makefile, 0o644))
-	do := []string{"make", "-s", "-o", "image"}
+	makeArgs := []string{"make", "-s", "-o", "image"}
 	for _, name := range []string{"orchd", "orchctl", "acts"} {
 		err = errors.Join(err, os.Link(filepath.Join(binaries.Dir, name), filepath.Join(dir, "bin", name)))
-		do = append(do, "-o", "bin/"+name)
+		makeArgs = append(makeArgs, "-o", "bin/"+name)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	x := &devCluster{t: t, rootDir: dir, workDir: dir, up: append(do, "up"), down: append(slices.Clone(do), "down"), stateDir: filepath.Join(dir, "run"),
+	dev := &devCluster{t: t, rootDir: dir, workDir: dir, up: append(makeArgs, "up"), down: append(slices.Clone(makeArgs), "down"), stateDir: filepath.Join(dir, "run"),
 		env: append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+testcluster.ReserveNetwork())}
-	x.registerCleanup()
-	return x
+	dev.registerCleanup()
+	return dev
 }
 
 // registerCleanup stops the cluster and removes its files when the test ends.
@@ -142,27 +142,27 @@ func TestUpAndDown(t *testing.T) {
 	}
 	for engine, nodes := range engines {
 		t.Run(engine, func(t *testing.T) {
-			x := newClone(t, engine, nodes)
-			x.start()
-			if len(x.urls) != nodes {
-				t.Errorf("%d nodes, but the printed URLs are %q", nodes, x.urls)
+			dev := newClone(t, engine, nodes)
+			dev.start()
+			if len(dev.urls) != nodes {
+				t.Errorf("%d nodes, but the printed URLs are %q", nodes, dev.urls)
 			}
-			x.checkOneLocation(nodes)
-			first, last := x.pid(1), x.pid(nodes)
+			dev.checkSharedVolumeDir(nodes)
+			first, last := dev.pid(1), dev.pid(nodes)
 			if err := syscall.Kill(last, syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			x.start()
-			if x.pid(1) != first || x.pid(nodes) == last {
-				t.Errorf("after the loss of the last node: n1 was %d, is %d; the last was %d, is %d", first, x.pid(1), last, x.pid(nodes))
+			dev.start()
+			if dev.pid(1) != first || dev.pid(nodes) == last {
+				t.Errorf("after the loss of the last node: n1 was %d, is %d; the last was %d, is %d", first, dev.pid(1), last, dev.pid(nodes))
 			}
-			x.stopAndCheck(engine)
+			dev.stopAndCheck(engine)
 		})
 	}
 }
 
-// checkOneLocation fails unless the nodes know that they share their volume directory.
-func (c *devCluster) checkOneLocation(nodes int) {
+// checkSharedVolumeDir fails unless the nodes know that they share their volume directory.
+func (c *devCluster) checkSharedVolumeDir(nodes int) {
 	c.t.Helper()
 	out, err := c.run([]string{"bin/orchctl", "--addr", "run/node1/orchd.sock", "nodes", "-o", "json"})
 	var listed []struct {
@@ -182,12 +182,12 @@ func (c *devCluster) checkOneLocation(nodes int) {
 // on no particular node.
 func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 	runParallel(t)
-	x := newClone(t, "process", 3)
-	x.start()
+	dev := newClone(t, "process", 3)
+	dev.start()
 	ctx := stepContext(t, t.Context(), time.Minute)
 	nodes := map[string]*testcluster.Node{}
 	for _, number := range []string{"1", "2", "3"} {
-		nodes["n"+number] = &testcluster.Node{Socket: filepath.Join(x.stateDir, "node"+number, "orchd.sock")}
+		nodes["n"+number] = &testcluster.Node{Socket: filepath.Join(dev.stateDir, "node"+number, "orchd.sock")}
 	}
 	rows, err := nodes["n1"].WaitHealthy(ctx, 1)
 	if err != nil {
@@ -198,7 +198,7 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 		survivor = "n1"
 	}
 	ctl := func(args ...string) error {
-		if out, err := x.run(append([]string{"bin/orchctl", "--addr", nodes[survivor].Socket}, args...)); err != nil {
+		if out, err := dev.run(append([]string{"bin/orchctl", "--addr", nodes[survivor].Socket}, args...)); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
@@ -210,7 +210,7 @@ func TestActsSurvivesLossOfVolumeOwner(t *testing.T) {
 		t.Fatalf("containers = %+v, %v; want one on each node", rows, err)
 	}
 
-	if err := syscall.Kill(x.pid(int(owner[1]-'0')), syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(dev.pid(int(owner[1]-'0')), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	// The container outlives its orchd, so it has to be crashed too.
@@ -290,14 +290,14 @@ func (c *devCluster) checkDownLeavesNothing() {
 
 func TestDownCleansUpInterruptedUp(t *testing.T) {
 	runParallel(t)
-	x := newClone(t, "process", 3)
+	dev := newClone(t, "process", 3)
 	up := exec.CommandContext(t.Context(), "bin/orchctl", "dev", "up", "--engine", "process", "--network", testcluster.ReserveNetwork())
-	up.Dir = x.workDir
+	up.Dir = dev.workDir
 	if err := up.Start(); err != nil {
 		t.Fatal(err)
 	}
 	err := testcluster.Poll(stepContext(t, t.Context(), 20*time.Second), time.Millisecond, func() error {
-		_, err := os.Stat(filepath.Join(x.stateDir, "node2/pid"))
+		_, err := os.Stat(filepath.Join(dev.stateDir, "node2/pid"))
 		return err
 	})
 	up.Process.Kill()
@@ -305,28 +305,28 @@ func TestDownCleansUpInterruptedUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x.checkDownLeavesNothing()
+	dev.checkDownLeavesNothing()
 }
 
 // After a recovery, up rejoins the excluded node and keeps a user's service that has replaced acts.
 func TestUpAfterRecover(t *testing.T) {
 	runParallel(t)
-	x := newClone(t, "process", 2)
-	x.start()
+	dev := newClone(t, "process", 2)
+	dev.start()
 	ctl := func(args ...string) string {
 		t.Helper()
-		out, err := x.run(append([]string{"bin/orchctl", "--addr", "run/node2/orchd.sock"}, args...))
+		out, err := dev.run(append([]string{"bin/orchctl", "--addr", "run/node2/orchd.sock"}, args...))
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		return out
 	}
-	if err := syscall.Kill(x.pid(1), syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(dev.pid(1), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	var err error
 	for end := time.Now().Add(30 * time.Second); ; { // until n2 notices that it has lost quorum
-		if _, err = x.run([]string{"bin/orchctl", "--addr", "run/node2/orchd.sock", "recover", "--yes"}); err == nil || time.Now().After(end) {
+		if _, err = dev.run([]string{"bin/orchctl", "--addr", "run/node2/orchd.sock", "recover", "--yes"}); err == nil || time.Now().After(end) {
 			break
 		}
 	}
@@ -334,16 +334,16 @@ func TestUpAfterRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctl("delete", "acts", "--yes")
-	own, err := os.ReadFile(filepath.Join(x.workDir, "deploy/acts.yaml"))
+	own, err := os.ReadFile(filepath.Join(dev.workDir, "deploy/acts.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := strings.NewReplacer("name: acts\nimage", "name: own\nimage", "rollout:\n", "rollout:\n  steady: 1s\n").Replace(string(own))
-	if err := os.WriteFile(filepath.Join(x.workDir, "own.yaml"), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dev.workDir, "own.yaml"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ctl("apply", "--yes", "--wait", "1m", "-f", "own.yaml")
-	out := x.start()
+	out := dev.start()
 	for _, want := range []string{"was recovered without node n1", "acts was not deployed: "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)

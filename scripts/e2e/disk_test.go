@@ -29,8 +29,8 @@ func TestLeaderWithFullDiskStepsDownAndRecovers(t *testing.T) {
 		t.Fatal(err)
 	}
 	free := fillDisk(t, small)
-	impaired := func(want bool) { waitForFenced(t, ctx, c, small, want) }
-	impaired(true)
+	expectFenced := func(want bool) { waitForFenced(t, ctx, c, small, want) }
+	expectFenced(true)
 	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
 		if now, err := c.Leader(ctx); err != nil || now == small {
 			return fmt.Errorf("leader is %+v (%v)", now, err)
@@ -51,7 +51,7 @@ func TestLeaderWithFullDiskStepsDownAndRecovers(t *testing.T) {
 		}
 	}
 	free()
-	impaired(false)
+	expectFenced(false)
 }
 
 // A node with a full disk gets no updates through its Raft log. Its containers must still move one
@@ -188,8 +188,8 @@ func waitForFenced(t *testing.T, ctx context.Context, c *testcluster.Cluster, n 
 // it. The cleanup restores the old data, which is needed to find and remove the node's containers.
 func mountSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
 	t.Helper()
-	aside := dir + ".aside"
-	if err := os.Rename(dir, aside); err != nil {
+	original := dir + ".aside"
+	if err := os.Rename(dir, original); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -201,11 +201,11 @@ func mountSmallDisk(t *testing.T, n *testcluster.Node, dir string) {
 	t.Cleanup(func() {
 		n.Kill()
 		err := syscall.Unmount(dir, syscall.MNT_DETACH)
-		if err = errors.Join(err, os.Remove(dir), os.Rename(aside, dir)); err != nil {
+		if err = errors.Join(err, os.Remove(dir), os.Rename(original, dir)); err != nil {
 			t.Error(err)
 		}
 	})
-	if err := os.CopyFS(dir, os.DirFS(aside)); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(original)); err != nil {
 		t.Fatal(err)
 	}
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {

@@ -45,8 +45,8 @@ func TestDNSFailover(t *testing.T) {
 	c, ctx := startCluster(t, 3, "", "--dns-name="+actsDomain, "--dns-server="+d.Addr, "--dns-key="+d.Key)
 	waitForDNS(t, ctx, d, "a new cluster", c.Nodes...)
 
-	others := func(not *testcluster.Node) []*testcluster.Node {
-		return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == not })
+	others := func(except *testcluster.Node) []*testcluster.Node {
+		return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == except })
 	}
 	leader, err := c.Leader(ctx)
 	if err != nil {

@@ -47,12 +47,12 @@ func TestHostBasedRouting(t *testing.T) {
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
 		t.Fatal(err)
 	}
-	type visit struct{ host, path, want string }
-	expectRoutes := func(through []*testcluster.Node, visits ...visit) {
+	type route struct{ host, path, want string }
+	expectRoutes := func(through []*testcluster.Node, routes ...route) {
 		t.Helper()
 		err := testcluster.Poll(stepContext(t, ctx, 10*time.Second), 20*time.Millisecond, func() error { // the table takes a moment to reach every node
 			for _, n := range through {
-				for _, v := range visits {
+				for _, v := range routes {
 					if got, err := getWithHost(c, ctx, n, v.host, v.path); err != nil || !strings.HasPrefix(got, v.want) {
 						return fmt.Errorf("%s at %s through %s: %q, %v; want %s", v.path, v.host, n.ID, got, err, v.want)
 					}
@@ -65,7 +65,7 @@ func TestHostBasedRouting(t *testing.T) {
 		}
 	}
 	const noService = `404 {"error":{"code":404,"message":"no service is configured for this host name`
-	sites := []visit{
+	sites := []route{
 		{"shop.example", "/", "shop/1"}, {"SHOP.example.:80", "/", "shop/1"}, {"www.shop.example", "/api/v1/categories", "shop/1"},
 		{"shop.example", "/api/v1/categories", "cart/1"}, {"xn--bcher-kva.example", "/", "blog/1"},
 		{"other.example", "/", noService}, {"other.example", "/-/alive", "200"}, {"shop.example", "/-/alive", "200"},
@@ -82,7 +82,7 @@ func TestHostBasedRouting(t *testing.T) {
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
-	moved := []visit{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"}, {"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", noService}}
+	moved := []route{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"}, {"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", noService}}
 	expectRoutes(c.Nodes, moved...)
 
 	// The rollback restores the old hosts, except the one that another service has taken.
@@ -95,15 +95,15 @@ func TestHostBasedRouting(t *testing.T) {
 		t.Errorf("%v; no event lists the hosts of shop:\n%s", err, out)
 	}
 
-	again := c.Nodes[2]
-	if err := again.Stop(20 * time.Second); err != nil {
+	restarted := c.Nodes[2]
+	if err := restarted.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
-	if err := again.Start(ctx); err != nil {
+	if err := restarted.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return again.Ready(ctx) }); err != nil {
+	if err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error { return restarted.Ready(ctx) }); err != nil {
 		t.Fatal(err)
 	}
-	expectRoutes([]*testcluster.Node{again}, moved...)
+	expectRoutes([]*testcluster.Node{restarted}, moved...)
 }

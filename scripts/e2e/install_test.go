@@ -47,38 +47,38 @@ func installInto(t *testing.T, into string) {
 // `orchctl dev up` and `orchctl dev down` work without a checkout.
 func TestInstalledDevUpAndDown(t *testing.T) {
 	runParallel(t)
-	top, err := os.MkdirTemp("", "dev") // keeps socket paths short
+	root, err := os.MkdirTemp("", "dev") // keeps socket paths short
 	if err != nil {
 		t.Fatal(err)
 	}
-	installInto(t, top)
-	ctl := filepath.Join(top, "usr/bin/orchctl")
-	x := &devCluster{t: t, rootDir: top, workDir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
-		env: append(os.Environ(), "XDG_STATE_HOME="+top), stateDir: filepath.Join(top, "orch-dev")}
-	x.registerCleanup()
-	x.start()
-	if info, err := os.Stat(x.stateDir); err != nil || info.Mode().Perm() != 0o700 || len(x.urls) != 2 {
-		t.Fatalf("state directory = %v, %v; URLs = %q", info, err, x.urls)
+	installInto(t, root)
+	ctl := filepath.Join(root, "usr/bin/orchctl")
+	dev := &devCluster{t: t, rootDir: root, workDir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
+		env: append(os.Environ(), "XDG_STATE_HOME="+root), stateDir: filepath.Join(root, "orch-dev")}
+	dev.registerCleanup()
+	dev.start()
+	if info, err := os.Stat(dev.stateDir); err != nil || info.Mode().Perm() != 0o700 || len(dev.urls) != 2 {
+		t.Fatalf("state directory = %v, %v; URLs = %q", info, err, dev.urls)
 	}
 	jar, _ := cookiejar.New(nil)   // never fails without options
 	user := &http.Client{Jar: jar} // the installed acts has accounts
 	var resp *http.Response
 	for _, post := range [][2]string{{"users", `{"username":"ann","password":"` + strings.Repeat("0", 40) + `"}`}, {"categories", `["tried"]`}} {
-		if resp, err = user.Post(x.urls[0]+"api/v1/"+post[0], "application/json", strings.NewReader(post[1])); err != nil {
+		if resp, err = user.Post(dev.urls[0]+"api/v1/"+post[0], "application/json", strings.NewReader(post[1])); err != nil {
 			t.Fatal(err)
 		}
 		resp.Body.Close()
 	}
-	output, err := http.Get(x.urls[1] + "api/v1/categories")
+	listing, err := http.Get(dev.urls[1] + "api/v1/categories")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer output.Body.Close()
-	if list, err := io.ReadAll(output.Body); err != nil || !strings.Contains(string(list), `"tried"`) {
+	defer listing.Body.Close()
+	if list, err := io.ReadAll(listing.Body); err != nil || !strings.Contains(string(list), `"tried"`) {
 		t.Errorf("creating a category on the first node: %s; categories on the second: %s, %v", resp.Status, list, err)
 	}
-	image, _ := os.ReadFile(filepath.Join(x.stateDir, "image"))
-	x.stopAndCheck(binaries.Engine)
+	image, _ := os.ReadFile(filepath.Join(dev.stateDir, "image"))
+	dev.stopAndCheck(binaries.Engine)
 	if binaries.Engine != "docker" {
 		return
 	}

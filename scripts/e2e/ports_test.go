@@ -60,28 +60,28 @@ func newNetNamespace(t *testing.T) *netNamespace {
 	}
 	tag := fmt.Sprintf("%04x", mrand.Uint32()&0xffff)
 	net := fmt.Sprintf("10.%d.%d.", 200+mrand.IntN(50), mrand.IntN(256))
-	s := &netNamespace{t: t, ns: "orche2e-" + tag, hostIP: net + "1", nodeIP: net + "2", outsiderIP: net + "3"}
-	_, err := runCommand("ip", "netns", "add", s.ns)
+	nn := &netNamespace{t: t, ns: "orche2e-" + tag, hostIP: net + "1", nodeIP: net + "2", outsiderIP: net + "3"}
+	_, err := runCommand("ip", "netns", "add", nn.ns)
 	need(err)
 	t.Cleanup(func() { // also removes the veth pair
-		if _, err := runCommand("ip", "netns", "del", s.ns); err != nil {
+		if _, err := runCommand("ip", "netns", "del", nn.ns); err != nil {
 			t.Error(err)
 		}
 	})
 	link := "orche2e" + tag
 	for _, args := range []string{
-		"link add " + link + " type veth peer name eth0 netns " + s.ns,
-		"addr add " + s.hostIP + "/24 dev " + link,
+		"link add " + link + " type veth peer name eth0 netns " + nn.ns,
+		"addr add " + nn.hostIP + "/24 dev " + link,
 		"link set " + link + " up",
-		"-n " + s.ns + " link set lo up",
-		"-n " + s.ns + " addr add " + s.nodeIP + "/24 dev eth0",
-		"-n " + s.ns + " addr add " + s.outsiderIP + "/24 dev eth0",
-		"-n " + s.ns + " link set eth0 up",
+		"-n " + nn.ns + " link set lo up",
+		"-n " + nn.ns + " addr add " + nn.nodeIP + "/24 dev eth0",
+		"-n " + nn.ns + " addr add " + nn.outsiderIP + "/24 dev eth0",
+		"-n " + nn.ns + " link set eth0 up",
 	} {
 		_, err := runCommand("ip", strings.Fields(args)...)
 		need(err)
 	}
-	return s
+	return nn
 }
 
 func runCommand(name string, args ...string) (string, error) {
@@ -112,8 +112,8 @@ func (nn *netNamespace) runInside(f func() error) error {
 }
 
 // dial connects from an address in the namespace.
-func (nn *netNamespace) dial(from, network, addr string, within time.Duration) (c net.Conn, err error) {
-	d := net.Dialer{Timeout: within, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+func (nn *netNamespace) dial(from, network, addr string, timeout time.Duration) (c net.Conn, err error) {
+	d := net.Dialer{Timeout: timeout, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	if network == "udp" {
 		d.LocalAddr = &net.UDPAddr{IP: net.ParseIP(from)}
 	}
@@ -161,7 +161,7 @@ func (nn *netNamespace) scanPorts(from string) []int {
 }
 
 // sendRaw sends bytes to a TCP port and returns what it receives within a short deadline.
-func (nn *netNamespace) sendRaw(from string, port int, config *tls.Config, what []byte) []byte {
+func (nn *netNamespace) sendRaw(from string, port int, config *tls.Config, payload []byte) []byte {
 	nn.t.Helper()
 	c, err := nn.dial(from, "tcp", net.JoinHostPort(nn.hostIP, strconv.Itoa(port)), 5*time.Second)
 	if err != nil {
@@ -173,19 +173,19 @@ func (nn *netNamespace) sendRaw(from string, port int, config *tls.Config, what 
 	if config != nil {
 		c = tls.Client(c, config)
 	}
-	c.Write(what)
+	c.Write(payload)
 	b, _ := io.ReadAll(io.LimitReader(c, 4096)) // EOF, a reset and a timeout all mean no response
 	return b
 }
 
 // checkReachable returns nil if a container's port responds to the given source address.
-func (nn *netNamespace) checkReachable(from string, row testcluster.Row, within time.Duration) error {
-	c, err := nn.dial(from, "tcp", row.Addr, within)
+func (nn *netNamespace) checkReachable(from string, row testcluster.Row, timeout time.Duration) error {
+	c, err := nn.dial(from, "tcp", row.Addr, timeout)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(within))
+	c.SetDeadline(time.Now().Add(timeout))
 	fmt.Fprintf(c, "GET /api/v1/_health HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", row.Addr)
 	b, _ := io.ReadAll(io.LimitReader(c, 4096))
 	if !bytes.HasPrefix(b, []byte("HTTP/1.1 200")) {
@@ -207,7 +207,7 @@ func (nn *netNamespace) addNodes(c *testcluster.Cluster) *testcluster.Node {
 // Of all 65,535 ports, only the public one serves a client without a certificate. A container's
 // port is reachable only from nodes, even after the firewall rules are flushed.
 func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
-	s := newNetNamespace(t)
+	nn := newNetNamespace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	dir, err := os.MkdirTemp("", "e2e")
@@ -216,8 +216,8 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 	}
 	c := testcluster.New(binaries, dir, 0)
 	cleanUpCluster(t, c)
-	foreign := s.scanPorts(s.outsiderIP) // ports that other services have open
-	n := s.addNodes(c)
+	foreign := nn.scanPorts(nn.outsiderIP) // ports that other services have open
+	n := nn.addNodes(c)
 	path, err := c.WriteSpec("acts", actsSpec(2, 2))
 	if err != nil {
 		t.Fatal(err)
@@ -234,36 +234,36 @@ func TestOnlyPublicPortServesOtherMachines(t *testing.T) {
 		t.Fatalf("no container on %s: %+v", n.ID, rows)
 	}
 	own := rows[i]
-	guarded := func() error {
+	waitUntilFirewalled := func() error {
 		return testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
-			if err := s.checkReachable(s.outsiderIP, own, connectTimeout); err == nil {
+			if err := nn.checkReachable(nn.outsiderIP, own, connectTimeout); err == nil {
 				return fmt.Errorf("%s is reachable by an outsider", own.Addr)
 			}
-			return s.checkReachable(s.nodeIP, own, 5*time.Second)
+			return nn.checkReachable(nn.nodeIP, own, 5*time.Second)
 		})
 	}
-	if err := guarded(); err != nil {
+	if err := waitUntilFirewalled(); err != nil {
 		t.Fatal(err)
 	}
 
-	open := slices.DeleteFunc(s.scanPorts(s.outsiderIP), func(p int) bool { return slices.Contains(foreign, p) })
+	open := slices.DeleteFunc(nn.scanPorts(nn.outsiderIP), func(p int) bool { return slices.Contains(foreign, p) })
 	if want := []int{80, 7480, 7481, 7482}; !slices.Equal(open, want) {
 		t.Errorf("ports %v accept connections, want %v", open, want)
 	}
-	s.checkOutsidersRejected(open)
+	nn.checkOutsidersRejected(open)
 
 	for name, flush := range map[string][]string{
 		"the chain": {"-F CHAIN"},
 		"its jumps": {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN"},
 		"all of it": {"-D DOCKER-USER -j CHAIN", "-D INPUT -j CHAIN", "-F CHAIN", "-X CHAIN"},
 	} {
-		chain := s.firewallChain()
+		chain := nn.firewallChain()
 		for _, rule := range flush {
 			if _, err := runCommand("iptables", append([]string{"-w"}, strings.Fields(strings.ReplaceAll(rule, "CHAIN", chain))...)...); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := guarded(); err != nil {
+		if err := waitUntilFirewalled(); err != nil {
 			t.Errorf("after a flush of %s: %v", name, err)
 		}
 	}
@@ -282,8 +282,8 @@ func (nn *netNamespace) checkOutsidersRejected(open []int) {
 			}
 			continue
 		}
-		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "zeros": make([]byte, 512)} {
-			if b := nn.sendRaw(nn.outsiderIP, port, nil, what); len(b) > 7 { // a TLS alert is 7 bytes
+		for name, payload := range map[string][]byte{"HTTP": get, "noise": garbage, "zeros": make([]byte, 512)} {
+			if b := nn.sendRaw(nn.outsiderIP, port, nil, payload); len(b) > 7 { // a TLS alert is 7 bytes
 				nn.t.Errorf("port %d responded to %s with %q", port, name, b)
 			}
 		}

@@ -27,22 +27,22 @@ func startClusterUnderLoad(t *testing.T, flags []string) (c *testcluster.Cluster
 		t.Fatal(err)
 	}
 	waitUntilServing(t, c)
-	clients := retryAfterStalls(t, ctx, c)
+	transport := retryAfterStalls(t, ctx, c)
 	stop, load := startGETs(t, ctx, c.Nodes)
 	stopPosts := startPOSTs(t, ctx, c, c.Nodes)
 	fresh := &testcluster.Load{NewConnections: true}
-	arriving, leave := context.WithCancel(ctx)
-	var arrivals sync.WaitGroup
+	freshCtx, stopFresh := context.WithCancel(ctx)
+	var freshClients sync.WaitGroup
 	for _, n := range c.Nodes {
-		arrivals.Go(func() { fresh.Run(arriving, n, "/api/v1/categories", 20*time.Millisecond) })
+		freshClients.Go(func() { fresh.Run(freshCtx, n, "/api/v1/categories", 20*time.Millisecond) })
 	}
 	return c, ctx, func() time.Duration {
 		t.Helper()
 		stop()
-		leave()
-		arrivals.Wait()
+		stopFresh()
+		freshClients.Wait()
 		t.Logf("%d GETs and %d POSTs, and %d GETs on new connections; the slowest took %s and %s; %d were retried because this machine stalled", load.OK.Load(), stopPosts(), fresh.OK.Load(),
-			load.Longest().Round(time.Millisecond), fresh.Longest().Round(time.Millisecond), clients.retries.Load())
+			load.Longest().Round(time.Millisecond), fresh.Longest().Round(time.Millisecond), transport.retries.Load())
 		for _, f := range append(load.Failures(), fresh.Failures()...) {
 			t.Errorf("failed through %s: %s", f.Node, f.What)
 		}

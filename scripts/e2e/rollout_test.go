@@ -295,7 +295,7 @@ func TestDrainFailsNoRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitUntilServing(t, c)
-	on := func(rows []testcluster.Row, id string) (n int) {
+	countOn := func(rows []testcluster.Row, id string) (n int) {
 		for _, r := range rows {
 			if r.Node == id {
 				n++
@@ -310,10 +310,10 @@ func TestDrainFailsNoRequest(t *testing.T) {
 		began := time.Now()
 		err := testcluster.Poll(stepContext(t, ctx, limit), 50*time.Millisecond, func() error {
 			rows, err := c.Nodes[0].PS(ctx)
-			if err == nil && on(rows, "n2") == n {
+			if err == nil && countOn(rows, "n2") == n {
 				err = checkRows(rows, 6, binaries.Image)
 			} else if err == nil {
-				err = fmt.Errorf("%d on n2", on(rows, "n2"))
+				err = fmt.Errorf("%d on n2", countOn(rows, "n2"))
 			}
 			return err
 		})
@@ -358,7 +358,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 	if _, err := testcluster.Docker(ctx, append([]string{"rm", "-f"}, gone...)...); err != nil {
 		t.Fatal(err)
 	}
-	on := func(want int) func() error {
+	hasRowsOnLost := func(want int) func() error {
 		return func() error {
 			rows, err := c.Nodes[0].PS(ctx)
 			if err == nil {
@@ -370,7 +370,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 			return err
 		}
 	}
-	if err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, on(0)); err != nil {
+	if err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, hasRowsOnLost(0)); err != nil {
 		t.Fatalf("rescheduling: %v", err)
 	}
 	stop, load := startGETs(t, ctx, c.Nodes[:2])
@@ -378,7 +378,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 	if err := lost.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := testcluster.Poll(stepContext(t, ctx, 90*time.Second), 50*time.Millisecond, on(2)); err != nil {
+	if err := testcluster.Poll(stepContext(t, ctx, 90*time.Second), 50*time.Millisecond, hasRowsOnLost(2)); err != nil {
 		t.Fatalf("rebalancing: %v", err)
 	}
 	stop()
@@ -402,7 +402,7 @@ func TestRebuiltImageIsNewRevision(t *testing.T) {
 	})
 	c, ctx := startCluster(t, 1, yaml)
 	n := c.Nodes[0]
-	runs := func() string {
+	runningImage := func() string {
 		t.Helper()
 		rows, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 1)
 		if err != nil {
@@ -417,7 +417,7 @@ func TestRebuiltImageIsNewRevision(t *testing.T) {
 		}
 		return id
 	}
-	first = runs()
+	first = runningImage()
 	waitForActsRevision(t, stepContext(t, ctx, 20*time.Second), n, 1, "good")
 	derivedImage(t, "moving", "ENV RELEASE=2")
 	path, err := c.WriteSpec("again", yaml)
@@ -429,7 +429,7 @@ func TestRebuiltImageIsNewRevision(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), n, 2, "good")
-	if second := runs(); second == first {
+	if second := runningImage(); second == first {
 		t.Errorf("the container still runs %s", first)
 	}
 	if out, err := n.Ctl(ctx, "apply", "-f", path); err != nil || !strings.Contains(out, "nothing changes") {
@@ -439,7 +439,7 @@ func TestRebuiltImageIsNewRevision(t *testing.T) {
 		t.Fatalf("%v %s", err, out)
 	}
 	waitForActsRevision(t, stepContext(t, ctx, 60*time.Second), n, 3, "good")
-	if third := runs(); third != first {
+	if third := runningImage(); third != first {
 		t.Errorf("image after the rollback = %s, want %s", third, first)
 	}
 }

@@ -66,7 +66,7 @@ func listenAddrs(t *testing.T, pid int) []string {
 
 // sendRaw sends bytes to addr from a source address, and returns what it receives until the peer
 // closes or a short deadline expires.
-func sendRaw(t *testing.T, from net.IP, addr string, what []byte) []byte {
+func sendRaw(t *testing.T, from net.IP, addr string, payload []byte) []byte {
 	t.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}, Timeout: 5 * time.Second}).Dial("tcp", addr)
 	if err != nil {
@@ -74,7 +74,7 @@ func sendRaw(t *testing.T, from net.IP, addr string, what []byte) []byte {
 	}
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(2 * time.Second))
-	c.Write(what)
+	c.Write(payload)
 	b, _ := io.ReadAll(io.LimitReader(c, 4096)) // EOF, a reset and a timeout all mean no response
 	return b
 }
@@ -172,9 +172,9 @@ func TestOnlyProxyServesUnauthenticatedClients(t *testing.T) {
 			}
 			continue
 		}
-		for name, what := range map[string][]byte{"HTTP": get, "noise": garbage, "the HTTP/2 preface": []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "zeros": make([]byte, 512)} {
+		for name, payload := range map[string][]byte{"HTTP": get, "noise": garbage, "the HTTP/2 preface": []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "zeros": make([]byte, 512)} {
 			// The server may reject the data with a TLS alert, which is 7 bytes.
-			if b := sendRaw(t, from, addr, what); len(b) > 7 {
+			if b := sendRaw(t, from, addr, payload); len(b) > 7 {
 				t.Errorf("%s responded to %s with %q", addr, name, b)
 			}
 		}
@@ -259,14 +259,14 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	served := c.Nodes[1]
 	loading.Go(func() { l.Run(load, served, "/api/v1/categories", 5*time.Millisecond) })
 
-	var silent []net.Conn
+	var idle []net.Conn
 	for _, port := range []string{"7480", "7481", "7482"} {
 		for i := range 200 {
 			conn, err := net.Dial("tcp", net.JoinHostPort(leader.IP, port))
 			if err != nil {
 				t.Fatal(err)
 			}
-			silent = append(silent, conn)
+			idle = append(idle, conn)
 			if i%2 == 0 {
 				garbage := make([]byte, 64)
 				rand.Read(garbage)
@@ -291,8 +291,8 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	read := sendOversizedGossip(t, leader, from, s.ClusterID)
-	fails := floodJoins(t, ctx, leader, from, 10_000)
+	waitForGossip := sendOversizedGossip(t, leader, from, s.ClusterID)
+	waitForFlood := floodJoins(t, ctx, leader, from, 10_000)
 	late := testcluster.AddNode(c, "n4", leader.IP[:strings.LastIndex(leader.IP, ".")]+".44")
 	if err := late.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -302,12 +302,12 @@ func TestClusterSurvivesHostileTraffic(t *testing.T) {
 	}
 	checkValidTokenIsRateLimited(t, ctx, leader, from, token)
 	began := time.Now()
-	got := fails()
+	got := waitForFlood()
 	t.Logf("%d forged joins were rejected within %s after the legitimate one", got, time.Since(began).Round(time.Millisecond))
-	if n := read(); n > 0 {
+	if n := waitForGossip(); n > 0 {
 		t.Errorf("the node read all 4 MiB of gossip from %d unauthenticated connections", n)
 	}
-	for _, conn := range silent {
+	for _, conn := range idle {
 		conn.Close()
 	}
 	stop()
@@ -353,7 +353,7 @@ func sendOversizedGossip(t *testing.T, n *testcluster.Node, from net.IP, cluster
 	const size = 4 << 20
 	// The label, the type of an encrypted message, and its length.
 	header := append([]byte{244, byte(len(cluster))}, cluster...)
-	what := append(binary.BigEndian.AppendUint32(append(header, 10), size), make([]byte, size)...)
+	payload := append(binary.BigEndian.AppendUint32(append(header, 10), size), make([]byte, size)...)
 	var sent atomic.Int64
 	var wg sync.WaitGroup
 	for range 100 {
@@ -365,7 +365,7 @@ func sendOversizedGossip(t *testing.T, n *testcluster.Node, from net.IP, cluster
 		wg.Go(func() {
 			defer conn.Close()
 			conn.SetDeadline(time.Now().Add(time.Minute))
-			if _, err := conn.Write(what); err == nil {
+			if _, err := conn.Write(payload); err == nil {
 				sent.Add(1)
 			}
 		})
@@ -403,7 +403,7 @@ func transportFrom(t *testing.T, from net.IP) *http.Transport {
 func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net.IP, total int64) func() int64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	var left, refused, seen atomic.Int64
+	var left, refused, examined atomic.Int64
 	left.Store(total)
 	var wg sync.WaitGroup
 	for range 16 {
@@ -419,7 +419,7 @@ func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net
 					refused.Add(1)
 				case errors.Is(err, fsm.ErrRefused):
 					refused.Add(1)
-					seen.Add(1)
+					examined.Add(1)
 				case err == nil:
 					t.Error("a forged token was accepted")
 				}
@@ -435,7 +435,7 @@ func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net
 		if n := refused.Load(); n < total && ctx.Err() == nil {
 			t.Errorf("%d of %d joins were rejected", n, total)
 		}
-		if n := seen.Load(); n < 1 || n > 60 {
+		if n := examined.Load(); n < 1 || n > 60 {
 			t.Errorf("%d tokens were examined, want 1 to 60", n)
 		}
 		return refused.Load()

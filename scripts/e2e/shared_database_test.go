@@ -50,19 +50,19 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	rows := readPhotoFromAll(t, ctx, c, c.Nodes, photo)
 	lost := rows[0].Node
 	ids := containerIDs(t, ctx, rowsOn(rows, lost))
-	var left []*testcluster.Node
+	var survivors []*testcluster.Node
 	for _, n := range c.Nodes {
 		if n.ID == lost {
 			n.Kill()
 		} else {
-			left = append(left, n)
+			survivors = append(survivors, n)
 		}
 	}
 	if _, err := testcluster.Docker(ctx, append([]string{"rm", "-f"}, ids...)...); err != nil {
 		t.Fatal(err)
 	}
 	err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 50*time.Millisecond, func() error {
-		rows, err := left[0].PS(ctx)
+		rows, err := survivors[0].PS(ctx)
 		if on := rowsOn(rows, lost); len(on) > 0 {
 			return fmt.Errorf("%+v is on the lost node", on)
 		}
@@ -71,7 +71,7 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	readPhotoFromAll(t, ctx, c, left, photo)
+	readPhotoFromAll(t, ctx, c, survivors, photo)
 }
 
 func mustPost(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, body string) {
@@ -85,8 +85,8 @@ func mustPost(t *testing.T, ctx context.Context, c *testcluster.Cluster, path, b
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if output, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusCreated {
-		t.Fatalf("POST %s: %s %s", path, resp.Status, output)
+	if response, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusCreated {
+		t.Fatalf("POST %s: %s %s", path, resp.Status, response)
 	}
 }
 
@@ -98,7 +98,7 @@ func readPhotoFromAll(t *testing.T, ctx context.Context, c *testcluster.Cluster,
 	if err != nil {
 		t.Fatal(err)
 	}
-	by := map[string]bool{}
+	servedBy := map[string]bool{}
 	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 10*time.Millisecond, func() error {
 		for _, n := range through {
 			resp, err := c.HTTP.Get(n.URL("/api/v1/acts/1/image"))
@@ -110,10 +110,10 @@ func readPhotoFromAll(t *testing.T, ctx context.Context, c *testcluster.Cluster,
 			if err != nil || !bytes.Equal(b, photo) {
 				t.Errorf("through %s: %s, %d bytes, %v", n.ID, resp.Status, len(b), err)
 			}
-			by[resp.Header.Get("X-Orch-Container")] = true
+			servedBy[resp.Header.Get("X-Orch-Container")] = true
 		}
-		if len(by) < len(rows) {
-			return fmt.Errorf("only %v have served the photo", by)
+		if len(servedBy) < len(rows) {
+			return fmt.Errorf("only %v have served the photo", servedBy)
 		}
 		return nil
 	})

@@ -63,25 +63,25 @@ func (s *stallRetryTransport) heartbeat() {
 
 // RoundTrip implements http.RoundTripper.
 func (s *stallRetryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	through := s.Transport
+	transport := s.Transport
 	if r.Close {
-		through = s.fresh
+		transport = s.fresh
 	} else if r.Method == http.MethodPost {
-		through = s.posts
+		transport = s.posts
 	}
-	resp, err := through.RoundTrip(r)
+	resp, err := transport.RoundTrip(r)
 	s.heartbeat() // after a stall, this goroutine may resume before the heartbeat goroutine
 	if err == nil || r.Context().Err() != nil || time.Now().UnixNano()-s.lastStall.Load() > int64(stallWindow) {
 		return resp, err
 	}
-	again := r.Clone(r.Context())
+	retry := r.Clone(r.Context())
 	if r.GetBody != nil {
 		body, berr := r.GetBody()
 		if berr != nil {
 			return nil, berr
 		}
-		again.Body = body
+		retry.Body = body
 	}
 	s.retries.Add(1)
-	return through.RoundTrip(again)
+	return transport.RoundTrip(retry)
 }

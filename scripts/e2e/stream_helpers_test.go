@@ -20,7 +20,7 @@ import (
 
 // streamService builds scripts/streamserver and returns the node flags and the spec that run it
 // with the given drain timeout.
-func streamService(t *testing.T, rows int, drain time.Duration) (flags []string, yaml string) {
+func streamService(t *testing.T, replicas int, drain time.Duration) (flags []string, yaml string) {
 	t.Helper()
 	dir := t.TempDir()
 	binary, image := filepath.Join(dir, "stream"), binaries.Image+"-stream"
@@ -47,7 +47,7 @@ health: {path: /stream/health}
 scale: {min: %d, max: %d}
 drain: %s
 %s
-`, image, rows, rows, drain, fastRollout)
+`, image, replicas, replicas, drain, fastRollout)
 }
 
 // echoSession is a WebSocket that exchanges messages continuously.

@@ -55,7 +55,7 @@ func buildRelease(t *testing.T, ctx context.Context, commit string) string {
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	runParallelIdle(t)
 	ctx := stepContext(t, t.Context(), 5*time.Minute)
-	before := buildRelease(t, ctx, firstRelease)
+	releasedBinary := buildRelease(t, ctx, firstRelease)
 	dir, err := os.MkdirTemp("", "e2e")
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	c := testcluster.New(binaries, dir, 3)
 	cleanUpCluster(t, c)
 	old, first, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	old.Binary, late.Binary = before, before
+	old.Binary, late.Binary = releasedBinary, releasedBinary
 	for _, n := range c.Nodes {
 		if err := n.Start(ctx); err != nil {
 			t.Fatal(err)
@@ -75,8 +75,8 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if _, err := first.Join(ctx, old); err != nil {
 		t.Fatal(err)
 	}
-	known := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // only keys that the first release knows
-	applySpec(t, c, first, "acts", known)
+	oldSpec := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // only keys that the first release knows
+	applySpec(t, c, first, "acts", oldSpec)
 	for _, n := range c.Nodes[:2] {
 		if _, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 2); err != nil {
 			t.Fatal(err)
@@ -94,8 +94,8 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		}
 	}
 
-	newer := known + "health: {host: acts.example}\n"
-	path, err := c.WriteSpec("newer", newer)
+	newSpec := oldSpec + "health: {host: acts.example}\n"
+	path, err := c.WriteSpec("newer", newSpec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,13 +120,13 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	applySpec(t, c, old, "newer", newer)
+	applySpec(t, c, old, "newer", newSpec)
 
 	// Downgrade to the first release after the upgrade is finished.
 	if err := old.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
-	old.Binary = before
+	old.Binary = releasedBinary
 	if err := old.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrExited) {
 		t.Fatal(err)
 	}

@@ -113,7 +113,7 @@ rollout: {healthy_within: 5m}
 	s.must(err)
 	for _, row := range rows {
 		s.dataOn[row.Service] = append(s.dataOn[row.Service], row.Node)
-		s.must(os.WriteFile(s.witnessFile(row.Node, row.Service), []byte(row.Node), 0o644))
+		s.must(os.WriteFile(s.markerFile(row.Node, row.Service), []byte(row.Node), 0o644))
 	}
 	if nodes := s.dataOn["acts"]; nodes[0] == nodes[1] {
 		s.t.Fatalf("acts runs on %v, want both nodes", nodes)
@@ -121,8 +121,8 @@ rollout: {healthy_within: 5m}
 	s.expect(s.first, "deleted", "delete", "--yes", "deleted")
 }
 
-// witnessFile returns the path of a file in a node's volume directory that holds the node's name.
-func (s *upgradeScenario) witnessFile(node, volume string) string {
+// markerFile returns the path of a file in a node's volume directory that holds the node's name.
+func (s *upgradeScenario) markerFile(node, volume string) string {
 	i := slices.IndexFunc(s.cluster.Nodes, func(n *testcluster.Node) bool { return n.ID == node })
 	return filepath.Join(s.cluster.Nodes[i].VolumeDir(), volume, "witness")
 }
@@ -131,7 +131,7 @@ func (s *upgradeScenario) checkDataUntouched() {
 	s.t.Helper()
 	for volume, nodes := range s.dataOn {
 		for _, node := range nodes {
-			if got, err := os.ReadFile(s.witnessFile(node, volume)); err != nil || string(got) != node {
+			if got, err := os.ReadFile(s.markerFile(node, volume)); err != nil || string(got) != node {
 				s.t.Errorf("the file in volume %s on %s has %q, %v; want %q", volume, node, got, err, node)
 			}
 		}

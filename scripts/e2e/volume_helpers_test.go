@@ -151,11 +151,11 @@ func (c *volumeCluster) rows(service string) ([]testcluster.Row, error) {
 // if there are any.
 func (c *volumeCluster) awaitHealthy(service string, count int, on ...*testcluster.Node) (rows []testcluster.Row) {
 	c.t.Helper()
-	misfit := func(r testcluster.Row) bool {
+	unexpected := func(r testcluster.Row) bool {
 		return !r.Status || r.Phase != "running" || len(on) > 0 && !slices.Contains(on, c.node(r.Node))
 	}
 	c.await(fmt.Sprintf("%s has %d healthy containers in place", service, count), func() (err error) {
-		if rows, err = c.rows(service); err == nil && (len(rows) != count || slices.ContainsFunc(rows, misfit)) {
+		if rows, err = c.rows(service); err == nil && (len(rows) != count || slices.ContainsFunc(rows, unexpected)) {
 			err = fmt.Errorf("containers = %+v", rows)
 		}
 		return err

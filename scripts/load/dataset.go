@@ -24,16 +24,16 @@ type dataset struct {
 }
 
 func newDataset(c Config, now time.Time) (*dataset, error) {
-	t := &dataset{prefix: fmt.Sprintf("load-%x", now.UnixMilli())}
+	data := &dataset{prefix: fmt.Sprintf("load-%x", now.UnixMilli())}
 	for i := range c.Users {
-		t.users = append(t.users, fmt.Sprintf("%s-user-%d", t.prefix, i+1))
+		data.users = append(data.users, fmt.Sprintf("%s-user-%d", data.prefix, i+1))
 	}
 	for i := range c.Categories {
-		t.categories = append(t.categories, fmt.Sprintf("%s-category-%d", t.prefix, i+1))
+		data.categories = append(data.categories, fmt.Sprintf("%s-category-%d", data.prefix, i+1))
 	}
 	b, err := generatePhoto(c.PhotoSize, c.Seed)
-	t.photo = base64.StdEncoding.EncodeToString(b)
-	return t, err
+	data.photo = base64.StdEncoding.EncodeToString(b)
+	return data, err
 }
 
 // generatePhoto returns a JPEG of about size bytes. Noise compresses poorly, so the size is close

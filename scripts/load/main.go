@@ -93,12 +93,12 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	t, err := Run(ctx, c, out)
-	if t != nil {
-		t.print(out)
+	stats, err := Run(ctx, c, out)
+	if stats != nil {
+		stats.print(out)
 	}
-	if err == nil && t.failed() > 0 {
-		err = fmt.Errorf("%d of %d requests failed", t.failed(), t.count())
+	if err == nil && stats.failed() > 0 {
+		err = fmt.Errorf("%d of %d requests failed", stats.failed(), stats.count())
 	}
 	return err
 }

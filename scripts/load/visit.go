@@ -106,15 +106,15 @@ func (v *visitor) mustSucceed(ctx context.Context, method, path string, body any
 
 // visit simulates one user, who lists the categories, reads the feed of a favorite, and sometimes
 // votes for an act or posts one.
-func (v *visitor) visit(ctx context.Context, t *dataset, r *rand.Rand, favorite uint64) error {
-	category := t.categories[favorite]
+func (v *visitor) visit(ctx context.Context, data *dataset, r *rand.Rand, favorite uint64) error {
+	category := data.categories[favorite]
 	feed := "/api/v1/categories/" + url.PathEscape(category) + "/acts"
 	if _, _, err := v.do(ctx, http.MethodGet, "/api/v1/categories", nil); err != nil {
 		return err
 	}
-	what := r.IntN(100)
-	if what < postPercent {
-		return v.post(ctx, t, r, category)
+	roll := r.IntN(100)
+	if roll < postPercent {
+		return v.post(ctx, data, r, category)
 	}
 	status, response, err := v.do(ctx, http.MethodGet, feed+"/size", nil)
 	if err != nil || status != http.StatusOK {
@@ -135,16 +135,16 @@ func (v *visitor) visit(ctx context.Context, t *dataset, r *rand.Rand, favorite 
 		v.stats.add(http.MethodGet, 0, "feed: "+err.Error(), 0)
 		return nil
 	}
-	if len(acts) > 0 && what < postPercent+votePercent {
+	if len(acts) > 0 && roll < postPercent+votePercent {
 		_, _, err = v.do(ctx, http.MethodPost, "/api/v1/acts/upvote", []int64{acts[r.IntN(len(acts))].ID})
 	}
 	return err
 }
 
-func (v *visitor) post(ctx context.Context, t *dataset, r *rand.Rand, category string) error {
+func (v *visitor) post(ctx context.Context, data *dataset, r *rand.Rand, category string) error {
 	_, _, err := v.do(ctx, http.MethodPost, "/api/v1/acts", map[string]any{
-		"actId": v.actIDs.Add(1), "username": t.users[r.IntN(len(t.users))], "timestamp": time.Now().Format("02-01-2006:05-04-15"),
-		"caption": fmt.Sprintf("good deed %d", r.IntN(1000)), "categoryName": category, "imgB64": t.photo,
+		"actId": v.actIDs.Add(1), "username": data.users[r.IntN(len(data.users))], "timestamp": time.Now().Format("02-01-2006:05-04-15"),
+		"caption": fmt.Sprintf("good deed %d", r.IntN(1000)), "categoryName": category, "imgB64": data.photo,
 	})
 	return err
 }

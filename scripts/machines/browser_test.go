@@ -20,15 +20,15 @@ const pageTimeout = 5 * time.Second
 
 // openBrowser opens a page through a machine. Call measure after that machine is lost to log how
 // long users wait. It does nothing without -v or without Chromium.
-func (s *scenario) openBrowser(through *machines.Machine) (measure func()) {
+func (s *scenario) openBrowser(via *machines.Machine) (measure func()) {
 	s.t.Helper()
 	binary, err := exec.LookPath("chromium-headless-shell")
 	if err != nil || !testing.Verbose() {
 		return func() {}
 	}
-	hosts := "127.0.0.1 localhost\n" + through.IP + " stateless.example.com\n" // tried in this order
+	hosts := "127.0.0.1 localhost\n" + via.IP + " stateless.example.com\n" // tried in this order
 	for _, m := range s.Machines {
-		if m != through {
+		if m != via {
 			hosts += m.IP + " stateless.example.com\n"
 		}
 	}

@@ -39,13 +39,13 @@ const packageObject = joinBucket + "/orch.deb"
 // machines' user data. The machines fetch the package from its bucket, as they do with
 // package_file. Domain resolves to their addresses.
 func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) error {
-	at := "http://" + l.addr(cloudHost)
+	baseURL := "http://" + l.addr(cloudHost)
 	l.env = map[string]string{
-		"PACKAGES":                          at + ":80",
-		"AWS_ENDPOINT_URL_EC2":              at + ":8001",
-		"AWS_EC2_METADATA_SERVICE_ENDPOINT": at + ":8002/", // awscli appends a path without a slash
-		"AWS_ENDPOINT_URL_S3":               at + ":8003",
-		"AWS_ENDPOINT_URL":                  at + ":1", // a closed port
+		"PACKAGES":                          baseURL + ":80",
+		"AWS_ENDPOINT_URL_EC2":              baseURL + ":8001",
+		"AWS_EC2_METADATA_SERVICE_ENDPOINT": baseURL + ":8002/", // awscli appends a path without a slash
+		"AWS_ENDPOINT_URL_S3":               baseURL + ":8003",
+		"AWS_ENDPOINT_URL":                  baseURL + ":1", // a closed port
 	}
 	dir, err := os.MkdirTemp("", "cloud")
 	if err != nil {
@@ -68,11 +68,11 @@ func (l *Lab) startCloud(ctx context.Context, root, deb string, machines int) er
 		}
 		files = append(files, containerFile{to, text})
 	}
-	service, err := actsSpec(root)
+	spec, err := actsSpec(root)
 	if err != nil {
 		return err
 	}
-	files = append(files, containerFile{"srv/buckets/" + joinBucket + "/acts.yaml", service})
+	files = append(files, containerFile{"srv/buckets/" + joinBucket + "/acts.yaml", spec})
 	content, err := os.ReadFile(deb)
 	if err != nil {
 		return err

@@ -196,12 +196,12 @@ func TestMachines(t *testing.T) {
 	s.waitForCluster()
 	s.logProgress("a machine has rebooted")
 
-	away := s.Machines[2]
-	measure := s.openBrowser(away)
-	s.must(away.Disconnect(s.ctx))
+	disconnected := s.Machines[2]
+	measure := s.openBrowser(disconnected)
+	s.must(disconnected.Disconnect(s.ctx))
 	measure()
-	s.waitForRescheduling(away)
-	s.must(away.Reconnect(s.ctx))
+	s.waitForRescheduling(disconnected)
+	s.must(disconnected.Reconnect(s.ctx))
 	s.waitForCluster()
 	s.waitForService()
 	s.logProgress("a disconnected machine is back")

@@ -47,16 +47,16 @@ func Build(ctx context.Context, root, dir string, race bool) (*Binaries, error) 
 			return nil, fmt.Errorf("build %s: %w\n%s", name, err, out)
 		}
 	}
-	p := &Binaries{Dir: dir, Engine: "process", Image: "acts:lab"}
+	b := &Binaries{Dir: dir, Engine: "process", Image: "acts:lab"}
 	if exec.CommandContext(ctx, "docker", "version").Run() != nil {
 		if os.Getenv("CI") == "true" {
 			return nil, errors.New("cannot reach a Docker Engine, which the end-to-end tests need: start dockerd")
 		}
-		return p, nil
+		return b, nil
 	}
-	p.Engine = "docker"
-	p.Image = fmt.Sprintf("acts:lab-%08x", rand.Uint32())
-	return p, p.buildImage(ctx, root)
+	b.Engine = "docker"
+	b.Image = fmt.Sprintf("acts:lab-%08x", rand.Uint32())
+	return b, b.buildImage(ctx, root)
 }
 
 func (b *Binaries) buildImage(ctx context.Context, root string) error {
@@ -80,7 +80,7 @@ func (b *Binaries) buildImage(ctx context.Context, root string) error {
 
 // BuildTemporary builds the checkout in the working directory, without the race detector, into a
 // temporary directory. remove deletes that directory and the image.
-func BuildTemporary(ctx context.Context) (p *Binaries, remove func(), err error) {
+func BuildTemporary(ctx context.Context) (b *Binaries, remove func(), err error) {
 	root, err := filepath.Abs(".")
 	if err != nil {
 		return nil, nil, err
@@ -89,10 +89,10 @@ func BuildTemporary(ctx context.Context) (p *Binaries, remove func(), err error)
 	if err != nil {
 		return nil, nil, err
 	}
-	if p, err = Build(ctx, root, dir, false); err != nil {
+	if b, err = Build(ctx, root, dir, false); err != nil {
 		return nil, nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	return p, func() { p.Close(); os.RemoveAll(dir) }, nil
+	return b, func() { b.Close(); os.RemoveAll(dir) }, nil
 }
 
 // Close removes the image.
@@ -114,8 +114,8 @@ type Cluster struct {
 
 // New configures n nodes on a loopback network that no other cluster on this machine uses
 // (127.X.Y.1 to 127.X.Y.n, with random X and Y). It starts nothing.
-func New(p *Binaries, dir string, n int) *Cluster {
-	c := &Cluster{Binaries: p, Dir: dir, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 256}}}
+func New(b *Binaries, dir string, n int) *Cluster {
+	c := &Cluster{Binaries: b, Dir: dir, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 256}}}
 	net := ReserveNetwork()
 	for i := 1; i <= n; i++ {
 		AddNode(c, fmt.Sprintf("n%d", i), fmt.Sprintf("%s.%d", net, i))
@@ -214,9 +214,9 @@ func (n *Node) purge() error {
 		args := append([]string{"purge"}, n.args()...)
 		cmd := exec.Command(filepath.Join(n.cluster.Binaries.Dir, "orchd"), append(args, "--data-dir="+dir)...)
 		cmd.Env = n.env()
-		out, failed := cmd.CombinedOutput()
-		if failed != nil {
-			err = errors.Join(err, fmt.Errorf("purge %s: %w\n%s", n.ID, failed, out))
+		out, purgeErr := cmd.CombinedOutput()
+		if purgeErr != nil {
+			err = errors.Join(err, fmt.Errorf("purge %s: %w\n%s", n.ID, purgeErr, out))
 		}
 	}
 	return err

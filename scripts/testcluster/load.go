@@ -42,9 +42,9 @@ func (l *Load) Run(ctx context.Context, n *Node, path string, pause time.Duratio
 	for range Workers {
 		wg.Go(func() {
 			for ctx.Err() == nil && l.OK.Load() < MaxRequests {
-				if what := l.sendRequest(ctx, n, path); what != "" && ctx.Err() == nil {
+				if failure := l.sendRequest(ctx, n, path); failure != "" && ctx.Err() == nil {
 					l.mu.Lock()
-					l.failed = append(l.failed, Failure{At: time.Now(), Node: n.ID, What: what})
+					l.failed = append(l.failed, Failure{At: time.Now(), Node: n.ID, What: failure})
 					l.mu.Unlock()
 				}
 				select {
@@ -121,9 +121,9 @@ func (l *Load) Burst(ctx context.Context, nodes []*Node, path string, total int)
 		for range Workers {
 			wg.Go(func() {
 				for left.Add(-1) >= 0 && ctx.Err() == nil {
-					if what := l.sendRequest(ctx, n, path); what != "" {
+					if failure := l.sendRequest(ctx, n, path); failure != "" {
 						l.mu.Lock()
-						l.failed = append(l.failed, Failure{At: time.Now(), Node: n.ID, What: what})
+						l.failed = append(l.failed, Failure{At: time.Now(), Node: n.ID, What: failure})
 						l.mu.Unlock()
 					}
 				}

@@ -157,7 +157,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	// Kill the nodes if the test binary is killed.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, l := make(chan error, 1), nodeProcess{done: make(chan struct{}), exitErr: new(error)}
+	started, proc := make(chan error, 1), nodeProcess{done: make(chan struct{}), exitErr: new(error)}
 	go func() {
 		// The kernel sends Pdeathsig when the thread that started the child exits.
 		runtime.LockOSThread()
@@ -168,15 +168,15 @@ func (n *Node) Start(ctx context.Context) error {
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			*l.exitErr = cmd.Wait()
-			close(l.done)
+			*proc.exitErr = cmd.Wait()
+			close(proc.done)
 		}
 	}()
 	if err := <-started; err != nil {
 		return err
 	}
-	l.process = cmd.Process
-	n.nodeProcess = l
+	proc.process = cmd.Process
+	n.nodeProcess = proc
 	return Poll(ctx, 10*time.Millisecond, func() error {
 		if !n.Running() {
 			return fmt.Errorf("%s %w: %v\n%s", n.ID, ErrExited, *n.exitErr, n.Log(20))
@@ -186,9 +186,9 @@ func (n *Node) Start(ctx context.Context) error {
 }
 
 // command returns the orchd command with the node's flags.
-func (n *Node) command(log *os.File, more ...string) *exec.Cmd {
+func (n *Node) command(log *os.File, extraArgs ...string) *exec.Cmd {
 	argv := append(append(slices.Clone(n.Wrapper), cmp.Or(n.Binary, filepath.Join(n.cluster.Binaries.Dir, "orchd"))), n.args()...)
-	cmd := exec.Command(argv[0], append(argv[1:], more...)...)
+	cmd := exec.Command(argv[0], append(argv[1:], extraArgs...)...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, n.env()
 	return cmd
 }
@@ -211,10 +211,10 @@ func (p nodeProcess) Pid() int { return p.process.Pid }
 
 // Kill sends SIGKILL and waits.
 func (n *Node) Kill() {
-	for _, l := range append(n.predecessors, n.nodeProcess) {
-		if l.Running() {
-			l.process.Kill()
-			<-l.done
+	for _, proc := range append(n.predecessors, n.nodeProcess) {
+		if proc.Running() {
+			proc.process.Kill()
+			<-proc.done
 		}
 	}
 }

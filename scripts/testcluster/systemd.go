@@ -54,30 +54,30 @@ func (n *Node) Reload() error {
 	if err != nil {
 		return err
 	}
-	l := nodeProcess{process: next, done: make(chan struct{}), exitErr: new(error)}
+	proc := nodeProcess{process: next, done: make(chan struct{}), exitErr: new(error)}
 	go func() {
-		defer close(l.done)
+		defer close(proc.done)
 		state, err := next.Wait()
 		if err == nil && !state.Success() {
 			err = &exec.ExitError{ProcessState: state}
 		}
-		*l.exitErr = err
+		*proc.exitErr = err
 	}()
-	n.predecessors, n.nodeProcess = append(n.predecessors, n.nodeProcess), l
+	n.predecessors, n.nodeProcess = append(n.predecessors, n.nodeProcess), proc
 	return nil
 }
 
 // WaitForPredecessors waits until the processes that Reload replaced have exited, and returns an
 // error if one failed.
 func (n *Node) WaitForPredecessors(ctx context.Context) error {
-	for _, l := range n.predecessors {
+	for _, proc := range n.predecessors {
 		select {
-		case <-l.done:
-			if *l.exitErr != nil {
-				return fmt.Errorf("%s, process %d: %w", n.ID, l.Pid(), *l.exitErr)
+		case <-proc.done:
+			if *proc.exitErr != nil {
+				return fmt.Errorf("%s, process %d: %w", n.ID, proc.Pid(), *proc.exitErr)
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("%s, process %d: still running", n.ID, l.Pid())
+			return fmt.Errorf("%s, process %d: still running", n.ID, proc.Pid())
 		}
 	}
 	n.predecessors = nil

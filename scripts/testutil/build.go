@@ -17,21 +17,21 @@ func StaticBuildEnv() []string {
 }
 
 // buildTool builds a third-party command into a directory, which must be outside this module.
-func buildTool(ctx context.Context, program, into string) error {
+func buildTool(ctx context.Context, pkg, into string) error {
 	// The tests of several packages need the tool at the same time. Without the lock, each would
 	// compile it.
 	if cache, err := os.UserCacheDir(); err == nil {
-		if lock, err := os.Create(filepath.Join(cache, "orch-"+path.Base(program)+".lock")); err == nil {
+		if lock, err := os.Create(filepath.Join(cache, "orch-"+path.Base(pkg)+".lock")); err == nil {
 			defer lock.Close()
 			syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)
 		}
 	}
 	// Unlike 'go install', 'go run' keeps the linked binary in the build cache, so later tests skip
 	// the linker. With -exec cp, it copies the binary instead of running it.
-	build := exec.CommandContext(ctx, "go", "run", "-exec", "cp", program, into)
+	build := exec.CommandContext(ctx, "go", "run", "-exec", "cp", pkg, into)
 	build.Env, build.Dir = StaticBuildEnv(), into
 	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("build %s: %w\n%s", program, err, out)
+		return fmt.Errorf("build %s: %w\n%s", pkg, err, out)
 	}
 	return nil
 }

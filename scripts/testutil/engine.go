@@ -64,7 +64,7 @@ address = "%[1]s/c"
 // start starts the daemons and waits until dockerd responds. Each engine has its own containerd,
 // because engines that share one would also share their images.
 func (e *Engine) start(ctx context.Context, kind EngineKind) error {
-	programs, err := kind.Programs(ctx)
+	binDir, err := kind.Programs(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,13 +75,13 @@ func (e *Engine) start(ctx context.Context, kind EngineKind) error {
 	); err != nil {
 		return err
 	}
-	if e.containerd, err = startDaemon(programs, in("containerd.log"), "containerd", "--config", in("containerd.toml")); err != nil {
+	if e.containerd, err = startDaemon(binDir, in("containerd.log"), "containerd", "--config", in("containerd.toml")); err != nil {
 		return err
 	}
 	if err := e.containerd.waitUntil(ctx, func() error { _, err := os.Stat(in("c")); return err }); err != nil {
 		return err
 	}
-	e.dockerd, err = startDaemon(programs, in("log"), "dockerd", "--config-file", in("config.json"), "-H", e.Host, "--containerd", in("c"),
+	e.dockerd, err = startDaemon(binDir, in("log"), "dockerd", "--config-file", in("config.json"), "-H", e.Host, "--containerd", in("c"),
 		"--data-root", in("data"), "--exec-root", in("run"), "--pidfile", in("pid"), "-b", e.bridge, "--iptables=false", "--ip6tables=false", "--ip-masq=false")
 	if err != nil {
 		return err
@@ -128,15 +128,15 @@ type daemon struct {
 }
 
 // startDaemon starts a binary from the directory programs, or from PATH if that is empty.
-func startDaemon(programs, logPath, name string, args ...string) (*daemon, error) {
+func startDaemon(binDir, logPath, name string, args ...string) (*daemon, error) {
 	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
-	cmd := exec.Command(filepath.Join(programs, name), args...)
-	if programs != "" {
-		cmd.Env = append(os.Environ(), "PATH="+programs+":"+os.Getenv("PATH"))
+	cmd := exec.Command(filepath.Join(binDir, name), args...)
+	if binDir != "" {
+		cmd.Env = append(os.Environ(), "PATH="+binDir+":"+os.Getenv("PATH"))
 	}
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -26,9 +26,9 @@ func EngineForTest(t testing.TB, kind EngineKind) *Engine {
 	if kind != InstalledEngine && os.Getenv(ProgramsVariable) == "" {
 		needed["mmdebstrap"] = "mmdebstrap"
 	}
-	for program, debianPackage := range needed {
-		if _, err := exec.LookPath(program); err != nil {
-			unavailable("%s is missing: apt install %s", program, debianPackage)
+	for binary, debianPackage := range needed {
+		if _, err := exec.LookPath(binary); err != nil {
+			unavailable("%s is missing: apt install %s", binary, debianPackage)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), engineStartLimit)

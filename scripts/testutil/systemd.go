@@ -24,14 +24,14 @@ type FakeSystemd struct {
 
 // NewFakeSystemd listens on a socket in dir until Close is called.
 func NewFakeSystemd(dir string) (*FakeSystemd, error) {
-	m := &FakeSystemd{done: make(chan struct{})}
+	f := &FakeSystemd{done: make(chan struct{})}
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
 	if err != nil {
 		return nil, err
 	}
-	m.conn = conn
-	go m.listen()
-	return m, nil
+	f.conn = conn
+	go f.listen()
+	return f, nil
 }
 
 // Address returns the value for NOTIFY_SOCKET.
@@ -55,11 +55,11 @@ func (f *FakeSystemd) listen() {
 	defer close(f.done)
 	message, rights := make([]byte, 4096), make([]byte, 4096)
 	for {
-		n, with, _, _, err := f.conn.ReadMsgUnix(message, rights)
+		n, rightsLen, _, _, err := f.conn.ReadMsgUnix(message, rights)
 		if err != nil {
 			return
 		}
-		f.handleNotification(string(message[:n]), rights[:with])
+		f.handleNotification(string(message[:n]), rights[:rightsLen])
 	}
 }
 

@@ -17,12 +17,12 @@ const minFreeBytes = 1 << 30
 // End-to-end tests whose nodes have their own engines keep their logs on the real disk.
 func TempDir(t testing.TB) string {
 	t.Helper()
-	in := ""
+	parent := ""
 	var x syscall.Statfs_t
 	if syscall.Statfs(memoryDir, &x) == nil && x.Bavail*uint64(x.Bsize) > minFreeBytes {
-		in = memoryDir
+		parent = memoryDir
 	}
-	dir, err := os.MkdirTemp(in, "orch") // short, because socket paths are limited in length
+	dir, err := os.MkdirTemp(parent, "orch") // short, because socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,15 +43,15 @@ func run(kind testutil.EngineKind, command []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, e.Stop()) }()
-	about, err := e.Docker(ctx, "info", "--format", "Docker {{.ServerVersion}}, {{.Driver}}, {{.DriverStatus}}")
+	info, err := e.Docker(ctx, "info", "--format", "Docker {{.ServerVersion}}, {{.Driver}}, {{.DriverStatus}}")
 	if err != nil {
 		return err
 	}
 	// An engine that ignored its configuration would let the tests pass on the wrong store.
-	if strings.Contains(about, "io.containerd.snapshotter") != (kind == testutil.ContainerdStore) {
-		return fmt.Errorf("the engine does not use the %s store: %s", kind, about)
+	if strings.Contains(info, "io.containerd.snapshotter") != (kind == testutil.ContainerdStore) {
+		return fmt.Errorf("the engine does not use the %s store: %s", kind, info)
 	}
-	fmt.Fprintf(os.Stderr, "with-engine: %s at %s\n", about, e.Host)
+	fmt.Fprintf(os.Stderr, "with-engine: %s at %s\n", info, e.Host)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host, testutil.EngineVariable+"="+string(kind))

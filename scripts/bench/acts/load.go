@@ -82,9 +82,9 @@ func (s *actsServer) post(ctx context.Context, c *http.Client, path string, n in
 		return err
 	}
 	defer resp.Body.Close()
-	output, err := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
+	response, err := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
 	if err == nil && resp.StatusCode != http.StatusCreated {
-		err = fmt.Errorf("POST %s: %s %s", path, resp.Status, output)
+		err = fmt.Errorf("POST %s: %s %s", path, resp.Status, response)
 	}
 	return err
 }

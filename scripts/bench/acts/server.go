@@ -78,9 +78,9 @@ func (s *actsServer) cpuTime() time.Duration {
 	if err != nil || !ok || len(f) < 13 {
 		return 0
 	}
-	own, _ := strconv.Atoi(f[11])
+	user, _ := strconv.Atoi(f[11])
 	kernel, _ := strconv.Atoi(f[12])
-	return time.Duration(own+kernel) * clockTick
+	return time.Duration(user+kernel) * clockTick
 }
 
 // peakRSS returns the server's peak memory use.

@@ -46,15 +46,15 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	if os.Getuid() != 0 {
 		return errors.New("starting a Docker Engine per node needs root")
 	}
-	p, remove, err := testcluster.BuildTemporary(ctx)
+	binaries, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
 		return err
 	}
 	defer remove()
-	if p.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		return errors.New("cannot reach a Docker Engine")
 	}
-	c := testcluster.New(p, p.Dir, 3)
+	c := testcluster.New(binaries, binaries.Dir, 3)
 	defer func() {
 		err = errors.Join(err, c.Down())
 		for _, n := range c.Nodes {
@@ -64,11 +64,11 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		}
 	}()
 	for i, n := range c.Nodes {
-		if n.Engine, err = testcluster.StartEngine(ctx, filepath.Join(p.Dir, "engine"+strconv.Itoa(i)), 99, i); err != nil {
+		if n.Engine, err = testcluster.StartEngine(ctx, filepath.Join(binaries.Dir, "engine"+strconv.Itoa(i)), 99, i); err != nil {
 			return err
 		}
 	}
-	b := &benchmark{ctx: ctx, c: c, out: out, baseImage: p.Image}
+	b := &benchmark{ctx: ctx, c: c, out: out, baseImage: binaries.Image}
 	defer testcluster.Docker(context.Background(), "rmi", "-f", b.imageName(1), b.imageName(2))
 	path, err := c.WriteSpec("acts", actsSpec)
 	if err != nil {
@@ -80,7 +80,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	if _, err := c.Nodes[0].WaitHealthy(ctx, 3); err != nil {
 		return err
 	}
-	return b.measure(p.Dir)
+	return b.measure(binaries.Dir)
 }
 
 // benchmark holds the state of one run.
@@ -162,25 +162,25 @@ func timeSeconds(f func() error) (seconds float64, err error) {
 
 // buildImage builds an image with incompressible layers of the given sizes in MB.
 func (b *benchmark) buildImage(dir, name, from string, sizes ...int) error {
-	context, err := os.MkdirTemp(dir, "build")
+	buildDir, err := os.MkdirTemp(dir, "build")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(context)
+	defer os.RemoveAll(buildDir)
 	file := "FROM " + from + "\n"
 	for i, mb := range sizes {
 		data := make([]byte, mb<<20)
 		rand.Read(data)
 		layer := fmt.Sprintf("more-%d-%d", len(sizes), i)
-		if err := os.WriteFile(filepath.Join(context, layer), data, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(buildDir, layer), data, 0o600); err != nil {
 			return err
 		}
 		file += "COPY " + layer + " /" + layer + "\n"
 	}
-	if err := os.WriteFile(filepath.Join(context, "Dockerfile"), []byte(file), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(buildDir, "Dockerfile"), []byte(file), 0o600); err != nil {
 		return err
 	}
-	_, err = testcluster.Docker(b.ctx, "build", "-q", "-t", name, context)
+	_, err = testcluster.Docker(b.ctx, "build", "-q", "-t", name, buildDir)
 	return err
 }
 

@@ -17,9 +17,9 @@ import (
 	"orch/fsm"
 )
 
-// printPolls measures a leader that health-checks real HTTP servers, first at the normal rate of
+// printHealthChecks measures a leader that health-checks real HTTP servers, first at the normal rate of
 // once per second and then as fast as it can.
-func printPolls(ctx context.Context, out io.Writer, nodes, rows int, duration time.Duration) error {
+func printHealthChecks(ctx context.Context, out io.Writer, nodes, rows int, duration time.Duration) error {
 	c, err := startContainers(rows)
 	if err != nil {
 		return err
@@ -30,12 +30,12 @@ func printPolls(ctx context.Context, out io.Writer, nodes, rows int, duration ti
 		what     string
 		interval time.Duration
 	}{{"once per second", time.Second}, {"as fast as possible", time.Millisecond}} {
-		polls, cpu, err := c.measurePolling(ctx, nodes, rows, p.interval, duration)
+		checks, cpu, err := c.measureHealthChecks(ctx, nodes, rows, p.interval, duration)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(out, "%d containers checked %s: %.0f checks per second using %.0f%% of a core (including the servers), or %.0f per full core\n",
-			rows, p.what, polls/duration.Seconds(), 100*cpu.Seconds()/duration.Seconds(), polls/cpu.Seconds())
+			rows, p.what, checks/duration.Seconds(), 100*cpu.Seconds()/duration.Seconds(), checks/cpu.Seconds())
 	}
 	return nil
 }
@@ -45,12 +45,12 @@ type fakeContainers struct {
 	addrs   []string
 	server  *http.Server
 	serving errgroup.Group
-	polls   atomic.Int64
+	checks  atomic.Int64
 }
 
 func startContainers(n int) (*fakeContainers, error) {
 	c := &fakeContainers{}
-	c.server = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { c.polls.Add(1) })}
+	c.server = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { c.checks.Add(1) })}
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -68,9 +68,9 @@ func (c *fakeContainers) stop() {
 	c.serving.Wait() // returns http.ErrServerClosed
 }
 
-// measurePolling starts a new leader, waits until it has checked every container once, and then
+// measureHealthChecks starts a new leader, waits until it has checked every container once, and then
 // counts health checks for the given duration.
-func (c *fakeContainers) measurePolling(ctx context.Context, nodes, rows int, interval, duration time.Duration) (polls float64, cpu time.Duration, err error) {
+func (c *fakeContainers) measureHealthChecks(ctx context.Context, nodes, rows int, interval, duration time.Duration) (checks float64, cpu time.Duration, err error) {
 	l := newMemoryLog(newState(nodes, rows, maxRowsPerService))
 	ctl := control.New(control.Config{
 		Node: l.View().Nodes[0].ID, Interval: interval, Now: func() int64 { return time.Now().UnixMilli() }, Jitter: func() float64 { return 0 },
@@ -84,22 +84,22 @@ func (c *fakeContainers) measurePolling(ctx context.Context, nodes, rows int, in
 		cancel()
 		err = errors.Join(err, <-ended)
 	}()
-	if err := l.waitForFirstPoll(ctx); err != nil {
+	if err := l.waitForFirstRound(ctx); err != nil {
 		return 0, 0, err
 	}
-	before, used := c.polls.Load(), cpuTime()
+	before, used := c.checks.Load(), cpuTime()
 	select {
 	case <-time.After(duration):
 	case <-ctx.Done():
 		return 0, 0, context.Cause(ctx)
 	}
-	polls, cpu = float64(c.polls.Load()-before), cpuTime()-used
+	checks, cpu = float64(c.checks.Load()-before), cpuTime()-used
 	for _, row := range l.View().Containers {
 		if !row.Status || row.Generation != 1 {
 			return 0, 0, fmt.Errorf("%s/%d became unhealthy: %s: the machine is too busy for this benchmark", row.Service, row.Number, row.Reason)
 		}
 	}
-	return polls, cpu, nil
+	return checks, cpu, nil
 }
 
 // cpuTime returns the CPU time that this process has used.

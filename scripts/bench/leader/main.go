@@ -49,5 +49,5 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := printPasses(out, *nodes, *rows); err != nil {
 		return err
 	}
-	return printPolls(ctx, out, *nodes, *rows, *duration)
+	return printHealthChecks(ctx, out, *nodes, *rows, *duration)
 }

@@ -44,8 +44,8 @@ func (l *memoryLog) Propose(_ context.Context, c fsm.Command) (any, error) {
 // Barrier implements control.Proposer.
 func (l *memoryLog) Barrier(ctx context.Context) error { return ctx.Err() }
 
-// waitForFirstPoll returns once the leader has recorded that it has checked every container.
-func (l *memoryLog) waitForFirstPoll(ctx context.Context) error {
+// waitForFirstRound returns once the leader has recorded that it has checked every container.
+func (l *memoryLog) waitForFirstRound(ctx context.Context) error {
 	changed, unsubscribe := l.Subscribe()
 	defer unsubscribe()
 	for !slices.ContainsFunc(l.View().Events, func(e fsm.Event) bool { return e.Kind == "polled" }) {

@@ -76,11 +76,11 @@ func serveConn(ctx context.Context, c net.Conn, responses map[string][]byte) {
 			}
 		}
 		have = 0
-		a, ok := responses[path]
+		response, ok := responses[path]
 		if !ok {
-			a = responses[""]
+			response = responses[""]
 		}
-		if _, err := c.Write(a); err != nil {
+		if _, err := c.Write(response); err != nil {
 			return
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// exactConns is the number of client connections across all nodes.
-const exactConns = 256
+// turnConns is the number of client connections across all nodes.
+const turnConns = 256
 
 // turnSpec returns the spec of acts with three containers and the given turn mode.
 func turnSpec(mode string) string {
@@ -34,26 +34,26 @@ scale: {min: 3, max: 3}
 
 // measureTurns compares leased and exact turns on three real nodes with their Raft logs on disk.
 func measureTurns(ctx context.Context, o options, out io.Writer) (err error) {
-	programs, remove, err := testcluster.BuildTemporary(ctx)
+	binaries, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
 		return err
 	}
 	defer remove()
-	fmt.Fprintf(out, "\nturns: %d connections over three nodes and three containers of acts (%s)\n", exactConns, programs.Engine)
+	fmt.Fprintf(out, "\nturns: %d connections over three nodes and three containers of acts (%s)\n", turnConns, binaries.Engine)
 	fmt.Fprintf(out, "  %-8s %9s %9s %9s %7s  %s\n", "", "req/s", "p50", "p99", "failed", "turns spent")
 	for _, mode := range []string{"leased", "exact"} {
-		if err := measureTurnMode(ctx, o, programs, filepath.Join(programs.Dir, mode), mode, out); err != nil {
+		if err := measureTurnMode(ctx, o, binaries, filepath.Join(binaries.Dir, mode), mode, out); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func measureTurnMode(ctx context.Context, o options, programs *testcluster.Binaries, dir, mode string, out io.Writer) (err error) {
+func measureTurnMode(ctx context.Context, o options, binaries *testcluster.Binaries, dir, mode string, out io.Writer) (err error) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	c := testcluster.New(programs, dir, 3)
+	c := testcluster.New(binaries, dir, 3)
 	defer func() { err = errors.Join(err, c.Down()) }()
 	spec, err := c.WriteSpec("acts", turnSpec(mode))
 	if err != nil {
@@ -95,7 +95,7 @@ func (b *benchmark) loadAllNodes(ctx context.Context, c *testcluster.Cluster) (s
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for i, n := range c.Nodes {
-		l := workload{name: "turns", conns: exactConns/len(c.Nodes) + min(1, max(0, exactConns%len(c.Nodes)-i)), path: "/api/v1/_count"}
+		l := workload{name: "turns", conns: turnConns/len(c.Nodes) + min(1, max(0, turnConns%len(c.Nodes)-i)), path: "/api/v1/_count"}
 		wg.Go(func() {
 			out, werr := b.runWrk(ctx, l, &childProcess{name: n.ID, addr: n.IP + ":" + testcluster.ProxyPort()}, b.options.duration)
 			r, _, perr := parseWrkOutput(out)

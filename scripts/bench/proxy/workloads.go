@@ -59,22 +59,22 @@ const warmUp = 300 * time.Millisecond
 
 // runWorkload measures one workload on one proxy.
 func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess) (measurement, error) {
-	before := 0.0
+	rssBefore := 0.0
 	if l.backgroundRole != "" {
 		var err error
-		if before, err = b.rssMiB(p); err != nil {
+		if rssBefore, err = b.rssMiB(p); err != nil {
 			return measurement{}, err
 		}
-		parked, err := b.startBackgroundConns(ctx, l.backgroundRole, p)
+		background, err := b.startBackgroundConns(ctx, l.backgroundRole, p)
 		if err != nil {
 			return measurement{}, err
 		}
-		defer parked.stop()
+		defer background.stop()
 	}
 	if _, err := b.runWrk(ctx, l, p, warmUp); err != nil {
 		return measurement{}, err
 	}
-	busy, err := b.cpuTime(p)
+	cpuBefore, err := b.cpuTime(p)
 	if err != nil {
 		return measurement{}, err
 	}
@@ -82,7 +82,7 @@ func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess
 	if err != nil {
 		return measurement{}, err
 	}
-	after, err := b.cpuTime(p)
+	cpuAfter, err := b.cpuTime(p)
 	if err != nil {
 		return measurement{}, err
 	}
@@ -90,9 +90,9 @@ func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess
 	if err != nil {
 		return measurement{}, err
 	}
-	r.cpu = float64((after - busy).Microseconds()) / float64(requests)
+	r.cpu = float64((cpuAfter - cpuBefore).Microseconds()) / float64(requests)
 	r.rss, err = b.rssMiB(p)
-	r.rss -= before
+	r.rss -= rssBefore
 	return r, err
 }
 

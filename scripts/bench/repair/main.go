@@ -54,15 +54,15 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if _, err := consensus.Profile(*profile); err != nil {
 		return fmt.Errorf("-%w", err)
 	}
-	p, remove, err := testcluster.BuildTemporary(ctx)
+	binaries, remove, err := testcluster.BuildTemporary(ctx)
 	if err != nil {
 		return err
 	}
 	defer remove()
-	if p.Engine != "docker" {
+	if binaries.Engine != "docker" {
 		return errors.New("cannot reach a Docker Engine: repair times are only meaningful with real containers")
 	}
-	c := testcluster.New(p, p.Dir, 3)
+	c := testcluster.New(binaries, binaries.Dir, 3)
 	defer func() { err = errors.Join(err, c.Down()) }()
 	for _, n := range c.Nodes {
 		n.ExtraArgs = []string{"--profile=" + *profile}

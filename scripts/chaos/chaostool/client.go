@@ -20,28 +20,28 @@ var errMachineLost = errors.New(observed.FaultMachineLost)
 
 // runClients sends requests for host to each address in the latest command.
 func runClients(ctx context.Context, host string, commands <-chan string, emit func(any)) error {
-	var all sync.WaitGroup
-	defer all.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	cancels := map[string]context.CancelCauseFunc{}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case command := <-commands:
-			now := map[string]bool{}
+			listed := map[string]bool{}
 			for _, addr := range strings.Fields(command) {
-				now[addr] = true
+				listed[addr] = true
 				if cancels[addr] == nil {
-					ctx, end := context.WithCancelCause(ctx)
-					cancels[addr] = end
+					ctx, cancel := context.WithCancelCause(ctx)
+					cancels[addr] = cancel
 					for range observed.ClientsPerMachine {
-						all.Go(func() { runClient(ctx, host, addr, emit) })
+						wg.Go(func() { runClient(ctx, host, addr, emit) })
 					}
 				}
 			}
-			for addr, end := range cancels {
-				if !now[addr] {
-					end(errMachineLost)
+			for addr, cancel := range cancels {
+				if !listed[addr] {
+					cancel(errMachineLost)
 					delete(cancels, addr)
 				}
 			}

@@ -28,15 +28,15 @@ func runFlood(ctx context.Context, addrs []string, host string, duration time.Du
 	if rate == 0 {
 		return errors.New("no request succeeded before the flood")
 	}
-	var all sync.WaitGroup
-	defer all.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	var succeeded atomic.Int64
 	inFlight, sent := make(chan struct{}, maxInFlight), 0
 	for start, pace := time.Now(), time.Tick(5*time.Millisecond); time.Since(start) < duration && ctx.Err() == nil; <-pace {
 		for due := int(rate * time.Since(start).Seconds()); sent < due && len(inFlight) < maxInFlight; sent++ {
 			inFlight <- struct{}{}
 			addr := addrs[sent%len(addrs)]
-			all.Go(func() {
+			wg.Go(func() {
 				if !sendRequest(ctx, client, host, addr).Failed() {
 					succeeded.Add(1)
 				}
@@ -58,10 +58,10 @@ func runFlood(ctx context.Context, addrs []string, host string, duration time.Du
 func measureCapacity(ctx context.Context, client *http.Client, addr, host string, duration time.Duration) float64 {
 	ctx, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	var succeeded atomic.Int64
 	for range 48 { // enough to keep three containers busy
-		all.Go(func() {
+		wg.Go(func() {
 			for ctx.Err() == nil {
 				if !sendRequest(ctx, client, host, addr).Failed() {
 					succeeded.Add(1)
@@ -69,6 +69,6 @@ func measureCapacity(ctx context.Context, client *http.Client, addr, host string
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	return float64(succeeded.Load()) / duration.Seconds()
 }

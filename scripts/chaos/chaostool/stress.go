@@ -31,13 +31,13 @@ var stressLoads = map[string]stressLoad{
 func (l stressLoad) run(ctx context.Context, addr, host string, duration time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	var survived atomic.Int64
 	pace := time.NewTicker(100 * time.Microsecond) // avoids overflowing the listen backlog
 	defer pace.Stop()
 	for range l.connections {
 		<-pace.C
-		all.Go(func() {
+		wg.Go(func() {
 			c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			if err != nil {
 				return
@@ -49,7 +49,7 @@ func (l stressLoad) run(ctx context.Context, addr, host string, duration time.Du
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	if n := survived.Load(); n < int64(l.connections)*9/10 {
 		return fmt.Errorf("only %d of %d connections stayed open", n, l.connections)
 	}

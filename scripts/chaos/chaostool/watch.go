@@ -42,17 +42,17 @@ func watchNode(ctx context.Context, emit func(any)) error {
 		case <-e.notify:
 			tick.Reset(sampleInterval)
 		}
-		l := observed.Sample{Polled: e.polled.Load()}
-		err := readMetrics(ctx, metricsClient, &l) // first, so that the rows are at least as new as the index
+		sample := observed.Sample{Polled: e.polled.Load()}
+		err := readMetrics(ctx, metricsClient, &sample) // first, so that the rows are at least as new as the index
 		if err == nil {
-			e.start(ctx, l.Applied)
-			err = readRows(ctx, api, &l)
+			e.start(ctx, sample.Applied)
+			err = readRows(ctx, api, &sample)
 		}
 		if err != nil {
-			l = observed.Sample{Fault: err.Error()}
+			sample = observed.Sample{Fault: err.Error()}
 		}
-		l.At = time.Now().UnixMicro()
-		emit(l)
+		sample.At = time.Now().UnixMicro()
+		emit(sample)
 	}
 }
 
@@ -104,17 +104,17 @@ func get(ctx context.Context, client *http.Client, url string) (*http.Response, 
 	return resp, err
 }
 
-func readRows(ctx context.Context, client *http.Client, l *observed.Sample) error {
+func readRows(ctx context.Context, client *http.Client, sample *observed.Sample) error {
 	resp, err := get(ctx, client, "http://orchd/v1/ps")
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	return json.NewDecoder(resp.Body).Decode(&l.Rows)
+	return json.NewDecoder(resp.Body).Decode(&sample.Rows)
 }
 
 // readMetrics fills in the fields of a sample that come from metrics.
-func readMetrics(ctx context.Context, client *http.Client, l *observed.Sample) error {
+func readMetrics(ctx context.Context, client *http.Client, sample *observed.Sample) error {
 	resp, err := get(ctx, client, metricsURL)
 	if err != nil {
 		return err
@@ -129,15 +129,15 @@ func readMetrics(ctx context.Context, client *http.Client, l *observed.Sample) e
 		}
 		switch name {
 		case "orch_raft_leader":
-			l.IsLeader = value == 1
+			sample.IsLeader = value == 1
 		case "orch_raft_applied_index":
-			l.Applied = uint64(value)
+			sample.Applied = uint64(value)
 		case "go_goroutines":
-			l.Goroutines = int(value)
+			sample.Goroutines = int(value)
 		case "process_open_fds":
-			l.Descriptors = int(value)
+			sample.Descriptors = int(value)
 		case "process_resident_memory_bytes":
-			l.Memory = value
+			sample.Memory = value
 		}
 	}
 	return in.Err()

@@ -52,10 +52,10 @@ func applyWrite(w *observed.Write) {
 		Revision uint64
 		Applied  bool
 	}
-	var failed *exec.ExitError
+	var exitErr *exec.ExitError
 	switch {
-	case errors.As(err, &failed):
-		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(failed.Stderr))                                                              // a killed process prints nothing
+	case errors.As(err, &exitErr):
+		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(exitErr.Stderr))                                                             // a killed process prints nothing
 		w.Refused = strings.Contains(w.Fault, "the change is based on revision") || strings.Contains(w.Fault, "no orchd is running here") // a conflict, or orchd was unreachable
 	case err != nil:
 		w.Fault = err.Error()

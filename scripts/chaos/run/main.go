@@ -126,13 +126,13 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, down()) }()
-	g, err := chaos.Prepare(ctx, l, ".", dir)
+	h, err := chaos.Prepare(ctx, l, ".", dir)
 	if err != nil {
 		return err
 	}
 	var results []chaos.Result
-	err = g.WithProfile(ctx, o.profile, func() (err error) {
-		results, err = runCases(ctx, g, o, stdout)
+	err = h.WithProfile(ctx, o.profile, func() (err error) {
+		results, err = runCases(ctx, h, o, stdout)
 		return err
 	})
 	fmt.Fprintln(stdout)
@@ -158,7 +158,7 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 
 // runCases runs the cases in order, or in a soak test random cases until the time is up. The error
 // covers the cases that could not be evaluated.
-func runCases(ctx context.Context, g *chaos.Harness, o options, stdout io.Writer) (results []chaos.Result, errs error) {
+func runCases(ctx context.Context, h *chaos.Harness, o options, stdout io.Writer) (results []chaos.Result, errs error) {
 	start, random := time.Now(), rand.New(rand.NewPCG(o.seed, 0))
 	fmt.Fprintf(stdout, "SEED=%d\n", o.seed)
 	for i := 0; o.soakDuration != 0 || i < len(o.cases); i++ {
@@ -172,7 +172,7 @@ func runCases(ctx context.Context, g *chaos.Harness, o options, stdout io.Writer
 			}
 			c, seed = o.cases[random.IntN(len(o.cases))], random.Uint64N(1_000_000)
 		}
-		r, err := runCase(ctx, g, c, seed, stdout)
+		r, err := runCase(ctx, h, c, seed, stdout)
 		if ctx.Err() != nil {
 			return results, errors.Join(errs, ctx.Err())
 		}
@@ -190,9 +190,9 @@ func runCases(ctx context.Context, g *chaos.Harness, o options, stdout io.Writer
 	return results, errs
 }
 
-func runCase(ctx context.Context, g *chaos.Harness, c chaos.Case, seed uint64, stdout io.Writer) (chaos.Result, error) {
+func runCase(ctx context.Context, h *chaos.Harness, c chaos.Case, seed uint64, stdout io.Writer) (chaos.Result, error) {
 	fmt.Fprintf(stdout, "\n%s, seed %d: %s\n", c.Name, seed, c.Description)
-	record, err := g.Run(ctx, c, seed, func(format string, args ...any) { fmt.Fprintf(stdout, "  "+format+"\n", args...) })
+	record, err := h.Run(ctx, c, seed, func(format string, args ...any) { fmt.Fprintf(stdout, "  "+format+"\n", args...) })
 	if err != nil {
 		return chaos.Result{}, err
 	}

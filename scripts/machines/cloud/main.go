@@ -49,7 +49,7 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	names, err := newFakeRoute53(source, args[0], strings.Split(args[1], ","))
+	route53, err := newFakeRoute53(source, args[0], strings.Split(args[1], ","))
 	if err != nil {
 		return err
 	}
@@ -63,19 +63,19 @@ func run(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	all, ctx := errgroup.WithContext(ctx)
-	all.Go(func() error { return runS3(ctx) })
-	all.Go(func() error { return names.run(ctx) })
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return runS3(ctx) })
+	g.Go(func() error { return route53.run(ctx) })
 	for name, handler := range servers {
 		at, err := listenAddr(name)
 		if err != nil {
 			return err
 		}
 		server := &http.Server{Addr: at, Handler: handler}
-		all.Go(server.ListenAndServe)
+		g.Go(server.ListenAndServe)
 		context.AfterFunc(ctx, func() { server.Close() })
 	}
-	if err := all.Wait(); !errors.Is(err, http.ErrServerClosed) {
+	if err := g.Wait(); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil

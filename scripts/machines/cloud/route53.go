@@ -42,7 +42,7 @@ func newFakeRoute53(source []byte, domain string, public []string) (*fakeRoute53
 	for i, ip := range public {
 		addresses[fmt.Sprint("n", i+1)] = cty.StringVal(ip)
 	}
-	n := &fakeRoute53{}
+	f := &fakeRoute53{}
 	for key, ip := range addresses {
 		evalCtx := &hcl.EvalContext{Variables: map[string]cty.Value{
 			"var":   cty.ObjectVal(map[string]cty.Value{"domain": cty.StringVal(domain)}),
@@ -53,9 +53,9 @@ func newFakeRoute53(source []byte, domain string, public []string) (*fakeRoute53
 		if err := errors.Join(decodeResource(file, "aws_route53_health_check", evalCtx, r.check), decodeResource(file, "aws_route53_record", evalCtx, &r)); err != nil {
 			return nil, err
 		}
-		n.records = append(n.records, r)
+		f.records = append(f.records, r)
 	}
-	return n, nil
+	return f, nil
 }
 
 // decodeResource decodes the only resource of the given type.
@@ -73,16 +73,16 @@ func decodeResource(file *hcl.File, kind string, evalCtx *hcl.EvalContext, into 
 
 // run serves DNS on port 53 and runs the health checks until ctx is done.
 func (f *fakeRoute53) run(ctx context.Context) error {
-	all, ctx := errgroup.WithContext(ctx)
+	g, ctx := errgroup.WithContext(ctx)
 	for _, r := range f.records {
-		all.Go(func() error { r.check.run(ctx, get); return nil })
+		g.Go(func() error { r.check.run(ctx, get); return nil })
 	}
 	for _, network := range []string{"udp", "tcp"} {
 		server := &dns.Server{Addr: ":53", Net: network, Handler: f}
-		all.Go(server.ListenAndServe)
+		g.Go(server.ListenAndServe)
 		context.AfterFunc(ctx, func() { server.Shutdown() })
 	}
-	return all.Wait()
+	return g.Wait()
 }
 
 // ServeDNS responds with the healthy addresses in random order, or with all addresses if none is
