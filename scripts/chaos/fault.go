@@ -66,7 +66,7 @@ func onOtherMachine(command string) action {
 	}
 }
 
-// then returns an action that runs first and, if that succeeds, next.
+// then returns an action that runs a and, if that succeeds, next.
 func (a action) then(next action) action {
 	return func(m *machines.Machine, ctx context.Context) error {
 		if err := a(m, ctx); err != nil {

@@ -12,7 +12,7 @@ var (
 	serviceRestarted       = shellFault("every container is replaced", "orchctl restart "+serviceName, "")
 	nodeDrained            = shellFault("the node is drained", "orchctl drain $SELF", "orchctl undrain $SELF")
 	nodeDrainedPermanently = shellFault("the node is drained", "orchctl drain $SELF", "")
-	// Machines from deploy/aws rejoin automatically.
+	// The revert does nothing, because machines from deploy/aws rejoin automatically.
 	nodeLeft         = losesMachine(shellFault("the node leaves", "orchctl leave", "true"))
 	nodeRemoved      = losesMachine(Fault{Name: "a healthy node is removed", inject: onOtherMachine("orchctl remove $NODE --force"), revert: shellAction("true")})
 	machineDestroyed = losesMachine(Fault{Name: "the machine is lost with its data", inject: (*machines.Machine).Kill,

@@ -17,7 +17,8 @@ import (
 	"orch/scripts/testutil"
 )
 
-// The services under test. Clients send requests to the first, and operators update the ledger.
+// The services under test. Clients send requests to serviceName, and operators update the spec of
+// ledgerName, whose revisions record their writes.
 const (
 	serviceName = "chaos"
 	ledgerName  = "ledger"

@@ -6,7 +6,8 @@ import (
 	"orch/fsm"
 )
 
-// The cluster may count as many requests after the end as got no response, but no more.
+// After the clients have stopped, the cluster may count one late request for each that got no
+// response.
 func TestScalingCheckToleratesLateRequests(t *testing.T) {
 	for late, findings := range map[uint64]int{1: 0, 2: 1} {
 		r := passingRecord(t) // one request has no response

@@ -213,8 +213,8 @@ func TestThirdPartyApplications(t *testing.T) {
 	checkReachesRecreatedService(t, ctx, c, strings.ReplaceAll(etcdSpec, "IMAGE", image))
 }
 
-// checkReachesRecreatedService deletes ledger and applies it again. The container of greeter
-// predates the new service and has its name in /etc/hosts.
+// checkReachesRecreatedService deletes ledger and applies it again. The container of greeter must
+// reach the new service, although its /etc/hosts was written for the old one.
 func checkReachesRecreatedService(t *testing.T, ctx context.Context, c *testcluster.Cluster, spec string) {
 	n := c.Nodes[0]
 	if _, err := n.Ctl(ctx, "exec", "greeter", "--", "grep", "ledger", "/etc/hosts"); err != nil {

@@ -9,8 +9,8 @@ import (
 	"orch/scripts/testcluster"
 )
 
-// The leave is rejected with an error that names the dead node, and succeeds once that node is
-// removed.
+// A leave that would lose the quorum is rejected with an error that names the dead node, and
+// succeeds once that node is removed.
 func TestLeaveThatWouldLoseQuorumIsRejected(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 3, "")

@@ -236,7 +236,8 @@ func TestDuplicateNodeIDOrAddressIsRejected(t *testing.T) {
 	}
 }
 
-// orchd exits with an error that names the file, and changes nothing.
+// With a corrupt or foreign data directory, orchd exits with an error that names the file, and
+// changes nothing.
 func TestForeignOrCorruptDataDirIsRejected(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, "")

@@ -91,7 +91,7 @@ routes: ["/dying"]
 	}
 }
 
-// The row waits and names the missing image.
+// A container whose image is missing waits, and its reason names the image.
 func TestMissingImageIsReported(t *testing.T) {
 	runParallel(t)
 	c, ctx := startCluster(t, 1, "name: ghost\nimage: ghost:never-built\n")

@@ -156,7 +156,8 @@ func (m *moveScenario) kill(n *testcluster.Node) (start func()) {
 	return func() { m.must(n.Start(m.ctx)) }
 }
 
-// smallDisk is the size of the target's volume directory, of which a copy leaves 64 MiB free.
+// smallDisk is the size of the target's volume directory. A copy must leave 64 MiB free, so a file
+// of tooLarge bytes does not fit.
 const smallDisk, tooLarge = 80 << 20, 24 << 20
 
 func (m *moveScenario) fullDiskAtStart() {

@@ -36,7 +36,8 @@ func TestLostVolumeNeverStartsEmpty(t *testing.T) {
 	fresh.wantNotes("store")
 }
 
-// The volume is found again when that node rejoins with its disk.
+// A service waits if a recovery leaves out the node that has its volume. It starts with its data
+// when that node rejoins with its disk.
 func TestVolumeWaitsForANodeLeftBehindByRecover(t *testing.T) {
 	runParallel(t)
 	c := newVolumeCluster(t, 2, testdataImage(t, "notes"))

@@ -102,8 +102,8 @@ func (f *FakeSystemd) Main() (pid int) {
 	return pid
 }
 
-// Kept returns duplicates of the stored sockets, with the name that a node gives them. The caller
-// must close them.
+// Kept returns duplicates of the stored sockets, each named "public" as the node names them. The
+// caller must close them.
 func (f *FakeSystemd) Kept() (files []*os.File, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,12 +13,13 @@ import (
 	"orch/scripts/testutil"
 )
 
-// fewRows is large enough that the constant costs of a pass are negligible.
+// fewRows is the smaller of the two sizes that are compared. It is large enough that the constant
+// costs of a pass are negligible.
 const fewRows = 100
 
 // The test counts executed statements instead of time, so the speed of the machine does not matter.
 func TestPassesGrowAtMostNLogN(t *testing.T) {
-	binary := filepath.Join(t.TempDir(), "simulate")
+	binary := filepath.Join(t.TempDir(), "bench-leader")
 	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader", "-o", binary, ".")
 	build.Env = testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {

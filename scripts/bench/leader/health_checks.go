@@ -17,8 +17,8 @@ import (
 	"orch/fsm"
 )
 
-// printHealthChecks measures a leader that health-checks real HTTP servers, first at the normal rate of
-// once per second and then as fast as it can.
+// printHealthChecks measures a leader that health-checks real HTTP servers, first at the normal
+// rate of once per second and then as fast as it can.
 func printHealthChecks(ctx context.Context, out io.Writer, nodes, rows int, duration time.Duration) error {
 	c, err := startContainers(rows)
 	if err != nil {

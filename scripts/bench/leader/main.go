@@ -20,13 +20,13 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout); err != nil && !errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(os.Stderr, "simulate:", err)
+		fmt.Fprintln(os.Stderr, "bench-leader:", err)
 		os.Exit(1)
 	}
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
-	f := flag.NewFlagSet("simulate", flag.ContinueOnError)
+	f := flag.NewFlagSet("bench-leader", flag.ContinueOnError)
 	nodes := f.Int("nodes", 100, "number of nodes, 2 to 1000")
 	rows := f.Int("rows", maxRows, fmt.Sprintf("maximum number of rows, 100 to %d", maxRows))
 	duration := f.Duration("span", 5*time.Second, "duration of the health check benchmark, 1s to 10m")

@@ -132,8 +132,8 @@ func holdIdleConns(ctx context.Context, addr string) error {
 	return nil
 }
 
-// holdSlowConns opens slowConns connections and sends one byte on each per slowByteInterval, which
-// is slow enough to cost an attacker nothing.
+// The slow workload opens slowConns connections and sends one byte on each per slowByteInterval,
+// which is slow enough to cost an attacker nothing.
 const (
 	slowConns        = 1000
 	slowByteInterval = 500 * time.Millisecond

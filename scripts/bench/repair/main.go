@@ -231,7 +231,7 @@ func killLeader(ctx context.Context, c *testcluster.Cluster, _ int) ([]time.Dura
 				return nil
 			}
 		}
-		return errors.New("the new leader has not polled yet")
+		return errors.New("the new leader has not checked every container yet")
 	})
 	took := time.Since(start)
 	if err != nil {

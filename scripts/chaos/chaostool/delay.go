@@ -12,7 +12,8 @@ import (
 )
 
 // delayPackets delays each packet that iptables sends to queue 0 by a random time, which also
-// reorders packets. No packet may be queued before it prints "ready".
+// reorders packets. The caller must wait for "ready" on stdout before it sends packets to the
+// queue.
 func delayPackets(ctx context.Context, meanText, jitterText string, stdout io.Writer) error {
 	mean, err := time.ParseDuration(meanText)
 	jitter, err2 := time.ParseDuration(jitterText)

@@ -1,9 +1,10 @@
 // Command chaostool is the helper that package chaos runs on the machines of a lab.
 //
-// visit sends requests, watch samples a node, and write updates a service repeatedly. These three
-// print their observations as JSON lines (see package observed). press and flood generate heavy
-// load. All five exit when standard input is closed. delay slows the network and squat occupies a
-// port; they run as services until they are stopped. compact shrinks a raft.db.
+// The subcommand "visit" sends requests, "watch" samples a node, and "write" updates a service
+// repeatedly. These three print their observations as JSON lines (see package observed). "press"
+// and "flood" generate heavy load. All five exit when standard input is closed. "delay" slows the
+// network and "squat" occupies a port; both run as services until they are stopped. "compact"
+// shrinks a raft.db.
 package main
 
 import (

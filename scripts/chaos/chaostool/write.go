@@ -55,8 +55,9 @@ func applyWrite(w *observed.Write) {
 	var exitErr *exec.ExitError
 	switch {
 	case errors.As(err, &exitErr):
-		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(exitErr.Stderr))                                                             // a killed process prints nothing
-		w.Refused = strings.Contains(w.Fault, "the change is based on revision") || strings.Contains(w.Fault, "no orchd is running here") // a conflict, or orchd was unreachable
+		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(exitErr.Stderr)) // a killed process prints nothing
+		// The write had no effect if it conflicted with another one, or if orchd was unreachable.
+		w.Refused = strings.Contains(w.Fault, "the change is based on revision") || strings.Contains(w.Fault, "no orchd is running here")
 	case err != nil:
 		w.Fault = err.Error()
 	default:
