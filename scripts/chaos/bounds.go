@@ -16,7 +16,8 @@ func TimedCases(profile string) []Case {
 		duration = 8 * time.Second
 	}
 	return []Case{
-		{"timed-kill", processKilled.Name, shortRecovery, sequence(Step{0, Follower, processKilled, 0}, Step{time.Second, Follower, plainDockerRun, time.Second}), nil},
+		{"timed-kill", processKilled.Name, shortRecovery,
+			sequence(Step{0, Follower, processKilled, 0}, Step{time.Second, Follower, plainDockerRun, time.Second}), nil},
 		{"timed-leader", daemonKilled.Name, shortRecovery, singleFault(Leader, daemonKilled, 0), nil},
 		{"timed-hang", containerPaused.Name, shortRecovery, singleFault(OtherFollower, containerPaused, 8*time.Second), nil},
 		{"timed-machine", machineKilled.Name, longRecovery, singleFault(Leader, machineKilled, duration), nil},

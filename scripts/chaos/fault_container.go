@@ -39,7 +39,8 @@ echo 1000 >/proc/$p/oom_score_adj
 	processKilled = killsContainers(timedFault("the process of a container is killed",
 		retryCommand("docker ps -a --format '{{.Names}}' | grep -q '^"+serviceName+"-.*-spare$'")+"; p=$(docker inspect -f '{{.State.Pid}}' "+oneContainer+")", "kill -KILL $p", ""))
 	// This is not a fault but the baseline for repair times. It runs after the repair.
-	plainDockerRun = timedFault("a plain docker run", "sleep 1; i="+containerImage, "docker run --pull never -d --name plain -p 127.0.0.1::8000 --tmpfs /tmp:mode=1777 -e ACTS_DATA=/tmp $i", "docker rm -fv plain")
+	plainDockerRun = timedFault("a plain docker run", "sleep 1; i="+containerImage,
+		"docker run --pull never -d --name plain -p 127.0.0.1::8000 --tmpfs /tmp:mode=1777 -e ACTS_DATA=/tmp $i", "docker rm -fv plain")
 	// Only the container's user may write to its standard output.
 	logFlood = shellFault("a container floods its log", "p=$(docker inspect -f '{{.State.Pid}}' "+oneContainer+`)
 timeout 10 setpriv --reuid 10001 --regid 10001 --clear-groups --inh-caps=-all --bounding-set=-all bash -c "yes 'a line that floods the log' >/proc/$p/fd/1" || [ $? = 124 ]`, "")

@@ -32,7 +32,8 @@ at() { od -An -tu8 -N8 -j$1 raft.db; }
 root=$(at $(( ($(at 64) > $(at $((page + 64))) ? 0 : page) + 32 )))
 dd if=/dev/zero of=raft.db bs=$((page / 2)) seek=$((root * 2)) count=1 conv=notrunc status=none`)
 	snapshotTruncated = corruptionFault("a snapshot is truncated", "state.bin", "truncate -s -100 "+newestSnapshot).withFixture(testBuild)
-	snapshotDamaged   = corruptionFault("a byte of a snapshot is corrupted", "state.bin", `printf '\1' | dd bs=1 seek=200 conv=notrunc status=none of=`+newestSnapshot).withFixture(testBuild)
+	snapshotDamaged   = corruptionFault("a byte of a snapshot is corrupted", "state.bin",
+		`printf '\1' | dd bs=1 seek=200 conv=notrunc status=none of=`+newestSnapshot).withFixture(testBuild)
 
 	diskWiped = losesMachine(Fault{Name: "the disk is wiped", inject: shellAction(wipeCommand),
 		revert: onOtherMachine(retryCommand("orchctl remove $NODE")).then(shellAction("systemctl start orchd"))})

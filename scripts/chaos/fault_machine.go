@@ -36,7 +36,8 @@ var (
 )
 
 func clockSkewFault(direction string, by time.Duration) Fault {
-	return shellFault("orchd starts with a clock that is 5 minutes "+direction, setClock(by)+"; systemctl reload orchd", setClock(0)).withFixture(testBuild)
+	return shellFault("orchd starts with a clock that is 5 minutes "+direction, setClock(by)+"; systemctl reload orchd",
+		setClock(0)).withFixture(testBuild)
 }
 
 // setClock returns a command that sets the clock offset and waits until orchd's Date header

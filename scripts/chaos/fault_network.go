@@ -28,7 +28,8 @@ var (
 		"rm -f /run/delay; "+backgroundCommand("delay")+"-p StandardOutput=file:/run/delay chaostool delay 100ms 50ms; "+retryCommand("grep -qs ready /run/delay")+
 			"; iptables -w -t raw -I "+delayRule+"; "+retryCommand("ping -U -c 1 $NEXT | grep -Eq 'time=([5-9][0-9]|[0-9]{3})'"),
 		"iptables -w -t raw -D "+delayRule+"; systemctl stop delay")
-	registryDead    = shellFault("the registry does not respond", "systemctl kill --signal=STOP registry", "systemctl kill --signal=CONT registry").withFixture(fromRegistry)
+	registryDead = shellFault("the registry does not respond", "systemctl kill --signal=STOP registry",
+		"systemctl kill --signal=CONT registry").withFixture(fromRegistry)
 	heavyPacketLoss = dropPackets("5% of packets are lost", "-s $PEERS -m statistic --mode random --probability 0.05", "-")
 	lightPacketLoss = dropPackets("2% of packets are lost", "-s $PEERS -m statistic --mode random --probability 0.02", "-")
 	dnsBlocked      = dropPackets("no DNS server responds", "-p udp --sport 53", "-p udp --dport 53")

@@ -18,12 +18,14 @@ var (
 	machineDestroyed = losesMachine(Fault{Name: "the machine is lost with its data", inject: (*machines.Machine).Kill,
 		revert: action((*machines.Machine).Start).then(shellAction(retryCommand("systemctl -q is-active docker") + "; " + wipeCommand + "; systemctl start orchd"))})
 	clusterRecovered = shellFault("orchctl recover is run", retryCommand("orchctl recover --yes"), "")
-	snapshotSaved    = shellFault("a snapshot is saved", "rm -f /run/old.snap; orchctl snapshot save /run/old.snap; orchctl get "+serviceName+" -o yaml >/run/old.yaml", "")
-	madeLeader       = shellFault("the node is made the leader", retryCommand("orchctl transfer $SELF"), "")
-	scaledByLoad     = shellFault("the load scales the service to five containers", "true", "").withFixture(autoscaling)
-	imagePushed      = retriedCommand("an image is pushed", "head -c 30M /dev/urandom >/tmp/random; tar -C /tmp -c random | docker import - pushed:1 >/dev/null", "orchctl push pushed:1")
-	caRotated        = retriedCommand("the CA is rotated", "", "orchctl ca rotate")
-	commandFinished  = shellFault("the command has succeeded", "timeout 90 tail --pid=$(cat /run/typing) -f /dev/null", "")
+	snapshotSaved    = shellFault("a snapshot is saved",
+		"rm -f /run/old.snap; orchctl snapshot save /run/old.snap; orchctl get "+serviceName+" -o yaml >/run/old.yaml", "")
+	madeLeader   = shellFault("the node is made the leader", retryCommand("orchctl transfer $SELF"), "")
+	scaledByLoad = shellFault("the load scales the service to five containers", "true", "").withFixture(autoscaling)
+	imagePushed  = retriedCommand("an image is pushed",
+		"head -c 30M /dev/urandom >/tmp/random; tar -C /tmp -c random | docker import - pushed:1 >/dev/null", "orchctl push pushed:1")
+	caRotated       = retriedCommand("the CA is rotated", "", "orchctl ca rotate")
+	commandFinished = shellFault("the command has succeeded", "timeout 90 tail --pid=$(cat /run/typing) -f /dev/null", "")
 )
 
 // retriedCommand retries an operator's command in the background until it succeeds, while the
@@ -55,7 +57,8 @@ for n in $(seq 101 110); do ip address del ${IP%.*}.$n/24 dev eth0; done
 // scaledTo scales the service to n containers and waits until exactly n exist and are healthy.
 func scaledTo(n string) Fault {
 	const rows = "$(orchctl ps | grep -c '^" + serviceName + "/"
-	return shellFault("the service is scaled to "+n, "orchctl scale "+serviceName+" "+n+"; "+retryCommand("[ "+rows+"') = "+n+" -a "+rows+".* True ') = "+n+" ]"), "")
+	return shellFault("the service is scaled to "+n,
+		"orchctl scale "+serviceName+" "+n+"; "+retryCommand("[ "+rows+"') = "+n+" -a "+rows+".* True ') = "+n+" ]"), "")
 }
 
 // minReplicas changes scale.min, and nothing that would replace a container.

@@ -77,7 +77,8 @@ func (r *caseRun) resolveTarget(t Target) ([]*machines.Machine, error) {
 // injectFault injects a fault and returns a function that reverts it.
 func (r *caseRun) injectFault(f Fault, m *machines.Machine) (revert func() error, err error) {
 	r.logf("%5.1f s  %s: %s", r.elapsedSeconds(), m.Instance, f.Name)
-	injection := Injection{Fault: f.Name, Node: m.Instance, IP: m.IP, MachineLost: f.MachineLost, KillsContainers: f.KillsContainers, Hangs: f.Hangs, AddsLoad: f.AddsLoad, Overloads: f.Overloads, From: nowMicros()}
+	injection := Injection{Fault: f.Name, Node: m.Instance, IP: m.IP, MachineLost: f.MachineLost, KillsContainers: f.KillsContainers,
+		Hangs: f.Hangs, AddsLoad: f.AddsLoad, Overloads: f.Overloads, From: nowMicros()}
 	err = f.inject(m, r.ctx)
 	injection.Injected = nowMicros()
 	if f.timed && err == nil {

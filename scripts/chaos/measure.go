@@ -119,16 +119,19 @@ func failureCause(r *Record, q observed.Request) string {
 		return causeMachineLost
 	}
 	for _, injection := range r.Injections {
-		if injection.MachineLost && injection.IP == q.To && q.End() >= injection.From && (injection.ClientsBack == 0 || q.At <= injection.ClientsBack) {
+		if injection.MachineLost && injection.IP == q.To && q.End() >= injection.From &&
+			(injection.ClientsBack == 0 || q.At <= injection.ClientsBack) {
 			return causeMachineLost
 		}
 		if injection.KillsContainers && q.At <= injection.Injected && q.End() >= injection.From {
 			return causeInFlight
 		}
-		if injection.Hangs && q.End() >= injection.From && q.Took >= observed.RequestTimeout.Microseconds() && q.At <= r.outOfRotationAfter(injection.From) {
+		if injection.Hangs && q.End() >= injection.From && q.Took >= observed.RequestTimeout.Microseconds() &&
+			q.At <= r.outOfRotationAfter(injection.From) {
 			return causeInFlight
 		}
-		if injection.Overloads && q.At <= injection.Injected && q.End() >= injection.From && (q.Code == http.StatusServiceUnavailable || q.Took >= observed.RequestTimeout.Microseconds()) {
+		if injection.Overloads && q.At <= injection.Injected && q.End() >= injection.From &&
+			(q.Code == http.StatusServiceUnavailable || q.Took >= observed.RequestTimeout.Microseconds()) {
 			return causeOverload
 		}
 	}

@@ -60,11 +60,13 @@ func PrintTable(w io.Writer, results []Result) error {
 		for _, n := range r.Failed {
 			failed += n
 		}
-		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Case, r.Seed, r.RequestCount, failed, formatSeconds(r.Noticed), formatSeconds(r.NewLeader), formatSeconds(r.OutOfRotation), formatSeconds(r.HealthyAgain), r.Verdict())
+		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Case, r.Seed, r.RequestCount, failed, formatSeconds(r.Noticed),
+			formatSeconds(r.NewLeader), formatSeconds(r.OutOfRotation), formatSeconds(r.HealthyAgain), r.Verdict())
 	}
 	err := t.Flush()
 	for _, r := range results {
-		causes := slices.SortedFunc(maps.Keys(r.Failed), func(a, b string) int { return cmp.Or(r.Failed[b]-r.Failed[a], cmp.Compare(a, b)) })
+		causes := slices.SortedFunc(maps.Keys(r.Failed),
+			func(a, b string) int { return cmp.Or(r.Failed[b]-r.Failed[a], cmp.Compare(a, b)) })
 		for _, cause := range causes {
 			fmt.Fprintf(w, "%s: %d failed: %s\n", r.Case, r.Failed[cause], cause)
 		}

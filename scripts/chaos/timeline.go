@@ -44,7 +44,8 @@ func (t *timeline) x(at int64) float64 {
 }
 
 func (t *timeline) drawBox(x, y, w, h float64, color, title string) {
-	fmt.Fprintf(t, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"><title>%s</title></rect>`+"\n", x, y, w, h, color, html.EscapeString(title))
+	fmt.Fprintf(t, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"><title>%s</title></rect>`+"\n", x, y, w, h, color,
+		html.EscapeString(title))
 }
 
 func (t *timeline) drawText(x, y float64, anchor, text string) {
@@ -84,7 +85,8 @@ func (t *timeline) drawFaults(r *Record) {
 			}
 			t.drawText(x, y+14, anchor, name+" ("+nodeLabel(r, injection.Node)+")")
 		}
-		t.drawBox(t.x(injection.From), y+3, max(3, t.x(max(injection.Reverted, injection.Injected))-t.x(injection.From)), laneHeight-6, failureColor, name)
+		t.drawBox(t.x(injection.From), y+3, max(3, t.x(max(injection.Reverted, injection.Injected))-t.x(injection.From)), laneHeight-6,
+			failureColor, name)
 	}
 	t.drawText(margin-8, 58, "end", "faults")
 	t.y += gap / 2

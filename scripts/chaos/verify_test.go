@@ -22,7 +22,8 @@ const second = int64(1e6)
 // takes over, and one container is out of rotation for a second.
 func passingRecord(t *testing.T) *Record {
 	t.Helper()
-	r := &Record{Case: "leader-killed", Seed: 7, Began: 100 * second, Ended: 120 * second, Wanted: 3, RecoveryLimit: 30 * second, Recovered: 110 * second,
+	r := &Record{Case: "leader-killed", Seed: 7, Began: 100 * second, Ended: 120 * second, Wanted: 3, RecoveryLimit: 30 * second,
+		Recovered:  110 * second,
 		Injections: []Injection{{Fault: "orchd is killed", Node: "n1", IP: "10.0.0.1", KillsContainers: true, From: 105 * second, Injected: 105*second + 200_000}},
 		Ledger:     LedgerVersion{4, "x"},
 		Elections:  []Election{{2, "n1", second}, {3, "n2", 106*second + 1}},
@@ -32,7 +33,8 @@ func passingRecord(t *testing.T) *Record {
 		n := Node{ID: id, IP: "10.0.0." + id[1:], Before: observed.Sample{At: 1, Goroutines: 200, Descriptors: 50, Memory: 60 << 20, Disk: 20}}
 		n.After = n.Before
 		for at := r.Began; at < r.Ended; at += 200_000 {
-			sample := observed.Sample{At: at + int64(i), Applied: uint64(at / 1000), IsLeader: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
+			sample := observed.Sample{At: at + int64(i), Applied: uint64(at / 1000),
+				IsLeader: id == "n1" && at < 105*second || id == "n2" && at >= 106*second}
 			for c := 1; c <= 3; c++ {
 				out := c == 1 && at >= 106*second && at < 107*second
 				sample.Rows = append(sample.Rows, observed.Row{Service: serviceName, Number: c, Node: fmt.Sprintf("n%d", c), Port: 8200 + c, Status: !out, Generation: 1})
@@ -79,7 +81,8 @@ func passingFinalState(t *testing.T, id string) FinalState {
 	}
 	s.Inside = 2
 	number := int(id[1] - '0')
-	return FinalState{Node: id, State: s, Bytes: []byte("state"), Containers: []Container{{Name: "orch-" + id, Service: serviceName, Number: number, Port: 8200 + number}}}
+	return FinalState{Node: id, State: s, Bytes: []byte("state"),
+		Containers: []Container{{Name: "orch-" + id, Service: serviceName, Number: number, Port: 8200 + number}}}
 }
 
 // Each case makes one change to a passing record.
@@ -110,7 +113,8 @@ func TestEveryPropertyCanFail(t *testing.T) {
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Writes[0].Revision, r.Writes[3].Revision = 7, 5 }},
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Ledger.Revision = 2 }},         // two revisions without a write
 		{"writes are linearizable", "no order explains", func(r *Record) { r.Writes[1].At = 105 * second }}, // started after the next write had ended
-		{"one leader per term", "n1 and n3 were both elected in term 2", func(r *Record) { r.Elections = append(r.Elections, Election{2, "n3", second}) }},
+		{"one leader per term", "n1 and n3 were both elected in term 2",
+			func(r *Record) { r.Elections = append(r.Elections, Election{2, "n3", second}) }},
 		{"one leader per term", "no node logged an election", func(r *Record) { r.Elections = nil }},
 		{"no port conflicts and no orphaned containers", "n1: orch-n1 and orch-old are both on port 8201", func(r *Record) {
 			r.FinalStates[0].Containers = append(r.FinalStates[0].Containers, Container{"orch-old", serviceName, 1, 8201})
@@ -118,23 +122,34 @@ func TestEveryPropertyCanFail(t *testing.T) {
 		{"no port conflicts and no orphaned containers", "n1: orch-old runs on port 8204 without a row", func(r *Record) {
 			r.FinalStates[0].Containers = append(r.FinalStates[0].Containers, Container{"orch-old", serviceName, 4, 8204})
 		}},
-		{"no port conflicts and no orphaned containers", "n3: chaos/3 is reported healthy but is not running", func(r *Record) { r.FinalStates[2].Containers = nil }},
-		{"autoscaling is unaffected by the fault", "2500 requests were counted in the last 19s", func(r *Record) { r.FinalStates[0].State.Services[0].Buckets[9].Count = 700 }},
-		{"autoscaling is unaffected by the fault", "100 requests were counted", func(r *Record) { r.FinalStates[0].State.Services[0].Buckets[19].Second += 300 }},
-		{"autoscaling is unaffected by the fault", "the cluster chose 4 containers, but the load requires 3 to 3", func(r *Record) { r.FinalStates[0].State.Services[0].Decision.Desired = 4 }},
-		{"autoscaling is unaffected by the fault", "the cluster chose 2 containers", func(r *Record) { r.FinalStates[0].State.Services[0].Decision.Desired = 2 }},
+		{"no port conflicts and no orphaned containers", "n3: chaos/3 is reported healthy but is not running",
+			func(r *Record) { r.FinalStates[2].Containers = nil }},
+		{"autoscaling is unaffected by the fault", "2500 requests were counted in the last 19s",
+			func(r *Record) { r.FinalStates[0].State.Services[0].Buckets[9].Count = 700 }},
+		{"autoscaling is unaffected by the fault", "100 requests were counted",
+			func(r *Record) { r.FinalStates[0].State.Services[0].Buckets[19].Second += 300 }},
+		{"autoscaling is unaffected by the fault", "the cluster chose 4 containers, but the load requires 3 to 3",
+			func(r *Record) { r.FinalStates[0].State.Services[0].Decision.Desired = 4 }},
+		{"autoscaling is unaffected by the fault", "the cluster chose 2 containers",
+			func(r *Record) { r.FinalStates[0].State.Services[0].Decision.Desired = 2 }},
 		{healthyDuringFault.name, "2 of 3 containers were", func(r *Record) { r.Injections[0].Reverting = 106*second + 500_000 }},
 		{oneElection.name, "there were 2", func(r *Record) { r.Elections = append(r.Elections, Election{4, "n3", 110 * second}) }},
 		{"the cluster recovers in time", "recovery took 54.8 s, the limit is 30 s", func(r *Record) { r.Recovered = 160 * second }},
 		{"the cluster recovers in time", "2 of 3 containers", func(r *Record) { r.Recovered, r.RecoveryError = 0, "2 of 3 containers" }},
-		{"no memory, disk, goroutine or descriptor leaks", "n2 had 200 goroutines before and has 400", func(r *Record) { r.Nodes[1].After.Goroutines = 400 }},
-		{"no memory, disk, goroutine or descriptor leaks", "n2 had 50 descriptors before and has 100", func(r *Record) { r.Nodes[1].After.Descriptors = 100 }},
-		{"no memory, disk, goroutine or descriptor leaks", "n2 had 60 MiB before and has 160", func(r *Record) { r.Nodes[1].After.Memory = 160 << 20 }},
-		{"no memory, disk, goroutine or descriptor leaks", "n2 had 20 MiB of disk before and has 120", func(r *Record) { r.Nodes[1].After.Disk = 120 }},
-		{"no memory, disk, goroutine or descriptor leaks", "n2 had 0 dead containers before and has 9", func(r *Record) { r.Nodes[1].After.Dead = 9 }},
-		{"only requests in flight on failed components fail", "request at 9.00 s through 10.0.0.1 failed after 0.09 s: EOF", func(r *Record) {
-			r.Requests = append(r.Requests, observed.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "EOF"})
-		}},
+		{"no memory, disk, goroutine or descriptor leaks", "n2 had 200 goroutines before and has 400",
+			func(r *Record) { r.Nodes[1].After.Goroutines = 400 }},
+		{"no memory, disk, goroutine or descriptor leaks", "n2 had 50 descriptors before and has 100",
+			func(r *Record) { r.Nodes[1].After.Descriptors = 100 }},
+		{"no memory, disk, goroutine or descriptor leaks", "n2 had 60 MiB before and has 160",
+			func(r *Record) { r.Nodes[1].After.Memory = 160 << 20 }},
+		{"no memory, disk, goroutine or descriptor leaks", "n2 had 20 MiB of disk before and has 120",
+			func(r *Record) { r.Nodes[1].After.Disk = 120 }},
+		{"no memory, disk, goroutine or descriptor leaks", "n2 had 0 dead containers before and has 9",
+			func(r *Record) { r.Nodes[1].After.Dead = 9 }},
+		{"only requests in flight on failed components fail", "request at 9.00 s through 10.0.0.1 failed after 0.09 s: EOF",
+			func(r *Record) {
+				r.Requests = append(r.Requests, observed.Request{At: 109 * second, Took: 90_000, To: "10.0.0.1", Fault: "EOF"})
+			}},
 		{"only requests in flight on failed components fail", "request at 6.50 s", func(r *Record) { // the container was out of rotation by then
 			r.Injections[0].Hangs = true
 			r.Requests = append(r.Requests, observed.Request{At: 106*second + 500_000, Took: 15 * second, To: "10.0.0.1", Fault: "timeout"})
@@ -149,9 +164,12 @@ func TestEveryPropertyCanFail(t *testing.T) {
 				r.Nodes[1].Samples[i].IsLeader = false
 			}
 		}},
-		{noReplacements.name, "chaos/2 changed from n2, port 8202, generation 1 to n2, port 8202, generation 2", func(r *Record) { changeLastSample(r, observed.Row{Generation: 2, Port: 8202}) }},
-		{samePorts.name, "to n2, port 8209, generation 1", func(r *Record) { changeLastSample(r, observed.Row{Generation: 1, Port: 8209}) }},
-		{keepsServing.name, `n1 served no request for 15 s after "orchd is killed"`, func(r *Record) { r.Requests = r.Requests[:len(r.Requests)-1] }},
+		{noReplacements.name, "chaos/2 changed from n2, port 8202, generation 1 to n2, port 8202, generation 2",
+			func(r *Record) { changeLastSample(r, observed.Row{Generation: 2, Port: 8202}) }},
+		{samePorts.name, "to n2, port 8209, generation 1",
+			func(r *Record) { changeLastSample(r, observed.Row{Generation: 1, Port: 8209}) }},
+		{keepsServing.name, `n1 served no request for 15 s after "orchd is killed"`,
+			func(r *Record) { r.Requests = r.Requests[:len(r.Requests)-1] }},
 	} {
 		r := passingRecord(t)
 		c.mutate(r)
@@ -185,7 +203,8 @@ func changeLastSample(r *Record, as observed.Row) {
 func TestMeasure(t *testing.T) {
 	r := passingRecord(t)
 	r.Injections[0].MachineLost, r.Injections[0].ClientsBack = true, 108*second
-	r.Requests = append(r.Requests, observed.Request{At: 106 * second, To: "10.0.0.1", Fault: "connection refused"}, observed.Request{At: 106 * second, To: "10.0.0.3", Fault: "502"})
+	r.Requests = append(r.Requests, observed.Request{At: 106 * second, To: "10.0.0.1", Fault: "connection refused"},
+		observed.Request{At: 106 * second, To: "10.0.0.3", Fault: "502"})
 	n := Measure(r)
 	if n.RequestCount != 2004 || n.Failed[causeMachineLost] != 2 || n.Failed["502"] != 1 {
 		t.Errorf("%d requests, failed %v", n.RequestCount, n.Failed)

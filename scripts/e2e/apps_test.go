@@ -31,7 +31,8 @@ func applicationsImage(t *testing.T, packages ...string) string {
 		t.Skip("no mmdebstrap: apt-get install mmdebstrap")
 	}
 	ctx := t.Context()
-	args := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"", "--dpkgopt=force-unsafe-io",
+	args := []string{"--variant=essential", "--include=" + strings.Join(packages, ","), "--aptopt=Acquire::Retries \"10\"",
+		"--dpkgopt=force-unsafe-io",
 		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/locale/*", "bookworm"}
 	image := fmt.Sprintf("orch-applications:%.6x", sha256.Sum256([]byte(strings.Join(args, " "))))
 	if _, err := testcluster.Docker(ctx, "image", "inspect", image); err == nil {
@@ -125,7 +126,8 @@ private: true
 // Unmodified applications run from ordinary spec files and find each other by name on any node.
 func TestThirdPartyApplications(t *testing.T) {
 	runParallel(t)
-	image := applicationsImage(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server", "etcd-client", "git")
+	image := applicationsImage(t, "redis-server", "python3-flask", "python3-redis", "nginx-light", "caddy", "etcd-server",
+		"etcd-client", "git")
 	pictures := t.TempDir()
 	c, ctx := startCluster(t, 3, "", "--allow-mount="+pictures)
 	for path, text := range map[string]string{filepath.Join(c.Dir, "hits.py"): hitsScript, filepath.Join(pictures, "one"): "a picture"} {

@@ -413,7 +413,8 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		t.Errorf("%d files: %v", read, err)
 	}
 	for _, args := range [][]string{
-		{"status", "-o", "json"}, {"events", "-o", "json"}, {"ps", "-o", "json"}, {"trust", "-o", "json"}, {"history", "acts", "-o", "json"},
+		{"status", "-o", "json"}, {"events", "-o", "json"}, {"ps", "-o", "json"}, {"trust", "-o", "json"},
+		{"history", "acts", "-o", "json"},
 		{"snapshot", "inspect", file, "-o", "json"}, {"apply", "--dry-run", "-f", filepath.Join(c.Dir, "acts.yaml"), "-o", "json"},
 	} {
 		out, err := n1.Ctl(ctx, args...)

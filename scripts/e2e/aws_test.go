@@ -77,7 +77,8 @@ func (a *fakeAWS) launch(ip string) *awsInstance {
 func (i *awsInstance) command(args ...string) *exec.Cmd {
 	argv := slices.Concat(i.Wrapper, []string{filepath.Join(binaries.Dir, "orchaws")}, args, []string{
 		"--notices=" + i.aws.bucket + "&prefix=notices/", "--snapshots=" + i.aws.bucket + "&prefix=snapshots/",
-		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s", "--acts=" + filepath.Join(binaries.Dir, "context"),
+		"--socket=" + i.Socket, "--data-dir=" + filepath.Join(i.Dir, "data"), "--patience=40s",
+		"--acts=" + filepath.Join(binaries.Dir, "context"),
 	})
 	cmd := exec.CommandContext(i.aws.ctx, argv[0], argv[1:]...)
 	cmd.Env = append(slices.Clone(i.aws.env), "MACHINE="+i.Dir, "PATH="+i.Dir+":"+binaries.Dir+":"+os.Getenv("PATH"))

@@ -47,7 +47,8 @@ func newTLSClient(nodes []*testcluster.Node, roots *x509.CertPool) *tlsClient {
 		n := client.nodes[int(client.next.Add(1))%len(client.nodes)]
 		return (&net.Dialer{}).DialContext(ctx, network, net.JoinHostPort(n.IP, port))
 	}
-	client.http = http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	client.http = http.Client{Timeout: 30 * time.Second,
+		Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
 	return client
 }
 
@@ -135,7 +136,8 @@ func TestAutomaticHTTPS(t *testing.T) {
 	}
 	hold.Lock()
 	applySpec(t, c, c.Nodes[0], "blog", siteSpec("blog", "hosts: [blog.example]"))
-	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond, func() error { return checkOrderStarted(ctx, leader, "blog.example") })
+	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond,
+		func() error { return checkOrderStarted(ctx, leader, "blog.example") })
 	survivors := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *testcluster.Node) bool { return n == leader })
 	stopLoad() // requests through a killed node would fail
 	if failure := firstFailure(); failure != "" {
@@ -147,7 +149,8 @@ func TestAutomaticHTTPS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newTLSClient(survivors, server.Roots).waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/", anyCertificate)
+	newTLSClient(survivors, server.Roots).waitForCertificate(t, stepContext(t, ctx, 40*time.Second), "https://blog.example/",
+		anyCertificate)
 	if err := leader.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +169,8 @@ func TestAutomaticHTTPS(t *testing.T) {
 	}
 	load, stopLoad = context.WithCancel(ctx)
 	firstFailure = client.startRequests(load, "https://shop.example/")
-	client.waitForCertificate(t, stepContext(t, ctx, 90*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return c.NotAfter.After(first.NotAfter) })
+	client.waitForCertificate(t, stepContext(t, ctx, 90*time.Second), "https://shop.example/",
+		func(c *x509.Certificate) bool { return c.NotAfter.After(first.NotAfter) })
 	stopLoad()
 	if failure := firstFailure(); failure != "" {
 		t.Error(failure)
@@ -244,7 +248,8 @@ func checkUploadedCertificateWins(t *testing.T, ctx context.Context, c *testclus
 	if _, err := c.Nodes[1].Ctl(ctx, "cert", "rm", "shop.example"); err != nil {
 		t.Fatal(err)
 	}
-	client.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/", func(c *x509.Certificate) bool { return !isUploaded(c) })
+	client.waitForCertificate(t, stepContext(t, ctx, 30*time.Second), "https://shop.example/",
+		func(c *x509.Certificate) bool { return !isUploaded(c) })
 }
 
 // tlsPort is 443 for root.

@@ -57,7 +57,8 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, c := range results {
-		if c.Broken != "" || c.Requests == 0 || c.Healthy == 0 || c.Fault == "leader" && (c.Noticed == 0 || c.NewLeader < c.Noticed) || c.Fault != "leader" && c.Service != "acts" {
+		if c.Broken != "" || c.Requests == 0 || c.Healthy == 0 || c.Fault == "leader" && (c.Noticed == 0 || c.NewLeader < c.Noticed) ||
+			c.Fault != "leader" && c.Service != "acts" {
 			t.Errorf("result = %+v, want a complete and successful one", c)
 		}
 	}

@@ -56,7 +56,8 @@ func clientCommands(t *testing.T) map[string][]string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	all := map[string][]string{"Go": {filepath.Join(dir, "get")}, "curl": {"curl", "-fsS", "-m", "60", "-o", "/dev/null", "-w", "%{time_total}"}}
+	all := map[string][]string{"Go": {filepath.Join(dir, "get")},
+		"curl": {"curl", "-fsS", "-m", "60", "-o", "/dev/null", "-w", "%{time_total}"}}
 	if python := "/usr/bin/python3"; exec.Command(python, "-V").Run() == nil {
 		all["Python"] = []string{python, "-I", "-c", pythonClient}
 	}
@@ -89,7 +90,8 @@ func (cn *cloudNetwork) logClientWaits(clients map[string][]string, what string)
 				if err != nil {
 					end = "gave up"
 				}
-				cn.t.Logf("%s: %-6s started %4.1f s after the loss, %s after %4.1f s", what, name, began.Sub(lost).Seconds(), end, took.Seconds())
+				cn.t.Logf("%s: %-6s started %4.1f s after the loss, %s after %4.1f s", what, name, began.Sub(lost).Seconds(), end,
+					took.Seconds())
 			})
 		}
 		<-tick.C

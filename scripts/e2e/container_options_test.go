@@ -66,7 +66,8 @@ func (c *volumeCluster) runScript(verb, script string) string {
 // interrupt starts a script in db with standard input open, and sends SIGINT once it has printed.
 func (c *volumeCluster) interrupt(verb, script string) {
 	c.t.Helper()
-	cmd := exec.CommandContext(stepContext(c.t, c.ctx, 2*volumeWait), filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket, verb, "-i", "db", "--", "/bin/sh", "-c", script)
+	cmd := exec.CommandContext(stepContext(c.t, c.ctx, 2*volumeWait), filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket, verb,
+		"-i", "db", "--", "/bin/sh", "-c", script)
 	_, err := cmd.StdinPipe()
 	c.must(err)
 	out, err := cmd.StdoutPipe()

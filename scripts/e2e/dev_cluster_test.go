@@ -56,8 +56,9 @@ func newClone(t *testing.T, engine string, nodes int) *devCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dev := &devCluster{t: t, rootDir: dir, workDir: dir, up: append(makeArgs, "up"), down: append(slices.Clone(makeArgs), "down"), stateDir: filepath.Join(dir, "run"),
-		env: append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+testcluster.ReserveNetwork())}
+	dev := &devCluster{t: t, rootDir: dir, workDir: dir, up: append(makeArgs, "up"), down: append(slices.Clone(makeArgs), "down"),
+		stateDir: filepath.Join(dir, "run"),
+		env:      append(os.Environ(), fmt.Sprintf("NODES=%d", nodes), "ENGINE="+engine, "NETWORK="+testcluster.ReserveNetwork())}
 	dev.registerCleanup()
 	return dev
 }
@@ -154,7 +155,8 @@ func TestUpAndDown(t *testing.T) {
 			}
 			dev.start()
 			if dev.pid(1) != first || dev.pid(nodes) == last {
-				t.Errorf("after the loss of the last node: n1 was %d, is %d; the last was %d, is %d", first, dev.pid(1), last, dev.pid(nodes))
+				t.Errorf("after the loss of the last node: n1 was %d, is %d; the last was %d, is %d", first, dev.pid(1), last,
+					dev.pid(nodes))
 			}
 			dev.stopAndCheck(engine)
 		})

@@ -59,7 +59,8 @@ func TestGRPCService(t *testing.T) {
 	var callers sync.WaitGroup
 	var calls atomic.Int64
 	for _, n := range c.Nodes {
-		conn, err := grpc.NewClient("passthrough:///"+strings.TrimSuffix(strings.TrimPrefix(n.URL("/"), "http://"), "/"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := grpc.NewClient("passthrough:///"+strings.TrimSuffix(strings.TrimPrefix(n.URL("/"), "http://"), "/"),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,7 +19,8 @@ func TestHealthCheckTypes(t *testing.T) {
 	}
 	c, ctx := startCluster(t, 2, "")
 	for name, health := range map[string]string{
-		"by-tcp": "{type: tcp}", "by-command": "{command: [/acts, --version]}", "unchecked": "{type: none}", "failing": `{command: [/acts, --help-me], start_timeout: 2s}`,
+		"by-tcp": "{type: tcp}", "by-command": "{command: [/acts, --version]}", "unchecked": "{type: none}",
+		"failing":    `{command: [/acts, --help-me], start_timeout: 2s}`,
 		"wrong-port": "{type: tcp, start_timeout: 2s}\ncontainer_port: 81", // Docker's proxy accepts connections even though the container does not
 	} {
 		applySpec(t, c, c.Nodes[0], name, siteSpec(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))

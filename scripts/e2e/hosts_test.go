@@ -82,7 +82,8 @@ func TestHostBasedRouting(t *testing.T) {
 	if _, err := c.Nodes[0].WaitHealthy(stepContext(t, ctx, 60*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
-	moved := []route{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"}, {"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", noService}}
+	moved := []route{{"shop.example", "/", "second/1"}, {"shop.example", "/api/v1/categories", "cart/1"},
+		{"www.shop.example", "/", "shop/1"}, {"a.shop.example", "/", noService}}
 	expectRoutes(c.Nodes, moved...)
 
 	// The rollback restores the old hosts, except the one that another service has taken.

@@ -50,7 +50,8 @@ func clusterWithOwnEngines(t *testing.T, n int, flags ...string) (*testcluster.C
 func startOwnEngine(t *testing.T, ctx context.Context, n *testcluster.Node) {
 	t.Helper()
 	net, i := 100+rand.IntN(100), rand.IntN(250)
-	e, err := testcluster.StartEngine(stepContext(t, ctx, 30*time.Second), filepath.Join(os.TempDir(), fmt.Sprintf("engine-%d-%d", net, i)), net, i)
+	e, err := testcluster.StartEngine(stepContext(t, ctx, 30*time.Second),
+		filepath.Join(os.TempDir(), fmt.Sprintf("engine-%d-%d", net, i)), net, i)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,8 @@ func installInto(t *testing.T, into string) {
 	if err := os.Symlink(binaries.Dir, filepath.Join(clone, "bin")); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "make", "-s", "-o", "bin/orchd", "-o", "bin/orchctl", "-o", "bin/acts", "install", "DESTDIR="+into, "PREFIX=/usr")
+	cmd := exec.CommandContext(t.Context(), "make", "-s", "-o", "bin/orchd", "-o", "bin/orchctl", "-o", "bin/acts", "install",
+		"DESTDIR="+into, "PREFIX=/usr")
 	cmd.Dir = clone
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -53,7 +54,8 @@ func TestInstalledDevUpAndDown(t *testing.T) {
 	}
 	installInto(t, root)
 	ctl := filepath.Join(root, "usr/bin/orchctl")
-	dev := &devCluster{t: t, rootDir: root, workDir: "/", up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
+	dev := &devCluster{t: t, rootDir: root, workDir: "/",
+		up: []string{ctl, "dev", "up", "--nodes", "2", "--network", testcluster.ReserveNetwork()}, down: []string{ctl, "dev", "down"},
 		env: append(os.Environ(), "XDG_STATE_HOME="+root), stateDir: filepath.Join(root, "orch-dev")}
 	dev.registerCleanup()
 	dev.start()
@@ -166,7 +168,8 @@ func TestInstalledByRPM(t *testing.T) {
 	if _, err := exec.LookPath("rpm"); err != nil || os.Getuid() != 0 {
 		t.Skip("needs root and rpm (apt-get install rpm)")
 	}
-	cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "testdata/rpm.sh", t.TempDir(), files[0])
+	cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh",
+		"testdata/rpm.sh", t.TempDir(), files[0])
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {

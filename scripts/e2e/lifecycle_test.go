@@ -70,7 +70,8 @@ func startSlowRequest(t *testing.T, n *testcluster.Node) func() error {
 	}
 	t.Cleanup(func() { conn.Close() })
 	body := `["slow"]`
-	fmt.Fprintf(conn, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", n.IP, len(body), body[:4])
+	fmt.Fprintf(conn, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+		n.IP, len(body), body[:4])
 	// A connection that the node has not accepted yet would be dropped when the listener closes.
 	err = testcluster.Poll(stepContext(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
 		text, err := scrapeMetrics(n)

@@ -67,7 +67,8 @@ func TestNodeRestartFailsNoRequest(t *testing.T) {
 		if err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 10*time.Millisecond, func() error { return n.Ready(ctx) }); err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("%s exited after %s and accepted requests after %s", n.ID, ended.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+		t.Logf("%s exited after %s and accepted requests after %s", n.ID, ended.Round(time.Millisecond),
+			time.Since(began).Round(time.Millisecond))
 	}
 	end()
 }

@@ -49,7 +49,8 @@ func startPOSTs(t *testing.T, ctx context.Context, c *testcluster.Cluster, nodes
 					response, _ := io.ReadAll(io.LimitReader(resp.Body, 1000))
 					resp.Body.Close()
 					if resp.StatusCode != http.StatusCreated {
-						err = fmt.Errorf("POST through %s: %s from %q: %s", n.ID, resp.Status, resp.Header.Get("X-Orch-Container"), response)
+						err = fmt.Errorf("POST through %s: %s from %q: %s", n.ID, resp.Status,
+							resp.Header.Get("X-Orch-Container"), response)
 					}
 				}
 				if err != nil {
@@ -216,7 +217,8 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	}
 	stopSome()
 	posts := stopPosts()
-	t.Logf("the leader %s was killed during the update; done after %s, %d GETs and %d POSTs", leader.ID, time.Since(began).Round(time.Millisecond), some.OK.Load(), posts)
+	t.Logf("the leader %s was killed during the update; done after %s, %d GETs and %d POSTs", leader.ID,
+		time.Since(began).Round(time.Millisecond), some.OK.Load(), posts)
 	for _, f := range some.Failures() {
 		t.Errorf("failed through %s: %s", f.Node, f.What)
 	}

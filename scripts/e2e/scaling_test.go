@@ -99,7 +99,8 @@ func TestAutoscalingFollowsRequestCount(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if len(s.Services) != 1 || s.Services[0].RequestsInWindow != 65 || s.Services[0].Desired != 4 || s.Services[0].Healthy+s.Services[0].Degraded != 4 {
+		if len(s.Services) != 1 || s.Services[0].RequestsInWindow != 65 || s.Services[0].Desired != 4 ||
+			s.Services[0].Healthy+s.Services[0].Degraded != 4 {
 			return fmt.Errorf("status %+v, want 65 requests and 4 containers", s)
 		}
 		return nil

@@ -412,7 +412,8 @@ func floodJoins(t *testing.T, ctx context.Context, n *testcluster.Node, from net
 			defer transport.CloseIdleConnections()
 			c := api.NewClient(n.IP+":7480", transport)
 			for i := 0; left.Add(-1) >= 0 && ctx.Err() == nil; i++ {
-				q := api.AdmitRequest{Node: fsm.Node{ID: "intruder"}, Secret: bytes.Repeat([]byte{byte(i)}, 16), Now: time.Now().UnixMilli(), Protocol: 1}
+				q := api.AdmitRequest{Node: fsm.Node{ID: "intruder"}, Secret: bytes.Repeat([]byte{byte(i)}, 16),
+					Now: time.Now().UnixMilli(), Protocol: 1}
 				_, err := c.Admit(ctx, q)
 				switch {
 				case errors.Is(err, api.ErrTooMany):

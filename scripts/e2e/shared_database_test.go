@@ -38,7 +38,8 @@ func TestPhotosAreSharedThroughPostgres(t *testing.T) {
 	if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 50*time.Millisecond, func() error { return os.Link(filepath.Join(db.Dir, name), filepath.Join(socket, name)) }); err != nil {
 		t.Fatal(err)
 	}
-	yaml := strings.Replace(statelessSpec(3, 3), "env: {ACTS_DATA: /tmp}", "env: {ACTS_DATA: /tmp, ACTS_PHOTOS: database}\nsecret_env: {ACTS_DATABASE: '"+db.DSN("/database")+"'}\nvolumes: [{name: database, target: /database, if_lost: begin}]", 1)
+	yaml := strings.Replace(statelessSpec(3, 3), "env: {ACTS_DATA: /tmp}",
+		"env: {ACTS_DATA: /tmp, ACTS_PHOTOS: database}\nsecret_env: {ACTS_DATABASE: '"+db.DSN("/database")+"'}\nvolumes: [{name: database, target: /database, if_lost: begin}]", 1)
 	applySpec(t, c, c.Nodes[0], "acts", yaml)
 
 	photo := bytes.Repeat([]byte("a good deed "), 100_000)

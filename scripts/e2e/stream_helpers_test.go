@@ -58,7 +58,8 @@ type echoSession struct {
 
 func startEchoSession(t *testing.T, ctx context.Context, c *testcluster.Cluster, n *testcluster.Node) *echoSession {
 	t.Helper()
-	conn, _, err := websocket.Dial(ctx, n.URL("/stream/socket"), &websocket.DialOptions{HTTPClient: &http.Client{Transport: c.HTTP.Transport}})
+	conn, _, err := websocket.Dial(ctx, n.URL("/stream/socket"),
+		&websocket.DialOptions{HTTPClient: &http.Client{Transport: c.HTTP.Transport}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -124,7 +124,8 @@ func (m *moveScenario) outage(phase movePhase, victim *testcluster.Node, fault f
 		owner = m.target
 	}
 	m.awaitVolume("store", "settles on "+owner.ID, func(v testcluster.Volume) bool {
-		return v.Node == owner.ID && v.Move.To == "" && (owner == m.target || v.Failure.Reason != "") && (owner != victim || v.Status == "node_down")
+		return v.Node == owner.ID && v.Move.To == "" && (owner == m.target || v.Failure.Reason != "") &&
+			(owner != victim || v.Status == "node_down")
 	})
 	if owner != victim {
 		m.awaitHealthy("store", 1, owner)
@@ -201,7 +202,8 @@ func (m *moveScenario) shrinkTargetDisk() (grow func()) {
 func (m *moveScenario) verify(owner *testcluster.Node) {
 	m.t.Helper()
 	for _, m.via = range m.Nodes {
-		m.awaitVolume("store", "is ready on "+owner.ID, func(v testcluster.Volume) bool { return v.Status == "ready" && v.Node == owner.ID })
+		m.awaitVolume("store", "is ready on "+owner.ID,
+			func(v testcluster.Volume) bool { return v.Status == "ready" && v.Node == owner.ID })
 	}
 	m.awaitHealthy("store", 1, owner)
 	m.verifyWrites("on " + owner.ID)

@@ -65,7 +65,8 @@ func (c *volumeCluster) logState() {
 
 // notesSpec returns a spec of testdata/notes with the host name NAME.test and extra lines.
 func notesSpec(name string, lines ...string) string {
-	return fmt.Sprintf("name: %s\nimage: IMAGE\ncontainer_port: 8000\nhosts: [%[1]s.test]\n%s\n%s\n", name, fastRollout, strings.Join(lines, "\n"))
+	return fmt.Sprintf("name: %s\nimage: IMAGE\ncontainer_port: 8000\nhosts: [%[1]s.test]\n%s\n%s\n", name, fastRollout,
+		strings.Join(lines, "\n"))
 }
 
 func (c *volumeCluster) must(err error) {
@@ -218,7 +219,8 @@ func (c *volumeCluster) dockerFilter(service string) []string {
 func (c *volumeCluster) watchOneContainer(service string) (check func() int) {
 	c.t.Helper()
 	since := strconv.FormatInt(time.Now().Unix(), 10)
-	args := []string{"events", "--since", since, "--filter", "event=start", "--filter", "event=die", "--format", "{{.Action}} {{.Actor.ID}}"}
+	args := []string{"events", "--since", since, "--filter", "event=start", "--filter", "event=die", "--format",
+		"{{.Action}} {{.Actor.ID}}"}
 	cmd := exec.CommandContext(c.ctx, "docker", append(args, c.dockerFilter(service)...)...)
 	events, err := cmd.StdoutPipe()
 	c.must(err)

@@ -62,7 +62,8 @@ func (c Config) Validate() error {
 	}
 	for _, a := range c.Addrs {
 		u, err := url.Parse(a)
-		check(err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && strings.Trim(u.Path, "/") == "", "addr", a, "expected http://HOST or http://HOST:PORT")
+		check(err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && strings.Trim(u.Path, "/") == "", "addr", a,
+			"expected http://HOST or http://HOST:PORT")
 	}
 	check(c.Rate > 0 && c.Rate <= maxRate, "rate", c.Rate, fmt.Sprintf("expected more than 0 and at most %d visits per second", maxRate))
 	check(c.Burst >= 1 && c.Burst <= 100, "burst", c.Burst, "expected 1 (no bursts) to 100")
@@ -73,7 +74,8 @@ func (c Config) Validate() error {
 	check(c.Concurrency >= 1 && c.Concurrency <= maxConcurrency, "people", c.Concurrency, fmt.Sprintf("expected 1 to %d", maxConcurrency))
 	check(c.Users >= 1 && c.Users <= 1000, "users", c.Users, "expected 1 to 1000")
 	check(c.Categories >= 1 && c.Categories <= 1000, "categories", c.Categories, "expected 1 to 1000")
-	check(int64(c.Users+c.Categories) < c.Requests, "requests", c.Requests, fmt.Sprintf("expected more than the %d needed to create the users and categories", c.Users+c.Categories))
+	check(int64(c.Users+c.Categories) < c.Requests, "requests", c.Requests,
+		fmt.Sprintf("expected more than the %d needed to create the users and categories", c.Users+c.Categories))
 	check(c.Skew > 1 && c.Skew <= 5, "skew", c.Skew, "expected more than 1 (even) and at most 5 (nearly all in one category)")
 	check(c.PhotoSize >= 1<<10 && c.PhotoSize <= 8<<20, "photo", c.PhotoSize, "expected 1024 to 8388608 bytes")
 	return errors.Join(errs...)

@@ -45,7 +45,8 @@ func generateLoad(ctx context.Context, c Config, data *dataset, v *visitor, out 
 		}
 		return err
 	}
-	fmt.Fprintf(out, "visiting %d categories for %s, at most %d requests; created names have the prefix %s\n", c.Categories, c.For, c.Requests, data.prefix)
+	fmt.Fprintf(out, "visiting %d categories for %s, at most %d requests; created names have the prefix %s\n", c.Categories, c.For,
+		c.Requests, data.prefix)
 	return runVisits(runCtx, c, data, v)
 }
 

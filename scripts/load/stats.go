@@ -56,7 +56,8 @@ func (r *requestStats) count() int64  { r.mu.Lock(); defer r.mu.Unlock(); return
 func (r *requestStats) print(out io.Writer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	fmt.Fprintf(out, "%d requests, %d failed, p50 %s, p99 %s, longest %s\n", r.total, r.failures, r.latency.quantile(0.50), r.latency.quantile(0.99), r.latency.longest.Round(time.Millisecond))
+	fmt.Fprintf(out, "%d requests, %d failed, p50 %s, p99 %s, longest %s\n", r.total, r.failures, r.latency.quantile(0.50),
+		r.latency.quantile(0.99), r.latency.longest.Round(time.Millisecond))
 	for _, k := range slices.Sorted(maps.Keys(r.responses)) {
 		fmt.Fprintf(out, "  %-16s %d\n", k, r.responses[k])
 	}

@@ -37,8 +37,9 @@ type visitor struct {
 
 func newVisitor(c Config, now time.Time) *visitor {
 	v := &visitor{c: c, stats: &requestStats{}, http: &http.Client{
-		Timeout:   30 * time.Second,
-		Transport: &http.Transport{MaxIdleConns: maxConcurrency, MaxIdleConnsPerHost: maxConcurrency, IdleConnTimeout: 30 * time.Second, DisableCompression: true},
+		Timeout: 30 * time.Second,
+		Transport: &http.Transport{MaxIdleConns: maxConcurrency, MaxIdleConnsPerHost: maxConcurrency, IdleConnTimeout: 30 * time.Second,
+			DisableCompression: true},
 	}}
 	v.remaining.Store(c.Requests)
 	v.actIDs.Store(now.UnixMilli() * 1000) // above the IDs that the web page uses

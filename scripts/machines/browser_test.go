@@ -39,7 +39,9 @@ func (s *scenario) openBrowser(via *machines.Machine) (measure func()) {
 		os.WriteFile(wrapper, fmt.Appendf(nil, "#!/bin/sh\nexec unshare --mount sh -c 'mount --bind %s/hosts /etc/hosts && exec \"$0\" \"$@\"' %s \"$@\"\n", dir, binary), 0o755),
 	))
 	browser := func() context.Context {
-		ctx, end := chromedp.NewExecAllocator(s.ctx, append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(wrapper), chromedp.NoSandbox, chromedp.UserDataDir(s.t.TempDir()))...)
+		ctx, end := chromedp.NewExecAllocator(s.ctx,
+			append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(wrapper), chromedp.NoSandbox,
+				chromedp.UserDataDir(s.t.TempDir()))...)
 		s.t.Cleanup(end)
 		ctx, end = chromedp.NewContext(ctx)
 		s.t.Cleanup(func() {

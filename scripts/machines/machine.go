@@ -181,7 +181,8 @@ func (l *Lab) WaitForService(ctx context.Context) error {
 	}
 	for _, ip := range targets {
 		if err := testcluster.Poll(ctx, 500*time.Millisecond, func() error {
-			_, err := testcluster.Docker(ctx, "exec", l.Client, "curl", "-fsS", "-m", "5", "-o", "/dev/null", "--connect-to", "::"+ip+":", "http://"+Domain+"/")
+			_, err := testcluster.Docker(ctx, "exec", l.Client, "curl", "-fsS", "-m", "5", "-o", "/dev/null", "--connect-to", "::"+ip+":",
+				"http://"+Domain+"/")
 			return err
 		}); err != nil {
 			return err

@@ -101,7 +101,8 @@ next:
 		}
 		// Another process may take the subnet concurrently. Docker has no error type for that, so
 		// match the text.
-		_, err = testcluster.Docker(ctx, "network", "create", "--internal", "--subnet", l.net.String(), "--label", labLabel+"="+l.Name, l.Name)
+		_, err = testcluster.Docker(ctx, "network", "create", "--internal", "--subnet", l.net.String(), "--label",
+			labLabel+"="+l.Name, l.Name)
 		if err == nil || !strings.Contains(err.Error(), "overlap") {
 			return err
 		}

@@ -34,7 +34,8 @@ func loadProvider(path string) (*provider, error) {
 
 var attributeTypes = map[string]tftypes.Type{
 	"string": tftypes.String, "number": tftypes.Number, "bool": tftypes.Bool,
-	"list": tftypes.List{ElementType: tftypes.String}, "set": tftypes.Set{ElementType: tftypes.String}, "map": tftypes.Map{ElementType: tftypes.String},
+	"list": tftypes.List{ElementType: tftypes.String}, "set": tftypes.Set{ElementType: tftypes.String},
+	"map": tftypes.Map{ElementType: tftypes.String},
 }
 
 func schemaBlock(parts map[string]any) *tfprotov5.SchemaBlock {

@@ -58,7 +58,8 @@ func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses f
 	public, private := FreeAddr(t), FreeAddr(t)
 	cert, key := Certificate(t, dir, "127.0.0.2") // the address that FreeAddr uses
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
-		"listenAddress": public, "managementListenAddress": private, "certificate": cert, "privateKey": key, "httpPort": port, "tlsPort": 1, "keyAlgorithm": "ecdsa",
+		"listenAddress": public, "managementListenAddress": private, "certificate": cert, "privateKey": key, "httpPort": port, "tlsPort": 1,
+		"keyAlgorithm":                   "ecdsa",
 		"externalAccountBindingRequired": len(hmacKeys) > 0, "externalAccountMACKeys": hmacKeys,
 		"retryAfter": map[string]int{"authz": 1, "order": 1},
 		"profiles":   map[string]any{"default": map[string]any{"description": "", "validityPeriod": int(lifetime.Seconds())}},
@@ -95,7 +96,8 @@ func Certificate(t testing.TB, dir string, hosts ...string) (cert, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "self-signed"}, NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true}
+	c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "self-signed"},
+		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {
 			c.IPAddresses = append(c.IPAddresses, ip)

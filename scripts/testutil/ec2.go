@@ -173,7 +173,8 @@ func (e *EC2) associateAddress(w http.ResponseWriter, r *http.Request) {
 		return
 	case e.addresses[which].private != "" && e.addresses[which].private != private && r.Form.Get("AllowReassociation") == "false",
 		slices.ContainsFunc(e.addresses, func(a elasticIP) bool { return a.id != id && a.private == private }):
-		writeEC2Error(w, http.StatusBadRequest, "Resource.AlreadyAssociated", "resource "+id+" is already associated with associate-id eipassoc-"+id)
+		writeEC2Error(w, http.StatusBadRequest, "Resource.AlreadyAssociated",
+			"resource "+id+" is already associated with associate-id eipassoc-"+id)
 		return
 	}
 	e.addresses[which].private = private

@@ -51,7 +51,8 @@ func NewPostgres(t testing.TB) *Postgres {
 		}
 	}
 	p := &Postgres{Bin: filepath.Dir(found[len(found)-1]), Dir: dir, ProcAttr: procAttr}
-	initdb := exec.Command(filepath.Join(p.Bin, "initdb"), "-D", filepath.Join(dir, "data"), "-U", "acts", "-A", "trust", "-E", "UTF8", "--no-sync")
+	initdb := exec.Command(filepath.Join(p.Bin, "initdb"), "-D", filepath.Join(dir, "data"), "-U", "acts", "-A", "trust", "-E",
+		"UTF8", "--no-sync")
 	initdb.Dir, initdb.SysProcAttr = dir, procAttr
 	if out, err := initdb.CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
@@ -68,7 +69,8 @@ func NewPostgres(t testing.TB) *Postgres {
 // Start starts the server on its existing data.
 func (p *Postgres) Start(t testing.TB) {
 	t.Helper()
-	p.Cmd = exec.Command(filepath.Join(p.Bin, "postgres"), "-D", filepath.Join(p.Dir, "data"), "-k", p.Dir, "-c", "listen_addresses=", "-c", "max_connections=150")
+	p.Cmd = exec.Command(filepath.Join(p.Bin, "postgres"), "-D", filepath.Join(p.Dir, "data"), "-k", p.Dir, "-c", "listen_addresses=", "-c",
+		"max_connections=150")
 	p.Cmd.Dir, p.Cmd.SysProcAttr = p.Dir, p.ProcAttr
 	var err error
 	if p.Wait, err = Start(p.Cmd); err != nil {

@@ -54,8 +54,10 @@ func S3(t *testing.T) (url, dir string) {
 		}
 	}
 	addr := FreeAddr(t)
-	cmd := exec.Command(filepath.Join(bin, "versitygw"), "--quiet", "--port", addr, "--region", "us-east-1", "posix", "--sidecar", filepath.Join(root, "meta"), filepath.Join(root, "data"))
-	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+Credentials["AWS_ACCESS_KEY_ID"], "ROOT_SECRET_KEY="+Credentials["AWS_SECRET_ACCESS_KEY"])
+	cmd := exec.Command(filepath.Join(bin, "versitygw"), "--quiet", "--port", addr, "--region", "us-east-1", "posix", "--sidecar",
+		filepath.Join(root, "meta"), filepath.Join(root, "data"))
+	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+Credentials["AWS_ACCESS_KEY_ID"],
+		"ROOT_SECRET_KEY="+Credentials["AWS_SECRET_ACCESS_KEY"])
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	wait, err := Start(cmd)

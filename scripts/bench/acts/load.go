@@ -67,7 +67,8 @@ func jpegBase64(w, h int) string {
 // postAct posts one act. The photo is streamed rather than copied, so callers can share it.
 func (s *actsServer) postAct(ctx context.Context, c *http.Client, id int64, category, photo string) error {
 	prefix := fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"01-01-2020:00-00-00","caption":"a good deed","categoryName":%q,"imgB64":"`, id, category)
-	return s.post(ctx, c, "/api/v1/acts", int64(len(prefix)+len(photo)+2), io.MultiReader(strings.NewReader(prefix), strings.NewReader(photo), strings.NewReader(`"}`)))
+	return s.post(ctx, c, "/api/v1/acts", int64(len(prefix)+len(photo)+2),
+		io.MultiReader(strings.NewReader(prefix), strings.NewReader(photo), strings.NewReader(`"}`)))
 }
 
 func (s *actsServer) post(ctx context.Context, c *http.Client, path string, n int64, body io.Reader) error {

@@ -43,7 +43,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if o.duration < time.Second || o.duration > time.Minute || o.largeCategorySize < 100 || o.largeCategorySize > 1_000_000 || o.floodUploads < 0 || o.floodUploads > 1000 {
+	if o.duration < time.Second || o.duration > time.Minute || o.largeCategorySize < 100 || o.largeCategorySize > 1_000_000 ||
+		o.floodUploads < 0 || o.floodUploads > 1000 {
 		return errors.New("-span, -big or -flood is out of range; see -help")
 	}
 	dir, err := os.MkdirTemp("", "bench-acts-")
@@ -107,7 +108,8 @@ func measureDatabase(ctx context.Context, o options, out io.Writer, name, dir st
 		return err
 	}
 	used := s.cpuTime() - before
-	fmt.Fprintf(out, "  %-44s %10.0f %16.0f\n", "300 KiB photo upload, 16 concurrent", float64(done)/took.Seconds(), float64(done)/used.Seconds())
+	fmt.Fprintf(out, "  %-44s %10.0f %16.0f\n", "300 KiB photo upload, 16 concurrent", float64(done)/took.Seconds(),
+		float64(done)/used.Seconds())
 	if o.floodUploads == 0 {
 		return nil
 	}
@@ -115,6 +117,7 @@ func measureDatabase(ctx context.Context, o options, out io.Writer, name, dir st
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "  %d concurrent 10 MiB uploads: %d stored in %s, peak RSS %s\n", o.floodUploads, stored, took.Round(time.Second), s.peakRSS())
+	fmt.Fprintf(out, "  %d concurrent 10 MiB uploads: %d stored in %s, peak RSS %s\n", o.floodUploads, stored,
+		took.Round(time.Second), s.peakRSS())
 	return nil
 }

@@ -149,7 +149,8 @@ func startPostgres(ctx context.Context, dir string) (*postgresServer, error) {
 			return nil, err
 		}
 	}
-	initdb := exec.CommandContext(ctx, filepath.Join(bin, "initdb"), "-D", filepath.Join(dir, "data"), "-U", "acts", "-A", "trust", "-E", "UTF8")
+	initdb := exec.CommandContext(ctx, filepath.Join(bin, "initdb"), "-D", filepath.Join(dir, "data"), "-U", "acts", "-A",
+		"trust", "-E", "UTF8")
 	initdb.Dir, initdb.SysProcAttr = dir, procAttr
 	if output, err := initdb.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("initdb: %w\n%s", err, output)

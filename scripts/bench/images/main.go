@@ -131,7 +131,8 @@ func (b *benchmark) measure(dir string) error {
 	if err != nil {
 		return err
 	}
-	b.printLine("200 MB from one node to the other two: %.1f s; two concurrent 'docker save | docker load': %.1f s; ratio %.2f", pushSeconds, dockerSeconds, pushSeconds/dockerSeconds)
+	b.printLine("200 MB from one node to the other two: %.1f s; two concurrent 'docker save | docker load': %.1f s; ratio %.2f",
+		pushSeconds, dockerSeconds, pushSeconds/dockerSeconds)
 
 	save, err := timeSeconds(func() error {
 		return exec.CommandContext(b.ctx, "docker", "save", "-o", filepath.Join(dir, "saved"), b.imageName(2)).Run()
@@ -147,7 +148,8 @@ func (b *benchmark) measure(dir string) error {
 	stop()
 	slices.Sort(*pushLatency)
 	slices.Sort(*dockerLatency)
-	b.printLine("p99 latency on port 80: %.1f ms during the pushes; %.1f ms during 'docker save | docker load'; %.1f ms when idle", p99(*pushLatency), p99(*dockerLatency), p99(idleLatency))
+	b.printLine("p99 latency on port 80: %.1f ms during the pushes; %.1f ms during 'docker save | docker load'; %.1f ms when idle",
+		p99(*pushLatency), p99(*dockerLatency), p99(idleLatency))
 	for _, n := range b.c.Nodes {
 		b.printLine("peak memory of orchd on %s: %s", n.ID, peakRSS(n.Pid()))
 	}

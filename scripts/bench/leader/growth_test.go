@@ -20,7 +20,8 @@ const fewRows = 100
 // The test counts executed statements instead of time, so the speed of the machine does not matter.
 func TestPassesGrowAtMostNLogN(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "bench-leader")
-	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader", "-o", binary, ".")
+	build := exec.Command("go", "build", "-cover", "-covermode=atomic", "-coverpkg=orch/fsm,orch/agent/control,orch/scripts/bench/leader",
+		"-o", binary, ".")
 	build.Env = testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
@@ -34,7 +35,8 @@ func TestPassesGrowAtMostNLogN(t *testing.T) {
 		if before[pass] == 0 {
 			t.Errorf("%s: nothing was counted", pass)
 		} else if grown := float64(n) / float64(before[pass]); grown > limit {
-			t.Errorf("%s: %d statements with %d rows, %d with %d: %.1f times as many; n log n is %.1f", pass, before[pass], fewRows, n, maxRows, grown, limit)
+			t.Errorf("%s: %d statements with %d rows, %d with %d: %.1f times as many; n log n is %.1f", pass, before[pass], fewRows, n,
+				maxRows, grown, limit)
 		}
 	}
 }

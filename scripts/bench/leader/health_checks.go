@@ -50,7 +50,8 @@ type fakeContainers struct {
 
 func startContainers(n int) (*fakeContainers, error) {
 	c := &fakeContainers{}
-	c.server = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { c.checks.Add(1) })}
+	c.server = &http.Server{ReadHeaderTimeout: time.Minute,
+		Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { c.checks.Add(1) })}
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -96,7 +97,8 @@ func (c *fakeContainers) measureHealthChecks(ctx context.Context, nodes, rows in
 	checks, cpu = float64(c.checks.Load()-before), cpuTime()-used
 	for _, row := range l.View().Containers {
 		if !row.Status || row.Generation != 1 {
-			return 0, 0, fmt.Errorf("%s/%d became unhealthy: %s: the machine is too busy for this benchmark", row.Service, row.Number, row.Reason)
+			return 0, 0, fmt.Errorf("%s/%d became unhealthy: %s: the machine is too busy for this benchmark", row.Service,
+				row.Number, row.Reason)
 		}
 	}
 	return checks, cpu, nil

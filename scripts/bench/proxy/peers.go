@@ -46,7 +46,8 @@ func orchWithProcs(procs string) peerProxy {
 
 // baselinePeer returns the proxy of another build of this benchmark.
 func baselinePeer(binary string) peerProxy {
-	return peerProxy{name: "before", binary: binary, args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, "0", false) }}
+	return peerProxy{name: "before", binary: binary,
+		args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, "0", false) }}
 }
 
 func peerNames() (out []string) {

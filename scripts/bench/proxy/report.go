@@ -15,7 +15,8 @@ func printReport(out io.Writer, l workload, peers []*childProcess, results map[s
 		memory = "RSS added"
 	}
 	fmt.Fprintf(out, "\n%s: %s, medians of %d\n", l.name, l.description, len(results[peers[0].name]))
-	fmt.Fprintf(out, "  %-8s %9s %6s  %9s %9s %6s  %8s %6s  %8s %7s\n", "", "req/s", "ratio", "p50", "p99", "ratio", "CPU µs", "ratio", memory, "failed")
+	fmt.Fprintf(out, "  %-8s %9s %6s  %9s %9s %6s  %8s %6s  %8s %7s\n", "", "req/s", "ratio", "p50", "p99", "ratio", "CPU µs", "ratio",
+		memory, "failed")
 	base, compare := results["haproxy"]
 	for _, p := range peers {
 		rs := results[p.name]
@@ -25,7 +26,8 @@ func printReport(out io.Writer, l workload, peers []*childProcess, results map[s
 			failed += r.failed
 		}
 		fmt.Fprintf(out, "  %-8s %9.0f %6s  %9v %9v %6s  %8.1f %6s  %8.1f %7d\n", p.name,
-			medianOf(rs, measurement.rate), rate, time.Duration(medianOf(rs, measurement.medianLatency)).Round(time.Microsecond), time.Duration(medianOf(rs, measurement.tailLatency)).Round(time.Microsecond), tail,
+			medianOf(rs, measurement.rate), rate, time.Duration(medianOf(rs, measurement.medianLatency)).Round(time.Microsecond),
+			time.Duration(medianOf(rs, measurement.tailLatency)).Round(time.Microsecond), tail,
 			medianOf(rs, measurement.cpuPerRequest), cpu, medianOf(rs, measurement.memory), failed)
 	}
 }

@@ -29,13 +29,15 @@ type workload struct {
 var workloads = []workload{
 	{name: "small", description: "64 keep-alive connections, 44-byte responses", conns: 64, path: "/"},
 	{name: "conns", description: "1,000 keep-alive connections, 44-byte responses", conns: 1000, path: "/"},
-	{name: "newconn", description: "64 concurrent requests, each on a new connection", conns: 64, path: "/", args: []string{"-H", "Connection: close"}},
+	{name: "newconn", description: "64 concurrent requests, each on a new connection", conns: 64, path: "/",
+		args: []string{"-H", "Connection: close"}},
 	{name: "64k", description: "64 connections, 64 KiB responses", conns: 64, path: "/64k"},
 	{name: "8m", description: "8 connections, 8 MiB responses", conns: 8, threads: 2, path: "/8m"},
 	{name: "upload", description: "16 connections, 1 MiB request bodies", conns: 16, path: "/upload",
 		script: "wrk.method = \"POST\"\nwrk.body = string.rep(\"x\", 1048576)\n"},
 	{name: "idle", description: "64 busy connections plus 10,000 idle ones", conns: 64, path: "/", backgroundRole: "parked"},
-	{name: "slow", description: "64 busy connections plus 1,000 that send one header byte every 500 ms", conns: 64, path: "/", backgroundRole: "slow"},
+	{name: "slow", description: "64 busy connections plus 1,000 that send one header byte every 500 ms", conns: 64, path: "/",
+		backgroundRole: "slow"},
 }
 
 func workloadNames() (out []string) {
@@ -97,7 +99,8 @@ func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess
 }
 
 func (b *benchmark) runWrk(ctx context.Context, l workload, p *childProcess, duration time.Duration) (string, error) {
-	args := []string{"-t" + strconv.Itoa(max(l.threads, 1)), "-c" + strconv.Itoa(l.conns), "-d" + strconv.Itoa(int(duration.Milliseconds())) + "ms", "--latency", "--timeout", "10s"}
+	args := []string{"-t" + strconv.Itoa(max(l.threads, 1)), "-c" + strconv.Itoa(l.conns),
+		"-d" + strconv.Itoa(int(duration.Milliseconds())) + "ms", "--latency", "--timeout", "10s"}
 	if duration.Milliseconds()%1000 == 0 || duration >= time.Second {
 		args[2] = "-d" + strconv.Itoa(int(duration.Seconds())) + "s"
 	} else {

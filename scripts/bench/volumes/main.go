@@ -190,7 +190,8 @@ func (b *benchmark) measureMemory(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		fmt.Printf("  %-30s %.3f s; peak memory: source %d MiB, target %d MiB\n", step, r.took.Seconds(), r.source.PeakKiB>>10, r.target.PeakKiB>>10)
+		fmt.Printf("  %-30s %.3f s; peak memory: source %d MiB, target %d MiB\n", step, r.took.Seconds(), r.source.PeakKiB>>10,
+			r.target.PeakKiB>>10)
 	}
 	return nil
 }

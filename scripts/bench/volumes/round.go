@@ -122,7 +122,8 @@ func runSide(ctx context.Context) error {
 	if request.StateDir == "" {
 		stats, err = copier.Send(ctx, tls.Server(conn, config), request.Dir)
 	} else {
-		stats, err = copier.Receive(ctx, tls.Client(conn, config), request.Dir, volumecopy.ReceiveOptions{StateDir: request.StateDir, Final: request.Final})
+		stats, err = copier.Receive(ctx, tls.Client(conn, config), request.Dir,
+			volumecopy.ReceiveOptions{StateDir: request.StateDir, Final: request.Final})
 	}
 	if err != nil {
 		return err

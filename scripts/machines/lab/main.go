@@ -61,7 +61,8 @@ func up(ctx context.Context, deb string, stdout io.Writer) error {
 		err = l.WaitForService(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%w\n%s\nThe machines are still running; run 'make lab-down' to remove them", err, l.Machines[0].Log(context.WithoutCancel(ctx)))
+		return fmt.Errorf("%w\n%s\nThe machines are still running; run 'make lab-down' to remove them", err,
+			l.Machines[0].Log(context.WithoutCancel(ctx)))
 	}
 	first, last := l.Machines[0], l.Machines[len(l.Machines)-1]
 	fmt.Fprintf(stdout, `
