@@ -85,18 +85,18 @@ func (s *Store) removeImage(ctx context.Context, name, reason string) (untagged,
 // removal to the cluster.
 func (s *Store) freeDiskSpace(ctx context.Context, v *fsm.State, names []string, lowDisk string) {
 	wanted := v.WantedImages()
-	var former []fsm.Revision
+	var oldRevisions []fsm.Revision
 	for _, sv := range v.Services {
 		for _, r := range sv.Revisions {
 			i, kept := v.Image(r.ImageKey())
 			if kept && !slices.Contains(wanted, i.Key) && slices.Contains(names, s.localName(i.Key)) {
-				former = append(former, r)
+				oldRevisions = append(oldRevisions, r)
 			}
 		}
 	}
-	slices.SortStableFunc(former, func(a, b fsm.Revision) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(oldRevisions, func(a, b fsm.Revision) int { return cmp.Compare(a.At, b.At) })
 	tried := map[string]bool{}
-	for _, r := range former {
+	for _, r := range oldRevisions {
 		key := r.ImageKey()
 		if tried[key] {
 			continue

@@ -166,14 +166,14 @@ func (entry *cacheEntry) finish(config []byte, err error) {
 func (entry *cacheEntry) wait(ctx context.Context, ready func() bool) error {
 	for {
 		entry.mu.Lock()
-		done, err, ended, changed := ready(), entry.err, entry.finished, entry.changed
+		done, err, finished, changed := ready(), entry.err, entry.finished, entry.changed
 		entry.mu.Unlock()
 		switch {
 		case done:
 			return nil
 		case err != nil:
 			return err
-		case ended:
+		case finished:
 			return errors.New("a layer is missing")
 		}
 		select {

@@ -37,8 +37,8 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 	if s.cfg.Programs {
 		return s.engine.Image(ctx, image.Name)
 	}
-	kept := s.localName(image.Key)
-	names := []string{kept}
+	localName := s.localName(image.Key)
+	names := []string{localName}
 	if isRegistryDigest(image.Key) {
 		names = append(names, s.registry.Pinned(image.Name, image.Key))
 	} else {
@@ -60,8 +60,8 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 			continue
 		}
 		// The containerd store deletes an image when the next build takes its only tag.
-		if name != kept && (isRegistryDigest(image.Key) || s.usesContainerdStore()) {
-			err = s.engine.Tag(ctx, found.ID, kept)
+		if name != localName && (isRegistryDigest(image.Key) || s.usesContainerdStore()) {
+			err = s.engine.Tag(ctx, found.ID, localName)
 		}
 		return found, err
 	}
@@ -90,8 +90,8 @@ func (s *Store) ensureImage(ctx context.Context, image fsm.KeptImage, report fun
 	start := time.Now()
 	from, err := s.fetchImage(ctx, image, report)
 	if errors.Is(err, errPlatformMismatch) { // fall back to an image of the same name that was built on this node
-		if own, oerr := s.engine.Image(ctx, image.Name); oerr == nil && own.ID != "" {
-			return own, "", nil
+		if localBuild, oerr := s.engine.Image(ctx, image.Name); oerr == nil && localBuild.ID != "" {
+			return localBuild, "", nil
 		}
 	}
 	if err != nil {
@@ -169,8 +169,8 @@ func (s *Store) fetchFromPeer(ctx context.Context, node string, image fsm.KeptIm
 	if err != nil {
 		return err
 	}
-	if own, err := s.engine.Platform(ctx); err != nil || !platformMatches(remote.Platform, own) {
-		return errors.Join(err, fmt.Errorf("%w: the image is built for %s, but node %s is %s: build it for both platforms and push it to a registry", errPlatformMismatch, remote.Platform, s.cfg.Node, own))
+	if localPlatform, err := s.engine.Platform(ctx); err != nil || !platformMatches(remote.Platform, localPlatform) {
+		return errors.Join(err, fmt.Errorf("%w: the image is built for %s, but node %s is %s: build it for both platforms and push it to a registry", errPlatformMismatch, remote.Platform, s.cfg.Node, localPlatform))
 	}
 	have, err := s.engine.Stack(ctx, remote.Layers)
 	if err != nil {

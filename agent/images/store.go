@@ -230,13 +230,13 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 		if !t.busy {
 			next = min(next, max(t.nextAttempt.Sub(now), 0))
 		}
-		r, in := t.nextReport(image.On(s.cfg.Node), now)
-		if in == 0 {
+		r, delay := t.nextReport(image.On(s.cfg.Node), now)
+		if delay == 0 {
 			t.lastReport = now
 			r.Node, r.Key = s.cfg.Node, key
 			reports = append(reports, r)
 		}
-		next = min(next, max(in, progressInterval))
+		next = min(next, max(delay, progressInterval))
 	}
 	s.mu.Unlock()
 	for _, r := range reports {
@@ -354,7 +354,7 @@ func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) 
 
 // ID returns the ID of a revision's image in this node's engine, waiting while the image is being
 // fetched. If the image cannot be fetched, why holds the reason.
-func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, why string, err error) {
+func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err error) {
 	for {
 		image, kept := s.views.View().Image(r.ImageKey())
 		if !kept {
@@ -364,7 +364,7 @@ func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, why string, err err
 		t := s.ensureTask(image)
 		id, changed := t.id, t.changed
 		if t.failed {
-			why = t.status
+			reason = t.status
 		}
 		s.mu.Unlock()
 		switch {
@@ -373,8 +373,8 @@ func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, why string, err err
 				return id, "", err
 			}
 			s.markRemoved(t, id)
-		case why != "":
-			return "", why, nil
+		case reason != "":
+			return "", reason, nil
 		}
 		select {
 		case <-ctx.Done():

@@ -129,7 +129,7 @@ func (f *fakeBackend) Fetch(_ context.Context, node, key string, skip int) (io.R
 
 // withRunningStore calls f in a synctest bubble with a running Store for node n1. The cluster also
 // has node n2 and the given service.
-func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t *testing.T, c *fakeCluster, s *Store)) {
+func withRunningStore(t *testing.T, backend *fakeBackend, put fsm.PutService, f func(t *testing.T, c *fakeCluster, s *Store)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := &fakeCluster{Store: fsm.NewStore()}
@@ -144,16 +144,16 @@ func withRunningStore(t *testing.T, m *fakeBackend, put fsm.PutService, f func(t
 		}
 		put.Spec = fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults()
 		must(put)
-		if m.images == nil {
-			m.images = map[string]LocalImage{}
+		if backend.images == nil {
+			backend.images = map[string]LocalImage{}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		s := New(Config{Node: "n1", Dir: dir, Life: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, Room: m.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)}, c, c, m, m, m)
-		ended := make(chan error)
-		go func() { ended <- s.Run(t.Context()) }() // returns when the node stops
+		s := New(Config{Node: "n1", Dir: dir, Life: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, Room: backend.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)}, c, c, backend, backend, backend)
+		done := make(chan error)
+		go func() { done <- s.Run(t.Context()) }() // returns when the node stops
 		f(t, c, s)
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
@@ -178,8 +178,8 @@ func TestImageIsPulledOnceForAllWaiters(t *testing.T) {
 		var waiting sync.WaitGroup
 		for range 10 {
 			waiting.Go(func() {
-				if id, why, err := s.ID(t.Context(), sv.Newest()); id != "pulled" || why != "" || err != nil {
-					t.Errorf("ID = %q, %q, %v; want the pulled image", id, why, err)
+				if id, reason, err := s.ID(t.Context(), sv.Newest()); id != "pulled" || reason != "" || err != nil {
+					t.Errorf("ID = %q, %q, %v; want the pulled image", id, reason, err)
 				}
 			})
 		}
@@ -208,9 +208,9 @@ func TestImageIsFetchedFromPeerWithoutRegistry(t *testing.T) {
 		withRunningStore(t, m, put, func(t *testing.T, c *fakeCluster, s *Store) {
 			sv, _ := c.View().Service("shop")
 			time.Sleep(time.Minute)
-			id, why, err := s.ID(t.Context(), sv.Newest())
-			if id != "" || why == "" || err != nil || !c.recordedCopy(key).Failed {
-				t.Errorf("%s: no node has it: ID = %q, %q, %v, state = %+v; want a failure", key, id, why, err, c.recordedCopy(key))
+			id, reason, err := s.ID(t.Context(), sv.Newest())
+			if id != "" || reason == "" || err != nil || !c.recordedCopy(key).Failed {
+				t.Errorf("%s: no node has it: ID = %q, %q, %v, state = %+v; want a failure", key, id, reason, err, c.recordedCopy(key))
 			}
 			if _, err := c.Propose(t.Context(), fsm.HaveImage{Node: "n2", Key: key, Has: true}); err != nil {
 				t.Fatal(err)
@@ -237,8 +237,8 @@ func TestLocalBuildIsUsedOnPlatformMismatch(t *testing.T) {
 		m.addImage("shop:7", LocalImage{ID: "own", Fingerprint: "1:own"})
 		time.Sleep(2 * maxRetryDelay)
 		sv, _ := c.View().Service("shop")
-		if id, why, err := s.ID(t.Context(), sv.Newest()); id != "own" || why != "" || err != nil || !c.recordedCopy(fingerprintKey).Has {
-			t.Errorf("ID = %q, %q, %v, state = %+v; want the local build", id, why, err, c.recordedCopy(fingerprintKey))
+		if id, reason, err := s.ID(t.Context(), sv.Newest()); id != "own" || reason != "" || err != nil || !c.recordedCopy(fingerprintKey).Has {
+			t.Errorf("ID = %q, %q, %v, state = %+v; want the local build", id, reason, err, c.recordedCopy(fingerprintKey))
 		}
 	})
 }
@@ -290,8 +290,8 @@ func TestExternallyRemovedImageIsFetchedAgain(t *testing.T) {
 		m.down, m.images = false, map[string]LocalImage{}
 		m.mu.Unlock()
 		sv, _ := c.View().Service("shop")
-		if id, why, err := s.ID(t.Context(), sv.Newest()); id != "pulled" || why != "" || err != nil || m.pulls != 2 {
-			t.Errorf("ID = %q, %q, %v after %d pulls; want the image after 2", id, why, err, m.pulls)
+		if id, reason, err := s.ID(t.Context(), sv.Newest()); id != "pulled" || reason != "" || err != nil || m.pulls != 2 {
+			t.Errorf("ID = %q, %q, %v after %d pulls; want the image after 2", id, reason, err, m.pulls)
 		}
 	})
 }

@@ -74,37 +74,37 @@ type UploadPlan struct {
 
 // PrepareUpload returns the parts of an image that must be uploaded. It calls machine to query the
 // other nodes.
-func (s *Store) PrepareUpload(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (w UploadPlan, err error) {
+func (s *Store) PrepareUpload(ctx context.Context, o Offer, queryNode func(ctx context.Context, node string) (Machine, error)) (plan UploadPlan, err error) {
 	if err := o.validate(); err != nil {
-		return w, err
+		return plan, err
 	}
-	common, err := s.commonLayers(ctx, o, machine)
+	common, err := s.commonLayers(ctx, o, queryNode)
 	if err != nil {
-		return w, err
+		return plan, err
 	}
 	if found, err := s.findLocal(ctx, fsm.KeptImage{Key: o.Key, Name: o.Name}); err != nil || found.ID != "" {
 		return UploadPlan{Has: err == nil}, err
 	}
 	entry, _, err := s.cache.acquire(o.Key, o.Size, o.Layers[common:])
 	if err != nil {
-		return w, err
+		return plan, err
 	}
 	defer entry.release()
-	w.Layers = map[string]int64{}
+	plan.Layers = map[string]int64{}
 	for _, l := range o.Layers[common:] {
 		if entry.hasLayer(l) {
 			continue
 		}
-		w.Layers[l] = 0
+		plan.Layers[l] = 0
 		if info, err := os.Stat(entry.partialPath(l)); err == nil {
-			w.Layers[l] = info.Size()
+			plan.Layers[l] = info.Size()
 		}
 	}
-	return w, nil
+	return plan, nil
 }
 
 // commonLayers returns how many of the image's lowest layers every live node has.
-func (s *Store) commonLayers(ctx context.Context, o Offer, machine func(ctx context.Context, node string) (Machine, error)) (int, error) {
+func (s *Store) commonLayers(ctx context.Context, o Offer, queryNode func(ctx context.Context, node string) (Machine, error)) (int, error) {
 	var nodes []string
 	for _, n := range s.views.View().Nodes {
 		if n.Status == fsm.NodeAlive || n.ID == s.cfg.Node {
@@ -118,7 +118,7 @@ func (s *Store) commonLayers(ctx context.Context, o Offer, machine func(ctx cont
 			if node == s.cfg.Node {
 				replies[i], errs[i] = s.Machine(ctx, o.Layers)
 			} else {
-				replies[i], errs[i] = machine(ctx, node)
+				replies[i], errs[i] = queryNode(ctx, node)
 			}
 		})
 	}

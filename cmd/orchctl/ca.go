@@ -92,14 +92,14 @@ func (b *bundle) storeRenewedCertificate(r api.Rotated) error {
 // certificate from that issuer. By then the new CA signs and every node trusts it, and the key of
 // an older CA may be compromised. If the context cannot be saved, the next connection tries again.
 func (b *bundle) dropOldCAs(creds *pki.Credentials, node *x509.Certificate) {
-	own := slices.IndexFunc(creds.CAs, func(ca *x509.Certificate) bool { return pki.Digest(ca) == creds.Issuer() })
-	if own < 1 || node.CheckSignatureFrom(creds.CAs[own]) != nil {
+	issuer := slices.IndexFunc(creds.CAs, func(ca *x509.Certificate) bool { return pki.Digest(ca) == creds.Issuer() })
+	if issuer < 1 || node.CheckSignatureFrom(creds.CAs[issuer]) != nil {
 		return
 	}
-	now, err := loadContext(b.context)
-	if err != nil || !bytes.Equal(now.Certificate, b.Certificate) {
+	stored, err := loadContext(b.context)
+	if err != nil || !bytes.Equal(stored.Certificate, b.Certificate) {
 		return // the context was replaced and has its own list of CAs
 	}
-	now.Authorities = pki.EncodeCerts(creds.CAs[own:]...)
-	now.store()
+	stored.Authorities = pki.EncodeCerts(creds.CAs[issuer:]...)
+	stored.store()
 }

@@ -37,12 +37,12 @@ func startRealNode(t *testing.T) (agent.Config, string) {
 	c.Registry, c.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
 	c = c.Complete()
 	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- agent.Run(ctx, c) }()
+	done := make(chan error, 1)
+	go func() { done <- agent.Run(ctx, c) }()
 	node := api.NewClient(c.Socket, nil)
 	t.Cleanup(func() {
 		stop()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 		node.Close()

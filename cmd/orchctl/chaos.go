@@ -191,23 +191,23 @@ type chaosResult struct {
 func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.ChaosRequest) (result chaosResult, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	first := o
-	first.Try = true
-	if result.ChaosTarget, err = waitForTarget(ctx, c, first, opts.within); err != nil { // wait for recovery from the previous fault
+	dryRun := o
+	dryRun.Try = true
+	if result.ChaosTarget, err = waitForTarget(ctx, c, dryRun, opts.within); err != nil { // wait for recovery from the previous fault
 		return result, err
 	}
-	v, err := startProber(ctx, c, result.ChaosTarget, opts.rate)
+	probes, err := startProber(ctx, c, result.ChaosTarget, opts.rate)
 	if err != nil {
 		return result, err
 	}
 	defer func() {
 		cancel()
-		v.stop()
+		probes.stop()
 	}()
 	if err := sleep(ctx, probeMargin); err != nil {
 		return result, err
 	}
-	w, err := newRecoveryWatcher(ctx, c, result.ChaosTarget, v.isServing)
+	w, err := newRecoveryWatcher(ctx, c, result.ChaosTarget, probes.isServing)
 	if err != nil {
 		return result, err
 	}
@@ -223,8 +223,8 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 		return result, err
 	}
 	result.Noticed, result.NewLeader, result.Healthy = w.secondsUntil(w.noticed), w.secondsUntil(w.elected), w.secondsUntil(w.healthy)
-	v.stop()
-	unexpected := v.summarize(&result, w)
+	probes.stop()
+	unexpected := probes.summarize(&result, w)
 	switch {
 	case w.healthy.IsZero():
 		result.Broken = fmt.Sprintf("not recovered within %s: see 'orchctl status'", opts.within)
@@ -237,9 +237,9 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 // waitForTarget repeats the dry run of a fault until the cluster can tolerate it, and returns its
 // target.
 func waitForTarget(ctx context.Context, c *api.Client, o api.ChaosRequest, within time.Duration) (t api.ChaosTarget, err error) {
-	end := time.Now().Add(within)
+	deadline := time.Now().Add(within)
 	for {
-		if t, err = c.Chaos(ctx, o); err == nil || ctx.Err() != nil || time.Now().After(end) {
+		if t, err = c.Chaos(ctx, o); err == nil || ctx.Err() != nil || time.Now().After(deadline) {
 			return t, err
 		}
 		if perr := sleep(ctx, probeMargin/4); perr != nil {
@@ -259,7 +259,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 func chaosTable(w io.Writer, results []chaosResult) {
-	after := func(s float64) string {
+	seconds := func(s float64) string {
 		if s == 0 {
 			return "-"
 		}
@@ -267,11 +267,11 @@ func chaosTable(w io.Writer, results []chaosResult) {
 	}
 	fmt.Fprintln(w, "FAULT\tHIT\tREQUESTS\tFAILED\tNOTICED\tNEW LEADER\tHEALTHY\tPROMISE")
 	for _, c := range results {
-		hit := c.Node
+		target := c.Node
 		if c.Service != "" {
-			hit = fmt.Sprintf("%s/%d on %s", c.Service, c.Number, c.Node)
+			target = fmt.Sprintf("%s/%d on %s", c.Service, c.Number, c.Node)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", c.Fault, hit, c.Requests, c.Failed, after(c.Noticed), after(c.NewLeader), after(c.Healthy), cmp.Or(c.Broken, "held"))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", c.Fault, target, c.Requests, c.Failed, seconds(c.Noticed), seconds(c.NewLeader), seconds(c.Healthy), cmp.Or(c.Broken, "held"))
 	}
 	for _, c := range results {
 		for _, cause := range slices.Sorted(maps.Keys(c.Causes)) {

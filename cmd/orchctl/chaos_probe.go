@@ -36,28 +36,28 @@ type probeResult struct {
 // startProber sends rate requests per second until stop is called. It fails unless every node
 // responds to an initial request.
 func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int) (*prober, error) {
-	probing, end := context.WithCancel(ctx)
-	v := &prober{cancel: end, clients: map[string]*http.Client{}}
+	probing, cancel := context.WithCancel(ctx)
+	p := &prober{cancel: cancel, clients: map[string]*http.Client{}}
 	if t.Path == "" || rate == 0 { // there is nothing to send requests to
-		return v, nil
+		return p, nil
 	}
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
-		end()
+		cancel()
 		return nil, err
 	}
 	for _, n := range nodes {
 		client := newProbeClient(n.ProxyAddr)
 		if cause := sendProbe(ctx, client, t); cause != "" {
-			v.stop()
+			p.stop()
 			return nil, fmt.Errorf("node %s is not reachable at %s from here, even before the fault: %s; run this command where clients can reach the node, or pass --rate 0", n.ID, n.ProxyAddr, cause)
 		}
-		v.clients[n.ID] = client
-		v.wg.Go(func() {
-			v.probeNode(ctx, probing, n.ID, client, t, time.Duration(len(nodes))*time.Second/time.Duration(rate))
+		p.clients[n.ID] = client
+		p.wg.Go(func() {
+			p.probeNode(ctx, probing, n.ID, client, t, time.Duration(len(nodes))*time.Second/time.Duration(rate))
 		})
 	}
-	return v, nil
+	return p, nil
 }
 
 // probeNode sends requests to one node at a fixed rate until probing is canceled. Requests do not

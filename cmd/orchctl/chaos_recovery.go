@@ -29,8 +29,8 @@ type recoveryWatcher struct {
 	healthy       time.Time
 }
 
-func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, served func(context.Context, string) bool) (*recoveryWatcher, error) {
-	w := &recoveryWatcher{c: c, target: t, isServing: served}
+func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, isServing func(context.Context, string) bool) (*recoveryWatcher, error) {
+	w := &recoveryWatcher{c: c, target: t, isServing: isServing}
 	r, err := c.Report(ctx)
 	if err != nil {
 		return nil, err
@@ -109,16 +109,16 @@ func (w *recoveryWatcher) checkLeader(ctx context.Context) (recovered bool, err 
 	if err != nil {
 		return false, err
 	}
-	back := slices.ContainsFunc(s.Nodes, func(n api.NodeInfo) bool {
+	rejoined := slices.ContainsFunc(s.Nodes, func(n api.NodeInfo) bool {
 		return n.ID == w.target.Node && n.Status == fsm.NodeAlive && n.Level > 0
 	})
-	return back && !slices.ContainsFunc(statusProblems(s), w.isNewProblem) && w.isServing(ctx, w.target.Node), nil
+	return rejoined && !slices.ContainsFunc(statusProblems(s), w.isNewProblem) && w.isServing(ctx, w.target.Node), nil
 }
 
 // isNewProblem reports whether a problem appeared after the fault was injected.
-func (w *recoveryWatcher) isNewProblem(fault string) bool {
-	what, _, _ := strings.Cut(fault, ":")
-	return !slices.ContainsFunc(w.knownProblems, func(f string) bool { return strings.HasPrefix(f, what+":") })
+func (w *recoveryWatcher) isNewProblem(problem string) bool {
+	subject, _, _ := strings.Cut(problem, ":")
+	return !slices.ContainsFunc(w.knownProblems, func(f string) bool { return strings.HasPrefix(f, subject+":") })
 }
 
 // checkContainer records when the target container stops getting requests. The cluster has

@@ -31,7 +31,7 @@ func TestChaosCountsOnlyUnexpectedFailures(t *testing.T) {
 	start := time.Now()
 	at := func(s int) time.Time { return start.Add(time.Duration(s) * time.Second) }
 	w := &recoveryWatcher{start: start, noticed: at(2), healthy: at(5)}
-	v := &prober{results: []probeResult{
+	p := &prober{results: []probeResult{
 		{"n1", at(1), "connection refused"},
 		{"n1", at(4), "connection refused"},
 		{"n1", at(6), "connection refused"},
@@ -43,7 +43,7 @@ func TestChaosCountsOnlyUnexpectedFailures(t *testing.T) {
 		api.ContainerCrashed: 2, // those after the first two seconds
 	} {
 		result := chaosResult{ChaosTarget: api.ChaosTarget{Fault: fault, Node: "n1"}}
-		if got := v.summarize(&result, w); got != want || result.Requests != 5 || result.Failed != 4 || result.Causes["by n1: connection refused"] != 3 {
+		if got := p.summarize(&result, w); got != want || result.Requests != 5 || result.Failed != 4 || result.Causes["by n1: connection refused"] != 3 {
 			t.Errorf("%s: %d unexpected failures, want %d: %+v", fault, got, want, result)
 		}
 	}

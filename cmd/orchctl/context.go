@@ -39,8 +39,8 @@ type bundle struct {
 
 const bundleVersion = 1
 
-// maxBundle is the maximum size of a bundle file, in bytes. A typical bundle has about 4,000.
-const maxBundle = 1 << 20
+// maxBundleSize is the maximum size of a bundle file, in bytes. A typical bundle has about 4,000.
+const maxBundleSize = 1 << 20
 
 func readBundle(b []byte) (*bundle, error) {
 	var out bundle
@@ -113,8 +113,8 @@ func loadContext(name string) (*bundle, error) {
 	return out, nil
 }
 
-// save stores the bundle as a context and makes it the current one.
-func (b *bundle) save() error {
+// saveAsCurrent stores the bundle as a context and makes it the current one.
+func (b *bundle) saveAsCurrent() error {
 	if err := b.store(); err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (a *app) loginCommand() *cobra.Command {
 		Long:    "Log in to a cluster with a bundle from 'orchctl grant'. Pass - to read the bundle from stdin.",
 		Example: "  orchctl login bob.bundle\n  ssh node1 orchctl grant bob --role read --out - | orchctl login -",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			content, err := readSecret(args[0], cmd.InOrStdin(), maxBundle)
+			content, err := readSecret(args[0], cmd.InOrStdin(), maxBundleSize)
 			if err != nil {
 				return err
 			}
@@ -165,7 +165,7 @@ func (a *app) loginCommand() *cobra.Command {
 			if _, err := b.client(b.Addrs[0]); err != nil {
 				return err
 			}
-			if err := b.save(); err != nil {
+			if err := b.saveAsCurrent(); err != nil {
 				return fmt.Errorf("store the context: %w", err)
 			}
 			return a.printResult(map[string]string{"context": name, "cluster_id": b.ClusterID}, "Logged in to cluster %s as %s with role %s, valid until %s.\nThe current context is now %s. The bundle has been stored, so delete the file.",
@@ -211,7 +211,7 @@ func (a *app) contextCommand() *cobra.Command {
 			if err := os.Remove(filepath.Join(dir, args[0]+".json")); err != nil {
 				return err
 			}
-			if now, err := currentContext(); err == nil && now == args[0] {
+			if current, err := currentContext(); err == nil && current == args[0] {
 				if err := os.Remove(filepath.Join(dir, currentFile)); err != nil {
 					return err
 				}
@@ -316,7 +316,7 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 	cmd.Flags().StringVar(&out, "out", "", "File to write, or - for stdout (default NAME.bundle)")
 	cmd.Flags().DurationVar(&ttl, "ttl", 90*24*time.Hour, "How long the grant is valid (at most 8784h)")
 	cmd.MarkFlagRequired("role")
-	cmd.RegisterFlagCompletionFunc("role", roleNames)
+	cmd.RegisterFlagCompletionFunc("role", completeRoles)
 	return cmd
 }
 

@@ -11,16 +11,16 @@ func (a *app) devCommand() *cobra.Command {
 	var dir string
 	var opts devOptions
 	// with locates the development cluster and calls f with it.
-	with := func(f func(*devCluster) error) error {
+	withCluster := func(f func(*devCluster) error) error {
 		exe, err := os.Executable()
 		if err != nil {
 			return err
 		}
-		k, err := findDevLayout(exe, dir)
+		layout, err := findDevLayout(exe, dir)
 		if err != nil {
 			return err
 		}
-		return f(&devCluster{app: a, devLayout: k})
+		return f(&devCluster{app: a, devLayout: layout})
 	}
 	up := &cobra.Command{
 		Use: "up", Short: "Start a local cluster with the sample application", Args: cobra.NoArgs,
@@ -32,7 +32,7 @@ their data, so you can run this command again after a reboot or after killing a 
 Neither root nor Docker is required.`,
 		Example: "  orchctl dev up\n  orchctl dev up --nodes 5 --engine process",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(func(d *devCluster) error {
+			return withCluster(func(d *devCluster) error {
 				err := d.up(cmd, opts)
 				if cmd.Context().Err() != nil {
 					return fmt.Errorf("interrupted: run '%s' to continue, or '%s' to clean up", d.upCommand, d.downCommand)
@@ -49,7 +49,7 @@ Neither root nor Docker is required.`,
 	down := &cobra.Command{
 		Use: "down", Short: "Stop the local cluster and delete all its data", Args: cobra.NoArgs, Example: "  orchctl dev down",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return with(func(d *devCluster) error { return d.down(cmd.Context()) })
+			return withCluster(func(d *devCluster) error { return d.down(cmd.Context()) })
 		},
 	}
 	cmd := &cobra.Command{Use: "dev", Short: "Run a local development cluster", Example: "  orchctl dev up\n  orchctl dev down"}

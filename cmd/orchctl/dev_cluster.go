@@ -106,7 +106,7 @@ func (d *devCluster) lockDir() (*os.File, error) {
 		d.engine = ""
 		return f, nil
 	}
-	d.network, d.port = cmp.Or(d.readSetting(networkFile), devNetwork), d.readSetting(portFile)
+	d.network, d.port = cmp.Or(d.readSetting(networkFile), defaultDevNetwork), d.readSetting(portFile)
 	d.findProcesses()
 	return f, nil
 }

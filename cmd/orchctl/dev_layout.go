@@ -25,40 +25,40 @@ type devLayout struct {
 func findDevLayout(exe, dir string) (devLayout, error) {
 	bin := filepath.Dir(exe)
 	top := filepath.Dir(bin)
-	k := devLayout{orchd: filepath.Join(bin, "orchd"), acts: filepath.Join(bin, "acts"), spec: filepath.Join(top, "deploy", "acts.yaml"), dir: filepath.Join(top, "run"), ctl: exe}
+	layout := devLayout{orchd: filepath.Join(bin, "orchd"), acts: filepath.Join(bin, "acts"), spec: filepath.Join(top, "deploy", "acts.yaml"), dir: filepath.Join(top, "run"), ctl: exe}
 	clone := true
-	if _, err := os.Stat(k.spec); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(layout.spec); errors.Is(err, fs.ErrNotExist) {
 		clone = false
-		k.build = filepath.Join(top, "lib", "orch", "acts")
-		k.acts, k.spec = filepath.Join(k.build, "bin", "acts"), filepath.Join(k.build, "acts.yaml")
-		if k.dir, err = devDir(); err != nil && dir == "" {
-			return k, err
+		layout.build = filepath.Join(top, "lib", "orch", "acts")
+		layout.acts, layout.spec = filepath.Join(layout.build, "bin", "acts"), filepath.Join(layout.build, "acts.yaml")
+		if layout.dir, err = devDir(); err != nil && dir == "" {
+			return layout, err
 		}
 	}
-	for _, path := range []string{k.orchd, k.acts, k.spec} {
+	for _, path := range []string{layout.orchd, layout.acts, layout.spec} {
 		if _, err := os.Stat(path); err != nil {
-			return k, fmt.Errorf("%w: orchctl needs this file; install all of orch from its package or with 'make install', or run 'make up' in a clone", err)
+			return layout, fmt.Errorf("%w: orchctl needs this file; install all of orch from its package or with 'make install', or run 'make up' in a clone", err)
 		}
 	}
-	here, err := os.Getwd()
+	cwd, err := os.Getwd()
 	if err != nil {
-		return k, err
+		return layout, err
 	}
-	atTop := clone && sameFile(here, top)
+	atTop := clone && sameFile(cwd, top)
 	if found, err := exec.LookPath("orchctl"); err == nil && sameFile(found, exe) {
-		k.ctl = "orchctl"
+		layout.ctl = "orchctl"
 	} else if atTop {
-		k.ctl = filepath.Join("bin", filepath.Base(exe))
+		layout.ctl = filepath.Join("bin", filepath.Base(exe))
 	}
-	k.upCommand, k.downCommand = k.ctl+" dev up", k.ctl+" dev down"
+	layout.upCommand, layout.downCommand = layout.ctl+" dev up", layout.ctl+" dev down"
 	switch {
 	case dir != "":
-		k.dir = dir
-		k.upCommand, k.downCommand = k.upCommand+" --dir "+dir, k.downCommand+" --dir "+dir
+		layout.dir = dir
+		layout.upCommand, layout.downCommand = layout.upCommand+" --dir "+dir, layout.downCommand+" --dir "+dir
 	case atTop:
-		k.dir, k.upCommand, k.downCommand = "run", "make up", "make down"
+		layout.dir, layout.upCommand, layout.downCommand = "run", "make up", "make down"
 	}
-	return k, nil
+	return layout, nil
 }
 
 // devDir returns the default directory of this user's development cluster for an installed orchctl.

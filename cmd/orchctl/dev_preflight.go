@@ -28,10 +28,10 @@ func (o devOptions) validate() error {
 	return nil
 }
 
-// devNetwork is the default address prefix. If it is in use, the following ones are tried.
+// defaultDevNetwork is the default address prefix. If it is in use, the following ones are tried.
 const (
-	devNetwork  = "127.0.0"
-	devNetworks = 10
+	defaultDevNetwork = "127.0.0"
+	maxDevNetworks    = 10
 )
 
 // checkCompatible rejects options that conflict with the existing cluster.
@@ -73,7 +73,7 @@ const processExitTimeout = 5 * time.Second
 
 func (d *devCluster) chooseNetwork() error {
 	var first error
-	for i := range devNetworks {
+	for i := range maxDevNetworks {
 		d.network = fmt.Sprintf("127.0.%d", i)
 		err := d.checkPortsFree()
 		if err == nil {
@@ -83,7 +83,7 @@ func (d *devCluster) chooseNetwork() error {
 			first = err
 		}
 	}
-	return fmt.Errorf("%w, and no network up to 127.0.%d is free: stop the processes that use the ports (see 'ss -ltnp'), or choose other addresses with --network", first, devNetworks-1)
+	return fmt.Errorf("%w, and no network up to 127.0.%d is free: stop the processes that use the ports (see 'ss -ltnp'), or choose other addresses with --network", first, maxDevNetworks-1)
 }
 
 // checkPortsFree checks the ports of the nodes that are not running: API, Raft, gossip, metrics,

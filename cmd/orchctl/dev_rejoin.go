@@ -20,13 +20,13 @@ func (d *devCluster) excludedNodes(ctx context.Context) (out []int, err error) {
 		}
 		err := d.waitForNode(ctx, n, fmt.Sprintf("node n%d cannot find its cluster", n), "exited", func() error {
 			return d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
-				behind := c.Ready(ctx)
-				if behind == nil {
+				readyErr := c.Ready(ctx)
+				if readyErr == nil {
 					return nil
 				}
 				s, err := c.Status(ctx)
 				if err != nil || !slices.ContainsFunc(s.Impaired, func(i api.Impairment) bool { return i.What == "excluded" }) {
-					return behind
+					return readyErr
 				}
 				out = append(out, n)
 				return nil

@@ -29,7 +29,7 @@ func (d *devCluster) url(n int) string {
 }
 
 // printSummary prints the running containers, the URLs and some commands to try.
-func (d *devCluster) printSummary(ctx context.Context, first int, took time.Duration) error {
+func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.Duration) error {
 	var rows []api.Row
 	err := d.withNode(ctx, first, func(ctx context.Context, c *api.Client) (err error) {
 		rows, err = c.PS(ctx)
@@ -50,7 +50,7 @@ func (d *devCluster) printSummary(ctx context.Context, first int, took time.Dura
 	if d.output == "json" {
 		return d.print(nodes, nil)
 	}
-	fmt.Fprintf(d.stdout, "Cluster is up: first responses after %.1f s.\n\n", took.Seconds())
+	fmt.Fprintf(d.stdout, "Cluster is up: first responses after %.1f s.\n\n", elapsed.Seconds())
 	if err := d.print(nil, func(w io.Writer) { psTable(w, rows) }); err != nil {
 		return err
 	}
@@ -70,12 +70,12 @@ func (d *devCluster) printSummary(ctx context.Context, first int, took time.Dura
 }
 
 // printSuggestion prints a command and its description, on two lines if the command is long.
-func (d *devCluster) printSuggestion(command, does string) {
+func (d *devCluster) printSuggestion(command, description string) {
 	const column = 60
 	if len(command) > column {
 		command += "\n  " + strings.Repeat(" ", column)
 	}
-	fmt.Fprintf(d.stdout, "  %-*s %s\n", column, command, does)
+	fmt.Fprintf(d.stdout, "  %-*s %s\n", column, command, description)
 }
 
 // isDefaultCluster reports whether orchctl connects to this cluster by default.

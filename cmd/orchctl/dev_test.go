@@ -124,7 +124,7 @@ func TestDevAvoidsAddressesInUse(t *testing.T) {
 		defer l.Close()
 	}
 	d := &devCluster{nodes: 2}
-	if err := d.chooseAddresses(t.Context(), devOptions{nodes: 3}); err != nil || d.network == devNetwork || d.nodes != 3 || d.port == "" {
+	if err := d.chooseAddresses(t.Context(), devOptions{nodes: 3}); err != nil || d.network == defaultDevNetwork || d.nodes != 3 || d.port == "" {
 		t.Errorf("nodes on %s, port %q: %v", d.network, d.port, err)
 	}
 	l, err := net.Listen("tcp", d.ip(2)+":7480")

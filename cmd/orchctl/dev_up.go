@@ -45,7 +45,7 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := d.awaitSharedVolumes(ctx, first); err != nil {
+	if err := d.waitForSharedVolumes(ctx, first); err != nil {
 		return err
 	}
 	err = d.deployActs(cmd, first, acts)

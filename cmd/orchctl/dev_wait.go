@@ -33,17 +33,17 @@ var errProcessExited = errors.New("the process exited")
 
 // waitForNode retries f until it succeeds, the timeout elapses or the node exits.
 func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exitMessage string, f func() error) error {
-	var end error
+	var exitErr error
 	err := retryFor(ctx, d.timeout, func() error {
 		err := f()
 		if err != nil && !d.isRunning(n) {
-			end = errProcessExited
+			exitErr = errProcessExited
 			return nil
 		}
 		return err
 	})
 	switch {
-	case end != nil:
+	case exitErr != nil:
 		d.printLogTail(n)
 		return fmt.Errorf("node n%d %s: see the reason above and the full log in %s; run '%s' to retry", n, exitMessage, d.logPath(n), d.upCommand)
 	case err != nil:
@@ -52,9 +52,9 @@ func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exi
 	return nil
 }
 
-// awaitSharedVolumes waits until the nodes have found out that they share their volume directory.
+// waitForSharedVolumes waits until the nodes have found out that they share their volume directory.
 // Before that, all containers of acts would be placed on one node.
-func (d *devCluster) awaitSharedVolumes(ctx context.Context, n int) error {
+func (d *devCluster) waitForSharedVolumes(ctx context.Context, n int) error {
 	return d.waitForNode(ctx, n, "the nodes have not detected their shared volume directory", "exited", func() error {
 		return d.withNode(ctx, n, func(ctx context.Context, c *api.Client) error {
 			s, err := c.Status(ctx)
@@ -129,10 +129,10 @@ func (d *devCluster) printDiagnostics(ctx context.Context, n int) {
 			return err
 		}
 		rows, err := c.PS(ctx)
-		to := &app{stdout: d.stderr}
-		to.print(nil, func(w io.Writer) { psTable(w, rows) })
-		for _, fault := range statusProblems(s) {
-			fmt.Fprintln(d.stderr, fault)
+		diagnostics := &app{stdout: d.stderr}
+		diagnostics.print(nil, func(w io.Writer) { psTable(w, rows) })
+		for _, problem := range statusProblems(s) {
+			fmt.Fprintln(d.stderr, problem)
 		}
 		return err
 	})

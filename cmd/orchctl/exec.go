@@ -114,7 +114,7 @@ func (i interruptibleInput) Read(b []byte) (int, error) {
 // both.
 func attachTerminal(ctx context.Context, o *api.ExecRequest, streams *api.ExecStreams) (restore func(), err error) {
 	fd := int(os.Stdin.Fd())
-	was, err := term.MakeRaw(fd)
+	oldState, err := term.MakeRaw(fd)
 	if err != nil {
 		return nil, fmt.Errorf("set the terminal to raw mode: %w", err)
 	}
@@ -146,6 +146,6 @@ func attachTerminal(ctx context.Context, o *api.ExecRequest, streams *api.ExecSt
 	return func() {
 		signal.Stop(changed)
 		cancel()
-		term.Restore(fd, was)
+		term.Restore(fd, oldState)
 	}, nil
 }

@@ -20,7 +20,7 @@ func TestHostsAreShown(t *testing.T) {
 	if out := mustRun(t, "status"); strings.Contains(out, "HOSTS") {
 		t.Errorf("status has an empty HOSTS column:\n%s", out)
 	}
-	shows := func(out string, texts ...string) {
+	wantShown := func(out string, texts ...string) {
 		t.Helper()
 		for _, w := range texts {
 			if !strings.Contains(strings.Join(strings.Fields(out), " "), w) {
@@ -31,11 +31,11 @@ func TestHostsAreShown(t *testing.T) {
 	writeTestFile(t, "sites.yaml", "name: acts\nimage: acts:1\nhosts: [Bücher.example., '*.bücher.example']\n")
 	writeTestFile(t, "blog.yaml", "name: blog\nimage: blog:1\n")
 	out := mustRun(t, "apply", "-f", "sites.yaml", "--yes")
-	shows(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep unchanged")
+	wantShown(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep unchanged")
 	mustRun(t, "apply", "-f", "blog.yaml")
-	shows(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
-	shows(mustRun(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 any host")
-	shows(mustRun(t, "events"), "revision 2: acts:1; serves xn--bcher-kva.example, *.xn--bcher-kva.example")
+	wantShown(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
+	wantShown(mustRun(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 any host")
+	wantShown(mustRun(t, "events"), "revision 2: acts:1; serves xn--bcher-kva.example, *.xn--bcher-kva.example")
 
 	writeTestFile(t, "second.yaml", "name: shop\nimage: shop:1\nhosts: [shop.example, BÜCHER.example]\n")
 	if _, err := runCLI(t, "apply", "-f", "second.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "xn--bcher-kva.example/ belongs to service acts; give shop its own routes or hosts") {
@@ -47,14 +47,14 @@ func TestHostsAreShown(t *testing.T) {
 	}
 	writeTestFile(t, "many.yaml", "name: acts\nimage: acts:1\nhosts: [a.example, b.example, c.example]\n")
 	mustRun(t, "apply", "-f", "many.yaml", "--yes")
-	shows(mustRun(t, "status"), "a.example and 2 more")
-	shows(mustRun(t, "history", "acts", "-o", "json"), `"key": "hosts"`)
+	wantShown(mustRun(t, "status"), "a.example and 2 more")
+	wantShown(mustRun(t, "history", "acts", "-o", "json"), `"key": "hosts"`)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
 	writeTestFile(t, "cache.yaml", "name: cache\nimage: cache:1\nprivate: true\n")
 	mustRun(t, "apply", "-f", "cache.yaml")
-	shows(mustRun(t, "status"), "cache 0 0 1-10 0 0 - ")
+	wantShown(mustRun(t, "status"), "cache 0 0 1-10 0 0 - ")
 }
 
 // A slow node is not mistaken for one that is down.

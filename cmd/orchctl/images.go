@@ -73,13 +73,13 @@ func (a *app) imagesPruneCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				what := "removed"
+				outcome := "removed"
 				if dry {
-					what = "would be removed"
+					outcome = "would be removed"
 				}
 				return a.print(list, func(w io.Writer) {
 					for _, i := range list {
-						fmt.Fprintf(w, "%s\t%s\n", i.Name, what)
+						fmt.Fprintf(w, "%s\t%s\n", i.Name, outcome)
 					}
 					if len(list) == 0 {
 						fmt.Fprintln(w, "no unused images")

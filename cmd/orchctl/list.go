@@ -159,15 +159,15 @@ func printEvent(w io.Writer, line []byte) error {
 	if err := json.Unmarshal(line, &e); err != nil {
 		return fmt.Errorf("event %q: %w", line, err)
 	}
-	what := e.Service
+	subject := e.Service
 	if e.Number > 0 {
-		what += "/" + strconv.Itoa(e.Number)
+		subject += "/" + strconv.Itoa(e.Number)
 	}
-	why := e.Reason
+	reason := e.Reason
 	if e.By != "" {
-		why = strings.TrimLeft(why+" (by "+e.By+")", " ")
+		reason = strings.TrimLeft(reason+" (by "+e.By+")", " ")
 	}
-	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), e.Kind, what, e.Node, why), " "))
+	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), e.Kind, subject, e.Node, reason), " "))
 	return err
 }
 

@@ -99,9 +99,9 @@ type logLine struct {
 // records none.
 func parseLogLine(s string) logLine {
 	from, text, ok := strings.Cut(s, " | ")
-	service, number, two := strings.Cut(from, "/")
+	service, number, hasNumber := strings.Cut(from, "/")
 	n, err := strconv.Atoi(number)
-	if !ok || !two || err != nil && number != "before" {
+	if !ok || !hasNumber || err != nil && number != "before" {
 		return logLine{Line: s} // a message from the node itself
 	}
 	l := logLine{Service: service, Number: n, Before: number == "before", Line: text}

@@ -25,7 +25,7 @@ func (f *clashFlags) register(cmd *cobra.Command) {
 
 // nameSpecs returns the specs of a file with their names in the cluster. If a name clashes and no
 // flag resolves it, it prompts if mayAsk is set, and stores the user's decision in choice.
-func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice *clashFlags, mayAsk bool) ([]fsm.Spec, error) {
+func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice *clashFlags, mayPrompt bool) ([]fsm.Spec, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 	defer cancel()
 	owners, err := readOwners(ctx, c)
@@ -35,10 +35,10 @@ func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice
 	named := resolveNames(file, owners, choice.adopt)
 	if len(named.clashes) > 0 && !choice.separate && !choice.adopt {
 		question := describeClashes(named, owners)
-		if !mayAsk || !stdinIsTerminal(cmd) {
+		if !mayPrompt || !stdinIsTerminal(cmd) {
 			return nil, fmt.Errorf("%snothing was done: choose with --separate or --adopt", question)
 		}
-		if *choice, err = a.askAboutClashes(cmd, question); err != nil {
+		if *choice, err = a.promptForClashChoice(cmd, question); err != nil {
 			return nil, err
 		}
 		named = resolveNames(file, owners, choice.adopt)
@@ -86,7 +86,7 @@ func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
 	return api.OwnersOf(&state), nil
 }
 
-func (a *app) askAboutClashes(cmd *cobra.Command, question string) (clashFlags, error) {
+func (a *app) promptForClashChoice(cmd *cobra.Command, question string) (clashFlags, error) {
 	fmt.Fprintf(a.stderr, "%sType separate or adopt; anything else cancels: ", question)
 	var answer string
 	_, err := fmt.Fscanln(cmd.InOrStdin(), &answer)
@@ -112,14 +112,14 @@ func (c nameClash) ownerText() string {
 func describeClashes(named namedSpecs, owners api.Owners) string {
 	var text strings.Builder
 	var separate []string
-	lookalikes := map[string]bool{}
+	separatedBefore := map[string]bool{}
 	text.WriteString("this file uses names that are taken:\n")
 	for _, c := range named.clashes {
-		fmt.Fprintf(&text, "  %s %s belongs to %s\n", c.kind, c.name, c.ownerText())
-		separate = append(separate, c.kind+" "+c.separate)
+		fmt.Fprintf(&text, "  %s %s belongs to %s\n", c.kind, c.nameInCluster, c.ownerText())
+		separate = append(separate, c.kind+" "+c.separatedName)
 		for project, names := range owners.Separated {
-			if namesOfKind(names, c.kind)[c.plain] != "" && project != c.project {
-				lookalikes[project] = true
+			if namesOfKind(names, c.kind)[c.nameInFile] != "" && project != c.project {
+				separatedBefore[project] = true
 			}
 		}
 	}
@@ -129,7 +129,7 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 		fmt.Fprintf(&text, "separate, for another application: create %s. Its containers keep using the names in the file\n", strings.Join(separate, ", "))
 	}
 	text.WriteString("adopt, for the same application under a new name: replace those services and use the data in those volumes\n")
-	for _, project := range slices.Sorted(maps.Keys(lookalikes)) {
+	for _, project := range slices.Sorted(maps.Keys(separatedBefore)) {
 		fmt.Fprintf(&text, "if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n", project)
 	}
 	return text.String()
@@ -140,17 +140,17 @@ func checkSeparable(named namedSpecs, owners api.Owners) error {
 	for _, c := range named.clashes {
 		switch {
 		case c.project == "":
-			return fmt.Errorf("service %s has no project to be named after: add 'project: NAME' to it, or rename it", c.plain)
+			return fmt.Errorf("service %s has no project to be named after: add 'project: NAME' to it, or rename it", c.nameInFile)
 		case owners.Level < fsm.VolumeLevel:
 			return fmt.Errorf("separating projects requires state level %d: run 'orchctl upgrade' to see what is missing and 'orchctl upgrade --finish' to raise the level, or rename %s %s in the file",
-				fsm.VolumeLevel, c.kind, c.plain)
+				fsm.VolumeLevel, c.kind, c.nameInFile)
 		}
 		// Volumes in native spec files keep their names, so two databases would share one
 		// directory.
 		for _, spec := range named.specs {
 			for _, v := range spec.Volumes {
-				if c.kind == kindService && spec.Name == c.separate && !spec.Source.Compose && slices.Contains(owners.Mounts[c.name], v.Name) {
-					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file", c.name, c.separate, v.Name)
+				if c.kind == kindService && spec.Name == c.separatedName && !spec.Source.Compose && slices.Contains(owners.Mounts[c.nameInCluster], v.Name) {
+					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file", c.nameInCluster, c.separatedName, v.Name)
 				}
 			}
 		}
@@ -166,22 +166,22 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 		}
 	}
 	for i, spec := range named.specs {
-		if plain := file.specs[i].Name; plain != spec.Name {
-			add("service %s of project %s is called %s in the cluster", plain, spec.Project, spec.Name)
+		if nameInFile := file.specs[i].Name; nameInFile != spec.Name {
+			add("service %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Name)
 		}
-		for _, plain := range slices.Sorted(maps.Keys(spec.Separated.Volumes)) {
-			add("volume %s of project %s is called %s in the cluster", plain, spec.Project, spec.Separated.Volumes[plain])
+		for _, nameInFile := range slices.Sorted(maps.Keys(spec.Separated.Volumes)) {
+			add("volume %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Separated.Volumes[nameInFile])
 		}
 	}
 	for _, c := range named.clashes {
 		if adopt {
-			add("adopting %s %s from %s", c.kind, c.name, c.ownerText())
+			add("adopting %s %s from %s", c.kind, c.nameInCluster, c.ownerText())
 			continue
 		}
 		for _, other := range slices.Sorted(maps.Keys(owners.Services)) {
 			inFile := slices.ContainsFunc(named.specs, func(s fsm.Spec) bool { return s.Name == other })
 			if c.kind == kindService && owners.Services[other] == c.project && !inFile {
-				add("service %s is not in this file: for it, %s means the other project's service until it is applied again", other, c.plain)
+				add("service %s is not in this file: for it, %s means the other project's service until it is applied again", other, c.nameInFile)
 			}
 		}
 	}

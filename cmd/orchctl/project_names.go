@@ -21,12 +21,12 @@ const (
 
 // nameClash is a name in a file that belongs to another project.
 type nameClash struct {
-	kind     string
-	plain    string   // in the file
-	name     string   // in the cluster; differs from plain if it was separated before
-	project  string   // of the file
-	owners   []string // "" stands for services without a project
-	separate string   // the name that separating gives it
+	kind          string
+	nameInFile    string   // in the file
+	nameInCluster string   // in the cluster; differs from plain if it was separated before
+	project       string   // of the file
+	owners        []string // "" stands for services without a project
+	separatedName string   // the name that separating gives it
 }
 
 // namedSpecs are the specs of a file with the names that they have in the cluster.
@@ -61,9 +61,9 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 		}
 	}
 	for _, spec := range file.specs {
-		plain := spec.Name
+		nameInFile := spec.Name
 		spec.Name = r.serviceName(spec)
-		spec.Volumes = slices.Concat(spec.Volumes, r.anonymousVolumes(plain, spec))
+		spec.Volumes = slices.Concat(spec.Volumes, r.anonymousVolumes(nameInFile, spec))
 		r.specs = append(r.specs, r.renameVolumes(spec))
 	}
 	for i, spec := range r.specs {
@@ -74,25 +74,25 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 
 func (r *nameResolver) serviceName(spec fsm.Spec) string {
 	separated := r.services[spec.Project]
-	plain, name := spec.Name, cmp.Or(separated[spec.Name], spec.Name)
+	nameInFile, name := spec.Name, cmp.Or(separated[spec.Name], spec.Name)
 	// The output of 'orchctl get' already has the cluster's names.
 	for _, key := range slices.Sorted(maps.Keys(spec.Separated.Services)) {
 		if spec.Separated.Services[key] == spec.Name {
-			plain, name = key, spec.Name
+			nameInFile, name = key, spec.Name
 		}
 	}
 	owners := r.ownersOf(kindService, name)
 	// A native spec file may add 'project:' to a service that had none.
-	joins := !spec.Source.Compose && slices.Equal(owners, []string{""})
-	reserved := spec.Source.Compose && name == plain && hasValue(separated, name)
-	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || joins) {
+	addsProject := !spec.Source.Compose && slices.Equal(owners, []string{""})
+	reserved := spec.Source.Compose && name == nameInFile && hasValue(separated, name)
+	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || addsProject) {
 		return name
 	}
-	settled := r.resolveClash(nameClash{kind: kindService, plain: plain, name: name, project: spec.Project, owners: owners})
-	if settled != name {
-		separated[plain] = settled
+	resolved := r.resolveClash(nameClash{kind: kindService, nameInFile: nameInFile, nameInCluster: name, project: spec.Project, owners: owners})
+	if resolved != name {
+		separated[nameInFile] = resolved
 	}
-	return settled
+	return resolved
 }
 
 // renameVolumes gives the project's own volumes in a spec their names in the cluster.
@@ -112,25 +112,25 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 	return spec
 }
 
-func (r *nameResolver) volumeName(plain, project string) string {
+func (r *nameResolver) volumeName(nameInFile, project string) string {
 	separated := r.owners.Separated[project].Volumes
-	name := cmp.Or(separated[plain], plain)
+	name := cmp.Or(separated[nameInFile], nameInFile)
 	owners := r.ownersOf(kindVolume, name)
-	reserved := name == plain && hasValue(separated, name) // for another volume of this project
+	reserved := name == nameInFile && hasValue(separated, name) // for another volume of this project
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, project)) {
 		return name
 	}
-	return r.resolveClash(nameClash{kind: kindVolume, plain: plain, name: name, project: project, owners: owners})
+	return r.resolveClash(nameClash{kind: kindVolume, nameInFile: nameInFile, nameInCluster: name, project: project, owners: owners})
 }
 
 // anonymousVolumes returns the anonymous volumes that a service keeps: those that it has, or all
 // if it is new. Below the volume level a new volume would hide what the image has at its path.
-func (r *nameResolver) anonymousVolumes(plain string, spec fsm.Spec) (kept []fsm.Volume) {
+func (r *nameResolver) anonymousVolumes(nameInFile string, spec fsm.Spec) (kept []fsm.Volume) {
 	_, deployed := r.owners.Services[spec.Name]
 	for _, a := range r.file.anonymous {
 		name := cmp.Or(r.owners.Separated[spec.Project].Volumes[a.Volume.Name], a.Volume.Name)
 		switch {
-		case a.Service != plain:
+		case a.Service != nameInFile:
 		case deployed && slices.Contains(r.owners.Mounts[spec.Name], name):
 			kept = append(kept, a.Volume)
 		case !deployed && r.owners.Level >= fsm.VolumeLevel:
@@ -173,16 +173,16 @@ func namesOfKind(s fsm.Separated, kind string) map[string]string {
 
 // resolveClash records a clash and returns the name to use.
 func (r *nameResolver) resolveClash(c nameClash) string {
-	for attempt := 0; c.separate == ""; attempt++ {
-		if name := separatedName(c.project, c.plain, attempt); !r.inFile[c.kind+name] && len(r.ownersOf(c.kind, name)) == 0 {
-			c.separate, r.inFile[c.kind+name] = name, true
+	for attempt := 0; c.separatedName == ""; attempt++ {
+		if name := separatedName(c.project, c.nameInFile, attempt); !r.inFile[c.kind+name] && len(r.ownersOf(c.kind, name)) == 0 {
+			c.separatedName, r.inFile[c.kind+name] = name, true
 		}
 	}
 	r.clashes = append(r.clashes, c)
 	if r.adopt {
-		return c.name
+		return c.nameInCluster
 	}
-	return c.separate
+	return c.separatedName
 }
 
 // maxNameLength is the maximum length of a service or volume name.
@@ -190,16 +190,16 @@ const maxNameLength = 31
 
 // separatedName returns PROJECT-NAME. If that is too long, and from the second attempt on, the name
 // is shortened and ends with a hash.
-func separatedName(project, plain string, attempt int) string {
+func separatedName(project, nameInFile string, attempt int) string {
 	prefix := strings.ReplaceAll(project, "_", "-")
 	if prefix == "" || prefix[0] < 'a' { // a name begins with a letter
 		prefix = "p" + prefix
 	}
-	if name := prefix + "-" + plain; len(name) <= maxNameLength && attempt == 0 {
+	if name := prefix + "-" + nameInFile; len(name) <= maxNameLength && attempt == 0 {
 		return name
 	}
-	hash := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%d", project, plain, attempt))
+	hash := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%d", project, nameInFile, attempt))
 	const readable = maxNameLength - len("-123456")
-	name := fmt.Sprintf("%.*s-%s", max(8, readable-len(plain)-1), prefix, plain)
+	name := fmt.Sprintf("%.*s-%s", max(8, readable-len(nameInFile)-1), prefix, nameInFile)
 	return fmt.Sprintf("%.*s-%.3x", readable, name, hash)
 }

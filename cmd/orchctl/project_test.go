@@ -195,7 +195,7 @@ func TestClashesInNativeSpecFiles(t *testing.T) {
 	wantServices(t, l, "blog/db:db-data blog/web tools/wikidb")
 }
 
-func TestSeparateNeedsTheLevel(t *testing.T) {
+func TestSeparateRequiresFinishedUpgrade(t *testing.T) {
 	l := withBlog(t, fsm.VolumeLevel-1)
 	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --yes", "service db belongs to project blog")
 	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --separate", "orchctl upgrade --finish")
@@ -212,7 +212,7 @@ func TestRoutesAreNotSeparated(t *testing.T) {
 	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --separate --yes", "route / belongs to service web")
 }
 
-func TestPruneDeletesFirstAndOnlyItsOwn(t *testing.T) {
+func TestPruneDeletesFirstAndOnlyWithinProject(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
 	mustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	writeTestFile(t, "shop.yaml", "name: shop\n"+strings.Replace(webAndDB, "  db:", "  pg:", 1))

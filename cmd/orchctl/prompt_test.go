@@ -30,9 +30,9 @@ func openPseudoTerminal(t *testing.T) *os.File {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { program.Close() })
-	was := os.Stdin
+	oldStdin := os.Stdin
 	os.Stdin = program
-	t.Cleanup(func() { os.Stdin = was })
+	t.Cleanup(func() { os.Stdin = oldStdin })
 	return user
 }
 

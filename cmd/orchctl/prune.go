@@ -34,12 +34,12 @@ func planDeletions(ctx context.Context, c *api.Client, project string, specs []f
 		if slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Name == name }) {
 			continue
 		}
-		had, err := c.Spec(ctx, name, 0)
+		spec, err := c.Spec(ctx, name, 0)
 		switch {
 		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
 		case err != nil:
 			return nil, fmt.Errorf("service %s: %w", name, err)
-		case had.Project == project:
+		case spec.Project == project:
 			out = append(out, applyResult{Plan: api.Plan{Service: name, Changes: []api.Change{}, Rows: []api.PlanRow{}, Base: 1}, Dropped: true})
 		}
 	}
@@ -54,8 +54,8 @@ func appendDeletions(ctx context.Context, timeout time.Duration, c *api.Client, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	gone, err := planDeletions(ctx, c, project, specs)
-	return append(plans, gone...), err
+	deletions, err := planDeletions(ctx, c, project, specs)
+	return append(plans, deletions...), err
 }
 
 // deletionsFirst returns the indexes of plans in the order in which they are carried out. Deletions

@@ -95,16 +95,16 @@ func (a *app) uploadImage(ctx context.Context, c *api.Client, name string) (push
 	defer d.Close()
 	o := api.ImageOffer{Name: name, Key: image.Fingerprint, Layers: image.Layers, Platform: image.Platform, Size: image.Size}
 	out := pushResult{Image: name, Key: o.Key}
-	for try := 1; ; try++ {
-		wants, err := c.OfferImage(ctx, o)
-		if err == nil && !wants.Has {
-			o.Config, err = a.sendLayers(ctx, c, d, image.ID, o, wants.Layers, &out.Sent)
+	for attempt := 1; ; attempt++ {
+		plan, err := c.OfferImage(ctx, o)
+		if err == nil && !plan.Has {
+			o.Config, err = a.sendLayers(ctx, c, d, image.ID, o, plan.Layers, &out.Sent)
 		}
 		if err == nil {
 			err = c.PushImage(ctx, o)
 		}
 		var apiErr *api.Error
-		if err == nil || errors.As(err, &apiErr) || ctx.Err() != nil || try == maxPushAttempts {
+		if err == nil || errors.As(err, &apiErr) || ctx.Err() != nil || attempt == maxPushAttempts {
 			return out, err
 		}
 		fmt.Fprintf(a.stderr, "%v; resuming the upload\n", err)
@@ -116,7 +116,7 @@ func (a *app) uploadImage(ctx context.Context, c *api.Client, name string) (push
 }
 
 // sendLayers exports the image and uploads the wanted layers, each from its resume offset.
-func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, id string, o api.ImageOffer, wants map[string]int64, sent *int64) ([]byte, error) {
+func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, id string, o api.ImageOffer, offsets map[string]int64, sent *int64) ([]byte, error) {
 	dir, err := os.MkdirTemp("", "orchctl-push-")
 	if err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 	done := 0
 	return images.Unpack(archive, dir, o.Layers, func(layer, file string, size int64) error {
 		defer os.Remove(file)
-		from, wanted := wants[layer]
+		from, wanted := offsets[layer]
 		if !wanted {
 			return nil
 		}
@@ -143,7 +143,7 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 			return err
 		}
 		done++
-		bar := &progressBar{to: a.stderr, show: isTerminal(a.stderr), what: fmt.Sprintf("layer %d of %d", done, len(wants)), done: from, total: size}
+		bar := &progressBar{out: a.stderr, show: isTerminal(a.stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from, total: size}
 		defer bar.clear()
 		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, bar)); err != nil {
 			return err
@@ -184,7 +184,7 @@ func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit
 			}
 		}
 		select {
-		case <-time.After(waitInterval / 5):
+		case <-time.After(rolloutPollInterval / 5):
 		case <-ctx.Done():
 			return 0, fmt.Errorf("the image did not reach every node within --wait %s; transfers continue in the background (see 'orchctl images'): %s", limit, strings.Join(missing, "; "))
 		}
@@ -193,25 +193,25 @@ func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit
 
 // progressBar shows the progress of a transfer on one terminal line.
 type progressBar struct {
-	to          io.Writer
+	out         io.Writer
 	show        bool
-	what        string
+	label       string
 	done, total int64
-	at          time.Time
+	lastDrawn   time.Time
 }
 
 func (p *progressBar) Write(b []byte) (int, error) {
 	p.done += int64(len(b))
-	if now := time.Now(); p.show && now.Sub(p.at) > waitInterval {
-		p.at = now
-		fmt.Fprintf(p.to, "\r%s: %s of %s   ", p.what, units.HumanSize(float64(p.done)), units.HumanSize(float64(p.total)))
+	if now := time.Now(); p.show && now.Sub(p.lastDrawn) > rolloutPollInterval {
+		p.lastDrawn = now
+		fmt.Fprintf(p.out, "\r%s: %s of %s   ", p.label, units.HumanSize(float64(p.done)), units.HumanSize(float64(p.total)))
 	}
 	return len(b), nil
 }
 
 func (p *progressBar) clear() {
-	if p.show && !p.at.IsZero() {
-		fmt.Fprint(p.to, "\r\033[K")
+	if p.show && !p.lastDrawn.IsZero() {
+		fmt.Fprint(p.out, "\r\033[K")
 	}
 }
 

@@ -57,11 +57,11 @@ func recoveryTable(w io.Writer, p api.Recovery) {
 	fmt.Fprintln(w, "NODE\tRAFT\tVOTER\tANSWERS\tHOLDS\tWOULD")
 	fmt.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tlead\n", p.Node, p.Holds.Term, p.Holds.Index)
 	for _, m := range p.Members {
-		holds, would := "?", "be excluded, losing any changes that only it has"
+		position, action := "?", "be excluded, losing any changes that only it has"
 		if m.Answers {
-			holds, would = fmt.Sprintf("term %d, index %d", m.Holds.Term, m.Holds.Index), "set its log aside and follow"
+			position, action = fmt.Sprintf("term %d, index %d", m.Holds.Term, m.Holds.Index), "set its log aside and follow"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s\n", m.ID, m.Addr, m.Voter, m.Answers, holds, would)
+		fmt.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s\n", m.ID, m.Addr, m.Voter, m.Answers, position, action)
 	}
 	fmt.Fprintln(w, "\nChanges that only the excluded nodes acknowledged will be lost. If you can restart one of\nthose nodes, do that instead.")
 }

@@ -42,27 +42,27 @@ of the original cluster.`,
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				var now bytes.Buffer
-				if err := c.Archive(ctx, false, &now); err != nil {
+				var archive bytes.Buffer
+				if err := c.Archive(ctx, false, &archive); err != nil {
 					return err
 				}
-				_, here, err := backup.Read(&now)
+				_, current, err := backup.Read(&archive)
 				if err != nil {
 					return err
 				}
-				if v, err = decryptSecrets(v, here.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
+				if v, err = decryptSecrets(v, current.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
 				v = withEffectiveScale(v)
-				plan, err := restorePlan(ctx, c, v, here)
+				plan, err := restorePlan(ctx, c, v, current)
 				if err != nil {
 					return err
 				}
-				volumes := planVolumeRestore(v, here, abandon)
-				if err := a.printRestorePlan(m, here.ClusterID, plan, volumes); err != nil {
+				volumes := planVolumeRestore(v, current, abandon)
+				if err := a.printRestorePlan(m, current.ClusterID, plan, volumes); err != nil {
 					return err
 				}
-				a.warnOfTakeovers(v, here)
+				a.warnOfTakeovers(v, current)
 				if err := a.confirm(cmd, yes, "Restore these services?"); err != nil {
 					return err
 				}
@@ -71,7 +71,7 @@ of the original cluster.`,
 				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
 				}
-				return a.restoreServices(ctx, c, v, here, plan)
+				return a.restoreServices(ctx, c, v, current, plan)
 			})
 		},
 	}
@@ -97,8 +97,8 @@ func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep
 	})
 }
 
-// maxClusterKey is the maximum size of a cluster key file, in bytes. A real one has 65.
-const maxClusterKey = 4 << 10
+// maxClusterKeySize is the maximum size of a cluster key file, in bytes. A real one has 65.
+const maxClusterKeySize = 4 << 10
 
 // decryptSecrets returns the state with its services' secrets decrypted if they are restored to
 // another cluster, which encrypts them again with its own key. The original cluster accepts them as
@@ -155,7 +155,7 @@ func readClusterKey(file string, stdin io.Reader) ([]byte, error) {
 			return nil, err
 		}
 	}
-	b, err := readSecret(file, stdin, maxClusterKey)
+	b, err := readSecret(file, stdin, maxClusterKeySize)
 	if err != nil {
 		return nil, err
 	}
@@ -194,9 +194,9 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State) ([]res
 
 // sameSpec reports whether s equals the cluster's spec. Only a node can compare a plain secret with
 // an encrypted one.
-func sameSpec(ctx context.Context, c *api.Client, there, s fsm.Spec) (bool, error) {
-	if reflect.DeepEqual(there, s) || !s.HasSecrets() {
-		return reflect.DeepEqual(there, s), nil
+func sameSpec(ctx context.Context, c *api.Client, current, s fsm.Spec) (bool, error) {
+	if reflect.DeepEqual(current, s) || !s.HasSecrets() {
+		return reflect.DeepEqual(current, s), nil
 	}
 	p, err := c.Plan(ctx, s, api.ApplyOptions{Shadowed: true})
 	return p.Idle(), err

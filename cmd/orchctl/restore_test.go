@@ -22,9 +22,9 @@ func TestRestoreGivesContestedRouteToOlderService(t *testing.T) {
 	file := t.TempDir() + "/old.snap"
 	mustRun(t, "snapshot", "save", file)
 
-	here := serveFakeLeader(t)
-	here.Store = fsm.NewStore()
-	if _, err := here.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2", Level: fsm.NewestLevel}); err != nil {
+	target := serveFakeLeader(t)
+	target.Store = fsm.NewStore()
+	if _, err := target.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2", Level: fsm.NewestLevel}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"2 services restored", "0 services restored"} {
@@ -32,7 +32,7 @@ func TestRestoreGivesContestedRouteToOlderService(t *testing.T) {
 			t.Errorf("restore printed %q, want %q", out, want)
 		}
 	}
-	if owner := here.View().RouteOwners()[fsm.Route{Path: "/"}]; owner != "shop" {
+	if owner := target.View().RouteOwners()[fsm.Route{Path: "/"}]; owner != "shop" {
 		t.Errorf("/ belongs to %q", owner)
 	}
 	if err := os.WriteFile("f.yaml", []byte("name: acts\nimage: x\n"), 0o600); err != nil {
@@ -60,10 +60,10 @@ func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
 		}
 	}
 
-	here := serveFakeLeader(t)
-	here.key = pki.NewSealKey()
-	here.Store = fsm.NewStore()
-	if _, err := here.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2"}); err != nil {
+	target := serveFakeLeader(t)
+	target.key = pki.NewSealKey()
+	target.Store = fsm.NewStore()
+	if _, err := target.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2"}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -86,7 +86,7 @@ func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
 	if _, err := runCLI(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); err == nil || !strings.Contains(err.Error(), "chmod 0600") {
 		t.Errorf("a key that others can read: %v", err)
 	}
-	if n := len(here.View().Services); n != 0 {
+	if n := len(target.View().Services); n != 0 {
 		t.Fatalf("%d services were restored despite the errors", n)
 	}
 	if err := os.Chmod(file+".old.key", 0o600); err != nil {
@@ -96,20 +96,20 @@ func TestRestoreReencryptsSecretsWithClusterKey(t *testing.T) {
 	if !strings.Contains(out, "2 services restored") || strings.Contains(out, "hunter2") {
 		t.Errorf("restore printed %q, want 2 services and no secret", out)
 	}
-	s, _ := here.View().Service("acts")
+	s, _ := target.View().Service("acts")
 	if sealed := s.Spec.SecretEnv["DSN"]; !pki.SealedEnv(sealed) {
 		t.Error("the secret is stored unencrypted")
-	} else if got, err := pki.OpenEnv(here.key, "acts", "DSN", sealed); err != nil || got != text {
+	} else if got, err := pki.OpenEnv(target.key, "acts", "DSN", sealed); err != nil || got != text {
 		t.Errorf("decrypted secret = %q, %v; want the original value", got, err)
 	}
 	if out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "0 services restored") {
 		t.Errorf("a second restore changed something:\n%s", out)
 	}
 	s.Spec.SecretEnv = map[string]string{"DSN": "another", "B": "x"}
-	if s.Spec, _ = here.Seal(s.Spec); s.Spec.SecretEnv["DSN"] == "" {
+	if s.Spec, _ = target.Seal(s.Spec); s.Spec.SecretEnv["DSN"] == "" {
 		t.Fatal("the secret was not encrypted")
 	}
-	if _, err := here.ProposeHere(t.Context(), fsm.PutService{Spec: s.Spec}); err != nil {
+	if _, err := target.ProposeHere(t.Context(), fsm.PutService{Spec: s.Spec}); err != nil {
 		t.Fatal(err)
 	}
 	if out := mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", file+".old.key"); !strings.Contains(out, "acts      change") || !strings.Contains(out, "1 service restored") {

@@ -32,7 +32,7 @@ func TestRestoreNeverStartsAVolumeEmpty(t *testing.T) {
 	c.start("db", 1, "n1")
 }
 
-func TestOlderSnapshotsHaveDataInVolumesOfSingleContainers(t *testing.T) {
+func TestOldSnapshotHasDataOnlyInSingleReplicaVolumes(t *testing.T) {
 	service := func(max int, volumes ...fsm.Volume) fsm.Service {
 		return fsm.Service{Spec: fsm.Spec{Scale: fsm.Scale{Max: max}, Volumes: volumes}}
 	}

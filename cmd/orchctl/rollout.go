@@ -173,8 +173,8 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 	return err
 }
 
-// waitInterval is the time between checks of a rolling update, which takes seconds.
-const waitInterval = 250 * time.Millisecond
+// rolloutPollInterval is the time between checks of a rolling update, which takes seconds.
+const rolloutPollInterval = 250 * time.Millisecond
 
 // waitForRollouts waits until every applied revision is good. It returns an error if one fails or
 // limit elapses.
@@ -196,7 +196,7 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 				return fmt.Errorf("service %s: revision %d is %s: %s; run 'orchctl history %s' to see the current revision", p.Service, p.Revision, list[i].Outcome, list[i].Reason, p.Service)
 			}
 			select {
-			case <-time.After(waitInterval):
+			case <-time.After(rolloutPollInterval):
 			case <-ctx.Done():
 				return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s; the rolling update continues, and 'orchctl status' shows its progress", p.Service, p.Revision, limit)
 			}
@@ -279,7 +279,7 @@ func (a *app) rollbackCommand() *cobra.Command {
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "Revision to roll back to (default: the latest good one that differs)")
 	cmd.Flags().StringVar(&why, "why", "by hand", "Reason to record in the history")
-	acceptYes(cmd)
+	addIgnoredYesFlag(cmd)
 	return cmd
 }
 
@@ -297,7 +297,7 @@ func (a *app) restartCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&why, "why", "restart by hand", "Reason to record in the history")
-	acceptYes(cmd)
+	addIgnoredYesFlag(cmd)
 	return cmd
 }
 

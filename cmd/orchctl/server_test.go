@@ -202,13 +202,13 @@ func serveFakeLeader(t *testing.T) *fakeLeader {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
-		ended <- api.New(l.backend(), slog.New(slog.DiscardHandler), api.WithIdentify(identifyAsAdmin)).Run(ctx, socket)
+		done <- api.New(l.backend(), slog.New(slog.DiscardHandler), api.WithIdentify(identifyAsAdmin)).Run(ctx, socket)
 	}()
 	t.Cleanup(func() {
 		stop()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
@@ -335,8 +335,8 @@ func TestFollowingEventsEndsCleanlyOnInterrupt(t *testing.T) {
 	l := serveFakeLeader(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	r, w := io.Pipe()
-	ended := make(chan error, 1)
-	go func() { ended <- run(ctx, []string{"events", "-f", "--since", "2"}, w, io.Discard) }()
+	done := make(chan error, 1)
+	go func() { done <- run(ctx, []string{"events", "-f", "--since", "2"}, w, io.Discard) }()
 	if _, err := l.ProposeHere(ctx, fsm.Note{ID: "x", What: "noted", Reason: "later"}); err != nil {
 		t.Fatal(err)
 	}
@@ -346,7 +346,7 @@ func TestFollowingEventsEndsCleanlyOnInterrupt(t *testing.T) {
 		t.Errorf("%q, %v", line[:n], err)
 	}
 	interrupt()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }

@@ -85,7 +85,7 @@ func (a *app) transferCommand() *cobra.Command {
 // waitForNewLeader waits until the node reports to as the leader. If to is empty, any leader other
 // than before will do.
 func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (api.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, newLeaderTimeout)
 	defer cancel()
 	for {
 		s, err := c.Status(ctx)
@@ -93,16 +93,16 @@ func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (ap
 			return s, nil
 		}
 		select {
-		case <-time.After(electionInterval):
+		case <-time.After(newLeaderPollInterval):
 		case <-ctx.Done():
-			return s, fmt.Errorf("leadership was transferred, but this node saw no new leader within %s (last known leader: %q): check 'orchctl status' and try again", electionTimeout, s.Leader)
+			return s, fmt.Errorf("leadership was transferred, but this node saw no new leader within %s (last known leader: %q): check 'orchctl status' and try again", newLeaderTimeout, s.Leader)
 		}
 	}
 }
 
-// electionTimeout is the time of ten elections in the lan profile, and electionInterval a sixth of
+// newLeaderTimeout is the time of ten elections in the lan profile, and newLeaderPollInterval a sixth of
 // one.
 const (
-	electionTimeout  = 3 * time.Second
-	electionInterval = 50 * time.Millisecond
+	newLeaderTimeout      = 3 * time.Second
+	newLeaderPollInterval = 50 * time.Millisecond
 )

@@ -52,9 +52,9 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	file := t.TempDir() + "/monday.snap"
 	mustRun(t, "snapshot", "save", file)
 	writeTestFile(t, "old.key", string(pki.EncodeSealKey(old.key)))
-	here := serveFakeLeader(t)
-	here.Store, here.key = fsm.NewStore(), pki.NewSealKey()
-	if _, err := here.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2", Level: fsm.NewestLevel}); err != nil {
+	target := serveFakeLeader(t)
+	target.Store, target.key = fsm.NewStore(), pki.NewSealKey()
+	if _, err := target.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: "c2", Level: fsm.NewestLevel}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := runCLI(t, "snapshot", "restore", file, "--yes"); err == nil || !strings.Contains(err.Error(), "web files /etc/tls.key") {
@@ -62,11 +62,11 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	}
 	writeTestFile(t, "old.key", string(pki.EncodeSealKey(old.key)))
 	mustRun(t, "snapshot", "restore", file, "--yes", "--cluster-key", "old.key")
-	sv, _ := here.View().Service("web")
+	sv, _ := target.View().Service("web")
 	if len(sv.Spec.Files) != 1 {
 		t.Fatalf("restored spec = %+v, want one file", sv.Spec)
 	}
-	if text, err := pki.OpenEnv(here.key, "web", "/etc/tls.key", sv.Spec.Files[0].Content); err != nil || text != "hunter3" {
+	if text, err := pki.OpenEnv(target.key, "web", "/etc/tls.key", sv.Spec.Files[0].Content); err != nil || text != "hunter3" {
 		t.Errorf("restored file = %q, %v; want hunter3", text, err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // status --check prints one line per problem and sets the exit code.
 func TestStatusCheck(t *testing.T) {
 	l := serveFakeLeader(t)
-	code := func(want int, texts ...string) {
+	wantExitCode := func(want int, texts ...string) {
 		t.Helper()
 		out, err := runCLI(t, "status", "--check")
 		got := exitError{}
@@ -25,9 +25,9 @@ func TestStatusCheck(t *testing.T) {
 			}
 		}
 	}
-	code(exitImpaired, "engine: no answer")
+	wantExitCode(exitImpaired, "engine: no answer")
 	l.status.Impaired = []api.Impairment{{What: "restarted", Reason: "it was stuck"}, {What: "slow disk", Reason: "a write took 80 ms"}}
-	code(0, "well: 1 nodes, 0 services")
+	wantExitCode(0, "well: 1 nodes, 0 services")
 	for _, c := range []fsm.Command{
 		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()},
 		fsm.Decide{Service: "acts", Seen: 3, Decision: fsm.Decision{Desired: 2}},
@@ -36,9 +36,9 @@ func TestStatusCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	code(exitImpaired, "service acts: 0 of 2 containers are healthy")
+	wantExitCode(exitImpaired, "service acts: 0 of 2 containers are healthy")
 	t.Setenv("ORCH_ADDR", "./nobody.sock")
-	code(exitUnreachable)
+	wantExitCode(exitUnreachable)
 }
 
 func TestStatusShowsQuorumAndRollouts(t *testing.T) {
@@ -53,29 +53,29 @@ func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 		}
 	}
 	l := serveFakeLeader(t)
-	put := func(c fsm.Command) {
+	propose := func(c fsm.Command) {
 		t.Helper()
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	shows := func(want string) {
+	wantStatus := func(want string) {
 		t.Helper()
 		if out, err := runCLI(t, "status"); err != nil || !strings.Contains(out, want) {
 			t.Errorf("%v, no %q in\n%s", err, want, out)
 		}
 	}
-	put(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()})
-	shows("acts: revision 1 is being rolled out")
-	put(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Failed, Reason: "exit code 3"})
-	shows("acts: the rollout of revision 1 failed: exit code 3")
-	put(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Good})
+	propose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()})
+	wantStatus("acts: revision 1 is being rolled out")
+	propose(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Failed, Reason: "exit code 3"})
+	wantStatus("acts: the rollout of revision 1 failed: exit code 3")
+	propose(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Good})
 	if out, _ := runCLI(t, "status"); strings.Contains(out, "acts: ") {
 		t.Errorf("a good revision is mentioned:\n%s", out)
 	}
-	put(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "b"}.WithDefaults(), Base: 1})
-	put(fsm.RollBack{Service: "acts", Left: 2, To: 1, Failed: true, Reason: "it never got healthy"})
-	shows("acts: revision 2 failed and was rolled back: it never got healthy; now running revision 3")
+	propose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "b"}.WithDefaults(), Base: 1})
+	propose(fsm.RollBack{Service: "acts", Left: 2, To: 1, Failed: true, Reason: "it never got healthy"})
+	wantStatus("acts: revision 2 failed and was rolled back: it never got healthy; now running revision 3")
 }
 
 // ps SERVICE lists only that service's containers, and rejects an unknown service.

@@ -29,7 +29,7 @@ until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.`,
 				if wait == 0 {
 					return a.printResult(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'", name)
 				}
-				if err := a.awaitContainers(cmd, c, name, wait, func(rows []api.Row) bool { return len(rows) == 0 }); err != nil {
+				if err := a.waitForContainers(cmd, c, name, wait, func(rows []api.Row) bool { return len(rows) == 0 }); err != nil {
 					return fmt.Errorf("service %s has not stopped: %w", name, err)
 				}
 				return a.printResult(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
@@ -61,7 +61,7 @@ func (a *app) startCommand() *cobra.Command {
 					}
 				}
 				healthy := func(row api.Row) bool { return row.Status && row.Phase == fsm.Running }
-				if err := a.awaitContainers(cmd, c, name, wait, func(rows []api.Row) bool { return slices.ContainsFunc(rows, healthy) }); err != nil {
+				if err := a.waitForContainers(cmd, c, name, wait, func(rows []api.Row) bool { return slices.ContainsFunc(rows, healthy) }); err != nil {
 					return fmt.Errorf("service %s has no healthy container: %w", name, err)
 				}
 				return a.printResult(map[string]string{"started": name}, "service %s is running", name)
@@ -72,8 +72,8 @@ func (a *app) startCommand() *cobra.Command {
 	return cmd
 }
 
-// awaitContainers waits until done accepts the containers of a service.
-func (a *app) awaitContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) bool) error {
+// waitForContainers waits until done accepts the containers of a service.
+func (a *app) waitForContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) bool) error {
 	return poll(cmd.Context(), a, c, limit, (*api.Client).PS, func(rows []api.Row) (string, error) {
 		rows = slices.DeleteFunc(rows, func(row api.Row) bool { return row.Service != service })
 		switch {

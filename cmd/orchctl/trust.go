@@ -36,8 +36,8 @@ func tokenLimits(t api.JoinToken) string {
 	return fmt.Sprintf("Keep the token secret. It admits %s until %s; 'orchctl token rotate' creates a new one.", plural(t.Uses, "node"), formatTime(t.Expires))
 }
 
-// maxToken is the maximum size of a token that is read, in bytes. A real one has 91.
-const maxToken = 4 << 10
+// maxTokenSize is the maximum size of a token that is read, in bytes. A real one has 91.
+const maxTokenSize = 4 << 10
 
 func (a *app) joinCommand() *cobra.Command {
 	var token, file string
@@ -85,16 +85,16 @@ func promptToken(file string, stdin io.Reader, stderr io.Writer) (string, error)
 
 // promptSecret reads a secret from a file or from standard input. On a terminal it prompts without
 // echo.
-func promptSecret(file string, stdin io.Reader, stderr io.Writer, what string) (string, error) {
+func promptSecret(file string, stdin io.Reader, stderr io.Writer, label string) (string, error) {
 	if file == "" {
 		file = "-"
 	}
 	if in, ok := stdin.(*os.File); ok && file == "-" {
 		if old, err := unix.IoctlGetTermios(int(in.Fd()), unix.TCGETS); err == nil {
-			return readHiddenLine(in, *old, stderr, what)
+			return readHiddenLine(in, *old, stderr, label)
 		}
 	}
-	b, err := readSecret(file, stdin, maxToken)
+	b, err := readSecret(file, stdin, maxTokenSize)
 	if err != nil {
 		return "", err
 	}
@@ -102,8 +102,8 @@ func promptSecret(file string, stdin io.Reader, stderr io.Writer, what string) (
 }
 
 // readHiddenLine reads a line from a terminal with echo turned off.
-func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, what string) (string, error) {
-	fmt.Fprintf(stderr, "%s (input is hidden): ", what)
+func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, label string) (string, error) {
+	fmt.Fprintf(stderr, "%s (input is hidden): ", label)
 	quiet := old
 	quiet.Lflag &^= unix.ECHO
 	if err := unix.IoctlSetTermios(int(in.Fd()), unix.TCSETS, &quiet); err != nil {
@@ -111,7 +111,7 @@ func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, what string
 	}
 	defer unix.IoctlSetTermios(int(in.Fd()), unix.TCSETS, &old)
 	defer fmt.Fprintln(stderr)
-	b := make([]byte, maxToken)
+	b := make([]byte, maxTokenSize)
 	n, err := in.Read(b) // a terminal returns one line per read
 	if err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
@@ -224,18 +224,18 @@ func (a *app) trustCommand() *cobra.Command {
 func trustTable(w io.Writer, t api.Trust) {
 	fmt.Fprintf(w, "Certificate\tof node %s, until %s; renews automatically at %s\n", t.Node.Node, formatTime(t.Node.Until), formatTime(t.Node.Renew))
 	for _, a := range t.Authorities {
-		what := "is trusted"
+		role := "is trusted"
 		if a.Signs {
-			what = "signs"
+			role = "signs"
 		}
-		fmt.Fprintf(w, "CA\t%.12s %s, until %s\n", a.Digest, what, formatTime(a.Until))
+		fmt.Fprintf(w, "CA\t%.12s %s, until %s\n", a.Digest, role, formatTime(a.Until))
 	}
 	for i, g := range t.Gossip {
-		what := "decrypts only"
+		role := "decrypts only"
 		if i == 0 {
-			what = "encrypts"
+			role = "encrypts"
 		}
-		fmt.Fprintf(w, "Gossip key\t%.8s %s, since %s\n", g.ID, what, formatTime(g.Since))
+		fmt.Fprintf(w, "Gossip key\t%.8s %s, since %s\n", g.ID, role, formatTime(g.Since))
 	}
 	fmt.Fprintf(w, "Join token\tadmits %s until %s\n", plural(t.Token.Uses, "node"), formatTime(t.Token.Expires))
 	if t.Pending != "" {

@@ -95,7 +95,7 @@ This cannot be undone. With --node, only that node's directory is deleted, if it
 				if err != nil {
 					return err
 				}
-				return a.awaitRemoval(cmd, c, name, removed, wait)
+				return a.waitForRemoval(cmd, c, name, removed, wait)
 			})
 		},
 	}
@@ -118,13 +118,13 @@ func (a *app) confirmRemoval(ctx context.Context, cmd *cobra.Command, c *api.Cli
 	return a.confirm(cmd, false, fmt.Sprintf("Delete %s and its data? This cannot be undone.", name))
 }
 
-// awaitRemoval waits until the directories of removed are gone from the nodes that are up.
-func (a *app) awaitRemoval(cmd *cobra.Command, c *api.Client, name string, removed []api.VolumeInfo, wait time.Duration) error {
+// waitForRemoval waits until the directories of removed are gone from the nodes that are up.
+func (a *app) waitForRemoval(cmd *cobra.Command, c *api.Client, name string, removed []api.VolumeInfo, wait time.Duration) error {
 	if wait == 0 {
 		return a.printResult(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
 	}
 	var left []api.VolumeInfo
-	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
+	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		left = slices.DeleteFunc(list, func(v api.VolumeInfo) bool {
 			return !slices.ContainsFunc(removed, func(old api.VolumeInfo) bool {
 				// An unchanged entry comes from a node that has not applied the removal yet.

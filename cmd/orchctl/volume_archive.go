@@ -80,7 +80,7 @@ content is kept for a day. --timeout does not apply to the upload.`,
 				if err != nil {
 					return err
 				}
-				return a.awaitImport(cmd, c, plan, wait)
+				return a.waitForImport(cmd, c, plan, wait)
 			})
 		},
 	}
@@ -90,11 +90,11 @@ content is kept for a day. --timeout does not apply to the upload.`,
 	return cmd
 }
 
-func (a *app) awaitImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
+func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
 	if wait == 0 {
 		return a.printResult(plan, "volume %s is uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
 	}
-	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
+	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		switch v, _ := findVolume(list, plan.Volume); {
 		case v.Epoch <= plan.Epoch:
 			return "the node does not list it yet", nil

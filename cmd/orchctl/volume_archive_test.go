@@ -177,7 +177,7 @@ func TestStagedImportIsDeletedOnlyAfterADefiniteFailure(t *testing.T) {
 	}
 }
 
-func TestImportGoesWhereTheOtherVolumesAre(t *testing.T) {
+func TestImportUsesNodeOfRelatedVolumes(t *testing.T) {
 	c := stoppedDatabase(t)
 	c.deploy("db", fsm.ScopeCluster, "data", "wal")
 	archive := c.export("data")

@@ -120,7 +120,7 @@ func (c *volumeCluster) syncNodes() {
 		if err := c.stores[n.ID].Reconcile(v); err != nil {
 			c.t.Errorf("reconcile %s: %v", n.ID, err)
 		}
-		if report, news, _ := c.stores[n.ID].Report(v); news {
+		if report, changed, _ := c.stores[n.ID].Report(v); changed {
 			c.ProposeHere(context.Background(), report)
 		}
 	}
@@ -204,8 +204,8 @@ func (c *volumeCluster) readFile(node, key, name string) string {
 	return string(content)
 }
 
-// await returns once the state satisfies a condition.
-func (c *volumeCluster) await(condition func(*fsm.State) bool) {
+// waitForState returns once the state satisfies a condition.
+func (c *volumeCluster) waitForState(condition func(*fsm.State) bool) {
 	changes, unsubscribe := c.Subscribe()
 	defer unsubscribe()
 	for !condition(c.View()) {

@@ -50,7 +50,7 @@ directories.`,
 				if wait == 0 && plan.Copies {
 					return a.printResult(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'", name, plan.To)
 				}
-				return a.awaitMove(cmd, c, moveWatch{plan: plan, names: append([]string{name}, plan.Along...)}, wait)
+				return a.waitForMove(cmd, c, moveWatch{plan: plan, names: append([]string{name}, plan.Along...)}, wait)
 			})
 		},
 	}
@@ -94,7 +94,7 @@ func (a *app) abandonVolume(ctx context.Context, cmd *cobra.Command, c *api.Clie
 	if wait == 0 {
 		return a.printResult(moveResult{plan, false}, "volume %s belongs to %s now; watch it with 'orchctl volume ls'", name, plan.To)
 	}
-	return a.awaitMove(cmd, c, moveWatch{plan: plan, names: []string{name}, abandoned: true}, wait)
+	return a.waitForMove(cmd, c, moveWatch{plan: plan, names: []string{name}, abandoned: true}, wait)
 }
 
 func (a *app) describeAbandon(plan api.MovePlan) {
@@ -150,7 +150,7 @@ func (m moveWatch) check(list []api.VolumeInfo) (pending string, err error) {
 	return pending, nil
 }
 
-func (a *app) awaitMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wait time.Duration) error {
+func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wait time.Duration) error {
 	name, to := watch.plan.Volume.Name, watch.plan.To
 	last := watch.plan.Volume
 	var shown string
@@ -159,7 +159,7 @@ func (a *app) awaitMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wait
 	if wait == 0 { // nothing is copied, so the move is already complete
 		wait = a.timeout
 	}
-	err := a.awaitVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
+	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		last, _ = findVolume(list, name)
 		due := last.Move.Phase != shownPhase || time.Since(shownAt) >= progressInterval
 		if last.Move.To == to && last.Message != shown && due {

@@ -8,9 +8,9 @@ import (
 	"orch/fsm"
 )
 
-// awaitMove returns the move of a volume once it has begun.
-func (c *volumeCluster) awaitMove(key string) (move fsm.VolumeMove) {
-	c.await(func(v *fsm.State) bool {
+// waitForMoveStart returns the move of a volume once it has begun.
+func (c *volumeCluster) waitForMoveStart(key string) (move fsm.VolumeMove) {
+	c.waitForState(func(v *fsm.State) bool {
 		r, _ := v.Volume(key)
 		move = r.Move
 		return r.Moving()
@@ -43,14 +43,14 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	c.start("db", 1, "n2")
 
 	result := c.runInBackground("volume move data n3")
-	c.commit(fsm.AbortMove{ID: c.awaitMove("data").ID, Reason: "not enough free space"})
+	c.commit(fsm.AbortMove{ID: c.waitForMoveStart("data").ID, Reason: "not enough free space"})
 	_, err := result()
 	wantError(t, err, "not enough free space", "stays on n2")
 	wantOutput(t, "volume ls", "ready; the last move, to n3, did not complete: not enough free space")
 
 	// The earlier failure must not be attributed to this move.
 	wantOutput(t, "volume move data n3 --wait 0", "volumes that move with it: wal", "last part of the copy: db", "is moving to n3")
-	move := c.awaitMove("data")
+	move := c.waitForMoveStart("data")
 	c.commit(fsm.ReportMove{ID: move.ID, Node: "n3", Bytes: 1 << 20, Total: 4 << 20})
 	wantOutput(t, "volume ls", "moving to n3: copying, 1MiB of 4MiB")
 	wantRejected(t, "volume move data n3 --wait 200ms", "timed out after --wait 200ms")

@@ -12,7 +12,7 @@ import (
 	"orch/fsm"
 )
 
-func TestVolumeListShowsEveryKindOfLine(t *testing.T) {
+func TestVolumeListShowsAllScopesAndStatuses(t *testing.T) {
 	c := newVolumeCluster(t)
 	c.deploy("db", fsm.ScopeCluster, "data")
 	c.start("db", 1, "n2")

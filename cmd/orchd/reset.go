@@ -24,18 +24,18 @@ no leader.`,
 			if !cmd.Flags().Changed("node-id") {
 				cfg.NodeID = "" // use the ID stored in the data directory
 			}
-			aside, via, err := agent.ResetState(cmd.Context(), cfg.Complete())
+			backupDir, peerAddr, err := agent.ResetState(cmd.Context(), cfg.Complete())
 			if err != nil {
 				return err
 			}
-			host, _, err := net.SplitHostPort(via)
+			host, _, err := net.SplitHostPort(peerAddr)
 			if err != nil {
 				return err
 			}
 			fmt.Fprintf(stdout, `moved the damaged data to %s
 Start orchd, then rejoin the cluster with the join token from another node:
   ssh %s orchctl token show -q | orchctl join %s
-`, aside, host, via)
+`, backupDir, host, peerAddr)
 			return nil
 		},
 	}

@@ -94,19 +94,19 @@ func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 		wide = append(wide, byte(c), 0)
 	}
 	want := readProject(t, writeProject(t, map[string]string{"compose.yaml": text}))
-	for how, saved := range map[string]string{
+	for name, saved := range map[string]string{
 		"BOM and CRLF": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"), "UTF-16": string(wide), "an old version": "version: '2'\n" + text,
 		"the long form": "services:\n  web:\n    image: nginx\n    ports:\n    - {target: 80, published: '8080', protocol: tcp, mode: host}\n",
 		"flow":          "{services: {web: {image: nginx, ports: [8080:80]}}}",
 	} {
 		got := readProject(t, writeProject(t, map[string]string{"compose.yaml": saved}))
 		if !reflect.DeepEqual(got.Specs, want.Specs) || !slices.Equal(got.Chosen, want.Chosen) {
-			t.Errorf("%s: %+v", how, got)
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	for how, content := range map[string]string{"tabs": "services:\n\tweb:\n", "Latin-1": "services:\n  caf\xe9: {}\n", "a native spec": "name: web\nimage: nginx\n", "empty": "", "a list": "- services"} {
+	for name, content := range map[string]string{"tabs": "services:\n\tweb:\n", "Latin-1": "services:\n  caf\xe9: {}\n", "a native spec": "name: web\nimage: nginx\n", "empty": "", "a list": "- services"} {
 		if IsComposeFile([]byte(content)) {
-			t.Errorf("%s was recognized as a Compose file", how)
+			t.Errorf("%s was recognized as a Compose file", name)
 		}
 	}
 }

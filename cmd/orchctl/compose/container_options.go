@@ -22,24 +22,24 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 		d.set(at("init"), true, "init")
 	}
 	// Docker accepts some values that a spec does not. A service works without them.
-	keep := func(probe fsm.Spec, value any, key ...string) {
+	setIfValid := func(probe fsm.Spec, value any, key ...string) {
 		probe.Name, probe.Image = "probe", "probe"
-		if fileErr, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
-			cr.addNote("ignored: expected "+fileErr[0].Want, append([]string{"services", s.Name}, key...)...)
+		if specErr, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
+			cr.addNote("ignored: expected "+specErr[0].Want, append([]string{"services", s.Name}, key...)...)
 			return
 		}
 		d.set(at(key...), value, key...)
 	}
 	if s.Hostname != "" {
-		keep(fsm.Spec{Hostname: s.Hostname}, s.Hostname, "hostname")
+		setIfValid(fsm.Spec{Hostname: s.Hostname}, s.Hostname, "hostname")
 	}
 	if size := fsm.Size(strconv.FormatInt(int64(s.ShmSize), 10)); s.ShmSize != 0 {
-		keep(fsm.Spec{ShmSize: size}, size, "shm_size")
+		setIfValid(fsm.Spec{ShmSize: size}, size, "shm_size")
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Ulimits)) {
 		if given := s.Ulimits[name]; given != nil {
 			limit := fsm.Ulimit{Soft: int64(cmp.Or(given.Single, given.Soft)), Hard: int64(cmp.Or(given.Single, given.Hard))}
-			keep(fsm.Spec{Ulimits: map[string]fsm.Ulimit{name: limit}}, limit, "ulimits", name)
+			setIfValid(fsm.Spec{Ulimits: map[string]fsm.Ulimit{name: limit}}, limit, "ulimits", name)
 		}
 	}
 }

@@ -46,13 +46,13 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	d.set(lineOf("interval"), interval.String(), "health", "interval")
 	d.set(lineOf("timeout"), timeout.String(), "health", "timeout")
 	d.set(lineOf("retries"), retries, "health", "failures")
-	first := min(durationOr(h.StartPeriod, 0)+time.Duration(min(retries, 1000))*min(interval, time.Hour), 10*time.Minute)
-	d.set(lineOf("start_period"), max(minStartTimeout, first).String(), "health", "start_timeout")
+	startTimeout := min(durationOr(h.StartPeriod, 0)+time.Duration(min(retries, 1000))*min(interval, time.Hour), 10*time.Minute)
+	d.set(lineOf("start_period"), max(minStartTimeout, startTimeout).String(), "health", "start_timeout")
 }
 
-func durationOr(d *types.Duration, otherwise time.Duration) time.Duration {
+func durationOr(d *types.Duration, fallback time.Duration) time.Duration {
 	if d == nil || *d == 0 {
-		return otherwise
+		return fallback
 	}
 	return time.Duration(*d)
 }

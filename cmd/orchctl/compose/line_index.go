@@ -104,30 +104,30 @@ func (l lineIndex) findChild(n *yaml.Node, key string, depth int) (*yaml.Node, i
 }
 
 // findRecursiveAlias returns the line of an alias that refers to a node containing it, or 0.
-func findRecursiveAlias(n *yaml.Node, above []*yaml.Node) int {
+func findRecursiveAlias(n *yaml.Node, ancestors []*yaml.Node) int {
 	if n.Kind == yaml.AliasNode {
-		if slices.Contains(above, n.Alias) {
+		if slices.Contains(ancestors, n.Alias) {
 			return n.Line
 		}
 		return 0 // the target is checked where it is defined
 	}
-	above = append(above, n)
+	ancestors = append(ancestors, n)
 	for _, c := range n.Content {
-		if line := findRecursiveAlias(c, above); line > 0 {
+		if line := findRecursiveAlias(c, ancestors); line > 0 {
 			return line
 		}
 	}
 	return 0
 }
 
-var variableUse = regexp.MustCompile(`\$\{?(\w+)`)
+var variableRE = regexp.MustCompile(`\$\{?(\w+)`)
 
 // variableLines returns the first line that uses each variable.
 func variableLines(content []byte) map[string]int {
 	first, number := map[string]int{}, 0
 	for line := range bytes.Lines(content) {
 		number++
-		for _, m := range variableUse.FindAllSubmatch(line, -1) {
+		for _, m := range variableRE.FindAllSubmatch(line, -1) {
 			if name := string(m[1]); first[name] == 0 {
 				first[name] = number
 			}

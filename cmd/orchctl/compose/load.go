@@ -42,11 +42,11 @@ func (cr *converter) load(ctx context.Context, content []byte, env map[string]st
 		all = types.Mapping{}
 	}
 	if envFile := filepath.Join(dir, ".env"); isFile(envFile) {
-		own, err := dotenv.GetEnvFromFile(all, []string{envFile})
+		fromFile, err := dotenv.GetEnvFromFile(all, []string{envFile})
 		if err != nil {
 			return specfile.Error{{File: envFile, Text: trimErrorPrefix(err, envFile)}}
 		}
-		all = all.Merge(own)
+		all = all.Merge(fromFile)
 	}
 	var profiles []string
 	for _, p := range strings.Split(all["COMPOSE_PROFILES"], ",") {
@@ -56,8 +56,8 @@ func (cr *converter) load(ctx context.Context, content []byte, env map[string]st
 	}
 	files := types.ConfigDetails{WorkingDir: dir, Environment: all, ConfigFiles: []types.ConfigFile{{Filename: cr.file, Content: content}}}
 	defer func() { // the parser can panic on input that passes its schema
-		if bad := recover(); bad != nil {
-			err = specfile.Error{{File: cr.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", bad)}}
+		if panicValue := recover(); panicValue != nil {
+			err = specfile.Error{{File: cr.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", panicValue)}}
 		}
 	}()
 	warnings := captureWarnings(func() {

@@ -24,18 +24,18 @@ type endpoint struct {
 
 // convertNetworking decides how a service is reached, writes that to the draft and returns a short
 // description. Settings in x-orch take precedence.
-func (cr *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d specDraft) string {
+func (cr *converter) convertNetworking(s types.ServiceConfig, extension *yaml.Node, d specDraft) string {
 	to := cr.publishedEndpoint(s)
-	if n := mappingValue(own, "container_port"); n != nil {
+	if n := mappingValue(extension, "container_port"); n != nil {
 		to.port, _ = strconv.Atoi(n.Value)
 	}
 	if to.port == 0 {
 		to.port, to.protocol = cr.inferContainerPort(s)
 	}
 	switch {
-	case mappingValue(own, "protocol") != nil:
-		to.protocol = strings.ToLower(mappingValue(own, "protocol").Value)
-	case to.published == "80" || to.published == "443" || mappingValue(own, "hosts") != nil || mappingValue(own, "routes") != nil:
+	case mappingValue(extension, "protocol") != nil:
+		to.protocol = strings.ToLower(mappingValue(extension, "protocol").Value)
+	case to.published == "80" || to.published == "443" || mappingValue(extension, "hosts") != nil || mappingValue(extension, "routes") != nil:
 		to.protocol = fsm.HTTP
 	case to.protocol == "" && to.port != 0:
 		to.protocol = guessProtocol(to.port)
@@ -48,23 +48,23 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, own *yaml.Node, d 
 		d.set(line, to.protocol, "protocol")
 	}
 	if mappingValue(d.root, "health") == nil || mappingValue(mappingValue(d.root, "health"), "type") == nil {
-		how := fsm.HealthTCP
+		checkType := fsm.HealthTCP
 		if to.port == 0 {
-			how = fsm.HealthNone
+			checkType = fsm.HealthNone
 		}
-		d.set(line, how, "health", "type")
+		d.set(line, checkType, "health", "type")
 	}
-	return cr.exposeService(s, to, own, d, line)
+	return cr.exposeService(s, to, extension, d, line)
 }
 
 // exposeService makes the service public or private and returns a description of the result.
-func (cr *converter) exposeService(s types.ServiceConfig, to endpoint, own *yaml.Node, d specDraft, line int) string {
-	declared := func(key string) bool { return mappingValue(own, key) != nil }
+func (cr *converter) exposeService(s types.ServiceConfig, to endpoint, extension *yaml.Node, d specDraft, line int) string {
+	declared := func(key string) bool { return mappingValue(extension, key) != nil }
 	routed := declared("hosts") || declared("routes")
 	switch {
 	case routed && to.protocol != fsm.TCP:
 		return "HTTP on the hosts and routes in x-orch, and " + describeInternalAddress(s.Name, to)
-	case declared("private") && mappingValue(own, "private").Value != "false":
+	case declared("private") && mappingValue(extension, "private").Value != "false":
 		return "private (set in x-orch), " + describeInternalAddress(s.Name, to)
 	case to.protocol == fsm.TCP && (to.published != "" || declared("public_port")):
 		if !declared("public_port") {
@@ -152,9 +152,9 @@ func (cr *converter) inferContainerPort(s types.ServiceConfig) (port int, protoc
 			return port, ""
 		}
 	}
-	names := regexp.MustCompile(`(?:([A-Za-z][A-Za-z0-9+.-]*)://(?:[^/\s@"']*@)?|[^\w.-]|^)` + regexp.QuoteMeta(s.Name) + `:(\d{2,5})\b`)
+	addressRE := regexp.MustCompile(`(?:([A-Za-z][A-Za-z0-9+.-]*)://(?:[^/\s@"']*@)?|[^\w.-]|^)` + regexp.QuoteMeta(s.Name) + `:(\d{2,5})\b`)
 	for _, text := range cr.referenceTexts(s.Name) {
-		if m := names.FindStringSubmatch(text); m != nil {
+		if m := addressRE.FindStringSubmatch(text); m != nil {
 			port, _ = strconv.Atoi(m[2])
 			switch m[1] {
 			case "http", "ws":

@@ -73,8 +73,8 @@ func (cr *converter) checkUnknownKeys() {
 			text := "unknown key"
 			if slices.Contains(specKeys, key.Value) {
 				text = "this is an orch spec key: move it under x-orch:"
-			} else if meant, _ := specfile.Closest(key.Value, known); meant != "" {
-				text += fmt.Sprintf("; did you mean %q?", meant)
+			} else if suggestion, _ := specfile.Closest(key.Value, known); suggestion != "" {
+				text += fmt.Sprintf("; did you mean %q?", suggestion)
 			}
 			cr.addError(text, "services", name, key.Value)
 		}
@@ -94,8 +94,8 @@ func yamlKeys(t reflect.Type) (keys []string) {
 // trimErrorPrefix removes the file name and other boilerplate from a parser error.
 func trimErrorPrefix(err error, file string) string {
 	text := err.Error()
-	for _, before := range []string{"validating " + file + ": ", "failed to parse " + file + ": ", "failed to read " + file + ": ", "yaml: "} {
-		text = strings.TrimPrefix(text, before)
+	for _, prefix := range []string{"validating " + file + ": ", "failed to parse " + file + ": ", "failed to read " + file + ": ", "yaml: "} {
+		text = strings.TrimPrefix(text, prefix)
 	}
 	return strings.TrimSuffix(text, ": invalid compose project")
 }

@@ -33,7 +33,7 @@ const minStartTimeout = time.Minute
 func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposure string, ok bool) {
 	before := len(cr.errs)
 	at := func(keys ...string) int { return cr.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
-	own := cr.readExtension(s)
+	extension := cr.readExtension(s)
 	d := newSpecDraft(at())
 	d.set(at(), s.Name, "name")
 	cr.checkUnsupportedKeys(s)
@@ -43,8 +43,8 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertHealthCheck(s, d)
 	cr.convertMounts(s, d)
 	cr.convertScaleAndLimits(s, d)
-	exposure = cr.convertNetworking(s, own, d)
-	d.applyExtension(own)
+	exposure = cr.convertNetworking(s, extension, d)
+	d.applyExtension(extension)
 	if len(cr.errs) > before {
 		return spec, "", false
 	}
@@ -54,15 +54,15 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 		cr.errs = append(cr.errs, f)
 	}
 	spec.Source.Compose = true
-	cr.anonymousVolumes(s, spec, own)
+	cr.anonymousVolumes(s, spec, extension)
 	return spec, s.Name + ": " + exposure, len(fileErr) == 0
 }
 
 // readExtension returns the service's x-orch mapping, with line numbers.
 func (cr *converter) readExtension(s types.ServiceConfig) *yaml.Node {
-	value, there := s.Extensions["x-orch"]
+	value, present := s.Extensions["x-orch"]
 	var n yaml.Node
-	if there && value != nil && (n.Encode(value) != nil || n.Kind != yaml.MappingNode) {
+	if present && value != nil && (n.Encode(value) != nil || n.Kind != yaml.MappingNode) {
 		cr.addError("expected a mapping of orch spec keys, such as {protocol: tcp}", "services", s.Name, "x-orch")
 	}
 	if n.Kind != yaml.MappingNode {
@@ -141,33 +141,33 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 
 // effectiveCapabilities returns Docker's default capabilities, minus cap_drop, plus cap_add.
 func effectiveCapabilities(s types.ServiceConfig) []string {
-	keeps := []string{"default"}
+	caps := []string{"default"}
 	for _, c := range s.CapDrop {
 		switch c = fsm.NormalCapability(c); {
 		case c == "ALL":
-			keeps = nil
-		case slices.Contains(keeps, "default"):
-			keeps = slices.Clone(fsm.DefaultCapabilities)
+			caps = nil
+		case slices.Contains(caps, "default"):
+			caps = slices.Clone(fsm.DefaultCapabilities)
 			fallthrough
 		default:
-			keeps = slices.DeleteFunc(keeps, func(k string) bool { return k == c })
+			caps = slices.DeleteFunc(caps, func(k string) bool { return k == c })
 		}
 	}
 	for _, c := range s.CapAdd {
 		c = fsm.NormalCapability(c)
-		here := slices.Contains(keeps, c) || slices.Contains(keeps, "default") && slices.Contains(fsm.DefaultCapabilities, c)
-		if !here {
-			keeps = append(keeps, c)
+		granted := slices.Contains(caps, c) || slices.Contains(caps, "default") && slices.Contains(fsm.DefaultCapabilities, c)
+		if !granted {
+			caps = append(caps, c)
 		}
 	}
-	return keeps
+	return caps
 }
 
-// secretName and secretValue match variables that should not be stored unencrypted in the Raft log
+// secretNameRE and secretValueRE match variables that should not be stored unencrypted in the Raft log
 // and snapshots.
 var (
-	secretName  = regexp.MustCompile(`(?i)passw|secret|token|credential|(api|private|access|encryption|signing)_?key`)
-	secretValue = regexp.MustCompile(`://[^/\s:@]*:[^/\s@]+@`)
+	secretNameRE  = regexp.MustCompile(`(?i)passw|secret|token|credential|(api|private|access|encryption|signing)_?key`)
+	secretValueRE = regexp.MustCompile(`://[^/\s:@]*:[^/\s@]+@`)
 )
 
 func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
@@ -178,7 +178,7 @@ func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 			continue
 		}
 		key := "env"
-		if secretName.MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue.MatchString(*value) {
+		if secretNameRE.MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValueRE.MatchString(*value) {
 			key = "secret_env"
 		}
 		d.setNew(line, *value, key, name)

@@ -49,14 +49,14 @@ func (d specDraft) setNew(line int, value any, at ...string) {
 var mergedExtensionKeys = []string{"env", "secret_env", "labels", "resources", "rollout", "health"}
 
 // applyExtension overrides the converted keys with those of the service's x-orch.
-func (d specDraft) applyExtension(own *yaml.Node) {
-	if mappingValue(own, "health") != nil { // a different health check does not inherit the converted limits
-		first := mappingValue(mappingValue(d.root, "health"), "start_timeout")
+func (d specDraft) applyExtension(extension *yaml.Node) {
+	if mappingValue(extension, "health") != nil { // a different health check does not inherit the converted limits
+		startTimeout := mappingValue(mappingValue(d.root, "health"), "start_timeout")
 		removeMappingKey(d.root, "health")
-		d.set(first.Line, first.Value, "health", "start_timeout")
+		d.set(startTimeout.Line, startTimeout.Value, "health", "start_timeout")
 	}
-	for i := 0; i+1 < len(own.Content); i += 2 {
-		key, value := own.Content[i].Value, own.Content[i+1]
+	for i := 0; i+1 < len(extension.Content); i += 2 {
+		key, value := extension.Content[i].Value, extension.Content[i+1]
 		existing := mappingValue(d.root, key)
 		if existing == nil || !slices.Contains(mergedExtensionKeys, key) || value.Kind != yaml.MappingNode {
 			removeMappingKey(d.root, key)
@@ -70,9 +70,9 @@ func (d specDraft) applyExtension(own *yaml.Node) {
 	}
 	// A variable is in either env or secret_env, and x-orch decides which.
 	for _, pair := range [][2]string{{"env", "secret_env"}, {"secret_env", "env"}} {
-		declared, other := mappingValue(own, pair[0]), mappingValue(d.root, pair[1])
+		declared, other := mappingValue(extension, pair[0]), mappingValue(d.root, pair[1])
 		for i := 0; declared != nil && other != nil && declared.Kind == yaml.MappingNode && i < len(declared.Content); i += 2 {
-			if mappingValue(own, pair[1]) == nil {
+			if mappingValue(extension, pair[1]) == nil {
 				removeMappingKey(other, declared.Content[i].Value)
 			}
 		}

@@ -24,7 +24,7 @@ const (
 	noCustomIdentity = "ignored: each container gets its own"
 	noLogs           = "ignored: 'orchctl logs' shows container output, up to 30 MB per container"
 	noPrivileges     = "containers cannot get more privileges than Docker's defaults"
-	noShare          = "containers can only share volumes, because they may run on different nodes"
+	noSharing        = "containers can only share volumes, because they may run on different nodes"
 	noHook           = "lifecycle hooks are not supported: run the command from the entrypoint"
 	noDevice         = "devices are not supported"
 	noDriver         = "volume drivers are not supported, because a volume is a directory on a node's disk"
@@ -51,7 +51,7 @@ var ignoredKeys = map[string]string{
 // rejectedKeys are unsupported keys that a service cannot work without.
 var rejectedKeys = map[string]string{
 	"credential_spec": "only applies to Windows", "device_cgroup_rules": noDevice, "devices": noDevice, "gpus": noDevice, "dockerfile": "use build: and image: instead",
-	"ipc": noShare, "net": noShare, "network_mode": noShare, "pid": noShare, "volumes_from": noShare + "; mount the same volume in both services",
+	"ipc": noSharing, "net": noSharing, "network_mode": noSharing, "pid": noSharing, "volumes_from": noSharing + "; mount the same volume in both services",
 	"models": "models are not supported: run the model as a service", "provider": "providers are not supported: specify an image",
 	"post_start": noHook, "pre_start": noHook, "pre_stop": noHook, "privileged": noPrivileges, "use_api_socket": noPrivileges,
 	"runtime": "only the engine's default runtime is supported", "volume_driver": noDriver,
@@ -116,8 +116,8 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 		return
 	}
 	d, at := *s.Deploy, []string{"services", s.Name, "deploy"}
-	noteIf := func(is bool, key, text string) {
-		if is {
+	noteIf := func(condition bool, key, text string) {
+		if condition {
 			cr.addNote(text, append(slices.Clone(at), key)...)
 		}
 	}
@@ -136,9 +136,9 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 	if p := d.RestartPolicy; p != nil {
 		noteIf(p.Condition == "none" || p.MaxAttempts != nil, "restart_policy", "ignored: a container that exits is always restarted, with increasing backoff")
 	}
-	if given := d.Resources.Reservations; given != nil {
+	if reservations := d.Resources.Reservations; reservations != nil {
 		noteIf(true, "resources", "reservations are ignored: only limits are supported")
-		if len(given.Devices)+len(given.GenericResources) > 0 {
+		if len(reservations.Devices)+len(reservations.GenericResources) > 0 {
 			cr.addError(noDevice, append(at, "resources", "reservations")...)
 		}
 	}

@@ -37,7 +37,7 @@ var volumeKeys = map[string][]string{
 
 // readVolumes reads the top-level volumes, and returns the names of those that belong to the
 // project: a volume with name: or external is meant to be shared.
-func (cr *converter) readVolumes() (own []string) {
+func (cr *converter) readVolumes() (owned []string) {
 	var shared []string
 	cr.volumes = map[string]fsm.Volume{}
 	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
@@ -49,14 +49,14 @@ func (cr *converter) readVolumes() (own []string) {
 		}
 		name = volumeName(name)
 		if unnamed && !bool(declared.External) {
-			own = append(own, name)
+			owned = append(owned, name)
 		} else {
 			shared = append(shared, name)
 		}
 		options := cr.volumeOptions(key, declared.Extensions["x-orch"])
 		cr.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
 	}
-	return slices.DeleteFunc(own, func(name string) bool { return slices.Contains(shared, name) })
+	return slices.DeleteFunc(owned, func(name string) bool { return slices.Contains(shared, name) })
 }
 
 func volumeName(name string) string {
@@ -110,9 +110,9 @@ func (cr *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.V
 
 // anonymousVolumes names the anonymous volumes of a service, and notes those that cannot be kept.
 // Docker gives each container its own, so only those of a single container become a volume.
-func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, own *yaml.Node) {
+func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, extension *yaml.Node) {
 	for i, v := range s.Volumes {
-		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(own, "volumes") != nil {
+		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(extension, "volumes") != nil {
 			continue
 		}
 		at, target := []string{"services", s.Name, "volumes", strconv.Itoa(i)}, containerPath(v.Target)

@@ -29,13 +29,13 @@ volumes:
 }
 
 func TestVolumeErrorsNameTheLine(t *testing.T) {
-	const head = "services:\n  web:\n    image: x\n    volumes: [data:/a]\nvolumes:\n  data:\n    x-orch:\n      "
+	const prefix = "services:\n  web:\n    image: x\n    volumes: [data:/a]\nvolumes:\n  data:\n    x-orch:\n      "
 	for content, want := range map[string]string{
-		head + "scope: nodes": `:8: volumes.data.x-orch.scope: expected one of cluster, replica, node, got "nodes"`,
-		head + "scop: node":   ":8: volumes.data.x-orch.scop: unknown key",
-		head + "node":         ":7: volumes.data.x-orch: expected keys and values",
-		head + "scope: cluster\n      if_lost: begin":                                                          `:9: volumes.data.x-orch.if_lost: "begin" contradicts scope: cluster`,
-		strings.Replace(head, "data:/a", "{type: volume, source: data, target: /a, x-orch: {scope: node}}", 1): ":4: services.web.volumes[0].x-orch: these keys belong to the volume",
+		prefix + "scope: nodes":                         `:8: volumes.data.x-orch.scope: expected one of cluster, replica, node, got "nodes"`,
+		prefix + "scop: node":                           ":8: volumes.data.x-orch.scop: unknown key",
+		prefix + "node":                                 ":7: volumes.data.x-orch: expected keys and values",
+		prefix + "scope: cluster\n      if_lost: begin": `:9: volumes.data.x-orch.if_lost: "begin" contradicts scope: cluster`,
+		strings.Replace(prefix, "data:/a", "{type: volume, source: data, target: /a, x-orch: {scope: node}}", 1): ":4: services.web.volumes[0].x-orch: these keys belong to the volume",
 	} {
 		if _, err := Read(t.Context(), writeProject(t, nil), []byte(content), nil); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s\nerror = %v, want only %q", content, err, want)

@@ -76,8 +76,8 @@ func (a *app) reconnect(ctx context.Context, c *api.Client) *api.Client {
 	return other
 }
 
-// awaitVolumes is poll for the list of volumes.
-func (a *app) awaitVolumes(cmd *cobra.Command, c *api.Client, limit time.Duration, check func([]api.VolumeInfo) (pending string, err error)) error {
+// waitForVolumes is poll for the list of volumes.
+func (a *app) waitForVolumes(cmd *cobra.Command, c *api.Client, limit time.Duration, check func([]api.VolumeInfo) (pending string, err error)) error {
 	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
 	return poll(cmd.Context(), a, c, limit, fetch, check)
 }
