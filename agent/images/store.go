@@ -353,7 +353,7 @@ func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) 
 }
 
 // ID returns the ID of a revision's image in this node's engine, waiting while the image is being
-// fetched. If the image cannot be fetched, why holds the reason.
+// fetched. If the image cannot be fetched, reason explains why.
 func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err error) {
 	for {
 		image, kept := s.views.View().Image(r.ImageKey())

@@ -72,8 +72,8 @@ type UploadPlan struct {
 	Layers map[string]int64 // layers that some node lacks, with the offset to resume at
 }
 
-// PrepareUpload returns the parts of an image that must be uploaded. It calls machine to query the
-// other nodes.
+// PrepareUpload returns the parts of an image that must be uploaded. It calls queryNode for each of
+// the other live nodes.
 func (s *Store) PrepareUpload(ctx context.Context, o Offer, queryNode func(ctx context.Context, node string) (Machine, error)) (plan UploadPlan, err error) {
 	if err := o.validate(); err != nil {
 		return plan, err

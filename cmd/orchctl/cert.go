@@ -145,12 +145,15 @@ func certTable(w io.Writer, list api.CertificateList) {
 	if len(list.Certificates) == 0 {
 		fmt.Fprintln(w, "no certificates yet: each host of a service gets one, and 'orchctl cert order NAME' orders one for any other name")
 	} else {
-		fmt.Fprintln(w, "NAMES\tSTATE\tISSUER\tUNTIL\tNEXT ORDER\tWHY")
+		fmt.Fprintln(w, "NAMES\tSTATE\tISSUER\tEXPIRES\tNEXT ORDER\tREASON")
 	}
 	for _, i := range list.Certificates {
 		state := i.State
+		if state == "ended" { // the API's value for an expired certificate
+			state = "expired"
+		}
 		if i.Own {
-			state += ", your own"
+			state += " (uploaded)"
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", strings.Join(i.Names, ", "), state, orDash(i.Issuer), formatTime(i.Until), formatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
 	}

@@ -265,17 +265,17 @@ func chaosTable(w io.Writer, results []chaosResult) {
 		}
 		return fmt.Sprintf("%.2f s", s)
 	}
-	fmt.Fprintln(w, "FAULT\tHIT\tREQUESTS\tFAILED\tNOTICED\tNEW LEADER\tHEALTHY\tPROMISE")
+	fmt.Fprintln(w, "FAULT\tTARGET\tREQUESTS\tFAILED\tDETECTED\tNEW LEADER\tRECOVERED\tRESULT")
 	for _, c := range results {
 		target := c.Node
 		if c.Service != "" {
 			target = fmt.Sprintf("%s/%d on %s", c.Service, c.Number, c.Node)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", c.Fault, target, c.Requests, c.Failed, seconds(c.Noticed), seconds(c.NewLeader), seconds(c.Healthy), cmp.Or(c.Broken, "held"))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", c.Fault, target, c.Requests, c.Failed, seconds(c.Noticed), seconds(c.NewLeader), seconds(c.Healthy), cmp.Or(c.Broken, "passed"))
 	}
 	for _, c := range results {
 		for _, cause := range slices.Sorted(maps.Keys(c.Causes)) {
-			fmt.Fprintf(w, "%s: %d failed: %s\n", c.Fault, c.Causes[cause], cause)
+			fmt.Fprintf(w, "%s: %s failed %s\n", c.Fault, plural(c.Causes[cause], "request"), describeCause(cause))
 		}
 	}
 }

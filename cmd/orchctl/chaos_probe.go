@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -50,7 +51,7 @@ func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int
 		client := newProbeClient(n.ProxyAddr)
 		if cause := sendProbe(ctx, client, t); cause != "" {
 			p.stop()
-			return nil, fmt.Errorf("node %s is not reachable at %s from here, even before the fault: %s; run this command where clients can reach the node, or pass --rate 0", n.ID, n.ProxyAddr, cause)
+			return nil, fmt.Errorf("node %s is not reachable at %s from here, even before the fault: %s; run this command where clients can reach the node, or pass --rate 0", n.ID, n.ProxyAddr, describeCause(cause))
 		}
 		p.clients[n.ID] = client
 		p.wg.Go(func() {
@@ -111,7 +112,7 @@ func newProbeClient(proxyAddr string) *http.Client {
 
 // sendProbe sends one request and returns why it failed, or "". An error response from the service
 // itself does not count as a failure. The causes are keys in the JSON output, so their wording is
-// fixed.
+// fixed; describeCause rewords them for display.
 func sendProbe(ctx context.Context, client *http.Client, t api.ChaosTarget) (cause string) {
 	host := t.Host
 	if host == "" {
@@ -140,6 +141,23 @@ func sendProbe(ctx context.Context, client *http.Client, t api.ChaosTarget) (cau
 		return "answer " + resp.Status
 	}
 	return ""
+}
+
+// describeCause rewords the cause of a failed request, with or without its "by NODE: " prefix.
+func describeCause(cause string) string {
+	if rest, ok := strings.CutPrefix(cause, "by "); ok {
+		node, reason, _ := strings.Cut(rest, ": ")
+		return "on " + node + ": " + describeCause(reason)
+	}
+	switch status, isResponse := strings.CutPrefix(cause, "answer "); {
+	case isResponse:
+		return "status " + status
+	case cause == "no answer in time":
+		return "timed out"
+	case cause == "connection cut off":
+		return "connection reset or closed"
+	}
+	return cause
 }
 
 // summarize counts the requests and returns the number of unexpected failures. A failure is

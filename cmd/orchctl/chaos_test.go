@@ -26,6 +26,19 @@ func TestChaosValidatesArguments(t *testing.T) {
 	}
 }
 
+func TestChaosCausesAreRewordedForDisplay(t *testing.T) {
+	for cause, want := range map[string]string{
+		"by n1: answer 502 Bad Gateway": "on n1: status 502 Bad Gateway",
+		"by n2: connection cut off":     "on n2: connection reset or closed",
+		"by n2: dial tcp: no route":     "on n2: dial tcp: no route",
+		"no answer in time":             "timed out",
+	} {
+		if got := describeCause(cause); got != want {
+			t.Errorf("describeCause(%q) = %q, want %q", cause, got, want)
+		}
+	}
+}
+
 // Only failures outside the faulted node or container violate the guarantee.
 func TestChaosCountsOnlyUnexpectedFailures(t *testing.T) {
 	start := time.Now()

@@ -247,7 +247,7 @@ func (a *app) listContexts() error {
 		list = append(list, contextInfo{name, b.ClusterID, b.Name, b.Role, b.Until, name == current})
 	}
 	return a.print(list, func(w io.Writer) {
-		fmt.Fprintln(w, "CONTEXT\tCLUSTER\tUSER\tROLE\tUNTIL\tIN USE")
+		fmt.Fprintln(w, "CONTEXT\tCLUSTER\tUSER\tROLE\tEXPIRES\tCURRENT")
 		for _, c := range list {
 			mark := ""
 			if c.Current {

@@ -10,7 +10,7 @@ import (
 func (a *app) devCommand() *cobra.Command {
 	var dir string
 	var opts devOptions
-	// with locates the development cluster and calls f with it.
+	// withCluster locates the development cluster and calls f with it.
 	withCluster := func(f func(*devCluster) error) error {
 		exe, err := os.Executable()
 		if err != nil {

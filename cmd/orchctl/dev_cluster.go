@@ -42,7 +42,7 @@ type devCluster struct {
 	engine      string
 	network     string // prefix of the nodes' addresses
 	port        string // public port of each node
-	routesTaken bool   // a user's service has the routes of acts
+	routesTaken bool   // a user's service has taken the routes of acts
 	pids        [maxDevNodes + 1]int
 	started     [maxDevNodes + 1]bool // started by this command
 }

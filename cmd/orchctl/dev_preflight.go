@@ -28,7 +28,8 @@ func (o devOptions) validate() error {
 	return nil
 }
 
-// defaultDevNetwork is the default address prefix. If it is in use, the following ones are tried.
+// defaultDevNetwork is the default address prefix. If it is in use, the following ones are tried,
+// up to maxDevNetworks in total.
 const (
 	defaultDevNetwork = "127.0.0"
 	maxDevNetworks    = 10

@@ -57,7 +57,7 @@ func drainNotes(ctx context.Context, c *api.Client, node string, result map[stri
 	for _, n := range status.Nodes {
 		if n.ID == node && n.Blocked != "" {
 			result["blocked"] = n.Blocked
-			lines += "\nwarning: this cannot finish yet: " + n.Blocked
+			lines += "\nwarning: the drain cannot finish yet: " + n.Blocked
 		}
 		if n.ID == node && n.Data != "" {
 			lines += "\nnote: " + n.Data
@@ -66,7 +66,7 @@ func drainNotes(ctx context.Context, c *api.Client, node string, result map[stri
 	return lines
 }
 
-// lostVolumeWarnings returns a line for each volume whose data are unreachable.
+// lostVolumeWarnings returns a line for each volume whose data is unreachable.
 func lostVolumeWarnings(ctx context.Context, c *api.Client) (lines string) {
 	status, _ := c.Status(ctx) // as in drainNotes
 	for _, i := range status.Impaired {

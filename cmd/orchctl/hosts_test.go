@@ -34,7 +34,7 @@ func TestHostsAreShown(t *testing.T) {
 	wantShown(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep unchanged")
 	mustRun(t, "apply", "-f", "blog.yaml")
 	wantShown(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
-	wantShown(mustRun(t, "status"), "REQUESTS HOSTS WHY", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 any host")
+	wantShown(mustRun(t, "status"), "REQUESTS HOSTS REASON", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 any host")
 	wantShown(mustRun(t, "events"), "revision 2: acts:1; serves xn--bcher-kva.example, *.xn--bcher-kva.example")
 
 	writeTestFile(t, "second.yaml", "name: shop\nimage: shop:1\nhosts: [shop.example, BÜCHER.example]\n")

@@ -25,7 +25,7 @@ type nameClash struct {
 	nameInFile    string   // in the file
 	nameInCluster string   // in the cluster; differs from plain if it was separated before
 	project       string   // of the file
-	owners        []string // "" stands for services without a project
+	owners        []string // "" means a service without a project
 	separatedName string   // the name that separating gives it
 }
 
@@ -123,8 +123,9 @@ func (r *nameResolver) volumeName(nameInFile, project string) string {
 	return r.resolveClash(nameClash{kind: kindVolume, nameInFile: nameInFile, nameInCluster: name, project: project, owners: owners})
 }
 
-// anonymousVolumes returns the anonymous volumes that a service keeps: those that it has, or all
-// if it is new. Below the volume level a new volume would hide what the image has at its path.
+// anonymousVolumes returns the anonymous volumes that a service keeps: those that it already has,
+// or all of them if it is new. Below fsm.VolumeLevel, a new volume would hide the image's files at
+// its path.
 func (r *nameResolver) anonymousVolumes(nameInFile string, spec fsm.Spec) (kept []fsm.Volume) {
 	_, deployed := r.owners.Services[spec.Name]
 	for _, a := range r.file.anonymous {
@@ -135,7 +136,7 @@ func (r *nameResolver) anonymousVolumes(nameInFile string, spec fsm.Spec) (kept 
 			kept = append(kept, a.Volume)
 		case !deployed && r.owners.Level >= fsm.VolumeLevel:
 			kept = append(kept, a.Volume)
-			r.notes = append(r.notes, fmt.Sprintf("%s: kept as a volume, so a new image does not update %s; remove the line if there are no data to keep", a.At, a.Volume.Target))
+			r.notes = append(r.notes, fmt.Sprintf("%s: kept as a volume, so a new image does not update %s; remove the line if there is no data to keep", a.At, a.Volume.Target))
 		default:
 			r.notes = append(r.notes, a.At+": "+compose.AnonymousLost)
 		}

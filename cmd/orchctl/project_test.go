@@ -263,8 +263,8 @@ func TestClashOnANodeOfAnEarlierRelease(t *testing.T) {
 	}
 }
 
-// TestServerRejectsTakeovers sends what an older orchctl sends, and what a current one sends when
-// another project was faster.
+// The server rejects takeovers from an older orchctl, and from a current one that lost a race with
+// another project.
 func TestServerRejectsTakeovers(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
 	mustRun(t, "apply", "-f", "shop.yaml", "--separate")

@@ -52,12 +52,14 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 }
 
 func recoveryTable(w io.Writer, p api.Recovery) {
-	fmt.Fprintf(w, "Cluster\t%s, without a leader\nThis node\t%s\nIts disk holds\tup to term %d, index %d (index %d is known to be committed)\n\t%d services, %d containers\n\n",
-		p.ClusterID, p.Node, p.Holds.Term, p.Holds.Index, p.Holds.Applied, p.Services, p.Rows)
-	fmt.Fprintln(w, "NODE\tRAFT\tVOTER\tANSWERS\tHOLDS\tWOULD")
-	fmt.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tlead\n", p.Node, p.Holds.Term, p.Holds.Index)
+	fmt.Fprintf(w, "Cluster\t%s (no leader)\nThis node\t%s\n", p.ClusterID, p.Node)
+	fmt.Fprintf(w, "Local log\tends at term %d, index %d (index %d is known to be committed)\n",
+		p.Holds.Term, p.Holds.Index, p.Holds.Applied)
+	fmt.Fprintf(w, "Local state\t%s, %s\n\n", plural(p.Services, "service"), plural(p.Rows, "container"))
+	fmt.Fprintln(w, "NODE\tRAFT ADDR\tVOTER\tREACHABLE\tLAST LOG ENTRY\tACTION")
+	fmt.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tbecome the leader\n", p.Node, p.Holds.Term, p.Holds.Index)
 	for _, m := range p.Members {
-		position, action := "?", "be excluded, losing any changes that only it has"
+		position, action := "unknown", "be excluded, losing any changes that only it has"
 		if m.Answers {
 			position, action = fmt.Sprintf("term %d, index %d", m.Holds.Term, m.Holds.Index), "set its log aside and follow"
 		}

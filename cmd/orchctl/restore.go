@@ -86,7 +86,7 @@ func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep
 		volumes.describe(a.stderr)
 	}
 	return a.print(plan, func(w io.Writer) {
-		fmt.Fprintf(w, "From %s of cluster %s into cluster %s:\n\nSERVICE\tDO\tIMAGE\n", m.TakenAt.Local().Format(time.DateTime), m.ClusterID, cluster)
+		fmt.Fprintf(w, "From %s of cluster %s into cluster %s:\n\nSERVICE\tACTION\tIMAGE\n", m.TakenAt.Local().Format(time.DateTime), m.ClusterID, cluster)
 		for _, p := range plan {
 			if p.Stopped {
 				p.Do += " (stopped)"

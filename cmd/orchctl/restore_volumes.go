@@ -33,7 +33,7 @@ func volumesWithData(from *fsm.State) []fsm.VolumeRecord {
 	return slices.DeleteFunc(found, func(r fsm.VolumeRecord) bool { return perNode[r.Key] })
 }
 
-// volumeRestore is what a restore does about the volumes of a snapshot that the cluster lacks.
+// volumeRestore describes how a restore treats the volumes of a snapshot that the cluster lacks.
 type volumeRestore struct {
 	volumes []fsm.VolumeRecord
 	abandon bool
@@ -71,8 +71,8 @@ func (v volumeRestore) describe(w io.Writer) {
 	}
 }
 
-// registerExpected must run before the services are restored, because their first container would
-// create a missing volume.
+// registerExpected tells the cluster that these volumes have data. It must run before the services
+// are restored, because their first container would create a missing volume empty.
 func (v volumeRestore) registerExpected(ctx context.Context, c *api.Client) error {
 	if v.abandon || v.unsupported {
 		return nil

@@ -193,7 +193,12 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 				break
 			}
 			if i >= 0 && list[i].Outcome != fsm.Rolling {
-				return fmt.Errorf("service %s: revision %d is %s: %s; run 'orchctl history %s' to see the current revision", p.Service, p.Revision, list[i].Outcome, list[i].Reason, p.Service)
+				outcome := string(list[i].Outcome)
+				if list[i].Outcome == fsm.Replaced {
+					outcome = "was replaced"
+				}
+				return fmt.Errorf("service %s: revision %d %s: %s; run 'orchctl history %s' to see the current revision",
+					p.Service, p.Revision, outcome, list[i].Reason, p.Service)
 			}
 			select {
 			case <-time.After(rolloutPollInterval):

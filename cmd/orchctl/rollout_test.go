@@ -92,7 +92,7 @@ func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
 	done := make(chan struct{})
 	go func() { defer close(done); end(2, fsm.Good); end(3, fsm.Failed) }()
 	mustRun(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
-	if _, err := runCLI(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 is failed: exit code 1") {
+	if _, err := runCLI(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 failed: exit code 1") {
 		t.Errorf("failed rollout: error = %v, want its reason", err)
 	}
 	<-done

@@ -50,7 +50,11 @@ func (a *app) scaleCommand() *cobra.Command {
 				if err := c.Scale(ctx, args[0], count); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"service": args[0], "scale": args[1]}, "service %s: %s", args[0], args[1])
+				result := map[string]string{"service": args[0], "scale": args[1]}
+				if count == 0 {
+					return a.printResult(result, "service %s is autoscaled", args[0])
+				}
+				return a.printResult(result, "service %s is set to %s", args[0], plural(count, "replica"))
 			})
 		},
 	}
@@ -82,8 +86,8 @@ func (a *app) transferCommand() *cobra.Command {
 	}
 }
 
-// waitForNewLeader waits until the node reports to as the leader. If to is empty, any leader other
-// than before will do.
+// waitForNewLeader waits until the node reports that the node named to is the leader. If to is
+// empty, it accepts any leader other than before.
 func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, newLeaderTimeout)
 	defer cancel()
@@ -100,8 +104,8 @@ func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (ap
 	}
 }
 
-// newLeaderTimeout is the time of ten elections in the lan profile, and newLeaderPollInterval a sixth of
-// one.
+// newLeaderTimeout allows for ten elections in the lan profile. newLeaderPollInterval is a sixth of
+// one election.
 const (
 	newLeaderTimeout      = 3 * time.Second
 	newLeaderPollInterval = 50 * time.Millisecond

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -106,7 +107,7 @@ func summarizeSnapshot(m backup.Meta, v *fsm.State) snapshotSummary {
 	for _, s := range v.Services {
 		scale := fmt.Sprintf("%d-%d", s.Spec.Scale.Min, s.Spec.Scale.Max)
 		if s.Manual > 0 {
-			// part of the JSON output
+			// This wording is part of the JSON output, so it is fixed.
 			scale = fmt.Sprintf("%d by hand", s.Manual)
 		}
 		c.Services = append(c.Services, snapshotService{s.Name, s.Spec.Image, scale})
@@ -127,10 +128,12 @@ func (a *app) snapshotInspectCommand() *cobra.Command {
 			}
 			c := summarizeSnapshot(m, v)
 			return a.print(c, func(w io.Writer) {
-				fmt.Fprintf(w, "Cluster\t%s\nTaken\t%s on node %s (%s)\nHolds\tterm %d, index %d\nNodes\t%v\nContainers\t%d\n\nSERVICE\tIMAGE\tSCALE\n",
-					m.ClusterID, m.TakenAt.Local().Format(time.DateTime), m.Node, m.Version, m.Term, m.Index, c.Nodes, c.Rows)
+				fmt.Fprintf(w, "Cluster\t%s\n", m.ClusterID)
+				fmt.Fprintf(w, "Created\t%s on node %s (%s)\n", m.TakenAt.Local().Format(time.DateTime), m.Node, m.Version)
+				fmt.Fprintf(w, "Log position\tterm %d, index %d\n", m.Term, m.Index)
+				fmt.Fprintf(w, "Nodes\t%s\nContainers\t%d\n\nSERVICE\tIMAGE\tSCALE\n", strings.Join(c.Nodes, ", "), c.Rows)
 				for _, s := range c.Services {
-					fmt.Fprintf(w, "%s\t%s\t%s\n", s.Name, s.Image, s.Scale)
+					fmt.Fprintf(w, "%s\t%s\t%s\n", s.Name, s.Image, strings.Replace(s.Scale, " by hand", " (manual)", 1))
 				}
 			})
 		},

@@ -14,7 +14,7 @@ import (
 	"orch/fsm"
 )
 
-// specFile is the services of a file, under the names that they have there.
+// specFile holds the services of a file, under the names that the file gives them.
 type specFile struct {
 	specs []fsm.Spec
 	// Only a Compose file has volumes that belong to its project, or that have no name.

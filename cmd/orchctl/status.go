@@ -45,7 +45,7 @@ With --check, print only the problems, one per line. The exit code is 0 if there
 					fmt.Fprintln(w, f)
 				}
 				if len(problems) == 0 {
-					fmt.Fprintf(w, "well: %d nodes, %d services\n", len(s.Nodes), len(s.Services)) // scripts match this line
+					fmt.Fprintf(w, "healthy: %s, %s\n", plural(len(s.Nodes), "node"), plural(len(s.Services), "service"))
 				}
 			})
 			if err == nil && len(problems) > 0 {
@@ -93,7 +93,7 @@ func statusTable(w io.Writer, s api.Status) {
 	}
 	fmt.Fprintf(w, "Cluster\t%s\nLeader\t%s (term %d, commit index %d)\n", s.ClusterID, leader, s.Term, s.CommitIndex)
 	if s.Votes.All > 0 {
-		fmt.Fprintf(w, "Votes\t%s\n", describeQuorum(s.Votes))
+		fmt.Fprintf(w, "Quorum\t%s\n", describeQuorum(s.Votes))
 	}
 	fmt.Fprintf(w, "Turns\t%s\n\n", s.TurnMode)
 	for _, i := range s.Impaired {
@@ -116,7 +116,7 @@ func statusTable(w io.Writer, s api.Status) {
 	fmt.Fprintln(w)
 	nodesTable(w, s.Nodes)
 	if len(s.Pending) > 0 {
-		fmt.Fprintln(w, "\nNEXT\tIN\tWHY")
+		fmt.Fprintln(w, "\nNEXT ACTION\tDUE IN\tREASON")
 	}
 	for _, p := range s.Pending {
 		in := "-" // not scheduled for a specific time
@@ -133,7 +133,7 @@ func servicesTable(w io.Writer, services []api.ServiceStatus) {
 	if slices.ContainsFunc(services, func(v api.ServiceStatus) bool { return len(v.Hosts) > 0 }) {
 		title, hosts = "HOSTS\t", hostsCell
 	}
-	fmt.Fprintf(w, "SERVICE\tDESIRED\tHEALTHY\tMIN-MAX\tTURN\tREQUESTS\t%sWHY\n", title)
+	fmt.Fprintf(w, "SERVICE\tDESIRED\tHEALTHY\tMIN-MAX\tTURN\tREQUESTS\t%sREASON\n", title)
 	for _, v := range services {
 		healthy := strconv.Itoa(v.Healthy)
 		if v.Degraded > 0 {

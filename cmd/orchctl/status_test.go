@@ -27,7 +27,7 @@ func TestStatusCheck(t *testing.T) {
 	}
 	wantExitCode(exitImpaired, "engine: no answer")
 	l.status.Impaired = []api.Impairment{{What: "restarted", Reason: "it was stuck"}, {What: "slow disk", Reason: "a write took 80 ms"}}
-	wantExitCode(0, "well: 1 nodes, 0 services")
+	wantExitCode(0, "healthy: 1 node, 0 services")
 	for _, c := range []fsm.Command{
 		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()},
 		fsm.Decide{Service: "acts", Seen: 3, Decision: fsm.Decision{Desired: 2}},

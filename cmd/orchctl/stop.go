@@ -56,6 +56,7 @@ func (a *app) startCommand() *cobra.Command {
 				}
 				status, _ := c.Status(ctx) // best effort: if the wait times out, it gives the same advice
 				for _, p := range status.Pending {
+					// Nodes of every release name this pending action "start SERVICE".
 					if p.What == "start "+name {
 						fmt.Fprintln(a.stderr, "waiting:", p.Reason)
 					}
@@ -72,7 +73,7 @@ func (a *app) startCommand() *cobra.Command {
 	return cmd
 }
 
-// waitForContainers waits until done accepts the containers of a service.
+// waitForContainers waits until done returns true for the containers of a service.
 func (a *app) waitForContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) bool) error {
 	return poll(cmd.Context(), a, c, limit, (*api.Client).PS, func(rows []api.Row) (string, error) {
 		rows = slices.DeleteFunc(rows, func(row api.Row) bool { return row.Service != service })

@@ -222,27 +222,27 @@ func (a *app) trustCommand() *cobra.Command {
 }
 
 func trustTable(w io.Writer, t api.Trust) {
-	fmt.Fprintf(w, "Certificate\tof node %s, until %s; renews automatically at %s\n", t.Node.Node, formatTime(t.Node.Until), formatTime(t.Node.Renew))
+	fmt.Fprintf(w, "Certificate\tnode %s, expires at %s; renews automatically at %s\n", t.Node.Node, formatTime(t.Node.Until), formatTime(t.Node.Renew))
 	for _, a := range t.Authorities {
-		role := "is trusted"
+		role := "trusted only"
 		if a.Signs {
-			role = "signs"
+			role = "signing"
 		}
-		fmt.Fprintf(w, "CA\t%.12s %s, until %s\n", a.Digest, role, formatTime(a.Until))
+		fmt.Fprintf(w, "CA\t%.12s (%s), expires at %s\n", a.Digest, role, formatTime(a.Until))
 	}
 	for i, g := range t.Gossip {
-		role := "decrypts only"
+		role := "decryption only"
 		if i == 0 {
-			role = "encrypts"
+			role = "primary"
 		}
-		fmt.Fprintf(w, "Gossip key\t%.8s %s, since %s\n", g.ID, role, formatTime(g.Since))
+		fmt.Fprintf(w, "Gossip key\t%.8s (%s), since %s\n", g.ID, role, formatTime(g.Since))
 	}
 	fmt.Fprintf(w, "Join token\tadmits %s until %s\n", plural(t.Token.Uses, "node"), formatTime(t.Token.Expires))
 	if t.Pending != "" {
-		fmt.Fprintf(w, "Waiting\t%s\n", t.Pending)
+		fmt.Fprintf(w, "Pending\t%s\n", t.Pending)
 	}
 	if len(t.People) > 0 {
-		fmt.Fprintln(w, "\nUSER\tROLE\tUNTIL\tGRANTED BY")
+		fmt.Fprintln(w, "\nUSER\tROLE\tEXPIRES\tGRANTED BY")
 	}
 	for _, p := range t.People {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", p.Name, p.Role, formatTime(p.Until), p.By)

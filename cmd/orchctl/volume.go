@@ -48,7 +48,7 @@ has one line per directory. A size is unknown if its node cannot measure it with
 }
 
 func volumeTable(w io.Writer, list []api.VolumeInfo) {
-	fmt.Fprintln(w, "NAME\tPROJECT\tSCOPE\tNODE\tSIZE\tUSERS\tSTATUS")
+	fmt.Fprintln(w, "NAME\tPROJECT\tSCOPE\tNODE\tSIZE\tSERVICES\tSTATUS")
 	for _, v := range list {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Name, cmp.Or(v.Project, "-"), cmp.Or(v.Scope, "-"),
 			cmp.Or(strings.Join(v.Nodes(), ","), "-"), volumeSize(v), cmp.Or(strings.Join(v.Users, ","), "-"), v.Message)
@@ -138,11 +138,11 @@ func (a *app) waitForRemoval(cmd *cobra.Command, c *api.Client, name string, rem
 		return "", nil
 	})
 	if err != nil {
-		return fmt.Errorf("volume %s is not removed yet: %w", name, err)
+		return fmt.Errorf("volume %s has not been removed yet: %w", name, err)
 	}
 	result := volumeRemoval{name, nodesOf(left)}
 	return a.print(result, func(w io.Writer) {
-		fmt.Fprintf(w, "volume %s is removed\n", name)
+		fmt.Fprintf(w, "volume %s was removed\n", name)
 		for _, node := range result.Pending {
 			fmt.Fprintf(w, "node %s is down and will delete its directory when it is back\n", node)
 		}

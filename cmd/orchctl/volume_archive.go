@@ -92,7 +92,7 @@ content is kept for a day. --timeout does not apply to the upload.`,
 
 func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
 	if wait == 0 {
-		return a.printResult(plan, "volume %s is uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
+		return a.printResult(plan, "volume %s was uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
 	}
 	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		switch v, _ := findVolume(list, plan.Volume); {
@@ -106,10 +106,10 @@ func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPl
 		return "", nil
 	})
 	if err != nil {
-		return fmt.Errorf("volume %s is uploaded, but not ready: %w", plan.Volume, err)
+		return fmt.Errorf("volume %s was uploaded, but is not ready: %w", plan.Volume, err)
 	}
 	if plan.Epoch == 0 {
-		return a.printResult(plan, "the new volume %s is imported and ready on %s", plan.Volume, plan.Node)
+		return a.printResult(plan, "the new volume %s was imported and is ready on %s", plan.Volume, plan.Node)
 	}
-	return a.printResult(plan, "volume %s is imported and ready on %s", plan.Volume, plan.Node)
+	return a.printResult(plan, "volume %s was imported and is ready on %s", plan.Volume, plan.Node)
 }

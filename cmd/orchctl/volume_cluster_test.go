@@ -226,7 +226,7 @@ func (c *volumeCluster) runInBackground(line string) func() (string, error) {
 	}
 }
 
-// withInput runs orchctl with that standard input.
+// withInput runs orchctl with input as its standard input.
 func (c *volumeCluster) withInput(input []byte, line string) (string, error) {
 	c.t.Helper()
 	path := filepath.Join(c.t.TempDir(), "input")

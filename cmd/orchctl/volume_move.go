@@ -28,12 +28,12 @@ func (a *app) volumeMoveCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "move NAME NODE", Aliases: []string{"mv"}, Short: "Move a volume and its containers to another node", Args: cobra.ExactArgs(2),
-		Long: `Move a volume and its containers to another node. The data are copied while the services run.
+		Long: `Move a volume and its containers to another node. The data is copied while the services run.
 Then the services pause, the rest is copied and verified, and they start on NODE. If anything fails
 before that, they continue where they were. The old copy is kept for a day.
 
 With --abandon-data nothing is copied: the volume continues with the directory of that name on NODE,
-or as a new volume if there is none. Use it when the data are lost, or to choose one of several
+or as a new volume if there is none. Use it when the data is lost, or to choose one of several
 directories.`,
 		Example: "  orchctl volume move db-data n2\n  orchctl volume move etcd-data.2 n4 --wait 0\n  orchctl volume move db-data n3 --abandon-data",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -101,9 +101,9 @@ func (a *app) describeAbandon(plan api.MovePlan) {
 	v := plan.Volume
 	switch {
 	case v.Node == "":
-		fmt.Fprintf(a.stderr, "This discards all data of %s that are not on %s (%s).\n", v.Name, plan.To, v.Message)
+		fmt.Fprintf(a.stderr, "This discards all data of %s that is not on %s (%s).\n", v.Name, plan.To, v.Message)
 	case v.Status == api.VolumeReady:
-		fmt.Fprintf(a.stderr, "This discards the data of %s on %s, although they are intact. Without --abandon-data they would be moved.\n", v.Name, v.Node)
+		fmt.Fprintf(a.stderr, "This discards the data of %s on %s, although it is intact. Without --abandon-data it would be moved.\n", v.Name, v.Node)
 	default:
 		fmt.Fprintf(a.stderr, "This discards the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
 	}
@@ -120,7 +120,7 @@ func (a *app) describeAbandon(plan api.MovePlan) {
 	}
 }
 
-// moveWatch decides from the list of volumes whether a move has ended.
+// moveWatch determines from the list of volumes whether a move has finished.
 type moveWatch struct {
 	plan      api.MovePlan
 	names     []string
@@ -172,7 +172,7 @@ func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wa
 	case err != nil:
 		return fmt.Errorf("move volume %s to %s: %w", name, to, err)
 	case last.Status == api.VolumeNotCreated:
-		return a.printResult(result, "volume %s has no data, and is created on %s when a container needs it", name, to)
+		return a.printResult(result, "volume %s has no data, and will be created on %s when a container needs it", name, to)
 	default:
 		return a.printResult(result, "volume %s is ready on %s", name, to)
 	}

@@ -64,7 +64,7 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	}
 	wantText(t, out, "volume data is ready on n3")
 	if c.readFile("n3", "data", "origin") != "n2" {
-		t.Error("move returned before the data were in place")
+		t.Error("move returned before the data was in place")
 	}
 }
 
@@ -132,5 +132,5 @@ func TestAbandonDataPromptsAndDescribesResult(t *testing.T) {
 	if c.readFile("n1", "twice", "origin") != "n1" || c.readFile("n2", "twice", "origin") != "n2" {
 		t.Error("choosing a directory must leave all of them as they are")
 	}
-	wantOutput(t, "volume move lost n3 --abandon-data --yes", "the volume starts empty", "is created on n3 when")
+	wantOutput(t, "volume move lost n3 --abandon-data --yes", "the volume starts empty", "will be created on n3 when")
 }

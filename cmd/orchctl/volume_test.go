@@ -31,7 +31,7 @@ func TestVolumeListShowsAllScopesAndStatuses(t *testing.T) {
 	c.commit(fsm.ExpectVolume{Key: "twice"}, fsm.ExpectVolume{Key: "lost"})
 	c.setStatus("n3", fsm.NodeDead)
 
-	wantOutput(t, "volume ls", "NAME PROJECT SCOPE NODE SIZE USERS STATUS",
+	wantOutput(t, "volume ls", "NAME PROJECT SCOPE NODE SIZE SERVICES STATUS",
 		"cache shop node n1", "web ready", "cache shop node n3 unknown web node down",
 		"data shop cluster n2 1.0", "MiB db ready data - - n1", "- unused: the volume is on n2",
 		"fresh shop cluster - - new not created yet", "log.1 shop replica n1", "log.2 shop replica n3 unknown etcd node down",
@@ -94,7 +94,7 @@ func TestVolumeRemovePromptsAndWaits(t *testing.T) {
 	wantRejected(t, "volume rm other", "no such volume")
 	wantRejected(t, "volume rm ../data", "expected a name")
 
-	wantOutput(t, "volume rm data --node n1 --yes", "volume data is removed")
+	wantOutput(t, "volume rm data --node n1 --yes", "volume data was removed")
 	if c.readFile("n1", "data", "origin") != "" || c.readFile("n2", "data", "origin") != "n2" {
 		t.Fatal("rm --node n1 must delete that directory and no other")
 	}
@@ -105,10 +105,10 @@ func TestVolumeRemovePromptsAndWaits(t *testing.T) {
 	user.WriteString("n\n")
 	wantRejected(t, "volume rm data", "nothing was done")
 	if c.readFile("n2", "data", "origin") != "n2" {
-		t.Fatal("the data were deleted after the answer no")
+		t.Fatal("the data was deleted although the prompt was declined")
 	}
 	user.WriteString("y\n")
-	wantOutput(t, "volume rm data", "data on n2, size", "volume data is removed", "node n3 is down")
+	wantOutput(t, "volume rm data", "data on n2, size", "volume data was removed", "node n3 is down")
 	if _, err := os.Stat(c.stores["n2"].Path("data")); err == nil {
 		t.Error("rm returned before n2 had removed the directory")
 	}

@@ -12,7 +12,7 @@ import (
 	"orch/agent/api"
 )
 
-// pollInterval is short, since a script's next step often waits with the service down.
+// pollInterval is short, because a script often has a service stopped while it waits.
 const pollInterval = 100 * time.Millisecond
 
 func addWaitFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
@@ -76,7 +76,7 @@ func (a *app) reconnect(ctx context.Context, c *api.Client) *api.Client {
 	return other
 }
 
-// waitForVolumes is poll for the list of volumes.
+// waitForVolumes polls the list of volumes until check reports nothing pending.
 func (a *app) waitForVolumes(cmd *cobra.Command, c *api.Client, limit time.Duration, check func([]api.VolumeInfo) (pending string, err error)) error {
 	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
 	return poll(cmd.Context(), a, c, limit, fetch, check)

@@ -108,7 +108,7 @@ func saveSnapshotsWithSecret(t *testing.T, file, key string) string {
 		t.Fatal(err)
 	}
 	for _, f := range []string{file, "by-hand.snap"} {
-		if out, err := n.Ctl(ctx, "snapshot", "inspect", f); err != nil || !strings.Contains(out, "2 by hand") {
+		if out, err := n.Ctl(ctx, "snapshot", "inspect", f); err != nil || !strings.Contains(out, "2 (manual)") {
 			t.Errorf("%s: %v\n%s", f, err, out)
 		}
 		if b, err := os.ReadFile(f); err != nil || bytes.Contains(b, []byte(secretValue)) {

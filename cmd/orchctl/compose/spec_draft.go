@@ -20,7 +20,7 @@ func (d specDraft) set(line int, value any, at ...string) {
 	d.setNew(line, value, at...)
 }
 
-// parent is the mapping that holds the last key of at. It is created if it is missing.
+// parent returns the mapping that holds the last key of at, creating it if necessary.
 func (d specDraft) parent(line int, at []string) *yaml.Node {
 	n := d.root
 	for _, key := range at[:len(at)-1] {
@@ -34,7 +34,8 @@ func (d specDraft) parent(line int, at []string) *yaml.Node {
 	return n
 }
 
-// setNew is set for a key known to be absent. It skips the search for a previous value.
+// setNew is like set, for a key that is known to be absent. It skips the search for a previous
+// value.
 func (d specDraft) setNew(line int, value any, at ...string) {
 	var v yaml.Node
 	if v.Encode(value) != nil {
@@ -50,7 +51,7 @@ var mergedExtensionKeys = []string{"env", "secret_env", "labels", "resources", "
 
 // applyExtension overrides the converted keys with those of the service's x-orch.
 func (d specDraft) applyExtension(extension *yaml.Node) {
-	if mappingValue(extension, "health") != nil { // a different health check does not inherit the converted limits
+	if mappingValue(extension, "health") != nil { // a health check in x-orch replaces the converted one, except for its start_timeout
 		startTimeout := mappingValue(mappingValue(d.root, "health"), "start_timeout")
 		removeMappingKey(d.root, "health")
 		d.set(startTimeout.Line, startTimeout.Value, "health", "start_timeout")

@@ -26,8 +26,8 @@ type AnonymousVolume struct {
 }
 
 // AnonymousLost explains what happens to an anonymous volume that is not kept, and how to keep it.
-const AnonymousLost = "the volume has no name, so its data are lost when the container is updated or moved; " +
-	"they survive a restart on the same node only if the image declares this VOLUME. To keep them, give the volume a name"
+const AnonymousLost = "the volume has no name, so its data is lost when the container is updated or moved; " +
+	"it survives a restart on the same node only if the image declares this VOLUME. To keep it, give the volume a name"
 
 // volumeKeys are the keys of x-orch in a top-level volume, and their values.
 var volumeKeys = map[string][]string{
@@ -95,7 +95,7 @@ func (cr *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.V
 		cr.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
 	if declared.External {
-		cr.addNote("data in the Docker volume of this name are not copied; use 'orchctl volume import'", "volumes", v.Source)
+		cr.addNote("data in the Docker volume of this name is not copied; use 'orchctl volume import'", "volumes", v.Source)
 	}
 	if v.ReadOnly {
 		cr.addNote("read-only is ignored: the container can write to the volume", at...)
@@ -109,7 +109,7 @@ func (cr *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.V
 }
 
 // anonymousVolumes names the anonymous volumes of a service, and notes those that cannot be kept.
-// Docker gives each container its own, so only those of a single container become a volume.
+// Docker gives each container its own, so they are only kept for a service with a single replica.
 func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, extension *yaml.Node) {
 	for i, v := range s.Volumes {
 		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(extension, "volumes") != nil {
