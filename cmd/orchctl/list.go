@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -127,73 +125,5 @@ func nodesTable(w io.Writer, nodes []api.NodeInfo) {
 			labels = append(labels, k+"="+n.Labels[k])
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", n.ID, n.Addr, n.ProxyAddr, n.Role, n.Status, n.AppliedIndex, n.Version, strings.Join(labels, " "))
-	}
-}
-
-func (a *app) eventsCommand() *cobra.Command {
-	var follow bool
-	var since uint64
-	cmd := &cobra.Command{
-		Use: "events", Short: "Show the last 1,000 cluster events", Args: cobra.NoArgs, Example: "  orchctl events -f",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := a.client(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			out := a.stdout
-			if a.output == "table" {
-				out = &lineWriter{each: func(line []byte) error { return printEvent(a.stdout, line) }}
-			}
-			return c.Events(cmd.Context(), follow, since, out)
-		},
-	}
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Follow new events")
-	cmd.Flags().Uint64Var(&since, "since", 0, "Only show events after this index")
-	return cmd
-}
-
-// printEvent formats a JSON event as a line of text.
-func printEvent(w io.Writer, line []byte) error {
-	var e api.Event
-	if err := json.Unmarshal(line, &e); err != nil {
-		return fmt.Errorf("event %q: %w", line, err)
-	}
-	subject := e.Service
-	if e.Number > 0 {
-		subject += "/" + strconv.Itoa(e.Number)
-	}
-	reason := e.Reason
-	if e.By != "" {
-		reason = strings.TrimLeft(reason+" (by "+e.By+")", " ")
-	}
-	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), e.Kind, subject, e.Node, reason), " "))
-	return err
-}
-
-func (a *app) versionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "version", Short: "Show the version of orchctl and of the connected node", Args: cobra.NoArgs, Example: "  orchctl version",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			v := map[string]string{"orchctl": buildVersion()}
-			if c, err := a.client(cmd.Context()); err == nil {
-				defer c.Close()
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-				defer cancel()
-				r, err := c.Report(ctx)
-				if err != nil && a.addr != "" {
-					return err
-				}
-				if err == nil {
-					v["orchd"], v["node"] = r.Version, r.Node
-				}
-			}
-			return a.print(v, func(w io.Writer) {
-				fmt.Fprintf(w, "orchctl %s\n", v["orchctl"])
-				if v["node"] != "" {
-					fmt.Fprintf(w, "orchd %s (node %s)\n", v["orchd"], v["node"])
-				}
-			})
-		},
 	}
 }

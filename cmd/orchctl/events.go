@@ -1,0 +1,54 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+func (a *app) eventsCommand() *cobra.Command {
+	var follow bool
+	var since uint64
+	cmd := &cobra.Command{
+		Use: "events", Short: "Show the last 1,000 cluster events", Args: cobra.NoArgs, Example: "  orchctl events -f",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := a.client(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			out := a.stdout
+			if a.output == "table" {
+				out = &lineWriter{each: func(line []byte) error { return printEvent(a.stdout, line) }}
+			}
+			return c.Events(cmd.Context(), follow, since, out)
+		},
+	}
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Follow new events")
+	cmd.Flags().Uint64Var(&since, "since", 0, "Only show events after this index")
+	return cmd
+}
+
+// printEvent formats a JSON event as a line of text.
+func printEvent(w io.Writer, line []byte) error {
+	var e api.Event
+	if err := json.Unmarshal(line, &e); err != nil {
+		return fmt.Errorf("event %q: %w", line, err)
+	}
+	subject := e.Service
+	if e.Number > 0 {
+		subject += "/" + strconv.Itoa(e.Number)
+	}
+	reason := e.Reason
+	if e.By != "" {
+		reason = strings.TrimLeft(reason+" (by "+e.By+")", " ")
+	}
+	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), e.Kind, subject, e.Node, reason), " "))
+	return err
+}

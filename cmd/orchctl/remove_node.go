@@ -1,0 +1,38 @@
+package main
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+func (a *app) removeCommand() *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use: "remove NODE", Short: "Remove a permanently lost node from the cluster", Args: cobra.ExactArgs(1),
+		Long: `Remove a permanently lost node from the cluster.
+
+The node stops being a voter immediately instead of after a day, and its containers are
+recreated on other nodes. To remove a healthy node, run 'orchctl leave' on it instead. Removing
+a node that has left deletes its record. Services with volumes on the node do not start empty:
+they wait, and 'orchctl status' shows why.
+
+The node's key is revoked immediately on all nodes. To remove a compromised node that is still
+running, pass --force, then run 'orchctl ca rotate' and 'orchctl token rotate'. The gossip key
+is rotated automatically.`,
+		Example: "  orchctl remove n3\n  orchctl remove n3 --force",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				o, err := c.RemoveNode(ctx, args[0], force)
+				if err != nil {
+					return err
+				}
+				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "removed node %s; 'orchctl nodes' lists the remaining nodes%s%s", args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "Remove the node even if it is alive; its in-flight requests fail")
+	return cmd
+}

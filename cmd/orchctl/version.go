@@ -1,0 +1,36 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+)
+
+func (a *app) versionCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Show the version of orchctl and of the connected node", Args: cobra.NoArgs, Example: "  orchctl version",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			v := map[string]string{"orchctl": buildVersion()}
+			if c, err := a.client(cmd.Context()); err == nil {
+				defer c.Close()
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+				defer cancel()
+				r, err := c.Report(ctx)
+				if err != nil && a.addr != "" {
+					return err
+				}
+				if err == nil {
+					v["orchd"], v["node"] = r.Version, r.Node
+				}
+			}
+			return a.print(v, func(w io.Writer) {
+				fmt.Fprintf(w, "orchctl %s\n", v["orchctl"])
+				if v["node"] != "" {
+					fmt.Fprintf(w, "orchd %s (node %s)\n", v["orchd"], v["node"])
+				}
+			})
+		},
+	}
+}
