@@ -217,6 +217,7 @@ func (entry *cacheEntry) metadataFiles(name string, layers []string) []metadataF
 	const media = "application/vnd.oci.image.manifest.v1+json"
 	manifest := marshal(object{"schemaVersion": 2, "mediaType": media, "config": config, "layers": list})
 	manifestDescriptor := newDescriptor(media, manifest)
-	manifestDescriptor.Annotations = map[string]string{"io.containerd.image.name": "docker.io/" + name, "org.opencontainers.image.ref.name": name[strings.LastIndex(name, ":")+1:]}
+	manifestDescriptor.Annotations = map[string]string{"io.containerd.image.name": "docker.io/" + name,
+		"org.opencontainers.image.ref.name": name[strings.LastIndex(name, ":")+1:]}
 	return append(out, metadataFile{blobPath(manifestDescriptor.Digest), manifest}, metadataFile{"index.json", marshal(object{"schemaVersion": 2, "manifests": []descriptor{manifestDescriptor}})}, metadataFile{"oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`)})
 }

@@ -53,7 +53,8 @@ var (
 // savedImage returns an image as engines up to 24 save it: with opaque file names, the manifest
 // last, and some layers compressed.
 func savedImage(t testing.TB) *bytes.Buffer {
-	return buildArchive(t, tarEntry{"a/layer.tar", gzipped(upperLayer)}, tarEntry{"c0ff.json", imageConfig}, tarEntry{"b/layer.tar", lowerLayer}, tarEntry{"b/VERSION", []byte("1.0")},
+	return buildArchive(t, tarEntry{"a/layer.tar", gzipped(upperLayer)}, tarEntry{"c0ff.json", imageConfig},
+		tarEntry{"b/layer.tar", lowerLayer}, tarEntry{"b/VERSION", []byte("1.0")},
 		tarEntry{"manifest.json", []byte(`[{"Config":"c0ff.json","Layers":["b/layer.tar","a/layer.tar"]}]`)})
 }
 

@@ -101,7 +101,8 @@ func manifestOnly(t *testing.T) *bytes.Buffer {
 }
 
 func TestIncompleteExportIsExplained(t *testing.T) {
-	_, err := Unpack(manifestOnly(t), t.TempDir(), []string{digestOf(lowerLayer)}, func(_, file string, _ int64) error { return os.Remove(file) })
+	_, err := Unpack(manifestOnly(t), t.TempDir(), []string{digestOf(lowerLayer)},
+		func(_, file string, _ int64) error { return os.Remove(file) })
 	for _, err := range []error{err, Offer{Name: "shop:7"}.validate()} {
 		if err == nil || !strings.Contains(err.Error(), "get it from its registry") {
 			t.Errorf("error = %v, want the cause and the advice", err)

@@ -116,7 +116,8 @@ func (s *Store) checkDiskSpace(now time.Time) string {
 	for _, dir := range s.cfg.Disks() {
 		free, total, err := s.cfg.Room(dir)
 		if err == nil && free < lowDiskThreshold && free < total/10 { // errors are ignored because the engine may be remote
-			lowDisk = fmt.Sprintf("only %s of %s free on the disk of %s", units.HumanSize(float64(free)), units.HumanSize(float64(total)), dir)
+			lowDisk = fmt.Sprintf("only %s of %s free on the disk of %s",
+				units.HumanSize(float64(free)), units.HumanSize(float64(total)), dir)
 		}
 	}
 	s.mu.Lock()

@@ -78,7 +78,8 @@ func (c *layerCache) acquire(key string, size int64, expected []string) (entry *
 	if err != nil {
 		return nil, false, err
 	}
-	entry = &cacheEntry{dir: dir, expected: expected, sizes: map[string]int64{}, users: 1, lastUsed: time.Now(), changed: make(chan struct{})}
+	entry = &cacheEntry{dir: dir, expected: expected, sizes: map[string]int64{}, users: 1, lastUsed: time.Now(),
+		changed: make(chan struct{})}
 	if old := c.items[key]; old != nil {
 		c.items[old.dir] = old // evicted once its users have released it
 	}

@@ -174,7 +174,8 @@ func New(cfg Config, views Views, propose Proposer, engine Engine, registry Regi
 	}
 	return &Store{
 		cfg: cfg, views: views, propose: propose, engine: engine, registry: registry, peers: peers, log: cfg.Logger,
-		cache: newLayerCache(cfg.Dir), wakeup: make(chan struct{}, 1), slots: make(chan struct{}, maxConcurrentFetches), tasks: map[string]*imageTask{}, unused: map[string]time.Time{},
+		cache: newLayerCache(cfg.Dir), wakeup: make(chan struct{}, 1), slots: make(chan struct{}, maxConcurrentFetches),
+		tasks: map[string]*imageTask{}, unused: map[string]time.Time{},
 	}
 }
 

@@ -148,7 +148,8 @@ func withRunningStore(t *testing.T, backend *fakeBackend, put fsm.PutService, f 
 			backend.images = map[string]LocalImage{}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		s := New(Config{Node: "n1", Dir: dir, Life: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, Room: backend.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)}, c, c, backend, backend, backend)
+		s := New(Config{Node: "n1", Dir: dir, Life: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, Room: backend.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)},
+			c, c, backend, backend, backend)
 		done := make(chan error)
 		go func() { done <- s.Run(t.Context()) }() // returns when the node stops
 		f(t, c, s)
@@ -300,7 +301,8 @@ func TestExternallyRemovedImageIsFetchedAgain(t *testing.T) {
 func TestUploadResumesAndRejectsBadInput(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return errors.New("no") }}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Store) {
-		o := Offer{Name: "shop:8", Key: fingerprintKey, Layers: []string{digestOf(lowerLayer), digestOf(upperLayer)}, Platform: "linux/arm64", Size: 10}
+		o := Offer{Name: "shop:8", Key: fingerprintKey, Layers: []string{digestOf(lowerLayer), digestOf(upperLayer)},
+			Platform: "linux/arm64", Size: 10}
 		queryNode := func(context.Context, string) (Machine, error) {
 			return Machine{Layers: 1, Platform: "linux/arm64"}, nil
 		}
@@ -351,7 +353,8 @@ func TestUploadResumesAndRejectsBadInput(t *testing.T) {
 
 // An image is removed some time after its last revision is gone. Other images are kept.
 func TestUnusedImagesAreCollected(t *testing.T) {
-	m := &fakeBackend{pull: func(context.Context) error { return nil }, images: map[string]LocalImage{"orch/c1:old": {ID: "old"}, "mine:1": {ID: "mine"}}}
+	m := &fakeBackend{pull: func(context.Context) error { return nil },
+		images: map[string]LocalImage{"orch/c1:old": {ID: "old"}, "mine:1": {ID: "mine"}}}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, _ *fakeCluster, s *Store) {
 		gone := func(name string) bool { i, _ := m.Image(t.Context(), name); return i.ID == "" }
 		time.Sleep(unusedImageTTL - checkInterval)
@@ -395,7 +398,8 @@ func TestLowDiskSpaceRemovesOldRevisionImages(t *testing.T) {
 func TestPartialUploadIsSentWithAllLayers(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return errors.New("no") }, saved: savedImage(t).Bytes()}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
-		o := Offer{Name: "shop:8", Key: fingerprintKey, Layers: []string{digestOf(lowerLayer), digestOf(upperLayer)}, Platform: "linux/arm64", Size: 10}
+		o := Offer{Name: "shop:8", Key: fingerprintKey, Layers: []string{digestOf(lowerLayer), digestOf(upperLayer)},
+			Platform: "linux/arm64", Size: 10}
 		if _, err := s.PrepareUpload(t.Context(), o, func(context.Context, string) (Machine, error) {
 			return Machine{Layers: 1, Platform: "linux/arm64"}, nil
 		}); err != nil {

@@ -130,7 +130,8 @@ func (s *Store) commonLayers(ctx context.Context, o Offer, queryNode func(ctx co
 			return 0, errs[i]
 		case errs[i] != nil: // that node fetches what it lacks when it is reachable again
 		case !platformMatches(o.Platform, m.Platform):
-			return 0, fmt.Errorf("%w: %s is built for %s, but node %s is %s: build it for both platforms and push it to a registry", ErrUploadRejected, o.Name, o.Platform, nodes[i], m.Platform)
+			return 0, fmt.Errorf("%w: %s is built for %s, but node %s is %s: build it for both platforms and push it to a registry",
+				ErrUploadRejected, o.Name, o.Platform, nodes[i], m.Platform)
 		default:
 			common = min(common, m.Layers)
 		}

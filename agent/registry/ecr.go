@@ -30,7 +30,8 @@ func ecrAuthenticator(ctx context.Context, host string) (authn.Authenticator, er
 	case r.Service == ecr.ServiceECRPublic: // it also serves anonymous users
 		return authn.Anonymous, nil
 	}
-	return nil, fmt.Errorf("cannot get a token for Amazon ECR: give this machine an IAM role that allows %s (%w)", ecrPermissions, sanitizedError{err})
+	return nil, fmt.Errorf("cannot get a token for Amazon ECR: give this machine an IAM role that allows %s (%w)",
+		ecrPermissions, sanitizedError{err})
 }
 
 func ecrToken(ctx context.Context, r *ecr.Registry, host string) (*ecr.Auth, error) {

@@ -25,7 +25,8 @@ func (k *Keychain) WriteArchive(ctx context.Context, image, platform string, w i
 	if err != nil {
 		return err
 	}
-	top, err := remote.Get(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(k), remote.WithPlatform(*wanted), remote.WithRetryBackoff(remote.Backoff{Steps: 1}))
+	top, err := remote.Get(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(k), remote.WithPlatform(*wanted),
+		remote.WithRetryBackoff(remote.Backoff{Steps: 1}))
 	if err != nil {
 		return fmt.Errorf("read the manifest: %w", sanitizedError{err})
 	}
@@ -42,7 +43,8 @@ func (k *Keychain) WriteArchive(ctx context.Context, image, platform string, w i
 			return err
 		}
 	}
-	entry := v1.Descriptor{MediaType: top.MediaType, Digest: top.Digest, Size: top.Size, Annotations: map[string]string{"io.containerd.image.name": image}}
+	entry := v1.Descriptor{MediaType: top.MediaType, Digest: top.Digest, Size: top.Size,
+		Annotations: map[string]string{"io.containerd.image.name": image}}
 	index, err := json.Marshal(v1.IndexManifest{SchemaVersion: 2, Manifests: []v1.Descriptor{entry}})
 	if err != nil {
 		return err

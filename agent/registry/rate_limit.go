@@ -44,7 +44,8 @@ func (k *Keychain) CheckRateLimit(ctx context.Context, image string, err error) 
 	ref, perr := name.ParseReference(image, name.WeakValidation)
 	if perr == nil {
 		recorder := &retryDelayRecorder{}
-		_, _ = remote.Head(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(k), remote.WithTransport(recorder), remote.WithRetryStatusCodes(), remote.WithRetryBackoff(remote.Backoff{Steps: 1}))
+		_, _ = remote.Head(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(k), remote.WithTransport(recorder),
+			remote.WithRetryStatusCodes(), remote.WithRetryBackoff(remote.Backoff{Steps: 1}))
 		delay = recorder.delay
 	}
 	if delay == 0 {

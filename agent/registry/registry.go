@@ -34,7 +34,8 @@ type Name struct {
 func Parse(image string) (Name, error) {
 	ref, err := name.ParseReference(image, name.WeakValidation)
 	if err != nil {
-		return Name{}, fmt.Errorf("invalid image reference %q (%w); expected a name such as nginx:1.27 or registry.example/acme/shop:7", image, err)
+		return Name{}, fmt.Errorf("invalid image reference %q (%w); expected a name such as nginx:1.27 or registry.example/acme/shop:7",
+			image, err)
 	}
 	n := Name{Registry: Host(ref.Context().RegistryStr()), target: ref.Context()}
 	n.Repository = n.Registry + "/" + ref.Context().RepositoryStr()
@@ -129,7 +130,8 @@ func (k *Keychain) authenticator(ctx context.Context, target authn.Resource) (a 
 // encodeAuthHeader returns the value of the engine API's X-Registry-Auth header.
 func encodeAuthHeader(c authn.AuthConfig, server string) (string, error) {
 	b, err := json.Marshal(map[string]string{
-		"username": c.Username, "password": c.Password, "auth": c.Auth, "identitytoken": c.IdentityToken, "registrytoken": c.RegistryToken, "serveraddress": server,
+		"username": c.Username, "password": c.Password, "auth": c.Auth, "identitytoken": c.IdentityToken, "registrytoken": c.RegistryToken,
+		"serveraddress": server,
 	})
 	return base64.URLEncoding.EncodeToString(b), err
 }

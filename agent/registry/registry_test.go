@@ -40,7 +40,8 @@ func TestParse(t *testing.T) {
 
 func TestParseHost(t *testing.T) {
 	for text, want := range map[string]string{
-		"registry.example": "registry.example", "https://registry.example:5000/": "registry.example:5000", "docker.io": "docker.io", "index.docker.io": "docker.io",
+		"registry.example": "registry.example", "https://registry.example:5000/": "registry.example:5000", "docker.io": "docker.io",
+		"index.docker.io": "docker.io",
 	} {
 		if got, err := ParseHost(text); err != nil || got != want {
 			t.Errorf("ParseHost(%q) = %q, %v; want %q", text, got, err, want)
@@ -155,7 +156,8 @@ func TestCredentialHelpersAndECR(t *testing.T) {
 	}))
 	defer aws.Close()
 	for name, value := range map[string]string{
-		"AWS_ENDPOINT_URL": aws.URL, "AWS_ACCESS_KEY_ID": "AKIDEXAMPLE", "AWS_SECRET_ACCESS_KEY": "x", "AWS_EC2_METADATA_DISABLED": "true", "AWS_ECR_DISABLE_CACHE": "true", "HOME": dir,
+		"AWS_ENDPOINT_URL": aws.URL, "AWS_ACCESS_KEY_ID": "AKIDEXAMPLE", "AWS_SECRET_ACCESS_KEY": "x", "AWS_EC2_METADATA_DISABLED": "true",
+		"AWS_ECR_DISABLE_CACHE": "true", "HOME": dir,
 	} {
 		t.Setenv(name, value)
 	}

@@ -45,9 +45,10 @@ func (a *app) applyCommand() *cobra.Command {
 	var wait time.Duration
 	var clash clashFlags
 	cmd := &cobra.Command{
-		Use: "apply -f FILE", Short: "Create or update services from a spec or Compose file", Args: cobra.NoArgs, SuggestFor: []string{"deploy", "up", "create", "update"},
-		Long:    applyHelp,
-		Example: "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
+		Use: "apply -f FILE", Short: "Create or update services from a spec or Compose file", Args: cobra.NoArgs,
+		SuggestFor: []string{"deploy", "up", "create", "update"},
+		Long:       applyHelp,
+		Example:    "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			name, content, err := readSpecSource(file, cmd.InOrStdin())
 			if err != nil {
@@ -100,7 +101,8 @@ func (a *app) applyCommand() *cobra.Command {
 	f.BoolVar(&prune, "prune", false, "Remove the project's services that are no longer in the file")
 	f.DurationVar(&wait, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
 	f.StringVar(&why, "why", "", "Reason to record in the history")
-	f.StringVar(&dataFrom, "data-from", "", "Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
+	f.StringVar(&dataFrom, "data-from", "",
+		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
 	clash.register(cmd)
 	cmd.MarkFlagRequired("file")
 	return cmd
@@ -132,7 +134,8 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 	if !json {
 		for _, p := range plans {
 			if p.Dropped {
-				fmt.Fprintf(a.stdout, "service %s is no longer in the file: it will be drained and removed; its volumes are kept\n", p.Service)
+				fmt.Fprintf(a.stdout, "service %s is no longer in the file: it will be drained and removed; its volumes are kept\n",
+					p.Service)
 				continue
 			}
 			if err := a.print(nil, func(w io.Writer) { planTable(w, p.Plan) }); err != nil {
@@ -202,7 +205,8 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 			select {
 			case <-time.After(rolloutPollInterval):
 			case <-ctx.Done():
-				return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s; the rolling update continues, and 'orchctl status' shows its progress", p.Service, p.Revision, limit)
+				return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s; the rolling update continues, and 'orchctl status' shows its progress",
+					p.Service, p.Revision, limit)
 			}
 		}
 	}

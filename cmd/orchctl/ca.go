@@ -44,14 +44,16 @@ func (a *app) rotateCA(ctx context.Context, c *api.Client) error {
 	var own, renewed string
 	if b := a.activeBundle; b != nil {
 		if err := b.storeRenewedCertificate(r); err != nil {
-			return fmt.Errorf("the CA is being rotated, but context %q could not get a new certificate (%w) and will stop working within seconds: run 'orchctl ca rotate' again, or run 'orchctl grant %s --role %s' on a node", b.context, err, b.Name, b.Role)
+			return fmt.Errorf("the CA is being rotated, but context %q could not get a new certificate (%w) and will stop working within seconds: run 'orchctl ca rotate' again, or run 'orchctl grant %s --role %s' on a node",
+				b.context, err, b.Name, b.Role)
 		}
 		own, renewed = b.Name, fmt.Sprintf(" Context %s has a certificate from the new CA.", b.context)
 	}
 	if !r.Begun {
 		return fmt.Errorf("a CA rotation is already in progress: run 'orchctl trust' to see what it is waiting for.%s", renewed)
 	}
-	return a.printResult(map[string]bool{"rotating": true}, "CA rotation started. Run 'orchctl trust' to see its progress.%s%s", renewed, newBundlesAdvice(before.People, own))
+	return a.printResult(map[string]bool{"rotating": true}, "CA rotation started. Run 'orchctl trust' to see its progress.%s%s",
+		renewed, newBundlesAdvice(before.People, own))
 }
 
 // newBundlesAdvice lists the commands that give each user a new bundle. It skips own, whose context

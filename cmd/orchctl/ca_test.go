@@ -31,7 +31,8 @@ func startRealNode(t *testing.T) (agent.Config, string) {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	c := agent.Default()
-	c.NodeID, c.Addr, c.DataDir, c.Socket = "n1", fmt.Sprintf("127.19.%d.1", 1+os.Getpid()%250), filepath.Join(dir, "data"), filepath.Join(dir, "s")
+	c.NodeID, c.Addr, c.DataDir, c.Socket = "n1", fmt.Sprintf("127.19.%d.1",
+		1+os.Getpid()%250), filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	c.ProxyAddr, c.MetricsAddr = c.Addr+":8480", c.Addr+":7483"
 	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, "off", "v1"
 	c.Registry, c.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
@@ -100,7 +101,8 @@ func admitUnreachableNode(t *testing.T, addr, token string) {
 	}})
 	defer c.Close()
 	const ip = "127.19.255.9"
-	silent := fsm.Node{ID: "n9", Addr: ip, APIAddr: ip + ":1", RaftAddr: ip + ":2", GossipAddr: ip + ":3", ProxyAddr: ip + ":4", Version: "v1", Key: digest}
+	silent := fsm.Node{ID: "n9", Addr: ip, APIAddr: ip + ":1", RaftAddr: ip + ":2", GossipAddr: ip + ":3", ProxyAddr: ip + ":4",
+		Version: "v1", Key: digest}
 	if _, err := c.Admit(t.Context(), api.AdmitRequest{Node: silent, Secret: secret.Secret[:], Request: request, Now: time.Now().UnixMilli(), Protocol: agent.Protocol}); err != nil {
 		t.Fatal(err)
 	}

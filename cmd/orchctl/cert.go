@@ -63,7 +63,8 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 					if err := c.DisableACME(ctx); err != nil {
 						return err
 					}
-					return a.printResult(map[string]string{"acme": "off"}, "ACME is disabled; existing certificates stay valid until they expire")
+					return a.printResult(map[string]string{"acme": "off"},
+						"ACME is disabled; existing certificates stay valid until they expire")
 				}
 				i, err := c.SetACME(ctx, account)
 				if err == nil && !agree {
@@ -155,7 +156,8 @@ func certTable(w io.Writer, list api.CertificateList) {
 		if i.Own {
 			state += " (uploaded)"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", strings.Join(i.Names, ", "), state, orDash(i.Issuer), formatTime(i.Until), formatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
+			strings.Join(i.Names, ", "), state, orDash(i.Issuer), formatTime(i.Until), formatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
 	}
 	switch {
 	case list.ACME == nil:
@@ -201,7 +203,8 @@ replace a certificate that lists the name itself.`,
 				if len(i.Overridden) > 0 {
 					except = ", except that " + describeOverrides(i)
 				}
-				return a.printResult(i, "every node serves the certificate for %s until %s%s", strings.Join(i.Names, ", "), formatTime(i.Until), except)
+				return a.printResult(i, "every node serves the certificate for %s until %s%s",
+					strings.Join(i.Names, ", "), formatTime(i.Until), except)
 			})
 		},
 	}
@@ -209,13 +212,15 @@ replace a certificate that lists the name itself.`,
 
 func (a *app) certOrderCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "order NAME", Short: "Order a certificate with a new key now, even for a name that no service uses", Args: cobra.ExactArgs(1), Example: "  orchctl cert order www.example.com",
+		Use: "order NAME", Short: "Order a certificate with a new key now, even for a name that no service uses", Args: cobra.ExactArgs(1),
+		Example: "  orchctl cert order www.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.OrderCertificate(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"ordered": args[0]}, "certificate ordered; run 'orchctl cert list' to see the result")
+				return a.printResult(map[string]string{"ordered": args[0]},
+					"certificate ordered; run 'orchctl cert list' to see the result")
 			})
 		},
 	}
@@ -223,7 +228,8 @@ func (a *app) certOrderCommand() *cobra.Command {
 
 func (a *app) certRemoveCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "rm NAME…", Short: "Remove the certificate and key for a name", Args: cobra.MinimumNArgs(1), Example: "  orchctl cert rm shop.example.com",
+		Use: "rm NAME…", Short: "Remove the certificate and key for a name", Args: cobra.MinimumNArgs(1),
+		Example: "  orchctl cert rm shop.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				i, err := c.RemoveCertificate(ctx, args...)

@@ -164,7 +164,8 @@ func describeFault(t api.ChaosTarget, pause time.Duration) string {
 	switch t.Fault {
 	case api.LeaderKilled:
 		if t.From != "" {
-			return fmt.Sprintf("leader: %s is the leader and serves this command, so it transfers leadership to %s, whose daemon is killed", t.From, t.Node)
+			return fmt.Sprintf("leader: %s is the leader and serves this command, so it transfers leadership to %s, whose daemon is killed",
+				t.From, t.Node)
 		}
 		return fmt.Sprintf("leader: the daemon of the leader %s is killed; its containers keep running", t.Node)
 	case api.ContainerCrashed:
@@ -271,7 +272,8 @@ func chaosTable(w io.Writer, results []chaosResult) {
 		if c.Service != "" {
 			target = fmt.Sprintf("%s/%d on %s", c.Service, c.Number, c.Node)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", c.Fault, target, c.Requests, c.Failed, seconds(c.Noticed), seconds(c.NewLeader), seconds(c.Healthy), cmp.Or(c.Broken, "passed"))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n",
+			c.Fault, target, c.Requests, c.Failed, seconds(c.Noticed), seconds(c.NewLeader), seconds(c.Healthy), cmp.Or(c.Broken, "passed"))
 	}
 	for _, c := range results {
 		for _, cause := range slices.Sorted(maps.Keys(c.Causes)) {

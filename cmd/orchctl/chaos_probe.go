@@ -51,7 +51,8 @@ func startProber(ctx context.Context, c *api.Client, t api.ChaosTarget, rate int
 		client := newProbeClient(n.ProxyAddr)
 		if cause := sendProbe(ctx, client, t); cause != "" {
 			p.stop()
-			return nil, fmt.Errorf("node %s is not reachable at %s from here, even before the fault: %s; run this command where clients can reach the node, or pass --rate 0", n.ID, n.ProxyAddr, describeCause(cause))
+			return nil, fmt.Errorf("node %s is not reachable at %s from here, even before the fault: %s; run this command where clients can reach the node, or pass --rate 0",
+				n.ID, n.ProxyAddr, describeCause(cause))
 		}
 		p.clients[n.ID] = client
 		p.wg.Go(func() {

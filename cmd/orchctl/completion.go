@@ -98,4 +98,5 @@ func nodeNames(s api.Status) (out []string) {
 	return out
 }
 
-var completeRoles = cobra.FixedCompletions([]string{string(fsm.RoleRead), string(fsm.RoleDeploy), string(fsm.RoleAdmin)}, cobra.ShellCompDirectiveNoFileComp)
+var completeRoles = cobra.FixedCompletions([]string{string(fsm.RoleRead), string(fsm.RoleDeploy), string(fsm.RoleAdmin)},
+	cobra.ShellCompDirectiveNoFileComp)

@@ -31,7 +31,8 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 		return api.NewClient(a.addr, nil), nil
 	case a.addr != "":
 		if _, _, err := net.SplitHostPort(a.addr); err != nil {
-			return nil, fmt.Errorf("invalid address %q (--addr or $ORCH_ADDR): expected the HOST:PORT of a node's API, such as 127.0.0.1:7480, or a socket path that contains a /", a.addr)
+			return nil, fmt.Errorf("invalid address %q (--addr or $ORCH_ADDR): expected the HOST:PORT of a node's API, such as 127.0.0.1:7480, or a socket path that contains a /",
+				a.addr)
 		}
 		b, err := loadContext(a.context)
 		if err != nil {
@@ -132,7 +133,8 @@ func (b *bundle) client(addr string) (*api.Client, error) {
 		return nil, fmt.Errorf("context %q: %w: log in again with 'orchctl login BUNDLE'", b.context, err)
 	}
 	if end := creds.Cert.NotAfter; time.Now().After(end) {
-		return nil, fmt.Errorf("context %q: the certificate expired at %s: ask an admin for a new bundle ('orchctl grant %s --role %s')", b.context, end.Format(time.DateTime), b.Name, b.Role)
+		return nil, fmt.Errorf("context %q: the certificate expired at %s: ask an admin for a new bundle ('orchctl grant %s --role %s')",
+			b.context, end.Format(time.DateTime), b.Name, b.Role)
 	}
 	var live pki.Live
 	live.Set(creds)
@@ -140,7 +142,8 @@ func (b *bundle) client(addr string) (*api.Client, error) {
 	return api.NewClient(addr, &http.Transport{IdleConnTimeout: time.Second, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		c, err := conns.Dial(ctx, addr, tls)
 		if errors.Is(err, pki.ErrUntrusted) {
-			err = fmt.Errorf("%w (if the cluster CA was rotated, ask an admin for a new bundle: 'orchctl grant %s --role %s')", err, b.Name, b.Role)
+			err = fmt.Errorf("%w (if the cluster CA was rotated, ask an admin for a new bundle: 'orchctl grant %s --role %s')",
+				err, b.Name, b.Role)
 		}
 		if err != nil {
 			return nil, err

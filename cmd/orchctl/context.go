@@ -46,7 +46,8 @@ func readBundle(b []byte) (*bundle, error) {
 		return nil, errors.New("not a bundle: expected a file created by 'orchctl grant'")
 	}
 	if out.Version != bundleVersion {
-		return nil, fmt.Errorf("the bundle has version %d, but this orchctl reads version %d: use the orchctl of the cluster's release", out.Version, bundleVersion)
+		return nil, fmt.Errorf("the bundle has version %d, but this orchctl reads version %d: use the orchctl of the cluster's release",
+			out.Version, bundleVersion)
 	}
 	return &out, nil
 }
@@ -166,7 +167,8 @@ func (a *app) loginCommand() *cobra.Command {
 			if err := b.saveAsCurrent(); err != nil {
 				return fmt.Errorf("store the context: %w", err)
 			}
-			return a.printResult(map[string]string{"context": name, "cluster_id": b.ClusterID}, "Logged in to cluster %s as %s with role %s, valid until %s.\nThe current context is now %s. The bundle has been stored, so delete the file.",
+			return a.printResult(map[string]string{"context": name, "cluster_id": b.ClusterID},
+				"Logged in to cluster %s as %s with role %s, valid until %s.\nThe current context is now %s. The bundle has been stored, so delete the file.",
 				b.ClusterID, b.Name, b.Role, b.Until.Local().Format(time.DateTime), name)
 		},
 	}
@@ -214,7 +216,8 @@ func (a *app) contextCommand() *cobra.Command {
 					return err
 				}
 			}
-			return a.printResult(map[string]string{"removed": args[0]}, "removed context %s from this machine; use 'orchctl revoke' to revoke its access everywhere", args[0])
+			return a.printResult(map[string]string{"removed": args[0]},
+				"removed context %s from this machine; use 'orchctl revoke' to revoke its access everywhere", args[0])
 		},
 	}
 	cmd.Flags().BoolVar(&remove, "remove", false, "Remove the context and its key")

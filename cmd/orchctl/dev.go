@@ -45,7 +45,8 @@ Neither root nor Docker is required.`,
 	f.IntVar(&opts.nodes, "nodes", 3, "Number of nodes, 1 to 9 (an existing cluster never shrinks)")
 	f.StringVar(&opts.engine, "engine", "", "Container engine: docker, or process for plain processes (default docker, if available)")
 	f.StringVar(&opts.network, "network", "", "Prefix of the nodes' addresses, such as 127.0.5 (default 127.0.0, or the next free one)")
-	up.RegisterFlagCompletionFunc("engine", cobra.FixedCompletions([]string{engineDocker, engineProcess}, cobra.ShellCompDirectiveNoFileComp))
+	up.RegisterFlagCompletionFunc("engine",
+		cobra.FixedCompletions([]string{engineDocker, engineProcess}, cobra.ShellCompDirectiveNoFileComp))
 	down := &cobra.Command{
 		Use: "down", Short: "Stop the local cluster and delete all its data", Args: cobra.NoArgs, Example: "  orchctl dev down",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -53,7 +54,8 @@ Neither root nor Docker is required.`,
 		},
 	}
 	cmd := &cobra.Command{Use: "dev", Short: "Run a local development cluster", Example: "  orchctl dev up\n  orchctl dev down"}
-	cmd.PersistentFlags().StringVar(&dir, "dir", "", "Directory of the cluster (default $XDG_STATE_HOME/orch-dev or ~/.local/state/orch-dev; run/ in a clone)")
+	cmd.PersistentFlags().StringVar(&dir, "dir", "",
+		"Directory of the cluster (default $XDG_STATE_HOME/orch-dev or ~/.local/state/orch-dev; run/ in a clone)")
 	cmd.MarkPersistentFlagDirname("dir")
 	cmd.AddCommand(up, down)
 	return cmd

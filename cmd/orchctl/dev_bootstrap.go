@@ -37,7 +37,8 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 	}
 	if first == 0 {
 		if len(excluded) > 0 {
-			return 0, fmt.Errorf("every node in %s was excluded by a cluster recovery: run '%s', then '%s' to start over", d.dir, d.downCommand, d.upCommand)
+			return 0, fmt.Errorf("every node in %s was excluded by a cluster recovery: run '%s', then '%s' to start over",
+				d.dir, d.downCommand, d.upCommand)
 		}
 		if err := d.withNode(ctx, 1, func(ctx context.Context, c *api.Client) error { _, err := c.Init(ctx); return err }); err != nil {
 			return 0, err

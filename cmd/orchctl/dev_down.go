@@ -64,7 +64,8 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 	for _, identity := range identities {
 		var output []byte
 		err := retryFor(ctx, processExitTimeout, func() (err error) { // a node that was just killed may still hold the lock on its directory
-			output, err = exec.CommandContext(ctx, d.orchd, "purge", "--data-dir="+filepath.Dir(identity), "--engine="+d.engine, "--process-image=acts="+d.acts).CombinedOutput()
+			output, err = exec.CommandContext(ctx, d.orchd, "purge", "--data-dir="+filepath.Dir(identity), "--engine="+d.engine,
+				"--process-image=acts="+d.acts).CombinedOutput()
 			return err
 		})
 		if err != nil {

@@ -78,7 +78,8 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 	case d.engine == engineDocker:
 		return fmt.Errorf("the cluster in %s uses Docker, which is not responding: %w: start it with 'systemctl start docker'", d.dir, err)
 	case requested == engineDocker:
-		return fmt.Errorf("--engine docker: Docker is not responding: %w: start it with 'systemctl start docker', or use --engine process", err)
+		return fmt.Errorf("--engine docker: Docker is not responding: %w: start it with 'systemctl start docker', or use --engine process",
+			err)
 	default:
 		d.engine = engineProcess
 	}

@@ -25,7 +25,8 @@ type devLayout struct {
 func findDevLayout(exe, dir string) (devLayout, error) {
 	bin := filepath.Dir(exe)
 	top := filepath.Dir(bin)
-	layout := devLayout{orchd: filepath.Join(bin, "orchd"), acts: filepath.Join(bin, "acts"), spec: filepath.Join(top, "deploy", "acts.yaml"), dir: filepath.Join(top, "run"), ctl: exe}
+	layout := devLayout{orchd: filepath.Join(bin, "orchd"), acts: filepath.Join(bin, "acts"),
+		spec: filepath.Join(top, "deploy", "acts.yaml"), dir: filepath.Join(top, "run"), ctl: exe}
 	clone := true
 	if _, err := os.Stat(layout.spec); errors.Is(err, fs.ErrNotExist) {
 		clone = false
@@ -37,7 +38,8 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 	}
 	for _, path := range []string{layout.orchd, layout.acts, layout.spec} {
 		if _, err := os.Stat(path); err != nil {
-			return layout, fmt.Errorf("%w: orchctl needs this file; install all of orch from its package or with 'make install', or run 'make up' in a clone", err)
+			return layout, fmt.Errorf("%w: orchctl needs this file; install all of orch from its package or with 'make install', or run 'make up' in a clone",
+				err)
 		}
 	}
 	cwd, err := os.Getwd()

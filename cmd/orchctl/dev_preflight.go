@@ -39,7 +39,8 @@ const (
 func (d *devCluster) checkCompatible(opts devOptions) error {
 	for _, s := range []struct{ flag, requested, current string }{{"engine", opts.engine, d.engine}, {"network", opts.network, d.network}} {
 		if s.requested != "" && s.current != "" && s.requested != s.current {
-			return fmt.Errorf("--%s %s: the cluster in %s uses %s: omit the flag, or remove the cluster first with '%s'", s.flag, s.requested, d.dir, s.current, d.downCommand)
+			return fmt.Errorf("--%s %s: the cluster in %s uses %s: omit the flag, or remove the cluster first with '%s'",
+				s.flag, s.requested, d.dir, s.current, d.downCommand)
 		}
 	}
 	return nil
@@ -53,7 +54,8 @@ func (d *devCluster) chooseAddresses(ctx context.Context, opts devOptions) error
 	case d.network != "":
 		// A node that was just killed may still hold its ports.
 		if err := retryFor(ctx, processExitTimeout, d.checkPortsFree); err != nil {
-			return fmt.Errorf("cannot start a node: %w: stop the process that uses the port (see 'ss -ltnp'), or start over with '%s' and '%s'", err, d.downCommand, d.upCommand)
+			return fmt.Errorf("cannot start a node: %w: stop the process that uses the port (see 'ss -ltnp'), or start over with '%s' and '%s'",
+				err, d.downCommand, d.upCommand)
 		}
 		return nil
 	case opts.network != "":
@@ -84,7 +86,8 @@ func (d *devCluster) chooseNetwork() error {
 			first = err
 		}
 	}
-	return fmt.Errorf("%w, and no network up to 127.0.%d is free: stop the processes that use the ports (see 'ss -ltnp'), or choose other addresses with --network", first, maxDevNetworks-1)
+	return fmt.Errorf("%w, and no network up to 127.0.%d is free: stop the processes that use the ports (see 'ss -ltnp'), or choose other addresses with --network",
+		first, maxDevNetworks-1)
 }
 
 // checkPortsFree checks the ports of the nodes that are not running: API, Raft, gossip, metrics,
@@ -125,7 +128,8 @@ func (d *devCluster) choosePort() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the nodes need a public port, but none of %s is available: %w: run 'ss -ltnp' to see what uses them", strings.Join(ports, ", "), err)
+	return fmt.Errorf("the nodes need a public port, but none of %s is available: %w: run 'ss -ltnp' to see what uses them",
+		strings.Join(ports, ", "), err)
 }
 
 // devPollInterval is the time between checks while waiting for a local node.

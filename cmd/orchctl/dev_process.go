@@ -32,7 +32,8 @@ func (d *devCluster) startNode(n int, image string) error {
 		return err
 	}
 	cmd := exec.Command(d.orchd, "--node-id=n"+strconv.Itoa(n), "--data-dir="+filepath.Join(absDir, "node"+strconv.Itoa(n), "data"),
-		"--volume-dir="+filepath.Join(absDir, "volumes"), "--addr="+d.ip(n), "--proxy-addr="+d.ip(n)+":"+d.port, "--metrics-addr="+d.ip(n)+":7483",
+		"--volume-dir="+filepath.Join(absDir, "volumes"), "--addr="+d.ip(n), "--proxy-addr="+d.ip(n)+":"+d.port,
+		"--metrics-addr="+d.ip(n)+":7483",
 		"--socket=./orchd.sock", "--socket-group=", // for this user only; relative because socket paths are limited in length
 		"--engine="+d.engine, "--process-image="+image+"="+d.acts)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = d.nodeDir(n), log, log

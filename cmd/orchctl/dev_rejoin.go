@@ -43,7 +43,8 @@ func (d *devCluster) excludedNodes(ctx context.Context) (out []int, err error) {
 // once it has been removed from the cluster. The removal is sent to the member with the number
 // first.
 func (d *devCluster) resetExcludedNode(ctx context.Context, n, first int, image string) error {
-	d.printNote(fmt.Sprintf("The cluster was recovered without node n%d, which now rejoins as a new node. Its old data is set aside in %s.", n, d.dataDir(n)))
+	d.printNote(fmt.Sprintf("The cluster was recovered without node n%d, which now rejoins as a new node. Its old data is set aside in %s.",
+		n, d.dataDir(n)))
 	err := d.withNode(ctx, first, func(ctx context.Context, c *api.Client) error {
 		_, err := c.RemoveNode(ctx, "n"+strconv.Itoa(n), false)
 		return err

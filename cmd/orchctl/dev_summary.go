@@ -54,16 +54,19 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 	if err := d.print(nil, func(w io.Writer) { psTable(w, rows) }); err != nil {
 		return err
 	}
-	fmt.Fprintf(d.stdout, "\nThe service is available at%s\nIt stores its data in SQLite, which only works on a single machine.\n\nTry next:\n", urls)
+	fmt.Fprintf(d.stdout,
+		"\nThe service is available at%s\nIt stores its data in SQLite, which only works on a single machine.\n\nTry next:\n", urls)
 	url := strings.TrimSuffix(d.url(1), "/")
 	if !d.isDefaultCluster(ctx) { // use the last node, which survives the suggestions below
 		d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, "point orchctl at this cluster")
 	}
 	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see X-Orch-Container change with each response")
-	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps", "autoscale to three containers with 50 requests in two minutes")
+	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps",
+		"autoscale to three containers with 50 requests in two minutes")
 	d.printSuggestion("curl -X POST "+url+"/api/v1/_crash; "+d.ctl+" events -f", "crash a container and see it replaced")
 	if d.nodes > 1 {
-		d.printSuggestion("kill -9 $(cat "+filepath.Join(d.nodeDir(1), "pid")+"); "+d.ctl+" status", "kill a node (the leader, if it is n1); '"+d.upCommand+"' restarts it")
+		d.printSuggestion("kill -9 $(cat "+filepath.Join(d.nodeDir(1), "pid")+"); "+d.ctl+" status",
+			"kill a node (the leader, if it is n1); '"+d.upCommand+"' restarts it")
 	}
 	d.printSuggestion(d.downCommand, "remove the cluster")
 	return nil

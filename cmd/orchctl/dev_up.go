@@ -67,7 +67,8 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 // createAndLockDir creates the cluster's directory if necessary and locks it.
 func (d *devCluster) createAndLockDir() (*os.File, error) {
 	if len(d.socketPath(1)) > maxSocketPath {
-		return nil, fmt.Errorf("--dir %q: the socket paths would exceed the Unix limit of %d bytes: choose a shorter path", d.dir, maxSocketPath)
+		return nil, fmt.Errorf("--dir %q: the socket paths would exceed the Unix limit of %d bytes: choose a shorter path",
+			d.dir, maxSocketPath)
 	}
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return nil, err

@@ -26,7 +26,8 @@ func (d *devCluster) withNode(ctx context.Context, n int, f func(context.Context
 
 // waitForAPI waits until a node's API responds. If the node exits, the end of its log is printed.
 func (d *devCluster) waitForAPI(ctx context.Context, n int) error {
-	return d.waitForNode(ctx, n, fmt.Sprintf("node n%d is not responding", n), "did not start", func() error { return d.withNode(ctx, n, checkHealth) })
+	return d.waitForNode(ctx, n, fmt.Sprintf("node n%d is not responding", n), "did not start",
+		func() error { return d.withNode(ctx, n, checkHealth) })
 }
 
 var errProcessExited = errors.New("the process exited")
@@ -45,7 +46,8 @@ func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exi
 	switch {
 	case exitErr != nil:
 		d.printLogTail(n)
-		return fmt.Errorf("node n%d %s: see the reason above and the full log in %s; run '%s' to retry", n, exitMessage, d.logPath(n), d.upCommand)
+		return fmt.Errorf("node n%d %s: see the reason above and the full log in %s; run '%s' to retry",
+			n, exitMessage, d.logPath(n), d.upCommand)
 	case err != nil:
 		return fmt.Errorf("%s: %w: see %s", timeoutMessage, err, d.logPath(n))
 	}

@@ -38,7 +38,8 @@ func dockerContextHost(dir, name string) (string, error) {
 	case host == "":
 		return "", fmt.Errorf("docker context %q has no address: choose another with 'docker context use', or set $DOCKER_HOST", name)
 	case strings.HasPrefix(host, "ssh://"):
-		return "", fmt.Errorf("docker context %q uses SSH (%s), which is not supported: run orchctl on that host, or set $DOCKER_HOST to a socket forwarded by ssh", name, host)
+		return "", fmt.Errorf("docker context %q uses SSH (%s), which is not supported: run orchctl on that host, or set $DOCKER_HOST to a socket forwarded by ssh",
+			name, host)
 	}
 	return host, nil
 }

@@ -45,7 +45,8 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline, "After this time, move the remaining containers without waiting for replacements; volumes are still copied")
+	cmd.Flags().DurationVar(&deadline, "deadline", defaultDrainDeadline,
+		"After this time, move the remaining containers without waiting for replacements; volumes are still copied")
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, abandonHelp)
 	return cmd
 }
@@ -85,7 +86,8 @@ func (a *app) undrainCommand() *cobra.Command {
 				if err := c.UndrainNode(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"undrained": args[0]}, "node %s accepts containers again; they move back one at a time", args[0])
+				return a.printResult(map[string]string{"undrained": args[0]},
+					"node %s accepts containers again; they move back one at a time", args[0])
 			})
 		},
 	}
@@ -94,7 +96,8 @@ func (a *app) undrainCommand() *cobra.Command {
 func (a *app) leaveCommand() *cobra.Command {
 	var abandon bool
 	cmd := &cobra.Command{
-		Use: "leave", Short: "Move this node's containers and volumes away, then leave the cluster", Args: cobra.NoArgs, Example: "  orchctl leave",
+		Use: "leave", Short: "Move this node's containers and volumes away, then leave the cluster", Args: cobra.NoArgs,
+		Example: "  orchctl leave",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				self, _ := c.Report(ctx) // if the node is unreachable, Leave reports why
@@ -108,7 +111,9 @@ func (a *app) leaveCommand() *cobra.Command {
 				}
 				result := map[string]any{"leaving": true}
 				notes := drainNotes(ctx, c, self.Node, result)
-				return a.printResult(result, "this node is draining and will leave the cluster; 'orchctl nodes' on another node shows it as left when it is done%s", notes)
+				return a.printResult(result,
+					"this node is draining and will leave the cluster; 'orchctl nodes' on another node shows it as left when it is done%s",
+					notes)
 			})
 		},
 	}

@@ -14,7 +14,8 @@ import (
 func (a *app) getCommand() *cobra.Command {
 	var revision uint64
 	cmd := &cobra.Command{
-		Use: "get [SERVICE…]", Short: "Print service specs in a form that can be applied again", SuggestFor: []string{"inspect", "describe", "show"},
+		Use: "get [SERVICE…]", Short: "Print service specs in a form that can be applied again",
+		SuggestFor: []string{"inspect", "describe", "show"},
 		Long: `Print service specs in a form that can be applied again. Without arguments, all services
 are printed. Default values are omitted. Secrets stay encrypted: this cluster can read them,
 but another cluster needs the plain values.`,

@@ -20,7 +20,8 @@ func (a *app) grantCommand() *cobra.Command {
 	var role, out string
 	var ttl time.Duration
 	cmd := &cobra.Command{
-		Use: "grant NAME --role read|deploy|admin", Short: "Grant a user remote access by creating a login bundle", Args: cobra.ExactArgs(1),
+		Use: "grant NAME --role read|deploy|admin", Short: "Grant a user remote access by creating a login bundle",
+		Args: cobra.ExactArgs(1),
 		Long: `Grant a user remote access by creating a bundle for 'orchctl login'.
 
 The read role can view the cluster. The deploy role can also change services. The admin role
@@ -47,7 +48,8 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 				if err != nil {
 					return err
 				}
-				b := bundle{Version: bundleVersion, ClusterID: g.ClusterID, Name: g.Name, Role: g.Role, Addrs: g.Addrs, Certificate: g.Certificate, Authorities: g.Authorities, Until: g.Until}
+				b := bundle{Version: bundleVersion, ClusterID: g.ClusterID, Name: g.Name, Role: g.Role, Addrs: g.Addrs,
+					Certificate: g.Certificate, Authorities: g.Authorities, Until: g.Until}
 				if b.Key, err = pki.EncodeKey(key); err != nil {
 					return err
 				}
@@ -62,7 +64,8 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 				if err := atomicfile.WriteFile(out, append(content, '\n')); err != nil {
 					return fmt.Errorf("--out %q: %w", out, err)
 				}
-				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out}, "Granted %s the role %s until %s. The bundle is in %s: give it to %s, who logs in with 'orchctl login %s'.",
+				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out},
+					"Granted %s the role %s until %s. The bundle is in %s: give it to %s, who logs in with 'orchctl login %s'.",
 					g.Name, g.Role, g.Until.Local().Format(time.DateTime), out, g.Name, filepath.Base(out))
 			})
 		},

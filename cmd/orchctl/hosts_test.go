@@ -34,14 +34,16 @@ func TestHostsAreShown(t *testing.T) {
 	wantShown(out, `hosts: (any host) -> ["xn--bcher-kva.example","*.xn--bcher-kva.example"]`, "keep unchanged")
 	mustRun(t, "apply", "-f", "blog.yaml")
 	wantShown(mustRun(t, "apply", "-f", "sites.yaml"), "service acts: nothing changes (revision 2)")
-	wantShown(mustRun(t, "status"), "REQUESTS HOSTS REASON", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example", "blog 0 0 1-10 0 0 any host")
+	wantShown(mustRun(t, "status"), "REQUESTS HOSTS REASON", "acts 0 0 1-10 0 0 xn--bcher-kva.example, *.xn--bcher-kva.example",
+		"blog 0 0 1-10 0 0 any host")
 	wantShown(mustRun(t, "events"), "revision 2: acts:1; serves xn--bcher-kva.example, *.xn--bcher-kva.example")
 
 	writeTestFile(t, "second.yaml", "name: shop\nimage: shop:1\nhosts: [shop.example, BÜCHER.example]\n")
 	if _, err := runCLI(t, "apply", "-f", "second.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "xn--bcher-kva.example/ belongs to service acts; give shop its own routes or hosts") {
 		t.Errorf("a second owner: %v", err)
 	}
-	writeTestFile(t, "moved.yaml", "name: acts\nimage: acts:1\nhosts: [acts.example]\n---\nname: shop\nimage: shop:1\nhosts: [bücher.example]\n")
+	writeTestFile(t, "moved.yaml",
+		"name: acts\nimage: acts:1\nhosts: [acts.example]\n---\nname: shop\nimage: shop:1\nhosts: [bücher.example]\n")
 	if _, err := runCLI(t, "apply", "-f", "moved.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "apply that service on its own first") {
 		t.Errorf("a name that moves within a file: %v", err)
 	}

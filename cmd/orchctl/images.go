@@ -16,7 +16,8 @@ import (
 
 func (a *app) imagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "images", Short: "List images with their sizes, revisions and nodes", Args: cobra.NoArgs, Example: "  orchctl images\n  orchctl images prune --dry-run",
+		Use: "images", Short: "List images with their sizes, revisions and nodes", Args: cobra.NoArgs,
+		Example: "  orchctl images\n  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Images(ctx, true)
@@ -95,13 +96,15 @@ func (a *app) imagesPruneCommand() *cobra.Command {
 func (a *app) registryCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "registry", Short: "Manage registry credentials"}
 	cmd.AddCommand(a.registryLoginCommand(), a.registryListCommand(), &cobra.Command{
-		Use: "logout HOST", Short: "Remove the credentials for a registry", Args: cobra.ExactArgs(1), Example: "  orchctl registry logout registry.example",
+		Use: "logout HOST", Short: "Remove the credentials for a registry", Args: cobra.ExactArgs(1),
+		Example: "  orchctl registry logout registry.example",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.RemoveRegistry(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"forgotten": args[0]}, "removed the credentials for %s; images that were already pulled are kept", args[0])
+				return a.printResult(map[string]string{"forgotten": args[0]},
+					"removed the credentials for %s; images that were already pulled are kept", args[0])
 			})
 		},
 	})
@@ -133,7 +136,8 @@ For Amazon ECR it uses the machine's IAM role.`,
 				if err := c.PutRegistry(ctx, args[0], user, password); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"registry": args[0], "user": user}, "all nodes now log in to %s as %s", args[0], user)
+				return a.printResult(map[string]string{"registry": args[0], "user": user}, "all nodes now log in to %s as %s",
+					args[0], user)
 			})
 		},
 	}

@@ -24,7 +24,8 @@ func (a *app) initCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printResult(adm, "Created cluster %s. To add a node, start orchd on it and run:\n\n  %s\n\n%s", adm.ClusterID, joinCommandLine(adm.Token), tokenLimits(adm.Token))
+				return a.printResult(adm, "Created cluster %s. To add a node, start orchd on it and run:\n\n  %s\n\n%s",
+					adm.ClusterID, joinCommandLine(adm.Token), tokenLimits(adm.Token))
 			})
 		},
 	}
@@ -33,7 +34,8 @@ func (a *app) initCommand() *cobra.Command {
 func joinCommandLine(t api.JoinToken) string { return "orchctl join " + t.Addr + " --token " + t.Token }
 
 func tokenLimits(t api.JoinToken) string {
-	return fmt.Sprintf("Keep the token secret. It admits %s until %s; 'orchctl token rotate' creates a new one.", plural(t.Uses, "node"), formatTime(t.Expires))
+	return fmt.Sprintf("Keep the token secret. It admits %s until %s; 'orchctl token rotate' creates a new one.",
+		plural(t.Uses, "node"), formatTime(t.Expires))
 }
 
 // maxTokenSize is the maximum size of a token that is read, in bytes. A real one has 91.
@@ -65,7 +67,8 @@ to resume it.`,
 				if err != nil {
 					return err
 				}
-				return a.printResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl nodes'.", adm.ClusterID, plural(len(adm.Nodes), "node"))
+				return a.printResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl nodes'.",
+					adm.ClusterID, plural(len(adm.Nodes), "node"))
 			})
 		},
 	}
@@ -129,12 +132,15 @@ func (a *app) tokenCommand() *cobra.Command {
 			return err
 		}
 		if t.Uses == 0 || time.Now().After(t.Expires) {
-			return a.printResult(t, "The token is no longer valid: it is used up, or it expired at %s. Create a new one with 'orchctl token rotate'.", t.Expires.Local().Format(time.DateTime))
+			return a.printResult(t,
+				"The token is no longer valid: it is used up, or it expired at %s. Create a new one with 'orchctl token rotate'.",
+				t.Expires.Local().Format(time.DateTime))
 		}
 		return a.printResult(t, "To add a node, start orchd on it and run:\n\n  %s\n\n%s", joinCommandLine(t), tokenLimits(t))
 	}
 	show := &cobra.Command{
-		Use: "show", Short: "Show the join token and the command to add a node", Args: cobra.NoArgs, Example: "  orchctl token show\n  orchctl token show -q > token",
+		Use: "show", Short: "Show the join token and the command to add a node", Args: cobra.NoArgs,
+		Example: "  orchctl token show\n  orchctl token show -q > token",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.JoinToken(ctx)
@@ -146,7 +152,8 @@ func (a *app) tokenCommand() *cobra.Command {
 		},
 	}
 	rotate := &cobra.Command{
-		Use: "rotate", Short: "Create a new join token and invalidate the old one", Args: cobra.NoArgs, Example: "  orchctl token rotate\n  orchctl token rotate --ttl 1h --uses 1",
+		Use: "rotate", Short: "Create a new join token and invalidate the old one", Args: cobra.NoArgs,
+		Example: "  orchctl token rotate\n  orchctl token rotate --ttl 1h --uses 1",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.NewJoinToken(ctx, ttl, uses)

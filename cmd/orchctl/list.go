@@ -16,7 +16,8 @@ import (
 
 func (a *app) psCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ps [SERVICE]", Short: "List containers", Args: cobra.MaximumNArgs(1), Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
+		Use: "ps [SERVICE]", Short: "List containers", Args: cobra.MaximumNArgs(1),
+		Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				rows, err := c.PS(ctx)
@@ -59,7 +60,8 @@ func psTable(w io.Writer, rows []api.Row) {
 		case r.Status:
 			status = "True"
 		}
-		fmt.Fprintf(w, "%s/%d\t%s\t%d\t%s\t%d\t%d\t%s\t%s\t%s\n", r.Service, r.Number, r.Node, r.Port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)
+		fmt.Fprintf(w, "%s/%d\t%s\t%d\t%s\t%d\t%d\t%s\t%s\t%s\n",
+			r.Service, r.Number, r.Node, r.Port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)
 	}
 	if len(rows) == 0 {
 		fmt.Fprintln(w, "(no containers: run a service with 'orchctl apply -f FILE', or start a stopped one with 'orchctl start SERVICE')")
@@ -124,6 +126,7 @@ func nodesTable(w io.Writer, nodes []api.NodeInfo) {
 		for _, k := range slices.Sorted(maps.Keys(n.Labels)) {
 			labels = append(labels, k+"="+n.Labels[k])
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", n.ID, n.Addr, n.ProxyAddr, n.Role, n.Status, n.AppliedIndex, n.Version, strings.Join(labels, " "))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n",
+			n.ID, n.Addr, n.ProxyAddr, n.Role, n.Status, n.AppliedIndex, n.Version, strings.Join(labels, " "))
 	}
 }

@@ -79,7 +79,8 @@ func printCrashLogs(w io.Writer, q api.LogQuery, crashLogs []api.CrashLog) {
 			fmt.Fprintf(w, "(node %s: %s)\n", l.Node, l.How)
 			continue
 		}
-		fmt.Fprintf(w, "(%s/%d generation %d exited on %s at %s: %s)\n", l.Service, l.Number, l.Generation, l.Node, l.Ended.Local().Format(time.DateTime), l.How)
+		fmt.Fprintf(w, "(%s/%d generation %d exited on %s at %s: %s)\n",
+			l.Service, l.Number, l.Generation, l.Node, l.Ended.Local().Format(time.DateTime), l.How)
 	}
 	if len(crashLogs) == 0 {
 		fmt.Fprintf(w, "(no node has a crash log for %s)\n", q.Service)

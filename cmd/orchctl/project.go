@@ -50,7 +50,8 @@ func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice
 	}
 	for i, spec := range named.specs {
 		if first := slices.IndexFunc(named.specs, func(s fsm.Spec) bool { return s.Name == spec.Name }); first < i {
-			return nil, fmt.Errorf("services %s and %s would both be called %s in the cluster: rename one of them", file.specs[first].Name, file.specs[i].Name, spec.Name)
+			return nil, fmt.Errorf("services %s and %s would both be called %s in the cluster: rename one of them",
+				file.specs[first].Name, file.specs[i].Name, spec.Name)
 		}
 	}
 	for _, line := range slices.Concat(named.notes, describeNames(file, named, owners, choice.adopt)) {
@@ -126,11 +127,14 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 	if err := checkSeparable(named, owners); err != nil {
 		fmt.Fprintf(&text, "separate, for another application: %v\n", err)
 	} else {
-		fmt.Fprintf(&text, "separate, for another application: create %s. Its containers keep using the names in the file\n", strings.Join(separate, ", "))
+		fmt.Fprintf(&text, "separate, for another application: create %s. Its containers keep using the names in the file\n",
+			strings.Join(separate, ", "))
 	}
 	text.WriteString("adopt, for the same application under a new name: replace those services and use the data in those volumes\n")
 	for _, project := range slices.Sorted(maps.Keys(separatedBefore)) {
-		fmt.Fprintf(&text, "if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n", project)
+		fmt.Fprintf(&text,
+			"if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n",
+			project)
 	}
 	return text.String()
 }
@@ -150,7 +154,8 @@ func checkSeparable(named namedSpecs, owners api.Owners) error {
 		for _, spec := range named.specs {
 			for _, v := range spec.Volumes {
 				if c.kind == kindService && spec.Name == c.separatedName && !spec.Source.Compose && slices.Contains(owners.Mounts[c.nameInCluster], v.Name) {
-					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file", c.nameInCluster, c.separatedName, v.Name)
+					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file",
+						c.nameInCluster, c.separatedName, v.Name)
 				}
 			}
 		}
@@ -181,7 +186,8 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 		for _, other := range slices.Sorted(maps.Keys(owners.Services)) {
 			inFile := slices.ContainsFunc(named.specs, func(s fsm.Spec) bool { return s.Name == other })
 			if c.kind == kindService && owners.Services[other] == c.project && !inFile {
-				add("service %s is not in this file: for it, %s means the other project's service until it is applied again", other, c.nameInFile)
+				add("service %s is not in this file: for it, %s means the other project's service until it is applied again",
+					other, c.nameInFile)
 			}
 		}
 	}

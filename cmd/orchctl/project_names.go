@@ -88,7 +88,8 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || addsProject) {
 		return name
 	}
-	resolved := r.resolveClash(nameClash{kind: kindService, nameInFile: nameInFile, nameInCluster: name, project: spec.Project, owners: owners})
+	resolved := r.resolveClash(nameClash{kind: kindService, nameInFile: nameInFile, nameInCluster: name, project: spec.Project,
+		owners: owners})
 	if resolved != name {
 		separated[nameInFile] = resolved
 	}

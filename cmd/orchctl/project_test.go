@@ -236,7 +236,8 @@ func TestAnonymousVolumes(t *testing.T) {
 		old, _ := l.View().Service("old")
 		added, _ := l.View().Service("new")
 		if old.Newest().Number != 1 || len(added.Spec.Volumes) != wantKept {
-			t.Errorf("level %d: old is at revision %d and new has %v, want 1 and %d volumes", level, old.Newest().Number, added.Spec.Volumes, wantKept)
+			t.Errorf("level %d: old is at revision %d and new has %v, want 1 and %d volumes",
+				level, old.Newest().Number, added.Spec.Volumes, wantKept)
 		}
 		wantNoChange(t, l, "a.yaml")
 	}
@@ -278,7 +279,8 @@ func TestServerRejectsTakeovers(t *testing.T) {
 	for name, err := range map[string]error{
 		"another project's service": c.Apply(t.Context(), db, api.ApplyOptions{KeepProject: true}),
 		"a separated service":       c.Apply(t.Context(), fsm.Spec{Name: "db", Image: "x", Project: "shop"}, api.ApplyOptions{}),
-		"a separated volume":        c.Apply(t.Context(), fsm.Spec{Name: "x", Image: "x", Project: "shop", Volumes: []fsm.Volume{{Name: "db-data", Target: "/d"}}}, api.ApplyOptions{}),
+		"a separated volume": c.Apply(t.Context(),
+			fsm.Spec{Name: "x", Image: "x", Project: "shop", Volumes: []fsm.Volume{{Name: "db-data", Target: "/d"}}}, api.ApplyOptions{}),
 	} {
 		if !errors.Is(err, fsm.ErrProjectConflict) {
 			t.Errorf("%s: error = %v, want a project conflict", name, err)

@@ -15,7 +15,8 @@ import (
 func commonProject(specs []fsm.Spec) (string, error) {
 	for _, s := range specs {
 		if s.Project == "" || s.Project != specs[0].Project {
-			return "", fmt.Errorf("--prune removes services by project: add the same 'project: NAME' to every service in this file, including %s", s.Name)
+			return "", fmt.Errorf("--prune removes services by project: add the same 'project: NAME' to every service in this file, including %s",
+				s.Name)
 		}
 	}
 	if len(specs) == 0 {

@@ -13,7 +13,8 @@ func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
 		t.Fatal(err)
 	}
 	one := "name: web\nimage: x\nproject: shop\nroutes: [/shop]\n"
-	writeTestFile(t, "both.yaml", one+"---\nname: old\nimage: x\nproject: shop\nprivate: true\n---\nname: other\nimage: x\nproject: blog\nprivate: true\n")
+	writeTestFile(t, "both.yaml",
+		one+"---\nname: old\nimage: x\nproject: shop\nprivate: true\n---\nname: other\nimage: x\nproject: blog\nprivate: true\n")
 	writeTestFile(t, "one.yaml", one)
 	mustRun(t, "apply", "-f", "both.yaml", "--yes")
 	if out := mustRun(t, "apply", "-f", "one.yaml", "--prune", "--dry-run"); !strings.Contains(out, "service old is no longer in the file") || strings.Contains(out, "other") || strings.Contains(out, "service acts") {

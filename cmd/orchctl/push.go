@@ -51,7 +51,8 @@ read from the Docker Engine selected by $DOCKER_HOST, $DOCKER_CONTEXT or 'docker
 			if err != nil {
 				return err
 			}
-			return a.printResult(sent, "%s is on %s after %s; uploaded %s", args[0], plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
+			return a.printResult(sent, "%s is on %s after %s; uploaded %s",
+				args[0], plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
 		},
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "How long to wait until every node has the image")
@@ -77,7 +78,8 @@ func openLocalImage(ctx context.Context, name string) (*engine.Docker, engine.Im
 	}
 	i, err := d.Image(ctx, name)
 	if err == nil && i.ID == "" {
-		err = fmt.Errorf("image %s not found in the local Docker Engine: build it ('docker build -t %s .'), or select another engine with $DOCKER_HOST", name, name)
+		err = fmt.Errorf("image %s not found in the local Docker Engine: build it ('docker build -t %s .'), or select another engine with $DOCKER_HOST",
+			name, name)
 	}
 	if err != nil {
 		d.Close()
@@ -143,7 +145,8 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 			return err
 		}
 		done++
-		bar := &progressBar{out: a.stderr, show: isTerminal(a.stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from, total: size}
+		bar := &progressBar{out: a.stderr, show: isTerminal(a.stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from,
+			total: size}
 		defer bar.clear()
 		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, bar)); err != nil {
 			return err
@@ -180,13 +183,15 @@ func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit
 				return has, nil
 			}
 			if failed > 0 && failed == len(missing) {
-				return has, fmt.Errorf("image is on %s; the other transfers failed and will be retried (see 'orchctl images'): %s", plural(has, "node"), strings.Join(missing, "; "))
+				return has, fmt.Errorf("image is on %s; the other transfers failed and will be retried (see 'orchctl images'): %s",
+					plural(has, "node"), strings.Join(missing, "; "))
 			}
 		}
 		select {
 		case <-time.After(rolloutPollInterval / 5):
 		case <-ctx.Done():
-			return 0, fmt.Errorf("the image did not reach every node within --wait %s; transfers continue in the background (see 'orchctl images'): %s", limit, strings.Join(missing, "; "))
+			return 0, fmt.Errorf("the image did not reach every node within --wait %s; transfers continue in the background (see 'orchctl images'): %s",
+				limit, strings.Join(missing, "; "))
 		}
 	}
 }

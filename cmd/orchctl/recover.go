@@ -43,7 +43,9 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 				if err != nil {
 					return err
 				}
-				return a.printResult(p, "\nRecovered cluster %s with node %s as the leader. Add nodes until there are three again. To get the join command, run:\n\n  orchctl token rotate", p.ClusterID, p.Node)
+				return a.printResult(p,
+					"\nRecovered cluster %s with node %s as the leader. Add nodes until there are three again. To get the join command, run:\n\n  orchctl token rotate",
+					p.ClusterID, p.Node)
 			})
 		},
 	}

@@ -29,7 +29,9 @@ is rotated automatically.`,
 				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed}, "removed node %s; 'orchctl nodes' lists the remaining nodes%s%s", args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
+				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed},
+					"removed node %s; 'orchctl nodes' lists the remaining nodes%s%s",
+					args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
 			})
 		},
 	}

@@ -86,7 +86,8 @@ func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep
 		volumes.describe(a.stderr)
 	}
 	return a.print(plan, func(w io.Writer) {
-		fmt.Fprintf(w, "From %s of cluster %s into cluster %s:\n\nSERVICE\tACTION\tIMAGE\n", m.TakenAt.Local().Format(time.DateTime), m.ClusterID, cluster)
+		fmt.Fprintf(w, "From %s of cluster %s into cluster %s:\n\nSERVICE\tACTION\tIMAGE\n",
+			m.TakenAt.Local().Format(time.DateTime), m.ClusterID, cluster)
 		for _, p := range plan {
 			if p.Stopped {
 				p.Do += " (stopped)"
@@ -109,8 +110,9 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 		return from, nil
 	}
 	if keyFile == "" {
-		return nil, fmt.Errorf("%s: encrypted by cluster %s, so cluster %s cannot decrypt it: pass the original cluster's key with --cluster-key FILE ('cluster.key' in the data directory of any of its nodes), or apply the services from their original spec files instead",
-			strings.Join(names, ", "), from.ClusterID, to)
+		return nil,
+			fmt.Errorf("%s: encrypted by cluster %s, so cluster %s cannot decrypt it: pass the original cluster's key with --cluster-key FILE ('cluster.key' in the data directory of any of its nodes), or apply the services from their original spec files instead",
+				strings.Join(names, ", "), from.ClusterID, to)
 	}
 	key, err := readClusterKey(keyFile, stdin)
 	if err != nil {

@@ -25,7 +25,8 @@ func (a *app) rollbackCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printResult(r, "rolling back service %s from revision %d to revision %d; see the result with 'orchctl history %s'", r.Service, r.Left, r.To, r.Service)
+				return a.printResult(r, "rolling back service %s from revision %d to revision %d; see the result with 'orchctl history %s'",
+					r.Service, r.Left, r.To, r.Service)
 			})
 		},
 	}
@@ -38,13 +39,15 @@ func (a *app) rollbackCommand() *cobra.Command {
 func (a *app) restartCommand() *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
-		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1), Example: "  orchctl restart acts",
+		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1),
+		Example: "  orchctl restart acts",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.Restart(ctx, args[0], why); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"restarted": args[0]}, "restarting the containers of %s one at a time; see the result with 'orchctl history %s'", args[0], args[0])
+				return a.printResult(map[string]string{"restarted": args[0]},
+					"restarting the containers of %s one at a time; see the result with 'orchctl history %s'", args[0], args[0])
 			})
 		},
 	}
@@ -55,7 +58,8 @@ func (a *app) restartCommand() *cobra.Command {
 
 func (a *app) historyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "history SERVICE", Short: "List a service's revisions and their outcomes", Args: cobra.ExactArgs(1), Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
+		Use: "history SERVICE", Short: "List a service's revisions and their outcomes", Args: cobra.ExactArgs(1),
+		Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.History(ctx, args[0])
@@ -68,7 +72,8 @@ func (a *app) historyCommand() *cobra.Command {
 						if r.Lost {
 							r.Reason = strings.TrimPrefix(r.Reason+"; no node has its image any more", "; ")
 						}
-						fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason)
+						fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n",
+							r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason)
 					}
 				})
 			})

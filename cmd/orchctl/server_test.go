@@ -134,7 +134,8 @@ func (l *fakeLeader) CrashLogs(_ context.Context, q api.LogQuery) ([]api.CrashLo
 	if q.Service != "acts" {
 		return []api.CrashLog{}, nil
 	}
-	return []api.CrashLog{{Service: "acts", Number: 4, Generation: 2, Node: "n1", Ended: time.Unix(1_700_000_000, 0), How: "exit code 3", Text: "a\tb\nlast\n"}}, nil
+	return []api.CrashLog{{Service: "acts", Number: 4, Generation: 2, Node: "n1", Ended: time.Unix(1_700_000_000, 0), How: "exit code 3",
+		Text: "a\tb\nlast\n"}}, nil
 }
 
 // Seal encrypts secrets with l.key, as a real node does.
@@ -182,7 +183,8 @@ func serveFakeLeader(t *testing.T) *fakeLeader {
 	t.Setenv("ORCH_ADDR", "run/node1/orchd.sock")
 	l := &fakeLeader{Store: fsm.NewStore(), isLeader: true, name: "n1", status: api.Status{
 		Term: 3, Quorum: true, TurnMode: "leased",
-		Nodes:    []api.NodeInfo{{ID: "n1", Addr: "10.0.0.1", ProxyAddr: "10.0.0.1:80", Role: "leader", Status: fsm.NodeAlive, AppliedIndex: 4, Version: "v9"}},
+		Nodes: []api.NodeInfo{{ID: "n1", Addr: "10.0.0.1", ProxyAddr: "10.0.0.1:80", Role: "leader", Status: fsm.NodeAlive,
+			AppliedIndex: 4, Version: "v9"}},
 		Pending:  []api.Pending{{What: "relaunch acts/1", Reason: "exit code 1", DueInMS: 2500}},
 		Impaired: []api.Impairment{{What: "engine", Reason: "no answer", Meaning: "none is started here"}},
 	}}
@@ -245,8 +247,10 @@ func TestCommonCommands(t *testing.T) {
 		{"apply -f acts.yaml", []string{"service acts applied", "service web applied", "orchctl ps"}},
 		{"scale acts 5", []string{"service acts is set to 5 replicas"}},
 		{"scale acts auto", []string{"service acts is autoscaled"}},
-		{"nodes", []string{"NODE   ADDR       PROXY         ROLE     STATUS   APPLIED   VERSION", "n1     10.0.0.1   10.0.0.1:80   leader   alive    4         v9"}},
-		{"status", []string{"Cluster   c1", "n1 (term 3, commit index", "IMPAIRED", "engine: no answer", "none is started here", "1-10", "relaunch acts/1   2.5s   exit code 1"}},
+		{"nodes",
+			[]string{"NODE   ADDR       PROXY         ROLE     STATUS   APPLIED   VERSION", "n1     10.0.0.1   10.0.0.1:80   leader   alive    4         v9"}},
+		{"status",
+			[]string{"Cluster   c1", "n1 (term 3, commit index", "IMPAIRED", "engine: no answer", "none is started here", "1-10", "relaunch acts/1   2.5s   exit code 1"}},
 		{"events", []string{"cluster-made", "service-added    acts", "scale-by-hand    acts              5 containers"}},
 		{"events --since 4 -o json", []string{`"kind":"scale-by-hand"`}},
 		{"logs acts --tail 7", []string{"acts/1 | tail 7"}},

@@ -27,7 +27,8 @@ func (a *app) snapshotCommand() *cobra.Command {
 func (a *app) snapshotSaveCommand() *cobra.Command {
 	var stale bool
 	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Save the state of the running cluster to a file", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot save monday.snap",
+		Use: "save FILE", Short: "Save the state of the running cluster to a file", Args: cobra.ExactArgs(1),
+		Example: "  orchctl snapshot save monday.snap",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var b bytes.Buffer
@@ -41,7 +42,8 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 				if err := writeNewFile(args[0], b.Bytes()); err != nil {
 					return err
 				}
-				return a.printResult(m, "%s: cluster %s, term %d, index %d, %d bytes; view it with 'orchctl snapshot inspect %s'", args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
+				return a.printResult(m, "%s: cluster %s, term %d, index %d, %d bytes; view it with 'orchctl snapshot inspect %s'",
+					args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
 			})
 		},
 	}
@@ -120,7 +122,8 @@ func summarizeSnapshot(m backup.Meta, v *fsm.State) snapshotSummary {
 
 func (a *app) snapshotInspectCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "inspect FILE", Short: "Verify a snapshot file and show its contents, offline", Args: cobra.ExactArgs(1), Example: "  orchctl snapshot inspect monday.snap",
+		Use: "inspect FILE", Short: "Verify a snapshot file and show its contents, offline", Args: cobra.ExactArgs(1),
+		Example: "  orchctl snapshot inspect monday.snap",
 		RunE: func(_ *cobra.Command, args []string) error {
 			m, v, err := readArchive(args[0])
 			if err != nil {

@@ -23,7 +23,8 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	writeTestFile(t, "tls.key", "hunter2")
-	writeTestFile(t, "compose.yaml", "services:\n  web:\n    image: nginx\n    ports: ['80:80']\n    tty: true\n    volumes: ['./tls.key:/etc/tls.key:ro']\n  db:\n    image: postgres:16\n    environment: {POSTGRES_PASSWORD: hunter2}\n")
+	writeTestFile(t, "compose.yaml",
+		"services:\n  web:\n    image: nginx\n    ports: ['80:80']\n    tty: true\n    volumes: ['./tls.key:/etc/tls.key:ro']\n  db:\n    image: postgres:16\n    environment: {POSTGRES_PASSWORD: hunter2}\n")
 	var out, stderr bytes.Buffer
 	if err := run(t.Context(), []string{"apply", "-f", "compose.yaml", "-o", "json"}, &out, &stderr); err != nil {
 		t.Fatal(err)

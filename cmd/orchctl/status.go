@@ -139,7 +139,8 @@ func servicesTable(w io.Writer, services []api.ServiceStatus) {
 		if v.Degraded > 0 {
 			healthy += fmt.Sprintf(" (+%d degraded)", v.Degraded)
 		}
-		fmt.Fprintf(w, "%s\t%d\t%s\t%d-%d\t%d\t%d\t%s%s\n", v.Name, v.Desired, healthy, v.Min, v.Max, v.Turn, v.RequestsInWindow, hosts(v), v.ScaleReason)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d-%d\t%d\t%d\t%s%s\n",
+			v.Name, v.Desired, healthy, v.Min, v.Max, v.Turn, v.RequestsInWindow, hosts(v), v.ScaleReason)
 	}
 }
 

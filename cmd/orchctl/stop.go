@@ -27,12 +27,14 @@ until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.`,
 					return err
 				}
 				if wait == 0 {
-					return a.printResult(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'", name)
+					return a.printResult(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'",
+						name)
 				}
 				if err := a.waitForContainers(cmd, c, name, wait, func(rows []api.Row) bool { return len(rows) == 0 }); err != nil {
 					return fmt.Errorf("service %s has not stopped: %w", name, err)
 				}
-				return a.printResult(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
+				return a.printResult(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again",
+					name)
 			})
 		},
 	}
@@ -52,11 +54,12 @@ func (a *app) startCommand() *cobra.Command {
 					return err
 				}
 				if wait == 0 {
-					return a.printResult(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'", name)
+					return a.printResult(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'",
+						name)
 				}
 				status, _ := c.Status(ctx) // best effort: if the wait times out, it gives the same advice
 				for _, p := range status.Pending {
-					// Nodes of every release name this pending action "start SERVICE".
+					// This matches the text of a pending action in agent/control, so that text must not change.
 					if p.What == "start "+name {
 						fmt.Fprintln(a.stderr, "waiting:", p.Reason)
 					}

@@ -49,7 +49,8 @@ func waitForNewLeader(ctx context.Context, c *api.Client, before, to string) (ap
 		select {
 		case <-time.After(newLeaderPollInterval):
 		case <-ctx.Done():
-			return s, fmt.Errorf("leadership was transferred, but this node saw no new leader within %s (last known leader: %q): check 'orchctl status' and try again", newLeaderTimeout, s.Leader)
+			return s, fmt.Errorf("leadership was transferred, but this node saw no new leader within %s (last known leader: %q): check 'orchctl status' and try again",
+				newLeaderTimeout, s.Leader)
 		}
 	}
 }

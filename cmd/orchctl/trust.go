@@ -19,7 +19,8 @@ func (a *app) gossipCommand() *cobra.Command {
 				if err := c.RotateGossip(ctx); err != nil {
 					return err
 				}
-				return a.printResult(map[string]bool{"rotating": true}, "Gossip key rotation started. Run 'orchctl trust' to see its progress.")
+				return a.printResult(map[string]bool{"rotating": true},
+					"Gossip key rotation started. Run 'orchctl trust' to see its progress.")
 			})
 		},
 	})
@@ -35,7 +36,8 @@ func (a *app) revokeCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]any{"revoked": args[0], "unconfirmed": o.Unconfirmed}, "revoked access for %s%s", args[0], describeUnconfirmed(o))
+				return a.printResult(map[string]any{"revoked": args[0], "unconfirmed": o.Unconfirmed}, "revoked access for %s%s",
+					args[0], describeUnconfirmed(o))
 			})
 		},
 	}
@@ -65,7 +67,8 @@ func (a *app) trustCommand() *cobra.Command {
 }
 
 func trustTable(w io.Writer, t api.Trust) {
-	fmt.Fprintf(w, "Certificate\tnode %s, expires at %s; renews automatically at %s\n", t.Node.Node, formatTime(t.Node.Until), formatTime(t.Node.Renew))
+	fmt.Fprintf(w, "Certificate\tnode %s, expires at %s; renews automatically at %s\n",
+		t.Node.Node, formatTime(t.Node.Until), formatTime(t.Node.Renew))
 	for _, a := range t.Authorities {
 		role := "trusted only"
 		if a.Signs {

@@ -129,7 +129,8 @@ func (a *app) waitForRemoval(cmd *cobra.Command, c *api.Client, name string, rem
 			return !slices.ContainsFunc(removed, func(old api.VolumeInfo) bool {
 				// An unchanged entry comes from a node that has not applied the removal yet.
 				unchanged := v.Recorded == old.Recorded && v.Epoch == old.Epoch && v.Status == old.Status && (v.Recorded || len(v.Users) == 0)
-				return v.Name == old.Name && (v.Node == old.Node || slices.Contains(old.SharedWith, v.Node)) && (v.Status == api.VolumeRemoving || unchanged)
+				return v.Name == old.Name && (v.Node == old.Node || slices.Contains(old.SharedWith,
+					v.Node)) && (v.Status == api.VolumeRemoving || unchanged)
 			})
 		})
 		if i := slices.IndexFunc(left, func(v api.VolumeInfo) bool { return !v.NodeDown }); i >= 0 {

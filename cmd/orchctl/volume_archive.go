@@ -67,7 +67,8 @@ content is kept for a day. --timeout does not apply to the upload.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if stdinIsTerminal(cmd) {
-				return fmt.Errorf("standard input is a terminal: redirect a tar archive to it, as in 'orchctl volume import %s < %[1]s.tar'", name)
+				return fmt.Errorf("standard input is a terminal: redirect a tar archive to it, as in 'orchctl volume import %s < %[1]s.tar'",
+					name)
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if _, err := c.ImportVolume(ctx, name, options, nil); err != nil {

@@ -127,7 +127,10 @@ func TestExportFailsIfTheVolumeIsUsedMeanwhile(t *testing.T) {
 func TestFailedExportBreaksTheConnectionOfOtherClients(t *testing.T) {
 	c := stoppedDatabase(t)
 	c.writeFile("n2", "data", "large", largeFile)
-	client := http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }}}
+	client := http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn,
+		error) {
+		return net.Dial("unix", "n1.sock")
+	}}}
 	defer client.CloseIdleConnections()
 	resp, err := client.Get("http://orchd/v1/volumes/data/export")
 	if err != nil {

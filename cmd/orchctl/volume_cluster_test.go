@@ -47,7 +47,8 @@ func newVolumeCluster(t *testing.T) *volumeCluster {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "./n1.sock")
-	c := &volumeCluster{fakeLeader: &fakeLeader{Store: fsm.NewStore(), isLeader: true, name: "n1"}, t: t, stores: map[string]volumes.Store{}}
+	c := &volumeCluster{fakeLeader: &fakeLeader{Store: fsm.NewStore(), isLeader: true, name: "n1"}, t: t,
+		stores: map[string]volumes.Store{}}
 	c.commit(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup

@@ -48,7 +48,8 @@ directories.`,
 				}
 				a.describeMove(plan)
 				if wait == 0 && plan.Copies {
-					return a.printResult(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'", name, plan.To)
+					return a.printResult(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'",
+						name, plan.To)
 				}
 				return a.waitForMove(cmd, c, moveWatch{plan: plan, names: append([]string{name}, plan.Along...)}, wait)
 			})
@@ -103,7 +104,8 @@ func (a *app) describeAbandon(plan api.MovePlan) {
 	case v.Node == "":
 		fmt.Fprintf(a.stderr, "This discards all data of %s that is not on %s (%s).\n", v.Name, plan.To, v.Message)
 	case v.Status == api.VolumeReady:
-		fmt.Fprintf(a.stderr, "This discards the data of %s on %s, although it is intact. Without --abandon-data it would be moved.\n", v.Name, v.Node)
+		fmt.Fprintf(a.stderr, "This discards the data of %s on %s, although it is intact. Without --abandon-data it would be moved.\n",
+			v.Name, v.Node)
 	default:
 		fmt.Fprintf(a.stderr, "This discards the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
 	}

@@ -77,9 +77,11 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 	addNodeFlags(root, &cfg)
 	addProxyFlags(root, &cfg.Requests)
 	root.Flags().StringVar(&level, "log-level", "info", "Minimum log level: debug, info, warn or error")
-	root.Flags().BoolVar(&cfg.Relieve, "relieve", false, "Take over from this node's running orchd, which exits after its last connection closes (for a service manager's reload)")
+	root.Flags().BoolVar(&cfg.Relieve, "relieve", false,
+		"Take over from this node's running orchd, which exits after its last connection closes (for a service manager's reload)")
 	root.Flags().StringVar(&format, "log-format", "text", "Log format: text, json, or journal (for systemd, without timestamps)")
-	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout), resetAliasCommand(&cfg, stdout))
+	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout),
+		resetAliasCommand(&cfg, stdout))
 	root.AddCommand(volumeHelperCommand(), manCommand(), &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, version) },
@@ -118,7 +120,8 @@ orchd must not be running. The node's identity is read from the data directory. 
 				return err
 			}
 			if node == "" {
-				fmt.Fprintf(stdout, "nothing was removed: %s is not the data directory of a cluster member (select another with --data-dir)\n", cfg.DataDir)
+				fmt.Fprintf(stdout,
+					"nothing was removed: %s is not the data directory of a cluster member (select another with --data-dir)\n", cfg.DataDir)
 				return nil
 			}
 			noun := "containers"

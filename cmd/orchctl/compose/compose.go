@@ -152,7 +152,8 @@ func (cr *converter) checkProjectKeys() {
 		cr.addNote("networks do not isolate services: every service in the cluster can reach every other by name", "networks")
 	}
 	for _, name := range cr.project.DisabledServiceNames() {
-		cr.addNote(fmt.Sprintf("skipped: none of its profiles is active; set COMPOSE_PROFILES=%s to include it", cr.project.DisabledServices[name].Profiles[0]), "services", name)
+		cr.addNote(fmt.Sprintf("skipped: none of its profiles is active; set COMPOSE_PROFILES=%s to include it", cr.project.DisabledServices[name].Profiles[0]),
+			"services", name)
 	}
 	if len(cr.project.Jobs)+len(cr.project.DisabledJobs) > 0 {
 		cr.addNote("ignored: the cluster only runs long-running services", "jobs")

@@ -95,9 +95,10 @@ func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 	}
 	want := readProject(t, writeProject(t, map[string]string{"compose.yaml": text}))
 	for name, saved := range map[string]string{
-		"BOM and CRLF": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"), "UTF-16": string(wide), "an old version": "version: '2'\n" + text,
-		"the long form": "services:\n  web:\n    image: nginx\n    ports:\n    - {target: 80, published: '8080', protocol: tcp, mode: host}\n",
-		"flow":          "{services: {web: {image: nginx, ports: [8080:80]}}}",
+		"BOM and CRLF": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"), "UTF-16": string(wide),
+		"an old version": "version: '2'\n" + text,
+		"the long form":  "services:\n  web:\n    image: nginx\n    ports:\n    - {target: 80, published: '8080', protocol: tcp, mode: host}\n",
+		"flow":           "{services: {web: {image: nginx, ports: [8080:80]}}}",
 	} {
 		got := readProject(t, writeProject(t, map[string]string{"compose.yaml": saved}))
 		if !reflect.DeepEqual(got.Specs, want.Specs) || !slices.Equal(got.Chosen, want.Chosen) {
@@ -112,7 +113,8 @@ func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 }
 
 func TestReadOnlyDirectoryIsCopiedAsFiles(t *testing.T) {
-	f := writeProject(t, map[string]string{"compose.yaml": "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./conf:/etc/nginx:ro']}}\n", "conf/nginx.conf": "a", "conf/conf.d/site.conf": "b"})
+	f := writeProject(t,
+		map[string]string{"compose.yaml": "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./conf:/etc/nginx:ro']}}\n", "conf/nginx.conf": "a", "conf/conf.d/site.conf": "b"})
 	p := readProject(t, f)
 	var got []string
 	for _, file := range findSpec(t, p, "web").Files {
@@ -171,11 +173,14 @@ services:
 	want := fsm.Spec{
 		ReadOnly: &yes, Source: fsm.SpecSource{Compose: true},
 		Name: "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
-		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"}, Capabilities: []string{"NET_BIND_SERVICE"},
-		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(60e9)}, Scale: fsm.Scale{Min: 2},
+		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"},
+		Capabilities:  []string{"NET_BIND_SERVICE"},
+		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(60e9)},
+		Scale:     fsm.Scale{Min: 2},
 		Resources: fsm.Resources{MemoryMiB: 64, Pids: defaultPids}, Files: []fsm.File{
 			{Target: "/etc/app.yml", Content: "a: 1\n", Executable: true, Mode: "0555"}, {Target: "/inline", Content: "of demo"},
-			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true}, {Target: "/run/secrets/server.key", Content: "k", Secret: true},
+			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true},
+			{Target: "/run/secrets/server.key", Content: "k", Secret: true},
 		},
 	}.WithDefaults()
 	got := findSpec(t, p, "web")
@@ -220,18 +225,21 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 		"image: x\n    routes: [/a]": {"4: services.web.routes: this is an orch spec key: move it under x-orch:"},
 		"imgae: x\n    prots: [80]":  {`3: services.web.imgae: unknown key; did you mean "image"?`, `4: services.web.prots: unknown key; did you mean "ports"?`},
 		"build: .":                   {"3: services.web.build: the built image needs a name: add image: web:1"},
-		"image: x\n    privileged: true\n    network_mode: host":                                          {"4: services.web.privileged: ", "5: services.web.network_mode: "},
-		"image: x\n    user: no/de":                                                                       {`4: services.web: user: expected a user name or numeric ID`, `got "no/de"`},
-		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x":                                    {"5: services.web.volumes[0]: the nodes do not have the directory", "6: services.web.volumes[1]: file ", "no.conf does not exist"},
-		"image: x\n    volumes: ['/var/run/docker.sock:/var/run/docker.sock']":                            {"4: services.web.volumes[0]: the Docker socket cannot be mounted"},
-		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":                             {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: expected 8000 to 8999, got 1"},
-		"image: x\n    x-orch: 5":                                                                         {"4: services.web.x-orch: expected a mapping of orch spec keys"},
-		"image: x\n    command: ${NOPE:?is needed}":                                                       {"4: error while interpolating services.web.command: required variable NOPE is missing a value: is needed"},
-		"image: x\n    ports: ['443:443']":                                                                {"4: services.web.ports[0]: the nodes terminate TLS"},
-		"image: x\n    cap_add: [SYS_ADMIN]":                                                              {`services.web: capabilities[1]: expected default`, `got "SYS_ADMIN"`},
-		"image: x\n    healthcheck: {tets: x}":                                                            {"4: services.web.healthcheck"},
-		"image: x\n    volumes: [data:/x]":                                                                {"undefined volume data"},
-		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']":                       {"7: services.api.ports: web already serves all hosts and paths on port 80", "x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
+		"image: x\n    privileged: true\n    network_mode: host": {"4: services.web.privileged: ",
+			"5: services.web.network_mode: "},
+		"image: x\n    user: no/de": {`4: services.web: user: expected a user name or numeric ID`, `got "no/de"`},
+		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x": {"5: services.web.volumes[0]: the nodes do not have the directory",
+			"6: services.web.volumes[1]: file ", "no.conf does not exist"},
+		"image: x\n    volumes: ['/var/run/docker.sock:/var/run/docker.sock']": {"4: services.web.volumes[0]: the Docker socket cannot be mounted"},
+		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":  {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: expected 8000 to 8999, got 1"},
+		"image: x\n    x-orch: 5":                   {"4: services.web.x-orch: expected a mapping of orch spec keys"},
+		"image: x\n    command: ${NOPE:?is needed}": {"4: error while interpolating services.web.command: required variable NOPE is missing a value: is needed"},
+		"image: x\n    ports: ['443:443']":          {"4: services.web.ports[0]: the nodes terminate TLS"},
+		"image: x\n    cap_add: [SYS_ADMIN]":        {`services.web: capabilities[1]: expected default`, `got "SYS_ADMIN"`},
+		"image: x\n    healthcheck: {tets: x}":      {"4: services.web.healthcheck"},
+		"image: x\n    volumes: [data:/x]":          {"undefined volume data"},
+		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']": {"7: services.api.ports: web already serves all hosts and paths on port 80",
+			"x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
 		"image: x\n    depends_on: {job: {condition: service_completed_successfully}}\n  job: {image: x}": {"4: services.web.depends_on.job: web waits for job to complete"},
 	} {
 		f := writeProject(t, nil)

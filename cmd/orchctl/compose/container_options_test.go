@@ -28,7 +28,8 @@ secrets: {key: {file: ./key}}
 	if db.User != "nonroot:0" || db.Hostname != "broker" || !db.HasInit() || db.ShmSize != "1g" {
 		t.Errorf("user %q, hostname %q, init %t, shm_size %q; want those of the file", db.User, db.Hostname, db.HasInit(), db.ShmSize)
 	}
-	want := map[string]fsm.Ulimit{"nproc": {Soft: 512, Hard: 512}, "core": {}, "memlock": {Soft: -1, Hard: -1}, "nofile": {Soft: 1024, Hard: 4096}}
+	want := map[string]fsm.Ulimit{"nproc": {Soft: 512, Hard: 512}, "core": {}, "memlock": {Soft: -1, Hard: -1},
+		"nofile": {Soft: 1024, Hard: 4096}}
 	if !maps.Equal(db.Ulimits, want) {
 		t.Errorf("ulimits = %v, want %v", db.Ulimits, want)
 	}

@@ -37,7 +37,8 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		command = append([]string{"/bin/sh", "-c"}, command...)
 	}
 	lineOf := func(key string) int { return cr.lines.lineOf("services", s.Name, "healthcheck", key) }
-	interval, timeout, retries := durationOr(h.Interval, defaultHealthInterval), durationOr(h.Timeout, defaultHealthTimeout), uint64(defaultHealthRetries)
+	interval, timeout, retries := durationOr(h.Interval, defaultHealthInterval), durationOr(h.Timeout,
+		defaultHealthTimeout), uint64(defaultHealthRetries)
 	if h.Retries != nil {
 		retries = cmp.Or(*h.Retries, retries)
 	}

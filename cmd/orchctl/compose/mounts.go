@@ -58,7 +58,8 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	}
 	for i, c := range s.Secrets {
 		from := types.FileObjectConfig(cr.project.Secrets[c.Source])
-		f, ok := cr.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services", s.Name, "secrets", strconv.Itoa(i))
+		f, ok := cr.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services",
+			s.Name, "secrets", strconv.Itoa(i))
 		if path.IsAbs(c.Target) {
 			f.Target = containerPath(c.Target)
 		}

@@ -83,7 +83,8 @@ func (cr *converter) exposeService(s types.ServiceConfig, to endpoint, extension
 	}
 	cr.public = s.Name
 	if to.published != "80" && to.published != "" {
-		cr.addNote(fmt.Sprintf("served on port 80 of every node (443 with a certificate), not on %s; for a dedicated port, set x-orch: {protocol: tcp, public_port: …}", to.published), "services", s.Name, "ports", to.index)
+		cr.addNote(fmt.Sprintf("served on port 80 of every node (443 with a certificate), not on %s; for a dedicated port, set x-orch: {protocol: tcp, public_port: …}", to.published),
+			"services", s.Name, "ports", to.index)
 	}
 	return "HTTP on port 80 of every node, and " + describeInternalAddress(s.Name, to)
 }
@@ -123,7 +124,8 @@ func (cr *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
 		case p.Target == 443 && len(s.Ports) > 1:
 			cr.addNote("the nodes terminate TLS with their own certificates ('orchctl cert') and send plain HTTP to containers", at...)
 		case p.Target == 443:
-			cr.addError("the nodes terminate TLS with their own certificates ('orchctl cert'): make the service listen for plain HTTP, and publish that port", at...)
+			cr.addError("the nodes terminate TLS with their own certificates ('orchctl cert'): make the service listen for plain HTTP, and publish that port",
+				at...)
 		case strings.HasPrefix(p.HostIP, "127.") || p.HostIP == "::1":
 			cr.addNote("a loopback port is not made public; set x-orch: {routes: [/]} to expose it", at...)
 			ports = append(ports, endpoint{port: int(p.Target), index: strconv.Itoa(i)})
@@ -137,7 +139,8 @@ func (cr *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
 	first := max(0, slices.IndexFunc(ports, func(p endpoint) bool { return p.published == "80" }))
 	for i, p := range ports {
 		if i != first && p.port != ports[first].port {
-			cr.addNote(fmt.Sprintf("port %d is ignored: a service has one port, here %d; set x-orch: {container_port: %d} to use this one instead", p.port, ports[first].port, p.port), "services", s.Name, "ports", p.index)
+			cr.addNote(fmt.Sprintf("port %d is ignored: a service has one port, here %d; set x-orch: {container_port: %d} to use this one instead", p.port, ports[first].port, p.port),
+				"services", s.Name, "ports", p.index)
 		}
 	}
 	return ports[first]

@@ -15,7 +15,8 @@ import (
 // tcpPorts are well-known ports that do not serve HTTP: databases, queues, mail and shells.
 var tcpPorts = map[int]bool{
 	21: true, 22: true, 25: true, 53: true, 110: true, 143: true, 389: true, 465: true, 587: true, 636: true, 993: true, 995: true,
-	1433: true, 1521: true, 1883: true, 2181: true, 3306: true, 4222: true, 5432: true, 5671: true, 5672: true, 6379: true, 7687: true, 8883: true,
+	1433: true, 1521: true, 1883: true, 2181: true, 3306: true, 4222: true, 5432: true, 5671: true, 5672: true, 6379: true, 7687: true,
+	8883: true,
 	9042: true, 9092: true, 11211: true, 26257: true, 27017: true,
 }
 
@@ -43,8 +44,10 @@ func guessProtocol(port int) string {
 
 // wellKnownImagePorts are the ports of images that are often used without specifying a port.
 var wellKnownImagePorts = map[string]int{
-	"postgres": 5432, "postgresql": 5432, "postgis": 5432, "pgvector": 5432, "timescaledb": 5432, "mysql": 3306, "mysql-server": 3306, "mariadb": 3306, "percona": 3306,
-	"redis": 6379, "redis-stack-server": 6379, "valkey": 6379, "keydb": 6379, "memcached": 11211, "mongo": 27017, "mongodb": 27017, "rabbitmq": 5672, "nats": 4222,
+	"postgres": 5432, "postgresql": 5432, "postgis": 5432, "pgvector": 5432, "timescaledb": 5432, "mysql": 3306, "mysql-server": 3306,
+	"mariadb": 3306, "percona": 3306,
+	"redis": 6379, "redis-stack-server": 6379, "valkey": 6379, "keydb": 6379, "memcached": 11211, "mongo": 27017, "mongodb": 27017,
+	"rabbitmq": 5672, "nats": 4222,
 	"eclipse-mosquitto": 1883, "kafka": 9092, "zookeeper": 2181, "cassandra": 9042, "neo4j": 7687, "nginx": 80, "httpd": 80, "caddy": 80,
 }
 

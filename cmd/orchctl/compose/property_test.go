@@ -15,11 +15,12 @@ type object = map[string]any
 
 // sampleValues are valid and invalid values for the keys of a service.
 var sampleValues = map[string][]any{
-	"image":             {"nginx", "postgres:16", "a/b/redis@sha256:0", "", "A B", 7},
-	"build":             {".", object{"context": "x"}},
-	"command":           {"echo 'two words'", []string{"a", ""}, []string{}, "", "echo $$HOME", "it's", nil},
-	"entrypoint":        {"sh -c", []string{"/a"}, []string{}, "\x00"},
-	"environment":       {[]string{"A=1", "B", "A=2"}, object{"A": 1, "B": true, "C": nil, "D": 1.5}, object{"SECRET": "x\r\ny\u2028", "1A": ""}, []string{"=x"}},
+	"image":      {"nginx", "postgres:16", "a/b/redis@sha256:0", "", "A B", 7},
+	"build":      {".", object{"context": "x"}},
+	"command":    {"echo 'two words'", []string{"a", ""}, []string{}, "", "echo $$HOME", "it's", nil},
+	"entrypoint": {"sh -c", []string{"/a"}, []string{}, "\x00"},
+	"environment": {[]string{"A=1", "B", "A=2"}, object{"A": 1, "B": true, "C": nil, "D": 1.5},
+		object{"SECRET": "x\r\ny\u2028", "1A": ""}, []string{"=x"}},
 	"env_file":          {"app.env", []any{"none.env"}, []any{object{"path": "none.env", "required": false}}},
 	"user":              {"0", 1000, "root", "root:root", "node", "-1"},
 	"working_dir":       {"/srv/", "srv", "/", ""},
@@ -30,25 +31,32 @@ var sampleValues = map[string][]any{
 	"labels":            {object{"a": "b", "orch.node": "n1"}, []string{"a", "b=c=d"}},
 	"cap_add":           {[]string{"ALL"}, []string{"CHOWN", "chown"}, []string{"NET_ADMIN"}},
 	"cap_drop":          {[]string{"ALL"}, []string{"CHOWN"}, []string{"x"}},
-	"ports":             {[]any{80}, []any{"80:80", "443:443"}, []any{"8080-8082:80-82"}, []any{"127.0.0.1::5432"}, []any{object{"target": 5432, "published": 70000}}, []any{"53:53/udp"}, []any{0}, []any{"8000:5432"}},
-	"expose":            {[]any{5432}, []any{"80/udp", "3000-3005"}, []any{"x"}},
-	"healthcheck":       {object{"test": "curl x"}, object{"test": []string{"CMD", "a"}, "interval": "1ms", "retries": 0}, object{"test": []string{"CMD"}}, object{"test": []string{"NONE"}}, object{"interval": "3h", "timeout": "2h", "retries": 1 << 40, "test": "x", "start_period": "99h"}, object{"disable": true}},
-	"volumes":           {[]any{"data:/data", "data:/data"}, []any{"./x.conf:/etc/x.conf:ro", "/x"}, []any{"./x.conf:/"}, []any{object{"type": "tmpfs", "target": "/t"}}, []any{"data:/a:b"}, []any{"d_A.t:/d"}, []any{".:/x"}},
-	"configs":           {[]any{"c"}, []any{object{"source": "c", "target": "/a", "mode": 0o755}}, []any{"none"}},
-	"secrets":           {[]any{"s"}, []any{object{"source": "s", "target": "/../a"}, object{"source": "s", "target": "b/"}}},
-	"depends_on":        {[]string{"b"}, []string{"a"}, object{"b": object{"condition": "service_healthy"}}},
-	"deploy":            {object{"replicas": 0}, object{"replicas": 501}, object{"resources": object{"limits": object{"cpus": "0.001", "memory": "1b", "pids": -1}}}, object{"update_config": object{"parallelism": 99}}, object{"mode": "global"}},
-	"scale":             {3, 0},
-	"mem_limit":         {"1g", -1, "5k"},
-	"cpus":              {0.5, "1000"},
-	"pids_limit":        {-1, 5},
-	"pull_policy":       {"always", "build", "daily", "every_2h", "x"},
-	"networks":          {[]string{"default"}, object{"default": object{"aliases": []string{"x"}}}},
-	"network_mode":      {"bridge", "host", "service:b"},
-	"restart":           {"no", "always", false},
-	"profiles":          {[]string{"dev"}},
-	"x-orch": {nil, 1, object{}, object{"protocol": "TCP"}, object{"public_port": 1883, "protocol": "tcp"}, object{"routes": []string{}}, object{"routes": "/x"}, object{"hosts": []string{"a.example"}}, object{"scale": object{"min": 3}},
-		object{"env": object{"A": "x"}}, object{"secret_env": object{"A": "x"}}, object{"health": object{"path": "/x"}}, object{"health": 3}, object{"container_port": "x"}, object{"private": true}, object{"private": false}, object{"files": []any{object{"target": "/q", "source": "x.conf"}}}, object{"env_file": "app.env"}},
+	"ports": {[]any{80}, []any{"80:80", "443:443"}, []any{"8080-8082:80-82"}, []any{"127.0.0.1::5432"},
+		[]any{object{"target": 5432, "published": 70000}}, []any{"53:53/udp"}, []any{0}, []any{"8000:5432"}},
+	"expose": {[]any{5432}, []any{"80/udp", "3000-3005"}, []any{"x"}},
+	"healthcheck": {object{"test": "curl x"}, object{"test": []string{"CMD", "a"}, "interval": "1ms", "retries": 0},
+		object{"test": []string{"CMD"}}, object{"test": []string{"NONE"}}, object{"interval": "3h", "timeout": "2h", "retries": 1 << 40, "test": "x", "start_period": "99h"}, object{"disable": true}},
+	"volumes": {[]any{"data:/data", "data:/data"}, []any{"./x.conf:/etc/x.conf:ro", "/x"}, []any{"./x.conf:/"},
+		[]any{object{"type": "tmpfs", "target": "/t"}}, []any{"data:/a:b"}, []any{"d_A.t:/d"}, []any{".:/x"}},
+	"configs":    {[]any{"c"}, []any{object{"source": "c", "target": "/a", "mode": 0o755}}, []any{"none"}},
+	"secrets":    {[]any{"s"}, []any{object{"source": "s", "target": "/../a"}, object{"source": "s", "target": "b/"}}},
+	"depends_on": {[]string{"b"}, []string{"a"}, object{"b": object{"condition": "service_healthy"}}},
+	"deploy": {object{"replicas": 0}, object{"replicas": 501},
+		object{"resources": object{"limits": object{"cpus": "0.001", "memory": "1b", "pids": -1}}}, object{"update_config": object{"parallelism": 99}}, object{"mode": "global"}},
+	"scale":        {3, 0},
+	"mem_limit":    {"1g", -1, "5k"},
+	"cpus":         {0.5, "1000"},
+	"pids_limit":   {-1, 5},
+	"pull_policy":  {"always", "build", "daily", "every_2h", "x"},
+	"networks":     {[]string{"default"}, object{"default": object{"aliases": []string{"x"}}}},
+	"network_mode": {"bridge", "host", "service:b"},
+	"restart":      {"no", "always", false},
+	"profiles":     {[]string{"dev"}},
+	"x-orch": {nil, 1, object{}, object{"protocol": "TCP"}, object{"public_port": 1883, "protocol": "tcp"}, object{"routes": []string{}},
+		object{"routes": "/x"}, object{"hosts": []string{"a.example"}}, object{"scale": object{"min": 3}},
+		object{"env": object{"A": "x"}}, object{"secret_env": object{"A": "x"}}, object{"health": object{"path": "/x"}},
+		object{"health": 3}, object{"container_port": "x"}, object{"private": true}, object{"private": false},
+		object{"files": []any{object{"target": "/q", "source": "x.conf"}}}, object{"env_file": "app.env"}},
 }
 
 // Any combination of service keys gives either valid specs or a specfile.Error.
@@ -64,7 +72,8 @@ func TestConvertedSpecsAreValid(t *testing.T) {
 			}
 			services[name] = s
 		}
-		content, err := yaml.Marshal(object{"services": services, "volumes": object{"data": nil, "d_A.t": nil}, "configs": object{"c": object{"content": "\ufeffx\r\n"}}, "secrets": object{"s": object{"file": "x.conf"}}})
+		content, err := yaml.Marshal(object{"services": services, "volumes": object{"data": nil, "d_A.t": nil},
+			"configs": object{"c": object{"content": "\ufeffx\r\n"}}, "secrets": object{"s": object{"file": "x.conf"}}})
 		if err != nil {
 			t.Fatal(err)
 		}

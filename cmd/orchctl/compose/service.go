@@ -90,7 +90,8 @@ func (cr *converter) assignLines(n *yaml.Node, at ...string) {
 func (cr *converter) convertImage(s types.ServiceConfig, d specDraft) {
 	switch {
 	case s.Image == "" && s.Build != nil:
-		cr.addError("the built image needs a name: add image: "+s.Name+":1, then run 'docker compose build && orchctl push "+s.Name+":1'", "services", s.Name, "build")
+		cr.addError("the built image needs a name: add image: "+s.Name+":1, then run 'docker compose build && orchctl push "+s.Name+":1'",
+			"services", s.Name, "build")
 	case s.Build != nil:
 		cr.addNote("orch does not build images: run 'docker compose build && orchctl push "+s.Image+"'", "services", s.Name, "build")
 	}

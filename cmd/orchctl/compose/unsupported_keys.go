@@ -35,31 +35,40 @@ const (
 // ignoredKeys are unsupported keys that a service can work without.
 var ignoredKeys = map[string]string{
 	"annotations": "ignored: use labels instead", "develop": "only used by 'docker compose watch'",
-	"blkio_config": noLimit, "cgroup_parent": noLimit, "cgroup": noLimit, "cpu_count": noLimit, "cpu_percent": noLimit, "cpu_period": noLimit, "cpu_quota": noLimit,
-	"cpu_rt_period": noLimit, "cpu_rt_runtime": noLimit, "cpuset": noLimit, "cpu_shares": noLimit, "mem_reservation": noLimit, "memswap_limit": noLimit,
+	"blkio_config": noLimit, "cgroup_parent": noLimit, "cgroup": noLimit, "cpu_count": noLimit, "cpu_percent": noLimit,
+	"cpu_period": noLimit, "cpu_quota": noLimit,
+	"cpu_rt_period": noLimit, "cpu_rt_runtime": noLimit, "cpuset": noLimit, "cpu_shares": noLimit, "mem_reservation": noLimit,
+	"memswap_limit":  noLimit,
 	"mem_swappiness": noLimit, "oom_kill_disable": noLimit, "oom_score_adj": noLimit, "storage_opt": noLimit,
-	"dns": noDNS, "dns_opt": noDNS, "dns_search": noDNS, "domainname": noCustomIdentity, "mac_address": noCustomIdentity, "uts": noCustomIdentity,
-	"extra_hosts": "ignored: the container cannot resolve these names", "external_links": "ignored: the container cannot resolve these names",
-	"group_add": "ignored: set a single group with user: UID:GID",
-	"isolation": "only applies to Windows", "log_driver": noLogs, "log_opt": noLogs, "logging": noLogs,
-	"platform": "ignored: each node runs the image for its own architecture", "pull_refresh_after": "the registry is only checked by 'orchctl apply'",
-	"security_opt": "ignored: every container runs with no-new-privileges and the engine's default profile",
-	"stdin_open":   "ignored: services have no terminal", "tty": "ignored: services have no terminal", "sysctls": "ignored: the engine's defaults apply",
-	"umask": "ignored: the image's default applies", "userns_mode": "ignored: the engine's default applies",
+	"dns": noDNS, "dns_opt": noDNS, "dns_search": noDNS, "domainname": noCustomIdentity, "mac_address": noCustomIdentity,
+	"uts":            noCustomIdentity,
+	"extra_hosts":    "ignored: the container cannot resolve these names",
+	"external_links": "ignored: the container cannot resolve these names",
+	"group_add":      "ignored: set a single group with user: UID:GID",
+	"isolation":      "only applies to Windows", "log_driver": noLogs, "log_opt": noLogs, "logging": noLogs,
+	"platform":           "ignored: each node runs the image for its own architecture",
+	"pull_refresh_after": "the registry is only checked by 'orchctl apply'",
+	"security_opt":       "ignored: every container runs with no-new-privileges and the engine's default profile",
+	"stdin_open":         "ignored: services have no terminal", "tty": "ignored: services have no terminal",
+	"sysctls": "ignored: the engine's defaults apply",
+	"umask":   "ignored: the image's default applies", "userns_mode": "ignored: the engine's default applies",
 }
 
 // rejectedKeys are unsupported keys that a service cannot work without.
 var rejectedKeys = map[string]string{
-	"credential_spec": "only applies to Windows", "device_cgroup_rules": noDevice, "devices": noDevice, "gpus": noDevice, "dockerfile": "use build: and image: instead",
-	"ipc": noSharing, "net": noSharing, "network_mode": noSharing, "pid": noSharing, "volumes_from": noSharing + "; mount the same volume in both services",
-	"models": "models are not supported: run the model as a service", "provider": "providers are not supported: specify an image",
+	"credential_spec": "only applies to Windows", "device_cgroup_rules": noDevice, "devices": noDevice, "gpus": noDevice,
+	"dockerfile": "use build: and image: instead",
+	"ipc":        noSharing, "net": noSharing, "network_mode": noSharing, "pid": noSharing,
+	"volumes_from": noSharing + "; mount the same volume in both services",
+	"models":       "models are not supported: run the model as a service", "provider": "providers are not supported: specify an image",
 	"post_start": noHook, "pre_start": noHook, "pre_stop": noHook, "privileged": noPrivileges, "use_api_socket": noPrivileges,
 	"runtime": "only the engine's default runtime is supported", "volume_driver": noDriver,
 }
 
 // defaultValues are the values of unsupported keys that match what orch does anyway.
 var defaultValues = map[string][]string{
-	"network_mode": {"bridge", "default"}, "ipc": {"private", "shareable"}, "runtime": {"runc"}, "cgroup": {"private"}, "isolation": {"default"},
+	"network_mode": {"bridge", "default"}, "ipc": {"private", "shareable"}, "runtime": {"runc"}, "cgroup": {"private"},
+	"isolation": {"default"},
 }
 
 // checkUnsupportedKeys reports the settings of a service that cannot be converted.
@@ -127,14 +136,16 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 	noteIf(d.Mode == "global", "mode", "ignored: replicas sets the number of containers, which are spread across the nodes")
 	noteIf(d.EndpointMode != "", "endpoint_mode", "ignored: each node's proxy balances the requests")
 	noteIf(len(d.Labels) > 0, "labels", "ignored: containers get the service's labels:, not those under deploy:")
-	noteIf(len(d.Placement.Constraints)+len(d.Placement.Preferences) > 0 || d.Placement.MaxReplicas > 0, "placement", "ignored: containers are spread across all nodes")
+	noteIf(len(d.Placement.Constraints)+len(d.Placement.Preferences) > 0 || d.Placement.MaxReplicas > 0, "placement",
+		"ignored: containers are spread across all nodes")
 	noteIf(d.RollbackConfig != nil, "rollback_config", "ignored: a revision that does not become healthy is rolled back automatically")
 	if u := d.UpdateConfig; u != nil {
 		noteIf(u.Delay != 0 || u.FailureAction != "" || u.Monitor != 0 || u.MaxFailureRatio != 0 || u.Order != "", "update_config",
 			"only parallelism is supported: a new container is healthy before an old one stops, unless a volume allows only one writer, and an unhealthy revision is rolled back")
 	}
 	if p := d.RestartPolicy; p != nil {
-		noteIf(p.Condition == "none" || p.MaxAttempts != nil, "restart_policy", "ignored: a container that exits is always restarted, with increasing backoff")
+		noteIf(p.Condition == "none" || p.MaxAttempts != nil, "restart_policy",
+			"ignored: a container that exits is always restarted, with increasing backoff")
 	}
 	if reservations := d.Resources.Reservations; reservations != nil {
 		noteIf(true, "resources", "reservations are ignored: only limits are supported")
@@ -152,10 +163,12 @@ func (cr *converter) checkLifecycle(s types.ServiceConfig) {
 	}
 	for _, other := range slices.Sorted(maps.Keys(s.DependsOn)) {
 		if s.DependsOn[other].Condition == types.ServiceConditionCompletedSuccessfully {
-			cr.addError(fmt.Sprintf("%s waits for %s to complete, but the cluster only runs long-running services. Run it separately first ('docker compose run %s'), and move that service and this dependency to compose.override.yaml, which only 'docker compose' reads", s.Name, other, other),
+			cr.addError(fmt.Sprintf("%s waits for %s to complete, but the cluster only runs long-running services. Run it separately first ('docker compose run %s'), and move that service and this dependency to compose.override.yaml, which only 'docker compose' reads",
+				s.Name, other, other),
 				"services", s.Name, "depends_on", other)
 			continue
 		}
-		cr.addNoteOnce("services are applied in this order but do not wait for each other to be ready: a container that exits because of that is restarted", "services", s.Name, "depends_on")
+		cr.addNoteOnce("services are applied in this order but do not wait for each other to be ready: a container that exits because of that is restarted",
+			"services", s.Name, "depends_on")
 	}
 }

@@ -19,7 +19,8 @@ volumes:
   outside: {external: true}
 `}))
 	web := findSpec(t, p, "web")
-	want := []fsm.Volume{{Name: "my-cache", Target: "/a", Scope: fsm.ScopeNode}, {Name: "data", Target: "/b"}, {Name: "uploads", Target: "/c", IfLost: fsm.IfLostBegin}, {Name: "outside", Target: "/d"}}
+	want := []fsm.Volume{{Name: "my-cache", Target: "/a", Scope: fsm.ScopeNode}, {Name: "data", Target: "/b"},
+		{Name: "uploads", Target: "/c", IfLost: fsm.IfLostBegin}, {Name: "outside", Target: "/d"}}
 	if !slices.Equal(web.Volumes, want) || !web.Source.Compose {
 		t.Errorf("volumes = %v from %+v, want %v from a Compose file", web.Volumes, web.Source, want)
 	}
@@ -35,7 +36,8 @@ func TestVolumeErrorsNameTheLine(t *testing.T) {
 		prefix + "scop: node":                           ":8: volumes.data.x-orch.scop: unknown key",
 		prefix + "node":                                 ":7: volumes.data.x-orch: expected keys and values",
 		prefix + "scope: cluster\n      if_lost: begin": `:9: volumes.data.x-orch.if_lost: "begin" contradicts scope: cluster`,
-		strings.Replace(prefix, "data:/a", "{type: volume, source: data, target: /a, x-orch: {scope: node}}", 1): ":4: services.web.volumes[0].x-orch: these keys belong to the volume",
+		strings.Replace(prefix, "data:/a", "{type: volume, source: data, target: /a, x-orch: {scope: node}}",
+			1): ":4: services.web.volumes[0].x-orch: these keys belong to the volume",
 	} {
 		if _, err := Read(t.Context(), writeProject(t, nil), []byte(content), nil); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s\nerror = %v, want only %q", content, err, want)
