@@ -90,14 +90,14 @@ func (s *Service) servePageFromMemory(w http.ResponseWriter, r *http.Request, ke
 		return false
 	}
 	defer release()
-	body, all, err := s.renderPage(r.Context(), list, max(n, maxInMemory), images)
+	body, complete, err := s.renderPage(r.Context(), list, max(n, maxInMemory), images)
 	switch {
 	case errors.Is(err, errBufferFull):
 		return false
 	case err != nil:
 		s.handleError(w, r, err)
 		return true
-	case all: // do not cache a page with a missing photo, which may become readable again
+	case complete: // do not cache a page with a missing photo, which may become readable again
 		s.photos.cache.put(key, body, nil)
 	}
 	w.Write(body)
@@ -122,12 +122,12 @@ func estimatePageSize(list []act, images bool) (n int64) {
 
 // renderPage renders a page in memory, and returns errBufferFull if it exceeds limit. If all is
 // true, no act was left out and the page can be cached until its category changes.
-func (s *Service) renderPage(ctx context.Context, list []act, limit int64, images bool) (body []byte, all bool, err error) {
+func (s *Service) renderPage(ctx context.Context, list []act, limit int64, images bool) (body []byte, complete bool, err error) {
 	out := limitedBuffer{limit: int(limit)}
-	if all, err = s.writeActList(ctx, &out, list, nil, images); err != nil {
+	if complete, err = s.writeActList(ctx, &out, list, nil, images); err != nil {
 		return nil, false, err
 	}
-	return bytes.Clone(out.b.Bytes()), all, nil // drop the spare capacity
+	return bytes.Clone(out.b.Bytes()), complete, nil // drop the spare capacity
 }
 
 // streamPage sends a page act by act. However large the photos and texts are, a slow client holds
@@ -141,20 +141,20 @@ func (s *Service) streamPage(ctx context.Context, w http.ResponseWriter, list []
 		long, longest = long+a.longFieldsSize(), max(longest, a.longFieldsSize())
 	}
 	var spooled []*io.SectionReader
-	x := &spool{}
+	buffer := &spool{}
 	if textBytes > maxInMemory {
 		var err error
-		x, err = s.buildSpool(ctx, func(x *spool) (err error) {
-			spooled, err = spoolActFields(x, list)
+		buffer, err = s.buildSpool(ctx, func(buffer *spool) (err error) {
+			spooled, err = spoolActFields(buffer, list)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 	}
-	defer x.Close()
-	if n := x.n + min(long, max(longest, longTextBatchSize)); n > maxInMemory {
-		if err := x.reserveDisk(s.responseDiskBudget, maxSpooledResponses, n); err != nil {
+	defer buffer.Close()
+	if n := buffer.n + min(long, max(longest, longTextBatchSize)); n > maxInMemory {
+		if err := buffer.reserveDisk(s.responseDiskBudget, maxSpooledResponses, n); err != nil {
 			return err
 		}
 	}
@@ -195,33 +195,33 @@ func spoolActFields(x *spool, list []act) ([]*io.SectionReader, error) {
 // writeActList writes a list act by act, and buffers only part of one photo at a time. Acts that
 // were deleted in the meantime are left out, and then all is false. spooled holds the fields of the
 // acts that were moved to disk.
-func (s *Service) writeActList(ctx context.Context, into io.Writer, list []act, spooled []*io.SectionReader, images bool) (all bool, err error) {
-	out := bufio.NewWriterSize(into, listBufferSize)
+func (s *Service) writeActList(ctx context.Context, dst io.Writer, list []act, spooled []*io.SectionReader, images bool) (complete bool, err error) {
+	out := bufio.NewWriterSize(dst, listBufferSize)
 	out.WriteByte('[')
 	first := true
-	all = true
+	complete = true
 	if spooled == nil {
 		spooled = make([]*io.SectionReader, len(list))
 	}
-	long, next := &spool{}, 0 // long holds the long texts of the acts before next
-	defer func() { long.Close() }()
+	longTexts, next := &spool{}, 0 // long holds the long texts of the acts before next
+	defer func() { longTexts.Close() }()
 	for i, a := range list {
 		if a.LongText > 0 && i >= next {
 			x, end, err := s.spoolLongTexts(ctx, list, i, spooled)
 			if err != nil {
 				return false, err
 			}
-			long.Close()
-			long, next = x, end
+			longTexts.Close()
+			longTexts, next = x, end
 		}
 		wrote, err := s.writeAct(ctx, out, a, spooled[i], images, first)
 		if err != nil {
 			return false, fmt.Errorf("act %d: %w", a.ID, err)
 		}
-		first, all = first && !wrote, all && wrote
+		first, complete = first && !wrote, complete && wrote
 	}
 	out.WriteString("]\n")
-	return all, out.Flush()
+	return complete, out.Flush()
 }
 
 func (s *Service) writeAct(ctx context.Context, out *bufio.Writer, a act, spooled *io.SectionReader, images, first bool) (wrote bool, err error) {
@@ -315,7 +315,7 @@ func (a act) longFieldsSize() int64 {
 // list[next].
 func (s *Service) spoolLongTexts(ctx context.Context, list []act, from int, spooled []*io.SectionReader) (x *spool, next int, err error) {
 	var photos []string
-	at, n := map[string]int{}, int64(0)
+	indexByPhoto, n := map[string]int{}, int64(0)
 	for next = from; next < len(list); next++ {
 		a := list[next]
 		if a.LongText == 0 {
@@ -324,12 +324,12 @@ func (s *Service) spoolLongTexts(ctx context.Context, list []act, from int, spoo
 		if n += a.longFieldsSize(); n > longTextBatchSize && len(photos) > 0 {
 			break
 		}
-		photos, at[a.Photo.Key] = append(photos, a.Photo.Key), next
+		photos, indexByPhoto[a.Photo.Key] = append(photos, a.Photo.Key), next
 	}
 	begins, ends := map[int]int64{}, map[int]int64{}
 	x, err = s.buildSpool(ctx, func(x *spool) error {
 		return s.store.visitTexts(ctx, photos, func(photo, username, caption string) error {
-			i := at[photo]
+			i := indexByPhoto[photo]
 			a := list[i]
 			a.Username, a.Caption, begins[i] = username, caption, x.n
 			err := writeActFields(x, a)

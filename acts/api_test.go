@@ -126,13 +126,13 @@ func checkListedFields(t *testing.T, lists []actList) {
 		t.Fatal(err)
 	}
 	schema := doc.Components.Schemas["ListedAct"]
-	with := map[bool]int{}
+	countByImages := map[bool]int{}
 	for _, l := range lists {
 		var acts []map[string]any
 		if err := json.Unmarshal(l.body, &acts); err != nil {
 			t.Fatalf("%v: %.200s", err, l.body)
 		}
-		with[l.images] += len(acts)
+		countByImages[l.images] += len(acts)
 		for _, a := range acts {
 			for _, field := range schema.Required {
 				if _, ok := a[field]; !ok {
@@ -149,8 +149,8 @@ func checkListedFields(t *testing.T, lists []actList) {
 			}
 		}
 	}
-	if with[true] == 0 || with[false] == 0 || len(schema.Required) == 0 {
-		t.Errorf("listed acts by images parameter = %v, required fields = %v; want some of each", with, schema.Required)
+	if countByImages[true] == 0 || countByImages[false] == 0 || len(schema.Required) == 0 {
+		t.Errorf("listed acts by images parameter = %v, required fields = %v; want some of each", countByImages, schema.Required)
 	}
 }
 

@@ -56,13 +56,13 @@ func inflateProfile(b []byte) []byte {
 }
 
 // embedColorProfile adds a colour profile to a JPEG or PNG.
-func embedColorProfile(picture, profile []byte) []byte {
+func embedColorProfile(encoded, profile []byte) []byte {
 	var b []byte
 	at := 2 // after the JPEG start-of-image marker
 	switch {
 	case profile == nil:
-		return picture
-	case picture[0] == 0xff:
+		return encoded
+	case encoded[0] == 0xff:
 		b = binary.BigEndian.AppendUint16([]byte("\xff\xe2"), uint16(2+len(profileName)+2+len(profile)))
 		b = append(append(append(b, profileName...), 1, 1), profile...)
 	default:
@@ -75,5 +75,5 @@ func embedColorProfile(picture, profile []byte) []byte {
 		binary.BigEndian.PutUint32(b, uint32(len(b)-8))
 		b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b[4:]))
 	}
-	return bytes.Join([][]byte{picture[:at], b, picture[at:]}, nil)
+	return bytes.Join([][]byte{encoded[:at], b, encoded[at:]}, nil)
 }

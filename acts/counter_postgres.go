@@ -29,7 +29,7 @@ const (
 // readers wait for that. The rows survive a crash of the server, at the cost of one small write per
 // flushInterval for each busy process.
 type postgresCounter struct {
-	s       *postgresStore
+	store   *postgresStore
 	process string
 	n       atomic.Uint64
 
@@ -43,7 +43,7 @@ type postgresCounter struct {
 func openPostgresCounter(ctx context.Context, s *postgresStore) (*postgresCounter, error) {
 	b := make([]byte, 8)
 	rand.Read(b) // never fails (crypto/rand)
-	c := &postgresCounter{s: s, process: hex.EncodeToString(b), done: make(chan struct{})}
+	c := &postgresCounter{store: s, process: hex.EncodeToString(b), done: make(chan struct{})}
 	if err := c.mergeRows(ctx, "", time.Now().Add(-counterExpiry)); err != nil {
 		return nil, fmt.Errorf("merge expired request counts: %w", err)
 	}
@@ -75,7 +75,7 @@ func (c *postgresCounter) flush(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_, err := c.s.db.ExecContext(ctx, "INSERT INTO counts VALUES ($1, $2, $3) ON CONFLICT (process) DO UPDATE SET n = excluded.n, at = excluded.at", c.process, int64(n), now.Unix())
+	_, err := c.store.db.ExecContext(ctx, "INSERT INTO counts VALUES ($1, $2, $3) ON CONFLICT (process) DO UPDATE SET n = excluded.n, at = excluded.at", c.process, int64(n), now.Unix())
 	if err == nil {
 		c.flushed, c.lastWrite = n, now
 	}
@@ -85,7 +85,7 @@ func (c *postgresCounter) flush(ctx context.Context) error {
 // execExclusive runs a statement with the table locked, so that no row changes between what the
 // statement reads and what it writes.
 func (c *postgresCounter) execExclusive(ctx context.Context, statement string, args ...any) error {
-	return c.s.writeTx(ctx, func(tx *sql.Tx) error {
+	return c.store.writeTx(ctx, func(tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, "LOCK TABLE counts IN EXCLUSIVE MODE"); err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (c *postgresCounter) read(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	var n int64
-	err := c.s.db.QueryRowContext(ctx, "SELECT CAST(coalesce(sum(n), 0) AS BIGINT) FROM counts").Scan(&n)
+	err := c.store.db.QueryRowContext(ctx, "SELECT CAST(coalesce(sum(n), 0) AS BIGINT) FROM counts").Scan(&n)
 	return uint64(max(0, n)), err
 }
 

@@ -21,63 +21,63 @@ var errPageFull = errors.New("page is full")
 // String encodes the cursor for the "next" field and the "before" parameter.
 func (c feedCursor) String() string { return fmt.Sprintf("%d.%d", c.since, c.seq) }
 
-func parseFeedCursor(text string) (p feedCursor, err error) {
+func parseFeedCursor(text string) (cursor feedCursor, err error) {
 	if text == "" {
 		return feedCursor{math.MaxInt64, math.MaxInt64}, nil
 	}
 	since, seq, _ := strings.Cut(text, ".")
-	p.since, err = strconv.ParseInt(since, 10, 64)
+	cursor.since, err = strconv.ParseInt(since, 10, 64)
 	if err == nil {
-		p.seq, err = strconv.ParseInt(seq, 10, 64)
+		cursor.seq, err = strconv.ParseInt(seq, 10, 64)
 	}
 	if err != nil {
-		return p, badRequest("before: invalid cursor %.40q; use the \"next\" value of the previous page, or omit it", text)
+		return cursor, badRequest("before: invalid cursor %.40q; use the \"next\" value of the previous page, or omit it", text)
 	}
-	return p, nil
+	return cursor, nil
 }
 
 // parseFeedQuery parses the query parameters of a feed request.
-func (s *Service) parseFeedQuery(r *http.Request) (w feedQuery, err error) {
+func (s *Service) parseFeedQuery(r *http.Request) (query feedQuery, err error) {
 	q, err := parseQuery(r)
 	if err != nil {
-		return w, err
+		return query, err
 	}
-	w.limit = defaultFeedLimit
+	query.limit = defaultFeedLimit
 	if text := q.Get("limit"); text != "" {
-		if w.limit, err = strconv.ParseInt(text, 10, 64); err != nil || w.limit < 1 || w.limit > maxFeedLimit {
-			return w, badRequest("limit: expected a number from 1 to %d, got %.40q", maxFeedLimit, text)
+		if query.limit, err = strconv.ParseInt(text, 10, 64); err != nil || query.limit < 1 || query.limit > maxFeedLimit {
+			return query, badRequest("limit: expected a number from 1 to %d, got %.40q", maxFeedLimit, text)
 		}
 	}
 	for field, x := range map[string]struct {
 		in nameTable
 		to *string
-	}{"category": {categoriesTable, &w.category}, "user": {usersTable, &w.user}} {
+	}{"category": {categoriesTable, &query.category}, "user": {usersTable, &query.user}} {
 		text := q.Get(field)
 		if !isStorable(text) {
-			return w, badRequest("%s: %.80q is not a valid name; use an existing name, or omit it", field, text)
+			return query, badRequest("%s: %.80q is not a valid name; use an existing name, or omit it", field, text)
 		}
 		if *x.to, err = s.store.resolveName(r.Context(), x.in, text); err != nil {
-			return w, err
+			return query, err
 		}
 	}
-	w.before, err = parseFeedCursor(q.Get("before"))
-	w.viewer = s.optionalUser(r)
-	return w, err
+	query.before, err = parseFeedCursor(q.Get("before"))
+	query.viewer = s.optionalUser(r)
+	return query, err
 }
 
 // serveFeed serves one page of the feed. The page ends early if its texts are long.
 func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
-	want, err := s.parseFeedQuery(r)
+	query, err := s.parseFeedQuery(r)
 	if err != nil {
 		s.handleError(w, r, err)
 		return
 	}
-	limit := int(want.limit)
-	want.limit++ // fetch one more to see whether another page follows
+	limit := int(query.limit)
+	query.limit++ // fetch one more to see whether another page follows
 	x, err := s.buildSpool(r.Context(), func(x *spool) error {
 		io.WriteString(x, `{"acts":[`)
 		var last feedCursor
-		err := s.store.feed(r.Context(), want, func(a feedAct) error {
+		err := s.store.feed(r.Context(), query, func(a feedAct) error {
 			if x.items == limit || x.items > 0 && x.n > longTextBatchSize {
 				return errPageFull
 			}
@@ -85,7 +85,7 @@ func (s *Service) serveFeed(w http.ResponseWriter, r *http.Request) {
 				io.WriteString(x, ",")
 			}
 			last = a.feedCursor
-			return writeFeedAct(x, a, want.viewer)
+			return writeFeedAct(x, a, query.viewer)
 		})
 		switch {
 		case errors.Is(err, errPageFull):

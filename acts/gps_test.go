@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// storeAsReleased stores a file without sanitizing it, as older releases did.
-func storeAsReleased(t *testing.T, s *Service, id int, file []byte) {
+// storeUnsanitized stores a file without sanitizing it, as older releases did.
+func storeUnsanitized(t *testing.T, s *Service, id int, file []byte) {
 	t.Helper()
 	a := newTestAct(int64(id), "green", 1)
 	a.Photo = photo{Key: newPhotoKey(), Type: imageType(file), Size: int64(len(file))}
@@ -61,7 +61,7 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 		if status, body, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"imgB64": f.body})); status != 201 {
 			t.Fatalf("upload %s: %d %s", f.name, status, body)
 		}
-		storeAsReleased(t, s, 2, f.body)
+		storeUnsanitized(t, s, 2, f.body)
 		check := func(route string, served []byte, message string) {
 			ok := map[string]bool{
 				cleaned:   len(served) == len(f.body) && !bytes.Contains(served, []byte("52,30.978")) && !bytes.Contains(served, []byte("52.5163")),

@@ -170,12 +170,12 @@ func TestHealthToleratesBusySQLite(t *testing.T) {
 		}
 		db.mu.Lock()
 		defer db.mu.Unlock()
-		return !db.busy.IsZero()
+		return !db.busySince.IsZero()
 	})
 	pretendBusyFor := func(d time.Duration) {
 		db.mu.Lock()
 		defer db.mu.Unlock()
-		db.busy = time.Now().Add(-d)
+		db.busySince = time.Now().Add(-d)
 	}
 	pretendBusyFor(3 * time.Second)
 	if status := getHealth(t, url); status != 200 {
@@ -220,11 +220,11 @@ func TestHealthRespondsAtTimeoutWhileCheckHangs(t *testing.T) {
 func TestHealthFailsOnHungDisk(t *testing.T) {
 	s := newTestService(t, Config{Data: t.TempDir()})
 	url := startServer(t, s).URL
-	hangs := make(chan struct{})
+	unblock := make(chan struct{})
 	var checks atomic.Int64
 	s.checkFreeSpace = func(string, int64) error {
 		checks.Add(1)
-		<-hangs
+		<-unblock
 		return nil
 	}
 	for _, want := range []int{200, 200, 500, 500} {
@@ -240,7 +240,7 @@ func TestHealthFailsOnHungDisk(t *testing.T) {
 	if n := checks.Load(); n != 1 {
 		t.Errorf("the hung disk was checked %d times, want 1", n)
 	}
-	close(hangs)
+	close(unblock)
 	testutil.WaitFor(t, "health recovers", func() bool { return getHealth(t, url) == 200 })
 }
 

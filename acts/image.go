@@ -53,8 +53,8 @@ func describeNonImage(b []byte) string {
 	if len(b) >= 12 && string(b[4:8]) == "ftyp" { // ISO/IEC 14496-12, 4.3
 		brand = string(b[8:12])
 	}
-	hasPrefix := func(beginnings ...string) bool {
-		return slices.ContainsFunc(beginnings, func(x string) bool { return bytes.HasPrefix(b, []byte(x)) })
+	hasPrefix := func(prefixes ...string) bool {
+		return slices.ContainsFunc(prefixes, func(x string) bool { return bytes.HasPrefix(b, []byte(x)) })
 	}
 	switch {
 	case len(b) == 0:
@@ -88,27 +88,27 @@ func (s *Service) serveImage(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		p, err = s.sanitizedPhoto(r.Context(), id, p)
 	}
-	tag, small := p.etag(), width > 0 && p.Type != ""
-	if small {
+	tag, isThumbnail := p.etag(), width > 0 && p.Type != ""
+	if isThumbnail {
 		tag += "-" + strconv.Itoa(width)
 	}
 	switch {
 	case err != nil:
 	case writeNotModified(w, r, tag):
 		return
-	case small:
+	case isThumbnail:
 		err = s.serveThumbnail(w, r, p, width, tag)
 	default:
 		err = s.serveOriginal(w, r, p, tag)
 	}
-	var reqErr thumbnailError
+	var thumbErr thumbnailError
 	switch {
 	case errors.Is(err, errNotFound):
 		writeError(w, http.StatusNotFound, "actId: there is no act with the ID %d", id)
 	case errors.As(err, new(withheldError)):
 		writeError(w, http.StatusForbidden, "actId %d: %v", id, err)
-	case errors.As(err, &reqErr):
-		writeError(w, http.StatusUnprocessableEntity, "w: the photo of act %d %v; request it without w", id, reqErr)
+	case errors.As(err, &thumbErr):
+		writeError(w, http.StatusUnprocessableEntity, "w: the photo of act %d %v; request it without w", id, thumbErr)
 	case err != nil:
 		s.handleError(w, r, err)
 	}
@@ -179,7 +179,7 @@ func (s *Service) serveOriginal(w http.ResponseWriter, r *http.Request, p photo,
 
 func (s *Service) serveThumbnail(w http.ResponseWriter, r *http.Request, p photo, width int, tag string) error {
 	body, err := s.getThumbnail(r.Context(), p, width)
-	if reqErr := thumbnailError(""); err != nil && (!errors.As(err, &reqErr) || reqErr == errUndecodable) {
+	if thumbErr := thumbnailError(""); err != nil && (!errors.As(err, &thumbErr) || thumbErr == errUndecodable) {
 		return err
 	}
 	if body == nil {
@@ -199,10 +199,10 @@ func (s *Service) serveThumbnail(w http.ResponseWriter, r *http.Request, p photo
 // sendPhoto serves a photo. If reading fails partway, it aborts the response so that the client
 // sees the truncation.
 func (s *Service) sendPhoto(w http.ResponseWriter, r *http.Request, content io.ReadSeeker) {
-	from := &errorTrackingReader{ReadSeeker: content}
-	responded := serveContent(w, r, from)
-	err := from.readErr.Load()
-	if err == nil || responded {
+	reader := &errorTrackingReader{ReadSeeker: content}
+	sentError := serveContent(w, r, reader)
+	err := reader.readErr.Load()
+	if err == nil || sentError {
 		return
 	}
 	if r.Context().Err() == nil {
@@ -230,8 +230,8 @@ type errorTrackingReader struct {
 func (r *errorTrackingReader) Read(b []byte) (int, error) {
 	n, err := r.ReadSeeker.Read(b)
 	if err == io.EOF && n == 0 {
-		early := fmt.Errorf("photo is truncated: %w", io.ErrUnexpectedEOF)
-		r.readErr.Store(&early)
+		truncated := fmt.Errorf("photo is truncated: %w", io.ErrUnexpectedEOF)
+		r.readErr.Store(&truncated)
 	} else if err != nil && err != io.EOF {
 		r.readErr.Store(&err)
 	}

@@ -97,7 +97,7 @@ func TestPixelBombsAreNotDecoded(t *testing.T) {
 func TestLargePhotosHaveThumbnails(t *testing.T) {
 	skipUnderRace(t)
 	const w, h = 8000, 6000
-	one := func(class byte) string {
+	huffmanTable := func(class byte) string {
 		return "\xff\xc4\x00\x14" + string(class) + "\x01" + strings.Repeat("\x00", 16)
 	}
 	for name, x := range map[string]struct {
@@ -105,7 +105,7 @@ func TestLargePhotosHaveThumbnails(t *testing.T) {
 		last   string // end of the scan header
 		bits   int    // per block
 	}{"baseline": {0xc0, "\x00\x3f\x00", 2}, "progressive": {0xc2, "\x00\x00\x00", 1}} {
-		frame := string(jpegHeader("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+one(0)+one(0x10), x.marker, w, h, "\x01\x11", "\x02\x11", "\x03\x11"))
+		frame := string(jpegHeader("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+huffmanTable(0)+huffmanTable(0x10), x.marker, w, h, "\x01\x11", "\x02\x11", "\x03\x11"))
 		data := strings.TrimSuffix(frame, "\xff\xda\x00\x02") + "\xff\xda\x00\x0c\x03\x01\x00\x02\x00\x03\x00" + x.last + strings.Repeat("\x00", w*h/64*3*x.bits/8) + "\xff\xd9"
 		body, err := makeThumbnail([]byte(data), 640)
 		if err != nil {

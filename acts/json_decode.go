@@ -110,12 +110,12 @@ func closeJSON(d *jsontext.Decoder, want string) error {
 }
 
 func jsonSyntaxError(err error, want string) error {
-	var at *jsontext.SyntacticError
+	var syntaxErr *jsontext.SyntacticError
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
 		return badRequest("body: unexpected end of JSON; expected %s", want)
-	case errors.As(err, &at):
-		return badRequest("body: invalid JSON at byte %d (%s); expected %s", at.ByteOffset, strings.TrimPrefix(at.Err.Error(), "jsontext: "), want)
+	case errors.As(err, &syntaxErr):
+		return badRequest("body: invalid JSON at byte %d (%s); expected %s", syntaxErr.ByteOffset, strings.TrimPrefix(syntaxErr.Err.Error(), "jsontext: "), want)
 	}
 	return badRequest("body: invalid JSON; expected %s", want)
 }

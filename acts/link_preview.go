@@ -78,9 +78,9 @@ func truncateText(text string, maxRunes int) string {
 
 // replaceHead replaces the title and description of a page with head.
 func replaceHead(page []byte, head string) []byte {
-	for _, own := range [][2]string{{"<title>", "</title>"}, {`<meta name="description"`, ">"}} {
-		if before, rest, ok := bytes.Cut(page, []byte(own[0])); ok {
-			_, after, _ := bytes.Cut(rest, []byte(own[1]))
+	for _, delimiters := range [][2]string{{"<title>", "</title>"}, {`<meta name="description"`, ">"}} {
+		if before, rest, ok := bytes.Cut(page, []byte(delimiters[0])); ok {
+			_, after, _ := bytes.Cut(rest, []byte(delimiters[1]))
 			page = bytes.Join([][]byte{before, after}, nil)
 		}
 	}

@@ -34,7 +34,7 @@ func TestLongTextsAreReadInBatches(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		acts, bytes int
-		at          []int
+		wantBatches []int
 	}{
 		"small":               {100, longTextThreshold + 1, []int{100}},
 		"medium":              {7, longTextBatchSize / 3, []int{2, 2, 2, 1}}, // with the username, each is just over a third
@@ -70,14 +70,14 @@ func TestLongTextsAreReadInBatches(t *testing.T) {
 				}
 			}
 			list("")
-			if !slices.Equal(db.batches, c.at) {
-				t.Errorf("batches = %v, want %v", db.batches, c.at)
+			if !slices.Equal(db.batches, c.wantBatches) {
+				t.Errorf("batches = %v, want %v", db.batches, c.wantBatches)
 			}
 			db.deleteID = int64(c.acts - 1) // the newest act is in the first batch
 			delete(want, c.acts-1)
 			list("?images=0")
 			list("?images=0")
-			if want := 3 * len(c.at); len(db.batches) > want {
+			if want := 3 * len(c.wantBatches); len(db.batches) > want {
 				t.Errorf("%d queries, want at most %d", len(db.batches), want)
 			}
 		})
@@ -95,7 +95,7 @@ func TestSpooledListsAreLimited(t *testing.T) {
 	}
 	long := strings.Repeat("y", spoolInMemory)
 	const users, categories, acts = "/api/v1/users", "/api/v1/categories", "/api/v1/categories/green/acts"
-	gets := func(path string, want int) {
+	expectStatus := func(path string, want int) {
 		t.Helper()
 		if status, response, _ := doRequest(t, url, "GET", path, ""); status != want || want == 503 && !strings.Contains(response, "slow clients") {
 			t.Errorf("GET %s: %d %.200q, want %d", path, status, response, want)
@@ -103,20 +103,20 @@ func TestSpooledListsAreLimited(t *testing.T) {
 	}
 	acquireBudget(t, "disk budget for responses", s.responseDiskBudget, maxSpooledResponses)
 	acquireBudget(t, "disk budget for lists", s.listDiskBudget, maxSpooledLists)
-	gets(users, 200)
-	gets(categories, 200)
-	gets(acts, 503)
+	expectStatus(users, 200)
+	expectStatus(categories, 200)
+	expectStatus(acts, 503)
 	for path, body := range map[string]string{users: fmt.Sprintf(`{"username":%q,"password":%q}`, long, testPassword), categories: fmt.Sprintf("[%q]", long)} {
 		if status, response, _ := doRequest(t, url, "POST", path, body); status != 201 {
 			t.Fatalf("POST %s: %d %s", path, status, response)
 		}
-		gets(path, 503)
+		expectStatus(path, 503)
 	}
 	s.responseDiskBudget.Release(maxSpooledResponses)
-	gets(users, 503)
+	expectStatus(users, 503)
 	s.listDiskBudget.Release(maxSpooledLists)
 	for _, path := range []string{users, categories, acts} {
-		gets(path, 200)
+		expectStatus(path, 200)
 	}
 	acquireBudget(t, "disk budget for responses", s.responseDiskBudget, maxSpooledResponses)
 	acquireBudget(t, "disk budget for lists", s.listDiskBudget, maxSpooledLists)

@@ -35,7 +35,7 @@ func (p *actsProcess) peakMemory() int {
 // uploads of 10 MiB progress in lockstep, twelve of them complete, and twelve acts are listed. The
 // others stop at 256 KiB, because a thousand full bodies would take 14 GB of disk.
 func TestMemoryIsBounded(t *testing.T) {
-	const connections, data, before = 1000, 12, 256 << 10
+	const connections, completed, partialSize = 1000, 12, 256 << 10
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", t.TempDir())
 	seedUserAndCategory(t, p.url)
 	body := actWithRandomPhoto(0, maxPhoto)
@@ -47,7 +47,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		conns[i] = c
 	}
 	const step = 64 << 10
-	for sent := 0; sent < before; sent += step {
+	for sent := 0; sent < partialSize; sent += step {
 		for _, c := range conns {
 			if _, err := io.WriteString(c, body[sent:sent+step]); err != nil {
 				t.Fatal(err)
@@ -56,9 +56,9 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	t.Logf("peak memory with a thousand uploads in progress: %d MiB", p.peakMemory()>>10)
 	var wg sync.WaitGroup
-	for i, c := range conns[:data] {
+	for i, c := range conns[:completed] {
 		wg.Go(func() { // all have the same ID, so only one succeeds
-			io.WriteString(c, body[before:])
+			io.WriteString(c, body[partialSize:])
 			resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 			if err != nil {
 				t.Errorf("upload %d: %v", i, err)
@@ -74,7 +74,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	for _, c := range conns {
 		c.Close()
 	}
-	for id := 1; id < data; id++ {
+	for id := 1; id < completed; id++ {
 		if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", actWithRandomPhoto(id, maxPhoto)); status != 201 {
 			t.Fatalf("unexpected response: %d %s", status, response)
 		}
@@ -85,7 +85,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < data*maxPhoto*4/3 {
+	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < completed*maxPhoto*4/3 {
 		t.Errorf("listed %d bytes, %v", n, err)
 	}
 	t.Logf("after the list: %d MiB", p.peakMemory()>>10)

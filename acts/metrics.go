@@ -49,19 +49,19 @@ func (m *metrics) instrument(route string, w http.ResponseWriter, r *http.Reques
 	default:
 		method = "other"
 	}
-	begin, x := time.Now(), &statusWriter{ResponseWriter: w, status: http.StatusOK, writeTimeout: m.writeTimeout}
-	x.extendDeadline()
+	begin, sw := time.Now(), &statusWriter{ResponseWriter: w, status: http.StatusOK, writeTimeout: m.writeTimeout}
+	sw.extendDeadline()
 	m.inFlight.Inc()
 	defer func() {
 		e := recover()
 		m.inFlight.Dec()
-		m.requests.WithLabelValues(method, route, strconv.Itoa(x.metricCode(e != nil, r))).Inc()
+		m.requests.WithLabelValues(method, route, strconv.Itoa(sw.metricCode(e != nil, r))).Inc()
 		m.duration.WithLabelValues(route).Observe(time.Since(begin).Seconds())
 		if e != nil { // the server closes the connection
 			panic(e)
 		}
 	}()
-	f(x)
+	f(sw)
 }
 
 const (
@@ -97,7 +97,7 @@ type statusWriter struct {
 	started      bool // the status can no longer be changed
 	writeFailed  bool // the client has disconnected or is too slow
 	writeTimeout time.Duration
-	extended     time.Time
+	extendedAt   time.Time
 }
 
 // responseStarted reports whether part of the response has been written. After that, a failure can
@@ -115,8 +115,8 @@ func responseWriteFailed(w http.ResponseWriter) bool {
 
 // extendDeadline gives the client time to accept the next write.
 func (w *statusWriter) extendDeadline() {
-	if now := time.Now(); now.Sub(w.extended) > min(deadlineRefreshInterval, w.writeTimeout/2) {
-		w.extended = now
+	if now := time.Now(); now.Sub(w.extendedAt) > min(deadlineRefreshInterval, w.writeTimeout/2) {
+		w.extendedAt = now
 		http.NewResponseController(w.ResponseWriter).SetWriteDeadline(now.Add(w.writeTimeout)) // not supported by httptest.ResponseRecorder
 	}
 }

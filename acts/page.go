@@ -25,7 +25,7 @@ type staticAsset struct {
 
 // loadAssets reads the embedded files of the web page.
 func loadAssets() map[string]staticAsset {
-	all := map[string]staticAsset{}
+	assets := map[string]staticAsset{}
 	files, err := fs.ReadDir(pageFiles, "page")
 	if err != nil {
 		panic(err) // unreachable: the build fails without the directory
@@ -41,9 +41,9 @@ func loadAssets() map[string]staticAsset {
 			t = mime.TypeByExtension(path.Ext(f.Name()))
 		}
 		sum := sha256.Sum256(b)
-		all[f.Name()] = staticAsset{b, t, `"` + hex.EncodeToString(sum[:8]) + `"`}
+		assets[f.Name()] = staticAsset{b, t, `"` + hex.EncodeToString(sum[:8]) + `"`}
 	}
-	return all
+	return assets
 }
 
 // addPageRoutes registers the routes of the web page.

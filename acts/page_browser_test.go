@@ -86,8 +86,8 @@ func openTab(t *testing.T, ctx context.Context, name string, width, height int64
 	}
 	var loadFailures sync.Map // reasons why resources failed to load
 	t.Cleanup(func() {
-		for why := range loadFailures.Range {
-			t.Logf("%s: not loaded: %s", name, why)
+		for reason := range loadFailures.Range {
+			t.Logf("%s: not loaded: %s", name, reason)
 		}
 	})
 	err := chromedp.Listen(tab, func(e any) {
@@ -280,7 +280,7 @@ func seedSampleData(t *testing.T, base, file string) {
 	}
 	now := time.Now()
 	for i, caption := range []string{"Held the door for the whole queue", "", "Carried a pram down the stairs of the station, went back up for the other child, and missed the train", "Walked the dog of a neighbour who is ill", "Gave up the seat", "Found a purse and brought it back"} {
-		who := []string{"ann", "Bartholomew of the Third Floor"}[i%2]
-		must("/api/v1/acts", map[string]any{"actId": i + 1, "username": who, "timestamp": now.Add(-time.Duration(i) * 7 * time.Hour).Format(timeLayout), "caption": caption, "categoryName": "Neighbours", "imgB64": photo})
+		username := []string{"ann", "Bartholomew of the Third Floor"}[i%2]
+		must("/api/v1/acts", map[string]any{"actId": i + 1, "username": username, "timestamp": now.Add(-time.Duration(i) * 7 * time.Hour).Format(timeLayout), "caption": caption, "categoryName": "Neighbours", "imgB64": photo})
 	}
 }

@@ -22,8 +22,8 @@ func TestPageExplainsUnsupportedFiles(t *testing.T) {
 	dir := t.TempDir()
 	v.do("open the dialog", chromedp.Click(chromedp.CSS("#post-open")))
 	for _, c := range []struct {
-		name, says string
-		body       []byte
+		name, wantText string
+		body           []byte
 	}{
 		{"empty.jpg", "This file is empty.", nil},
 		{"scan.jpg", "This is a PDF", []byte("%PDF-1.7\n")},
@@ -39,7 +39,7 @@ func TestPageExplainsUnsupportedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		v.do(c.name, chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{path}))
-		v.waitFor(c.name, "document.querySelector('#post-error').textContent.startsWith("+toJSON(c.says)+") && document.querySelector('#preview').hidden")
+		v.waitFor(c.name, "document.querySelector('#post-error').textContent.startsWith("+toJSON(c.wantText)+") && document.querySelector('#preview').hidden")
 	}
 	v.screenshot("no-photo")
 	v.expectNoScriptErrors()
@@ -70,16 +70,16 @@ func TestPageKeepsADraft(t *testing.T) {
 		};
 		const [red, blue] = [await picture("red"), await picture("blue")];
 		const bytes = await red.arrayBuffer();
-		let come;
-		red.arrayBuffer = () => new Promise((done) => { come = () => done(bytes); });
+		let finishRead;
+		red.arrayBuffer = () => new Promise((done) => { finishRead = () => done(bytes); });
 		const first = loadPhoto(red);
-		window.reads = document.querySelector("#reading").checkVisibility();
+		window.indicatorShown = document.querySelector("#reading").checkVisibility();
 		await loadPhoto(blue);
-		come();
+		finishRead();
 		await first;
 		return true;
 	})`)
-	if !evaluate[bool](v, "reads && !document.querySelector('#reading').checkVisibility()") {
+	if !evaluate[bool](v, "indicatorShown && !document.querySelector('#reading').checkVisibility()") {
 		t.Error("the loading indicator was not shown while reading, or is still shown")
 	}
 	const blue = `document.querySelector("#preview").decode().then(() => {

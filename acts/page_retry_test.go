@@ -68,12 +68,12 @@ func TestPageReportsFailuresAndRetries(t *testing.T) {
 	seedUserAndCategory(t, base)
 	v := openTab(t, ctx, "trouble", 1000, 800, false)
 	for _, c := range []struct {
-		status int
-		says   string
+		status   int
+		wantText string
 	}{{http.StatusServiceUnavailable, "The service is busy."}, {http.StatusInternalServerError, "Something went wrong"}} {
 		x.injectFault(1<<30, &injectedFault{status: c.status})
 		v.do("open", chromedp.Navigate(base))
-		v.waitFor(c.says, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", toJSON(c.says)))
+		v.waitFor(c.wantText, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", toJSON(c.wantText)))
 		v.screenshot("error-shown")
 		x.injectFault(0, &injectedFault{})
 		v.waitFor("it recovers", "document.querySelector('#net').hidden && "+listShows(0)+" && document.querySelectorAll('#categories li').length === 2")

@@ -18,16 +18,16 @@ func xssPayload(mark string) string {
 // xssDetectorScript runs in every document before the page's own scripts. It records every injected
 // script that runs and every injected element that ever appears, even across reloads.
 const xssDetectorScript = `
-const remember = (what) => sessionStorage.setItem("strange", (sessionStorage.getItem("strange") ?? "") + what + "\n");
-Object.defineProperty(window, "hit", { set: (mark) => remember("a script of the " + mark + " ran") });
-const strange = (e) => {
+const record = (what) => sessionStorage.setItem("injections", (sessionStorage.getItem("injections") ?? "") + what + "\n");
+Object.defineProperty(window, "hit", { set: (mark) => record("a script of the " + mark + " ran") });
+const inspect = (e) => {
 	if (e.nodeType !== 1) return;
 	for (const x of [e, ...e.querySelectorAll("*")]) {
-		if (/^stranger/.test(x.getAttribute("class") ?? "")) remember("the " + x.getAttribute("class") + " made <" + x.localName + "> in <" + x.parentElement?.localName + ">");
-		for (const a of x.attributes) if (/^on/.test(a.name) || (["href", "src", "action"].includes(a.name) && /^\s*javascript:/i.test(a.value))) remember(x.outerHTML.slice(0, 200));
+		if (/^xss-/.test(x.getAttribute("class") ?? "")) record("the " + x.getAttribute("class") + " made <" + x.localName + "> in <" + x.parentElement?.localName + ">");
+		for (const a of x.attributes) if (/^on/.test(a.name) || (["href", "src", "action"].includes(a.name) && /^\s*javascript:/i.test(a.value))) record(x.outerHTML.slice(0, 200));
 	}
 };
-new MutationObserver((all) => { for (const m of all) { for (const e of m.addedNodes) strange(e); if (m.type === "attributes") strange(m.target); } }).observe(document, { subtree: true, childList: true, attributes: true });
+new MutationObserver((all) => { for (const m of all) { for (const e of m.addedNodes) inspect(e); if (m.type === "attributes") inspect(m.target); } }).observe(document, { subtree: true, childList: true, attributes: true });
 `
 
 // withoutCSP removes the Content-Security-Policy header, so that only the page's own escaping
@@ -54,8 +54,8 @@ func (c noCSPWriter) Write(b []byte) (int, error) {
 func TestPageRendersUserContentAsText(t *testing.T) {
 	ctx := startBrowser(t)
 	base := startServer(t, withoutCSP(newTestService(t, Config{Data: t.TempDir()}))).URL
-	user, category, caption := xssPayload("stranger-user"), xssPayload("stranger-category"), xssPayload("stranger-caption")
-	svg := `<svg xmlns="http://www.w3.org/2000/svg" onload="window.hit='stranger-photo'"><script>window.hit='stranger-photo'</script></svg>`
+	user, category, caption := xssPayload("xss-user"), xssPayload("xss-category"), xssPayload("xss-caption")
+	svg := `<svg xmlns="http://www.w3.org/2000/svg" onload="window.hit='xss-photo'"><script>window.hit='xss-photo'</script></svg>`
 	post := func(path string, body any) {
 		t.Helper()
 		if status, response, _ := doRequest(t, base, "POST", path, toJSON(body)); status != 201 {
@@ -65,30 +65,30 @@ func TestPageRendersUserContentAsText(t *testing.T) {
 	post("/api/v1/users", map[string]string{"username": user, "password": correctHorseHash})
 	post("/api/v1/categories", []string{category})
 	post("/api/v1/acts", map[string]any{"actId": 7, "username": user, "timestamp": "28-02-2019:05-04-03", "caption": caption, "categoryName": category, "imgB64": []byte(svg)})
-	v := openTab(t, ctx, "strangers", 1000, 800, false)
+	v := openTab(t, ctx, "xss", 1000, 800, false)
 	callBrowser(v, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: xssDetectorScript})
 	v.do("open", chromedp.Navigate(base))
 	v.waitFor("listed", "document.querySelector('#acts .caption') !== null")
-	if evaluate[string](v, "document.documentElement.appendChild(Object.assign(document.createElement('b'), { onclick: 1, className: 'stranger-test' })).className") == "" {
+	if evaluate[string](v, "document.documentElement.appendChild(Object.assign(document.createElement('b'), { onclick: 1, className: 'xss-test' })).className") == "" {
 		t.Fatal("failed to add the probe element")
 	}
-	v.waitFor("the detector works", "sessionStorage.getItem('strange')?.includes('stranger-test made <b>')")
-	evaluate[bool](v, "(document.querySelector('.stranger-test').remove(), sessionStorage.removeItem('strange'), true)")
+	v.waitFor("the detector works", "sessionStorage.getItem('injections')?.includes('xss-test made <b>')")
+	evaluate[bool](v, "(document.querySelector('.xss-test').remove(), sessionStorage.removeItem('injections'), true)")
 
 	v.expectText("#acts .caption", caption)
 	v.expectText("#acts .meta a", user)
 	v.expectText("#categories li:last-child a", category)
-	v.do("sign up as the stranger", chromedp.Click(chromedp.CSS("#account-open")))
+	v.do("sign up with the payload as the username", chromedp.Click(chromedp.CSS("#account-open")))
 	v.submitSignUp(user)
-	v.waitFor("taken, it says", "document.querySelector('#account-error').textContent !== ''")
+	v.waitFor("the name is reported as taken", "document.querySelector('#account-error').textContent !== ''")
 	v.expectText("#account-error", "The name "+user+" is taken. If it’s yours, sign in instead.")
 	v.do("sign in", chromedp.Click(chromedp.CSS("#account-switch")), chromedp.Click(chromedp.CSS("#account-send")))
 	v.waitFor("signed in", "!document.querySelector('#account').open")
 	v.checkDialogsShowText(user, category, caption)
 	v.do("reload", chromedp.Reload())
 	v.waitFor("listed again", "document.querySelector('#acts .caption') !== null")
-	if strange := evaluate[string](v, "sessionStorage.getItem('strange') ?? ''"); strange != "" {
-		t.Errorf("user content was interpreted as markup:\n%s", strange)
+	if injections := evaluate[string](v, "sessionStorage.getItem('injections') ?? ''"); injections != "" {
+		t.Errorf("user content was interpreted as markup:\n%s", injections)
 	}
 	if got := evaluate[string](v, "fetch('/api/v1/acts/7/image').then(r => [r.headers.get('Content-Type'), r.headers.get('Content-Disposition'), r.headers.get('X-Content-Type-Options')].join())"); got != "application/octet-stream,attachment,nosniff" {
 		t.Errorf("headers of the SVG upload = %s, want an attachment", got)
@@ -127,7 +127,7 @@ func (bt *browserTab) checkDialogsShowText(user, category, caption string) {
 	bt.expectText("#title", category)
 	bt.do("remove", chromedp.Click(chromedp.CSS("#category-remove")))
 	bt.expectText("#confirm-title", "Delete “"+category+"”?")
-	bt.do("no, but the stranger's photos", chromedp.Click(chromedp.CSS("#confirm-no")), chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
+	bt.do("cancel, and open the photos of the user", chromedp.Click(chromedp.CSS("#confirm-no")), chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
 	bt.waitFor("listed", "location.hash.startsWith('#/u/') && "+listShows(1))
 }
 

@@ -60,16 +60,16 @@ func openConfiguredPhotos(ctx context.Context, c Config, s store) (*photoStore, 
 		}
 		location = "file://" + abs
 	}
-	dbName, err := s.databaseID(ctx)
+	databaseID, err := s.databaseID(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the database ID: %w", err)
 	}
-	return openPhotos(ctx, location, dbName)
+	return openPhotos(ctx, location, databaseID)
 }
 
 // openPhotos opens file:///DIR or s3://BUCKET?region=REGION, with dbName as the prefix. S3
 // credentials come from the environment, the AWS configuration files or the instance role.
-func openPhotos(ctx context.Context, location, dbName string) (*photoStore, error) {
+func openPhotos(ctx context.Context, location, databaseID string) (*photoStore, error) {
 	p := &photoStore{cache: newLRUCache(cacheSize)}
 	u, err := url.Parse(location)
 	const form = "expected file:///DIR, s3://BUCKET?region=REGION or, with PostgreSQL, " + PhotosInDatabase
@@ -83,14 +83,14 @@ func openPhotos(ctx context.Context, location, dbName string) (*photoStore, erro
 		return nil, fmt.Errorf("--photos %q: %s", location, form)
 	}
 	if u.Scheme == "file" {
-		p.dir = filepath.Join(u.Path, dbName)
+		p.dir = filepath.Join(u.Path, databaseID)
 		if p.blobs, err = objects.OpenDirectory(p.dir); err == nil {
 			err = syncPath(filepath.Dir(p.dir))
 		}
 	} else {
-		var all *objects.S3
-		if all, err = objects.OpenS3(ctx, location); err == nil {
-			p.blobs = all.WithPrefix(dbName + "/")
+		var bucket *objects.S3
+		if bucket, err = objects.OpenS3(ctx, location); err == nil {
+			p.blobs = bucket.WithPrefix(databaseID + "/")
 		}
 	}
 	if err != nil {
@@ -186,7 +186,7 @@ func (p *photoStore) readAll(ctx context.Context, x photo) ([]byte, error) {
 const maxInlineDeletes = 200
 
 // etag returns the photo's ETag, which changes whenever its content does.
-func (po photo) etag() string { return strings.ReplaceAll(po.Key, "/", "") }
+func (p photo) etag() string { return strings.ReplaceAll(p.Key, "/", "") }
 
 // remove deletes the photos of deleted acts. Any that it fails to delete are left for the sweeper.
 func (p *photoStore) remove(ctx context.Context, log *slog.Logger, keys ...string) {
@@ -224,12 +224,12 @@ func (p *photoStore) sweep(ctx context.Context, s store, now time.Time, grace ti
 		if len(batch) == 0 {
 			return nil
 		}
-		have, err := s.referencedPhotos(ctx, batch)
+		referenced, err := s.referencedPhotos(ctx, batch)
 		if err != nil {
 			return err
 		}
 		for _, key := range batch {
-			if have[key] {
+			if referenced[key] {
 				continue
 			}
 			if err := p.blobs.Delete(ctx, key); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -23,7 +23,7 @@ const (
 // piece.
 type pieceWriter struct {
 	ctx     context.Context
-	b       *postgresPhotoStore
+	store   *postgresPhotoStore
 	key     string
 	tx      *sql.Tx // started with the first full piece
 	pending []byte  // less than one piece
@@ -32,7 +32,7 @@ type pieceWriter struct {
 }
 
 func (s *postgresPhotoStore) newWriter(ctx context.Context, key string) *pieceWriter {
-	return &pieceWriter{ctx: ctx, b: s, key: key, pending: []byte{}}
+	return &pieceWriter{ctx: ctx, store: s, key: key, pending: []byte{}}
 }
 
 // Put implements blobStore. The content type is ignored because it is stored with the act.
@@ -67,7 +67,7 @@ func (w *pieceWriter) Write(p []byte) (n int, err error) {
 func (w *pieceWriter) storePiece(piece []byte) (err error) {
 	defer func() { w.err = err }()
 	if w.tx == nil {
-		if w.tx, err = w.b.db.BeginTx(w.ctx, nil); err != nil {
+		if w.tx, err = w.store.db.BeginTx(w.ctx, nil); err != nil {
 			return err
 		}
 	}
@@ -82,7 +82,7 @@ func (w *pieceWriter) Close() error {
 		if w.err != nil {
 			return w.err
 		}
-		_, err := w.b.db.ExecContext(w.ctx, "WITH piece AS (INSERT INTO pieces VALUES ($1, 0, $2)) INSERT INTO photos VALUES ($1, $3)", w.key, w.pending, len(w.pending))
+		_, err := w.store.db.ExecContext(w.ctx, "WITH piece AS (INSERT INTO pieces VALUES ($1, 0, $2)) INSERT INTO photos VALUES ($1, $3)", w.key, w.pending, len(w.pending))
 		return err
 	}
 	defer w.tx.Rollback()
@@ -103,7 +103,7 @@ func (w *pieceWriter) Close() error {
 // pieceReader reads a photo at the client's pace.
 type pieceReader struct {
 	ctx         context.Context
-	b           *postgresPhotoStore
+	store       *postgresPhotoStore
 	key         string
 	offset, end int64  // range that has not been fetched yet
 	buffered    []byte // fetched but not yet read
@@ -120,7 +120,7 @@ func (s *postgresPhotoStore) Open(ctx context.Context, key string) (io.ReadSeekC
 }
 
 func (s *postgresPhotoStore) newReader(ctx context.Context, key string, from int64) (*pieceReader, error) {
-	r := &pieceReader{ctx: ctx, b: s, key: key}
+	r := &pieceReader{ctx: ctx, store: s, key: key}
 	err := s.db.QueryRowContext(ctx, "SELECT size, ("+selectPieceRange+") FROM photos WHERE key = $1", key, from, r.fetchSize(0)).Scan(&r.end, &r.buffered)
 	if err != nil {
 		r.release()
@@ -137,7 +137,7 @@ const selectPieceRange = "SELECT substr(bytes, CAST($2 - start AS INTEGER) + 1, 
 // fetchSize returns how many bytes to fetch for a read of n bytes.
 func (r *pieceReader) fetchSize(n int) int64 {
 	if !r.reserved && n < pieceSize {
-		r.reserved = r.b.readAheadBudget.TryAcquire(pieceSize)
+		r.reserved = r.store.readAheadBudget.TryAcquire(pieceSize)
 	}
 	if r.reserved {
 		return pieceSize
@@ -147,14 +147,14 @@ func (r *pieceReader) fetchSize(n int) int64 {
 
 func (r *pieceReader) release() {
 	if r.reserved {
-		r.b.readAheadBudget.Release(pieceSize)
+		r.store.readAheadBudget.Release(pieceSize)
 	}
 	r.buffered, r.reserved = nil, false
 }
 
 func (r *pieceReader) Read(p []byte) (int, error) {
 	if len(r.buffered) == 0 && r.offset < r.end {
-		err := r.b.db.QueryRowContext(r.ctx, selectPieceRange, r.key, r.offset, min(r.end-r.offset, r.fetchSize(len(p)))).Scan(&r.buffered)
+		err := r.store.db.QueryRowContext(r.ctx, selectPieceRange, r.key, r.offset, min(r.end-r.offset, r.fetchSize(len(p)))).Scan(&r.buffered)
 		if err != nil {
 			return 0, wrapNotExist(err)
 		}

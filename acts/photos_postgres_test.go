@@ -24,13 +24,13 @@ import (
 // their acts, and sweeps orphans. It returns the keys that remain.
 func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 	t.Helper()
-	at := startServer(t, s).URL
-	seedUserAndCategory(t, at)
+	base := startServer(t, s).URL
+	seedUserAndCategory(t, base)
 	for id, size := range []int{0, 1, 300 << 10, maxCachedPhotoSize + 1, 9 << 20, pieceSize, 2*pieceSize + 1} {
-		if status, response, _ := doRequest(t, at, "POST", "/api/v1/acts", actWithRandomPhoto(id, size)); status != 201 {
+		if status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actWithRandomPhoto(id, size)); status != 201 {
 			t.Fatalf("%d bytes: %d %s", size, status, response)
 		}
-		want, url := randomBytes(id, size), fmt.Sprintf("%s/api/v1/acts/%d/image", at, id)
+		want, url := randomBytes(id, size), fmt.Sprintf("%s/api/v1/acts/%d/image", base, id)
 		for _, r := range [][2]int{{0, size}, {size / 2, size}, {pieceSize - 1, pieceSize + 1}, {pieceSize, pieceSize + 1}, {size - 1, size}} {
 			if r[0] < 0 || r[0] >= r[1] || r[1] > size {
 				continue
@@ -49,7 +49,7 @@ func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 		}
 	}
 	for _, id := range []int{0, 1, 4, 6} {
-		if status, response, _ := doRequest(t, at, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
+		if status, response, _ := doRequest(t, base, "DELETE", fmt.Sprintf("/api/v1/acts/%d", id), ""); status != 200 {
 			t.Errorf("unexpected response: %d %s", status, response)
 		}
 	}

@@ -145,8 +145,8 @@ func sweepAndVerify(t *testing.T, dir string, size int, acknowledged map[int64]b
 	return int64(n)
 }
 
-// TestRefusedUploadsLeaveNoPhoto checks that the cleanup does not depend on a sweep.
-func TestRefusedUploadsLeaveNoPhoto(t *testing.T) {
+// TestRejectedUploadsLeaveNoPhoto checks that the cleanup does not depend on a sweep.
+func TestRejectedUploadsLeaveNoPhoto(t *testing.T) {
 	dir := t.TempDir()
 	url := startService(t, dir).URL
 	seedUserAndCategory(t, url)

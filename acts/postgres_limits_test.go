@@ -20,18 +20,18 @@ import (
 func (s *postgresServer) testNameLengthLimit(t *testing.T) {
 	url := startServer(t, newTestService(t, Config{Data: t.TempDir(), Database: s.dsn()})).URL
 	seedUserAndCategory(t, url)
-	taken, refused := 0, 0
+	accepted, rejected := 0, 0
 	for n := 2600; n <= 2720; n++ { // an index entry is limited to about a third of a page
 		name := base64.RawURLEncoding.EncodeToString(randomBytes(n, n))[:n] // does not compress
 		status, response, _ := doRequest(t, url, "POST", "/api/v1/categories", fmt.Sprintf("[%q]", name))
 		switch {
 		case status == 400 && n > 2600 && strings.Contains(response, "too long"):
-			refused = max(refused, n)
+			rejected = max(rejected, n)
 			continue
 		case status != 201:
 			t.Fatalf("%d bytes: %d %s", n, status, response)
 		}
-		taken = n
+		accepted = n
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(n, map[string]any{"categoryName": name})); status != 201 {
 			t.Errorf("an act in a category of %d bytes: %d %s", n, status, response)
 		}
@@ -42,8 +42,8 @@ func (s *postgresServer) testNameLengthLimit(t *testing.T) {
 			t.Errorf("remove a category of %d bytes: %d", n, status)
 		}
 	}
-	t.Logf("%d bytes accepted, %d rejected", taken, refused)
-	if refused == 0 {
+	t.Logf("%d bytes accepted, %d rejected", accepted, rejected)
+	if rejected == 0 {
 		t.Error("no name was rejected as too long")
 	}
 }

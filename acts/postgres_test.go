@@ -182,8 +182,8 @@ func (s *postgresServer) waitSocket(t testing.TB) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
 	for {
-		cfg := exec.Command("psql", "-h", s.Dir, "-U", "acts", "postgres", "-c", "SELECT 1")
-		if cfg.Run() == nil {
+		cmd := exec.Command("psql", "-h", s.Dir, "-U", "acts", "postgres", "-c", "SELECT 1")
+		if cmd.Run() == nil {
 			return
 		}
 		if time.Now().After(deadline) {
@@ -237,9 +237,9 @@ func (s *postgresServer) testRequestCounts(t *testing.T) {
 		}
 		return p, c
 	}
-	stays, c := open()
+	liveStore, c := open()
 	defer func() {
-		if err := errors.Join(c.Close(), stays.Close()); err != nil {
+		if err := errors.Join(c.Close(), liveStore.Close()); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -271,7 +271,7 @@ func (s *postgresServer) testRequestCounts(t *testing.T) {
 		t.Errorf("count = %d, %v; want 6", n, err)
 	}
 	var rows int
-	if err := stays.db.QueryRowContext(t.Context(), "SELECT count(*) FROM counts").Scan(&rows); err != nil || rows > 2 {
+	if err := liveStore.db.QueryRowContext(t.Context(), "SELECT count(*) FROM counts").Scan(&rows); err != nil || rows > 2 {
 		t.Errorf("%d rows for one running process and seven exited ones, error %v; want at most 2", rows, err)
 	}
 	c.add()

@@ -39,18 +39,18 @@ func (u *remoteUsers) sessionUser(ctx context.Context, key string) (string, erro
 		return "", err
 	}
 	defer resp.Body.Close()
-	var who struct{ Username string }
+	var session struct{ Username string }
 	switch {
 	case resp.StatusCode == http.StatusNotFound: // a third-party users service has no sessions
 		return "", nil
 	case resp.StatusCode != http.StatusOK:
 		return "", usersUnavailable(fmt.Errorf("%w: status %d", errInvalidUserList, resp.StatusCode))
 	}
-	err = json.NewDecoder(io.LimitReader(resp.Body, usersDrainLimit)).Decode(&who)
+	err = json.NewDecoder(io.LimitReader(resp.Body, usersDrainLimit)).Decode(&session)
 	if err != nil {
 		return "", usersUnavailable(err)
 	}
-	return who.Username, nil
+	return session.Username, nil
 }
 
 // forwardSessionRequest forwards a sign-in or sign-out to the users service.

@@ -79,19 +79,19 @@ func (m *mux) match(r *http.Request) (route, bool) {
 }
 
 // newMux registers the routes for a --serve mode. openapi.yaml documents all of them.
-func (s *Service) newMux(what string) *mux {
+func (s *Service) newMux(mode string) *mux {
 	m := &mux{}
 	m.handle("GET", "/api/v1/_health", s.handleHealth)
 	m.handle("POST", "/api/v1/_crash", s.handleCrash)
 	m.handle("GET", "/api/v1/_count", s.getRequestCount)
 	m.handle("DELETE", "/api/v1/_count", s.resetRequestCount)
-	if what != ServeActs {
+	if mode != ServeActs {
 		m.handle("POST", "/api/v1/users", s.addUser)
 		m.handle("GET", "/api/v1/users", s.listUsers)
 		m.handle("DELETE", "/api/v1/users/{username}", s.removeUser)
 	}
 	paths := []string{"/api/v1/sessions"}
-	if what != ServeActs {
+	if mode != ServeActs {
 		paths = append(paths, usersSessionsPath)
 	}
 	for _, path := range paths {
@@ -99,7 +99,7 @@ func (s *Service) newMux(what string) *mux {
 		m.handle("POST", path, s.signIn)
 		m.handle("DELETE", path, s.signOut)
 	}
-	if what == ServeUsers {
+	if mode == ServeUsers {
 		return m
 	}
 	s.addPageRoutes(m)
@@ -168,10 +168,10 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.counter.add() // counted regardless of the outcome
 	}
 	s.drainUnusedBody(w, r)
-	x, ok := s.mux.match(r)
-	s.metrics.instrument(x.name, w, r, func(w *statusWriter) {
+	matched, ok := s.mux.match(r)
+	s.metrics.instrument(matched.name, w, r, func(w *statusWriter) {
 		defer s.recoverPanic(w, r)
-		s.dispatch(w, r, x, ok)
+		s.dispatch(w, r, matched, ok)
 	})
 }
 
@@ -194,7 +194,7 @@ func (s *Service) recoverPanic(w *statusWriter, r *http.Request) {
 	writeError(w, http.StatusInternalServerError, "internal server error; it has been logged")
 }
 
-func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, x route, known bool) {
+func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, matched route, known bool) {
 	if s.crashed.Load() {
 		writeError(w, http.StatusInternalServerError, "this container has crashed; retry on another one")
 		return
@@ -207,8 +207,8 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, x route, know
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
-	if f, ok := x.methods[method]; ok {
-		for _, field := range x.parameters() {
+	if f, ok := matched.methods[method]; ok {
+		for _, field := range matched.parameters() {
 			if value := r.PathValue(field); !isStorable(value) { // no stored name can match it
 				writeError(w, http.StatusBadRequest, "%s: there is no %.80q; choose one that exists", field, value)
 				return
@@ -217,8 +217,8 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, x route, know
 		f(w, r)
 		return
 	}
-	allowed := make([]string, 0, len(x.methods)+1)
-	for m := range x.methods {
+	allowed := make([]string, 0, len(matched.methods)+1)
+	for m := range matched.methods {
 		allowed = append(allowed, m)
 	}
 	slices.Sort(allowed)

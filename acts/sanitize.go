@@ -88,7 +88,7 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 
 // verdictKey is where the cache remembers that a file is withheld, or is served as it is stored.
 // Lists that were read before the check then need not query the database for each act.
-func (po photo) verdictKey() string { return po.Key + "?verdict" }
+func (p photo) verdictKey() string { return p.Key + "?verdict" }
 
 // readPageActs returns the acts of a page. If the request includes photos, they are safe to serve.
 func (s *Service) readPageActs(ctx context.Context, p pageRequest) ([]act, error) {
@@ -125,7 +125,7 @@ func (s *Service) uncheckedPhotos(list []act) (unchecked []act) {
 }
 
 // sanitizePhotos drops the acts that were deleted in the meantime, and marks withheld files.
-func (s *Service) sanitizePhotos(ctx context.Context, list []act) (all []act, err error) {
+func (s *Service) sanitizePhotos(ctx context.Context, list []act) (kept []act, err error) {
 	for _, a := range list {
 		a.Photo, err = s.sanitizedPhoto(ctx, a.ID, a.Photo)
 		switch {
@@ -137,9 +137,9 @@ func (s *Service) sanitizePhotos(ctx context.Context, list []act) (all []act, er
 		default:
 			return nil, err
 		}
-		all = append(all, a)
+		kept = append(kept, a)
 	}
-	return all, nil
+	return kept, nil
 }
 
 // replacePhoto stores a new photo for an act. The old one is left for the sweeper, because a client

@@ -308,17 +308,17 @@ func (s *Service) serveUntilDone(ctx context.Context, l net.Listener) error {
 		return fmt.Errorf("serve: %w", err)
 	case <-ctx.Done():
 	}
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.shutdownGrace)
+	waitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.shutdownGrace)
 	defer cancel()
-	err := server.Shutdown(end)
+	err := server.Shutdown(waitCtx)
 	if err != nil {
 		s.log.Warn("aborting in-flight requests", "after", s.shutdownGrace.String(), "reason", err)
 		server.Close() // also cancels their contexts
 	}
 	<-done
-	end, cancel = context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	waitCtx, cancel = context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	if err := s.inFlight.Acquire(end, maxInFlight); err != nil { // the database and counter will be closed while they still run
+	if err := s.inFlight.Acquire(waitCtx, maxInFlight); err != nil { // the database and counter will be closed while they still run
 		s.log.Warn("aborted requests are still running", "after", abortTimeout.String())
 	}
 	return nil

@@ -122,8 +122,8 @@ func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10)}, "--data", dir, "--metrics", metrics)
 	seedUserAndCategory(t, p.url)
 	s := newTestService(t, Config{Data: dir})
-	unshrunk := noisyPNG(t, 2100, 1500)
-	large := addLinkedActs(t, s, 1, unshrunk, "")[0]
+	noisy := noisyPNG(t, 2100, 1500)
+	large := addLinkedActs(t, s, 1, noisy, "")[0]
 	paths := addLinkedActs(t, s, narrow, padPNG(blankImage(t, 2000, 10, encodePNG), maxPhoto), "")
 	for i := range paths {
 		paths[i] += "?w=2048"
@@ -134,7 +134,7 @@ func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
 		paths = append(paths, "/api/v1/categories/green/acts?start=1&end=100", "/api/v1/categories/green/acts?start=101&end=200")
 	}
 	for w := 2048; w > 2044; w-- {
-		if resp, _ := getWithHeader(t, fmt.Sprintf("%s%s?w=%d", p.url, large, w), "Range", "bytes=0-0"); resp.Header.Get("Content-Range") != fmt.Sprintf("bytes 0-0/%d", len(unshrunk)) {
+		if resp, _ := getWithHeader(t, fmt.Sprintf("%s%s?w=%d", p.url, large, w), "Range", "bytes=0-0"); resp.Header.Get("Content-Range") != fmt.Sprintf("bytes 0-0/%d", len(noisy)) {
 			t.Errorf("oversized thumbnail: %s %v; want the original", resp.Status, resp.Header)
 		}
 	}

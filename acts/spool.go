@@ -116,16 +116,16 @@ func (s *spool) WriteTo(w io.Writer) (int64, error) {
 // section returns a reader for part of the content. It is valid until the spool is written to or
 // closed.
 func (s *spool) section(begin, end int64) (*io.SectionReader, error) {
-	var all io.ReaderAt = bytes.NewReader(s.buf)
+	var content io.ReaderAt = bytes.NewReader(s.buf)
 	if s.file != nil {
 		if len(s.buf) > 0 {
 			if err := s.flush(); err != nil {
 				return nil, err
 			}
 		}
-		s.buf, all = nil, s.file
+		s.buf, content = nil, s.file
 	}
-	return io.NewSectionReader(all, begin, end-begin), s.err
+	return io.NewSectionReader(content, begin, end-begin), s.err
 }
 
 func (s *spool) Close() {

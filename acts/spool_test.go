@@ -80,13 +80,13 @@ func TestUploadsReturn503WithoutDiskSpace(t *testing.T) {
 	url := startServer(t, s).URL
 	existing := s.spoolDir
 	for _, x := range []struct {
-		dir    string
-		status int
-		says   string
+		dir      string
+		status   int
+		wantText string
 	}{{filepath.Join(existing, "none"), 503, "out of disk space"}, {existing, 400, "body: empty"}} {
 		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
-			if status, response, h := doRequest(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status || !strings.Contains(response, x.says) || status == 503 && h.Get("Retry-After") == "" {
+			if status, response, h := doRequest(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status || !strings.Contains(response, x.wantText) || status == 503 && h.Get("Retry-After") == "" {
 				t.Errorf("%s: %d %s %v", path, status, response, h)
 			}
 		}

@@ -104,8 +104,8 @@ func (s *sqlStore) removeUser(ctx context.Context, name string) error {
 	return s.exec(ctx, errNotFound, "DELETE FROM users WHERE name = ?1", name)
 }
 
-func (s *sqlStore) hasActsByUser(ctx context.Context, username string) (named bool, err error) {
-	return named, s.db.QueryRowContext(ctx, s.rebind("SELECT EXISTS (SELECT 1 FROM acts WHERE substr(username, 1, 64) = substr(CAST(?1 AS TEXT), 1, 64) AND username = ?1)"), username).Scan(&named)
+func (s *sqlStore) hasActsByUser(ctx context.Context, username string) (found bool, err error) {
+	return found, s.db.QueryRowContext(ctx, s.rebind("SELECT EXISTS (SELECT 1 FROM acts WHERE substr(username, 1, 64) = substr(CAST(?1 AS TEXT), 1, 64) AND username = ?1)"), username).Scan(&found)
 }
 
 func (s *sqlStore) databaseID(ctx context.Context) (id string, err error) {
@@ -244,8 +244,8 @@ func (s *sqlStore) newestActs(ctx context.Context, category string, offset, limi
 }
 
 func (s *sqlStore) visitTexts(ctx context.Context, photos []string, visit func(photo, username, caption string) error) error {
-	marks, args := inClause(photos)
-	rows, err := s.db.QueryContext(ctx, s.rebind("SELECT photo, username, caption FROM acts WHERE photo IN ("+marks+")"), args...)
+	placeholders, args := inClause(photos)
+	rows, err := s.db.QueryContext(ctx, s.rebind("SELECT photo, username, caption FROM acts WHERE photo IN ("+placeholders+")"), args...)
 	return forEachRow(rows, err, func() error {
 		var photo, username, caption string
 		if err := rows.Scan(&photo, &username, &caption); err != nil {
@@ -256,12 +256,12 @@ func (s *sqlStore) visitTexts(ctx context.Context, photos []string, visit func(p
 }
 
 // inClause returns the placeholders and arguments for an IN (…) clause.
-func inClause(keys []string) (marks string, args []any) {
+func inClause(keys []string) (placeholders string, args []any) {
 	for i, k := range keys {
-		marks += fmt.Sprintf(", ?%d", i+1)
+		placeholders += fmt.Sprintf(", ?%d", i+1)
 		args = append(args, k)
 	}
-	return strings.TrimPrefix(marks, ", "), args
+	return strings.TrimPrefix(placeholders, ", "), args
 }
 
 func (s *sqlStore) addAct(ctx context.Context, a act, knownUser bool) (field string, err error) {
@@ -337,10 +337,10 @@ func (s *sqlStore) setPhoto(ctx context.Context, id int64, old string, p photo) 
 }
 
 func (s *sqlStore) referencedPhotos(ctx context.Context, keys []string) (map[string]bool, error) {
-	marks, args := inClause(keys)
-	have, err := scanStrings(s.db.QueryContext(ctx, s.rebind("SELECT photo FROM acts WHERE photo IN ("+marks+")"), args...))
+	placeholders, args := inClause(keys)
+	referenced, err := scanStrings(s.db.QueryContext(ctx, s.rebind("SELECT photo FROM acts WHERE photo IN ("+placeholders+")"), args...))
 	out := map[string]bool{}
-	for _, k := range have {
+	for _, k := range referenced {
 		out[k] = true
 	}
 	return out, err

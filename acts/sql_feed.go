@@ -29,22 +29,22 @@ const selectFeedActs = `SELECT a.seq, a.since, a.id, a.username, a.timestamp, a.
 	EXISTS (SELECT 1 FROM votes v WHERE v.act = a.id AND v.username = ?1) FROM acts a WHERE `
 
 // feedStatement returns the SQL statement and arguments for a page of the feed.
-func feedStatement(w feedQuery) (statement string, args []any) {
-	args = []any{w.viewer, w.before.since, w.before.seq, w.limit}
-	which := "(a.since, a.seq) < (?2, ?3)"
-	if w.category != "" {
-		args = append(args, w.category)
-		which += fmt.Sprintf(" AND a.category = ?%d", len(args))
+func feedStatement(q feedQuery) (statement string, args []any) {
+	args = []any{q.viewer, q.before.since, q.before.seq, q.limit}
+	where := "(a.since, a.seq) < (?2, ?3)"
+	if q.category != "" {
+		args = append(args, q.category)
+		where += fmt.Sprintf(" AND a.category = ?%d", len(args))
 	}
-	if w.user != "" { // the index covers only the first 64 characters
-		args = append(args, w.user)
-		which += fmt.Sprintf(" AND substr(a.username, 1, 64) = substr(CAST(?%[1]d AS TEXT), 1, 64) AND a.username = ?%[1]d", len(args))
+	if q.user != "" { // the index covers only the first 64 characters
+		args = append(args, q.user)
+		where += fmt.Sprintf(" AND substr(a.username, 1, 64) = substr(CAST(?%[1]d AS TEXT), 1, 64) AND a.username = ?%[1]d", len(args))
 	}
-	return selectFeedActs + which + " ORDER BY a.since DESC, a.seq DESC LIMIT ?4", args
+	return selectFeedActs + where + " ORDER BY a.since DESC, a.seq DESC LIMIT ?4", args
 }
 
-func (s *sqlStore) feed(ctx context.Context, w feedQuery, visit func(feedAct) error) error {
-	statement, args := feedStatement(w)
+func (s *sqlStore) feed(ctx context.Context, q feedQuery, visit func(feedAct) error) error {
+	statement, args := feedStatement(q)
 	rows, err := s.db.QueryContext(ctx, s.rebind(statement), args...)
 	return scanFeedActs(rows, err, visit)
 }
@@ -72,8 +72,8 @@ func scanFeedActs(rows *sql.Rows, err error, visit func(feedAct) error) error {
 	})
 }
 
-func (s *sqlStore) actSummary(ctx context.Context, id int64, letters int) (a act, err error) {
-	err = s.db.QueryRowContext(ctx, s.rebind(`SELECT substr(username, 1, CAST(?2 AS INTEGER)), substr(caption, 1, CAST(?2 AS INTEGER)), photo_type FROM acts WHERE id = ?1`), id, letters).
+func (s *sqlStore) actSummary(ctx context.Context, id int64, maxChars int) (a act, err error) {
+	err = s.db.QueryRowContext(ctx, s.rebind(`SELECT substr(username, 1, CAST(?2 AS INTEGER)), substr(caption, 1, CAST(?2 AS INTEGER)), photo_type FROM acts WHERE id = ?1`), id, maxChars).
 		Scan(&a.Username, &a.Caption, &a.Photo.Type)
 	return a, mapNoRows(err)
 }

@@ -105,13 +105,13 @@ func (s *sqlStore) resolveName(ctx context.Context, in nameTable, name string) (
 	if len(forms) == 1 {
 		return name, nil
 	}
-	marks, args := inClause(forms)
-	have, err := scanStrings(s.db.QueryContext(ctx, s.rebind("SELECT name FROM "+string(in)+" WHERE name IN ("+marks+")"), args...))
+	placeholders, args := inClause(forms)
+	stored, err := scanStrings(s.db.QueryContext(ctx, s.rebind("SELECT name FROM "+string(in)+" WHERE name IN ("+placeholders+")"), args...))
 	if err != nil {
 		return "", err
 	}
 	for _, f := range forms {
-		for _, h := range have {
+		for _, h := range stored {
 			if f == h {
 				return f, nil
 			}

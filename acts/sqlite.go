@@ -37,13 +37,13 @@ type sqliteStore struct {
 	pinger *sql.DB // a dedicated connection with a short busy timeout
 	dir    string
 
-	mu      sync.Mutex
-	busy    time.Time // when pings started failing to write
-	written int64     // alive.at as of the last ping
+	mu        sync.Mutex
+	busySince time.Time // when pings started failing to write
+	lastAlive int64     // alive.at as of the last ping
 }
 
-func sqliteDSN(dir string, busy int, immediate bool) string {
-	q := url.Values{"_pragma": {fmt.Sprintf("busy_timeout(%d)", busy), "journal_mode(WAL)", "synchronous(NORMAL)", "foreign_keys(1)"}}
+func sqliteDSN(dir string, busyTimeoutMillis int, immediate bool) string {
+	q := url.Values{"_pragma": {fmt.Sprintf("busy_timeout(%d)", busyTimeoutMillis), "journal_mode(WAL)", "synchronous(NORMAL)", "foreign_keys(1)"}}
 	if immediate { // take the write lock at BEGIN, so that a transaction never fails upgrading from a read
 		q.Set("_txlock", "immediate")
 	}
@@ -101,7 +101,7 @@ func (s *sqliteStore) ping(ctx context.Context) error {
 	if err == nil || !errors.As(err, &sqliteErr) || sqliteErr.Code()&0xff != sqlite3.SQLITE_BUSY {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.busy = time.Time{}
+		s.busySince = time.Time{}
 		return err
 	}
 	var at int64
@@ -116,11 +116,11 @@ func (s *sqliteStore) ping(ctx context.Context) error {
 func (s *sqliteStore) checkStuck(at int64, now time.Time, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.busy.IsZero() || at != s.written {
-		s.busy, s.written = now, at
+	if s.busySince.IsZero() || at != s.lastAlive {
+		s.busySince, s.lastAlive = now, at
 	}
-	if now.Sub(s.busy) < stuckAfter {
+	if now.Sub(s.busySince) < stuckAfter {
 		return nil
 	}
-	return fmt.Errorf("database has not accepted a write for %s: %w", now.Sub(s.busy).Round(time.Second), err)
+	return fmt.Errorf("database has not accepted a write for %s: %w", now.Sub(s.busySince).Round(time.Second), err)
 }

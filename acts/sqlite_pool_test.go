@@ -39,9 +39,9 @@ func TestPoolCloseWaitsForOpeningConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var waits sync.WaitGroup
-	defer waits.Wait()
-	waits.Go(func() { db.PingContext(t.Context()) })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { db.PingContext(t.Context()) })
 	testutil.WaitFor(t, "a ping waits for a connection", func() bool { return db.Stats().WaitCount == 1 })
 	held.Raw(func(any) error { return driver.ErrBadConn }) // as after a cancelled query
 	testutil.WaitFor(t, "a second connection is being opened", func() bool { return b.started.Load() == 2 })

@@ -180,10 +180,10 @@ func testStoreActs(t *testing.T, s store) {
 	expectAddAct(t, s, newTestAct(1, "green", 100), "", nil)
 	expectAddAct(t, s, newTestAct(1, "green", 100), "actId", errExists)
 	expectAddAct(t, s, newTestAct(2, "none", 100), "categoryName", errNotFound)
-	stranger := newTestAct(2, "green", 100)
-	stranger.Username = "bob"
-	expectAddAct(t, s, stranger, "username", errNotFound)
-	if field, err := s.addAct(ctx, stranger, true); err != nil || field != "" { // confirmed by a users service
+	unknownUser := newTestAct(2, "green", 100)
+	unknownUser.Username = "bob"
+	expectAddAct(t, s, unknownUser, "username", errNotFound)
+	if field, err := s.addAct(ctx, unknownUser, true); err != nil || field != "" { // confirmed by a users service
 		t.Errorf("addAct = %q, %v; want success", field, err)
 	}
 	expectAddAct(t, s, newTestAct(1<<62, "green", 300), "", nil)

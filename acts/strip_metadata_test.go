@@ -73,15 +73,15 @@ func pixelWebP(t testing.TB) string {
 // are kept, and nothing else.
 func TestStripMetadataKeepsOnlyDisplayData(t *testing.T) {
 	for kind, data := range photosWithMetadata(t) {
-		was, format, err := image.DecodeConfig(bytes.NewReader(data))
+		original, format, err := image.DecodeConfig(bytes.NewReader(data))
 		if err != nil || imageType(data) != kind {
 			t.Fatalf("%s: %v", kind, err)
 		}
 		orientation := readOrientation(data)
 		out, complete := stripMetadata(bytes.Clone(data), kind)
-		is, _, err := image.DecodeConfig(bytes.NewReader(out))
-		if err != nil || is.Width != was.Width || is.Height != was.Height || !complete || bytes.Contains(out, []byte("Elm")) || bytes.Contains(out, []byte("Comment")) {
-			t.Errorf("%s: config = %v, want %v; error %v, complete %t: %.400q", kind, is, was, err, complete, out)
+		stripped, _, err := image.DecodeConfig(bytes.NewReader(out))
+		if err != nil || stripped.Width != original.Width || stripped.Height != original.Height || !complete || bytes.Contains(out, []byte("Elm")) || bytes.Contains(out, []byte("Comment")) {
+			t.Errorf("%s: config = %v, want %v; error %v, complete %t: %.400q", kind, stripped, original, err, complete, out)
 		}
 		if _, _, err := image.Decode(bytes.NewReader(out)); err != nil {
 			t.Errorf("%s: %v", kind, err)
@@ -151,14 +151,14 @@ func FuzzStripMetadata(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		kind := imageType(data)
-		was, _, before := image.DecodeConfig(bytes.NewReader(data))
-		if before != nil || was.Width < 1 || was.Height < 1 {
+		original, _, originalErr := image.DecodeConfig(bytes.NewReader(data))
+		if originalErr != nil || original.Width < 1 || original.Height < 1 {
 			return // not decodable, so there is nothing to preserve
 		}
 		out, _ := stripMetadata(bytes.Clone(data), kind)
-		is, _, after := image.DecodeConfig(bytes.NewReader(out))
-		if after != nil || is.Width != was.Width || is.Height != was.Height {
-			t.Errorf("config = %v, want %v; error %v", is, was, after)
+		stripped, _, strippedErr := image.DecodeConfig(bytes.NewReader(out))
+		if strippedErr != nil || stripped.Width != original.Width || stripped.Height != original.Height {
+			t.Errorf("config = %v, want %v; error %v", stripped, original, strippedErr)
 		}
 		if again, _ := stripMetadata(bytes.Clone(out), kind); imageType(out) == kind && !bytes.Equal(again, out) {
 			t.Errorf("stripping again gave %q, want %q", again, out)

@@ -96,13 +96,13 @@ func TestSweepReadsEachDirectoryOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(watch)
-	of := map[int32]string{}
+	dirByWatch := map[int32]string{}
 	for _, name := range dirs {
 		id, err := unix.InotifyAddWatch(watch, filepath.Join(s.photos.dir, name), unix.IN_OPEN|unix.IN_ONLYDIR)
 		if err != nil {
 			t.Fatal(err)
 		}
-		of[int32(id)] = name
+		dirByWatch[int32(id)] = name
 	}
 	if n, err := s.photos.sweep(t.Context(), s.store, time.Now().Add(2*time.Second), 0); n != each*len(dirs) || err != nil {
 		t.Errorf("swept %d of %d, %v", n, each*len(dirs), err)
@@ -116,7 +116,7 @@ func TestSweepReadsEachDirectoryOnce(t *testing.T) {
 		for e := events[:n]; len(e) >= unix.SizeofInotifyEvent; { // struct inotify_event, inotify(7)
 			length := int(binary.NativeEndian.Uint32(e[12:]))
 			if length == 0 { // an event for the directory itself, not for an entry
-				opens[of[int32(binary.NativeEndian.Uint32(e))]]++
+				opens[dirByWatch[int32(binary.NativeEndian.Uint32(e))]]++
 			}
 			e = e[unix.SizeofInotifyEvent+length:]
 		}

@@ -83,11 +83,11 @@ func (s *Service) getThumbnail(ctx context.Context, p photo, width int) ([]byte,
 	s.metrics.thumbnails.Inc()
 	body, err := makeThumbnail(data, width)
 	if errors.Is(err, errUndecodable) {
-		if _, done := stripMetadata(bytes.Clone(data), p.Type); done {
+		if _, complete := stripMetadata(bytes.Clone(data), p.Type); complete {
 			err = errUnsupportedFormat
 		}
 	}
-	if reqErr := thumbnailError(""); err == nil || errors.As(err, &reqErr) {
+	if thumbErr := thumbnailError(""); err == nil || errors.As(err, &thumbErr) {
 		s.photos.cache.put(key, body, err)
 	}
 	return body, err
@@ -134,8 +134,8 @@ func decodeScaledJPEG(data []byte, bounds image.Rectangle, width int) (image.Ima
 	if countJPEGScans(data) > maxScans {
 		return nil, errTooManyScans
 	}
-	const all = 8 // samples per side of a full-size block
-	for n := (width*all + bounds.Dx() - 1) / bounds.Dx(); n > 0; n-- {
+	const fullScale = 8 // samples per side of a full-size block
+	for n := (width*fullScale + bounds.Dx() - 1) / bounds.Dx(); n > 0; n-- {
 		cost, err := scaled.Cost(data, n)
 		if err != nil {
 			return nil, errUndecodable

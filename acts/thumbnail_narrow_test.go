@@ -28,7 +28,7 @@ func TestThumbnailsOfNarrowPhotos(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, x := range map[string]struct {
-		whole  []byte
+		photo  []byte
 		w      int
 		format string // empty if the original is served
 		size   image.Point
@@ -45,7 +45,7 @@ func TestThumbnailsOfNarrowPhotos(t *testing.T) {
 		"taller than a JPEG can be":            {blankImage(t, 20, 100_000, encodePNG), 16, "png", image.Pt(16, 80_000), nil},
 		"GIF with a partial first frame":       {partialGIF.Bytes(), 640, "", image.Point{}, nil},
 	} {
-		body, err := makeThumbnail(x.whole, x.w)
+		body, err := makeThumbnail(x.photo, x.w)
 		if !errors.Is(err, x.err) {
 			t.Errorf("%s: %v, want %v", name, err, x.err)
 		}

@@ -69,7 +69,7 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 	}
 	for _, x := range []struct {
 		act, status, width int
-		said               string
+		wantText           string
 	}{{0, 200, 320, ""}, {1, 422, 0, "cannot be decoded"}, {2, 200, 60_000, ""}, {3, 200, 100, ""}} {
 		before := counterValue(t, s, "acts_thumbnails_total", "")
 		var wg sync.WaitGroup
@@ -82,7 +82,7 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 				}
 				defer resp.Body.Close()
 				b, err := io.ReadAll(resp.Body)
-				if err != nil || resp.StatusCode != x.status || !strings.Contains(string(b), x.said) {
+				if err != nil || resp.StatusCode != x.status || !strings.Contains(string(b), x.wantText) {
 					t.Errorf("act %d: %s, %v", x.act, resp.Status, err)
 				} else if c, _, err := image.DecodeConfig(strings.NewReader(string(b))); x.status == 200 && (err != nil || c.Width != x.width) {
 					t.Errorf("act %d: %d wide, %v", x.act, c.Width, err)
@@ -95,12 +95,12 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 		}
 	}
 	fresh := newTestService(t, Config{Data: dir}) // with an empty cache
-	existing := startServer(t, fresh).URL
+	freshURL := startServer(t, fresh).URL
 	for _, path := range []string{"/api/v1/acts/0/image?w=320", "/api/v1/acts/0/image"} {
 		_, _, h := doRequest(t, url, "GET", path, "")
 		tag := h.Get("ETag")
 		for _, have := range []string{tag, `"other", W/` + tag} {
-			if resp, b := getWithHeader(t, existing+path, "If-None-Match", have); resp.StatusCode != http.StatusNotModified || b != "" || resp.Header.Get("ETag") != tag || resp.Header.Get("Cache-Control") != "no-cache" {
+			if resp, b := getWithHeader(t, freshURL+path, "If-None-Match", have); resp.StatusCode != http.StatusNotModified || b != "" || resp.Header.Get("ETag") != tag || resp.Header.Get("Cache-Control") != "no-cache" {
 				t.Errorf("%s with If-None-Match %s: %s %v; want 304", path, have, resp.Status, resp.Header)
 			}
 		}
@@ -108,7 +108,7 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 			t.Errorf("%s: conditional requests made %v thumbnails and cached %d entries, want none", path, n, kept)
 		}
 	}
-	if resp, _ := getWithHeader(t, existing+"/api/v1/acts/0/image?w=320", "If-None-Match", `"other"`); resp.StatusCode != 200 || counterValue(t, fresh, "acts_thumbnails_total", "") != 1 {
+	if resp, _ := getWithHeader(t, freshURL+"/api/v1/acts/0/image?w=320", "If-None-Match", `"other"`); resp.StatusCode != 200 || counterValue(t, fresh, "acts_thumbnails_total", "") != 1 {
 		t.Errorf("request with another ETag: %s, want 200 and one thumbnail made", resp.Status)
 	}
 }
@@ -140,11 +140,11 @@ func TestPixelCountIsLimited(t *testing.T) {
 				t.Errorf("%s: %d %s, want %d %s", what, status, response, want, wantText)
 			}
 		}
-		for what, of := range map[string]func(w, h int) string{"PNG": png, "GIF": gif, "JPEG": jpeg, "WebP": webp} {
-			post(what+" of 8192 by 8192", of(8192, 8192), 201, "")
-			post(what+" with one more row", of(8192, 8193), 400, "imgB64: the photo has 8192 by 8193 pixels")
+		for what, makeImage := range map[string]func(w, h int) string{"PNG": png, "GIF": gif, "JPEG": jpeg, "WebP": webp} {
+			post(what+" of 8192 by 8192", makeImage(8192, 8192), 201, "")
+			post(what+" with one more row", makeImage(8192, 8193), 400, "imgB64: the photo has 8192 by 8193 pixels")
 			if what != "WebP" { // WebP has 24 bits per dimension
-				post(what+" of the maximum size", of(65535, 65535), 400, "imgB64: the photo has 65535 by 65535 pixels")
+				post(what+" of the maximum size", makeImage(65535, 65535), 400, "imgB64: the photo has 65535 by 65535 pixels")
 			}
 		}
 		stub := map[bool]int{false: 201, true: 400}[base == strict]

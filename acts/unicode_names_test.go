@@ -12,7 +12,7 @@ func TestUnicodeEquivalentNamesAreEqual(t *testing.T) {
 	for _, x := range []struct {
 		method, path, body string
 		status             int
-		says               string
+		wantText           string
 	}{
 		{"POST", "/api/v1/users", user(one), 201, "{}"}, {"POST", "/api/v1/users", user(other), 400, "exists"},
 		{"POST", "/api/v1/categories", `["` + other + `"]`, 201, "{}"}, {"POST", "/api/v1/categories", `["` + one + `"]`, 400, "exists"},
@@ -22,8 +22,8 @@ func TestUnicodeEquivalentNamesAreEqual(t *testing.T) {
 		{"GET", "/api/v1/categories/" + one + "/acts?images=0", "", 200, one}, {"GET", "/api/v1/categories/" + one + "/acts/size", "", 200, "[1]"},
 		{"DELETE", "/api/v1/categories/" + one, "", 200, "{}"}, {"DELETE", "/api/v1/users/" + other, "", 200, "{}"},
 	} {
-		if status, response, _ := doRequest(t, url, x.method, x.path, x.body); status != x.status || !strings.Contains(response, x.says) {
-			t.Errorf("%s %s %s: %d %s; want %d %s", x.method, x.path, x.body, status, response, x.status, x.says)
+		if status, response, _ := doRequest(t, url, x.method, x.path, x.body); status != x.status || !strings.Contains(response, x.wantText) {
+			t.Errorf("%s %s %s: %d %s; want %d %s", x.method, x.path, x.body, status, response, x.status, x.wantText)
 		}
 	}
 }

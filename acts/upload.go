@@ -48,28 +48,28 @@ var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copyBufferSize);
 // local failure.
 func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte, release func(), err error) {
 	if err := checkContentType(r.Header); err != nil {
-		return nil, nil, refuseUnread(w, r, err)
+		return nil, nil, rejectUnreadBody(w, r, err)
 	}
 	if r.ContentLength > s.maxBody {
-		return nil, nil, refuseUnread(w, r, bodyTooLarge(s.maxBody))
+		return nil, nil, rejectUnreadBody(w, r, bodyTooLarge(s.maxBody))
 	}
-	from := &minRateReader{r: http.MaxBytesReader(w, r.Body, s.maxBody), c: http.NewResponseController(w), begin: time.Now(), idle: s.bodyIdleTimeout}
+	reader := &minRateReader{r: http.MaxBytesReader(w, r.Body, s.maxBody), c: http.NewResponseController(w), begin: time.Now(), idle: s.bodyIdleTimeout}
 	defer func() {
 		switch {
 		case err == nil:
-			from.c.SetReadDeadline(time.Time{})
+			reader.c.SetReadDeadline(time.Time{})
 		case errors.Is(err, errStorage): // keep reading briefly: a client that is still sending might miss the response
-			from.c.SetReadDeadline(time.Now().Add(bodyDrainTimeout))
+			reader.c.SetReadDeadline(time.Now().Add(bodyDrainTimeout))
 		default: // stop net/http from waiting for the rest of the body
-			from.c.SetReadDeadline(time.Now())
+			reader.c.SetReadDeadline(time.Now())
 		}
 	}()
 	if r.ContentLength >= 0 && r.ContentLength <= maxInMemory {
-		b, err := io.ReadAll(from)
+		b, err := io.ReadAll(reader)
 		return b, func() {}, mapBodyError(err)
 	}
-	body, err = s.spoolBody(from)
-	if long := (*http.MaxBytesError)(nil); errors.As(err, &long) {
+	body, err = s.spoolBody(reader)
+	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 		discardBody(w, r)
 	}
 	if err != nil {
@@ -221,13 +221,13 @@ func (s *Service) resolveActNames(ctx context.Context, a *act, origin string) (e
 
 // mapBodyError converts an error from reading the body to a requestError.
 func mapBodyError(err error) error {
-	var long *http.MaxBytesError
+	var tooLarge *http.MaxBytesError
 	var reqErr *requestError
 	switch {
 	case err == nil, errors.As(err, &reqErr), errors.Is(err, errStorage):
 		return err
-	case errors.As(err, &long):
-		return bodyTooLarge(long.Limit)
+	case errors.As(err, &tooLarge):
+		return bodyTooLarge(tooLarge.Limit)
 	case errors.Is(err, errBodyTooSlow):
 		return newRequestError(http.StatusRequestTimeout, "body: the upload was too slow; send at least %d bytes a second", minBodyRate)
 	case errors.Is(err, io.ErrUnexpectedEOF):

@@ -28,9 +28,9 @@ func discardBody(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// refuseUnread discards a body that has not been read yet, and returns err. A client that waits for
+// rejectUnreadBody discards a body that has not been read yet, and returns err. A client that waits for
 // 100 Continue is not asked to send its body.
-func refuseUnread(w http.ResponseWriter, r *http.Request, err error) error {
+func rejectUnreadBody(w http.ResponseWriter, r *http.Request, err error) error {
 	if r.Header.Get("Expect") == "" {
 		discardBody(w, r)
 	}

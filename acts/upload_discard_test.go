@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// TestRefusalReachesClientThatIsStillWriting uses a client that reads only after it has written
+// TestRejectionReachesClientThatIsStillWriting uses a client that reads only after it has written
 // its whole body, as Python's http.client does.
-func TestRefusalReachesClientThatIsStillWriting(t *testing.T) {
+func TestRejectionReachesClientThatIsStillWriting(t *testing.T) {
 	addr := strings.TrimPrefix(startService(t, t.TempDir()).URL, "http://")
 	body := strings.Repeat(" ", 30<<20)
 	for name, c := range map[string]struct {

@@ -192,7 +192,7 @@ func wrapEOF(err error) error {
 // readStringEquals reads the rest of a JSON string and reports whether it equals name.
 func readStringEquals(r *bufio.Reader, name string) (bool, error) {
 	rest, same := []byte(name), true
-	take := func(part []byte) {
+	consume := func(part []byte) {
 		if same {
 			rest, same = bytes.CutPrefix(rest, part)
 		}
@@ -209,7 +209,7 @@ func readStringEquals(r *bufio.Reader, name string) (bool, error) {
 		if i := bytes.IndexByte(b[:n], '\\'); i >= 0 {
 			n = i
 		}
-		take(b[:n])
+		consume(b[:n])
 		ends, escapes := n < len(b) && b[n] == '"', n < len(b) && b[n] == '\\'
 		r.Discard(min(n+1, len(b)))
 		switch {
@@ -220,7 +220,7 @@ func readStringEquals(r *bufio.Reader, name string) (bool, error) {
 			if err != nil {
 				return false, wrapEOF(err)
 			}
-			take(utf8.AppendRune(nil, x))
+			consume(utf8.AppendRune(nil, x))
 		}
 	}
 }

@@ -111,7 +111,7 @@ func TestOriginIsSentToUsersService(t *testing.T) {
 
 func TestServeModeFollowsFlags(t *testing.T) {
 	valid := Config{Listen: ":0", Data: t.TempDir(), MaxPhoto: DefaultMaxPhoto}
-	for _, x := range []struct{ serve, users, origin, want, fault string }{
+	for _, x := range []struct{ serve, users, origin, want, wantErr string }{
 		{"", "", "", ServeAll, ""}, {"", "http://users:80", "", ServeActs, ""}, {ServeActs, "http://users:80", "https://acts.example", ServeActs, ""},
 		{ServeAll, "http://users:80", "", ServeAll, "--users-url"}, {ServeActs, "", "", ServeActs, "--users-url"}, {"", "users:80", "", ServeActs, "--users-url"},
 		{"", "", "acts.example", ServeAll, "--origin"}, {"", "", "http://acts.example/page", ServeAll, "--origin"}, {"none", "", "", "none", "--serve"},
@@ -120,7 +120,7 @@ func TestServeModeFollowsFlags(t *testing.T) {
 		c.Serve, c.UsersURL, c.Origin = x.serve, x.users, x.origin
 		c.Serve = c.serveMode()
 		err := c.Validate()
-		if c.Serve != x.want || (err == nil) != (x.fault == "") || x.fault != "" && !strings.Contains(fmt.Sprint(err), x.fault) {
+		if c.Serve != x.want || (err == nil) != (x.wantErr == "") || x.wantErr != "" && !strings.Contains(fmt.Sprint(err), x.wantErr) {
 			t.Errorf("%+v: serves %q, %v", x, c.Serve, err)
 		}
 	}

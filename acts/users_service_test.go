@@ -12,9 +12,9 @@ import (
 )
 
 // proxyTo returns a reverse proxy to another server.
-func proxyTo(t testing.TB, at string) *httputil.ReverseProxy {
+func proxyTo(t testing.TB, target string) *httputil.ReverseProxy {
 	t.Helper()
-	u, err := url.Parse(at)
+	u, err := url.Parse(target)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -190,9 +190,9 @@ func decodePhoto(text []byte, limit int64) ([]byte, error) {
 	photo := make([]byte, strictBase64.DecodedLen(len(text)))
 	n, err := strictBase64.Decode(photo, text)
 	if err != nil {
-		var at base64.CorruptInputError
-		errors.As(err, &at)
-		return nil, badRequest("imgB64: invalid base64 at byte %d; use the standard alphabet with + and /, padded with = to a multiple of 4, without a data: prefix", int64(at))
+		var offset base64.CorruptInputError
+		errors.As(err, &offset)
+		return nil, badRequest("imgB64: invalid base64 at byte %d; use the standard alphabet with + and /, padded with = to a multiple of 4, without a data: prefix", int64(offset))
 	}
 	if int64(n) > limit {
 		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is %d bytes; the limit is %d bytes (%d MiB)", n, limit, limit>>20)

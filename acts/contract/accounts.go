@@ -12,10 +12,10 @@ import (
 // signIn signs a user in and returns a header with the session cookie.
 func (c *client) signIn(name string) http.Header {
 	c.t.Helper()
-	a := c.request("POST", "/api/v1/sessions", toJSON(map[string]string{"username": name, "password": password}))
-	cookie, _, _ := strings.Cut(a.header.Get("Set-Cookie"), ";")
-	if a.status != 201 || a.body != "{}" || !strings.HasPrefix(cookie, "acts_session=") || len(cookie) < 50 {
-		c.t.Fatalf("sign in: %d %s, %q", a.status, a.body, cookie)
+	resp := c.request("POST", "/api/v1/sessions", toJSON(map[string]string{"username": name, "password": password}))
+	cookie, _, _ := strings.Cut(resp.header.Get("Set-Cookie"), ";")
+	if resp.status != 201 || resp.body != "{}" || !strings.HasPrefix(cookie, "acts_session=") || len(cookie) < 50 {
+		c.t.Fatalf("sign in: %d %s, %q", resp.status, resp.body, cookie)
 	}
 	return http.Header{"Cookie": {cookie}}
 }
@@ -24,8 +24,8 @@ func (c *client) signIn(name string) http.Header {
 // body.
 func (c *client) expectAs(session http.Header, method, path, body string, status int, want string) {
 	c.t.Helper()
-	if a := c.send(method, path, body, session); a.status != status || !strings.Contains(a.body, want) {
-		c.t.Errorf("%s %s %.80s: %d %.300s; want %d %s", method, path, body, a.status, a.body, status, want)
+	if resp := c.send(method, path, body, session); resp.status != status || !strings.Contains(resp.body, want) {
+		c.t.Errorf("%s %s %.80s: %d %.300s; want %d %s", method, path, body, resp.status, resp.body, status, want)
 	}
 }
 
@@ -33,13 +33,13 @@ func (c *client) expectAs(session http.Header, method, path, body string, status
 // container is valid in all.
 func testSessions(c *client) {
 	name := c.createUser("guessed")
-	sign := func(name, password string) string {
+	credentials := func(name, password string) string {
 		return toJSON(map[string]string{"username": name, "password": password})
 	}
 	const path = "/api/v1/sessions"
 	c.runSteps([]step{
-		{"POST", path, sign(name, strings.Repeat("0", 40)), 403, "username, password"}, {"POST", path, sign(c.uniqueName("nobody"), password), 403, "username, password"},
-		{"POST", path, sign(name, "x"), 400, "password"}, {"POST", path, "{", 400, "body"}, {"DELETE", path, "", 200, "{}"},
+		{"POST", path, credentials(name, strings.Repeat("0", 40)), 403, "username, password"}, {"POST", path, credentials(c.uniqueName("nobody"), password), 403, "username, password"},
+		{"POST", path, credentials(name, "x"), 400, "password"}, {"POST", path, "{", 400, "body"}, {"DELETE", path, "", 200, "{}"},
 	})
 	c.expectAs(nil, "GET", path, "", 200, `{"accounts":`)
 	ann := c.signIn(name)
@@ -47,22 +47,22 @@ func testSessions(c *client) {
 		c.expectAs(ann, "GET", path, "", 200, toJSON(name))
 	}
 	c.expectAs(ann, "DELETE", path, "", 200, "{}")
-	if a := c.send("GET", path, "", ann); strings.Contains(a.body, name) {
-		c.t.Errorf("still signed in after signing out: %s", a.body)
+	if resp := c.send("GET", path, "", ann); strings.Contains(resp.body, name) {
+		c.t.Errorf("still signed in after signing out: %s", resp.body)
 	}
 	const usersPath = "/api/v1/users/-/sessions" // an alias of path
-	c.runSteps([]step{{"POST", usersPath, sign(name, password), 201, "{}"}, {"POST", usersPath, sign(c.uniqueName("nobody"), password), 403, "username, password"}, {"DELETE", usersPath, "", 200, "{}"}})
+	c.runSteps([]step{{"POST", usersPath, credentials(name, password), 201, "{}"}, {"POST", usersPath, credentials(c.uniqueName("nobody"), password), 403, "username, password"}, {"DELETE", usersPath, "", 200, "{}"}})
 	c.expectAs(nil, "GET", usersPath, "", 200, `{"accounts":`)
 	for try := 0; ; try++ {
-		a := c.request("POST", path, sign(name, strings.Repeat("1", 40)))
-		if a.status == http.StatusTooManyRequests && a.header.Get("Retry-After") != "" {
+		resp := c.request("POST", path, credentials(name, strings.Repeat("1", 40)))
+		if resp.status == http.StatusTooManyRequests && resp.header.Get("Retry-After") != "" {
 			break
 		}
-		if a.status != 403 || try > 20 {
-			c.t.Fatalf("guess %d: %d %s", try, a.status, a.body)
+		if resp.status != 403 || try > 20 {
+			c.t.Fatalf("guess %d: %d %s", try, resp.status, resp.body)
 		}
 	}
-	c.runSteps([]step{{"POST", path, sign(name, password), 429, "try again"}})
+	c.runSteps([]step{{"POST", path, credentials(name, password), 429, "try again"}})
 }
 
 // feedAct is an act as it appears in the feed.
@@ -79,9 +79,9 @@ type feedPage struct {
 func (c *client) getFeedPage(session http.Header, query string) feedPage {
 	c.t.Helper()
 	var p feedPage
-	a := c.send("GET", "/api/v1/feed"+query, "", session)
-	if a.status != 200 || json.Unmarshal([]byte(a.body), &p) != nil || p.Acts == nil {
-		c.t.Fatalf("feed%s: %d %.200s", query, a.status, a.body)
+	resp := c.send("GET", "/api/v1/feed"+query, "", session)
+	if resp.status != 200 || json.Unmarshal([]byte(resp.body), &p) != nil || p.Acts == nil {
+		c.t.Fatalf("feed%s: %d %.200s", query, resp.status, resp.body)
 	}
 	return p
 }
@@ -141,30 +141,30 @@ func testFeed(c *client) {
 func testOwners(c *client) {
 	ann, bob, g := c.createUser("ann"), c.createUser("bob"), c.createCategory("green")
 	id := c.newID()
-	at := fmt.Sprintf("/api/v1/feed/%d", id)
-	none := fmt.Sprintf("/api/v1/feed/%d", c.newID())
-	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(id, ann, g, nil), 201, "{}"}, {"PUT", at + "/caption", `{"caption":"x"}`, 401, "sign in"}, {"PUT", at + "/vote", "", 401, "sign in"}, {"DELETE", at + "/vote", "", 401, "sign in"}})
+	actPath := fmt.Sprintf("/api/v1/feed/%d", id)
+	missingPath := fmt.Sprintf("/api/v1/feed/%d", c.newID())
+	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(id, ann, g, nil), 201, "{}"}, {"PUT", actPath + "/caption", `{"caption":"x"}`, 401, "sign in"}, {"PUT", actPath + "/vote", "", 401, "sign in"}, {"DELETE", actPath + "/vote", "", 401, "sign in"}})
 	asAnn, asBob := c.signIn(ann), c.signIn(bob)
-	c.expectAs(asBob, "PUT", at+"/caption", `{"caption":"x"}`, 403, "another user")
-	c.expectAs(asAnn, "PUT", at+"/caption", `{"caption":7}`, 400, "caption: expected a string, got a number")
-	c.expectAs(asAnn, "PUT", none+"/caption", `{"caption":"x"}`, 404, "actId")
-	c.expectAs(asAnn, "PUT", at+"/caption", `{"caption":"carried \u2603"}`, 200, "{}")
-	c.expectAs(asAnn, "PUT", none+"/vote", "", 404, "actId")
-	c.expectAs(asAnn, "DELETE", none+"/vote", "", 404, "actId")
+	c.expectAs(asBob, "PUT", actPath+"/caption", `{"caption":"x"}`, 403, "another user")
+	c.expectAs(asAnn, "PUT", actPath+"/caption", `{"caption":7}`, 400, "caption: expected a string, got a number")
+	c.expectAs(asAnn, "PUT", missingPath+"/caption", `{"caption":"x"}`, 404, "actId")
+	c.expectAs(asAnn, "PUT", actPath+"/caption", `{"caption":"carried \u2603"}`, 200, "{}")
+	c.expectAs(asAnn, "PUT", missingPath+"/vote", "", 404, "actId")
+	c.expectAs(asAnn, "DELETE", missingPath+"/vote", "", 404, "actId")
 	for _, path := range []string{"/caption", "/vote"} {
 		c.expectAs(asAnn, "PUT", "/api/v1/feed/x"+path, "{}", 400, "actId")
 	}
 	c.expectAs(asAnn, "DELETE", "/api/v1/feed/x/vote", "", 400, "actId")
 	for _, x := range []struct {
-		who    http.Header
-		method string
-		votes  int
+		session http.Header
+		method  string
+		votes   int
 	}{{asAnn, "PUT", 1}, {asAnn, "PUT", 1}, {asBob, "PUT", 2}, {asAnn, "DELETE", 1}, {asAnn, "DELETE", 1}} {
-		c.expectAs(x.who, x.method, at+"/vote", "", 200, fmt.Sprintf(`{"upvotes":%d}`, x.votes))
+		c.expectAs(x.session, x.method, actPath+"/vote", "", 200, fmt.Sprintf(`{"upvotes":%d}`, x.votes))
 	}
-	c.expectAs(nil, "GET", at, "", 200, `"voted":false,"mine":false}`)
-	c.expectAs(asAnn, "GET", at, "", 200, `"voted":false,"mine":true}`)
-	c.expectAs(asBob, "GET", at, "", 200, `"voted":true,"mine":false}`)
+	c.expectAs(nil, "GET", actPath, "", 200, `"voted":false,"mine":false}`)
+	c.expectAs(asAnn, "GET", actPath, "", 200, `"voted":false,"mine":true}`)
+	c.expectAs(asBob, "GET", actPath, "", 200, `"voted":true,"mine":false}`)
 	if p := c.getFeedPage(asBob, "?category="+url.QueryEscape(g)); len(p.Acts) != 1 || !p.Acts[0].Voted || p.Acts[0].Mine {
 		c.t.Errorf("feed = %+v, want one act that is voted and not mine", p)
 	}

@@ -45,10 +45,10 @@ func testUsers(c *client) {
 		{"POST", "/api/v1/users", credentials(c.uniqueName("x"), password) + "{}", 400, "body"},
 		{"DELETE", "/api/v1/users/" + url.PathEscape(c.uniqueName("nobody")), "", 400, "username"},
 	})
-	a := c.request("GET", "/api/v1/users", "")
+	resp := c.request("GET", "/api/v1/users", "")
 	var names []string
-	if a.status != 200 || json.Unmarshal([]byte(a.body), &names) != nil || !slices.Contains(names, ann) || !slices.Contains(names, slash) || slices.Contains(names, c.uniqueName("x")) {
-		c.t.Errorf("users: %d %.300s", a.status, a.body)
+	if resp.status != 200 || json.Unmarshal([]byte(resp.body), &names) != nil || !slices.Contains(names, ann) || !slices.Contains(names, slash) || slices.Contains(names, c.uniqueName("x")) {
+		c.t.Errorf("users: %d %.300s", resp.status, resp.body)
 	}
 	upper := c.createUser("ANN") // names are case-sensitive
 	c.runSteps([]step{
@@ -86,10 +86,10 @@ func testCategories(c *client) {
 		{"GET", "/api/v1/categories/" + c.uniqueName("none") + "/acts/size", "", 400, c.uniqueName("none")},
 		{"DELETE", "/api/v1/categories/" + c.uniqueName("none"), "", 400, c.uniqueName("none")},
 	})
-	a := c.request("GET", "/api/v1/categories", "")
+	resp := c.request("GET", "/api/v1/categories", "")
 	var sizes map[string]int64
-	if a.status != 200 || json.Unmarshal([]byte(a.body), &sizes) != nil {
-		c.t.Fatalf("categories: %d %.300s", a.status, a.body)
+	if resp.status != 200 || json.Unmarshal([]byte(resp.body), &sizes) != nil {
+		c.t.Fatalf("categories: %d %.300s", resp.status, resp.body)
 	}
 	if n, ok := sizes[green]; !ok || n != 0 {
 		c.t.Errorf("category %q: %d, %t", green, n, ok)
@@ -183,9 +183,9 @@ func testOrder(c *client) {
 		created = append(created, id)
 		c.runSteps([]step{{"POST", "/api/v1/acts", actBody(id, u, g, map[string]any{"timestamp": at}), 201, "{}"}})
 	}
-	c.wantIDs(g, "", created[3], created[2], created[0], created[1])
-	c.wantIDs(g, "?start=2&end=3", created[2], created[0])
-	c.wantIDs(g, "?start=4&end=4", created[1])
+	c.expectIDs(g, "", created[3], created[2], created[0], created[1])
+	c.expectIDs(g, "?start=2&end=3", created[2], created[0])
+	c.expectIDs(g, "?start=4&end=4", created[1])
 }
 
 func testVotes(c *client) {
@@ -227,7 +227,7 @@ func testCascades(c *client) {
 		{"DELETE", "/api/v1/users/" + url.PathEscape(u), "", 200, "{}"},
 		{"POST", "/api/v1/acts", actBody(c.newID(), u, other, nil), 400, "username"},
 	})
-	c.wantIDs(other, "", b)
+	c.expectIDs(other, "", b)
 	count := c.request("GET", "/api/v1/acts/count", "")
 	var n []int64
 	if count.status != 200 || json.Unmarshal([]byte(count.body), &n) != nil || len(n) != 1 || n[0] < 1 {
@@ -244,21 +244,21 @@ func testMethods(c *client) {
 		{"DELETE", "/api/v1/categories/none/acts/size", "GET"}, {"GET", "/api/v1/acts", "POST"}, {"DELETE", "/api/v1/acts/upvote", "POST"},
 		{"GET", "/api/v1/acts/upvote", "POST"}, {"DELETE", "/api/v1/acts/count", "GET"}, {"POST", "/api/v1/acts/count", "GET"}, {"PATCH", "/api/v1/acts/7", "DELETE"},
 	} {
-		a := c.request(s.method, s.path, "not even JSON")
-		if a.status != http.StatusMethodNotAllowed || !strings.Contains(a.header.Get("Allow"), s.allow) || !strings.Contains(errorMessage(a), s.method) {
-			c.t.Errorf("%s %s: %d, Allow %q, %s", s.method, s.path, a.status, a.header.Get("Allow"), a.body)
+		resp := c.request(s.method, s.path, "not even JSON")
+		if resp.status != http.StatusMethodNotAllowed || !strings.Contains(resp.header.Get("Allow"), s.allow) || !strings.Contains(errorMessage(resp), s.method) {
+			c.t.Errorf("%s %s: %d, Allow %q, %s", s.method, s.path, resp.status, resp.header.Get("Allow"), resp.body)
 		}
 	}
 	c.runSteps([]step{
 		{"GET", "/api/v1/none", "", 404, "/api/v1/none"}, {"GET", "/api/v1/categories/", "", 404, "/api/v1/categories/"}, {"GET", "/api/v2/users", "", 404, "/api/v2/users"},
 	})
-	if a := c.request("GET", "/", ""); a.status != 200 {
-		c.t.Errorf("GET /: %d", a.status)
+	if resp := c.request("GET", "/", ""); resp.status != 200 {
+		c.t.Errorf("GET /: %d", resp.status)
 	}
 	for _, path := range []string{"/api/v1/acts", "/api/v1/users", "/api/v1/categories"} {
-		a := c.send("OPTIONS", path, "", http.Header{"Origin": {"http://elsewhere.example"}, "Access-Control-Request-Method": {"POST"}})
-		if a.status >= 300 || a.header.Get("Access-Control-Allow-Origin") != "*" || !strings.Contains(a.header.Get("Access-Control-Allow-Methods"), "POST") {
-			c.t.Errorf("OPTIONS %s: %d %v", path, a.status, a.header)
+		resp := c.send("OPTIONS", path, "", http.Header{"Origin": {"http://elsewhere.example"}, "Access-Control-Request-Method": {"POST"}})
+		if resp.status >= 300 || resp.header.Get("Access-Control-Allow-Origin") != "*" || !strings.Contains(resp.header.Get("Access-Control-Allow-Methods"), "POST") {
+			c.t.Errorf("OPTIONS %s: %d %v", path, resp.status, resp.header)
 		}
 	}
 }
@@ -270,15 +270,15 @@ func testContentTypes(c *client) {
 	c.t.Cleanup(func() { c.request("DELETE", "/api/v1/categories/"+url.PathEscape(green), "") })
 	for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
 		for _, kind := range []string{"text/html", "multipart/form-data; boundary=b", "image/jpeg", "application/json; charset", "json"} {
-			a := c.send("POST", path, toJSON([]string{green}), http.Header{"Content-Type": {kind}})
-			if a.status != http.StatusUnsupportedMediaType || !strings.Contains(errorMessage(a), "Content-Type") || !strings.Contains(errorMessage(a), "application/json") {
-				c.t.Errorf("POST %s as %q: %d %.200s", path, kind, a.status, a.body)
+			resp := c.send("POST", path, toJSON([]string{green}), http.Header{"Content-Type": {kind}})
+			if resp.status != http.StatusUnsupportedMediaType || !strings.Contains(errorMessage(resp), "Content-Type") || !strings.Contains(errorMessage(resp), "application/json") {
+				c.t.Errorf("POST %s as %q: %d %.200s", path, kind, resp.status, resp.body)
 			}
 		}
 	}
 	for _, header := range []http.Header{{"Content-Type": nil}, {"Content-Type": {"Application/JSON"}}, {"Content-Type": {"application/json;charset=UTF-8"}}, {"Content-Type": {"application/x-www-form-urlencoded"}}, {"Content-Type": {"text/plain;charset=UTF-8"}}} {
-		if a := c.send("POST", "/api/v1/categories", toJSON([]string{green}), header); a.status != 201 {
-			c.t.Errorf("POST with %v: %d %.200s", header, a.status, a.body)
+		if resp := c.send("POST", "/api/v1/categories", toJSON([]string{green}), header); resp.status != 201 {
+			c.t.Errorf("POST with %v: %d %.200s", header, resp.status, resp.body)
 		}
 		c.runSteps([]step{{"DELETE", "/api/v1/categories/" + url.PathEscape(green), "", 200, "{}"}})
 	}

@@ -101,36 +101,36 @@ func (c *client) send(method, path, body string, header http.Header) response {
 	if err != nil {
 		c.t.Fatalf("%s %s: %v", method, path, err)
 	}
-	a := response{resp.StatusCode, string(bytes.TrimSpace(b)), resp.Header}
-	c.checkResponseShape(method, path, a)
-	return a
+	result := response{resp.StatusCode, string(bytes.TrimSpace(b)), resp.Header}
+	c.checkResponseShape(method, path, result)
+	return result
 }
 
 // checkResponseShape checks what all API responses have in common: they allow cross-origin reads,
 // and they are JSON unless they have no body.
-func (c *client) checkResponseShape(method, path string, a response) {
+func (c *client) checkResponseShape(method, path string, resp response) {
 	c.t.Helper()
 	path, _, _ = strings.Cut(path, "?")
 	if !strings.HasPrefix(path, "/api/") {
 		return
 	}
-	if got := a.header.Get("Access-Control-Allow-Origin"); got != "*" {
-		c.t.Errorf("%s %s: %d with Access-Control-Allow-Origin %q, want *", method, path, a.status, got)
+	if got := resp.header.Get("Access-Control-Allow-Origin"); got != "*" {
+		c.t.Errorf("%s %s: %d with Access-Control-Allow-Origin %q, want *", method, path, resp.status, got)
 	}
-	if none := a.status == http.StatusNoContent || a.status == http.StatusNotModified || method == http.MethodHead || path == "/api/v1/_health" && a.status == http.StatusOK; none {
-		if a.body != "" {
-			c.t.Errorf("%s %s: %d with a body, want none: %.100s", method, path, a.status, a.body)
+	if bodyless := resp.status == http.StatusNoContent || resp.status == http.StatusNotModified || method == http.MethodHead || path == "/api/v1/_health" && resp.status == http.StatusOK; bodyless {
+		if resp.body != "" {
+			c.t.Errorf("%s %s: %d with a body, want none: %.100s", method, path, resp.status, resp.body)
 		}
 		return
 	}
-	if a.status < 300 && (strings.HasSuffix(path, "/image") || strings.HasSuffix(path, ".yaml")) {
+	if resp.status < 300 && (strings.HasSuffix(path, "/image") || strings.HasSuffix(path, ".yaml")) {
 		return
 	}
-	if a.status >= 400 && errorMessage(a) == "" {
-		c.t.Errorf("%s %s: %d with body %.100s, want a JSON error", method, path, a.status, a.body)
+	if resp.status >= 400 && errorMessage(resp) == "" {
+		c.t.Errorf("%s %s: %d with body %.100s, want a JSON error", method, path, resp.status, resp.body)
 	}
-	if got := a.header.Get("Content-Type"); got != "application/json" || !json.Valid([]byte(a.body)) {
-		c.t.Errorf("%s %s: %d as %q, want JSON: %.100s", method, path, a.status, got, a.body)
+	if got := resp.header.Get("Content-Type"); got != "application/json" || !json.Valid([]byte(resp.body)) {
+		c.t.Errorf("%s %s: %d as %q, want JSON: %.100s", method, path, resp.status, got, resp.body)
 	}
 }
 
@@ -145,30 +145,30 @@ type step struct {
 func (c *client) runSteps(steps []step) {
 	c.t.Helper()
 	for _, s := range steps {
-		a := c.request(s.method, s.path, s.body)
-		ok := a.status == s.status
+		resp := c.request(s.method, s.path, s.body)
+		ok := resp.status == s.status
 		switch {
 		case s.status == http.StatusNoContent:
-			ok = ok && a.body == ""
+			ok = ok && resp.body == ""
 		case s.status < 300:
-			ok = ok && a.body == s.want
+			ok = ok && resp.body == s.want
 		default:
-			ok = ok && s.want != "" && strings.Contains(errorMessage(a), s.want)
+			ok = ok && s.want != "" && strings.Contains(errorMessage(resp), s.want)
 		}
 		if !ok {
-			c.t.Errorf("%s %s %.80s: %d %.300s; want %d %s", s.method, s.path, s.body, a.status, a.body, s.status, s.want)
+			c.t.Errorf("%s %s %.80s: %d %.300s; want %d %s", s.method, s.path, s.body, resp.status, resp.body, s.status, s.want)
 		}
 	}
 }
 
 // errorMessage returns the message of a JSON error response, or "" for any other response.
-func errorMessage(a response) string {
+func errorMessage(resp response) string {
 	var e struct {
 		Error struct {
 			Message string `json:"message"`
 		} `json:"error"`
 	}
-	if json.Unmarshal([]byte(a.body), &e) != nil || !strings.HasPrefix(a.header.Get("Content-Type"), "application/json") {
+	if json.Unmarshal([]byte(resp.body), &e) != nil || !strings.HasPrefix(resp.header.Get("Content-Type"), "application/json") {
 		return ""
 	}
 	return e.Error.Message
@@ -224,10 +224,10 @@ type listedAct struct {
 
 func (c *client) listActs(category, query string) []listedAct {
 	c.t.Helper()
-	a := c.request("GET", "/api/v1/categories/"+url.PathEscape(category)+"/acts"+query, "")
+	resp := c.request("GET", "/api/v1/categories/"+url.PathEscape(category)+"/acts"+query, "")
 	var all []listedAct
-	if a.status != 200 || json.Unmarshal([]byte(a.body), &all) != nil {
-		c.t.Errorf("list %s%s: %d %.200s", category, query, a.status, a.body)
+	if resp.status != 200 || json.Unmarshal([]byte(resp.body), &all) != nil {
+		c.t.Errorf("list %s%s: %d %.200s", category, query, resp.status, resp.body)
 	}
 	return all
 }
@@ -240,7 +240,7 @@ func actIDs(all []listedAct) []int64 {
 	return out
 }
 
-func (c *client) wantIDs(category, query string, want ...int64) {
+func (c *client) expectIDs(category, query string, want ...int64) {
 	c.t.Helper()
 	if got := actIDs(c.listActs(category, query)); !slices.Equal(got, want) {
 		c.t.Errorf("%s%s lists %v, want %v", category, query, got, want)

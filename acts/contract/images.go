@@ -34,7 +34,7 @@ const pixelBomb = "GIF89a\xff\xff\xff\xff\x00\x00\x00"
 func testImages(c *client) {
 	u, g := c.createUser("ann"), c.createCategory("green")
 	photo := makeJPEG(800, 600)
-	id, none := c.newID(), c.newID()
+	id, unusedID := c.newID(), c.newID()
 	c.runSteps([]step{
 		{"POST", "/api/v1/acts", actBody(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), 201, "{}"},
 	})
@@ -44,23 +44,23 @@ func testImages(c *client) {
 		c.t.Errorf("GET %s: %d, %d bytes of %d, %v", path, full.status, len(full.body), len(photo), full.header)
 	}
 	tag := full.header.Get("ETag")
-	if a := c.send("GET", path, "", http.Header{"If-None-Match": {tag}}); tag == "" || a.status != http.StatusNotModified {
-		c.t.Errorf("If-None-Match %q: %d", tag, a.status)
+	if resp := c.send("GET", path, "", http.Header{"If-None-Match": {tag}}); tag == "" || resp.status != http.StatusNotModified {
+		c.t.Errorf("If-None-Match %q: %d", tag, resp.status)
 	}
-	if a := c.send("GET", path, "", http.Header{"Range": {"bytes=0-9"}}); a.status != http.StatusPartialContent || len(a.body) > 10 || !bytes.HasPrefix(photo, []byte(a.body)) {
-		c.t.Errorf("Range: %d, %d bytes", a.status, len(a.body))
+	if resp := c.send("GET", path, "", http.Header{"Range": {"bytes=0-9"}}); resp.status != http.StatusPartialContent || len(resp.body) > 10 || !bytes.HasPrefix(photo, []byte(resp.body)) {
+		c.t.Errorf("Range: %d, %d bytes", resp.status, len(resp.body))
 	}
-	if a := c.send("GET", path, "", http.Header{"Range": {"bytes=99999999-"}}); a.status != http.StatusRequestedRangeNotSatisfiable || !strings.Contains(errorMessage(a), "Range") || a.header.Get("Content-Range") != fmt.Sprintf("bytes */%d", len(photo)) {
-		c.t.Errorf("range past the end: %d %s, %v; want 416", a.status, a.body, a.header)
+	if resp := c.send("GET", path, "", http.Header{"Range": {"bytes=99999999-"}}); resp.status != http.StatusRequestedRangeNotSatisfiable || !strings.Contains(errorMessage(resp), "Range") || resp.header.Get("Content-Range") != fmt.Sprintf("bytes */%d", len(photo)) {
+		c.t.Errorf("range past the end: %d %s, %v; want 416", resp.status, resp.body, resp.header)
 	}
-	if a := c.send("GET", path, "", http.Header{"If-Match": {`"another"`}}); a.status != http.StatusPreconditionFailed || !strings.Contains(errorMessage(a), "If-Match") {
-		c.t.Errorf("If-Match with another ETag: %d %s; want 412", a.status, a.body)
+	if resp := c.send("GET", path, "", http.Header{"If-Match": {`"another"`}}); resp.status != http.StatusPreconditionFailed || !strings.Contains(errorMessage(resp), "If-Match") {
+		c.t.Errorf("If-Match with another ETag: %d %s; want 412", resp.status, resp.body)
 	}
 	if got := full.header.Get("Cache-Control"); got != "no-cache" { // the act's ID may be reused for another photo
 		c.t.Errorf("Cache-Control = %q, want no-cache", got)
 	}
-	if a := c.request("HEAD", path, ""); a.status != 200 || a.header.Get("Content-Length") != fmt.Sprint(len(photo)) {
-		c.t.Errorf("HEAD: %d %v", a.status, a.header)
+	if resp := c.request("HEAD", path, ""); resp.status != 200 || resp.header.Get("Content-Length") != fmt.Sprint(len(photo)) {
+		c.t.Errorf("HEAD: %d %v", resp.status, resp.header)
 	}
 	small := c.request("GET", path+"?w=320", "")
 	m, _, err := image.Decode(strings.NewReader(small.body))
@@ -68,7 +68,7 @@ func testImages(c *client) {
 		c.t.Errorf("w=320: %d, %v, %v, %v", small.status, small.header, err, m)
 	}
 	c.runSteps([]step{
-		{"GET", fmt.Sprintf("/api/v1/acts/%d/image", none), "", 404, "actId"},
+		{"GET", fmt.Sprintf("/api/v1/acts/%d/image", unusedID), "", 404, "actId"},
 		{"GET", "/api/v1/acts/x/image", "", 400, "actId"},
 		{"GET", path + "?w=x", "", 400, "w"},
 		{"GET", path + "?w=0", "", 400, "w"},
@@ -94,9 +94,9 @@ func testImages(c *client) {
 	})
 	// A file that is not an image is stored, but served in a way that no browser executes.
 	evil := `<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>`
-	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(none, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(evil))}), 201, "{}"}})
-	a := c.request("GET", fmt.Sprintf("/api/v1/acts/%d/image", none), "")
-	if a.status != 200 || a.body != evil || strings.Contains(a.header.Get("Content-Type"), "svg") || strings.Contains(a.header.Get("Content-Type"), "html") || !strings.HasPrefix(a.header.Get("Content-Disposition"), "attachment") {
-		c.t.Errorf("SVG: %d %v; want 200 and an attachment", a.status, a.header)
+	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(unusedID, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(evil))}), 201, "{}"}})
+	resp := c.request("GET", fmt.Sprintf("/api/v1/acts/%d/image", unusedID), "")
+	if resp.status != 200 || resp.body != evil || strings.Contains(resp.header.Get("Content-Type"), "svg") || strings.Contains(resp.header.Get("Content-Type"), "html") || !strings.HasPrefix(resp.header.Get("Content-Disposition"), "attachment") {
+		c.t.Errorf("SVG: %d %v; want 200 and an attachment", resp.status, resp.header)
 	}
 }

@@ -203,16 +203,16 @@ func paeth(left, above, corner int) byte {
 // pixel returns pixel x of a row as 8-bit red, green, blue and alpha.
 func (d *pngDecoder) pixel(row []byte, x int) [4]byte {
 	if d.depth < 8 {
-		each := 8 / d.depth
-		v := row[x/each] >> (8 - d.depth*(x%each+1)) & (1<<d.depth - 1)
+		pixelsPerByte := 8 / d.depth
+		v := row[x/pixelsPerByte] >> (8 - d.depth*(x%pixelsPerByte+1)) & (1<<d.depth - 1)
 		if d.kind == pngPalette {
 			return d.palette[v]
 		}
 		grey := byte(int(v) * 255 / (1<<d.depth - 1))
 		return [4]byte{grey, grey, grey, d.alpha([]byte{0, v})}
 	}
-	wide := d.depth / 8
-	at := func(samples int) []byte { return row[x*samples*wide : (x+1)*samples*wide] }
+	sampleSize := d.depth / 8
+	at := func(samples int) []byte { return row[x*samples*sampleSize : (x+1)*samples*sampleSize] }
 	switch d.kind {
 	case pngPalette:
 		return d.palette[row[x]]
@@ -221,13 +221,13 @@ func (d *pngDecoder) pixel(row []byte, x int) [4]byte {
 		return [4]byte{b[0], b[0], b[0], d.alpha(b)}
 	case pngGreyAlpha:
 		b := at(2)
-		return [4]byte{b[0], b[0], b[0], b[wide]}
+		return [4]byte{b[0], b[0], b[0], b[sampleSize]}
 	case pngColour:
 		b := at(3)
-		return [4]byte{b[0], b[wide], b[2*wide], d.alpha(b)}
+		return [4]byte{b[0], b[sampleSize], b[2*sampleSize], d.alpha(b)}
 	}
 	b := at(4)
-	return [4]byte{b[0], b[wide], b[2*wide], b[3*wide]}
+	return [4]byte{b[0], b[sampleSize], b[2*sampleSize], b[3*sampleSize]}
 }
 
 // alpha returns the opacity of a pixel without an alpha channel. Only the tRNS colour is

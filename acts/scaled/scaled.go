@@ -121,14 +121,14 @@ func ceilDiv(a, b int) int { return (a + b - 1) / b }
 // cost returns the memory in bytes for the samples and any buffered coefficients.
 func (d *jpegDecoder) cost() (bytes int64) {
 	for _, c := range d.components {
-		one := d.n * d.n
+		perBlock := d.n * d.n
 		if d.progressive {
-			one += 2 * d.n * d.n
+			perBlock += 2 * d.n * d.n
 			if d.n > 1 {
-				one += 8
+				perBlock += 8
 			}
 		}
-		bytes += int64(c.stride) * int64(c.rows) * int64(one)
+		bytes += int64(c.stride) * int64(c.rows) * int64(perBlock)
 	}
 	return bytes
 }

@@ -87,13 +87,13 @@ func TestJPEGMatchesStandardDecoder(t *testing.T) {
 // covers.
 func TestScaledJPEGApproximatesMean(t *testing.T) {
 	for name, data := range sampleJPEGs(t) {
-		all, err := jpeg.Decode(bytes.NewReader(data))
+		full, err := jpeg.Decode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range []int{1, 2, 3, 4, 6} {
 			m, err := JPEG(data, n)
-			w, h := all.Bounds().Dx(), all.Bounds().Dy()
+			w, h := full.Bounds().Dx(), full.Bounds().Dy()
 			if err != nil || m.Bounds() != image.Rect(0, 0, (w*n+7)/8, (h*n+7)/8) {
 				t.Errorf("%s at %d: %v, %v", name, n, m, err)
 				continue
@@ -102,7 +102,7 @@ func TestScaledJPEGApproximatesMean(t *testing.T) {
 			for y := range h * n / 8 {
 				for x := range w * n / 8 {
 					r, g, b, _ := m.At(x, y).RGBA()
-					r2, g2, b2 := meanColor(all, x*8/n, y*8/n, (x*8+7)/n+1, (y*8+7)/n+1)
+					r2, g2, b2 := meanColor(full, x*8/n, y*8/n, (x*8+7)/n+1, (y*8+7)/n+1)
 					sum, count = sum+channelDiff(brightness(r, g, b), brightness(r2, g2, b2)), count+1
 				}
 			}

@@ -113,9 +113,9 @@ func (s *scanDecoder) read() error {
 			s.r.at++
 		}
 	}
-	one := len(s.scanComponents) == 1
+	singleComponent := len(s.scanComponents) == 1
 	across, down := s.scanComponents[0].blocksWide, s.scanComponents[0].blocksHigh
-	if !one {
+	if !singleComponent {
 		across, down = ceilDiv(s.width, blockSide*s.h), ceilDiv(s.height, blockSide*s.v)
 	}
 	for unit := range across * down {
@@ -131,7 +131,7 @@ func (s *scanDecoder) read() error {
 		x, y := unit%across, unit/across
 		for _, p := range s.scanComponents {
 			h, v := int(p.h), int(p.v)
-			if one {
+			if singleComponent {
 				h, v = 1, 1
 			}
 			for i := range h * v {
@@ -315,13 +315,13 @@ func (d *jpegDecoder) finishProgressive() {
 			}
 		}
 		for at := range c.stride * c.rows {
-			var any int32
+			var acBits int32
 			for k, x := range c.coefficients[at*len(b) : (at+1)*len(b)] {
 				if b[k] = int32(x) * quant[k]; k > 0 {
-					any |= b[k]
+					acBits |= b[k]
 				}
 			}
-			d.idct.transform(b, c.plane, at, c.stride, any == 0)
+			d.idct.transform(b, c.plane, at, c.stride, acBits == 0)
 		}
 		c.coefficients, c.nonZero = nil, nil
 	}

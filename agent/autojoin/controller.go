@@ -89,8 +89,8 @@ type progressKey struct {
 }
 
 // New returns a Controller. Call Run to start it.
-func New(cfg Config, store Store, o Orchd, d Joiner, m Cloud) *Controller {
-	return &Controller{cfg: cfg, store: store, orchd: o, joiner: d, cloud: m}
+func New(cfg Config, store Store, orchd Orchd, joiner Joiner, cloud Cloud) *Controller {
+	return &Controller{cfg: cfg, store: store, orchd: orchd, joiner: joiner, cloud: cloud}
 }
 
 // recordReadInterval is how often a cluster member reads the record. Each read is two billed
@@ -115,16 +115,16 @@ func (c *Controller) Run(ctx context.Context) error {
 // reconcile observes the current state and performs one action. It reports whether the next pass
 // should follow immediately.
 func (c *Controller) reconcile(ctx context.Context) (more bool) {
-	s, err := c.observe(ctx)
+	obs, err := c.observe(ctx)
 	if err != nil {
-		c.reportActivity("checking the cluster state", s.record)
+		c.reportActivity("checking the cluster state", obs.record)
 		c.reportError(ctx, err)
 		return false
 	}
-	next, reason := plan(s, c.cfg.Patience)
-	c.reportActivity(reason, s.record)
-	more, err = c.execute(ctx, next, s)
-	if next == actionJoin && err != nil && s.record.rank() == rankEstablished {
+	next, reason := plan(obs, c.cfg.Patience)
+	c.reportActivity(reason, obs.record)
+	more, err = c.execute(ctx, next, obs)
+	if next == actionJoin && err != nil && obs.record.rank() == rankEstablished {
 		err = fmt.Errorf("%w (if all disks of the cluster are lost, 'orchaws restore' creates a new cluster from the latest snapshot, and every instance joins it)", err)
 	}
 	c.reportError(ctx, err)
@@ -132,28 +132,28 @@ func (c *Controller) reconcile(ctx context.Context) (more bool) {
 }
 
 func (c *Controller) observe(ctx context.Context) (observation, error) {
-	began := time.Now()
+	startedAt := time.Now()
 	local, err := c.orchd.Look(ctx)
 	if err != nil {
 		return observation{}, err
 	}
-	s := observation{NodeStatus: local, record: c.record, startedAt: began}
-	if s.Cluster == "" || !s.ownsRecord() || time.Since(c.recordReadAt) >= recordReadInterval {
+	obs := observation{NodeStatus: local, record: c.record, startedAt: startedAt}
+	if obs.Cluster == "" || !obs.ownsRecord() || time.Since(c.recordReadAt) >= recordReadInterval {
 		if c.record, err = Newest(ctx, c.store, c.record.Number); err != nil {
 			c.record = Record{}
-			return s, err
+			return obs, err
 		}
-		c.recordReadAt, s.record = time.Now(), c.record
+		c.recordReadAt, obs.record = time.Now(), c.record
 	}
-	now := progressKey{s.Cluster, s.Leader != "", s.Votes, s.record.Number, s.record.Cluster, s.record.rank()}
-	if now != c.progress || c.progressAt.IsZero() {
-		c.progress, c.progressAt = now, time.Now()
+	progress := progressKey{obs.Cluster, obs.Leader != "", obs.Votes, obs.record.Number, obs.record.Cluster, obs.record.rank()}
+	if progress != c.progress || c.progressAt.IsZero() {
+		c.progress, c.progressAt = progress, time.Now()
 	}
-	s.unchangedFor = time.Since(c.progressAt)
-	if s.Cluster != "" && s.record.Cluster != "" && !s.ownsRecord() && s.rank() < rankEstablished {
-		s.reachable = c.anyNodeResponds(ctx, s.record)
+	obs.unchangedFor = time.Since(c.progressAt)
+	if obs.Cluster != "" && obs.record.Cluster != "" && !obs.ownsRecord() && obs.rank() < rankEstablished {
+		obs.reachable = c.anyNodeResponds(ctx, obs.record)
 	}
-	return s, nil
+	return obs, nil
 }
 
 func (c *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
@@ -165,25 +165,25 @@ func (c *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
 	return false
 }
 
-func (c *Controller) execute(ctx context.Context, next action, s observation) (more bool, err error) {
+func (c *Controller) execute(ctx context.Context, next action, obs observation) (more bool, err error) {
 	switch next {
 	case actionClaim:
-		if err = Claim(ctx, c.store, s.record, s.Node, 0); errors.Is(err, fs.ErrExist) {
+		if err = Claim(ctx, c.store, obs.record, obs.Node, 0); errors.Is(err, fs.ErrExist) {
 			return true, nil // another node was first; the next pass reads its claim
 		}
 		return true, err
 	case actionCreate:
 		return true, c.joiner.Init(ctx)
 	case actionJoin:
-		return true, c.join(ctx, s.record)
+		return true, c.join(ctx, obs.record)
 	case actionAbandon:
-		if time.Since(s.startedAt) >= c.cfg.Patience/2 {
+		if time.Since(obs.startedAt) >= c.cfg.Patience/2 {
 			return true, nil // the observation is stale: the cluster may be established by now
 		}
 		return true, c.joiner.GiveUp(ctx)
 	case actionPublish:
-		record, err := c.currentRecord(ctx, s)
-		record.Number = s.record.Number + 1
+		record, err := c.currentRecord(ctx, obs)
+		record.Number = obs.record.Number + 1
 		if err == nil {
 			err = writeRecord(ctx, c.store.Create, record)
 		}
@@ -192,7 +192,7 @@ func (c *Controller) execute(ctx context.Context, next action, s observation) (m
 		}
 		return true, err
 	case actionMaintain:
-		return false, errors.Join(c.updateRecord(ctx, s), c.checkDeadNodes(ctx, s))
+		return false, errors.Join(c.updateRecord(ctx, obs), c.checkDeadNodes(ctx, obs))
 	case actionNeedOperator:
 		return false, errNeedsOperator
 	}

@@ -31,8 +31,8 @@ func runSimulation(t *testing.T, seed uint64, maxDelay time.Duration, f func(t *
 			}
 			if t.Failed() {
 				t.Logf("seed %d", seed)
-				for record := 1; sim.records[record] != nil; record++ {
-					t.Logf("record %d: %s", record, sim.records[record])
+				for number := 1; sim.records[number] != nil; number++ {
+					t.Logf("record %d: %s", number, sim.records[number])
 				}
 				for id, c := range sim.clusters {
 					t.Logf("%s: %+v", id, *c)

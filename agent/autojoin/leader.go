@@ -7,9 +7,9 @@ import (
 )
 
 // updateRecord keeps the record's nodes and join token up to date.
-func (c *Controller) updateRecord(ctx context.Context, s observation) error {
-	record, err := c.currentRecord(ctx, s)
-	if err != nil || record.equivalent(s.record) {
+func (c *Controller) updateRecord(ctx context.Context, obs observation) error {
+	record, err := c.currentRecord(ctx, obs)
+	if err != nil || record.equivalent(obs.record) {
 		return err
 	}
 	if err := writeRecord(ctx, c.store.Replace, record); err != nil {
@@ -20,8 +20,8 @@ func (c *Controller) updateRecord(ctx context.Context, s observation) error {
 }
 
 // currentRecord builds the record of this node's cluster, and renews the join token if necessary.
-func (c *Controller) currentRecord(ctx context.Context, s observation) (Record, error) {
-	record := s.record
+func (c *Controller) currentRecord(ctx context.Context, obs observation) (Record, error) {
+	record := obs.record
 	invitation, err := c.orchd.Invite(ctx, false)
 	if err != nil {
 		return record, err
@@ -37,12 +37,12 @@ func (c *Controller) currentRecord(ctx context.Context, s observation) (Record, 
 		}
 		invitation.Renew = renewalTime(invitation)
 	}
-	if !s.ownsRecord() {
-		record.Maker, record.Restores = s.Node, 0
+	if !obs.ownsRecord() {
+		record.Maker, record.Restores = obs.Node, 0
 	}
-	record.Cluster, record.Nodes, record.Votes, record.Invitation = s.Cluster, nil, s.Votes, invitation
-	record.Settled = s.isEstablished(c.cfg.Patience)
-	for _, p := range s.Nodes {
+	record.Cluster, record.Nodes, record.Votes, record.Invitation = obs.Cluster, nil, obs.Votes, invitation
+	record.Settled = obs.isEstablished(c.cfg.Patience)
+	for _, p := range obs.Nodes {
 		if !p.Dead {
 			record.Nodes = append(record.Nodes, p)
 		}
@@ -76,9 +76,9 @@ const (
 
 // checkDeadNodes removes the nodes whose instances are terminated. Otherwise each of them would
 // count as a lost voter forever.
-func (c *Controller) checkDeadNodes(ctx context.Context, s observation) error {
+func (c *Controller) checkDeadNodes(ctx context.Context, obs observation) error {
 	var ids []string
-	for _, p := range s.Nodes {
+	for _, p := range obs.Nodes {
 		if p.Dead {
 			ids = append(ids, p.ID)
 		}
@@ -90,7 +90,7 @@ func (c *Controller) checkDeadNodes(ctx context.Context, s observation) error {
 	}
 	if d.checkedAt.IsZero() || time.Since(d.checkedAt) >= terminationCheckInterval {
 		d.checkedAt = time.Now()
-		d.err = c.removeTerminated(ctx, s.Node, ids)
+		d.err = c.removeTerminated(ctx, obs.Node, ids)
 	}
 	return d.err
 }

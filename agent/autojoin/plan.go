@@ -56,7 +56,7 @@ func clusterRank(cluster string, voters int, established bool) int {
 	return min(max(1, voters), rankEstablished-1)
 }
 
-func (record Record) rank() int { return clusterRank(record.Cluster, record.Votes, record.Settled) }
+func (r Record) rank() int { return clusterRank(r.Cluster, r.Votes, r.Settled) }
 
 // isEstablished reports whether the cluster counts as established from now on. That is the case
 // once it has a service, or has had enough voters to survive a failure for the whole timeout. By
@@ -83,40 +83,40 @@ func (o observation) rank() int {
 // previous record's cluster has nothing to lose and has not admitted it within the timeout. So two
 // clusters can compete only if one of them was considered dead in its first minutes. The one with
 // the higher rank then survives, or the newer one if the ranks are equal.
-func plan(s observation, timeout time.Duration) (action, string) {
-	if s.Cluster == "" {
-		return planWithoutCluster(s, s.unchangedFor >= timeout)
+func plan(obs observation, timeout time.Duration) (action, string) {
+	if obs.Cluster == "" {
+		return planWithoutCluster(obs, obs.unchangedFor >= timeout)
 	}
-	mine, theirs := s.rank(), s.record.rank()
+	ownRank, recordRank := obs.rank(), obs.record.rank()
 	switch {
-	case s.Leader == "" && mine < rankEstablished && s.unchangedFor >= timeout:
+	case obs.Leader == "" && ownRank < rankEstablished && obs.unchangedFor >= timeout:
 		return actionAbandon, "abandoning the new cluster: it has lost its quorum and has no data to lose"
-	case s.Leader == "" && s.unchangedFor >= timeout:
+	case obs.Leader == "" && obs.unchangedFor >= timeout:
 		return actionNeedOperator, "no leader is known: 'orchctl status' shows which nodes to start, and what to run if they are lost"
-	case s.ownsRecord() && s.Leader == s.Node:
+	case obs.ownsRecord() && obs.Leader == obs.Node:
 		return actionMaintain, "leading the cluster"
-	case s.ownsRecord():
+	case obs.ownsRecord():
 		return actionWait, "member of the cluster"
-	case mine == rankEstablished && theirs == rankEstablished:
-		return actionNeedOperator, fmt.Sprintf("this node is in cluster %s, but auto-join record %d names cluster %s: if the record is right, stop orchd here, move its data directory away and start it again; it then joins automatically", s.Cluster, s.record.Number, s.record.Cluster)
-	case mine > theirs && s.Leader != s.Node:
+	case ownRank == rankEstablished && recordRank == rankEstablished:
+		return actionNeedOperator, fmt.Sprintf("this node is in cluster %s, but auto-join record %d names cluster %s: if the record is right, stop orchd here, move its data directory away and start it again; it then joins automatically", obs.Cluster, obs.record.Number, obs.record.Cluster)
+	case ownRank > recordRank && obs.Leader != obs.Node:
 		return actionWait, "member of the cluster; waiting for the leader to publish its record"
-	case mine > theirs && (mine == rankEstablished || s.record.Number == 0 || s.unchangedFor >= timeout):
+	case ownRank > recordRank && (ownRank == rankEstablished || obs.record.Number == 0 || obs.unchangedFor >= timeout):
 		return actionPublish, "publishing a record for this cluster"
-	case mine > theirs:
-		return actionWait, fmt.Sprintf("%s may be creating another cluster; waiting for it", s.record.Maker)
-	case s.reachable:
-		return actionAbandon, fmt.Sprintf("abandoning this cluster, which has no data to lose, to join cluster %s", s.record.Cluster)
+	case ownRank > recordRank:
+		return actionWait, fmt.Sprintf("%s may be creating another cluster; waiting for it", obs.record.Maker)
+	case obs.reachable:
+		return actionAbandon, fmt.Sprintf("abandoning this cluster, which has no data to lose, to join cluster %s", obs.record.Cluster)
 	}
-	return actionWait, fmt.Sprintf("waiting: auto-join record %d names cluster %s, but none of its nodes responds", s.record.Number, s.record.Cluster)
+	return actionWait, fmt.Sprintf("waiting: auto-join record %d names cluster %s, but none of its nodes responds", obs.record.Number, obs.record.Cluster)
 }
 
-func planWithoutCluster(s observation, timedOut bool) (action, string) {
-	record := s.record
+func planWithoutCluster(obs observation, timedOut bool) (action, string) {
+	record := obs.record
 	switch {
 	case record.Number == 0:
 		return actionClaim, "claiming cluster creation: no other node has claimed it"
-	case record.Cluster == "" && record.Maker == s.Node:
+	case record.Cluster == "" && record.Maker == obs.Node:
 		return actionCreate, "creating the cluster"
 	case record.rank() < rankEstablished && timedOut:
 		return actionClaim, fmt.Sprintf("claiming cluster creation: %s did not create its cluster in time", record.Maker)

@@ -107,9 +107,9 @@ func writeRecord(ctx context.Context, write func(context.Context, int, []byte) e
 }
 
 // equivalent reports whether two records describe the same cluster state.
-func (record Record) equivalent(o Record) bool {
-	return record.Cluster == o.Cluster && record.Votes == o.Votes && record.Settled == o.Settled && record.Token == o.Token && record.Key == o.Key &&
-		slices.Equal(sortedAddresses(record.Nodes), sortedAddresses(o.Nodes))
+func (r Record) equivalent(other Record) bool {
+	return r.Cluster == other.Cluster && r.Votes == other.Votes && r.Settled == other.Settled && r.Token == other.Token && r.Key == other.Key &&
+		slices.Equal(sortedAddresses(r.Nodes), sortedAddresses(other.Nodes))
 }
 
 func sortedAddresses(peers []Peer) (all []string) {

@@ -51,16 +51,16 @@ func newSimulation(seed uint64, maxDelay time.Duration) *simulation {
 }
 
 // randomInt returns a random number in [0, n).
-func (sim *simulation) randomInt(record int) int {
+func (sim *simulation) randomInt(n int) int {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
-	return sim.random.IntN(record)
+	return sim.random.IntN(n)
 }
 
 // call runs f between two random delays, during which the caller may be stopped.
 func (sim *simulation) call(ctx context.Context, f func() error) error {
 	sim.mu.Lock()
-	before, advance := time.Duration(sim.random.Int64N(int64(sim.maxDelay))), time.Duration(sim.random.Int64N(int64(sim.maxDelay)))
+	before, after := time.Duration(sim.random.Int64N(int64(sim.maxDelay))), time.Duration(sim.random.Int64N(int64(sim.maxDelay)))
 	sim.mu.Unlock()
 	if !sleepCtx(ctx, before) {
 		return ctx.Err()
@@ -68,7 +68,7 @@ func (sim *simulation) call(ctx context.Context, f func() error) error {
 	sim.mu.Lock()
 	err := f()
 	sim.mu.Unlock()
-	if !sleepCtx(ctx, advance) {
+	if !sleepCtx(ctx, after) {
 		return ctx.Err()
 	}
 	return err
@@ -152,17 +152,17 @@ func (f *fakeInstance) leader(c *fakeCluster) string {
 	return reachable[0]
 }
 
-func (f *fakeInstance) Look(ctx context.Context) (l NodeStatus, err error) {
-	return l, f.call(ctx, func() error {
-		l = NodeStatus{Node: f.id}
+func (f *fakeInstance) Look(ctx context.Context) (status NodeStatus, err error) {
+	return status, f.call(ctx, func() error {
+		status = NodeStatus{Node: f.id}
 		c := f.clusters[f.clusterID]
 		if c == nil {
 			return nil
 		}
-		l.Cluster, l.Leader, l.Services = c.id, f.leader(c), c.services
-		l.Votes = len(c.voters)
+		status.Cluster, status.Leader, status.Services = c.id, f.leader(c), c.services
+		status.Votes = len(c.voters)
 		for id := range c.members {
-			l.Nodes = append(l.Nodes, Peer{ID: id, Addr: id, Dead: !f.isActiveMember(c, id)})
+			status.Nodes = append(status.Nodes, Peer{ID: id, Addr: id, Dead: !f.isActiveMember(c, id)})
 		}
 		return nil
 	})
@@ -255,38 +255,38 @@ func (f *fakeInstance) GiveUp(ctx context.Context) error {
 func (sim *simulation) start(id string) {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
-	m := sim.instances[id]
-	if m == nil {
-		m = &fakeInstance{simulation: sim, id: id}
-		sim.instances[id] = m
+	instance := sim.instances[id]
+	if instance == nil {
+		instance = &fakeInstance{simulation: sim, id: id}
+		sim.instances[id] = instance
 	}
-	if m.up || m.terminated {
+	if instance.up || instance.terminated {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	m.up, m.cancel, m.done = true, cancel, make(chan struct{})
-	g := New(Config{Interval: 5 * time.Second, Patience: 2 * time.Minute, Logger: slog.New(slog.DiscardHandler), Say: func(string) {}}, sim, m, m, m)
+	instance.up, instance.cancel, instance.done = true, cancel, make(chan struct{})
+	controller := New(Config{Interval: 5 * time.Second, Patience: 2 * time.Minute, Logger: slog.New(slog.DiscardHandler), Say: func(string) {}}, sim, instance, instance, instance)
 	go func(ended chan struct{}) {
 		defer close(ended)
-		g.Run(ctx)
-	}(m.done)
+		controller.Run(ctx)
+	}(instance.done)
 }
 
 // stop stops an instance immediately, and terminates it if gone is set.
-func (sim *simulation) stop(id string, gone bool) {
+func (sim *simulation) stop(id string, terminate bool) {
 	sim.mu.Lock()
-	m := sim.instances[id]
-	if m == nil || !m.up {
-		if m != nil {
-			m.terminated = m.terminated || gone
+	instance := sim.instances[id]
+	if instance == nil || !instance.up {
+		if instance != nil {
+			instance.terminated = instance.terminated || terminate
 		}
 		sim.mu.Unlock()
 		return
 	}
-	m.up, m.terminated = false, gone
-	m.cancel()
+	instance.up, instance.terminated = false, terminate
+	instance.cancel()
 	sim.mu.Unlock()
-	<-m.done
+	<-instance.done
 }
 
 // checkOneCluster returns nil if all running instances are the voters of one cluster that has a

@@ -26,27 +26,27 @@ func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 	}
 	for number := range 5 {
 		var mu sync.Mutex
-		var all sync.WaitGroup
-		won := ""
+		var wg sync.WaitGroup
+		winner := ""
 		for i := range 8 {
-			all.Go(func() {
+			wg.Go(func() {
 				body := fmt.Sprintf("by %d", i)
 				err := b.Create(t.Context(), number, []byte(body))
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
-				case err == nil && won != "":
-					t.Errorf("both %s and %s created object %d", won, body, number)
+				case err == nil && winner != "":
+					t.Errorf("both %s and %s created object %d", winner, body, number)
 				case err == nil:
-					won = body
+					winner = body
 				case !errors.Is(err, fs.ErrExist):
 					t.Error(err)
 				}
 			})
 		}
-		all.Wait()
-		if body, err := b.Read(t.Context(), number); err != nil || string(body) != won {
-			t.Errorf("created %q, but read %q, %v", won, body, err)
+		wg.Wait()
+		if body, err := b.Read(t.Context(), number); err != nil || string(body) != winner {
+			t.Errorf("created %q, but read %q, %v", winner, body, err)
 		}
 	}
 	other, err := OpenBucket(t.Context(), strings.Replace(to, "s3://", "s3://no-such-", 1))
@@ -84,8 +84,8 @@ func TestFateReportsTerminatedInstances(t *testing.T) {
 		if err := r.ParseForm(); err != nil || r.Form.Get("Action") != "DescribeInstances" || r.Form.Get("Filter.1.Name") != "instance-id" {
 			t.Errorf("unexpected request %v, %v", r.Form, err)
 		}
-		if by := r.Header.Get("Authorization"); !strings.HasPrefix(by, "AWS4-HMAC-SHA256 Credential=tester/") || !strings.Contains(by, "/eu-west-1/ec2/aws4_request") {
-			t.Errorf("Authorization = %q, want a signature for EC2 in eu-west-1", by)
+		if auth := r.Header.Get("Authorization"); !strings.HasPrefix(auth, "AWS4-HMAC-SHA256 Credential=tester/") || !strings.Contains(auth, "/eu-west-1/ec2/aws4_request") {
+			t.Errorf("Authorization = %q, want a signature for EC2 in eu-west-1", auth)
 		}
 		queries = append(queries, r.Form.Get("Filter.1.Value.1")+" "+r.Form.Get("Filter.1.Value.2"))
 		w.WriteHeader(status)

@@ -21,24 +21,24 @@ type Bucket struct {
 }
 
 // CheckBucket validates the URL of a bucket and returns its region.
-func CheckBucket(to string) (region string, err error) {
-	u, err := url.Parse(to)
+func CheckBucket(bucketURL string) (region string, err error) {
+	u, err := url.Parse(bucketURL)
 	if err != nil || u.Scheme != "s3" || u.Host == "" || u.User != nil || u.Query().Get("region") == "" {
-		return "", fmt.Errorf("%q: expected s3://BUCKET?region=REGION", to)
+		return "", fmt.Errorf("%q: expected s3://BUCKET?region=REGION", bucketURL)
 	}
 	return u.Query().Get("region"), nil
 }
 
 // OpenBucket returns the bucket at the given URL. It makes no requests.
-func OpenBucket(ctx context.Context, to string) (*Bucket, error) {
-	if _, err := CheckBucket(to); err != nil {
+func OpenBucket(ctx context.Context, bucketURL string) (*Bucket, error) {
+	if _, err := CheckBucket(bucketURL); err != nil {
 		return nil, err
 	}
-	b, err := objects.OpenS3(ctx, to)
+	b, err := objects.OpenS3(ctx, bucketURL)
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", to, err)
+		return nil, fmt.Errorf("open %s: %w", bucketURL, err)
 	}
-	return &Bucket{b, to}, nil
+	return &Bucket{b, bucketURL}, nil
 }
 
 // maxObjectSize limits how many bytes are read. A snapshot is up to 2 MiB.

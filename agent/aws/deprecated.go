@@ -6,8 +6,8 @@ import "context"
 type Seat = SecondaryAddress
 
 // Deprecated: Use [Instances.SecondaryAddresses].
-func (is *Instances) Seats(ctx context.Context, ids []string) ([]SecondaryAddress, error) {
-	return is.SecondaryAddresses(ctx, ids)
+func (c *Instances) Seats(ctx context.Context, ids []string) ([]SecondaryAddress, error) {
+	return c.SecondaryAddresses(ctx, ids)
 }
 
 // Deprecated: Use [Bucket.ReadObject].

@@ -21,7 +21,9 @@ type Addresses struct {
 const movableTag = "orch-moves"
 
 // NewAddresses returns the Elastic IPs whose tag has the given value. It makes no requests.
-func NewAddresses(x *Instances, tagValue string) *Addresses { return &Addresses{x, tagValue} }
+func NewAddresses(instances *Instances, tagValue string) *Addresses {
+	return &Addresses{instances, tagValue}
+}
 
 // elasticIP is an Elastic IP and its current association.
 type elasticIP struct {
@@ -36,28 +38,28 @@ type elasticIP struct {
 type SecondaryAddress struct{ Instance, Interface, Primary, Private string }
 
 // Points returns the IDs of the instances that currently have one of the Elastic IPs.
-func (a *Addresses) Points(ctx context.Context) (at []string, err error) {
+func (a *Addresses) Points(ctx context.Context) (instanceIDs []string, err error) {
 	list, err := a.list(ctx)
 	for _, x := range list {
 		if x.Instance != "" {
-			at = append(at, x.Instance)
+			instanceIDs = append(instanceIDs, x.Instance)
 		}
 	}
-	return at, err
+	return instanceIDs, err
 }
 
 // Point moves Elastic IPs from other instances to the given ones, one to each. Addresses that are
 // already on one of them stay, so their connections are not interrupted.
-func (a *Addresses) Point(ctx context.Context, to []string) (changed bool, err error) {
+func (a *Addresses) Point(ctx context.Context, instanceIDs []string) (changed bool, err error) {
 	list, err := a.list(ctx)
-	if err != nil || !slices.ContainsFunc(list, func(x elasticIP) bool { return !slices.Contains(to, x.Instance) }) {
+	if err != nil || !slices.ContainsFunc(list, func(x elasticIP) bool { return !slices.Contains(instanceIDs, x.Instance) }) {
 		return false, err
 	}
-	secondaries, err := a.instances.SecondaryAddresses(ctx, to)
+	secondaries, err := a.instances.SecondaryAddresses(ctx, instanceIDs)
 	if err != nil {
 		return false, err
 	}
-	moves, err := planMoves(list, secondaries, to)
+	moves, err := planMoves(list, secondaries, instanceIDs)
 	for _, m := range moves {
 		var response struct{}
 		if merr := a.instances.call(ctx, url.Values{
@@ -78,7 +80,7 @@ type addressMove struct {
 
 // planMoves finds a free secondary address for each Elastic IP that is not on one of the target
 // instances.
-func planMoves(list []elasticIP, secondaries []SecondaryAddress, to []string) (moves []addressMove, err error) {
+func planMoves(list []elasticIP, secondaries []SecondaryAddress, instanceIDs []string) (moves []addressMove, err error) {
 	list, secondaries = slices.Clone(list), slices.Clone(secondaries)
 	slices.SortFunc(list, func(a, b elasticIP) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(secondaries, func(a, b SecondaryAddress) int {
@@ -90,14 +92,14 @@ func planMoves(list []elasticIP, secondaries []SecondaryAddress, to []string) (m
 	var unplaced []string
 	for _, x := range list {
 		switch {
-		case slices.Contains(to, x.Instance):
+		case slices.Contains(instanceIDs, x.Instance):
 		case len(secondaries) == 0:
 			unplaced = append(unplaced, x.Public)
 		default:
 			moves, secondaries = append(moves, addressMove{x, secondaries[0]}), secondaries[1:]
 		}
 	}
-	if len(unplaced) > 0 && len(to) >= len(list) { // with fewer instances than addresses, leftovers are expected
+	if len(unplaced) > 0 && len(instanceIDs) >= len(list) { // with fewer instances than addresses, leftovers are expected
 		err = fmt.Errorf("no instance that serves requests has a free secondary private address for %s", strings.Join(unplaced, " and "))
 	}
 	return moves, err
@@ -114,7 +116,7 @@ func (a *Addresses) list(ctx context.Context) ([]elasticIP, error) {
 }
 
 // SecondaryAddresses returns the secondary private addresses of the given instances.
-func (is *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secondaries []SecondaryAddress, err error) {
+func (c *Instances) SecondaryAddresses(ctx context.Context, ids []string) (secondaries []SecondaryAddress, err error) {
 	var response struct {
 		Instances []struct {
 			ID         string `xml:"instanceId"`
@@ -127,23 +129,23 @@ func (is *Instances) SecondaryAddresses(ctx context.Context, ids []string) (seco
 			} `xml:"networkInterfaceSet>item"`
 		} `xml:"reservationSet>item>instancesSet>item"`
 	}
-	if q, known := describeInstancesQuery(ids); known == 0 {
+	if q, valid := describeInstancesQuery(ids); valid == 0 {
 		return nil, nil
-	} else if err := is.call(ctx, q, &response); err != nil {
+	} else if err := c.call(ctx, q, &response); err != nil {
 		return nil, fmt.Errorf("describe instances: %w", err)
 	}
 	for _, i := range response.Instances {
 		for _, n := range i.Interfaces {
-			own := SecondaryAddress{Instance: i.ID, Interface: n.ID}
+			secondary := SecondaryAddress{Instance: i.ID, Interface: n.ID}
 			for _, a := range n.Addresses {
 				if a.Primary {
-					own.Primary = a.Private
+					secondary.Primary = a.Private
 				}
 			}
 			for _, a := range n.Addresses {
 				if !a.Primary {
-					own.Private = a.Private
-					secondaries = append(secondaries, own)
+					secondary.Private = a.Private
+					secondaries = append(secondaries, secondary)
 				}
 			}
 		}

@@ -45,10 +45,10 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	a := NewAddresses(x, "ours")
 	point := func(want string, changed bool, to ...string) {
 		t.Helper()
-		did, err := a.Point(t.Context(), to)
+		moved, err := a.Point(t.Context(), to)
 		got := strings.Join([]string{ec2.InstanceFor("192.0.2.1"), ec2.InstanceFor("192.0.2.2"), ec2.InstanceFor("192.0.2.3")}, " ")
-		if err != nil || did != changed || got != want {
-			t.Errorf("Point(%q) = %t, %v; addresses at %q, want %q", to, did, err, got, want)
+		if err != nil || moved != changed || got != want {
+			t.Errorf("Point(%q) = %t, %v; addresses at %q, want %q", to, moved, err, got, want)
 		}
 	}
 	point(id(1)+" "+id(2)+" ", true, id(1), id(2), id(3))
@@ -60,16 +60,16 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	if at, err := a.Points(t.Context()); err != nil || !slices.Equal(at, []string{id(3), id(1)}) {
 		t.Errorf("Points = %q, %v; want instances 3 and 1", at, err)
 	}
-	if did, err := a.Point(t.Context(), []string{id(1)}); did || err != nil {
-		t.Errorf("one instance for two addresses: %t, %v; want no change", did, err)
+	if moved, err := a.Point(t.Context(), []string{id(1)}); moved || err != nil {
+		t.Errorf("one instance for two addresses: %t, %v; want no change", moved, err)
 	}
 	ec2.Refuse("AssociateAddress", true)
-	if did, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); did || err == nil || !strings.Contains(err.Error(), "free secondary private address for 192.0.2.1") {
-		t.Errorf("instance without a secondary address: %t, %v; want an error", did, err)
+	if moved, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); moved || err == nil || !strings.Contains(err.Error(), "free secondary private address for 192.0.2.1") {
+		t.Errorf("instance without a secondary address: %t, %v; want an error", moved, err)
 	}
 	ec2.Attach(testutil.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the replacement instance
-	if did, err := a.Point(t.Context(), []string{id(1), id(4)}); did || err == nil || !strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
-		t.Errorf("without permission: %t, %v; want UnauthorizedOperation", did, err)
+	if moved, err := a.Point(t.Context(), []string{id(1), id(4)}); moved || err == nil || !strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
+		t.Errorf("without permission: %t, %v; want UnauthorizedOperation", moved, err)
 	}
 	ec2.Refuse("DescribeAddresses", true)
 	if _, err := a.Points(t.Context()); err == nil || !strings.Contains(err.Error(), "describe addresses: UnauthorizedOperation") {

@@ -68,15 +68,15 @@ var instanceIDRE = regexp.MustCompile(`^i-[0-9a-f]{8,17}$`)
 
 // Fate reports for each instance whether it is terminated. Instances that EC2 does not know are
 // omitted from the result. IDs that are not EC2 instance IDs are reported as not terminated.
-func (is *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, error) {
+func (c *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, error) {
 	gone := map[string]bool{}
 	for _, id := range ids {
 		if !instanceIDRE.MatchString(id) {
 			gone[id] = false
 		}
 	}
-	q, known := describeInstancesQuery(ids)
-	if known == 0 {
+	q, valid := describeInstancesQuery(ids)
+	if valid == 0 {
 		return gone, nil
 	}
 	var response struct {
@@ -85,7 +85,7 @@ func (is *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, e
 			State string `xml:"instanceState>name"`
 		} `xml:"reservationSet>item>instancesSet>item"`
 	}
-	if err := is.call(ctx, q, &response); err != nil {
+	if err := c.call(ctx, q, &response); err != nil {
 		return nil, fmt.Errorf("describe instances: %w", err)
 	}
 	for _, i := range response.Instances {
@@ -97,34 +97,34 @@ func (is *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, e
 // describeInstancesQuery builds a query for the valid instance IDs in ids, and returns how many
 // there are. It uses a filter, because with InstanceId parameters one unknown ID would fail the
 // whole request.
-func describeInstancesQuery(ids []string) (q url.Values, known int) {
+func describeInstancesQuery(ids []string) (q url.Values, valid int) {
 	q = url.Values{"Action": {"DescribeInstances"}, "Filter.1.Name": {"instance-id"}}
 	for _, id := range ids {
 		if instanceIDRE.MatchString(id) {
-			known++
-			q.Set(fmt.Sprintf("Filter.1.Value.%d", known), id)
+			valid++
+			q.Set(fmt.Sprintf("Filter.1.Value.%d", valid), id)
 		}
 	}
-	return q, known
+	return q, valid
 }
 
-func (is *Instances) call(ctx context.Context, q url.Values, into any) error {
+func (c *Instances) call(ctx context.Context, q url.Values, into any) error {
 	q.Set("Version", apiVersion)
 	body := []byte(q.Encode())
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, is.endpoint, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.endpoint, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
-	credentials, err := is.cfg.Credentials.Retrieve(ctx)
+	credentials, err := c.cfg.Credentials.Retrieve(ctx)
 	if err != nil {
 		return err
 	}
 	sum := sha256.Sum256(body)
-	if err := v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "ec2", is.cfg.Region, time.Now()); err != nil {
+	if err := v4.NewSigner().SignHTTP(ctx, credentials, req, hex.EncodeToString(sum[:]), "ec2", c.cfg.Region, time.Now()); err != nil {
 		return err
 	}
-	resp, err := is.http.Do(req)
+	resp, err := c.http.Do(req)
 	if err != nil {
 		return err
 	}

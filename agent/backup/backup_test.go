@@ -119,8 +119,8 @@ func TestForeignFilesAreRejected(t *testing.T) {
 	}
 	newer := `{"format": 2, "version": "v9"}`
 	for name, c := range map[string]struct {
-		file []byte
-		says string
+		file     []byte
+		wantText string
 	}{
 		"empty":           {nil, "missing meta.json"},
 		"text":            {[]byte(strings.Repeat("hello ", 200)), ""},
@@ -128,7 +128,7 @@ func TestForeignFilesAreRejected(t *testing.T) {
 		"twice":           {pack(metaFile, "{}", metaFile, "{}"), metaFile},
 		"a newer release": {pack(metaFile, newer, stateFile, "x", sumsFile, sumLine(metaFile, []byte(newer))+sumLine(stateFile, []byte("x"))), "use the release that wrote it (v9)"},
 	} {
-		if _, _, err := Read(bytes.NewReader(c.file)); !errors.Is(err, ErrArchive) || !strings.Contains(err.Error(), c.says) {
+		if _, _, err := Read(bytes.NewReader(c.file)); !errors.Is(err, ErrArchive) || !strings.Contains(err.Error(), c.wantText) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -159,43 +159,43 @@ func TestPruneKeepsNewestFiles(t *testing.T) {
 // the newest two snapshots, and returns their names.
 func testPrune(t *testing.T, to string) []string {
 	t.Helper()
-	p, err := OpenDestination(t.Context(), to)
+	dest, err := OpenDestination(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	if at, err := p.Newest(t.Context(), clusterID, start.Add(5*time.Hour)); err != nil || !at.IsZero() {
+	if at, err := dest.Newest(t.Context(), clusterID, start.Add(5*time.Hour)); err != nil || !at.IsZero() {
 		t.Errorf("Newest in an empty destination = %v, %v; want the zero time", at, err)
 	}
 	for i := range 5 {
 		m := Meta{ClusterID: clusterID, TakenAt: start.Add(time.Duration(i) * time.Hour), Index: uint64(100 - i)} // the order follows the time, not the index
-		if err := p.Put(t.Context(), m.Name(), []byte(m.Name())); err != nil {
+		if err := dest.Put(t.Context(), m.Name(), []byte(m.Name())); err != nil {
 			t.Fatal(err)
 		}
 	}
 	foreign := []string{"orch-ff-20250101T000000Z-1.snap", "orch-" + clusterID + "-notes.txt", "mine.snap"}
 	for _, name := range foreign {
-		if err := p.store.Put(t.Context(), name, "", nil); err != nil {
+		if err := dest.store.Put(t.Context(), name, "", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := p.Prune(t.Context(), clusterID, 2, start.Add(5*time.Hour)); err != nil {
+	if err := dest.Prune(t.Context(), clusterID, 2, start.Add(5*time.Hour)); err != nil {
 		t.Fatal(err)
 	}
-	names, err := p.List(t.Context(), clusterID, start.Add(5*time.Hour))
+	names, err := dest.List(t.Context(), clusterID, start.Add(5*time.Hour))
 	if err != nil || len(names) != 2 || !strings.Contains(names[0], "T030000Z-97") || !strings.Contains(names[1], "T040000Z-96") {
 		t.Fatalf("kept %v, %v", names, err)
 	}
 	for _, name := range names {
-		if b, err := p.read(t, name); err != nil || string(b) != name {
+		if b, err := dest.read(t, name); err != nil || string(b) != name {
 			t.Errorf("%s holds %q, %v", name, b, err)
 		}
 	}
-	if at, err := p.Newest(t.Context(), clusterID, start.Add(5*time.Hour)); err != nil || !at.Equal(start.Add(4*time.Hour)) {
+	if at, err := dest.Newest(t.Context(), clusterID, start.Add(5*time.Hour)); err != nil || !at.Equal(start.Add(4*time.Hour)) {
 		t.Errorf("newest %v, %v", at, err)
 	}
 	for _, name := range foreign {
-		if _, err := p.read(t, name); err != nil {
+		if _, err := dest.read(t, name); err != nil {
 			t.Errorf("the unrelated file %s was deleted: %v", name, err)
 		}
 	}
@@ -222,12 +222,12 @@ func TestFilesArePrivateFromCreation(t *testing.T) {
 	if _, err := unix.InotifyAddWatch(watch, dir, unix.IN_ATTRIB|unix.IN_CREATE); err != nil {
 		t.Fatal(err)
 	}
-	p, err := OpenDestination(t.Context(), dir)
+	dest, err := OpenDestination(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := Meta{ClusterID: clusterID, TakenAt: time.Now(), Index: 7}
-	if err := p.Put(t.Context(), m.Name(), []byte("secret")); err != nil {
+	if err := dest.Put(t.Context(), m.Name(), []byte("secret")); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(filepath.Join(dir, m.Name())); err != nil || info.Mode().Perm() != 0o600 {

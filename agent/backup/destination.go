@@ -148,8 +148,8 @@ func (d *Destination) List(ctx context.Context, clusterID string, now time.Time)
 	limit := now.Add(maxClockSkew).UTC().Format(timestampLayout)
 	slices.SortFunc(names, func(a, b string) int {
 		x, y := nameTimestamp(a), nameTimestamp(b)
-		if late := x > limit; late != (y > limit) {
-			if late {
+		if inFuture := x > limit; inFuture != (y > limit) {
+			if inFuture {
 				return -1
 			}
 			return 1

@@ -41,10 +41,10 @@ type Schedule struct {
 	cfg    Config
 	source Source
 
-	mu     sync.Mutex
-	last   time.Time // time of the newest file; zero while this node is not the leader
-	since  time.Time // start of the current run of failures
-	reason string
+	mu           sync.Mutex
+	last         time.Time // time of the newest file; zero while this node is not the leader
+	failingSince time.Time // start of the current run of failures
+	reason       string
 }
 
 // Limits of a schedule.
@@ -76,7 +76,7 @@ func NewSchedule(cfg Config, s Source) *Schedule {
 func (s *Schedule) Run(ctx context.Context) error {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	var wait time.Time
+	var retryAt time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,14 +85,14 @@ func (s *Schedule) Run(ctx context.Context) error {
 		}
 		if !s.source.Leads() {
 			s.recordResult(time.Time{}, nil)
-			wait = time.Time{}
+			retryAt = time.Time{}
 			continue
 		}
-		if time.Now().Before(wait) {
+		if time.Now().Before(retryAt) {
 			continue
 		}
 		if err := s.writeIfDue(ctx); err != nil && ctx.Err() == nil {
-			wait = time.Now().Add(retryAfter)
+			retryAt = time.Now().Add(retryAfter)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func (s *Schedule) isDue(last time.Time) bool {
 }
 
 func (s *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Time, err error) {
-	p, err := OpenDestination(ctx, s.cfg.To)
+	dest, err := OpenDestination(ctx, s.cfg.To)
 	if err != nil {
 		return last, err
 	}
@@ -129,7 +129,7 @@ func (s *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Ti
 		return last, err
 	}
 	if last.IsZero() { // first check since becoming the leader
-		if last, err = p.Newest(ctx, v.ClusterID, time.Now()); err != nil || !s.isDue(last) {
+		if last, err = dest.Newest(ctx, v.ClusterID, time.Now()); err != nil || !s.isDue(last) {
 			return last, err
 		}
 	}
@@ -138,11 +138,11 @@ func (s *Schedule) writeSnapshot(ctx context.Context, last time.Time) (_ time.Ti
 	if err != nil {
 		return last, err
 	}
-	if err := p.Put(ctx, m.Name(), b.Bytes()); err != nil {
+	if err := dest.Put(ctx, m.Name(), b.Bytes()); err != nil {
 		return last, err
 	}
 	s.cfg.Logger.Info("snapshot file written", "to", s.cfg.To, "name", m.Name(), "index", m.Index)
-	return m.TakenAt, p.Prune(ctx, v.ClusterID, s.cfg.Keep, time.Now())
+	return m.TakenAt, dest.Prune(ctx, v.ClusterID, s.cfg.Keep, time.Now())
 }
 
 // recordResult records the result of an attempt. It logs only the first failure and the recovery.
@@ -153,9 +153,9 @@ func (s *Schedule) recordResult(last time.Time, err error) {
 	switch {
 	case err == nil && s.reason != "":
 		s.cfg.Logger.Info("scheduled snapshots have recovered", "to", s.cfg.To)
-		s.reason, s.since = "", time.Time{}
+		s.reason, s.failingSince = "", time.Time{}
 	case err != nil && s.reason == "":
-		s.since = time.Now()
+		s.failingSince = time.Now()
 		s.cfg.Logger.Error("failed to write snapshot file; retrying", "to", s.cfg.To, "reason", err)
 	}
 	if err != nil {
@@ -168,12 +168,12 @@ func (s *Schedule) recordResult(last time.Time, err error) {
 func (s *Schedule) Impaired() (reason string, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.reason, s.since
+	return s.reason, s.failingSince
 }
 
 // Next describes the next snapshot and the time until it is due. ok is false unless this node is
 // the leader.
-func (s *Schedule) Next() (what string, in time.Duration, ok bool) {
+func (s *Schedule) Next() (description string, in time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.last.IsZero() {

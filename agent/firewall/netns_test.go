@@ -45,12 +45,12 @@ type runningFirewall struct {
 // startFirewall starts a firewall and waits until its rules are in place. edit may be nil.
 func (network *testNetwork) startFirewall(edit func(*Config), peers ...string) *runningFirewall {
 	network.t.Helper()
-	g := &runningFirewall{peersChanged: make(chan struct{}, 1)}
-	g.setPeers(peers...)
-	g.Firewall = testFirewall(network.t, func(c *Config) {
+	fw := &runningFirewall{peersChanged: make(chan struct{}, 1)}
+	fw.setPeers(peers...)
+	fw.Firewall = testFirewall(network.t, func(c *Config) {
 		c.Address, c.Interval = netip.MustParseAddr(nodeAddr), 100*time.Millisecond
 		c.Containers = func() []netip.Addr { return parseAddrs(containerAddr) }
-		c.Open, c.Logger = []uint16{8888}, slog.New(slog.NewTextHandler(&g.log, nil))
+		c.Open, c.Logger = []uint16{8888}, slog.New(slog.NewTextHandler(&fw.log, nil))
 		if edit != nil {
 			edit(c)
 		}
@@ -59,18 +59,18 @@ func (network *testNetwork) startFirewall(edit func(*Config), peers ...string) *
 	done := make(chan error, 1)
 	go func() {
 		done <- network.runIn("node", func() error {
-			return g.Run(ctx, func() []netip.Addr { return *g.peers.Load() }, g.peersChanged)
+			return fw.Run(ctx, func() []netip.Addr { return *fw.peers.Load() }, fw.peersChanged)
 		})
 	}()
-	g.stop = sync.OnceFunc(func() {
+	fw.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
 			network.t.Errorf("run: %v", err)
 		}
 	})
-	network.t.Cleanup(g.stop)
-	g.waitForLog(network.t, "container ports restricted to peers")
-	return g
+	network.t.Cleanup(fw.stop)
+	fw.waitForLog(network.t, "container ports restricted to peers")
+	return fw
 }
 
 func (f *runningFirewall) setPeers(peers ...string) {
@@ -104,7 +104,7 @@ func TestOnlyPeersReachContainers(t *testing.T) {
 	}
 	before := network.listFilterTable()
 
-	g := network.startFirewall(func(c *Config) { c.Interval = time.Hour }, neighborAddrs["peer"]) // only peersChanged triggers another check
+	fw := network.startFirewall(func(c *Config) { c.Interval = time.Hour }, neighborAddrs["peer"]) // only peersChanged triggers another check
 	for _, addr := range inRange {
 		network.expectOpen("peer", addr)
 		network.expectBlocked("outsider", addr)
@@ -122,23 +122,23 @@ func TestOnlyPeersReachContainers(t *testing.T) {
 	network.expectOpenFrom("node", "127.0.0.1", nodeAddr+":8500") // another local address
 
 	network.expectBlocked("newcomer", nodeAddr+":8000")
-	g.setPeers(neighborAddrs["peer"], neighborAddrs["newcomer"])
-	g.peersChanged <- struct{}{}
+	fw.setPeers(neighborAddrs["peer"], neighborAddrs["newcomer"])
+	fw.peersChanged <- struct{}{}
 	testutil.WaitFor(t, "the new peer is allowed", func() bool { return network.reaches("newcomer", nodeAddr+":8000", blockedTimeout) })
 	network.expectOpen("peer", nodeAddr+":8000")
-	g.setPeers(neighborAddrs["newcomer"])
-	g.peersChanged <- struct{}{}
+	fw.setPeers(neighborAddrs["newcomer"])
+	fw.peersChanged <- struct{}{}
 	testutil.WaitFor(t, "the removed peer is blocked", func() bool { return !network.reaches("peer", nodeAddr+":8000", blockedTimeout) })
 	network.expectBlocked("outsider", nodeAddr+":8000")
-	if s := g.State(); s.Reason != "" {
+	if s := fw.State(); s.Reason != "" {
 		t.Errorf("State().Reason = %s, want none", s.Reason)
 	}
 
-	g.stop()
+	fw.stop()
 	network.expectBlocked("outsider", nodeAddr+":8000") // the rules outlive the daemon
 	other := testFirewall(t, func(c *Config) { onLoopback(c); c.Node = "n2" })
 	network.mustRunIn("node", func() error { return other.Remove(t.Context()) })
-	if !strings.Contains(network.listFilterTable(), "-A INPUT -j "+g.Chain()) {
+	if !strings.Contains(network.listFilterTable(), "-A INPUT -j "+fw.Chain()) {
 		t.Error("removing another node's rules removed ours")
 	}
 	// Remove needs only the cluster ID and the node ID.
@@ -147,7 +147,7 @@ func TestOnlyPeersReachContainers(t *testing.T) {
 		t.Errorf("left behind:\n%s\nbefore:\n%s", after, before)
 	}
 	network.expectOpen("outsider", nodeAddr+":8000")
-	network.mustRunIn("node", func() error { return g.Remove(t.Context()) }) // Remove is idempotent
+	network.mustRunIn("node", func() error { return fw.Remove(t.Context()) }) // Remove is idempotent
 }
 
 // Containers cannot reach an address like that of a cloud's metadata service, but the host still
@@ -192,8 +192,8 @@ func TestFlushedRulesAreRestored(t *testing.T) {
 	network := newTestNetwork(t)
 	network.serve("container", ":80")
 	network.serve("node", nodeAddr+":8500")
-	g := network.startFirewall(nil, neighborAddrs["peer"])
-	mine := strings.Count(network.listFilterTable(), g.Chain())
+	fw := network.startFirewall(nil, neighborAddrs["peer"])
+	mine := strings.Count(network.listFilterTable(), fw.Chain())
 	for name, flush := range map[string]string{
 		"DOCKER-USER":              "*filter\n-F DOCKER-USER\nCOMMIT\n",
 		"INPUT":                    "*filter\n-F INPUT\nCOMMIT\n",
@@ -204,21 +204,21 @@ func TestFlushedRulesAreRestored(t *testing.T) {
 		"a RETURN before our jump": "*filter\n-I DOCKER-USER 1 -j RETURN\nCOMMIT\n",
 	} {
 		network.expectBlocked("outsider", nodeAddr+":8000")
-		times := strings.Count(g.log.String(), "restored the firewall rules")
-		network.run("node", strings.ReplaceAll(flush, "CHAIN", g.Chain()), "iptables-restore", "--noflush")
-		testutil.WaitFor(t, name+": noticed", func() bool { return strings.Count(g.log.String(), "restored the firewall rules") > times })
+		times := strings.Count(fw.log.String(), "restored the firewall rules")
+		network.run("node", strings.ReplaceAll(flush, "CHAIN", fw.Chain()), "iptables-restore", "--noflush")
+		testutil.WaitFor(t, name+": noticed", func() bool { return strings.Count(fw.log.String(), "restored the firewall rules") > times })
 		network.expectBlocked("outsider", nodeAddr+":8000")
 		network.expectBlocked("outsider", nodeAddr+":8500")
 		network.expectOpen("peer", nodeAddr+":8000")
-		if n := strings.Count(network.listFilterTable(), g.Chain()); n != mine {
+		if n := strings.Count(network.listFilterTable(), fw.Chain()); n != mine {
 			t.Errorf("%s: our chain is named %d times, want %d as before:\n%s", name, n, mine, network.listFilterTable())
 		}
 	}
 	network.run("node", "*filter\n-A DOCKER-USER -s 198.51.100.0/24 -j DROP\n-I DOCKER-USER 1 -s 203.0.113.0/24 -j DROP\nCOMMIT\n", "iptables-restore", "--noflush")
 	theirs := network.run("node", "", "iptables", "-S", "DOCKER-USER")
-	times := strings.Count(g.log.String(), "restored the firewall rules")
-	network.run("node", "*filter\n-F "+g.Chain()+"\nCOMMIT\n", "iptables-restore", "--noflush")
-	testutil.WaitFor(t, "noticed", func() bool { return strings.Count(g.log.String(), "restored the firewall rules") > times })
+	times := strings.Count(fw.log.String(), "restored the firewall rules")
+	network.run("node", "*filter\n-F "+fw.Chain()+"\nCOMMIT\n", "iptables-restore", "--noflush")
+	testutil.WaitFor(t, "noticed", func() bool { return strings.Count(fw.log.String(), "restored the firewall rules") > times })
 	if now := network.run("node", "", "iptables", "-S", "DOCKER-USER"); now != theirs {
 		t.Errorf("other rules changed:\n%s\nbefore:\n%s", now, theirs)
 	}
@@ -234,13 +234,13 @@ func TestJumpMovesWhenDockerStartsLater(t *testing.T) {
 	network.run("node", "", "iptables", "-X", "DOCKER-USER")
 	network.run("node", "", "iptables", "-P", "FORWARD", "ACCEPT")
 	network.expectOpen("outsider", nodeAddr+":8000")
-	g := network.startFirewall(nil, neighborAddrs["peer"])
+	fw := network.startFirewall(nil, neighborAddrs["peer"])
 	network.expectBlocked("outsider", nodeAddr+":8000")
 	network.expectOpen("peer", nodeAddr+":8000")
 	_, filter, _ := strings.Cut(dockerRules, "*filter")
 	network.run("node", "*filter"+filter, "iptables-restore", "--noflush")
 	testutil.WaitFor(t, "the jump has moved", func() bool {
-		return strings.Contains(network.listFilterTable(), "-A DOCKER-USER -j "+g.Chain()) && !strings.Contains(network.listFilterTable(), "-A FORWARD -j "+g.Chain())
+		return strings.Contains(network.listFilterTable(), "-A DOCKER-USER -j "+fw.Chain()) && !strings.Contains(network.listFilterTable(), "-A FORWARD -j "+fw.Chain())
 	})
 	network.expectBlocked("outsider", nodeAddr+":8000")
 	network.expectOpen("peer", nodeAddr+":8000")
@@ -271,11 +271,11 @@ func TestIPv6PortsAreProtected(t *testing.T) {
 	network.serve("node", "["+node+"]:8000")
 	network.serve("node", nodeAddr+":8500")
 	network.expectOpen("outsider", "["+node+"]:8000")
-	g := network.startFirewall(func(c *Config) { c.Address = netip.MustParseAddr(node) }, "fd77::2", neighborAddrs["peer"])
+	fw := network.startFirewall(func(c *Config) { c.Address = netip.MustParseAddr(node) }, "fd77::2", neighborAddrs["peer"])
 	network.expectBlocked("outsider", "["+node+"]:8000")
 	network.expectOpen("peer", "["+node+"]:8000")
 	network.expectOpen("outsider", nodeAddr+":8500") // not this node's address
-	g.stop()
+	fw.stop()
 	network.mustRunIn("node", func() error { return testFirewall(t, onLoopback).Remove(t.Context()) }) // configured with an address of the other family
 	network.expectOpen("outsider", "["+node+"]:8000")
 	if left := network.run("node", "", "ip6tables-save", "-t", "filter"); strings.Contains(left, "ORCHD") {

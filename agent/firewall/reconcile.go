@@ -28,11 +28,11 @@ func (f *Firewall) Run(ctx context.Context, peers func() []netip.Addr, peersChan
 		case <-tick.C:
 			last = f.desired(peers)
 		case <-peersChanged: // fires far more often than the rules change
-			now := f.desired(peers)
-			if slices.Equal(now.rules, last.rules) {
+			current := f.desired(peers)
+			if slices.Equal(current.rules, last.rules) {
 				continue
 			}
-			last = now
+			last = current
 		}
 		f.reconcile(ctx, last)
 	}
@@ -45,14 +45,14 @@ type desiredRules struct {
 }
 
 func (f *Firewall) desired(peers func() []netip.Addr) desiredRules {
-	in := sameFamily(peers(), f.cfg.Address)
-	return desiredRules{peers: in, rules: f.rules(in, sameFamily(f.cfg.Containers(), f.cfg.Address))}
+	allowed := sameFamily(peers(), f.cfg.Address)
+	return desiredRules{peers: allowed, rules: f.rules(allowed, sameFamily(f.cfg.Containers(), f.cfg.Address))}
 }
 
 // reconcile checks and repairs the rules once, and logs what changed.
-func (f *Firewall) reconcile(ctx context.Context, network desiredRules) {
-	alreadyApplied := f.applied.rules != nil && slices.Equal(f.applied.rules, network.rules)
-	changed, err := f.ensureRules(ctx, network.rules)
+func (f *Firewall) reconcile(ctx context.Context, desired desiredRules) {
+	alreadyApplied := f.applied.rules != nil && slices.Equal(f.applied.rules, desired.rules)
+	changed, err := f.ensureRules(ctx, desired.rules)
 	switch {
 	case ctx.Err() != nil: // an interrupted check has no result
 		return
@@ -61,9 +61,9 @@ func (f *Firewall) reconcile(ctx context.Context, network desiredRules) {
 		return
 	case changed && alreadyApplied:
 		f.log.Warn("restored the firewall rules of the container ports after an external change", "chain", f.chain)
-	case !slices.Equal(f.loggedPeers, network.peers):
-		f.log.Info("container ports restricted to peers", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", network.peers, "chain", f.chain)
-		f.loggedPeers = network.peers
+	case !slices.Equal(f.loggedPeers, desired.peers):
+		f.log.Info("container ports restricted to peers", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", desired.peers, "chain", f.chain)
+		f.loggedPeers = desired.peers
 	}
 	f.clearFailure()
 }

@@ -67,8 +67,8 @@ func sameFamily(addrs []netip.Addr, address netip.Addr) []netip.Addr {
 // forwarded (to Docker's userland proxy or another process) passes through INPUT. If nothing jumps
 // to DOCKER-USER, FORWARD is used instead.
 func wantedJumps(t filterTable) map[string]bool {
-	user := t.reaches(chainForward, chainDocker)
-	return map[string]bool{chainInput: true, chainDocker: user, chainForward: !user}
+	viaDocker := t.reaches(chainForward, chainDocker)
+	return map[string]bool{chainInput: true, chainDocker: viaDocker, chainForward: !viaDocker}
 }
 
 // applyScript returns an iptables-restore script that sets our chain and its jumps in one
@@ -78,11 +78,11 @@ func (f *Firewall) applyScript(t filterTable, rules []string) string {
 	for _, r := range rules {
 		s += "-A " + f.chain + " " + r + "\n"
 	}
-	for _, h := range parentChains(t) {
-		if wanted := wantedJumps(t)[h]; wanted != f.hasJump(t, h) {
-			s += f.deleteJumps(t, h)
+	for _, parent := range parentChains(t) {
+		if wanted := wantedJumps(t)[parent]; wanted != f.hasJump(t, parent) {
+			s += f.deleteJumps(t, parent)
 			if wanted {
-				s += "-I " + h + " 1 -j " + f.chain + "\n"
+				s += "-I " + parent + " 1 -j " + f.chain + "\n"
 			}
 		}
 	}
@@ -95,8 +95,8 @@ func (f *Firewall) removeScript(t filterTable) string {
 		return ""
 	}
 	s := "*filter\n"
-	for _, h := range parentChains(t) {
-		s += f.deleteJumps(t, h)
+	for _, parent := range parentChains(t) {
+		s += f.deleteJumps(t, parent)
 	}
 	return s + "-F " + f.chain + "\n-X " + f.chain + "\nCOMMIT\n"
 }

@@ -15,14 +15,14 @@ import (
 // WithListeners returns s plus duplicates of the listeners' sockets that are not already in s.
 // These are the sockets for a successor process that systemd does not start itself. The caller must
 // call done to close the duplicates.
-func (s Sockets) WithListeners(open ...net.Listener) (all Sockets, done func(), err error) {
+func (s Sockets) WithListeners(listeners ...net.Listener) (all Sockets, done func(), err error) {
 	all = slices.Clone(s)
 	done = func() {
 		for _, f := range all[len(s):] {
 			f.Close()
 		}
 	}
-	for _, l := range open {
+	for _, l := range listeners {
 		tcp, ok := l.(syscall.Conn)
 		if !ok || s.hasSocketFor(l.Addr().String()) {
 			continue

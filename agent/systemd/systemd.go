@@ -46,10 +46,10 @@ func (s Sockets) Listen(addr string) (net.Listener, error) {
 // StoreSocket puts a listening socket into systemd's file descriptor store, which keeps it open
 // across restarts and releases it when the service stops (see FileDescriptorStoreMax= in the unit).
 // It does nothing if the socket is already in held.
-func StoreSocket(l net.Listener, held Sockets) error {
+func StoreSocket(l net.Listener, inherited Sockets) error {
 	notifySocket := os.Getenv("NOTIFY_SOCKET")
 	tcp, ok := l.(*net.TCPListener)
-	if notifySocket == "" || !ok || held.hasSocketFor(l.Addr().String()) {
+	if notifySocket == "" || !ok || inherited.hasSocketFor(l.Addr().String()) {
 		return nil
 	}
 	sock, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)

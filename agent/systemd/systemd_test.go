@@ -9,7 +9,7 @@ import (
 // An inherited socket is used only for its own address and port, and stays open when the listener
 // is closed.
 func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
-	var held Sockets
+	var inherited Sockets
 	for _, addr := range []string{"127.0.0.1:0", ":0"} {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
@@ -21,7 +21,7 @@ func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer f.Close()
-		held = append(held, f)
+		inherited = append(inherited, f)
 	}
 	port := func(f *os.File) string {
 		l, err := net.FileListener(f)
@@ -32,17 +32,17 @@ func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 		_, p, _ := net.SplitHostPort(l.Addr().String())
 		return p
 	}
-	one, all := port(held[0]), port(held[1])
+	one, all := port(inherited[0]), port(inherited[1])
 	for _, c := range []struct {
-		addr string
-		is   bool
+		addr  string
+		found bool
 	}{
 		{"127.0.0.1:" + one, true}, {"127.0.0.2:" + one, false}, {":" + one, false}, {"127.0.0.1:1", false},
 		{"127.0.0.9:" + all, true}, {":" + all, true}, {"[::1]:" + all, true}, {"nonsense", false},
 	} {
 		for range 2 {
-			l, err := held.Listen(c.addr)
-			if err != nil || (l != nil) != c.is {
+			l, err := inherited.Listen(c.addr)
+			if err != nil || (l != nil) != c.found {
 				t.Errorf("Listen(%s) = %v, %v", c.addr, l, err)
 			}
 			if l == nil {

@@ -96,11 +96,11 @@ func envBool(env func(string) string, key string) (bool, error) {
 	if text == "" {
 		return false, nil
 	}
-	yes, err := strconv.ParseBool(text)
+	value, err := strconv.ParseBool(text)
 	if err != nil {
 		return false, fmt.Errorf("%s=%q: expected true or false", key, text)
 	}
-	return yes, nil
+	return value, nil
 }
 
 // memoryShare is the fraction of the container's memory limit that the Go heap may use. The rest is

@@ -36,40 +36,40 @@ func TestDSNIsReadFromFileOrEnvironment(t *testing.T) {
 	}
 	for name, x := range map[string]struct {
 		value, file, want string
-		says              []string // expected in the error of both loadSecret and run
+		wantTexts         []string // expected in the error of both loadSecret and run
 	}{
 		"neither":     {},
 		"environment": {value: dsn, want: dsn},
 		"file":        {file: file(dsn), want: dsn},
 		"with spaces": {file: file("\n  " + dsn + " \r\n"), want: dsn},
-		"both":        {value: dsn, file: file(dsn), says: []string{"--database-file", "$ACTS_DATABASE", "use only one"}},
-		"empty":       {file: file(""), says: []string{"--database-file", "is empty", "write the DSN"}},
-		"spaces":      {file: file(" \n"), says: []string{"--database-file", "is empty", "write the DSN"}},
-		"no file":     {file: filepath.Join(t.TempDir(), "none"), says: []string{"--database-file", "no such file"}},
+		"both":        {value: dsn, file: file(dsn), wantTexts: []string{"--database-file", "$ACTS_DATABASE", "use only one"}},
+		"empty":       {file: file(""), wantTexts: []string{"--database-file", "is empty", "write the DSN"}},
+		"spaces":      {file: file(" \n"), wantTexts: []string{"--database-file", "is empty", "write the DSN"}},
+		"no file":     {file: filepath.Join(t.TempDir(), "none"), wantTexts: []string{"--database-file", "no such file"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got string
-			check := func(how string, err error, says []string) {
+			check := func(how string, err error, wantTexts []string) {
 				t.Helper()
 				if err == nil || strings.Contains(err.Error(), "hunter2") {
 					t.Fatalf("%s: %v", how, err)
 				}
-				for _, want := range says {
+				for _, want := range wantTexts {
 					if !strings.Contains(err.Error(), want) {
 						t.Errorf("%s: %v; want %q in it", how, err, want)
 					}
 				}
 			}
 			err := loadSecret(&got, x.value, x.file)
-			if x.says == nil && (err != nil || got != x.want) {
+			if x.wantTexts == nil && (err != nil || got != x.want) {
 				t.Errorf("%q, %v; want %q", got, err, x.want)
-			} else if x.says != nil {
-				check("secret", err, x.says)
+			} else if x.wantTexts != nil {
+				check("secret", err, x.wantTexts)
 			}
 			if x.want != "" {
-				x.says = []string{"database photos on 127.0.0.1"} // shows that the DSN was used
+				x.wantTexts = []string{"database photos on 127.0.0.1"} // shows that the DSN was used
 			}
-			if x.says == nil {
+			if x.wantTexts == nil {
 				return // SQLite
 			}
 			args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}
@@ -78,11 +78,11 @@ func TestDSNIsReadFromFileOrEnvironment(t *testing.T) {
 					return map[string]string{"ACTS_DATABASE": x.value, "ACTS_DATABASE_FILE": file}[key]
 				}
 			}
-			check("$ACTS_DATABASE_FILE", startupError(t, args, env(x.file)), x.says)
+			check("$ACTS_DATABASE_FILE", startupError(t, args, env(x.file)), x.wantTexts)
 			if x.file != "" {
 				args = append(args, "--database-file", x.file)
 			}
-			check("--database-file", startupError(t, args, env("")), x.says)
+			check("--database-file", startupError(t, args, env("")), x.wantTexts)
 		})
 	}
 }
@@ -121,15 +121,15 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 				return base64.StdEncoding.EncodeToString([]byte(begin + strings.Repeat("\xff", size-len(begin))))
 			}
 			for id, x := range []struct {
-				photo, says string
-				status      int
+				photo, wantText string
+				status          int
 			}{
 				{photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20), "{}", 201}, {photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20+1), "the limit is 1048576 bytes", 413},
 				{photo("<svg", 100), "is not an image", 400},
 			} {
 				status, response := post("/api/v1/acts", fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":%q}`, id, x.photo))
-				if status != x.status || !strings.Contains(response, x.says) {
-					t.Errorf("photo %d: %d %s; want %d %s", id, status, response, x.status, x.says)
+				if status != x.status || !strings.Contains(response, x.wantText) {
+					t.Errorf("photo %d: %d %s; want %d %s", id, status, response, x.status, x.wantText)
 				}
 			}
 			files := 0
@@ -183,9 +183,9 @@ func startActs(t *testing.T, args []string, env func(string) string) string {
 // TestInvalidSettingsAreReported checks that errors name the flag and say what is expected.
 func TestInvalidSettingsAreReported(t *testing.T) {
 	for key, x := range map[string]struct {
-		flag   string
-		values []string
-		says   string
+		flag     string
+		values   []string
+		wantText string
 	}{
 		"ACTS_MAX_PHOTO": {"--max-photo", []string{"0", "-1", "65", "10485760", "10MiB", "1.5"}, "MiB"},
 		"ACTS_PHOTOS":    {"--photos", []string{"ftp://somewhere", "s3://KEY:hunter2@photos", "s3://hunter2@photos", "s3://KEY:hunter2%@photos", "photos"}, "file:///DIR, s3://BUCKET"},
@@ -196,7 +196,7 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 				"flag":     startupError(t, append(args, x.flag, value), func(string) string { return "" }),
 				"variable": startupError(t, args, func(k string) string { return map[string]string{key: value}[k] }),
 			} {
-				if err == nil || !strings.Contains(err.Error(), x.flag) || !strings.Contains(err.Error(), x.says) || strings.Contains(err.Error(), "hunter2") {
+				if err == nil || !strings.Contains(err.Error(), x.flag) || !strings.Contains(err.Error(), x.wantText) || strings.Contains(err.Error(), "hunter2") {
 					t.Errorf("%s %q by %s: %v", x.flag, value, how, err)
 				}
 			}

@@ -57,20 +57,20 @@ A new cluster does this automatically. If the cluster already had services, run 
 any node. Data that acts has stored on the nodes' disks is not migrated.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			log := slog.New(slog.DiscardHandler)
-			p := &actsDeployer{settings: s, node: newLocalNode(s, log), log: log}
-			defer p.node.Close()
+			deployer := &actsDeployer{settings: s, node: newLocalNode(s, log), log: log}
+			defer deployer.node.Close()
 			var err error
-			if p.bucket, err = aws.OpenBucket(cmd.Context(), s.Notices); err != nil {
+			if deployer.bucket, err = aws.OpenBucket(cmd.Context(), s.Notices); err != nil {
 				return err
 			}
-			file, acmeServer, err := p.readSpec(cmd.Context())
+			file, acmeServer, err := deployer.readSpec(cmd.Context())
 			if errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("%s has no %s: set the module variable acts to true and run 'tofu apply'", s.Notices, actsFile)
 			}
 			if err != nil {
 				return err
 			}
-			output, err := p.adopt(cmd.Context(), file, acmeServer)
+			output, err := deployer.adopt(cmd.Context(), file, acmeServer)
 			fmt.Fprint(stdout, output)
 			return err
 		},
@@ -121,7 +121,7 @@ func (d *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
 		}
 		// Auto-join never abandons a cluster that has a service, so wait until this cluster is
 		// final.
-		if n, err := autojoin.Newest(ctx, d.bucket, 1); err != nil || n.Cluster != local.Cluster || !n.Settled {
+		if record, err := autojoin.Newest(ctx, d.bucket, 1); err != nil || record.Cluster != local.Cluster || !record.Settled {
 			if len(local.Nodes) < 3 {
 				d.logOnce(slog.LevelInfo, fmt.Sprintf("waiting for three nodes before deploying acts (%d joined); if 'tofu apply' could not create an instance, check the account's vCPU quota", len(local.Nodes)))
 			}
@@ -180,20 +180,20 @@ func (d *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string
 	defer os.RemoveAll(dir)
 	// buildx writes to Docker's configuration directory, and the unit hides the home directories.
 	// If the build fails, the image may still exist here or in a registry.
-	built := runCommand(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, d.Acts)
+	buildErr := runCommand(ctx, "env", "DOCKER_CONFIG="+filepath.Join(dir, "docker"), "docker", "build", "-q", "-t", spec.Image, d.Acts)
 	path := filepath.Join(dir, actsFile)
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		return "", err
 	}
 	output, err = d.orchctl(ctx, "apply", "-f", path, "--yes", "--wait", "5m")
 	if err != nil {
-		return output, errors.Join(built, err)
+		return output, errors.Join(buildErr, err)
 	}
 	if acmeServer == "" {
 		return output, nil
 	}
-	certified, err := d.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // configuring the ACME server implies accepting its terms
-	return output + certified, err
+	certOutput, err := d.orchctl(ctx, "cert", "auto", acmeServer, "--agree") // configuring the ACME server implies accepting its terms
+	return output + certOutput, err
 }
 
 func (d *actsDeployer) orchctl(ctx context.Context, args ...string) (output string, err error) {

@@ -15,7 +15,7 @@ import (
 // file contains passwords, so it must be private and be deleted afterwards.
 func TestApplyActs(t *testing.T) {
 	bin := t.TempDir()
-	recordArgs := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/asked'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/asked'; cat \"$f\";; esac; done\n"
+	recordArgs := "#!/bin/sh\necho \"$(basename \"$0\") $*\" >>'" + bin + "/commands'\nfor f; do case $f in */acts.yaml) stat -c %a \"$f\" >>'" + bin + "/commands'; cat \"$f\";; esac; done\n"
 	// Like buildx, fail if the configuration directory is not writable.
 	buildx := "#!/bin/sh\ncase $DOCKER_CONFIG in \"$TMPDIR\"/*) mkdir -p \"$DOCKER_CONFIG\";; *) exit 1;; esac\n"
 	for name, script := range map[string]string{"docker": buildx + recordArgs, "orchctl": recordArgs} {
@@ -25,21 +25,21 @@ func TestApplyActs(t *testing.T) {
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	t.Setenv("TMPDIR", t.TempDir())
-	p := actsDeployer{settings: &settings{Acts: "/lib/acts", Socket: "/s", Notices: "s3://n"}, log: slog.New(slog.DiscardHandler)}
+	deployer := actsDeployer{settings: &settings{Acts: "/lib/acts", Socket: "/s", Notices: "s3://n"}, log: slog.New(slog.DiscardHandler)}
 	bucket, _ := testutil.S3(t)
 	var err error
-	if p.bucket, err = aws.OpenBucket(t.Context(), bucket); err != nil {
+	if deployer.bucket, err = aws.OpenBucket(t.Context(), bucket); err != nil {
 		t.Fatal(err)
 	}
 	file := []byte("image: acts:latest\n")
-	output, err := p.adopt(t.Context(), file, "letsencrypt")
+	output, err := deployer.adopt(t.Context(), file, "letsencrypt")
 	if err != nil || !strings.Contains(output, "image: acts:latest") {
 		t.Errorf("adopt = %q, %v; want the output of orchctl", output, err)
 	}
-	if recordArgs, err := p.bucket.ReadObject(t.Context(), actsAppliedFile); err != nil || string(recordArgs) != specDigest(file, "letsencrypt") {
-		t.Errorf("applied digest = %q, %v; without the right one, changes to the spec would not be applied", recordArgs, err)
+	if applied, err := deployer.bucket.ReadObject(t.Context(), actsAppliedFile); err != nil || string(applied) != specDigest(file, "letsencrypt") {
+		t.Errorf("applied digest = %q, %v; without the right one, changes to the spec would not be applied", applied, err)
 	}
-	b, err := os.ReadFile(filepath.Join(bin, "asked"))
+	b, err := os.ReadFile(filepath.Join(bin, "commands"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestApplyActs(t *testing.T) {
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
-	if _, err := p.apply(t.Context(), []byte("<html>"), ""); err == nil || !strings.Contains(err.Error(), "not a valid service spec") {
+	if _, err := deployer.apply(t.Context(), []byte("<html>"), ""); err == nil || !strings.Contains(err.Error(), "not a valid service spec") {
 		t.Errorf("apply of an invalid spec = %v, want an error", err)
 	}
 }

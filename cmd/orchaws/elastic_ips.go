@@ -70,12 +70,12 @@ func (a *movableAddresses) Point(ctx context.Context, to []string) (bool, error)
 
 // newMovableAddresses selects the Elastic IPs that are tagged with the name of the auto-join
 // bucket, which is unique to this cluster.
-func newMovableAddresses(s *settings, x *aws.Instances) *movableAddresses {
+func newMovableAddresses(s *settings, instances *aws.Instances) *movableAddresses {
 	tagValue := ""
 	if u, err := url.Parse(s.Notices); err == nil {
 		tagValue = u.Host
 	}
-	return &movableAddresses{Addresses: aws.NewAddresses(x, tagValue)}
+	return &movableAddresses{Addresses: aws.NewAddresses(instances, tagValue)}
 }
 
 // newFailoverUpdater returns an updater that keeps the cluster's Elastic IPs, if any, on nodes that
@@ -92,7 +92,7 @@ const secondaryLookupInterval = 30 * time.Second
 // maintainSecondaryAddresses maintains the NAT rules for this instance's secondary private address.
 // It checks them much more often than it queries EC2, because after a restart of Docker containers
 // may have no connectivity until the next check.
-func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *localNode, x *aws.Instances, log *slog.Logger) error {
+func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *localNode, instances *aws.Instances, log *slog.Logger) error {
 	var (
 		secondaries []aws.SecondaryAddress
 		lastLookup  time.Time
@@ -103,7 +103,7 @@ func maintainSecondaryAddresses(ctx context.Context, a *movableAddresses, n *loc
 		if time.Since(lastLookup) >= secondaryLookupInterval {
 			if id := nodeID(ctx, n); id != "" {
 				lastLookup = time.Now()
-				secondaries, lookupErr = lookUpSecondaryAddresses(ctx, x, id, secondaries)
+				secondaries, lookupErr = lookUpSecondaryAddresses(ctx, instances, id, secondaries)
 			}
 		}
 		err := ensureAllNAT(ctx, secondaries)
@@ -142,10 +142,10 @@ func nodeID(ctx context.Context, n *localNode) string {
 
 // lookUpSecondaryAddresses queries EC2 for the instance's secondary addresses. On error it returns
 // known.
-func lookUpSecondaryAddresses(ctx context.Context, x *aws.Instances, instance string, known []aws.SecondaryAddress) ([]aws.SecondaryAddress, error) {
+func lookUpSecondaryAddresses(ctx context.Context, instances *aws.Instances, instance string, known []aws.SecondaryAddress) ([]aws.SecondaryAddress, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	secondaries, err := x.SecondaryAddresses(ctx, []string{instance})
+	secondaries, err := instances.SecondaryAddresses(ctx, []string{instance})
 	if err != nil {
 		return known, err
 	}

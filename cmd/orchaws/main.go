@@ -91,20 +91,20 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	defer node.Close()
 	systemd.Ready("starting")
 	defer systemd.Stopping()
-	g := autojoin.New(autojoin.Config{Interval: min(pollInterval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, bucket, node, node, ec2Machines{instances})
+	controller := autojoin.New(autojoin.Config{Interval: min(pollInterval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, bucket, node, node, ec2Cloud{instances})
 	elasticIPs, acts := newMovableAddresses(s, instances), actsDeployer{settings: s, node: node, bucket: bucket, log: log}
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return g.Run(ctx) })
+	group.Go(func() error { return controller.Run(ctx) })
 	group.Go(func() error { return newFailoverUpdater(elasticIPs, node, log).Run(ctx) })
 	group.Go(func() error { return maintainSecondaryAddresses(ctx, elasticIPs, node, instances, log) })
 	group.Go(func() error { return acts.run(ctx) })
 	return group.Wait()
 }
 
-// ec2Machines gives auto-join the state of the other instances.
-type ec2Machines struct{ *aws.Instances }
+// ec2Cloud gives auto-join the state of the other instances.
+type ec2Cloud struct{ *aws.Instances }
 
-func (ec2Machines) Answers(ctx context.Context, addr, token string) error {
+func (ec2Cloud) Answers(ctx context.Context, addr, token string) error {
 	return probeNode(ctx, addr, token)
 }
 

@@ -55,9 +55,9 @@ func TestSettingsFromFlagsAndFile(t *testing.T) {
 // data stay in place.
 func TestMoveClusterDataAsideKeepsNodeFiles(t *testing.T) {
 	dir := t.TempDir()
-	stay := []string{"left-12345678-1", "lock", "node.key", "set-aside-1", "volumes"}
-	goes := []string{"ca.crt", "cluster.key", "gossip.keys", "node.crt", "node.json", "raft.db", "snapshots", "view.snap"}
-	for _, name := range append(slices.Clone(stay), goes...) {
+	wantKept := []string{"left-12345678-1", "lock", "node.key", "set-aside-1", "volumes"}
+	wantMoved := []string{"ca.crt", "cluster.key", "gossip.keys", "node.crt", "node.json", "raft.db", "snapshots", "view.snap"}
+	for _, name := range append(slices.Clone(wantKept), wantMoved...) {
 		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +78,7 @@ func TestMoveClusterDataAsideKeepsNodeFiles(t *testing.T) {
 		}
 		return all
 	}
-	if left, gone := names(dir), names(to); !slices.Equal(left, stay) || !slices.Equal(gone, goes) {
-		t.Errorf("kept %q, moved %q", left, gone)
+	if left, moved := names(dir), names(to); !slices.Equal(left, wantKept) || !slices.Equal(moved, wantMoved) {
+		t.Errorf("kept %q, moved %q", left, moved)
 	}
 }

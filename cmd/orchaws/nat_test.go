@@ -66,13 +66,13 @@ func serveClientAddress(t *testing.T, namespace, address string) {
 }
 
 func TestContainersLeaveFromThePrimaryAddress(t *testing.T) {
-	const inside = "ORCH_TEST_NETWORK"
-	if os.Getenv(inside) == "" {
+	const inNamespace = "ORCH_TEST_NETWORK"
+	if os.Getenv(inNamespace) == "" {
 		if _, err := exec.LookPath("iptables"); err != nil || os.Geteuid() != 0 {
 			t.Skip("needs root and iptables")
 		}
 		cmd := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", os.Args[0], "-test.run=^"+t.Name()+"$")
-		cmd.Env = append(os.Environ(), inside+"=1")
+		cmd.Env = append(os.Environ(), inNamespace+"=1")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%v\n%s", err, out)
 		}

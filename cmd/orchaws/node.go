@@ -41,29 +41,29 @@ const (
 )
 
 // Look returns the state of the local node and its cluster, for auto-join.
-func (n *localNode) Look(ctx context.Context) (l autojoin.NodeStatus, err error) {
+func (n *localNode) Look(ctx context.Context) (status autojoin.NodeStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	r, err := n.Report(ctx)
 	if err != nil {
-		return l, err
+		return status, err
 	}
 	s, err := n.Status(ctx)
-	l = autojoin.NodeStatus{Node: r.Node, Cluster: s.ClusterID, Leader: s.Leader, Votes: s.Votes.All, Services: len(s.Services)}
+	status = autojoin.NodeStatus{Node: r.Node, Cluster: s.ClusterID, Leader: s.Leader, Votes: s.Votes.All, Services: len(s.Services)}
 	if err != nil || s.ClusterID == "" {
-		return l, err
+		return status, err
 	}
-	own, err := n.JoinToken(ctx)
+	token, err := n.JoinToken(ctx)
 	if err != nil {
-		return l, err
+		return status, err
 	}
-	_, port, err := net.SplitHostPort(own.Addr) // the API port is the same on all nodes
+	_, port, err := net.SplitHostPort(token.Addr) // the API port is the same on all nodes
 	for _, x := range s.Nodes {
 		if x.Status != fsm.NodeLeft {
-			l.Nodes = append(l.Nodes, autojoin.Peer{ID: x.ID, Addr: net.JoinHostPort(x.Addr, port), Dead: x.Status == fsm.NodeDead})
+			status.Nodes = append(status.Nodes, autojoin.Peer{ID: x.ID, Addr: net.JoinHostPort(x.Addr, port), Dead: x.Status == fsm.NodeDead})
 		}
 	}
-	return l, err
+	return status, err
 }
 
 // Invite returns a join token and the cluster key, for auto-join. If fresh is set, it creates a new

@@ -34,11 +34,11 @@ lost. It is safe to repeat the command until it succeeds.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			r := restorer{settings: s, out: stdout, node: newLocalNode(s, slog.New(slog.DiscardHandler))}
 			defer r.node.Close()
-			return r.run(cmd.Context(), empty, func(what string) error {
+			return r.run(cmd.Context(), empty, func(prompt string) error {
 				if yes {
 					return nil
 				}
-				fmt.Fprintf(stdout, "%s [y/N] ", what)
+				fmt.Fprintf(stdout, "%s [y/N] ", prompt)
 				line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 				if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
 					return errors.New("cancelled; use --yes to skip the confirmation")
@@ -101,23 +101,23 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 // cluster if empty is set. It fails if one of the nodes still responds.
 func (r *restorer) findLostCluster(ctx context.Context, from int, empty bool) (autojoin.Record, error) {
 	for number := from; number > 0; number-- {
-		n, err := autojoin.ReadRecord(ctx, r.bucket, number)
+		record, err := autojoin.ReadRecord(ctx, r.bucket, number)
 		if err != nil {
-			return n, err
+			return record, err
 		}
-		if n.Cluster == "" {
+		if record.Cluster == "" {
 			continue
 		}
-		for _, p := range n.Nodes {
-			if probeNode(ctx, p.Addr, n.Token) == nil {
-				return n, fmt.Errorf("cluster %s is not lost: node %s at %s still responds; on that node, run 'orchctl status' to see what is missing, or 'orchctl recover' to rebuild the cluster from the remaining nodes", n.Cluster, p.ID, p.Addr)
+		for _, p := range record.Nodes {
+			if probeNode(ctx, p.Addr, record.Token) == nil {
+				return record, fmt.Errorf("cluster %s is not lost: node %s at %s still responds; on that node, run 'orchctl status' to see what is missing, or 'orchctl recover' to rebuild the cluster from the remaining nodes", record.Cluster, p.ID, p.Addr)
 			}
 		}
 		if empty {
-			return n, nil
+			return record, nil
 		}
-		if file, err := r.newestSnapshot(ctx, n.Cluster); err != nil || file != "" {
-			return n, err
+		if file, err := r.newestSnapshot(ctx, record.Cluster); err != nil || file != "" {
+			return record, err
 		}
 	}
 	return autojoin.Record{}, fmt.Errorf("%s has no snapshot of any cluster recorded in %s: run 'orchaws restore --empty' to create an empty cluster", r.settings.Snapshots, r.settings.Notices)
@@ -128,11 +128,11 @@ func (r *restorer) newestSnapshot(ctx context.Context, cluster string) (string, 
 	if r.settings.Snapshots == "" {
 		return "", errors.New("--snapshots is required: set it to the value of orchd's --snapshot-to")
 	}
-	place, err := backup.OpenDestination(ctx, r.settings.Snapshots)
+	dest, err := backup.OpenDestination(ctx, r.settings.Snapshots)
 	if err != nil {
 		return "", err
 	}
-	names, err := place.List(ctx, cluster, time.Now())
+	names, err := dest.List(ctx, cluster, time.Now())
 	if err != nil || len(names) == 0 {
 		return "", err
 	}

@@ -27,11 +27,11 @@ func OpenDirectory(dir string) (*Directory, error) {
 	return &Directory{dir}, nil
 }
 
-func (dy *Directory) path(key string) string { return filepath.Join(dy.dir, filepath.FromSlash(key)) }
+func (d *Directory) path(key string) string { return filepath.Join(d.dir, filepath.FromSlash(key)) }
 
 // Put writes an object atomically. A crash may leave a .tmp file behind. It does not sync to disk.
-func (dy *Directory) Put(ctx context.Context, key, _ string, body []byte) error {
-	path := dy.path(key)
+func (d *Directory) Put(ctx context.Context, key, _ string, body []byte) error {
+	path := d.path(key)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -50,8 +50,8 @@ func (dy *Directory) Put(ctx context.Context, key, _ string, body []byte) error 
 }
 
 // Open returns a reader for an object, and its size.
-func (dy *Directory) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, error) {
-	file, err := os.Open(dy.path(key))
+func (d *Directory) Open(_ context.Context, key string) (io.ReadSeekCloser, int64, error) {
+	file, err := os.Open(d.path(key))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -68,21 +68,21 @@ func (dy *Directory) Open(_ context.Context, key string) (io.ReadSeekCloser, int
 
 // List iterates over the objects whose keys start with prefix. It reads each directory once, and
 // skips those that it cannot read.
-func (dy *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
+func (d *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
-		err := filepath.WalkDir(dy.dir, func(path string, d fs.DirEntry, err error) error {
+		err := filepath.WalkDir(d.dir, func(path string, entry fs.DirEntry, err error) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err != nil || path == dy.dir || strings.HasSuffix(path, attrsSuffix) {
+			if err != nil || path == d.dir || strings.HasSuffix(path, attrsSuffix) {
 				return nil
 			}
-			key, err := filepath.Rel(dy.dir, path)
+			key, err := filepath.Rel(d.dir, path)
 			if err != nil {
 				return err
 			}
 			key = filepath.ToSlash(key)
-			if d.IsDir() {
+			if entry.IsDir() {
 				if key += "/"; !strings.HasPrefix(key, prefix) && !strings.HasPrefix(prefix, key) {
 					return filepath.SkipDir
 				}
@@ -91,7 +91,7 @@ func (dy *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, 
 			if !strings.HasPrefix(key, prefix) {
 				return nil
 			}
-			info, err := d.Info()
+			info, err := entry.Info()
 			if errors.Is(err, fs.ErrNotExist) { // deleted in the meantime
 				return nil
 			}
@@ -110,11 +110,11 @@ func (dy *Directory) List(ctx context.Context, prefix string) iter.Seq2[Object, 
 }
 
 // Delete removes an object, and any metadata file that another program wrote for it.
-func (dy *Directory) Delete(_ context.Context, key string) error {
-	if err := os.Remove(dy.path(key)); err != nil {
+func (d *Directory) Delete(_ context.Context, key string) error {
+	if err := os.Remove(d.path(key)); err != nil {
 		return err
 	}
-	if err := os.Remove(dy.path(key) + attrsSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(d.path(key) + attrsSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

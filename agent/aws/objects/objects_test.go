@@ -28,9 +28,9 @@ type objectStore interface {
 	Delete(ctx context.Context, key string) error
 }
 
-func listKeys(t *testing.T, k objectStore, prefix string) (all []string) {
+func listKeys(t *testing.T, store objectStore, prefix string) (all []string) {
 	t.Helper()
-	for x, err := range k.List(t.Context(), prefix) {
+	for x, err := range store.List(t.Context(), prefix) {
 		if now := time.Now(); err != nil || x.At.Before(now.Add(-time.Hour)) || x.At.After(now.Add(time.Minute)) {
 			t.Fatal(x, err)
 		}
@@ -39,24 +39,24 @@ func listKeys(t *testing.T, k objectStore, prefix string) (all []string) {
 	return all
 }
 
-func testObjectStore(t *testing.T, k objectStore) {
+func testObjectStore(t *testing.T, store objectStore) {
 	want := bytes.Repeat([]byte("0123456789"), 100<<10)
 	for key, body := range map[string][]byte{"aa/1": want, "aa/2": nil, "ab/1": []byte("x"), "b": []byte("y")} {
 		for _, body := range [][]byte{[]byte("before"), body} {
-			if err := k.Put(t.Context(), key, "image/png", body); err != nil {
+			if err := store.Put(t.Context(), key, "image/png", body); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	for prefix, want := range map[string]string{"": "aa/1 aa/2 ab/1 b", "aa/": "aa/1 aa/2", "a": "aa/1 aa/2 ab/1", "aa/1": "aa/1", "b": "b", "c": "", "c/": ""} {
-		if have := listKeys(t, k, prefix); strings.Join(have, " ") != want {
+		if have := listKeys(t, store, prefix); strings.Join(have, " ") != want {
 			t.Errorf("%q lists %q", prefix, have)
 		}
 	}
-	for range k.List(t.Context(), "") {
+	for range store.List(t.Context(), "") {
 		break
 	}
-	r, size, err := k.Open(t.Context(), "aa/1")
+	r, size, err := store.Open(t.Context(), "aa/1")
 	if err != nil || size != int64(len(want)) {
 		t.Fatal(size, err)
 	}
@@ -72,26 +72,26 @@ func testObjectStore(t *testing.T, k objectStore) {
 			t.Errorf("from %d: %d bytes, %v", from, len(b), err)
 		}
 	}
-	if r, size, err := k.Open(t.Context(), "aa/2"); err != nil || size != 0 {
+	if r, size, err := store.Open(t.Context(), "aa/2"); err != nil || size != 0 {
 		t.Error(size, err)
 	} else if r.Close() != nil {
 		t.Error("Close failed")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := k.Put(ctx, "c", "", want); !errors.Is(err, context.Canceled) {
+	if err := store.Put(ctx, "c", "", want); !errors.Is(err, context.Canceled) {
 		t.Errorf("Put with a cancelled context = %v, want context.Canceled", err)
 	}
 	for _, key := range []string{"aa/1", "aa/2", "ab/1"} {
-		if err := k.Delete(t.Context(), key); err != nil {
+		if err := store.Delete(t.Context(), key); err != nil {
 			t.Error(err)
 		}
 	}
-	if have := listKeys(t, k, ""); !slices.Equal(have, []string{"b"}) {
+	if have := listKeys(t, store, ""); !slices.Equal(have, []string{"b"}) {
 		t.Errorf("left: %q", have)
 	}
 	for _, key := range []string{"aa/1", "none", "aa"} {
-		if _, _, err := k.Open(t.Context(), key); !errors.Is(err, fs.ErrNotExist) {
+		if _, _, err := store.Open(t.Context(), key); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
@@ -100,26 +100,26 @@ func testObjectStore(t *testing.T, k objectStore) {
 // TestDirectory also covers the metadata files that earlier releases wrote next to objects.
 func TestDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	f, err := OpenDirectory(dir)
+	store, err := OpenDirectory(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	testObjectStore(t, f)
+	testObjectStore(t, store)
 	for name, body := range map[string]string{"aa/old": "photo", "aa/old.attrs": "{}"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(body), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if have := listKeys(t, f, "aa/"); !slices.Equal(have, []string{"aa/old"}) {
+	if have := listKeys(t, store, "aa/"); !slices.Equal(have, []string{"aa/old"}) {
 		t.Errorf("keys = %q, want only aa/old", have)
 	}
-	if err := f.Delete(t.Context(), "aa/old"); err != nil {
+	if err := store.Delete(t.Context(), "aa/old"); err != nil {
 		t.Error(err)
 	}
 	if left, err := os.ReadDir(filepath.Join(dir, "aa")); err != nil || len(left) != 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
-	if err := f.Delete(t.Context(), "aa/old"); !errors.Is(err, fs.ErrNotExist) {
+	if err := store.Delete(t.Context(), "aa/old"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("second Delete = %v, want fs.ErrNotExist", err)
 	}
 	if _, err := OpenDirectory(filepath.Join(dir, "b")); err == nil {
@@ -143,8 +143,8 @@ func TestS3(t *testing.T) {
 	if text, err := os.ReadFile(filepath.Join(bucketDir, "some", "where", "b")); err != nil || string(text) != "y" {
 		t.Errorf("object on the server = %q, %v; want y", text, err)
 	}
-	for _, way := range []string{"", "&request_checksum_calculation=when_required&response_checksum_validation=when_required"} {
-		none, err := OpenS3(t.Context(), strings.Replace(to, "s3://", "s3://no-such-", 1)+way)
+	for _, params := range []string{"", "&request_checksum_calculation=when_required&response_checksum_validation=when_required"} {
+		none, err := OpenS3(t.Context(), strings.Replace(to, "s3://", "s3://no-such-", 1)+params)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,8 +172,8 @@ func TestURLParameters(t *testing.T) {
 	type headers map[string]string
 	const at, own = "&endpoint=http://s3.example", "http://photos.s3.example/"
 	for query, want := range map[string]struct {
-		url  string
-		head headers
+		url    string
+		header headers
 	}{
 		"":                                 {"https://photos.s3.eu-west-1.amazonaws.com/k", nil},
 		"&use_path_style=true":             {"https://s3.eu-west-1.amazonaws.com/photos/k", nil},
@@ -208,7 +208,7 @@ func TestURLParameters(t *testing.T) {
 		if at := recorder.URL.String(); at != want.url {
 			t.Errorf("%q: URL = %s, want %s", query, at, want.url)
 		}
-		for key, value := range want.head {
+		for key, value := range want.header {
 			if have := recorder.Header.Get(key); have != value {
 				t.Errorf("%q: %s is %q; want %q", query, key, have, value)
 			}

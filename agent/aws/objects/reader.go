@@ -8,10 +8,10 @@ import (
 // Reader adds seeking to a remote object. After a seek, the next Read reopens the object at the new
 // offset.
 type Reader struct {
-	r        io.ReadCloser
-	open     func(from int64) (io.ReadCloser, error)
-	size     int64
-	at, next int64 // offset of r, and offset of the next Read
+	r            io.ReadCloser
+	open         func(from int64) (io.ReadCloser, error)
+	size         int64
+	offset, next int64 // offset of r, and offset of the next Read
 }
 
 // NewReader returns a Reader for an object of size bytes. r reads from the start, and open returns
@@ -24,18 +24,18 @@ func (r *Reader) Read(p []byte) (int, error) {
 	if r.next >= r.size {
 		return 0, io.EOF
 	}
-	if r.next != r.at {
+	if r.next != r.offset {
 		other, err := r.open(r.next)
 		if err != nil {
 			return 0, err
 		}
 		r.r.Close()
-		r.r, r.at = other, r.next
+		r.r, r.offset = other, r.next
 	}
 	n, err := r.r.Read(p)
-	r.at += int64(n)
-	r.next = r.at
-	if err == io.EOF && r.at < r.size {
+	r.offset += int64(n)
+	r.next = r.offset
+	if err == io.EOF && r.offset < r.size {
 		err = io.ErrUnexpectedEOF
 	}
 	return n, err

@@ -48,8 +48,8 @@ type S3 struct {
 // environment, the AWS configuration files or the instance role. The other supported parameters are
 // prefix, ssetype, kmskeyid, accelerate, disable_https, use_path_style, and those of
 // https://pkg.go.dev/gocloud.dev/aws#V2ConfigFromURLParams.
-func OpenS3(ctx context.Context, to string) (*S3, error) {
-	u, err := url.Parse(to)
+func OpenS3(ctx context.Context, bucketURL string) (*S3, error) {
+	u, err := url.Parse(bucketURL)
 	if err != nil || u.Scheme != "s3" || u.Host == "" {
 		return nil, errors.New("invalid bucket URL: expected s3://BUCKET?region=REGION")
 	}
@@ -72,22 +72,22 @@ func OpenS3(ctx context.Context, to string) (*S3, error) {
 	var options []func(*s3.Options)
 	for _, x := range []struct {
 		key string
-		set func(o *s3.Options, yes bool)
+		set func(o *s3.Options, enabled bool)
 	}{
-		{"accelerate", func(o *s3.Options, yes bool) { o.UseAccelerate = yes }},
-		{"disable_https", func(o *s3.Options, yes bool) { o.EndpointOptions.DisableHTTPS = yes }},
-		{"use_path_style", func(o *s3.Options, yes bool) { o.UsePathStyle = yes }},
-		{"s3ForcePathStyle", func(o *s3.Options, yes bool) { o.UsePathStyle = yes }}, // former name of use_path_style
+		{"accelerate", func(o *s3.Options, enabled bool) { o.UseAccelerate = enabled }},
+		{"disable_https", func(o *s3.Options, enabled bool) { o.EndpointOptions.DisableHTTPS = enabled }},
+		{"use_path_style", func(o *s3.Options, enabled bool) { o.UsePathStyle = enabled }},
+		{"s3ForcePathStyle", func(o *s3.Options, enabled bool) { o.UsePathStyle = enabled }}, // former name of use_path_style
 	} {
 		value := take(x.key)
 		if value == "" {
 			continue
 		}
-		yes, err := strconv.ParseBool(value)
+		enabled, err := strconv.ParseBool(value)
 		if err != nil {
 			return nil, fmt.Errorf("%s=%s: expected true or false", x.key, value)
 		}
-		options = append(options, func(o *s3.Options) { x.set(o, yes) })
+		options = append(options, func(o *s3.Options) { x.set(o, enabled) })
 	}
 	cfg, err := gcaws.V2ConfigFromURLParams(ctx, q)
 	if err != nil {

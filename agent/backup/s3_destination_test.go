@@ -46,14 +46,14 @@ func testPaginatedList(t *testing.T, to, bucketDir string) {
 			t.Fatal(err)
 		}
 	}
-	p, err := OpenDestination(t.Context(), to)
+	dest, err := OpenDestination(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Prune(t.Context(), clusterID, files-2, now); err != nil {
+	if err := dest.Prune(t.Context(), clusterID, files-2, now); err != nil {
 		t.Fatal(err)
 	}
-	names, err := p.List(t.Context(), clusterID, now)
+	names, err := dest.List(t.Context(), clusterID, now)
 	if err != nil || len(names) != files-2 || nameTimestamp(names[len(names)-1]) != now.UTC().Format(timestampLayout) {
 		t.Errorf("%d files, %v", len(names), err)
 	}
@@ -62,14 +62,14 @@ func testPaginatedList(t *testing.T, to, bucketDir string) {
 // testScheduleAcrossLeaders checks that after one leader writes a snapshot, the next one finds that
 // none is due.
 func testScheduleAcrossLeaders(t *testing.T, to string) {
-	p, err := OpenDestination(t.Context(), to)
+	dest, err := OpenDestination(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var old []string
 	for age := 4; age > 1; age-- {
 		m := Meta{ClusterID: clusterID, TakenAt: time.Now().Add(-time.Duration(age) * time.Hour), Index: 2}
-		if err := p.Put(t.Context(), m.Name(), nil); err != nil {
+		if err := dest.Put(t.Context(), m.Name(), nil); err != nil {
 			t.Fatal(err)
 		}
 		old = append(old, m.Name())
@@ -81,11 +81,11 @@ func testScheduleAcrossLeaders(t *testing.T, to string) {
 	if err := one.writeIfDue(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	names, err := p.List(t.Context(), clusterID, time.Now())
+	names, err := dest.List(t.Context(), clusterID, time.Now())
 	if err != nil || len(names) != 3 || !slices.Equal(names[:2], old[1:]) {
 		t.Fatalf("after writing one snapshot next to %v: %v, %v; want the newest three", old, names, err)
 	}
-	b, err := p.read(t, names[2])
+	b, err := dest.read(t, names[2])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func testScheduleAcrossLeaders(t *testing.T, to string) {
 	if what, in, ok := next.Next(); !ok || in < 50*time.Minute || what != "write a snapshot file to "+to {
 		t.Errorf("Next on the new leader = %q in %s, %t; want about an hour", what, in, ok)
 	}
-	if again, err := p.List(t.Context(), clusterID, time.Now()); err != nil || !slices.Equal(again, names) {
+	if again, err := dest.List(t.Context(), clusterID, time.Now()); err != nil || !slices.Equal(again, names) {
 		t.Errorf("the new leader wrote a snapshot that was not due: %v, %v", again, err)
 	}
 }
@@ -106,18 +106,18 @@ func testScheduleAcrossLeaders(t *testing.T, to string) {
 // testServerErrors checks that the server's errors are reported until it accepts files again.
 func testServerErrors(t *testing.T, url string) {
 	x := newTestSchedule(&fakeSource{v: testState(t)}, strings.Replace(url, "s3://", "s3://no-such-", 1))
-	refused := func(why string) {
+	expectFailure := func(want string) {
 		t.Helper()
 		err := x.writeIfDue(t.Context())
-		if reason, _ := x.Impaired(); err == nil || !strings.Contains(reason, why) || !strings.Contains(reason, x.cfg.To) {
-			t.Errorf("%v, impaired %q; want %q in it", err, reason, why)
+		if reason, _ := x.Impaired(); err == nil || !strings.Contains(reason, want) || !strings.Contains(reason, x.cfg.To) {
+			t.Errorf("%v, impaired %q; want %q in it", err, reason, want)
 		}
 	}
-	refused("NoSuchBucket")
+	expectFailure("NoSuchBucket")
 	x.cfg.To = url
 	right := os.Getenv("AWS_SECRET_ACCESS_KEY")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "another")
-	refused("SignatureDoesNotMatch")
+	expectFailure("SignatureDoesNotMatch")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", right)
 	if err := x.writeIfDue(t.Context()); err != nil {
 		t.Fatal(err)
