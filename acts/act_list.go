@@ -120,8 +120,8 @@ func estimatePageSize(list []act, images bool) (n int64) {
 	return n
 }
 
-// renderPage renders a page in memory, and returns errBufferFull if it exceeds limit. If all is
-// true, no act was left out and the page can be cached until its category changes.
+// renderPage renders a page in memory, and returns errBufferFull if it exceeds limit. If complete
+// is true, no act was left out and the page can be cached until its category changes.
 func (s *Service) renderPage(ctx context.Context, list []act, limit int64, images bool) (body []byte, complete bool, err error) {
 	out := limitedBuffer{limit: int(limit)}
 	if complete, err = s.writeActList(ctx, &out, list, nil, images); err != nil {
@@ -193,8 +193,8 @@ func spoolActFields(x *spool, list []act) ([]*io.SectionReader, error) {
 }
 
 // writeActList writes a list act by act, and buffers only part of one photo at a time. Acts that
-// were deleted in the meantime are left out, and then all is false. spooled holds the fields of the
-// acts that were moved to disk.
+// were deleted in the meantime are left out, and then complete is false. spooled holds the fields
+// of the acts that were moved to disk.
 func (s *Service) writeActList(ctx context.Context, dst io.Writer, list []act, spooled []*io.SectionReader, images bool) (complete bool, err error) {
 	out := bufio.NewWriterSize(dst, listBufferSize)
 	out.WriteByte('[')
@@ -203,7 +203,7 @@ func (s *Service) writeActList(ctx context.Context, dst io.Writer, list []act, s
 	if spooled == nil {
 		spooled = make([]*io.SectionReader, len(list))
 	}
-	longTexts, next := &spool{}, 0 // long holds the long texts of the acts before next
+	longTexts, next := &spool{}, 0 // longTexts holds the long texts of the acts before next
 	defer func() { longTexts.Close() }()
 	for i, a := range list {
 		if a.LongText > 0 && i >= next {

@@ -95,7 +95,7 @@ func (c *postgresCounter) execExclusive(ctx context.Context, statement string, a
 }
 
 // mergeRows moves the count of process, and of all rows last written before since, into the row for
-// exited processes.
+// exited processes, which is named "gone".
 func (c *postgresCounter) mergeRows(ctx context.Context, process string, since time.Time) error {
 	return c.execExclusive(ctx, `WITH gone AS (DELETE FROM counts WHERE process <> 'gone' AND (process = $1 OR at < $2) RETURNING n)
 		INSERT INTO counts SELECT 'gone', CAST(coalesce(sum(n), 0) AS BIGINT), 0 FROM gone ON CONFLICT (process) DO UPDATE SET n = counts.n + excluded.n`,

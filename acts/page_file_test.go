@@ -88,7 +88,7 @@ func TestPageKeepsADraft(t *testing.T) {
 		const [r, , b] = c.getImageData(0, 0, 1, 1).data;
 		return r < 20 && b > 230;
 	})`
-	v.waitFor("the last one is there", blue)
+	v.waitFor("the last chosen photo is shown", blue)
 	v.do("write", chromedp.SendKeys(chromedp.CSS("#caption"), "held the door"), chromedp.Click(chromedp.CSS("#post .close")))
 	v.waitFor("confirmation shown", "document.querySelector('#confirm-title').textContent === 'Leave without sharing?'")
 	v.screenshot("leave")

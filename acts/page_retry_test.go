@@ -157,8 +157,8 @@ func TestPageVotesOnce(t *testing.T) {
 	if n := sent.Load(); n != 4 {
 		t.Errorf("the vote was sent %d times, want 4", n)
 	}
-	v.do("take it back, give it, take it back", chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")))
-	v.waitFor("taken back", counted(0))
+	v.do("toggle the vote three times", chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")))
+	v.waitFor("withdrawn", counted(0))
 
 	callBrowser(v, network.ClearBrowserCookies, cdp.Empty{})
 	v.do("vote when the session has ended", chromedp.Click(chromedp.CSS("#acts .vote")))

@@ -67,7 +67,7 @@ func openConfiguredPhotos(ctx context.Context, c Config, s store) (*photoStore, 
 	return openPhotos(ctx, location, databaseID)
 }
 
-// openPhotos opens file:///DIR or s3://BUCKET?region=REGION, with dbName as the prefix. S3
+// openPhotos opens file:///DIR or s3://BUCKET?region=REGION, with databaseID as the prefix. S3
 // credentials come from the environment, the AWS configuration files or the instance role.
 func openPhotos(ctx context.Context, location, databaseID string) (*photoStore, error) {
 	p := &photoStore{cache: newLRUCache(cacheSize)}

@@ -142,7 +142,7 @@ func (s *postgresServer) testCancelledUpload(t *testing.T) {
 // testSlowReaders checks that each slow reader of a photo in the database holds little memory and
 // no connection.
 func (s *postgresServer) testSlowReaders(t *testing.T) {
-	const clients, limitKiB = 900, 256 << 10 // KiB
+	const clients, limitKiB = 900, 256 << 10
 	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn()}, "--data", t.TempDir(), "--photos", PhotosInDatabase)
 	seedUserAndCategory(t, p.url)
 	if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", actWithRandomPhoto(1, pieceSize+1)); status != 201 {

@@ -21,9 +21,9 @@ func (w withheldError) Error() string {
 }
 
 // preparePhoto checks an uploaded photo and removes its private metadata. A file that may still
-// have a position is accepted, as the API promises, and sanitizedPhoto decides later whether to
-// serve it. That includes all compressed files, because many uploads run at once and there is not
-// enough memory to unpack them.
+// contain a GPS position is accepted, as the API promises, and sanitizedPhoto decides later whether
+// to serve it. That includes all compressed files, because many uploads run at once and there is
+// not enough memory to unpack them.
 func (s *Service) preparePhoto(a *act, photo []byte) ([]byte, error) {
 	if err := checkImage(photo, a.Photo.Type, s.strict); err != nil {
 		return nil, err
@@ -86,8 +86,9 @@ func (s *Service) sanitizedPhoto(ctx context.Context, id int64, p photo) (photo,
 	return updated, nil
 }
 
-// verdictKey is where the cache remembers that a file is withheld, or is served as it is stored.
-// Lists that were read before the check then need not query the database for each act.
+// verdictKey returns the cache key for the result of the check: the file is either withheld or
+// served as it is stored. Lists that were read before the check then need not query the database
+// for each act.
 func (p photo) verdictKey() string { return p.Key + "?verdict" }
 
 // readPageActs returns the acts of a page. If the request includes photos, they are safe to serve.

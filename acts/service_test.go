@@ -99,12 +99,12 @@ func TestShutdownAbortsRequestsAfterGracePeriod(t *testing.T) {
 func TestCacheIsBounded(t *testing.T) {
 	c := newLRUCache(1 << 20)
 	for i := range 100_000 {
-		c.put(fmt.Sprintf("photo without a byte %d", i), nil, nil)
+		c.put(fmt.Sprintf("empty photo %d", i), nil, nil)
 	}
 	if n := c.order.Len(); n > 1<<20/cacheEntryOverhead || n != len(c.items) || c.size > c.limit {
 		t.Errorf("%d entries, %d keys, %d bytes of %d", n, len(c.items), c.size, c.limit)
 	}
-	if _, ok := c.get("photo without a byte 99999"); !ok {
+	if _, ok := c.get("empty photo 99999"); !ok {
 		t.Error("the newest entry was evicted")
 	}
 }

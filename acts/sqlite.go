@@ -23,8 +23,8 @@ const (
 	busyTimeout = 20_000
 	// pingBusyTimeout is how long the health check waits for the write lock, in milliseconds.
 	pingBusyTimeout = 300
-	// stuckAfter is how long no process may be able to write before the database counts as stuck
-	// rather than busy.
+	// stuckAfter is how long all processes must be unable to write before the database counts as
+	// stuck rather than busy.
 	stuckAfter = 10 * time.Second
 	// maxReaders limits the open connections. More would only wait for a CPU.
 	maxReaders = 16

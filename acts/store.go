@@ -98,19 +98,20 @@ type store interface {
 
 	// feed calls visit for acts of all categories, newest first, and stops at its first error. As
 	// with visitUsers, visit must not wait for a client.
-	feed(ctx context.Context, w feedQuery, visit func(feedAct) error) error
+	feed(ctx context.Context, q feedQuery, visit func(feedAct) error) error
 	feedAct(ctx context.Context, id int64, viewer string, visit func(feedAct) error) error
-	// actSummary returns the first characters of an act's username and caption, and the type of its
-	// photo.
-	actSummary(ctx context.Context, id int64, letters int) (act, error)
+	// actSummary returns the first maxChars characters of an act's username and caption, and the
+	// type of its photo.
+	actSummary(ctx context.Context, id int64, maxChars int) (act, error)
 	setCaption(ctx context.Context, id int64, owner, caption string) error
 	// vote adds or withdraws a user's single vote for an act.
 	vote(ctx context.Context, id int64, username string, up bool) (upvotes int64, err error)
 
 	photo(ctx context.Context, id int64) (photo, error)
-	// setPhoto replaces the photo of an act. It returns errNotFound unless the current key is old.
+	// setPhoto replaces the photo of an act. It returns errNotFound unless the act's current photo
+	// has the key old.
 	setPhoto(ctx context.Context, id int64, old string, p photo) error
-	// referencedPhotos returns the keys that belong to an act.
+	// referencedPhotos reports which of the keys belong to an act.
 	referencedPhotos(ctx context.Context, keys []string) (map[string]bool, error)
 
 	Close() error

@@ -66,8 +66,8 @@ func applyGamma(m *image.RGBA, original []byte) {
 	}
 }
 
-// averageBlocks makes one pixel of each square of factor by factor. Bilinear scaling alone skips
-// most pixels of a large picture, which makes lines jagged.
+// averageBlocks shrinks an image by averaging each square of factor by factor pixels. Bilinear
+// scaling alone skips most pixels of a large picture, which makes lines jagged.
 func averageBlocks(m image.Image, factor int) image.Image {
 	b := m.Bounds()
 	out := image.NewRGBA(image.Rect(0, 0, (b.Dx()+factor-1)/factor, (b.Dy()+factor-1)/factor))

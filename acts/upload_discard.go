@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Limits on the rest of a refused request body.
+// Limits on discarding the rest of a rejected request body.
 const (
 	discardBytes = 64 << 20
 	discardTime  = 30 * time.Second
 	discardIdle  = 2 * time.Second
 )
 
-// discardBody reads and drops the rest of a body that is refused. Many clients read nothing before
-// they have written all of it, and would see a reset instead of the response.
+// discardBody reads and drops the rest of a rejected body. Many clients read nothing until they
+// have written the whole body, and would otherwise see a connection reset instead of the response.
 func discardBody(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength > discardBytes {
 		return

@@ -1,10 +1,10 @@
-// Package gps keeps GPS positions out of files that acts cannot display: HEIC, AVIF, TIFF,
-// raw photos, videos, documents and anything else that a client uploads.
+// Package gps removes GPS positions from files that acts cannot display: HEIC, AVIF, TIFF, raw
+// photos, videos, documents and anything else that a client uploads.
 //
-// It overwrites the metadata of the formats whose structure it knows, without moving a byte,
-// and then searches the result for a position. A file is not changed if it has no metadata, or
-// only EXIF, XMP and IPTC data without a position.
-// Time and memory are proportional to the size of the file and the caller's limit.
+// It overwrites the metadata of the formats whose structure it knows, without moving a byte, and
+// then searches the result for a position. A file is not changed if it has no metadata, or only
+// EXIF, XMP and IPTC data without a position. Time and memory are proportional to the size of the
+// file and the caller's limit.
 package gps
 
 import (
@@ -80,7 +80,7 @@ func isXMP(b []byte) bool {
 	return hasPrefix(b, "<") && bytes.Contains(section(b, 0, 512), []byte("<rdf:RDF"))
 }
 
-// spend reports whether n more bytes may be visited.
+// spend deducts n bytes from the budget, and reports whether the budget covered them.
 func (e *eraser) spend(n int) bool {
 	if e.budget -= n; e.budget < 0 {
 		e.unchecked = true

@@ -3,8 +3,8 @@ package gps
 // maxMetadataItems is far more than the few that a photo or a burst has.
 const maxMetadataItems = 4096
 
-// emptyItems are valid contents without metadata, by the type of the item. EXIF data starts
-// with the offset of its TIFF header, and XMP has the type "mime".
+// emptyItems maps each type of metadata item to valid content that holds no metadata. EXIF data
+// starts with the offset of its TIFF header, and XMP has the type "mime".
 var emptyItems = map[string]string{
 	"Exif": "\x00\x00\x00\x00MM\x00*\x00\x00\x00\x08",
 	"mime": `<x:xmpmeta xmlns:x="adobe:ns:meta/"/>`,

@@ -77,8 +77,9 @@ type byteOrder interface {
 	binary.AppendByteOrder
 }
 
-// areNeighbours reports whether two offsets can be those of a latitude and its longitude. The
-// rest of their entries also occurs by chance, in the 16-bit samples of a dark picture.
+// areNeighbours reports whether two value offsets are close enough to be those of a latitude and
+// its longitude. Matching only the tag, type and count is not enough, because those bytes occur by
+// chance in the 16-bit samples of a dark picture.
 func areNeighbours(order binary.ByteOrder, a, b []byte) bool {
 	const valueSize, maxDistance = 24, 4096
 	t := tiff{order: order}

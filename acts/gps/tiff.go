@@ -65,7 +65,7 @@ func (e *eraser) erasePreviews(file []byte) {
 	}
 }
 
-// number returns 0 for a number that the end of the file cuts off.
+// number decodes an unsigned integer. It returns 0 if b is truncated.
 func (t tiff) number(b []byte) uint64 {
 	switch len(b) {
 	case 2:

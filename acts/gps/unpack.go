@@ -47,8 +47,8 @@ func (s *searcher) search(b []byte, depth int) error {
 	return s.searchDataURLs(b, depth)
 }
 
-// searchPart searches as much of a part as can be unpacked. A reader of the file would get no
-// more out of a damaged one.
+// searchPart searches as much of a part as can be unpacked. Errors are ignored, because a user who
+// downloads the file could not extract more from a damaged part.
 func (s *searcher) searchPart(r io.Reader, depth int) error {
 	if s.unpackBudget -= partCost; s.unpackBudget < 0 {
 		return ErrUnchecked
@@ -61,11 +61,11 @@ func (s *searcher) searchPart(r io.Reader, depth int) error {
 }
 
 func (s *searcher) searchZIP(b []byte, depth int) error {
-	if bytes.Count(b, []byte("PK\x01\x02"))*partCost > s.unpackBudget { // before their list is in memory
+	if bytes.Count(b, []byte("PK\x01\x02"))*partCost > s.unpackBudget { // checked before the directory is loaded into memory
 		return ErrUnchecked
 	}
 	archive, _ := zip.NewReader(bytes.NewReader(b), int64(len(b)))
-	if archive == nil { // without its list of files, which a repair tool does not need
+	if archive == nil { // no central directory, but a repair tool could still extract the files
 		if method := section(b, 8, 2); len(method) == 2 && method[0] == byte(zip.Deflate) {
 			return ErrUnchecked
 		}
@@ -91,7 +91,8 @@ func (s *searcher) searchZIP(b []byte, depth int) error {
 	return nil
 }
 
-// searchPDF searches the deflated streams. JPEG pictures are in a PDF as they are.
+// searchPDF searches the deflated streams. Embedded JPEGs are stored unchanged, so containsPosition
+// has already searched them.
 func (s *searcher) searchPDF(b []byte, depth int) error {
 	if bytes.Contains(b, []byte("/Encrypt")) {
 		return ErrUnchecked

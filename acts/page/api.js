@@ -12,7 +12,7 @@ export class RequestError extends Error {
 }
 
 /**
- * Turns a message of the API into a sentence, without the name of the field that it starts with.
+ * Turns an API error message into a sentence. It drops the leading field name if the rest reads as a sentence.
  * @param {string} message
  * @returns {string}
  */

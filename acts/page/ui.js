@@ -48,7 +48,7 @@ for (const b of document.querySelectorAll("[data-close]")) b.addEventListener("c
 for (const d of document.querySelectorAll("dialog")) d.addEventListener("click", (e) => { if (e.target === d && d.id === "photo") d.close(); });
 
 /**
- * Asks before something is deleted for good.
+ * Asks for confirmation before a permanent deletion.
  * @param {string} title
  * @param {string} text
  * @param {string} yes the label of the button that deletes

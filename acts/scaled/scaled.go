@@ -14,7 +14,7 @@ import (
 	"errors"
 )
 
-// Decoding errors. Neither is returned for a file that image/jpeg can read.
+// Decoding errors. JPEG returns neither for a file that image/jpeg can read.
 var (
 	ErrFormat      = errors.New("invalid or corrupt image")
 	ErrUnsupported = errors.New("unsupported image variant")

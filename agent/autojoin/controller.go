@@ -51,8 +51,8 @@ type Cloud interface {
 // Config configures a Controller.
 type Config struct {
 	Interval time.Duration // average time between passes
-	// Patience is the timeout for another node to create a cluster, or to admit this node. After
-	// that, it is considered dead.
+	// Patience is how long to wait for another node to create a cluster, or to admit this node.
+	// After that, the other node is considered dead.
 	Patience time.Duration
 	Logger   *slog.Logger
 	Say      func(string) // receives the current activity, for `systemctl status`

@@ -30,14 +30,14 @@ type observation struct {
 type action string
 
 const (
-	actionWait         action = "rest"
-	actionClaim        action = "claim"   // announce that this node will create the cluster
-	actionCreate       action = "make"    // create the claimed cluster
-	actionJoin         action = "join"    // join the record's cluster
-	actionMaintain     action = "keep"    // as the leader, keep the record up to date
-	actionPublish      action = "post"    // supersede another cluster's record with one for this cluster
-	actionAbandon      action = "give up" // abandon this node's cluster to join another
-	actionNeedOperator action = "ask"     // only the operator can know what has been lost
+	actionWait         action = "wait"
+	actionClaim        action = "claim"         // announce that this node will create the cluster
+	actionCreate       action = "create"        // create the claimed cluster
+	actionJoin         action = "join"          // join the record's cluster
+	actionMaintain     action = "maintain"      // as the leader, keep the record up to date
+	actionPublish      action = "publish"       // supersede another cluster's record with one for this cluster
+	actionAbandon      action = "abandon"       // abandon this node's cluster to join another
+	actionNeedOperator action = "need operator" // only the operator can know what has been lost
 )
 
 // rankEstablished is the rank of a cluster that only an operator may abandon.

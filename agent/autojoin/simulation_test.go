@@ -272,7 +272,7 @@ func (sim *simulation) start(id string) {
 	}(instance.done)
 }
 
-// stop stops an instance immediately, and terminates it if gone is set.
+// stop stops an instance immediately, and optionally terminates it.
 func (sim *simulation) stop(id string, terminate bool) {
 	sim.mu.Lock()
 	instance := sim.instances[id]

@@ -31,6 +31,8 @@ type elasticIP struct {
 	Public   string `xml:"publicIp"`
 	Instance string `xml:"instanceId"` // empty if unassociated, or if the instance is terminated
 	Private  string `xml:"privateIpAddress"`
+	// SecondaryAddress is a secondary private address of an instance. It has no public address of its
+	// own, so an Elastic IP can be associated with it.
 }
 
 // SecondaryAddress is a secondary private address of an instance, which has no public address of

@@ -45,7 +45,7 @@ func (s Sockets) Listen(addr string) (net.Listener, error) {
 
 // StoreSocket puts a listening socket into systemd's file descriptor store, which keeps it open
 // across restarts and releases it when the service stops (see FileDescriptorStoreMax= in the unit).
-// It does nothing if the socket is already in held.
+// It does nothing if the socket is already among the inherited ones.
 func StoreSocket(l net.Listener, inherited Sockets) error {
 	notifySocket := os.Getenv("NOTIFY_SOCKET")
 	tcp, ok := l.(*net.TCPListener)

@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		Short: "Form an orch cluster from EC2 instances automatically",
 		Long: `Form an orch cluster from EC2 instances automatically.
 
-orchaws runs next to orchd on each instance. The first instance to write a join record to the
+orchaws runs next to orchd on each instance. The first instance to write an auto-join record to the
 bucket creates the cluster, and the others join it. The leader keeps the record up to date, removes
 nodes whose instances are terminated, and moves the cluster's Elastic IPs away from nodes that do
 not serve requests. Run 'systemctl status orchaws' to see what it is doing or waiting for.`,

@@ -16,7 +16,7 @@ const natComment = "orchaws"
 
 // ensureNAT makes an instance with a secondary private address behave as if it had only a primary.
 func ensureNAT(ctx context.Context, secondary aws.SecondaryAddress) error {
-	// orchd listens on the primary address alone.
+	// orchd listens only on the primary address.
 	inbound := []string{"PREROUTING", "-d", secondary.Private + "/32", "-m", "comment", "--comment", natComment, "-j", "DNAT", "--to-destination", secondary.Primary}
 	if natCommand(ctx, "-C", inbound) != nil {
 		if err := natCommand(ctx, "-I", inbound); err != nil {
@@ -26,9 +26,9 @@ func ensureNAT(ctx context.Context, secondary aws.SecondaryAddress) error {
 	return ensureSourceNAT(ctx, secondary.Primary)
 }
 
-// ensureSourceNAT sends the traffic of containers out from the primary address. Docker's MASQUERADE
-// takes the interface's first address, which after a boot is the secondary one, and that has no
-// way to the internet unless an Elastic IP happens to point to it.
+// ensureSourceNAT makes the primary address the source of containers' outbound traffic. Docker's
+// MASQUERADE rule uses the interface's first address. After a boot that is the secondary one, which
+// cannot reach the internet unless an Elastic IP happens to be associated with it.
 func ensureSourceNAT(ctx context.Context, primary string) error {
 	listing, err := exec.CommandContext(ctx, "iptables", "-w", "-t", "nat", "-S", "POSTROUTING").CombinedOutput()
 	if err != nil {
