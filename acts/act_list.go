@@ -30,7 +30,8 @@ func (s *Service) listActs(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		s.handleError(w, r, err)
 	case end-start+1 > pageLimit:
-		writeError(w, http.StatusRequestEntityTooLarge, "too many acts requested (%d); at most %d can be listed at once: use ?start= and &end=", end-start+1, pageLimit)
+		writeError(w, http.StatusRequestEntityTooLarge,
+			"too many acts requested (%d); at most %d can be listed at once: use ?start= and &end=", end-start+1, pageLimit)
 	case n == 0:
 		w.WriteHeader(http.StatusNoContent)
 	default:
@@ -195,7 +196,9 @@ func spoolActFields(x *spool, list []act) ([]*io.SectionReader, error) {
 // writeActList writes a list act by act, and buffers only part of one photo at a time. Acts that
 // were deleted in the meantime are left out, and then complete is false. spooled holds the fields
 // of the acts that were moved to disk.
-func (s *Service) writeActList(ctx context.Context, dst io.Writer, list []act, spooled []*io.SectionReader, images bool) (complete bool, err error) {
+func (s *Service) writeActList(
+	ctx context.Context, dst io.Writer, list []act, spooled []*io.SectionReader, images bool,
+) (complete bool, err error) {
 	out := bufio.NewWriterSize(dst, listBufferSize)
 	out.WriteByte('[')
 	first := true
@@ -224,7 +227,9 @@ func (s *Service) writeActList(ctx context.Context, dst io.Writer, list []act, s
 	return complete, out.Flush()
 }
 
-func (s *Service) writeAct(ctx context.Context, out *bufio.Writer, a act, spooled *io.SectionReader, images, first bool) (wrote bool, err error) {
+func (s *Service) writeAct(
+	ctx context.Context, out *bufio.Writer, a act, spooled *io.SectionReader, images, first bool,
+) (wrote bool, err error) {
 	var data []byte
 	var reader io.ReadSeekCloser
 	if images && a.Withheld == "" {

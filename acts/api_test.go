@@ -70,11 +70,16 @@ var rareStatuses = []string{
 	"POST /api/v1/acts 408", "POST /api/v1/acts 503", "POST /api/v1/users 408", "POST /api/v1/users 413", "POST /api/v1/users 503",
 	"POST /api/v1/categories 408", "POST /api/v1/categories 413", "POST /api/v1/categories 503",
 	"POST /api/v1/acts/upvote 408", "POST /api/v1/acts/upvote 413", "POST /api/v1/acts/upvote 503",
-	"GET /api/v1/users 503", "GET /api/v1/categories 503", "GET /api/v1/categories/{category}/acts 503", "GET /api/v1/acts/{actId}/image 503",
-	"POST /api/v1/sessions 408", "POST /api/v1/sessions 413", "POST /api/v1/sessions 415", "POST /api/v1/sessions 501", "POST /api/v1/sessions 503", "GET /api/v1/sessions 503", "DELETE /api/v1/sessions 503",
-	"PUT /api/v1/feed/{actId}/caption 408", "PUT /api/v1/feed/{actId}/caption 413", "PUT /api/v1/feed/{actId}/caption 415", "PUT /api/v1/feed/{actId}/caption 503", "GET /api/v1/feed 503", "GET /api/v1/feed/{actId} 503",
-	"POST /api/v1/acts 401", "POST /api/v1/acts 403", "POST /api/v1/acts/upvote 401", "DELETE /api/v1/acts/{actId} 401", "DELETE /api/v1/acts/{actId} 403",
-	"DELETE /api/v1/users/{username} 401", "DELETE /api/v1/users/{username} 403", "DELETE /api/v1/categories/{category} 401", "DELETE /api/v1/categories/{category} 403",
+	"GET /api/v1/users 503", "GET /api/v1/categories 503", "GET /api/v1/categories/{category}/acts 503",
+	"GET /api/v1/acts/{actId}/image 503",
+	"POST /api/v1/sessions 408", "POST /api/v1/sessions 413", "POST /api/v1/sessions 415", "POST /api/v1/sessions 501",
+	"POST /api/v1/sessions 503", "GET /api/v1/sessions 503", "DELETE /api/v1/sessions 503",
+	"PUT /api/v1/feed/{actId}/caption 408", "PUT /api/v1/feed/{actId}/caption 413", "PUT /api/v1/feed/{actId}/caption 415",
+	"PUT /api/v1/feed/{actId}/caption 503", "GET /api/v1/feed 503", "GET /api/v1/feed/{actId} 503",
+	"POST /api/v1/acts 401", "POST /api/v1/acts 403", "POST /api/v1/acts/upvote 401", "DELETE /api/v1/acts/{actId} 401",
+	"DELETE /api/v1/acts/{actId} 403",
+	"DELETE /api/v1/users/{username} 401", "DELETE /api/v1/users/{username} 403", "DELETE /api/v1/categories/{category} 401",
+	"DELETE /api/v1/categories/{category} 403",
 	"POST /api/v1/categories 401", "GET /api/v1/acts/{actId}/image 403",
 	"GET /api/v1/_health 500", "POST /api/v1/_crash 200", "GET /api/openapi.yaml 200",
 }
@@ -226,26 +231,30 @@ func TestOpenAPIDocumentsEveryRoute(t *testing.T) {
 			t.Errorf("openapi.yaml documents %s, which is not served", route)
 		}
 	}
-	if status, body, _ := doRequest(t, startServer(t, s).URL, "GET", "/api/openapi.yaml", ""); status != 200 || body != strings.TrimSpace(string(openAPIDocument)) {
+	if status, body, _ := doRequest(t, startServer(t, s).URL, "GET", "/api/openapi.yaml", ""); status != 200 ||
+		body != strings.TrimSpace(string(openAPIDocument)) {
 		t.Errorf("GET /api/openapi.yaml: %d, %d bytes; want 200 and the document", status, len(body))
 	}
 }
 
 // TestStrictContract runs the contract with --strict-images.
 func TestStrictContract(t *testing.T) {
-	contract.Run(t, startServer(t, newTestService(t, Config{Data: t.TempDir(), Strict: true})).URL, contract.Options{Internals: true, Strict: true})
+	contract.Run(t, startServer(t, newTestService(t, Config{Data: t.TempDir(), Strict: true})).URL,
+		contract.Options{Internals: true, Strict: true})
 }
 
 func TestCrashAffectsOnlyOneProcess(t *testing.T) {
 	dir := t.TempDir()
 	one, other := startService(t, dir), startService(t, dir)
-	if status, body, h := doRequest(t, one.URL, "POST", "/api/v1/_crash", ""); status != 200 || body != "{}" || h.Get("Content-Type") != "application/json" {
+	if status, body, h := doRequest(t, one.URL, "POST", "/api/v1/_crash", ""); status != 200 || body != "{}" ||
+		h.Get("Content-Type") != "application/json" {
 		t.Fatalf("crash: %d %s %v", status, body, h)
 	}
 	for _, path := range []string{"/", "/api/v1/_health", "/api/v1/_crash", "/api/v1/categories", "/none", "/api/openapi.yaml"} {
 		for _, method := range []string{"GET", "POST", "DELETE"} {
 			status, body, h := doRequest(t, one.URL, method, path, "")
-			if status != 500 || !strings.Contains(body, `"message":"this container has crashed`) || h.Get("Content-Type") != "application/json" {
+			if status != 500 || !strings.Contains(body, `"message":"this container has crashed`) ||
+				h.Get("Content-Type") != "application/json" {
 				t.Errorf("%s %s: %d %s", method, path, status, body)
 			}
 			if strings.HasPrefix(path, "/api/") && h.Get("Access-Control-Allow-Origin") != "*" {
@@ -265,7 +274,8 @@ func TestSecurityHeaders(t *testing.T) {
 	s := startService(t, t.TempDir())
 	for _, path := range []string{"/", "/api/v1/categories", "/none"} {
 		_, _, h := doRequest(t, s.URL, "GET", path, "")
-		if p := h.Get("Content-Security-Policy"); !strings.Contains(p, "default-src 'self'") || !strings.Contains(p, "frame-ancestors 'none'") || strings.Contains(p, "unsafe") {
+		if p := h.Get("Content-Security-Policy"); !strings.Contains(p, "default-src 'self'") ||
+			!strings.Contains(p, "frame-ancestors 'none'") || strings.Contains(p, "unsafe") {
 			t.Errorf("%s: policy %q", path, p)
 		}
 		if h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Referrer-Policy") != "no-referrer" {
@@ -276,10 +286,20 @@ func TestSecurityHeaders(t *testing.T) {
 
 // fuzzSeeds are requests at the boundaries of valid input.
 var fuzzSeeds = []struct{ method, path, body string }{
-	{"POST", "/api/v1/acts", actJSON(1, nil)}, {"GET", "/api/v1/categories/a%2Fb/acts", ""}, {"POST", "/api/v1/acts/upvote", "[1e3]"}, {"GET", "/api/v1/acts/1/image?w=20", ""},
-	{"GET", "/api/v1/categories/%FF/acts", ""}, {"DELETE", "/api/v1/users/%00", ""}, {"DELETE", "/api/v1/categories/%00", ""}, {"GET", "/api/v1/categories/%ff%00/acts/size", ""},
-	{"POST", "/api/v1/categories", "[\"\xff\"]"}, {"POST", "/api/v1/categories", `["\ud800"]`}, {"POST", "/api/v1/users", `{"username":"` + "\xff\xfe" + `","password":"` + testPassword + `"}`},
-	{"DELETE", "/api/v1/acts/-9223372036854775808", ""}, {"GET", "/api/v1/categories/green/acts?start=-9223372036854775808&end=9223372036854775807", ""}, {"GET", "/api/v1/acts/9223372036854775807/image", ""},
+	{"POST", "/api/v1/acts", actJSON(1, nil)},
+	{"GET", "/api/v1/categories/a%2Fb/acts", ""},
+	{"POST", "/api/v1/acts/upvote", "[1e3]"},
+	{"GET", "/api/v1/acts/1/image?w=20", ""},
+	{"GET", "/api/v1/categories/%FF/acts", ""},
+	{"DELETE", "/api/v1/users/%00", ""},
+	{"DELETE", "/api/v1/categories/%00", ""},
+	{"GET", "/api/v1/categories/%ff%00/acts/size", ""},
+	{"POST", "/api/v1/categories", "[\"\xff\"]"},
+	{"POST", "/api/v1/categories", `["\ud800"]`},
+	{"POST", "/api/v1/users", `{"username":"` + "\xff\xfe" + `","password":"` + testPassword + `"}`},
+	{"DELETE", "/api/v1/acts/-9223372036854775808", ""},
+	{"GET", "/api/v1/categories/green/acts?start=-9223372036854775808&end=9223372036854775807", ""},
+	{"GET", "/api/v1/acts/9223372036854775807/image", ""},
 }
 
 // checkNoServerError fails the test if the request gets a 5xx response.

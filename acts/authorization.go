@@ -6,8 +6,9 @@ import (
 )
 
 var (
-	errNotSignedIn = newRequestError(http.StatusUnauthorized, "session: you are not signed in; sign in first (POST /api/v1/sessions with username and password) and send its cookie")
-	errForbidden   = newRequestError(http.StatusForbidden, "session: this belongs to another user; sign in as its owner")
+	errNotSignedIn = newRequestError(http.StatusUnauthorized,
+		"session: you are not signed in; sign in first (POST /api/v1/sessions with username and password) and send its cookie")
+	errForbidden = newRequestError(http.StatusForbidden, "session: this belongs to another user; sign in as its owner")
 )
 
 // requireUser returns the signed-in user, or errNotSignedIn.

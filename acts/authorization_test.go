@@ -16,7 +16,8 @@ func signUp(t *testing.T, url, name string) sessionClient {
 	t.Helper()
 	status, response, h := doRequest(t, url, "POST", "/api/v1/users", fmt.Sprintf(`{"username":%q,"password":%q}`, name, testPassword))
 	cookie, rest, _ := strings.Cut(h.Get("Set-Cookie"), ";")
-	if status != 201 || !strings.HasPrefix(cookie, sessionCookie+"=") || !strings.Contains(rest, "HttpOnly") || !strings.Contains(rest, "SameSite=Lax") || !strings.Contains(rest, "Path=/") || strings.Contains(rest, "Secure") {
+	if status != 201 || !strings.HasPrefix(cookie, sessionCookie+"=") || !strings.Contains(rest, "HttpOnly") ||
+		!strings.Contains(rest, "SameSite=Lax") || !strings.Contains(rest, "Path=/") || strings.Contains(rest, "Secure") {
 		t.Fatalf("sign up %s: %d %s %q", name, status, response, h.Get("Set-Cookie"))
 	}
 	return sessionClient{url, cookie}
@@ -89,7 +90,11 @@ func TestCrossOriginRequestsCannotChangeSessions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k, v := range map[string]string{"Origin": "https://acts.example", "X-Forwarded-Host": "acts.example", "X-Forwarded-Proto": "https"} {
+	for k, v := range map[string]string{
+		"Origin":            "https://acts.example",
+		"X-Forwarded-Host":  "acts.example",
+		"X-Forwarded-Proto": "https",
+	} {
 		req.Header.Set(k, v)
 	}
 	resp, err := http.DefaultClient.Do(req)
@@ -112,17 +117,22 @@ func TestLinkPreviewIsEscaped(t *testing.T) {
 	}
 	status, page, h := doRequest(t, url, "GET", "/acts/7", "")
 	for _, want := range []string{
-		"<title>&lt;/title&gt;&lt;script&gt;&#34;x&#34; ü ", "… · SelfieLessActs</title>", `<meta property="og:url" content="` + url + `/acts/7">`, `<meta property="og:title" content="A good deed, seen by ann">`,
-		`<meta property="og:image" content="` + url + `/api/v1/acts/7/image?w=1280">`, `<meta name="description" content="&lt;`, `<script type="module" src="/assets/main.js">`,
+		"<title>&lt;/title&gt;&lt;script&gt;&#34;x&#34; ü ", "… · SelfieLessActs</title>",
+		`<meta property="og:url" content="` + url + `/acts/7">`, `<meta property="og:title" content="A good deed, seen by ann">`,
+		`<meta property="og:image" content="` + url + `/api/v1/acts/7/image?w=1280">`,
+		`<meta name="description" content="&lt;`,
+		`<script type="module" src="/assets/main.js">`,
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("missing %s in %.1500s", want, page)
 		}
 	}
-	if status != 200 || !strings.HasPrefix(h.Get("Content-Type"), "text/html") || strings.Count(page, "<title>") != 1 || strings.Count(page, `name="description"`) != 1 || strings.Contains(page, "<script>") {
+	if status != 200 || !strings.HasPrefix(h.Get("Content-Type"), "text/html") || strings.Count(page, "<title>") != 1 ||
+		strings.Count(page, `name="description"`) != 1 || strings.Contains(page, "<script>") {
 		t.Errorf("%d %v %.1500s", status, h, page)
 	}
-	if status, page, _ := doRequest(t, url, "GET", "/acts/8", ""); status != 404 || !strings.Contains(page, "<title>SelfieLessActs</title>") {
+	if status, page, _ := doRequest(t, url, "GET", "/acts/8", ""); status != 404 ||
+		!strings.Contains(page, "<title>SelfieLessActs</title>") {
 		t.Errorf("preview of an unknown act: %d %.300s; want 404 and the plain page", status, page)
 	}
 }

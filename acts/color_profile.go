@@ -36,7 +36,8 @@ func readColorProfile(data []byte) (profile []byte) {
 		}
 	})
 	const space, headerSize = 16, 128 // bytes
-	if len(profile) <= headerSize || len(profile) > maxProfileSize || string(profile[space:space+4]) != "RGB " || bytes.Contains(profile, []byte("sRGB")) {
+	if len(profile) <= headerSize || len(profile) > maxProfileSize || string(profile[space:space+4]) != "RGB " ||
+		bytes.Contains(profile, []byte("sRGB")) {
 		return nil
 	}
 	return profile

@@ -22,7 +22,9 @@ func TestThumbnailsKeepColorProfile(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, data := range map[string][]byte{"JPEG": orientedJPEG(t, 80, 60, 6), "PNG": png.Bytes()} {
-		for _, x := range []struct{ profile, want []byte }{{wide, wide}, {nil, nil}, {profile("RGB ", "sRGB IEC61966-2.1"), nil}, {profile("CMYK", "inks"), nil}} {
+		for _, x := range []struct{ profile, want []byte }{
+			{wide, wide}, {nil, nil}, {profile("RGB ", "sRGB IEC61966-2.1"), nil}, {profile("CMYK", "inks"), nil},
+		} {
 			body, err := makeThumbnail(embedColorProfile(data, x.profile), 32)
 			if err != nil {
 				t.Fatal(err)

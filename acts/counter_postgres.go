@@ -75,7 +75,9 @@ func (c *postgresCounter) flush(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_, err := c.store.db.ExecContext(ctx, "INSERT INTO counts VALUES ($1, $2, $3) ON CONFLICT (process) DO UPDATE SET n = excluded.n, at = excluded.at", c.process, int64(n), now.Unix())
+	_, err := c.store.db.ExecContext(ctx,
+		"INSERT INTO counts VALUES ($1, $2, $3) ON CONFLICT (process) DO UPDATE SET n = excluded.n, at = excluded.at",
+		c.process, int64(n), now.Unix())
 	if err == nil {
 		c.flushed, c.lastWrite = n, now
 	}

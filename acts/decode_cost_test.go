@@ -13,7 +13,8 @@ import (
 // jpegHeader returns a JPEG header: the given prefix, and a frame with components that are each an
 // ID and a sampling byte.
 func jpegHeader(before string, marker byte, w, h int, components ...string) []byte {
-	b := append([]byte("\xff\xd8"+before), 0xff, marker, 0, byte(8+3*len(components)), 8, byte(h>>8), byte(h), byte(w>>8), byte(w), byte(len(components)))
+	b := append([]byte("\xff\xd8"+before), 0xff, marker, 0, byte(8+3*len(components)), 8, byte(h>>8), byte(h), byte(w>>8), byte(w),
+		byte(len(components)))
 	for _, c := range components {
 		b = append(b, c[0], c[1], 0)
 	}
@@ -57,10 +58,14 @@ func TestPNGCostCoversDecoder(t *testing.T) {
 		interlaced  bool
 		cost        int64
 	}{
-		"grey": {image.NewGray(image.Rect(0, 0, w, h)), "", false, 1}, "grey, one transparent": {image.NewGray(image.Rect(0, 0, w, h)), "\x00\x07", false, 4},
-		"grey, one transparent, interlaced": {image.NewGray(image.Rect(0, 0, w, h)), "\x00\x07", true, 8}, "grey of 16 bits": {image.NewGray16(image.Rect(0, 0, w, h)), "", false, 2},
-		"grey of 16 bits, one transparent": {image.NewGray16(image.Rect(0, 0, w, h)), "\x00\x07", false, 8}, "colour": {image.NewRGBA(image.Rect(0, 0, w, h)), "", false, 4},
-		"colour of 16 bits, interlaced": {image.NewRGBA64(image.Rect(0, 0, w, h)), "", true, 16}, "palette": {image.NewPaletted(image.Rect(0, 0, w, h), color.Palette{color.Black}), "", false, 1},
+		"grey":                              {image.NewGray(image.Rect(0, 0, w, h)), "", false, 1},
+		"grey, one transparent":             {image.NewGray(image.Rect(0, 0, w, h)), "\x00\x07", false, 4},
+		"grey, one transparent, interlaced": {image.NewGray(image.Rect(0, 0, w, h)), "\x00\x07", true, 8},
+		"grey of 16 bits":                   {image.NewGray16(image.Rect(0, 0, w, h)), "", false, 2},
+		"grey of 16 bits, one transparent":  {image.NewGray16(image.Rect(0, 0, w, h)), "\x00\x07", false, 8},
+		"colour":                            {image.NewRGBA(image.Rect(0, 0, w, h)), "", false, 4},
+		"colour of 16 bits, interlaced":     {image.NewRGBA64(image.Rect(0, 0, w, h)), "", true, 16},
+		"palette":                           {image.NewPaletted(image.Rect(0, 0, w, h), color.Palette{color.Black}), "", false, 1},
 	} {
 		var b bytes.Buffer
 		if err := png.Encode(&b, x.m); err != nil {

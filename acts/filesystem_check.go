@@ -12,8 +12,16 @@ import (
 // networkFileSystems are the file systems that several hosts can mount at once, by their statfs(2)
 // magic numbers.
 var networkFileSystems = map[int64]string{
-	unix.NFS_SUPER_MAGIC: "NFS", unix.SMB_SUPER_MAGIC: "SMB", unix.SMB2_SUPER_MAGIC: "SMB", unix.CIFS_SUPER_MAGIC: "SMB", unix.CEPH_SUPER_MAGIC: "CephFS",
-	unix.AFS_SUPER_MAGIC: "AFS", unix.OCFS2_SUPER_MAGIC: "OCFS2", 0x01161970: "GFS2", 0x0bd00bd0: "Lustre", unix.V9FS_MAGIC: "9P",
+	unix.NFS_SUPER_MAGIC:   "NFS",
+	unix.SMB_SUPER_MAGIC:   "SMB",
+	unix.SMB2_SUPER_MAGIC:  "SMB",
+	unix.CIFS_SUPER_MAGIC:  "SMB",
+	unix.CEPH_SUPER_MAGIC:  "CephFS",
+	unix.AFS_SUPER_MAGIC:   "AFS",
+	unix.OCFS2_SUPER_MAGIC: "OCFS2",
+	0x01161970:             "GFS2",
+	0x0bd00bd0:             "Lustre",
+	unix.V9FS_MAGIC:        "9P",
 }
 
 // checkDataFileSystem refuses to create a SQLite database on a network file system, and warns if

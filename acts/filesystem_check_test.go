@@ -18,7 +18,8 @@ func TestSQLiteRejectedOnNetworkFileSystem(t *testing.T) {
 		t.Fatalf("local disk: error %v, log %s; want neither", err, &logs)
 	}
 	for _, disk := range []int64{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC} {
-		if err := checkSQLiteFileSystem("/data", disk, false, log); err == nil || !strings.Contains(err.Error(), `--data "/data"`) || !strings.Contains(err.Error(), "PostgreSQL") {
+		if err := checkSQLiteFileSystem("/data", disk, false, log); err == nil || !strings.Contains(err.Error(), `--data "/data"`) ||
+			!strings.Contains(err.Error(), "PostgreSQL") {
 			t.Errorf("%x: %v", disk, err)
 		}
 		logs.Reset()

@@ -64,7 +64,8 @@ func TestNoRouteServesAGPSPosition(t *testing.T) {
 		storeUnsanitized(t, s, 2, f.body)
 		check := func(route string, served []byte, message string) {
 			ok := map[string]bool{
-				cleaned:   len(served) == len(f.body) && !bytes.Contains(served, []byte("52,30.978")) && !bytes.Contains(served, []byte("52.5163")),
+				cleaned: len(served) == len(f.body) && !bytes.Contains(served, []byte("52,30.978")) &&
+					!bytes.Contains(served, []byte("52.5163")),
 				withheld:  len(served) == 0 && strings.Contains(message, "GPS position"),
 				unchanged: bytes.Equal(served, f.body),
 			}

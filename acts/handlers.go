@@ -13,7 +13,8 @@ import (
 //
 // The web page (page/api.js) matches the phrases "exists already", "there is no" and "this
 // container has crashed". A page loaded from an older release may talk to this one, so do not
-// reword them.
+// reword them. The page also hides a leading "field: " if the rest starts with "the", "there",
+// "this", "you" or a quote.
 func writeError(w http.ResponseWriter, status int, format string, args ...any) {
 	writeJSON(w, status, map[string]any{"error": map[string]any{"code": status, "message": fmt.Sprintf(format, args...)}})
 }
@@ -70,7 +71,8 @@ func (s *Service) writeResult(w http.ResponseWriter, r *http.Request, status int
 	case errors.Is(err, errNotFound):
 		writeError(w, http.StatusBadRequest, "%s: there is no %.80q; choose one that exists", field, value)
 	case errors.Is(err, errTooLong):
-		writeError(w, http.StatusBadRequest, "%s: the name is too long for this service's database (%d bytes); choose a shorter one", field, len(value))
+		writeError(w, http.StatusBadRequest, "%s: the name is too long for this service's database (%d bytes); choose a shorter one",
+			field, len(value))
 	default:
 		s.handleError(w, r, err)
 	}
@@ -187,7 +189,8 @@ func (s *Service) removeCategory(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		s.photos.remove(r.Context(), s.log, photos...)
 	case errors.Is(err, errNotOwner):
-		err = newRequestError(http.StatusForbidden, "category: %.80q contains other users' acts; it can be deleted once they are gone", name)
+		err = newRequestError(http.StatusForbidden,
+			"category: %.80q contains other users' acts; it can be deleted once they are gone", name)
 	}
 	s.writeResult(w, r, http.StatusOK, "category", name, err)
 }

@@ -118,7 +118,8 @@ func TestHealthFailsOnFullDisk(t *testing.T) {
 		t.Errorf("health on a full disk = %d, want 500", status)
 	}
 	for _, size := range []int{10 << 10, 1 << 20} {
-		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(size, size)); status != 503 && status != 500 {
+		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actWithRandomPhoto(size, size)); status != 503 &&
+			status != 500 {
 			t.Errorf("upload of %d bytes on a full disk: %d %s; want 500 or 503", size, status, response)
 		}
 	}

@@ -90,7 +90,10 @@ const testPassword = "0123456789abcdef0123456789ABCDEF01234567"
 // seedUserAndCategory creates the user ann and the category green.
 func seedUserAndCategory(t testing.TB, url string) {
 	t.Helper()
-	for path, body := range map[string]string{"/api/v1/users": `{"username":"ann","password":"` + testPassword + `"}`, "/api/v1/categories": `["green"]`} {
+	for path, body := range map[string]string{
+		"/api/v1/users":      `{"username":"ann","password":"` + testPassword + `"}`,
+		"/api/v1/categories": `["green"]`,
+	} {
 		if status, response, _ := doRequest(t, url, "POST", path, body); status != 201 {
 			t.Fatalf("%s: %d %s", path, status, response)
 		}
@@ -99,7 +102,14 @@ func seedUserAndCategory(t testing.TB, url string) {
 
 // actJSON returns the body of an upload. edits replace fields, and a nil value removes one.
 func actJSON(id int, edits map[string]any) string {
-	m := map[string]any{"actId": id, "username": "ann", "timestamp": "28-02-2019:05-04-03", "caption": "helped", "categoryName": "green", "imgB64": "aGVsbG8="}
+	m := map[string]any{
+		"actId":        id,
+		"username":     "ann",
+		"timestamp":    "28-02-2019:05-04-03",
+		"caption":      "helped",
+		"categoryName": "green",
+		"imgB64":       "aGVsbG8=",
+	}
 	for k, v := range edits {
 		if m[k] = v; v == nil {
 			delete(m, k)

@@ -36,7 +36,16 @@ func orientedJPEG(t testing.TB, w, h, o int) []byte {
 }
 
 func TestThumbnailsApplyOrientation(t *testing.T) {
-	for o, corner := range map[int]string{1: "left top", 2: "right top", 3: "right bottom", 4: "left bottom", 5: "left top", 6: "right top", 7: "right bottom", 8: "left bottom"} {
+	for o, corner := range map[int]string{
+		1: "left top",
+		2: "right top",
+		3: "right bottom",
+		4: "left bottom",
+		5: "left top",
+		6: "right top",
+		7: "right bottom",
+		8: "left bottom",
+	} {
 		data := orientedJPEG(t, 80, 60, o)
 		if got := readOrientation(data); got != o {
 			t.Errorf("orientation %d, want %d", got, o)
@@ -105,7 +114,8 @@ func TestLargePhotosHaveThumbnails(t *testing.T) {
 		last   string // end of the scan header
 		bits   int    // per block
 	}{"baseline": {0xc0, "\x00\x3f\x00", 2}, "progressive": {0xc2, "\x00\x00\x00", 1}} {
-		frame := string(jpegHeader("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+huffmanTable(0)+huffmanTable(0x10), x.marker, w, h, "\x01\x11", "\x02\x11", "\x03\x11"))
+		frame := string(jpegHeader("\xff\xdb\x00\x43\x00"+strings.Repeat("\x01", 64)+huffmanTable(0)+huffmanTable(0x10), x.marker, w,
+			h, "\x01\x11", "\x02\x11", "\x03\x11"))
 		data := strings.TrimSuffix(frame, "\xff\xda\x00\x02") + "\xff\xda\x00\x0c\x03\x01\x00\x02\x00\x03\x00" + x.last + strings.Repeat("\x00", w*h/64*3*x.bits/8) + "\xff\xd9"
 		body, err := makeThumbnail([]byte(data), 640)
 		if err != nil {
@@ -127,7 +137,8 @@ func TestJPEGScansAreLimited(t *testing.T) {
 	frame = frame[:strings.LastIndex(frame, "\xff\xda")]
 	scan := "\xff\xda\x00\x08\x01\x01\x00\x00\x00\x00" + strings.Repeat("\x00", side*side/64/8) // one bit per block: the same grey as the previous one
 	for n, want := range map[int]error{10: nil, maxScans: nil, maxScans + 1: errTooManyScans, 100_000: errTooManyScans} {
-		if body, err := makeThumbnail([]byte(frame+strings.Repeat(scan, n)+"\xff\xd9"), side/2); !errors.Is(err, want) || (body == nil) != (want != nil) {
+		if body, err := makeThumbnail([]byte(frame+strings.Repeat(scan, n)+"\xff\xd9"), side/2); !errors.Is(err, want) ||
+			(body == nil) != (want != nil) {
 			t.Errorf("%d scans: %d bytes, %v, want %v", n, len(body), err, want)
 		}
 	}

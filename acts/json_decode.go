@@ -115,7 +115,8 @@ func jsonSyntaxError(err error, want string) error {
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
 		return badRequest("body: unexpected end of JSON; expected %s", want)
 	case errors.As(err, &syntaxErr):
-		return badRequest("body: invalid JSON at byte %d (%s); expected %s", syntaxErr.ByteOffset, strings.TrimPrefix(syntaxErr.Err.Error(), "jsontext: "), want)
+		return badRequest("body: invalid JSON at byte %d (%s); expected %s",
+			syntaxErr.ByteOffset, strings.TrimPrefix(syntaxErr.Err.Error(), "jsontext: "), want)
 	}
 	return badRequest("body: invalid JSON; expected %s", want)
 }

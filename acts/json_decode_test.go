@@ -59,7 +59,10 @@ func TestErrorMessagesAreActionable(t *testing.T) {
 			t.Errorf("%s %.60s: %d %s", path, body, status, response)
 		}
 	}
-	values := []string{`7`, `"x"`, `""`, `null`, `true`, `{}`, `[]`, `[1]`, `["x"]`, `-1`, `1.5`, `1e400`, `"\u0000"`, `"\ud800"`, `{`, `"`, `]`, `nul`, ``}
+	values := []string{
+		`7`, `"x"`, `""`, `null`, `true`, `{}`, `[]`, `[1]`, `["x"]`, `-1`, `1.5`, `1e400`, `"\u0000"`, `"\ud800"`, `{`, `"`, `]`,
+		`nul`, ``,
+	}
 	for _, v := range values {
 		for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts/upvote", "/api/v1/acts"} {
 			if path != "/api/v1/categories" || v != `["x"]` { // that would be a valid category
@@ -72,7 +75,8 @@ func TestErrorMessagesAreActionable(t *testing.T) {
 		post("/api/v1/users", `{"username":`+v+`}`)
 		post("/api/v1/users", `{"username":"x","password":`+v+`}`)
 		for _, field := range []string{"actId", "username", "timestamp", "categoryName", "imgB64", "upvotes", "caption", "other"} {
-			if field == "caption" && strings.HasPrefix(v, `"`) && len(v) > 1 || field == "actId" && v == "7" || field == "imgB64" && v == `""` {
+			if field == "caption" && strings.HasPrefix(v, `"`) && len(v) > 1 || field == "actId" && v == "7" ||
+				field == "imgB64" && v == `""` {
 				continue // these values are valid
 			}
 			body := actJSON(3, map[string]any{field: "PLACE"})
@@ -86,14 +90,19 @@ func TestOversizedBodiesAreRejected(t *testing.T) {
 	url := startService(t, t.TempDir()).URL
 	body := bytes.Repeat([]byte(" "), int(maxBodyForPhoto(maxPhoto))+1)
 	for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
-		for name, r := range map[string]io.Reader{"with its length": bytes.NewReader(body), "in chunks": struct{ io.Reader }{bytes.NewReader(body)}} {
+		for name, r := range map[string]io.Reader{
+			"with its length": bytes.NewReader(body),
+			"in chunks":       struct{ io.Reader }{bytes.NewReader(body)},
+		} {
 			resp, err := http.Post(url+path, "application/json", r)
 			if err != nil {
 				t.Fatalf("%s %s: %v", path, name, err)
 			}
 			response, _ := io.ReadAll(resp.Body)
 			resp.Body.Close()
-			if resp.StatusCode != 413 || !strings.Contains(string(response), fmt.Sprintf(`"message":"body: larger than %d bytes`, maxBodyForPhoto(maxPhoto))) || resp.Header.Get("Content-Type") != "application/json" {
+			if resp.StatusCode != 413 ||
+				!strings.Contains(string(response), fmt.Sprintf(`"message":"body: larger than %d bytes`, maxBodyForPhoto(maxPhoto))) ||
+				resp.Header.Get("Content-Type") != "application/json" {
 				t.Errorf("%s %s: %s %s", path, name, resp.Status, response)
 			}
 		}
@@ -198,7 +207,11 @@ func TestTextsRoundTrip(t *testing.T) {
 		t.Fatalf("unexpected response: %d %s", status, response)
 	}
 	want := map[int64]string{}
-	for id, caption := range []string{"", unit, strings.Repeat(unit, 1000), strings.Repeat("☺", quoteChunkSize), "a" + strings.Repeat("\U0001F333", 3*quoteChunkSize), strings.Repeat("x", longTextThreshold-3), strings.Repeat("x", longTextThreshold-2)} {
+	for id, caption := range []string{
+		"", unit, strings.Repeat(unit, 1000), strings.Repeat("☺", quoteChunkSize),
+		"a" + strings.Repeat("\U0001F333", 3*quoteChunkSize), strings.Repeat("x", longTextThreshold-3),
+		strings.Repeat("x", longTextThreshold-2),
+	} {
 		edits := map[string]any{"caption": caption}
 		if id == 2 {
 			edits["username"] = name

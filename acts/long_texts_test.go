@@ -97,7 +97,8 @@ func TestSpooledListsAreLimited(t *testing.T) {
 	const users, categories, acts = "/api/v1/users", "/api/v1/categories", "/api/v1/categories/green/acts"
 	expectStatus := func(path string, want int) {
 		t.Helper()
-		if status, response, _ := doRequest(t, url, "GET", path, ""); status != want || want == 503 && !strings.Contains(response, "slow clients") {
+		if status, response, _ := doRequest(t, url, "GET", path, ""); status != want ||
+			want == 503 && !strings.Contains(response, "slow clients") {
 			t.Errorf("GET %s: %d %.200q, want %d", path, status, response, want)
 		}
 	}
@@ -106,7 +107,10 @@ func TestSpooledListsAreLimited(t *testing.T) {
 	expectStatus(users, 200)
 	expectStatus(categories, 200)
 	expectStatus(acts, 503)
-	for path, body := range map[string]string{users: fmt.Sprintf(`{"username":%q,"password":%q}`, long, testPassword), categories: fmt.Sprintf("[%q]", long)} {
+	for path, body := range map[string]string{
+		users:      fmt.Sprintf(`{"username":%q,"password":%q}`, long, testPassword),
+		categories: fmt.Sprintf("[%q]", long),
+	} {
 		if status, response, _ := doRequest(t, url, "POST", path, body); status != 201 {
 			t.Fatalf("POST %s: %d %s", path, status, response)
 		}

@@ -65,7 +65,8 @@ func TestMemoryIsBounded(t *testing.T) {
 				return
 			}
 			defer resp.Body.Close()
-			if b, _ := io.ReadAll(resp.Body); resp.StatusCode != 201 && resp.StatusCode != 503 && !strings.Contains(string(b), "exists already") {
+			if b, _ := io.ReadAll(resp.Body); resp.StatusCode != 201 && resp.StatusCode != 503 &&
+				!strings.Contains(string(b), "exists already") {
 				t.Errorf("upload %d: %s %s", i, resp.Status, b)
 			}
 		})

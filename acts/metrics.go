@@ -28,15 +28,31 @@ type metrics struct {
 func newMetrics() *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "acts", Name: "requests_total", Help: "Requests by method, route and status code. 499 means that the client disconnected or read too slowly, 599 that the server aborted the response."}, []string{"method", "route", "code"}),
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Namespace: "acts",
+			Name:      "requests_total",
+			Help:      "Requests by method, route and status code. 499 means that the client disconnected or read too slowly, 599 that the server aborted the response.",
+		}, []string{"method", "route", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Namespace: "acts", Name: "request_duration_seconds", Help: "Time until the response is complete, by route.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
+			Namespace: "acts",
+			Name:      "request_duration_seconds",
+			Help:      "Time until the response is complete, by route.",
+			Buckets:   prometheus.ExponentialBuckets(0.0005, 2, 16),
 		}, []string{"route"}),
 		writeTimeout: slowClientTimeout,
-		inFlight:     prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "acts", Name: "requests_in_flight", Help: "Requests currently being served."}),
-		thumbnails:   prometheus.NewCounter(prometheus.CounterOpts{Namespace: "acts", Name: "thumbnails_total", Help: "Photos processed for a thumbnail, including those that produced none."}),
+		inFlight: prometheus.NewGauge(prometheus.GaugeOpts{
+			Namespace: "acts",
+			Name:      "requests_in_flight",
+			Help:      "Requests currently being served.",
+		}),
+		thumbnails: prometheus.NewCounter(prometheus.CounterOpts{
+			Namespace: "acts",
+			Name:      "thumbnails_total",
+			Help:      "Photos processed for a thumbnail, including those that produced none.",
+		}),
 	}
-	m.registry.MustRegister(m.requests, m.duration, m.inFlight, m.thumbnails, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registry.MustRegister(m.requests, m.duration, m.inFlight, m.thumbnails, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 

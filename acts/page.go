@@ -30,7 +30,14 @@ func loadAssets() map[string]staticAsset {
 	if err != nil {
 		panic(err) // unreachable: the build fails without the directory
 	}
-	types := map[string]string{".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".html": "text/html; charset=utf-8", ".svg": "image/svg+xml", ".woff2": "font/woff2", ".txt": "text/plain; charset=utf-8"}
+	types := map[string]string{
+		".js":    "text/javascript; charset=utf-8",
+		".css":   "text/css; charset=utf-8",
+		".html":  "text/html; charset=utf-8",
+		".svg":   "image/svg+xml",
+		".woff2": "font/woff2",
+		".txt":   "text/plain; charset=utf-8",
+	}
 	for _, f := range files {
 		b, err := fs.ReadFile(pageFiles, "page/"+f.Name())
 		if err != nil {

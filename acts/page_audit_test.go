@@ -94,7 +94,9 @@ return faults;
 })()`
 
 // rolesNeedingName are the ARIA roles that need an accessible name.
-var rolesNeedingName = []string{"button", "link", "textbox", "combobox", "dialog", "alertdialog", "navigation", "image", "progressbar", "heading", "option"}
+var rolesNeedingName = []string{
+	"button", "link", "textbox", "combobox", "dialog", "alertdialog", "navigation", "image", "progressbar", "heading", "option",
+}
 
 // audit takes a screenshot and reports the accessibility problems on screen.
 func (bt *browserTab) audit(what string) {
@@ -138,7 +140,12 @@ func TestPageAccessibility(t *testing.T) {
 		name          string
 		width, height int64
 		dark          bool
-	}{{"phone-light", 390, 844, false}, {"phone-dark", 390, 844, true}, {"desktop-light", 1366, 768, false}, {"desktop-dark", 1366, 768, true}} {
+	}{
+		{"phone-light", 390, 844, false},
+		{"phone-dark", 390, 844, true},
+		{"desktop-light", 1366, 768, false},
+		{"desktop-dark", 1366, 768, true},
+	} {
 		t.Run(c.name, func(t *testing.T) {
 			ctx := startBrowser(t)
 			x, base := startFaultProxy(t)
@@ -151,7 +158,8 @@ func TestPageAccessibility(t *testing.T) {
 			v.do("close", chromedp.KeyEvent("\u001b"))
 			seedSampleData(t, base, file)
 			v.do("reload", chromedp.Reload())
-			v.waitFor("a feed", "[...document.querySelectorAll('#acts img')].slice(0, 2).every(i => i.naturalWidth === 640) && "+listShows(6))
+			v.waitFor("a feed",
+				"[...document.querySelectorAll('#acts img')].slice(0, 2).every(i => i.naturalWidth === 640) && "+listShows(6))
 			v.audit("feed")
 			if top := evaluate[float64](v, "document.querySelector('#acts').getBoundingClientRect().top / innerHeight"); top > 1./3 {
 				t.Errorf("photos begin after %.0f%% of the screen", 100*top)

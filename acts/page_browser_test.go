@@ -46,7 +46,8 @@ func startBrowser(t *testing.T) context.Context {
 	if err != nil {
 		t.Fatal(err)
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(self), chromedp.Env(browserVariable+"="+program), chromedp.NoSandbox, chromedp.UserDataDir(t.TempDir()))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(self), chromedp.Env(browserVariable+"="+program),
+		chromedp.NoSandbox, chromedp.UserDataDir(t.TempDir()))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	ctx, stop := chromedp.NewExecAllocator(ctx, options...)
@@ -188,7 +189,8 @@ func (bt *browserTab) signUp(name string) {
 	bt.t.Helper()
 	bt.do("sign up", chromedp.Click(chromedp.CSS("#account-open")))
 	bt.submitSignUp(name)
-	bt.waitFor("signed up", fmt.Sprintf("document.querySelector('#account-open').textContent === %s && !document.querySelector('#account').open", toJSON(name)))
+	bt.waitFor("signed up",
+		fmt.Sprintf("document.querySelector('#account-open').textContent === %s && !document.querySelector('#account').open", toJSON(name)))
 }
 
 // correctHorseHash is the SHA-1 of the password that the browser tests use.
@@ -197,8 +199,10 @@ const correctHorseHash = "2f9e53523b62abc141a2b4d6019d23cba835dbd0"
 // submitSignUp fills in and submits the open account dialog as a new user.
 func (bt *browserTab) submitSignUp(name string) {
 	bt.t.Helper()
-	evaluate[bool](bt, "(document.querySelector('#account-send').textContent === 'Sign up' || document.querySelector('#account-switch').click(), true)")
-	bt.do("sign up", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
+	evaluate[bool](bt,
+		"(document.querySelector('#account-send').textContent === 'Sign up' || document.querySelector('#account-switch').click(), true)")
+	bt.do("sign up", chromedp.SetValue(chromedp.CSS("#username"), name),
+		chromedp.SetValue(chromedp.CSS("#password"), "correct horse"), chromedp.Click(chromedp.CSS("#account-send")))
 }
 
 // listShows returns an expression that is true when the list has loaded and shows n acts.
@@ -279,8 +283,19 @@ func seedSampleData(t *testing.T, base, file string) {
 		must("/api/v1/categories", []string{name})
 	}
 	now := time.Now()
-	for i, caption := range []string{"Held the door for the whole queue", "", "Carried a pram down the stairs of the station, went back up for the other child, and missed the train", "Walked the dog of a neighbour who is ill", "Gave up the seat", "Found a purse and brought it back"} {
+	for i, caption := range []string{
+		"Held the door for the whole queue", "",
+		"Carried a pram down the stairs of the station, went back up for the other child, and missed the train",
+		"Walked the dog of a neighbour who is ill", "Gave up the seat", "Found a purse and brought it back",
+	} {
 		username := []string{"ann", "Bartholomew of the Third Floor"}[i%2]
-		must("/api/v1/acts", map[string]any{"actId": i + 1, "username": username, "timestamp": now.Add(-time.Duration(i) * 7 * time.Hour).Format(timeLayout), "caption": caption, "categoryName": "Neighbours", "imgB64": photo})
+		must("/api/v1/acts", map[string]any{
+			"actId":        i + 1,
+			"username":     username,
+			"timestamp":    now.Add(-time.Duration(i) * 7 * time.Hour).Format(timeLayout),
+			"caption":      caption,
+			"categoryName": "Neighbours",
+			"imgB64":       photo,
+		})
 	}
 }

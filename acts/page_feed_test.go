@@ -52,7 +52,8 @@ func TestPagePaginatesDuringChanges(t *testing.T) {
 		v.waitFor("there is more", fmt.Sprintf("document.querySelectorAll('#acts [data-act]').length > %d || (!document.querySelector('#more').disabled && !document.querySelector('#more').hidden && (document.querySelector('#more').click(), false))", n))
 	}
 	v.waitFor("all", "document.querySelector('#more').hidden")
-	got := evaluate[[]string](v, "[...document.querySelectorAll('#acts [data-act]')].map(e => e.dataset.act).filter(id => id < 1000 || id > 2000)")
+	got := evaluate[[]string](v,
+		"[...document.querySelectorAll('#acts [data-act]')].map(e => e.dataset.act).filter(id => id < 1000 || id > 2000)")
 	want := []string{fmt.Sprint(int64(last - 1))}
 	for id := 104; id > 0; id-- {
 		want = append(want, fmt.Sprint(id))
@@ -101,7 +102,8 @@ func TestPageLoadsThumbnailsLazily(t *testing.T) {
 		return n
 	}
 	v.do("open", chromedp.Navigate(base))
-	v.waitFor("the first thumbnail has loaded", "document.querySelectorAll('#acts [data-act]').length === 20 && document.querySelector('#acts img').naturalWidth === 640")
+	v.waitFor("the first thumbnail has loaded",
+		"document.querySelectorAll('#acts [data-act]').length === 20 && document.querySelector('#acts img').naturalWidth === 640")
 	if n := countRequested(); n == 0 || n >= 12 {
 		t.Errorf("%d of 20 thumbnails were requested before scrolling, want 1 to 11", n)
 	}
@@ -136,8 +138,10 @@ func TestPageSharesOnceWhenResponseIsLost(t *testing.T) {
 	x.injectFault(2, pictures)
 	v.fillShareDialog(jpegFile(t), "held the door")
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
-	v.waitFor("shared, and its thumbnail has loaded", "document.querySelector('#acts img')?.naturalWidth === 640 && !document.querySelector('#post').open")
-	if _, body, _ := doRequest(t, base, "GET", "/api/v1/acts/count", ""); body != "[1]" || lost.Load() != 2 || pictures.remaining.Load() >= 0 {
+	v.waitFor("shared, and its thumbnail has loaded",
+		"document.querySelector('#acts img')?.naturalWidth === 640 && !document.querySelector('#post').open")
+	if _, body, _ := doRequest(t, base, "GET", "/api/v1/acts/count", ""); body != "[1]" || lost.Load() != 2 ||
+		pictures.remaining.Load() >= 0 {
 		t.Errorf("act count %s, %d uploads, %d failed thumbnails; want [1], 2 and 2", body, lost.Load(), 2-pictures.remaining.Load())
 	}
 	v.expectNoScriptErrors()

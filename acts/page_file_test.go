@@ -104,7 +104,8 @@ func TestPageKeepsADraft(t *testing.T) {
 	if kind := <-dialogs; kind != "beforeunload" {
 		t.Errorf("dialog type = %s, want beforeunload", kind)
 	}
-	v.waitFor("open again, as it was", "document.querySelector('#post').open && document.querySelector('#caption').value === 'held the door' && "+blue)
+	v.waitFor("open again, as it was",
+		"document.querySelector('#post').open && document.querySelector('#caption').value === 'held the door' && "+blue)
 	// Simulate a reload before the next frame, which is when the dialog fires its close event.
 	evaluate[bool](v, `addEventListener("close", (e) => e.stopPropagation(), true), true`)
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
@@ -113,7 +114,8 @@ func TestPageKeepsADraft(t *testing.T) {
 		t.Errorf("stored %+v, %v", list, err)
 	}
 	v.do("reload", chromedp.Reload())
-	v.waitFor("the draft is cleared", listShows(1)+" && !document.querySelector('#post').open && document.querySelector('#caption').value === ''")
+	v.waitFor("the draft is cleared",
+		listShows(1)+" && !document.querySelector('#post').open && document.querySelector('#caption').value === ''")
 	if len(dialogs) > 0 {
 		t.Errorf("unexpected dialog: %s", <-dialogs)
 	}
@@ -133,7 +135,8 @@ func TestPageSignsIn(t *testing.T) {
 	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-sign-out")))
 	v.waitFor("signed out", "document.querySelector('#account-open').textContent === 'Sign in' && fetch('/api/v1/sessions').then(r => r.json()).then(s => s.username === undefined)")
 	try := func(name, password string) {
-		v.do("try", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), password), chromedp.Click(chromedp.CSS("#account-send")))
+		v.do("try", chromedp.SetValue(chromedp.CSS("#username"), name), chromedp.SetValue(chromedp.CSS("#password"), password),
+			chromedp.Click(chromedp.CSS("#account-send")))
 	}
 	wantText := func(text string) {
 		v.waitFor(text, "document.querySelector('#account-error').textContent.startsWith("+toJSON(text)+")")

@@ -28,7 +28,8 @@ func (bt *browserTab) tabTo(selector string) {
 		}
 		bt.do("press Tab", chromedp.KeyEvent(kb.Tab))
 	}
-	bt.t.Fatalf("Tab does not reach %s; the focus is on %s", selector, evaluate[string](bt, "document.activeElement?.outerHTML.slice(0, 200)"))
+	bt.t.Fatalf("Tab does not reach %s; the focus is on %s",
+		selector, evaluate[string](bt, "document.activeElement?.outerHTML.slice(0, 200)"))
 }
 
 func (bt *browserTab) typeText(text string) {
@@ -62,10 +63,12 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	for _, stop := range []string{"#file", "#camera", "#caption", "#category-new", "#post-send"} {
 		v.tabTo(stop)
 	}
-	v.press(kb.Enter, "a missing photo focuses the file input", focusMatches+"('#file') && document.querySelector('#post-error').textContent !== ''")
+	v.press(kb.Enter, "a missing photo focuses the file input",
+		focusMatches+"('#file') && document.querySelector('#post-error').textContent !== ''")
 	v.do("choose a photo", chromedp.SetUploadFiles(chromedp.CSS("#file"), []string{jpegFile(t)}))
 	v.waitFor("preview", previewShown)
-	v.waitFor("the focus is still on a visible element", "document.querySelector('#post').contains(document.activeElement) && document.activeElement.checkVisibility()")
+	v.waitFor("the focus is still on a visible element",
+		"document.querySelector('#post').contains(document.activeElement) && document.activeElement.checkVisibility()")
 	v.tabTo("#caption")
 	v.typeText("held the door")
 	v.tabTo("#category-new")
@@ -73,7 +76,8 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.press(kb.Enter, "shared, focus restored", "!document.querySelector('#post').open && document.querySelectorAll('#acts [data-act]').length === 1 && "+focusMatches+"('#post-open')")
 
 	v.tabTo("#categories li:last-child a")
-	v.press(kb.Enter, "its category, the focus stays", "document.querySelector('#title').textContent === 'Neighbours' && "+listShows(1)+" && "+focusMatches+"('#categories [aria-current]')")
+	v.press(kb.Enter, "its category, the focus stays",
+		"document.querySelector('#title').textContent === 'Neighbours' && "+listShows(1)+" && "+focusMatches+"('#categories [aria-current]')")
 	v.tabTo("#acts .shot")
 	v.press(kb.Enter, "photo opened", "document.querySelector('#photo').open")
 	v.press(kb.Escape, "closed, focus restored", "!document.querySelector('#photo').open && "+focusMatches+"('.shot')")
@@ -82,11 +86,13 @@ func TestPageWorksWithKeyboardOnly(t *testing.T) {
 	v.tabTo("#acts .shot")
 	v.press(kb.Enter, "photo opened again", "document.querySelector('#photo').open")
 	v.tabTo("#photo .remove")
-	v.press(kb.Enter, "confirmation opens with Cancel focused", "document.querySelector('#confirm').open && "+focusMatches+"('#confirm-no')")
+	v.press(kb.Enter, "confirmation opens with Cancel focused",
+		"document.querySelector('#confirm').open && "+focusMatches+"('#confirm-no')")
 	v.press(kb.Escape, "kept", "!document.querySelector('#confirm').open && "+focusMatches+"('.remove')")
 	v.press(kb.Enter, "confirmation opens again", "document.querySelector('#confirm').open")
 	v.tabTo("#confirm-yes")
-	v.press(kb.Enter, "deleted", "!document.querySelector('#photo').open && !document.querySelector('#empty').hidden && "+focusMatches+"('#feed')")
+	v.press(kb.Enter, "deleted",
+		"!document.querySelector('#photo').open && !document.querySelector('#empty').hidden && "+focusMatches+"('#feed')")
 	if n, err := s.store.countActs(t.Context()); n != 0 || err != nil {
 		t.Errorf("%d acts are left, %v", n, err)
 	}
@@ -108,7 +114,8 @@ func TestPageDeletesTheAccount(t *testing.T) {
 		t.Fatal(response)
 	}
 	const users = "fetch('/api/v1/users').then(r => r.json()).then(a => a.join())"
-	v.do("cancel", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-remove")), chromedp.Click(chromedp.CSS("#confirm-no")))
+	v.do("cancel", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-remove")),
+		chromedp.Click(chromedp.CSS("#confirm-no")))
 	v.waitFor("kept", "!document.querySelector('#confirm').open && document.querySelector('#account').open && document.querySelector('#me').textContent === 'eve'")
 	if got := evaluate[string](v, users); got != "ann,eve" {
 		t.Errorf("users: %s", got)
@@ -136,7 +143,8 @@ func TestPageRemovesACategory(t *testing.T) {
 	v.do("remove", chromedp.Click(chromedp.CSS("#categories li:last-child a")), chromedp.Click(chromedp.CSS("#category-remove")))
 	v.waitFor("confirmation shown", "document.querySelector('#confirm-title').textContent === 'Delete “"+name+"”?'")
 	v.do("no", chromedp.Click(chromedp.CSS("#confirm-no")))
-	v.waitFor("kept", "!document.querySelector('#confirm').open && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).length === 2)")
+	v.waitFor("kept",
+		"!document.querySelector('#confirm').open && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).length === 2)")
 	v.do("yes", chromedp.Click(chromedp.CSS("#category-remove")), chromedp.Click(chromedp.CSS("#confirm-yes")))
 	v.waitFor("removed", "location.hash === '' && document.querySelectorAll('#categories li').length === 2 && fetch('/api/v1/categories').then(r => r.json()).then(o => Object.keys(o).join() === 'green')")
 	v.expectNoScriptErrors()

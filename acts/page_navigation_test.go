@@ -24,7 +24,8 @@ func TestPageNavigation(t *testing.T) {
 	v.waitFor("it is shown", "document.querySelector('#photo').open && location.pathname === '/acts/6'")
 	top := evaluate[int](v, "Math.round(scrollY)")
 	v.do("its category", chromedp.Click(chromedp.CSS("#photo-meta a")))
-	v.waitFor("category listed from the top", "location.hash === '#/c/green' && !document.querySelector('#photo').open && scrollY === 0 && "+listShows(20))
+	v.waitFor("category listed from the top",
+		"location.hash === '#/c/green' && !document.querySelector('#photo').open && scrollY === 0 && "+listShows(20))
 	v.waitFor("back to the act, over its list", "(history.back(), true)")
 	v.waitFor("it is shown again", "document.querySelector('#photo').open && location.pathname === '/acts/6' && "+listShows(30))
 	v.do("close", chromedp.Click(chromedp.CSS("#photo .close")))
@@ -36,10 +37,14 @@ func TestPageNavigation(t *testing.T) {
 	v.do("a link to an act", chromedp.Navigate(base+"/acts/3"))
 	v.waitFor("act shown over the newest list", "document.querySelector('#photo').open && document.querySelector('#photo-caption').textContent === 'helped' && document.title === 'helped · SelfieLessActs' && "+listShows(20))
 	for _, p := range []string{"clipboard-read", "clipboard-write"} {
-		callBrowser(v, cdpbrowser.SetPermission, cdpbrowser.SetPermissionParams{Permission: &cdpbrowser.PermissionDescriptor{Name: p}, Setting: cdpbrowser.PermissionSettingGranted})
+		callBrowser(v, cdpbrowser.SetPermission, cdpbrowser.SetPermissionParams{
+			Permission: &cdpbrowser.PermissionDescriptor{Name: p},
+			Setting:    cdpbrowser.PermissionSettingGranted,
+		})
 	}
 	v.do("share the link", chromedp.Click(chromedp.CSS("#photo-actions .quiet")))
-	v.waitFor("copied", "document.querySelector('#toast').textContent === 'Link copied.' && navigator.clipboard.readText().then(s => s === location.href)")
+	v.waitFor("copied",
+		"document.querySelector('#toast').textContent === 'Link copied.' && navigator.clipboard.readText().then(s => s === location.href)")
 	v.do("close", chromedp.Click(chromedp.CSS("#photo .close")))
 	v.waitFor("the newest", "location.pathname === '/' && !document.querySelector('#photo').open")
 	v.do("open a link to a deleted act", chromedp.Navigate(base+"/acts/99"))

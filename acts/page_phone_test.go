@@ -15,12 +15,14 @@ func TestPageOnDensePhone(t *testing.T) {
 	v.do("open", chromedp.EmulateViewport(390, 844, chromedp.EmulateScale(3)), chromedp.Navigate(base))
 	v.waitFor("a photo with enough pixels", "document.querySelector('#acts img')?.currentSrc.endsWith('?w=1280')")
 	for button, title := range map[string]string{"#account-open": "Sign in", "#account-new": "Sign up"} {
-		v.waitFor(title+" is not cut off", "(b => b.textContent === '"+title+"' && b.scrollWidth <= b.clientWidth)(document.querySelector('"+button+"'))")
+		v.waitFor(title+" is not cut off",
+			"(b => b.textContent === '"+title+"' && b.scrollWidth <= b.clientWidth)(document.querySelector('"+button+"'))")
 		v.do(title, chromedp.Click(chromedp.CSS(button)))
 		v.waitFor(title, "document.querySelector('#account').open && document.querySelector('#account-title').textContent === '"+title+"'")
 		v.do("close", chromedp.Click(chromedp.CSS("#account .close")))
 	}
-	v.do("open the form in a category", chromedp.Click(chromedp.CSS("#categories li:nth-child(2) a")), chromedp.Click(chromedp.CSS("#post-open")))
+	v.do("open the form in a category", chromedp.Click(chromedp.CSS("#categories li:nth-child(2) a")),
+		chromedp.Click(chromedp.CSS("#post-open")))
 	v.waitFor("go back", "(history.back(), true)")
 	v.waitFor("the form has closed", "location.hash === '' && !document.querySelector('#post').open")
 	v.expectNoScriptErrors()

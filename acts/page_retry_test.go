@@ -38,7 +38,8 @@ func (p *faultProxy) injectFault(n int64, f *injectedFault) {
 
 func (p *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f := p.current.Load()
-	if f != nil && strings.HasPrefix(r.URL.Path, "/api/") && (f.method == "" || f.method == r.Method) && strings.Contains(r.URL.Path, f.pathContains) && f.remaining.Add(-1) >= 0 {
+	if f != nil && strings.HasPrefix(r.URL.Path, "/api/") && (f.method == "" || f.method == r.Method) &&
+		strings.Contains(r.URL.Path, f.pathContains) && f.remaining.Add(-1) >= 0 {
 		if f.status == http.StatusServiceUnavailable {
 			w.Header().Set("Retry-After", "1")
 		}
@@ -76,7 +77,8 @@ func TestPageReportsFailuresAndRetries(t *testing.T) {
 		v.waitFor(c.wantText, fmt.Sprintf("!document.querySelector('#net').hidden && document.querySelector('#net').textContent.startsWith(%s)", toJSON(c.wantText)))
 		v.screenshot("error-shown")
 		x.injectFault(0, &injectedFault{})
-		v.waitFor("it recovers", "document.querySelector('#net').hidden && "+listShows(0)+" && document.querySelectorAll('#categories li').length === 2")
+		v.waitFor("it recovers",
+			"document.querySelector('#net').hidden && "+listShows(0)+" && document.querySelectorAll('#categories li').length === 2")
 	}
 	v.signUp("eve")
 
@@ -100,10 +102,12 @@ func TestPageReportsFailuresAndRetries(t *testing.T) {
 	v.fillShareDialog(jpegFile(t), "paid for two")
 	x.injectFault(1<<30, &injectedFault{status: http.StatusInternalServerError, method: "POST"})
 	v.do("share", chromedp.Click(chromedp.CSS("#post-send")))
-	v.waitFor("status shown inside the dialog, where it is visible and announced", "document.querySelector('#post').contains(document.querySelector('#net')) && !document.querySelector('#net').hidden")
+	v.waitFor("status shown inside the dialog, where it is visible and announced",
+		"document.querySelector('#post').contains(document.querySelector('#net')) && !document.querySelector('#net').hidden")
 	v.waitFor("message shown", "document.querySelector('#post-error').textContent.startsWith('Couldn’t share your photo')")
 	v.screenshot("not-shared")
-	if got := evaluate[string](v, "document.querySelector('#caption').value"); got != "paid for two" || evaluate[bool](v, "document.querySelector('#preview').hidden") {
+	if got := evaluate[string](v, "document.querySelector('#caption').value"); got != "paid for two" ||
+		evaluate[bool](v, "document.querySelector('#preview').hidden") {
 		t.Errorf("the draft was lost: caption = %q", got)
 	}
 	v.expectNoScriptErrors()
@@ -157,7 +161,8 @@ func TestPageVotesOnce(t *testing.T) {
 	if n := sent.Load(); n != 4 {
 		t.Errorf("the vote was sent %d times, want 4", n)
 	}
-	v.do("toggle the vote three times", chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")))
+	v.do("toggle the vote three times", chromedp.Click(chromedp.CSS("#acts .vote")), chromedp.Click(chromedp.CSS("#acts .vote")),
+		chromedp.Click(chromedp.CSS("#acts .vote")))
 	v.waitFor("withdrawn", counted(0))
 
 	callBrowser(v, network.ClearBrowserCookies, cdp.Empty{})
@@ -227,7 +232,14 @@ func TestPageRetriesReadsAfterAnyFailure(t *testing.T) {
 	seedUserAndCategory(t, base)
 	postActs(t, base, 1, 1)
 	v := openTab(t, ctx, "retry", 1000, 800, false)
-	for status, wantText := range map[int]string{0: "No connection.", 429: "The service is busy.", 503: "The service is busy.", 500: "Something went wrong", 502: "The service isn’t responding.", 504: "The service isn’t responding."} {
+	for status, wantText := range map[int]string{
+		0:   "No connection.",
+		429: "The service is busy.",
+		503: "The service is busy.",
+		500: "Something went wrong",
+		502: "The service isn’t responding.",
+		504: "The service isn’t responding.",
+	} {
 		fault.Store(status)
 		faults.Store(1 << 30) // browsers retry some requests on their own
 		v.do("open", chromedp.Navigate(base))

@@ -48,7 +48,8 @@ func (bt *browserTab) dropFile(file string, x, y float64) {
 	bt.t.Helper()
 	data := &input.DragData{Items: []*input.DragDataItem{}, Files: []string{file}, DragOperationsMask: 1}
 	for _, kind := range []string{"dragEnter", "dragOver", "drop"} {
-		callBrowser(bt, input.DispatchDragEvent, input.DispatchDragEventParams{Type: input.DispatchDragEventType(kind), X: x, Y: y, Data: data})
+		callBrowser(bt, input.DispatchDragEvent,
+			input.DispatchDragEventParams{Type: input.DispatchDragEventType(kind), X: x, Y: y, Data: data})
 	}
 }
 
@@ -77,7 +78,10 @@ func TestPageAcceptsPastedPhotos(t *testing.T) {
 	v.do("sign out", chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-sign-out")))
 	v.waitFor("signed out", "document.querySelector('#account-open').textContent === 'Sign in'")
 	for _, p := range []string{"clipboard-read", "clipboard-write"} {
-		callBrowser(v, cdpbrowser.SetPermission, cdpbrowser.SetPermissionParams{Permission: &cdpbrowser.PermissionDescriptor{Name: p}, Setting: cdpbrowser.PermissionSettingGranted})
+		callBrowser(v, cdpbrowser.SetPermission, cdpbrowser.SetPermissionParams{
+			Permission: &cdpbrowser.PermissionDescriptor{Name: p},
+			Setting:    cdpbrowser.PermissionSettingGranted,
+		})
 	}
 	evaluate[bool](v, `(async () => {
 		const c = new OffscreenCanvas(2400, 1800);
@@ -85,13 +89,21 @@ func TestPageAcceptsPastedPhotos(t *testing.T) {
 		await navigator.clipboard.write([new ClipboardItem({ "image/png": await c.convertToBlob() })]);
 		return true;
 	})()`)
-	callBrowser(v, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: "keyDown", Key: "v", Code: "KeyV", WindowsVirtualKeyCode: 86, Modifiers: 2, Commands: []string{"paste"}})
+	callBrowser(v, input.DispatchKeyEvent, input.DispatchKeyEventParams{
+		Type:                  "keyDown",
+		Key:                   "v",
+		Code:                  "KeyV",
+		WindowsVirtualKeyCode: 86,
+		Modifiers:             2,
+		Commands:              []string{"paste"},
+	})
 	v.waitFor("preview", previewShown)
 	v.do("share", chromedp.SendKeys(chromedp.CSS("#caption"), "pasted"), chromedp.Click(chromedp.CSS("#post-send")))
 	v.waitFor("asked to sign in", "document.querySelector('#account').open")
 	v.submitSignUp("pat")
 	v.waitFor("shared", sharedAs("pasted"))
-	if list, err := s.store.newestActs(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Username != "pat" || list[0].Photo.Type != "image/jpeg" {
+	if list, err := s.store.newestActs(t.Context(), "green", 0, 10); err != nil || len(list) != 1 || list[0].Username != "pat" ||
+		list[0].Photo.Type != "image/jpeg" {
 		t.Errorf("stored %+v, %v", list, err)
 	}
 	v.expectNoScriptErrors()

@@ -19,7 +19,8 @@ func TestPageFirstVisit(t *testing.T) {
 			base := startServer(t, s).URL
 			v := openTab(t, ctx, name, size[0], size[1], name == "phone")
 			v.do("open", chromedp.Navigate(base))
-			v.waitFor("empty", "document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden")
+			v.waitFor("empty",
+				"document.querySelector('#empty-title').textContent === 'Be the first' && !document.querySelector('#empty').hidden")
 			v.screenshot("empty")
 			v.fillShareDialog(file, "Carried the shopping up five floors")
 			v.do("without a category", chromedp.Click(chromedp.CSS("#post-send")))
@@ -29,10 +30,12 @@ func TestPageFirstVisit(t *testing.T) {
 			v.waitFor("asked to sign in", "document.querySelector('#account').open")
 			v.screenshot("sign-up")
 			v.submitSignUp("ann")
-			v.waitFor("listed with its thumbnail", "!document.querySelector('#post').open && document.querySelector('#acts img')?.naturalWidth === 640")
+			v.waitFor("listed with its thumbnail",
+				"!document.querySelector('#post').open && document.querySelector('#acts img')?.naturalWidth === 640")
 			v.screenshot("feed")
 			list, err := s.store.newestActs(t.Context(), "Neighbours", 0, 10)
-			if err != nil || len(list) != 1 || list[0].Username != "ann" || list[0].Photo.Type != "image/jpeg" || list[0].Photo.Size > 1<<20 {
+			if err != nil || len(list) != 1 || list[0].Username != "ann" || list[0].Photo.Type != "image/jpeg" ||
+				list[0].Photo.Size > 1<<20 {
 				t.Fatalf("stored %+v, %v", list, err)
 			}
 			v.exerciseOwnAct(list[0].ID)
@@ -64,16 +67,20 @@ func (bt *browserTab) exerciseOwnAct(id int64) {
 	bt.screenshot("photo")
 	bt.do("withdraw the vote", chromedp.Click(chromedp.CSS("#photo .vote")))
 	bt.waitFor("withdrawn, in the list too", upvotes(0))
-	bt.do("edit", chromedp.Click(chromedp.CSS("#photo-actions .edit")), chromedp.SendKeys(chromedp.CSS("#edit-caption"), ", twice"), chromedp.Click(chromedp.CSS("#edit-form [type=submit]")))
+	bt.do("edit", chromedp.Click(chromedp.CSS("#photo-actions .edit")), chromedp.SendKeys(chromedp.CSS("#edit-caption"), ", twice"),
+		chromedp.Click(chromedp.CSS("#edit-form [type=submit]")))
 	bt.waitFor("saved", fmt.Sprintf("document.querySelector('#acts .caption').textContent === 'Carried the shopping up five floors, twice' && document.querySelector('#photo-caption').textContent.endsWith('twice') && fetch('/api/v1/feed/%d').then(r => r.json()).then(a => a.caption.endsWith('twice'))", id))
 	bt.do("close", chromedp.KeyEvent("\u001b"))
-	bt.waitFor("closed, and the focus is back", "!document.querySelector('#photo').open && document.activeElement.classList.contains('shot') && location.pathname === '/'")
+	bt.waitFor("closed, and the focus is back",
+		"!document.querySelector('#photo').open && document.activeElement.classList.contains('shot') && location.pathname === '/'")
 }
 
 func TestPageSHA1MatchesBrowser(t *testing.T) {
 	v := openTab(t, startBrowser(t), "hash", 400, 400, false)
 	v.do("open", chromedp.Navigate(startService(t, t.TempDir()).URL))
-	for _, text := range []string{"", "abc", "ünïcödé ☺", strings.Repeat("a", 55), strings.Repeat("a", 56), strings.Repeat("a", 64), strings.Repeat("long ", 1000)} {
+	for _, text := range []string{
+		"", "abc", "ünïcödé ☺", strings.Repeat("a", 55), strings.Repeat("a", 56), strings.Repeat("a", 64), strings.Repeat("long ", 1000),
+	} {
 		equal := evaluate[bool](v, fmt.Sprintf(`(async () => {
 			const { sha1 } = await import("/assets/sha1.js");
 			const real = await crypto.subtle.digest("SHA-1", new TextEncoder().encode(%[1]s));

@@ -14,7 +14,11 @@ import (
 func TestPageShowsLocalTime(t *testing.T) {
 	v := openTab(t, startBrowser(t), "time", 400, 400, false)
 	v.do("open", chromedp.Navigate(startService(t, t.TempDir()).URL))
-	for zone, localTime := range map[string]string{"America/New_York": "27 February 2019 at 22:04", "Asia/Tokyo": "28 February 2019 at 12:04", "UTC": "28 February 2019 at 03:04"} {
+	for zone, localTime := range map[string]string{
+		"America/New_York": "27 February 2019 at 22:04",
+		"Asia/Tokyo":       "28 February 2019 at 12:04",
+		"UTC":              "28 February 2019 at 03:04",
+	} {
 		callBrowser(v, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: zone})
 		got := evaluate[[]string](v, `import("/assets/time.js").then(({ formatTimestamp, describeTime }) => {
 			const ahead = (hours) => describeTime(formatTimestamp(new Date(Date.now() + hours * 3600000))).relative;

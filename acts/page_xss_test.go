@@ -64,7 +64,14 @@ func TestPageRendersUserContentAsText(t *testing.T) {
 	}
 	post("/api/v1/users", map[string]string{"username": user, "password": correctHorseHash})
 	post("/api/v1/categories", []string{category})
-	post("/api/v1/acts", map[string]any{"actId": 7, "username": user, "timestamp": "28-02-2019:05-04-03", "caption": caption, "categoryName": category, "imgB64": []byte(svg)})
+	post("/api/v1/acts", map[string]any{
+		"actId":        7,
+		"username":     user,
+		"timestamp":    "28-02-2019:05-04-03",
+		"caption":      caption,
+		"categoryName": category,
+		"imgB64":       []byte(svg),
+	})
 	v := openTab(t, ctx, "xss", 1000, 800, false)
 	callBrowser(v, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: xssDetectorScript})
 	v.do("open", chromedp.Navigate(base))
@@ -127,7 +134,8 @@ func (bt *browserTab) checkDialogsShowText(user, category, caption string) {
 	bt.expectText("#title", category)
 	bt.do("remove", chromedp.Click(chromedp.CSS("#category-remove")))
 	bt.expectText("#confirm-title", "Delete “"+category+"”?")
-	bt.do("cancel, and open the photos of the user", chromedp.Click(chromedp.CSS("#confirm-no")), chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
+	bt.do("cancel, and open the photos of the user", chromedp.Click(chromedp.CSS("#confirm-no")),
+		chromedp.Click(chromedp.CSS("#account-open")), chromedp.Click(chromedp.CSS("#account-acts")))
 	bt.waitFor("listed", "location.hash.startsWith('#/u/') && "+listShows(1))
 }
 
@@ -167,7 +175,8 @@ func TestPageHandlesSpecialCharactersInNames(t *testing.T) {
 		}
 		v.do("reload", chromedp.Reload())
 		v.waitFor("listed", fmt.Sprintf("document.querySelectorAll('#categories li').length === %d", id+3))
-		evaluate[bool](v, fmt.Sprintf("([...document.querySelectorAll('#categories a')].find((a) => a.textContent === %s).click(), true)", toJSON(name)))
+		evaluate[bool](v,
+			fmt.Sprintf("([...document.querySelectorAll('#categories a')].find((a) => a.textContent === %s).click(), true)", toJSON(name)))
 		shown := fmt.Sprintf("document.querySelector('#title').textContent === %[1]s && document.querySelector('#acts .caption')?.textContent === %[1]s && location.hash === '#/c/' + encodeURIComponent(%[1]s) && %[2]s", toJSON(name), listShows(1))
 		v.waitFor("shown at its own URL", shown)
 		v.do("reload", chromedp.Reload())

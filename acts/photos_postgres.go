@@ -50,7 +50,9 @@ func (s *postgresPhotoStore) List(ctx context.Context, prefix string) iter.Seq2[
 	return func(yield func(objects.Object, error) bool) {
 		for after := ""; ; {
 			var page []objects.Object
-			rows, err := s.db.QueryContext(ctx, "SELECT key, at FROM photos WHERE key > $1 AND starts_with(key, $2) ORDER BY key LIMIT $3", after, prefix, photoListPageSize)
+			rows, err := s.db.QueryContext(ctx,
+				"SELECT key, at FROM photos WHERE key > $1 AND starts_with(key, $2) ORDER BY key LIMIT $3",
+				after, prefix, photoListPageSize)
 			err = forEachRow(rows, err, func() error {
 				var x objects.Object
 				err := rows.Scan(&x.Key, &x.At)

@@ -82,7 +82,9 @@ func (w *pieceWriter) Close() error {
 		if w.err != nil {
 			return w.err
 		}
-		_, err := w.store.db.ExecContext(w.ctx, "WITH piece AS (INSERT INTO pieces VALUES ($1, 0, $2)) INSERT INTO photos VALUES ($1, $3)", w.key, w.pending, len(w.pending))
+		_, err := w.store.db.ExecContext(w.ctx,
+			"WITH piece AS (INSERT INTO pieces VALUES ($1, 0, $2)) INSERT INTO photos VALUES ($1, $3)",
+			w.key, w.pending, len(w.pending))
 		return err
 	}
 	defer w.tx.Rollback()

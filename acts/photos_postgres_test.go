@@ -31,7 +31,9 @@ func testPhotoLifecycle(t *testing.T, s *Service) (keys []string) {
 			t.Fatalf("%d bytes: %d %s", size, status, response)
 		}
 		want, url := randomBytes(id, size), fmt.Sprintf("%s/api/v1/acts/%d/image", base, id)
-		for _, r := range [][2]int{{0, size}, {size / 2, size}, {pieceSize - 1, pieceSize + 1}, {pieceSize, pieceSize + 1}, {size - 1, size}} {
+		for _, r := range [][2]int{
+			{0, size}, {size / 2, size}, {pieceSize - 1, pieceSize + 1}, {pieceSize, pieceSize + 1}, {size - 1, size},
+		} {
 			if r[0] < 0 || r[0] >= r[1] || r[1] > size {
 				continue
 			}
@@ -143,7 +145,9 @@ func (s *postgresServer) testCancelledUpload(t *testing.T) {
 // no connection.
 func (s *postgresServer) testSlowReaders(t *testing.T) {
 	const clients, limitKiB = 900, 256 << 10
-	p := startProcess(t, actsBinary(t), []string{fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn()}, "--data", t.TempDir(), "--photos", PhotosInDatabase)
+	p := startProcess(t, actsBinary(t), []string{
+		fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn(),
+	}, "--data", t.TempDir(), "--photos", PhotosInDatabase)
 	seedUserAndCategory(t, p.url)
 	if status, response, _ := doRequest(t, p.url, "POST", "/api/v1/acts", actWithRandomPhoto(1, pieceSize+1)); status != 201 {
 		t.Fatalf("unexpected response: %d %s", status, response)

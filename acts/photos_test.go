@@ -159,8 +159,14 @@ func TestRejectedUploadsLeaveNoPhoto(t *testing.T) {
 	}
 	big := base64.StdEncoding.EncodeToString(randomBytes(9, 200<<10))
 	for name, edits := range map[string]map[string]any{
-		"the same actId": {"actId": 1}, "user": {"username": "nobody"}, "category": {"categoryName": "none"}, "timestamp": {"timestamp": "30-02-2019:05-04-03"},
-		"base64": {"imgB64": "aGVsbG8"}, "upvotes": {"upvotes": 1}, "the same actId, large": {"actId": 1, "imgB64": big}, "user, large": {"username": "nobody", "imgB64": big},
+		"the same actId":        {"actId": 1},
+		"user":                  {"username": "nobody"},
+		"category":              {"categoryName": "none"},
+		"timestamp":             {"timestamp": "30-02-2019:05-04-03"},
+		"base64":                {"imgB64": "aGVsbG8"},
+		"upvotes":               {"upvotes": 1},
+		"the same actId, large": {"actId": 1, "imgB64": big},
+		"user, large":           {"username": "nobody", "imgB64": big},
 	} {
 		if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(2, edits)); status != 400 {
 			t.Errorf("%s: %d %s", name, status, response)

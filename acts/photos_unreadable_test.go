@@ -35,7 +35,8 @@ func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 	const list, image = "/api/v1/categories/green/acts", "/api/v1/acts/%d/image"
 	expect500 := func(path string) {
 		t.Helper()
-		if status, response, h := doRequest(t, url, "GET", path, ""); status != 500 || !strings.Contains(response, `"code":500`) || h.Get("Content-Type") != "application/json" || h.Get("ETag") != "" {
+		if status, response, h := doRequest(t, url, "GET", path, ""); status != 500 || !strings.Contains(response, `"code":500`) ||
+			h.Get("Content-Type") != "application/json" || h.Get("ETag") != "" {
 			t.Errorf("GET %s: %d %.200s %v", path, status, response, h)
 		}
 	}
@@ -53,7 +54,8 @@ func TestUnreadablePhotosFailOrAbort(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n, err := io.Copy(io.Discard, resp.Body); resp.StatusCode != 200 || !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
+		if n, err := io.Copy(io.Discard, resp.Body); resp.StatusCode != 200 ||
+			!errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("GET %s: %s, %d bytes, %v; want an aborted response", path, resp.Status, n, err)
 		}
 		if n := counterValue(t, s, "acts_requests_total", "code=599") - before; n != 1 {
@@ -143,7 +145,8 @@ func TestTemporarilyMissingPhotoIsNotCached(t *testing.T) {
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if status, response, _ := doRequest(t, url, "GET", list, ""); status != 200 || strings.Count(response, "actId") != acts || !strings.Contains(response, base64.StdEncoding.EncodeToString(data)) {
+	if status, response, _ := doRequest(t, url, "GET", list, ""); status != 200 || strings.Count(response, "actId") != acts ||
+		!strings.Contains(response, base64.StdEncoding.EncodeToString(data)) {
 		t.Errorf("list after the photo is restored: %d, %d bytes; want both acts", status, len(response))
 	}
 	if status, response, _ := doRequest(t, url, "GET", image, ""); status != 200 || len(response) < size-100 { // doRequest trims whitespace

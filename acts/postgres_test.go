@@ -212,7 +212,8 @@ func (s *postgresServer) testQueryPlans(t *testing.T) {
 	plan := func(index, statement string, args ...any) {
 		t.Helper()
 		lines, err := scanStrings(p.db.QueryContext(ctx, "EXPLAIN ANALYZE "+p.rebind(statement), args...))
-		if plan := strings.Join(lines, "\n"); err != nil || !strings.Contains(plan, "using "+index) || strings.Contains(plan, "Sort") || strings.Contains(plan, "Seq Scan on acts") {
+		if plan := strings.Join(lines, "\n"); err != nil || !strings.Contains(plan, "using "+index) ||
+			strings.Contains(plan, "Sort") || strings.Contains(plan, "Seq Scan on acts") {
 			t.Errorf("the first page is not read from the index %s: %v\n%s", index, err, plan)
 		}
 	}
@@ -323,7 +324,10 @@ func (s *postgresServer) signalAll(sig syscall.Signal) {
 
 // TestDSNIsASecret checks that no error reveals the password.
 func TestDSNIsASecret(t *testing.T) {
-	for _, dsn := range []string{"postgres://u:hunter2@[::1/x", "host=/nowhere password=hunter2 sslmode=nonsense", "postgres://u:hunter2@127.0.0.1:1/x?connect_timeout=1"} {
+	for _, dsn := range []string{
+		"postgres://u:hunter2@[::1/x", "host=/nowhere password=hunter2 sslmode=nonsense",
+		"postgres://u:hunter2@127.0.0.1:1/x?connect_timeout=1",
+	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		_, err := openPostgres(ctx, dsn)
 		cancel()

@@ -61,7 +61,11 @@ type actsProcess struct {
 // with status 0.
 func startProcess(t testing.TB, path string, env []string, args ...string) *actsProcess {
 	t.Helper()
-	p := &actsProcess{t: t, cmd: exec.Command(path, append([]string{"--listen", "127.0.0.1:0"}, args...)...), outputDone: make(chan struct{})}
+	p := &actsProcess{
+		t:          t,
+		cmd:        exec.Command(path, append([]string{"--listen", "127.0.0.1:0"}, args...)...),
+		outputDone: make(chan struct{}),
+	}
 	p.cmd.Env = append(os.Environ(), env...)
 	out, err := p.cmd.StderrPipe()
 	if err != nil {

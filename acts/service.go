@@ -173,10 +173,25 @@ type Service struct {
 func openService(ctx context.Context, c Config) (_ *Service, err error) {
 	photo := int64(c.MaxPhoto) << 20
 	s := &Service{
-		maxPhoto: photo, maxBody: maxBodyForPhoto(photo), decodeBudget: semaphore.NewWeighted(max(maxDecoding, decodingCost*maxBodyForPhoto(photo))),
-		log: c.Logger, strict: c.Strict, accounts: c.Accounts, usersOnly: c.serveMode() == ServeUsers, origin: c.Origin, checkFreeSpace: checkFreeSpace, metrics: newMetrics(),
-		bodyIdleTimeout: bodyIdleTimeout, maxFirstSweepDelay: maxFirstSweepDelay, shutdownGrace: shutdownTimeout,
-		inFlight: semaphore.NewWeighted(maxInFlight), spoolSlots: semaphore.NewWeighted(maxConcurrentSpools), imageSlot: make(chan struct{}, 1), memoryBudget: semaphore.NewWeighted(maxReservedMemory), responseDiskBudget: semaphore.NewWeighted(maxSpooledResponses), listDiskBudget: semaphore.NewWeighted(maxSpooledLists),
+		maxPhoto:           photo,
+		maxBody:            maxBodyForPhoto(photo),
+		decodeBudget:       semaphore.NewWeighted(max(maxDecoding, decodingCost*maxBodyForPhoto(photo))),
+		log:                c.Logger,
+		strict:             c.Strict,
+		accounts:           c.Accounts,
+		usersOnly:          c.serveMode() == ServeUsers,
+		origin:             c.Origin,
+		checkFreeSpace:     checkFreeSpace,
+		metrics:            newMetrics(),
+		bodyIdleTimeout:    bodyIdleTimeout,
+		maxFirstSweepDelay: maxFirstSweepDelay,
+		shutdownGrace:      shutdownTimeout,
+		inFlight:           semaphore.NewWeighted(maxInFlight),
+		spoolSlots:         semaphore.NewWeighted(maxConcurrentSpools),
+		imageSlot:          make(chan struct{}, 1),
+		memoryBudget:       semaphore.NewWeighted(maxReservedMemory),
+		responseDiskBudget: semaphore.NewWeighted(maxSpooledResponses),
+		listDiskBudget:     semaphore.NewWeighted(maxSpooledLists),
 	}
 	defer func() {
 		if err != nil {

@@ -30,11 +30,13 @@ func TestPanicIsLoggedAndReturns500(t *testing.T) {
 	})
 	url := startServer(t, s).URL
 	status, response, h := doRequest(t, url, "GET", "/api/v1/panics", "")
-	if status != 500 || !strings.Contains(response, `"code":500`) || strings.Contains(response, "test panic") || h.Get("Content-Type") != "application/json" || h.Get("Access-Control-Allow-Origin") != "*" || h.Get("ETag") != "" {
+	if status != 500 || !strings.Contains(response, `"code":500`) || strings.Contains(response, "test panic") ||
+		h.Get("Content-Type") != "application/json" || h.Get("Access-Control-Allow-Origin") != "*" || h.Get("ETag") != "" {
 		t.Errorf("%d %s %v", status, response, h)
 	}
 	var entry struct{ Level, Reason, Path, Stack string }
-	if err := json.Unmarshal(log.Bytes(), &entry); err != nil || entry.Level != "ERROR" || entry.Reason != "test panic" || entry.Path != "/api/v1/panics" || !strings.Contains(entry.Stack, "service_test.go") {
+	if err := json.Unmarshal(log.Bytes(), &entry); err != nil || entry.Level != "ERROR" || entry.Reason != "test panic" ||
+		entry.Path != "/api/v1/panics" || !strings.Contains(entry.Stack, "service_test.go") {
 		t.Errorf("logged %s, %v", log.Bytes(), err)
 	}
 	startResponse = true
@@ -82,7 +84,8 @@ func TestShutdownAbortsRequestsAfterGracePeriod(t *testing.T) {
 	}
 	late := httptest.NewRecorder() // a request whose header was read just as shutdown began
 	s.ServeHTTP(late, httptest.NewRequest("GET", "/api/v1/categories", nil))
-	if late.Code != 503 || late.Header().Get("Retry-After") == "" || late.Header().Get("Connection") != "close" || !strings.Contains(late.Body.String(), "this container is shutting down") {
+	if late.Code != 503 || late.Header().Get("Retry-After") == "" || late.Header().Get("Connection") != "close" ||
+		!strings.Contains(late.Body.String(), "this container is shutting down") {
 		t.Errorf("request after shutdown: %d %s %v; want 503", late.Code, late.Body, late.Header())
 	}
 	select {

@@ -39,7 +39,15 @@ func newSessionKey() string {
 
 // setSessionCookie sets the session cookie, or deletes it if key is empty.
 func setSessionCookie(w http.ResponseWriter, r *http.Request, key string) {
-	c := &http.Cookie{Name: sessionCookie, Value: key, Path: "/", MaxAge: int(sessionLifetime / time.Second), HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: strings.HasPrefix(requestOrigin(r), "https:")}
+	c := &http.Cookie{
+		Name:     sessionCookie,
+		Value:    key,
+		Path:     "/",
+		MaxAge:   int(sessionLifetime / time.Second),
+		HttpOnly: true,
+		SameSite: http.SameSiteLaxMode,
+		Secure:   strings.HasPrefix(requestOrigin(r), "https:"),
+	}
 	if key == "" {
 		c.MaxAge = -1
 	}
@@ -108,7 +116,8 @@ func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {
 	defer release()
 	u, err := parseUser(body)
 	if err == nil && s.isCrossOrigin(r) {
-		err = newRequestError(http.StatusForbidden, "Origin: %.80q is a different site; sign in on this site's own page", r.Header.Get("Origin"))
+		err = newRequestError(http.StatusForbidden, "Origin: %.80q is a different site; sign in on this site's own page",
+			r.Header.Get("Origin"))
 	}
 	if err != nil {
 		s.handleError(w, r, err)
@@ -146,7 +155,14 @@ func (s *Service) attemptSignIn(r *http.Request, u user, key string) (wait time.
 		limits = append(limits, attemptLimit{hashKey("address " + clientAddress(r)), maxAttemptsPerAddress, attemptWindow})
 	}
 	now := time.Now()
-	return s.store.signIn(r.Context(), signInAttempt{username: name, password: u.Password, limits: limits, session: hashKey(key), at: now, until: now.Add(sessionLifetime)})
+	return s.store.signIn(r.Context(), signInAttempt{
+		username: name,
+		password: u.Password,
+		limits:   limits,
+		session:  hashKey(key),
+		at:       now,
+		until:    now.Add(sessionLifetime),
+	})
 }
 
 // clientAddress returns the client's address as reported by the proxies in front of this service. A

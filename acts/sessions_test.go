@@ -42,7 +42,14 @@ func testStoreSignIns(t *testing.T, s store) {
 	ctx, now := t.Context(), time.Unix(1_000_000, 0)
 	expectError(t, "user", s.addUser(ctx, "ann", testPassword), nil)
 	try := func(ctx context.Context, password, session string, at time.Time) (time.Duration, error) {
-		return s.signIn(ctx, signInAttempt{username: "ann", password: password, session: session, at: at, until: at.Add(time.Hour), limits: []attemptLimit{{"name", 3, time.Minute}, {"address", 5, time.Minute}}})
+		return s.signIn(ctx, signInAttempt{
+			username: "ann",
+			password: password,
+			session:  session,
+			at:       at,
+			until:    at.Add(time.Hour),
+			limits:   []attemptLimit{{"name", 3, time.Minute}, {"address", 5, time.Minute}},
+		})
 	}
 	var wrong, blocked atomic.Int64
 	var wg sync.WaitGroup

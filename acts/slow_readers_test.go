@@ -151,7 +151,9 @@ func TestSlowReadersStayUnderMemoryLimit(t *testing.T) {
 	}
 	wg.Wait()
 	_, exposition, _ := doRequest(t, "http://"+metrics, "GET", "/metrics", "")
-	for _, want := range []string{fmt.Sprintf("\nacts_requests_in_flight %d\n", len(paths)), fmt.Sprintf("\nacts_thumbnails_total %d\n", narrow+1)} {
+	for _, want := range []string{
+		fmt.Sprintf("\nacts_requests_in_flight %d\n", len(paths)), fmt.Sprintf("\nacts_thumbnails_total %d\n", narrow+1),
+	} {
 		if !strings.Contains(exposition, want) {
 			t.Errorf("the metrics do not contain %q", want)
 		}
@@ -192,7 +194,8 @@ func TestReservedMemoryIsLimited(t *testing.T) {
 		}
 		acquireBudget(t, path, s.memoryBudget, maxReservedMemory)
 		for range 2 {
-			if status, got, after := doRequest(t, url, "GET", path, ""); status != 200 || got != want || after.Get("ETag") != h.Get("ETag") || after.Get("Content-Type") != h.Get("Content-Type") {
+			if status, got, after := doRequest(t, url, "GET", path, ""); status != 200 || got != want ||
+				after.Get("ETag") != h.Get("ETag") || after.Get("Content-Type") != h.Get("Content-Type") {
 				t.Errorf("%s without memory: %d, %d bytes of %d, %v", path, status, len(got), len(want), after)
 			}
 		}
@@ -201,7 +204,8 @@ func TestReservedMemoryIsLimited(t *testing.T) {
 			t.Errorf("bufferResponse without memory = %T, %v; want a file", content, err)
 		}
 		acquireBudget(t, "disk budget apart from the body", s.responseDiskBudget, maxSpooledResponses-maxInMemory-1)
-		if status, response, h := doRequest(t, url, "GET", path, ""); status != map[bool]int{true: 503, false: 200}[i == 0] || status == 503 && (h.Get("Retry-After") == "" || !strings.Contains(response, "slow clients")) {
+		if status, response, h := doRequest(t, url, "GET", path, ""); status != map[bool]int{true: 503, false: 200}[i == 0] ||
+			status == 503 && (h.Get("Retry-After") == "" || !strings.Contains(response, "slow clients")) {
 			t.Errorf("%s without memory or disk budget: %d %.200q", path, status, response)
 		}
 		done()
@@ -238,7 +242,8 @@ func TestMemoryIsReleasedWhenPageOverflows(t *testing.T) {
 	addLinkedActs(t, s, 60, []byte("hello"), strings.Repeat("\x01", 3500)) // each byte takes six in JSON
 	const list = "/api/v1/categories/green/acts"
 	acquireBudget(t, "disk budget", s.responseDiskBudget, maxSpooledResponses)
-	if status, response, h := doRequest(t, url, "GET", list, ""); status != 503 || h.Get("Retry-After") == "" || !strings.Contains(response, "slow clients") {
+	if status, response, h := doRequest(t, url, "GET", list, ""); status != 503 || h.Get("Retry-After") == "" ||
+		!strings.Contains(response, "slow clients") {
 		t.Errorf("list without disk budget: %d %.200q; want 503", status, response)
 	}
 	s.responseDiskBudget.Release(maxSpooledResponses)

@@ -51,7 +51,10 @@ func TestListsReturn503WithoutDiskSpace(t *testing.T) {
 	if status, response, _ := doRequest(t, url, "POST", "/api/v1/acts", actJSON(1, map[string]any{"caption": long})); status != 201 {
 		t.Fatalf("unexpected response: %d %s", status, response)
 	}
-	for path, body := range map[string]any{"/api/v1/categories": []string{long}, "/api/v1/users": map[string]string{"username": long, "password": testPassword}} {
+	for path, body := range map[string]any{
+		"/api/v1/categories": []string{long},
+		"/api/v1/users":      map[string]string{"username": long, "password": testPassword},
+	} {
 		b, err := json.Marshal(body)
 		if err != nil {
 			t.Fatal(err)
@@ -67,7 +70,8 @@ func TestListsReturn503WithoutDiskSpace(t *testing.T) {
 	}{{filepath.Join(existing, "none"), 503}, {existing, 200}} {
 		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/categories/green/acts", "/api/v1/categories", "/api/v1/users"} {
-			if status, response, h := doRequest(t, url, "GET", path, ""); status != x.status || status == 503 && h.Get("Retry-After") == "" || status == 200 && !strings.Contains(response, long) {
+			if status, response, h := doRequest(t, url, "GET", path, ""); status != x.status ||
+				status == 503 && h.Get("Retry-After") == "" || status == 200 && !strings.Contains(response, long) {
 				t.Errorf("%s: %d %.200s", path, status, response)
 			}
 		}
@@ -86,7 +90,8 @@ func TestUploadsReturn503WithoutDiskSpace(t *testing.T) {
 	}{{filepath.Join(existing, "none"), 503, "out of disk space"}, {existing, 400, "body: empty"}} {
 		s.spoolDir = x.dir
 		for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
-			if status, response, h := doRequest(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status || !strings.Contains(response, x.wantText) || status == 503 && h.Get("Retry-After") == "" {
+			if status, response, h := doRequest(t, url, "POST", path, strings.Repeat(" ", maxInMemory+1)); status != x.status ||
+				!strings.Contains(response, x.wantText) || status == 503 && h.Get("Retry-After") == "" {
 				t.Errorf("%s: %d %s %v", path, status, response, h)
 			}
 		}

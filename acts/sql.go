@@ -276,7 +276,8 @@ func (s *sqlStore) addAct(ctx context.Context, a act, knownUser bool) (field str
 				return errNotFound
 			}
 		}
-		r, err := tx.ExecContext(ctx, s.rebind("UPDATE categories SET acts = acts + 1, version = ?2 WHERE name = ?1"), a.Category, newVersion())
+		r, err := tx.ExecContext(ctx, s.rebind("UPDATE categories SET acts = acts + 1, version = ?2 WHERE name = ?1"),
+			a.Category, newVersion())
 		if err = requireRowAffected(r, err, errNotFound); err != nil {
 			field = "categoryName"
 			return err
@@ -322,7 +323,8 @@ func (s *sqlStore) upvote(ctx context.Context, id int64) error {
 }
 
 func (s *sqlStore) photo(ctx context.Context, id int64) (p photo, err error) {
-	err = s.db.QueryRowContext(ctx, s.rebind("SELECT photo, photo_type, photo_size, photo_bare FROM acts WHERE id = ?1"), id).Scan(&p.Key, &p.Type, &p.Size, &p.Sanitized)
+	err = s.db.QueryRowContext(ctx, s.rebind("SELECT photo, photo_type, photo_size, photo_bare FROM acts WHERE id = ?1"), id).
+		Scan(&p.Key, &p.Type, &p.Size, &p.Sanitized)
 	return p, mapNoRows(err)
 }
 
@@ -331,7 +333,9 @@ func (s *sqlStore) setPhoto(ctx context.Context, id int64, old string, p photo) 
 		if _, err := s.touchCategory(ctx, tx, id, 0); err != nil {
 			return err
 		}
-		r, err := tx.ExecContext(ctx, s.rebind("UPDATE acts SET photo = ?3, photo_size = ?4, photo_bare = ?5 WHERE id = ?1 AND photo = ?2"), id, old, p.Key, p.Size, p.Sanitized)
+		r, err := tx.ExecContext(ctx,
+			s.rebind("UPDATE acts SET photo = ?3, photo_size = ?4, photo_bare = ?5 WHERE id = ?1 AND photo = ?2"),
+			id, old, p.Key, p.Size, p.Sanitized)
 		return requireRowAffected(r, err, errNotFound)
 	})
 }

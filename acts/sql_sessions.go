@@ -106,7 +106,8 @@ func (s *sqlStore) resolveName(ctx context.Context, in nameTable, name string) (
 		return name, nil
 	}
 	placeholders, args := inClause(forms)
-	stored, err := scanStrings(s.db.QueryContext(ctx, s.rebind("SELECT name FROM "+string(in)+" WHERE name IN ("+placeholders+")"), args...))
+	stored, err := scanStrings(s.db.QueryContext(ctx,
+		s.rebind("SELECT name FROM "+string(in)+" WHERE name IN ("+placeholders+")"), args...))
 	if err != nil {
 		return "", err
 	}

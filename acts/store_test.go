@@ -41,7 +41,10 @@ func testLongNames(t *testing.T, c Config, status int) {
 		name   string
 		status int
 	}{{long, status}, {"a\x00b", 400}, {"\U0001F333 \U00020BB7", 201}} {
-		for path, body := range map[string]any{"/api/v1/users": map[string]string{"username": x.name, "password": testPassword}, "/api/v1/categories": []string{x.name}} {
+		for path, body := range map[string]any{
+			"/api/v1/users":      map[string]string{"username": x.name, "password": testPassword},
+			"/api/v1/categories": []string{x.name},
+		} {
 			b, err := json.Marshal(body)
 			if err != nil {
 				t.Fatal(err)
@@ -61,9 +64,16 @@ func testLongNames(t *testing.T, c Config, status int) {
 func testInvalidPaths(t *testing.T, c Config) {
 	url := startServer(t, newTestService(t, c)).URL
 	for _, x := range []struct{ method, path, field string }{
-		{"DELETE", "/api/v1/users/%FF", "username"}, {"DELETE", "/api/v1/users/%00", "username"}, {"DELETE", "/api/v1/users/a%00b", "username"},
-		{"DELETE", "/api/v1/categories/%00", "category"}, {"DELETE", "/api/v1/categories/%ED%A0%80", "category"}, {"GET", "/api/v1/categories/%FF/acts", "category"},
-		{"GET", "/api/v1/categories/%00/acts?start=1&end=1", "category"}, {"GET", "/api/v1/categories/%C3/acts/size", "category"}, {"DELETE", "/api/v1/acts/%00", "actId"}, {"GET", "/api/v1/acts/1%FF/image", "actId"},
+		{"DELETE", "/api/v1/users/%FF", "username"},
+		{"DELETE", "/api/v1/users/%00", "username"},
+		{"DELETE", "/api/v1/users/a%00b", "username"},
+		{"DELETE", "/api/v1/categories/%00", "category"},
+		{"DELETE", "/api/v1/categories/%ED%A0%80", "category"},
+		{"GET", "/api/v1/categories/%FF/acts", "category"},
+		{"GET", "/api/v1/categories/%00/acts?start=1&end=1", "category"},
+		{"GET", "/api/v1/categories/%C3/acts/size", "category"},
+		{"DELETE", "/api/v1/acts/%00", "actId"},
+		{"GET", "/api/v1/acts/1%FF/image", "actId"},
 	} {
 		if status, response, _ := doRequest(t, url, x.method, x.path, ""); status != 400 || !strings.Contains(response, x.field) {
 			t.Errorf("%s %s: %d %s", x.method, x.path, status, response)
@@ -93,7 +103,11 @@ func TestSQLite(t *testing.T) {
 		}
 		defer s.Close()
 		expectIndexScan(t, s, "acts_newest", selectNewestActs, "big", 20, 0, longTextThreshold)
-		for index, w := range map[string]feedQuery{"acts_recent": {}, "acts_recent_category": {category: "big"}, "acts_recent_user": {user: "ann"}} {
+		for index, w := range map[string]feedQuery{
+			"acts_recent":          {},
+			"acts_recent_category": {category: "big"},
+			"acts_recent_user":     {user: "ann"},
+		} {
 			statement, args := feedStatement(w)
 			expectIndexScan(t, s, index, statement, args...)
 		}
@@ -110,7 +124,9 @@ func expectIndexScan(t *testing.T, s *sqliteStore, index, statement string, args
 		plan = append(plan, "")
 		return rows.Scan(&a, &b, &c, &plan[len(plan)-1])
 	})
-	if all := strings.Join(plan, "\n"); err != nil || !strings.Contains(plan[0], "USING INDEX "+index+" ") && !strings.HasSuffix(plan[0], index) || strings.Contains(all, "TEMP B-TREE") {
+	if all := strings.Join(plan, "\n"); err != nil ||
+		!strings.Contains(plan[0], "USING INDEX "+index+" ") && !strings.HasSuffix(plan[0], index) ||
+		strings.Contains(all, "TEMP B-TREE") {
 		t.Errorf("not read from %s: %s, %v", index, all, err)
 	}
 }
@@ -161,7 +177,15 @@ func testStoreUsers(t *testing.T, s store) {
 }
 
 func newTestAct(id int64, category string, at int64) act {
-	return act{ID: id, Username: "ann", Timestamp: "28-02-2019:05-04-03", Caption: "helped ☺", Category: category, At: time.Unix(at, 0), Photo: photo{Key: fmt.Sprintf("aa/%d", id), Type: "image/png", Size: 7}}
+	return act{
+		ID:        id,
+		Username:  "ann",
+		Timestamp: "28-02-2019:05-04-03",
+		Caption:   "helped ☺",
+		Category:  category,
+		At:        time.Unix(at, 0),
+		Photo:     photo{Key: fmt.Sprintf("aa/%d", id), Type: "image/png", Size: 7},
+	}
 }
 
 func expectAddAct(t *testing.T, s store, a act, field string, want error) {
@@ -196,7 +220,8 @@ func testStoreActs(t *testing.T, s store) {
 	if want := []int64{1 << 62, 4, 2, 1}; err != nil || !slices.Equal(ids, want) {
 		t.Errorf("newest first: %v, %v; want %v", ids, err, want)
 	}
-	if a := list[0]; a.Caption != "helped ☺" || a.Photo != (photo{fmt.Sprintf("aa/%d", a.ID), "image/png", 7, false}) || a.Upvotes != 0 || a.Category != "green" {
+	if a := list[0]; a.Caption != "helped ☺" || a.Photo != (photo{fmt.Sprintf("aa/%d", a.ID), "image/png", 7, false}) ||
+		a.Upvotes != 0 || a.Category != "green" {
 		t.Errorf("newest act = %+v, want it as it was added", a)
 	}
 	if list, err := s.newestActs(ctx, "green", 1, 2); err != nil || len(list) != 2 || list[0].ID != 4 {
@@ -283,7 +308,8 @@ func testStoreConcurrentWrites(t *testing.T, s store) {
 	wg.Wait()
 	list, err := s.newestActs(ctx, "green", 0, 1000)
 	n, _, serr := s.categorySize(ctx, "green")
-	if want := int64(workers*each/2 + 1); err != nil || serr != nil || int64(len(list)) != want || n != want || list[len(list)-1].Upvotes != workers*each {
+	if want := int64(workers*each/2 + 1); err != nil || serr != nil || int64(len(list)) != want || n != want ||
+		list[len(list)-1].Upvotes != workers*each {
 		t.Errorf("%d acts, size %d, want %d; votes %d; %v, %v", len(list), n, want, list[len(list)-1].Upvotes, err, serr)
 	}
 }
@@ -369,7 +395,8 @@ func testStoreAddDuringDelete(t *testing.T, s store) {
 	for range 4 {
 		wg.Go(func() {
 			for range 40 {
-				if field, err := s.addAct(ctx, newTestAct(id.Add(1), "green", 1), false); err != nil && (field != "categoryName" || !errors.Is(err, errNotFound)) {
+				if field, err := s.addAct(ctx, newTestAct(id.Add(1), "green", 1), false); err != nil &&
+					(field != "categoryName" || !errors.Is(err, errNotFound)) {
 					t.Errorf("add: %q, %v", field, err)
 				}
 			}

@@ -26,7 +26,8 @@ func photosWithMetadata(t testing.TB) map[string][]byte {
 	}
 	tiff := "MM\x00\x2a\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00\x06\x00\x00\x00\x00\x00\x00" + privateData
 	jpeg := string(orientedJPEG(t, 40, 30, 1)[38:]) // drop its own EXIF segment
-	jpeg = "\xff\xd8" + segment(0xe0, "JFIF\x00\x01\x01\x00\x00\x01\x00\x01\x01\x01rgb") + segment(0xe1, "Exif\x00\x00"+tiff) + segment(0xe1, "http://ns.adobe.com/xap/1.0/\x00"+privateData) +
+	jpeg = "\xff\xd8" + segment(0xe0, "JFIF\x00\x01\x01\x00\x00\x01\x00\x01\x01\x01rgb") + segment(0xe1, "Exif\x00\x00"+tiff) +
+		segment(0xe1, "http://ns.adobe.com/xap/1.0/\x00"+privateData) +
 		segment(0xe2, "ICC_PROFILE\x00\x01\x01colours") + segment(0xe2, "MPF\x00"+privateData) + segment(0xed, "Photoshop 3.0\x00"+privateData) + segment(0xfe, privateData) + jpeg + privateData + "\xff\xd8\xff\xe1"
 
 	m := image.NewPaletted(image.Rect(0, 0, 40, 30), color.Palette{color.White, color.Black})
@@ -80,13 +81,15 @@ func TestStripMetadataKeepsOnlyDisplayData(t *testing.T) {
 		orientation := readOrientation(data)
 		out, complete := stripMetadata(bytes.Clone(data), kind)
 		stripped, _, err := image.DecodeConfig(bytes.NewReader(out))
-		if err != nil || stripped.Width != original.Width || stripped.Height != original.Height || !complete || bytes.Contains(out, []byte("Elm")) || bytes.Contains(out, []byte("Comment")) {
+		if err != nil || stripped.Width != original.Width || stripped.Height != original.Height || !complete ||
+			bytes.Contains(out, []byte("Elm")) || bytes.Contains(out, []byte("Comment")) {
 			t.Errorf("%s: config = %v, want %v; error %v, complete %t: %.400q", kind, stripped, original, err, complete, out)
 		}
 		if _, _, err := image.Decode(bytes.NewReader(out)); err != nil {
 			t.Errorf("%s: %v", kind, err)
 		}
-		if want := map[string]int{"gif": 1}[format]; want != readOrientation(out) && (readOrientation(out) != orientation || orientation != 6) {
+		if want := map[string]int{"gif": 1}[format]; want != readOrientation(out) &&
+			(readOrientation(out) != orientation || orientation != 6) {
 			t.Errorf("%s: orientation = %d, want %d", kind, readOrientation(out), orientation)
 		}
 		keeps := map[string]string{"gif": "NETSCAPE", "png": "gAMA", "jpeg": "ICC_PROFILE\x00\x01\x01colours", "webp": "ICCP"}[format]
@@ -129,7 +132,8 @@ func TestPrivateMetadataIsNeverServed(t *testing.T) {
 				t.Errorf("%s, %s: thumbnail status = %d, want 200", kind, how, status)
 			}
 			resp, part := getWithHeader(t, url+path, "Range", "bytes=2-11")
-			if strings.Contains(body, "Elm") || h.Get("Content-Type") != kind || resp.StatusCode != 206 || part != body[2:12] || resp.Header.Get("ETag") != h.Get("ETag") {
+			if strings.Contains(body, "Elm") || h.Get("Content-Type") != kind || resp.StatusCode != 206 || part != body[2:12] ||
+				resp.Header.Get("ETag") != h.Get("ETag") {
 				t.Errorf("%s, %s: header %v, range request %s; want the same stripped photo in both", kind, how, h, resp.Status)
 			}
 		}

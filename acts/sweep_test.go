@@ -41,11 +41,18 @@ func createOrphan(t *testing.T, s *Service) string {
 // directory.
 func TestSweepDeletesOnlyOwnPhotos(t *testing.T) {
 	dir := t.TempDir()
-	one, other := newTestService(t, Config{Data: t.TempDir(), Photos: "file://" + dir}), newTestService(t, Config{Data: t.TempDir(), Photos: "file://" + dir})
+	one, other := newTestService(t, Config{Data: t.TempDir(), Photos: "file://" + dir}), newTestService(t,
+		Config{Data: t.TempDir(), Photos: "file://" + dir})
 	if one.photos.dir == other.photos.dir {
 		t.Fatalf("two databases have the same ID: %s", one.photos.dir)
 	}
-	foreignFiles := []string{createOrphan(t, other), filepath.Join(dir, "holiday.jpg"), filepath.Join(dir, "aa", "deadbeef"), filepath.Join(one.photos.dir, "read me"), filepath.Join(one.photos.dir, "lost+found", "aa", "x")}
+	foreignFiles := []string{
+		createOrphan(t, other),
+		filepath.Join(dir, "holiday.jpg"),
+		filepath.Join(dir, "aa", "deadbeef"),
+		filepath.Join(one.photos.dir, "read me"),
+		filepath.Join(one.photos.dir, "lost+found", "aa", "x"),
+	}
 	for _, path := range foreignFiles[1:] {
 		writeOldFile(t, path)
 	}

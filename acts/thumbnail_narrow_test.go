@@ -58,7 +58,8 @@ func TestThumbnailsOfNarrowPhotos(t *testing.T) {
 			}
 			continue
 		}
-		if c, format, err := image.DecodeConfig(bytes.NewReader(body)); err != nil || format != x.format || image.Pt(c.Width, c.Height) != x.size {
+		if c, format, err := image.DecodeConfig(bytes.NewReader(body)); err != nil || format != x.format ||
+			image.Pt(c.Width, c.Height) != x.size {
 			t.Errorf("%s: %s of %dx%d, %v; want %s of %v", name, format, c.Width, c.Height, err, x.format, x.size)
 		}
 	}

@@ -84,7 +84,8 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 				b, err := io.ReadAll(resp.Body)
 				if err != nil || resp.StatusCode != x.status || !strings.Contains(string(b), x.wantText) {
 					t.Errorf("act %d: %s, %v", x.act, resp.Status, err)
-				} else if c, _, err := image.DecodeConfig(strings.NewReader(string(b))); x.status == 200 && (err != nil || c.Width != x.width) {
+				} else if c, _, err := image.DecodeConfig(strings.NewReader(string(b))); x.status == 200 &&
+					(err != nil || c.Width != x.width) {
 					t.Errorf("act %d: %d wide, %v", x.act, c.Width, err)
 				}
 			})
@@ -100,7 +101,8 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 		_, _, h := doRequest(t, url, "GET", path, "")
 		tag := h.Get("ETag")
 		for _, have := range []string{tag, `"other", W/` + tag} {
-			if resp, b := getWithHeader(t, freshURL+path, "If-None-Match", have); resp.StatusCode != http.StatusNotModified || b != "" || resp.Header.Get("ETag") != tag || resp.Header.Get("Cache-Control") != "no-cache" {
+			if resp, b := getWithHeader(t, freshURL+path, "If-None-Match", have); resp.StatusCode != http.StatusNotModified ||
+				b != "" || resp.Header.Get("ETag") != tag || resp.Header.Get("Cache-Control") != "no-cache" {
 				t.Errorf("%s with If-None-Match %s: %s %v; want 304", path, have, resp.Status, resp.Header)
 			}
 		}
@@ -108,7 +110,8 @@ func TestThumbnailsAreMadeOnce(t *testing.T) {
 			t.Errorf("%s: conditional requests made %v thumbnails and cached %d entries, want none", path, n, kept)
 		}
 	}
-	if resp, _ := getWithHeader(t, freshURL+"/api/v1/acts/0/image?w=320", "If-None-Match", `"other"`); resp.StatusCode != 200 || counterValue(t, fresh, "acts_thumbnails_total", "") != 1 {
+	if resp, _ := getWithHeader(t, freshURL+"/api/v1/acts/0/image?w=320", "If-None-Match", `"other"`); resp.StatusCode != 200 ||
+		counterValue(t, fresh, "acts_thumbnails_total", "") != 1 {
 		t.Errorf("request with another ETag: %s, want 200 and one thumbnail made", resp.Status)
 	}
 }
@@ -127,7 +130,9 @@ func TestPixelCountIsLimited(t *testing.T) {
 	jpeg := func(w, h int) string { return string(setJPEGFrame(orientedJPEG(t, 16, 16, 1), w, h, 0xc0)) }
 	webp := func(w, h int) string {
 		w, h = w-1, h-1
-		return "RIFF\x16\x00\x00\x00WEBPVP8X\x0a\x00\x00\x00\x00\x00\x00\x00" + string([]byte{byte(w), byte(w >> 8), byte(w >> 16), byte(h), byte(h >> 8), byte(h >> 16)})
+		return "RIFF\x16\x00\x00\x00WEBPVP8X\x0a\x00\x00\x00\x00\x00\x00\x00" + string([]byte{
+			byte(w), byte(w >> 8), byte(w >> 16), byte(h), byte(h >> 8), byte(h >> 16),
+		})
 	}
 	for _, base := range []string{url, strict} {
 		seedUserAndCategory(t, base)
@@ -135,7 +140,8 @@ func TestPixelCountIsLimited(t *testing.T) {
 		post := func(what, photo string, want int, wantText string) {
 			t.Helper()
 			id++
-			status, response, _ := doRequest(t, base, "POST", "/api/v1/acts", actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(photo))}))
+			status, response, _ := doRequest(t, base, "POST", "/api/v1/acts",
+				actJSON(id, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(photo))}))
 			if status != want || !strings.Contains(response, wantText) {
 				t.Errorf("%s: %d %s, want %d %s", what, status, response, want, wantText)
 			}

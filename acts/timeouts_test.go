@@ -43,7 +43,13 @@ func TestStalledBodyTimesOut(t *testing.T) {
 	for _, x := range []struct {
 		path string
 		n    int
-	}{{"/api/v1/acts", 1000}, {"/api/v1/acts", 5 << 20}, {"/api/v1/acts/upvote", 1000}, {"/api/v1/users", 1000}, {"/api/v1/categories", 1000}} {
+	}{
+		{"/api/v1/acts", 1000},
+		{"/api/v1/acts", 5 << 20},
+		{"/api/v1/acts/upvote", 1000},
+		{"/api/v1/users", 1000},
+		{"/api/v1/categories", 1000},
+	} {
 		c := dialServer(t, url)
 		fmt.Fprint(c, strings.Replace(uploadHeader(x.n), "/api/v1/acts", x.path, 1)+strings.Repeat(" ", x.n/2))
 		from := bufio.NewReader(c)

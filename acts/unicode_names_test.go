@@ -19,10 +19,12 @@ func TestUnicodeEquivalentNamesAreEqual(t *testing.T) {
 		{"POST", "/api/v1/acts", actJSON(1, map[string]any{"username": other, "categoryName": one}), 201, "{}"},
 		{"POST", "/api/v1/sessions", user(other), 201, "{}"},
 		{"GET", "/api/v1/feed?user=" + other + "&category=" + one, "", 200, `"username":"` + one + `","categoryName":"` + other + `"`},
-		{"GET", "/api/v1/categories/" + one + "/acts?images=0", "", 200, one}, {"GET", "/api/v1/categories/" + one + "/acts/size", "", 200, "[1]"},
+		{"GET", "/api/v1/categories/" + one + "/acts?images=0", "", 200, one},
+		{"GET", "/api/v1/categories/" + one + "/acts/size", "", 200, "[1]"},
 		{"DELETE", "/api/v1/categories/" + one, "", 200, "{}"}, {"DELETE", "/api/v1/users/" + other, "", 200, "{}"},
 	} {
-		if status, response, _ := doRequest(t, url, x.method, x.path, x.body); status != x.status || !strings.Contains(response, x.wantText) {
+		if status, response, _ := doRequest(t, url, x.method, x.path, x.body); status != x.status ||
+			!strings.Contains(response, x.wantText) {
 			t.Errorf("%s %s %s: %d %s; want %d %s", x.method, x.path, x.body, status, response, x.status, x.wantText)
 		}
 	}

@@ -53,7 +53,12 @@ func (s *Service) readBody(w http.ResponseWriter, r *http.Request) (body []byte,
 	if r.ContentLength > s.maxBody {
 		return nil, nil, rejectUnreadBody(w, r, bodyTooLarge(s.maxBody))
 	}
-	reader := &minRateReader{r: http.MaxBytesReader(w, r.Body, s.maxBody), c: http.NewResponseController(w), begin: time.Now(), idle: s.bodyIdleTimeout}
+	reader := &minRateReader{
+		r:     http.MaxBytesReader(w, r.Body, s.maxBody),
+		c:     http.NewResponseController(w),
+		begin: time.Now(),
+		idle:  s.bodyIdleTimeout,
+	}
 	defer func() {
 		switch {
 		case err == nil:
@@ -237,7 +242,8 @@ func mapBodyError(err error) error {
 }
 
 func bodyTooLarge(limit int64) error {
-	return newRequestError(http.StatusRequestEntityTooLarge, "body: larger than %d bytes; a photo can be at most %d MiB, so send a smaller one", limit, maxPhotoForBody(limit)>>20)
+	return newRequestError(http.StatusRequestEntityTooLarge,
+		"body: larger than %d bytes; a photo can be at most %d MiB, so send a smaller one", limit, maxPhotoForBody(limit)>>20)
 }
 
 // checkContentType rejects a body that is declared as something other than JSON. A missing header
@@ -252,5 +258,6 @@ func checkContentType(h http.Header) error {
 	case t == "application/json", t == "application/x-www-form-urlencoded", t == "text/plain":
 		return nil
 	}
-	return newRequestError(http.StatusUnsupportedMediaType, "Content-Type: %.80q is not supported; send application/json, or omit the header", value)
+	return newRequestError(http.StatusUnsupportedMediaType,
+		"Content-Type: %.80q is not supported; send application/json, or omit the header", value)
 }

@@ -44,7 +44,10 @@ func TestLongNamesHoldDecodeBudget(t *testing.T) {
 	url := startServer(t, s).URL
 	long := strings.Repeat("x", 2*maxInMemory)
 	done := make(chan int)
-	for path, body := range map[string]any{"/api/v1/users": map[string]string{"username": long, "password": testPassword}, "/api/v1/categories": []string{long}} {
+	for path, body := range map[string]any{
+		"/api/v1/users":      map[string]string{"username": long, "password": testPassword},
+		"/api/v1/categories": []string{long},
+	} {
 		b, err := json.Marshal(body)
 		if err != nil {
 			t.Fatal(err)

@@ -65,7 +65,10 @@ func newRemoteUsers(base string) *remoteUsers {
 	return &remoteUsers{
 		url:         strings.TrimSuffix(base, "/") + "/api/v1/users",
 		sessionsURL: strings.TrimSuffix(base, "/") + usersSessionsPath,
-		http:        &http.Client{Timeout: usersTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second}},
+		http: &http.Client{
+			Timeout:   usersTimeout,
+			Transport: &http.Transport{MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second},
+		},
 	}
 }
 

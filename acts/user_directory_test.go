@@ -20,10 +20,24 @@ func TestListContains(t *testing.T) {
 		known      bool
 		fails      bool
 	}{
-		{`["ann","bob"]`, "bob", true, false}, {` [ "ann" ,` + "\n\t" + `"bob" ] `, "ann", true, false}, {`["ann"]`, "an", false, false}, {`["ann"]`, "annn", false, false},
-		{`[]`, "ann", false, false}, {`["a\"n\\\/\u00fc\ud83c\udf33"]`, "a\"n\\/ü🌳", true, false}, {`["ü🌳"]`, "ü🌳", true, false}, {`["\n"]`, "\n", true, false},
-		{`["ann","bob"`, "carl", false, true}, {`["ann`, "ann", false, true}, {``, "ann", false, true}, {`{"ann":1}`, "ann", false, true}, {`[1]`, "1", false, true},
-		{`["a" "b"]`, "b", false, true}, {`["a",]`, "b", false, true}, {`["\q"]`, "q", false, true}, {`["\u12"]`, "b", false, true}, {`<html>`, "ann", false, true},
+		{`["ann","bob"]`, "bob", true, false},
+		{` [ "ann" ,` + "\n\t" + `"bob" ] `, "ann", true, false},
+		{`["ann"]`, "an", false, false},
+		{`["ann"]`, "annn", false, false},
+		{`[]`, "ann", false, false},
+		{`["a\"n\\\/\u00fc\ud83c\udf33"]`, "a\"n\\/ü🌳", true, false},
+		{`["ü🌳"]`, "ü🌳", true, false},
+		{`["\n"]`, "\n", true, false},
+		{`["ann","bob"`, "carl", false, true},
+		{`["ann`, "ann", false, true},
+		{``, "ann", false, true},
+		{`{"ann":1}`, "ann", false, true},
+		{`[1]`, "1", false, true},
+		{`["a" "b"]`, "b", false, true},
+		{`["a",]`, "b", false, true},
+		{`["\q"]`, "q", false, true},
+		{`["\u12"]`, "b", false, true},
+		{`<html>`, "ann", false, true},
 	} {
 		known, err := listContains(bufio.NewReader(strings.NewReader(x.list)), x.name)
 		if known != x.known || (err != nil) != x.fails {
@@ -112,9 +126,15 @@ func TestOriginIsSentToUsersService(t *testing.T) {
 func TestServeModeFollowsFlags(t *testing.T) {
 	valid := Config{Listen: ":0", Data: t.TempDir(), MaxPhoto: DefaultMaxPhoto}
 	for _, x := range []struct{ serve, users, origin, want, wantErr string }{
-		{"", "", "", ServeAll, ""}, {"", "http://users:80", "", ServeActs, ""}, {ServeActs, "http://users:80", "https://acts.example", ServeActs, ""},
-		{ServeAll, "http://users:80", "", ServeAll, "--users-url"}, {ServeActs, "", "", ServeActs, "--users-url"}, {"", "users:80", "", ServeActs, "--users-url"},
-		{"", "", "acts.example", ServeAll, "--origin"}, {"", "", "http://acts.example/page", ServeAll, "--origin"}, {"none", "", "", "none", "--serve"},
+		{"", "", "", ServeAll, ""},
+		{"", "http://users:80", "", ServeActs, ""},
+		{ServeActs, "http://users:80", "https://acts.example", ServeActs, ""},
+		{ServeAll, "http://users:80", "", ServeAll, "--users-url"},
+		{ServeActs, "", "", ServeActs, "--users-url"},
+		{"", "users:80", "", ServeActs, "--users-url"},
+		{"", "", "acts.example", ServeAll, "--origin"},
+		{"", "", "http://acts.example/page", ServeAll, "--origin"},
+		{"none", "", "", "none", "--serve"},
 	} {
 		c := valid
 		c.Serve, c.UsersURL, c.Origin = x.serve, x.users, x.origin

@@ -44,7 +44,8 @@ func TestSeparateUsersService(t *testing.T) {
 		}
 		toUsers.ServeHTTP(w, r)
 	}))
-	actsService := startProcess(t, path, nil, "--serve", "acts", "--users-url", usersProxy.URL, "--origin", "http://acts.example", "--data", dir)
+	actsService := startProcess(t, path, nil, "--serve", "acts", "--users-url", usersProxy.URL, "--origin", "http://acts.example",
+		"--data", dir)
 	toActs := proxyTo(t, actsService.url)
 	front := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/api/v1/users" || strings.HasPrefix(r.URL.Path, "/api/v1/users/") {
@@ -58,7 +59,12 @@ func TestSeparateUsersService(t *testing.T) {
 		t.Errorf("%d user lookups, %d of them malformed; want at least one, and none malformed", n, unexpected.Load())
 	}
 	seedUserAndCategory(t, front.URL)
-	for at, want := range map[string]int{users.url + "/api/v1/categories": 404, actsService.url + "/api/v1/users": 404, users.url + "/api/v1/_health": 200, actsService.url + "/api/v1/_health": 200} {
+	for at, want := range map[string]int{
+		users.url + "/api/v1/categories":    404,
+		actsService.url + "/api/v1/users":   404,
+		users.url + "/api/v1/_health":       200,
+		actsService.url + "/api/v1/_health": 200,
+	} {
 		if status, _, _ := doRequest(t, at, "GET", "", ""); status != want {
 			t.Errorf("GET %s: %d, want %d", at, status, want)
 		}
@@ -76,7 +82,8 @@ func TestSeparateUsersService(t *testing.T) {
 		t.Errorf("unexpected response: %d %s", status, response)
 	}
 	status, response, header := doRequest(t, front.URL, "POST", "/api/v1/acts", actJSON(1, nil))
-	if status != 503 || header.Get("Retry-After") == "" || !strings.Contains(response, "users service") || strings.Contains(response, "127.0.0.1") {
+	if status != 503 || header.Get("Retry-After") == "" || !strings.Contains(response, "users service") ||
+		strings.Contains(response, "127.0.0.1") {
 		t.Errorf("users service down: %d %s, %v; want 503 without its address", status, response, header)
 	}
 	if left := listPhotoFiles(t, dir); len(left) > 0 {

@@ -145,7 +145,12 @@ func parseAct(body []byte, maxPhoto int64) (a act, photo []byte, err error) {
 	for _, f := range []struct {
 		name, want string
 		to         *string
-	}{{"username", "a string", &a.Username}, {"timestamp", date, &a.Timestamp}, {"caption", "a string", &a.Caption}, {"categoryName", "a string", &a.Category}} {
+	}{
+		{"username", "a string", &a.Username},
+		{"timestamp", date, &a.Timestamp},
+		{"caption", "a string", &a.Caption},
+		{"categoryName", "a string", &a.Category},
+	} {
 		if *f.to, err = parseString(fields[f.name], f.name, f.want); err != nil {
 			return a, nil, err
 		}
@@ -185,7 +190,8 @@ func decodePhoto(text []byte, limit int64) ([]byte, error) {
 		return nil, badRequest("imgB64: standard base64 must not contain line breaks; remove them")
 	}
 	if n := int64(strictBase64.DecodedLen(len(text))); n > limit+2 {
-		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is about %d bytes; the limit is %d bytes (%d MiB)", n, limit, limit>>20)
+		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is about %d bytes; the limit is %d bytes (%d MiB)",
+			n, limit, limit>>20)
 	}
 	photo := make([]byte, strictBase64.DecodedLen(len(text)))
 	n, err := strictBase64.Decode(photo, text)
@@ -195,7 +201,8 @@ func decodePhoto(text []byte, limit int64) ([]byte, error) {
 		return nil, badRequest("imgB64: invalid base64 at byte %d; use the standard alphabet with + and /, padded with = to a multiple of 4, without a data: prefix", int64(offset))
 	}
 	if int64(n) > limit {
-		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is %d bytes; the limit is %d bytes (%d MiB)", n, limit, limit>>20)
+		return nil, newRequestError(http.StatusRequestEntityTooLarge, "imgB64: the photo is %d bytes; the limit is %d bytes (%d MiB)",
+			n, limit, limit>>20)
 	}
 	return photo[:n], nil
 }
@@ -205,7 +212,8 @@ func decodePhoto(text []byte, limit int64) ([]byte, error) {
 func parseQuery(r *http.Request) (url.Values, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, badRequest("query: cannot parse %.80q; expected ?NAME=VALUE&NAME=VALUE, with %%25 for %% and %%3B for ;", r.URL.RawQuery)
+		return nil, badRequest("query: cannot parse %.80q; expected ?NAME=VALUE&NAME=VALUE, with %%25 for %% and %%3B for ;",
+			r.URL.RawQuery)
 	}
 	return q, nil
 }
@@ -220,7 +228,8 @@ func parseRange(q url.Values, n int64) (start, end int64, err error) {
 		return 0, 0, badRequest("start: expected an integer of at least 1, got %q; start and end must be used together", q.Get("start"))
 	}
 	if end, err = strconv.ParseInt(q.Get("end"), 10, 64); err != nil {
-		return 0, 0, badRequest("end: expected an integer up to the number of acts, got %q; start and end must be used together", q.Get("end"))
+		return 0, 0, badRequest("end: expected an integer up to the number of acts, got %q; start and end must be used together",
+			q.Get("end"))
 	}
 	if n == 0 {
 		return 0, 0, badRequest("start, end: %d to %d is out of bounds; this category has no acts, so omit both", start, end)

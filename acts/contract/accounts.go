@@ -38,7 +38,8 @@ func testSessions(c *client) {
 	}
 	const path = "/api/v1/sessions"
 	c.runSteps([]step{
-		{"POST", path, credentials(name, strings.Repeat("0", 40)), 403, "username, password"}, {"POST", path, credentials(c.uniqueName("nobody"), password), 403, "username, password"},
+		{"POST", path, credentials(name, strings.Repeat("0", 40)), 403, "username, password"},
+		{"POST", path, credentials(c.uniqueName("nobody"), password), 403, "username, password"},
 		{"POST", path, credentials(name, "x"), 400, "password"}, {"POST", path, "{", 400, "body"}, {"DELETE", path, "", 200, "{}"},
 	})
 	c.expectAs(nil, "GET", path, "", 200, `{"accounts":`)
@@ -51,7 +52,11 @@ func testSessions(c *client) {
 		c.t.Errorf("still signed in after signing out: %s", resp.body)
 	}
 	const usersPath = "/api/v1/users/-/sessions" // an alias of path
-	c.runSteps([]step{{"POST", usersPath, credentials(name, password), 201, "{}"}, {"POST", usersPath, credentials(c.uniqueName("nobody"), password), 403, "username, password"}, {"DELETE", usersPath, "", 200, "{}"}})
+	c.runSteps([]step{
+		{"POST", usersPath, credentials(name, password), 201, "{}"},
+		{"POST", usersPath, credentials(c.uniqueName("nobody"), password), 403, "username, password"},
+		{"DELETE", usersPath, "", 200, "{}"},
+	})
 	c.expectAs(nil, "GET", usersPath, "", 200, `{"accounts":`)
 	for try := 0; ; try++ {
 		resp := c.request("POST", path, credentials(name, strings.Repeat("1", 40)))
@@ -128,11 +133,15 @@ func testFeed(c *client) {
 	expectFeed("user=" + url.QueryEscape(c.uniqueName("nobody")))
 	first := c.getFeedPage(nil, "?limit=2")
 	share(bob, other, "02-01-2999:00-00-00")
-	if p := c.getFeedPage(nil, "?limit=3&before="+first.Next); len(first.Acts) != 2 || first.Acts[0].ID != created[4] || first.Acts[1].ID != created[3] || p.Acts[0].ID == created[3] || p.Acts[0].ID == created[5] {
+	if p := c.getFeedPage(nil, "?limit=3&before="+first.Next); len(first.Acts) != 2 || first.Acts[0].ID != created[4] ||
+		first.Acts[1].ID != created[3] || p.Acts[0].ID == created[3] || p.Acts[0].ID == created[5] {
 		c.t.Errorf("feed of all categories: first page %+v, second page %+v", first, p)
 	}
 	c.runSteps([]step{
-		{"GET", "/api/v1/feed?limit=0", "", 400, "limit"}, {"GET", "/api/v1/feed?limit=101", "", 400, "limit"}, {"GET", "/api/v1/feed?before=x", "", 400, "before"}, {"GET", "/api/v1/feed?category=%00", "", 400, "category"},
+		{"GET", "/api/v1/feed?limit=0", "", 400, "limit"},
+		{"GET", "/api/v1/feed?limit=101", "", 400, "limit"},
+		{"GET", "/api/v1/feed?before=x", "", 400, "before"},
+		{"GET", "/api/v1/feed?category=%00", "", 400, "category"},
 		{"GET", fmt.Sprintf("/api/v1/feed/%d", c.newID()), "", 404, "actId"}, {"GET", "/api/v1/feed/x", "", 400, "actId"},
 	})
 }
@@ -143,7 +152,12 @@ func testOwners(c *client) {
 	id := c.newID()
 	actPath := fmt.Sprintf("/api/v1/feed/%d", id)
 	missingPath := fmt.Sprintf("/api/v1/feed/%d", c.newID())
-	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(id, ann, g, nil), 201, "{}"}, {"PUT", actPath + "/caption", `{"caption":"x"}`, 401, "sign in"}, {"PUT", actPath + "/vote", "", 401, "sign in"}, {"DELETE", actPath + "/vote", "", 401, "sign in"}})
+	c.runSteps([]step{
+		{"POST", "/api/v1/acts", actBody(id, ann, g, nil), 201, "{}"},
+		{"PUT", actPath + "/caption", `{"caption":"x"}`, 401, "sign in"},
+		{"PUT", actPath + "/vote", "", 401, "sign in"},
+		{"DELETE", actPath + "/vote", "", 401, "sign in"},
+	})
 	asAnn, asBob := c.signIn(ann), c.signIn(bob)
 	c.expectAs(asBob, "PUT", actPath+"/caption", `{"caption":"x"}`, 403, "another user")
 	c.expectAs(asAnn, "PUT", actPath+"/caption", `{"caption":7}`, 400, "caption: expected a string, got a number")

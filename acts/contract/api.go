@@ -47,7 +47,8 @@ func testUsers(c *client) {
 	})
 	resp := c.request("GET", "/api/v1/users", "")
 	var names []string
-	if resp.status != 200 || json.Unmarshal([]byte(resp.body), &names) != nil || !slices.Contains(names, ann) || !slices.Contains(names, slash) || slices.Contains(names, c.uniqueName("x")) {
+	if resp.status != 200 || json.Unmarshal([]byte(resp.body), &names) != nil || !slices.Contains(names, ann) ||
+		!slices.Contains(names, slash) || slices.Contains(names, c.uniqueName("x")) {
 		c.t.Errorf("users: %d %.300s", resp.status, resp.body)
 	}
 	upper := c.createUser("ANN") // names are case-sensitive
@@ -106,18 +107,28 @@ func testUploads(c *client) {
 	c.runSteps([]step{
 		{"POST", "/api/v1/acts", actBody(id, u, g, nil), 201, "{}"},
 		{"POST", "/api/v1/acts", actBody(id, u, g, nil), 400, "actId"},
-		invalid(map[string]any{"actId": -1}, "actId"), invalid(map[string]any{"actId": "7x"}, "actId"), invalid(map[string]any{"actId": 1.5}, "actId"),
+		invalid(map[string]any{"actId": -1}, "actId"),
+		invalid(map[string]any{"actId": "7x"}, "actId"),
+		invalid(map[string]any{"actId": 1.5}, "actId"),
 		invalid(map[string]any{"actId": json.Number("9223372036854775808")}, "actId"), invalid(map[string]any{"actId": nil}, "actId"),
 		invalid(map[string]any{"username": c.uniqueName("nobody")}, "username"), invalid(map[string]any{"username": nil}, "username"),
-		invalid(map[string]any{"categoryName": c.uniqueName("none")}, "categoryName"), invalid(map[string]any{"categoryName": nil}, "categoryName"),
-		invalid(map[string]any{"timestamp": "31-02-2019:00-00-00"}, "timestamp"), invalid(map[string]any{"timestamp": "1-1-2019:00-00-00"}, "timestamp"),
-		invalid(map[string]any{"timestamp": "01-01-2019:00-00-24"}, "timestamp"), invalid(map[string]any{"timestamp": "01-01-2019:60-00-00"}, "timestamp"),
+		invalid(map[string]any{"categoryName": c.uniqueName("none")}, "categoryName"),
+		invalid(map[string]any{"categoryName": nil}, "categoryName"),
+		invalid(map[string]any{"timestamp": "31-02-2019:00-00-00"}, "timestamp"),
+		invalid(map[string]any{"timestamp": "1-1-2019:00-00-00"}, "timestamp"),
+		invalid(map[string]any{"timestamp": "01-01-2019:00-00-24"}, "timestamp"),
+		invalid(map[string]any{"timestamp": "01-01-2019:60-00-00"}, "timestamp"),
 		invalid(map[string]any{"timestamp": "2019-01-01T00:00:00Z"}, "timestamp"), invalid(map[string]any{"timestamp": nil}, "timestamp"),
 		invalid(map[string]any{"caption": nil}, "caption"),
-		invalid(map[string]any{"imgB64": "aGVsbG8"}, "imgB64"), invalid(map[string]any{"imgB64": "aGVsbG9="}, "imgB64"), invalid(map[string]any{"imgB64": "aGVs\nbG8="}, "imgB64"),
-		invalid(map[string]any{"imgB64": "aGVs-_8="}, "imgB64"), invalid(map[string]any{"imgB64": "data:image/png;base64," + pixelPNG}, "imgB64"), invalid(map[string]any{"imgB64": nil}, "imgB64"),
+		invalid(map[string]any{"imgB64": "aGVsbG8"}, "imgB64"),
+		invalid(map[string]any{"imgB64": "aGVsbG9="}, "imgB64"),
+		invalid(map[string]any{"imgB64": "aGVs\nbG8="}, "imgB64"),
+		invalid(map[string]any{"imgB64": "aGVs-_8="}, "imgB64"),
+		invalid(map[string]any{"imgB64": "data:image/png;base64," + pixelPNG}, "imgB64"),
+		invalid(map[string]any{"imgB64": nil}, "imgB64"),
 		invalid(map[string]any{"upvotes": 0}, "upvotes"), invalid(map[string]any{"caption": 7}, "caption: expected a string, got a number"),
-		invalid(map[string]any{"colour": "red"}, "colour: unknown field"), invalid(map[string]any{"caption": nil, "Caption": "helped"}, "Caption: unknown field"),
+		invalid(map[string]any{"colour": "red"}, "colour: unknown field"),
+		invalid(map[string]any{"caption": nil, "Caption": "helped"}, "Caption: unknown field"),
 		{"POST", "/api/v1/acts", actBody(c.newID(), u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(make([]byte, maxPhoto+3))}), 413, "imgB64"},
 		{"POST", "/api/v1/acts", "", 400, "body"}, {"POST", "/api/v1/acts", "[]", 400, "body"},
 		{"GET", "/api/v1/categories/" + url.PathEscape(g) + "/acts/size", "", 200, "[1]"},
@@ -133,7 +144,8 @@ func testUploads(c *client) {
 	})
 	first := c.listActs(g, "")
 	i := slices.IndexFunc(first, func(a listedAct) bool { return a.ID == big })
-	if i < 0 || first[i].Username != u || first[i].Category != g || first[i].Timestamp != "28-02-2019:05-04-03" || first[i].Image != pixelPNG || first[i].Upvotes == nil || *first[i].Upvotes != 0 {
+	if i < 0 || first[i].Username != u || first[i].Category != g || first[i].Timestamp != "28-02-2019:05-04-03" ||
+		first[i].Image != pixelPNG || first[i].Upvotes == nil || *first[i].Upvotes != 0 {
 		c.t.Errorf("list = %+v, want the act with the 64-bit ID as uploaded", first)
 	}
 }
@@ -240,24 +252,33 @@ func testCascades(c *client) {
 func testMethods(c *client) {
 	for _, s := range []struct{ method, path, allow string }{
 		{"PUT", "/api/v1/users", "POST"}, {"GET", "/api/v1/users/nobody", "DELETE"}, {"POST", "/api/v1/users/nobody", "DELETE"},
-		{"PUT", "/api/v1/categories", "POST"}, {"GET", "/api/v1/categories/none", "DELETE"}, {"POST", "/api/v1/categories/none/acts", "GET"},
+		{"PUT", "/api/v1/categories", "POST"},
+		{"GET", "/api/v1/categories/none", "DELETE"},
+		{"POST", "/api/v1/categories/none/acts", "GET"},
 		{"DELETE", "/api/v1/categories/none/acts/size", "GET"}, {"GET", "/api/v1/acts", "POST"}, {"DELETE", "/api/v1/acts/upvote", "POST"},
-		{"GET", "/api/v1/acts/upvote", "POST"}, {"DELETE", "/api/v1/acts/count", "GET"}, {"POST", "/api/v1/acts/count", "GET"}, {"PATCH", "/api/v1/acts/7", "DELETE"},
+		{"GET", "/api/v1/acts/upvote", "POST"},
+		{"DELETE", "/api/v1/acts/count", "GET"},
+		{"POST", "/api/v1/acts/count", "GET"},
+		{"PATCH", "/api/v1/acts/7", "DELETE"},
 	} {
 		resp := c.request(s.method, s.path, "not even JSON")
-		if resp.status != http.StatusMethodNotAllowed || !strings.Contains(resp.header.Get("Allow"), s.allow) || !strings.Contains(errorMessage(resp), s.method) {
+		if resp.status != http.StatusMethodNotAllowed || !strings.Contains(resp.header.Get("Allow"), s.allow) ||
+			!strings.Contains(errorMessage(resp), s.method) {
 			c.t.Errorf("%s %s: %d, Allow %q, %s", s.method, s.path, resp.status, resp.header.Get("Allow"), resp.body)
 		}
 	}
 	c.runSteps([]step{
-		{"GET", "/api/v1/none", "", 404, "/api/v1/none"}, {"GET", "/api/v1/categories/", "", 404, "/api/v1/categories/"}, {"GET", "/api/v2/users", "", 404, "/api/v2/users"},
+		{"GET", "/api/v1/none", "", 404, "/api/v1/none"},
+		{"GET", "/api/v1/categories/", "", 404, "/api/v1/categories/"},
+		{"GET", "/api/v2/users", "", 404, "/api/v2/users"},
 	})
 	if resp := c.request("GET", "/", ""); resp.status != 200 {
 		c.t.Errorf("GET /: %d", resp.status)
 	}
 	for _, path := range []string{"/api/v1/acts", "/api/v1/users", "/api/v1/categories"} {
 		resp := c.send("OPTIONS", path, "", http.Header{"Origin": {"http://elsewhere.example"}, "Access-Control-Request-Method": {"POST"}})
-		if resp.status >= 300 || resp.header.Get("Access-Control-Allow-Origin") != "*" || !strings.Contains(resp.header.Get("Access-Control-Allow-Methods"), "POST") {
+		if resp.status >= 300 || resp.header.Get("Access-Control-Allow-Origin") != "*" ||
+			!strings.Contains(resp.header.Get("Access-Control-Allow-Methods"), "POST") {
 			c.t.Errorf("OPTIONS %s: %d %v", path, resp.status, resp.header)
 		}
 	}
@@ -271,12 +292,19 @@ func testContentTypes(c *client) {
 	for _, path := range []string{"/api/v1/users", "/api/v1/categories", "/api/v1/acts", "/api/v1/acts/upvote"} {
 		for _, kind := range []string{"text/html", "multipart/form-data; boundary=b", "image/jpeg", "application/json; charset", "json"} {
 			resp := c.send("POST", path, toJSON([]string{green}), http.Header{"Content-Type": {kind}})
-			if resp.status != http.StatusUnsupportedMediaType || !strings.Contains(errorMessage(resp), "Content-Type") || !strings.Contains(errorMessage(resp), "application/json") {
+			if resp.status != http.StatusUnsupportedMediaType || !strings.Contains(errorMessage(resp), "Content-Type") ||
+				!strings.Contains(errorMessage(resp), "application/json") {
 				c.t.Errorf("POST %s as %q: %d %.200s", path, kind, resp.status, resp.body)
 			}
 		}
 	}
-	for _, header := range []http.Header{{"Content-Type": nil}, {"Content-Type": {"Application/JSON"}}, {"Content-Type": {"application/json;charset=UTF-8"}}, {"Content-Type": {"application/x-www-form-urlencoded"}}, {"Content-Type": {"text/plain;charset=UTF-8"}}} {
+	for _, header := range []http.Header{
+		{"Content-Type": nil},
+		{"Content-Type": {"Application/JSON"}},
+		{"Content-Type": {"application/json;charset=UTF-8"}},
+		{"Content-Type": {"application/x-www-form-urlencoded"}},
+		{"Content-Type": {"text/plain;charset=UTF-8"}},
+	} {
 		if resp := c.send("POST", "/api/v1/categories", toJSON([]string{green}), header); resp.status != 201 {
 			c.t.Errorf("POST with %v: %d %.200s", header, resp.status, resp.body)
 		}
@@ -303,7 +331,8 @@ func testInternals(c *client) {
 			x.runSteps(steps)
 		}
 	}
-	each(step{"GET", "/api/v1/_health", "", 200, ""}, step{"DELETE", "/api/v1/_count", "", 200, "{}"}, step{"GET", "/api/v1/_count", "", 200, "[0]"})
+	each(step{"GET", "/api/v1/_health", "", 200, ""}, step{"DELETE", "/api/v1/_count", "", 200, "{}"},
+		step{"GET", "/api/v1/_count", "", 200, "[0]"})
 	c.runSteps([]step{
 		{"GET", "/api/v1/categories/" + url.PathEscape(g) + "/acts/size", "", 200, "[0]"},
 		{"GET", "/api/v1/none", "", 404, "/api/v1/none"}, {"POST", "/api/v1/users", "{", 400, "body"},

@@ -34,14 +34,29 @@ type Options struct {
 
 // Run tests the service at base, such as http://127.0.0.1:8000, against the contract.
 func Run(t *testing.T, base string, o Options) {
-	c := &client{t: t, base: base, opts: o, http: &http.Client{Timeout: 30 * time.Second}, prefix: fmt.Sprintf("contract-%x-", time.Now().UnixNano()), nextID: time.Now().UnixMilli()}
+	c := &client{
+		t:      t,
+		base:   base,
+		opts:   o,
+		http:   &http.Client{Timeout: 30 * time.Second},
+		prefix: fmt.Sprintf("contract-%x-", time.Now().UnixNano()),
+		nextID: time.Now().UnixMilli(),
+	}
 	defer c.http.CloseIdleConnections()
 	for _, part := range []struct {
 		name string
 		run  func(*client)
 	}{
 		{"users", testUsers}, {"categories", testCategories}, {"uploads", testUploads}, {"lists", testLists}, {"order", testOrder},
-		{"votes", testVotes}, {"cascades", testCascades}, {"images", testImages}, {"sessions", testSessions}, {"feed", testFeed}, {"owners", testOwners}, {"methods", testMethods}, {"content types", testContentTypes}, {"internals", testInternals},
+		{"votes", testVotes},
+		{"cascades", testCascades},
+		{"images", testImages},
+		{"sessions", testSessions},
+		{"feed", testFeed},
+		{"owners", testOwners},
+		{"methods", testMethods},
+		{"content types", testContentTypes},
+		{"internals", testInternals},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			x := *c
@@ -117,7 +132,8 @@ func (c *client) checkResponseShape(method, path string, resp response) {
 	if got := resp.header.Get("Access-Control-Allow-Origin"); got != "*" {
 		c.t.Errorf("%s %s: %d with Access-Control-Allow-Origin %q, want *", method, path, resp.status, got)
 	}
-	if bodyless := resp.status == http.StatusNoContent || resp.status == http.StatusNotModified || method == http.MethodHead || path == "/api/v1/_health" && resp.status == http.StatusOK; bodyless {
+	if bodyless := resp.status == http.StatusNoContent || resp.status == http.StatusNotModified || method == http.MethodHead ||
+		path == "/api/v1/_health" && resp.status == http.StatusOK; bodyless {
 		if resp.body != "" {
 			c.t.Errorf("%s %s: %d with a body, want none: %.100s", method, path, resp.status, resp.body)
 		}
@@ -202,7 +218,14 @@ func (c *client) createCategory(name string) string {
 
 // actBody returns the body of an upload. edits replace fields, and a nil value removes one.
 func actBody(id int64, user, category string, edits map[string]any) string {
-	m := map[string]any{"actId": id, "username": user, "timestamp": "28-02-2019:05-04-03", "caption": "helped", "categoryName": category, "imgB64": pixelPNG}
+	m := map[string]any{
+		"actId":        id,
+		"username":     user,
+		"timestamp":    "28-02-2019:05-04-03",
+		"caption":      "helped",
+		"categoryName": category,
+		"imgB64":       pixelPNG,
+	}
 	for k, v := range edits {
 		if m[k] = v; v == nil {
 			delete(m, k)

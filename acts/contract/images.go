@@ -40,20 +40,24 @@ func testImages(c *client) {
 	})
 	path := fmt.Sprintf("/api/v1/acts/%d/image", id)
 	full := c.request("GET", path, "")
-	if full.status != 200 || full.body != string(bytes.TrimSpace(photo)) || full.header.Get("Content-Type") != "image/jpeg" || full.header.Get("X-Content-Type-Options") != "nosniff" {
+	if full.status != 200 || full.body != string(bytes.TrimSpace(photo)) || full.header.Get("Content-Type") != "image/jpeg" ||
+		full.header.Get("X-Content-Type-Options") != "nosniff" {
 		c.t.Errorf("GET %s: %d, %d bytes of %d, %v", path, full.status, len(full.body), len(photo), full.header)
 	}
 	tag := full.header.Get("ETag")
 	if resp := c.send("GET", path, "", http.Header{"If-None-Match": {tag}}); tag == "" || resp.status != http.StatusNotModified {
 		c.t.Errorf("If-None-Match %q: %d", tag, resp.status)
 	}
-	if resp := c.send("GET", path, "", http.Header{"Range": {"bytes=0-9"}}); resp.status != http.StatusPartialContent || len(resp.body) > 10 || !bytes.HasPrefix(photo, []byte(resp.body)) {
+	if resp := c.send("GET", path, "", http.Header{"Range": {"bytes=0-9"}}); resp.status != http.StatusPartialContent ||
+		len(resp.body) > 10 || !bytes.HasPrefix(photo, []byte(resp.body)) {
 		c.t.Errorf("Range: %d, %d bytes", resp.status, len(resp.body))
 	}
-	if resp := c.send("GET", path, "", http.Header{"Range": {"bytes=99999999-"}}); resp.status != http.StatusRequestedRangeNotSatisfiable || !strings.Contains(errorMessage(resp), "Range") || resp.header.Get("Content-Range") != fmt.Sprintf("bytes */%d", len(photo)) {
+	if resp := c.send("GET", path, "", http.Header{"Range": {"bytes=99999999-"}}); resp.status != http.StatusRequestedRangeNotSatisfiable ||
+		!strings.Contains(errorMessage(resp), "Range") || resp.header.Get("Content-Range") != fmt.Sprintf("bytes */%d", len(photo)) {
 		c.t.Errorf("range past the end: %d %s, %v; want 416", resp.status, resp.body, resp.header)
 	}
-	if resp := c.send("GET", path, "", http.Header{"If-Match": {`"another"`}}); resp.status != http.StatusPreconditionFailed || !strings.Contains(errorMessage(resp), "If-Match") {
+	if resp := c.send("GET", path, "", http.Header{"If-Match": {`"another"`}}); resp.status != http.StatusPreconditionFailed ||
+		!strings.Contains(errorMessage(resp), "If-Match") {
 		c.t.Errorf("If-Match with another ETag: %d %s; want 412", resp.status, resp.body)
 	}
 	if got := full.header.Get("Cache-Control"); got != "no-cache" { // the act's ID may be reused for another photo
@@ -77,7 +81,9 @@ func testImages(c *client) {
 		{"DELETE", path, "", 405, "DELETE"},
 	})
 	upload := func(id int64, photo []byte, status int, want string) step {
-		return step{"POST", "/api/v1/acts", actBody(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), status, want}
+		return step{
+			"POST", "/api/v1/acts", actBody(id, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString(photo)}), status, want,
+		}
 	}
 	broken, stub := c.newID(), upload(c.newID(), photo[:20], 201, "{}") // broken is truncated after its header, stub inside it
 	if c.opts.Strict {
@@ -96,7 +102,9 @@ func testImages(c *client) {
 	evil := `<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>`
 	c.runSteps([]step{{"POST", "/api/v1/acts", actBody(unusedID, u, g, map[string]any{"imgB64": base64.StdEncoding.EncodeToString([]byte(evil))}), 201, "{}"}})
 	resp := c.request("GET", fmt.Sprintf("/api/v1/acts/%d/image", unusedID), "")
-	if resp.status != 200 || resp.body != evil || strings.Contains(resp.header.Get("Content-Type"), "svg") || strings.Contains(resp.header.Get("Content-Type"), "html") || !strings.HasPrefix(resp.header.Get("Content-Disposition"), "attachment") {
+	if resp.status != 200 || resp.body != evil || strings.Contains(resp.header.Get("Content-Type"), "svg") ||
+		strings.Contains(resp.header.Get("Content-Type"), "html") ||
+		!strings.HasPrefix(resp.header.Get("Content-Disposition"), "attachment") {
 		c.t.Errorf("SVG: %d %v; want 200 and an attachment", resp.status, resp.header)
 	}
 }

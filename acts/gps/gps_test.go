@@ -32,7 +32,9 @@ func readSample(t testing.TB, name string) []byte {
 
 // findLatitudeTraces returns the forms of the samples' latitude, 52° 30' 58.68", that occur in b.
 func findLatitudeTraces(b []byte) (found []string) {
-	for _, trace := range []string{"52.5163", "52,30.978", "\x34\x00\x00\x00\x01\x00\x00\x00\x1e", "\x34\x00\x00\x00\x01\x00\x00\x00\x1e\x00\x00\x00\x01"} {
+	for _, trace := range []string{
+		"52.5163", "52,30.978", "\x34\x00\x00\x00\x01\x00\x00\x00\x1e", "\x34\x00\x00\x00\x01\x00\x00\x00\x1e\x00\x00\x00\x01",
+	} {
 		if bytes.Contains(b, []byte(trace)) {
 			found = append(found, trace)
 		}
@@ -115,7 +117,10 @@ func TestFilesWithoutMetadataAreUnchanged(t *testing.T) {
 	noise := make([]byte, 4<<20)
 	rand.NewChaCha8([32]byte{}).Read(noise)
 	files := wrapInContainers(t, string(readSample(t, "plain.tiff")))
-	for _, text := range []string{"", "hello", "Latitude and longitude are angles.", "2019-02-28 +1.25-3.50", "II*\x00", "II*\x00\x08\x00", "\x00\x00\x00\x18ftypheic", "%PDF-1.7", "PK\x03\x04", "\x1f\x8b\x08"} {
+	for _, text := range []string{
+		"", "hello", "Latitude and longitude are angles.", "2019-02-28 +1.25-3.50", "II*\x00", "II*\x00\x08\x00",
+		"\x00\x00\x00\x18ftypheic", "%PDF-1.7", "PK\x03\x04", "\x1f\x8b\x08",
+	} {
 		files[text] = text
 	}
 	files["noise"] = string(noise)

@@ -41,11 +41,12 @@ func TestLookalikesAreNotPositions(t *testing.T) {
 func TestMetadataThatMayHideAPositionIsErased(t *testing.T) {
 	const secret = "\x12\x34\x56\x78"
 	for name, metadata := range map[string]string{
-		"3GPP location":         makeBox("moov", makeBox("udta", makeBox("loci", secret))),
-		"compressed":            makeBox("brob", "Exif", secret),
-		"XML that is not XMP":   makeBox("xml ", "<gml:pos>", secret),
-		"unusual GPS directory": makeBox("Exif", "\x00\x00\x00\x00MM\x00*\x00\x00\x00\x08\x00\x01\x88\x25\x00\x04\x00\x00\x00\x01\x00\x00\x00\x1a", secret),
-		"unusual XMP":           makeBox("xml ", "<rdf:RDF><exif:GPSLatitude>N ", secret),
+		"3GPP location":       makeBox("moov", makeBox("udta", makeBox("loci", secret))),
+		"compressed":          makeBox("brob", "Exif", secret),
+		"XML that is not XMP": makeBox("xml ", "<gml:pos>", secret),
+		"unusual GPS directory": makeBox("Exif",
+			"\x00\x00\x00\x00MM\x00*\x00\x00\x00\x08\x00\x01\x88\x25\x00\x04\x00\x00\x00\x01\x00\x00\x00\x1a", secret),
+		"unusual XMP": makeBox("xml ", "<rdf:RDF><exif:GPSLatitude>N ", secret),
 	} {
 		got, err := Remove([]byte(makeBox("ftyp", "isom")+metadata), 0)
 		if err != nil || bytes.Contains(got, []byte(secret)) {

@@ -18,7 +18,9 @@ const (
 
 // opaqueFormats compress or encode their metadata in ways that this package cannot read:
 // xz, 7-Zip, RAR, Zstandard, FLIF, DjVu and MIE.
-var opaqueFormats = []string{"\xfd7zXZ\x00", "7z\xbc\xaf\x27\x1c", "Rar!\x1a\x07", "\x28\xb5\x2f\xfd", "FLIF", "AT&TFORM", "~\x10\x04\xfe0MIE", "~\x18\x04\xfe0MIE"}
+var opaqueFormats = []string{
+	"\xfd7zXZ\x00", "7z\xbc\xaf\x27\x1c", "Rar!\x1a\x07", "\x28\xb5\x2f\xfd", "FLIF", "AT&TFORM", "~\x10\x04\xfe0MIE", "~\x18\x04\xfe0MIE",
+}
 
 // searcher searches a file and the files that are packed inside it.
 type searcher struct{ unpackBudget int }

@@ -80,7 +80,13 @@ func (d *jpegDecoder) picture() (*Picture, error) {
 	if d.progressive {
 		d.finishProgressive()
 	}
-	p := &Picture{components: d.components, n: d.n, h: d.h, v: d.v, bounds: image.Rect(0, 0, ceilDiv(d.width*d.n, blockSide), ceilDiv(d.height*d.n, blockSide))}
+	p := &Picture{
+		components: d.components,
+		n:          d.n,
+		h:          d.h,
+		v:          d.v,
+		bounds:     image.Rect(0, 0, ceilDiv(d.width*d.n, blockSide), ceilDiv(d.height*d.n, blockSide)),
+	}
 	switch len(d.components) {
 	case 3: // same rules as image/jpeg
 		named := d.components[0].id == 'R' && d.components[1].id == 'G' && d.components[2].id == 'B'

@@ -27,8 +27,16 @@ func samplePNGs(t testing.TB) map[string][]byte {
 	}
 	all := map[string][]byte{}
 	for name, m := range map[string]canvas{
-		"grey": image.NewGray(r), "grey of 16 bits": image.NewGray16(r), "colour": image.NewNRGBA(r), "colour of 16 bits": image.NewNRGBA64(r), "opaque": image.NewRGBA(r), "opaque of 16 bits": image.NewRGBA64(r),
-		"palette": image.NewPaletted(r, shades(200)), "16 colours": image.NewPaletted(r, shades(16)), "4 colours": image.NewPaletted(r, shades(4)), "2 colours": image.NewPaletted(r, shades(2)),
+		"grey":              image.NewGray(r),
+		"grey of 16 bits":   image.NewGray16(r),
+		"colour":            image.NewNRGBA(r),
+		"colour of 16 bits": image.NewNRGBA64(r),
+		"opaque":            image.NewRGBA(r),
+		"opaque of 16 bits": image.NewRGBA64(r),
+		"palette":           image.NewPaletted(r, shades(200)),
+		"16 colours":        image.NewPaletted(r, shades(16)),
+		"4 colours":         image.NewPaletted(r, shades(4)),
+		"2 colours":         image.NewPaletted(r, shades(2)),
 	} {
 		random := rand.New(rand.NewPCG(1, 2))
 		for y := range r.Dy() {

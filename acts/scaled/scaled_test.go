@@ -149,7 +149,12 @@ func TestProgressiveRestartMarkers(t *testing.T) {
 
 func TestCostCountsSamplesAndCoefficients(t *testing.T) {
 	all := sampleJPEGs(t)
-	for name, want := range map[string][2]int64{"baseline-420.jpg": {120, 480}, "baseline-444.jpg": {210, 840}, "progressive-444.jpg": {630, 4200}, "grey.jpg": {70, 280}} {
+	for name, want := range map[string][2]int64{
+		"baseline-420.jpg":    {120, 480},
+		"baseline-444.jpg":    {210, 840},
+		"progressive-444.jpg": {630, 4200},
+		"grey.jpg":            {70, 280},
+	} {
 		for i, n := range []int{1, 2} {
 			if got, err := Cost(all[name], n); got != want[i] || err != nil {
 				t.Errorf("%s at %d: %d, %v; want %d", name, n, got, err, want[i])

@@ -53,7 +53,8 @@ func (d *jpegDecoder) readScan(b []byte) error {
 	s.to = 63
 	if d.progressive {
 		s.from, s.to, s.prevShift, s.shift = int(b[0]), int(b[1]), int(b[2]>>4), int(b[2]&15)
-		if s.from > s.to || s.to > 63 || s.from == 0 && s.to != 0 || s.from > 0 && len(s.scanComponents) > 1 || s.prevShift != 0 && s.prevShift != s.shift+1 || s.shift > 13 {
+		if s.from > s.to || s.to > 63 || s.from == 0 && s.to != 0 || s.from > 0 && len(s.scanComponents) > 1 ||
+			s.prevShift != 0 && s.prevShift != s.shift+1 || s.shift > 13 {
 			return ErrFormat
 		}
 	}

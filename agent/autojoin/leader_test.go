@@ -72,7 +72,12 @@ func runLeader(t *testing.T, l *fakeLeader, script func(t *testing.T, sim *simul
 			status = s
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		controller := New(Config{Interval: 30 * time.Second, Patience: 2 * time.Minute, Logger: slog.New(slog.DiscardHandler), Say: setStatus}, sim, l, l, l)
+		controller := New(Config{
+			Interval: 30 * time.Second,
+			Patience: 2 * time.Minute,
+			Logger:   slog.New(slog.DiscardHandler),
+			Say:      setStatus,
+		}, sim, l, l, l)
 		done := make(chan error)
 		go func() { done <- controller.Run(ctx) }()
 		l.mu.Lock()

@@ -108,7 +108,8 @@ func plan(obs observation, timeout time.Duration) (action, string) {
 	case obs.reachable:
 		return actionAbandon, fmt.Sprintf("abandoning this cluster, which has no data to lose, to join cluster %s", obs.record.Cluster)
 	}
-	return actionWait, fmt.Sprintf("waiting: auto-join record %d names cluster %s, but none of its nodes responds", obs.record.Number, obs.record.Cluster)
+	return actionWait, fmt.Sprintf("waiting: auto-join record %d names cluster %s, but none of its nodes responds",
+		obs.record.Number, obs.record.Cluster)
 }
 
 func planWithoutCluster(obs observation, timedOut bool) (action, string) {

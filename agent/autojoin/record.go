@@ -108,7 +108,8 @@ func writeRecord(ctx context.Context, write func(context.Context, int, []byte) e
 
 // equivalent reports whether two records describe the same cluster state.
 func (r Record) equivalent(other Record) bool {
-	return r.Cluster == other.Cluster && r.Votes == other.Votes && r.Settled == other.Settled && r.Token == other.Token && r.Key == other.Key &&
+	return r.Cluster == other.Cluster && r.Votes == other.Votes && r.Settled == other.Settled &&
+		r.Token == other.Token && r.Key == other.Key &&
 		slices.Equal(sortedAddresses(r.Nodes), sortedAddresses(other.Nodes))
 }
 

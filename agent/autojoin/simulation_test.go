@@ -47,7 +47,13 @@ type fakeCluster struct {
 var errRejected = errors.New("rejected")
 
 func newSimulation(seed uint64, maxDelay time.Duration) *simulation {
-	return &simulation{random: rand.New(rand.NewPCG(seed, 0)), maxDelay: maxDelay, records: map[int][]byte{}, instances: map[string]*fakeInstance{}, clusters: map[string]*fakeCluster{}}
+	return &simulation{
+		random:    rand.New(rand.NewPCG(seed, 0)),
+		maxDelay:  maxDelay,
+		records:   map[int][]byte{},
+		instances: map[string]*fakeInstance{},
+		clusters:  map[string]*fakeCluster{},
+	}
 }
 
 // randomInt returns a random number in [0, n).
@@ -265,7 +271,12 @@ func (sim *simulation) start(id string) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	instance.up, instance.cancel, instance.done = true, cancel, make(chan struct{})
-	controller := New(Config{Interval: 5 * time.Second, Patience: 2 * time.Minute, Logger: slog.New(slog.DiscardHandler), Say: func(string) {}}, sim, instance, instance, instance)
+	controller := New(Config{
+		Interval: 5 * time.Second,
+		Patience: 2 * time.Minute,
+		Logger:   slog.New(slog.DiscardHandler),
+		Say:      func(string) {},
+	}, sim, instance, instance, instance)
 	go func(ended chan struct{}) {
 		defer close(ended)
 		controller.Run(ctx)
@@ -311,7 +322,8 @@ func (sim *simulation) checkOneCluster() error {
 		slices.Sort(c.voters)
 		record, err := Newest(context.Background(), lockedStore{sim}, 1)
 		if err != nil || record.Cluster != id || !slices.Equal(c.voters, up) {
-			return fmt.Errorf("cluster %s has voters %v, want %v; record %d names %q, %v", id, c.voters, up, record.Number, record.Cluster, err)
+			return fmt.Errorf("cluster %s has voters %v, want %v; record %d names %q, %v",
+				id, c.voters, up, record.Number, record.Cluster, err)
 		}
 		return nil
 	}

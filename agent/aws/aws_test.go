@@ -53,7 +53,8 @@ func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := other.Create(t.Context(), 1, nil); err == nil || !strings.Contains(err.Error(), "NoSuchBucket: ") || strings.Contains(err.Error(), "RequestID") {
+	if err := other.Create(t.Context(), 1, nil); err == nil || !strings.Contains(err.Error(), "NoSuchBucket: ") ||
+		strings.Contains(err.Error(), "RequestID") {
 		t.Errorf("Create in a missing bucket = %v, want NoSuchBucket without a request ID", err)
 	}
 	if err := b.Replace(t.Context(), 1, []byte("new")); err != nil {
@@ -65,7 +66,9 @@ func TestOnlyOneConcurrentCreateSucceeds(t *testing.T) {
 }
 
 func TestCheckBucket(t *testing.T) {
-	for _, to := range []string{"", "bucket", "s3://?region=x", "s3://bucket", "https://bucket?region=x", "s3://me@bucket?region=x", "/directory"} {
+	for _, to := range []string{
+		"", "bucket", "s3://?region=x", "s3://bucket", "https://bucket?region=x", "s3://me@bucket?region=x", "/directory",
+	} {
 		if _, err := CheckBucket(to); err == nil || !strings.Contains(err.Error(), "s3://BUCKET?region=REGION") {
 			t.Errorf("%q: %v", to, err)
 		}
@@ -84,7 +87,8 @@ func TestFateReportsTerminatedInstances(t *testing.T) {
 		if err := r.ParseForm(); err != nil || r.Form.Get("Action") != "DescribeInstances" || r.Form.Get("Filter.1.Name") != "instance-id" {
 			t.Errorf("unexpected request %v, %v", r.Form, err)
 		}
-		if auth := r.Header.Get("Authorization"); !strings.HasPrefix(auth, "AWS4-HMAC-SHA256 Credential=tester/") || !strings.Contains(auth, "/eu-west-1/ec2/aws4_request") {
+		if auth := r.Header.Get("Authorization"); !strings.HasPrefix(auth, "AWS4-HMAC-SHA256 Credential=tester/") ||
+			!strings.Contains(auth, "/eu-west-1/ec2/aws4_request") {
 			t.Errorf("Authorization = %q, want a signature for EC2 in eu-west-1", auth)
 		}
 		queries = append(queries, r.Form.Get("Filter.1.Value.1")+" "+r.Form.Get("Filter.1.Value.2"))
@@ -105,7 +109,8 @@ func TestFateReportsTerminatedInstances(t *testing.T) {
 		t.Errorf("queries = %q, want one with only instance IDs", queries)
 	}
 	status, response = http.StatusForbidden, `<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You may not.</Message></Error></Errors></Response>`
-	if _, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0"}); err == nil || err.Error() != "describe instances: UnauthorizedOperation: You may not." {
+	if _, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0"}); err == nil ||
+		err.Error() != "describe instances: UnauthorizedOperation: You may not." {
 		t.Error(err)
 	}
 	if gone, err := x.Fate(t.Context(), []string{"n1"}); err != nil || gone["n1"] {

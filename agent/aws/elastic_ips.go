@@ -65,7 +65,11 @@ func (a *Addresses) Point(ctx context.Context, instanceIDs []string) (changed bo
 	for _, m := range moves {
 		var response struct{}
 		if merr := a.instances.call(ctx, url.Values{
-			"Action": {"AssociateAddress"}, "AllocationId": {m.address.ID}, "NetworkInterfaceId": {m.to.Interface}, "PrivateIpAddress": {m.to.Private}, "AllowReassociation": {"true"},
+			"Action":             {"AssociateAddress"},
+			"AllocationId":       {m.address.ID},
+			"NetworkInterfaceId": {m.to.Interface},
+			"PrivateIpAddress":   {m.to.Private},
+			"AllowReassociation": {"true"},
 		}, &response); merr != nil {
 			return changed, fmt.Errorf("associate %s with %s: %w", m.address.Public, m.to.Instance, merr)
 		}

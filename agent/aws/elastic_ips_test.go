@@ -13,8 +13,12 @@ import (
 func openTestInstances(t *testing.T, url string) *Instances {
 	t.Helper()
 	for name, value := range map[string]string{ // keep the SDK from looking anywhere else
-		"AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL_EC2": url, "AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SESSION_TOKEN": "",
-		"AWS_CONFIG_FILE": "/dev/null", "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
+		"AWS_EC2_METADATA_DISABLED": "true",
+		"AWS_ENDPOINT_URL_EC2":      url,
+		"AWS_ACCESS_KEY_ID":         "tester",
+		"AWS_SECRET_ACCESS_KEY":     "secret",
+		"AWS_SESSION_TOKEN":         "",
+		"AWS_CONFIG_FILE":           "/dev/null", "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
 	} {
 		t.Setenv(name, value)
 	}
@@ -37,7 +41,12 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	x := openTestInstances(t, s.URL)
 	id := func(n int) string { return fmt.Sprintf("i-%017x", n) }
 	for n := 1; n <= 3; n++ {
-		ec2.Attach(testutil.Interface{ID: fmt.Sprintf("eni-%d", n), Instance: id(n), Primary: fmt.Sprintf("10.0.%d.4", n), Second: fmt.Sprintf("10.0.%d.5", n)})
+		ec2.Attach(testutil.Interface{
+			ID:       fmt.Sprintf("eni-%d", n),
+			Instance: id(n),
+			Primary:  fmt.Sprintf("10.0.%d.4", n),
+			Second:   fmt.Sprintf("10.0.%d.5", n),
+		})
 	}
 	ec2.Allocate("192.0.2.1", movableTag+"=ours")
 	ec2.Allocate("192.0.2.2", movableTag+"=ours")
@@ -64,11 +73,13 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 		t.Errorf("one instance for two addresses: %t, %v; want no change", moved, err)
 	}
 	ec2.Refuse("AssociateAddress", true)
-	if moved, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); moved || err == nil || !strings.Contains(err.Error(), "free secondary private address for 192.0.2.1") {
+	if moved, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); moved || err == nil ||
+		!strings.Contains(err.Error(), "free secondary private address for 192.0.2.1") {
 		t.Errorf("instance without a secondary address: %t, %v; want an error", moved, err)
 	}
 	ec2.Attach(testutil.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the replacement instance
-	if moved, err := a.Point(t.Context(), []string{id(1), id(4)}); moved || err == nil || !strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
+	if moved, err := a.Point(t.Context(), []string{id(1), id(4)}); moved || err == nil ||
+		!strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
 		t.Errorf("without permission: %t, %v; want UnauthorizedOperation", moved, err)
 	}
 	ec2.Refuse("DescribeAddresses", true)

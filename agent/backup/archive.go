@@ -49,7 +49,15 @@ const (
 
 // Write writes the state v as a snapshot file. node and version identify the writer.
 func Write(w io.Writer, v *fsm.State, node, version string, now time.Time) (Meta, error) {
-	m := Meta{Format: Format, ClusterID: v.ClusterID, Node: node, Version: version, Term: v.Term, Index: v.Applied, TakenAt: now.UTC().Truncate(time.Second)}
+	m := Meta{
+		Format:    Format,
+		ClusterID: v.ClusterID,
+		Node:      node,
+		Version:   version,
+		Term:      v.Term,
+		Index:     v.Applied,
+		TakenAt:   now.UTC().Truncate(time.Second),
+	}
 	meta, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return m, fmt.Errorf("write snapshot file: %w", err)
@@ -99,7 +107,8 @@ func Read(r io.Reader) (Meta, *fsm.State, error) {
 		return m, nil, fmt.Errorf("%w: %s: %w", ErrArchive, metaFile, err)
 	}
 	if m.Format != Format {
-		return m, nil, fmt.Errorf("%w: unsupported format %d (expected %d); use the release that wrote it (%s)", ErrArchive, m.Format, Format, m.Version)
+		return m, nil, fmt.Errorf("%w: unsupported format %d (expected %d); use the release that wrote it (%s)",
+			ErrArchive, m.Format, Format, m.Version)
 	}
 	v, err := fsm.ReadSnapshot(bytes.NewReader(files[stateFile]))
 	if err != nil {

@@ -255,7 +255,8 @@ func TestFilesArePrivateFromCreation(t *testing.T) {
 	if err := os.Chmod(dir, 0o770); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenDestination(t.Context(), dir); !errors.Is(err, ErrInvalidDestination) || !strings.Contains(err.Error(), "chmod go-w "+dir) {
+	if _, err := OpenDestination(t.Context(), dir); !errors.Is(err, ErrInvalidDestination) ||
+		!strings.Contains(err.Error(), "chmod go-w "+dir) {
 		t.Errorf("group-writable directory: %v, want a chmod hint", err)
 	}
 }
@@ -273,7 +274,8 @@ func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 		if err := errors.Join(os.Chmod(dir, mode), os.Chown(dir, 65534, 0)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := OpenDestination(t.Context(), dir); !errors.Is(err, ErrInvalidDestination) || !strings.Contains(err.Error(), "chown 0 "+dir) {
+		if _, err := OpenDestination(t.Context(), dir); !errors.Is(err, ErrInvalidDestination) ||
+			!strings.Contains(err.Error(), "chown 0 "+dir) {
 			t.Errorf("%s: %v", mode, err)
 		}
 	}
@@ -281,7 +283,8 @@ func TestDirectoryOfAnotherUserIsRejected(t *testing.T) {
 
 func TestInvalidDestinationsAreRejected(t *testing.T) {
 	for _, to := range []string{"", "snapshots", "../x", "s3://", "ftp://h/x", "s3://key:secret@bucket", "file:///tmp"} {
-		if _, err := OpenDestination(t.Context(), to); !errors.Is(err, ErrInvalidDestination) || !strings.Contains(err.Error(), "absolute path") {
+		if _, err := OpenDestination(t.Context(), to); !errors.Is(err, ErrInvalidDestination) ||
+			!strings.Contains(err.Error(), "absolute path") {
 			t.Errorf("%q: %v", to, err)
 		}
 	}

@@ -74,7 +74,8 @@ func checkDirectoryPermissions(dir string) error {
 		return fmt.Errorf("%w: %s is owned by another user (uid %d), who could replace its files: run 'chown %d %s', or choose another directory", ErrInvalidDestination, dir, owner, uid, dir)
 	}
 	if mode := info.Mode(); mode.Perm()&0o022 != 0 && mode&os.ModeSticky == 0 {
-		return fmt.Errorf("%w: %s is writable by other users (mode %04o): run 'chmod go-w %s'", ErrInvalidDestination, dir, mode.Perm(), dir)
+		return fmt.Errorf("%w: %s is writable by other users (mode %04o): run 'chmod go-w %s'",
+			ErrInvalidDestination, dir, mode.Perm(), dir)
 	}
 	return nil
 }

@@ -62,7 +62,9 @@ func NewSchedule(cfg Config, s Source) *Schedule {
 	x := &Schedule{cfg: cfg, source: s}
 	if cfg.Registry != nil {
 		cfg.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "orch", Name: "snapshot_file_timestamp_seconds", Help: "Time of the newest scheduled snapshot file; 0 on nodes that are not the leader.",
+			Namespace: "orch",
+			Name:      "snapshot_file_timestamp_seconds",
+			Help:      "Time of the newest scheduled snapshot file; 0 on nodes that are not the leader.",
 		}, func() float64 {
 			x.mu.Lock()
 			defer x.mu.Unlock()

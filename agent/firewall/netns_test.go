@@ -115,7 +115,12 @@ func TestOnlyPeersReachContainers(t *testing.T) {
 	network.expectOpen("node", containerAddr+":8000")
 	// Other ports, other hosts' ports, and a container's connections to the outside and to its own
 	// host are not affected.
-	for host, addr := range map[string]string{"outsider": nodeAddr + ":9000", "peer": nodeAddr + ":7999", "newcomer": nodeAddr + ":8888", "container": neighborAddrs["outsider"] + ":8080"} {
+	for host, addr := range map[string]string{
+		"outsider":  nodeAddr + ":9000",
+		"peer":      nodeAddr + ":7999",
+		"newcomer":  nodeAddr + ":8888",
+		"container": neighborAddrs["outsider"] + ":8080",
+	} {
 		network.expectOpen(host, addr)
 	}
 	network.expectOpen("container", nodeAddr+":8500")
@@ -214,7 +219,8 @@ func TestFlushedRulesAreRestored(t *testing.T) {
 			t.Errorf("%s: our chain is named %d times, want %d as before:\n%s", name, n, mine, network.listFilterTable())
 		}
 	}
-	network.run("node", "*filter\n-A DOCKER-USER -s 198.51.100.0/24 -j DROP\n-I DOCKER-USER 1 -s 203.0.113.0/24 -j DROP\nCOMMIT\n", "iptables-restore", "--noflush")
+	network.run("node", "*filter\n-A DOCKER-USER -s 198.51.100.0/24 -j DROP\n-I DOCKER-USER 1 -s 203.0.113.0/24 -j DROP\nCOMMIT\n",
+		"iptables-restore", "--noflush")
 	theirs := network.run("node", "", "iptables", "-S", "DOCKER-USER")
 	times := strings.Count(fw.log.String(), "restored the firewall rules")
 	network.run("node", "*filter\n-F "+fw.Chain()+"\nCOMMIT\n", "iptables-restore", "--noflush")
@@ -240,7 +246,8 @@ func TestJumpMovesWhenDockerStartsLater(t *testing.T) {
 	_, filter, _ := strings.Cut(dockerRules, "*filter")
 	network.run("node", "*filter"+filter, "iptables-restore", "--noflush")
 	testutil.WaitFor(t, "the jump has moved", func() bool {
-		return strings.Contains(network.listFilterTable(), "-A DOCKER-USER -j "+fw.Chain()) && !strings.Contains(network.listFilterTable(), "-A FORWARD -j "+fw.Chain())
+		return strings.Contains(network.listFilterTable(), "-A DOCKER-USER -j "+fw.Chain()) &&
+			!strings.Contains(network.listFilterTable(), "-A FORWARD -j "+fw.Chain())
 	})
 	network.expectBlocked("outsider", nodeAddr+":8000")
 	network.expectOpen("peer", nodeAddr+":8000")

@@ -62,7 +62,8 @@ func (f *Firewall) reconcile(ctx context.Context, desired desiredRules) {
 	case changed && alreadyApplied:
 		f.log.Warn("restored the firewall rules of the container ports after an external change", "chain", f.chain)
 	case !slices.Equal(f.loggedPeers, desired.peers):
-		f.log.Info("container ports restricted to peers", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", desired.peers, "chain", f.chain)
+		f.log.Info("container ports restricted to peers", "ports", f.cfg.Ports, "addr", f.cfg.Address, "peers", desired.peers,
+			"chain", f.chain)
 		f.loggedPeers = desired.peers
 	}
 	f.clearFailure()

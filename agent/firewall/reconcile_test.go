@@ -36,8 +36,11 @@ func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 		"not installed":          {"10.0.0.1", nil, "10.0.0.1: not installed: iptables-save was not found in the daemon's $PATH"},
 		"not installed for IPv6": {"2001:db8::1", map[string]string{"iptables-save": ""}, "2001:db8::1: not installed: ip6tables-save was not found"},
 		"not root":               {"10.0.0.1", map[string]string{"iptables-save": denied}, "10.0.0.1: iptables-save: v1.8.9 (nf_tables): Permission denied (you must be root)"},
-		"no kernel support":      {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": "echo no conntrack >&2; exit 2\n"}, "10.0.0.1: iptables-restore: no conntrack"},
-		"rules do not persist":   {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": ""}, "another process is changing the rules"},
+		"no kernel support": {"10.0.0.1", map[string]string{
+			"iptables-save":    "",
+			"iptables-restore": "echo no conntrack >&2; exit 2\n",
+		}, "10.0.0.1: iptables-restore: no conntrack"},
+		"rules do not persist": {"10.0.0.1", map[string]string{"iptables-save": "", "iptables-restore": ""}, "another process is changing the rules"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fakeCommands(t, c.scripts)
@@ -50,7 +53,8 @@ func TestFailureIsReportedAndLoggedOnce(t *testing.T) {
 				f.reconcile(t.Context(), f.desired(func() []netip.Addr { return nil }))
 			}
 			state := f.State()
-			if !strings.HasPrefix(state.Reason, "container ports 8000-8999 are open to anyone who can reach "+c.addr) || !strings.Contains(state.Reason, c.want) {
+			if !strings.HasPrefix(state.Reason, "container ports 8000-8999 are open to anyone who can reach "+c.addr) ||
+				!strings.Contains(state.Reason, c.want) {
 				t.Errorf("state %q, want %q", state.Reason, c.want)
 			}
 			if state.Since.Before(start) {
@@ -68,7 +72,10 @@ func TestRemoveWithoutRules(t *testing.T) {
 	if err := testFirewall(t, nil).Remove(t.Context()); err != nil {
 		t.Errorf("without iptables: %v", err)
 	}
-	fakeCommands(t, map[string]string{"iptables-save": "echo '*filter'; echo ':INPUT ACCEPT [0:0]'; echo COMMIT\n", "iptables-restore": "exit 1\n"})
+	fakeCommands(t, map[string]string{
+		"iptables-save":    "echo '*filter'; echo ':INPUT ACCEPT [0:0]'; echo COMMIT\n",
+		"iptables-restore": "exit 1\n",
+	})
 	if err := testFirewall(t, nil).Remove(t.Context()); err != nil {
 		t.Errorf("without a chain: %v", err)
 	}

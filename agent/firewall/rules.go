@@ -30,7 +30,8 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp ! --dport 53 -j DROP", f.cfg.Bridge, a))
 	}
 	if f.cfg.Inside.IsValid() && f.cfg.Address.Is4() {
-		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", f.cfg.Bridge, f.cfg.Inside), fmt.Sprintf("-d %s ! -i lo -j DROP", f.cfg.Inside))
+		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", f.cfg.Bridge, f.cfg.Inside),
+			fmt.Sprintf("-d %s ! -i lo -j DROP", f.cfg.Inside))
 	}
 	for _, p := range peers {
 		out = append(out, fmt.Sprintf("-s %s -j RETURN", p))
@@ -38,7 +39,8 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	out = append(out, fmt.Sprintf("-i %s -j RETURN", f.cfg.Bridge))
 	for _, port := range f.cfg.Open {
 		if f.cfg.Ports.contains(port) {
-			out = append(out, fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))
+			out = append(out,
+				fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))
 		}
 	}
 	// A packet with a local source address can only come from this host, because the kernel drops
@@ -47,7 +49,8 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	for _, c := range containers {
 		out = append(out, fmt.Sprintf("-d %s -p tcp -m conntrack --ctorigdst %s", c, c)+drop)
 	}
-	return append(out, fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d:%d", f.cfg.Address, f.cfg.Ports.First, f.cfg.Ports.Last)+drop)
+	return append(out,
+		fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d:%d", f.cfg.Address, f.cfg.Ports.First, f.cfg.Ports.Last)+drop)
 }
 
 // sameFamily returns the valid addresses of addrs that have the same family as address, sorted and

@@ -62,7 +62,8 @@ func StoreSocket(l net.Listener, inherited Sockets) error {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), err)
 	}
 	if cerr := raw.Control(func(fd uintptr) {
-		err = unix.Sendmsg(sock, []byte("FDSTORE=1\nFDNAME="+storedFDName), unix.UnixRights(int(fd)), &unix.SockaddrUnix{Name: notifySocket}, 0)
+		err = unix.Sendmsg(sock, []byte("FDSTORE=1\nFDNAME="+storedFDName), unix.UnixRights(int(fd)),
+			&unix.SockaddrUnix{Name: notifySocket}, 0)
 	}); cerr != nil || err != nil {
 		return fmt.Errorf("keep %s open: %w", l.Addr(), errors.Join(cerr, err))
 	}

@@ -34,7 +34,8 @@ func TestUsersURLImpliesServeActs(t *testing.T) {
 	cancel() // stop as soon as it starts serving
 	args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir(), "--users-url", "http://users.example"}
 	var output strings.Builder
-	if err := run(context.WithoutCancel(cancelled), append(args, "--serve", "all"), env, &output, &output); err == nil || !strings.Contains(err.Error(), "--users-url") {
+	if err := run(context.WithoutCancel(cancelled), append(args, "--serve", "all"), env, &output, &output); err == nil ||
+		!strings.Contains(err.Error(), "--users-url") {
 		t.Errorf("--serve all with --users-url: %v", err)
 	}
 	if err := run(cancelled, args, env, &output, &output); err != nil && !strings.Contains(err.Error(), context.Canceled.Error()) {

@@ -93,7 +93,12 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			dir := t.TempDir()
 			args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}
-			env := map[string]string{"ACTS_PHOTOS": "file://" + dir, "ACTS_STRICT_IMAGES": "1", "ACTS_MAX_PHOTO": "1", "ACTS_ACCOUNTS": "true"}
+			env := map[string]string{
+				"ACTS_PHOTOS":        "file://" + dir,
+				"ACTS_STRICT_IMAGES": "1",
+				"ACTS_MAX_PHOTO":     "1",
+				"ACTS_ACCOUNTS":      "true",
+			}
 			if how == "flags" {
 				args, env = append(args, "--photos", env["ACTS_PHOTOS"], "--strict-images", "--accounts", "--max-photo", "1"), nil
 			}
@@ -124,7 +129,8 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 				photo, wantText string
 				status          int
 			}{
-				{photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20), "{}", 201}, {photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20+1), "the limit is 1048576 bytes", 413},
+				{photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20), "{}", 201},
+				{photo("GIF89a\x01\x00\x01\x00\x00\x00\x00;", 1<<20+1), "the limit is 1048576 bytes", 413},
 				{photo("<svg", 100), "is not an image", 400},
 			} {
 				status, response := post("/api/v1/acts", fmt.Sprintf(`{"actId":%d,"username":"ann","timestamp":"28-02-2019:05-04-03","caption":"","categoryName":"green","imgB64":%q}`, id, x.photo))
@@ -141,7 +147,8 @@ func TestSettingsFromFlagsOrEnvironment(t *testing.T) {
 			}); err != nil || files != 1 {
 				t.Errorf("%d photos in the directory, %v; want 1", files, err)
 			}
-			if resp, err := http.Post(url+"/api/v1/acts/upvote", "application/json", strings.NewReader("[0]")); err != nil || resp.StatusCode != 401 {
+			if resp, err := http.Post(url+"/api/v1/acts/upvote", "application/json", strings.NewReader("[0]")); err != nil ||
+				resp.StatusCode != 401 {
 				t.Errorf("anonymous vote: %v, %v; want 401", resp, err)
 			} else {
 				resp.Body.Close()
@@ -188,7 +195,9 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 		wantText string
 	}{
 		"ACTS_MAX_PHOTO": {"--max-photo", []string{"0", "-1", "65", "10485760", "10MiB", "1.5"}, "MiB"},
-		"ACTS_PHOTOS":    {"--photos", []string{"ftp://somewhere", "s3://KEY:hunter2@photos", "s3://hunter2@photos", "s3://KEY:hunter2%@photos", "photos"}, "file:///DIR, s3://BUCKET"},
+		"ACTS_PHOTOS": {"--photos", []string{
+			"ftp://somewhere", "s3://KEY:hunter2@photos", "s3://hunter2@photos", "s3://KEY:hunter2%@photos", "photos",
+		}, "file:///DIR, s3://BUCKET"},
 	} {
 		for _, value := range x.values {
 			args := []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}
@@ -196,7 +205,8 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 				"flag":     startupError(t, append(args, x.flag, value), func(string) string { return "" }),
 				"variable": startupError(t, args, func(k string) string { return map[string]string{key: value}[k] }),
 			} {
-				if err == nil || !strings.Contains(err.Error(), x.flag) || !strings.Contains(err.Error(), x.wantText) || strings.Contains(err.Error(), "hunter2") {
+				if err == nil || !strings.Contains(err.Error(), x.flag) || !strings.Contains(err.Error(), x.wantText) ||
+					strings.Contains(err.Error(), "hunter2") {
 					t.Errorf("%s %q by %s: %v", x.flag, value, how, err)
 				}
 			}
@@ -204,7 +214,8 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 	}
 	for _, key := range []string{"ACTS_STRICT_IMAGES", "ACTS_ACCOUNTS"} {
 		env := func(k string) string { return map[string]string{key: "yes"}[k] }
-		if err := startupError(t, []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}, env); err == nil || !strings.Contains(err.Error(), key+`="yes": expected true or false`) {
+		if err := startupError(t, []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}, env); err == nil ||
+			!strings.Contains(err.Error(), key+`="yes": expected true or false`) {
 			t.Errorf("invalid boolean variable: %v", err)
 		}
 	}

@@ -36,7 +36,8 @@ func TestApplyActs(t *testing.T) {
 	if err != nil || !strings.Contains(output, "image: acts:latest") {
 		t.Errorf("adopt = %q, %v; want the output of orchctl", output, err)
 	}
-	if applied, err := deployer.bucket.ReadObject(t.Context(), actsAppliedFile); err != nil || string(applied) != specDigest(file, "letsencrypt") {
+	if applied, err := deployer.bucket.ReadObject(t.Context(), actsAppliedFile); err != nil ||
+		string(applied) != specDigest(file, "letsencrypt") {
 		t.Errorf("applied digest = %q, %v; without the right one, changes to the spec would not be applied", applied, err)
 	}
 	b, err := os.ReadFile(filepath.Join(bin, "commands"))
@@ -44,7 +45,10 @@ func TestApplyActs(t *testing.T) {
 		t.Fatal(err)
 	}
 	commands := string(b)
-	for _, want := range []string{"docker build -q -t acts:latest /lib/acts\n", "orchctl --addr /s apply -f ", "600\n", "orchctl --addr /s cert auto letsencrypt --agree\n"} {
+	for _, want := range []string{
+		"docker build -q -t acts:latest /lib/acts\n", "orchctl --addr /s apply -f ", "600\n",
+		"orchctl --addr /s cert auto letsencrypt --agree\n",
+	} {
 		at := strings.Index(commands, want)
 		if at < 0 {
 			t.Fatalf("%q is missing or out of order:\n%s", want, b)
@@ -54,7 +58,8 @@ func TestApplyActs(t *testing.T) {
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
-	if _, err := deployer.apply(t.Context(), []byte("<html>"), ""); err == nil || !strings.Contains(err.Error(), "not a valid service spec") {
+	if _, err := deployer.apply(t.Context(), []byte("<html>"), ""); err == nil ||
+		!strings.Contains(err.Error(), "not a valid service spec") {
 		t.Errorf("apply of an invalid spec = %v, want an error", err)
 	}
 }

@@ -34,7 +34,11 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLead
 	for _, n := range nodes {
 		if n.Status != fsm.NodeLeft {
 			out = append(out, failover.Node{
-				ID: n.ID, Public: failover.ProbeAddress(n.Addr, n.ProxyAddr), To: []string{n.ID}, Goes: n.Status == fsm.NodeDraining, Dead: n.Status == fsm.NodeDead,
+				ID:     n.ID,
+				Public: failover.ProbeAddress(n.Addr, n.ProxyAddr),
+				To:     []string{n.ID},
+				Goes:   n.Status == fsm.NodeDraining,
+				Dead:   n.Status == fsm.NodeDead,
 			})
 		}
 	}
@@ -142,7 +146,9 @@ func nodeID(ctx context.Context, n *localNode) string {
 
 // lookUpSecondaryAddresses queries EC2 for the instance's secondary addresses. On error it returns
 // known.
-func lookUpSecondaryAddresses(ctx context.Context, instances *aws.Instances, instance string, known []aws.SecondaryAddress) ([]aws.SecondaryAddress, error) {
+func lookUpSecondaryAddresses(
+	ctx context.Context, instances *aws.Instances, instance string, known []aws.SecondaryAddress,
+) ([]aws.SecondaryAddress, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	secondaries, err := instances.SecondaryAddresses(ctx, []string{instance})

@@ -31,7 +31,8 @@ func TestOrchdIsNotPolledWithoutSecondaryAddress(t *testing.T) {
 	for want, hasSecondary := range []bool{false, true} {
 		c.hasSecondary.Store(hasSecondary)
 		if _, isLeader, err := c.Nodes(t.Context()); isLeader || err != nil || int(requests.Load()) != want {
-			t.Errorf("hasSecondary %t: %d requests to orchd, want %d; leader %t, error %v", hasSecondary, requests.Load(), want, isLeader, err)
+			t.Errorf("hasSecondary %t: %d requests to orchd, want %d; leader %t, error %v",
+				hasSecondary, requests.Load(), want, isLeader, err)
 		}
 	}
 }

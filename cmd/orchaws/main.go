@@ -42,10 +42,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		Short: "Form an orch cluster from EC2 instances automatically",
 		Long: `Form an orch cluster from EC2 instances automatically.
 
-orchaws runs next to orchd on each instance. The first instance to write an auto-join record to the
-bucket creates the cluster, and the others join it. The leader keeps the record up to date, removes
-nodes whose instances are terminated, and moves the cluster's Elastic IPs away from nodes that do
-not serve requests. Run 'systemctl status orchaws' to see what it is doing or waiting for.`,
+orchaws runs next to orchd on each instance. The first instance to write an auto-join record to
+the bucket creates the cluster, and the others join it. The leader keeps the record up to date,
+removes nodes whose instances are terminated, and moves the cluster's Elastic IPs away from nodes
+that do not serve requests. Run 'systemctl status orchaws' to see what it is doing or waiting for.`,
 		Example: `  orchaws            # as the systemd unit runs it
   orchaws restore    # after the disks of all nodes are lost`,
 		Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true, Version: version,
@@ -60,12 +60,14 @@ not serve requests. Run 'systemctl status orchaws' to see what it is doing or wa
 	root.CompletionOptions.DisableDefaultCmd = true
 	f := root.PersistentFlags()
 	f.StringVar(&s.File, "config", s.File, "read settings from this YAML file, such as notices: s3://…")
-	f.StringVar(&s.Notices, "notices", "", "bucket in which nodes discover each other: s3://BUCKET?region=REGION; keep it private, because it contains keys")
+	f.StringVar(&s.Notices, "notices", "",
+		"bucket in which nodes discover each other: s3://BUCKET?region=REGION; keep it private, because it contains keys")
 	f.StringVar(&s.Snapshots, "snapshots", "", "where restore looks for snapshots; the same value as orchd's --snapshot-to")
 	f.StringVar(&s.Socket, "socket", s.Socket, "path of orchd's socket")
 	f.StringVar(&s.DataDir, "data-dir", s.DataDir, "path of orchd's data directory")
 	f.StringVar(&s.Acts, "acts", "", "directory to build the acts image from (default ../lib/orch/acts, relative to this binary)")
-	f.DurationVar(&s.Patience, "patience", s.Patience, "how long to wait for another node to create the cluster before assuming that it has failed")
+	f.DurationVar(&s.Patience, "patience", s.Patience,
+		"how long to wait for another node to create the cluster before assuming that it has failed")
 	root.AddCommand(restoreCmd(s, stdout), actsCmd(s, stdout), manual.Command("8"))
 	root.SetArgs(args)
 	root.SetOut(stdout)
@@ -91,7 +93,12 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	defer node.Close()
 	systemd.Ready("starting")
 	defer systemd.Stopping()
-	controller := autojoin.New(autojoin.Config{Interval: min(pollInterval, s.Patience/4), Patience: s.Patience, Logger: log, Say: systemd.Status}, bucket, node, node, ec2Cloud{instances})
+	controller := autojoin.New(autojoin.Config{
+		Interval: min(pollInterval, s.Patience/4),
+		Patience: s.Patience,
+		Logger:   log,
+		Say:      systemd.Status,
+	}, bucket, node, node, ec2Cloud{instances})
 	elasticIPs, acts := newMovableAddresses(s, instances), actsDeployer{settings: s, node: node, bucket: bucket, log: log}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return controller.Run(ctx) })

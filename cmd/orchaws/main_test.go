@@ -22,7 +22,8 @@ func TestSettingsFromFlagsAndFile(t *testing.T) {
 	write("notices: s3://n?region=eu-west-1\nsnapshots: s3://s?region=eu-west-1\n")
 	s := defaultSettings()
 	s.File, s.Snapshots = file, "/backups"
-	if err := s.loadAndValidate(true); err != nil || s.Notices != "s3://n?region=eu-west-1" || s.Snapshots != "/backups" || s.region != "eu-west-1" {
+	if err := s.loadAndValidate(true); err != nil || s.Notices != "s3://n?region=eu-west-1" || s.Snapshots != "/backups" ||
+		s.region != "eu-west-1" {
 		t.Errorf("settings = %+v, %v; want notices from the file and snapshots from the flag", s, err)
 	}
 	for _, c := range []struct {
@@ -32,7 +33,9 @@ func TestSettingsFromFlagsAndFile(t *testing.T) {
 	}{
 		{"", nil, []string{"--notices is required: name the bucket", "notices: s3://BUCKET?region=REGION"}},
 		{"notice: x\n", nil, []string{"--config " + file, "notice"}},
-		{"notices: n\nsnapshots: s\n", []string{"--patience=1s"}, []string{`--notices "n": expected s3://BUCKET?region=REGION`, `--snapshots "s"`, "--patience 1s: must be at least 40s"}},
+		{"notices: n\nsnapshots: s\n", []string{"--patience=1s"}, []string{
+			`--notices "n": expected s3://BUCKET?region=REGION`, `--snapshots "s"`, "--patience 1s: must be at least 40s",
+		}},
 		{"", []string{"--config=" + file + ".not"}, []string{"--config: open", "no such file"}},
 	} {
 		write(c.text)

@@ -17,7 +17,10 @@ const natComment = "orchaws"
 // ensureNAT makes an instance with a secondary private address behave as if it had only a primary.
 func ensureNAT(ctx context.Context, secondary aws.SecondaryAddress) error {
 	// orchd listens only on the primary address.
-	inbound := []string{"PREROUTING", "-d", secondary.Private + "/32", "-m", "comment", "--comment", natComment, "-j", "DNAT", "--to-destination", secondary.Primary}
+	inbound := []string{
+		"PREROUTING", "-d", secondary.Private + "/32", "-m", "comment", "--comment", natComment,
+		"-j", "DNAT", "--to-destination", secondary.Primary,
+	}
 	if natCommand(ctx, "-C", inbound) != nil {
 		if err := natCommand(ctx, "-I", inbound); err != nil {
 			return err
@@ -44,7 +47,10 @@ func ensureSourceNAT(ctx context.Context, primary string) error {
 	if err != nil {
 		return err
 	}
-	rule := []string{"POSTROUTING", "-o", device, "-m", "addrtype", "!", "--src-type", "LOCAL", "-m", "comment", "--comment", natComment, "-j", "SNAT", "--to-source", primary}
+	rule := []string{
+		"POSTROUTING", "-o", device, "-m", "addrtype", "!", "--src-type", "LOCAL", "-m", "comment", "--comment", natComment,
+		"-j", "SNAT", "--to-source", primary,
+	}
 	if ours >= 0 { // Docker inserts its rule at the top when it starts or creates a network
 		if err := natCommand(ctx, "-D", rule); err != nil {
 			return err

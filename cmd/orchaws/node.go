@@ -60,7 +60,11 @@ func (n *localNode) Look(ctx context.Context) (status autojoin.NodeStatus, err e
 	_, port, err := net.SplitHostPort(token.Addr) // the API port is the same on all nodes
 	for _, x := range s.Nodes {
 		if x.Status != fsm.NodeLeft {
-			status.Nodes = append(status.Nodes, autojoin.Peer{ID: x.ID, Addr: net.JoinHostPort(x.Addr, port), Dead: x.Status == fsm.NodeDead})
+			status.Nodes = append(status.Nodes, autojoin.Peer{
+				ID:   x.ID,
+				Addr: net.JoinHostPort(x.Addr, port),
+				Dead: x.Status == fsm.NodeDead,
+			})
 		}
 	}
 	return status, err

@@ -73,7 +73,8 @@ func (s *settings) loadAndValidate(explicit bool) error {
 		errs = append(errs, fmt.Errorf("--snapshots %q: expected s3://BUCKET?region=REGION, as for orchd's --snapshot-to", s.Snapshots))
 	}
 	if s.Patience < minPatience {
-		errs = append(errs, fmt.Errorf("--patience %s: must be at least %s, which a slow node may need to create a cluster", s.Patience, minPatience))
+		errs = append(errs,
+			fmt.Errorf("--patience %s: must be at least %s, which a slow node may need to create a cluster", s.Patience, minPatience))
 	}
 	return errors.Join(errs...)
 }

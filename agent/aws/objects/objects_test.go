@@ -48,7 +48,15 @@ func testObjectStore(t *testing.T, store objectStore) {
 			}
 		}
 	}
-	for prefix, want := range map[string]string{"": "aa/1 aa/2 ab/1 b", "aa/": "aa/1 aa/2", "a": "aa/1 aa/2 ab/1", "aa/1": "aa/1", "b": "b", "c": "", "c/": ""} {
+	for prefix, want := range map[string]string{
+		"":     "aa/1 aa/2 ab/1 b",
+		"aa/":  "aa/1 aa/2",
+		"a":    "aa/1 aa/2 ab/1",
+		"aa/1": "aa/1",
+		"b":    "b",
+		"c":    "",
+		"c/":   "",
+	} {
 		if have := listKeys(t, store, prefix); strings.Join(have, " ") != want {
 			t.Errorf("%q lists %q", prefix, have)
 		}
@@ -148,7 +156,8 @@ func TestS3(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := none.Put(t.Context(), "x", "", []byte("x")); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "NoSuchBucket: ") {
+		if err := none.Put(t.Context(), "x", "", []byte("x")); !errors.Is(err, fs.ErrNotExist) ||
+			!strings.Contains(err.Error(), "NoSuchBucket: ") {
 			t.Errorf("Put in a missing bucket = %v, want NoSuchBucket", err)
 		}
 	}
@@ -175,21 +184,24 @@ func TestURLParameters(t *testing.T) {
 		url    string
 		header headers
 	}{
-		"":                                 {"https://photos.s3.eu-west-1.amazonaws.com/k", nil},
-		"&use_path_style=true":             {"https://s3.eu-west-1.amazonaws.com/photos/k", nil},
-		"&dualstack=true":                  {"https://photos.s3.dualstack.eu-west-1.amazonaws.com/k", nil},
-		"&fips=true":                       {"https://photos.s3-fips.eu-west-1.amazonaws.com/k", nil},
-		"&accelerate=true":                 {"https://photos.s3-accelerate.amazonaws.com/k", nil},
-		"&disable_https=true":              {"http://photos.s3.eu-west-1.amazonaws.com/k", nil},
-		at:                                 {own + "k", nil},
-		at + "&prefix=a/":                  {own + "a/k", nil},
-		at + "&prefix=a/../":               {own + "a/..__0x2f__k", nil},
-		at + "&use_path_style=1":           {"http://s3.example/photos/k", nil},
-		at + "&s3ForcePathStyle=1":         {"http://s3.example/photos/k", nil},
-		at + "&hostname_immutable=true":    {"http://s3.example/photos/k", nil},
-		at + "&rate_limiter_capacity=10":   {own + "k", nil},
-		at + "&anonymous=true":             {own + "k", headers{"Authorization": ""}},
-		at + "&ssetype=aws:KMS&kmskeyid=1": {own + "k", headers{"X-Amz-Server-Side-Encryption": "aws:kms", "X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "1"}},
+		"":                               {"https://photos.s3.eu-west-1.amazonaws.com/k", nil},
+		"&use_path_style=true":           {"https://s3.eu-west-1.amazonaws.com/photos/k", nil},
+		"&dualstack=true":                {"https://photos.s3.dualstack.eu-west-1.amazonaws.com/k", nil},
+		"&fips=true":                     {"https://photos.s3-fips.eu-west-1.amazonaws.com/k", nil},
+		"&accelerate=true":               {"https://photos.s3-accelerate.amazonaws.com/k", nil},
+		"&disable_https=true":            {"http://photos.s3.eu-west-1.amazonaws.com/k", nil},
+		at:                               {own + "k", nil},
+		at + "&prefix=a/":                {own + "a/k", nil},
+		at + "&prefix=a/../":             {own + "a/..__0x2f__k", nil},
+		at + "&use_path_style=1":         {"http://s3.example/photos/k", nil},
+		at + "&s3ForcePathStyle=1":       {"http://s3.example/photos/k", nil},
+		at + "&hostname_immutable=true":  {"http://s3.example/photos/k", nil},
+		at + "&rate_limiter_capacity=10": {own + "k", nil},
+		at + "&anonymous=true":           {own + "k", headers{"Authorization": ""}},
+		at + "&ssetype=aws:KMS&kmskeyid=1": {own + "k", headers{
+			"X-Amz-Server-Side-Encryption":                "aws:kms",
+			"X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id": "1",
+		}},
 		at + "&request_checksum_calculation=when_supported":                                           {own + "k", headers{"X-Amz-Checksum-Crc32": "FLeEGA=="}},
 		at + "&request_checksum_calculation=when_required&response_checksum_validation=when_required": {own + "k", headers{"X-Amz-Checksum-Crc32": ""}},
 	} {
@@ -218,8 +230,16 @@ func TestURLParameters(t *testing.T) {
 
 func TestInvalidURLsAreRejected(t *testing.T) {
 	for to, wantText := range map[string]string{
-		"": "s3://BUCKET", "s3://": "s3://BUCKET", "http://b": "s3://BUCKET", "s3://b?ssetype=none": "aws:kms", "s3://b?use_path_style=2": "true or false", "s3://b?accelerate=2": "true or false",
-		"s3://b?region=r&regoin=x": "regoin", "s3://b?role=me": "arn:", "s3://b?request_checksum_calculation=never": "when_required", "s3://b?key=k": `"key"`,
+		"":                         "s3://BUCKET",
+		"s3://":                    "s3://BUCKET",
+		"http://b":                 "s3://BUCKET",
+		"s3://b?ssetype=none":      "aws:kms",
+		"s3://b?use_path_style=2":  "true or false",
+		"s3://b?accelerate=2":      "true or false",
+		"s3://b?region=r&regoin=x": "regoin",
+		"s3://b?role=me":           "arn:",
+		"s3://b?request_checksum_calculation=never": "when_required",
+		"s3://b?key=k": `"key"`,
 	} {
 		if b, err := OpenS3(t.Context(), to); err == nil || !strings.Contains(err.Error(), wantText) {
 			t.Errorf("%q: %v, %v; want %q", to, b, err, wantText)

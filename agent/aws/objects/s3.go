@@ -184,7 +184,8 @@ func translateError(err error) error {
 	code := ""
 	if errors.As(err, &apiErr) {
 		code, err = apiErr.ErrorCode(), fmt.Errorf("%s: %s", apiErr.ErrorCode(), apiErr.ErrorMessage())
-	} else if errors.As(err, &responseErr) && (responseErr.HTTPStatusCode() == http.StatusNotFound || responseErr.HTTPStatusCode() == http.StatusMovedPermanently) {
+	} else if errors.As(err, &responseErr) &&
+		(responseErr.HTTPStatusCode() == http.StatusNotFound || responseErr.HTTPStatusCode() == http.StatusMovedPermanently) {
 		code = "NotFound"
 	}
 	switch code {
