@@ -93,17 +93,17 @@ func (s *State) PushedImage(name string) (KeptImage, bool) {
 // WantedImages returns the keys of the images that every node should have: those of the newest
 // revisions, those in use, and pushed ones. Images of older revisions stay where they are.
 func (s *State) WantedImages() (keys []string) {
-	type made struct {
+	type serviceBuild struct {
 		service string
 		build   uint64
 	}
-	runs := map[made]bool{}
+	runs := map[serviceBuild]bool{}
 	for _, c := range s.Containers {
-		runs[made{c.Service, c.Build}] = true
+		runs[serviceBuild{c.Service, c.Build}] = true
 	}
 	for _, sv := range s.Services {
 		for i, r := range sv.Revisions {
-			if i == len(sv.Revisions)-1 || runs[made{sv.Name, r.Build}] {
+			if i == len(sv.Revisions)-1 || runs[serviceBuild{sv.Name, r.Build}] {
 				keys = append(keys, r.ImageKey())
 			}
 		}
