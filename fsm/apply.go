@@ -197,23 +197,23 @@ func (t TakeTurns) apply(d *draft) (any, error) {
 
 // addToBuckets adds a report to a copy of the buckets, and drops those that are older than the
 // window plus the cooldown.
-func addToBuckets(old []Bucket, more Bucket, sc Scale) []Bucket {
+func addToBuckets(old []Bucket, report Bucket, sc Scale) []Bucket {
 	keep := int64(sc.Window+sc.Cooldown)/1e9 + 1
 	b := make([]Bucket, 0, len(old)+1)
 	for _, x := range old {
-		if x.Second > more.Second-keep {
+		if x.Second > report.Second-keep {
 			b = append(b, x)
 		}
 	}
 	k := len(b)
-	for k > 0 && b[k-1].Second >= more.Second {
+	for k > 0 && b[k-1].Second >= report.Second {
 		k--
 	}
-	if k == len(b) || b[k].Second != more.Second {
-		return slices.Insert(b, k, more)
+	if k == len(b) || b[k].Second != report.Second {
+		return slices.Insert(b, k, report)
 	}
-	b[k].Count += more.Count
-	b[k].Busy += more.Busy
-	b[k].Worked += more.Worked
+	b[k].Count += report.Count
+	b[k].Busy += report.Busy
+	b[k].Worked += report.Worked
 	return b
 }

@@ -58,11 +58,11 @@ func (p PutNode) apply(d *draft) (any, error) {
 
 // checkAddrFree returns an error if another node that is neither dead nor left has an address of n.
 func (d *draft) checkAddrFree(n Node) error {
-	held := d.AddressConflicts(n)
-	if len(held) == 0 {
+	conflicts := d.AddressConflicts(n)
+	if len(conflicts) == 0 {
 		return nil
 	}
-	o := held[0]
+	o := conflicts[0]
 	return fmt.Errorf("%w: %s or %s is held by node %s (%s); give this node another address, or remove %s first",
 		ErrAddrInUse, n.RaftAddr, n.APIAddr, o.ID, o.Status, o.ID)
 }

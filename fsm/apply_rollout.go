@@ -122,7 +122,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 		s.Revisions = slices.Clone(s.Revisions)
 		last := &s.Revisions[len(s.Revisions)-1]
 		last.Outcome, last.Reason, last.Ended = Failed, truncate(b.Reason), d.Stamp
-	} else if err := d.ambiguousRollback(b.Service, to); err != nil {
+	} else if err := d.checkRollbackUnambiguous(b.Service, to); err != nil {
 		return nil, err
 	}
 	s.Index = d.index
@@ -213,11 +213,11 @@ func (d *draft) handleRowStopped(r *Container) {
 	d.setHealthy(r, false)
 	r.Build, r.Image, r.ImageID = next.Build, next.Spec.Image, next.ImageID
 	r.Began, r.Proven, r.Failures = d.Stamp, false, 0
-	why := fmt.Sprintf("revision %d", next.Number)
+	reason := fmt.Sprintf("revision %d", next.Number)
 	if node != r.Node {
-		why = "moved from node " + r.Node
+		reason = "moved from node " + r.Node
 	}
-	d.startGeneration(r, node, why)
+	d.startGeneration(r, node, reason)
 	d.addEvent("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
 }
 

@@ -10,17 +10,17 @@ import (
 func TestCertificateLifecycle(t *testing.T) {
 	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
-	mine := KeyPair{Chain: []byte("mine"), Key: "k1", Issuer: "Own CA", From: 1, Until: 9}
-	made := KeyPair{Chain: []byte("made"), Key: "k2", Issuer: "Test CA", From: 1, Until: 9}
+	uploaded := KeyPair{Chain: []byte("mine"), Key: "k1", Issuer: "Own CA", From: 1, Until: 9}
+	issued := KeyPair{Chain: []byte("made"), Key: "k2", Issuer: "Test CA", From: 1, Until: 9}
 	refuse := func(c Command, want error) {
 		t.Helper()
 		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c); !errors.Is(err, want) {
 			t.Errorf("%+v: %v, want %v", c, err, want)
 		}
 	}
-	refuse(EndOrder{Name: "a.example", Pair: made}, ErrStale)
+	refuse(EndOrder{Name: "a.example", Pair: issued}, ErrStale)
 	refuse(RequestCertificate{Name: "*.example"}, ErrOutOfRange)
-	refuse(PutCertificate{Names: []string{"b.example", "a.example"}, Pair: mine}, ErrOutOfRange)
+	refuse(PutCertificate{Names: []string{"b.example", "a.example"}, Pair: uploaded}, ErrOutOfRange)
 	refuse(PutCertificate{Names: []string{"a.example"}}, ErrOutOfRange)
 	refuse(SetACME{ACME: ACME{Directory: "https://acme.example"}}, ErrOutOfRange)
 
@@ -34,13 +34,13 @@ func TestCertificateLifecycle(t *testing.T) {
 		t.Errorf("certificate = %+v, want it requested and due now", c)
 	}
 	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 2, Token: "t", Answer: "t.x"})
-	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: made})
-	if c, _ := s.Certificate("a.example"); !c.Pair.equal(made) || c.Tries != 0 || c.Reason != "" {
+	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: issued})
+	if c, _ := s.Certificate("a.example"); !c.Pair.equal(issued) || c.Tries != 0 || c.Reason != "" {
 		t.Errorf("certificate = %+v, want the issued pair and no failures", c)
 	}
-	s = mustApply(t, s, PutCertificate{Names: []string{"a.example"}, Pair: mine})
+	s = mustApply(t, s, PutCertificate{Names: []string{"a.example"}, Pair: uploaded})
 	refuse(BeginOrder{Name: "a.example", Tries: 1}, ErrStale)
-	refuse(EndOrder{Name: "a.example", Pair: made}, ErrStale)
+	refuse(EndOrder{Name: "a.example", Pair: issued}, ErrStale)
 	refuse(RequestCertificate{Name: "a.example"}, ErrExists)
 	s = mustApply(t, s, RemoveCertificate{Names: []string{"a.example"}})
 	if len(s.Certificates) != 0 {

@@ -169,11 +169,11 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 		},
 	}
 	seventh := samples()["05-put-service-level-7"].(PutService).Spec
-	inside := &State{Level: 7, Applied: 9, Services: []Service{{Name: "acts", Spec: seventh, Revisions: []Revision{{Number: 1, Build: 1, Spec: seventh}}}}}
-	eighth, hidden := samples()["05-put-service-level-8"].(PutService).Spec, samples()["05-put-service-private"].(PutService).Spec
+	containerSettings := &State{Level: 7, Applied: 9, Services: []Service{{Name: "acts", Spec: seventh, Revisions: []Revision{{Number: 1, Build: 1, Spec: seventh}}}}}
+	eighth, private := samples()["05-put-service-level-8"].(PutService).Spec, samples()["05-put-service-private"].(PutService).Spec
 	level8 := &State{Level: 8, Applied: 9, Inside: 3, Nodes: []Node{{ID: "n1", Addr: "10.0.0.1", Labels: "disk=ssd,zone=a"}}, Services: []Service{
 		{Name: "acts", Spec: eighth, Inside: 1, Task: Task{Build: 1, Attempt: 2, Node: "n1", Phase: Stopped, Good: true, Reason: "exit code 0"}, Revisions: []Revision{{Number: 1, Build: 1, Spec: eighth}}},
-		{Name: "users", Spec: hidden, Inside: 3, Revisions: []Revision{{Number: 1, Build: 1, Spec: hidden}}},
+		{Name: "users", Spec: private, Inside: 3, Revisions: []Revision{{Number: 1, Build: 1, Spec: private}}},
 	}}
 	ninth := samples()["05-put-service-level-9"].(PutService).Spec
 	level9 := &State{Level: 9, Applied: 9, Services: []Service{
@@ -199,7 +199,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	}
 	snapshots := map[string]*State{
 		"snapshot-2": s, "snapshot-3": later, "snapshot-4": leaves, "snapshot-5": level2, "snapshot-6": level3, "snapshot-7": level4,
-		"snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": inside, "snapshot-12": level8,
+		"snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": containerSettings, "snapshot-12": level8,
 		"snapshot-13": level9, "snapshot-14": level11, "snapshot-separated": separated,
 	}
 	maps.Copy(snapshots, level12Snapshots())
@@ -244,7 +244,7 @@ func TestDecodeRejectsInvalidEntries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	remade := func(kind, version byte, body string) []byte {
+	entry := func(kind, version byte, body string) []byte {
 		b := append(bytes.Clone(good[:headerLen]), body...)
 		b[0], b[1] = kind, version
 		sum := checksum(b)
@@ -258,12 +258,12 @@ func TestDecodeRejectsInvalidEntries(t *testing.T) {
 		"nothing":         {nil, ErrCorrupt},
 		"too short":       {good[:headerLen-1], ErrCorrupt},
 		"a flipped bit":   {append(bytes.Clone(good[:len(good)-1]), '~'), ErrCorrupt},
-		"a newer kind":    {remade(200, 1, "{}"), ErrUnknownCommand},
-		"a newer version": {remade(4, formats[4].version+1, "{}"), ErrUnknownCommand},
-		"a newer field":   {remade(4, 1, `{"id":"n1","new":1}`), ErrCorrupt},
-		"trailing JSON":   {remade(4, 1, `{"id":"n1"}{}`), ErrCorrupt},
-		"an extra brace":  {remade(4, 1, `{"id":"n1"}}`), ErrCorrupt},
-		"no body":         {remade(4, 1, ``), ErrCorrupt},
+		"a newer kind":    {entry(200, 1, "{}"), ErrUnknownCommand},
+		"a newer version": {entry(4, formats[4].version+1, "{}"), ErrUnknownCommand},
+		"a newer field":   {entry(4, 1, `{"id":"n1","new":1}`), ErrCorrupt},
+		"trailing JSON":   {entry(4, 1, `{"id":"n1"}{}`), ErrCorrupt},
+		"an extra brace":  {entry(4, 1, `{"id":"n1"}}`), ErrCorrupt},
+		"no body":         {entry(4, 1, ``), ErrCorrupt},
 	} {
 		if _, _, err := Decode(c.data); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)

@@ -19,8 +19,8 @@ var DefaultCapabilities = []string{
 const AllCapabilities = "DEFAULT"
 
 // NormalCapability returns the stored form of a capability: CAP_CHOWN and chown become CHOWN.
-func NormalCapability(typed string) string {
-	return strings.TrimPrefix(strings.ToUpper(strings.TrimSpace(typed)), "CAP_")
+func NormalCapability(name string) string {
+	return strings.TrimPrefix(strings.ToUpper(strings.TrimSpace(name)), "CAP_")
 }
 
 // EffectiveCapabilities returns the capabilities of root in the containers, with AllCapabilities

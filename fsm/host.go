@@ -91,12 +91,12 @@ func (s Spec) checkHosts(check func(ok bool, key string, value any, want string)
 
 // hostChangeSuffix returns the suffix of an event that lists a service's new hosts, or "" if they
 // are unchanged. The text is part of the replicated state.
-func hostChangeSuffix(was, is Spec) string {
+func hostChangeSuffix(before, after Spec) string {
 	switch {
-	case slices.Equal(was.Hosts, is.Hosts):
+	case slices.Equal(before.Hosts, after.Hosts):
 		return ""
-	case len(is.Hosts) == 0:
+	case len(after.Hosts) == 0:
 		return "; answers to every name"
 	}
-	return "; answers to " + strings.Join(is.Hosts, ", ")
+	return "; answers to " + strings.Join(after.Hosts, ", ")
 }

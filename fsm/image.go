@@ -97,13 +97,13 @@ func (s *State) WantedImages() (keys []string) {
 		service string
 		build   uint64
 	}
-	runs := map[serviceBuild]bool{}
+	running := map[serviceBuild]bool{}
 	for _, c := range s.Containers {
-		runs[serviceBuild{c.Service, c.Build}] = true
+		running[serviceBuild{c.Service, c.Build}] = true
 	}
 	for _, sv := range s.Services {
 		for i, r := range sv.Revisions {
-			if i == len(sv.Revisions)-1 || runs[serviceBuild{sv.Name, r.Build}] {
+			if i == len(sv.Revisions)-1 || running[serviceBuild{sv.Name, r.Build}] {
 				keys = append(keys, r.ImageKey())
 			}
 		}

@@ -94,7 +94,7 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
-	if put, is := c.(PutService); is && level < ContainerOptionsLevel && put.Spec.namesUser() {
+	if put, ok := c.(PutService); ok && level < ContainerOptionsLevel && put.Spec.namesUser() {
 		return ContainerOptionsLevel, "spec.user by name"
 	}
 	return level, key

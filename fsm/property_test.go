@@ -246,7 +246,7 @@ func tableBytes(t interface{ Fatal(...any) }, s *State) []byte {
 // checkStrictly checks what holds in every reachable state but is not required by Restore: an
 // unusual state is better than a node that does not start.
 func checkStrictly(s *State) error {
-	lives := map[string]string{}
+	addrOwners := map[string]string{}
 	for _, n := range s.Nodes {
 		if !n.Status.valid() || n.Index > s.Applied || len(n.Reason) > MaxReason {
 			return fmt.Errorf("node %+v", n)
@@ -255,10 +255,10 @@ func checkStrictly(s *State) error {
 			continue
 		}
 		for _, addr := range []string{n.RaftAddr, n.APIAddr} {
-			if other, taken := lives[addr]; taken {
+			if other, taken := addrOwners[addr]; taken {
 				return fmt.Errorf("nodes %s and %s share %s", other, n.ID, addr)
 			}
-			lives[addr] = n.ID
+			addrOwners[addr] = n.ID
 		}
 	}
 	for _, c := range s.Containers {

@@ -68,8 +68,8 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 	check(s.PublicPort == 0 || s.Protocol == TCP, "public_port", "", "requires protocol: tcp; other services are reached by hosts and routes")
 	check(s.PublicPort == 0 || !s.Private, "public_port", "", "cannot be set for a private service: remove one of the two keys")
 	if s.PublicPort != 0 {
-		free := s.PublicPort > 0 && s.PublicPort <= 65535 && (s.PublicPort < 8000 || s.PublicPort > MaxPort)
-		check(free, "public_port", s.PublicPort, fmt.Sprintf("a port from 1 to 65535 outside the container port range 8000 to %d", MaxPort))
+		valid := s.PublicPort > 0 && s.PublicPort <= 65535 && (s.PublicPort < 8000 || s.PublicPort > MaxPort)
+		check(valid, "public_port", s.PublicPort, fmt.Sprintf("a port from 1 to 65535 outside the container port range 8000 to %d", MaxPort))
 	}
 	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthNone}, s.Health.Type), "health.type", fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
 	usesCommand := s.HealthType() == HealthCommand

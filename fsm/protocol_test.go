@@ -52,9 +52,9 @@ func TestPrivateHasNoRoute(t *testing.T) {
 	shop := putWithRoutes("shop", "/shop").Spec
 	s = mustApply(t, s, PutService{Spec: shop})
 	s = mustApply(t, s, EndRollout{Service: "shop", Revision: 1, Outcome: Good})
-	hidden := shop
-	hidden.Private, hidden.Routes = true, nil
-	s = mustApply(t, s, PutService{Spec: hidden})
+	private := shop
+	private.Private, private.Routes = true, nil
+	s = mustApply(t, s, PutService{Spec: private})
 	s = mustApply(t, s, putWithRoutes("other", "/shop"))
 	if len(s.Shadowed()) > 0 {
 		t.Errorf("shadowed routes = %v, want none", s.Shadowed())
@@ -102,10 +102,10 @@ func TestServicesGetUniqueAddresses(t *testing.T) {
 
 // Starting a command takes longer than a request.
 func TestCommandHealthCheckHasLongerTimeout(t *testing.T) {
-	ask := []string{"pg_isready"}
+	command := []string{"pg_isready"}
 	for want, s := range map[time.Duration]Spec{
-		750 * time.Millisecond: {}, 5 * time.Second: {Health: Health{Command: ask}}, 2 * time.Second: {Health: Health{Command: ask}, Timeout: Duration(2 * time.Second)},
-		time.Second: {Health: Health{Command: ask, Timeout: Duration(time.Second)}},
+		750 * time.Millisecond: {}, 5 * time.Second: {Health: Health{Command: command}}, 2 * time.Second: {Health: Health{Command: command}, Timeout: Duration(2 * time.Second)},
+		time.Second: {Health: Health{Command: command, Timeout: Duration(time.Second)}},
 	} {
 		s.Name, s.Image = "a", "b"
 		s = s.WithDefaults()

@@ -28,28 +28,28 @@ var reservedHeaders = []string{"connection", "content-encoding", "content-length
 func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Headers) <= maxResponseRules, "headers", len(s.Headers), fmt.Sprintf("at most %d entries", maxResponseRules))
 	for _, k := range sortedKeys(s.Headers) {
-		ours := slices.Contains(reservedHeaders, strings.ToLower(k)) || strings.HasPrefix(strings.ToLower(k), "x-orch-")
-		check(headerRE.MatchString(k) && !ours, "headers."+k, "", "invalid or reserved header name: use a header such as X-Frame-Options")
+		reserved := slices.Contains(reservedHeaders, strings.ToLower(k)) || strings.HasPrefix(strings.ToLower(k), "x-orch-")
+		check(headerRE.MatchString(k) && !reserved, "headers."+k, "", "invalid or reserved header name: use a header such as X-Frame-Options")
 		check(len(s.Headers[k]) <= 4096 && strings.IndexFunc(s.Headers[k], func(r rune) bool { return r < ' ' || r > '~' }) < 0, "headers."+k, fmt.Sprintf("%q", s.Headers[k]), "one line of ASCII; an empty value removes the header")
 	}
 	check(len(s.Redirect) <= maxResponseRules, "redirect", len(s.Redirect), fmt.Sprintf("at most %d entries", maxResponseRules))
 	for _, from := range sortedKeys(s.Redirect) {
 		key, to := "redirect."+from, s.Redirect[from]
 		parts := redirectTargetRE.FindStringSubmatch(to)
-		good := parts != nil && !strings.ContainsAny(to, "?#")
+		valid := parts != nil && !strings.ContainsAny(to, "?#")
 		host := ""
-		if good {
+		if valid {
 			host = parts[1]
 		}
-		check(good, key, fmt.Sprintf("%q", to), "a URL such as https://shop.example.com, or a path such as /new")
+		check(valid, key, fmt.Sprintf("%q", to), "a URL such as https://shop.example.com, or a path such as /new")
 		if !strings.HasPrefix(from, "/") {
-			named := slices.ContainsFunc(s.Hosts, func(h string) bool { return NormalHost(h) == NormalHost(from) })
-			check(named, key, fmt.Sprintf("%q", from), "a path such as /old, or one of the service's hosts")
-			check(!good || host != "" && NormalHost(host) != NormalHost(from), key, fmt.Sprintf("%q", to), "a URL with a different host; this one would cause a redirect loop")
+			listed := slices.ContainsFunc(s.Hosts, func(h string) bool { return NormalHost(h) == NormalHost(from) })
+			check(listed, key, fmt.Sprintf("%q", from), "a path such as /old, or one of the service's hosts")
+			check(!valid || host != "" && NormalHost(host) != NormalHost(from), key, fmt.Sprintf("%q", to), "a URL with a different host; this one would cause a redirect loop")
 			continue
 		}
 		old := strings.TrimSuffix(path.Clean(from), "/")
-		check(!good || host != "" || to != old && !strings.HasPrefix(to, old+"/"), key, fmt.Sprintf("%q", to), "a different path; this one would cause a redirect loop")
+		check(!valid || host != "" || to != old && !strings.HasPrefix(to, old+"/"), key, fmt.Sprintf("%q", to), "a different path; this one would cause a redirect loop")
 	}
 	check(s.Page == "" || strings.Contains(s.Page, "<"), "page", "plain text", "HTML")
 	check(len(s.Page) <= MaxPage, "page", len(s.Page), fmt.Sprintf("at most %d bytes; link to external images and styles instead", MaxPage))

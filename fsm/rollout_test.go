@@ -219,7 +219,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 
 // A change to any field of a spec replaces the containers, unless the field is listed here.
 func TestSameContainers(t *testing.T) {
-	free := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
+	inPlace := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
 	base.Hosts = []string{"a.example"}
@@ -245,7 +245,7 @@ func TestSameContainers(t *testing.T) {
 			}
 			changed.Health.Path = "/other"
 		}
-		if got, want := SameContainers(base, changed), slices.Contains(free, name); got != want {
+		if got, want := SameContainers(base, changed), slices.Contains(inPlace, name); got != want {
 			t.Errorf("SameContainers without %s = %v, want %v", name, got, want)
 		}
 	}

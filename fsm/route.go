@@ -173,26 +173,26 @@ func (s *State) RouteConflictHint(service string) string {
 
 // withoutTakenRoutes returns the spec of a rollback without the hosts or routes that other services
 // have taken since. If none would be left, the service keeps its current ones.
-func (s *State) withoutTakenRoutes(sv Service, back Spec) Spec {
-	taken := s.routeConflicts(back.Name)
-	if owner := s.PortOwner(back.PublicPort); owner != "" && owner != back.Name {
-		back.PublicPort = sv.Spec.PublicPort
+func (s *State) withoutTakenRoutes(sv Service, target Spec) Spec {
+	taken := s.routeConflicts(target.Name)
+	if owner := s.PortOwner(target.PublicPort); owner != "" && owner != target.Name {
+		target.PublicPort = sv.Spec.PublicPort
 	}
-	lost := func(hosts, routes []string) bool {
+	anyTaken := func(hosts, routes []string) bool {
 		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.routes(), func(r Route) bool { _, conflict := taken(r); return conflict })
 	}
-	hosts := slices.DeleteFunc(slices.Clone(back.Hosts), func(h string) bool { return lost([]string{h}, back.Routes) })
+	hosts := slices.DeleteFunc(slices.Clone(target.Hosts), func(h string) bool { return anyTaken([]string{h}, target.Routes) })
 	if len(hosts) > 0 {
-		back.Hosts = hosts
-		return back
+		target.Hosts = hosts
+		return target
 	}
-	routes := slices.DeleteFunc(slices.Clone(back.Routes), func(r string) bool { return lost(back.Hosts, []string{r}) })
+	routes := slices.DeleteFunc(slices.Clone(target.Routes), func(r string) bool { return anyTaken(target.Hosts, []string{r}) })
 	switch {
-	case len(routes) == len(back.Routes):
+	case len(routes) == len(target.Routes):
 	case len(routes) == 0:
-		back.Hosts, back.Routes, back.Private = sv.Spec.Hosts, sv.Spec.Routes, !sv.Spec.Public()
+		target.Hosts, target.Routes, target.Private = sv.Spec.Hosts, sv.Spec.Routes, !sv.Spec.Public()
 	default:
-		back.Routes = routes
+		target.Routes = routes
 	}
-	return back
+	return target
 }

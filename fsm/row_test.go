@@ -43,19 +43,19 @@ func TestStartEndsBackOff(t *testing.T) {
 func TestObserve(t *testing.T) {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Reason: "no answer yet"})
-	seen := func(p Phase, addr, why string) {
-		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Created: actsRow(t, s, 1).Created, Phase: p, LocalAddr: addr, Reason: why})
+	observe := func(p Phase, addr, reason string) {
+		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Created: actsRow(t, s, 1).Created, Phase: p, LocalAddr: addr, Reason: reason})
 	}
-	seen(Running, "172.17.0.2:8000", "")
+	observe(Running, "172.17.0.2:8000", "")
 	if r := actsRow(t, s, 1); r.Reason != "no answer yet" || r.LocalAddr != "172.17.0.2:8000" {
 		t.Errorf("observed without a reason: %+v", r)
 	}
-	seen(Stopped, "", "exit code 137")
+	observe(Stopped, "", "exit code 137")
 	died := len(s.Events)
 	if e := lastEvent(s); e.Kind != "died" || e.Reason != "exit code 137" {
 		t.Errorf("last event = %+v, want died with the exit code", e)
 	}
-	seen(Stopped, "", "exit code 137, out of memory")
+	observe(Stopped, "", "exit code 137, out of memory")
 	if r := actsRow(t, s, 1); r.Reason != "exit code 137, out of memory" || len(s.Events) != died {
 		t.Errorf("more of the same death: %+v, %d events after %d", r, len(s.Events), died)
 	}

@@ -97,7 +97,7 @@ func TestNoChangeIsMissed(t *testing.T) {
 func TestSubscription(t *testing.T) {
 	s := NewStore()
 	changed, end := s.Subscribe()
-	silent, endSilent := s.Subscribe()
+	unsubscribed, endSilent := s.Subscribe()
 	endSilent()
 	for i := uint64(1); i <= 3; i++ {
 		applyToStore(t, s, i, Note{What: "note"})
@@ -106,7 +106,7 @@ func TestSubscription(t *testing.T) {
 	select {
 	case <-changed:
 		t.Error("three changes queued more than one notification")
-	case <-silent:
+	case <-unsubscribed:
 		t.Error("got a notification after unsubscribing")
 	default:
 	}
@@ -158,15 +158,15 @@ func TestFailedRestoreKeepsTheState(t *testing.T) {
 	s := NewStore()
 	applyToStore(t, s, 1, InitCluster{ClusterID: "c"})
 	before := snapshotBytes(t, s.View())
-	sealed := func(body string) []byte {
+	withHeader := func(body string) []byte {
 		b := binary.BigEndian.AppendUint32([]byte(snapshotMagic), crc32.Checksum([]byte(body), castagnoli))
 		return append(b, body...)
 	}
 	flipped := bytes.Clone(before)
 	flipped[bytes.LastIndexByte(flipped, 'c')] = 'd'
 	for name, b := range map[string][]byte{
-		"a changed byte": flipped, "a newer field": sealed(`{"new":1}`), "more than a state": sealed(`{}{}`), "an end too many": sealed(`{}}`),
-		"no state": sealed(``), "nothing": nil, "another file": []byte("not a snapshot at all"), "cut off": before[:len(before)-1],
+		"a changed byte": flipped, "a newer field": withHeader(`{"new":1}`), "more than a state": withHeader(`{}{}`), "an end too many": withHeader(`{}}`),
+		"no state": withHeader(``), "nothing": nil, "another file": []byte("not a snapshot at all"), "cut off": before[:len(before)-1],
 		"an invariant broken": snapshotBytes(t, &State{Applied: 1, Containers: []Container{{Service: "none", Number: 1}}}),
 	} {
 		if err := s.Restore(bytes.NewReader(b)); !errors.Is(err, ErrSnapshot) {

@@ -6,11 +6,11 @@ import (
 )
 
 // A task has one attempt at a time, on one node, and blocks its build until it succeeds.
-func TestTask(t *testing.T) {
+func TestBeforeTaskBlocksBuildUntilItSucceeds(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	spec := Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()
 	s = mustApply(t, s, PutService{Spec: spec})
-	unprepared := func(want bool) {
+	wantPending := func(want bool) {
 		t.Helper()
 		if sv, _ := s.Service("shop"); sv.NeedsBeforeTask() != want {
 			t.Errorf("unprepared: %t; the task is %+v", !want, sv.Task)
@@ -22,33 +22,33 @@ func TestTask(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	unprepared(true)
+	wantPending(true)
 	refused(BeginTask{Service: "shop", Build: 2, Node: "n1"})
 	refused(BeginTask{Service: "shop", Build: 1, Node: "n9"})
 	s = mustApply(t, s, BeginTask{Service: "shop", Build: 1, Node: "n1"})
 	refused(BeginTask{Service: "shop", Build: 1, Node: "n1"})
 	s = mustApply(t, s, BeginTask{Service: "shop", Build: 1, Attempt: 1, Node: "n1"}) // its node was lost
 	refused(EndTask{Service: "shop", Build: 1, Attempt: 1, Node: "n1", Good: true})
-	unprepared(true)
+	wantPending(true)
 	s = mustApply(t, s, EndTask{Service: "shop", Build: 1, Attempt: 2, Node: "n1", Good: true})
-	unprepared(false)
+	wantPending(false)
 	refused(BeginTask{Service: "shop", Build: 1, Attempt: 2, Node: "n1"})
 	s = mustApply(t, s, EndRollout{Service: "shop", Revision: 1, Outcome: Good})
 
 	spec.Image = "shop:2"
 	s = mustApply(t, s, PutService{Spec: spec})
-	unprepared(true)
+	wantPending(true)
 	s = mustApply(t, s, BeginTask{Service: "shop", Build: 2, Node: "n1"})
 	s = mustApply(t, s, EndTask{Service: "shop", Build: 2, Attempt: 1, Node: "n1", Reason: "exit code 1"})
-	unprepared(true)
+	wantPending(true)
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1, Failed: true})
-	unprepared(false)
+	wantPending(false)
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 3, To: 2}) // manually, to the failed revision
-	unprepared(true)
+	wantPending(true)
 	spec.Image = "shop:3"
 	s = mustApply(t, s, PutService{Spec: spec})
 	spec.Image = "shop:4"
 	s = mustApply(t, s, PutService{Spec: spec})
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 6, To: 5}) // to a revision that was only superseded
-	unprepared(false)
+	wantPending(false)
 }

@@ -116,18 +116,18 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 // request stays until a node at its location has seen the request and finds the directory gone.
 func (v ReportVolumes) merge(s *State, found map[string]FoundDirectory) []VolumeDirectory {
 	var next []VolumeDirectory
-	ordered := map[string]bool{}
+	removalPending := map[string]bool{}
 	for _, dir := range s.Directories {
 		f, present := found[dir.Key]
 		removed := !present || f.Epoch >= dir.Remove // the current directory is newer than the request
 		if dir.Remove == 0 && dir.Node == v.Node || dir.Remove != 0 && removed && dir.Remove <= v.Seen && s.SameLocation(dir.Node, v.Node) {
 			continue
 		}
-		ordered[dir.Key] = ordered[dir.Key] || dir.Node == v.Node
+		removalPending[dir.Key] = removalPending[dir.Key] || dir.Node == v.Node
 		next = append(next, dir)
 	}
 	for key, f := range found {
-		if !ordered[key] {
+		if !removalPending[key] {
 			next = append(next, VolumeDirectory{Key: key, Node: v.Node, Empty: f.Empty, Epoch: f.Epoch})
 		}
 	}

@@ -295,10 +295,10 @@ func (d *draft) resume(r *Container) {
 		d.removeRow(*r)
 		return
 	}
-	node, why := r.Node, "its volume is on this node"
+	node, reason := r.Node, "its volume is on this node"
 	for _, v := range d.RowVolumes(*r) {
 		if _, member := d.Node(v.Node); member && !d.SameLocation(v.Node, r.Node) {
-			node, why = v.Node, "moved with its volume from node "+r.Node
+			node, reason = v.Node, "moved with its volume from node "+r.Node
 		}
 	}
 	if d.checkVolumePlacement(sv.SpecOf(*r), r.Number, node) != nil {
@@ -307,8 +307,8 @@ func (d *draft) resume(r *Container) {
 	}
 	d.setHealthy(r, false)
 	r.Paused, r.Began = false, d.Stamp
-	d.startGeneration(r, node, why)
-	d.addEvent("resumed", r.Service, r.Number, r.Node, why)
+	d.startGeneration(r, node, reason)
+	d.addEvent("resumed", r.Service, r.Number, r.Node, reason)
 }
 
 func (d *draft) resumeAll() {

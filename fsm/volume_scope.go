@@ -33,7 +33,7 @@ func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
 				return err
 			}
 		}
-		if err := s.ambiguousData(spec, v, dataFrom); err != nil {
+		if err := s.checkDataUnambiguous(spec, v, dataFrom); err != nil {
 			return err
 		}
 	}
@@ -92,8 +92,8 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 	return nil
 }
 
-// ambiguousData refuses to choose among several directories of a new cluster volume.
-func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
+// checkDataUnambiguous refuses to choose among several directories of a new cluster volume.
+func (s *State) checkDataUnambiguous(spec Spec, v Volume, dataFrom string) error {
 	if _, recorded := s.Volume(v.Name); recorded {
 		return nil
 	}
@@ -115,10 +115,10 @@ func (s *State) ambiguousData(spec Spec, v Volume, dataFrom string) error {
 		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
 }
 
-// ambiguousRollback refuses to go back to a cluster volume that has since got several directories.
-func (s *State) ambiguousRollback(service string, to Revision) error {
+// checkRollbackUnambiguous refuses to go back to a cluster volume that has since got several directories.
+func (s *State) checkRollbackUnambiguous(service string, to Revision) error {
 	for _, v := range to.Spec.Volumes {
-		if err := s.ambiguousData(to.Spec, v, ""); err != nil && s.AtLevel() >= VolumeLevel {
+		if err := s.checkDataUnambiguous(to.Spec, v, ""); err != nil && s.AtLevel() >= VolumeLevel {
 			return fmt.Errorf("%w; 'orchctl get %s --revision %d' prints the file to apply", err, service, to.Number)
 		}
 	}

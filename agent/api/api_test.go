@@ -146,7 +146,7 @@ func (n *fakeNode) Logs(_ context.Context, q LogQuery, w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s/%d | hello\n", q.Service, q.Number)
 	return err
 }
-func (n *fakeNode) CrashLogs(_ context.Context, q LogQuery) ([]CrashLog, error) {
+func (n *fakeNode) LastWords(_ context.Context, q LogQuery) ([]CrashLog, error) {
 	return []CrashLog{{Service: q.Service, Number: q.Number, How: "exit code 3"}}, nil
 }
 

@@ -188,7 +188,7 @@ const maxAdmitBody = 16 << 10
 const rateLimitDelay = 50 * time.Millisecond
 
 func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
-	ended, err := s.backend.Admitter.MayTry(r.RemoteAddr) // before reading the body
+	done, err := s.backend.Admitter.MayTry(r.RemoteAddr) // before reading the body
 	if err != nil {
 		select { // slow down floods
 		case <-time.After(rateLimitDelay):
@@ -197,7 +197,7 @@ func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	defer func() { ended(err) }()
+	defer func() { done(err) }()
 	var q AdmitRequest
 	r.Body = http.MaxBytesReader(w, r.Body, maxAdmitBody)
 	if err = readJSON(w, r, &q); err != nil {

@@ -28,37 +28,37 @@ func TestRouteAuthorization(t *testing.T) {
 	identify := func(r *http.Request) Identity { return callers[r.Header.Get("Who")] }
 	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes()
 	const (
-		all    = "anonymous node read deploy admin removed"
-		see    = "node read deploy admin"
-		deploy = "deploy admin"
-		admin  = "admin"
-		nodes  = "node"
+		all     = "anonymous node read deploy admin removed"
+		anyRole = "node read deploy admin"
+		deploy  = "deploy admin"
+		admin   = "admin"
+		nodes   = "node"
 	)
 	page, err := os.ReadFile("../../docs/api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	named := strings.NewReplacer("services/none", "services/NAME", "nodes/n1", "nodes/ID", "nodes/n7", "nodes/ID", "votes/n7", "votes/ID", "people/bob", "people/NAME", "registries/a.example", "registries/HOST", "volumes/data", "volumes/NAME")
-	for route, may := range map[string]string{
+	toDocumentedRoute := strings.NewReplacer("services/none", "services/NAME", "nodes/n1", "nodes/ID", "nodes/n7", "nodes/ID", "votes/n7", "votes/ID", "people/bob", "people/NAME", "registries/a.example", "registries/HOST", "volumes/data", "volumes/NAME")
+	for route, allowedCallers := range map[string]string{
 		"GET /-/healthy": all, "GET /-/ready": all, "POST /v1/admit": all,
-		"GET /v1/ps": see, "GET /v1/nodes": see, "GET /v1/status": see, "GET /v1/events": see, "GET /v1/logs": see, "GET /v1/last-words": see, "GET /v1/node/report": see,
-		"GET /v1/services/none/revisions": see, "GET /v1/recover": see, "GET /v1/trust": see,
+		"GET /v1/ps": anyRole, "GET /v1/nodes": anyRole, "GET /v1/status": anyRole, "GET /v1/events": anyRole, "GET /v1/logs": anyRole, "GET /v1/last-words": anyRole, "GET /v1/node/report": anyRole,
+		"GET /v1/services/none/revisions": anyRole, "GET /v1/recover": anyRole, "GET /v1/trust": anyRole,
 		"GET /v1/owners": deploy, "POST /v1/plan": deploy, "POST /v1/check": deploy, "POST /v1/services": deploy, "DELETE /v1/services/none": deploy, "POST /v1/services/none/scale": deploy,
 		"POST /v1/services/none/rollback": deploy, "POST /v1/services/none/restart": deploy,
 		"POST /v1/init": admin, "POST /v1/join": admin, "POST /v1/leave": admin, "POST /v1/nodes/n1/drain": admin, "POST /v1/nodes/n1/undrain": admin,
 		"DELETE /v1/nodes/n7": admin, "GET /v1/snapshot": admin, "POST /v1/recover": admin, "GET /v1/token": admin, "POST /v1/token": admin,
 		"POST /v1/people": admin, "DELETE /v1/people/bob": admin, "POST /v1/ca/rotate": admin, "POST /v1/gossip/rotate": admin,
 		"POST /v1/transfer": "node admin", "POST /v1/chaos": "node admin",
-		"GET /v1/images": see, "GET /v1/registries": see, "POST /v1/images/offer": deploy, "PUT /v1/images/layer?from=0&size=1": deploy, "POST /v1/images": deploy, "POST /v1/images/prune": deploy,
+		"GET /v1/images": anyRole, "GET /v1/registries": anyRole, "POST /v1/images/offer": deploy, "PUT /v1/images/layer?from=0&size=1": deploy, "POST /v1/images": deploy, "POST /v1/images/prune": deploy,
 		"POST /v1/registries": deploy, "DELETE /v1/registries/a.example": deploy,
-		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": see, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
+		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
 		"POST /v1/volumes/data/abandon": admin, "DELETE /v1/volumes/data": admin, "POST /v1/volumes/data/import": admin, "POST /v1/volumes/data/expect": admin,
 		"POST /v1/node/disk/sizes": nodes, "GET /v1/node/disk/export": nodes, "PUT /v1/node/disk/staged": nodes, "DELETE /v1/node/disk/staged": nodes,
 		"GET /v1/node/image": nodes, "GET /v1/node/image/archive": nodes, "POST /v1/node/machine": nodes,
 		"POST /v1/propose": nodes, "POST /v1/node/probe": nodes, "POST /v1/suspect": nodes, "GET /v1/node/table": nodes, "POST /v1/node/follow": nodes, "DELETE /v1/node/votes/n7": nodes,
 	} {
 		method, path, _ := strings.Cut(route, " ")
-		if pattern, _, _ := strings.Cut(named.Replace(route), "?"); !strings.Contains(string(page), "`"+pattern+"`") {
+		if pattern, _, _ := strings.Cut(toDocumentedRoute.Replace(route), "?"); !strings.Contains(string(page), "`"+pattern+"`") {
 			t.Errorf("docs/api.md does not have `%s`", pattern)
 		}
 		for caller := range callers {
@@ -68,7 +68,7 @@ func TestRouteAuthorization(t *testing.T) {
 			w := httptest.NewRecorder()
 			cancel() // do not wait for a leader
 			h.ServeHTTP(w, r)
-			allowed := strings.Contains(" "+may+" ", " "+caller+" ")
+			allowed := strings.Contains(" "+allowedCallers+" ", " "+caller+" ")
 			if (w.Code != http.StatusForbidden) != allowed {
 				t.Errorf("%s by %s: %d %s", route, caller, w.Code, w.Body)
 			}

@@ -214,17 +214,17 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 	slices.Sort(names)
 	exact, exists := v.Certificate(names...)
 	if !exact.Own { // prefer an uploaded certificate with additional names to an ACME one
-		var fit []string
+		var matches []string
 		for _, c := range v.Certificates {
 			if c.Own && len(names) > 0 && !slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(c.Names, n) }) {
-				fit = append(fit, strings.Join(c.Names, " "))
+				matches = append(matches, strings.Join(c.Names, " "))
 			}
 		}
 		switch {
-		case len(fit) == 1:
-			return strings.Fields(fit[0]), nil
-		case len(fit) > 1:
-			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'", ErrBadRequest, len(fit), strings.Join(names, ", "), fit[0])
+		case len(matches) == 1:
+			return strings.Fields(matches[0]), nil
+		case len(matches) > 1:
+			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'", ErrBadRequest, len(matches), strings.Join(names, ", "), matches[0])
 		case !exists:
 			return nil, fmt.Errorf("%w: there is no certificate for %s: run 'orchctl cert list' to list them", ErrBadRequest, strings.Join(names, ", "))
 		}

@@ -71,9 +71,9 @@ func TestExecStreamsBothWays(t *testing.T) {
 func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
 	n := &fakeNode{Store: fsm.NewStore(), isLeader: true, execCanceled: make(chan struct{})}
 	c := serve(t, n)
-	ctx, leave := context.WithCancel(t.Context())
-	began := writerFunc(func(b []byte) (int, error) { leave(); return len(b), nil })
-	if _, err := c.Exec(ctx, ExecRequest{Service: "acts", Command: []string{"wait"}}, ExecStreams{Out: began, Err: io.Discard}); err == nil {
+	ctx, disconnect := context.WithCancel(t.Context())
+	onOutput := writerFunc(func(b []byte) (int, error) { disconnect(); return len(b), nil })
+	if _, err := c.Exec(ctx, ExecRequest{Service: "acts", Command: []string{"wait"}}, ExecStreams{Out: onOutput, Err: io.Discard}); err == nil {
 		t.Error("Exec succeeded, want an error after the disconnect")
 	}
 	select {

@@ -50,8 +50,8 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	changed, end := s.backend.State.Subscribe()
-	defer end()
+	changed, unsubscribe := s.backend.State.Subscribe()
+	defer unsubscribe()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	last, enc, flush := uint64(since), json.NewEncoder(w), http.NewResponseController(w)
 	for {
@@ -192,12 +192,12 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	verdict, err := s.backend.Prober.Probe(r.Context(), ref)
+	result, err := s.backend.Prober.Probe(r.Context(), ref)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	writeJSON(w, http.StatusOK, verdict)
+	writeJSON(w, http.StatusOK, result)
 }
 
 func (s *Server) suspect(w http.ResponseWriter, r *http.Request) {

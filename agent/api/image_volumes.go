@@ -19,8 +19,8 @@ const imageVolumesTimeout = 4 * time.Second
 // backed by a volume of the spec.
 func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (ResolvedImage, error) {
 	image, err := s.backend.ImageResolver.Image(ctx, spec, "")
-	reader, can := s.backend.ImageResolver.(imageVolumeReader)
-	if err != nil || !can {
+	reader, ok := s.backend.ImageResolver.(imageVolumeReader)
+	if err != nil || !ok {
 		return image, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)

@@ -112,8 +112,8 @@ func (s *Server) imageRoutes(anyRole, deploy, nodesOnly func(string, http.Handle
 	deploy("POST /v1/registries", s.putRegistry)
 	deploy("DELETE /v1/registries/{host}", s.removeRegistry)
 	nodesOnly("GET /v1/node/image", func(w http.ResponseWriter, r *http.Request) {
-		about, err := s.backend.ImageSource.AboutImage(r.Context(), r.URL.Query().Get("key"))
-		reply(w, about, err)
+		details, err := s.backend.ImageSource.AboutImage(r.Context(), r.URL.Query().Get("key"))
+		reply(w, details, err)
 	})
 	nodesOnly("GET /v1/node/image/archive", s.sendImageArchive)
 	nodesOnly("POST /v1/node/machine", func(w http.ResponseWriter, r *http.Request) {
@@ -139,8 +139,8 @@ func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("sizes") != "1" || ctx.Err() != nil {
 			break
 		}
-		if about, err := s.backend.ImageSource.AboutImage(ctx, list[i].Key); err == nil {
-			list[i].Size = about.Size
+		if details, err := s.backend.ImageSource.AboutImage(ctx, list[i].Key); err == nil {
+			list[i].Size = details.Size
 		}
 	}
 	writeJSON(w, http.StatusOK, list)
@@ -186,8 +186,8 @@ func (s *Server) offerImage(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	wants, err := s.backend.ImageReceiver.OfferImage(r.Context(), o)
-	reply(w, wants, err)
+	plan, err := s.backend.ImageReceiver.OfferImage(r.Context(), o)
+	reply(w, plan, err)
 }
 
 // uploadIdleTimeout is how long an upload may stall.
@@ -209,8 +209,8 @@ func (r idleTimeoutReader) Read(b []byte) (int, error) {
 func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	from, err := strconv.ParseInt(q.Get("from"), 10, 64)
-	size, serr := strconv.ParseInt(q.Get("size"), 10, 64)
-	if err != nil || serr != nil || from < 0 || size < from {
+	size, sizeErr := strconv.ParseInt(q.Get("size"), 10, 64)
+	if err != nil || sizeErr != nil || from < 0 || size < from {
 		writeError(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size", ErrBadRequest, q.Get("from"), q.Get("size")))
 		return
 	}
@@ -237,12 +237,12 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
 
 // pruneImages removes the pushed images that no revision uses. With dry=1 it only lists them.
 func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
-	idle := slices.DeleteFunc(Images(s.view()), func(i ImageInfo) bool { return len(i.Services) > 0 })
+	unused := slices.DeleteFunc(Images(s.view()), func(i ImageInfo) bool { return len(i.Services) > 0 })
 	if r.URL.Query().Get("dry") == "1" {
-		writeJSON(w, http.StatusOK, idle)
+		writeJSON(w, http.StatusOK, unused)
 		return
 	}
-	for _, i := range idle {
+	for _, i := range unused {
 		if err := s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
 			_, err := s.backend.Proposer.Propose(ctx, fsm.DropImage{Key: i.Key, By: s.callerName(r)})
 			return err
@@ -251,7 +251,7 @@ func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	writeJSON(w, http.StatusOK, idle)
+	writeJSON(w, http.StatusOK, unused)
 }
 
 // Images returns the cluster's images, optionally with their sizes.
@@ -273,8 +273,8 @@ func (c *Client) PruneImages(ctx context.Context, dry bool) (list []ImageInfo, e
 }
 
 // OfferImage returns which parts of an image have to be uploaded.
-func (c *Client) OfferImage(ctx context.Context, o ImageOffer) (wants ImageUploadPlan, err error) {
-	return wants, c.call(ctx, http.MethodPost, "/v1/images/offer", o, &wants)
+func (c *Client) OfferImage(ctx context.Context, o ImageOffer) (plan ImageUploadPlan, err error) {
+	return plan, c.call(ctx, http.MethodPost, "/v1/images/offer", o, &plan)
 }
 
 // SendLayer compresses and uploads a layer, starting at offset from.

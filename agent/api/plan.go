@@ -133,15 +133,15 @@ func shortImageID(id string) string {
 // Diff lists the keys that differ between two specs, sorted. Environment values and file contents
 // are redacted, because they may be secret.
 func Diff(a, b fsm.Spec) []Change {
-	was, is := flattenSpec(a), flattenSpec(b)
+	before, after := flattenSpec(a), flattenSpec(b)
 	out := []Change{}
-	for k, from := range was {
-		if to, ok := is[k]; !ok || to != from {
+	for k, from := range before {
+		if to, ok := after[k]; !ok || to != from {
 			out = append(out, Change{k, from, to})
 		}
 	}
-	for k, to := range is {
-		if _, ok := was[k]; !ok {
+	for k, to := range after {
+		if _, ok := before[k]; !ok {
 			out = append(out, Change{k, "", to})
 		}
 	}
@@ -157,11 +157,11 @@ func Diff(a, b fsm.Spec) []Change {
 	return out
 }
 
-func redactValue(value, word string) string {
+func redactValue(value, label string) string {
 	if value == "" {
 		return ""
 	}
-	return "(" + word + ")"
+	return "(" + label + ")"
 }
 
 // flattenSpec maps keys such as scale.min to their JSON values. Files are keyed by their paths.
@@ -185,9 +185,9 @@ func flattenSpec(s fsm.Spec) map[string]string {
 
 func flattenJSON(out map[string]string, path string, m map[string]json.RawMessage) {
 	for k, raw := range m {
-		var below map[string]json.RawMessage
-		if json.Unmarshal(raw, &below) == nil {
-			flattenJSON(out, path+k+".", below)
+		var nested map[string]json.RawMessage
+		if json.Unmarshal(raw, &nested) == nil {
+			flattenJSON(out, path+k+".", nested)
 			continue
 		}
 		out[path+k] = unescapeHTML.Replace(strings.Trim(string(raw), `"`))

@@ -15,7 +15,7 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 	}
 	used := memoryOfOtherServices(v, spec.Name)
 	var largest fsm.Node
-	var places int64
+	var capacity int64
 	for _, n := range v.Nodes {
 		if !mayRun(after, spec, n) {
 			continue
@@ -26,17 +26,17 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 		if n.MemoryMiB > largest.MemoryMiB {
 			largest = n
 		}
-		places += max(0, n.MemoryMiB-used[n.ID]) / limit
+		capacity += max(0, n.MemoryMiB-used[n.ID]) / limit
 	}
 	sv, _ := v.Service(spec.Name)
 	wanted := int64(max(spec.Scale.Min, min(sv.Decision.Desired, spec.Scale.Max)))
 	switch {
-	case largest.ID == "" || places >= wanted:
+	case largest.ID == "" || capacity >= wanted:
 		return ""
 	case limit > largest.MemoryMiB:
 		return fmt.Sprintf("resources.memory_mib is %d, but the largest node that can run it, %s, has %d MiB; it starts anyway, and may be killed for lack of memory", limit, largest.ID, largest.MemoryMiB)
 	}
-	return fmt.Sprintf("resources.memory_mib is %d, so the nodes have enough memory for only %d of %d replicas; all start anyway, and may be killed for lack of memory", limit, places, wanted)
+	return fmt.Sprintf("resources.memory_mib is %d, so the nodes have enough memory for only %d of %d replicas; all start anyway, and may be killed for lack of memory", limit, capacity, wanted)
 }
 
 // mayRun reports whether a node can get containers of a spec, given its labels and their cluster volumes.

@@ -18,16 +18,16 @@ func retry(ctx context.Context, repeat bool, f func(ctx context.Context, maybeAp
 }
 
 // retryFor is like retry, with a custom time limit for operations that take longer than one write.
-func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx context.Context, lastUnknown bool) error) error {
+func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx context.Context, lastUnknownErr bool) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	giveUp := time.After(limit - (writeTimeout - leaderWait))
-	var lastUnknown error // the last error with an unknown outcome
+	var lastUnknownErr error // the last error with an unknown outcome
 	for {
-		err := f(ctx, lastUnknown != nil)
+		err := f(ctx, lastUnknownErr != nil)
 		unknown := errors.Is(err, ErrUnknown)
 		if unknown {
-			lastUnknown = err
+			lastUnknownErr = err
 		}
 		if !errors.Is(err, ErrNoLeader) && !(unknown && repeat) {
 			return err
@@ -38,8 +38,8 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 		case <-giveUp:
 		case <-ctx.Done():
 		}
-		if lastUnknown != nil { // we cannot claim that nothing was changed
-			return lastUnknown
+		if lastUnknownErr != nil { // we cannot claim that nothing was changed
+			return lastUnknownErr
 		}
 		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)", ErrNoLeader, err)
 	}

@@ -99,7 +99,7 @@ func TestRetry(t *testing.T) {
 }
 
 // A leader that accepts a command and never responds blocks the user for at most 5 s.
-func TestStuckLeader(t *testing.T) {
+func TestUnresponsiveLeaderTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		err := retry(t.Context(), true, func(ctx context.Context, _ bool) error {
@@ -278,10 +278,10 @@ func TestStaleCommandIsRetriedAfterCatchingUp(t *testing.T) {
 		"gossip rotate": func() error { return c.RotateGossip(ctx) },
 		"ca rotate":     func() error { _, err := c.RotateCA(ctx); return err },
 	} {
-		for by, want := range map[int32]error{2: nil, 3: fsm.ErrStale} {
-			n.lag.Store(by)
+		for lag, want := range map[int32]error{2: nil, 3: fsm.ErrStale} {
+			n.lag.Store(lag)
 			if err := command(); !errors.Is(err, want) {
-				t.Errorf("%s, stale %d times: %v, want %v", name, by, err, want)
+				t.Errorf("%s, stale %d times: %v, want %v", name, lag, err, want)
 			}
 		}
 	}

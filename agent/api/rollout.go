@@ -68,7 +68,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	p.Digest, p.Missing = image.Digest, image.Missing
-	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumes(s.view(), spec), droppedVolumes(s.view(), spec)), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
+	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
 	writeJSON(w, http.StatusOK, p)
 }
@@ -77,9 +77,9 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 // on.
 func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	spec, err := s.readSpec(w, r)
-	base, berr := queryInt(r, "base")
+	base, queryErr := queryInt(r, "base")
 	var image ResolvedImage
-	if err = errors.Join(err, berr); err == nil {
+	if err = errors.Join(err, queryErr); err == nil {
 		image, err = s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
 	}
 	if err != nil {
@@ -160,12 +160,12 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 	}
 	c := fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: body.To, By: s.callerName(r), Reason: body.Why}
 	if c.To == 0 {
-		before, ok := sv.RollbackTarget()
+		target, ok := sv.RollbackTarget()
 		if !ok {
 			writeError(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to", fsm.ErrOutOfRange, sv.Name, sv.Name))
 			return
 		}
-		c.To = before.Number
+		c.To = target.Number
 	}
 	reply(w, RolledBack{sv.Name, c.Left, c.To}, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
@@ -181,8 +181,8 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 // getSpec serves the spec of a service as it was applied. Sealed values stay sealed.
 func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.lookupService(r)
-	revision, nerr := queryInt(r, "revision")
-	if err = errors.Join(err, nerr); err != nil {
+	revision, queryErr := queryInt(r, "revision")
+	if err = errors.Join(err, queryErr); err != nil {
 		writeError(w, err)
 		return
 	}

@@ -112,9 +112,9 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		})
 	}
 	<-ctx.Done()
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
-	if err := s.http.Shutdown(end); err != nil {
+	if err := s.http.Shutdown(shutdownCtx); err != nil {
 		s.http.Close()
 	}
 	return g.Wait()
@@ -157,7 +157,7 @@ const socketHost = "orchd"
 
 func (s *Server) routes() http.Handler {
 	m := http.NewServeMux()
-	open := func(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
+	unauthenticated := func(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
 	restrictTo := func(a accessRule) func(string, http.HandlerFunc) {
 		return func(pattern string, h http.HandlerFunc) { m.Handle(pattern, s.authorize(a, h)) }
 	}
@@ -215,7 +215,7 @@ func (s *Server) routes() http.Handler {
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)
-	s.trustRoutes(anyRole, admin, open)
+	s.trustRoutes(anyRole, admin, unauthenticated)
 	return m
 }
 
@@ -225,10 +225,10 @@ func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
 	if err == nil {
-		if _, more := d.Token(); !errors.Is(more, io.EOF) {
+		if _, tokenErr := d.Token(); !errors.Is(tokenErr, io.EOF) {
 			err = errors.New("unexpected data after the JSON value")
-			if long := (*http.MaxBytesError)(nil); errors.As(more, &long) {
-				err = long
+			if tooLarge := (*http.MaxBytesError)(nil); errors.As(tokenErr, &tooLarge) {
+				err = tooLarge
 			}
 		}
 	}
@@ -236,12 +236,12 @@ func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
 }
 
 func wrapBodyError(err error) error {
-	var long *http.MaxBytesError
+	var tooLarge *http.MaxBytesError
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &long):
-		return fmt.Errorf("%w: the request body exceeds the limit of %d bytes", ErrTooLarge, long.Limit)
+	case errors.As(err, &tooLarge):
+		return fmt.Errorf("%w: the request body exceeds the limit of %d bytes", ErrTooLarge, tooLarge.Limit)
 	case errors.Is(err, io.EOF):
 		return fmt.Errorf("%w: the request body is empty; see docs/api.md for the expected JSON", ErrBadRequest)
 	}

@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-func TestUndrainRefusesANodeThatLeaves(t *testing.T) {
+func TestUndrainRefusesLeavingNode(t *testing.T) {
 	n, c := startLeader(t)
 	for _, status := range []fsm.NodeStatus{fsm.NodeDraining, fsm.NodeDead} {
 		if _, err := n.Propose(t.Context(), fsm.SetNodeStatus{ID: "n1", Seen: n.View().Applied, Status: status}); err != nil {

@@ -73,7 +73,7 @@ func planMove(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 	record, recorded := v.Volume(c.Key)
 	switch {
 	case !recorded:
-		return MovePlan{}, whyImmovable(v, c.Key)
+		return MovePlan{}, immovableError(v, c.Key)
 	case !c.Abandon && record.Node == "" && !v.Claimable(record):
 		_, status := recordStatus(v, record)
 		return MovePlan{}, fmt.Errorf("%w: volume %s is not on any node (%s): import data with 'orchctl volume import', or add --abandon-data to continue with what %s has",
@@ -124,8 +124,8 @@ func hasDataAt(v *fsm.State, key, node string) bool {
 	})
 }
 
-// whyImmovable explains a key without a record.
-func whyImmovable(v *fsm.State, key string) error {
+// immovableError explains a key without a record.
+func immovableError(v *fsm.State, key string) error {
 	if err := checkNotReplicated(v, key); err != nil {
 		return err
 	}

@@ -81,9 +81,9 @@ func (c *Client) VolumeNonce(ctx context.Context) (string, error) {
 }
 
 // OpenCopy returns the stream of one round. ctx bounds only the request.
-func (c *Client) OpenCopy(ctx context.Context, copy CopyRequest) (io.ReadWriteCloser, error) {
-	q := url.Values{"key": {copy.Key}, "move": {strconv.FormatUint(copy.Move, 10)}, "arch": {copy.Arch}}
-	if copy.Final {
+func (c *Client) OpenCopy(ctx context.Context, round CopyRequest) (io.ReadWriteCloser, error) {
+	q := url.Values{"key": {round.Key}, "move": {strconv.FormatUint(round.Move, 10)}, "arch": {round.Arch}}
+	if round.Final {
 		q.Set("final", "1")
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+"/v1/node/volume-copy?"+q.Encode(), nil)

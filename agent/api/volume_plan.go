@@ -68,8 +68,8 @@ func clusterVolumeWarning(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeR
 	return ""
 }
 
-// droppedVolumes names the volumes with data that an update no longer mounts.
-func droppedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
+// droppedVolumeNotes names the volumes with data that an update no longer mounts.
+func droppedVolumeNotes(v *fsm.State, spec fsm.Spec) (notes []string) {
 	old, _ := v.Service(spec.Name)
 	for _, x := range old.Spec.Volumes {
 		if _, kept := spec.Volume(x.Name); !kept && len(v.DataLocations(x.Key(1))) > 0 {
@@ -104,8 +104,8 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 		note += "; shared with " + strings.Join(users, ", ")
 		for _, name := range users {
 			sv, _ := after.Service(name)
-			_, was := before.SingleWriter(sv.Spec)
-			if _, is := after.SingleWriter(sv.Spec); is && !was && sv.Spec.Scale.Max > 1 {
+			_, wasSingle := before.SingleWriter(sv.Spec)
+			if _, isSingle := after.SingleWriter(sv.Spec); isSingle && !wasSingle && sv.Spec.Scale.Max > 1 {
 				note += fmt.Sprintf("; %s has one container from now on, and updates stop-first", name)
 			}
 		}
@@ -113,10 +113,10 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 	return note
 }
 
-// sharedVolumes warns when a service is about to share per-node directories with another, since two
+// sharedVolumeWarnings warns when a service is about to share per-node directories with another, since two
 // files may use one name for different volumes. For a cluster volume, its own line of the plan says
 // so.
-func sharedVolumes(v *fsm.State, spec fsm.Spec) (notes []string) {
+func sharedVolumeWarnings(v *fsm.State, spec fsm.Spec) (notes []string) {
 	old, _ := v.Service(spec.Name)
 	for _, x := range spec.Volumes {
 		if _, had := old.Spec.Volume(x.Name); had || x.Scope == fsm.ScopeCluster || v.ScopeOf(x) == fsm.ScopeCluster {

@@ -44,13 +44,13 @@ func (c *documentChecker) hasFault(key string) bool {
 }
 
 // lineOf returns the line of a key, or of its nearest parent that appears in the file.
-func (c *documentChecker) lineOf(key string, otherwise int) int {
+func (c *documentChecker) lineOf(key string, fallback int) int {
 	for ; key != ""; key = parentKey(key) {
 		if n, ok := c.lines[key]; ok {
 			return n
 		}
 	}
-	return otherwise
+	return fallback
 }
 
 // parentKey returns the parent of a key: scale for scale.min, volumes for volumes[1].
@@ -109,10 +109,10 @@ func (c *documentChecker) checkStruct(n *yaml.Node, def reflect.Value, path stri
 			if name := includeKeys[def.Type()]; name != "" {
 				known[name] = 0
 			}
-			hint, meant := suggestKey(k.Value, known)
+			hint, suggestion := suggestKey(k.Value, known)
 			c.faults = append(c.faults, Fault{c.file, k.Line, fmt.Sprintf("%s: unknown key; %s", at, hint)})
-			if meant != "" {
-				c.faulty[joinKey(path, meant)] = true // do not also report the misspelled key as missing
+			if suggestion != "" {
+				c.faulty[joinKey(path, suggestion)] = true // do not also report the misspelled key as missing
 			}
 			return false
 		}
@@ -146,8 +146,8 @@ func (c *documentChecker) filterPairs(n *yaml.Node, path string, keep func(k, v 
 			c.faults = append(c.faults, Fault{c.file, k.Line, fmt.Sprintf("%s: duplicate key, first set on line %d; remove one of them", at, first)})
 			continue
 		}
-		whole := joinKey(path, k.Value) // the key as Validate reports it
-		seen[k.Value], c.lines[at], c.lines[whole] = k.Line, k.Line, k.Line
+		fullKey := joinKey(path, k.Value) // the key as Validate reports it
+		seen[k.Value], c.lines[at], c.lines[fullKey] = k.Line, k.Line, k.Line
 		if keep(k, v, at) {
 			kept = append(kept, k, v)
 		}
@@ -209,9 +209,9 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 		return
 	case def.Kind() == reflect.Int || def.Kind() == reflect.Int64:
 		value = convertSize(value, path)
-		whole, rest, _ := strings.Cut(value, ".")
-		if strings.Trim(rest, "0") == "" {
-			value = whole
+		integer, fraction, _ := strings.Cut(value, ".")
+		if strings.Trim(fraction, "0") == "" {
+			value = integer
 		}
 		fallthrough
 	default:

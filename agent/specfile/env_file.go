@@ -15,13 +15,13 @@ import (
 // readEnvFiles adds the variables from env_file to env. Values in the document take precedence,
 // then those of later files.
 func (c *documentChecker) readEnvFiles(root *yaml.Node) {
-	named := mappingValue(root, "env_file")
-	if named == nil {
+	envFile := mappingValue(root, "env_file")
+	if envFile == nil {
 		return
 	}
-	list := []*yaml.Node{named}
-	if named.Kind == yaml.SequenceNode {
-		list = named.Content
+	list := []*yaml.Node{envFile}
+	if envFile.Kind == yaml.SequenceNode {
+		list = envFile.Content
 	}
 	values, lines := map[string]string{}, map[string]int{}
 	for _, n := range list {
@@ -30,15 +30,15 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 			continue
 		}
 		content, _, fault := ReadInclude(c.file, n.Value)
-		var own map[string]string
+		var fileValues map[string]string
 		if fault == "" {
-			own, fault = parseEnvFile(content)
+			fileValues, fault = parseEnvFile(content)
 		}
 		if fault != "" {
 			c.rejectValue(n, "env_file", "", displayValue(n)+": "+fault)
 			continue
 		}
-		for name, value := range own {
+		for name, value := range fileValues {
 			values[name], lines[name] = value, n.Line
 		}
 	}
@@ -46,8 +46,8 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 	env, secret := mappingValue(root, "env"), mappingValue(root, "secret_env")
 	if env == nil || env.ShortTag() == "!!null" {
 		removeKey(root, "env")
-		env = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: named.Line}
-		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: "env", Line: named.Line}, env)
+		env = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: envFile.Line}
+		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: "env", Line: envFile.Line}, env)
 	}
 	if env.Kind != yaml.MappingNode {
 		return // reported later as a type error
@@ -105,8 +105,8 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 	err := parse(true) // otherwise the parser prints a warning for each undefined variable
 	bare, withFallback := namesMatching(bareName, content), namesMatching(nameWithFallback, content)
 	for _, name := range slices.Sorted(maps.Keys(referenced)) {
-		_, here := values[name]
-		if err == nil && (bare[name] || !here && !withFallback[name]) {
+		_, defined := values[name]
+		if err == nil && (bare[name] || !defined && !withFallback[name]) {
 			return nil, fmt.Sprintf("variable %s has no value: write %s=value, and use $$ or single quotes for a literal $", name, name)
 		}
 	}

@@ -13,25 +13,25 @@ import (
 // are left unchanged, so that validation can quote them.
 func normalizeHosts(spec fsm.Spec) fsm.Spec {
 	var hosts []string // do not modify the caller's slice
-	for _, typed := range spec.Hosts {
-		if sent := normalizeHost(typed); fsm.ValidHost(sent) {
-			typed = sent
+	for _, host := range spec.Hosts {
+		if normalized := normalizeHost(host); fsm.ValidHost(normalized) {
+			host = normalized
 		}
-		hosts = append(hosts, typed)
+		hosts = append(hosts, host)
 	}
 	spec.Hosts = hosts
 	return spec
 }
 
-func normalizeHost(typed string) string {
-	host := strings.TrimSpace(typed)
+func normalizeHost(input string) string {
+	host := strings.TrimSpace(input)
 	if strings.IndexFunc(host, func(r rune) bool { return r > '~' }) >= 0 {
-		name, wild := strings.CutPrefix(host, "*.")
+		name, wildcard := strings.CutPrefix(host, "*.")
 		ascii, err := idna.Lookup.ToASCII(name)
 		if err != nil {
-			return typed
+			return input
 		}
-		if host = ascii; wild {
+		if host = ascii; wildcard {
 			host = "*." + ascii
 		}
 	}

@@ -34,37 +34,37 @@ func Marshal(spec fsm.Spec) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	same := func() bool {
-		back, err := Parse("", text())
-		if err != nil || len(back) != 1 {
+	roundTrips := func() bool {
+		parsed, err := Parse("", text())
+		if err != nil || len(parsed) != 1 {
 			return false
 		}
-		if back[0].Source.DefaultScale && slices.ContainsFunc(spec.Volumes, lacksScope) {
+		if parsed[0].Source.DefaultScale && slices.ContainsFunc(spec.Volumes, lacksScope) {
 			return false // without scale.max, the file would ask for one container
 		}
-		got, err := json.Marshal(back[0])
+		got, err := json.Marshal(parsed[0])
 		return err == nil && bytes.Equal(got, want)
 	}
-	if !same() {
+	if !roundTrips() {
 		return nil, fmt.Errorf("cannot write the spec of %s as a YAML file that this release can read: use JSON output instead", spec.Name)
 	}
-	removeDefaults(&root, same)
+	removeDefaults(&root, roundTrips)
 	return text(), nil
 }
 
 // removeDefaults removes every key without which the document still means the same. It tries a
 // whole block first, and then the keys in it.
-func removeDefaults(n *yaml.Node, same func() bool) {
+func removeDefaults(n *yaml.Node, roundTrips func() bool) {
 	for i := 0; i < len(n.Content); {
 		all, value := n.Content, n.Content[i+1]
 		n.Content = append(append([]*yaml.Node{}, all[:i]...), all[i+2:]...)
-		if same() {
+		if roundTrips() {
 			continue
 		}
 		n.Content = all
 		switch all[i].Value {
 		case "health", "scale", "resources", "rollout": // other blocks have no defaults
-			removeDefaults(value, same)
+			removeDefaults(value, roundTrips)
 		}
 		i += 2
 	}

@@ -15,31 +15,31 @@ const maxTypos = 2
 
 // suggestKey returns a hint for an unknown key: the known key that was probably meant (also
 // returned separately), the place where the key belongs, or a list of the valid keys.
-func suggestKey(key string, known map[string]int) (hint, meant string) {
+func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 	all := slices.Sorted(maps.Keys(known))
-	meant, least := Closest(key, all)
-	if home, ok := misplacedKeyHint(key); ok {
-		if least > 1 {
-			return home, ""
+	suggestion, distance := Closest(key, all)
+	if placement, ok := misplacedKeyHint(key); ok {
+		if distance > 1 {
+			return placement, ""
 		}
-		return fmt.Sprintf("did you mean %q? %s", meant, home), meant // "host" could be hosts or health.host
+		return fmt.Sprintf("did you mean %q? %s", suggestion, placement), suggestion // "host" could be hosts or health.host
 	}
-	if meant != "" {
-		return fmt.Sprintf("did you mean %q?", meant), meant
+	if suggestion != "" {
+		return fmt.Sprintf("did you mean %q?", suggestion), suggestion
 	}
 	return "valid keys are " + strings.Join(all, ", "), ""
 }
 
 // Closest returns the known word that is closest to typed, and its edit distance. The word is empty
 // if none is close.
-func Closest(typed string, known []string) (meant string, typos int) {
-	typos = maxTypos + 1
+func Closest(input string, known []string) (closest string, distance int) {
+	distance = maxTypos + 1
 	for _, k := range known {
-		if d := editDistance(typed, k); d < typos && d < len(k) {
-			meant, typos = k, d
+		if d := editDistance(input, k); d < distance && d < len(k) {
+			closest, distance = k, d
 		}
 	}
-	return meant, typos
+	return closest, distance
 }
 
 // misplacedKeyHint says where a key belongs if it is valid elsewhere in a spec.
