@@ -44,7 +44,7 @@ func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporte
 			Node   string
 			Status Status
 			Rows   []Row
-		}{status.Report().Node, status.Status(r.Context()), Rows(state.View())}
+		}{status.Report().Node, displayStatus(status.Status(r.Context())), Rows(state.View())}
 		dashboardTemplate.Execute(w, data) // fails only if the client has disconnected
 	})
 }

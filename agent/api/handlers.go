@@ -56,12 +56,13 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	last, enc, flush := uint64(since), json.NewEncoder(w), http.NewResponseController(w)
 	for {
 		next := last
-		for _, e := range s.view().Events {
+		v := s.view()
+		for _, e := range v.Events {
 			if e.Index <= last {
 				continue
 			}
 			next = e.Index
-			if err := enc.Encode(toEvent(e)); err != nil {
+			if err := enc.Encode(toEvent(v, e)); err != nil {
 				return
 			}
 		}
@@ -117,6 +118,9 @@ func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	logs, err := s.backend.Logs.CrashLogs(r.Context(), q)
+	for i, l := range logs {
+		logs[i].How = displayRowReason(l.How)
+	}
 	reply(w, logs, err)
 }
 

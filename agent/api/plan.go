@@ -219,8 +219,8 @@ func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
 	out := make([]RevisionInfo, 0, len(sv.Revisions))
 	for i, r := range sv.Revisions {
 		info := RevisionInfo{
-			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: r.Why,
-			From: r.From, Outcome: r.Outcome, Reason: r.Reason, Changes: []Change{},
+			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: displayWhy(r),
+			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{},
 		}
 		image, kept := v.Image(r.ImageKey())
 		info.Lost = kept && len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has })

@@ -1,14 +1,19 @@
 package api
 
 import (
+	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
 	"orch/fsm"
 )
 
-// eventRewordings turn the texts that package fsm writes into events into the ones that users see.
-// The stored texts cannot change, because nodes of different releases must compute the same state.
-// The patterns are anchored, so that they leave the part supplied by a user or a proposer alone.
+// Some texts in the state cannot change, because nodes of different releases must compute the same
+// state and match each other's reasons. This file rewords them for display. Each pattern is tied to
+// the text around it, so that it leaves alone what a user or a container wrote.
+
+// eventRewordings cover the texts that package fsm writes into events.
 var eventRewordings = []struct {
 	kind   string
 	stored *regexp.Regexp
@@ -25,7 +30,7 @@ var eventRewordings = []struct {
 	{"token-made", regexp.MustCompile(`^for 1 nodes,`), "for 1 node,"},
 	{"volume-abandoned", regexp.MustCompile(`^(\S+) continues with what this node has`), "$1 now uses this node's directory"},
 	{"volume-abandoned", regexp.MustCompile(` were abandoned$`), " was abandoned"},
-	{"pausing", regexp.MustCompile(`^(the data of volume \S+) were abandoned$`), "$1 was abandoned"},
+	{"pausing", abandonedReason, "$1 was abandoned"},
 	{"volume-adopted", regexp.MustCompile(`: its data are on this node$`), ": its data is on this node"},
 	{"service-added", anyHostSuffix, "; serves any host"},
 	{"service-changed", anyHostSuffix, "; serves any host"},
@@ -35,18 +40,75 @@ var eventRewordings = []struct {
 	{"rolled-back", hostsSuffix, "; serves $1"},
 }
 
+// rowReasonStart matches where a row's reason begins: at the start of a text, or after one of the
+// phrases with which events, rollouts and pending actions quote it.
+const rowReasonStart = `(?:^|^waiting for a leader; |^port \d+ generation \d+: |` +
+	`was not healthy within \S+: |keeps crashing: |is healthy by then \(|to become healthy \()`
+
 var (
-	anyHostSuffix = regexp.MustCompile(`; answers to every name$`)
-	hostsSuffix   = regexp.MustCompile(`; answers to ([^;]*)$`)
+	anyHostSuffix   = regexp.MustCompile(`; answers to every name$`)
+	hostsSuffix     = regexp.MustCompile(`; answers to ([^;]*)$`)
+	cannotRunReason = regexp.MustCompile(`(` + rowReasonStart + `)` + regexp.QuoteMeta(fsm.ReasonCannotRun))
+	noEngineReason  = regexp.MustCompile(`(` + rowReasonStart + `(?:on \S+ )?)` + regexp.QuoteMeta(fsm.ReasonNoEngine))
+	abandonedReason = regexp.MustCompile(`(` + rowReasonStart + `the data of volume \S+) were abandoned`)
 )
 
-// displayReason returns the reason of an event as users see it.
-func displayReason(e fsm.Event) string {
-	reason := e.Reason
+// clusterAuthor is the author of an automatic rollback.
+const clusterAuthor = "orchd"
+
+// displayRowReason rewords a row's reason, or a text that quotes one.
+func displayRowReason(reason string) string {
+	reason = cannotRunReason.ReplaceAllString(reason, "${1}cannot run on ")
+	reason = noEngineReason.ReplaceAllString(reason, "${1}the container engine is not responding: ")
+	return abandonedReason.ReplaceAllString(reason, "$1 was abandoned")
+}
+
+// displayEventReason returns the reason of an event of v as users see it.
+func displayEventReason(v *fsm.State, e fsm.Event) string {
+	verbatim, reason := "", e.Reason
+	switch {
+	case e.Kind == "rolled-back" && e.By != clusterAuthor:
+		verbatim, reason = splitManualRollback(v, e)
+	case e.By == "" || e.By == clusterAuthor:
+		reason = displayRowReason(reason)
+	}
 	for _, r := range eventRewordings {
 		if r.kind == e.Kind {
 			reason = r.stored.ReplaceAllString(reason, r.shown)
 		}
 	}
-	return reason
+	return verbatim + reason
+}
+
+// splitManualRollback splits the reason of a rolled-back event after the text that the user gave.
+// Only the revision tells where that ends, so the suffix is empty once the revision is gone.
+func splitManualRollback(v *fsm.State, e fsm.Event) (head, suffix string) {
+	sv, _ := v.Service(e.Service)
+	for _, r := range sv.Revisions {
+		head := fmt.Sprintf("from revision %d to %d: %s", r.Number-1, r.From, r.Why)
+		if suffix, ok := strings.CutPrefix(e.Reason, head); ok && r.At == e.At {
+			return head, suffix
+		}
+	}
+	return e.Reason, ""
+}
+
+// displayWhy returns why a revision was created. For an automatic rollback it quotes a row's reason.
+func displayWhy(r fsm.Revision) string {
+	if r.By != clusterAuthor {
+		return r.Why
+	}
+	return displayRowReason(r.Why)
+}
+
+// displayStatus rewords the rows' reasons that the backend quotes in a status.
+func displayStatus(s Status) Status {
+	s.Pending, s.Nodes = slices.Clone(s.Pending), slices.Clone(s.Nodes)
+	for i, p := range s.Pending {
+		s.Pending[i].Reason = displayRowReason(p.Reason)
+	}
+	for i, n := range s.Nodes {
+		s.Nodes[i].Blocked = displayRowReason(n.Blocked)
+	}
+	return s
 }

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"orch/fsm"
@@ -38,6 +40,11 @@ func TestEventsAreStoredAsReleasedAndRewordedForDisplay(t *testing.T) {
 		{web(), "revision 2: web:1; answers to every name", "revision 2: web:1; serves any host"},
 		{fsm.RollBack{Service: "web", Left: 2, To: 1, Reason: "slow"},
 			"from revision 2 to 1: slow; answers to a.test, b.test", "from revision 2 to 1: slow; serves a.test, b.test"},
+		{fsm.RollBack{Service: "web", Left: 3, To: 1, By: "ann", Reason: "slow; answers to tickets"},
+			"from revision 3 to 1: slow; answers to tickets", "from revision 3 to 1: slow; answers to tickets"},
+		{fsm.RollBack{Service: "web", Left: 4, To: 2, By: clusterAuthor, Reason: "web/1 on n1 keeps crashing: " + fsm.ReasonCannotRun + "n1"},
+			"from revision 4 to 2: web/1 on n1 keeps crashing: can not run on n1; answers to every name",
+			"from revision 4 to 2: web/1 on n1 keeps crashing: cannot run on n1; serves any host"},
 		{fsm.ManualScale{Service: "web", Count: 1}, "1 containers", "1 container"},
 		{command: fsm.Place{Service: "web", Number: 1, Node: "n1", Port: 8000}},
 		{command: fsm.Observe{Node: "n1", Service: "web", Number: 1, Generation: 1, Phase: fsm.Stopped}},
@@ -61,11 +68,44 @@ func TestEventsAreStoredAsReleasedAndRewordedForDisplay(t *testing.T) {
 		shown := map[string]string{}
 		for _, e := range v.Events {
 			if e.Index == v.Applied {
-				shown[e.Reason] = toEvent(e).Reason
+				shown[e.Reason] = toEvent(v, e).Reason
 			}
 		}
 		if shown[step.stored] != step.shown {
 			t.Errorf("%T: stored and shown texts = %q, want %q shown as %q", step.command, shown, step.stored, step.shown)
+		}
+	}
+}
+
+func TestRowReasonsAreRewordedForDisplay(t *testing.T) {
+	const stored, shown = fsm.ReasonCannotRun + "n1: no such image", "cannot run on n1: no such image"
+	for _, format := range []string{
+		"%s", "waiting for a leader; %s", "port 8000 generation 2: %s", "revision 2: web/1 on n1 was not healthy within 30s: %s",
+		"web/1 on n1 keeps crashing: %s", "unless web/1 is healthy by then (%s)", "waiting for web/1 on n1 to become healthy (%s)",
+	} {
+		if got, want := displayRowReason(fmt.Sprintf(format, stored)), fmt.Sprintf(format, shown); got != want {
+			t.Errorf("reason = %q, want %q", got, want)
+		}
+	}
+	for reason, want := range map[string]string{
+		"on n1 " + fsm.ReasonNoEngine + "refused": "on n1 the container engine is not responding: refused",
+		"the data of volume db were abandoned":    "the data of volume db was abandoned",
+		"exit code 1: " + stored:                  "exit code 1: " + stored, // written by the container
+	} {
+		if got := displayRowReason(reason); got != want {
+			t.Errorf("reason = %q, want %q", got, want)
+		}
+	}
+
+	n, c := startLeader(t)
+	died := fsm.Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: fsm.Stopped, Reason: stored}
+	if _, err := n.Propose(t.Context(), died); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"/v1/ps", "/v1/events"} {
+		var body strings.Builder
+		if err := c.stream(t.Context(), path, &body); err != nil || !strings.Contains(body.String(), shown) {
+			t.Errorf("%s = %s, %v; want %q", path, &body, err, shown)
 		}
 	}
 }

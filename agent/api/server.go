@@ -169,10 +169,10 @@ func (s *Server) routes() http.Handler {
 	m.Handle("GET /-/", HealthHandler(s.backend.Status))
 	anyRole("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.view())) })
 	anyRole("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, s.backend.Status.Status(r.Context()))
+		writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())))
 	})
 	anyRole("GET /v1/nodes", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, s.backend.Status.Status(r.Context()).Nodes)
+		writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())).Nodes)
 	})
 	anyRole("GET /v1/events", s.events)
 	anyRole("GET /v1/logs", s.logs)

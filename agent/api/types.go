@@ -200,7 +200,7 @@ func Rows(v *fsm.State) []Row {
 		n, _ := v.Node(c.Node)
 		r := Row{
 			Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
-			Status: c.Status, Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: c.Reason,
+			Status: c.Status, Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: displayRowReason(c.Reason),
 		}
 		if r.Degraded = v.Degraded(c); r.Degraded {
 			r.Reason = fmt.Sprintf("orchd on %s is down: it cannot reach other services, and gets requests only when no other container can take them", c.Node)
@@ -248,9 +248,12 @@ func rolloutOf(s fsm.Service) *Rollout {
 	if r.Outcome != fsm.Rolling && r.Outcome != fsm.Failed {
 		return nil
 	}
-	return &Rollout{r.Number, r.Outcome, r.Reason, runs}
+	return &Rollout{r.Number, r.Outcome, displayRowReason(r.Reason), runs}
 }
 
-func toEvent(e fsm.Event) Event {
-	return Event{Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node, Reason: displayReason(e), By: e.By}
+func toEvent(v *fsm.State, e fsm.Event) Event {
+	return Event{
+		Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node,
+		Reason: displayEventReason(v, e), By: e.By,
+	}
 }
