@@ -172,7 +172,8 @@ func (t TakeTurns) apply(d *draft) (any, error) {
 			return nil, fmt.Errorf("%w: turns for %s were taken at epoch %d seq %d; this is epoch %d seq %d",
 				ErrStale, t.Node, last.Epoch, last.Seq, t.Epoch, t.Seq)
 		case order == 0 && t.Count != last.Count:
-			return nil, fmt.Errorf("%w: epoch %d seq %d of %s took %d turns; it cannot be repeated for %d", ErrStale, t.Epoch, t.Seq, t.Node, last.Count, t.Count)
+			return nil, fmt.Errorf("%w: epoch %d seq %d of %s took %d turns; it cannot be repeated for %d",
+				ErrStale, t.Epoch, t.Seq, t.Node, last.Count, t.Count)
 		case order == 0:
 			return last.From, nil
 		}

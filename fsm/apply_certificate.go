@@ -109,7 +109,8 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 
 func (c RequestCertificate) apply(d *draft) (any, error) {
 	if strings.HasPrefix(c.Name, "*") {
-		return nil, fmt.Errorf("%w: cannot order %s: wildcard certificates cannot be issued with the HTTP-01 challenge; upload your own with 'orchctl cert put'", ErrOutOfRange, c.Name)
+		return nil, fmt.Errorf("%w: cannot order %s: wildcard certificates cannot be issued with the HTTP-01 challenge; upload your own with 'orchctl cert put'",
+			ErrOutOfRange, c.Name)
 	}
 	old, exists := d.Certificate(c.Name)
 	switch {

@@ -30,9 +30,10 @@ func (s Spec) containerConfig() Spec {
 // SameContainers reports whether a and b describe the same containers.
 func SameContainers(a, b Spec) bool { return sameSpec(a.containerConfig(), b.containerConfig()) }
 
-// newRevision returns the revision that c creates for a service whose newest revision is last.
+// newRevision returns the revision that p creates for a service whose newest revision is last.
 func (p PutService) newRevision(last Revision) Revision {
-	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: p.Spec, By: truncate(p.By), Why: truncate(p.Why), Restart: truncate(p.Restart), ImageID: truncate(p.ImageID), Fingerprint: truncate(p.Fingerprint), Digest: truncate(p.Digest)}
+	r := Revision{Number: last.Number + 1, Build: last.Build, Spec: p.Spec, By: truncate(p.By), Why: truncate(p.Why),
+		Restart: truncate(p.Restart), ImageID: truncate(p.ImageID), Fingerprint: truncate(p.Fingerprint), Digest: truncate(p.Digest)}
 	if p.image() == (Image{}) && last.Spec.Image == p.Spec.Image {
 		r.ImageID, r.Fingerprint, r.Digest = last.ImageID, last.Fingerprint, last.Digest
 	}
@@ -115,7 +116,8 @@ func (b RollBack) apply(d *draft) (any, error) {
 	}
 	i := slices.IndexFunc(s.Revisions, func(r Revision) bool { return r.Number == b.To })
 	if i < 0 || b.To == b.Left {
-		return nil, fmt.Errorf("%w: cannot roll back to revision %d of service %s, which is at revision %d: choose another from 'orchctl history %s'", ErrOutOfRange, b.To, b.Service, b.Left, b.Service)
+		return nil, fmt.Errorf("%w: cannot roll back to revision %d of service %s, which is at revision %d: choose another from 'orchctl history %s'",
+			ErrOutOfRange, b.To, b.Service, b.Left, b.Service)
 	}
 	to, was := s.Revisions[i], s.Spec
 	if b.Failed {
@@ -129,7 +131,8 @@ func (b RollBack) apply(d *draft) (any, error) {
 	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.withCurrentScopes(was, d.withoutTakenRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(b.By), Why: truncate(b.Reason), From: b.To})
 	d.syncImages()
 	d.trackVolumes()
-	d.addEvent("rolled-back", b.Service, 0, "", fmt.Sprintf("from revision %d to %d: %s%s", b.Left, b.To, b.Reason, hostChangeSuffix(was, s.Spec)))
+	d.addEvent("rolled-back", b.Service, 0, "",
+		fmt.Sprintf("from revision %d to %d: %s%s", b.Left, b.To, b.Reason, hostChangeSuffix(was, s.Spec)))
 	return nil, nil
 }
 

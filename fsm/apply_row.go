@@ -218,7 +218,8 @@ func (o Observe) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %s/%d was placed at index %d, not %d", ErrStale, o.Service, o.Number, have.Created, o.Created)
 	}
 	if have.Generation != o.Generation || have.Node != o.Node || o.Phase.rank() < have.Observed.rank() {
-		return nil, fmt.Errorf("%w: %s/%d is at generation %d, %s on %s", ErrStale, o.Service, o.Number, have.Generation, have.Observed, have.Node)
+		return nil, fmt.Errorf("%w: %s/%d is at generation %d, %s on %s", ErrStale, o.Service, o.Number, have.Generation, have.Observed,
+			have.Node)
 	}
 	next := have
 	next.Observed, next.LocalAddr, next.PortTaken = o.Phase, o.LocalAddr, o.PortTaken

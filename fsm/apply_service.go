@@ -56,7 +56,8 @@ func (p PutService) apply(d *draft) (any, error) {
 		d.addRevision(s, d.withBeforeFrom(old, p.newRevision(old.Newest())))
 	}
 	d.syncImages()
-	d.addEvent("service-changed", s.Name, 0, "", fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
+	d.addEvent("service-changed", s.Name, 0, "",
+		fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
 	d.declareVolumes(p.Spec, p.DataFrom)
 	d.recordSeparated(p.Spec)
 	return nil, nil
@@ -80,7 +81,8 @@ func (m ManualScale) apply(d *draft) (any, error) {
 	}
 	sc := s.Spec.Scale
 	if m.Count != 0 && (m.Count < sc.Min || m.Count > sc.Max) {
-		return nil, fmt.Errorf("%w: invalid number of replicas %d: %s allows %d to %d; choose a number in that range, or change scale.min or scale.max and apply the file", ErrOutOfRange, m.Count, m.Service, sc.Min, sc.Max)
+		return nil, fmt.Errorf("%w: invalid number of replicas %d: %s allows %d to %d; choose a number in that range, or change scale.min or scale.max and apply the file",
+			ErrOutOfRange, m.Count, m.Service, sc.Min, sc.Max)
 	}
 	if s.Manual == m.Count {
 		return nil, nil

@@ -49,13 +49,15 @@ func (t Trust) CheckAdmission(s *State, id, key, token string, now int64) error 
 	case key == "":
 		return fmt.Errorf("%w: node %s presented no key", ErrOutOfRange, id)
 	case t.IsRevoked(key):
-		return fmt.Errorf("%w: this key belonged to node %s, which has left or was removed: start with an empty data directory to generate a new key", ErrRefused, id)
+		return fmt.Errorf("%w: this key belonged to node %s, which has left or was removed: start with an empty data directory to generate a new key",
+			ErrRefused, id)
 	case known && old.isMemberWithKey(key):
 		return nil
 	case t.Token.Digest == "" || t.Token.Digest != token:
 		return fmt.Errorf("%w: invalid join token: run 'orchctl token show' on a cluster node to get the current one", ErrRefused)
 	case now > t.Token.Expires:
-		return fmt.Errorf("%w: the join token expired at %s: run 'orchctl token rotate' on a cluster node to create a new one", ErrRefused, time.UnixMilli(t.Token.Expires).UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: the join token expired at %s: run 'orchctl token rotate' on a cluster node to create a new one",
+			ErrRefused, time.UnixMilli(t.Token.Expires).UTC().Format(time.RFC3339))
 	case t.Token.Uses <= 0:
 		return fmt.Errorf("%w: the join token has no uses left: run 'orchctl token rotate' on a cluster node to create a new one", ErrRefused)
 	case known && old.Status != NodeLeft: // reveal node names only to callers with a valid token
@@ -131,7 +133,8 @@ func (d *draft) revokeKey(n Node, left bool) error {
 		d.Trust.Revoked[i] = r
 		return nil
 	case len(d.Trust.Revoked) >= MaxRevoked:
-		return fmt.Errorf("%w: the limit of %d revoked node keys is reached: run 'orchctl ca rotate' to clear the list", ErrOutOfRange, MaxRevoked)
+		return fmt.Errorf("%w: the limit of %d revoked node keys is reached: run 'orchctl ca rotate' to clear the list",
+			ErrOutOfRange, MaxRevoked)
 	}
 	d.Trust.Revoked = slices.Insert(slices.Clone(d.Trust.Revoked), i, r)
 	return nil

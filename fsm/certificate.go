@@ -150,7 +150,8 @@ func (p KeyPair) equal(o KeyPair) bool {
 	return slices.Equal(p.Chain, o.Chain) && p.Key == o.Key
 }
 
-// checkCertificates checks that they are sorted, and that only entries that can hold an order do.
+// checkCertificates checks that the certificates are sorted, and that only entries that can hold an
+// order have one.
 func checkCertificates(s *State) error {
 	for i, c := range s.Certificates {
 		switch {

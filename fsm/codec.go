@@ -34,7 +34,8 @@ func Encode(stamp int64, c Command) ([]byte, error) {
 		return nil, fmt.Errorf("encode command %d: %w", c.Kind(), err)
 	}
 	if headerLen+len(body) > MaxCommand {
-		return nil, fmt.Errorf("command %d is %d bytes long; at most %d are allowed: make the spec smaller", c.Kind(), headerLen+len(body), MaxCommand)
+		return nil, fmt.Errorf("command %d is %d bytes long; at most %d are allowed: make the spec smaller",
+			c.Kind(), headerLen+len(body), MaxCommand)
 	}
 	b := make([]byte, headerLen, headerLen+len(body))
 	b[0], b[1] = byte(c.Kind()), formats[c.Kind()].version

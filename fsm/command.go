@@ -309,7 +309,7 @@ type Stop struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// Forget removes a stopping row whose node cannot confirm that it has stopped.
+// Forget removes a draining or stopping row whose node cannot confirm that it has stopped.
 type Forget struct {
 	Row    Row    `json:"row"`
 	Reason string `json:"reason,omitempty"`

@@ -16,8 +16,8 @@ import (
 // name.
 const ContainerOptionsLevel = 12
 
-// HasInit reports whether the containers get an init process. Spec.Init is set if the service's
-// file decided that.
+// HasInit reports whether the containers get an init process. Spec.Init is nil unless the service's
+// file sets it.
 func (s Spec) HasInit() bool {
 	if s.Init != nil {
 		return *s.Init
@@ -25,7 +25,8 @@ func (s Spec) HasInit() bool {
 	return s.DefaultsLevel >= ContainerOptionsLevel
 }
 
-// HostnameOf returns the host name of the container with that number. Empty lets the engine choose.
+// HostnameOf returns the host name of the container with that number, or "" to let the engine
+// choose.
 func (s Spec) HostnameOf(number int) string {
 	if s.Hostname != "" || s.DefaultsLevel < ContainerOptionsLevel {
 		return s.Hostname
@@ -42,7 +43,8 @@ type Ulimit struct {
 const unlimited = -1
 
 // ulimitNames are Docker's, without nice and rtprio: those would let a container starve its node.
-var ulimitNames = []string{"core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nofile", "nproc", "rss", "rttime", "sigpending", "stack"}
+var ulimitNames = []string{"core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nofile", "nproc", "rss", "rttime",
+	"sigpending", "stack"}
 
 // Size is a number of bytes as Docker writes it: 256m, 1gb, 1.5GiB or 1048576.
 type Size string
@@ -108,11 +110,14 @@ var (
 func (s Spec) namesUser() bool { return strings.Trim(s.User, "0123456789:") != "" }
 
 func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, want string)) {
-	check(accountRE.MatchString(s.User), "user", strconv.Quote(s.User), "a user name or numeric ID with an optional group, such as postgres, 1000 or 1000:1000")
-	check(hostnameRE.MatchString(s.Hostname), "hostname", strconv.Quote(s.Hostname), "a host name such as broker, with at most 63 letters, digits, dashes and dots")
+	check(accountRE.MatchString(s.User), "user", strconv.Quote(s.User),
+		"a user name or numeric ID with an optional group, such as postgres, 1000 or 1000:1000")
+	check(hostnameRE.MatchString(s.Hostname), "hostname", strconv.Quote(s.Hostname),
+		"a host name such as broker, with at most 63 letters, digits, dashes and dots")
 	check(s.ShmSize == "" || s.ShmSize.Bytes() > 0, "shm_size", strconv.Quote(string(s.ShmSize)), "a size between 64k and 1024g, such as 256m")
 	for i, f := range s.Files {
-		check(f.Mode == "" || f.Mode.Perm() != 0, fmt.Sprintf("files[%d].mode", i), strconv.Quote(string(f.Mode)), "an octal mode from 0400 to 0777, such as 0640")
+		check(f.Mode == "" || f.Mode.Perm() != 0, fmt.Sprintf("files[%d].mode", i), strconv.Quote(string(f.Mode)),
+			"an octal mode from 0400 to 0777, such as 0640")
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Ulimits)) {
 		key, limit := "ulimits."+name, s.Ulimits[name]

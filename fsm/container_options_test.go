@@ -2,7 +2,7 @@ package fsm
 
 import "testing"
 
-// FuzzSizeAndFileMode: normalizing keeps the meaning, and a second time changes nothing.
+// Normalizing preserves the value and is idempotent.
 func FuzzSizeAndFileMode(f *testing.F) {
 	for _, seed := range []string{"", "256m", "1.5GiB", "65537", "1e30", "NaN", "-1g", "0640", "0o400", "777", "0044", "1777"} {
 		f.Add(seed)

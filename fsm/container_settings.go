@@ -54,7 +54,8 @@ func (s Spec) checkContainerSettings(check func(ok bool, key string, value any, 
 		return ok
 	}
 	for i, arg := range s.Entrypoint {
-		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("entrypoint[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments as list items")
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("entrypoint[%d]", i), fmt.Sprintf("%q", arg),
+			"a program and its arguments as list items")
 	}
 	if s.WorkingDir != "" && s.WorkingDir != "/" {
 		absolute("working_dir", s.WorkingDir)
@@ -70,10 +71,12 @@ func (s Spec) checkContainerSettings(check func(ok bool, key string, value any, 
 	}
 	for i, c := range s.Capabilities {
 		ok := c == AllCapabilities || slices.Contains(DefaultCapabilities, c)
-		check(ok, fmt.Sprintf("capabilities[%d]", i), fmt.Sprintf("%q", c), "default (all allowed capabilities) or one of "+strings.Join(DefaultCapabilities, ", "))
+		check(ok, fmt.Sprintf("capabilities[%d]", i), fmt.Sprintf("%q", c),
+			"default (all allowed capabilities) or one of "+strings.Join(DefaultCapabilities, ", "))
 	}
 	check(len(s.Labels) <= maxLabels, "labels", len(s.Labels), fmt.Sprintf("at most %d entries", maxLabels))
 	for _, k := range sortedKeys(s.Labels) {
-		check(k != "" && !strings.ContainsAny(k, "=\x00") && !strings.HasPrefix(k, ReservedLabelPrefix), "labels", fmt.Sprintf("%q", k), "a name that does not begin with "+ReservedLabelPrefix+" and has no =")
+		check(k != "" && !strings.ContainsAny(k, "=\x00") && !strings.HasPrefix(k, ReservedLabelPrefix), "labels", fmt.Sprintf("%q", k),
+			"a name that does not begin with "+ReservedLabelPrefix+" and has no =")
 	}
 }

@@ -37,7 +37,7 @@ func TestCheckDetectsEachViolation(t *testing.T) {
 		"hold the same turns":       func(s *State) { s.Leases[1].From = 5 },
 		"buckets of acts are not":   func(s *State) { s.Services[0].Buckets = []Bucket{{Second: 5, Count: 1}, {Second: 5, Count: 1}} },
 		"too many events: 1001":     func(s *State) { s.Events = make([]Event, MaxEvents+1) },
-		"older than the one befor":  func(s *State) { s.Events[0].Index = 9 },
+		"older than the one before": func(s *State) { s.Events[0].Index = 9 },
 	} {
 		s := *good
 		s.Services, s.Nodes, s.Leases = slices.Clone(s.Services), slices.Clone(s.Nodes), slices.Clone(s.Leases)

@@ -87,7 +87,8 @@ func checkSupportedLevel(c Command) error {
 }
 
 func newerLevelError(err error, level int) error {
-	return fmt.Errorf("%w: the cluster is at state level %d, and this release supports levels up to %d: install the release that the other nodes run", err, level, NewestLevel)
+	return fmt.Errorf("%w: the cluster is at state level %d, and this release supports levels up to %d: install the release that the other nodes run",
+		err, level, NewestLevel)
 }
 
 // RequiredLevel returns the lowest level at which a command may be proposed, and the key that

@@ -86,7 +86,7 @@ func TestLevelIsRaisedOnce(t *testing.T) {
 	seen := s.Applied
 	s = mustApply(t, s, PutNode{Node: Node{ID: "n3", RaftAddr: "r3", APIAddr: "a3"}})
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, SetLevel{Level: 2, Seen: seen}); !errors.Is(err, ErrStale) {
-		t.Errorf("a node came meanwhile: %v, want ErrStale", err)
+		t.Errorf("after a node joined: %v, want ErrStale", err)
 	}
 	if s.AtLevel() != 1 {
 		t.Fatalf("level %d before it was raised", s.AtLevel())

@@ -28,6 +28,7 @@ func (s Spec) checkMounts(check func(ok bool, key string, value any, want string
 		check(absolute(m.Source), key+".source", fmt.Sprintf("%q", m.Source), "an absolute host path such as /srv/pictures")
 		taken := slices.ContainsFunc(s.Mounts[:i], func(o Mount) bool { return o.Target == m.Target }) ||
 			slices.ContainsFunc(s.Volumes, func(v Volume) bool { return path.Clean(v.Target) == m.Target }) || slices.Contains(s.Tmpfs, m.Target)
-		check(absolute(m.Target) && !taken, key+".target", fmt.Sprintf("%q", m.Target), "an unused absolute path in the container, such as /pictures")
+		check(absolute(m.Target) && !taken, key+".target", fmt.Sprintf("%q", m.Target),
+			"an unused absolute path in the container, such as /pictures")
 	}
 }

@@ -11,9 +11,9 @@ import (
 // ErrProjectConflict means that a spec would take a service or a volume from another project.
 var ErrProjectConflict = errors.New("project conflict")
 
-// Separated lists the services and volumes of a project that have another name in the cluster than
-// in the project's file, because another project had that name first. The keys are the names in
-// the file, the values those in the cluster.
+// Separated lists the services and volumes of a project whose names in the cluster differ from
+// those in the project's file, because another project had the name first. The keys are the names
+// in the file, and the values those in the cluster.
 type Separated struct {
 	Services map[string]string `json:"services,omitempty" yaml:"services,omitempty"`
 	Volumes  map[string]string `json:"volumes,omitempty" yaml:"volumes,omitempty"`
@@ -91,7 +91,8 @@ func (s Spec) checkSeparated(check func(ok bool, key string, value any, want str
 	check(s.Separated.IsZero() || s.Project != "", "project", "", "separated names require a project: set project, or remove separated")
 	checkNames := func(key string, names map[string]string) {
 		for _, plain := range sortedKeys(names) {
-			check(nameRE.MatchString(plain) && nameRE.MatchString(names[plain]) && plain != names[plain], key+"."+plain, fmt.Sprintf("%q", names[plain]),
+			check(nameRE.MatchString(plain) && nameRE.MatchString(names[plain]) && plain != names[plain], key+"."+plain,
+				fmt.Sprintf("%q", names[plain]),
 				"a name in the file mapped to a different name in the cluster, such as db: shop-db")
 		}
 	}

@@ -62,7 +62,8 @@ func (s Spec) defaultHealthTimeout() Duration {
 
 // checkProtocol validates the protocol, public port and health check of a spec.
 func (s Spec) checkProtocol(check func(ok bool, key string, value any, want string)) {
-	check(slices.Contains([]string{"", HTTP, HTTP2, TCP}, s.Protocol), "protocol", fmt.Sprintf("%q", s.Protocol), `"http", "http2" (gRPC) or "tcp"`)
+	check(slices.Contains([]string{"", HTTP, HTTP2, TCP}, s.Protocol), "protocol", fmt.Sprintf("%q", s.Protocol),
+		`"http", "http2" (gRPC) or "tcp"`)
 	check(s.Public() || len(s.Hosts) == 0, "hosts", "", s.notPublicMessage())
 	check(s.Public() || len(s.Routes) == 0, "routes", "", s.notPublicMessage())
 	check(s.PublicPort == 0 || s.Protocol == TCP, "public_port", "", "requires protocol: tcp; other services are reached by hosts and routes")
@@ -71,11 +72,14 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 		valid := s.PublicPort > 0 && s.PublicPort <= 65535 && (s.PublicPort < 8000 || s.PublicPort > MaxPort)
 		check(valid, "public_port", s.PublicPort, fmt.Sprintf("a port from 1 to 65535 outside the container port range 8000 to %d", MaxPort))
 	}
-	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthNone}, s.Health.Type), "health.type", fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
+	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthNone}, s.Health.Type), "health.type",
+		fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
 	usesCommand := s.HealthType() == HealthCommand
-	check(usesCommand == (len(s.Health.Command) > 0), "health.command", fmt.Sprintf("%q", s.Health.Command), `a command if health.type is command, and none otherwise`)
+	check(usesCommand == (len(s.Health.Command) > 0), "health.command", fmt.Sprintf("%q", s.Health.Command),
+		`a command if health.type is command, and none otherwise`)
 	for i, arg := range s.Health.Command {
-		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("health.command[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments as list items")
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("health.command[%d]", i), fmt.Sprintf("%q", arg),
+			"a program and its arguments as list items")
 	}
 }
 

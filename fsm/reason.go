@@ -3,7 +3,7 @@ package fsm
 import "strings"
 
 // Workers write the prefixes below into the state, and the leader matches them. The two may run
-// different releases, so the texts must not change.
+// different releases, so the texts must not change. Package api rewords them for display.
 
 // ReasonExposedPort starts the reason of an Observe if the image exposes ports other than
 // container_port, where the container may therefore never respond.
@@ -17,8 +17,8 @@ const ReasonCannotRun = "can not run on "
 // row may be moved to another node.
 const ReasonNoEngine = "the container engine does not answer: "
 
-// ShortenReason elides the middle of a reason so that it fits into MaxReason with more bytes to
-// spare. It keeps both ends, because engine errors start with their source and end with their
+// ShortenReason elides the middle of a reason so that it fits into MaxReason and leaves room for
+// more bytes. It keeps both ends, because engine errors start with their source and end with their
 // cause.
 func ShortenReason(reason string, more int) string {
 	const head, gap = 40, " … "

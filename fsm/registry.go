@@ -58,7 +58,8 @@ func (p PutRegistry) apply(d *draft) (any, error) {
 	case exists:
 		d.Registries[i] = r
 	case len(d.Registries) >= MaxRegistries:
-		return nil, fmt.Errorf("%w: the limit of %d registries is reached: remove one with 'orchctl registry logout'", ErrOutOfRange, MaxRegistries)
+		return nil, fmt.Errorf("%w: the limit of %d registries is reached: remove one with 'orchctl registry logout'",
+			ErrOutOfRange, MaxRegistries)
 	default:
 		d.Registries = slices.Insert(d.Registries, i, r)
 	}

@@ -22,7 +22,8 @@ var headerRE = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}$")
 
 // reservedHeaders cannot be set on all responses, because they control framing or have multiple
 // values.
-var reservedHeaders = []string{"connection", "content-encoding", "content-length", "content-range", "date", "keep-alive", "set-cookie", "te", "trailer", "transfer-encoding", "upgrade"}
+var reservedHeaders = []string{"connection", "content-encoding", "content-length", "content-range", "date", "keep-alive", "set-cookie",
+	"te", "trailer", "transfer-encoding", "upgrade"}
 
 // checkResponseRules validates the headers, redirects and error page of a spec.
 func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want string)) {
@@ -45,11 +46,13 @@ func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want
 		if !strings.HasPrefix(from, "/") {
 			listed := slices.ContainsFunc(s.Hosts, func(h string) bool { return NormalHost(h) == NormalHost(from) })
 			check(listed, key, fmt.Sprintf("%q", from), "a path such as /old, or one of the service's hosts")
-			check(!valid || host != "" && NormalHost(host) != NormalHost(from), key, fmt.Sprintf("%q", to), "a URL with a different host; this one would cause a redirect loop")
+			check(!valid || host != "" && NormalHost(host) != NormalHost(from), key, fmt.Sprintf("%q", to),
+				"a URL with a different host; this one would cause a redirect loop")
 			continue
 		}
 		old := strings.TrimSuffix(path.Clean(from), "/")
-		check(!valid || host != "" || to != old && !strings.HasPrefix(to, old+"/"), key, fmt.Sprintf("%q", to), "a different path; this one would cause a redirect loop")
+		check(!valid || host != "" || to != old && !strings.HasPrefix(to, old+"/"), key, fmt.Sprintf("%q", to),
+			"a different path; this one would cause a redirect loop")
 	}
 	check(s.Page == "" || strings.Contains(s.Page, "<"), "page", "plain text", "HTML")
 	check(len(s.Page) <= MaxPage, "page", len(s.Page), fmt.Sprintf("at most %d bytes; link to external images and styles instead", MaxPage))

@@ -57,7 +57,7 @@ func TestObserve(t *testing.T) {
 	}
 	observe(Stopped, "", "exit code 137, out of memory")
 	if r := actsRow(t, s, 1); r.Reason != "exit code 137, out of memory" || len(s.Events) != died {
-		t.Errorf("more of the same death: %+v, %d events after %d", r, len(s.Events), died)
+		t.Errorf("after a second report of the same exit: %+v, %d events after %d", r, len(s.Events), died)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestDrainedRowIsRemovedOnceStopped(t *testing.T) {
 	}
 	s = mustApply(t, s, Stop{Row: actsRow(t, s, 1).Row()})
 	if r := actsRow(t, s, 1); r.Status || r.Desired != Stopped || r.Phase() != Draining {
-		t.Errorf("told to stop: %+v", r)
+		t.Errorf("after Stop: %+v", r)
 	}
 	s = mustApply(t, s, Observe{Node: "n2", Service: "acts", Number: 2, Generation: 1, Phase: Stopped, Reason: "exit code 1"})
 	s = mustApply(t, s, Drain{Row: actsRow(t, s, 2).Row()})

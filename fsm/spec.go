@@ -56,8 +56,9 @@ type Spec struct {
 	Init     *bool             `json:"init,omitempty" yaml:"init,omitempty" level:"12"`
 	ShmSize  Size              `json:"shm_size,omitempty" yaml:"shm_size,omitempty" level:"12"`
 	Ulimits  map[string]Ulimit `json:"ulimits,omitempty" yaml:"ulimits,omitempty" level:"12"`
-	// DefaultsLevel is the level whose defaults the service has; 0 is those before level 12. The
-	// server sets it when the service is added, so that a later default changes no existing service.
+	// DefaultsLevel is the level whose defaults the service uses; 0 means those from before level
+	// 12. The server sets it when the service is added, so that a new default does not change
+	// existing services.
 	DefaultsLevel int `json:"defaults_level,omitempty" yaml:"-" level:"12"`
 
 	// ContainerPort is where the service listens inside its container.
@@ -89,8 +90,8 @@ type Spec struct {
 	Volumes    []Volume `json:"volumes,omitempty" yaml:"volumes,omitempty"`
 	// Project groups the services of one file, so that services removed from the file can be found.
 	Project string `json:"project,omitempty" yaml:"project,omitempty" level:"8"`
-	// Separated has the separated services of its project, which its containers find by their
-	// plain names, and its own separated volumes. orchctl apply sets it.
+	// Separated lists the project's separated services, which this service's containers reach by
+	// their plain names, and this service's separated volumes. orchctl apply sets it.
 	Separated Separated `json:"separated,omitzero" yaml:"separated,omitempty" level:"11"`
 	// Nodes lists the labels that a node must have to run its containers.
 	Nodes  map[string]string `json:"nodes,omitempty" yaml:"nodes,omitempty" level:"8"`
@@ -129,7 +130,8 @@ const (
 	PullNever   = "never"  // uses only the images on the nodes
 )
 
-// Volume is a host directory that is shared by the containers on that host.
+// Volume is a named directory on a node that containers mount. Scope says which containers share
+// it.
 type Volume struct {
 	Name   string `json:"name" yaml:"name"`     // subdirectory of the node's volume directory
 	Target string `json:"target" yaml:"target"` // absolute path in the container
@@ -321,15 +323,20 @@ func (s Spec) Validate() error {
 	checkDuration := func(key string, d Duration, low, high time.Duration) {
 		check(time.Duration(d) >= low && time.Duration(d) <= high, key, time.Duration(d), fmt.Sprintf("%s to %s", low, high))
 	}
-	check(nameRE.MatchString(s.Name), "name", fmt.Sprintf("%q", s.Name), "a lower-case letter followed by up to 30 lower-case letters, digits and dashes")
-	check(s.Image != "" && len(s.Image) <= 255 && !strings.ContainsAny(s.Image, " \t\r\n"), "image", fmt.Sprintf("%q", s.Image), "an image reference such as acts:latest")
-	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), "a name of lower-case letters, digits, dashes and underscores, such as shop")
-	check(slices.Contains([]string{"", PullMissing, PullAlways, PullNever}, s.Pull), "pull", fmt.Sprintf("%q", s.Pull), `"missing", "always" or "never"`)
+	check(nameRE.MatchString(s.Name), "name", fmt.Sprintf("%q", s.Name),
+		"a lower-case letter followed by up to 30 lower-case letters, digits and dashes")
+	check(s.Image != "" && len(s.Image) <= 255 && !strings.ContainsAny(s.Image, " \t\r\n"), "image", fmt.Sprintf("%q", s.Image),
+		"an image reference such as acts:latest")
+	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project),
+		"a name of lower-case letters, digits, dashes and underscores, such as shop")
+	check(slices.Contains([]string{"", PullMissing, PullAlways, PullNever}, s.Pull), "pull", fmt.Sprintf("%q", s.Pull),
+		`"missing", "always" or "never"`)
 	checkRange("container_port", int64(s.ContainerPort), 1, 65535, "")
 	checkRange("port_base", int64(s.PortBase), 8000, MaxPort, "")
 	checkRange("health.failures", int64(s.Health.Failures), 1, int64(max(10*time.Second, time.Duration(s.Timeout))/time.Second), "")
 	checkDuration("health.timeout", s.Health.Timeout, 50*time.Millisecond, max(900*time.Millisecond, time.Duration(s.Timeout)))
-	check(s.Health.Host == "" || hostRE.MatchString(s.Health.Host), "health.host", fmt.Sprintf("%q", s.Health.Host), "a host name with an optional port, such as shop.example or shop.example:8080")
+	check(s.Health.Host == "" || hostRE.MatchString(s.Health.Host), "health.host", fmt.Sprintf("%q", s.Health.Host),
+		"a host name with an optional port, such as shop.example or shop.example:8080")
 	checkDuration("health.start_timeout", s.Health.StartTimeout, time.Second, 10*time.Minute)
 	if s.Health.Silence != 0 {
 		checkDuration("health.silence", s.Health.Silence, time.Second, time.Hour)
@@ -344,7 +351,8 @@ func (s Spec) Validate() error {
 	}
 	checkRange("scale.in_flight", int64(s.Scale.InFlight), 0, 1e6, "; 0 disables it")
 	checkRange("scale.cpu", int64(s.Scale.CPU), 0, 100, " percent of resources.cpus; 0 disables it")
-	check(s.Scale.Count == "" || s.Scale.Count == AllRequests, "scale.count", fmt.Sprintf("%q", s.Scale.Count), `"all"; omit it to count only requests under /api/`)
+	check(s.Scale.Count == "" || s.Scale.Count == AllRequests, "scale.count", fmt.Sprintf("%q", s.Scale.Count),
+		`"all"; omit it to count only requests under /api/`)
 	checkDuration("scale.window", s.Scale.Window, time.Second, 10*time.Minute)
 	checkDuration("scale.cooldown", s.Scale.Cooldown, time.Second, 30*time.Minute)
 	checkRange("resources.memory_mib", s.Resources.MemoryMiB, 6, 1<<20, " MiB")
@@ -361,7 +369,8 @@ func (s Spec) Validate() error {
 	checkDuration("drain", s.Drain, 0, time.Hour)
 	checkDuration("grace", s.Grace, 0, 10*time.Minute)
 	checkPath := func(key, p string) {
-		check(strings.HasPrefix(p, "/") && len(p) <= 200 && !strings.ContainsAny(p, " \t\r\n?#"), key, fmt.Sprintf("%q", p), "a path that starts with / and has no spaces, ? or #")
+		check(strings.HasPrefix(p, "/") && len(p) <= 200 && !strings.ContainsAny(p, " \t\r\n?#"), key, fmt.Sprintf("%q", p),
+			"a path that starts with / and has no spaces, ? or #")
 	}
 	checkPath("health.path", s.Health.Path)
 	s.checkHosts(check)
@@ -382,11 +391,13 @@ func (s Spec) Validate() error {
 	s.checkVolumes(check)
 	s.checkSeparated(check)
 	for _, k := range sortedKeys(s.Env) {
-		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k), "a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
+		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k),
+			"a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
 	}
 	for _, k := range sortedKeys(s.SecretEnv) {
 		_, duplicate := s.Env[k]
-		check(envRE.MatchString(k) && !strings.Contains(s.SecretEnv[k], "\x00"), "secret_env."+k, "", "invalid variable: use a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
+		check(envRE.MatchString(k) && !strings.Contains(s.SecretEnv[k], "\x00"), "secret_env."+k, "",
+			"invalid variable: use a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
 		check(!duplicate, "secret_env."+k, "", "also set in env: remove one of them")
 	}
 	if len(e) == 0 {

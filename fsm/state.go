@@ -319,8 +319,8 @@ const (
 	// MaxEvents limits the event log. A thousand events cover more than a night of failures, in
 	// under 200 KiB.
 	MaxEvents = 1000
-	// MaxRevisions is how many revisions a service keeps: two weeks of daily releases, and under a
-	// megabyte with the largest specs.
+	// MaxRevisions is how many revisions a service keeps: two working weeks of daily releases, and
+	// under a megabyte with the largest specs.
 	MaxRevisions = 10
 	// MaxReason is the longest reason kept, in bytes: one line of a terminal.
 	MaxReason = 200

@@ -165,7 +165,7 @@ func TestFailedRestoreKeepsTheState(t *testing.T) {
 	flipped := bytes.Clone(before)
 	flipped[bytes.LastIndexByte(flipped, 'c')] = 'd'
 	for name, b := range map[string][]byte{
-		"a changed byte": flipped, "a newer field": withHeader(`{"new":1}`), "more than a state": withHeader(`{}{}`), "an end too many": withHeader(`{}}`),
+		"a changed byte": flipped, "a newer field": withHeader(`{"new":1}`), "trailing JSON": withHeader(`{}{}`), "an extra brace": withHeader(`{}}`),
 		"no state": withHeader(``), "nothing": nil, "another file": []byte("not a snapshot at all"), "cut off": before[:len(before)-1],
 		"an invariant broken": snapshotBytes(t, &State{Applied: 1, Containers: []Container{{Service: "none", Number: 1}}}),
 	} {

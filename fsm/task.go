@@ -124,7 +124,8 @@ func (sv Service) NeedsBeforeTask() bool {
 // checkBefore validates the before command of a spec.
 func (s Spec) checkBefore(check func(ok bool, key string, value any, want string)) {
 	for i, arg := range s.Before {
-		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("before[%d]", i), fmt.Sprintf("%q", arg), "a program and its arguments as list items")
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("before[%d]", i), fmt.Sprintf("%q", arg),
+			"a program and its arguments as list items")
 	}
 	limit := time.Duration(s.BeforeTimeout)
 	check(limit == 0 || limit >= time.Second, "before_timeout", limit, "at least 1s; omit it for no limit")

@@ -6,18 +6,20 @@ import (
 	"slices"
 )
 
-// TaskLevel is the level from which a before command is tracked until its container has ended,
-// runs when only it has changed, and leaves the old version free to scale.
+// TaskLevel is the level from which a before command is tracked until its container has exited, and
+// runs again if only the command has changed. From this level, the old version can scale while it
+// runs.
 const TaskLevel = 12
 
 // TaskID names the run of the before command that a revision depends on. Revisions that share it
 // need only one run.
 func (r Revision) TaskID() uint64 { return cmp.Or(r.BeforeFrom, r.Build) }
 
-// Failed reports whether the task has a result, and that is a failure.
+// Failed reports whether the task has timed out or finished unsuccessfully. A canceled task has not
+// failed.
 func (t Task) Failed() bool { return t.TimedOut || t.Phase == Stopped && !t.Good && !t.Canceled }
 
-// TaskRevision is the newest of the revisions that the service's task is for.
+// TaskRevision returns the newest revision that the service's task belongs to.
 func (sv Service) TaskRevision() Revision {
 	for _, r := range slices.Backward(sv.Revisions) {
 		if r.TaskID() == sv.Task.Build {
@@ -27,7 +29,8 @@ func (sv Service) TaskRevision() Revision {
 	return Revision{Spec: sv.Spec}
 }
 
-// TaskWanted reports whether the service's task runs and should continue. Its node stops any other.
+// TaskWanted reports whether the service's task is running and should continue. A node stops tasks
+// that are not wanted.
 func (s *State) TaskWanted(sv Service) bool {
 	stopped := sv.Stopped && s.AtLevel() >= TaskLevel // below this level, nothing could restart it
 	return sv.Task.Phase == Running && sv.Task.Build == sv.Newest().TaskID() && !sv.Task.TimedOut && !sv.Removing && !stopped
@@ -61,8 +64,8 @@ func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 	return proven, proven.Number != 0
 }
 
-// nextRevision is what a renewed row starts with. While the newest revision awaits a task the row
-// keeps its build: an older one might not understand its data.
+// nextRevision returns the revision that a renewed row starts with. While the newest revision
+// awaits a task, the row keeps its build, because an older one might not understand its data.
 func (s *State) nextRevision(sv Service, row Container) Revision {
 	if s.AtLevel() >= TaskLevel && s.AwaitsTask(sv) {
 		return sv.RevisionOf(row)

@@ -42,7 +42,7 @@ func TestChangedBeforeRunsFromTaskLevelOn(t *testing.T) {
 		spec.Scale.Max++ // a later revision shares the run
 		s = mustApply(t, s, PutService{Spec: spec})
 		if sv := shopOf(s); sv.NeedsBeforeTask() != want || sv.Newest().Build != 1 || want && sv.Newest().TaskID() != 2 {
-			t.Errorf("level %d: unprepared = %t with %+v, want %t and the same build", level, sv.NeedsBeforeTask(), sv.Newest(), want)
+			t.Errorf("level %d: NeedsBeforeTask = %t with %+v, want %t and the same build", level, sv.NeedsBeforeTask(), sv.Newest(), want)
 		}
 	}
 }

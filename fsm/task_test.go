@@ -13,7 +13,7 @@ func TestBeforeTaskBlocksBuildUntilItSucceeds(t *testing.T) {
 	wantPending := func(want bool) {
 		t.Helper()
 		if sv, _ := s.Service("shop"); sv.NeedsBeforeTask() != want {
-			t.Errorf("unprepared: %t; the task is %+v", !want, sv.Task)
+			t.Errorf("NeedsBeforeTask = %t; the task is %+v", !want, sv.Task)
 		}
 	}
 	refused := func(c Command) {

@@ -94,14 +94,14 @@ func TestKeyIsRevokedWhenNodeLeaves(t *testing.T) {
 	s = mustApply(t, s, SetNodeStatus{ID: "n2", Seen: n.Index, Status: NodeDraining})
 	s = mustApply(t, s, SetNodeStatus{ID: "n2", Seen: s.Applied, Status: NodeLeft})
 	if r, ok := s.Trust.Revocation("k2"); !ok || !r.Left || r.Lost || r.At() != s.Stamp {
-		t.Errorf("it was told to leave: %+v, %v", r, ok)
+		t.Errorf("after leaving on request: %+v, %v", r, ok)
 	}
 	died := mustApply(t, mustApply(t, lost, PutNode{Node: nodeWithKey("n3", "k3")}), SetNodeStatus{ID: "n3", Seen: lost.Applied + 1, Status: NodeDraining})
 	for _, status := range []NodeStatus{NodeDead, NodeLeft} {
 		died = mustApply(t, died, SetNodeStatus{ID: "n3", Seen: died.Applied, Status: status})
 	}
 	if r, ok := died.Trust.Revocation("k3"); !ok || !r.Left || r.Lost {
-		t.Errorf("it was told to leave, and died: %+v, %v", r, ok)
+		t.Errorf("after dying while leaving: %+v, %v", r, ok)
 	}
 	wantRefusal(t, s, PutNode{Node: nodeWithKey("n2", "k2")}, ErrRefused, "is revoked")
 	wantRefusal(t, s, PutNode{Node: nodeWithKey("n2", "")}, ErrRefused, "is revoked")
@@ -113,7 +113,7 @@ func TestKeyIsRevokedWhenNodeLeaves(t *testing.T) {
 	}
 	gone := mustApply(t, s, RemoveNode{ID: "n2"})
 	if r, ok := gone.Trust.Revocation("k2"); !ok || r.Left {
-		t.Errorf("removed at last: %+v, %v", r, ok)
+		t.Errorf("after its removal: %+v, %v", r, ok)
 	}
 	// A state in which a node left without its key being revoked.
 	kept := *s

@@ -91,8 +91,8 @@ func (s *State) Degraded(c Container) bool {
 	return n.Status == NodeDead && c.Status && c.Desired == Running
 }
 
-// TurnRow returns the row whose turn it is, and false where none is in rotation. Turn t goes to
-// the (t mod n)-th row in rotation; degraded rows count only if there are no others.
+// TurnRow returns the row whose turn it is, or false if none is in rotation. Turn t goes to the (t
+// mod n)-th row in rotation; degraded rows count only if there are no others.
 func (s *State) TurnRow(service string) (Container, bool) {
 	sv, ok := s.Service(service)
 	rows := s.Rotation(service)
@@ -176,7 +176,7 @@ func (s *State) RequiredVolume(spec Spec) (volume string, waits bool) {
 	return "", false
 }
 
-// Majority reports whether able out of all voters form a quorum.
+// Majority reports whether able voters, out of all, form a quorum.
 func Majority(able, all int) bool { return able*2 > all }
 
 // Leaving reports whether a node should have no containers, because it is drained or leaving.
@@ -207,8 +207,8 @@ func (c Container) Row() Row {
 	return Row{Service: c.Service, Number: c.Number, Generation: c.Generation, Seen: c.Index}
 }
 
-// Requests is the number of requests counted within window (ms) up to now (ms),
-// in whole seconds.
+// Requests returns the number of requests counted within window (ms) up to now (ms), in whole
+// seconds.
 func (sv Service) Requests(now, window int64) uint64 {
 	var n uint64
 	from := now/1000 - window/1000

@@ -82,8 +82,8 @@ type VolumeDirectory struct {
 	Remove uint64 `json:"remove,omitempty"`
 }
 
-// SpecSource is what only the client knows about a spec, since a parsed one has its defaults. It
-// is never stored.
+// SpecSource holds facts about a spec's file that only the client knows, because parsing fills in
+// the defaults. It is never stored.
 type SpecSource struct {
 	DefaultScale bool // the file sets neither scale.max nor a scale.min above 1
 	Compose      bool // it is a Docker Compose file
@@ -91,7 +91,8 @@ type SpecSource struct {
 	DataFrom string
 }
 
-// VolumeKey is NAME for replica 0, which stands for the whole volume, and else NAME.REPLICA.
+// VolumeKey returns NAME for replica 0, which stands for the whole volume, and otherwise
+// NAME.REPLICA.
 func VolumeKey(name string, replica int) string {
 	if replica == 0 {
 		return name
@@ -106,13 +107,13 @@ func ParseVolumeKey(key string) (name string, replica int, ok bool) {
 	return name, replica, nameRE.MatchString(name) && replica >= 0 && VolumeKey(name, replica) == key
 }
 
-// Name is the volume's name in specs.
+// Name returns the volume's name as specs write it.
 func (r VolumeRecord) Name() string {
 	name, _, _ := strings.Cut(r.Key, ".")
 	return name
 }
 
-// Scope is ScopeCluster or ScopeReplica.
+// Scope returns ScopeCluster or ScopeReplica.
 func (r VolumeRecord) Scope() string {
 	if r.Key != r.Name() {
 		return ScopeReplica
@@ -120,8 +121,8 @@ func (r VolumeRecord) Scope() string {
 	return ScopeCluster
 }
 
-// Key is the key of the directory that the container with that number mounts. Containers without
-// a number, such as the one for before, mount the first replica.
+// Key returns the key of the directory that the container with that number mounts. Containers
+// without a number, such as the one for the before command, mount the first replica.
 func (v Volume) Key(number int) string {
 	if v.Scope == ScopeReplica {
 		return VolumeKey(v.Name, max(number, 1))
@@ -148,16 +149,21 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 	for i, v := range s.Volumes {
 		key, scope := fmt.Sprintf("volumes[%d]", i), fmt.Sprintf("%q", v.Scope)
 		check(nameRE.MatchString(v.Name), key+".name", fmt.Sprintf("%q", v.Name), "a name such as acts-data")
-		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), key+".target", fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
-		check(v.IfLost == "" || v.IfLost == IfLostWait || v.IfLost == IfLostBegin, key+".if_lost", fmt.Sprintf("%q", v.IfLost), `"wait" or "begin"`)
-		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope, `"cluster", "replica" or "node"`)
+		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), key+".target",
+			fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
+		check(v.IfLost == "" || v.IfLost == IfLostWait || v.IfLost == IfLostBegin, key+".if_lost", fmt.Sprintf("%q", v.IfLost),
+			`"wait" or "begin"`)
+		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope,
+			`"cluster", "replica" or "node"`)
 		check(v.IfLost != IfLostBegin || v.Scope != ScopeCluster && v.Scope != ScopeReplica, key+".if_lost", "",
 			fmt.Sprintf("a volume of scope %s never starts empty: remove if_lost, or use scope: node", v.Scope))
-		check(v.IfLost != IfLostWait || v.Scope != ScopeNode, key+".if_lost", "", "containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
+		check(v.IfLost != IfLostWait || v.Scope != ScopeNode, key+".if_lost", "",
+			"containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
 		first, _ := s.Volume(v.Name)
 		check(first.Scope == v.Scope, key+".scope", "", fmt.Sprintf("volume %s is listed twice: give both the same scope", v.Name))
 	}
-	check(s.Rollout.Order == "" || s.Rollout.Order == StopFirst, "rollout.order", fmt.Sprintf("%q", s.Rollout.Order), `"stop-first"; omit it to let the volumes decide`)
+	check(s.Rollout.Order == "" || s.Rollout.Order == StopFirst, "rollout.order", fmt.Sprintf("%q", s.Rollout.Order),
+		`"stop-first"; omit it to let the volumes decide`)
 }
 
 func findVolume(s []VolumeRecord, key string) (int, bool) {

@@ -38,7 +38,7 @@ type RemoveVolume struct {
 }
 
 // ExpectVolume records that a volume has data somewhere, so that it never starts empty. It does
-// nothing where the volume has a record.
+// nothing if the volume already has a record.
 type ExpectVolume struct {
 	Key     string `json:"key" level:"11"`
 	Project string `json:"project,omitempty"`
@@ -175,8 +175,8 @@ func (n *Node) setShared(other string, shared bool) {
 	n.SharesVolumes = strings.Join(with, " ")
 }
 
-// forgetVolumesOf drops what a node that is being removed has reported. Its volumes pass to a node
-// with the same directory if there is one; else they keep waiting for it.
+// forgetVolumesOf drops the directories of a node that is being removed. Its volumes pass to a node
+// that shares its directory, if there is one; otherwise they keep waiting for it.
 func (d *draft) forgetVolumesOf(n Node) {
 	if d.AtLevel() < VolumeLevel {
 		return
@@ -192,7 +192,7 @@ func (d *draft) forgetVolumesOf(n Node) {
 	}
 }
 
-// reassign names another node of the same location as the owner. The directory stays the same.
+// reassign makes another node at the same location the owner. The directory stays the same.
 func (d *draft) reassign(key, node string) {
 	r := d.editVolume(key)
 	r.Node, r.Index = node, d.index
@@ -236,7 +236,8 @@ func (s *State) VolumeRemovable(key, node string) error {
 	dirs := filter(s.Directories, func(dir VolumeDirectory) bool { return keyCovers(key, dir.Key) && dir.Remove == 0 && at(dir.Node) })
 	name, replica, _ := ParseVolumeKey(key)
 	if users := s.VolumeUsers(name); len(users) > 0 && node == "" && replica == 0 {
-		return fmt.Errorf("%w: volume %s is in use by %s: remove it from the spec, or 'orchctl delete' the service first", ErrVolumeConflict, key, strings.Join(users, ", "))
+		return fmt.Errorf("%w: volume %s is in use by %s: remove it from the spec, or 'orchctl delete' the service first",
+			ErrVolumeConflict, key, strings.Join(users, ", "))
 	}
 	if len(dirs) == 0 && node != "" {
 		return fmt.Errorf("%w: %q has no directory on %s", ErrNoSuchVolume, key, truncate(node))
@@ -285,7 +286,8 @@ func (s *State) VolumeImportable(key string) error {
 	name, replica, _ := ParseVolumeKey(key)
 	record, recorded := s.Volume(key)
 	if rows := s.VolumeRows(key); len(rows) > 0 {
-		return fmt.Errorf("%w: volume %s is in use by %s/%d: run 'orchctl stop %[3]s' first", ErrVolumeConflict, key, rows[0].Service, rows[0].Number)
+		return fmt.Errorf("%w: volume %s is in use by %s/%d: run 'orchctl stop %[3]s' first",
+			ErrVolumeConflict, key, rows[0].Service, rows[0].Number)
 	}
 	if service := s.VolumeTask(key); service != "" {
 		return fmt.Errorf("%w: volume %s is in use by the before command of %s", ErrVolumeConflict, key, service)
@@ -298,7 +300,8 @@ func (s *State) VolumeImportable(key string) error {
 	}
 	for _, sv := range s.Services {
 		if v, uses := sv.Spec.Volume(name); uses && !recorded && (v.Scope != ScopeReplica || replica == 0) {
-			return fmt.Errorf("%w: service %s does not mount %s as a volume of scope cluster or replica: declare its scope first", ErrVolumeConflict, sv.Name, key)
+			return fmt.Errorf("%w: service %s does not mount %s as a volume of scope cluster or replica: declare its scope first",
+				ErrVolumeConflict, sv.Name, key)
 		}
 	}
 	return nil

@@ -11,12 +11,13 @@ type MovePhase string
 
 // The phases of a move.
 const (
-	// MoveCopying: the target copies while the users run.
+	// MoveCopying means that the target is copying while the volume's containers run.
 	MoveCopying MovePhase = "copying"
-	// MoveCopied: little is left to copy. The leader stops the users when the target can run them.
+	// MoveCopied means that little is left to copy. The leader stops the containers when the target
+	// can run them.
 	MoveCopied MovePhase = "copied"
-	// MoveFrozen: the users are stopped and none may start. Once VolumeIdle holds, the target copies
-	// the rest, verifies it and proposes FinishMove.
+	// MoveFrozen means that the containers are being stopped and none may start. Once VolumeIdle
+	// holds, the target copies the rest, verifies it and proposes FinishMove.
 	MoveFrozen MovePhase = "frozen"
 )
 
@@ -28,7 +29,7 @@ type VolumeMove struct {
 	Since int64     `json:"since"` // timestamp of the phase or of the last progress, ms
 	// ForDrain marks a move that the leader started to drain a node.
 	ForDrain bool `json:"for_drain,omitempty"`
-	// Bytes of Total are done in the current round of the copy.
+	// Bytes and Total are the progress of the current round of the copy.
 	Bytes int64 `json:"bytes,omitempty"`
 	Total int64 `json:"total,omitempty"`
 }
@@ -48,7 +49,7 @@ func (r VolumeRecord) Moving() bool { return r.Move.ID != 0 }
 // Frozen reports whether no container may start on the volume, because of a move.
 func (r VolumeRecord) Frozen() bool { return r.Move.Phase == MoveFrozen }
 
-// Incoming is the name under which the target stages the copies of a move.
+// Incoming returns the name under which the target stages the copies of a move.
 func (m VolumeMove) Incoming() string { return "move-" + strconv.FormatUint(m.ID, 10) }
 
 // MoveVolume starts moving a volume, and those of its group at the same location, to a node. Seen
@@ -65,7 +66,7 @@ type MoveVolume struct {
 	By       string `json:"by,omitempty"`
 }
 
-// ReportMove is the target's progress. Copied says that the users can be stopped now.
+// ReportMove is the target's progress report. Copied means that the containers can be stopped now.
 type ReportMove struct {
 	ID     uint64 `json:"id" level:"11"`
 	Node   string `json:"node"`
@@ -110,7 +111,7 @@ func (s *State) MoveOf(id uint64) []VolumeRecord {
 	return filter(s.Volumes, func(r VolumeRecord) bool { return r.Moving() && r.Move.ID == id })
 }
 
-// MoveProgress describes how far the move of a record is.
+// MoveProgress describes the progress of a volume's move.
 func (s *State) MoveProgress(r VolumeRecord) string {
 	done := ""
 	if r.Move.Total > 0 {
@@ -141,9 +142,11 @@ func (s *State) Copyable(r VolumeRecord) error {
 	case r.Node == "":
 		return fmt.Errorf("%w: volume %s is not on any node yet", ErrVolumeConflict, r.Key)
 	case !member || source.Status.gone():
-		return fmt.Errorf("%w: volume %s is on %s, which is down: start that node, or give up the data with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
+		return fmt.Errorf("%w: volume %s is on %s, which is down: start that node, or give up the data with --abandon-data",
+			ErrVolumeConflict, r.Key, r.Node)
 	case r.Missing:
-		return fmt.Errorf("%w: the data of volume %s is missing on %s: restore it, or give it up with --abandon-data", ErrVolumeConflict, r.Key, r.Node)
+		return fmt.Errorf("%w: the data of volume %s is missing on %s: restore it, or give it up with --abandon-data",
+			ErrVolumeConflict, r.Key, r.Node)
 	}
 	return nil
 }

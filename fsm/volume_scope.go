@@ -109,13 +109,14 @@ func (s *State) checkDataUnambiguous(spec Spec, v Volume, dataFrom string) error
 	}
 	slices.Sort(nodes)
 	if dataFrom != "" {
-		return fmt.Errorf("%w: --data-from %s: that node has no data of %s; choose one of %s", ErrVolumeAmbiguous, truncate(dataFrom), v.Name, strings.Join(nodes, ", "))
+		return fmt.Errorf("%w: --data-from %s: that node has no data of %s; choose one of %s",
+			ErrVolumeAmbiguous, truncate(dataFrom), v.Name, strings.Join(nodes, ", "))
 	}
 	return fmt.Errorf("%w: volume %s has a directory on each of %s, but scope cluster uses only one: choose it with 'orchctl apply --data-from NODE'. "+
 		"The others stay on their disks; 'orchctl volume ls' shows their sizes", ErrVolumeAmbiguous, v.Name, strings.Join(nodes, ", "))
 }
 
-// checkRollbackUnambiguous refuses to go back to a cluster volume that has since got several directories.
+// checkRollbackUnambiguous refuses a rollback to a cluster volume that now has several directories.
 func (s *State) checkRollbackUnambiguous(service string, to Revision) error {
 	for _, v := range to.Spec.Volumes {
 		if err := s.checkDataUnambiguous(to.Spec, v, ""); err != nil && s.AtLevel() >= VolumeLevel {
@@ -129,8 +130,8 @@ func (s *State) anyAt(nodes []string, node string) bool {
 	return slices.ContainsFunc(nodes, func(other string) bool { return s.SameLocation(other, node) })
 }
 
-// withCurrentScopes is the spec of an earlier revision, with the scopes that its volumes have now where
-// going back would split their data, add writers, or choose among directories.
+// withCurrentScopes returns the spec of an earlier revision. A volume keeps its current scope if
+// the earlier one would split its data, add writers, or require a choice among directories.
 func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 	if s.AtLevel() < VolumeLevel {
 		return earlier
@@ -154,7 +155,7 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 	return earlier
 }
 
-// declareVolumes records what a spec that has passed VolumeConflict says about its volumes.
+// declareVolumes updates the volume records for a spec that has passed VolumeConflict.
 func (d *draft) declareVolumes(spec Spec, dataFrom string) {
 	if d.AtLevel() < VolumeLevel {
 		return
@@ -163,7 +164,8 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string) {
 		i, recorded := findVolume(d.Volumes, v.Name)
 		switch {
 		case recorded && v.perNode():
-			d.addEvent("volume-unpinned", spec.Name, 0, d.Volumes[i].Node, fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.declaration()))
+			d.addEvent("volume-unpinned", spec.Name, 0, d.Volumes[i].Node,
+				fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.declaration()))
 			d.Volumes = slices.Delete(slices.Clone(d.Volumes), i, i+1)
 		case !recorded && (v.Scope == ScopeCluster || spec.impliesCluster(v)) && d.anyAt(d.DataLocations(v.Name), dataFrom):
 			d.setOwner(d.addVolume(v.Name, spec.Project, VolumeNew), dataFrom, VolumeExpected)

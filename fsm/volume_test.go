@@ -140,7 +140,7 @@ func TestRemovalWaitsForTheNode(t *testing.T) {
 	early := ReportVolumes{Node: "n1", Seen: s.Applied}
 	s = mustApply(t, mustApply(t, s, RemoveVolume{Key: "data"}), early)
 	if len(s.Directories) != 1 || s.Directories[0].Remove == 0 {
-		t.Fatalf("directories = %+v, want the order to outlast a report from before it", s.Directories)
+		t.Fatalf("directories = %+v, want the removal request to survive an earlier report", s.Directories)
 	}
 	if s = reportData(t, s, "n1"); len(s.Directories) != 0 {
 		t.Errorf("directories = %+v, want none", s.Directories)

@@ -15,7 +15,7 @@ func (s *State) Volume(key string) (VolumeRecord, bool) {
 	return s.Volumes[i], true
 }
 
-// VolumesOf returns the records of what a container of that spec and number mounts.
+// VolumesOf returns the records of the volumes that a container with that spec and number mounts.
 func (s *State) VolumesOf(spec Spec, number int) []VolumeRecord {
 	var records []VolumeRecord
 	for _, v := range spec.Volumes {
@@ -26,7 +26,7 @@ func (s *State) VolumesOf(spec Spec, number int) []VolumeRecord {
 	return records
 }
 
-// RowVolumes returns the records of what a row's current container mounts.
+// RowVolumes returns the records of the volumes that a row's current container mounts.
 func (s *State) RowVolumes(row Container) []VolumeRecord {
 	if len(s.Volumes) == 0 {
 		return nil
@@ -67,12 +67,12 @@ func (s *State) StopsFirst(spec Spec) bool {
 	return waits || spec.Rollout.Order == StopFirst
 }
 
-// maxPauseDrain bounds the drain of an HTTP container that nothing replaces meanwhile. A WebSocket
+// maxPauseDrain limits the drain of an HTTP container that has no replacement yet. A WebSocket
 // would otherwise keep the service down for the whole drain; requests still have the grace period.
 const maxPauseDrain = 2 * time.Second
 
-// PauseDrain is how long requests are waited for when no other container serves meanwhile. TCP
-// connections are not waited for, because the idle ones of a pool never end.
+// PauseDrain returns how long to wait for in-flight requests when no other container is serving. It
+// does not wait for TCP connections, because the idle connections of a pool never close.
 func (s Spec) PauseDrain() time.Duration {
 	if s.Protocol == TCP {
 		return 0
@@ -83,7 +83,7 @@ func (s Spec) PauseDrain() time.Duration {
 // SharedWith lists the other nodes that have the same volume directory.
 func (n Node) SharedWith() []string { return strings.Fields(n.SharesVolumes) }
 
-// SameLocation reports whether two nodes are one, or share their volume directory.
+// SameLocation reports whether a and b are the same node or share their volume directory.
 func (s *State) SameLocation(a, b string) bool {
 	if a == b {
 		return true
@@ -148,7 +148,8 @@ func (s *State) DataLocations(key string) []string {
 	return nodes
 }
 
-// rowLocations includes where the containers of stopped services were.
+// rowLocations returns one node of each location where a container mounts the key. For a volume
+// without a record, it includes the last nodes of stopped services.
 func (s *State) rowLocations(key string) (nodes []string) {
 	for _, row := range s.VolumeRows(key) {
 		nodes = s.addLocation(nodes, row.Node)
@@ -173,8 +174,8 @@ func (s *State) addLocation(nodes []string, node string) []string {
 	return append(nodes, node)
 }
 
-// Unreported names a node that may have directories from before an upgrade and has not listed
-// them yet, or is empty.
+// Unreported returns a node that may have directories from before an upgrade and has not listed
+// them yet, or "".
 func (s *State) Unreported() string {
 	for _, n := range s.Nodes {
 		if n.VolumesUnknown && n.Status != NodeLeft {
@@ -237,7 +238,7 @@ func (s *State) RowFrozen(row Container) bool {
 	return slices.ContainsFunc(s.RowVolumes(row), VolumeRecord.Frozen)
 }
 
-// VolumeTask names a service whose before command runs with the key mounted, or is empty.
+// VolumeTask returns a service whose before command is running with the key mounted, or "".
 func (s *State) VolumeTask(key string) string {
 	for _, sv := range s.Services {
 		// Below TaskLevel, the end of a superseded command is never reported.

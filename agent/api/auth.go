@@ -183,8 +183,8 @@ func (s *Server) trustRoutes(anyRole, admin, join func(pattern string, h http.Ha
 // request take less than a thousand.
 const maxAdmitBody = 16 << 10
 
-// rateLimitDelay delays the response to a rate-limited address. Each connection, of which a node
-// keeps 512, can then make 20 requests per second.
+// rateLimitDelay delays the response to a rate-limited address, which limits each connection to 20
+// requests per second. A node keeps at most 512 connections.
 const rateLimitDelay = 50 * time.Millisecond
 
 func (s *Server) admit(w http.ResponseWriter, r *http.Request) {

@@ -151,7 +151,7 @@ func TestProposalAuthorization(t *testing.T) {
 		"another's row":               {fsm.Observe{Node: "n1"}, false},
 		"its turns":                   {fsm.TakeTurns{Node: "n2"}, true},
 		"another's turns":             {fsm.TakeTurns{Node: "n1"}, false},
-		"nobody's turns":              {fsm.TakeTurns{}, false},
+		"turns without a node":        {fsm.TakeTurns{}, false},
 		"its record":                  {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k2"}}, true},
 		"its record with another key": {fsm.PutNode{Node: fsm.Node{ID: "n2", Key: "k9"}}, false},
 		"another's record":            {fsm.PutNode{Node: fsm.Node{ID: "n1", Key: "k2"}}, false},
@@ -163,7 +163,7 @@ func TestProposalAuthorization(t *testing.T) {
 		"a removal":                   {fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeLeft, Revoke: true, By: "ada"}, true},
 		"a grant by its root":         {grant("root on n2"), true},
 		"a grant by an admin":         {grant("ada"), true},
-		"a grant by nobody":           {grant(""), false},
+		"a grant without an author":   {grant(""), false},
 		"by another's root":           {grant("root on n1"), false},
 		"by an unknown user":          {grant("eve"), false},
 		"by a deployer":               {grant("dan"), false},
@@ -177,8 +177,8 @@ func TestProposalAuthorization(t *testing.T) {
 		"a stop":                      {fsm.Stop{}, false},
 		"another cluster":             {fsm.InitCluster{By: "root on n2"}, false},
 		"a CA":                        {fsm.AddAuthority{By: "ada"}, true},
-		"the CA that signs":           {fsm.SetSigner{}, false},
-		"that a CA goes":              {fsm.DropAuthority{}, false},
+		"setting the signing CA":      {fsm.SetSigner{}, false},
+		"dropping a CA":               {fsm.DropAuthority{}, false},
 		"other gossip keys":           {fsm.SetGossipKeys{Keys: []fsm.GossipKey{{ID: "mine"}}, By: "ada"}, false},
 	} {
 		if err := authorizeProposal(caller, v, x.c); (err == nil) != x.may || err != nil && !errors.Is(err, ErrForbidden) {

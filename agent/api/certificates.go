@@ -61,7 +61,8 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 	}
 	ordered := v.ACMENames(now.UnixMilli())
 	for _, c := range certificateEntries(v, ordered) {
-		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeFromMillis(c.Pair.Until), Reason: c.Reason, Tried: timeFromMillis(c.TriedAt), By: c.By}
+		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeFromMillis(c.Pair.Until), Reason: c.Reason,
+			Tried: timeFromMillis(c.TriedAt), By: c.By}
 		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
 			i.Next = timeFromMillis(v.ACME.NextOrder(c))
 		}
@@ -124,7 +125,8 @@ func uncoveredHosts(v *fsm.State) (names []string) {
 
 // missingCertificateInfo explains why a name has no certificate and how to get one.
 func missingCertificateInfo(name string, acmeEnabled bool) CertificateInfo {
-	i := CertificateInfo{Names: []string{name}, State: "none", Reason: "run 'orchctl cert auto letsencrypt' to get one, or upload your own with 'orchctl cert put'"}
+	i := CertificateInfo{Names: []string{name}, State: "none",
+		Reason: "run 'orchctl cert auto letsencrypt' to get one, or upload your own with 'orchctl cert put'"}
 	switch {
 	case strings.HasPrefix(name, "*"):
 		i.Reason = "wildcard certificates cannot be issued with the HTTP-01 challenge: upload your own with 'orchctl cert put'"
@@ -224,15 +226,18 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 		case len(matches) == 1:
 			return strings.Fields(matches[0]), nil
 		case len(matches) > 1:
-			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'", ErrBadRequest, len(matches), strings.Join(names, ", "), matches[0])
+			return nil, fmt.Errorf("%w: %d certificates cover %s: list all names of the one to remove, for example 'orchctl cert rm %s'",
+				ErrBadRequest, len(matches), strings.Join(names, ", "), matches[0])
 		case !exists:
-			return nil, fmt.Errorf("%w: there is no certificate for %s: run 'orchctl cert list' to list them", ErrBadRequest, strings.Join(names, ", "))
+			return nil, fmt.Errorf("%w: there is no certificate for %s: run 'orchctl cert list' to list them",
+				ErrBadRequest, strings.Join(names, ", "))
 		}
 	}
 	if !exact.Own && v.ACME.Directory != "" {
 		for _, s := range v.Services {
 			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return fsm.NormalHost(h) == names[0] }) {
-				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate", ErrBadRequest, s.Name, names[0])
+				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate",
+					ErrBadRequest, s.Name, names[0])
 			}
 		}
 	}

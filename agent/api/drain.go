@@ -49,7 +49,8 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
 	if n, _ := s.view().Node(id); n.LeaveRequested() {
-		reply(w, struct{}{}, fmt.Errorf("%w: cannot undrain node %s because it is leaving the cluster: join it again after it has left", ErrBadRequest, id))
+		reply(w, struct{}{}, fmt.Errorf("%w: cannot undrain node %s because it is leaving the cluster: join it again after it has left",
+			ErrBadRequest, id))
 		return
 	}
 	s.proposeAndReply(w, r, fsm.DrainNode{ID: id, By: s.callerName(r)})

@@ -16,7 +16,8 @@ import (
 // putCommand builds the command that applies a spec. A plan checks the same command.
 func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, base uint64) fsm.PutService {
 	query, level := r.URL.Query(), s.view().AtLevel()
-	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.callerName(r), Why: query.Get("why")}
+	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest,
+		By: s.callerName(r), Why: query.Get("why")}
 	if query.Get("restart") == "1" {
 		c.Restart = rand.Text()
 	}

@@ -39,6 +39,7 @@ var (
 	// ErrTooMany means that an address is rate-limited after too many failures.
 	ErrTooMany = errors.New("too many attempts")
 	// ErrNoRoute means that the node does not have the API path, most likely because it is older.
+	// Its text is the hint at the end of the message.
 	ErrNoRoute = errors.New("check that it runs this version of orchd")
 )
 

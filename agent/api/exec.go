@@ -55,7 +55,7 @@ type ExecStreams struct {
 	Resized  <-chan ExecSize
 }
 
-// maxExecMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
+// execMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
 type execMessage struct {
 	Order *ExecRequest `json:"order,omitempty"` // first message from the client
 	Size  *ExecSize    `json:"size,omitempty"`
@@ -112,7 +112,8 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 		// Only the client can mark the input as complete. If it already has, this has no effect.
 		feed.CloseWithError(errInputTruncated)
 	}()
-	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program", first.Order.program())
+	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program",
+		first.Order.program())
 	code, err := s.backend.Executor.Exec(ctx, *first.Order, streams)
 	last := execMessage{Code: &code}
 	if err != nil {
@@ -289,7 +290,8 @@ func (r ExecRequest) Check() error {
 	}
 	switch {
 	case len(r.Command) == 0 || r.Command[0] == "":
-		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'", strings.TrimPrefix(r.route(), "/v1/"), r.Service)
+		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'",
+			strings.TrimPrefix(r.route(), "/v1/"), r.Service)
 	case size > maxArgumentBytes:
 		return badRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArgumentBytes)
 	}

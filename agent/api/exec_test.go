@@ -29,7 +29,7 @@ func (n *fakeNode) Exec(ctx context.Context, o ExecRequest, streams ExecStreams)
 		return 137, nil
 	}
 	if o.Own {
-		fmt.Fprint(streams.Err, "alone: ")
+		fmt.Fprint(streams.Err, "one-off: ")
 	}
 	fmt.Fprintf(streams.Err, "%s/%d %q %v", o.Service, o.Number, o.Command, o.Size)
 	if streams.In != nil {
@@ -54,7 +54,7 @@ func TestExecStreamsBothWays(t *testing.T) {
 		t.Errorf("code %d, %v; %d bytes echoed; stderr = %s", code, err, out.Len(), &errs)
 	}
 	errs.Reset()
-	if _, err := c.Exec(t.Context(), ExecRequest{Service: "acts", Command: []string{"ls"}, Own: true}, ExecStreams{Out: &out, Err: &errs}); err != nil || errs.String() != `alone: acts/0 ["ls"] {0 0}` {
+	if _, err := c.Exec(t.Context(), ExecRequest{Service: "acts", Command: []string{"ls"}, Own: true}, ExecStreams{Out: &out, Err: &errs}); err != nil || errs.String() != `one-off: acts/0 ["ls"] {0 0}` {
 		t.Errorf("one-off container: %v; stderr = %s", err, &errs)
 	}
 	for want, o := range map[string]ExecRequest{

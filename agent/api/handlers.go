@@ -98,7 +98,8 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 
 func logQuery(r *http.Request) (LogQuery, error) {
 	set := func(name string) bool { return r.URL.Query().Get(name) == "1" }
-	q := LogQuery{Service: r.URL.Query().Get("service"), Follow: set("follow"), Local: set("local"), Times: set("times"), Before: set("before")}
+	q := LogQuery{Service: r.URL.Query().Get("service"), Follow: set("follow"), Local: set("local"), Times: set("times"),
+		Before: set("before")}
 	var errs [3]error
 	var since int
 	q.Number, errs[0] = queryInt(r, "number")

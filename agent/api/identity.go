@@ -67,7 +67,8 @@ func denialMessage(caller Identity, a accessRule, r *http.Request) string {
 	case caller.Role == "":
 		return fmt.Sprintf("%s may not call %s: it requires a user with the role %s", caller.Name, what, a.minRole)
 	}
-	return fmt.Sprintf("%s has the role %s, but %s requires %s: ask an admin to run 'orchctl grant %s --role %s'", caller.Name, caller.Role, what, a.minRole, caller.Name, a.minRole)
+	return fmt.Sprintf("%s has the role %s, but %s requires %s: ask an admin to run 'orchctl grant %s --role %s'",
+		caller.Name, caller.Role, what, a.minRole, caller.Name, a.minRole)
 }
 
 // callerName returns the caller's name for the history.

@@ -66,7 +66,8 @@ func imageVolumeTakeovers(v *fsm.State, old, spec fsm.Spec, paths []string) (not
 		}
 		i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return path.Clean(x.Target) == target })
 		if i >= 0 && len(spec.Before) == 0 && len(v.Rows(spec.Name)) == 1 && len(v.DirectoriesOf(spec.Volumes[i].Name)) == 0 && stateWithSpec(v, spec).StopsFirst(spec) {
-			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s", spec.Volumes[i].Name, target))
+			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s",
+				spec.Volumes[i].Name, target))
 			continue
 		}
 		notes = append(notes, fmt.Sprintf("existing data in the image's VOLUME %s may not be migrated: it stays in .image-volumes in each node's volume directory. "+
@@ -89,7 +90,8 @@ func storesPath(spec fsm.Spec, target string) bool {
 	return false
 }
 
-// unusedVolumeName suggests a name within the 31-character limit for volume names.
+// unusedVolumeName suggests a volume name that is not taken and is within the limit of 31
+// characters.
 func unusedVolumeName(service string, taken []string) string {
 	if len(service) > 23 { // services that differ only in their suffix must not get the same volume
 		service = fmt.Sprintf("%.16s-%.3x", service, sha256.Sum256([]byte(service)))

@@ -82,7 +82,8 @@ type ImageCopy struct {
 func Images(v *fsm.State) []ImageInfo {
 	out, wanted := []ImageInfo{}, v.WantedImages()
 	for _, i := range v.Images {
-		info := ImageInfo{Name: i.Name, Key: i.Key, Pushed: len(i.Pushed) > 0, Wanted: slices.Contains(wanted, i.Key), Services: []string{}, Nodes: []ImageCopy{}}
+		info := ImageInfo{Name: i.Name, Key: i.Key, Pushed: len(i.Pushed) > 0, Wanted: slices.Contains(wanted, i.Key), Services: []string{},
+			Nodes: []ImageCopy{}}
 		for _, sv := range v.Services {
 			for _, r := range sv.Revisions {
 				if r.ImageKey() == i.Key {
@@ -211,10 +212,12 @@ func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {
 	from, err := strconv.ParseInt(q.Get("from"), 10, 64)
 	size, sizeErr := strconv.ParseInt(q.Get("size"), 10, 64)
 	if err != nil || sizeErr != nil || from < 0 || size < from {
-		writeError(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size", ErrBadRequest, q.Get("from"), q.Get("size")))
+		writeError(w, fmt.Errorf("%w: invalid from=%q or size=%q: expected byte counts with from <= size",
+			ErrBadRequest, q.Get("from"), q.Get("size")))
 		return
 	}
-	z, err := zstd.NewReader(idleTimeoutReader{r.Body, http.NewResponseController(w)}, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
+	z, err := zstd.NewReader(idleTimeoutReader{r.Body, http.NewResponseController(w)}, zstd.WithDecoderConcurrency(1),
+		zstd.WithDecoderMaxWindow(8<<20))
 	if err == nil {
 		defer z.Close()
 		err = s.backend.ImageReceiver.TakeLayer(r.Context(), q.Get("key"), q.Get("layer"), from, size, z)

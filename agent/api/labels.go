@@ -23,7 +23,8 @@ func (s *Server) labelNode(w http.ResponseWriter, r *http.Request) {
 	}
 	for k, v := range l.Set {
 		if !fsm.ValidLabel(k, v) {
-			writeError(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd", ErrBadRequest, k, v))
+			writeError(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd",
+				ErrBadRequest, k, v))
 			return
 		}
 	}

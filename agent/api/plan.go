@@ -110,7 +110,8 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	first := len(p.Rows)
 	for i := range min(spec.Rollout.Parallel, first) {
 		p.Rows = append(p.Rows, PlanRow{Number: highest + 1 + i, Port: port + 1 + i, Action: "stand-in",
-			Reason: fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s", time.Duration(spec.Rollout.HealthyWithin))})
+			Reason: fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s",
+				time.Duration(spec.Rollout.HealthyWithin))})
 	}
 	slices.SortStableFunc(p.Rows, func(a, b PlanRow) int { return strings.Compare(b.Action, a.Action) }) // stand-ins first
 	return p

@@ -17,7 +17,8 @@ type PlanBefore struct {
 }
 
 func planBefore(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *PlanBefore {
-	c := fsm.PutService{Spec: spec, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, Shadowed: true, DataFrom: spec.Source.DataFrom}
+	c := fsm.PutService{Spec: spec, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, Shadowed: true,
+		DataFrom: spec.Source.DataFrom}
 	if restart {
 		c.Restart = "plan"
 	}

@@ -34,9 +34,11 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 	case largest.ID == "" || capacity >= wanted:
 		return ""
 	case limit > largest.MemoryMiB:
-		return fmt.Sprintf("resources.memory_mib is %d, but the largest node that can run it, %s, has %d MiB; it starts anyway, and may be killed for lack of memory", limit, largest.ID, largest.MemoryMiB)
+		return fmt.Sprintf("resources.memory_mib is %d, but the largest node that can run it, %s, has %d MiB; it starts anyway, and may be killed for lack of memory",
+			limit, largest.ID, largest.MemoryMiB)
 	}
-	return fmt.Sprintf("resources.memory_mib is %d, so the nodes have enough memory for only %d of %d replicas; all start anyway, and may be killed for lack of memory", limit, capacity, wanted)
+	return fmt.Sprintf("resources.memory_mib is %d, so the nodes have enough memory for only %d of %d replicas; all start anyway, and may be killed for lack of memory",
+		limit, capacity, wanted)
 }
 
 // mayRun reports whether a node can get containers of a spec, given its labels and their cluster volumes.

@@ -73,7 +73,8 @@ func (s *Server) checkProject(r *http.Request, spec fsm.Spec) error {
 		return nil
 	}
 	if owner := otherOwner(v, spec); owner != "" && query.Get("keep_project") == "1" {
-		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt", fsm.ErrProjectConflict, spec.Name, owner)
+		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt",
+			fsm.ErrProjectConflict, spec.Name, owner)
 	}
 	return checkPlainNames(v, spec)
 }

@@ -83,7 +83,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return nil
 	}
 	if p, ok := v.Trust.User(by); !ok || !p.Role.Includes(minRole) {
-		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s", ErrForbidden, by, minRole, c.Kind(), caller.Node)
+		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s",
+			ErrForbidden, by, minRole, c.Kind(), caller.Node)
 	}
 	return nil
 }

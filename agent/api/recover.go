@@ -27,7 +27,7 @@ type LogPosition struct {
 	Applied uint64 `json:"applied_index"`
 }
 
-// Less reports whether h is behind o. Terms are compared first.
+// Less reports whether p is behind o. Terms are compared first.
 func (p LogPosition) Less(o LogPosition) bool {
 	return p.Term < o.Term || p.Term == o.Term && p.Index < o.Index
 }

@@ -41,7 +41,8 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 		if lastUnknownErr != nil { // we cannot claim that nothing was changed
 			return lastUnknownErr
 		}
-		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)", ErrNoLeader, err)
+		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)",
+			ErrNoLeader, err)
 	}
 }
 

@@ -216,7 +216,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		t.Errorf("error = %v, want exactly one hint", err)
 	}
 	w := httptest.NewRecorder()
-	if writeError(w, fmt.Errorf("ask: %w", &Error{"stale", "stale; said by the leader"})); strings.Count(w.Body.String(), ";") != 1 {
+	if writeError(w, fmt.Errorf("forward: %w", &Error{"stale", "stale; the leader's hint"})); strings.Count(w.Body.String(), ";") != 1 {
 		t.Errorf("a second hint was added: %s", w.Body)
 	}
 	for _, err := range []error{fsm.ErrStale, fsm.ErrNoSuchRow, fsm.ErrNoSuchNode, fsm.ErrNodeInUse, fsm.ErrNodeDown, ErrUnknown, context.DeadlineExceeded, errors.New("x")} {

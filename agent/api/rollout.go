@@ -162,7 +162,8 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 	if c.To == 0 {
 		target, ok := sv.RollbackTarget()
 		if !ok {
-			writeError(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to", fsm.ErrOutOfRange, sv.Name, sv.Name))
+			writeError(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to",
+				fsm.ErrOutOfRange, sv.Name, sv.Name))
 			return
 		}
 		c.To = target.Number
@@ -198,5 +199,6 @@ func (s *Server) getSpec(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions", ErrBadRequest, sv.Name, revision, sv.Name))
+	writeError(w, fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %s' to list its revisions",
+		ErrBadRequest, sv.Name, revision, sv.Name))
 }

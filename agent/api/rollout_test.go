@@ -73,18 +73,18 @@ func TestPlanWarnsOfSharedVolume(t *testing.T) {
 		return p.Note
 	}
 	if got := note(db("one")); got != "" {
-		t.Errorf("of the first: %s", got)
+		t.Errorf("note for the first service = %q, want none", got)
 	}
 	for _, name := range []string{"one", "two"} {
 		if name == "two" && !strings.Contains(note(db(name)), "volume data is also used by one") {
-			t.Errorf("of the second: %s", note(db(name)))
+			t.Errorf("note for the second service = %q, want a warning", note(db(name)))
 		}
 		if err := c.Apply(t.Context(), db(name), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if got := note(db("two")); got != "" {
-		t.Errorf("of one that has it: %s", got)
+		t.Errorf("note for a service that already has the volume = %q, want none", got)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestPlanOfRebuiltImage(t *testing.T) {
 	n.image = "sha256:fedcba9876543210"
 	p, err := c.Plan(t.Context(), spec, ApplyOptions{})
 	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (rebuilt)", "0123456789ab", "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
-		t.Errorf("built again: %+v, %v", p, err)
+		t.Errorf("plan for a rebuilt image = %+v, %v", p, err)
 	}
 	if err := c.Apply(t.Context(), spec, ApplyOptions{Base: p.Base}); err != nil {
 		t.Fatal(err)

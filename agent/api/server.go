@@ -125,7 +125,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r); r.Header.Get("Origin") != "" || host != socketHost && net.ParseIP(host) == nil {
-			writeJSON(w, http.StatusForbidden, map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
+			writeJSON(w, http.StatusForbidden,
+				map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
 			return
 		}
 		next.ServeHTTP(w, r)

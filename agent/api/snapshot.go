@@ -2,15 +2,10 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
-	"time"
-
-	"orch/fsm"
 )
 
 // getSnapshot serves a snapshot file, as described in docs/operate.md. With stale=1 it does not
@@ -43,37 +38,4 @@ func (c *Client) Archive(ctx context.Context, stale bool, w io.Writer) error {
 		return fmt.Errorf("download snapshot from %s: %w", c.name, err)
 	}
 	return nil
-}
-
-// forceRemoveTimeout limits a forced removal, which may have to check the quorum (1 s, twice),
-// transfer leadership (3 s), remove a voter, commit, and wait for confirmation (1 s). If it is
-// interrupted after removing the voter, either the leader's node reconciler adds the voter back or
-// a repeated command completes the removal.
-const forceRemoveTimeout = 12 * time.Second
-
-func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
-	force, limit := r.URL.Query().Get("force") == "1", writeTimeout
-	if force {
-		limit = forceRemoveTimeout
-	}
-	s.replyRevocation(w, r, retryFor(r.Context(), limit, true, func(ctx context.Context, maybeApplied bool) error {
-		err := s.retryIfStale(ctx, func() error { return s.backend.Nodes.RemoveNode(ctx, r.PathValue("id"), force, s.callerName(r)) })
-		switch {
-		case maybeApplied && errors.Is(err, fsm.ErrNoSuchNode):
-			return nil // the previous attempt succeeded
-		case maybeApplied && errors.Is(err, fsm.ErrStale):
-			return fmt.Errorf("%w: %w", ErrUnknown, err) // the previous attempt may have succeeded without being visible here yet
-		}
-		return err
-	}))
-}
-
-// RemoveNode removes a permanently lost node from the cluster. With force it also removes a live
-// one.
-func (c *Client) RemoveNode(ctx context.Context, id string, force bool) (o RevocationResult, err error) {
-	path := "/v1/nodes/" + url.PathEscape(id)
-	if force {
-		path += "?force=1"
-	}
-	return o, c.call(ctx, http.MethodDelete, path, nil, &o)
 }

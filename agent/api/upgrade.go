@@ -31,11 +31,13 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 		switch {
 		case n.Status == fsm.NodeLeft || responded && r.SupportedLevel() >= u.To:
 		case responded && r.SupportedLevel() < u.Level:
-			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it supports state level %d, and the cluster is at %d): install the same release as on the other nodes", n.ID, r.Version, r.SupportedLevel(), u.Level))
+			u.Waits = append(u.Waits, fmt.Sprintf("node %s runs orchd %s, which is too old for this cluster (it supports state level %d, and the cluster is at %d): install the same release as on the other nodes",
+				n.ID, r.Version, r.SupportedLevel(), u.Level))
 		case responded:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s still runs orchd %s: install the new release there", n.ID, r.Version))
 		case u.To > u.Level:
-			u.Waits = append(u.Waits, fmt.Sprintf("node %s (%s) is not responding: start it with the new release, or remove it with 'orchctl remove %s'", n.ID, n.Status, n.ID))
+			u.Waits = append(u.Waits, fmt.Sprintf("node %s (%s) is not responding: start it with the new release, or remove it with 'orchctl remove %s'",
+				n.ID, n.Status, n.ID))
 		}
 	}
 	return u

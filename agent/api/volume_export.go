@@ -58,9 +58,10 @@ func exportSource(v *fsm.State, key, node string) (string, error) {
 	case len(locations) == 0:
 		return "", fmt.Errorf("%w: no node has a directory %q", fsm.ErrNoSuchVolume, key)
 	case len(locations) > 1:
-		return "", fmt.Errorf("%w: volume %s has a directory on each of %s: choose one with --node", fsm.ErrVolumeAmbiguous, key, strings.Join(locations, ", "))
+		return "", fmt.Errorf("%w: volume %s has a directory on each of %s: choose one with --node",
+			fsm.ErrVolumeAmbiguous, key, strings.Join(locations, ", "))
 	case liveNodeAt(v, locations[0]) == "":
-		return "", fmt.Errorf("%w: %s is on %s: start that node", fsm.ErrNodeDown, key, locations[0])
+		return "", fmt.Errorf("%w: volume %s is on %s: start that node", fsm.ErrNodeDown, key, locations[0])
 	}
 	return liveNodeAt(v, locations[0]), nil
 }
@@ -150,7 +151,8 @@ type exportGuard struct {
 
 func (g exportGuard) checkStart(ctx context.Context) error {
 	if user := g.writer(g.start); user != "" {
-		return fmt.Errorf("%w: volume %s is in use by %s: run 'orchctl stop %[3]s' first, or add --live for a copy that may be inconsistent", fsm.ErrVolumeConflict, g.key, user)
+		return fmt.Errorf("%w: volume %s is in use by %s: run 'orchctl stop %[3]s' first, or add --live for a copy that may be inconsistent",
+			fsm.ErrVolumeConflict, g.key, user)
 	}
 	if record, ok := g.start.Volume(g.key); ok && g.start.SameLocation(record.Node, g.disk.Node) {
 		if record.State == fsm.VolumeNew && len(g.start.DirectoriesOf(g.key)) == 0 {
@@ -202,7 +204,8 @@ func (g exportGuard) checkUnchanged() error {
 	case removed || now.Epoch != before.Epoch:
 		return fmt.Errorf("%w: volume %s was moved, replaced or removed during the export: see 'orchctl volume ls'", fsm.ErrVolumeConflict, g.key)
 	case g.writer(v) != "":
-		return fmt.Errorf("%w: service %s started during the export of %s: run 'orchctl stop %[2]s' and export again", fsm.ErrVolumeConflict, g.writer(v), g.key)
+		return fmt.Errorf("%w: service %s started during the export of %s: run 'orchctl stop %[2]s' and export again",
+			fsm.ErrVolumeConflict, g.writer(v), g.key)
 	case !g.live && g.disk.OneOffs(g.key) != g.oneOffs:
 		return fmt.Errorf("%w: 'orchctl run' used %s during the export: export again", fsm.ErrVolumeConflict, g.key)
 	}

@@ -128,7 +128,7 @@ func chooseImportNode(v *fsm.State, key, self string) (string, error) {
 		if node := liveNodeAt(v, record.Node); node != "" {
 			return node, nil
 		}
-		return "", fmt.Errorf("%w: %s is on %s: start that node, or import to another one with --node", fsm.ErrNodeDown, key, record.Node)
+		return "", fmt.Errorf("%w: volume %s is on %s: start that node, or import to another one with --node", fsm.ErrNodeDown, key, record.Node)
 	}
 	candidates := append(v.DataLocations(key), self)
 	for _, n := range v.Nodes {

@@ -61,7 +61,7 @@ func (i VolumeInfo) Nodes() []string {
 	return append([]string{i.Node}, i.SharedWith...)
 }
 
-// Matches reports whether the line has that name, or is a replica of it.
+// Matches reports whether the entry has that name, or is a replica of it.
 func (i VolumeInfo) Matches(name string) bool {
 	return i.Name == name || strings.HasPrefix(i.Name, name+".")
 }

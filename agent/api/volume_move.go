@@ -124,19 +124,21 @@ func hasDataAt(v *fsm.State, key, node string) bool {
 	})
 }
 
-// immovableError explains a key without a record.
+// immovableError explains why a key without a record cannot be moved.
 func immovableError(v *fsm.State, key string) error {
 	if err := checkNotReplicated(v, key); err != nil {
 		return err
 	}
 	switch declared := declaredInfo(v, key); {
 	case declared.Scope == fsm.ScopeNode:
-		return fmt.Errorf("%w: cannot move volume %s: it has scope: node, so each node has its own directory; use scope: cluster for data that follows its service", fsm.ErrVolumeConflict, key)
+		return fmt.Errorf("%w: cannot move volume %s: it has scope: node, so each node has its own directory; use scope: cluster for data that follows its service",
+			fsm.ErrVolumeConflict, key)
 	case declared.Scope == "" && len(declared.Users) > 0:
 		return fmt.Errorf("%w: cannot move volume %s: it has no scope, so each node has its own directory; add scope: cluster to it in %s and apply that first",
 			fsm.ErrVolumeConflict, key, strings.Join(declared.Users, ", "))
 	case len(v.DirectoriesOf(key)) > 0:
-		return fmt.Errorf("%w: %s is a directory that no service uses as a volume of scope cluster or replica: apply such a service first, or use 'orchctl volume export' and 'import'", fsm.ErrVolumeConflict, key)
+		return fmt.Errorf("%w: %s is a directory that no service uses as a volume of scope cluster or replica: apply such a service first, or use 'orchctl volume export' and 'import'",
+			fsm.ErrVolumeConflict, key)
 	}
 	return fmt.Errorf("%w: %q", fsm.ErrNoSuchVolume, key)
 }

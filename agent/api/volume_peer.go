@@ -23,7 +23,7 @@ type CopyRequest struct {
 type VolumePeer interface {
 	// ReadNonce returns the nonce that a node has written, as this node reads it.
 	ReadNonce(node string) (string, error)
-	// OpenCopy checks that target may have that round, and returns the function that sends it.
+	// OpenCopy checks that target may receive that round, and returns the function that sends it.
 	OpenCopy(ctx context.Context, target string, c CopyRequest) (func(context.Context, io.ReadWriteCloser), error)
 }
 
@@ -53,7 +53,8 @@ func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 	move, err := queryInt(r, "move")
 	var send func(context.Context, io.ReadWriteCloser)
 	if err == nil {
-		send, err = s.volumePeer.OpenCopy(r.Context(), s.identify(r).Node, CopyRequest{q.Get("key"), uint64(move), q.Get("final") == "1", q.Get("arch")})
+		send, err = s.volumePeer.OpenCopy(r.Context(), s.identify(r).Node,
+			CopyRequest{q.Get("key"), uint64(move), q.Get("final") == "1", q.Get("arch")})
 	}
 	var conn net.Conn
 	if err == nil {

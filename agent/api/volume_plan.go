@@ -12,7 +12,7 @@ import (
 type PlanVolume struct {
 	Name   string `json:"name"`
 	Target string `json:"target"`
-	Scope  string `json:"scope"`          // empty without one
+	Scope  string `json:"scope"`          // empty if it has no scope
 	Node   string `json:"node,omitempty"` // the node of a cluster volume, once it has one
 	// Note says what happens to its data. Warning is set if the data is at risk.
 	Note    string `json:"note"`

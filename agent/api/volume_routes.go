@@ -78,7 +78,7 @@ func (s *Server) expectVolume(w http.ResponseWriter, r *http.Request) {
 	s.proposeAndReply(w, r, fsm.ExpectVolume{Key: key, Project: r.URL.Query().Get("project"), By: s.callerName(r)})
 }
 
-// removeVolume responds with the lines that it removes; with dry=1 it only checks.
+// removeVolume responds with the list entries that it removes; with dry=1 it only checks.
 func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 	c := fsm.RemoveVolume{Key: r.PathValue("key"), Node: r.URL.Query().Get("node"), By: s.callerName(r)}
 	v, err := s.volumeView(r.Context(), c.Key, c.Node)

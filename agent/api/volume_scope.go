@@ -122,8 +122,8 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 const scopesIgnored = "scope is ignored because the cluster has not finished its upgrade: each node has its own directory. " +
 	"Apply this file again after 'orchctl upgrade --finish'"
 
-// postSpec sends a spec. If the cluster is too old for its scopes, it sends it again without them
-// and says so, so that one file serves before and after an upgrade.
+// postSpec sends a spec. If the cluster is too old for its scopes, it sends the spec again without
+// them and sets downgraded, so that the same file works before and after an upgrade.
 func (c *Client) postSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (downgraded bool, err error) {
 	post := func(spec fsm.Spec) error {
 		q := o.query()

@@ -183,7 +183,8 @@ func (c *documentChecker) checkScalar(n *yaml.Node, def reflect.Value, path stri
 		return
 	}
 	if into.Elem().IsZero() && !def.IsZero() && def.Kind() != reflect.Bool {
-		c.rejectValue(n, path, "", fmt.Sprintf("%s would mean the default, %s: omit the key, or use another value", displayValue(n), formatDefault(def)))
+		c.rejectValue(n, path, "", fmt.Sprintf("%s would mean the default, %s: omit the key, or use another value",
+			displayValue(n), formatDefault(def)))
 	}
 }
 

@@ -114,7 +114,8 @@ func parseEnvFile(content []byte) (values map[string]string, fault string) {
 		err = parse(false)
 	}
 	if err != nil {
-		return nil, unterminatedRE.ReplaceAllString(badNameRE.ReplaceAllString(err.Error(), "$1"), unterminatedMessage) + ": expected KEY=value lines with all quotes closed"
+		return nil, unterminatedRE.ReplaceAllString(badNameRE.ReplaceAllString(err.Error(), "$1"),
+			unterminatedMessage) + ": expected KEY=value lines with all quotes closed"
 	}
 	return values, ""
 }

@@ -96,7 +96,8 @@ func ReadInclude(file, name string) (content []byte, executable bool, fault stri
 	case !info.Mode().IsRegular():
 		return nil, false, fmt.Sprintf("%s is not a regular file", path)
 	case info.Size() > fsm.MaxFiles:
-		return nil, false, fmt.Sprintf("%s is %d KiB, and the files of a service are limited to %d KiB in total: put it into the image or a volume", path, (info.Size()+1023)>>10, fsm.MaxFiles>>10)
+		return nil, false, fmt.Sprintf("%s is %d KiB, and the files of a service are limited to %d KiB in total: put it into the image or a volume",
+			path, (info.Size()+1023)>>10, fsm.MaxFiles>>10)
 	}
 	f, err := os.Open(path)
 	if err != nil {

@@ -19,7 +19,8 @@ func checkEntries(file string, n *yaml.Node, name string) Error {
 		count /= 2
 	}
 	if count > MaxEntries {
-		return Error{{file, n.Line, fmt.Sprintf("%s has %d entries; at most %d are allowed: move them into a file in the image or a volume", name, count, MaxEntries)}}
+		return Error{{file, n.Line, fmt.Sprintf("%s has %d entries; at most %d are allowed: move them into a file in the image or a volume",
+			name, count, MaxEntries)}}
 	}
 	for i, c := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 0 {

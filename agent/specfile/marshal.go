@@ -19,7 +19,8 @@ func Marshal(spec fsm.Spec) ([]byte, error) {
 		return nil, err
 	}
 	if spec.Uncounted != nil && len(spec.Uncounted) == 0 { // empty differs from omitted
-		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: "uncounted"}, &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle})
+		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: "uncounted"},
+			&yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle})
 	}
 	text := func() []byte {
 		var b bytes.Buffer

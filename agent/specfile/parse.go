@@ -75,7 +75,8 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 		}
 		spec, invalid := ParseDocument(file, doc.Content[0])
 		if first, duplicate := names[spec.Name]; duplicate && spec.Name != "" {
-			invalid = append(invalid, Fault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name", spec.Name, first)})
+			invalid = append(invalid, Fault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name",
+				spec.Name, first)})
 		} else {
 			names[spec.Name] = doc.Content[0].Line
 		}

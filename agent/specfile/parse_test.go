@@ -35,45 +35,45 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 		yaml string
 		want []string // each fault, in order
 	}{
-		"an unknown key":   {"name: acts\nimage: a\nimgae: b\n", []string{`f.yaml:3: imgae: unknown key; did you mean "image"?`}},
-		"a misspelt one":   {"nmae: acts\nimage: a\n", []string{`f.yaml:1: nmae: unknown key; did you mean "name"?`}},
-		"deep":             {"name: acts\nimage: a\nscale:\n  mx: 3\n", []string{`f.yaml:4: scale.mx: unknown key; did you mean "max"?`}},
-		"nothing like it":  {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, host, interval, path, silence, start_timeout, timeout, type"}},
-		"too far out":      {"name: acts\nimage: a\nmin: 3\n", []string{`f.yaml:3: min: unknown key; "min" belongs under scale:`}},
-		"too far in":       {"name: acts\nimage: a\nscale: {turn: exact}\n", []string{`f.yaml:3: scale.turn: unknown key; "turn" belongs at the top level`}},
-		"a wrong value":    {"name: acts\nimage: a\nscale:\n  min: 2\n  max: 900\n", []string{"f.yaml:5: scale.max: expected 1 to 500, got 900"}},
-		"two faults":       {"name: Acts\nimage: a\nturn: fair\n", []string{`f.yaml:1: name: expected a lower-case letter`, `f.yaml:3: turn: expected "leased" or "exact", got "fair"`}},
-		"a wrong type":     {"name: acts\nimage: a\nscale: {min: many}\n", []string{`f.yaml:3: scale.min: expected an integer, got "many"`}},
-		"half a container": {"name: acts\nimage: a\nscale: {min: 2.5}\n", []string{"f.yaml:3: scale.min: expected an integer, got 2.5"}},
-		"a wrong duration": {"name: acts\nimage: a\ntimeout: soon\n", []string{`f.yaml:3: timeout: expected a duration such as 2m, 30s or 750ms, got "soon"`}},
-		"no unit":          {"name: acts\nimage: a\ntimeout: 30\n", []string{"f.yaml:3: timeout: expected a duration such as 2m, 30s or 750ms, got 30"}},
-		"not a boolean":    {"name: acts\nimage: a\nexpose_internal: 3\n", []string{"f.yaml:3: expose_internal: expected true or false, got 3"}},
-		"not a number":     {"name: acts\nimage: a\nresources: {cpus: all}\n", []string{`f.yaml:3: resources.cpus: expected a number, got "all"`}},
-		"an octal number":  {"name: acts\nimage: a\ncontainer_port: 0777\nport_base: \"08000\"\n", []string{"f.yaml:3: container_port: expected a number without a leading 0, got 0777", "f.yaml:4: port_base: expected a number without a leading 0, got 08000"}},
-		"an empty item":    {"name: acts\nimage: a\ncommand:\n  - --prefix\n  -\n  - --verbose\nroutes: [~]\n", []string{`f.yaml:5: command[1]: empty list item: write "" for an empty string`, "f.yaml:7: routes[0]: empty list item"}},
-		"a number of two":  {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: expected an integer, got "2 3"`, `scale.max: expected an integer, got 3.5`}},
+		"an unknown key":                {"name: acts\nimage: a\nimgae: b\n", []string{`f.yaml:3: imgae: unknown key; did you mean "image"?`}},
+		"a misspelled key":              {"nmae: acts\nimage: a\n", []string{`f.yaml:1: nmae: unknown key; did you mean "name"?`}},
+		"a nested key":                  {"name: acts\nimage: a\nscale:\n  mx: 3\n", []string{`f.yaml:4: scale.mx: unknown key; did you mean "max"?`}},
+		"no similar key":                {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, host, interval, path, silence, start_timeout, timeout, type"}},
+		"a nested key at the top level": {"name: acts\nimage: a\nmin: 3\n", []string{`f.yaml:3: min: unknown key; "min" belongs under scale:`}},
+		"a top-level key in a block":    {"name: acts\nimage: a\nscale: {turn: exact}\n", []string{`f.yaml:3: scale.turn: unknown key; "turn" belongs at the top level`}},
+		"a wrong value":                 {"name: acts\nimage: a\nscale:\n  min: 2\n  max: 900\n", []string{"f.yaml:5: scale.max: expected 1 to 500, got 900"}},
+		"two faults":                    {"name: Acts\nimage: a\nturn: fair\n", []string{`f.yaml:1: name: expected a lower-case letter`, `f.yaml:3: turn: expected "leased" or "exact", got "fair"`}},
+		"a wrong type":                  {"name: acts\nimage: a\nscale: {min: many}\n", []string{`f.yaml:3: scale.min: expected an integer, got "many"`}},
+		"a fraction":                    {"name: acts\nimage: a\nscale: {min: 2.5}\n", []string{"f.yaml:3: scale.min: expected an integer, got 2.5"}},
+		"a wrong duration":              {"name: acts\nimage: a\ntimeout: soon\n", []string{`f.yaml:3: timeout: expected a duration such as 2m, 30s or 750ms, got "soon"`}},
+		"no unit":                       {"name: acts\nimage: a\ntimeout: 30\n", []string{"f.yaml:3: timeout: expected a duration such as 2m, 30s or 750ms, got 30"}},
+		"not a boolean":                 {"name: acts\nimage: a\nexpose_internal: 3\n", []string{"f.yaml:3: expose_internal: expected true or false, got 3"}},
+		"not a number":                  {"name: acts\nimage: a\nresources: {cpus: all}\n", []string{`f.yaml:3: resources.cpus: expected a number, got "all"`}},
+		"an octal number":               {"name: acts\nimage: a\ncontainer_port: 0777\nport_base: \"08000\"\n", []string{"f.yaml:3: container_port: expected a number without a leading 0, got 0777", "f.yaml:4: port_base: expected a number without a leading 0, got 08000"}},
+		"an empty item":                 {"name: acts\nimage: a\ncommand:\n  - --prefix\n  -\n  - --verbose\nroutes: [~]\n", []string{`f.yaml:5: command[1]: empty list item: write "" for an empty string`, "f.yaml:7: routes[0]: empty list item"}},
+		"quoted non-integers":           {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: expected an integer, got "2 3"`, `scale.max: expected an integer, got 3.5`}},
 		"a zero": {"name: acts\nimage: a\nscale: {min: 0}\ndrain: 0s\ncommand: []\n", []string{
 			"f.yaml:3: scale.min: 0 would mean the default, 1:", `f.yaml:4: drain: "0s" would mean the default, 30s:`}},
-		"no mapping":          {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; valid keys are before, before_timeout, capabilities,"}},
-		"a value for a group": {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: expected a mapping, got 3; valid keys are cooldown, count, cpu, in_flight, max, min"}},
-		"a value for a list":  {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: expected a list such as [first, second], got "run"`, "f.yaml:4: env: expected a mapping such as {KEY: value}, got a list"}},
-		"in a list":           {"name: acts\nimage: a\nvolumes:\n  - name: x\n    target: y\n", []string{`f.yaml:5: volumes[0].target: expected an absolute path such as /data, got "y"`}},
-		"nothing":             {"", []string{"f.yaml: the file defines no service"}},
-		"only a line":         {"---\n", []string{"f.yaml: the file defines no service"}},
-		"no name":             {"image: a\n", []string{`f.yaml:1: name: expected a lower-case letter`}},
-		"broken":              {"name: [", []string{"f.yaml:1: invalid YAML: did not find"}},
-		"tabs":                {"name: a\nscale:\n\tmin: 1\n", []string{"f.yaml:3: invalid YAML: found character that cannot start any token; use"}},
-		"twice":               {"name: a\nimage: a\n---\nname: a\nimage: b\n", []string{`f.yaml:4: name: duplicate service "a", first defined in the document at line 1`}},
-		"an alias":            {"name: acts\nimage: &a x\nuser: *a\n", []string{"f.yaml:3: user: YAML aliases such as *a"}},
-		"an alias for a key":  {"name: acts\nimage: &image x\n*image : y\n", []string{"f.yaml:3: *image: expected a plain key"}},
-		"an alias in a map":   {"name: acts\nimage: &a x\nenv: {A: *a}\n", []string{"f.yaml:3: env.A: YAML aliases such as *a"}},
-		"a merge":             {"name: acts\nimage: a\nscale: {<<: {min: 2}}\n", []string{"f.yaml:3: scale.<<: expected a plain key"}},
-		"a scheme and a path": {"name: acts\nimage: a\nhosts:\n  - shop.example\n  - HTTP://Shop.example/x\n", []string{`f.yaml:5: hosts[1]: expected only the name Shop.example, got "HTTP://Shop.example/x"; put paths under routes`}},
-		"one host twice":      {"name: acts\nimage: a\nhosts: [bücher.example, XN--bcher-KVA.example.]\n", []string{`f.yaml:3: hosts[1]: "xn--bcher-kva.example" duplicates hosts[0]`}},
-		"an open wildcard":    {"name: acts\nimage: a\nhosts: [a.example, *.a.example]\n", []string{`f.yaml:3: invalid YAML: did not find expected alphabetic or numeric character; quote a value that begins with * or &: "*.example.com"`}},
-		"host for hosts":      {"name: acts\nimage: a\nhost: a.example\n", []string{`f.yaml:3: host: unknown key; did you mean "hosts"? "host" belongs under health:`}},
-		"twice one key":       {"name: acts\nimage: a\nimage: b\n", []string{"f.yaml:3: image: duplicate key, first set on line 2"}},
-		"a long strange key":  {"name: acts\nimage: a\n\"\\e[31m" + strings.Repeat("x", 99) + "\": b\n", []string{`f.yaml:3: "\x1b[31mxxx`}},
+		"no mapping":           {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; valid keys are before, before_timeout, capabilities,"}},
+		"a value for a group":  {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: expected a mapping, got 3; valid keys are cooldown, count, cpu, in_flight, max, min"}},
+		"a value for a list":   {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: expected a list such as [first, second], got "run"`, "f.yaml:4: env: expected a mapping such as {KEY: value}, got a list"}},
+		"in a list":            {"name: acts\nimage: a\nvolumes:\n  - name: x\n    target: y\n", []string{`f.yaml:5: volumes[0].target: expected an absolute path such as /data, got "y"`}},
+		"nothing":              {"", []string{"f.yaml: the file defines no service"}},
+		"only a separator":     {"---\n", []string{"f.yaml: the file defines no service"}},
+		"no name":              {"image: a\n", []string{`f.yaml:1: name: expected a lower-case letter`}},
+		"broken":               {"name: [", []string{"f.yaml:1: invalid YAML: did not find"}},
+		"tabs":                 {"name: a\nscale:\n\tmin: 1\n", []string{"f.yaml:3: invalid YAML: found character that cannot start any token; use"}},
+		"a duplicate service":  {"name: a\nimage: a\n---\nname: a\nimage: b\n", []string{`f.yaml:4: name: duplicate service "a", first defined in the document at line 1`}},
+		"an alias":             {"name: acts\nimage: &a x\nuser: *a\n", []string{"f.yaml:3: user: YAML aliases such as *a"}},
+		"an alias for a key":   {"name: acts\nimage: &image x\n*image : y\n", []string{"f.yaml:3: *image: expected a plain key"}},
+		"an alias in a map":    {"name: acts\nimage: &a x\nenv: {A: *a}\n", []string{"f.yaml:3: env.A: YAML aliases such as *a"}},
+		"a merge":              {"name: acts\nimage: a\nscale: {<<: {min: 2}}\n", []string{"f.yaml:3: scale.<<: expected a plain key"}},
+		"a scheme and a path":  {"name: acts\nimage: a\nhosts:\n  - shop.example\n  - HTTP://Shop.example/x\n", []string{`f.yaml:5: hosts[1]: expected only the name Shop.example, got "HTTP://Shop.example/x"; put paths under routes`}},
+		"one host twice":       {"name: acts\nimage: a\nhosts: [bücher.example, XN--bcher-KVA.example.]\n", []string{`f.yaml:3: hosts[1]: "xn--bcher-kva.example" duplicates hosts[0]`}},
+		"an unquoted wildcard": {"name: acts\nimage: a\nhosts: [a.example, *.a.example]\n", []string{`f.yaml:3: invalid YAML: did not find expected alphabetic or numeric character; quote a value that begins with * or &: "*.example.com"`}},
+		"host for hosts":       {"name: acts\nimage: a\nhost: a.example\n", []string{`f.yaml:3: host: unknown key; did you mean "hosts"? "host" belongs under health:`}},
+		"a duplicate key":      {"name: acts\nimage: a\nimage: b\n", []string{"f.yaml:3: image: duplicate key, first set on line 2"}},
+		"a long strange key":   {"name: acts\nimage: a\n\"\\e[31m" + strings.Repeat("x", 99) + "\": b\n", []string{`f.yaml:3: "\x1b[31mxxx`}},
 		"of every kind, over two documents": {
 			"name: acts\nimgae: b\nimage: a\nturn: fair\nscale: {min: many, max: 900}\n---\nimage: [x]\nname: B\ncolour: red\n",
 			[]string{
@@ -179,7 +179,7 @@ func TestHostsAreNormalized(t *testing.T) {
 			continue
 		}
 		if again := normalizeHosts(specs[0]); !slices.Equal(again.Hosts, specs[0].Hosts) {
-			t.Errorf("%s: the server makes %v of %v", typed, again.Hosts, specs[0].Hosts)
+			t.Errorf("%s: normalizing again gives %v, want %v", typed, again.Hosts, specs[0].Hosts)
 		}
 	}
 }
@@ -221,7 +221,7 @@ func FuzzParse(f *testing.F) {
 				t.Errorf("%q cannot be marshaled: %v\n%s", b, err, text)
 			}
 			if got, err := json.Marshal(normalizeHosts(back.WithDefaults())); err != nil || !bytes.Equal(got, sent) {
-				t.Errorf("%q: the server makes %s of %s, %v", b, got, sent, err)
+				t.Errorf("%q: the server normalizes it to %s, want %s; %v", b, got, sent, err)
 			}
 		}
 	})
