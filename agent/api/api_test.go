@@ -146,9 +146,6 @@ func (n *fakeNode) Logs(_ context.Context, q LogQuery, w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s/%d | hello\n", q.Service, q.Number)
 	return err
 }
-func (n *fakeNode) LastWords(_ context.Context, q LogQuery) ([]CrashLog, error) {
-	return []CrashLog{{Service: q.Service, Number: q.Number, How: "exit code 3"}}, nil
-}
 
 func (n *fakeNode) Probe(_ context.Context, r RowRef) (ProbeResult, error) {
 	if r.Number != 1 {
