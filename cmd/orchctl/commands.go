@@ -14,6 +14,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
 		for _, cmd := range commands {
 			cmd.GroupID = title
+			rejectUnknownSubcommands(cmd)
 			root.AddCommand(cmd)
 		}
 	}
@@ -60,10 +61,7 @@ func (a *app) serviceCommand() *cobra.Command {
 // parentCommand returns a command that only holds subcommands. It is runnable because cobra
 // would otherwise print the help and exit with 0 for an unknown subcommand.
 func parentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: name, Short: short, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := &cobra.Command{Use: name, Short: short}
 	cmd.AddCommand(subcommands...)
 	return cmd
 }
@@ -75,4 +73,13 @@ func asSubcommand(cmd *cobra.Command, parent, name string, aliases ...string) *c
 	cmd.Aliases, cmd.SuggestFor = aliases, nil
 	cmd.Example = strings.ReplaceAll(cmd.Example, "orchctl "+old, "orchctl "+parent+" "+name)
 	return cmd
+}
+
+// rejectUnknownSubcommands makes a command that only groups others fail on an unknown one. By
+// default cobra prints the help and succeeds.
+func rejectUnknownSubcommands(cmd *cobra.Command) {
+	if cmd.HasSubCommands() && !cmd.Runnable() {
+		cmd.Args = cobra.NoArgs
+		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	}
 }

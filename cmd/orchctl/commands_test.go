@@ -99,7 +99,7 @@ func TestServiceRemovePromptsOnTerminal(t *testing.T) {
 }
 
 func TestUnknownSubcommandFails(t *testing.T) {
-	for _, parent := range []string{"node", "service"} {
+	for _, parent := range []string{"node", "service", "volume", "ca", "cert", "registry", "snapshot", "token", "gossip", "dev"} {
 		wantRejected(t, parent+" dance", `unknown command "dance" for "orchctl `+parent+`"`)
 		wantOutput(t, parent, "Available Commands:")
 	}
