@@ -1,6 +1,7 @@
 package autojoin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -64,7 +65,7 @@ func ReadRecord(ctx context.Context, store Store, number int) (Record, error) {
 	}
 	record := Record{}
 	if err := json.Unmarshal(text, &record); err != nil || record.Maker == "" {
-		return Record{}, fmt.Errorf("auto-join record %d is invalid (%v); delete it", number, err)
+		return Record{}, fmt.Errorf("auto-join record %d is invalid (%w); delete it", number, cmp.Or(err, errors.New("it names no creator")))
 	}
 	record.Number = number
 	return record, nil

@@ -1,6 +1,7 @@
 package systemd
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -33,7 +34,7 @@ func (s Sockets) WithListeners(listeners ...net.Listener) (all Sockets, done fun
 		}
 		fd := -1
 		if cerr := raw.Control(func(src uintptr) { fd, err = unix.FcntlInt(src, unix.F_DUPFD_CLOEXEC, 0) }); cerr != nil || err != nil {
-			return all, done, fmt.Errorf("hand over %s: %w, %w", l.Addr(), cerr, err)
+			return all, done, fmt.Errorf("hand over %s: %w", l.Addr(), errors.Join(cerr, err))
 		}
 		all = append(all, os.NewFile(uintptr(fd), storedFDName))
 	}

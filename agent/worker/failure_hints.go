@@ -58,7 +58,7 @@ func hintFromLog(output string) string {
 				continue
 			}
 			quoted := quotedPath.FindStringSubmatch(lines[i])
-			if quoted == nil || failure.hint != hintReadOnly && failure.hint != hintOwnInit || path.Dir(quoted[1]) == "/" {
+			if quoted == nil || failure.hint != hintReadOnly || path.Dir(quoted[1]) == "/" {
 				return failure.hint
 			}
 			return "the root file system is read-only: set tmpfs: [" + path.Dir(quoted[1]) + "] to allow writes there, or read_only: false for everywhere"

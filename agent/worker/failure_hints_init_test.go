@@ -7,6 +7,7 @@ import (
 
 func TestHintsForInitAndPidsLimit(t *testing.T) {
 	for output, want := range map[string]string{
+		`"/sbin/runit-init": fatal: must be pid 1`:                            "init: false",
 		"s6-overlay-suexec: fatal: can only run as pid 1":                     "init: false",
 		"Couldn't find an alternative telinit implementation to spawn.":       "init: false",
 		"Explicit --user argument required to run as user manager.":           "init: false",
