@@ -120,9 +120,9 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 // retagChange describes an image tag that now points to a different image.
 func retagChange(r fsm.Revision, now fsm.Image) Change {
 	if now.Digest != "" {
-		return Change{"image (new digest)", shortImageID(r.Digest), shortImageID(now.Digest)}
+		return Change{"image (moved)", shortImageID(r.Digest), shortImageID(now.Digest)}
 	}
-	return Change{"image (rebuilt)", shortImageID(r.ImageID), shortImageID(now.ID)}
+	return Change{"image (built again)", shortImageID(r.ImageID), shortImageID(now.ID)}
 }
 
 // shortImageID abbreviates an image ID as Docker does.

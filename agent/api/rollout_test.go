@@ -100,7 +100,7 @@ func TestPlanOfRebuiltImage(t *testing.T) {
 	}
 	n.image = "sha256:fedcba9876543210"
 	p, err := c.Plan(t.Context(), spec, ApplyOptions{})
-	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (rebuilt)", "0123456789ab", "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
+	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (built again)", "0123456789ab", "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
 		t.Errorf("plan for a rebuilt image = %+v, %v", p, err)
 	}
 	if err := c.Apply(t.Context(), spec, ApplyOptions{Base: p.Base}); err != nil {

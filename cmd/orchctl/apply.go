@@ -244,7 +244,7 @@ func planTable(w io.Writer, p api.Plan) {
 		if c.Key == "hosts" {
 			none = "(any host)"
 		}
-		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", c.Key, cmp.Or(c.From, none), cmp.Or(c.To, none))
+		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", displayName(c.Key), cmp.Or(c.From, none), cmp.Or(c.To, none))
 	}
 	if p.Digest != "" {
 		fmt.Fprintf(w, "  image:\t%s\n", p.Digest)

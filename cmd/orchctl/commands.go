@@ -58,8 +58,7 @@ func (a *app) serviceCommand() *cobra.Command {
 		asSubcommand(a.withCompletion(a.deleteCommand(), serviceNames), "service", "rm", "remove", "delete"))
 }
 
-// parentCommand returns a command that only holds subcommands. It is runnable because cobra
-// would otherwise print the help and exit with 0 for an unknown subcommand.
+// parentCommand returns a command that only holds subcommands.
 func parentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: short}
 	cmd.AddCommand(subcommands...)

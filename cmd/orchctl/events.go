@@ -49,6 +49,7 @@ func printEvent(w io.Writer, line []byte) error {
 	if e.By != "" {
 		reason = strings.TrimLeft(reason+" (by "+e.By+")", " ")
 	}
-	_, err := fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), e.Kind, subject, e.Node, reason), " "))
+	text := fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), displayName(e.Kind), subject, e.Node, reason)
+	_, err := fmt.Fprintln(w, strings.TrimRight(text, " "))
 	return err
 }

@@ -251,7 +251,7 @@ func TestCommonCommands(t *testing.T) {
 			[]string{"NODE   ADDR       PROXY         ROLE     STATUS   APPLIED   VERSION", "n1     10.0.0.1   10.0.0.1:80   leader   alive    4         v9"}},
 		{"status",
 			[]string{"Cluster   c1", "n1 (term 3, commit index", "IMPAIRED", "engine: no answer", "none is started here", "1-10", "relaunch acts/1   2.5s     exit code 1"}},
-		{"events", []string{"cluster-made", "service-added    acts", "scale-by-hand    acts              5 containers"}},
+		{"events", []string{"cluster-created", "service-added    acts", "scale-manual     acts              5 containers"}},
 		{"events --since 4 -o json", []string{`"kind":"scale-by-hand"`}},
 		{"logs acts --tail 7", []string{"acts/1 | tail 7"}},
 		{"logs acts --tail 7 -o json", []string{`"number":1`, `"line":"tail 7"`}},

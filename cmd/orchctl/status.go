@@ -71,7 +71,7 @@ func statusProblems(s api.Status) (out []string) {
 	}
 	for _, i := range s.Impaired {
 		if i.What != "restarted" && i.What != "slow disk" { // these are already resolved, or do not affect service
-			out = append(out, i.What+": "+i.Reason)
+			out = append(out, displayName(i.What)+": "+i.Reason)
 		}
 	}
 	for _, v := range s.Services {
@@ -101,7 +101,7 @@ func statusTable(w io.Writer, s api.Status) {
 		if !i.Since.IsZero() {
 			since = " since " + i.Since.Local().Format(time.DateTime)
 		}
-		fmt.Fprintf(w, "IMPAIRED\t%s%s: %s\n\t%s\n", i.What, since, i.Reason, i.Meaning)
+		fmt.Fprintf(w, "IMPAIRED\t%s%s: %s\n\t%s\n", displayName(i.What), since, i.Reason, i.Meaning)
 	}
 	for _, note := range s.Notes {
 		fmt.Fprintf(w, "NOTE\t%s\n", note)

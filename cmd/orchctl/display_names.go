@@ -1,0 +1,31 @@
+package main
+
+import "cmp"
+
+// displayNames gives clearer names to some values of the API, for text output. The values are a
+// format that cannot change, so JSON output keeps them. docs/api.md lists them too.
+var displayNames = map[string]string{
+	// Event kinds.
+	"ca-signs":           "ca-activated",
+	"certificate-asked":  "certificate-requested",
+	"cluster-made":       "cluster-created",
+	"forgotten":          "removed",
+	"image-came":         "image-fetched",
+	"polled":             "health-checked",
+	"registry-forgotten": "registry-logout",
+	"registry-known":     "registry-login",
+	"roll-out-failed":    "rollout-failed",
+	"scale-by-hand":      "scale-manual",
+	"task-begun":         "task-started",
+	"token-made":         "token-created",
+	"transfer-asked":     "transfer-requested",
+	// Keys of a plan's changes.
+	"image (built again)": "image (rebuilt)",
+	"image (moved)":       "image (new digest)",
+	// Impairments.
+	"name":  "DNS failover",
+	"names": "service discovery",
+}
+
+// displayName returns the text for an event kind, an impairment or the key of a change.
+func displayName(value string) string { return cmp.Or(displayNames[value], value) }
