@@ -36,7 +36,7 @@ func TestStatusReportsADeadNode(t *testing.T) {
 // Other nodes set their clocks from this report.
 func TestLeaderReportsTheClusterTime(t *testing.T) {
 	r, err := startCluster(t, "n1")[0].Committed(t.Context())
-	if err != nil || r.AppliedIndex == 0 || time.UnixMilli(r.Now).Sub(time.Now()).Abs() > time.Minute {
+	if err != nil || r.AppliedIndex == 0 || time.Since(time.UnixMilli(r.Now)).Abs() > time.Minute {
 		t.Errorf("report = %+v, %v; want an index and the current time", r, err)
 	}
 }
