@@ -86,7 +86,8 @@ func (a *app) applyCommand() *cobra.Command {
 				if dry {
 					confirm = nil
 				}
-				if err := a.applyPlans(cmd, c, specs, plans, confirm, api.ApplyOptions{Restart: force, Why: why, KeepProject: !clash.adopt}); err != nil || wait == 0 {
+				options, waits := api.ApplyOptions{Restart: force, Why: why, KeepProject: !clash.adopt}, wait != 0 && !dry
+				if err := a.applyPlans(cmd, c, specs, plans, confirm, options, waits); err != nil || !waits {
 					return err
 				}
 				return a.waitForRollouts(cmd, c, plans, wait)
@@ -128,8 +129,9 @@ func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.Apply
 
 // applyPlans prints the plans, calls confirm if a running service changes, and applies every plan
 // that is not idle. If confirm is nil, it only prints. Time spent at the prompt does not count
-// against the timeout.
-func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, confirm func() error, o api.ApplyOptions) error {
+// against the timeout. If the caller waits for the rollouts, it omits the advice on watching them.
+func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, confirm func() error,
+	o api.ApplyOptions, waits bool) error {
 	json := a.output == "json"
 	if !json {
 		for _, p := range plans {
@@ -153,6 +155,9 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 		name, done := plans[i].Service, "service %[1]s applied; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'\n"
+		if waits {
+			done = "service %s applied\n"
+		}
 		if plans[i].Dropped {
 			done = "service %s is draining\n"
 			err = c.Delete(ctx, name)
@@ -178,13 +183,13 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 // rolloutPollInterval is the time between checks of a rolling update, which takes seconds.
 const rolloutPollInterval = 250 * time.Millisecond
 
-// waitForRollouts waits until every applied revision is good. It returns an error if one fails or
-// limit elapses.
+// waitForRollouts waits until the revision of every plan is good. That includes idle plans, whose
+// revision an earlier command may have started. It returns an error if one fails or limit elapses.
 func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyResult, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	for _, p := range plans {
-		for p.Applied && !p.Dropped && !p.Stopped {
+		for !p.Dropped && !p.Stopped && p.Revision != 0 {
 			list, err := c.History(ctx, p.Service)
 			var apiErr *api.Error
 			if errors.As(err, &apiErr) { // other errors are retried, because an unreachable node may come back
@@ -192,6 +197,9 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 			}
 			i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.Revision == p.Revision })
 			if i >= 0 && list[i].Outcome == fsm.Good {
+				if a.output != "json" {
+					fmt.Fprintf(a.stdout, "service %s: the rollout of revision %d finished\n", p.Service, p.Revision)
+				}
 				break
 			}
 			if i >= 0 && list[i].Outcome != fsm.Rolling {

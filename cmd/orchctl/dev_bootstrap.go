@@ -91,6 +91,6 @@ func (d *devCluster) deployActs(cmd *cobra.Command, n int, acts fsm.Spec) error 
 		if plans, err = quiet.pushMissing(cmd, c, specs, plans, true, false); err != nil {
 			return err
 		}
-		return quiet.applyPlans(cmd, c, specs, plans, func() error { return nil }, api.ApplyOptions{})
+		return quiet.applyPlans(cmd, c, specs, plans, func() error { return nil }, api.ApplyOptions{}, false)
 	})
 }

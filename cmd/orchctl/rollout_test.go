@@ -91,13 +91,49 @@ func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { defer close(done); end(2, fsm.Good); end(3, fsm.Failed) }()
-	mustRun(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
+	out := mustRun(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
+	if want := "service acts applied\nservice acts: the rollout of revision 2 finished\n"; !strings.HasSuffix(out, want) {
+		t.Errorf("good rollout: output = %q, want it to end with %q", out, want)
+	}
 	if _, err := runCLI(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 failed: exit code 1") {
 		t.Errorf("failed rollout: error = %v, want its reason", err)
 	}
 	<-done
 	if _, err := runCLI(t, "apply", "-f", "two.yaml", "--yes", "--wait", "20ms"); err == nil || !strings.Contains(err.Error(), "--wait") {
 		t.Errorf("unfinished rollout: error = %v, want a timeout", err)
+	}
+}
+
+// A script that repeats an apply must not be told that an unfinished rollout has succeeded.
+func TestApplyWaitWaitsForRolloutInProgress(t *testing.T) {
+	l := serveActs(t)
+	mustRun(t, "apply", "-f", "two.yaml", "--yes")
+	wantRejected(t, "apply -f two.yaml --yes --wait 20ms", "revision 2 was not rolled out within --wait")
+	wantOutput(t, "apply -f two.yaml --dry-run --wait 20ms", "nothing changes")
+
+	// applyUntil ends the rollout once the command has printed its plan.
+	applyUntil := func(file string, end fsm.EndRollout) (out string, err error) {
+		w := &lineWriter{each: func(line []byte) error {
+			out += string(line) + "\n"
+			if strings.Contains(string(line), "nothing changes") {
+				_, err := l.ProposeHere(t.Context(), end)
+				return err
+			}
+			return nil
+		}}
+		err = run(t.Context(), []string{"apply", "-f", file, "--yes", "--wait", "30s"}, w, w)
+		return out, err
+	}
+	out, err := applyUntil("two.yaml", fsm.EndRollout{Service: "acts", Revision: 2, Outcome: fsm.Good})
+	if want := "the rollout of revision 2 finished\n"; err != nil || !strings.HasSuffix(out, want) {
+		t.Errorf("good rollout: error = %v, output = %q, want it to end with %q", err, out, want)
+	}
+	wantOutput(t, "apply -f two.yaml --wait 30s", "nothing changes")
+
+	mustRun(t, "apply", "-f", "one.yaml", "--yes")
+	_, err = applyUntil("one.yaml", fsm.EndRollout{Service: "acts", Revision: 3, Outcome: fsm.Failed, Reason: "exit code 1"})
+	if err == nil || !strings.Contains(err.Error(), "revision 3 failed: exit code 1") {
+		t.Errorf("failed rollout: error = %v, want its reason", err)
 	}
 }
 
