@@ -45,7 +45,7 @@ func (a *app) applyCommand() *cobra.Command {
 	var wait time.Duration
 	var clash clashFlags
 	cmd := &cobra.Command{
-		Use: "apply -f FILE", Short: "Create or update services from a spec or Compose file", Args: cobra.NoArgs,
+		Use: "apply -f FILE", Short: "Create or update services from a spec or Compose file", Args: suggestFileFlag,
 		SuggestFor: []string{"deploy", "up", "create", "update"},
 		Long:       applyHelp,
 		Example:    "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
@@ -107,6 +107,14 @@ func (a *app) applyCommand() *cobra.Command {
 	clash.register(cmd)
 	cmd.MarkFlagRequired("file")
 	return cmd
+}
+
+// suggestFileFlag rejects arguments, which are probably a file name without -f.
+func suggestFileFlag(_ *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return fmt.Errorf("unexpected argument %q: to apply a file, run 'orchctl apply -f %[1]s'", args[0])
+	}
+	return nil
 }
 
 func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOptions) ([]applyResult, error) {
@@ -272,6 +280,6 @@ func planTable(w io.Writer, p api.Plan) {
 		if r.Port == 0 {
 			port = "-"
 		}
-		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, r.Action, r.Reason)
+		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, displayAction(r.Action), r.Reason)
 	}
 }

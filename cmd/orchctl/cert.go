@@ -129,7 +129,8 @@ func describeOverrides(i api.CertificateInfo) string {
 
 func (a *app) certListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List certificates, their expiry, and hosts without one", Args: cobra.NoArgs, Example: "  orchctl cert list",
+		Use: "list", Aliases: []string{"ls"}, Short: "List certificates, their expiry, and hosts without one", Args: cobra.NoArgs,
+		Example: "  orchctl cert list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Certificates(ctx)
@@ -143,9 +144,12 @@ func (a *app) certListCommand() *cobra.Command {
 }
 
 func certTable(w io.Writer, list api.CertificateList) {
-	if len(list.Certificates) == 0 {
-		fmt.Fprintln(w, "no certificates yet: each host of a service gets one, and 'orchctl cert order NAME' orders one for any other name")
-	} else {
+	switch {
+	case len(list.Certificates) == 0 && list.ACME == nil:
+		fmt.Fprintln(w, "No certificates.")
+	case len(list.Certificates) == 0:
+		fmt.Fprintln(w, "No certificates yet: each host of a service gets one, and 'orchctl cert order NAME' orders one for any other name.")
+	default:
 		fmt.Fprintln(w, "NAMES\tSTATE\tISSUER\tEXPIRES\tNEXT ORDER\tREASON")
 	}
 	for _, i := range list.Certificates {

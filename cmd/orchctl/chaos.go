@@ -47,6 +47,9 @@ func (a *app) chaosCommand() *cobra.Command {
   crash    kill a container
   pause    freeze a container for the duration of --pause
 
+If the node that receives this command is the leader, the leader fault first transfers
+leadership to another node, and then kills that node's daemon.
+
 Without arguments, all three faults are injected in turn. The command shows its targets and
 asks for confirmation first. If the cluster cannot tolerate a fault, it explains why and does
 nothing. During each fault it sends requests to the public port of every node. The cluster

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
 		for _, cmd := range commands {
 			cmd.GroupID = title
+			addUsageToArgErrors(cmd)
 			rejectUnknownSubcommands(cmd)
 			root.AddCommand(cmd)
 		}
@@ -24,11 +26,12 @@ func (a *app) addCommands(root *cobra.Command) {
 
 	addGroup("Services", a.applyCommand(), a.listServicesCommand(), a.serviceCommand(), service(a.getCommand()),
 		a.withCompletion(a.scaleCommand(), serviceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
-		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), service(a.deleteCommand()))
+		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()))
 	addGroup("Cluster", a.initCommand(), a.statusCommand(), a.eventsCommand(), a.upgradeCommand(), node(a.transferCommand()))
-	addGroup("Nodes", a.nodesCommand(), a.nodeCommand(), a.joinCommand(), a.leaveCommand(),
-		node(a.drainCommand()), node(a.undrainCommand()), node(a.labelCommand()), node(a.removeCommand()))
+	addGroup("Nodes", sameAs("node ls", a.nodesCommand()), a.nodeCommand(), a.joinCommand(), a.leaveCommand(),
+		sameAs("node drain", node(a.drainCommand())), sameAs("node undrain", node(a.undrainCommand())),
+		node(a.labelCommand()), sameAs("node rm", node(a.removeCommand())))
 	addGroup("Volumes", a.volumeCommand())
 	addGroup("Images", a.imagesCommand(), a.pushCommand(), a.registryCommand())
 	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(),
@@ -72,6 +75,30 @@ func asSubcommand(cmd *cobra.Command, parent, name string, aliases ...string) *c
 	cmd.Aliases, cmd.SuggestFor = aliases, nil
 	cmd.Example = strings.ReplaceAll(cmd.Example, "orchctl "+old, "orchctl "+parent+" "+name)
 	return cmd
+}
+
+// sameAs marks a top-level command in `orchctl help` as another name for a subcommand.
+func sameAs(subcommand string, cmd *cobra.Command) *cobra.Command {
+	cmd.Short += " (same as '" + subcommand + "')"
+	return cmd
+}
+
+// addUsageToArgErrors makes cmd and its subcommands show their usage line if the arguments are wrong.
+func addUsageToArgErrors(cmd *cobra.Command) {
+	if validate := cmd.Args; validate != nil {
+		cmd.Args = func(cmd *cobra.Command, args []string) error { return withUsage(cmd, validate(cmd, args)) }
+	}
+	for _, sub := range cmd.Commands() {
+		addUsageToArgErrors(sub)
+	}
+}
+
+// withUsage appends the usage line of cmd to err. It returns nil if err is nil.
+func withUsage(cmd *cobra.Command, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w\nUsage: %s", err, cmd.UseLine())
 }
 
 // rejectUnknownSubcommands makes a command that only groups others fail on an unknown one. By

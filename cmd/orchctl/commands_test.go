@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -109,6 +110,19 @@ func TestUnknownCommandsGetSuggestions(t *testing.T) {
 	for typed, want := range map[string]string{"deploy": "apply", "up": "apply", "services": "ls", "list": "ls", "inspect": "get", "rm": "delete"} {
 		if _, err := runCLI(t, typed); err == nil || !strings.Contains(err.Error(), "\t"+want+"\n") {
 			t.Errorf("orchctl %s: error = %v, want a suggestion of %s", typed, err, want)
+		}
+	}
+}
+
+func TestTokenProblemNamesTheCause(t *testing.T) {
+	future, past := time.Now().Add(time.Hour), time.Now().Add(-time.Hour)
+	for _, c := range []struct {
+		uses    int
+		expires time.Time
+		want    string
+	}{{1, future, ""}, {0, future, "it is used up"}, {1, past, "it expired at " + formatTime(past)}} {
+		if got := tokenProblem(c.uses, c.expires); got != c.want {
+			t.Errorf("tokenProblem(%d, %s) = %q, want %q", c.uses, c.expires, got, c.want)
 		}
 	}
 }

@@ -14,8 +14,11 @@ var displayNames = map[string]string{
 	"polled":             "health-checked",
 	"registry-forgotten": "registry-logout",
 	"registry-known":     "registry-login",
+	"renewed":            "replaced",
+	"renewing":           "replacing",
 	"roll-out-failed":    "rollout-failed",
 	"scale-by-hand":      "scale-manual",
+	"silent":             "unresponsive",
 	"task-begun":         "task-started",
 	"token-made":         "token-created",
 	"transfer-asked":     "transfer-requested",
@@ -29,3 +32,10 @@ var displayNames = map[string]string{
 
 // displayName returns the text for an event kind, an impairment or the key of a change.
 func displayName(value string) string { return cmp.Or(displayNames[value], value) }
+
+// displayActions is like displayNames, for the actions in the plans of apply and snapshot restore.
+// It is separate because these words could also be the key of a change.
+var displayActions = map[string]string{"place": "create", "renew": "replace", "nothing": "unchanged"}
+
+// displayAction returns the text for an action in a plan.
+func displayAction(action string) string { return cmp.Or(displayActions[action], action) }

@@ -24,7 +24,7 @@ func (a *app) drainCommand() *cobra.Command {
 Each container is replaced before it stops. A volume of scope cluster or replica is copied
 while its service runs; the service then pauses for the last changes. A container whose data
 cannot move stays on the node, and 'orchctl status' says why.`,
-		Example: "  orchctl drain n2 --deadline 10m\n  orchctl nodes\n  orchctl undrain n2",
+		Example: "  orchctl drain n2 --deadline 10m\n  orchctl node ls\n  orchctl node undrain n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if deadline < time.Millisecond {
 				return fmt.Errorf("--deadline %s: expected a duration of at least 1ms, such as 10m", deadline)
@@ -40,8 +40,8 @@ cannot move stays on the node, and 'orchctl status' says why.`,
 				result := map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()}
 				notes := drainNotes(ctx, c, args[0], result)
 				return a.printResult(result,
-					"node %s is draining: its containers move one at a time, and after %s without waiting for replacements; watch with 'orchctl ps', cancel with 'orchctl undrain %s'%s",
-					args[0], deadline, args[0], notes)
+					"node %s is draining: its containers move one at a time; any left after %s move at once; watch with 'orchctl ps', cancel with 'orchctl node undrain %s'%s",
+					args[0], formatDuration(deadline), args[0], notes)
 			})
 		},
 	}
@@ -112,7 +112,7 @@ func (a *app) leaveCommand() *cobra.Command {
 				result := map[string]any{"leaving": true}
 				notes := drainNotes(ctx, c, self.Node, result)
 				return a.printResult(result,
-					"this node is draining and will leave the cluster; 'orchctl nodes' on another node shows it as left when it is done%s",
+					"this node is draining and will leave the cluster; 'orchctl node ls' on another node shows it as left when it is done%s",
 					notes)
 			})
 		},

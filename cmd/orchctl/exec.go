@@ -23,7 +23,7 @@ func (a *app) execCommand() *cobra.Command {
 		Use: "exec SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a command in a running container",
 		Long: `Run a command in a running container, on any node. Without NUMBER, the first healthy
 container is used. orchctl exits with the command's exit code.`,
-		Example: "  orchctl exec acts -- ls /data\n  orchctl exec -it acts/2 -- sh\n  orchctl exec -i db -- psql < dump.sql",
+		Example: "  orchctl exec web -- ls /data\n  orchctl exec -it web/2 -- sh\n  orchctl exec -i db -- psql < dump.sql",
 	}, false)
 }
 

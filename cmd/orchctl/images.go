@@ -148,7 +148,8 @@ For Amazon ECR it uses the machine's IAM role.`,
 
 func (a *app) registryListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the registries with stored credentials", Args: cobra.NoArgs, Example: "  orchctl registry list",
+		Use: "list", Aliases: []string{"ls"}, Short: "List the registries with stored credentials", Args: cobra.NoArgs,
+		Example: "  orchctl registry list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Registries(ctx)

@@ -38,6 +38,17 @@ func tokenLimits(t api.JoinToken) string {
 		plural(t.Uses, "node"), formatTime(t.Expires))
 }
 
+// tokenProblem returns why a join token admits no more nodes, or "" if it is valid.
+func tokenProblem(uses int, expires time.Time) string {
+	switch {
+	case uses == 0:
+		return "it is used up"
+	case time.Now().After(expires):
+		return "it expired at " + formatTime(expires)
+	}
+	return ""
+}
+
 // maxTokenSize is the maximum size of a token that is read, in bytes. A real one has 91.
 const maxTokenSize = 4 << 10
 
@@ -67,7 +78,7 @@ to resume it.`,
 				if err != nil {
 					return err
 				}
-				return a.printResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl nodes'.",
+				return a.printResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl node ls'.",
 					adm.ClusterID, plural(len(adm.Nodes), "node"))
 			})
 		},
@@ -131,10 +142,8 @@ func (a *app) tokenCommand() *cobra.Command {
 			_, err := fmt.Fprintln(a.stdout, t.Token)
 			return err
 		}
-		if t.Uses == 0 || time.Now().After(t.Expires) {
-			return a.printResult(t,
-				"The token is no longer valid: it is used up, or it expired at %s. Create a new one with 'orchctl token rotate'.",
-				t.Expires.Local().Format(time.DateTime))
+		if problem := tokenProblem(t.Uses, t.Expires); problem != "" {
+			return a.printResult(t, "The token is no longer valid: %s. Create a new one with 'orchctl token rotate'.", problem)
 		}
 		return a.printResult(t, "To add a node, start orchd on it and run:\n\n  %s\n\n%s", joinCommandLine(t), tokenLimits(t))
 	}

@@ -33,7 +33,7 @@ containers of every service are first spread across the values of the zone label
 				if err := c.LabelNode(ctx, args[0], l); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"labelled": args[0]}, "updated the labels of node %s; see 'orchctl nodes'", args[0])
+				return a.printResult(map[string]string{"labelled": args[0]}, "updated the labels of node %s; see 'orchctl node ls'", args[0])
 			})
 		},
 	}

@@ -17,6 +17,17 @@ import (
 func (a *app) psCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ps [SERVICE]", Short: "List containers", Args: cobra.MaximumNArgs(1),
+		Long: `List the containers of all services, or of one.
+
+  CONTAINER    the service and the container's number
+  NODE, PORT   where the container listens
+  STATUS       True if it passes its health check and False if not; Degraded if it passes
+               but its node is dead
+  TURN         1 for the container that gets the service's next request, otherwise 0
+  GENERATION   increases each time the container is replaced under the same number
+  PHASE        pending, starting, running, draining or stopped
+  IMAGE        the image that it runs
+  REASON       why it is in this state`,
 		Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -82,6 +93,15 @@ func printMissingImages(w io.Writer, images []api.ImageInfo) {
 func (a *app) listServicesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List services", Args: cobra.NoArgs, SuggestFor: []string{"services", "list"},
+		Long: `List services.
+
+  DESIRED    the number of replicas that should run
+  HEALTHY    the number that pass their health check
+  MIN-MAX    the limits for autoscaling
+  TURN       the service's position in its cluster-wide round robin
+  REQUESTS   the number of requests within the autoscaling window (scale.window)
+  HOSTS      the host names that it serves; shown only if some service has hosts
+  REASON     why it has this number of replicas`,
 		Example: "  orchctl ls\n  orchctl ls -o json | jq '.[].name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {

@@ -23,6 +23,13 @@ func (a *app) logsCommand() *cobra.Command {
 		Use: "logs SERVICE", Short: "Show a service's logs from all nodes", Args: cobra.ExactArgs(1),
 		Example: "  orchctl logs acts -f --number 2\n  orchctl logs acts --since 10m\n  orchctl logs acts --previous    # why did it die?",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if service, number, ok := strings.Cut(args[0], "/"); ok {
+				if _, err := strconv.Atoi(number); err != nil {
+					number = "N"
+				}
+				return fmt.Errorf("invalid service name %q: for the logs of one container, run 'orchctl logs %s --number %s'",
+					args[0], service, number)
+			}
 			if since < 0 {
 				return fmt.Errorf("--since %s: expected a positive duration, such as 10m", since)
 			}

@@ -87,9 +87,10 @@ HOST:PORT address requires the certificate of a context.`,
 			if a.output != "table" && a.output != "json" {
 				return fmt.Errorf("--output %q: expected table or json", a.output)
 			}
-			return nil
+			return withUsage(cmd, cmd.ValidateRequiredFlags())
 		},
 	}
+	root.SetFlagErrorFunc(withUsage)
 	f := root.PersistentFlags()
 	f.StringVar(&a.addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
 	f.StringVar(&a.context, "context", "", "Context to use (see 'orchctl context')")

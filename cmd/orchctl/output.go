@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"path/filepath"
+	"strings"
 	"text/tabwriter"
 	"time"
 )
@@ -46,6 +48,19 @@ func formatTime(t time.Time) string {
 		return "-"
 	}
 	return t.Local().Format(time.DateTime)
+}
+
+// displayPath makes a relative path recognizable in a sentence: ./run instead of run.
+func displayPath(path string) string {
+	if filepath.IsLocal(path) && !strings.HasPrefix(path, ".") {
+		return "./" + path
+	}
+	return path
+}
+
+// formatDuration omits the zero units at the end: 10m instead of 10m0s.
+func formatDuration(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
 // lineWriter calls a function for each complete line written to it.

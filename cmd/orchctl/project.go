@@ -91,6 +91,7 @@ func (a *app) promptForClashChoice(cmd *cobra.Command, question string) (clashFl
 	fmt.Fprintf(a.stderr, "%sType separate or adopt; anything else cancels: ", question)
 	var answer string
 	_, err := fmt.Fscanln(cmd.InOrStdin(), &answer)
+	answer = strings.TrimPrefix(answer, "--") // the question names the choices by their flags
 	choice := clashFlags{separate: strings.EqualFold(answer, "separate"), adopt: strings.EqualFold(answer, "adopt")}
 	if err != nil || choice == (clashFlags{}) {
 		return choice, errors.New("nothing was done")
@@ -125,12 +126,12 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 		}
 	}
 	if err := checkSeparable(named, owners); err != nil {
-		fmt.Fprintf(&text, "separate, for another application: %v\n", err)
+		fmt.Fprintf(&text, "--separate (a different application): %v\n", err)
 	} else {
-		fmt.Fprintf(&text, "separate, for another application: create %s. Its containers keep using the names in the file\n",
+		fmt.Fprintf(&text, "--separate (a different application): creates %s. Its containers keep using the names in the file\n",
 			strings.Join(separate, ", "))
 	}
-	text.WriteString("adopt, for the same application under a new name: replace those services and use the data in those volumes\n")
+	text.WriteString("--adopt (the same application under a new name): replaces those services and uses the data in those volumes\n")
 	for _, project := range slices.Sorted(maps.Keys(separatedBefore)) {
 		fmt.Fprintf(&text,
 			"if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n",

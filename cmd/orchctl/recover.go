@@ -61,7 +61,7 @@ func recoveryTable(w io.Writer, p api.Recovery) {
 	fmt.Fprintln(w, "NODE\tRAFT ADDR\tVOTER\tREACHABLE\tLAST LOG ENTRY\tACTION")
 	fmt.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tbecome the leader\n", p.Node, p.Holds.Term, p.Holds.Index)
 	for _, m := range p.Members {
-		position, action := "unknown", "be excluded, losing any changes that only it has"
+		position, action := "unknown", "exclude (its unreplicated changes are lost)"
 		if m.Answers {
 			position, action = fmt.Sprintf("term %d, index %d", m.Holds.Term, m.Holds.Index), "set its log aside and follow"
 		}

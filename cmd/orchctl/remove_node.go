@@ -30,7 +30,7 @@ is rotated automatically.`,
 					return err
 				}
 				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed},
-					"removed node %s; 'orchctl nodes' lists the remaining nodes%s%s",
+					"removed node %s; 'orchctl node ls' lists the remaining nodes%s%s",
 					args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
 			})
 		},

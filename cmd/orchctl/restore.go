@@ -86,9 +86,10 @@ func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep
 		volumes.describe(a.stderr)
 	}
 	return a.print(plan, func(w io.Writer) {
-		fmt.Fprintf(w, "From %s of cluster %s into cluster %s:\n\nSERVICE\tACTION\tIMAGE\n",
-			m.TakenAt.Local().Format(time.DateTime), m.ClusterID, cluster)
+		fmt.Fprintf(w, "Restoring the snapshot of cluster %s, taken at %s, into cluster %s:\n\nSERVICE\tACTION\tIMAGE\n",
+			m.ClusterID, m.TakenAt.Local().Format(time.DateTime), cluster)
 		for _, p := range plan {
+			p.Do = displayAction(p.Do)
 			if p.Stopped {
 				p.Do += " (stopped)"
 			}

@@ -17,7 +17,9 @@ func (a *app) rollbackCommand() *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
 		Use: "rollback SERVICE", Short: "Roll a service back to an earlier revision", Args: cobra.ExactArgs(1),
-		Long:    "Roll a service back with a rolling update, to the revision in --to or else to the latest good\nrevision that differs from the current one. A service whose volume has one writer pauses meanwhile.",
+		Long: `Roll a service back with a rolling update, to the revision in --to or else to the latest good
+revision that differs from the current one. A service whose volume has one writer is unavailable
+during the rollback.`,
 		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {

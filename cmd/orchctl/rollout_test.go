@@ -47,7 +47,7 @@ func TestApplyNeedsConfirmationForChanges(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "--yes") || actsImage(l) != "acts:1" {
 		t.Errorf("without --yes: %v, image %s", err, actsImage(l))
 	}
-	for _, want := range []string{"revision 1 becomes 2", "image:", "acts:1", "acts:2", "env.KEY:", "acts/2", "stand-in", "acts/1", "8000", "renew"} {
+	for _, want := range []string{"revision 1 becomes 2", "image:", "acts:1", "acts:2", "env.KEY:", "acts/2", "stand-in", "acts/1", "8000   replace"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}
@@ -55,7 +55,7 @@ func TestApplyNeedsConfirmationForChanges(t *testing.T) {
 	if strings.Contains(out, "hunter2") {
 		t.Errorf("the plan shows the value of an environment variable:\n%s", out)
 	}
-	if out := mustRun(t, "apply", "-f", "two.yaml", "--dry-run"); !strings.Contains(out, "renew") || actsImage(l) != "acts:1" {
+	if out := mustRun(t, "apply", "-f", "two.yaml", "--dry-run"); !strings.Contains(out, " replace ") || actsImage(l) != "acts:1" {
 		t.Errorf("dry run: image %s\n%s", actsImage(l), out)
 	}
 	if out := mustRun(t, "apply", "-f", "two.yaml", "--yes", "--why", "release 2"); !strings.Contains(out, "service acts applied") || actsImage(l) != "acts:2" {
@@ -152,7 +152,7 @@ func TestHistoryRollbackAndRelatedCommands(t *testing.T) {
 		{"rollback acts --why slow", []string{"from revision 2 to revision 1"}},
 		{"history acts -o json", []string{`"from": 1`, `"why": "slow"`, `"outcome": "replaced"`}},
 		{"restart acts", []string{"restarting the containers of acts"}},
-		{"drain n1 --deadline 5m", []string{"node n1 is draining", "orchctl undrain n1"}},
+		{"drain n1 --deadline 5m", []string{"node n1 is draining", "any left after 5m move", "orchctl node undrain n1"}},
 		{"undrain n1 -o json", []string{`"undrained": "n1"`}},
 		{"label n1 disk=ssd zone=a old-", []string{"updated the labels of node n1"}},
 	} {

@@ -15,7 +15,11 @@ func (a *app) deleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete SERVICE", Short: "Drain and remove a service, keeping its volumes", Args: cobra.ExactArgs(1),
 		SuggestFor: []string{"rm"},
-		Example:    "  orchctl delete acts\n  orchctl delete acts --yes",
+		Long: `Drain and remove a service, keeping its volumes.
+
+On a terminal, the command asks for confirmation unless you pass --yes. Without a terminal,
+such as in a script, it does not ask.`,
+		Example: "  orchctl delete acts\n  orchctl delete acts --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if stdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
 				if err := a.confirm(cmd, yes, fmt.Sprintf("Remove service %s and all its containers?", args[0])); err != nil {

@@ -107,6 +107,9 @@ func statusTable(w io.Writer, s api.Status) {
 		fmt.Fprintf(w, "NOTE\t%s\n", note)
 	}
 	printUpgradeSteps(w, s.Upgrade)
+	if len(s.Impaired) > 0 || len(s.Notes) > 0 {
+		fmt.Fprintln(w)
+	}
 	servicesTable(w, s.Services)
 	for _, v := range s.Services {
 		if r := v.Rollout; r != nil {
@@ -166,7 +169,7 @@ func describeQuorum(v api.Votes) string {
 	case v.MayLose > 0:
 		return fmt.Sprintf("%s; the cluster can lose %d more and keep quorum", have, v.MayLose)
 	case v.All < 3:
-		return have + "; losing one blocks all changes until it is back: three nodes tolerate the loss of one"
+		return have + "; no fault tolerance (that needs three nodes)"
 	}
 	return have + "; losing one more blocks all changes until it is back"
 }

@@ -46,7 +46,7 @@ func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 		"3 of 3 voters available; the cluster can lose 1 more and keep quorum": {All: 3, Able: 3, MayLose: 1},
 		"2 of 3 voters available; losing one more blocks all changes":          {All: 3, Able: 2},
 		"1 of 3 voters available: no quorum":                                   {All: 3, Able: 1},
-		"1 of 1 voters available; losing one blocks all changes":               {All: 1, Able: 1},
+		"1 of 1 voters available; no fault tolerance (that needs three nodes)": {All: 1, Able: 1},
 	} {
 		if got := describeQuorum(v); !strings.Contains(got, want) {
 			t.Errorf("describeQuorum(%+v) = %q, want %q", v, got, want)

@@ -83,7 +83,11 @@ func trustTable(w io.Writer, t api.Trust) {
 		}
 		fmt.Fprintf(w, "Gossip key\t%.8s (%s), since %s\n", g.ID, role, formatTime(g.Since))
 	}
-	fmt.Fprintf(w, "Join token\tadmits %s until %s\n", plural(t.Token.Uses, "node"), formatTime(t.Token.Expires))
+	if problem := tokenProblem(t.Token.Uses, t.Token.Expires); problem != "" {
+		fmt.Fprintf(w, "Join token\tno longer valid: %s\n", problem)
+	} else {
+		fmt.Fprintf(w, "Join token\tadmits %s until %s\n", plural(t.Token.Uses, "node"), formatTime(t.Token.Expires))
+	}
 	if t.Pending != "" {
 		fmt.Fprintf(w, "Pending\t%s\n", t.Pending)
 	}

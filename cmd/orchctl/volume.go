@@ -112,7 +112,7 @@ func (a *app) confirmRemoval(ctx context.Context, cmd *cobra.Command, c *api.Cli
 	}
 	for _, v := range list {
 		if v.Node != "" {
-			fmt.Fprintf(a.stderr, "%s on %s, size %s\n", v.Name, strings.Join(v.Nodes(), ", "), volumeSize(v))
+			fmt.Fprintf(a.stderr, "This deletes volume %s on %s, size %s.\n", v.Name, strings.Join(v.Nodes(), ", "), volumeSize(v))
 		}
 	}
 	return a.confirm(cmd, false, fmt.Sprintf("Delete %s and its data? This cannot be undone.", name))

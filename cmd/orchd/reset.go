@@ -32,9 +32,9 @@ no leader.`,
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(stdout, `moved the damaged data to %s
-Start orchd, then rejoin the cluster with the join token from another node:
-  ssh %s orchctl token show -q | orchctl join %s
+			fmt.Fprintf(stdout, `moved the cluster state to %s
+Start orchd, then rejoin the cluster with a new join token from another node:
+  ssh %s orchctl token rotate -q | orchctl join %s
 `, backupDir, host, peerAddr)
 			return nil
 		},

@@ -36,7 +36,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 
 	n := findRecoveryNode(t, ctx, survivors)
 	out, err := n.Ctl(ctx, "recover")
-	for _, want := range []string{"nothing was done: there is no terminal to prompt on; pass --yes", "LAST LOG ENTRY", "set its log aside and follow", "be excluded"} {
+	for _, want := range []string{"nothing was done: there is no terminal to prompt on; pass --yes", "LAST LOG ENTRY", "set its log aside and follow", "exclude (its"} {
 		if err == nil || !strings.Contains(out, want) {
 			t.Errorf("the preview lacks %q: %v\n%s", want, err, out)
 		}

@@ -54,11 +54,11 @@ func findSpec(t *testing.T, p Project, name string) fsm.Spec {
 func TestTypicalWebApplication(t *testing.T) {
 	p := readProject(t, "testdata/shop/compose.yaml")
 	want := []string{
-		"cache: not public, internally at cache:6379",
-		"db: not public, internally at db:5432",
-		"app: not public, internally at http://app and http://app:5000",
-		"proxy: HTTP on port 80 of every node, and internally at http://proxy",
-		"worker: not public, with no port; if other services connect to it, set x-orch: {container_port: …}",
+		"cache: private, reachable inside the cluster at cache:6379",
+		"db: private, reachable inside the cluster at db:5432",
+		"app: private, reachable inside the cluster at http://app and http://app:5000",
+		"proxy: HTTP on port 80 of every node, and reachable inside the cluster at http://proxy",
+		"worker: private, with no port; if other services connect to it, set x-orch: {container_port: …}",
 	}
 	if !slices.Equal(p.Chosen, want) {
 		t.Errorf("exposure = %q", p.Chosen)
@@ -259,21 +259,21 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 
 func TestExposureFollowsFromPorts(t *testing.T) {
 	for definition, want := range map[string]string{
-		"image: nginx\n    ports: [80]":                                        "HTTP on port 80 of every node, and internally at http://a",
-		"image: x\n    ports: ['80:1234']":                                     "HTTP on port 80 of every node, and internally at http://a and http://a:1234",
-		"image: x\n    ports: ['3000:3000']":                                   "HTTP on port 80 of every node, and internally at http://a and http://a:3000",
-		"image: x\n    ports: ['443:8443', '80:8080']":                         "HTTP on port 80 of every node, and internally at http://a and http://a:8080",
-		"image: x\n    ports: ['15432:5432']":                                  "TCP on port 15432 of every node, and internally at a:5432",
-		"image: x\n    ports: ['25565:25565']":                                 "TCP on port 25565 of every node, and internally at a:25565",
-		"image: x\n    ports: ['9000:3000']\n    x-orch: {protocol: tcp}":      "TCP on port 9000 of every node, and internally at a:3000",
-		"image: x\n    expose: ['4222']":                                       "not public, internally at a:4222",
-		"image: bitnami/redis:7":                                               "not public, internally at a:6379",
-		"image: x":                                                             "not public, with no port; if other services connect to it, set x-orch: {container_port: …}",
-		"image: x\n  b:\n    image: x\n    environment: {A: 'http://a:7000'}":  "not public, internally at http://a and http://a:7000",
-		"image: x\n  b:\n    image: x\n    command: --to a:7000":               "not public, internally at a:7000",
-		"image: x\n  b:\n    image: x\n    environment: ['A=x://u:p@a:8000']":  "not public, internally at a:8000",
-		"image: x\n  b:\n    image: x\n    environment: {A: 'http://data:70'}": "not public, with no port; if other services connect to it, set x-orch: {container_port: …}",
-		"image: x\n    ports: [80]\n    x-orch: {private: true}":               "private (set in x-orch), internally at http://a",
+		"image: nginx\n    ports: [80]":                                        "HTTP on port 80 of every node, and reachable inside the cluster at http://a",
+		"image: x\n    ports: ['80:1234']":                                     "HTTP on port 80 of every node, and reachable inside the cluster at http://a and http://a:1234",
+		"image: x\n    ports: ['3000:3000']":                                   "HTTP on port 80 of every node, and reachable inside the cluster at http://a and http://a:3000",
+		"image: x\n    ports: ['443:8443', '80:8080']":                         "HTTP on port 80 of every node, and reachable inside the cluster at http://a and http://a:8080",
+		"image: x\n    ports: ['15432:5432']":                                  "TCP on port 15432 of every node, and reachable inside the cluster at a:5432",
+		"image: x\n    ports: ['25565:25565']":                                 "TCP on port 25565 of every node, and reachable inside the cluster at a:25565",
+		"image: x\n    ports: ['9000:3000']\n    x-orch: {protocol: tcp}":      "TCP on port 9000 of every node, and reachable inside the cluster at a:3000",
+		"image: x\n    expose: ['4222']":                                       "private, reachable inside the cluster at a:4222",
+		"image: bitnami/redis:7":                                               "private, reachable inside the cluster at a:6379",
+		"image: x":                                                             "private, with no port; if other services connect to it, set x-orch: {container_port: …}",
+		"image: x\n  b:\n    image: x\n    environment: {A: 'http://a:7000'}":  "private, reachable inside the cluster at http://a and http://a:7000",
+		"image: x\n  b:\n    image: x\n    command: --to a:7000":               "private, reachable inside the cluster at a:7000",
+		"image: x\n  b:\n    image: x\n    environment: ['A=x://u:p@a:8000']":  "private, reachable inside the cluster at a:8000",
+		"image: x\n  b:\n    image: x\n    environment: {A: 'http://data:70'}": "private, with no port; if other services connect to it, set x-orch: {container_port: …}",
+		"image: x\n    ports: [80]\n    x-orch: {private: true}":               "private (set in x-orch), reachable inside the cluster at http://a",
 	} {
 		p, err := Read(t.Context(), writeProject(t, nil), []byte("services:\n  a:\n    "+definition+"\n"), nil)
 		if err != nil || !slices.Contains(p.Chosen, "a: "+want) {

@@ -75,7 +75,7 @@ func (cr *converter) exposeService(s types.ServiceConfig, to endpoint, extension
 		return "TCP on the public port in x-orch, and " + describeInternalAddress(s.Name, to)
 	case to.published == "" && !declared("private"):
 		d.set(line, true, "private")
-		return "not public, " + describeInternalAddress(s.Name, to)
+		return "private, " + describeInternalAddress(s.Name, to)
 	case cr.public != "":
 		cr.addError(fmt.Sprintf("%s already serves all hosts and paths on port 80 of every node. Choose how %s is reached by adding one of these lines:\n"+
 			"      x-orch: {hosts: [%s.example.com]}\n      x-orch: {routes: [/%s], strip_prefix: true}\n      x-orch: {protocol: tcp, public_port: %d}", cr.public, s.Name, s.Name, s.Name, suggestPublicPort(to)), "services", s.Name, "ports")
@@ -105,11 +105,11 @@ func describeInternalAddress(name string, to endpoint) string {
 	case to.port == 0:
 		return "with no port; if other services connect to it, set x-orch: {container_port: …}"
 	case to.protocol == fsm.TCP:
-		return fmt.Sprintf("internally at %s:%d", name, to.port)
+		return fmt.Sprintf("reachable inside the cluster at %s:%d", name, to.port)
 	case to.port == 80:
-		return "internally at http://" + name
+		return "reachable inside the cluster at http://" + name
 	}
-	return fmt.Sprintf("internally at http://%s and http://%s:%d", name, name, to.port)
+	return fmt.Sprintf("reachable inside the cluster at http://%s and http://%s:%d", name, name, to.port)
 }
 
 // publishedEndpoint returns the service's single public port: the one published as 80, or else the
