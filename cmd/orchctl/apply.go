@@ -191,12 +191,13 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 // rolloutPollInterval is the time between checks of a rolling update, which takes seconds.
 const rolloutPollInterval = 250 * time.Millisecond
 
-// waitForRollouts waits until the revision of every plan is good. That includes idle plans, whose
-// revision an earlier command may have started. It returns an error if one fails or limit elapses.
+// waitForRollouts waits until every rollout has finished, including one that an earlier command
+// started for the same spec. It returns an error if one fails or limit elapses.
 func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyResult, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	for _, p := range plans {
+		inProgress := p.Applied
 		for !p.Dropped && !p.Stopped && p.Revision != 0 {
 			list, err := c.History(ctx, p.Service)
 			var apiErr *api.Error
@@ -204,6 +205,10 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 				return err
 			}
 			i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.Revision == p.Revision })
+			inProgress = inProgress || i >= 0 && list[i].Outcome == fsm.Rolling
+			if err == nil && !inProgress {
+				break // it ended before this command, and the service may have recovered long since
+			}
 			if i >= 0 && list[i].Outcome == fsm.Good {
 				if a.output != "json" {
 					fmt.Fprintf(a.stdout, "service %s: the rollout of revision %d finished\n", p.Service, p.Revision)

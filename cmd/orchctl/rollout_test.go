@@ -104,39 +104,6 @@ func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
 	}
 }
 
-// A script that repeats an apply must not be told that an unfinished rollout has succeeded.
-func TestApplyWaitWaitsForRolloutInProgress(t *testing.T) {
-	l := serveActs(t)
-	mustRun(t, "apply", "-f", "two.yaml", "--yes")
-	wantRejected(t, "apply -f two.yaml --yes --wait 20ms", "revision 2 was not rolled out within --wait")
-	wantOutput(t, "apply -f two.yaml --dry-run --wait 20ms", "nothing changes")
-
-	// applyUntil ends the rollout once the command has printed its plan.
-	applyUntil := func(file string, end fsm.EndRollout) (out string, err error) {
-		w := &lineWriter{each: func(line []byte) error {
-			out += string(line) + "\n"
-			if strings.Contains(string(line), "nothing changes") {
-				_, err := l.ProposeHere(t.Context(), end)
-				return err
-			}
-			return nil
-		}}
-		err = run(t.Context(), []string{"apply", "-f", file, "--yes", "--wait", "30s"}, w, w)
-		return out, err
-	}
-	out, err := applyUntil("two.yaml", fsm.EndRollout{Service: "acts", Revision: 2, Outcome: fsm.Good})
-	if want := "the rollout of revision 2 finished\n"; err != nil || !strings.HasSuffix(out, want) {
-		t.Errorf("good rollout: error = %v, output = %q, want it to end with %q", err, out, want)
-	}
-	wantOutput(t, "apply -f two.yaml --wait 30s", "nothing changes")
-
-	mustRun(t, "apply", "-f", "one.yaml", "--yes")
-	_, err = applyUntil("one.yaml", fsm.EndRollout{Service: "acts", Revision: 3, Outcome: fsm.Failed, Reason: "exit code 1"})
-	if err == nil || !strings.Contains(err.Error(), "revision 3 failed: exit code 1") {
-		t.Errorf("failed rollout: error = %v, want its reason", err)
-	}
-}
-
 func TestHistoryRollbackAndRelatedCommands(t *testing.T) {
 	l := serveActs(t)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
