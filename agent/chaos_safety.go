@@ -21,11 +21,11 @@ func (c safetyCheck) checkStable() error {
 		switch {
 		case n.Status == fsm.NodeLeft:
 		case n.LeaveRequested():
-			return fmt.Errorf("%w: node %s is leaving: wait until it is gone from 'orchctl nodes'", api.ErrUnsafeFault, n.ID)
+			return fmt.Errorf("%w: node %s is leaving: wait until it is gone from 'orchctl node ls'", api.ErrUnsafeFault, n.ID)
 		case n.Leaving():
-			return fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %s' first", api.ErrUnsafeFault, n.ID, n.ID)
+			return fmt.Errorf("%w: node %s is drained: run 'orchctl node undrain %s' first", api.ErrUnsafeFault, n.ID, n.ID)
 		case n.Status != fsm.NodeAlive:
-			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl remove %s' if it is permanently lost",
+			return fmt.Errorf("%w: node %s is %s: start it, or run 'orchctl node rm %s' if it is permanently lost",
 				api.ErrUnsafeFault, n.ID, n.Status, n.ID)
 		}
 	}

@@ -57,9 +57,9 @@ func defaultProxyConfig() ProxyConfig {
 
 // proxyConfig converts the settings for package proxy.
 func (c *ProxyConfig) proxyConfig() proxy.Config {
-	trusted, err := c.trustedPrefixes()
-	if err != nil {
-		panic(err) // checked by Validate
+	trusted, invalid := c.trustedPrefixes()
+	if len(invalid) > 0 {
+		panic(fmt.Sprintf("invalid trusted proxies %q", invalid)) // checked by Validate
 	}
 	return proxy.Config{
 		Redirects: proxy.RedirectMode(c.RedirectHTTP), TrustedProxies: trusted, AccessLog: c.AccessLog, DrainTimeout: handover.DrainTimeout,
@@ -70,26 +70,27 @@ func (c *ProxyConfig) proxyConfig() proxy.Config {
 	}
 }
 
-// trustedPrefixes parses TrustedProxies.
-func (c *ProxyConfig) trustedPrefixes() (out []netip.Prefix, err error) {
+// trustedPrefixes parses TrustedProxies, and also returns the entries that are invalid.
+func (c *ProxyConfig) trustedPrefixes() (out []netip.Prefix, invalid []string) {
 	for _, s := range c.TrustedProxies {
 		p, perr := netip.ParsePrefix(s)
 		if a, aerr := netip.ParseAddr(s); aerr == nil {
 			p, perr = netip.PrefixFrom(a, a.BitLen()), nil
 		}
 		if perr != nil {
-			err = errors.Join(err, fmt.Errorf("%q", s))
+			invalid = append(invalid, s)
 			continue
 		}
 		out = append(out, p.Masked())
 	}
-	return out, err
+	return out, invalid
 }
 
 // validate reports every invalid setting.
 func (c *ProxyConfig) validate(report func(flag, value, want string)) {
-	if _, err := c.trustedPrefixes(); err != nil {
-		report("trusted-proxies", err.Error(), "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
+	_, invalid := c.trustedPrefixes()
+	for _, s := range invalid {
+		report("trusted-proxies", s, "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
 	}
 	if !slices.Contains([]string{string(proxy.RedirectAuto), string(proxy.RedirectAlways), string(proxy.RedirectOff)}, c.RedirectHTTP) {
 		report("redirect-http", c.RedirectHTTP, `expected "auto", "always" or "off"`)

@@ -98,7 +98,10 @@ func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)
 	}
 	backupDir, err := dir.SetAside(clusterID)
-	n.log.Info("left the cluster and set its data aside; remove remaining containers with 'orchd purge --data-dir' and that directory",
+	if err != nil {
+		return err
+	}
+	n.log.Info(fmt.Sprintf("left the cluster and set its data aside; remove remaining containers with 'orchd purge --data-dir %s'", backupDir),
 		"cluster", clusterID, "folder", backupDir)
-	return err
+	return nil
 }

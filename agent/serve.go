@@ -83,7 +83,7 @@ func (n *Node) serveRequests(ctx context.Context) error {
 	case <-n.worker.Reconciled():
 	case <-noCluster:
 	case <-timeout:
-		n.log.Warn("serving from the last view, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.notReadyReason())
+		n.log.Warn("serving from the saved state, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.notReadyReason())
 	}
 	public, err := n.cfg.Requests.listen(n.cfg.ProxyAddr, n.systemd.listenPublic)
 	if err != nil {

@@ -16,7 +16,7 @@ func deadNodes(v *fsm.State) (out []api.Impairment) {
 		if o.Status == fsm.NodeDead {
 			out = append(out, api.Impairment{
 				What: "node", Reason: fmt.Sprintf("%s is dead: %s", o.ID, o.Reason), Since: time.UnixMilli(o.Since),
-				Meaning: fmt.Sprintf("%s; start it again, or remove it with 'orchctl remove %s' if it is permanently lost",
+				Meaning: fmt.Sprintf("%s; start it again, or remove it with 'orchctl node rm %s' if it is permanently lost",
 					containersOfDeadNode(v, o.ID), o.ID),
 			})
 		}
@@ -117,7 +117,7 @@ func (sr *statusReporter) impairedComponents() (out []api.Impairment) {
 func consensusAdvice(what string) string {
 	switch what {
 	case "restarted":
-		return "it has recovered and no action is needed; this is shown for an hour"
+		return "Raft is running again on this node; this notice is shown for an hour"
 	case "slow disk":
 		return "everything works, but a healthy leader may be considered lost; move the data directory to a faster disk"
 	case "excluded":

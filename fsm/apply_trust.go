@@ -61,7 +61,7 @@ func (t Trust) CheckAdmission(s *State, id, key, token string, now int64) error 
 	case t.Token.Uses <= 0:
 		return fmt.Errorf("%w: the join token has no uses left: run 'orchctl token rotate' on a cluster node to create a new one", ErrRefused)
 	case known && old.Status != NodeLeft: // reveal node names only to callers with a valid token
-		return fmt.Errorf("%w: node %s is already in the cluster with a different key (%s, %s): give this node another --node-id; if it is the same machine and has lost its data, wait until 'orchctl nodes' shows it as dead, then run 'orchctl remove %s' on another node",
+		return fmt.Errorf("%w: node %s is already in the cluster with a different key (%s, %s): give this node another --node-id; if it is the same machine and has lost its data, wait until 'orchctl node ls' shows it as dead, then run 'orchctl node rm %s' on another node",
 			ErrExists, id, old.Status, old.RaftAddr, id)
 	}
 	return nil

@@ -43,7 +43,7 @@ func TestAdmit(t *testing.T) {
 	if s.Trust.Token.Uses != 1 {
 		t.Errorf("%d uses are left", s.Trust.Token.Uses)
 	}
-	wantRefusal(t, s, Admit{Node: nodeWithKey("n2", "k9"), Token: "t1"}, ErrExists, "orchctl remove n2")
+	wantRefusal(t, s, Admit{Node: nodeWithKey("n2", "k9"), Token: "t1"}, ErrExists, "orchctl node rm n2")
 	s = mustApply(t, s, Admit{Node: nodeWithKey("n3", "k3"), Token: "t1"})
 	wantRefusal(t, s, Admit{Node: nodeWithKey("n4", "k4"), Token: "t1"}, ErrRefused, "no uses left")
 	s = mustApply(t, s, Admit{Node: nodeWithKey("n3", "k3"), Token: "t1"}) // interrupted and repeated

@@ -236,7 +236,7 @@ func (s *State) VolumeRemovable(key, node string) error {
 	dirs := filter(s.Directories, func(dir VolumeDirectory) bool { return keyCovers(key, dir.Key) && dir.Remove == 0 && at(dir.Node) })
 	name, replica, _ := ParseVolumeKey(key)
 	if users := s.VolumeUsers(name); len(users) > 0 && node == "" && replica == 0 {
-		return fmt.Errorf("%w: volume %s is in use by %s: remove it from the spec, or 'orchctl delete' the service first",
+		return fmt.Errorf("%w: volume %s is in use by %s: remove it from the spec, or remove the service first with 'orchctl service rm'",
 			ErrVolumeConflict, key, strings.Join(users, ", "))
 	}
 	if len(dirs) == 0 && node != "" {

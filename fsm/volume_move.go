@@ -168,7 +168,7 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 	case target.Status != NodeAlive:
 		return nil, fmt.Errorf("%w: %s is %s", ErrNodeDown, v.To, target.Status)
 	case target.Leaving():
-		return nil, fmt.Errorf("%w: node %s is drained: run 'orchctl undrain %[2]s' first", ErrVolumeConflict, v.To)
+		return nil, fmt.Errorf("%w: node %s is drained: run 'orchctl node undrain %[2]s' first", ErrVolumeConflict, v.To)
 	case v.Abandon:
 		return nil, v.abandon(d, r)
 	case d.Claimable(r):

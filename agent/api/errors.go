@@ -70,14 +70,14 @@ var errorCodes = []struct {
 	hint   string
 }{
 	{"stale", fsm.ErrStale, http.StatusConflict, "check the current state and try again"},
-	{"no_such_service", fsm.ErrNoSuchService, http.StatusNotFound, "run 'orchctl status' to list services, or 'orchctl apply -f FILE' to create one"},
+	{"no_such_service", fsm.ErrNoSuchService, http.StatusNotFound, "run 'orchctl ls' to list services, or 'orchctl apply -f FILE' to create one"},
 	{"no_such_container", fsm.ErrNoSuchRow, http.StatusNotFound, "run 'orchctl ps' to list containers"},
-	{"no_such_node", fsm.ErrNoSuchNode, http.StatusNotFound, "run 'orchctl nodes' to list nodes"},
+	{"no_such_node", fsm.ErrNoSuchNode, http.StatusNotFound, "run 'orchctl node ls' to list nodes"},
 	{"exists", fsm.ErrExists, http.StatusConflict, ""},
 	{"port_in_use", fsm.ErrPortInUse, http.StatusConflict, "run 'orchctl ps' to see which container has it"},
 	{"address_in_use", fsm.ErrAddrInUse, http.StatusConflict, ""},
 	{"node_in_use", fsm.ErrNodeInUse, http.StatusConflict, "run 'orchctl leave' on that node to move them first"},
-	{"node_down", fsm.ErrNodeDown, http.StatusConflict, "run 'orchctl nodes' to see which nodes are alive"},
+	{"node_down", fsm.ErrNodeDown, http.StatusConflict, "run 'orchctl node ls' to see which nodes are alive"},
 	{"out_of_range", fsm.ErrOutOfRange, http.StatusBadRequest, ""},
 	{"foreign", fsm.ErrForeign, http.StatusConflict, ""},
 	{"route_taken", fsm.ErrRouteTaken, http.StatusConflict, ""},

@@ -16,7 +16,7 @@ func TestMessagesOmitTheErrorCategory(t *testing.T) {
 		}
 	}
 	e, _ := toAPIError(fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, "n9"))
-	if want := `no such node: "n9"; run 'orchctl nodes' to list nodes`; e.Message != want {
+	if want := `no such node: "n9"; run 'orchctl node ls' to list nodes`; e.Message != want {
 		t.Errorf("message = %q, want %q", e.Message, want)
 	}
 }

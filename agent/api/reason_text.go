@@ -41,8 +41,8 @@ var eventRewordings = []struct {
 }
 
 // rowReasonStart matches where a row's reason begins: at the start of a text, or after one of the
-// phrases with which events, rollouts and pending actions quote it.
-const rowReasonStart = `(?:^|^waiting for a leader; |^port \d+ generation \d+: |` +
+// phrases with which events and rollouts quote it.
+const rowReasonStart = `(?:^|^port \d+ generation \d+: |` +
 	`was not healthy within \S+: |keeps crashing: |is healthy by then \(|to become healthy \()`
 
 var (

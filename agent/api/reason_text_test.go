@@ -80,7 +80,7 @@ func TestEventsAreStoredAsReleasedAndRewordedForDisplay(t *testing.T) {
 func TestRowReasonsAreRewordedForDisplay(t *testing.T) {
 	const stored, shown = fsm.ReasonCannotRun + "n1: no such image", "cannot run on n1: no such image"
 	for _, format := range []string{
-		"%s", "waiting for a leader; %s", "port 8000 generation 2: %s", "revision 2: web/1 on n1 was not healthy within 30s: %s",
+		"%s", "%s; waiting for a leader", "port 8000 generation 2: %s", "revision 2: web/1 on n1 was not healthy within 30s: %s",
 		"web/1 on n1 keeps crashing: %s", "unless web/1 is healthy by then (%s)", "waiting for web/1 on n1 to become healthy (%s)",
 	} {
 		if got, want := displayRowReason(fmt.Sprintf(format, stored)), fmt.Sprintf(format, shown); got != want {

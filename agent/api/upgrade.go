@@ -36,7 +36,7 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 		case responded:
 			u.Waits = append(u.Waits, fmt.Sprintf("node %s still runs orchd %s: install the new release there", n.ID, r.Version))
 		case u.To > u.Level:
-			u.Waits = append(u.Waits, fmt.Sprintf("node %s (%s) is not responding: start it with the new release, or remove it with 'orchctl remove %s'",
+			u.Waits = append(u.Waits, fmt.Sprintf("node %s (%s) is not responding: start it with the new release, or remove it with 'orchctl node rm %s'",
 				n.ID, n.Status, n.ID))
 		}
 	}

@@ -30,7 +30,7 @@ func TestReadableOrInvalidKeyFilesAreRejected(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		manager := NewManager("n1", f, fsm.NewStore().View, slog.New(slog.DiscardHandler))
-		if err := manager.Load(datadir.Identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, datadir.ErrUnusable) || !strings.Contains(err.Error(), "orchctl remove n1") {
+		if err := manager.Load(datadir.Identity{ClusterID: "c", NodeID: "n1"}); !errors.Is(err, datadir.ErrUnusable) || !strings.Contains(err.Error(), "orchctl node rm n1") {
 			t.Errorf("%s alone: %v", name, err)
 		}
 		if b, err := os.ReadFile(path); err != nil || string(b) != "x" {

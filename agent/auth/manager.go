@@ -54,7 +54,7 @@ func NewManager(id string, dir *datadir.Dir, state func() *fsm.State, log *slog.
 // Load reads a member's credentials and keys from the data directory.
 func (m *Manager) Load(member datadir.Identity) error {
 	hint := func(err error) error {
-		return fmt.Errorf("%w: the keys in %s are incomplete: %w; restore them from a backup of this node, or run 'orchctl remove %s' on another node, move the directory away and join again",
+		return fmt.Errorf("%w: the keys in %s are incomplete: %w; restore them from a backup of this node, or run 'orchctl node rm %s' on another node, move the directory away and join again",
 			datadir.ErrUnusable, m.dir.Path, err, member.NodeID)
 	}
 	c, err := m.dir.Credentials(member.ClusterID)

@@ -156,7 +156,7 @@ func TestRotationWaitsForEveryNode(t *testing.T) {
 	n2, _ := r.store.View().Node("n2")
 	r.mustApply(fsm.SetNodeStatus{ID: "n2", Seen: n2.Index, Status: fsm.NodeDead})
 	x.Followed["n1"] = r.store.View().Trust.Index
-	if c, waits := plan(); c != nil || !strings.Contains(waits, "node n2 (dead)") || !strings.Contains(waits, "orchctl remove") {
+	if c, waits := plan(); c != nil || !strings.Contains(waits, "node n2 (dead)") || !strings.Contains(waits, "orchctl node rm") {
 		t.Errorf("n2 is behind: %+v, %q", c, waits)
 	}
 	all()

@@ -73,7 +73,7 @@ func (a *Admitter) explainAddrInUse(ctx context.Context, joiner fsm.Node, err er
 			return err
 		}
 	}
-	return fmt.Errorf("%w from the node that has this address; the address is free once 'orchctl nodes' shows that node as dead, then run the command again (%v)",
+	return fmt.Errorf("%w from the node that has this address; the address is free once 'orchctl node ls' shows that node as dead, then run the command again (%v)",
 		api.ErrUnreachable, err)
 }
 

@@ -17,7 +17,7 @@ func (j *Joiner) Init(ctx context.Context, by string) (api.Admission, error) {
 	j.identity.Transition.Lock()
 	defer j.identity.Transition.Unlock()
 	if id := j.identity.ClusterID(); id != "" {
-		return api.Admission{}, fmt.Errorf("%w: %s; 'orchctl nodes' lists its members", api.ErrMember, id)
+		return api.Admission{}, fmt.Errorf("%w: %s; 'orchctl node ls' lists its members", api.ErrMember, id)
 	}
 	failed := func(err error) (api.Admission, error) {
 		return api.Admission{}, fmt.Errorf("create the cluster: %w", err)

@@ -27,7 +27,7 @@ func (l *Leaver) DrainNode(ctx context.Context, id string, within time.Duration,
 		return fmt.Errorf("%w: node %s is already leaving, which also moves its containers; 'orchctl status' shows the progress",
 			api.ErrBadRequest, id)
 	case others == 0:
-		return fmt.Errorf("%w: no other node is available for the containers of %s: start, join or 'orchctl undrain' one first",
+		return fmt.Errorf("%w: no other node is available for the containers of %s: start or join one first, or run 'orchctl node undrain'",
 			api.ErrBadRequest, id)
 	}
 	_, err := l.proposer.Propose(ctx, fsm.DrainNode{ID: id, Deadline: l.clock.Now() + max(1, within.Milliseconds()), By: by})

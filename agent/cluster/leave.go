@@ -153,7 +153,7 @@ func (l *Leaver) Leave(ctx context.Context, by string) error {
 		return err
 	}
 	if lost := QuorumObstacle(voters, unhealthy, self.ID); lost != "" {
-		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl remove', then leave",
+		return fmt.Errorf("%w: the other nodes would lose quorum without this one, because %s: start or repair the failed nodes, or remove them with 'orchctl node rm', then leave",
 			api.ErrBadRequest, lost)
 	}
 	_, err = l.proposer.Propose(ctx, fsm.SetNodeStatus{

@@ -93,7 +93,7 @@ func Load(nodeCtx context.Context, dir *datadir.Dir, cfg Config) (*Member, error
 	}
 	// The saved view is only a copy. Without it the node cannot serve until it has a quorum.
 	if saved, err := dir.LoadView(); err != nil {
-		m.log.Warn("failed to read the last view; it will be recreated", "reason", err)
+		m.log.Warn("failed to read the saved state; it will be recreated", "reason", err)
 	} else if saved != nil && saved.ClusterID == id.ClusterID { // otherwise left by an interrupted join
 		m.Views.Saved = saved
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -42,7 +43,10 @@ func (p *Peers) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
 	defer cancel()
 	c, err := p.auth.Dial(ctx, addr, nodeAt(p.views.KnownNodes(), addr))
-	if err != nil { // a failed handshake counts as a dial error too: no request was sent
+	if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
+		return nil, err
+	}
+	if err != nil { // any other failure counts as a dial error too: no request was sent
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	return c, nil

@@ -207,13 +207,13 @@ func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by st
 			err = errors.Join(err, r.markLeft(ctx, m.ID))
 		}
 	}
-	reason := fmt.Sprintf("recovered on %s from term %d, index %d; left behind: %s",
+	reason := fmt.Sprintf("recovered on %s from term %d, index %d; excluded: %s",
 		plan.Node, plan.Holds.Term, plan.Holds.Index, strings.Join(lost, ", "))
 	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{
 		ID: fmt.Sprintf("recover-%d", plan.Epoch), What: "cluster-recovered", Node: plan.Node, Reason: reason, By: by,
 	}))
 	if err != nil {
-		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl remove'",
+		return fmt.Errorf("node %s is now the cluster, but the recovery was not fully recorded: %w; once 'orchctl status' there shows it as the leader, remove each lost node with 'orchctl node rm'",
 			plan.Node, err)
 	}
 	return nil
@@ -256,7 +256,7 @@ func (r *Recoverer) FinishInterrupted() error {
 	epoch := me.Epoch
 	if alone {
 		epoch = me.Recovering
-		r.log.Warn("an interrupted recovery had already made this node the cluster; remove each lost node with 'orchctl remove'",
+		r.log.Warn("an interrupted recovery had already made this node the cluster; remove each lost node with 'orchctl node rm'",
 			"epoch", epoch)
 	} else {
 		r.log.Warn("an interrupted recovery changed nothing; if the quorum is still lost, run 'orchctl recover' again")
@@ -306,7 +306,7 @@ func (r *Recoverer) requestFollow(ctx context.Context, id string, req api.Follow
 			return true
 		}
 	}
-	r.log.Warn("a survivor did not follow the recovery and is left behind", "member", id, "reason", err)
+	r.log.Warn("a survivor did not follow the recovery and is excluded", "member", id, "reason", err)
 	return false
 }
 
@@ -318,7 +318,7 @@ func (r *Recoverer) markLeft(ctx context.Context, id string) error {
 			return nil
 		}
 		err := r.proposer.proposeOnceLeader(ctx, fsm.SetNodeStatus{
-			ID: id, Seen: m.Index, Status: fsm.NodeLeft, Reason: "lost, and left behind when the cluster was recovered",
+			ID: id, Seen: m.Index, Status: fsm.NodeLeft, Reason: "lost, and excluded when the cluster was recovered",
 		})
 		if !errors.Is(err, fsm.ErrStale) {
 			return err

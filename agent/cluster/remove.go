@@ -25,7 +25,7 @@ func (l *Leaver) RemoveNode(ctx context.Context, id string, force bool, by strin
 	case node.Status == fsm.NodeDraining:
 		return fmt.Errorf("%w: node %s is already leaving; 'orchctl status' shows the progress", api.ErrBadRequest, id)
 	case node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft:
-		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl nodes' shows it as dead, and a compromised one immediately with --force",
+		return fmt.Errorf("%w: node %s is %s: run 'orchctl leave' on it, so that no request fails; a lost node can be removed once 'orchctl node ls' shows it as dead, and a compromised one immediately with --force",
 			api.ErrBadRequest, id, node.Status)
 	}
 	var c fsm.Command = fsm.SetNodeStatus{

@@ -141,7 +141,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	if to != "" {
 		i := slices.IndexFunc(others, func(m Member) bool { return m.ID == to })
 		if i < 0 {
-			return fmt.Errorf("%w: cannot transfer leadership to %q; choose another voter (orchctl nodes lists them)", ErrMember, to)
+			return fmt.Errorf("%w: cannot transfer leadership to %q; choose another voter (orchctl node ls lists them)", ErrMember, to)
 		}
 		addr = others[i].Addr
 	}

@@ -155,7 +155,7 @@ func (n *Node) stopRaft(reason string) error {
 	}
 	mon := &n.monitor
 	if mon.stopReason == "" {
-		n.log.Warn("stopping raft inside the process", "reason", reason)
+		n.log.Warn("stopping Raft; orchd keeps running", "reason", reason)
 		mon.raftIsLeader, mon.needsConfirmation = false, false
 		mon.clearUnreachable()
 		n.publishLeadership(false)

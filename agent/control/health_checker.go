@@ -288,7 +288,7 @@ func (h *healthChecker) recordFirstRound(ctx context.Context) error {
 	}
 	note := fsm.Note{
 		ID: fmt.Sprintf("polled-%s-%d", h.cfg.Node, h.leaderTerm.startIndex), What: "polled", Node: h.cfg.Node,
-		Reason: fmt.Sprintf("the new leader has checked the health of all containers (%d)", len(h.watches)),
+		Reason: "the new leader has checked the health of " + containerCount(len(h.watches)),
 	}
 	resolved, err := h.propose(ctx, Action{note, "first round"})
 	h.firstRoundRecorded = resolved

@@ -36,7 +36,7 @@ func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 // noNodeReason explains what a service is waiting for when no node can run it.
 func noNodeReason(s fsm.Spec) string {
 	if len(s.Nodes) == 0 {
-		return "waiting for a node that is alive and not drained: start one, or run 'orchctl undrain'"
+		return "waiting for a node that is alive and not drained: start one, or run 'orchctl node undrain'"
 	}
 	var want []string
 	for k, v := range s.Nodes {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"orch/fsm"
 )
@@ -55,7 +56,7 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 func MarkLeaderless(list []Pending) []Pending {
 	for i := range list {
 		list[i].DueMS = noDueTime
-		list[i].Reason = "waiting for a leader; " + list[i].Reason
+		list[i].Reason = strings.TrimPrefix(list[i].Reason+"; waiting for a leader", "; ")
 	}
 	return list
 }
@@ -106,14 +107,14 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 	case n.Status == fsm.NodeDraining && !inUse && !majorityWithout(v, n.ID, unable):
 		return Pending{"remove node " + n.ID,
 			"it is leaving, but remains a voter until a majority of the other nodes is healthy: " +
-				"start or repair the unhealthy nodes, or run 'orchctl remove' for those that are permanently lost", noDueTime}, true
+				"start or repair the unhealthy nodes, or run 'orchctl node rm' for those that are permanently lost", noDueTime}, true
 	case n.Status == fsm.NodeDraining:
 		return Pending{"remove node " + n.ID,
-			fmt.Sprintf("it is leaving; containers still to move: %d", rows) +
+			fmt.Sprintf("it is leaving; %s left", containerCount(rows)) +
 				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
 	case n.DrainDeadline != 0 && inUse:
 		return Pending{"move remaining containers off node " + n.ID,
-			fmt.Sprintf("it is drained; containers still to move: %d; after the deadline they move without waiting for a replacement", rows) +
+			fmt.Sprintf("it is draining; %s left; after the deadline, containers move without waiting for a replacement", containerCount(rows)) +
 				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID),
 			max(0, n.DrainDeadline-now)}, true
 	case n.Status == fsm.NodeDead && !majorityWithout(v, n.ID, unable):
@@ -134,6 +135,13 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 		return Pending{"remove node " + n.ID, reason, max(0, n.Since+reapAfter.Milliseconds()-now)}, true
 	}
 	return Pending{}, false
+}
+
+func containerCount(n int) string {
+	if n == 1 {
+		return "1 container"
+	}
+	return fmt.Sprintf("%d containers", n)
 }
 
 // majorityWithout reports whether a majority of the nodes other than id can acknowledge writes. A
@@ -165,7 +173,7 @@ func upcomingScaleDown(sv fsm.Service, now int64) (Pending, bool) {
 		if d := decideReplicas(sv, now+s*1000); d.Desired < current {
 			return Pending{
 				What:   fmt.Sprintf("scale %s from %d to %d", sv.Name, current, d.Desired),
-				Reason: "load has dropped; unless it rises again", DueMS: s * 1000,
+				Reason: "load has dropped (cancelled if it rises again)", DueMS: s * 1000,
 			}, true
 		}
 	}

@@ -27,9 +27,9 @@ func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 		v            fsm.State
 		what, reason string
 	}{
-		"a leave that costs the majority": {fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeDead}}}, "remove node a", "orchctl remove"},
-		"a leave with rows":               {fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}, "remove node a", "containers still to move: 1"},
-		"a rollout without a place":       {fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive, DrainDeadline: now + 1}}, Containers: []fsm.Container{row}}, "roll out acts revision 2", "orchctl undrain"},
+		"a leave that costs the majority": {fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}, {ID: "c", Status: fsm.NodeDead}}}, "remove node a", "orchctl node rm"},
+		"a leave with rows":               {fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeDraining}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}, "remove node a", "1 container left"},
+		"a rollout without a place":       {fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive, DrainDeadline: now + 1}}, Containers: []fsm.Container{row}}, "roll out acts revision 2", "orchctl node undrain"},
 		"a rollout without a port":        {fsm.State{Services: rolling, Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}}, Containers: full()}, "roll out acts revision 2", "free port"},
 	} {
 		found := false
@@ -61,7 +61,7 @@ func TestUpcomingHasNoDueTimeWithoutQuorum(t *testing.T) {
 		t.Errorf("b is fenced: %+v", p)
 	}
 	if p := MarkLeaderless(Upcoming(v, now, nil)); len(p) != 1 || p[0].DueMS != noDueTime ||
-		!strings.HasPrefix(p[0].Reason, "waiting for a leader") {
+		!strings.HasSuffix(p[0].Reason, "; waiting for a leader") {
 		t.Errorf("without a leader: %+v", p)
 	}
 	onC := fsm.Container{Service: "acts", Number: 1, Node: "c", Status: true, Desired: fsm.Running, Observed: fsm.Running}

@@ -113,7 +113,7 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 		text = fmt.Sprintf("; volumes are copied first, regardless of the deadline, and their services pause briefly: %s", joinNames(keys))
 	}
 	if len(pinned) > 0 {
-		fix := fmt.Sprintf("apply scope: cluster to move the data too, or leave it behind with 'orchctl drain %s --abandon-data'", node)
+		fix := fmt.Sprintf("apply scope: cluster to move the data too, or leave it behind with 'orchctl node drain %s --abandon-data'", node)
 		if v.AtLevel() < fsm.VolumeLevel {
 			fix = "volumes move after 'orchctl upgrade --finish'; if_lost: begin leaves them behind"
 		}

@@ -110,5 +110,5 @@ func (ks Keys) laggingNodes(v *fsm.State) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return strings.Join(names, ", ") + ": start it, or run 'orchctl remove' if it is permanently lost"
+	return strings.Join(names, ", ") + ": start it, or run 'orchctl node rm' if it is permanently lost"
 }

@@ -48,7 +48,7 @@ func (s replicaSet) planPlacements(p *scheduler) []Action {
 	for i, number := range s.freeNumbers() {
 		reason, standIn := s.service.Decision.Reason, len(s.kept)+len(s.standIns)+i >= s.wanted
 		if standIn {
-			reason = "temporary replacement for other containers"
+			reason = "stand-in for other containers"
 		}
 		// Allocate the port first, so that no node is counted as used if there is no free port.
 		port := p.allocatePort(s.service.Spec.PortBase)
@@ -193,11 +193,22 @@ func (s replicaSet) planDrains(now int64) []Action {
 		if row.Status {
 			surplusHealthy--
 		}
-		reason := s.service.Decision.Reason
-		if row.StandIn {
-			reason = "temporary replacement no longer needed: " + reason
-		}
+		reason := surplusReason(s.service, row)
 		plan = append(plan, Action{fsm.Drain{Row: row.Row(), Deadline: deadline, Reason: reason}, reason})
 	}
 	return plan
+}
+
+// surplusReason says why a row is no longer needed. Removing or stopping a service does not wait
+// for the autoscaler, so its last decision may be about something else.
+func surplusReason(sv fsm.Service, row fsm.Container) string {
+	switch {
+	case sv.Removing:
+		return removingReason
+	case sv.Stopped:
+		return "the service was stopped"
+	case row.StandIn:
+		return "stand-in no longer needed"
+	}
+	return sv.Decision.Reason
 }

@@ -37,13 +37,15 @@ func planScale(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
+const removingReason = "the service is being removed"
+
 // decideReplicas returns a service's desired replica count at now (ms). It scales up immediately,
 // and down only after the lower count has been sufficient for the whole cooldown. The result is the
 // maximum over the seconds of the cooldown, so no history is needed.
 func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 	d := fsm.Decision{At: now}
 	if sv.Removing {
-		d.Reason = "the service is being deleted"
+		d.Reason = removingReason
 		return d
 	}
 	if sv.Stopped {
@@ -67,8 +69,8 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 		if metric.desiredReplicas(sc, now) != desired {
 			peakNote = fmt.Sprintf("; peak of %s in the last %s", metric.format(peak), time.Duration(sc.Cooldown))
 		}
-		d.Reason = fmt.Sprintf("%s %s in %s%s, %s per container",
-			metric.format(now), metric.unit, time.Duration(sc.Window), peakNote, metric.format(metric.perContainer))
+		d.Reason = fmt.Sprintf("%s in %s%s, %s per container",
+			metric.formatWithUnit(now), time.Duration(sc.Window), peakNote, metric.format(metric.perContainer))
 	}
 	return d
 }

@@ -3,6 +3,7 @@ package control
 import (
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"orch/fsm"
@@ -39,6 +40,17 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 	}
 	return all
 }
+
+// formatWithUnit formats a window sum as, for example, "1 request" or "0.5 CPUs in use".
+func (m scaleMetric) formatWithUnit(sum uint64) string {
+	value := m.format(sum)
+	if value == "1" {
+		return "1 " + singularUnit.Replace(m.unit)
+	}
+	return value + " " + m.unit
+}
+
+var singularUnit = strings.NewReplacer("requests", "request", "CPUs", "CPU")
 
 // desiredReplicas returns the replica count for a window sum, using the original orchestrator's
 // formula.

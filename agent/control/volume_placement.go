@@ -126,7 +126,7 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 	switch nodes := v.DataLocations(r.Key); {
 	case v.Unreported() != "":
-		return fmt.Sprintf("node %s may have the data of volume %s, and has not reported since the upgrade: start it, or 'orchctl remove' it",
+		return fmt.Sprintf("node %s may have the data of volume %s, and has not reported since the upgrade: start it, or remove it with 'orchctl node rm'",
 			v.Unreported(), r.Key)
 	case len(nodes) > 1:
 		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'",
@@ -287,7 +287,7 @@ func awaitsNodeReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume move %[2]s NODE --abandon-data'",
 			row.Node, records[0].Key)
 	case len(records) > 0 && required && n.Status != fsm.NodeLeft:
-		return fmt.Sprintf("node %s is down, and its container may still write to volume %s; start that node, or run 'orchctl remove %[1]s'",
+		return fmt.Sprintf("node %s is down, and its container may still write to volume %s; start that node, or run 'orchctl node rm %[1]s'",
 			row.Node, records[0].Key)
 	case len(records) == 0 && required:
 		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or set if_lost: begin in the spec",

@@ -26,11 +26,11 @@ func (d *Dir) LoadView() (*fsm.State, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read last view: %w", err)
+		return nil, fmt.Errorf("read saved state: %w", err)
 	}
 	v, err := fsm.ReadSnapshot(bytes.NewReader(b))
 	if err != nil {
-		return nil, fmt.Errorf("read last view %s: %w", path, err)
+		return nil, fmt.Errorf("read saved state %s: %w", path, err)
 	}
 	return v, nil
 }
@@ -76,7 +76,7 @@ func (d *Dir) PersistViews(ctx context.Context, source ViewSource, log *slog.Log
 			}
 			if (err != nil) != failing {
 				failing = err != nil
-				log.Warn("saving the last view", "ok", !failing, "err", err)
+				log.Warn("writing the saved state", "ok", !failing, "err", err)
 			}
 		}
 		select {

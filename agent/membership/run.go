@@ -119,14 +119,14 @@ func (l *List) joinSeeds(ctx context.Context, g *memberlist.Memberlist, seeds []
 }
 
 // blockedUDPErrors returns an error for each node that gossip considers alive but that never
-// responds to probes. Such a node is reachable over TCP but not UDP, and would otherwise appear to
-// be flapping.
+// responds to probes. Such a node has either just died, or is reachable over TCP but not UDP and
+// would otherwise appear to be flapping.
 func (l *List) blockedUDPErrors() []error {
 	var errs []error
 	limit := blockedUDPRounds * l.cfg.Timings.ProbeInterval
 	for _, m := range l.table.members() {
 		if m.Status == Suspect && time.Since(m.Since) > limit && !l.hasLeft(m.Addr) {
-			errs = append(errs, fmt.Errorf("node %s at %s responds on TCP but not on UDP; open that port for UDP", m.ID, m.Addr))
+			errs = append(errs, fmt.Errorf("node %s at %s does not respond to UDP probes; if it is running, open that port for UDP", m.ID, m.Addr))
 		}
 	}
 	return errs

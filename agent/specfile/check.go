@@ -84,7 +84,7 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	case def.Kind() == reflect.Slice && n.Kind != yaml.SequenceNode:
 		c.rejectValue(n, path, displayValue(n), "a list such as [first, second]")
 	case def.Kind() == reflect.Slice && len(n.Content) == 0 && def.Len() > 0 && !mayBeEmpty[path]:
-		c.rejectValue(n, path, "", fmt.Sprintf("an empty list would mean the default, %v: omit the key, or add at least one item", def))
+		c.rejectValue(n, path, "", fmt.Sprintf("an empty list is not allowed: add at least one item, or omit the key to get the default (%v)", def))
 	case def.Kind() == reflect.Slice:
 		for i, item := range n.Content {
 			at := path + "[" + strconv.Itoa(i) + "]"
@@ -178,12 +178,15 @@ func (c *documentChecker) checkScalar(n *yaml.Node, def reflect.Value, path stri
 	into := reflect.New(def.Type())
 	coerceScalar(n, def, path)
 	want, ok := expectedScalar(def, n)
+	if sizeUnits[path] != 0 && !leadingZero.MatchString(n.Value) {
+		want += " or a size such as 16MiB"
+	}
 	if !ok || n.Decode(into.Interface()) != nil {
 		c.rejectValue(n, path, displayValue(n), want)
 		return
 	}
 	if into.Elem().IsZero() && !def.IsZero() && def.Kind() != reflect.Bool {
-		c.rejectValue(n, path, "", fmt.Sprintf("%s would mean the default, %s: omit the key, or use another value",
+		c.rejectValue(n, path, "", fmt.Sprintf("%s is not allowed: use another value, or omit the key to get the default (%s)",
 			displayValue(n), formatDefault(def)))
 	}
 }

@@ -37,6 +37,10 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 	}{
 		"an unknown key":                {"name: acts\nimage: a\nimgae: b\n", []string{`f.yaml:3: imgae: unknown key; did you mean "image"?`}},
 		"a misspelled key":              {"nmae: acts\nimage: a\n", []string{`f.yaml:1: nmae: unknown key; did you mean "name"?`}},
+		"Docker's ports":                {"name: acts\nimage: a\nports: [80]\n", []string{`ports: unknown key; did you mean "container_port"?`}},
+		"Docker's replicas":             {"name: acts\nimage: a\nreplicas: 2\n", []string{`replicas: unknown key; did you mean "scale.min"?`}},
+		"a misspelled Docker key":       {"name: acts\nimage: a\nenviroment: {A: b}\n", []string{`enviroment: unknown key; did you mean "env"?`}},
+		"not a size":                    {"name: acts\nimage: a\nmax_body: big\n", []string{`max_body: expected an integer or a size such as 16MiB, got "big"`}},
 		"a nested key":                  {"name: acts\nimage: a\nscale:\n  mx: 3\n", []string{`f.yaml:4: scale.mx: unknown key; did you mean "max"?`}},
 		"no similar key":                {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, host, interval, path, silence, start_timeout, timeout, type"}},
 		"a nested key at the top level": {"name: acts\nimage: a\nmin: 3\n", []string{`f.yaml:3: min: unknown key; "min" belongs under scale:`}},
@@ -53,7 +57,7 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 		"an empty item":                 {"name: acts\nimage: a\ncommand:\n  - --prefix\n  -\n  - --verbose\nroutes: [~]\n", []string{`f.yaml:5: command[1]: empty list item: write "" for an empty string`, "f.yaml:7: routes[0]: empty list item"}},
 		"quoted non-integers":           {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: expected an integer, got "2 3"`, `scale.max: expected an integer, got 3.5`}},
 		"a zero": {"name: acts\nimage: a\nscale: {min: 0}\ndrain: 0s\ncommand: []\n", []string{
-			"f.yaml:3: scale.min: 0 would mean the default, 1:", `f.yaml:4: drain: "0s" would mean the default, 30s:`}},
+			"f.yaml:3: scale.min: 0 is not allowed: use another value, or omit the key to get the default (1)", `f.yaml:4: drain: "0s" is not allowed: use another value, or omit the key to get the default (30s)`}},
 		"no mapping":           {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; valid keys are before, before_timeout, capabilities,"}},
 		"a value for a group":  {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: expected a mapping, got 3; valid keys are cooldown, count, cpu, in_flight, max, min"}},
 		"a value for a list":   {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: expected a list such as [first, second], got "run"`, "f.yaml:4: env: expected a mapping such as {KEY: value}, got a list"}},

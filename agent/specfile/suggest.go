@@ -16,6 +16,9 @@ const maxTypos = 2
 // suggestKey returns a hint for an unknown key: the known key that was probably meant (also
 // returned separately), the place where the key belongs, or a list of the valid keys.
 func suggestKey(key string, known map[string]int) (hint, suggestion string) {
+	if ours, ok := dockerKeyEquivalent(key, known); ok {
+		return fmt.Sprintf("did you mean %q?", ours), ours
+	}
 	all := slices.Sorted(maps.Keys(known))
 	suggestion, distance := Closest(key, all)
 	if placement, ok := misplacedKeyHint(key); ok {
@@ -28,6 +31,22 @@ func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 		return fmt.Sprintf("did you mean %q?", suggestion), suggestion
 	}
 	return "valid keys are " + strings.Join(all, ", "), ""
+}
+
+// dockerKeys maps keys from Docker and Compose to their equivalents in a spec.
+var dockerKeys = map[string]string{"ports": "container_port", "replicas": "scale.min", "environment": "env"}
+
+// dockerKeyEquivalent returns the equivalent of a Docker key, which may have one typo, if that
+// equivalent belongs in the mapping that has the known keys.
+func dockerKeyEquivalent(key string, known map[string]int) (string, bool) {
+	docker, distance := Closest(key, slices.Sorted(maps.Keys(dockerKeys)))
+	if distance > 1 {
+		return "", false
+	}
+	ours := dockerKeys[docker]
+	group, _, _ := strings.Cut(ours, ".")
+	_, ok := known[group]
+	return ours, ok
 }
 
 // Closest returns the known word that is closest to typed, and its edit distance. The word is empty

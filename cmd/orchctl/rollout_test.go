@@ -148,11 +148,11 @@ func TestHistoryRollbackAndRelatedCommands(t *testing.T) {
 		"rollback acts --to 77":   "orchctl history acts",
 		"history nothing":         "orchctl status",
 		"drain n1 --deadline 0s":  "--deadline",
-		"drain n9":                "orchctl nodes",
+		"drain n9":                "orchctl node ls",
 		"drain n1 --deadline 48h": "24h",
 		"label n1 disk":           "disk=VALUE",
 		"label n1 disk=a,b":       "for example disk=ssd",
-		"label n9 disk=ssd":       "orchctl nodes",
+		"label n9 disk=ssd":       "orchctl node ls",
 	} {
 		if _, err := runCLI(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("orchctl %s: %v, want %q", args, err, want)

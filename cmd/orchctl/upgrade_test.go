@@ -18,7 +18,7 @@ func TestUpgradeListsRemainingSteps(t *testing.T) {
 		want    []string
 	}{
 		{1, map[string]api.Report{"n1": report("n1", 2), "n2": report("n2", 0)},
-			[]string{"node n2 still runs orchd v1: install the new release there", "node n3 (dead) is not responding", "orchctl remove n3"}},
+			[]string{"node n2 still runs orchd v1: install the new release there", "node n3 (dead) is not responding", "orchctl node rm n3"}},
 		{1, map[string]api.Report{"n1": report("n1", 2), "n2": report("n2", 2), "n3": report("n3", 2)},
 			[]string{"Every node runs the new release: run 'orchctl upgrade --finish'"}},
 		{2, map[string]api.Report{"n1": report("n1", 2), "n2": report("n2", 2)}, []string{"The cluster is at state level 2, the highest"}},

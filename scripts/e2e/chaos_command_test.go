@@ -76,7 +76,7 @@ func TestChaosCommandInjectsAndRevertsFaults(t *testing.T) {
 	if out, err := dev.run([]string{"bin/orchctl", "drain", "n3"}); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if out, err := chaos("crash"); err == nil || !strings.Contains(out, "orchctl undrain n3") {
+	if out, err := chaos("crash"); err == nil || !strings.Contains(out, "orchctl node undrain n3") {
 		t.Errorf("with a drained node: %v, %s", err, out)
 	}
 }

@@ -61,7 +61,7 @@ func TestWipedVoterRejoinsAfterRemoval(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Its ID is bound to the key that it has lost.
-	if out, err := wiped.Join(ctx, via); err == nil || !strings.Contains(out, "orchctl remove "+wiped.ID) {
+	if out, err := wiped.Join(ctx, via); err == nil || !strings.Contains(out, "orchctl node rm "+wiped.ID) {
 		t.Fatalf("joined with another key: %v, %s", err, out)
 	}
 	err = testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {

@@ -36,7 +36,7 @@ func TestLeaveThatWouldLoseQuorumIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := leaver.Ctl(stepContext(t, ctx, 20*time.Second), "leave")
-	if err == nil || !strings.Contains(out, lost.ID+" is dead") || !strings.Contains(out, "orchctl remove") {
+	if err == nil || !strings.Contains(out, lost.ID+" is dead") || !strings.Contains(out, "orchctl node rm") {
 		t.Errorf("leave = %v, want it rejected because %s is dead: %s", err, lost.ID, out)
 	}
 	if out, err := leaver.Ctl(ctx, "remove", lost.ID); err != nil {
