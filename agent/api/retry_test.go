@@ -212,7 +212,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 	leader, toLeader := startLeader(t)
 	c := serve(t, &fakeNode{Store: leader.Store, leader: toLeader})
 	err := c.Scale(t.Context(), "none", 2)
-	if err == nil || strings.Count(err.Error(), "orchctl status") != 1 {
+	if err == nil || strings.Count(err.Error(), "orchctl ls") != 1 {
 		t.Errorf("error = %v, want exactly one hint", err)
 	}
 	w := httptest.NewRecorder()

@@ -146,7 +146,7 @@ func TestHistoryRollbackAndRelatedCommands(t *testing.T) {
 	for args, want := range map[string]string{
 		"get acts --revision 99":  "orchctl history acts",
 		"rollback acts --to 77":   "orchctl history acts",
-		"history nothing":         "orchctl status",
+		"history nothing":         "orchctl ls",
 		"drain n1 --deadline 0s":  "--deadline",
 		"drain n9":                "orchctl node ls",
 		"drain n1 --deadline 48h": "24h",

@@ -291,8 +291,8 @@ func TestErrorsIncludeAdvice(t *testing.T) {
 		want []string
 	}{
 		{"scale acts 3", []string{`"acts"`, "orchctl apply -f"}},
-		{"delete acts", []string{`"acts"`, "orchctl status"}},
-		{"logs acts", []string{`"acts"`, "orchctl status"}},
+		{"delete acts", []string{`"acts"`, "orchctl ls"}},
+		{"logs acts", []string{`"acts"`, "orchctl ls"}},
 		{"logs acts --previous -f", []string{"--previous", "cannot be combined with -f"}},
 		{"logs acts --since -5m", []string{"--since -5m0s", "as 10m"}},
 		{"leave", []string{"not in a cluster"}},
