@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +23,9 @@ import (
 	"orch/fsm"
 )
 
+// realNodes counts the nodes started, so that each gets its own loopback address.
+var realNodes atomic.Uint32
+
 // startRealNode starts a single-node cluster and returns its configuration and join token.
 func startRealNode(t *testing.T) (agent.Config, string) {
 	t.Helper()
@@ -31,8 +35,8 @@ func startRealNode(t *testing.T) (agent.Config, string) {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	c := agent.Default()
-	c.NodeID, c.Addr, c.DataDir, c.Socket = "n1", fmt.Sprintf("127.19.%d.1",
-		1+os.Getpid()%250), filepath.Join(dir, "data"), filepath.Join(dir, "s")
+	c.Addr = fmt.Sprintf("127.19.%d.%d", 1+os.Getpid()%250, 1+realNodes.Add(1)%250)
+	c.NodeID, c.DataDir, c.Socket = "n1", filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	c.ProxyAddr, c.MetricsAddr = c.Addr+":8480", c.Addr+":7483"
 	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, "off", "v1"
 	c.Registry, c.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)

@@ -12,7 +12,7 @@ func TestStaticBuildEnvMatchesMakefile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"\nexport GOFLAGS += -trimpath\n", " := CGO_ENABLED=0 go\n"} {
+	for _, want := range []string{"\nexport GOFLAGS := $(shell go env GOFLAGS) -trimpath\n", " := CGO_ENABLED=0 go\n"} {
 		if !strings.Contains(string(makefile), want) {
 			t.Errorf("the Makefile does not contain %q", want)
 		}
