@@ -74,16 +74,6 @@ func discoveryServices(v *fsm.State) []discovery.Service {
 	return out
 }
 
-// containerDNS returns the DNS servers, search domains and hosts entries for a container, or
-// nothing without service discovery.
-func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
-	if !n.discovery.Block().IsValid() {
-		return nil, nil, nil
-	}
-	servers, search = dns.HostResolvConf(n.discovery.Resolver(spec.Name, spec.Separated.Services)).ForContainer(discovery.Zone)
-	return servers, search, n.discovery.HostsFor(spec.Separated.Services)
-}
-
 // containerProxyAddr returns the address at which local containers reach the proxy. They cannot
 // reach a loopback address.
 func (n *Node) containerProxyAddr() string {

@@ -19,7 +19,11 @@ import (
 
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
 // predates levels.
-const NewestLevel = 12
+const NewestLevel = 13
+
+// ComposeLevel introduced what Compose files need, such as published ports, aliases, services that
+// run once and containers without limits, and scheduled jobs.
+const ComposeLevel = 13
 
 // ErrLevel means that a command uses a feature that not every node supports yet.
 var ErrLevel = errors.New("not supported by every node of this cluster yet")

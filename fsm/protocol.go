@@ -96,7 +96,7 @@ func (s *State) PortOwner(port int) string {
 		return ""
 	}
 	for _, sv := range s.ByAge() {
-		if sv.Spec.PublicPort == port && !sv.Removing {
+		if sv.Spec.publishes(port) && !sv.Removing {
 			return sv.Name
 		}
 	}

@@ -86,8 +86,12 @@ type Spec struct {
 	// Protocol is the protocol of its containers. Empty means HTTP.
 	Protocol string `json:"protocol,omitempty" yaml:"protocol,omitempty" level:"8"`
 	// PublicPort is the port on which every node accepts connections for a TCP service.
-	PublicPort int      `json:"public_port,omitempty" yaml:"public_port,omitempty" level:"8"`
-	Volumes    []Volume `json:"volumes,omitempty" yaml:"volumes,omitempty"`
+	PublicPort int `json:"public_port,omitempty" yaml:"public_port,omitempty" level:"8"`
+	// Ports are TCP ports that every node forwards to the containers.
+	Ports []PublishedPort `json:"ports,omitempty" yaml:"ports,omitempty" level:"13"`
+	// Aliases are further names by which containers reach the service.
+	Aliases []string `json:"aliases,omitempty" yaml:"aliases,omitempty" level:"13"`
+	Volumes []Volume `json:"volumes,omitempty" yaml:"volumes,omitempty"`
 	// Project groups the services of one file, so that services removed from the file can be found.
 	Project string `json:"project,omitempty" yaml:"project,omitempty" level:"8"`
 	// Separated lists the project's separated services, which this service's containers reach by
@@ -375,6 +379,8 @@ func (s Spec) Validate() error {
 	checkPath("health.path", s.Health.Path)
 	s.checkHosts(check)
 	s.checkProtocol(check)
+	s.checkPorts(check)
+	s.checkAliases(check)
 	s.checkNodes(check)
 	s.checkResponseRules(check)
 	s.checkMounts(check)

@@ -16,6 +16,8 @@ func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
 	case exists && !old.Removing:
 		spec.DefaultsLevel = old.Spec.DefaultsLevel
 	case restored:
+	case v.AtLevel() >= fsm.ComposeLevel:
+		spec.DefaultsLevel = fsm.ComposeLevel
 	case v.AtLevel() >= fsm.ContainerOptionsLevel:
 		spec.DefaultsLevel = fsm.ContainerOptionsLevel
 	default:

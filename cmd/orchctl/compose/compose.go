@@ -57,6 +57,7 @@ type converter struct {
 	file    string
 	lines   lineIndex
 	project *types.Project
+	cluster Cluster
 	errs    specfile.Error
 	notes   specfile.Error
 	noted   map[string]bool // file-wide notes that were already added
@@ -69,7 +70,12 @@ type converter struct {
 // Read converts a Compose file. Variables are taken from env and from the .env file in its
 // directory. Problems in the file are returned as a specfile.Error.
 func Read(ctx context.Context, file string, content []byte, env map[string]string) (Project, error) {
-	r := &converter{file: file, lines: newLineIndex(content), noted: map[string]bool{}}
+	return readFor(ctx, file, content, env, Cluster{})
+}
+
+// readFor is Read for a given cluster.
+func readFor(ctx context.Context, file string, content []byte, env map[string]string, cluster Cluster) (Project, error) {
+	r := &converter{cluster: cluster, file: file, lines: newLineIndex(content), noted: map[string]bool{}}
 	if err := r.load(ctx, content, env); err != nil {
 		return Project{}, err
 	}

@@ -16,6 +16,10 @@ const (
 	defaultHealthRetries  = 3
 )
 
+// minStartTimeout is the least time that a container gets to become healthy. A database initializes
+// its files on the first start.
+const minStartTimeout = time.Minute
+
 // convertHealthCheck converts a service's healthcheck. A service without one gets a TCP check,
 // which convertNetworking adds once it knows the port.
 func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -152,36 +150,4 @@ func (cr *converter) convertFileObject(from types.FileObjectConfig, target strin
 	f := fsm.FileOf(containerPath(target), content)
 	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, cr.fileMode(ref, at...)
 	return f, true
-}
-
-// referenceTexts returns the variables, commands and files of all services except the given one.
-// They may contain its address.
-func (cr *converter) referenceTexts(except string) (out []string) {
-	for _, name := range cr.project.ServiceNames() {
-		s := cr.project.Services[name]
-		if name == except {
-			continue
-		}
-		for _, variable := range slices.Sorted(maps.Keys(s.Environment)) {
-			if v := s.Environment[variable]; v != nil {
-				out = append(out, *v)
-			}
-		}
-		out = append(append(out, s.Command...), s.Entrypoint...)
-		for _, v := range s.Volumes {
-			if v.Type == types.VolumeTypeBind {
-				content, _, _ := specfile.ReadInclude(cr.file, v.Source)
-				out = append(out, string(content))
-			}
-		}
-		for _, c := range s.Configs {
-			from := cr.project.Configs[c.Source]
-			if from.File != "" {
-				content, _, _ := specfile.ReadInclude(cr.file, from.File)
-				out = append(out, string(content))
-			}
-			out = append(out, from.Content)
-		}
-	}
-	return out
 }

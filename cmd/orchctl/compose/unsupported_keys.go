@@ -2,7 +2,6 @@ package compose
 
 import (
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -87,36 +86,7 @@ func (cr *converter) checkUnsupportedKeys(s types.ServiceConfig) {
 			cr.addError(text+"; "+overrideAdvice, "services", s.Name, key)
 		}
 	}
-	cr.checkAliases(s)
 	cr.checkDeploy(s)
-	cr.checkLifecycle(s)
-}
-
-// checkAliases notes aliases and static addresses. A service is only reachable by its own name.
-func (cr *converter) checkAliases(s types.ServiceConfig) {
-	const text = "other containers reach it as %s, not as %s"
-	if s.ContainerName != "" && s.ContainerName != s.Name {
-		cr.addNote(fmt.Sprintf(text, s.Name, s.ContainerName), "services", s.Name, "container_name")
-	}
-	for _, l := range s.Links {
-		if service, alias, _ := strings.Cut(l, ":"); alias != "" && alias != service {
-			cr.addNote(fmt.Sprintf("%s is only reachable by that name, not as %s", service, alias), "services", s.Name, "links")
-		}
-	}
-	for _, network := range slices.Sorted(maps.Keys(s.Networks)) {
-		n := s.Networks[network]
-		if n == nil {
-			continue
-		}
-		for _, alias := range n.Aliases {
-			if alias != s.Name {
-				cr.addNote(fmt.Sprintf(text, s.Name, alias), "services", s.Name, "networks", network, "aliases")
-			}
-		}
-		if n.Ipv4Address != "" || n.Ipv6Address != "" {
-			cr.addNote("static addresses are ignored: other containers reach it by name", "services", s.Name, "networks", network)
-		}
-	}
 }
 
 // checkDeploy reports the Swarm settings under deploy, other than replicas and limits.
@@ -152,23 +122,5 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 		if len(reservations.Devices)+len(reservations.GenericResources) > 0 {
 			cr.addError(noDevice, append(at, "resources", "reservations")...)
 		}
-	}
-}
-
-// checkLifecycle reports restart and depends_on settings. Services are applied in dependency order,
-// and containers that exit are always restarted.
-func (cr *converter) checkLifecycle(s types.ServiceConfig) {
-	if s.Restart == types.RestartPolicyNo {
-		cr.addNote("ignored: a container that exits is always restarted", "services", s.Name, "restart")
-	}
-	for _, other := range slices.Sorted(maps.Keys(s.DependsOn)) {
-		if s.DependsOn[other].Condition == types.ServiceConditionCompletedSuccessfully {
-			cr.addError(fmt.Sprintf("%s waits for %s to complete, but the cluster only runs long-running services. Run it separately first ('docker compose run %s'), and move that service and this dependency to compose.override.yaml, which only 'docker compose' reads",
-				s.Name, other, other),
-				"services", s.Name, "depends_on", other)
-			continue
-		}
-		cr.addNoteOnce("services are applied in this order but do not wait for each other to be ready: a container that exits because of that is restarted",
-			"services", s.Name, "depends_on")
 	}
 }

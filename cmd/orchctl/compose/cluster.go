@@ -1,0 +1,34 @@
+package compose
+
+import (
+	"cmp"
+
+	"orch/fsm"
+)
+
+// Cluster is what the conversion needs to know about the cluster that the file is applied to. The
+// zero value is an empty cluster at the newest state level.
+type Cluster struct {
+	Level int
+	// Running has the current specs of the file's services that already exist, by the names that
+	// they have in Project.Specs. The values of secrets are not readable.
+	Running map[string]fsm.Spec
+}
+
+// upgraded reports whether the cluster accepts the keys of fsm.ComposeLevel.
+func (cr *converter) upgraded() bool {
+	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.ComposeLevel
+}
+
+// runningSpec returns the current spec of the service that has this name in the file.
+func (cr *converter) runningSpec(nameInFile string) (fsm.Spec, bool) {
+	spec, ok := cr.cluster.Running[cr.serviceName(nameInFile)]
+	return spec, ok
+}
+
+// keepsEarlierDefaults reports whether a service is converted with the defaults from before
+// fsm.ComposeLevel, so that applying an unchanged file replaces none of its containers.
+func (cr *converter) keepsEarlierDefaults(nameInFile string) bool {
+	spec, running := cr.runningSpec(nameInFile)
+	return !cr.upgraded() || running && spec.DefaultsLevel < fsm.ComposeLevel
+}
