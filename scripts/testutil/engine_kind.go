@@ -54,6 +54,11 @@ func (k EngineKind) Programs(ctx context.Context) (string, error) {
 	if dir := os.Getenv(ProgramsVariable); dir != "" {
 		return filepath.Abs(dir)
 	}
+	return Debian13Programs(ctx)
+}
+
+// Debian13Programs returns the directory with Debian 13's dockerd, containerd and docker-compose.
+func Debian13Programs(ctx context.Context) (string, error) {
 	module, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module: %w", err)

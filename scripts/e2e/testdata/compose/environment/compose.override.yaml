@@ -1,0 +1,4 @@
+services:
+  environment:
+    environment:
+      APP_OVERRIDDEN: override
