@@ -3,17 +3,121 @@ package fsm
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 )
 
-const maxAliases = 32
+const (
+	maxAliases  = 32
+	maxDNSLabel = 63
+)
 
 var aliasRE = regexp.MustCompile(`^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$`)
 
 func (s Spec) checkAliases(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Aliases) <= maxAliases, "aliases", len(s.Aliases), fmt.Sprintf("at most %d entries", maxAliases))
 	for i, alias := range s.Aliases {
-		check(aliasRE.MatchString(alias), fmt.Sprintf("aliases[%d]", i), strconv.Quote(alias),
+		key := fmt.Sprintf("aliases[%d]", i)
+		validLabels := !slices.ContainsFunc(strings.Split(alias, "."), func(label string) bool { return label == "" || len(label) > maxDNSLabel })
+		check(aliasRE.MatchString(alias) && validLabels, key, strconv.Quote(alias),
 			"a host name of lower-case letters, digits, dots, dashes and underscores, such as my_db")
+		check(alias != "localhost" && !strings.HasSuffix(alias, ".orch"), key, strconv.Quote(alias),
+			"a name other than localhost that does not end in .orch, which every name gets in addition")
 	}
+}
+
+// OwnNames returns the names by which the containers of its project reach a service: its name in
+// the cluster, its name in the project's file if that was separated, and its aliases.
+func (s Spec) OwnNames() []string {
+	names := []string{s.Name}
+	for _, plain := range sortedKeys(s.Separated.Services) {
+		if s.Separated.Services[plain] == s.Name {
+			names = append(names, plain)
+		}
+	}
+	return append(names, s.Aliases...)
+}
+
+// HostnameIsOwnName reports whether the host name of the containers is a name of their service. In
+// such a container, that name means the container itself, as it does under Docker Compose.
+func (s Spec) HostnameIsOwnName() bool {
+	return s.Hostname != "" && slices.Contains(s.OwnNames(), strings.ToLower(s.Hostname))
+}
+
+// ResolvesOtherProjectsByDNS reports whether /etc/hosts in the containers omits the plain names of
+// other projects' services, so that an alias which their own project adds later takes effect.
+func (s Spec) ResolvesOtherProjectsByDNS() bool {
+	return s.Project != "" && s.DefaultsLevel >= ComposeLevel
+}
+
+// AliasOwner returns the service that a name leads to as an alias, in a container of the spec from.
+// It returns "" if the name is no alias there, or if a service's name takes precedence. The order is:
+//
+//  1. the names of the project's own services;
+//  2. the project's aliases;
+//  3. the names of other projects' services;
+//  4. an alias that only one service of another project has, unless it has a dot and might hide a
+//     public name.
+func (s *State) AliasOwner(from Spec, name string) string {
+	named, isService := s.Service(name)
+	if _, separated := from.Separated.Services[name]; separated || isService && !named.Removing && named.Spec.Project == from.Project {
+		return ""
+	}
+	var own *Service
+	var foreign []string
+	for i := range s.Services {
+		switch sv := &s.Services[i]; {
+		case sv.Removing || !slices.Contains(sv.Spec.Aliases, name):
+		case sv.Spec.Project != from.Project:
+			foreign = append(foreign, sv.Name)
+		case own == nil || sv.createdAt() < own.createdAt(): // a restore can leave two with the same alias
+			own = sv
+		}
+	}
+	switch {
+	case own != nil:
+		return own.Name
+	case isService || len(foreign) != 1 || strings.Contains(name, "."):
+		return ""
+	}
+	return foreign[0]
+}
+
+// checkAliasClashes returns an error if a name would lead to two services of one project. Services
+// without a project count as one project.
+func (s *State) checkAliasClashes(spec Spec) error {
+	if s.AtLevel() < ComposeLevel {
+		return nil
+	}
+	names := spec.OwnNames()
+	for i := range s.Services {
+		other := &s.Services[i]
+		if other.Name == spec.Name || other.Removing || other.Spec.Project != spec.Project {
+			continue
+		}
+		for _, name := range other.Spec.OwnNames() {
+			switch ours, theirs := slices.Contains(spec.Aliases, name), slices.Contains(other.Spec.Aliases, name); {
+			case ours && theirs:
+				return fmt.Errorf("%w: alias %s belongs to service %s, and services cannot share a name: give each its own alias; "+
+					"to move the alias, first apply %[3]s without it", ErrExists, name, other.Name)
+			case ours:
+				return fmt.Errorf("%w: alias %s is the name of %s: choose another alias, or first run 'orchctl delete %s'",
+					ErrExists, name, s.describeService(other.Name), other.Name)
+			case theirs && slices.Contains(names, name):
+				return fmt.Errorf("%w: the name %s is an alias of %s: choose another name, or first apply %s without that alias",
+					ErrExists, name, s.describeService(other.Name), other.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// withoutTakenAliases returns the spec of a rollback without the aliases that other services have
+// taken since.
+func (s *State) withoutTakenAliases(target Spec) Spec {
+	target.Aliases = filter(target.Aliases, func(alias string) bool {
+		return s.checkAliasClashes(Spec{Name: target.Name, Project: target.Project, Aliases: []string{alias}}) == nil
+	})
+	return target
 }

@@ -66,12 +66,9 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 		`"http", "http2" (gRPC) or "tcp"`)
 	check(s.Public() || len(s.Hosts) == 0, "hosts", "", s.notPublicMessage())
 	check(s.Public() || len(s.Routes) == 0, "routes", "", s.notPublicMessage())
-	check(s.PublicPort == 0 || s.Protocol == TCP, "public_port", "", "requires protocol: tcp; other services are reached by hosts and routes")
+	check(s.PublicPort == 0 || s.Protocol == TCP, "public_port", "", "requires protocol: tcp; other services are reached by hosts, routes and ports")
 	check(s.PublicPort == 0 || !s.Private, "public_port", "", "cannot be set for a private service: remove one of the two keys")
-	if s.PublicPort != 0 {
-		valid := s.PublicPort > 0 && s.PublicPort <= 65535 && (s.PublicPort < 8000 || s.PublicPort > MaxPort)
-		check(valid, "public_port", s.PublicPort, fmt.Sprintf("a port from 1 to 65535 outside the container port range 8000 to %d", MaxPort))
-	}
+	check(s.PublicPort >= 0 && s.PublicPort <= 65535, "public_port", s.PublicPort, "a port from 1 to 65535")
 	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthNone}, s.Health.Type), "health.type",
 		fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
 	usesCommand := s.HealthType() == HealthCommand
@@ -88,17 +85,4 @@ func (s Spec) notPublicMessage() string {
 		return "cannot be set for a private service, which has no external address: remove one of the two keys"
 	}
 	return "cannot be set for a TCP service, which is reached by its name inside the cluster and by public_port from outside"
-}
-
-// PortOwner returns the service that has a public port, or "".
-func (s *State) PortOwner(port int) string {
-	if port == 0 {
-		return ""
-	}
-	for _, sv := range s.ByAge() {
-		if sv.Spec.publishes(port) && !sv.Removing {
-			return sv.Name
-		}
-	}
-	return ""
 }

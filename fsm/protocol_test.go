@@ -24,7 +24,7 @@ func TestProtocolIsValidated(t *testing.T) {
 		"protocol":          func(s *Spec) { s.Protocol = "udp" },
 		"hosts":             func(s *Spec) { s.Private, s.Hosts = true, []string{"a.example"} },
 		"routes":            func(s *Spec) { s.Protocol, s.Routes = TCP, []string{"/"} },
-		"public_port":       func(s *Spec) { s.Protocol, s.PublicPort = TCP, 8000 },
+		"public_port":       func(s *Spec) { s.Protocol, s.PublicPort = TCP, 65536 },
 		"health.type":       func(s *Spec) { s.Health.Type = "ping" },
 		"health.command":    func(s *Spec) { s.Health.Type = HealthCommand },
 		"health.command[0]": func(s *Spec) { s.Health.Command = []string{""} },

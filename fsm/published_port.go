@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // LoopbackAddress in PublishedPort.Address accepts connections only from the node itself.
@@ -11,6 +12,11 @@ const LoopbackAddress = "127.0.0.1"
 
 // maxPublishedPorts limits the listeners that one service needs on every node.
 const maxPublishedPorts = 128
+
+const (
+	minPort   = 8000 // the lowest port that a container gets; see MaxPort
+	httpsPort = 443
+)
 
 // PublishedPort is a TCP port on which every node accepts connections for a service.
 type PublishedPort struct {
@@ -33,8 +39,220 @@ func (s Spec) publishedPorts() (ports []PublishedPort) {
 	return append(ports, s.Ports...)
 }
 
-func (s Spec) publishes(port int) bool {
+func (s *Spec) publishes(port int) bool {
 	return s.PublicPort == port || slices.ContainsFunc(s.Ports, func(p PublishedPort) bool { return p.Public == port })
+}
+
+// PublishesContainerPort reports whether the service publishes a port of the range that containers
+// get theirs from.
+func (s Spec) PublishesContainerPort() bool {
+	return slices.ContainsFunc(s.publishedPorts(), func(p PublishedPort) bool { return p.Public >= minPort && p.Public <= MaxPort })
+}
+
+// PortOwner returns the service that has a public port, or "". If a restore has left several that
+// declare it, that is the oldest.
+func (s *State) PortOwner(port int) string {
+	var owner *Service
+	for i := range s.Services { // the leader calls this for every row, so no service is copied
+		sv := &s.Services[i]
+		if port != 0 && !sv.Removing && sv.Spec.publishes(port) && (owner == nil || sv.createdAt() < owner.createdAt()) {
+			owner = sv
+		}
+	}
+	if owner == nil {
+		return ""
+	}
+	return owner.Name
+}
+
+// UnavailablePorts returns the ports that a new container cannot get, because a row has or awaits
+// them, or a service publishes them.
+func (s *State) UnavailablePorts() map[int]bool {
+	ports := make(map[int]bool, len(s.Containers))
+	for _, c := range s.Containers {
+		ports[c.Port] = true
+		if c.NextPort != 0 {
+			ports[c.NextPort] = true
+		}
+	}
+	for _, sv := range s.Services {
+		for _, p := range sv.Spec.publishedPorts() {
+			ports[p.Public] = ports[p.Public] || !sv.Removing
+		}
+	}
+	return ports
+}
+
+// ShadowedPort is a port that one service declares but another publishes.
+type ShadowedPort struct {
+	Port           int
+	Service, Owner string
+}
+
+// ShadowedPorts lists the shadowed ports. They exist only after a restore.
+func (s *State) ShadowedPorts() (out []ShadowedPort) {
+	for _, sv := range s.Services {
+		for _, p := range sv.Spec.publishedPorts() {
+			if owner := s.PortOwner(p.Public); owner != sv.Name && !sv.Removing {
+				out = append(out, ShadowedPort{p.Public, sv.Name, owner})
+			}
+		}
+	}
+	return out
+}
+
+// checkPublishedPorts returns an error if spec publishes a port that it cannot have.
+func (s *State) checkPublishedPorts(spec Spec) error {
+	for _, p := range spec.publishedPorts() {
+		if err := s.checkPortClaim(spec.Name, p.Public); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkPortClaim returns an error if a port belongs to another service or to the nodes. A service
+// keeps a port that it has, whatever has been configured since.
+func (s *State) checkPortClaim(service string, port int) error {
+	switch owner := s.PortOwner(port); {
+	case owner != "" && owner != service:
+		return s.portTakenError(port, owner)
+	case owner == service || s.AtLevel() < ComposeLevel:
+		return nil
+	case port == httpsPort && s.servesHTTPS():
+		return fmt.Errorf("%w: cannot publish port %d: the nodes serve HTTPS there, with the cluster's certificates; "+
+			"remove the port and give the service a host name, such as 'hosts: [www.example.com]'%s, and the nodes terminate TLS for it",
+			ErrOutOfRange, port, composeKeyHint)
+	}
+	for _, n := range s.Nodes {
+		if err := n.checkPortUnused(port); err != nil && n.Status != NodeLeft {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *State) portTakenError(port int, owner string) error {
+	return fmt.Errorf("%w: port %d belongs to %s; publish another port, or free this one first: "+
+		"apply %s without it, or run 'orchctl delete %[4]s'", ErrRouteTaken, port, s.describeService(owner), owner)
+}
+
+// checkPortUnused returns an error if the node itself listens on a port.
+func (n Node) checkPortUnused(port int) error {
+	suffix := ":" + strconv.Itoa(port)
+	if strings.HasSuffix(n.ProxyAddr, suffix) {
+		return fmt.Errorf("%w: cannot publish port %d: the proxy of node %s serves HTTP there; "+
+			"remove the port and let the proxy forward the requests, with 'routes: [/]' or 'hosts: [www.example.com]'%s",
+			ErrOutOfRange, port, n.ID, composeKeyHint)
+	}
+	for _, use := range []struct{ addr, name string }{{n.APIAddr, "its API"}, {n.RaftAddr, "Raft"}, {n.GossipAddr, "gossip"}} {
+		if strings.HasSuffix(use.addr, suffix) {
+			return fmt.Errorf("%w: cannot publish port %d: node %s uses it for %s; publish another port", ErrOutOfRange, port, n.ID, use.name)
+		}
+	}
+	return nil
+}
+
+func (s *State) servesHTTPS() bool { return len(s.Certificates) > 0 || s.ACME.Directory != "" }
+
+// CheckHTTPSPort returns an error if the nodes cannot start to serve HTTPS, because a service
+// publishes its port. A cluster that already has both serves HTTPS on another port (--tls-addr).
+func (s *State) CheckHTTPSPort() error {
+	owner := s.PortOwner(httpsPort)
+	if owner == "" || s.AtLevel() < ComposeLevel || s.servesHTTPS() {
+		return nil
+	}
+	return fmt.Errorf("%w: the nodes cannot serve HTTPS, because %s publishes port %d: "+
+		"leave the certificates to that service, or apply it without the port and with 'hosts: [www.example.com]'%s first",
+		ErrRouteTaken, s.describeService(owner), httpsPort, composeKeyHint)
+}
+
+// checkRestoredPorts returns an error if restoring spec over old would take a port from its owner.
+// A younger service may declare the port, because the older one keeps it.
+func (s *State) checkRestoredPorts(old Service, spec Spec) error {
+	for _, p := range spec.publishedPorts() {
+		owner, taken := s.Service(s.PortOwner(p.Public))
+		if taken && owner.Name != old.Name && old.createdAt() <= owner.createdAt() && s.AtLevel() >= ComposeLevel {
+			return s.portTakenError(p.Public, owner.Name)
+		}
+	}
+	return nil
+}
+
+// withoutTakenPorts returns the spec of a rollback without the ports that have been taken since. The
+// container port behind such a port stays published where it is now.
+func (s *State) withoutTakenPorts(current, target Spec) Spec {
+	taken := func(port int) bool { return port != 0 && s.checkPortClaim(target.Name, port) != nil }
+	if taken(target.PublicPort) {
+		target.PublicPort = current.PublicPort
+	}
+	declared := target
+	target.Ports = nil
+	for _, p := range declared.Ports {
+		if taken(p.Public) {
+			i := slices.IndexFunc(current.Ports, func(now PublishedPort) bool {
+				return now.Container == p.Container && !taken(now.Public) && !declared.publishes(now.Public) && !target.publishes(now.Public)
+			})
+			if i < 0 {
+				continue
+			}
+			p = current.Ports[i]
+		}
+		if !target.publishes(p.Public) {
+			target.Ports = append(target.Ports, p)
+		}
+	}
+	return target
+}
+
+// checkUnreserved returns an error if a row cannot get a port because another row is about to move
+// to it, or a service publishes it. A row may restart on the port that it has.
+func (d *draft) checkUnreserved(port int, row *Container) error {
+	if d.AtLevel() < ComposeLevel || row != nil && row.Port == port {
+		return nil
+	}
+	if owner := d.PortOwner(port); owner != "" {
+		return fmt.Errorf("%w: %d is published by service %s", ErrPortInUse, port, owner)
+	}
+	for _, o := range d.Containers {
+		if o.NextPort == port {
+			return fmt.Errorf("%w: %d is reserved for %s/%d", ErrPortInUse, port, o.Service, o.Number)
+		}
+	}
+	return nil
+}
+
+// reserveNextPort reserves the port on which a renewed row restarts. With 0 it keeps its port.
+func (d *draft) reserveNextPort(r *Container, node string, port int) error {
+	if port == 0 || port == r.Port {
+		return nil
+	}
+	if err := d.checkPlacement(node, port, r); err != nil {
+		return err
+	}
+	r.NextPort = port
+	return nil
+}
+
+// checkNextPorts checks that only rows that are being renewed reserve a port, and that no other row
+// has or reserves it.
+func checkNextPorts(s *State) error {
+	used := map[int]bool{}
+	for _, c := range s.Containers {
+		used[c.Port] = true
+	}
+	for _, c := range s.Containers {
+		switch {
+		case c.NextPort == 0:
+			continue
+		case c.NextNode == "":
+			return fmt.Errorf("%s/%d reserves port %d, but is not due to restart", c.Service, c.Number, c.NextPort)
+		case used[c.NextPort]:
+			return fmt.Errorf("%s/%d reserves port %d, which is taken", c.Service, c.Number, c.NextPort)
+		}
+		used[c.NextPort] = true
+	}
+	return nil
 }
 
 func (s Spec) checkPorts(check func(ok bool, key string, value any, want string)) {

@@ -129,19 +129,39 @@ func (s Spec) routes() []Route {
 	return out
 }
 
-// CheckRoutes returns an error if spec claims another service's route or public port. A service may
-// keep the routes it already has, because an earlier release allowed duplicates.
+// CheckRoutes returns an error if spec claims a route, a public port or an alias that is taken. A
+// service may keep the routes it already has, because an earlier release allowed duplicates.
 func (s *State) CheckRoutes(spec Spec) error {
+	if err := cmp.Or(s.checkPublishedPorts(spec), s.checkAliasClashes(spec)); err != nil {
+		return err
+	}
 	taken := s.routeConflicts(spec.Name)
 	for _, r := range spec.routes() {
-		if owner, conflict := taken(r); conflict {
-			return fmt.Errorf("%w: route %s belongs to service %s; %s", ErrRouteTaken, r, owner, s.RouteConflictHint(spec.Name))
+		owner, conflict := taken(r)
+		if !conflict {
+			continue
 		}
-	}
-	if owner := s.PortOwner(spec.PublicPort); owner != "" && owner != spec.Name {
-		return fmt.Errorf("%w: public_port %d belongs to service %s; choose another", ErrRouteTaken, spec.PublicPort, owner)
+		hint := s.RouteConflictHint(spec.Name)
+		if len(spec.Ports) > 0 {
+			hint += ", or set 'private: true' to serve it only on its published ports"
+		}
+		if spec.Project != "" {
+			hint += composeKeyHint
+		}
+		return fmt.Errorf("%w: route %s belongs to %s; %s", ErrRouteTaken, r, s.describeService(owner), hint)
 	}
 	return nil
+}
+
+// composeKeyHint follows advice that names keys of a spec.
+const composeKeyHint = " (in a Compose file, under x-orch)"
+
+// describeService names a service and its project in an error.
+func (s *State) describeService(name string) string {
+	if sv, _ := s.Service(name); sv.Spec.Project != "" {
+		return fmt.Sprintf("service %s of project %s", name, sv.Spec.Project)
+	}
+	return "service " + name
 }
 
 // routeConflicts returns a function that reports whether a route is unavailable to service, and who
@@ -171,13 +191,11 @@ func (s *State) RouteConflictHint(service string) string {
 	return fmt.Sprintf("give %s its own %s in its file, for example 'routes: [/%s]'", service, what, service)
 }
 
-// withoutTakenRoutes returns the spec of a rollback without the hosts or routes that other services
-// have taken since. If none would be left, the service keeps its current ones.
+// withoutTakenRoutes returns the spec of a rollback without the hosts, routes, ports or aliases that
+// other services have taken since. If no route would be left, the service keeps its current ones.
 func (s *State) withoutTakenRoutes(sv Service, target Spec) Spec {
 	taken := s.routeConflicts(target.Name)
-	if owner := s.PortOwner(target.PublicPort); owner != "" && owner != target.Name {
-		target.PublicPort = sv.Spec.PublicPort
-	}
+	target = s.withoutTakenAliases(s.withoutTakenPorts(sv.Spec, target))
 	anyTaken := func(hosts, routes []string) bool {
 		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.routes(), func(r Route) bool { _, conflict := taken(r); return conflict })
 	}
