@@ -20,8 +20,8 @@ type scheduler struct {
 	memory        memoryUse
 	zone          map[string]string
 	zoneRows      map[nodeService]int // row count by zone and service
-	ports         map[int]bool
-	nextFreePort  map[int]int // by starting port of a search; all ports in between are taken
+	ports         map[int]bool        // used or reserved by a row, or published
+	nextFreePort  map[int]int         // by starting port of a search; all ports in between are taken
 	highestPort   int
 }
 
@@ -33,7 +33,7 @@ func newScheduler(v *fsm.State) *scheduler {
 		view: v, claimed: map[string]string{}, rowsOnNode: map[string]int{},
 		serviceRows: map[nodeService]int{}, standIns: map[nodeService]int{},
 		unfit: unfitNodes(v), labelMismatch: labelMismatches(v), maxPerNode: map[string]int{},
-		zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: map[int]bool{}, nextFreePort: map[int]int{},
+		zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: v.UnavailablePorts(), nextFreePort: map[int]int{},
 	}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
@@ -60,8 +60,7 @@ func newScheduler(v *fsm.State) *scheduler {
 			sr.serviceRows[nodeService{targetNode(c), c.Service}]++
 			sr.zoneRows[nodeService{sr.zone[targetNode(c)], c.Service}]++
 		}
-		sr.ports[c.Port] = true
-		sr.highestPort = max(sr.highestPort, c.Port)
+		sr.highestPort = max(sr.highestPort, c.Port, c.NextPort)
 	}
 	return sr
 }
@@ -130,11 +129,14 @@ func (sr *scheduler) prefers(a, b, service string, fit func(node string) memoryF
 		cmp.Compare(a, b)) < 0
 }
 
-// allocatePort returns the port after the highest one in use, and at least base. At the end of the
-// range it returns the lowest free port, searching from base first. It returns 0 if no port is
-// free.
+// allocatePort returns the first free port after the highest one that a row has, and at least base.
+// At the end of the range it returns the lowest free port, searching from base first. It returns 0
+// if no port is free.
 func (sr *scheduler) allocatePort(base int) int {
 	port := max(base, sr.highestPort+1)
+	for port <= fsm.MaxPort && sr.ports[port] {
+		port++
+	}
 	if port > fsm.MaxPort {
 		if port = sr.lowestFreePort(base); port == 0 {
 			port = sr.lowestFreePort(firstPort)
