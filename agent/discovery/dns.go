@@ -58,3 +58,12 @@ func (d *Discovery) Allows(a netip.Addr) bool { return d.peers.contains(a) }
 // Hosts returns the current names and their addresses in Docker's extra-hosts format. A container
 // can resolve these even when no DNS server responds.
 func (d *Discovery) Hosts() []string { return d.HostsFor(nil) }
+
+// ServesDNS reports whether the node's DNS server works. Without it, containers know only the names
+// in their /etc/hosts.
+func (d *Discovery) ServesDNS() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_, failed := d.faults[dnsFaultKey]
+	return d.block != nil && !failed
+}

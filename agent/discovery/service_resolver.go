@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// A DNS query does not identify the container that sent it. The containers of a service with
-// separated names (see Service.Separated) therefore use a DNS server of their own, on port 53 of
-// that service's address.
+// A DNS query does not identify the container that sent it. The containers of a service whose
+// names differ from those of other services (see Service.Separated and Service.OwnResolver) therefore
+// use a DNS server of their own, on port 53 of that service's address.
 
 // Resolver returns the address of the DNS server for a container of a service whose spec has the
 // given separated names.
@@ -70,7 +70,7 @@ func (r serviceResolver) faultKey() string { return dnsFaultKey + " at " + r.add
 func (d *Discovery) wantedResolvers() map[serviceResolver]bool {
 	wanted := map[serviceResolver]bool{}
 	for _, s := range d.cfg.Services() {
-		if a := d.block.serviceAddr(s.Number); a.IsValid() && len(s.Separated) > 0 {
+		if a := d.block.serviceAddr(s.Number); a.IsValid() && (s.OwnResolver || len(s.Separated) > 0) {
 			wanted[serviceResolver{a, slices.Contains(s.Ports, 53)}] = true
 		}
 	}

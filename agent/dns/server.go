@@ -15,6 +15,9 @@ type Server struct {
 	Zone string // without a trailing dot
 	// Find returns the address of a name, given relative to the zone.
 	Find func(name string) (a netip.Addr, found bool)
+	// FindFor is like Find for one client, and takes precedence over it. It is also asked for the
+	// addresses of names outside the zone, which are forwarded unless it finds them.
+	FindFor func(client netip.Addr, name string) (a netip.Addr, found bool)
 	// May reports whether a client is allowed to send queries.
 	May  func(netip.Addr) bool
 	Conf ResolvConf
@@ -47,14 +50,13 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 		w.Close()
 		return
 	}
-	name, inZone := s.trimZone(q.Question[0].Name)
-	if !inZone {
+	a, found, inZone := s.lookup(from.Addr().Unmap(), q.Question[0])
+	if !found && !inZone {
 		w.WriteMsg(s.Conf.forward(q, w.RemoteAddr().Network()))
 		return
 	}
 	reply := new(dns.Msg).SetReply(q)
 	reply.Authoritative, reply.RecursionAvailable = true, true
-	a, found := s.Find(name)
 	switch {
 	case !found:
 		reply.Rcode = dns.RcodeNameError
@@ -65,6 +67,19 @@ func (s *Server) handleQuery(w dns.ResponseWriter, q *dns.Msg) {
 		}}
 	}
 	w.WriteMsg(reply)
+}
+
+// lookup returns the address that a client gets for a question, and whether its name is in the zone.
+func (s *Server) lookup(client netip.Addr, q dns.Question) (a netip.Addr, found, inZone bool) {
+	name, inZone := s.trimZone(q.Name)
+	wantsAddress := (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA) && name != "localhost"
+	switch {
+	case s.FindFor != nil && (inZone || wantsAddress):
+		a, found = s.FindFor(client, name)
+	case inZone:
+		a, found = s.Find(name)
+	}
+	return a, found, inZone
 }
 
 // trimZone returns name relative to the zone, and reports whether it is in the zone.

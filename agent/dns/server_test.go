@@ -122,3 +122,25 @@ func TestServerIgnoresDisallowedClients(t *testing.T) {
 		t.Errorf("reply = %v, want none", reply)
 	}
 }
+
+func TestServerResolvesNamesOutsideTheZoneForSomeClients(t *testing.T) {
+	addr := startServer(t, &Server{
+		Zone: "orch", May: netip.Addr.IsLoopback, Conf: ResolvConf{Files: []string{filepath.Join(t.TempDir(), "missing")}},
+		FindFor: func(client netip.Addr, name string) (netip.Addr, bool) {
+			return client, slices.Contains([]string{"my_db", "db.example.com", "localhost"}, name)
+		},
+	})
+	for _, name := range []string{"My_DB.orch.", "my_db.", "DB.example.com.", "db.example.com.orch."} {
+		if reply := query(t, addr, "udp", name, dns.TypeA); len(reply.Answer) != 1 || !reply.Answer[0].(*dns.A).A.IsLoopback() {
+			t.Errorf("%s: reply = %v, want the client's address", name, reply)
+		}
+		if reply := query(t, addr, "udp", name, dns.TypeAAAA); reply.Rcode != dns.RcodeSuccess || len(reply.Answer) != 0 {
+			t.Errorf("AAAA query for %s: reply = %v, want no records", name, reply)
+		}
+	}
+	for name, rrtype := range map[string]uint16{"db.example.com.": dns.TypeTXT, "www.example.com.": dns.TypeA, "localhost.": dns.TypeA} {
+		if reply := query(t, addr, "udp", name, rrtype); reply.Rcode != dns.RcodeServerFailure {
+			t.Errorf("%s: reply = %v, want it forwarded, which fails without resolvers", name, reply)
+		}
+	}
+}
