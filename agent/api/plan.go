@@ -43,6 +43,10 @@ type Plan struct {
 	Stopped bool `json:"stopped,omitempty"`
 	// Before says what happens to the before command; nil if there is none and none is running.
 	Before *PlanBefore `json:"before,omitempty"`
+	// PortMoves are the containers of other services that have a port which the spec publishes.
+	PortMoves []PlanPortMove `json:"port_moves,omitempty"`
+	// StaleAliases are the new aliases that running containers still resolve to another service.
+	StaleAliases []PlanStaleAlias `json:"stale_aliases,omitempty"`
 }
 
 // Idle reports whether there is nothing to do.
@@ -69,6 +73,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
 	p.Before = planBefore(v, spec, image, restart)
 	p.Memory = memoryWarning(v, after, spec)
+	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)
 	if !exists {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {
@@ -85,16 +90,27 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 		p.Revision++
 	}
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
+	p.planRows(v, after, spec, renew)
+	return p
+}
+
+// planRows describes what happens to the containers of an existing service. With renew, all are
+// replaced. Otherwise only those that have a published port are.
+func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 	stopsFirst := after.StopsFirst(spec)
-	highest, port := 0, 0
+	highest, replaced := 0, 0
 	for _, c := range v.Rows(spec.Name) {
-		highest, port = max(highest, c.Number), max(port, c.Port)
+		highest = max(highest, c.Number)
 		row := PlanRow{Number: c.Number, Node: c.Node, Port: c.Port, Action: "keep", Reason: "unchanged"}
-		if renew {
+		if changesPort := after.PortOwner(c.Port) != ""; renew || changesPort {
+			replaced++
 			row.Action, row.Reason = "renew", fmt.Sprintf("drained once a stand-in is healthy, then replaced with %s", spec.Image)
-		}
-		if renew && stopsFirst {
-			row.Reason = fmt.Sprintf("stopped first, then started with %s; no stand-in", spec.Image)
+			if stopsFirst {
+				row.Reason = fmt.Sprintf("stopped first, then started with %s; no stand-in", spec.Image)
+			}
+			if changesPort {
+				row.Reason += fmt.Sprintf("; gets another port, because %d is published", c.Port)
+			}
 		}
 		for _, r := range after.VolumesOf(spec, c.Number) {
 			if r.Node != "" && !after.SameLocation(r.Node, c.Node) {
@@ -103,18 +119,24 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 		}
 		p.Rows = append(p.Rows, row)
 	}
-	p.Pause = renew && stopsFirst && len(p.Rows) > 0 && min(len(p.Rows), spec.Scale.Max) <= spec.Rollout.Parallel
-	if !renew || stopsFirst {
-		return p
+	p.Pause = stopsFirst && pauses(spec, replaced, len(p.Rows))
+	if replaced == 0 || stopsFirst {
+		return
 	}
-	first := len(p.Rows)
-	for i := range min(spec.Rollout.Parallel, first) {
-		p.Rows = append(p.Rows, PlanRow{Number: highest + 1 + i, Port: port + 1 + i, Action: "stand-in",
-			Reason: fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s",
-				time.Duration(spec.Rollout.HealthyWithin))})
+	reason := "starts first, and serves while a container changes its port"
+	if renew {
+		reason = fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s", time.Duration(spec.Rollout.HealthyWithin))
+	}
+	for i, port := range nextPorts(after, spec.PortBase, min(spec.Rollout.Parallel, replaced)) {
+		p.Rows = append(p.Rows, PlanRow{Number: highest + 1 + i, Port: port, Action: "stand-in", Reason: reason})
 	}
 	slices.SortStableFunc(p.Rows, func(a, b PlanRow) int { return strings.Compare(b.Action, a.Action) }) // stand-ins first
-	return p
+}
+
+// pauses reports whether a stop-first service has no container left while some of its rows are
+// replaced.
+func pauses(spec fsm.Spec, replaced, rows int) bool {
+	return replaced > 0 && replaced == rows && min(rows, spec.Scale.Max) <= spec.Rollout.Parallel
 }
 
 // retagChange describes an image tag that now points to a different image.

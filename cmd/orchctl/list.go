@@ -101,6 +101,7 @@ func (a *app) listServicesCommand() *cobra.Command {
   TURN       the service's position in its cluster-wide round robin
   REQUESTS   the number of requests within the autoscaling window (scale.window)
   HOSTS      the host names that it serves; shown only if some service has hosts
+  PORTS      its published ports, as PUBLIC->CONTAINER; shown only if some service has any
   REASON     why it has this number of replicas`,
 		Example: "  orchctl ls\n  orchctl ls -o json | jq '.[].name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,11 +131,16 @@ func statusTable(w io.Writer, s api.Status) {
 	}
 }
 
-// servicesTable prints the services. It has a HOSTS column only if some service has hosts.
+// servicesTable prints the services. It has the columns HOSTS and PORTS only if some service has
+// any.
 func servicesTable(w io.Writer, services []api.ServiceStatus) {
 	title, hosts := "", func(api.ServiceStatus) string { return "" }
 	if slices.ContainsFunc(services, func(v api.ServiceStatus) bool { return len(v.Hosts) > 0 }) {
 		title, hosts = "HOSTS\t", hostsCell
+	}
+	ports := func(api.ServiceStatus) string { return "" }
+	if slices.ContainsFunc(services, func(v api.ServiceStatus) bool { return len(v.Ports) > 0 }) {
+		title, ports = title+"PORTS\t", portsCell
 	}
 	fmt.Fprintf(w, "SERVICE\tDESIRED\tHEALTHY\tMIN-MAX\tTURN\tREQUESTS\t%sREASON\n", title)
 	for _, v := range services {
@@ -143,7 +149,7 @@ func servicesTable(w io.Writer, services []api.ServiceStatus) {
 			healthy += fmt.Sprintf(" (+%d degraded)", v.Degraded)
 		}
 		fmt.Fprintf(w, "%s\t%d\t%s\t%d-%d\t%d\t%d\t%s%s\n",
-			v.Name, v.Desired, healthy, v.Min, v.Max, v.Turn, v.RequestsInWindow, hosts(v), v.ScaleReason)
+			v.Name, v.Desired, healthy, v.Min, v.Max, v.Turn, v.RequestsInWindow, hosts(v)+ports(v), v.ScaleReason)
 	}
 }
 
@@ -158,6 +164,20 @@ func hostsCell(v api.ServiceStatus) string {
 		return fmt.Sprintf("%s and %d more\t", v.Hosts[0], n-1)
 	}
 	return strings.Join(v.Hosts, ", ") + "\t"
+}
+
+// portsCell lists up to three published ports of a service, as 'docker ps' writes them.
+func portsCell(v api.ServiceStatus) string {
+	const maxShown = 3
+	var shown []string
+	for _, p := range v.Ports[:min(len(v.Ports), maxShown)] {
+		shown = append(shown, strings.TrimPrefix(fmt.Sprintf("%s:%d->%d", p.Address, p.Public, p.Container), ":"))
+	}
+	cell := cmp.Or(strings.Join(shown, ", "), "-")
+	if more := len(v.Ports) - maxShown; more > 0 {
+		cell += fmt.Sprintf(" and %d more", more)
+	}
+	return cell + "\t"
 }
 
 // describeQuorum describes how many more voters the cluster can lose.
