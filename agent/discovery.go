@@ -34,8 +34,10 @@ func openDiscovery(n *Node) *discovery.Discovery {
 		},
 		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
-			find := func(name string) (netip.Addr, bool) { return d.FindAt(server, name) }
-			s := dns.Server{Zone: discovery.Zone, Find: find, May: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
+			find := func(client netip.Addr, name string) (netip.Addr, bool) {
+				return nodeNames{d, n.member.Views.View(), n.cfg.NodeID}.resolve(server, client, name)
+			}
+			s := dns.Server{Zone: discovery.Zone, FindFor: find, May: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
 			return s.Serve(ctx, packets, stream)
 		},
 	})
@@ -69,6 +71,7 @@ func discoveryServices(v *fsm.State) []discovery.Service {
 				x.Separated = r.Spec.Separated.Services
 			}
 		}
+		x.OwnResolver = hasOwnResolver(v, s)
 		out = append(out, x)
 	}
 	return out

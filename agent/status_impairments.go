@@ -56,7 +56,7 @@ func impairedRoutes(v *fsm.State) (out []api.Impairment) {
 			Meaning: fmt.Sprintf("%s gets no requests there; %s", r.Service, v.RouteConflictHint(r.Service)),
 		})
 	}
-	return out
+	return append(out, impairedShadowedPorts(v)...)
 }
 
 // impairedLeadership reports that Raft knows no leader. If leader is not empty, it was found

@@ -81,6 +81,9 @@ func (a SetACME) apply(d *draft) (any, error) {
 	case next.Key == "":
 		return nil, fmt.Errorf("%w: the account at %s has no key", ErrOutOfRange, next.Directory)
 	}
+	if err := d.CheckHTTPSPort(); err != nil {
+		return nil, err
+	}
 	next.Since, next.By = d.Stamp, truncate(a.By)
 	d.ACME = next
 	d.Certificates = slices.Clone(d.Certificates)
@@ -97,6 +100,9 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 	}
 	if old, ok := d.Certificate(c.Names...); ok && old.Own && old.Pair.equal(c.Pair) {
 		return nil, nil
+	}
+	if err := d.CheckHTTPSPort(); err != nil {
+		return nil, err
 	}
 	x, err := d.editCertificate(c.Names)
 	if err != nil {

@@ -188,6 +188,9 @@ func (rw Renew) apply(d *draft) (any, error) {
 	if err := d.checkVolumePlacement(next.Spec, r.Number, rw.Node); err != nil {
 		return nil, err
 	}
+	if err := d.reserveNextPort(r, rw.Node, rw.Port); err != nil {
+		return nil, err
+	}
 	r.Desired, r.DrainDeadline, r.NextNode, r.Reason = Draining, rw.Deadline, rw.Node, truncate(rw.Reason)
 	d.addEvent("renewing", r.Service, r.Number, r.Node, rw.Reason)
 	return nil, nil

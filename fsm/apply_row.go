@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -24,7 +25,7 @@ func (d *draft) checkPlacement(node string, port int, except *Container) error {
 			return fmt.Errorf("%w: %d by %s/%d", ErrPortInUse, port, o.Service, o.Number)
 		}
 	}
-	return nil
+	return d.checkUnreserved(port, except)
 }
 
 func (p Place) apply(d *draft) (any, error) {
@@ -143,6 +144,7 @@ func (d *draft) startGeneration(r *Container, node, reason string) {
 	r.Node, r.Desired, r.Observed, r.LocalAddr = node, Running, Pending, ""
 	r.PortTaken, r.RetryAt, r.Reason, r.Since = false, 0, truncate(reason), d.Stamp
 	r.DrainDeadline, r.NextNode, r.Silent = 0, "", 0
+	r.Port, r.NextPort = cmp.Or(r.NextPort, r.Port), 0
 }
 
 func (o BackOff) apply(d *draft) (any, error) {

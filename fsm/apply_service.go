@@ -49,6 +49,9 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := d.VolumeConflict(p.Spec, p.DataFrom); err != nil {
 		return nil, err
 	}
+	if err := d.checkRestoredPorts(old, p.Spec); err != nil {
+		return nil, err
+	}
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
 	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || p.Stopped && s.Removing

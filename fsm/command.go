@@ -369,6 +369,9 @@ type Renew struct {
 	Build    uint64 `json:"build"`
 	Deadline int64  `json:"deadline"` // drain deadline; a timestamp in ms
 	Reason   string `json:"reason,omitempty"`
+
+	// Port replaces the row's port at the restart, unless it is 0.
+	Port int `json:"port,omitempty" level:"13"`
 }
 
 // RollBack creates a new revision from revision To. Left must be the service's newest revision.

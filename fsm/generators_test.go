@@ -65,7 +65,7 @@ func drawHostsAndRoutes(t *rapid.T, s *State, spec Spec) Spec {
 			spec.Protocol, spec.PublicPort = TCP, oneOf(t, 0, 1883, 5432)
 		}
 	}
-	return spec
+	return drawPortsAndAliases(t, s, spec)
 }
 
 func drawReason(t *rapid.T) string {
@@ -267,7 +267,11 @@ func drawRowCommand(t *rapid.T, s *State, c Container) Command {
 	drain := func() Command { return Drain{Row: r, Deadline: s.Stamp + 1000, Reason: drawReason(t)} }
 	renew := func() Command {
 		sv, _ := s.Service(c.Service)
-		return Renew{Row: r, Node: oneOf(t, c.Node, oneOf(t, testNodes...)), Build: maybeStale(t, sv.Newest().Build), Deadline: s.Stamp + 1000, Reason: drawReason(t)}
+		port := 0
+		if s.AtLevel() >= ComposeLevel {
+			port = oneOf(t, 0, drawPort(t))
+		}
+		return Renew{Port: port, Row: r, Node: oneOf(t, c.Node, oneOf(t, testNodes...)), Build: maybeStale(t, sv.Newest().Build), Deadline: s.Stamp + 1000, Reason: drawReason(t)}
 	}
 	stop := func() Command { return Stop{Row: r, Reason: drawReason(t)} }
 	forget := func() Command { return Forget{Row: r, Reason: drawReason(t)} }

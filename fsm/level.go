@@ -99,6 +99,9 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < ComposeLevel && put.Spec.PublishesContainerPort() {
+		return ComposeLevel, "spec.public_port from 8000 to 8999"
+	}
 	if put, ok := c.(PutService); ok && level < ContainerOptionsLevel && put.Spec.namesUser() {
 		return ContainerOptionsLevel, "spec.user by name"
 	}

@@ -256,6 +256,9 @@ type Container struct {
 	// Created is the index that placed the row, and Index the last one that modified it.
 	Created uint64 `json:"created"`
 	Index   uint64 `json:"index"`
+
+	// NextPort is the port on which the row restarts on NextNode, or 0 if it keeps its port.
+	NextPort int `json:"next_port,omitempty" level:"13"`
 }
 
 // Node is a member of the cluster. Its key is ID.

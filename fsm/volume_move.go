@@ -276,7 +276,7 @@ func (d *draft) pause(row Container, reason string) {
 	sv, _ := d.Service(row.Service)
 	i, _ := findContainer(d.Containers, row.Service, row.Number)
 	r := d.touchRow(i)
-	r.Paused, r.NextNode, r.Reason = true, "", truncate(reason)
+	r.Paused, r.NextNode, r.NextPort, r.Reason = true, "", 0, truncate(reason)
 	if r.Desired == Running {
 		r.Desired, r.DrainDeadline = Draining, d.Stamp+sv.Spec.PauseDrain().Milliseconds()
 	}

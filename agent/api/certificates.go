@@ -250,6 +250,9 @@ func (s *Server) setACME(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.backend.Upgrader.Understood(r.Context(), fsm.SetACME{By: "x"})
 	}
+	if err == nil { // before an account is registered
+		err = s.view().CheckHTTPSPort()
+	}
 	var c fsm.SetACME
 	var terms string
 	if err == nil {

@@ -96,6 +96,9 @@ type ServiceStatus struct {
 	Degraded int `json:"degraded,omitempty"`
 	// Rollout is the latest rollout, if it is in progress or has failed.
 	Rollout *Rollout `json:"rollout,omitempty"`
+
+	// Ports are the TCP ports on which every node accepts connections for it.
+	Ports []fsm.PublishedPort `json:"ports,omitempty"`
 }
 
 // Rollout is the status of the most recently requested revision.
@@ -229,6 +232,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 		out = append(out, ServiceStatus{
 			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
+			Ports: v.PublishedPorts(s),
 		})
 	}
 	return out

@@ -288,6 +288,7 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, rea
 }
 
 func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures int, reason string) {
+	port = rp.portForRelaunch(row, port)
 	unfit := node != row.Node && strings.HasPrefix(reason, fsm.ReasonCannotRun) && rp.v.AtLevel() >= 4
 	if strings.HasPrefix(reason, fsm.ReasonNoEngine) { // otherwise it would look like a report from the next node
 		reason = fsm.ShortenReason("on "+row.Node+" "+reason, 0)

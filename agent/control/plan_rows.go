@@ -106,7 +106,8 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 			continue
 		}
 		node, reason, ok := s.nextNode(v, p, rebalance, row)
-		if !ok {
+		port, reason, hasPort := p.portForRenewal(s.service, row, node, reason)
+		if !ok || !hasPort {
 			remaining = append(remaining, row)
 			continue
 		}
@@ -122,7 +123,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 			s.unproven--
 		}
 		plan = append(plan, Action{fsm.Renew{Row: row.Row(), Node: node, Build: s.service.Newest().Build,
-			Deadline: deadline, Reason: reason}, reason})
+			Deadline: deadline, Reason: reason, Port: port}, reason})
 	}
 	return plan
 }

@@ -98,7 +98,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int
 			return false
 		}
 		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || rebalance.matches(row) ||
-			mustMove(v, sv, row, now) && !s.isBlocked(row)
+			mustChangePort(v, sv, row) || mustMove(v, sv, row, now) && !s.isBlocked(row)
 	}
 	for _, row := range rows {
 		s.proven = s.proven || row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)

@@ -31,6 +31,9 @@ type Service struct {
 	// Separated overrides names for this service's containers. It maps a name that they look up,
 	// such as db, to the service that it resolves to, such as shop-db.
 	Separated map[string]string
+
+	// OwnResolver gives its containers a DNS server on its address, as separated names do.
+	OwnResolver bool
 }
 
 // Config configures service discovery on one node.

@@ -73,6 +73,8 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 		c.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")
 	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !c.checkUlimit(n, path):
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // same as omitted
+	case def.Type() == reflect.TypeFor[fsm.PublishedPort]() && n.Kind == yaml.ScalarNode:
+		c.rejectValue(n, path, displayValue(n), publishedPortHint)
 	case def.Kind() == reflect.Struct && n.Kind != yaml.MappingNode:
 		c.rejectValue(n, path, displayValue(n), "a mapping; valid keys are "+strings.Join(slices.Sorted(maps.Keys(yamlKeys(def.Type()))), ", "))
 	case def.Kind() == reflect.Struct:

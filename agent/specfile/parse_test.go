@@ -37,7 +37,8 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 	}{
 		"an unknown key":                {"name: acts\nimage: a\nimgae: b\n", []string{`f.yaml:3: imgae: unknown key; did you mean "image"?`}},
 		"a misspelled key":              {"nmae: acts\nimage: a\n", []string{`f.yaml:1: nmae: unknown key; did you mean "name"?`}},
-		"Docker's ports":                {"name: acts\nimage: a\nports: [80]\n", []string{`ports: unknown key; did you mean "container_port"?`}},
+		"Docker's ports":                {"name: acts\nimage: a\nports: [80]\n", []string{`ports[0]: expected a mapping such as {public: 8080, container: 80}, got 80; ports publishes TCP ports on every node: to serve HTTP on port 80, set container_port instead`}},
+		"Docker's port mapping":         {"name: acts\nimage: a\nports: [\"80:80\"]\n", []string{`ports[0]: expected a mapping such as {public: 8080, container: 80}, got "80:80"`}},
 		"Docker's replicas":             {"name: acts\nimage: a\nreplicas: 2\n", []string{`replicas: unknown key; did you mean "scale.min"?`}},
 		"a misspelled Docker key":       {"name: acts\nimage: a\nenviroment: {A: b}\n", []string{`enviroment: unknown key; did you mean "env"?`}},
 		"not a size":                    {"name: acts\nimage: a\nmax_body: big\n", []string{`max_body: expected an integer or a size such as 16MiB, got "big"`}},

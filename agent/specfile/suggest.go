@@ -33,6 +33,10 @@ func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 	return "valid keys are " + strings.Join(all, ", "), ""
 }
 
+// publishedPortHint is for an entry of ports in Docker's notation.
+const publishedPortHint = "a mapping such as {public: 8080, container: 80}; " +
+	"ports publishes TCP ports on every node: to serve HTTP on port 80, set container_port instead"
+
 // dockerKeys maps keys from Docker and Compose to their equivalents in a spec.
 var dockerKeys = map[string]string{"ports": "container_port", "replicas": "scale.min", "environment": "env"}
 

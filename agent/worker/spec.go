@@ -33,6 +33,10 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		Hostname: s.HostnameOf(row.Number), Init: s.HasInit(), InitOptional: s.HasInit() && s.Init == nil,
 		ShmBytes: s.ShmSize.Bytes(), Ulimits: s.Ulimits,
 	}
+	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service
+		s.Hostname = ""
+		out.Hostname = s.HostnameOf(0)
+	}
 	if w.cfg.NamesFor != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.NamesFor(s)
 	} else if w.cfg.Names != nil {

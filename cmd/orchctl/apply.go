@@ -122,7 +122,7 @@ func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.Apply
 	for i, s := range specs {
 		p, err := c.Plan(ctx, s, o)
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
-			err = fmt.Errorf("%w; if another service in this file gives up the route, apply that service on its own first", err)
+			err = fmt.Errorf("%w; if another service in this file gives it up, apply that service on its own first", err)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("service %s: %w", s.Name, err)
@@ -171,6 +171,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 			err = c.Delete(ctx, name)
 		} else {
 			o.Base, o.Digest = plans[i].Base, plans[i].Digest
+			o.Stopped = startsLate(specs, plans, i)
 			err = c.Apply(ctx, specs[i], o)
 		}
 		if err != nil {
@@ -182,6 +183,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 			fmt.Fprintf(a.stdout, done, name)
 		}
 	}
+	err = errors.Join(err, a.startLateServices(cmd.Context(), c, specs, plans))
 	if json {
 		return errors.Join(a.print(plans, nil), err)
 	}
@@ -236,7 +238,7 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 
 // changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []applyResult) bool {
-	return slices.ContainsFunc(plans, func(p applyResult) bool { return p.Base != 0 && !p.Idle() })
+	return slices.ContainsFunc(plans, func(p applyResult) bool { return p.Base != 0 && !p.Idle() || p.pausesAnotherService() })
 }
 
 func planTable(w io.Writer, p api.Plan) {
@@ -275,6 +277,7 @@ func planTable(w io.Writer, p api.Plan) {
 	}
 	printVolumePlan(w, p)
 	printBeforePlan(w, p.Before)
+	printEffectsOnOthers(w, p)
 	fmt.Fprintln(w) // the blank line ends the column layout of the changes
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
 	for _, r := range p.Rows {
