@@ -39,6 +39,7 @@ type Node struct {
 	worker   *worker.Worker
 	images   *imageService
 	volumes  *nodeVolumes
+	mounts   *mountService
 	restarts *localRestarts
 	firewall *firewallSync
 
@@ -91,13 +92,14 @@ func (n *Node) wireContainers(eng containerEngine) {
 		Exec: healthCommandRunner(eng, m.Identity.ClusterID),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 	n.volumes = newNodeVolumes(n)
+	n.mounts = newMountService(n)
 	n.worker = worker.New(worker.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.containerDNS, Allowed: cfg.AllowMounts,
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: m.Peers.WaitCaughtUp, Reveal: m.Keyring.Unseal, Image: n.images.store.ID, Spare: spareCreator(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.record,
-		Logger: cfg.Logger, Registry: cfg.Registry,
+		ExtractBundle: n.mounts.store.Extract, Logger: cfg.Logger, Registry: cfg.Registry,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngineAdapter{eng})
 	n.volumes.worker = n.worker
 }
@@ -152,6 +154,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Status: n.status, Logs: n.logs, Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
+		Bundles: n.mounts, Mounts: n.mounts,
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
 		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()))

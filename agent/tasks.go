@@ -32,6 +32,7 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 		{"state relay", m.RelayState},
 		{"firewall", n.firewall.run},
 		{"images", n.images.store.Run},
+		{"bundles", n.mounts.store.Run},
 		{"key sync", func(ctx context.Context) error { return m.Auth.Run(ctx, m.Views.Subscribe, m.Gossip.SetKeys) }},
 	}
 	if n.backups != nil {

@@ -62,6 +62,15 @@ func (f File) encodedSize() int {
 	return len(b)
 }
 
+// FilesFit reports whether files are within the limits of one spec.
+func FilesFit(files []File) bool {
+	size := 0
+	for _, f := range files {
+		size += f.encodedSize()
+	}
+	return len(files) <= maxFiles && size <= MaxFiles
+}
+
 // checkFiles validates the files of a spec.
 func (s Spec) checkFiles(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Files) <= maxFiles, "files", len(s.Files), fmt.Sprintf("at most %d entries", maxFiles))

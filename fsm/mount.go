@@ -17,7 +17,7 @@ type Mount struct {
 
 const maxMounts = 32
 
-// checkMounts validates the mounts of a spec.
+// checkMounts validates the mounts and bundles of a spec.
 func (s Spec) checkMounts(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Mounts) <= maxMounts, "mounts", len(s.Mounts), fmt.Sprintf("at most %d entries", maxMounts))
 	absolute := func(p string) bool {
@@ -31,4 +31,5 @@ func (s Spec) checkMounts(check func(ok bool, key string, value any, want string
 		check(absolute(m.Target) && !taken, key+".target", fmt.Sprintf("%q", m.Target),
 			"an unused absolute path in the container, such as /pictures")
 	}
+	s.checkBundles(check)
 }

@@ -36,6 +36,9 @@ type Backend struct {
 	ImageResolver ImageResolver
 	ImageSource   ImageSource
 	ImageReceiver ImageReceiver
+
+	Bundles BundleStore
+	Mounts  MountLister
 }
 
 // StateReader gives access to the replicated state.

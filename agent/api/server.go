@@ -213,6 +213,8 @@ func (s *Server) routes() http.Handler {
 	nodesOnly("POST /v1/suspect", s.suspect)
 	nodesOnly("GET /v1/node/table", s.getState)
 	s.imageRoutes(anyRole, deploy, nodesOnly)
+	restrictTo(accessRule{fsm.RoleDeploy, true})("GET /v1/allowed-mounts", s.allowedMounts)
+	s.bundleRoutes(deploy, nodesOnly)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)

@@ -59,6 +59,9 @@ const (
 	CrashLogDir = "last-words"
 )
 
+// BundlesDir holds the directories and files that were uploaded for the cluster's services.
+const BundlesDir = "bundles"
+
 // Open creates the directory if necessary and locks it. It fails if other users own it or can read
 // it.
 func Open(dir string) (*Dir, error) {
@@ -142,13 +145,13 @@ func (d *Dir) SetAside(clusterID string) (string, error) {
 // SetAsideForRejoin is SetAside for a node that will join the same cluster again. It keeps the node
 // key, by which the other nodes know it, and the containers' files.
 func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
-	kept := func(name string) bool { return name == keyFile || name == CrashLogDir }
+	kept := func(name string) bool { return name == keyFile || name == CrashLogDir || name == BundlesDir }
 	return d.moveAside(clusterID, slices.DeleteFunc(slices.Clone(clusterFiles), kept))
 }
 
 // clusterFiles are the files that belong to a cluster. The identity comes first, so that an
 // interrupted move leaves a node that is not in a cluster.
-var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, "raft.db", "snapshots"}, secretFiles...)
+var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, BundlesDir, "raft.db", "snapshots"}, secretFiles...)
 
 func (d *Dir) moveAside(clusterID string, names []string) (string, error) {
 	to, err := os.MkdirTemp(d.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")

@@ -22,7 +22,7 @@ func (w *Worker) writeFiles(spec *Spec, files []fsm.File) error {
 		return nil
 	}
 	dir := filepath.Join(w.cfg.FilesDir, spec.Name)
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create directory for files: %w", err)
 	}
 	for i, f := range files {
@@ -41,7 +41,7 @@ func writeFile(spec *Spec, path string, f fsm.File) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(path, content, 0o600); err != nil {
+	if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, content, 0o600)); err != nil {
 		return err
 	}
 	public := fs.FileMode(0o444)

@@ -82,7 +82,10 @@ func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 			return spec, err
 		}
 	}
-	err = w.writeFiles(&spec, revision.Spec.Files)
+	if err := w.writeFiles(&spec, revision.Spec.Files); err != nil {
+		return spec, err
+	}
+	err = w.copyBundles(ctx, &spec, revision.Spec.Bundles)
 	return spec, err
 }
 

@@ -1,0 +1,214 @@
+// Package bundles packs a directory or file into an archive that is identified by its digest, and
+// keeps those archives on the nodes, outside the Raft log.
+//
+// The same content always has the same digest. An archive holds only directories, regular files and
+// symbolic links, and extracting one never writes outside its destination. A node has every bundle
+// that a revision refers to, and removes the others after a grace period.
+package bundles
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// Limits of one bundle. Every node stores it, and every container gets a copy.
+const (
+	MaxSize    = 64 << 20 // bytes of the archive
+	MaxEntries = 10_000
+)
+
+// Errors about the content of a bundle.
+var (
+	ErrTooLarge = fmt.Errorf("exceeds the limit of %d MiB or %d files", MaxSize>>20, MaxEntries)
+	ErrInvalid  = errors.New("invalid bundle")
+)
+
+// rootName is the first entry of an archive: the directory or file itself.
+const rootName = "content"
+
+// Digest returns the digest that identifies an archive.
+func Digest(archive []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(archive)) }
+
+// Pack returns the archive of a directory or file, without the paths for which skip is true.
+// Sockets, pipes and devices are left out.
+func Pack(source string, skip func(path string) bool) ([]byte, error) {
+	resolved, err := filepath.EvalSymlinks(source)
+	if err != nil {
+		return nil, err
+	}
+	var p packer
+	p.tar = tar.NewWriter(&p.archive)
+	err = filepath.WalkDir(resolved, func(file string, e fs.DirEntry, err error) error {
+		name := strings.TrimPrefix(file, resolved)
+		switch {
+		case err != nil:
+			return err
+		case name == "" || !skip(filepath.Join(source, name)):
+			return p.add(path.Join(rootName, name), file, e)
+		case e.IsDir():
+			return filepath.SkipDir
+		}
+		return nil
+	})
+	if err == nil && p.entries == 0 {
+		err = fmt.Errorf("%s is neither a directory nor a regular file", source)
+	}
+	if err = cmp.Or(err, p.tar.Close()); err != nil {
+		return nil, err
+	}
+	if p.archive.Len() > MaxSize {
+		return nil, ErrTooLarge
+	}
+	return p.archive.Bytes(), nil
+}
+
+// PackFile returns the archive of a single file.
+func PackFile(content []byte, mode fs.FileMode) ([]byte, error) {
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: rootName, Mode: int64(mode.Perm()), Size: int64(len(content))})
+	_, writeErr := w.Write(content)
+	if err = errors.Join(err, writeErr, w.Close()); err == nil && archive.Len() > MaxSize {
+		err = ErrTooLarge
+	}
+	return archive.Bytes(), err
+}
+
+// EmptyDirectory returns the archive of a directory without entries.
+func EmptyDirectory() []byte {
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: rootName, Mode: 0o755}) // cannot fail
+	w.Close()
+	return archive.Bytes()
+}
+
+type packer struct {
+	archive bytes.Buffer
+	tar     *tar.Writer
+	entries int
+}
+
+func (p *packer) add(name, file string, e fs.DirEntry) error {
+	info, err := e.Info()
+	if err != nil {
+		return err
+	}
+	header := &tar.Header{Name: name, Mode: int64(info.Mode().Perm())}
+	var content io.Reader = strings.NewReader("")
+	switch info.Mode().Type() {
+	case fs.ModeDir:
+		header.Typeflag = tar.TypeDir
+	case fs.ModeSymlink:
+		header.Typeflag, header.Mode = tar.TypeSymlink, 0o777
+		if header.Linkname, err = os.Readlink(file); err != nil {
+			return err
+		}
+	case 0:
+		f, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		header.Typeflag, header.Size, content = tar.TypeReg, info.Size(), f
+	default:
+		return nil
+	}
+	// Owners differ between checkouts, so they are recorded only where they decide who can read.
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && isPrivate(header) {
+		header.Uid, header.Gid = int(stat.Uid), int(stat.Gid)
+	}
+	if p.entries++; p.entries > MaxEntries || int64(p.archive.Len())+header.Size > MaxSize {
+		return ErrTooLarge
+	}
+	if err := p.tar.WriteHeader(header); err != nil {
+		return err
+	}
+	if _, err := io.CopyN(p.tar, content, header.Size); err != nil {
+		return fmt.Errorf("read %s: %w", file, err)
+	}
+	return nil
+}
+
+// isPrivate reports whether users other than the owner and the group cannot use an entry.
+func isPrivate(h *tar.Header) bool {
+	return h.Mode&0o004 == 0 || h.Mode&0o100 != 0 && h.Mode&0o001 == 0
+}
+
+// readEntries validates an archive and calls visit for each entry. Each lies in a directory that an
+// earlier entry has created, so no name leads through a symbolic link.
+func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error) error {
+	archive, isDir, size := tar.NewReader(r), map[string]bool{}, int64(0)
+	for {
+		h, err := archive.Next()
+		if err == io.EOF && len(isDir) > 0 {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		_, duplicate := isDir[h.Name]
+		isRoot := h.Name == rootName && h.Typeflag != tar.TypeSymlink
+		switch {
+		case h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeReg && h.Typeflag != tar.TypeSymlink:
+			return fmt.Errorf("%w: %.200q is not a directory, a regular file or a symbolic link", ErrInvalid, h.Name)
+		case duplicate || path.Clean(h.Name) != h.Name || !isRoot && !isDir[path.Dir(h.Name)]:
+			return fmt.Errorf("%w: %.200q is listed twice, or is not in a directory of the archive", ErrInvalid, h.Name)
+		case h.Mode&^0o777 != 0:
+			return fmt.Errorf("%w: %.200q has mode %o; at most 777 is allowed", ErrInvalid, h.Name, h.Mode)
+		case len(isDir) >= MaxEntries || h.Size > MaxSize-size: // a sparse file is larger than its archive
+			return ErrTooLarge
+		}
+		isDir[h.Name], size = h.Typeflag == tar.TypeDir, size+h.Size
+		if err := visit(h, archive); err != nil {
+			return err
+		}
+	}
+}
+
+// extract unpacks an archive to rootName in dir.
+func extract(r io.Reader, dir string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return readEntries(r, func(h *tar.Header, content io.Reader) (err error) {
+		mode := fs.FileMode(h.Mode)
+		switch h.Typeflag {
+		case tar.TypeSymlink:
+			return root.Symlink(h.Linkname, h.Name)
+		case tar.TypeDir:
+			err, mode = root.Mkdir(h.Name, 0o700), mode|0o700 // an unprivileged orchd has to fill and remove it
+		default:
+			err = createFile(root, h.Name, content)
+		}
+		if err == nil && os.Geteuid() == 0 {
+			err = root.Lchown(h.Name, h.Uid, h.Gid)
+		}
+		if err != nil {
+			return err
+		}
+		return root.Chmod(h.Name, mode)
+	})
+}
+
+func createFile(root *os.Root, name string, content io.Reader) error {
+	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, content)
+	return errors.Join(err, f.Close())
+}
