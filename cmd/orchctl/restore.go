@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -18,12 +19,7 @@ import (
 	"orch/fsm"
 )
 
-func (a *app) snapshotRestoreCommand() *cobra.Command {
-	var yes, abandon bool
-	var keyFile string
-	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Restore the services in a snapshot to a new or existing cluster", Args: cobra.ExactArgs(1),
-		Long: `Restore the services in a snapshot: their specs and manually set replica counts.
+const restoreHelp = `Restore the services in a snapshot: their specs and manually set replica counts.
 
 Containers start as for a new service, with new numbers and ports. The old cluster's nodes,
 users, turns, request counts and events are not restored. Services that are not in the snapshot
@@ -31,10 +27,19 @@ are left alone, and a stopped service stays stopped. It is safe to repeat a rest
 
 A snapshot does not contain volume data. A volume of scope cluster or replica that had data does
 not start empty: its services wait until a node has its directory, or until you import it.
+Nor does it contain the directories and files that are sent for a Compose file. Services that
+need them are skipped unless the cluster has them: apply their file after the restore.
 
 The values of secret_env and secret files are encrypted with the original cluster's key. To
 restore them to another cluster, pass the file cluster.key from the data directory of any node
-of the original cluster.`,
+of the original cluster.`
+
+func (a *app) snapshotRestoreCommand() *cobra.Command {
+	var yes, abandon bool
+	var keyFile string
+	cmd := &cobra.Command{
+		Use: "restore FILE", Short: "Restore the services in a snapshot to a new or existing cluster", Args: cobra.ExactArgs(1),
+		Long:    restoreHelp,
 		Example: "  orchctl snapshot restore monday.snap\n  orchctl snapshot restore monday.snap --cluster-key old/cluster.key",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, v, err := readArchive(args[0])
@@ -58,11 +63,18 @@ of the original cluster.`,
 				if err != nil {
 					return err
 				}
+				plan, skipped, err := withoutMissingBundles(ctx, c, v, plan)
+				if err != nil {
+					return err
+				}
 				volumes := planVolumeRestore(v, current, abandon)
 				if err := a.printRestorePlan(m, current.ClusterID, plan, volumes); err != nil {
 					return err
 				}
 				a.warnOfTakeovers(v, current)
+				if len(skipped) > 0 && !yes {
+					fmt.Fprintln(a.stderr, "warning:", missingBundlesError(skipped))
+				}
 				if err := a.confirm(cmd, yes, "Restore these services?"); err != nil {
 					return err
 				}
@@ -71,7 +83,7 @@ of the original cluster.`,
 				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
 				}
-				return a.restoreServices(ctx, c, v, current, plan)
+				return errors.Join(a.restoreServices(ctx, c, v, current, plan), missingBundlesError(skipped))
 			})
 		},
 	}

@@ -95,6 +95,16 @@ func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPl
 	if wait == 0 {
 		return a.printResult(plan, "volume %s was uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
 	}
+	if err := a.waitUntilImported(cmd, c, plan, wait); err != nil {
+		return err
+	}
+	if plan.Epoch == 0 {
+		return a.printResult(plan, "the new volume %s was imported and is ready on %s", plan.Volume, plan.Node)
+	}
+	return a.printResult(plan, "volume %s was imported and is ready on %s", plan.Volume, plan.Node)
+}
+
+func (a *app) waitUntilImported(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
 	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		switch v, _ := findVolume(list, plan.Volume); {
 		case v.Epoch <= plan.Epoch:
@@ -109,8 +119,5 @@ func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPl
 	if err != nil {
 		return fmt.Errorf("volume %s was uploaded, but is not ready: %w", plan.Volume, err)
 	}
-	if plan.Epoch == 0 {
-		return a.printResult(plan, "the new volume %s was imported and is ready on %s", plan.Volume, plan.Node)
-	}
-	return a.printResult(plan, "volume %s was imported and is ready on %s", plan.Volume, plan.Node)
+	return nil
 }

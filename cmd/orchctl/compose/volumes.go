@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,7 +37,8 @@ var volumeKeys = map[string][]string{
 }
 
 // readVolumes reads the top-level volumes, and returns the names of those that belong to the
-// project: a volume with name: or external is meant to be shared.
+// project: a volume with name: or external is meant to be shared. They include the volumes that
+// replace mounted directories.
 func (cr *converter) readVolumes() (owned []string) {
 	var shared []string
 	cr.volumes = map[string]fsm.Volume{}
@@ -56,11 +58,28 @@ func (cr *converter) readVolumes() (owned []string) {
 		options := cr.volumeOptions(key, declared.Extensions["x-orch"])
 		cr.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
 	}
-	return slices.DeleteFunc(owned, func(name string) bool { return slices.Contains(shared, name) })
+	owned = slices.DeleteFunc(owned, func(name string) bool { return slices.Contains(shared, name) })
+	return append(owned, cr.planBinds()...)
 }
 
+// volumeName returns the name in the cluster for a Docker volume's name.
 func volumeName(name string) string {
-	return strings.Trim(strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name)), "-")
+	plain := strings.Trim(strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name)), "-")
+	if _, _, valid := fsm.ParseVolumeKey(plain); valid {
+		return plain
+	}
+	return hashedVolumeName(name, name)
+}
+
+var notInVolumeNameRE = regexp.MustCompile(`[^a-z0-9]+`)
+
+// hashedVolumeName returns a valid volume name that resembles readable and is unique to identity.
+func hashedVolumeName(readable, identity string) string {
+	readable = strings.Trim(notInVolumeNameRE.ReplaceAllString(strings.ToLower(readable), "-"), "-")
+	if readable == "" || readable[0] < 'a' {
+		readable = "v" + readable
+	}
+	return fmt.Sprintf("%s-%.3x", strings.TrimRight(fmt.Sprintf("%.24s", readable), "-"), sha256.Sum256([]byte(identity)))
 }
 
 // volumeOptions returns the valid keys of a top-level volume's x-orch.
@@ -89,22 +108,32 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 }
 
 // namedVolume converts a service's mount of a top-level volume.
-func (cr *converter) namedVolume(v types.ServiceVolumeConfig, at []string) fsm.Volume {
+func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) fsm.Volume {
 	declared := cr.project.Volumes[v.Source]
-	if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
+	if device := declared.DriverOpts["device"]; device != "" && strings.Contains(declared.DriverOpts["o"], "bind") {
+		cr.addError(fmt.Sprintf("driver_opts are not supported: remove them for a volume that the cluster stores, or mount the directory itself, as in '%s:%s'",
+			device, v.Target), "volumes", v.Source)
+	} else if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
 		cr.addError(noDriver+": remove the driver, or mount the storage from the application", "volumes", v.Source)
 	}
 	if declared.External {
 		cr.addNote("data in the Docker volume of this name is not copied; use 'orchctl volume import'", "volumes", v.Source)
-	}
-	if v.ReadOnly {
-		cr.addNote("read-only is ignored: the container can write to the volume", at...)
 	}
 	if v.Volume != nil && v.Volume.Subpath != "" {
 		cr.addError("subpath is not supported: use a separate volume", at...)
 	}
 	volume := cr.volumes[v.Source]
 	volume.Target = containerPath(v.Target)
+	running, _ := cr.runningSpec(s.Name)
+	i := slices.IndexFunc(running.Volumes, func(r fsm.Volume) bool { return r.Target == volume.Target })
+	switch ignoredSoFar := cr.keepsEarlierDefaults(s.Name) && i >= 0 && !running.Volumes[i].ReadOnly && !running.Volumes[i].NoCopy; {
+	case cr.upgraded() && !ignoredSoFar:
+		volume.ReadOnly, volume.NoCopy = v.ReadOnly, v.Volume != nil && v.Volume.NoCopy
+	case v.ReadOnly && !cr.upgraded():
+		cr.addNote("read-only is ignored until the cluster has finished its upgrade: apply again after 'orchctl upgrade --finish'", at...)
+	case v.ReadOnly:
+		cr.addNote("read-only is ignored for a service from an earlier release; to enforce it, delete the service and apply again", at...)
+	}
 	return volume
 }
 
@@ -116,6 +145,9 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 			continue
 		}
 		at, target := []string{"services", s.Name, "volumes", strconv.Itoa(i)}, containerPath(v.Target)
+		if cr.masksSourceCode(s.Name, target) {
+			continue
+		}
 		readable := strings.Map(func(c rune) rune {
 			if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
 				return c

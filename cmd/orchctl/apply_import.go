@@ -1,0 +1,223 @@
+package main
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// The flags that answer the offer to import local directories.
+const (
+	importDataFlag = "import-data"
+	startEmptyFlag = "start-empty"
+)
+
+// importReadyTimeout bounds the wait for a node to put an uploaded directory in place.
+const importReadyTimeout = time.Minute
+
+func addImportFlags(cmd *cobra.Command) {
+	cmd.Flags().Bool(importDataFlag, false, "Copy the data in a Compose file's mounted directories into their new volumes")
+	cmd.Flags().Bool(startEmptyFlag, false, "Start new volumes empty even if their mounted directories have data")
+	cmd.MarkFlagsMutuallyExclusive(importDataFlag, startEmptyFlag)
+}
+
+// offerImports imports the directories whose volumes do not exist yet, if the user wants that. It
+// returns the node of each imported volume.
+func (a *app) offerImports(cmd *cobra.Command, c *api.Client, dirs []compose.LocalDirectory, specs []fsm.Spec, dry bool) (map[string]string, error) {
+	if len(dirs) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	existing, err := c.Volumes(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	if dirs = a.pendingImports(dirs, specs, existing); len(dirs) == 0 {
+		return nil, nil
+	}
+	if wanted, err := a.chooseImport(cmd, dirs, dry); err != nil || !wanted {
+		return nil, err
+	}
+	nodes, imported := map[string]string{}, map[string]string{}
+	for _, v := range existing {
+		if v.Recorded {
+			nodes[v.Name] = v.Node
+		}
+	}
+	for _, dir := range dirs {
+		node, err := a.importDirectory(cmd, c, dir, nodeOfGroup(specs, dir.Volume, nodes))
+		if errors.Is(err, fs.ErrPermission) {
+			return nil, fmt.Errorf("%s: %w: import it as root with 'sudo tar -C %q -c . | orchctl volume import %s', and apply again",
+				dir.At, err, dir.Path, dir.Volume)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: import %s into volume %s: %w", dir.At, dir.Name, dir.Volume, err)
+		}
+		nodes[dir.Volume], imported[dir.Volume] = node, node
+		fmt.Fprintf(a.stderr, "imported %s into volume %s on %s\n", dir.Name, dir.Volume, node)
+	}
+	return imported, nil
+}
+
+// pendingImports returns the directories whose volumes the cluster does not have, with the volumes'
+// names in the cluster.
+func (a *app) pendingImports(dirs []compose.LocalDirectory, specs []fsm.Spec, existing []api.VolumeInfo) (pending []compose.LocalDirectory) {
+	for _, dir := range dirs {
+		if dir.Volume = volumeInCluster(specs, dir.Volume); dir.Volume == "" {
+			continue
+		}
+		switch i := slices.IndexFunc(existing, func(v api.VolumeInfo) bool { return v.Matches(dir.Volume) }); {
+		case i < 0:
+			pending = append(pending, dir)
+		case len(existing[i].Users) == 0:
+			fmt.Fprintf(a.stderr, "%s: volume %s already exists, so %s is not imported; 'orchctl volume import' replaces its data\n",
+				dir.At, dir.Volume, dir.Name)
+		}
+	}
+	return pending
+}
+
+// chooseImport reports whether to import. --yes is no answer, because either choice can be wrong.
+func (a *app) chooseImport(cmd *cobra.Command, dirs []compose.LocalDirectory, dry bool) (bool, error) {
+	isSet := func(flag string) bool {
+		on, _ := cmd.Flags().GetBool(flag)
+		return on
+	}
+	var list strings.Builder
+	for _, dir := range dirs {
+		fmt.Fprintf(&list, "%s: %s has files, and its volume %s is new\n", dir.At, dir.Name, dir.Volume)
+	}
+	const choices = "--" + importDataFlag + " copies the files (stop the programs that write them first), and --" + startEmptyFlag + " starts without them"
+	switch {
+	case isSet(startEmptyFlag):
+		return false, nil
+	case dry:
+		fmt.Fprintf(a.stderr, "%s%s\n", &list, choices)
+		return false, nil
+	case isSet(importDataFlag):
+		return true, nil
+	case isSet("yes") || !stdinIsTerminal(cmd):
+		return false, fmt.Errorf("%sno service was changed: %s", &list, choices)
+	}
+	fmt.Fprintf(a.stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
+	var answer string
+	fmt.Fscanln(cmd.InOrStdin(), &answer) // no answer cancels
+	if answer = strings.ToLower(answer); answer != "import" && answer != "empty" {
+		return false, errors.New("no service was changed")
+	}
+	return answer == "import", nil
+}
+
+// nodeOfGroup returns the node of a volume that has to be on the same node as the given one, because
+// services mount them together. It returns "" if there is none.
+func nodeOfGroup(specs []fsm.Spec, volume string, nodes map[string]string) string {
+	group := []string{volume}
+	for i := 0; i < len(group); i++ {
+		if node := nodes[group[i]]; node != "" {
+			return node
+		}
+		for _, spec := range specs {
+			_, mounted := spec.Volume(group[i])
+			for _, v := range spec.Volumes {
+				if mounted && !slices.Contains(group, v.Name) {
+					group = append(group, v.Name)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// importDirectory imports a directory into a new volume, and returns the volume's node.
+func (a *app) importDirectory(cmd *cobra.Command, c *api.Client, dir compose.LocalDirectory, node string) (string, error) {
+	options := api.ImportOptions{Node: node}
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	defer cancel()
+	if _, err := c.ImportVolume(ctx, dir.Volume, options, nil); err != nil {
+		return "", err
+	}
+	r, w := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := writeDirectory(w, dir.Path, dir.Except)
+		w.CloseWithError(err)
+		written <- err
+	}()
+	plan, err := c.ImportVolume(cmd.Context(), dir.Volume, options, r)
+	r.Close()
+	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
+		return "", writeErr
+	}
+	if err != nil {
+		return "", err
+	}
+	return plan.Node, a.waitUntilImported(cmd, c, plan, importReadyTimeout)
+}
+
+// writeDirectory writes a directory as a tar archive with owners, modes and times. The
+// subdirectories in except are written empty. After an error the archive has no end marker, so it
+// cannot be imported.
+func writeDirectory(w io.Writer, dir string, except []string) error {
+	archive := tar.NewWriter(w)
+	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || e.Type()&(fs.ModeSocket|fs.ModeDevice) != 0 {
+			return err
+		}
+		file := filepath.Join(dir, name)
+		if err := writeArchiveEntry(archive, file, name, e); err != nil {
+			return err
+		}
+		if e.IsDir() && slices.Contains(except, file) {
+			return fs.SkipDir
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return archive.Close()
+}
+
+func writeArchiveEntry(archive *tar.Writer, file, name string, e fs.DirEntry) error {
+	info, err := e.Info()
+	link := ""
+	if err == nil && e.Type() == fs.ModeSymlink {
+		link, err = os.Readlink(file)
+	}
+	if err != nil {
+		return err
+	}
+	header, err := tar.FileInfoHeader(info, link)
+	if err != nil {
+		return err
+	}
+	header.Name = name
+	if err := archive.WriteHeader(header); err != nil || !e.Type().IsRegular() {
+		return err
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	n, err := io.Copy(archive, f)
+	if errors.Is(err, tar.ErrWriteTooLong) || err == nil && n != header.Size {
+		return fmt.Errorf("%s changed while it was read: stop the program that writes it", file)
+	}
+	return err
+}

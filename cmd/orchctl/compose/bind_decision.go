@@ -1,0 +1,180 @@
+package compose
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"orch/agent/bundles"
+	"orch/fsm"
+)
+
+// decideDirectory sets what a directory becomes, and reports that.
+func (cr *converter) decideDirectory(dir *plannedDir) {
+	if len(dir.uses) == 0 {
+		dir.as = asVolume
+		return
+	}
+	dir.content = scanDirectory(dir.path, cr.volumesIn(dir))
+	running := cr.runsWithVolume(dir.volume)
+	if !running && dir.chosen == "" {
+		cr.leaveOutCode(dir)
+	}
+	first := slices.IndexFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
+	if first < 0 {
+		return
+	}
+	at := dir.uses[first].at
+	as, reason := cr.kindOf(dir, running)
+	if problem := cr.directoryProblem(dir, as, running); problem != "" {
+		cr.addError(problem, at...)
+		return
+	}
+	listed := LocalDirectory{dir.name, dir.path, cr.volumesIn(dir), dir.volume, cr.bindPosition(at)}
+	if dir.as = as; as == asCopy {
+		if dir.chosen == "" && cr.isWritten(dir) {
+			cr.binds.Copies = append(cr.binds.Copies, listed)
+		}
+		return
+	}
+	if dir.content.occupied {
+		cr.binds.Imports = append(cr.binds.Imports, listed)
+	}
+	const toCopy = "If containers only read it, append ':ro', or set 'x-orch: {as: copy}' in the long form of the mount"
+	switch {
+	case dir.chosen != "":
+	case running && dir.content.occupied && dir.content.stateFile == "" && !dir.hasPurpose(purposeData):
+		cr.addNote(fmt.Sprintf("%s is already a volume, so its local files are not sent. To send them instead, set 'x-orch: {as: copy}' in the long form of the mount",
+			dir.name), at...)
+	case running:
+	case !dir.content.occupied:
+		cr.addNote("a missing or empty directory becomes a volume of the project; 'orchctl volume ls' lists it", at...)
+	case reason == "":
+		cr.addNote(fmt.Sprintf("%s becomes a volume because containers may keep data in it, so later local changes are not sent. %s", dir.name, toCopy), at...)
+	default:
+		cr.addNote(fmt.Sprintf("%s becomes a volume because %s", dir.name, reason), at...)
+	}
+}
+
+// kindOf returns asVolume or asCopy. For a volume, reason is the evidence of data, if there is any.
+func (cr *converter) kindOf(dir *plannedDir, running bool) (as, reason string) {
+	c, writable := dir.content, cr.isWritten(dir)
+	isCode := cr.isProjectRoot(dir) && !dir.hasPurpose(purposeData)
+	switch {
+	case dir.chosen != "":
+		return dir.chosen, ""
+	case running:
+		return asVolume, ""
+	case cr.runsWithCopy(dir):
+		return asCopy, ""
+	case !c.occupied && writable:
+		return asVolume, ""
+	case isCode && (c.tooLarge || c.unreadable):
+		return asCopy, ""
+	case c.stateFile != "" && writable:
+		return asVolume, "it has data (" + c.stateFile + ")"
+	case c.unreadable:
+		return asVolume, "it has files of another user"
+	case c.tooLarge:
+		return asVolume, "it is too large to send with each change"
+	case !writable || isCode:
+		return asCopy, ""
+	case dir.hasPurpose(purposeData):
+		return asVolume, "it is mounted as a data directory"
+	case dir.hasPurpose(purposeUnknown) || dir.isPassedOn() && !dir.hasPurpose(purposeConfig):
+		return asVolume, ""
+	}
+	return asCopy, ""
+}
+
+// isProjectRoot reports whether a directory holds the Compose file or a program's source code.
+func (cr *converter) isProjectRoot(dir *plannedDir) bool {
+	_, holdsFile := relativeTo(dir.path, cr.project.WorkingDir)
+	return holdsFile || hasProjectFile(dir.path) || slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
+		build := cr.buildOf(u.service)
+		return build != nil && filepath.Clean(build.Context) == dir.path
+	})
+}
+
+func (u *bindUse) writes() bool { return !u.readOnly && !u.inImage }
+
+// isWritten reports whether a container can write to a directory, also through a parent that is not
+// source code.
+func (cr *converter) isWritten(dir *plannedDir) bool {
+	for _, other := range cr.binds.dirs {
+		if slices.ContainsFunc(other.uses, (*bindUse).writes) && (other == dir || isInside(other.path, dir.path) && !cr.isProjectRoot(other)) {
+			return true
+		}
+	}
+	return false
+}
+
+// isPassedOn reports whether one service can write to a directory that another only reads.
+func (dir *plannedDir) isPassedOn() bool {
+	return slices.ContainsFunc(dir.uses, (*bindUse).writes) && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return u.readOnly })
+}
+
+// hasPurpose reports whether a mount that writes to the directory has that purpose, or any mount if
+// none writes.
+func (dir *plannedDir) hasPurpose(purpose dirPurpose) bool {
+	written := slices.ContainsFunc(dir.uses, (*bindUse).writes)
+	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
+		return (u.writes() || !written) && purposeOf(dir.path, u.target) == purpose
+	})
+}
+
+// leaveOutCode marks the mounts that put source code over an image that is built with it.
+func (cr *converter) leaveOutCode(dir *plannedDir) {
+	isRoot := cr.isProjectRoot(dir)
+	if !isRoot && (!dir.content.occupied || dir.content.stateFile != "" || dir.content.unreadable) {
+		return
+	}
+	for _, u := range dir.uses {
+		purpose := purposeOf(dir.path, u.target)
+		u.inImage = u.files == nil && (isRoot || purpose != purposeData && purpose != purposeConfig) && cr.isInImage(u.service, dir.path, u.target)
+	}
+	// Other services may serve what a program writes to a subdirectory, such as its assets.
+	shared := !isRoot && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
+	for _, u := range dir.uses {
+		if u.inImage = u.inImage && (u.readOnly || !shared); u.inImage {
+			cr.addNote("left out: the image is built with this source code. Files that a container writes there are lost when it is replaced", u.at...)
+		}
+	}
+}
+
+// needsUpgrade is the error for a mount that needs fsm.ComposeLevel.
+const needsUpgrade = "this mount needs a cluster that has finished its upgrade: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'"
+
+// directoryProblem returns why a directory cannot become a volume or a copy, or "".
+func (cr *converter) directoryProblem(dir *plannedDir, as string, running bool) string {
+	const toVolume = "set 'x-orch: {as: volume}' in the long form of the mount"
+	switch c := dir.content; {
+	case as == asCopy && !slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return u.files == nil && !u.inImage }):
+		return ""
+	case !cr.upgraded():
+		return needsUpgrade
+	case as == asCopy && c.missing && (dir.chosen != "" || cr.runsWithCopy(dir) && !cr.runsWithEmptyCopy(dir)):
+		return fmt.Sprintf("directory %s does not exist: restore it, or for an empty volume %s", dir.path, toVolume)
+	case as == asCopy && c.tooLarge:
+		return fmt.Sprintf("%s %v: put code into the image (COPY in the Dockerfile) and remove the mount; for data, %s", dir.name, bundles.ErrTooLarge, toVolume)
+	case as == asCopy || running || dir.chosen != "":
+		return ""
+	}
+	for _, p := range slices.Sorted(maps.Keys(cr.binds.dirs)) {
+		if parent := cr.binds.dirs[p]; isInside(p, dir.path) && cr.runsWithVolume(parent.volume) {
+			return fmt.Sprintf("%s is part of %s, which is already a volume, and cannot be mounted on its own: mount %[2]s instead. For a separate volume that hides this part, %s",
+				dir.name, parent.name, toVolume)
+		}
+	}
+	return ""
+}
+
+// runsWithEmptyCopy reports whether a directory was already missing when it was applied.
+func (cr *converter) runsWithEmptyCopy(dir *plannedDir) bool {
+	digest := bundles.Digest(bundles.EmptyDirectory())
+	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
+		spec, _ := cr.runningSpec(u.service.Name)
+		return slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == u.target && b.Digest == digest })
+	})
+}

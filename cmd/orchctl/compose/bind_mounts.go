@@ -1,0 +1,280 @@
+package compose
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/agent/bundles"
+	"orch/agent/specfile"
+	"orch/fsm"
+)
+
+// serviceMounts collects the mounts of one service, by their keys in the spec.
+type serviceMounts struct {
+	volumes []fsm.Volume
+	files   []fsm.File
+	bundles []fsm.Bundle
+	host    []fsm.Mount
+}
+
+func (m serviceMounts) setIn(d specDraft, line int) {
+	set := func(key string, length int, list any) {
+		if length > 0 {
+			d.set(line, list, key)
+		}
+	}
+	set("volumes", len(m.volumes), m.volumes)
+	set("files", len(m.files), m.files)
+	set("bundles", len(m.bundles), m.bundles)
+	set("mounts", len(m.host), m.host)
+}
+
+// writableCopyNote is the note on a directory or file that is mounted without :ro.
+const writableCopyNote = "each container gets its own copy, and what it changes there is lost when it is replaced"
+
+func (cr *converter) bindPosition(at []string) string {
+	return specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at)}.String()
+}
+
+// convertBindMount converts a bind mount according to the plan.
+func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolumeConfig, m *serviceMounts, at []string) {
+	source, target := filepath.Clean(v.Source), containerPath(v.Target)
+	if dir := cr.binds.dirs[source]; dir != nil {
+		if i := slices.IndexFunc(dir.uses, func(u *bindUse) bool { return slices.Equal(u.at, at) }); i >= 0 {
+			cr.mountDirectory(dir, dir.uses[i], m)
+			return
+		}
+	}
+	switch _, local := cr.localName(source); {
+	case isEngineSocket(source):
+		cr.addError(socketRefusal(s), at...)
+	case source == "/etc/localtime" || source == "/etc/timezone":
+		if content := readTimeZone(source); len(content) > 0 { // otherwise this machine uses UTC, as images do
+			m.files = append(m.files, fsm.FileOf(target, content))
+		}
+	case local || isFile(source):
+		cr.mountFile(s, v, m, at)
+	case source == "/":
+		cr.addError("the root directory of a node cannot be mounted: mount the directories that are needed, and allow each with 'orchd --allow-mount PATH'", at...)
+	default:
+		mount := fsm.Mount{Source: source, Target: target, Writable: !v.ReadOnly}
+		m.host = append(m.host, mount)
+		cr.binds.HostPaths = append(cr.binds.HostPaths, HostPath{mount, cr.bindPosition(at)})
+	}
+}
+
+var (
+	engineSocketRE = regexp.MustCompile(`(docker|podman|containerd)\.sock$`)
+	// routerImageRE matches the reverse proxies that find containers through the Docker socket.
+	routerImageRE = regexp.MustCompile(`traefik|nginx-proxy|docker-gen|acme-companion|caddy-docker-proxy`)
+)
+
+func isEngineSocket(source string) bool { return engineSocketRE.MatchString(source) }
+
+func socketRefusal(s types.ServiceConfig) string {
+	const text = "the Docker socket cannot be mounted, because it gives root access to the node"
+	if routerImageRE.MatchString(s.Image) {
+		return text + ". The cluster routes by host name and gets certificates itself: remove this service, and give each web service 'x-orch: {hosts: [example.com]}'"
+	}
+	return text + ": remove the mount if the service works without it, or run the service outside the cluster"
+}
+
+// readTimeZone returns this machine's /etc/localtime or /etc/timezone. Many systems lack the
+// second, and have the name only in the link of the first.
+func readTimeZone(file string) []byte {
+	if content := readStart(file, fsm.MaxFiles); content != nil || file != "/etc/timezone" {
+		return content
+	}
+	link, _ := os.Readlink("/etc/localtime")
+	if _, zone, ok := strings.Cut(link, "zoneinfo/"); ok {
+		return []byte(zone + "\n")
+	}
+	return nil
+}
+
+// mountDirectory adds one mount of a local directory, and the volumes inside it.
+func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMounts) {
+	switch {
+	case u.inImage || dir.as == "":
+		return
+	case dir.as == asVolume:
+		m.volumes = append(m.volumes, fsm.Volume{Name: dir.volume, Target: u.target, ReadOnly: u.readOnly, NoCopy: true})
+	case u.files != nil:
+		m.files = append(m.files, u.files...)
+		cr.addNote("its files are copied as they are now, and added to the image's files in that directory", u.at...)
+		return
+	default:
+		if err := cr.packDirectory(dir); err != nil {
+			cr.addError(fmt.Sprintf("cannot send %s: %v", dir.name, err), u.at...)
+			return
+		}
+		m.bundles = append(m.bundles, fsm.Bundle{Target: u.target, Digest: dir.digest, Writable: !u.readOnly})
+		if !u.readOnly && dir.chosen == "" {
+			cr.addNote(writableCopyNote+". To keep changes, set 'x-orch: {as: volume}' in the long form of the mount", u.at...)
+		}
+	}
+	for _, p := range cr.volumesIn(dir) {
+		rel, _ := relativeTo(dir.path, p)
+		target := path.Join(u.target, rel)
+		hidden := slices.ContainsFunc(u.service.Volumes, func(v types.ServiceVolumeConfig) bool {
+			_, covers := relativeTo(containerPath(v.Target), target)
+			return covers && isInside(u.target, containerPath(v.Target))
+		})
+		if !hidden {
+			m.volumes = append(m.volumes, fsm.Volume{Name: cr.binds.dirs[p].volume, Target: target, ReadOnly: u.readOnly, NoCopy: true})
+		}
+	}
+}
+
+// packDirectory leaves out .git, which changes when no file does.
+func (cr *converter) packDirectory(dir *plannedDir) (err error) {
+	if dir.digest != "" {
+		return nil
+	}
+	archive, volumes := bundles.EmptyDirectory(), cr.volumesIn(dir)
+	if !dir.content.missing {
+		archive, err = bundles.Pack(dir.path, func(p string) bool { return filepath.Base(p) == ".git" || slices.Contains(volumes, p) })
+	}
+	if err == nil {
+		dir.digest = cr.addBundle(archive)
+	}
+	return err
+}
+
+func (cr *converter) addBundle(archive []byte) (digest string) {
+	digest = bundles.Digest(archive)
+	cr.binds.Bundles[digest] = archive
+	return digest
+}
+
+// mountFile sends a single file: in the spec if it is small and read-only, and otherwise as a bundle.
+func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfig, m *serviceMounts, at []string) {
+	target := containerPath(v.Target)
+	running, _ := cr.runningSpec(s.Name)
+	keepsForm := !cr.upgraded() || slices.ContainsFunc(running.Files, func(f fsm.File) bool { return f.Target == target }) && cr.keepsEarlierDefaults(s.Name)
+	chosen := v.Extensions["x-orch"]
+	file, problem := cr.readSmallFile(v.Source, target)
+	switch {
+	case !isFile(v.Source):
+		cr.addError(problem, at...)
+	case chosen != nil && fmt.Sprint(chosen) != fmt.Sprint(map[string]any{"as": asCopy}):
+		cr.addError("a file cannot be a volume: mount its directory instead", at...)
+	case problem == "" && (v.ReadOnly || keepsForm):
+		m.files = append(m.files, file)
+		if !v.ReadOnly {
+			cr.addNote("the file is read-only in the container", at...)
+		}
+	case !cr.upgraded():
+		cr.addError(needsUpgrade, at...)
+	case !v.ReadOnly && chosen == nil && isStateFile(v.Source):
+		cr.addError(fmt.Sprintf("%s holds data, and changes to a single file are lost with the container: move it into a directory and mount that, or append ':ro' if it is only read",
+			filepath.Base(v.Source)), at...)
+	default:
+		archive, err := bundles.Pack(v.Source, nil)
+		if err != nil {
+			cr.addError(describePackError(v.Source, err), at...)
+			return
+		}
+		m.bundles = append(m.bundles, fsm.Bundle{Target: target, Digest: cr.addBundle(archive), Writable: !v.ReadOnly})
+		if !v.ReadOnly && chosen == nil {
+			cr.addNote(writableCopyNote, at...)
+		}
+	}
+}
+
+func describePackError(file string, err error) string {
+	if errors.Is(err, bundles.ErrTooLarge) {
+		return fmt.Sprintf("%s is larger than %d MiB: put it into the image, or mount its directory", file, bundles.MaxSize>>20)
+	}
+	return err.Error()
+}
+
+// secretFileRE matches the names of files that should not be stored unencrypted in the Raft log.
+var secretFileRE = regexp.MustCompile(`(?i)passw|secret|token|credential|\.(key|pem|p12|pfx|jks)$`)
+
+// readSmallFile returns a file in the form that a spec holds, or why that is not possible.
+func (cr *converter) readSmallFile(source, target string) (f fsm.File, problem string) {
+	content, executable, problem := specfile.ReadInclude(cr.file, source)
+	f = fsm.FileOf(target, content)
+	f.Executable, f.Secret = executable, secretFileRE.MatchString(path.Base(source))
+	return f, problem
+}
+
+// earlierFiles returns the files of a read-only directory if the service has the earlier defaults
+// and they fit into its spec. Such a directory adds to the image's directory instead of hiding it.
+func (cr *converter) earlierFiles(s types.ServiceConfig, v types.ServiceVolumeConfig) (files []fsm.File) {
+	running, _ := cr.runningSpec(s.Name)
+	if !v.ReadOnly || !cr.keepsEarlierDefaults(s.Name) || hasBundleAt(running, containerPath(v.Target)) || isFile(v.Source) {
+		return nil
+	}
+	err := filepath.WalkDir(v.Source, func(p string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return nil
+		}
+		name, _ := relativeTo(v.Source, p)
+		f, problem := cr.readSmallFile(p, containerPath(path.Join(v.Target, name)))
+		if files = append(files, f); problem != "" || !fsm.FilesFit(files) {
+			return bundles.ErrTooLarge
+		}
+		return nil
+	})
+	if err != nil {
+		return nil
+	}
+	return files
+}
+
+// moveFilesToBundles turns the largest files into bundles until the others fit into the spec.
+func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
+	for cr.upgraded() && !fsm.FilesFit(m.files) {
+		largest := 0
+		for i, f := range m.files {
+			if len(f.Content) > len(m.files[largest].Content) {
+				largest = i
+			}
+		}
+		f, mode := m.files[largest], fs.FileMode(0o444)
+		if f.Mode != "" {
+			mode = f.Mode.Perm()
+		} else if f.Executable {
+			mode = 0o555
+		}
+		content, _ := f.Bytes() // FileOf has encoded it
+		archive, err := bundles.PackFile(content, mode)
+		if err != nil {
+			cr.addError(describePackError(f.Target, err), at...)
+		}
+		m.files = slices.Delete(m.files, largest, largest+1)
+		m.bundles = append(m.bundles, fsm.Bundle{Target: f.Target, Digest: cr.addBundle(archive)})
+	}
+}
+
+// masksSourceCode reports whether an anonymous volume only served to keep the image's files visible
+// under source code that is left out.
+func (cr *converter) masksSourceCode(service, target string) bool {
+	for _, dir := range cr.binds.dirs {
+		for _, u := range dir.uses {
+			masks := dependencyDirRE.MatchString(path.Base(target)) || isInside(u.target, target) && purposeOf("", target) != purposeData
+			if u.inImage && u.service.Name == service && masks {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+var driveLetterRE = regexp.MustCompile(`^[a-zA-Z]:/`)
+
+// isDriveLetter reports whether the parser took a volume name of one letter for a Windows drive.
+func isDriveLetter(v types.ServiceVolumeConfig) bool {
+	return driveLetterRE.MatchString(v.Source) || v.Source == "" && driveLetterRE.MatchString(v.Target)
+}

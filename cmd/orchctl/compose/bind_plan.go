@@ -1,0 +1,224 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/types"
+	"gopkg.in/yaml.v3"
+
+	"orch/fsm"
+)
+
+// Binds is what the bind mounts of a file need before its specs can be applied.
+type Binds struct {
+	// Bundles has the archives that the specs refer to, by digest.
+	Bundles map[string][]byte
+	// Imports are the directories that become volumes and have content.
+	Imports []LocalDirectory
+	// Copies are the directories that are sent although containers can write to them. Volume is the
+	// name that each had if it was once a volume.
+	Copies []LocalDirectory
+	// HostPaths are the paths that a node has to allow.
+	HostPaths []HostPath
+}
+
+// LocalDirectory is a directory on this machine that services mount.
+type LocalDirectory struct {
+	Name   string // as in the file, such as ./data
+	Path   string
+	Except []string // subdirectories that are volumes of their own
+	Volume string   // before any separation of projects
+	At     string   // file, line and key
+}
+
+// HostPath is a mount of a node's directory or file.
+type HostPath struct {
+	Mount fsm.Mount
+	At    string // file, line and key
+}
+
+// The values of 'as' in the x-orch of a bind mount.
+const (
+	asVolume = "volume"
+	asCopy   = "copy"
+)
+
+// bindPlan has the decisions about local directories. They are made for the whole file, because
+// services share directories.
+type bindPlan struct {
+	Binds
+	dirs map[string]*plannedDir // by path
+	// relative has the paths that the file writes relative to the project (true) or to ~ (false).
+	relative map[string]bool
+}
+
+// plannedDir is a directory beside the Compose file that services mount.
+type plannedDir struct {
+	path, name string // name is as in the file
+	volume     string // its name if it is a volume
+	uses       []*bindUse
+	chosen     string // by x-orch
+	as         string // asVolume or asCopy; empty after an error, or if every image has it
+	content    dirContent
+	digest     string // once it is packed
+}
+
+// bindUse is one service's mount of a plannedDir.
+type bindUse struct {
+	service  types.ServiceConfig
+	at       []string
+	target   string
+	readOnly bool
+	inImage  bool       // it is left out
+	files    []fsm.File // its earlier form, if it keeps that
+}
+
+// planBinds decides what each mounted local directory becomes, and returns the names of those that
+// are volumes.
+func (cr *converter) planBinds() (volumes []string) {
+	cr.binds = bindPlan{Binds: Binds{Bundles: map[string][]byte{}}, dirs: map[string]*plannedDir{}, relative: map[string]bool{}}
+	cr.findRelativePaths(cr.lines.root)
+	for _, s := range cr.servicesInOrder() {
+		for i, v := range s.Volumes {
+			if v.Type == types.VolumeTypeBind && !isDriveLetter(v) {
+				cr.addBindUse(s, v, []string{"services", s.Name, "volumes", strconv.Itoa(i)})
+			}
+		}
+	}
+	for _, p := range slices.Backward(slices.Sorted(maps.Keys(cr.binds.dirs))) { // subdirectories first
+		dir := cr.binds.dirs[p]
+		if cr.decideDirectory(dir); dir.as == asVolume {
+			volumes = append(volumes, dir.volume)
+		}
+	}
+	slices.Reverse(cr.binds.Imports)
+	return volumes
+}
+
+// findRelativePaths records the paths that are written relative to the project or the home
+// directory. The parser makes them absolute.
+func (cr *converter) findRelativePaths(n *yaml.Node) {
+	for _, child := range n.Content {
+		cr.findRelativePaths(child)
+	}
+	// The parser has already reported the variables that are not set.
+	text, _ := template.Substitute(n.Value, func(name string) (string, bool) { return cr.project.Environment[name], true })
+	switch source, _, _ := strings.Cut(text, ":"); {
+	case strings.HasPrefix(source, "."):
+		cr.binds.relative[filepath.Join(cr.project.WorkingDir, source)] = true
+	case strings.HasPrefix(source, "~"):
+		home, _ := os.UserHomeDir()
+		cr.binds.relative[filepath.Join(home, source[1:])] = false
+	}
+}
+
+// localName returns the name of a path that is the same in every checkout, and whether the path is
+// meant to be on this machine rather than on a node.
+func (cr *converter) localName(source string) (name string, local bool) {
+	rel, inProject := relativeTo(cr.project.WorkingDir, source)
+	home, _ := os.UserHomeDir()
+	switch toProject, written := cr.binds.relative[source]; {
+	case written && !toProject:
+		rel, _ = relativeTo(home, source)
+		return path.Join("~", rel), true
+	case inProject && cr.project.WorkingDir != "/", written && inProject:
+		return strings.TrimSuffix("./"+rel, "/."), true
+	case written:
+		return rel, true
+	}
+	return source, false
+}
+
+// addBindUse records a bind mount if its source is a local directory.
+func (cr *converter) addBindUse(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) {
+	source, target := filepath.Clean(v.Source), containerPath(v.Target)
+	name, local := cr.localName(source)
+	chosen, running := cr.chosenKind(v, at), cr.runsWithVolume(directoryVolume(name))
+	info, err := os.Stat(source)
+	isDirectory := err == nil && info.IsDir() || err != nil && (chosen == asVolume || !looksLikeFile(source, target))
+	earlier := cr.earlierFiles(s, v)
+	if isEngineSocket(source) || !running && (!isDirectory || !local && chosen == "" && earlier == nil) {
+		return
+	}
+	dir := cr.plannedDirAt(source, name)
+	if chosen != "" && dir.chosen != "" && chosen != dir.chosen {
+		cr.addError(fmt.Sprintf("another mount of %s has 'as: %s': give both the same value", name, dir.chosen), append(at, "x-orch")...)
+	}
+	dir.chosen = cmp.Or(dir.chosen, chosen)
+	dir.uses = append(dir.uses, &bindUse{service: s, at: at, target: target, readOnly: v.ReadOnly, files: earlier})
+	// A subdirectory remains a volume of its own after the mount that made it one is removed.
+	spec, _ := cr.runningSpec(s.Name)
+	for _, volume := range spec.Volumes {
+		if rel, ok := relativeTo(target, volume.Target); ok && cr.runsWithVolume(directoryVolume(name+"/"+rel)) {
+			cr.plannedDirAt(filepath.Join(source, rel), name+"/"+rel)
+		}
+	}
+}
+
+func (cr *converter) plannedDirAt(source, name string) *plannedDir {
+	if cr.binds.dirs[source] == nil {
+		cr.binds.dirs[source] = &plannedDir{path: source, name: name, volume: directoryVolume(name)}
+	}
+	return cr.binds.dirs[source]
+}
+
+// directoryVolume returns the name of the volume for a directory. The hash keeps it apart from named
+// volumes and from similar paths.
+func directoryVolume(name string) string { return hashedVolumeName(name, "directory "+name) }
+
+// chosenKind returns the value of 'as' in the x-orch of a bind mount.
+func (cr *converter) chosenKind(v types.ServiceVolumeConfig, at []string) string {
+	extension := v.Extensions["x-orch"]
+	keys, _ := extension.(map[string]any)
+	as, _ := keys["as"].(string)
+	if extension != nil && (len(keys) != 1 || as != asVolume && as != asCopy) {
+		cr.addError(fmt.Sprintf("expected {as: volume} or {as: copy}, got %v", extension), append(at, "x-orch")...)
+		return ""
+	}
+	return as
+}
+
+// runsWithVolume reports whether a service of the file already mounts a volume of the project.
+func (cr *converter) runsWithVolume(name string) bool {
+	return slices.ContainsFunc(cr.project.ServiceNames(), func(service string) bool {
+		spec, _ := cr.runningSpec(service)
+		_, mounted := spec.Volume(cmp.Or(spec.Separated.Volumes[name], name))
+		return mounted
+	})
+}
+
+// runsWithCopy reports whether a service already has a copy of the directory.
+func (cr *converter) runsWithCopy(dir *plannedDir) bool {
+	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
+		spec, _ := cr.runningSpec(u.service.Name)
+		return hasBundleAt(spec, u.target) || slices.ContainsFunc(spec.Files, func(f fsm.File) bool {
+			return f.Target == u.target || u.files != nil && isInside(u.target, f.Target)
+		})
+	})
+}
+
+func hasBundleAt(spec fsm.Spec, target string) bool {
+	return slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == target })
+}
+
+// volumesIn returns the subdirectories that are volumes, sorted. Whatever mounts the directory also
+// mounts them. Binding a subdirectory of a volume instead would be unsafe, because a container could
+// replace it with a link to any path of the node.
+func (cr *converter) volumesIn(dir *plannedDir) (paths []string) {
+	for p, sub := range cr.binds.dirs {
+		if sub.as == asVolume && isInside(dir.path, p) {
+			paths = append(paths, p)
+		}
+	}
+	slices.Sort(paths)
+	return paths
+}
