@@ -102,6 +102,9 @@ type Spec struct {
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`
 	Mounts []Mount           `json:"mounts,omitempty" yaml:"mounts,omitempty" level:"8"`
 
+	// Bundles are directories and files that orchctl has uploaded for a Compose file.
+	Bundles []Bundle `json:"bundles,omitempty" yaml:"bundles,omitempty" level:"13"`
+
 	Health    Health    `json:"health" yaml:"health,omitempty"`
 	Scale     Scale     `json:"scale" yaml:"scale,omitempty"`
 	Resources Resources `json:"resources" yaml:"resources,omitempty"`
@@ -145,6 +148,10 @@ type Volume struct {
 	IfLost string `json:"if_lost,omitempty" yaml:"if_lost,omitempty" level:"4"`
 	// Scope says how many directories the volume has; see ScopeCluster and State.ScopeOf.
 	Scope string `json:"scope,omitempty" yaml:"scope,omitempty" level:"11"`
+
+	ReadOnly bool `json:"read_only,omitempty" yaml:"read_only,omitempty" level:"13"`
+	// NoCopy creates the volume empty, instead of with the files that the image has at Target.
+	NoCopy bool `json:"no_copy,omitempty" yaml:"no_copy,omitempty" level:"13"`
 }
 
 // The values of Volume.IfLost.

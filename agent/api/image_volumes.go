@@ -83,6 +83,8 @@ func storesPath(spec fsm.Spec, target string) bool {
 		switch {
 		case slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return path.Clean(v.Target) == dir }):
 			return true
+		case slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == dir }):
+			return dir == target
 		case dir == "/tmp", slices.Contains(spec.Tmpfs, dir), slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return m.Target == dir }):
 			return dir == target
 		}

@@ -171,7 +171,10 @@ func flattenSpec(s fsm.Spec) map[string]string {
 	for _, f := range s.Files {
 		out["files."+f.Target] = fmt.Sprintf("%+v", f)
 	}
-	s.Files = nil
+	for _, b := range s.Bundles {
+		out["files."+b.Target] = fmt.Sprintf("%+v", b)
+	}
+	s.Files, s.Bundles = nil, nil
 	b, err := json.Marshal(s)
 	var top map[string]json.RawMessage
 	if err == nil {

@@ -55,6 +55,12 @@ func archiveFiles(files []OwnedFile, uid, gid int) (*bytes.Buffer, error) {
 		if f.UnlessRoot && uid == 0 {
 			continue
 		}
+		if f.KeepModes {
+			if err := archiveCopy(w, f.Path, uid, gid); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		content, err := os.ReadFile(f.Path)
 		if err != nil {
 			return nil, err

@@ -135,7 +135,7 @@ func TestFilesAndVolumesAreOwnedByContainerUser(t *testing.T) {
 		s, dir := b.rowSpec(t, fmt.Sprint(i), ""), t.TempDir()
 		secret, withMode, volume := filepath.Join(dir, "0"), filepath.Join(dir, "1"), filepath.Join(b.dir, fmt.Sprint(i))
 		mustAll(t, os.WriteFile(secret, []byte("key"), 0o444), os.WriteFile(withMode, []byte("setting"), 0o444))
-		s.User, s.OwnedFiles = tc.user, []OwnedFile{{secret, 0o400, true}, {withMode, 0o640, false}}
+		s.User, s.OwnedFiles = tc.user, []OwnedFile{{Path: secret, Mode: 0o400, UnlessRoot: true}, {Path: withMode, Mode: 0o640, UnlessRoot: false}}
 		s.Mounts = []Mount{{Source: secret, Target: "/key", ReadOnly: true}, {Source: withMode, Target: "/config", ReadOnly: true},
 			{Source: volume, Target: "/new"}}
 		b.serve(t, s)

@@ -119,7 +119,7 @@ func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent
 		// Docker populates volumes but not bind mounts, so this is a volume that binds the directory.
 		bound := &mount.Driver{Name: "local", Options: map[string]string{"type": "none", "o": "bind", "device": staged}}
 		mounts := []mount.Mount{
-			{Type: mount.TypeVolume, Target: target, VolumeOptions: &mount.VolumeOptions{DriverConfig: bound}},
+			{Type: mount.TypeVolume, Target: target, VolumeOptions: &mount.VolumeOptions{DriverConfig: bound, NoCopy: p.layout.startsEmpty(target)}},
 			{Type: mount.TypeBind, Source: staged, Target: helperMount},
 		}
 		if err := d.withHelper(ctx, p.image, staged, mounts, func(id string) error { return d.setOwner(ctx, id, staged, p) }); err != nil {

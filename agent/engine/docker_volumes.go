@@ -130,6 +130,7 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 				"container", p.Name, "path", n.target, "reason", err)
 		}
 	}
+	p.layout.makeMountPoints()
 	if links := d.linksSource(p.layout); links != "" {
 		return makeLinks(links)
 	}

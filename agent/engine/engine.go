@@ -96,6 +96,8 @@ type OwnedFile struct {
 	// UnlessRoot leaves the file unchanged if that user is root, because the program may switch to
 	// another user.
 	UnlessRoot bool
+
+	KeepModes bool // Mode is ignored, and Path may be a directory
 }
 
 func (s Spec) waitForSlot() error {
@@ -112,6 +114,10 @@ func (s Spec) waitForSlot() error {
 type Mount struct {
 	Source, Target  string
 	There, ReadOnly bool
+
+	Volume bool // it is a volume even if ReadOnly is set
+	NoCopy bool // a new volume starts without the image's files
+	Copy   bool // it is no volume: Source exists and belongs to this container alone
 }
 
 // Default limits of a container.

@@ -80,6 +80,8 @@ type OwnedFile struct {
 	Path       string
 	Mode       fs.FileMode
 	UnlessRoot bool // leave the file unchanged if that user is root
+
+	KeepModes bool // Mode is ignored, and Path may be a directory
 }
 
 // Mount is a bind mount of a host path. If There (the source must already exist) or ReadOnly is
@@ -87,6 +89,10 @@ type OwnedFile struct {
 type Mount struct {
 	Source, Target  string
 	There, ReadOnly bool
+
+	Volume bool // it is a volume even if ReadOnly is set
+	NoCopy bool // a new volume starts without the image's files
+	Copy   bool // it is no volume: Source exists and belongs to this container alone
 }
 
 // Container is a container as reported by the engine.

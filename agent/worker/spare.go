@@ -123,7 +123,7 @@ func (w *Worker) runSpareOp(name string, do func() error) {
 }
 
 func (w *Worker) createSpare(ctx context.Context, name string, next fsm.Container, revision fsm.Revision) error {
-	if len(revision.Spec.Files) > 0 { // files may be secrets, and are on disk only for running containers
+	if len(revision.Spec.Files)+len(revision.Spec.Bundles) > 0 { // files may be secrets, and are on disk only for running containers
 		return nil
 	}
 	spec, err := w.prepareSpec(ctx, next, revision)

@@ -48,7 +48,8 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		if v.Name == "" || v.Name == "." || v.Name == ".." || strings.ContainsAny(v.Name, `/\`) {
 			return Spec{}, fmt.Errorf("invalid volume name %q: use a name without slashes in the spec", v.Name)
 		}
-		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(w.cfg.VolumeDir, v.Key(replica)), Target: v.Target})
+		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(w.cfg.VolumeDir, v.Key(replica)), Target: v.Target,
+			ReadOnly: v.ReadOnly, Volume: v.ReadOnly, NoCopy: v.NoCopy})
 	}
 	for _, m := range s.Mounts {
 		if !slices.Contains(w.cfg.Allowed, m.Source) {

@@ -69,6 +69,9 @@ type Config struct {
 	// PrepareVolumes returns an error if the container with this spec and number must not mount its
 	// volumes here. Errors that Classify reports as Unavailable are retried. It may be nil.
 	PrepareVolumes func(spec fsm.Spec, number int) error
+	// ExtractBundle creates a copy of a bundle at dest, unless dest exists, and reports whether some
+	// of it is not readable by everyone. It may be nil if no spec has bundles.
+	ExtractBundle func(ctx context.Context, digest, dest string) (private bool, err error)
 	// WordsDir is the directory for crash logs. If it is empty, none are saved.
 	WordsDir string
 	// ClusterID returns "" until this node has joined a cluster.

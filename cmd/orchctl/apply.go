@@ -77,6 +77,9 @@ func (a *app) applyCommand() *cobra.Command {
 						return err
 					}
 				}
+				if err := a.prepareBinds(cmd, c, parsed.binds, specs, plans, dry); err != nil {
+					return err
+				}
 				if prune {
 					if plans, err = appendDeletions(cmd.Context(), a.timeout, c, specs, plans); err != nil {
 						return err
@@ -105,6 +108,7 @@ func (a *app) applyCommand() *cobra.Command {
 	f.StringVar(&dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
 	clash.register(cmd)
+	addImportFlags(cmd)
 	cmd.MarkFlagRequired("file")
 	return cmd
 }

@@ -20,6 +20,7 @@ type specFile struct {
 	// Only a Compose file has volumes that belong to its project, or that have no name.
 	ownVolumes []string
 	anonymous  []compose.AnonymousVolume
+	binds      compose.Binds
 }
 
 // ownsVolume reports whether a volume belongs to the file's project alone.
@@ -55,7 +56,7 @@ func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (s
 	for i := range p.Specs {
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
-	return specFile{p.Specs, p.OwnVolumes, p.Anonymous}, nil
+	return specFile{p.Specs, p.OwnVolumes, p.Anonymous, p.Binds}, nil
 }
 
 // readSpecSource reads the file of --file, or standard input for "-". It returns a name for messages.

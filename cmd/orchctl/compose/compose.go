@@ -34,6 +34,8 @@ type Project struct {
 	OwnVolumes []string
 	// Anonymous are the volumes without a name that the caller may add to the specs.
 	Anonymous []AnonymousVolume
+	// Binds is what has to be uploaded, imported or checked before the specs are applied.
+	Binds Binds
 }
 
 // IsComposeFile reports whether content is a Compose file. Native spec files have no top-level
@@ -65,6 +67,7 @@ type converter struct {
 
 	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
 	anonymous []AnonymousVolume
+	binds     bindPlan
 }
 
 // Read converts a Compose file. Variables are taken from env and from the .env file in its
@@ -86,6 +89,7 @@ func readFor(ctx context.Context, file string, content []byte, env map[string]st
 		}
 	}
 	out.Anonymous = r.anonymous
+	out.Binds = r.binds.Binds
 	r.checkProjectKeys()
 	if len(out.Specs) == 0 && len(r.errs) == 0 {
 		r.addError("all services belong to inactive profiles: select one with COMPOSE_PROFILES", "services")

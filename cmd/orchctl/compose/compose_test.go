@@ -115,7 +115,10 @@ func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 func TestReadOnlyDirectoryIsCopiedAsFiles(t *testing.T) {
 	f := writeProject(t,
 		map[string]string{"compose.yaml": "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./conf:/etc/nginx:ro']}}\n", "conf/nginx.conf": "a", "conf/conf.d/site.conf": "b"})
-	p := readProject(t, f)
+	p, err := readFor(t.Context(), f, mustRead(os.ReadFile(f)), nil, Cluster{Level: fsm.ComposeLevel - 1})
+	if err != nil {
+		t.Fatal(err)
+	}
 	var got []string
 	for _, file := range findSpec(t, p, "web").Files {
 		got = append(got, file.Target+"="+file.Content)
@@ -228,7 +231,7 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 		"image: x\n    privileged: true\n    network_mode: host": {"4: services.web.privileged: ",
 			"5: services.web.network_mode: "},
 		"image: x\n    user: no/de": {`4: services.web: user: expected a user name or numeric ID`, `got "no/de"`},
-		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x": {"5: services.web.volumes[0]: the nodes do not have the directory",
+		"image: x\n    volumes:\n    - .:/app\n    - ./no.conf:/etc/x": {
 			"6: services.web.volumes[1]: file ", "no.conf does not exist"},
 		"image: x\n    volumes: ['/var/run/docker.sock:/var/run/docker.sock']": {"4: services.web.volumes[0]: the Docker socket cannot be mounted"},
 		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":  {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: expected 8000 to 8999, got 1"},
