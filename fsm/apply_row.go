@@ -45,7 +45,7 @@ func (p Place) apply(d *draft) (any, error) {
 	s := d.Services[si]
 	revision, ok := d.RevisionToPlace(s)
 	if !ok {
-		return nil, fmt.Errorf("%w: service %s is waiting for its before command", ErrStale, s.Name)
+		return nil, fmt.Errorf("%w: service %s is waiting for its before command or a dependency", ErrStale, s.Name)
 	}
 	if volume, single := d.SingleWriter(revision.Spec); single && len(d.rows(s.Name)) > 0 {
 		return nil, fmt.Errorf("%w: volume %s would have two writers", ErrVolumeConflict, volume)
@@ -56,6 +56,10 @@ func (p Place) apply(d *draft) (any, error) {
 	if len(s.LastNodes) > 0 {
 		d.Services = slices.Clone(d.Services)
 		d.Services[si].LastNodes = nil
+	}
+	if len(s.Finished) > 0 && !s.Spec.MayComplete() { // they must not count again if restart is changed back
+		d.Services = slices.Clone(d.Services)
+		d.Services[si].Finished = nil
 	}
 	row := Container{
 		Service: p.Service, Number: p.Number, Generation: 1, Node: p.Node, Port: p.Port,
@@ -97,9 +101,10 @@ func (s SetStatus) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// setHealthy sets Status. It resets the failure count if the row has been healthy for long enough.
+// setHealthy sets Status. It resets the failure count if the row has been healthy for long enough,
+// except in a service that runs once, where the count limits the retries.
 func (d *draft) setHealthy(r *Container, healthy bool) {
-	if sv, _ := d.Service(r.Service); r.Status && d.Stamp-r.Since >= sv.Spec.StableFor() {
+	if sv, _ := d.Service(r.Service); r.Status && !sv.Spec.RunOnce && d.Stamp-r.Since >= sv.Spec.StableFor() {
 		r.Failures = 0
 	}
 	r.Status, r.Since = healthy, d.Stamp
@@ -242,7 +247,7 @@ func (o Observe) apply(d *draft) (any, error) {
 	if o.PortTaken && !have.PortTaken {
 		d.addEvent("port-taken", r.Service, r.Number, r.Node, o.Reason)
 	}
-	if o.Phase != Stopped || have.Observed == Stopped {
+	if o.Phase != Stopped || have.Observed == Stopped || d.finishRow(*r, o) {
 		return nil, nil
 	}
 	if r.Status {

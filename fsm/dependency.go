@@ -1,0 +1,165 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The conditions in Spec.DependsOn. They apply to the newest revision of the dependency. One that
+// has completed meets all of them.
+const (
+	ConditionStarted   = "started"   // a container has been started, whether or not it is healthy
+	ConditionHealthy   = "healthy"   // its containers pass their health check
+	ConditionCompleted = "completed" // its containers have exited with code 0
+)
+
+const maxDependencies = 64
+
+// checkDependsOn validates the dependencies of a spec, as far as that needs no other service.
+func (s Spec) checkDependsOn(check func(ok bool, key string, value any, want string)) {
+	check(len(s.DependsOn) <= maxDependencies, "depends_on", len(s.DependsOn), fmt.Sprintf("at most %d services", maxDependencies))
+	for _, name := range sortedKeys(s.DependsOn) {
+		key, condition := "depends_on."+name, s.DependsOn[name]
+		check(nameRE.MatchString(name), key, strconv.Quote(name), "the name of a service")
+		check(name != s.Name, key, "", "a service cannot depend on itself: remove the entry")
+		check(slices.Contains([]string{ConditionStarted, ConditionHealthy, ConditionCompleted}, condition), key,
+			strconv.Quote(condition), `"started", "healthy" or "completed"`)
+	}
+}
+
+// CheckDependencies returns a SpecError if spec would wait forever in this cluster.
+func (s *State) CheckDependencies(spec Spec) error {
+	var faults SpecError
+	for _, name := range sortedKeys(spec.DependsOn) {
+		want := ""
+		other, exists := s.Service(name)
+		switch path := s.dependencyPath(name, spec.Name, map[string]bool{}); {
+		case !exists || other.Removing:
+			want = "no such service: add it to the file or apply it first, or remove the entry"
+		case spec.DependsOn[name] == ConditionCompleted && !other.Spec.MayComplete():
+			want = fmt.Sprintf("%s never completes: set run_once: true there, or wait for started or healthy", name)
+		case path != nil:
+			want = fmt.Sprintf("dependency cycle %s -> %s: remove one of these dependencies", spec.Name, strings.Join(path, " -> "))
+		default:
+			continue
+		}
+		faults = append(faults, Fault{Key: "depends_on." + name, Want: want})
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	return faults
+}
+
+// dependencyPath returns a chain of dependencies that leads from one service to another, or nil.
+func (s *State) dependencyPath(from, to string, visited map[string]bool) []string {
+	if from == to {
+		return []string{to}
+	}
+	if visited[from] {
+		return nil
+	}
+	visited[from] = true
+	sv, _ := s.Service(from)
+	for _, next := range sortedKeys(sv.Spec.DependsOn) {
+		if path := s.dependencyPath(next, to, visited); path != nil {
+			return append([]string{from}, path...)
+		}
+	}
+	return nil
+}
+
+// unmetDependencies returns the services that the newest build of sv waits for. A build that has
+// run waits for nothing, so that repairs, scaling, moves and rollbacks are never held up.
+func (s *State) unmetDependencies(sv Service) []string {
+	if len(sv.Spec.DependsOn) == 0 || sv.Removing || sv.Stopped {
+		return nil
+	}
+	build := sv.Newest().Build
+	if len(sv.FinishedContainers()) > 0 ||
+		slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Build == build && r.Outcome == Good }) ||
+		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == build }) {
+		return nil
+	}
+	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool { return !s.meetsCondition(name, sv.Spec.DependsOn[name]) })
+}
+
+// AwaitsDependency reports whether the newest build of a service must not start yet because of
+// depends_on.
+func (s *State) AwaitsDependency(sv Service) bool { return len(s.unmetDependencies(sv)) > 0 }
+
+func (s *State) meetsCondition(service, condition string) bool {
+	sv, exists := s.Service(service)
+	switch {
+	case !exists || sv.Removing:
+		return false
+	case sv.Completed():
+		return true
+	case sv.Stopped:
+		return false
+	}
+	newest, finished := sv.Newest(), len(sv.FinishedContainers())
+	started, healthy, outdated := finished > 0, 0, false
+	for _, row := range s.rows(service) {
+		if row.Build != newest.Build {
+			outdated = outdated || row.Desired == Running
+			continue
+		}
+		started = started || row.Observed == Running || row.Proven || row.Observed == Stopped && !row.FailedToStart()
+		if s.InRotation(row) {
+			healthy++
+		}
+	}
+	if condition == ConditionHealthy && !sv.Spec.RunOnce {
+		return healthy > 0 && (newest.Outcome == Good || !outdated && healthy+finished >= sv.Decision.Desired)
+	}
+	return condition == ConditionStarted && started
+}
+
+// DependencyWait says what the newest build of a service waits for, or returns "". blocked is true
+// if the wait is not expected to end unless the user acts, and the reason then says how.
+func (s *State) DependencyWait(sv Service) (reason string, blocked bool) {
+	return s.dependencyWait(sv, map[string]bool{})
+}
+
+func (s *State) dependencyWait(sv Service, visited map[string]bool) (reason string, blocked bool) {
+	visited[sv.Name] = true
+	var waits []string
+	for _, name := range s.unmetDependencies(sv) {
+		condition := sv.Spec.DependsOn[name]
+		wait := name + map[string]string{ConditionStarted: " to start", ConditionHealthy: " to be healthy", ConditionCompleted: " to complete"}[condition]
+		if obstacle := s.dependencyObstacle(sv.Name, name, condition, visited); obstacle != "" {
+			return fmt.Sprintf("waiting for %s, but %s", wait, obstacle), true
+		}
+		waits = append(waits, wait)
+	}
+	if len(waits) == 0 {
+		return "", false
+	}
+	return "waiting for " + strings.Join(waits, " and for "), false
+}
+
+// dependencyObstacle returns why a dependency is not expected to meet its condition, or "".
+func (s *State) dependencyObstacle(dependent, name, condition string, visited map[string]bool) string {
+	sv, exists := s.Service(name)
+	switch {
+	case !exists || sv.Removing:
+		return "it has been removed: apply it again, or remove it from depends_on"
+	case sv.Stopped:
+		return fmt.Sprintf("it is stopped: run 'orchctl start %s', or remove it from depends_on", name)
+	case condition == ConditionCompleted && !sv.Spec.MayComplete():
+		return "it no longer runs once: change the condition in depends_on"
+	case sv.Newest().Outcome == Failed:
+		return fmt.Sprintf("it has failed: see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[1]s'", name)
+	case s.AwaitsDependency(sv) && s.dependencyPath(name, dependent, map[string]bool{}) != nil: // a rollback can close a cycle
+		return fmt.Sprintf("it depends on %s in turn: remove one of these dependencies", dependent)
+	case visited[name]:
+		return ""
+	}
+	if reason, blocked := s.dependencyWait(sv, visited); blocked {
+		return name + " is " + reason
+	}
+	return ""
+}

@@ -1,0 +1,161 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The values of Spec.Restart. Empty is RestartNo for a service that runs once, and RestartAlways
+// for all others.
+const (
+	RestartAlways = "always"
+	// RestartOnFailure does not restart a container that exits with code 0 by itself. In a service
+	// that runs once, the suffix :N limits the retries.
+	RestartOnFailure = "on-failure"
+	RestartNo        = "no"
+)
+
+// FinishedContainer is a container that has exited and is not restarted. It has no row, so it holds
+// no port, and neither a drain nor a volume move has to deal with it.
+type FinishedContainer struct {
+	Build      uint64 `json:"build"`
+	Number     int    `json:"number"`
+	Generation uint64 `json:"generation"`
+	Created    uint64 `json:"created"` // of its row
+	Node       string `json:"node"`    // has its output
+	Failed     bool   `json:"failed,omitempty"`
+	Reason     string `json:"reason,omitempty"`
+	At         int64  `json:"at"` // timestamp, ms
+}
+
+// MayComplete reports whether a container that exits with code 0 by itself is done.
+func (s Spec) MayComplete() bool { return s.RunOnce || s.Restart == RestartOnFailure }
+
+// Retries returns how often a failed container of a service that runs once is started again.
+func (s Spec) Retries() (n int, limited bool) {
+	if s.Restart == RestartOnFailure {
+		return 0, false
+	}
+	n, _ = strconv.Atoi(strings.TrimPrefix(s.Restart, RestartOnFailure+":"))
+	return n, true
+}
+
+// withRunOnceDefaults turns off what only a server needs.
+func (s Spec) withRunOnceDefaults() Spec {
+	if !s.RunOnce {
+		return s
+	}
+	s.Private = true
+	setDefault(&s.Health.Type, HealthNone)
+	setDefault(&s.Scale.Max, max(1, s.Scale.Min))
+	setDefault(&s.Rollout.Order, StopFirst)
+	return s
+}
+
+const runOnceConflict = "cannot be set for a service that runs once: remove it, or remove run_once"
+
+// checkRunOnce validates run_once and restart.
+func (s Spec) checkRunOnce(check func(ok bool, key string, value any, want string)) {
+	if !s.RunOnce {
+		check(slices.Contains([]string{"", RestartAlways, RestartOnFailure}, s.Restart), "restart", strconv.Quote(s.Restart),
+			`"always" or "on-failure"; "no" and "on-failure:N" require run_once: true`)
+		return
+	}
+	n, limited := s.Retries()
+	check(!limited || s.Restart == "" || s.Restart == RestartNo || n > 0 && s.Restart == fmt.Sprintf("%s:%d", RestartOnFailure, n),
+		"restart", strconv.Quote(s.Restart), `"no", "on-failure" or a number of retries such as "on-failure:3", because of run_once`)
+	check(s.HealthType() == HealthNone && len(s.Health.Command) == 0, "health", "", runOnceConflict)
+	check(len(s.Ports) == 0, "ports", "", runOnceConflict)
+	check(s.Scale.Max == s.Scale.Min, "scale.max", s.Scale.Max, "the value of scale.min; a service that runs once does not autoscale")
+}
+
+// FinishedContainers returns the containers of the newest build that are not restarted.
+func (sv Service) FinishedContainers() []FinishedContainer {
+	if len(sv.Finished) == 0 || !sv.Spec.MayComplete() {
+		return nil
+	}
+	build := sv.Newest().Build
+	return filter(sv.Finished, func(f FinishedContainer) bool { return f.Build == build })
+}
+
+// FailedRun returns a container of the newest build that has failed and is not retried.
+func (sv Service) FailedRun() (FinishedContainer, bool) {
+	for _, f := range sv.FinishedContainers() {
+		if f.Failed {
+			return f, true
+		}
+	}
+	return FinishedContainer{}, false
+}
+
+// Completed reports whether all containers of the newest build have exited successfully.
+func (sv Service) Completed() bool {
+	_, failed := sv.FailedRun()
+	return !failed && len(sv.FinishedContainers()) >= max(1, sv.Spec.Scale.Min, sv.Decision.Desired)
+}
+
+// RowsWithFinished returns the rows of a service, followed by the former rows of its finished
+// containers.
+func (s *State) RowsWithFinished(service string) []Container {
+	rows := s.Rows(service)
+	sv, _ := s.Service(service)
+	for _, f := range sv.FinishedContainers() {
+		rows = append(rows, Container{Service: service, Number: f.Number, Generation: f.Generation, Created: f.Created,
+			Build: f.Build, Node: f.Node, Desired: Stopped, Observed: Stopped})
+	}
+	return rows
+}
+
+// FailedToStart reports whether the row's node could not start its current container.
+func (c Container) FailedToStart() bool {
+	return c.PortTaken || strings.HasPrefix(c.Reason, ReasonCannotRun)
+}
+
+// finishRow removes a row whose container has just exited, if it must not be restarted. It reports
+// whether it did.
+func (d *draft) finishRow(r Container, o Observe) bool {
+	sv, _ := d.Service(r.Service)
+	spec := sv.SpecOf(r)
+	retries, limited := spec.Retries()
+	switch {
+	case o.Completed && spec.MayComplete() && (spec.RunOnce || !d.otherBuildServes(sv, r.Build)):
+		d.markUsed(d.RowVolumes(r), r.Node) // it may have exited before it was reported as running
+		d.recordFinished(r, false)
+		d.addEvent("completed", r.Service, r.Number, r.Node, o.Reason)
+	case !spec.RunOnce:
+		return false
+	case r.Build != sv.Newest().Build: // a superseded migration must not run again
+		d.addEvent("stopped", r.Service, r.Number, r.Node, o.Reason)
+	case r.Desired == Running && !r.FailedToStart() && limited && r.Failures >= retries:
+		d.markUsed(d.RowVolumes(r), r.Node)
+		d.recordFinished(r, true)
+		d.addEvent("died", r.Service, r.Number, r.Node, o.Reason)
+	default:
+		return false
+	}
+	d.removeRow(r)
+	return true
+}
+
+// otherBuildServes reports whether a container of another build passes a health check. The service
+// is then a server, and an update that exits with code 0 is a failed one that must not replace it.
+func (s *State) otherBuildServes(sv Service, build uint64) bool {
+	return build == sv.Newest().Build && slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool {
+		return row.Build != build && row.Status && sv.SpecOf(row).HealthType() != HealthNone
+	})
+}
+
+// recordFinished adds a row to its service's finished containers. It keeps only those of the row's
+// build and of the newest one.
+func (d *draft) recordFinished(r Container, failed bool) {
+	s, _ := d.editService(r.Service) // every row has a service
+	s.Finished = append(filter(s.Finished, func(f FinishedContainer) bool {
+		if f.Build == r.Build {
+			return f.Number != r.Number
+		}
+		return f.Build == s.Newest().Build
+	}), FinishedContainer{Build: r.Build, Number: r.Number, Generation: r.Generation, Created: r.Created, Node: r.Node,
+		Failed: failed, Reason: r.Reason, At: d.Stamp})
+}
