@@ -47,6 +47,9 @@ func planHealth(v *fsm.State, observations map[rowKey]probeState, now int64, jit
 		n, _ := v.Node(row.Node)
 		leaving := isEvicted(v, sv, row) && !rp.isBlocked(sv, row)
 		switch o := observations[rowKeyOf(row)]; {
+		case isSupersededRun(sv, row) && (row.Observed == fsm.Stopped || n.Status == fsm.NodeLeft):
+			reason := fmt.Sprintf("not run again, because revision %d replaces it", sv.Newest().Number)
+			rp.add(fsm.Drain{Row: row.Row(), Deadline: now, Reason: reason}, reason)
 		case n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft:
 			rp.planLostNode(row, sv, o, n.Status)
 		case hasStaleVolume(v, row), row.Observed == fsm.Stopped && leaving:
@@ -144,6 +147,8 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	switch {
 	case o.Probed && o.Healthy && (!row.Status || row.Silent != 0):
 		rp.setStatus(row, true, "healthy")
+		return
+	case sv.SpecOf(row).RunOnce: // it has no health check, and a failure dates from when its node was down
 		return
 	case o.Held || !failureConfirmed(row, sv, o, rp.now):
 		return

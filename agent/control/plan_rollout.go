@@ -23,8 +23,11 @@ func planRollout(v *fsm.State, now int64) []Action {
 			continue
 		}
 		s := replicaSetOf(v, sv, rebalanceMove{}, now)
-		if !s.awaitsTask && s.rolledOut(newest, now) {
+		if !s.awaitsTask && (sv.Completed() || !sv.Spec.RunOnce && s.rolledOut(newest, now)) {
 			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
+			if sv.Completed() {
+				reason = "completed with exit code 0"
+			}
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number,
 				Outcome: fsm.Good, Reason: reason}, reason})
 			continue
@@ -87,13 +90,17 @@ func buildWasGood(sv fsm.Service, build uint64) bool {
 }
 
 // rollbackTarget returns the revision to roll back to: the newest good one, or else one that was
-// superseded before it could be marked good and is still serving.
+// superseded before it could be marked good and is still serving. A service that runs once has
+// none.
 func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
+	if sv.Spec.RunOnce {
+		return fsm.Revision{}, false
+	}
 	if r, ok := sv.LastGood(); ok {
-		return r, true
+		return r, !runsToCompletion(sv, r)
 	}
 	for _, r := range slices.Backward(sv.Revisions) {
-		if r.Outcome != fsm.Replaced || r.Build == sv.Newest().Build {
+		if r.Outcome != fsm.Replaced || r.Spec.RunOnce || r.Build == sv.Newest().Build {
 			continue
 		}
 		if slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool { return row.Build == r.Build && row.Status }) {
@@ -107,6 +114,9 @@ func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 // are not alive are ignored. Every crash of a previously healthy row counts.
 func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad bool) {
 	newest := sv.Newest()
+	if sv.Spec.RunOnce {
+		return runFailure(v, sv, now)
+	}
 	if buildWasGood(sv, newest.Build) {
 		return "", false
 	}
@@ -155,8 +165,14 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		// 'orchctl start' looks for this What, so it must not change.
 		return Pending{"start " + sv.Name, s.pull.waitReason, noDueTime}, true
 	}
+	if wait, _ := v.DependencyWait(sv); wait != "" && len(v.Rows(sv.Name)) == 0 {
+		return Pending{"start " + sv.Name, wait, noDueTime}, true
+	}
 	if sv.Removing && sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel {
 		return Pending{"delete " + sv.Name, taskWaitReason(v, sv), noDueTime}, true
+	}
+	if sv.Spec.RunOnce && !sv.Removing && !sv.Stopped {
+		return upcomingRun(sv, s)
 	}
 	if sv.Removing || sv.Stopped || newest.Outcome != fsm.Rolling && newest.Outcome != fsm.Failed || newest.Number <= 1 {
 		return Pending{}, false

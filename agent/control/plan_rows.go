@@ -101,7 +101,8 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		forced := n.DrainDeadline != 0 && now >= n.DrainDeadline && !isDown(n.Status) && s.leavesNode(v, row) || hasStaleVolume(v, row)
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
 		uncovered := row.Status && standIns <= covered && !s.stopFirst
-		if s.awaitsTask || olderBuild && !s.proven && !s.stopFirst || !forced && (olderBuild && full || row.Status && full || uncovered) {
+		waits := s.awaitsTask || !forced && finishesInPlace(s.service, row, n, now)
+		if waits || olderBuild && !s.proven && !s.stopFirst || !forced && (olderBuild && full || row.Status && full || uncovered) {
 			remaining = append(remaining, row)
 			continue
 		}
@@ -207,6 +208,8 @@ func surplusReason(sv fsm.Service, row fsm.Container) string {
 		return removingReason
 	case sv.Stopped:
 		return "the service was stopped"
+	case sv.Completed():
+		return "the service has completed"
 	case row.StandIn:
 		return "stand-in no longer needed"
 	}

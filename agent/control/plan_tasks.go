@@ -31,7 +31,7 @@ func planTasks(v *fsm.State, now int64) []Action {
 			plan = append(plan, superviseTask(v, sv, lost, now)...)
 			continue
 		}
-		if sv.Removing || sv.Stopped || !sv.NeedsBeforeTask() || !pullProgressOf(v, sv, now).available {
+		if sv.Removing || sv.Stopped || !sv.NeedsBeforeTask() || v.AwaitsDependency(sv) || !pullProgressOf(v, sv, now).available {
 			continue
 		}
 		c := fsm.BeginTask{Service: sv.Name, Build: newest.TaskID(), Reason: fmt.Sprintf("revision %d", newest.Number)}
@@ -72,11 +72,11 @@ func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action 
 }
 
 // replicaSetDuringTask is replicaSetOf for planRows. While the newest revision waits for a before
-// command, it treats the serving revision as the newest, so that the service still scales and moves
-// off drained nodes.
+// command or a dependency, it treats the serving revision as the newest, so that the service still
+// scales and moves off drained nodes.
 func replicaSetDuringTask(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int64) replicaSet {
 	serving, ok := v.RevisionToPlace(sv)
-	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || wouldAddWriter(v, sv) {
+	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || serving.Spec.RunOnce || wouldAddWriter(v, sv) {
 		return replicaSetOf(v, sv, rebalance, now)
 	}
 	// Placement follows the newest spec, as it does for every row.
@@ -91,6 +91,9 @@ func replicaSetDuringTask(v *fsm.State, sv fsm.Service, rebalance rebalanceMove,
 // wouldAddWriter reports whether a new container could mount a single-writer volume that the before
 // command has, or is about to get.
 func wouldAddWriter(v *fsm.State, sv fsm.Service) bool {
+	if !sv.NeedsBeforeTask() && sv.Task.Phase != fsm.Running {
+		return false
+	}
 	first, ok := v.Container(sv.Name, 1) // the command mounts the first replica's volumes
 	for _, spec := range []fsm.Spec{sv.Spec, sv.TaskRevision().Spec} {
 		if _, single := v.SingleWriter(spec); single || spec.HasScope(fsm.ScopeReplica) && (!ok || first.Desired != fsm.Running) {
@@ -123,7 +126,8 @@ func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 	return p.nodeFor(task)
 }
 
-// taskWaitReason explains why a service's newest revision is still waiting for its before command.
+// taskWaitReason explains why a service's newest revision is still waiting for its before command
+// or a dependency.
 func taskWaitReason(v *fsm.State, sv fsm.Service) string {
 	switch isCurrent := sv.Task.Build == sv.Newest().TaskID(); {
 	case isCurrent && sv.Task.Failed():
@@ -133,5 +137,6 @@ func taskWaitReason(v *fsm.State, sv fsm.Service) string {
 	case sv.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel:
 		return fmt.Sprintf("waiting for the before command of revision %d to stop on %s", sv.TaskRevision().Number, sv.Task.Node)
 	}
-	return "the before command is about to run"
+	dependency, _ := v.DependencyWait(sv)
+	return cmp.Or(dependency, "the before command is about to run")
 }

@@ -177,44 +177,45 @@ func (rs *randomState) randomNodeObservations() map[string]nodeObservation {
 // and has to back off first leaves the rotation. A rollout that is rolled back before any row has
 // been replaced is then marked good.
 func TestPlansAreBoundedAndReachFixedPoint(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		w := newRandomState(t)
-		observations, reports, nodes := w.randomProbeStates(), w.randomReports(), w.randomNodeObservations()
-		for _, p := range []struct {
-			name   string
-			passes int
-			make   func() []Action
-		}{
-			{"health", 2, func() []Action { return planHealth(w.s, observations, w.now, 0) }},
-			{"scale", 1, func() []Action { return planScale(w.s, w.now) }},
-			{"rollout", 2, func() []Action { return planRollout(w.s, w.now) }},
-			{"rows", 1, func() []Action { return planRows(w.s, w.now) }},
-			{"drain", 1, func() []Action { return planDrain(w.s, reports, w.now) }},
-			{"tasks", 1, func() []Action { return planTasks(w.s, w.now) }},
-			{"nodes", 1, func() []Action { return planNodes(w.s, "a", nodes) }},
-		} {
-			for pass := 0; ; pass++ {
-				plan := p.make()
-				if len(plan) > maxActions {
-					t.Fatalf("%s: %d actions", p.name, len(plan))
+	rapid.Check(t, func(t *rapid.T) { checkFixedPoint(t, newRandomState(t)) })
+}
+
+func checkFixedPoint(t *rapid.T, w *randomState) {
+	observations, reports, nodes := w.randomProbeStates(), w.randomReports(), w.randomNodeObservations()
+	for _, p := range []struct {
+		name   string
+		passes int
+		make   func() []Action
+	}{
+		{"health", 2, func() []Action { return planHealth(w.s, observations, w.now, 0) }},
+		{"scale", 1, func() []Action { return planScale(w.s, w.now) }},
+		{"rollout", 2, func() []Action { return planRollout(w.s, w.now) }},
+		{"rows", 1, func() []Action { return planRows(w.s, w.now) }},
+		{"drain", 1, func() []Action { return planDrain(w.s, reports, w.now) }},
+		{"tasks", 1, func() []Action { return planTasks(w.s, w.now) }},
+		{"nodes", 1, func() []Action { return planNodes(w.s, "a", nodes) }},
+	} {
+		for pass := 0; ; pass++ {
+			plan := p.make()
+			if len(plan) > maxActions {
+				t.Fatalf("%s: %d actions", p.name, len(plan))
+			}
+			if len(plan) == 0 {
+				break
+			}
+			if pass == p.passes {
+				t.Fatalf("%s: after %d passes there is still %T %+v", p.name, pass, plan[0].Command, plan[0])
+			}
+			for _, a := range plan {
+				if a.Reason == "" && p.name != "health" {
+					t.Fatalf("%s: no reason for %+v", p.name, a.Command)
 				}
-				if len(plan) == 0 {
-					break
-				}
-				if pass == p.passes {
-					t.Fatalf("%s: after %d passes there is still %T %+v", p.name, pass, plan[0].Command, plan[0])
-				}
-				for _, a := range plan {
-					if a.Reason == "" && p.name != "health" {
-						t.Fatalf("%s: no reason for %+v", p.name, a.Command)
-					}
-					if err := w.apply(a.Command); err != nil {
-						t.Fatalf("%s: %T %+v refused: %v", p.name, a.Command, a.Command, err)
-					}
+				if err := w.apply(a.Command); err != nil {
+					t.Fatalf("%s: %T %+v refused: %v", p.name, a.Command, a.Command, err)
 				}
 			}
 		}
-	})
+	}
 }
 
 // From any state, and without new faults, the plans bring every service to its desired number of

@@ -44,7 +44,7 @@ type replicaSet struct {
 	// awaitsImage is true if a new service is waiting for its image. If no node can pull the image,
 	// its rows are placed anyway and report the error.
 	awaitsImage bool
-	// awaitsTask is true if the before command must succeed before the newest build may start.
+	// awaitsTask is true if the newest build waits for its before command or for a dependency.
 	awaitsTask bool
 	// stopFirst is true if rows get no stand-ins, and each stops before its replacement starts.
 	stopFirst bool
@@ -54,6 +54,10 @@ type replicaSet struct {
 	// move.
 	usedNumbers map[int]bool
 	paused      bool
+	// finished counts the containers that are not restarted. They are not included in wanted.
+	finished int
+	// runStopping is true while a run that must not overlap with the next one is being stopped.
+	runStopping bool
 }
 
 // splitRows returns a replicaSet in which the rows are only split into kept and extra.
@@ -66,12 +70,25 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	if sv.Removing || sv.Stopped {
 		s.wanted = 0
 	}
+	for _, f := range sv.FinishedContainers() {
+		s.highestNumber, s.usedNumbers[f.Number] = max(s.highestNumber, f.Number), true
+		if s.wanted > 0 {
+			s.wanted, s.finished = s.wanted-1, s.finished+1
+		}
+	}
 	var rows []fsm.Container
 	for _, row := range v.Rows(sv.Name) {
 		s.highestNumber, s.usedNumbers[row.Number], s.paused = max(s.highestNumber, row.Number), true, s.paused || row.Paused
 		if row.Desired == fsm.Running || row.NextNode != "" {
 			rows = append(rows, row)
+		} else if sv.Spec.RunOnce {
+			s.runStopping = true
 		}
+	}
+	// Scaling down must not leave only finished containers, if that stops one that still serves.
+	if s.wanted == 0 && s.finished > 0 && len(sv.FinishedContainers()) < sv.Spec.Scale.Max &&
+		slices.ContainsFunc(rows, func(row fsm.Container) bool { return row.Build == sv.Newest().Build }) {
+		s.wanted = 1
 	}
 	n := s.sortRows(v, rows)
 	s.kept, s.extra, s.notServing = rows[:n], rows[n:], s.wanted-n
@@ -149,19 +166,19 @@ func (s replicaSet) sortRows(v *fsm.State, rows []fsm.Container) int {
 		}
 		return min(s.wanted, len(rows))
 	}
-	if i := slices.IndexFunc(rows, func(row fsm.Container) bool { return row.Number > s.wanted }); i >= 0 {
-		return i
+	if i := slices.IndexFunc(rows, func(row fsm.Container) bool { return row.Number > s.wanted+s.finished }); i >= 0 {
+		return min(i, s.wanted)
 	}
-	return len(rows)
+	return min(len(rows), s.wanted)
 }
 
 // freeNumbers returns the numbers of the missing rows, stand-ins last.
 func (s replicaSet) freeNumbers() (numbers []int) {
 	switch {
-	case s.singleWriter && len(s.usedNumbers) > 0:
+	case s.singleWriter && len(s.usedNumbers) > 0, s.runStopping:
 	case s.service.Spec.HasScope(fsm.ScopeReplica):
-		for number := 1; number <= s.wanted; number++ {
-			if !s.usedNumbers[number] {
+		for number := 1; number <= s.wanted+s.finished; number++ {
+			if !s.usedNumbers[number] && len(s.kept)+len(numbers) < s.wanted {
 				numbers = append(numbers, number)
 			}
 		}
