@@ -47,8 +47,11 @@ type crashedContainer struct {
 }
 
 // captureCrashLog reads a container's last output before it is removed. It returns nil for a
-// container that is only being stopped on request.
+// container that is only being stopped on request, or has completed.
 func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
+	if completed := w.saveFinishedOutput(ctx, k, c); completed {
+		return nil
+	}
 	crashed := &crashedContainer{container: c,
 		died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
 	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation,

@@ -125,6 +125,9 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 		if observed, err = w.startContainer(ctx, state, *row, revision, cleared, w.canStartWhenPortFree(*row, a)); err != nil {
 			return err
 		}
+		if revision.Spec.MayComplete() && observed.Phase == fsm.Stopped && state.exitReason == "" {
+			observed.Phase, observed.Reason = fsm.Running, "" // it has exited already, and the next pass finds out why
+		}
 		if a.localRestart {
 			w.recordLocalRestart(state, *row, observed)
 			observed = nil // there is no leader; a later pass reports it

@@ -27,6 +27,7 @@ type exitEvent struct {
 // recordEvent records what an event reports before listings show it. Events only speed things up,
 // so a lost or old event does no harm.
 func (w *Worker) recordEvent(e Event) {
+	w.witness.record(e, time.Now())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	exit := w.exits[e.ID]

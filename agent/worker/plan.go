@@ -43,6 +43,9 @@ type planInput struct {
 	leaderless  bool          // there has been no leader for a while
 	orphanDelay time.Duration // how long an orphan keeps running
 	now         time.Time
+
+	spec   fsm.Spec             // of the row's build
+	causes map[string]exitCause // of the containers that have exited with code 0, by ID
 }
 
 // planAction returns the action that a row needs. It is a pure function.
@@ -99,6 +102,9 @@ func (in planInput) splitContainers() (current *Container, live, exited []Contai
 
 func planStop(in planInput) rowAction {
 	current, live, exited := in.splitContainers()
+	if in.hasCompleted(current) && in.row.Observed != fsm.Stopped { // just before the request to stop it
+		return rowAction{verb: verbReport, report: in.completion()}.dropIfIdle(in)
+	}
 	a := rowAction{verb: verbStop, reason: "stop requested", kill: live, sweep: exited}
 	switch {
 	case current == nil:
@@ -128,11 +134,15 @@ func planRow(in planInput) rowAction {
 	switch {
 	case current == nil:
 		a = planMissing(in, a)
+	case in.spec.MayComplete() && in.causes[current.ID] == causePending:
+		a.recheckAt = in.now.Add(dieEventWait)
+	case in.hasCompleted(current) && r.Observed != fsm.Stopped:
+		a.verb, a.report = verbReport, in.completion()
 	case current.hasExited() && in.restartsLocally():
 		a.kill = append(a.kill, *current)
 		a = a.asLocalRestart(in)
 	case current.hasExited() && r.Observed != fsm.Stopped:
-		a.verb, a.report = verbReport, in.observation(fsm.Stopped, exitReason(*current))
+		a.verb, a.report = verbReport, in.observation(fsm.Stopped, in.failureReason(*current))
 	case current.hasExited():
 		// Already reported. It is kept for its logs until the next generation.
 	case r.Observed == fsm.Stopped || state.exitReason != "":
@@ -180,7 +190,7 @@ func planMissing(in planInput, a rowAction) rowAction {
 // restartsLocally reports whether this node must restart a previously running row itself, because
 // there is no leader to do it.
 func (in planInput) restartsLocally() bool {
-	return in.leaderless && in.row.Desired == fsm.Running && in.row.Observed == fsm.Running
+	return in.leaderless && !in.spec.RunOnce && in.row.Desired == fsm.Running && in.row.Observed == fsm.Running
 }
 
 // asLocalRestart turns a into a restart of the exited generation, once the backoff has expired.

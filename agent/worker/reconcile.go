@@ -29,6 +29,7 @@ type passSnapshot struct {
 	now         time.Time
 	// stopping are the before commands that are within their grace period.
 	stopping []taskKey
+	causes   map[string]exitCause
 }
 
 // pass lists the containers, compares them with the rows, and starts the necessary operations. It
@@ -48,7 +49,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	w.markDying(list, time.Now())
 	w.addHints(ctx, list)
 	snap := w.takeSnapshot(list)
-	snap.stopping = stopping
+	snap.stopping, snap.causes = stopping, w.witness.causes(list, snap.now)
 	w.metrics.recordPass(len(list))
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,6 +120,15 @@ func (s passSnapshot) row(k rowKey) *fsm.Container {
 	return nil
 }
 
+// specOf returns the spec of a row's build, or the zero spec if row is nil.
+func (s passSnapshot) specOf(row *fsm.Container) fsm.Spec {
+	if row == nil {
+		return fsm.Spec{}
+	}
+	sv, _ := s.view.Service(row.Service)
+	return sv.SpecOf(*row)
+}
+
 // isBlocked reports whether a row must wait for another live container. That container either holds
 // the row's port, or no longer has a row and so may still write to a single-writer volume. The
 // latter also applies to a before command that is being stopped.
@@ -159,6 +169,7 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 	state.syncWithRow(row)
 	w.trackOrphans(k, state, row, snap)
 	a := planAction(planInput{
+		spec: snap.specOf(row), causes: snap.causes,
 		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
 		blocked: snap.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: snap.now,
 		leaderless: w.cfg.Alone != nil && w.cfg.Alone(),

@@ -65,7 +65,7 @@ func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 		if !beforeRunning(row.Observed) { // a row that has not started yet is about to use the spare of its current generation
 			row.Generation++
 		}
-		if row.Desired == fsm.Running {
+		if row.Desired == fsm.Running && !snap.specOf(&row).RunOnce {
 			wanted[Name(w.cfg.ClusterID(), row)+spareSuffix] = row
 		}
 	}

@@ -1,0 +1,155 @@
+package worker
+
+import (
+	"sync"
+	"time"
+
+	"orch/fsm"
+)
+
+// Many servers exit with code 0 on SIGTERM, so the code alone does not show that a container has
+// completed its work. The engine's events do: it reports every signal that it sends, for 'docker
+// stop' as for its own shutdown.
+
+const (
+	// dieEventWait is how long the event of an exit may arrive after the listing that shows it.
+	dieEventWait = 2 * time.Second
+	// longestStop is how long a container may take to exit after a signal. An exit that follows a gap
+	// in the events more closely may have been caused by a signal within the gap.
+	longestStop = time.Minute
+)
+
+// exitCause is why a container exited with code 0.
+type exitCause int
+
+const (
+	causeInterrupted exitCause = iota // a signal, a restart of the engine, or a reboot
+	causePending                      // its event may still arrive
+	causeUnwitnessed                  // no sign of an interruption, but events were missed
+	causeItself
+)
+
+// completes reports whether such an exit counts as the completion of a spec's container. In doubt,
+// a service that runs once is not run twice, and any other is restarted because it may be a server.
+func (c exitCause) completes(spec fsm.Spec) bool {
+	return spec.MayComplete() && (c == causeItself || c == causeUnwitnessed && spec.RunOnce)
+}
+
+// exitWitness remembers the events that tell why containers exit.
+type exitWitness struct {
+	mu         sync.Mutex
+	since      time.Time                    // no event has been missed since then
+	engineLost time.Time                    // the last time that the engine or the machine was down
+	containers map[string]*containerHistory // by ID
+}
+
+type containerHistory struct {
+	startSeen, signaled bool
+	exitedItself        bool
+	died                bool
+	listedExited        time.Time // when a listing first showed its exit
+	updated             time.Time
+}
+
+// history returns the entry of a container. The caller holds ew.mu.
+func (ew *exitWitness) history(id string, now time.Time) *containerHistory {
+	if ew.containers == nil {
+		ew.containers = map[string]*containerHistory{}
+	}
+	if ew.containers[id] == nil {
+		ew.containers[id] = &containerHistory{}
+	}
+	ew.containers[id].updated = now
+	return ew.containers[id]
+}
+
+// begin must be called before the first event. booted is when the machine started.
+func (ew *exitWitness) begin(now, booted time.Time) {
+	ew.mu.Lock()
+	defer ew.mu.Unlock()
+	ew.since, ew.engineLost = now, booted
+}
+
+// recordEngineLost records that the engine has been unavailable until now.
+func (ew *exitWitness) recordEngineLost(now time.Time) {
+	ew.mu.Lock()
+	defer ew.mu.Unlock()
+	ew.since, ew.engineLost = now, now
+	for _, h := range ew.containers {
+		h.startSeen = false
+	}
+}
+
+func (ew *exitWitness) record(e Event, now time.Time) {
+	if e.Kind == "resync" { // the stream of events broke, and has been reopened
+		ew.recordEngineLost(now)
+		return
+	}
+	ew.mu.Lock()
+	defer ew.mu.Unlock()
+	switch e.Kind {
+	case "start":
+		*ew.history(e.ID, now) = containerHistory{startSeen: true, updated: now}
+	case "kill", "stop":
+		ew.history(e.ID, now).signaled = true
+	case "die":
+		h := ew.history(e.ID, now)
+		h.died, h.exitedItself = true, h.startSeen || now.Sub(ew.since) >= longestStop
+	}
+}
+
+// causes returns why each listed container that has exited with code 0 did so, by ID. It forgets
+// the containers that are gone.
+func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCause {
+	ew.mu.Lock()
+	defer ew.mu.Unlock()
+	causes := map[string]exitCause{}
+	for _, c := range list {
+		h := ew.history(c.ID, now)
+		if c.State != stateExited && c.State != stateDying || c.ExitCode != 0 {
+			continue
+		}
+		if h.listedExited.IsZero() {
+			h.listedExited = now
+		}
+		switch {
+		case h.signaled:
+			causes[c.ID] = causeInterrupted
+		case h.exitedItself:
+			causes[c.ID] = causeItself
+		case !h.died && now.Sub(h.listedExited) < dieEventWait:
+			causes[c.ID] = causePending
+		case c.Created.Before(ew.engineLost):
+			causes[c.ID] = causeInterrupted
+		default:
+			causes[c.ID] = causeUnwitnessed
+		}
+	}
+	for id, h := range ew.containers {
+		if now.Sub(h.updated) > exitEventRetention {
+			delete(ew.containers, id)
+		}
+	}
+	return causes
+}
+
+// hasCompleted reports whether c, the row's current container, is done.
+func (in planInput) hasCompleted(c *Container) bool {
+	return c != nil && in.causes[c.ID].completes(in.spec)
+}
+
+// completion returns the report that the row's container is done.
+func (in planInput) completion() *fsm.Observe {
+	o := in.observation(fsm.Stopped, "exit code 0")
+	o.Completed = true
+	return o
+}
+
+// failureReason is exitReason for the row's current container. It explains an exit code 0 that does
+// not count.
+func (in planInput) failureReason(c Container) string {
+	if _, exitedWithZero := in.causes[c.ID]; exitedWithZero && in.spec.MayComplete() {
+		return exitReason(c) + ", but it may have been stopped by a signal or with the container engine"
+	}
+	return exitReason(c)
+}
