@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -109,7 +110,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
 	for i, sv := range v.Services { // use the current request count, not that of the last decision
-		s.Services[i].ScaleReason = control.ScaleReason(sv, now)
+		s.Services[i].ScaleReason = cmp.Or(api.LifecycleReason(v, sv), control.ScaleReason(sv, now))
 	}
 	for _, i := range raft.Impaired {
 		s.Impaired = append(s.Impaired, api.Impairment{
@@ -126,6 +127,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, impairedRoutes(v)...)
 	s.Impaired = append(s.Impaired, missingImages(v)...)
+	s.Impaired = append(s.Impaired, api.LifecycleImpairments(v)...)
 	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
 	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), sr.https.impairments()...)
 	return s

@@ -68,6 +68,7 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 	}
 	for i, spec := range r.specs {
 		r.specs[i].Separated = spec.Separated.With(fsm.Separated{Services: r.services[spec.Project]})
+		r.specs[i].DependsOn = renameDependencies(spec.DependsOn, r.services[spec.Project])
 	}
 	return r.namedSpecs
 }

@@ -19,7 +19,8 @@ func (a *app) rollbackCommand() *cobra.Command {
 		Use: "rollback SERVICE", Short: "Roll a service back to an earlier revision", Args: cobra.ExactArgs(1),
 		Long: `Roll a service back with a rolling update, to the revision in --to or else to the latest good
 revision that differs from the current one. A service whose volume has one writer is unavailable
-during the rollback.`,
+during the rollback. A service that runs once runs that revision again, unless no later one
+has finished.`,
 		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -42,6 +43,8 @@ func (a *app) restartCommand() *cobra.Command {
 	var why string
 	cmd := &cobra.Command{
 		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1),
+		Long: `Restart a service's containers with a rolling update. A service that runs once, or has
+completed, runs again.`,
 		Example: "  orchctl restart acts",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {

@@ -30,7 +30,10 @@ until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.`,
 					return a.printResult(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'",
 						name)
 				}
-				if err := a.waitForContainers(cmd, c, name, wait, func(rows []api.Row) bool { return len(rows) == 0 }); err != nil {
+				stopped := func(rows []api.Row) (bool, error) {
+					return !slices.ContainsFunc(rows, func(row api.Row) bool { return row.Port != 0 }), nil // finished ones have no port
+				}
+				if err := a.waitForContainers(cmd, c, name, wait, stopped); err != nil {
 					return fmt.Errorf("service %s has not stopped: %w", name, err)
 				}
 				return a.printResult(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again",
@@ -64,11 +67,24 @@ func (a *app) startCommand() *cobra.Command {
 						fmt.Fprintln(a.stderr, "waiting:", p.Reason)
 					}
 				}
-				healthy := func(row api.Row) bool { return row.Status && row.Phase == fsm.Running }
-				if err := a.waitForContainers(cmd, c, name, wait, func(rows []api.Row) bool { return slices.ContainsFunc(rows, healthy) }); err != nil {
+				result := "service %s is running"
+				started := func(rows []api.Row) (bool, error) {
+					if slices.ContainsFunc(rows, func(row api.Row) bool { return row.Status && row.Phase == fsm.Running }) {
+						return true, nil
+					}
+					if len(rows) == 0 || slices.ContainsFunc(rows, func(row api.Row) bool { return row.Port != 0 || row.Phase == fsm.Pending }) {
+						return false, nil
+					}
+					if i := slices.IndexFunc(rows, func(row api.Row) bool { return row.Phase == api.PhaseFailed }); i >= 0 {
+						return false, fmt.Errorf("it has failed: %s", rows[i].Reason)
+					}
+					result = "service %s has completed; 'orchctl restart %[1]s' runs it again"
+					return true, nil
+				}
+				if err := a.waitForContainers(cmd, c, name, wait, started); err != nil {
 					return fmt.Errorf("service %s has no healthy container: %w", name, err)
 				}
-				return a.printResult(map[string]string{"started": name}, "service %s is running", name)
+				return a.printResult(map[string]string{"started": name}, result, name)
 			})
 		},
 	}
@@ -76,15 +92,17 @@ func (a *app) startCommand() *cobra.Command {
 	return cmd
 }
 
-// waitForContainers waits until done returns true for the containers of a service.
-func (a *app) waitForContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) bool) error {
-	return poll(cmd.Context(), a, c, limit, (*api.Client).PS, func(rows []api.Row) (string, error) {
+// waitForContainers waits until done returns true or an error for the containers of a service.
+func (a *app) waitForContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) (bool, error)) error {
+	return poll(cmd.Context(), a, c, limit, (*api.Client).PSAll, func(rows []api.Row) (string, error) {
 		rows = slices.DeleteFunc(rows, func(row api.Row) bool { return row.Service != service })
-		switch {
-		case done(rows):
-			return "", nil
+		switch ok, err := done(rows); {
+		case ok || err != nil:
+			return "", err
 		case len(rows) == 0:
 			return "no container is scheduled; run 'orchctl status' to see why", nil
+		case rows[0].Node == "":
+			return rows[0].Reason, nil
 		}
 		row := rows[0]
 		return strings.TrimSuffix(fmt.Sprintf("%s/%d on %s is %s: %s", service, row.Number, row.Node, row.Phase, row.Reason), ": "), nil

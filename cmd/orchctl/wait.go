@@ -90,3 +90,41 @@ func findVolume(list []api.VolumeInfo, name string) (api.VolumeInfo, bool) {
 	}
 	return list[i], true
 }
+
+// failedRunLines is how much of the output of a failed run is shown.
+const failedRunLines = 20
+
+// rolloutWatch follows the dependencies and the run of one revision, for apply --wait.
+type rolloutWatch struct {
+	app     *app
+	client  *api.Client
+	service string
+	waiting string // what was last reported
+}
+
+// check reports what the revision waits for. It returns an error if the revision cannot succeed
+// unless the user acts, even if that was already so before this command.
+func (w *rolloutWatch) check(ctx context.Context, r api.RevisionInfo) error {
+	switch {
+	case r.Blocked:
+		return fmt.Errorf("service %s: revision %d is %s", w.service, r.Revision, r.Waiting)
+	case r.RunFailed:
+		ctx, cancel := context.WithTimeout(ctx, w.app.timeout)
+		defer cancel()
+		_ = w.client.Logs(ctx, api.LogQuery{Service: w.service, Tail: failedRunLines}, w.app.stderr) // the error names the command
+		return fmt.Errorf("service %s: %s; see 'orchctl logs %[1]s', then apply a fix or run 'orchctl restart %[1]s'",
+			w.service, r.Reason)
+	case r.Waiting != "" && r.Waiting != w.waiting:
+		fmt.Fprintf(w.app.stderr, "service %s: %s\n", w.service, r.Waiting)
+	}
+	w.waiting = r.Waiting
+	return nil
+}
+
+// rolloutSuccess describes a revision that has become good.
+func rolloutSuccess(r api.RevisionInfo) string {
+	if r.Completed {
+		return fmt.Sprintf("revision %d has completed", r.Revision)
+	}
+	return fmt.Sprintf("the rollout of revision %d finished", r.Revision)
+}

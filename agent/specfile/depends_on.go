@@ -1,0 +1,16 @@
+package specfile
+
+import (
+	"gopkg.in/yaml.v3"
+
+	"orch/fsm"
+)
+
+// expandDependencyList rewrites depends_on: [db] as depends_on: {db: started}.
+func expandDependencyList(n *yaml.Node) {
+	var pairs []*yaml.Node
+	for _, name := range n.Content {
+		pairs = append(pairs, name, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: fsm.ConditionStarted, Line: name.Line})
+	}
+	n.Kind, n.Tag, n.Content = yaml.MappingNode, "!!map", pairs
+}
