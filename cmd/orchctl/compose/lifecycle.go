@@ -1,27 +1,171 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm"
 )
 
-// convertLifecycle reports restart and depends_on settings. Services are applied in dependency order,
-// and containers that exit are always restarted.
-func (cr *converter) convertLifecycle(s types.ServiceConfig, _ specDraft) {
-	if s.Restart == types.RestartPolicyNo {
-		cr.addNote("ignored: a container that exits is always restarted", "services", s.Name, "restart")
+const finishUpgrade = "'orchctl upgrade --finish'"
+
+// restartPolicy is a service's restart, or its deploy.restart_policy, which takes precedence.
+type restartPolicy struct {
+	name    string // fsm.RestartAlways, fsm.RestartOnFailure or fsm.RestartNo
+	retries uint64 // 0 is no limit
+	at      []string
+	given   bool
+}
+
+func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
+	p := restartPolicy{at: []string{"services", s.Name, "restart"}, given: s.Restart != ""}
+	name, count, hasCount := strings.Cut(s.Restart, ":")
+	var err error
+	if hasCount {
+		p.retries, err = strconv.ParseUint(count, 10, 31)
 	}
-	for _, other := range slices.Sorted(maps.Keys(s.DependsOn)) {
-		if s.DependsOn[other].Condition == types.ServiceConditionCompletedSuccessfully {
-			cr.addError(fmt.Sprintf("%s waits for %s to complete, but the cluster only runs long-running services. Run it separately first ('docker compose run %s'), and move that service and this dependency to compose.override.yaml, which only 'docker compose' reads",
-				s.Name, other, other),
-				"services", s.Name, "depends_on", other)
+	expected := "no, always, unless-stopped, on-failure or on-failure:N"
+	value := s.Restart
+	if s.Deploy != nil && s.Deploy.RestartPolicy != nil {
+		policy := s.Deploy.RestartPolicy
+		p = restartPolicy{at: []string{"services", s.Name, "deploy", "restart_policy"}, given: true}
+		name, value, expected, err = cmp.Or(policy.Condition, "any"), policy.Condition, "the condition none, on-failure or any", nil
+		if policy.MaxAttempts != nil {
+			p.retries = min(*policy.MaxAttempts, math.MaxInt32)
+		}
+	}
+	switch name {
+	case "", "no", "none", "false":
+		p.name = fsm.RestartNo
+	case "on-failure":
+		p.name = fsm.RestartOnFailure
+	case "always", "unless-stopped", "any":
+		p.name = fsm.RestartAlways
+	}
+	if (p.name == "" || err != nil) && !cr.keepsEarlierDefaults(s.Name) {
+		cr.addError(fmt.Sprintf("expected %s, got %q", expected, value), p.at...)
+	}
+	return p
+}
+
+// runsOnce reports whether the file shows that a service is meant to run to completion.
+func (cr *converter) runsOnce(s types.ServiceConfig) bool {
+	if extension, _ := s.Extensions["x-orch"].(map[string]any); extension["run_once"] != nil {
+		return fmt.Sprint(extension["run_once"]) == "true"
+	}
+	if s.Deploy != nil && s.Deploy.Mode == "replicated-job" {
+		return true
+	}
+	for _, other := range cr.project.Services {
+		if other.DependsOn[s.Name].Condition == types.ServiceConditionCompletedSuccessfully {
+			return true
+		}
+	}
+	return false
+}
+
+// dropPortsOfRunOnce removes the ports of the services that run once, before any port is assigned.
+// Such services often get them from a YAML anchor that they share with a server.
+func (cr *converter) dropPortsOfRunOnce() {
+	for name, s := range cr.project.Services {
+		if len(s.Ports) > 0 && cr.runsOnce(s) {
+			cr.addNote("not published, because the service runs once", "services", name, "ports")
+			s.Ports = nil
+			cr.project.Services[name] = s
+		}
+	}
+}
+
+// convertLifecycle converts restart and depends_on. It must follow the conversion of the health
+// check.
+func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
+	cr.convertDependencies(s, d)
+	policy := cr.readRestartPolicy(s)
+	line := cr.lines.lineOf(policy.at...)
+	limitsRestarts := policy.given && policy.name == fsm.RestartNo || policy.retries > 0
+	switch {
+	case s.Deploy != nil && s.Deploy.Mode == "global-job":
+		cr.addError("global-job is not supported: use replicated-job, with replicas for the number of runs", "services", s.Name, "deploy", "mode")
+	case cr.runsOnce(s):
+		cr.convertRunOnce(s, policy, d)
+	case policy.name == fsm.RestartAlways && policy.retries == 0:
+	case !cr.upgraded() && policy.given:
+		cr.addNote("ignored: a container that exits is always restarted; services that are created after "+finishUpgrade+" follow it", policy.at...)
+	case cr.keepsEarlierDefaults(s.Name) && policy.given:
+		cr.addNote("ignored, because the service was created by an earlier release: a container that exits is always restarted; "+
+			"to make exit code 0 final, set x-orch: {restart: on-failure}", policy.at...)
+	case cr.keepsEarlierDefaults(s.Name):
+	default:
+		if policy.name != fsm.RestartAlways {
+			d.set(line, fsm.RestartOnFailure, "restart")
+		}
+		if limitsRestarts {
+			cr.addNote("a container that fails is restarted without limit; if this is a task that must not be, set x-orch: {run_once: true}", policy.at...)
+		}
+	}
+}
+
+func (cr *converter) convertRunOnce(s types.ServiceConfig, policy restartPolicy, d specDraft) {
+	if !cr.upgraded() {
+		cr.addError("this service runs once, which requires a cluster that has finished its upgrade: run "+finishUpgrade, "services", s.Name)
+		return
+	}
+	line := cr.lines.lineOf("services", s.Name)
+	d.set(line, true, "run_once")
+	for _, key := range []string{"command", "interval", "timeout", "failures"} {
+		removeMappingKey(d.parent(line, []string{"health", key}), key)
+	}
+	d.set(line, fsm.HealthNone, "health", "type")
+	line = cr.lines.lineOf(policy.at...)
+	switch {
+	case policy.name == fsm.RestartNo:
+	case policy.retries > 0:
+		d.set(line, fmt.Sprintf("%s:%d", fsm.RestartOnFailure, policy.retries), "restart")
+	default:
+		d.set(line, fsm.RestartOnFailure, "restart")
+	}
+	if policy.name == fsm.RestartAlways {
+		cr.addNote("the service runs once, so it is restarted only after a failure", policy.at...)
+	}
+}
+
+// conditions maps Compose's conditions to those of a spec.
+var conditions = map[string]string{
+	types.ServiceConditionStarted:               fsm.ConditionStarted,
+	types.ServiceConditionHealthy:               fsm.ConditionHealthy,
+	types.ServiceConditionCompletedSuccessfully: fsm.ConditionCompleted,
+}
+
+// convertDependencies converts depends_on, to which the parser has added the services under links.
+func (cr *converter) convertDependencies(s types.ServiceConfig, d specDraft) {
+	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
+		dependency, at := s.DependsOn[name], []string{"services", s.Name, "depends_on", name}
+		condition := cmp.Or(conditions[dependency.Condition], fsm.ConditionStarted)
+		if other, active := cr.project.Services[name]; !active || other.GetScale() == 0 {
+			continue // the parser has refused it if it is required and its profile is inactive
+		}
+		if !cr.upgraded() {
+			cr.addNoteOnce("services are applied in this order, but do not wait for each other; apply the file again after "+finishUpgrade, at[:3]...)
 			continue
 		}
-		cr.addNoteOnce("services are applied in this order but do not wait for each other to be ready: a container that exits because of that is restarted",
-			"services", s.Name, "depends_on")
+		if !dependency.Required && condition != fsm.ConditionStarted {
+			cr.addNote("the service waits for this dependency even if that fails", append(at, "required")...)
+		}
+		d.set(cr.lines.lineOf(at...), condition, "depends_on", cr.serviceName(name))
 	}
+}
+
+// describeRun replaces the description of how a service is reached if it runs once.
+func describeRun(spec fsm.Spec, exposure string) string {
+	if spec.RunOnce {
+		return "runs once"
+	}
+	return exposure
 }

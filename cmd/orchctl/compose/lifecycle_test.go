@@ -1,0 +1,57 @@
+package compose
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestRestartAndDependsOn(t *testing.T) {
+	const awaited = "\n  b: {image: x, depends_on: {a: {condition: service_completed_successfully}}}"
+	earlier, notUpgraded := Cluster{Running: map[string]fsm.Spec{"a": {}}}, Cluster{Level: fsm.ComposeLevel - 1}
+	for _, c := range []struct {
+		services string // a's keys, and further services
+		cluster  Cluster
+		want     string // a's run_once, restart and depends_on, or an error
+		note     string
+	}{
+		{services: "}", want: `false "on-failure" map[]`},
+		{services: "restart: always}", want: `false "" map[]`},
+		{services: "restart: unless-stopped}", want: `false "" map[]`},
+		{services: "restart: on-failure}", want: `false "on-failure" map[]`},
+		{services: "restart: no}", want: `false "on-failure" map[]`, note: "restarted without limit"},
+		{services: "restart: 'on-failure:3'}", want: `false "on-failure" map[]`, note: "restarted without limit"},
+		{services: "deploy: {restart_policy: {delay: 1s}}}", want: `false "" map[]`},
+		{services: "restart: always, deploy: {restart_policy: {condition: on-failure}}}", want: `false "on-failure" map[]`},
+		{services: "restart: sometimes}", want: `:2: services.a.restart: expected no, always`},
+		{services: "}", cluster: earlier, want: `false "" map[]`},
+		{services: "restart: no}", cluster: earlier, want: `false "" map[]`, note: "created by an earlier release"},
+		{services: "ports: ['80:80'], healthcheck: {test: [CMD, check]}}" + awaited, want: `true "" map[]`, note: "not published"},
+		{services: "restart: 'on-failure:3'}" + awaited, want: `true "on-failure:3" map[]`},
+		{services: "restart: always}" + awaited, want: `true "on-failure" map[]`, note: "only after a failure"},
+		{services: "deploy: {mode: replicated-job, replicas: 2}}", want: `true "" map[]`},
+		{services: "deploy: {mode: global-job}}", want: "services.a.deploy.mode: global-job is not supported"},
+		{services: "x-orch: {run_once: true}}", want: `true "" map[]`},
+		{services: "}" + awaited, cluster: notUpgraded, want: "orchctl upgrade --finish"},
+		{services: "depends_on: [b]}\n  b: {image: x}", cluster: notUpgraded, want: `false "" map[]`, note: "apply the file again"},
+		{services: "depends_on: [b]}\n  b: {image: x}", cluster: earlier, want: `false "" map[b:started]`},
+		{services: "links: [b], depends_on: {c: {condition: service_healthy}}}\n  b: {image: x}\n  c: {image: x}",
+			want: `false "on-failure" map[b:started c:healthy]`},
+		{services: "depends_on: {b: {condition: service_completed_successfully, required: false}}}\n  b: {image: x, profiles: [extra]}",
+			want: `false "on-failure" map[]`, note: "profiles"},
+	} {
+		content := "services:\n  a: {image: x, " + c.services + "\n"
+		p, err := readFor(t.Context(), filepath.Join(t.TempDir(), "compose.yaml"), []byte(content), nil, c.cluster)
+		got, notes := fmt.Sprint(err), strings.Join(p.Notes, "\n")
+		if err == nil {
+			a := findSpec(t, p, "a")
+			got = fmt.Sprintf("%t %q %v", a.RunOnce, a.Restart, a.DependsOn)
+		}
+		if !strings.Contains(got, c.want) || !strings.Contains(notes, c.note) || c.note == "" && notes != "" {
+			t.Errorf("%sgot %s with notes %q, want %s with note %q", content, got, notes, c.want, c.note)
+		}
+	}
+}
