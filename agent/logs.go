@@ -43,7 +43,7 @@ func (s *logService) Logs(ctx context.Context, q api.LogQuery, w io.Writer) erro
 		if q.Before || q.Number == 0 && !q.Local {
 			r.startTask(ctx, v, first)
 		}
-		for _, row := range v.Rows(q.Service) {
+		for _, row := range v.RowsWithFinished(q.Service) {
 			if !q.Before && (q.Number == 0 || q.Number == row.Number) && (!q.Local || row.Node == s.self) {
 				r.startRow(ctx, row, first)
 			}

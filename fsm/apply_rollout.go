@@ -18,6 +18,7 @@ func (s Spec) containerConfig() Spec {
 	s.Ports, s.Aliases = nil, nil
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
 	s.BeforeTimeout, s.Separated.Volumes = 0, nil
+	s.Restart, s.DependsOn = "", nil
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
 		s.Volumes[i].IfLost = ""

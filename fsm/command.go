@@ -331,6 +331,8 @@ type Observe struct {
 	// ImageID and Fingerprint identify the image that the container was started from; see Image.
 	ImageID     string `json:"image_id,omitempty" level:"4"`
 	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
+	// Completed means that the container exited with code 0 by itself; see Spec.MayComplete.
+	Completed bool `json:"completed,omitempty" level:"13"`
 }
 
 // TakeTurns issues Count turns to a node and counts Served requests. Its result is the first turn,

@@ -84,6 +84,9 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 }
 
 func (s Spec) notPublicMessage() string {
+	if s.RunOnce {
+		return runOnceConflict
+	}
 	if s.Private {
 		return "cannot be set for a private service, which has no external address: remove one of the two keys"
 	}

@@ -231,6 +231,8 @@ func TestSameContainers(t *testing.T) {
 	base.Private, base.Protocol, base.PublicPort = true, TCP, 5432
 	base.Files = samples()["05-put-service-level-8"].(PutService).Spec.Files
 	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]Ulimit{"core": {}}, ContainerOptionsLevel
+	base.RunOnce, base.Restart, base.DependsOn = true, RestartOnFailure, map[string]string{"db": ConditionHealthy}
+	inPlace = append(inPlace, "Restart", "DependsOn")
 	v := reflect.TypeOf(base)
 	for i := range v.NumField() {
 		changed := base

@@ -102,6 +102,13 @@ type Spec struct {
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`
 	Mounts []Mount           `json:"mounts,omitempty" yaml:"mounts,omitempty" level:"8"`
 
+	// RunOnce makes the service run to completion, once for each build.
+	RunOnce bool `json:"run_once,omitempty" yaml:"run_once,omitempty" level:"13"`
+	// Restart says which containers are restarted when they exit; see RestartAlways.
+	Restart string `json:"restart,omitempty" yaml:"restart,omitempty" level:"13"`
+	// DependsOn maps services to the condition that a new build waits for; see ConditionStarted.
+	DependsOn map[string]string `json:"depends_on,omitempty" yaml:"depends_on,omitempty" level:"13"`
+
 	Health    Health    `json:"health" yaml:"health,omitempty"`
 	Scale     Scale     `json:"scale" yaml:"scale,omitempty"`
 	Resources Resources `json:"resources" yaml:"resources,omitempty"`
@@ -223,6 +230,7 @@ const defaultMaxContainers = 10
 // WithDefaults returns s with every zero field set to its default. The scaling
 // rule is the original orchestrator's: floor(N/20)+1 over two minutes, 1 to 10.
 func (s Spec) WithDefaults() Spec {
+	s = s.withRunOnceDefaults()
 	setDefault(&s.ContainerPort, 8000)
 	setDefault(&s.PortBase, 8000)
 	setDefault(&s.Health.Path, defaultHealthPath)
@@ -385,6 +393,8 @@ func (s Spec) Validate() error {
 	s.checkResponseRules(check)
 	s.checkMounts(check)
 	s.checkBefore(check)
+	s.checkRunOnce(check)
+	s.checkDependsOn(check)
 	s.checkContainerSettings(check)
 	s.checkContainerOptions(check)
 	s.checkFiles(check)

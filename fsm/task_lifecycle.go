@@ -36,10 +36,10 @@ func (s *State) TaskWanted(sv Service) bool {
 	return sv.Task.Phase == Running && sv.Task.Build == sv.Newest().TaskID() && !sv.Task.TimedOut && !sv.Removing && !stopped
 }
 
-// AwaitsTask reports whether the newest revision has to wait, for its own before command or for
-// the end of a superseded one.
+// AwaitsTask reports whether the newest revision has to wait, for its own before command, for the
+// end of a superseded one, or for a dependency.
 func (s *State) AwaitsTask(sv Service) bool {
-	return sv.NeedsBeforeTask() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running
+	return sv.NeedsBeforeTask() || s.AtLevel() >= TaskLevel && sv.Task.Phase == Running || s.AwaitsDependency(sv)
 }
 
 // RevisionToPlace returns the revision for a new container of a service. While the newest one

@@ -89,6 +89,9 @@ func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
+	if err := v.CheckDependencies(spec); err != nil {
+		return nil, err
+	}
 	if v.AtLevel() < fsm.VolumeLevel {
 		spec = withoutScopes(spec, v.AtLevel()) // as the client will send it
 	}

@@ -103,11 +103,12 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 		}
 		p.Rows = append(p.Rows, row)
 	}
-	p.Pause = renew && stopsFirst && len(p.Rows) > 0 && min(len(p.Rows), spec.Scale.Max) <= spec.Rollout.Parallel
+	p.Rows = planRuns(sv, spec, renew, p.Rows)
+	p.Pause = renew && stopsFirst && !spec.RunOnce && len(v.Rows(spec.Name)) > 0 && min(len(p.Rows), spec.Scale.Max) <= spec.Rollout.Parallel
 	if !renew || stopsFirst {
 		return p
 	}
-	first := len(p.Rows)
+	first := len(v.Rows(spec.Name))
 	for i := range min(spec.Rollout.Parallel, first) {
 		p.Rows = append(p.Rows, PlanRow{Number: highest + 1 + i, Port: port + 1 + i, Action: "stand-in",
 			Reason: fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s",
@@ -213,6 +214,8 @@ type RevisionInfo struct {
 	Changes  []Change    `json:"changes"` // compared with the previous revision
 	// Lost is set if no node has its image anymore.
 	Lost bool `json:"lost,omitempty"`
+
+	RevisionProgress
 }
 
 // History returns the revisions of a service, newest first.
@@ -223,6 +226,7 @@ func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
 			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: displayWhy(r),
 			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{},
 		}
+		info.RevisionProgress = progressOf(v, sv, r)
 		image, kept := v.Image(r.ImageKey())
 		info.Lost = kept && len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has })
 		if i > 0 {

@@ -80,6 +80,9 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	base, queryErr := queryInt(r, "base")
 	var image ResolvedImage
 	if err = errors.Join(err, queryErr); err == nil {
+		err = s.checkDependencies(r, spec)
+	}
+	if err == nil {
 		image, err = s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
 	}
 	if err != nil {

@@ -168,7 +168,7 @@ func (s *Server) routes() http.Handler {
 	nodesOnly := restrictTo(accessRule{"", true})
 
 	m.Handle("GET /-/", HealthHandler(s.backend.Status))
-	anyRole("GET /v1/ps", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Rows(s.view())) })
+	anyRole("GET /v1/ps", s.ps)
 	anyRole("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())))
 	})

@@ -94,6 +94,8 @@ type ServiceStatus struct {
 	ScaleReason      string `json:"scale_reason"`
 	// Degraded counts responsive containers on dead nodes. They are not included in Healthy.
 	Degraded int `json:"degraded,omitempty"`
+	// Completed is set if its containers have exited with code 0. Desired does not count them.
+	Completed bool `json:"completed,omitempty"`
 	// Rollout is the latest rollout, if it is in progress or has failed.
 	Rollout *Rollout `json:"rollout,omitempty"`
 }
@@ -229,7 +231,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 		out = append(out, ServiceStatus{
 			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
-		})
+		}.withLifecycle(v, s))
 	}
 	return out
 }

@@ -92,7 +92,7 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 		if i < 0 {
 			continue
 		}
-		if reason := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, node, now); reason != "" {
+		if reason := replicaSetDuringTask(v, sv, rebalanceMove{}, now).moveObstacle(v, node, now); reason != "" {
 			reasons = append(reasons, fmt.Sprintf("%s cannot move: %s", sv.Name, reason))
 		}
 	}

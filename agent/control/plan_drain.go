@@ -96,7 +96,7 @@ func stopUnconfirmed(v *fsm.State, row fsm.Container) bool {
 	sv, _ := v.Service(row.Service)
 	_, exclusive := v.RequiredVolume(sv.SpecOf(row))
 	shared := n.Status == fsm.NodeDead && len(n.SharedWith()) > 0 && len(v.RowVolumes(row)) > 0 && !hasStaleVolume(v, row)
-	return row.Paused && v.RowFrozen(row) || exclusive && shared
+	return row.Paused && v.RowFrozen(row) || exclusive && shared || runMayContinue(v, sv, row) && !hasStaleVolume(v, row)
 }
 
 // nodeRow is a node that has requests in flight to a row.

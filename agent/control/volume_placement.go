@@ -283,6 +283,8 @@ func awaitsNodeReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	switch {
 	case hasStaleVolume(v, row):
 		return ""
+	case runMayContinue(v, sv, row):
+		return lostRunReason(row)
 	case len(records) > 0 && sharedStoragePeer(v, row.Node) == "":
 		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume move %[2]s NODE --abandon-data'",
 			row.Node, records[0].Key)

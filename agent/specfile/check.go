@@ -68,6 +68,9 @@ func (c *documentChecker) rejectValue(n *yaml.Node, path, value, want string) {
 
 // checkValue checks the node at path against the type and value of its default.
 func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path string) {
+	if path == "depends_on" && n.Kind == yaml.SequenceNode {
+		expandDependencyList(n)
+	}
 	switch {
 	case n.Kind == yaml.AliasNode:
 		c.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")

@@ -17,6 +17,9 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 	if err != nil {
 		return err
 	}
+	if found, err := w.copyFinishedOutput(k, o, out); found {
+		return err
+	}
 	list, _ = withoutSpares(list)
 	var newest *Container
 	for _, c := range groupByRow(list)[k] {
@@ -28,6 +31,9 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 		return fmt.Errorf("%w: %s on %s; see 'orchctl ps' for its node", ErrNoContainer, k, w.cfg.Node)
 	}
 	if err := w.engine.Logs(ctx, newest.ID, o, out); err != nil {
+		if found, err := w.copyFinishedOutput(k, o, out); found { // it has just been removed
+			return err
+		}
 		return fmt.Errorf("logs of %s: %w", k, err)
 	}
 	return nil

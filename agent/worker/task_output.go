@@ -33,7 +33,7 @@ func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
 	defer cancel()
 	var out tailBuffer
 	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true}, &out); err != nil {
-		w.log.Warn("failed to read output of before command", "container", c.Name, "reason", err)
+		w.log.Warn("failed to read container output", "container", c.Name, "reason", err)
 	}
 	return out.String()
 }
@@ -133,6 +133,11 @@ func (w *Worker) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
 	if label != k.label() {
 		return nil
 	}
+	return writeSavedOutput(text, o, out)
+}
+
+// writeSavedOutput writes the part of text, whose lines have timestamps, that o selects.
+func writeSavedOutput(text string, o Output, out io.Writer) error {
 	for line := range strings.Lines(lastLines(text, o.Lines)) {
 		timestamp, rest, _ := strings.Cut(line, " ")
 		at, err := time.Parse(time.RFC3339Nano, timestamp)

@@ -124,6 +124,7 @@ type Worker struct {
 	engineHealth engineHealth
 	spares       spareTracker
 	sweeper      volumeSweeper
+	witness      exitWitness
 	hints        map[string]string // by ID of an exited container; used by passes only
 	sweepFailed  bool              // the last pass failed to remove files; used by passes only
 
@@ -172,6 +173,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		cancel()
 		return nil
 	}
+	w.witness.begin(time.Now(), bootTime())
 	w.ops.Go(func() { w.watchEvents(ctx) })
 	w.loop(ctx, changes)
 	cancel()

@@ -61,6 +61,9 @@ func (a *app) applyCommand() *cobra.Command {
 			return a.withClient(cmd, func(_ context.Context, c *api.Client) error {
 				specs, err := a.nameSpecs(cmd, c, parsed, &clash, !yes && !dry)
 				if err == nil {
+					specs, err = orderByDependencies(specs)
+				}
+				if err == nil {
 					err = a.chooseVolumeData(cmd, specs, dataFrom)
 				}
 				if err != nil {
@@ -129,7 +132,7 @@ func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.Apply
 		}
 		plans[i].Plan = p
 	}
-	if len(specs) > 1 {
+	if len(specs) > 1 || len(specs) == 1 && len(specs[0].DependsOn) > 0 {
 		return plans, c.CheckTogether(ctx, specs)
 	}
 	return plans, nil
@@ -197,7 +200,7 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 	defer cancel()
 	for _, p := range plans {
-		inProgress := p.Applied
+		inProgress, watch := p.Applied, rolloutWatch{app: a, client: c, service: p.Service}
 		for !p.Dropped && !p.Stopped && p.Revision != 0 {
 			list, err := c.History(ctx, p.Service)
 			var apiErr *api.Error
@@ -205,13 +208,18 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 				return err
 			}
 			i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.Revision == p.Revision })
+			if i >= 0 {
+				if err := watch.check(ctx, list[i]); err != nil {
+					return err
+				}
+			}
 			inProgress = inProgress || i >= 0 && list[i].Outcome == fsm.Rolling
 			if err == nil && !inProgress {
 				break // it ended before this command, and the service may have recovered long since
 			}
 			if i >= 0 && list[i].Outcome == fsm.Good {
 				if a.output != "json" {
-					fmt.Fprintf(a.stdout, "service %s: the rollout of revision %d finished\n", p.Service, p.Revision)
+					fmt.Fprintf(a.stdout, "service %s: %s\n", p.Service, rolloutSuccess(list[i]))
 				}
 				break
 			}

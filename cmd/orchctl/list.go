@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,13 +27,14 @@ func (a *app) psCommand() *cobra.Command {
                but its node is dead
   TURN         1 for the container that gets the service's next request, otherwise 0
   GENERATION   increases each time the container is replaced under the same number
-  PHASE        pending, starting, running, draining or stopped
+  PHASE        pending, starting, running, draining or stopped; completed or failed if it is
+               not restarted
   IMAGE        the image that it runs
   REASON       why it is in this state`,
 		Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				rows, err := c.PS(ctx)
+				rows, err := c.PSAll(ctx)
 				if err == nil && len(args) > 0 {
 					rows, err = serviceRows(ctx, c, rows, args[0])
 				}
@@ -71,8 +74,12 @@ func psTable(w io.Writer, rows []api.Row) {
 		case r.Status:
 			status = "True"
 		}
-		fmt.Fprintf(w, "%s/%d\t%s\t%d\t%s\t%d\t%d\t%s\t%s\t%s\n",
-			r.Service, r.Number, r.Node, r.Port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)
+		port := strconv.Itoa(r.Port)
+		if r.Port == 0 { // it has finished, or waits for a dependency
+			port, status = "-", "-"
+		}
+		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n",
+			r.Service, r.Number, cmp.Or(r.Node, "-"), port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)
 	}
 	if len(rows) == 0 {
 		fmt.Fprintln(w, "(no containers: run a service with 'orchctl apply -f FILE', or start a stopped one with 'orchctl start SERVICE')")

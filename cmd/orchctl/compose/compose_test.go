@@ -183,6 +183,7 @@ services:
 			{Target: "/run/secrets/server.key", Content: "k", Secret: true},
 		},
 	}.WithDefaults()
+	want.Restart = fsm.RestartOnFailure
 	got := findSpec(t, p, "web")
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("web is\n%+v, want\n%+v", got, want)
@@ -240,7 +241,6 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 		"image: x\n    volumes: [data:/x]":          {"undefined volume data"},
 		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']": {"7: services.api.ports: web already serves all hosts and paths on port 80",
 			"x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
-		"image: x\n    depends_on: {job: {condition: service_completed_successfully}}\n  job: {image: x}": {"4: services.web.depends_on.job: web waits for job to complete"},
 	} {
 		f := writeProject(t, nil)
 		_, err := Read(t.Context(), f, []byte("services:\n  web:\n    "+definition+"\n"), nil)

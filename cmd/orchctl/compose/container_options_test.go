@@ -21,7 +21,7 @@ func TestContainerOptionsAreKept(t *testing.T) {
       - {source: key, target: a, mode: 0440}
       - {source: key, target: b, mode: 0400, uid: "999"}
       - key
-  plain: {image: db:1, init: false}
+  plain: {image: db:1, init: false, restart: always}
 secrets: {key: {file: ./key}}
 `}))
 	db := findSpec(t, p, "db")

@@ -40,7 +40,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	}
 	spec.Source.Compose = true
 	cr.anonymousVolumes(s, spec, extension)
-	return spec, s.Name + ": " + exposure, len(fileErr) == 0
+	return spec, s.Name + ": " + describeRun(spec, exposure), len(fileErr) == 0
 }
 
 // readExtension returns the service's x-orch mapping, with line numbers.

@@ -100,9 +100,6 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 			cr.addNote(text, append(slices.Clone(at), key)...)
 		}
 	}
-	if strings.HasSuffix(d.Mode, "-job") {
-		cr.addError("jobs are not supported: the cluster restarts containers that exit", append(at, "mode")...)
-	}
 	noteIf(d.Mode == "global", "mode", "ignored: replicas sets the number of containers, which are spread across the nodes")
 	noteIf(d.EndpointMode != "", "endpoint_mode", "ignored: each node's proxy balances the requests")
 	noteIf(len(d.Labels) > 0, "labels", "ignored: containers get the service's labels:, not those under deploy:")
@@ -112,10 +109,6 @@ func (cr *converter) checkDeploy(s types.ServiceConfig) {
 	if u := d.UpdateConfig; u != nil {
 		noteIf(u.Delay != 0 || u.FailureAction != "" || u.Monitor != 0 || u.MaxFailureRatio != 0 || u.Order != "", "update_config",
 			"only parallelism is supported: a new container is healthy before an old one stops, unless a volume allows only one writer, and an unhealthy revision is rolled back")
-	}
-	if p := d.RestartPolicy; p != nil {
-		noteIf(p.Condition == "none" || p.MaxAttempts != nil, "restart_policy",
-			"ignored: a container that exits is always restarted, with increasing backoff")
 	}
 	if reservations := d.Resources.Reservations; reservations != nil {
 		noteIf(true, "resources", "reservations are ignored: only limits are supported")
