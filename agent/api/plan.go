@@ -102,7 +102,7 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 	for _, c := range v.Rows(spec.Name) {
 		highest = max(highest, c.Number)
 		row := PlanRow{Number: c.Number, Node: c.Node, Port: c.Port, Action: "keep", Reason: "unchanged"}
-		if changesPort := after.PortOwner(c.Port) != ""; renew || changesPort {
+		if changesPort := after.PortOwner(c.Port) != "" && !spec.RunOnce; renew || changesPort {
 			replaced++
 			row.Action, row.Reason = "renew", fmt.Sprintf("drained once a stand-in is healthy, then replaced with %s", spec.Image)
 			if stopsFirst {
@@ -119,7 +119,9 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 		}
 		p.Rows = append(p.Rows, row)
 	}
-	p.Pause = stopsFirst && pauses(spec, replaced, len(p.Rows))
+	p.Pause = stopsFirst && !spec.RunOnce && pauses(spec, replaced, len(p.Rows))
+	sv, _ := v.Service(spec.Name)
+	p.Rows = planRuns(sv, spec, renew, p.Rows)
 	if replaced == 0 || stopsFirst {
 		return
 	}
@@ -238,6 +240,8 @@ type RevisionInfo struct {
 	Changes  []Change    `json:"changes"` // compared with the previous revision
 	// Lost is set if no node has its image anymore.
 	Lost bool `json:"lost,omitempty"`
+
+	RevisionProgress
 }
 
 // History returns the revisions of a service, newest first.
@@ -248,6 +252,7 @@ func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
 			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: displayWhy(r),
 			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{},
 		}
+		info.RevisionProgress = progressOf(v, sv, r)
 		image, kept := v.Image(r.ImageKey())
 		info.Lost = kept && len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has })
 		if i > 0 {

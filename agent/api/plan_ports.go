@@ -31,6 +31,9 @@ func planPortMoves(v, after *fsm.State, spec fsm.Spec) (moves []PlanPortMove) {
 			continue
 		}
 		sv, _ := v.Service(c.Service)
+		if sv.Spec.RunOnce { // it keeps its port until it has finished
+			continue
+		}
 		rows := v.Rows(c.Service)
 		staying := slices.DeleteFunc(slices.Clone(rows), displaced)
 		pause := v.StopsFirst(sv.Spec) && pauses(sv.Spec, len(rows)-len(staying), len(rows))

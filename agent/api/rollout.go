@@ -83,6 +83,9 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		err = s.checkBundles(r.Context(), spec)
 	}
 	if err == nil {
+		err = s.checkDependencies(r, spec)
+	}
+	if err == nil {
 		image, err = s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
 	}
 	if err != nil {

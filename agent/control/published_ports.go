@@ -14,7 +14,7 @@ import (
 // another port during the rollout.
 func mustChangePort(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return row.Status && !isDown(n.Status) && row.Build == sv.Newest().Build && v.PortOwner(row.Port) != ""
+	return !sv.Spec.RunOnce && row.Status && !isDown(n.Status) && row.Build == sv.Newest().Build && v.PortOwner(row.Port) != ""
 }
 
 // portForRenewal returns the port on which a row restarts on node, or 0 if it keeps its port, and
