@@ -38,6 +38,16 @@ func openDiscovery(n *Node) *discovery.Discovery {
 			s := dns.Server{Zone: discovery.Zone, Find: find, May: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
 			return s.Serve(ctx, packets, stream)
 		},
+
+		Published: func() []discovery.PublishedPort { return publishedPorts(n.member.Views.View(), n.cfg) },
+		ServePort: func(ctx context.Context, l net.Listener, service string, port int) error {
+			return n.proxy.AddListener(ctx, proxy.PortListener{Listener: l, Service: service, Port: port})
+		},
+		PortFaultsChanged: func() { n.member.Views.Store.Poke() }, // wakes the firewall
+		ServeRedirected: func(ctx context.Context, l net.Listener) error {
+			return n.proxy.AddListener(ctx, proxy.RedirectListener{Listener: l})
+		},
+		Redirects: func() bool { return n.redirect.works() },
 	})
 	return d
 }
@@ -60,9 +70,6 @@ func discoveryServices(v *fsm.State) []discovery.Service {
 		x := discovery.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}}
 		if s.Spec.Protocol != fsm.TCP && s.Spec.ContainerPort != 80 {
 			x.Ports = append(x.Ports, 80)
-		}
-		if v.PortOwner(s.Spec.PublicPort) == s.Name {
-			x.Public = s.Spec.PublicPort
 		}
 		for _, r := range s.Revisions { // containers of an older revision may still need their DNS server
 			if len(r.Spec.Separated.Services) > 0 {

@@ -35,6 +35,7 @@ type firewallSync struct {
 	views          *cluster.Views
 	discoveryBlock netip.Prefix
 	log            *slog.Logger
+	publishedPorts func() []uint16                   // may be nil
 	rules          atomic.Pointer[firewall.Firewall] // nil until the node is in a cluster, and with --firewall off
 }
 
@@ -44,7 +45,12 @@ func (f *firewallSync) run(ctx context.Context) error {
 	if !f.identity.WaitJoined(ctx) {
 		return nil
 	}
-	fw, err := newFirewall(f.cfg, f.identity.ClusterID(), f.discoveryBlock, f.containerAddrs)
+	cfg, err := firewallConfig(f.cfg, f.identity.ClusterID(), f.discoveryBlock, f.containerAddrs)
+	if err != nil {
+		return err
+	}
+	cfg.Published = f.publishedPorts
+	fw, err := firewall.New(cfg)
 	if err != nil {
 		return err
 	}
@@ -82,14 +88,22 @@ func removeRules(ctx context.Context, fw *firewall.Firewall) error {
 }
 
 func newFirewall(c Config, cluster string, discoveryBlock netip.Prefix, containers func() []netip.Addr) (*firewall.Firewall, error) {
+	cfg, err := firewallConfig(c, cluster, discoveryBlock, containers)
+	if err != nil {
+		return nil, err
+	}
+	return firewall.New(cfg)
+}
+
+func firewallConfig(c Config, cluster string, discoveryBlock netip.Prefix, containers func() []netip.Addr) (firewall.Config, error) {
 	addr, err := netip.ParseAddr(c.Addr)
 	if err != nil {
-		return nil, fmt.Errorf("--addr: %w", err)
+		return firewall.Config{}, fmt.Errorf("--addr: %w", err)
 	}
-	return firewall.New(firewall.Config{
+	return firewall.Config{
 		Cluster: cluster, Node: c.NodeID, Address: addr, Open: c.daemonPorts(), Containers: containers, Shut: c.blockedAddrs(),
 		Inside: discoveryBlock, Logger: c.Logger.With("node", c.NodeID),
-	})
+	}, nil
 }
 
 // metadataAddrs are the addresses of cloud metadata services, which hand out the machine's

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -26,6 +27,7 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 			DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page,
 			Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
+			Port: s.Spec.ContainerPort, PortAssumed: hasAssumedPort(s.Spec), Targets: portTargets(v, s.Name, self, restarts),
 		}
 		for _, c := range v.Rows(s.Name) {
 			draining := c.Desired != fsm.Running && c.Observed == fsm.Running
@@ -50,6 +52,35 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 		t.Services = append(t.Services, p)
 	}
 	return t
+}
+
+// portTargets returns the containers of a service that accept connections on any port. They include
+// unhealthy ones, which may need each other to become healthy.
+func portTargets(v *fsm.State, service, self string, restarts *localRestarts) (out []proxy.Target) {
+	for _, c := range v.Rows(service) {
+		n, ok := v.Node(c.Node)
+		if !ok || n.Status == fsm.NodeLeft || c.Desired != fsm.Running || c.Observed != fsm.Running {
+			continue
+		}
+		t := proxy.Target{Number: c.Number, Generation: c.Generation, Node: c.Node}
+		t.Fallback = !c.Status || c.Node != self && n.Status == fsm.NodeDead
+		if a, err := netip.ParseAddrPort(restarts.localAddr(c)); err == nil && c.Node == self {
+			t.IP = a.Addr()
+		}
+		out = append(out, t)
+	}
+	return out
+}
+
+// defaultContainerPort is the container_port of a spec that names none.
+const defaultContainerPort = 8000
+
+// hasAssumedPort reports whether a service looks like one whose Compose file names no port: it has
+// the defaults, and nothing checks that it listens there.
+func hasAssumedPort(s fsm.Spec) bool {
+	unchecked := s.HealthType() == fsm.HealthNone || s.HealthType() == fsm.HealthCommand
+	return unchecked && s.Project != "" && s.Private && s.ContainerPort == defaultContainerPort &&
+		s.Protocol != fsm.TCP && s.Protocol != fsm.HTTP2
 }
 
 // healthPath returns the path of the HTTP health check, or "" if there is none.

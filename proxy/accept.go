@@ -36,10 +36,10 @@ func enableKeepAlive(fd int) error {
 // acceptLoop serves a listener's connections until ctx is done, including those in the accept queue
 // at that point. HTTP/2 connections go to net/http through http2. onDone is called once no more
 // connections will be accepted.
-func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, listenerService string, http2 *connListener, onDone func()) error {
+func (p *Proxy) acceptLoop(ctx, abortCtx context.Context, l net.Listener, to destination, http2 *connListener, onDone func()) error {
 	workers := newWorkerPool(func(conn net.Conn) {
 		defer p.metrics.conns.Add(-1)
-		p.serveConn(abortCtx, conn, listenerService, http2)
+		p.serveConn(abortCtx, conn, to, http2)
 	})
 	defer workers.close()
 	defer onDone()

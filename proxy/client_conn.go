@@ -42,8 +42,8 @@ type clientConn struct {
 }
 
 // serveConn serves one connection until it closes.
-func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listenerService string, http2 *connListener) {
-	c := &clientConn{proxy: p, ctx: ctx, conn: conn, listenerService: listenerService}
+func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destination, http2 *connListener) {
+	c := &clientConn{proxy: p, ctx: ctx, conn: conn}
 	peer, _ := conn.RemoteAddr().(*net.TCPAddr)
 	secure, isTLS := conn.(*tlsConn)
 	c.peer = p.newPeerInfo(peer.AddrPort().Addr().Unmap(), isTLS)
@@ -57,11 +57,9 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listenerService st
 	defer p.clients.remove(c)
 	defer c.recoverConn()
 	r := p.routing.Load()
-	if listenerService == "" {
-		c.listenerService = r.serviceByLocalAddr(conn)
-	}
-	if s := r.services[c.listenerService]; s != nil && s.TCP {
-		c.proxyTCP(s)
+	to := r.destinationOf(conn, listener)
+	c.listenerService = to.service
+	if c.serveTCP(r.services[to.service], to, peer) {
 		return
 	}
 	if isTLS && !c.handshake(secure, http2) {

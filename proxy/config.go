@@ -74,6 +74,8 @@ type Config struct {
 	// NetHTTP serves every connection with net/http. That path is the reference that the proxy's
 	// native HTTP/1.1 path is tested against. HTTP/2 always uses it.
 	NetHTTP bool
+	// Nodes reaches the undeclared ports of containers on other nodes. It may be nil.
+	Nodes Nodes
 }
 
 // Fixed limits for upstream connections. The first three are also the defaults of MaxHead,

@@ -53,9 +53,13 @@ type Proxy struct {
 	shuttingDown    atomic.Bool                 // Run is about to return, and clients should use other nodes
 	tlsEndpoint     atomic.Pointer[tlsEndpoint] // nil without a TLS listener
 	newListeners    chan net.Listener           // from AddListener to Run
+	prepared        preparedConns
+	relayCtx        context.Context // done when the streams of other nodes must end
+	abortRelays     context.CancelFunc
 
 	mu            sync.Mutex // serializes SetTable and guards the fields below
 	upstreams     map[rowKey]*upstream
+	targetSlots   map[rowKey]*upstream // connections that bypass the rotation
 	turns         map[string]*turnAllocator
 	queues        map[string]*waitQueue
 	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands by service, kept for the proxy's lifetime
@@ -70,8 +74,9 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 		cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{},
 		turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{},
 		stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer),
-		newListeners: make(chan net.Listener),
+		newListeners: make(chan net.Listener), targetSlots: map[rowKey]*upstream{},
 	}
+	p.relayCtx, p.abortRelays = context.WithCancel(context.Background())
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 	p.transport = &http.Transport{
 		DialContext:            p.connect,
@@ -160,21 +165,18 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	var nativeListeners []net.Listener
 	var accepting sync.WaitGroup
 	startListener := func(l net.Listener) {
-		serviceListener, forService := l.(ServiceListener)
-		if forService {
-			l = serviceListener.Listener
-		}
+		l, to := listenerDestination(l)
 		secure, isTLS := l.(*tlsListener)
 		if isTLS {
 			p.registerTLSListener(secure)
-		} else if p.cfg.NetHTTP && !forService {
+		} else if p.cfg.NetHTTP && to == (destination{}) {
 			g.Go(func() error { return wrapServeError(server.Serve(l)) })
 			return
 		}
 		nativeListeners = append(nativeListeners, l)
 		accepting.Add(1)
 		g.Go(func() error {
-			return p.acceptLoop(ctx, abortCtx, l, serviceListener.Service, http2Conns, accepting.Done)
+			return p.acceptLoop(ctx, abortCtx, l, to, http2Conns, accepting.Done)
 		})
 	}
 	for _, l := range listeners {
@@ -211,6 +213,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	}
 	<-serverDone
 	stop(errDraining)
+	p.abortRelays()
 	p.clients.abortAll()
 	return g.Wait()
 }

@@ -25,6 +25,7 @@ type service struct {
 	// fallbacks is the number of rows at the end that get no turns. It is 0 if there are no other
 	// rows.
 	fallbacks int
+	targets   *targetSet
 
 	exact       bool
 	turns       *turnAllocator
@@ -62,6 +63,7 @@ func (p *Proxy) SetTable(t Table) {
 		}
 	}
 	next.sortRoutes()
+	p.updateTargets(next)
 	p.routing.Store(next)
 	for k, u := range p.upstreams {
 		if !keep[k] {
@@ -149,7 +151,8 @@ func sameService(a, b Service) bool {
 	return a.Name == b.Name && a.Mode == b.Mode && a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost &&
 		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
 		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
-		a.CountAll == b.CountAll && a.Inside == b.Inside &&
+		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && a.PortAssumed == b.PortAssumed &&
+		slices.Equal(a.Targets, b.Targets) &&
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout &&
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }
@@ -193,14 +196,17 @@ type RowLoad struct {
 	InFlight   int
 }
 
-// InFlight returns the rows with in-flight requests, including rows that have left the table.
+// InFlight returns the rows with in-flight requests, including rows that have left the table. A row
+// may appear more than once.
 func (p *Proxy) InFlight() []RowLoad {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var out []RowLoad
-	for k, u := range p.upstreams {
-		if n := u.inFlight(); n > 0 {
-			out = append(out, RowLoad{k.service, k.number, k.generation, n})
+	for _, set := range [...]map[rowKey]*upstream{p.upstreams, p.targetSlots} {
+		for k, u := range set {
+			if n := u.inFlight(); n > 0 {
+				out = append(out, RowLoad{k.service, k.number, k.generation, n})
+			}
 		}
 	}
 	return out

@@ -335,7 +335,7 @@ func TestHTTP2AfterShutdownGetsGoAway(t *testing.T) {
 		}
 		closed := newConnListener()
 		closed.Close()
-		p.serveConn(context.WithoutCancel(t.Context()), conn, "", closed)
+		p.serveConn(context.WithoutCancel(t.Context()), conn, destination{}, closed)
 	}()
 	f := dialHTTP2(t, l.Addr().String(), 1<<16)
 	f.sendHeaders(true, ":method", "GET", ":scheme", "https", ":path", "/", ":authority", "h")

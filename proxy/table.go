@@ -54,6 +54,14 @@ type Service struct {
 	Uncounted      []string // path prefixes that do not count for autoscaling
 	MaxBody        int64    // bytes
 	Timeout        time.Duration
+
+	// Port is the declared port, to which Rows lead. If it is 0, all ports of Inside lead there.
+	Port int `json:",omitzero"`
+	// PortAssumed is true if Port is only a default, so that port 80 of Inside leads to port 80 of a
+	// container that listens there.
+	PortAssumed bool `json:",omitzero"`
+	// Targets serve the other ports.
+	Targets []Target `json:",omitempty"`
 }
 
 // Table is the routing configuration of a proxy. It must not be modified after it is passed to the

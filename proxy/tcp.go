@@ -8,6 +8,26 @@ import (
 	"time"
 )
 
+// serveTCP serves the connection unless it carries HTTP, and reports whether it did. s is nil if to
+// names no service, or one that does not exist.
+func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) bool {
+	if s == nil {
+		if to.port == 0 && !to.redirected {
+			return false
+		}
+		c.resetConn()
+		return true
+	}
+	prepared := c.proxy.prepared.takeFor(peer, to, s)
+	if (prepared != nil || to.bypassesRotation(s)) && c.proxyToTarget(s, to, prepared) {
+		return true
+	}
+	if s.TCP {
+		c.proxyTCP(s)
+	}
+	return s.TCP
+}
+
 // proxyTCP connects the client to the row whose turn it is, or to the next one that accepts, and
 // copies data both ways until both sides have closed. The connection counts as one in-flight
 // request on that row.

@@ -119,7 +119,10 @@ func changeLocalRoute(p netip.Prefix, change func(*netlink.Route) error) error {
 
 // Remove deletes the route that Open added for the node with the given data directory, unless
 // another node now holds the block.
-func Remove(dataDir string) {
+func Remove(dataDir string) { RemoveWith(dataDir, func(netip.Prefix) {}) }
+
+// RemoveWith is like Remove, and also calls cleanUp for the block while no node can acquire it.
+func RemoveWith(dataDir string, cleanUp func(block netip.Prefix)) {
 	text, err := os.ReadFile(filepath.Join(dataDir, blockFile))
 	number, nerr := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err != nil || nerr != nil || number < 0 || number >= maxBlocks {
@@ -130,6 +133,7 @@ func Remove(dataDir string) {
 		return
 	}
 	defer lock.Close()
+	cleanUp(blockPrefix(number))
 	changeLocalRoute(blockPrefix(number), netlink.RouteDel) // fails if the route is already gone
 }
 

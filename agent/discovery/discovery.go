@@ -4,6 +4,7 @@
 // Each service has its own address on this node, from a block of link-local addresses that only
 // this host routes. The proxy serves the listeners on those addresses, and a DNS server on the
 // block's first address resolves the names. Both accept only this host and its containers.
+// The package also opens the listeners of published ports, which accept any client.
 //
 // The package makes no decisions about services. The cluster state says which exist and on which
 // ports they listen.
@@ -48,6 +49,17 @@ type Config struct {
 	// Answer serves DNS until ctx is done, using Find and Allows.
 	Answer func(ctx context.Context, packets net.PacketConn, stream net.Listener) error
 	Logger *slog.Logger
+
+	// Published returns the published ports. It may be nil.
+	Published func() []PublishedPort
+	// ServePort takes over the listener of a published port that leads to an undeclared port.
+	ServePort func(ctx context.Context, l net.Listener, service string, port int) error
+	// PortFaultsChanged is called when PortFaults lists other ports. It may be nil.
+	PortFaultsChanged func()
+	// ServeRedirected takes over the listener at RedirectAddress. If it is nil, there is none.
+	ServeRedirected func(ctx context.Context, l net.Listener) error
+	// Redirects reports whether ports without a listener lead to RedirectAddress. It may be nil.
+	Redirects func() bool
 }
 
 // Discovery runs service discovery on one node.
@@ -59,6 +71,8 @@ type Discovery struct {
 	mu     sync.Mutex
 	faults map[string]string // why an address cannot be served, keyed by address
 	since  time.Time
+
+	portFaults map[int]PortFault
 }
 
 // Open acquires an address block for this node. If that fails, service discovery is disabled and
@@ -82,7 +96,7 @@ func Open(cfg Config) *Discovery {
 // one still serves.
 func (d *Discovery) Run(ctx, held context.Context) error {
 	if d.block == nil {
-		return nil
+		return d.runListeners(ctx) // published ports need no service addresses
 	}
 	defer context.AfterFunc(held, d.Close)()
 	g, ctx := errgroup.WithContext(ctx)
@@ -131,8 +145,20 @@ func (d *Discovery) ProxyAddress() string {
 	return net.JoinHostPort(d.block.firstAddr().String(), "80")
 }
 
-// State reports why names or ports cannot be served, and since when. The reason is empty if all is
-// well.
+// redirectPort is the port of RedirectAddress. It is fixed, because firewall rules outlive a process.
+const redirectPort = 7484
+
+// RedirectAddress returns the address to which connections for the other ports of the service
+// addresses are to be redirected, or the zero value if there is none.
+func (d *Discovery) RedirectAddress() netip.AddrPort {
+	if !d.Block().IsValid() {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(d.block.firstAddr(), redirectPort)
+}
+
+// State reports why names or their ports cannot be served, and since when. The reason is empty if
+// all is well. See also PortFaults.
 func (d *Discovery) State() (reason string, since time.Time) {
 	if d == nil {
 		return "", time.Time{}

@@ -1,7 +1,8 @@
 // Package firewall restricts the published ports of containers to the nodes of the cluster and the
 // local host, and blocks containers from reaching addresses such as a cloud's metadata service. It
 // owns one iptables chain (ip6tables for an IPv6 address), named after the cluster and the node,
-// and the jumps to that chain.
+// and the jumps to that chain. Redirect owns two more, which make every port of a service address
+// reachable.
 //
 // The rules of the chain are replaced atomically, so no packet ever sees a partial set. They are
 // restored within one interval if another program flushes them. Like the containers, they outlive
@@ -30,6 +31,9 @@ type Config struct {
 	Ports   Ports      // default 8000-8999
 	// Open lists the ports in the range that must stay public, such as those of the proxy.
 	Open []uint16
+	// Published returns further ports that must be public, because services publish them. It may be
+	// nil.
+	Published func() []uint16
 	// Containers returns the addresses of this node's containers on Bridge. A host on the same
 	// network could route to them directly, bypassing the published port. It may be nil.
 	Containers func() []netip.Addr
@@ -101,6 +105,9 @@ func New(cfg Config) (*Firewall, error) {
 	}
 	if cfg.Containers == nil {
 		cfg.Containers = func() []netip.Addr { return nil }
+	}
+	if cfg.Published == nil {
+		cfg.Published = func() []uint16 { return nil }
 	}
 	if cfg.Interval == 0 {
 		cfg.Interval = defaultInterval

@@ -30,7 +30,7 @@ func (f *Firewall) family() string {
 
 // readTable lists the filter table of a family.
 func (f *Firewall) readTable(ctx context.Context, family string) (filterTable, error) {
-	out, err := f.runCommand(ctx, "", family+"tables-save", "-t", "filter")
+	out, err := runIptables(ctx, "", family+"tables-save", "-t", "filter")
 	f.lastListing = listingCache{nftables: usesNftables(out)}
 	if err != nil {
 		return nil, err
@@ -40,13 +40,13 @@ func (f *Firewall) readTable(ctx context.Context, family string) (filterTable, e
 
 // restore applies an iptables-restore script atomically.
 func (f *Firewall) restore(ctx context.Context, family, script string) error {
-	_, err := f.runCommand(ctx, script, family+"tables-restore", "-w", lockWaitSeconds, "--noflush")
+	_, err := runIptables(ctx, script, family+"tables-restore", "-w", lockWaitSeconds, "--noflush")
 	return err
 }
 
-// runCommand runs an iptables command. On failure, the error is the first line of stderr that is
+// runIptables runs an iptables command. On failure, the error is the first line of stderr that is
 // not a warning.
-func (f *Firewall) runCommand(ctx context.Context, stdin, name string, args ...string) ([]byte, error) {
+func runIptables(ctx context.Context, stdin, name string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)

@@ -43,6 +43,11 @@ func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 				fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))
 		}
 	}
+	for _, port := range f.cfg.Published() {
+		if f.cfg.Ports.contains(port) { // matches the current destination, and so no packet that Docker forwards to a container
+			out = append(out, fmt.Sprintf("-d %s -p tcp --dport %d -j RETURN", f.cfg.Address, port))
+		}
+	}
 	// A packet with a local source address can only come from this host, because the kernel drops
 	// such packets from the network.
 	const drop = " --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP"

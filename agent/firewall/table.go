@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// filterTable maps each chain of the filter table to its rules, in order and without the chain's
+// filterTable maps each chain of a table to its rules, in order and without the chain's
 // name.
 type filterTable map[string][]string
 

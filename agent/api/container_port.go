@@ -1,0 +1,123 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"orch/fsm"
+)
+
+// ContainerPort is a TCP port of one generation of a row.
+type ContainerPort struct {
+	Service    string
+	Number     int
+	Generation uint64
+	Port       int
+}
+
+// PortStream is a connection between two nodes that carries one TCP connection to a container.
+type PortStream interface {
+	io.ReadWriteCloser
+	CloseWrite() error
+}
+
+// PortRelay connects another node to a container of this node. Once the container has accepted, it
+// calls accept, and copies data until both sides have closed.
+type PortRelay func(ctx context.Context, to ContainerPort, accept func() (PortStream, error)) error
+
+// ErrPortClosed means that a container runs, but does not accept connections on a port.
+var ErrPortClosed = errors.New("connection refused")
+
+const (
+	// portProtocol is the protocol that a connection to a container is upgraded to.
+	portProtocol = "orch-tcp"
+	// codePortClosed is the error code of ErrPortClosed.
+	codePortClosed = "port_closed"
+)
+
+// WithPortRelay serves the route through which other nodes reach this node's containers.
+func WithPortRelay(relay PortRelay) Option { return func(s *Server) { s.portRelay = relay } }
+
+func (s *Server) relayToContainer(w http.ResponseWriter, r *http.Request) {
+	to, err := parseContainerPort(r)
+	if err == nil && s.portRelay == nil {
+		err = fsm.ErrNoSuchRow
+	}
+	hijacked := false
+	if err == nil {
+		err = s.portRelay(r.Context(), to, func() (PortStream, error) {
+			hijacked = true
+			return upgradeToPortStream(w)
+		})
+	}
+	switch {
+	case hijacked:
+	case errors.Is(err, ErrPortClosed):
+		writeJSON(w, http.StatusBadGateway, map[string]*Error{"error": {codePortClosed, err.Error()}})
+	default:
+		writeError(w, err)
+	}
+}
+
+func parseContainerPort(r *http.Request) (ContainerPort, error) {
+	number, numberErr := queryInt(r, "number")
+	generation, generationErr := queryInt(r, "generation")
+	port, portErr := queryInt(r, "port")
+	if portErr == nil && (port < 1 || port > 65535) {
+		portErr = fmt.Errorf("%w: invalid port=%d: expected 1 to 65535", ErrBadRequest, port)
+	}
+	return ContainerPort{r.URL.Query().Get("service"), number, uint64(generation), port}, errors.Join(numberErr, generationErr, portErr)
+}
+
+func upgradeToPortStream(w http.ResponseWriter) (PortStream, error) {
+	// The caller sends nothing before it has the 101, so the server has buffered nothing.
+	conn, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return nil, err
+	}
+	stream, ok := conn.(PortStream)
+	if !ok {
+		return nil, errors.Join(errors.New("the connection does not support half-close"), conn.Close())
+	}
+	if err = conn.SetDeadline(time.Time{}); err == nil {
+		_, err = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+portProtocol+"\r\n\r\n")
+	}
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return stream, nil
+}
+
+// DialContainer connects to a container of the node. ctx bounds only the request.
+func (c *Client) DialContainer(ctx context.Context, to ContainerPort) (PortStream, error) {
+	q := url.Values{
+		"service": {to.Service}, "number": {strconv.Itoa(to.Number)},
+		"generation": {strconv.FormatUint(to.Generation, 10)}, "port": {strconv.Itoa(to.Port)},
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+"/v1/node/container-port?"+q.Encode(), nil)
+	if err != nil {
+		return nil, fmt.Errorf("request to %s: %w", c.name, err)
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", portProtocol)
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("%w from %s: %w", ErrUnreachable, c.name, err)
+	}
+	if stream, ok := resp.Body.(PortStream); ok && resp.StatusCode == http.StatusSwitchingProtocols {
+		return stream, nil
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+	err = decodeError(resp.StatusCode, body)
+	if remote := (*Error)(nil); errors.As(err, &remote) && remote.Code == codePortClosed {
+		return nil, ErrPortClosed
+	}
+	return nil, err
+}

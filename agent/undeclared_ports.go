@@ -1,0 +1,165 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/datadir"
+	"orch/agent/discovery"
+	"orch/agent/firewall"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// portRedirect maintains the firewall rules that lead the undeclared ports of the service addresses
+// to the proxy. Its methods accept a nil receiver, for a node without service addresses.
+type portRedirect struct {
+	block    netip.Prefix
+	rules    *firewall.Redirect // nil with --firewall off
+	identity *datadir.IdentityStore
+	views    *cluster.Views
+	log      *slog.Logger
+}
+
+func newPortRedirect(n *Node) *portRedirect {
+	d, views := n.discovery, n.member.Views
+	if !d.Block().IsValid() {
+		return nil
+	}
+	r := &portRedirect{block: d.Block(), identity: n.member.Identity, views: views, log: n.log}
+	if n.cfg.Firewall != firewallOff {
+		r.rules = firewall.NewRedirect(firewall.RedirectConfig{
+			Block: d.Block(), Listener: d.RedirectAddress(), Covered: n.cfg.wildcardProxyPort(), Prepare: n.proxy.Prepare, Logger: n.log,
+			Unready: func() []netip.AddrPort { return unreadyAddrs(views.View(), d.Address) },
+		})
+	}
+	return r
+}
+
+// run maintains the rules once the node is in a cluster. With --firewall off it removes those of an
+// earlier run.
+func (r *portRedirect) run(ctx context.Context) error {
+	if r == nil || !r.identity.WaitJoined(ctx) {
+		return nil
+	}
+	if r.rules == nil {
+		if err := firewall.RemoveRedirect(ctx, r.block); err != nil && ctx.Err() == nil {
+			r.log.Warn("failed to remove the firewall rules of an earlier run", "reason", err)
+		}
+		return nil
+	}
+	changed, unsubscribe := r.views.Subscribe()
+	defer unsubscribe()
+	r.rules.Run(ctx, changed)
+	return nil
+}
+
+// unreadyAddrs returns the ports of service addresses that have a listener although no container is
+// known to listen behind them.
+func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []netip.AddrPort) {
+	for _, s := range v.Services {
+		switch a := address(s.Inside); {
+		case !a.IsValid():
+		case hasAssumedPort(s.Spec):
+			out = append(out, netip.AddrPortFrom(a, PortProxy))
+		case s.Spec.Protocol == fsm.TCP && len(v.Rotation(s.Name)) == 0:
+			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))
+		}
+	}
+	return out
+}
+
+func (r *portRedirect) works() bool {
+	return r != nil && r.rules != nil && r.rules.State().Reason == ""
+}
+
+// impairments reports that the rules cannot be set, if that is likely to matter.
+func (r *portRedirect) impairments() []api.Impairment {
+	if r == nil || r.rules == nil {
+		return nil
+	}
+	s := r.rules.State()
+	if s.Reason == "" || !hasCooperatingServices(r.views.View()) {
+		return nil
+	}
+	return []api.Impairment{{
+		What: "service ports", Reason: "the NAT rules for service names cannot be set: " + s.Reason, Since: s.Since,
+		Meaning: "containers on that node reach only the declared port of each service; orchd needs root, iptables and the kernel module xt_socket",
+	}}
+}
+
+// notes reports the same consequence of --firewall off, which is no fault.
+func (r *portRedirect) notes() []string {
+	if r == nil || r.rules != nil || !hasCooperatingServices(r.views.View()) {
+		return nil
+	}
+	return []string{r.views.Self + " runs with --firewall off, so its containers reach only the declared port of each service"}
+}
+
+// hasCooperatingServices reports whether containers are likely to connect to other services: one is
+// reachable only by name, or a project has several.
+func hasCooperatingServices(v *fsm.State) bool {
+	projects := map[string]bool{}
+	return slices.ContainsFunc(v.Services, func(s fsm.Service) bool {
+		shared := s.Spec.Project != "" && projects[s.Spec.Project]
+		projects[s.Spec.Project] = true
+		return shared || !s.Spec.Public()
+	})
+}
+
+// removeServiceAddresses removes the route and the firewall rules of a node's service addresses.
+func removeServiceAddresses(ctx context.Context, dataDir string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, removeRulesTimeout)
+	defer cancel()
+	discovery.RemoveWith(dataDir, func(block netip.Prefix) { err = firewall.RemoveRedirect(ctx, block) })
+	return err
+}
+
+// containerDialer implements proxy.Nodes over the nodes' API.
+type containerDialer struct {
+	peers    *cluster.Peers
+	log      *slog.Logger
+	outdated sync.Map // IDs of the nodes that were logged for lacking the route
+}
+
+func (d *containerDialer) DialContainer(ctx context.Context, node string, to proxy.ContainerPort) (proxy.Stream, error) {
+	client, err := d.peers.Client(node)
+	if err != nil {
+		return nil, err
+	}
+	stream, err := client.DialContainer(ctx, api.ContainerPort(to))
+	switch {
+	case errors.Is(err, api.ErrNoRoute):
+		if _, logged := d.outdated.LoadOrStore(node, true); !logged {
+			d.log.Warn("containers on a node of an older release are reachable only at their declared port; upgrade that node",
+				"peer", node, "service", to.Service, "port", to.Port)
+		}
+		return nil, proxy.ErrPortClosed
+	case errors.Is(err, api.ErrPortClosed):
+		return nil, proxy.ErrPortClosed
+	}
+	return stream, err
+}
+
+// portRelay returns the other end of containerDialer.
+func portRelay(p *proxy.Proxy) api.PortRelay {
+	return func(ctx context.Context, to api.ContainerPort, accept func() (api.PortStream, error)) error {
+		err := p.RelayToContainer(ctx, proxy.ContainerPort(to), func() (proxy.Stream, error) { return accept() })
+		switch {
+		case err == nil:
+			return nil
+		case errors.Is(err, proxy.ErrPortClosed):
+			return fmt.Errorf("%w: %w", api.ErrPortClosed, err)
+		case errors.Is(err, proxy.ErrNoTarget):
+			return fmt.Errorf("%w: %w", fsm.ErrNoSuchRow, err)
+		}
+		return fmt.Errorf("%w: %w", api.ErrUnreachable, err)
+	}
+}

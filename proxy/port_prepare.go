@@ -1,0 +1,88 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// Scripts wait for a service by connecting until that succeeds, as with nc -z. A listener would
+// complete every handshake, so the node holds the client's SYN until a container has accepted.
+
+// preparedTimeout is how long a connection to a container waits for its client's handshake. That
+// never arrives if the client has given up, or if another process accepts it during a handover.
+const preparedTimeout = 3 * time.Second
+
+// flow identifies a client's connection.
+type flow struct{ from, to netip.AddrPort }
+
+// preparedConns holds the connections to containers whose clients have not been accepted yet. Each
+// holds a slot, so MaxInFlight limits them.
+type preparedConns struct {
+	mu    sync.Mutex
+	conns map[flow]*preparedConn
+}
+
+type preparedConn struct {
+	*targetConn
+	expiry *time.Timer
+}
+
+// Prepare reports whether a client's attempt to connect to a service's address should succeed. If
+// that depends on a container, it connects to it, and keeps the connection for the client.
+func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
+	d, ok := p.routing.Load().insideDestination(to)
+	if !ok {
+		return false
+	}
+	tc, err := p.connectTarget(ctx, d)
+	if tc != nil {
+		p.prepared.put(flow{from, d.inside}, tc)
+	}
+	return err == nil || ctx.Err() != nil // when interrupted, leave the decision to the listener
+}
+
+func (pc *preparedConns) put(f flow, tc *targetConn) {
+	if !pc.add(f, tc) { // the client has repeated its SYN
+		tc.close()
+	}
+}
+
+func (pc *preparedConns) add(f flow, tc *targetConn) bool {
+	pc.mu.Lock()
+	defer pc.mu.Unlock()
+	if pc.conns[f] != nil {
+		return false
+	}
+	if pc.conns == nil {
+		pc.conns = map[flow]*preparedConn{}
+	}
+	pc.conns[f] = &preparedConn{tc, time.AfterFunc(preparedTimeout, func() {
+		if unused := pc.take(f); unused != nil {
+			unused.close()
+		}
+	})}
+	return true
+}
+
+// takeFor returns the connection that was prepared for a client, or nil.
+func (pc *preparedConns) takeFor(client *net.TCPAddr, d destination, s *service) *targetConn {
+	if !d.inside.IsValid() || d.port == 0 && !s.TCP {
+		return nil
+	}
+	return pc.take(flow{unmapped(client.AddrPort()), d.inside})
+}
+
+func (pc *preparedConns) take(f flow) *targetConn {
+	pc.mu.Lock()
+	defer pc.mu.Unlock()
+	c := pc.conns[f]
+	if c == nil {
+		return nil
+	}
+	delete(pc.conns, f)
+	c.expiry.Stop()
+	return c.targetConn
+}

@@ -1,0 +1,200 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// A node publishes only the declared port of a container. Every other port is reached at the
+// container's bridge address, so a connection from another node goes through the container's node.
+// These connections spend no turns, and their failures say nothing about a container's health.
+
+// Target is a running container that accepts new connections on any of its ports.
+type Target struct {
+	Number     int
+	Generation uint64
+	Node       string
+	// IP is the bridge address of a container on this node.
+	IP netip.Addr `json:",omitzero"`
+	// Fallback targets are tried after the others, because they are not in rotation or their node
+	// is dead.
+	Fallback bool `json:",omitempty"`
+}
+
+// ContainerPort is a port of one generation of a row.
+type ContainerPort struct {
+	Service    string
+	Number     int
+	Generation uint64
+	Port       int
+}
+
+// ErrPortClosed means that a container runs, but cannot be reached on a port. Unlike other errors,
+// it is not retried.
+var ErrPortClosed = errors.New("the container does not accept connections on this port")
+
+// ErrNoTarget means that a container does not run on this node, or accepts no new connections.
+var ErrNoTarget = errors.New("the container does not run on this node")
+
+const (
+	// maxTargetAttempts limits the containers that one round tries, so that a connection to a
+	// closed port does not visit all replicas.
+	maxTargetAttempts = 4
+	// targetRetryInterval is the wait between rounds, for example while a node's API restarts.
+	targetRetryInterval = 100 * time.Millisecond
+	// nodeDialTimeout is how long another node may take, in addition to its own DialTimeout.
+	nodeDialTimeout = time.Second
+)
+
+// target is a Target and its connections, which drains wait for like requests.
+type target struct {
+	Target
+	slots *upstream
+}
+
+// targetSet holds the targets of a service, with the fallbacks last.
+type targetSet struct {
+	list      []target
+	preferred int // number of targets that are not fallbacks
+	next      atomic.Uint64
+}
+
+// updateTargets gives the services of a new table their targets, and closes all others to new
+// connections. p.mu must be held.
+func (p *Proxy) updateTargets(next *routingTable) {
+	keep := map[rowKey]bool{}
+	for _, s := range next.services {
+		s.targets = &targetSet{}
+		for _, t := range s.Targets {
+			k := rowKey{service: s.Name, number: t.Number, generation: t.Generation}
+			if p.targetSlots[k] == nil {
+				p.targetSlots[k] = &upstream{Row: Row{Number: t.Number}, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, t.Number)}
+			}
+			p.targetSlots[k].restore()
+			keep[k] = true
+			at := len(s.targets.list)
+			if !t.Fallback {
+				at = s.targets.preferred
+				s.targets.preferred++
+			}
+			s.targets.list = slices.Insert(s.targets.list, at, target{t, p.targetSlots[k]})
+		}
+	}
+	for k, slots := range p.targetSlots {
+		if keep[k] {
+			continue
+		}
+		if slots.drain(); slots.inFlight() == 0 {
+			delete(p.targetSlots, k)
+		}
+	}
+}
+
+// candidates returns the targets that the next connection tries, in round-robin order.
+func (ts *targetSet) candidates() (out []target) {
+	turn := ts.next.Add(1)
+	for _, group := range [...][]target{ts.list[:ts.preferred], ts.list[ts.preferred:]} {
+		for i := 0; i < len(group) && len(out) < maxTargetAttempts; i++ {
+			out = append(out, group[(turn+uint64(i))%uint64(len(group))])
+		}
+	}
+	return out
+}
+
+// targetConn is a connection to a target. It holds a slot until it is closed.
+type targetConn struct {
+	stream Stream
+	slots  *upstream
+}
+
+func (tc *targetConn) close() {
+	tc.stream.Close()
+	tc.slots.release()
+}
+
+// connectTarget connects to a container for d. It waits up to Hold for one that can be reached, and
+// on the declared port also for one that listens. It returns neither a connection nor an error if
+// the rotation serves d.
+func (p *Proxy) connectTarget(ctx context.Context, d destination) (*targetConn, error) {
+	hold := time.NewTimer(p.cfg.Hold)
+	defer hold.Stop()
+	for {
+		r := p.routing.Load()
+		s := r.services[d.service]
+		if s == nil {
+			return nil, errNoUpstream
+		}
+		if !d.bypassesRotation(s) {
+			return nil, nil
+		}
+		tc, err := p.tryTargets(ctx, s, cmp.Or(d.port, s.Port))
+		if errors.Is(err, ErrPortClosed) && s.PortAssumed && d.inside.Port() == httpPort {
+			tc, err = p.tryTargets(ctx, s, s.Port) // where port 80 leads for other HTTP services
+		}
+		if err == nil || errors.Is(err, ErrPortClosed) && d.port != 0 {
+			return tc, err
+		}
+		select {
+		case <-r.changed:
+		case <-time.After(targetRetryInterval):
+		case <-hold.C:
+			return nil, err
+		case <-ctx.Done():
+			return nil, errClientGone
+		}
+	}
+}
+
+// tryTargets tries each candidate once. It returns ErrPortClosed only if all of them did.
+func (p *Proxy) tryTargets(ctx context.Context, s *service, port int) (*targetConn, error) {
+	var failure error
+	for _, t := range s.targets.candidates() {
+		if !t.slots.claim() {
+			failure = errBusy
+			continue
+		}
+		stream, err := p.dialTarget(ctx, s.Name, t.Target, port)
+		if err == nil {
+			return &targetConn{stream, t.slots}, nil
+		}
+		t.slots.release()
+		if failure == nil || !errors.Is(err, ErrPortClosed) {
+			failure = err
+		}
+	}
+	return nil, cmp.Or[error](failure, errNoUpstream)
+}
+
+func (p *Proxy) dialTarget(ctx context.Context, service string, t Target, port int) (Stream, error) {
+	if t.Node == p.cfg.Node {
+		return p.dialBridge(ctx, t.IP, port)
+	}
+	if p.cfg.Nodes == nil {
+		return nil, ErrPortClosed
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.DialTimeout+nodeDialTimeout)
+	defer cancel()
+	return p.cfg.Nodes.DialContainer(ctx, t.Node, ContainerPort{service, t.Number, t.Generation, port})
+}
+
+func (p *Proxy) dialBridge(ctx context.Context, ip netip.Addr, port int) (Stream, error) {
+	if !ip.IsValid() {
+		return nil, fmt.Errorf("%w: its node cannot reach it directly, as with rootless Docker", ErrPortClosed)
+	}
+	conn, err := p.connect(ctx, "tcp", netip.AddrPortFrom(ip, uint16(port)).String())
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, ErrPortClosed
+	}
+	if err != nil {
+		return nil, err
+	}
+	return conn.(*net.TCPConn), nil
+}
