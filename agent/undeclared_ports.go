@@ -62,15 +62,18 @@ func (r *portRedirect) run(ctx context.Context) error {
 }
 
 // unreadyAddrs returns the ports of service addresses that have a listener although no container is
-// known to listen behind them.
+// known to listen behind them. An HTTP service outside a project responds with 503 instead.
 func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []netip.AddrPort) {
 	for _, s := range v.Services {
 		switch a := address(s.Inside); {
 		case !a.IsValid():
 		case hasAssumedPort(s.Spec):
 			out = append(out, netip.AddrPortFrom(a, PortProxy))
-		case s.Spec.Protocol == fsm.TCP && len(v.Rotation(s.Name)) == 0:
+		case len(v.Rotation(s.Name)) > 0:
+		case s.Spec.Protocol == fsm.TCP:
 			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))
+		case s.Spec.Project != "":
+			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)), netip.AddrPortFrom(a, PortProxy))
 		}
 	}
 	return out

@@ -40,8 +40,23 @@ func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
 	tc, err := p.connectTarget(ctx, d)
 	if tc != nil {
 		p.prepared.put(flow{from, d.inside}, tc)
+		return true
 	}
-	return err == nil || ctx.Err() != nil // when interrupted, leave the decision to the listener
+	return err == nil && p.waitForRotation(ctx, d.service) || ctx.Err() != nil // when interrupted, the listener decides
+}
+
+// waitForRotation reports whether a service has a row in rotation, waiting up to Hold for one.
+func (p *Proxy) waitForRotation(ctx context.Context, name string) bool {
+	state := requestState{proxy: p}
+	for {
+		r := p.routing.Load()
+		if s := r.services[name]; s != nil && len(s.rows) > 0 {
+			return true
+		}
+		if !state.waitForNewTable(ctx, r) {
+			return false
+		}
+	}
 }
 
 func (pc *preparedConns) put(f flow, tc *targetConn) {

@@ -186,8 +186,8 @@ func TestAddressBlockSurvivesHandover(t *testing.T) {
 	expectService(t, addr, "users")
 }
 
-// TestPortInUseIsReported checks that the fault is reported, and cleared once the port is no longer
-// wanted.
+// TestPortInUseIsReported checks that the fault is reported, and that the port is opened once it is
+// free.
 func TestPortInUseIsReported(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -197,18 +197,17 @@ func TestPortInUseIsReported(t *testing.T) {
 	port := l.Addr().(*net.TCPAddr).Port
 	node, _, _ := startNode(t, t.TempDir(), Service{Name: "db", Number: 1, Ports: []int{5432}, Public: port})
 	eventually(t, func() error {
-		if reason, since := node.State(); !strings.Contains(reason, l.Addr().String()) || since.IsZero() {
-			return fmt.Errorf("State = %q since %v, want the port in use", reason, since)
+		faults := node.PortFaults()
+		if len(faults) != 1 || faults[0].Service != "db" || !strings.Contains(faults[0].Err.Error(), l.Addr().String()) || faults[0].Since.IsZero() {
+			return fmt.Errorf("PortFaults = %+v, want the port in use", faults)
 		}
 		return nil
 	})
-	node.setServices()
-	eventually(t, func() error {
-		if reason, _ := node.State(); reason != "" {
-			return fmt.Errorf("State = %q after the service was removed, want no fault", reason)
-		}
-		return nil
-	})
+	l.Close()
+	expectService(t, l.Addr().String(), "db")
+	if faults := node.PortFaults(); len(faults) > 0 {
+		t.Errorf("PortFaults = %+v after the port was opened, want none", faults)
+	}
 }
 
 // TestListenersFilterClients checks that the filter drops disallowed clients, and that service
@@ -234,7 +233,7 @@ func TestListenersFilterClients(t *testing.T) {
 	}
 	conn.Close()
 	node, _, _ := startNode(t, t.TempDir())
-	listener, err := node.listen(t.Context(), endpoint{netip.AddrPortFrom(node.Address(9), 80).String(), "users"})
+	listener, err := node.listen(t.Context(), endpoint{addr: netip.AddrPortFrom(node.Address(9), 80).String(), service: "users"})
 	if err != nil {
 		t.Fatal(err)
 	}

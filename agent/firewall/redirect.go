@@ -27,7 +27,7 @@ type RedirectConfig struct {
 	Unready func() []netip.AddrPort
 	// Bridge is the network interface of this host's containers. The default is docker0.
 	Bridge string
-	// Interval is the time between full checks of the rules. The default is 2 s.
+	// Interval is the time between full checks of the rules. The default is 5 s.
 	Interval time.Duration
 	Logger   *slog.Logger
 }
@@ -45,6 +45,8 @@ type Redirect struct {
 }
 
 const (
+	// redirectInterval is longer than defaultInterval, because a missing rule exposes nothing.
+	redirectInterval = 5 * time.Second
 	// refusedMark is the packet mark of a SYN for which Prepare returned false.
 	refusedMark = 0x1d3c
 	// refusedPort is unassigned, so the kernel responds to a SYN for it with a reset. The REJECT
@@ -58,7 +60,7 @@ func NewRedirect(cfg RedirectConfig) *Redirect {
 		cfg.Bridge = "docker0"
 	}
 	if cfg.Interval == 0 {
-		cfg.Interval = defaultInterval
+		cfg.Interval = redirectInterval
 	}
 	r := &Redirect{cfg: cfg}
 	r.nat, r.mangle = redirectChains(cfg.Block)
