@@ -52,6 +52,8 @@ type Node struct {
 	discovery    *discovery.Discovery // nil with the process engine
 	failover     *failover.Updater    // nil without --dns-name
 
+	redirect *portRedirect // makes undeclared ports reachable
+
 	// The API.
 	status    *statusReporter
 	logs      *logService
@@ -81,6 +83,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.certificates = newCertificateService(n)
 	n.restarts = newLocalRestarts(m.Views.Store.Poke)
 	n.firewall = &firewallSync{cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.discovery.Block(), log: n.log}
+	n.firewall.publishedPorts = n.openPublishedPorts
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
@@ -109,7 +112,9 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.turns = newTurnSource(cfg.NodeID, time.Now(), m.Proposer.Propose, m.Views.View)
 	proxyConfig := cfg.Requests.proxyConfig()
 	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
+	proxyConfig.Nodes = &containerDialer{peers: m.Peers, log: n.log}
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
+	n.redirect = newPortRedirect(n)
 	n.https = &httpsListener{cfg: cfg, views: m.Views, proxy: n.proxy, log: n.log}
 	n.failover = newDNSFailover(cfg, m.Views, m.Peers, n.log)
 	n.sampler = &loadSampler{
@@ -131,6 +136,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, keyring: m.Keyring, auth: m.Auth,
 		clock: m.Clock, gossip: m.Gossip, firewall: n.firewall, discovery: n.discovery, https: n.https, worker: n.worker,
 		proxy: n.proxy, predecessor: n.predecessor, images: n.images.store, backups: n.backups, failover: n.failover,
+		redirect: n.redirect,
 	}
 }
 
@@ -154,7 +160,7 @@ func (n *Node) newAPIServer() *api.Server {
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
-		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()))
+		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()), api.WithPortRelay(portRelay(n.proxy)))
 }
 
 // longestDrain returns how long open connections get to finish after a handover.

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 
 	"orch/agent/datadir"
-	"orch/agent/discovery"
 )
 
 // The container labels that the worker sets.
@@ -74,7 +73,9 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if err := removeImages(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
-	discovery.Remove(dir.Path)
+	if err := removeServiceAddresses(ctx, dir.Path); err != nil {
+		return id.NodeID, len(list), err
+	}
 	if cfg.Firewall == firewallOff {
 		return id.NodeID, len(list), nil
 	}

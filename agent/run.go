@@ -9,7 +9,6 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/datadir"
-	"orch/agent/discovery"
 	"orch/agent/handover"
 )
 
@@ -93,7 +92,9 @@ func (n *Node) clusterConfig() cluster.Config {
 func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	clusterID := n.member.Identity.ClusterID()
 	n.firewall.remove()
-	discovery.Remove(n.cfg.DataDir)
+	if err := removeServiceAddresses(context.WithoutCancel(n.ctx), n.cfg.DataDir); err != nil {
+		n.log.Warn("failed to remove the service addresses", "reason", err)
+	}
 	if err := removeImages(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)
 	}

@@ -42,6 +42,8 @@ type statusReporter struct {
 	backups     *backup.Schedule  // nil without --snapshot-to
 	failover    *failover.Updater // nil without --dns-name
 
+	redirect *portRedirect
+
 	serving  atomic.Bool // the public port is open
 	stopping atomic.Bool
 }
@@ -89,6 +91,7 @@ func (sr *statusReporter) Report() api.Report {
 	}
 	r.TrustIndex, _, _ = sr.auth.SyncStatus()
 	r.Public, r.Impaired = sr.cfg.clientAddrs(), sr.impairedDNSFailover()
+	r.Impaired = append(append(r.Impaired, impairedPublishedPorts(sr.discovery)...), sr.redirect.impairments()...)
 	index, loads := sr.predecessor.MergeLoads(sr.proxy.TableIndex(), sr.proxy.InFlight())
 	r.ServingIndex = index
 	for _, l := range loads {
@@ -128,6 +131,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, missingImages(v)...)
 	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
 	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), sr.https.impairments()...)
+	s.Notes = append(s.Notes, sr.redirect.notes()...)
 	return s
 }
 

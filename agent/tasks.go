@@ -56,6 +56,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},
 		{"https", func(ctx context.Context) error { return n.https.run(ctx, n.systemd.listenPublic) }},
 		{"service discovery", n.runDiscovery},
+		{"port redirect", n.redirect.run},
 		{"leave", n.member.Leaver.WaitUntilRemoved},
 		{"step down", n.stepDownOnStop},
 	}

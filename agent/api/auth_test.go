@@ -54,7 +54,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
 		"POST /v1/volumes/data/abandon": admin, "DELETE /v1/volumes/data": admin, "POST /v1/volumes/data/import": admin, "POST /v1/volumes/data/expect": admin,
 		"POST /v1/node/disk/sizes": nodes, "GET /v1/node/disk/export": nodes, "PUT /v1/node/disk/staged": nodes, "DELETE /v1/node/disk/staged": nodes,
-		"GET /v1/node/image": nodes, "GET /v1/node/image/archive": nodes, "POST /v1/node/machine": nodes,
+		"GET /v1/node/container-port": nodes, "GET /v1/node/image": nodes, "GET /v1/node/image/archive": nodes, "POST /v1/node/machine": nodes,
 		"POST /v1/propose": nodes, "POST /v1/node/probe": nodes, "POST /v1/suspect": nodes, "GET /v1/node/table": nodes, "POST /v1/node/follow": nodes, "DELETE /v1/node/votes/n7": nodes,
 	} {
 		method, path, _ := strings.Cut(route, " ")

@@ -66,6 +66,8 @@ type Server struct {
 	volumePeer VolumePeer
 	// volumeAccess is zero in a server without a volume directory.
 	volumeAccess VolumeAccess
+	// portRelay is nil in a server without a proxy.
+	portRelay PortRelay
 	// connContext is passed to http.Server.
 	connContext func(context.Context, net.Conn) context.Context
 }
@@ -212,6 +214,7 @@ func (s *Server) routes() http.Handler {
 	})
 	nodesOnly("POST /v1/suspect", s.suspect)
 	nodesOnly("GET /v1/node/table", s.getState)
+	nodesOnly("GET /v1/node/container-port", s.relayToContainer)
 	s.imageRoutes(anyRole, deploy, nodesOnly)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
