@@ -1,17 +1,39 @@
 package fsm
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 )
 
+const secretNamePattern = `[A-Za-z_][A-Za-z0-9_.-]*`
+
+var (
+	secretNameRE      = regexp.MustCompile(`^` + secretNamePattern + `$`)
+	secretReferenceRE = regexp.MustCompile(`\$\{secret:(` + secretNamePattern + `)\}`)
+)
+
+// minRedactedLength is the length of the shortest value that RedactSecrets hides. Shorter ones
+// occur in any text, and hiding them would show what they are.
+const minRedactedLength = 4
+
 // MapSecrets returns s with each secret value replaced by the result of convert. key is the value's
-// key in the spec, and name is the variable's name or the file's path, which is unique.
+// key in the spec, and name identifies it among all secrets of the spec.
 func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) (Spec, error) {
 	var err error
 	s.SecretEnv = maps.Clone(s.SecretEnv)
 	for _, name := range sortedKeys(s.SecretEnv) {
 		if s.SecretEnv[name], err = convert("secret_env."+name, name, s.SecretEnv[name]); err != nil {
+			return s, err
+		}
+	}
+	s.SecretArgs = maps.Clone(s.SecretArgs)
+	for _, name := range sortedKeys(s.SecretArgs) { // no variable has = in its name
+		if s.SecretArgs[name], err = convert("secrets."+name, "secret="+name, s.SecretArgs[name]); err != nil {
 			return s, err
 		}
 	}
@@ -29,5 +51,61 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 
 // HasSecrets reports whether the spec has any secret values.
 func (s Spec) HasSecrets() bool {
-	return len(s.SecretEnv) > 0 || slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
+	return len(s.SecretEnv)+len(s.SecretArgs) > 0 || slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
+}
+
+// ExpandSecrets returns a command with each ${secret:NAME} replaced by that entry of SecretArgs, which
+// must be unsealed. Values are not expanded again.
+func (s Spec) ExpandSecrets(command []string) []string {
+	if len(s.SecretArgs) == 0 {
+		return command
+	}
+	command = slices.Clone(command)
+	for i, arg := range command {
+		command[i] = secretReferenceRE.ReplaceAllStringFunc(arg, func(reference string) string {
+			if value, defined := s.SecretArgs[secretReferenceRE.FindStringSubmatch(reference)[1]]; defined {
+				return value
+			}
+			return reference
+		})
+	}
+	return command
+}
+
+// RedactSecrets hides the values of SecretArgs, which must be unsealed, in a text that may repeat a
+// command, such as an error of the engine.
+func (s Spec) RedactSecrets(text string) string {
+	var forms, pairs []string
+	for _, value := range s.SecretArgs {
+		if quoted := strconv.Quote(value); len(value) >= minRedactedLength {
+			forms = append(forms, value, quoted[1:len(quoted)-1])
+		}
+	}
+	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // one value may begin with another
+	for _, form := range forms {
+		pairs = append(pairs, form, "(secret)")
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
+}
+
+func (s Spec) checkSecrets(check func(ok bool, key string, value any, want string)) {
+	if len(s.SecretArgs) == 0 {
+		return // below ComposeLevel, ${secret:NAME} was ordinary text, and it is valid in a shell
+	}
+	for _, name := range sortedKeys(s.SecretArgs) {
+		check(secretNameRE.MatchString(name) && !strings.Contains(s.SecretArgs[name], "\x00"), "secrets."+name, "",
+			"invalid secret: use a name of letters, digits, _ . and - that starts with a letter or _, and a value without NUL")
+	}
+	checkReferences := func(key string, command []string) {
+		for i, arg := range command {
+			for _, m := range secretReferenceRE.FindAllStringSubmatch(arg, -1) {
+				_, defined := s.SecretArgs[m[1]]
+				check(defined, fmt.Sprintf("%s[%d]", key, i), m[0], "a reference to one of the secrets "+strings.Join(sortedKeys(s.SecretArgs), ", "))
+			}
+		}
+	}
+	checkReferences("command", s.Command)
+	checkReferences("entrypoint", s.Entrypoint)
+	checkReferences("before", s.Before)
+	checkReferences("health.command", s.Health.Command)
 }
