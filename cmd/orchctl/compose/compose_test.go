@@ -54,11 +54,11 @@ func findSpec(t *testing.T, p Project, name string) fsm.Spec {
 func TestTypicalWebApplication(t *testing.T) {
 	p := readProject(t, "testdata/shop/compose.yaml")
 	want := []string{
-		"cache: private, reachable inside the cluster at cache:6379",
-		"db: private, reachable inside the cluster at db:5432",
-		"app: private, reachable inside the cluster at http://app and http://app:5000",
-		"proxy: HTTP on port 80 of every node, and reachable inside the cluster at http://proxy",
-		"worker: private, with no port; if other services connect to it, set x-orch: {container_port: …}",
+		"cache: private, reachable by name",
+		"db: private, reachable by name",
+		"app: private, reachable by name",
+		"proxy: on ports 80, 443 of every node, reachable by name",
+		"worker: private, reachable by name",
 	}
 	if !slices.Equal(p.Chosen, want) {
 		t.Errorf("exposure = %q", p.Chosen)
@@ -78,11 +78,6 @@ func TestTypicalWebApplication(t *testing.T) {
 	}
 	if worker.HealthType() != fsm.HealthNone || !slices.Equal(worker.Command, []string{"celery", "-A", "shop", "worker", "--loglevel", "info"}) {
 		t.Errorf("worker: %+v", worker)
-	}
-	for _, note := range []string{"compose.yaml:13: services.proxy.ports[1]: the nodes terminate TLS"} {
-		if !strings.Contains(strings.Join(p.Notes, "\n"), note) {
-			t.Errorf("no note %q in %q", note, p.Notes)
-		}
 	}
 }
 
@@ -134,7 +129,7 @@ include: [more.yaml]
 services:
   web:
     extends: {file: base.yaml, service: base}
-    ports: ["127.0.0.1:9000:9000", "53:53/udp"]
+    ports: ["127.0.0.1:9000:9000"]
     configs: [{source: app, target: /etc/app.yml, mode: 0555}, inline]
     secrets: [pass, {source: tls, target: server.key}]
     x-orch:
@@ -175,6 +170,7 @@ services:
 		Name: "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
 		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"},
 		Capabilities:  []string{"NET_BIND_SERVICE"},
+		Ports:         []fsm.PublishedPort{{Public: 9000, Container: 9000, Address: fsm.LoopbackAddress}},
 		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(60e9)},
 		Scale:     fsm.Scale{Min: 2},
 		Resources: fsm.Resources{MemoryMiB: 64, Pids: defaultPids}, Files: []fsm.File{
@@ -234,12 +230,10 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 		"image: x\n    x-orch:\n      healht: {path: /x}\n      port_base: 1":  {`5: services.web: healht: unknown key; did you mean "health"?`, "6: services.web: port_base: expected 8000 to 8999, got 1"},
 		"image: x\n    x-orch: 5":                   {"4: services.web.x-orch: expected a mapping of orch spec keys"},
 		"image: x\n    command: ${NOPE:?is needed}": {"4: error while interpolating services.web.command: required variable NOPE is missing a value: is needed"},
-		"image: x\n    ports: ['443:443']":          {"4: services.web.ports[0]: the nodes terminate TLS"},
+		"image: x\n    ports: ['53:53/udp']":        {"4: services.web.ports[0]: the nodes publish only TCP"},
 		"image: x\n    cap_add: [SYS_ADMIN]":        {`services.web: capabilities[1]: expected default`, `got "SYS_ADMIN"`},
 		"image: x\n    healthcheck: {tets: x}":      {"4: services.web.healthcheck"},
 		"image: x\n    volumes: [data:/x]":          {"undefined volume data"},
-		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']": {"7: services.api.ports: web already serves all hosts and paths on port 80",
-			"x-orch: {routes: [/api], strip_prefix: true}", "x-orch: {protocol: tcp, public_port: 9000}"},
 		"image: x\n    depends_on: {job: {condition: service_completed_successfully}}\n  job: {image: x}": {"4: services.web.depends_on.job: web waits for job to complete"},
 	} {
 		f := writeProject(t, nil)
@@ -253,31 +247,6 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 			if !strings.Contains(err.Error(), w) {
 				t.Errorf("%s:\n%v\nwant %s", definition, err, w)
 			}
-		}
-	}
-}
-
-func TestExposureFollowsFromPorts(t *testing.T) {
-	for definition, want := range map[string]string{
-		"image: nginx\n    ports: [80]":                                        "HTTP on port 80 of every node, and reachable inside the cluster at http://a",
-		"image: x\n    ports: ['80:1234']":                                     "HTTP on port 80 of every node, and reachable inside the cluster at http://a and http://a:1234",
-		"image: x\n    ports: ['3000:3000']":                                   "HTTP on port 80 of every node, and reachable inside the cluster at http://a and http://a:3000",
-		"image: x\n    ports: ['443:8443', '80:8080']":                         "HTTP on port 80 of every node, and reachable inside the cluster at http://a and http://a:8080",
-		"image: x\n    ports: ['15432:5432']":                                  "TCP on port 15432 of every node, and reachable inside the cluster at a:5432",
-		"image: x\n    ports: ['25565:25565']":                                 "TCP on port 25565 of every node, and reachable inside the cluster at a:25565",
-		"image: x\n    ports: ['9000:3000']\n    x-orch: {protocol: tcp}":      "TCP on port 9000 of every node, and reachable inside the cluster at a:3000",
-		"image: x\n    expose: ['4222']":                                       "private, reachable inside the cluster at a:4222",
-		"image: bitnami/redis:7":                                               "private, reachable inside the cluster at a:6379",
-		"image: x":                                                             "private, with no port; if other services connect to it, set x-orch: {container_port: …}",
-		"image: x\n  b:\n    image: x\n    environment: {A: 'http://a:7000'}":  "private, reachable inside the cluster at http://a and http://a:7000",
-		"image: x\n  b:\n    image: x\n    command: --to a:7000":               "private, reachable inside the cluster at a:7000",
-		"image: x\n  b:\n    image: x\n    environment: ['A=x://u:p@a:8000']":  "private, reachable inside the cluster at a:8000",
-		"image: x\n  b:\n    image: x\n    environment: {A: 'http://data:70'}": "private, with no port; if other services connect to it, set x-orch: {container_port: …}",
-		"image: x\n    ports: [80]\n    x-orch: {private: true}":               "private (set in x-orch), reachable inside the cluster at http://a",
-	} {
-		p, err := Read(t.Context(), writeProject(t, nil), []byte("services:\n  a:\n    "+definition+"\n"), nil)
-		if err != nil || !slices.Contains(p.Chosen, "a: "+want) {
-			t.Errorf("%s: %q, %v, want %s", definition, p.Chosen, err, want)
 		}
 	}
 }

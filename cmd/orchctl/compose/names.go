@@ -1,41 +1,187 @@
 package compose
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
+	"net/netip"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm"
 )
 
-// serviceName returns the name in the cluster of the service that has this name in the file,
-// before any separation of projects.
-func (cr *converter) serviceName(nameInFile string) string { return nameInFile }
+const maxServiceName = 31
 
-// convertNames notes aliases and static addresses. A service is only reachable by its own name.
-func (cr *converter) convertNames(s types.ServiceConfig, _ specDraft) {
-	const text = "other containers reach it as %s, not as %s"
-	if s.ContainerName != "" && s.ContainerName != s.Name {
-		cr.addNote(fmt.Sprintf(text, s.Name, s.ContainerName), "services", s.Name, "container_name")
+var notInServiceNameRE = regexp.MustCompile(`[^a-z0-9-]`)
+
+// serviceName returns the name in the cluster of the service that has this name in the file,
+// before any separation of projects. It depends on no other service, so it is stable.
+func (cr *converter) serviceName(nameInFile string) string {
+	if name, given := extensionOf(cr.project.Services[nameInFile])["name"].(string); given {
+		return name
 	}
-	for _, l := range s.Links {
-		if service, alias, _ := strings.Cut(l, ":"); alias != "" && alias != service {
-			cr.addNote(fmt.Sprintf("%s is only reachable by that name, not as %s", service, alias), "services", s.Name, "links")
+	name := notInServiceNameRE.ReplaceAllString(strings.ToLower(nameInFile), "-")
+	if name == "" || name[0] < 'a' {
+		name = "s-" + name
+	}
+	if len(name) > maxServiceName {
+		sum := sha256.Sum256([]byte(nameInFile))
+		name = fmt.Sprintf("%s-%x", name[:maxServiceName-7], sum[:3])
+	}
+	return name
+}
+
+// nameClaim is a name under which the file makes a service reachable.
+type nameClaim struct {
+	service *serviceNetwork
+	at      []string
+	// needed is set if the name is known to be used, even if no setting has it.
+	needed bool
+}
+
+// planNames gives each service its aliases.
+func (cr *converter) planNames() {
+	claims, specNames := map[string][]nameClaim{}, map[string]string{}
+	for _, n := range cr.network {
+		if other, taken := specNames[n.name]; taken {
+			cr.addError(fmt.Sprintf("its name in the cluster would be %s, like that of %s; rename one, or set x-orch: {name: …}",
+				n.name, cr.place("services", other)), n.at()...)
+		}
+		specNames[n.name] = n.Name
+		cr.collectNames(n, func(name string, c nameClaim) {
+			name = strings.ToLower(name)
+			if c.service != nil && name != "" && !slices.ContainsFunc(claims[name], func(o nameClaim) bool { return o.service == c.service }) {
+				claims[name] = append(claims[name], c)
+			}
+		})
+	}
+	for _, name := range slices.Sorted(maps.Keys(claims)) {
+		cr.assignName(name, claims[name], cr.network.find(specNames[name]))
+	}
+}
+
+// collectNames calls claim for each name that the settings of n give to it or to another service.
+func (cr *converter) collectNames(n *serviceNetwork, claim func(name string, c nameClaim)) {
+	claim(n.Name, nameClaim{service: n, at: n.at()})
+	claim(n.ContainerName, nameClaim{service: n, at: n.at("container_name")})
+	if _, err := netip.ParseAddr(n.Hostname); err != nil && n.Hostname != "" && n.Hostname != "localhost" {
+		claim(n.Hostname, nameClaim{service: n, at: n.at("hostname")})
+		if n.DomainName != "" {
+			claim(n.Hostname+"."+n.DomainName, nameClaim{service: n, at: n.at("domainname")})
 		}
 	}
-	for _, network := range slices.Sorted(maps.Keys(s.Networks)) {
-		n := s.Networks[network]
-		if n == nil {
-			continue
-		}
-		for _, alias := range n.Aliases {
-			if alias != s.Name {
-				cr.addNote(fmt.Sprintf(text, s.Name, alias), "services", s.Name, "networks", network, "aliases")
+	for _, network := range slices.Sorted(maps.Keys(n.Networks)) {
+		if settings := n.Networks[network]; settings != nil {
+			for _, alias := range settings.Aliases {
+				claim(alias, nameClaim{service: n, at: n.at("networks", network, "aliases")})
 			}
 		}
-		if n.Ipv4Address != "" || n.Ipv6Address != "" {
-			cr.addNote("static addresses are ignored: other containers reach it by name", "services", s.Name, "networks", network)
+	}
+	for i, link := range n.Links {
+		service, alias, _ := strings.Cut(link, ":")
+		claim(alias, nameClaim{cr.network.find(service), n.at("links", strconv.Itoa(i)), true})
+	}
+	for i, link := range n.ExternalLinks {
+		container, alias, _ := strings.Cut(link, ":")
+		at := n.at("external_links", strconv.Itoa(i))
+		switch own := slices.IndexFunc(cr.network, func(o *serviceNetwork) bool { return o.ContainerName == container }); {
+		case own >= 0:
+			claim(alias, nameClaim{cr.network[own], at, true})
+		case alias != "" && alias != container:
+			cr.refuseIfNew(n, fmt.Sprintf("a service of another project cannot get the name %s here: apply it to this cluster, and use its service name", alias), at...)
+		default:
+			cr.addNote("this name resolves only if the cluster has a service with it", at...)
 		}
 	}
+	for number := 1; n.ContainerName == "" && number <= min(n.GetScale(), maxCheckedReplicas); number++ {
+		name := strings.ToLower(fmt.Sprintf("%s-%s-%d", cr.project.Name, n.Name, number))
+		switch {
+		case !slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool { return o.references.words[name] }):
+		case n.GetScale() == 1:
+			claim(name, nameClaim{service: n, at: n.at()})
+		default:
+			cr.refuseIfNew(n, fmt.Sprintf("the file refers to the replica %s, but replicas have no names of their own: use %s, or define one service for each",
+				name, n.Name), n.at()...)
+		}
+	}
+}
+
+// maxCheckedReplicas limits the search for the container names that Compose generates.
+const maxCheckedReplicas = 16
+
+// assignName makes a name an alias if it leads to one service. owner is the service that has it as
+// its name in the cluster, if there is one.
+func (cr *converter) assignName(name string, claims []nameClaim, owner *serviceNetwork) {
+	if owner == nil { // the name of a service in the file takes precedence over aliases
+		owner = claims[max(0, slices.IndexFunc(claims, func(c nameClaim) bool { return strings.EqualFold(c.service.Name, name) }))].service
+	}
+	used := slices.ContainsFunc(claims, func(c nameClaim) bool { return c.needed }) ||
+		slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool { // a container resolves its own hostname itself
+			return o.references.words[name] && !strings.EqualFold(o.Hostname, name) && !strings.EqualFold(o.Hostname+"."+o.DomainName, name)
+		})
+	ownName, first := strings.EqualFold(owner.Name, name), nameClaim{at: owner.at()}
+	if i := slices.IndexFunc(claims, func(c nameClaim) bool { return c.service == owner }); i >= 0 {
+		first = claims[i]
+	}
+	for _, c := range claims {
+		if c.service != owner && used {
+			cr.refuseIfNew(c.service, fmt.Sprintf("the name %s can lead to only one service, and is also given by %s; give each its own name",
+				name, cr.place(first.at...)), c.at...)
+		}
+	}
+	switch {
+	case name == owner.name, len(claims) > 1 && !ownName:
+	case !validSpec(fsm.Spec{Aliases: []string{name}}):
+		if used {
+			cr.refuseIfNew(owner, fmt.Sprintf("%q is not a valid host name: use letters, digits, dots, dashes and underscores", name), first.at...)
+		}
+	case cr.upgraded():
+		owner.aliases = append(owner.aliases, name)
+	case ownName && !owner.declares("name"):
+		cr.addError("this name needs an alias, which the cluster supports after 'orchctl upgrade --finish'; until then, rename the service to "+owner.name, first.at...)
+	case used:
+		cr.addNote("other names than the service's own do not resolve yet: "+applyAfterUpgrade, first.at...)
+	}
+}
+
+// validSpec reports whether the keys that are set in probe are valid.
+func validSpec(probe fsm.Spec) bool {
+	probe.Name, probe.Image = "probe", "probe"
+	return probe.WithDefaults().Validate() == nil
+}
+
+// convertNames writes the aliases and the host name of a service.
+func (cr *converter) convertNames(s types.ServiceConfig, d specDraft) {
+	n, line := cr.network.find(s.Name), cr.lines.lineOf("services", s.Name)
+	if len(n.aliases) > 0 {
+		d.set(line, n.aliases, "aliases")
+	}
+	if s.Hostname != "" || s.GetScale() != 1 || n.declares("scale") || n.earlier {
+		return
+	}
+	if name := n.ownName(); validSpec(fsm.Spec{Hostname: name}) {
+		d.set(line, name, "hostname")
+	}
+}
+
+// ownName returns the name that a service uses for itself. As its host name it resolves to the
+// container's own address, which a program can listen on.
+func (n *serviceNetwork) ownName() string {
+	names := n.hostNames()
+	for _, a := range n.references.addressesOf(names...) {
+		if a.port != 0 {
+			return a.host
+		}
+	}
+	return names[max(0, slices.IndexFunc(names, func(name string) bool { return n.references.words[name] }))]
+}
+
+// hostNames returns all names of a service, starting with the one in the file.
+func (n *serviceNetwork) hostNames() []string {
+	return append([]string{strings.ToLower(n.Name), n.name}, n.aliases...)
 }

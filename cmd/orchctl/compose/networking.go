@@ -3,7 +3,6 @@ package compose
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,160 +13,202 @@ import (
 	"orch/fsm"
 )
 
-// endpoint describes how a service is reached.
-type endpoint struct {
-	port      int // container port; 0 if unknown
-	protocol  string
-	published string // published port as written in the file; empty if not public
-	index     string // index of its entry under ports
+const applyAfterUpgrade = "apply this file again after 'orchctl upgrade --finish'"
+
+// serviceNetwork says how one service is reached. The services of a file compete for names and
+// ports, so this is decided for all of them before any is converted.
+type serviceNetwork struct {
+	types.ServiceConfig
+	name      string         // in the cluster
+	extension map[string]any // x-orch
+	running   fsm.Spec       // zero if the service is new
+	earlier   bool           // see keepsEarlierDefaults
+
+	references references // what it refers to
+	incoming   []address  // how other services refer to it
+	aliases    []string
+
+	mappings []*portMapping
+	main     *portMapping // nil if it publishes nothing
+	port     int          // the main container port; 0 if unknown
+	protocol string
+	root     bool // it serves all hosts and paths on port 80
 }
 
-// convertNetworking decides how a service is reached, writes that to the draft and returns a short
-// description. Settings in x-orch take precedence.
-func (cr *converter) convertNetworking(s types.ServiceConfig, extension *yaml.Node, d specDraft) string {
-	to := cr.publishedEndpoint(s)
-	if n := mappingValue(extension, "container_port"); n != nil {
-		to.port, _ = strconv.Atoi(n.Value)
+// networkPlan has the services of a file, in its order.
+type networkPlan []*serviceNetwork
+
+func (p networkPlan) find(nameInFile string) *serviceNetwork {
+	if i := slices.IndexFunc(p, func(n *serviceNetwork) bool { return n.Name == nameInFile }); i >= 0 {
+		return p[i]
 	}
-	if to.port == 0 {
-		to.port, to.protocol = cr.inferContainerPort(s)
+	return nil
+}
+
+// extensionOf returns the x-orch of a service. readExtension reports an invalid one.
+func extensionOf(s types.ServiceConfig) map[string]any {
+	extension, _ := s.Extensions["x-orch"].(map[string]any)
+	return extension
+}
+
+// declares reports whether x-orch has one of the keys.
+func (n *serviceNetwork) declares(keys ...string) bool {
+	return slices.ContainsFunc(keys, func(key string) bool { _, ok := n.extension[key]; return ok })
+}
+
+func (n *serviceNetwork) routed() bool { return n.declares("hosts", "routes") }
+
+// at returns the path of one of the service's keys.
+func (n *serviceNetwork) at(keys ...string) []string {
+	return append([]string{"services", n.Name}, keys...)
+}
+
+// planNetworking decides the names and ports of all services.
+func (cr *converter) planNetworking() {
+	for _, s := range cr.project.Services {
+		n := &serviceNetwork{ServiceConfig: s, name: cr.serviceName(s.Name), extension: extensionOf(s),
+			earlier: cr.keepsEarlierDefaults(s.Name), references: cr.readReferences(s)}
+		n.running, _ = cr.runningSpec(s.Name)
+		cr.network = append(cr.network, n)
 	}
-	switch {
-	case mappingValue(extension, "protocol") != nil:
-		to.protocol = strings.ToLower(mappingValue(extension, "protocol").Value)
-	case to.published == "80" || to.published == "443" || mappingValue(extension, "hosts") != nil || mappingValue(extension, "routes") != nil:
-		to.protocol = fsm.HTTP
-	case to.protocol == "" && to.port != 0:
-		to.protocol = guessProtocol(to.port)
+	slices.SortFunc(cr.network, func(a, b *serviceNetwork) int {
+		return cmp.Or(cmp.Compare(cr.lines.lineOf(a.at()...), cr.lines.lineOf(b.at()...)), cmp.Compare(a.Name, b.Name))
+	})
+	cr.planNames()
+	cr.checkNetworks()
+	for _, n := range cr.network {
+		for _, other := range cr.network {
+			if other != n {
+				n.incoming = append(n.incoming, other.references.addressesOf(n.hostNames()...)...)
+			}
+		}
+		cr.noteUDP(n)
+		cr.readMappings(n)
+		cr.chooseMainPort(n)
 	}
-	line := cr.lines.lineOf("services", s.Name, "ports")
-	if to.port != 0 {
-		d.set(line, to.port, "container_port")
+	cr.assignPublicPorts()
+}
+
+// refuseIfNew reports a setting that the cluster cannot honor. Earlier releases ignored it, so for
+// a service with their defaults it is only a note.
+func (cr *converter) refuseIfNew(n *serviceNetwork, text string, at ...string) {
+	if n.earlier {
+		cr.addNote("ignored: "+text, at...)
+		return
 	}
-	if to.protocol != "" && to.protocol != fsm.HTTP {
-		d.set(line, to.protocol, "protocol")
+	cr.addError(text, at...)
+}
+
+// convertNetworking writes to the draft how a service is reached, and returns a short description.
+func (cr *converter) convertNetworking(s types.ServiceConfig, _ *yaml.Node, d specDraft) string {
+	n, line := cr.network.find(s.Name), cr.lines.lineOf("services", s.Name, "ports")
+	if n.port != 0 {
+		d.set(line, n.port, "container_port")
 	}
-	if mappingValue(d.root, "health") == nil || mappingValue(mappingValue(d.root, "health"), "type") == nil {
-		checkType := fsm.HealthTCP
-		if to.port == 0 {
-			checkType = fsm.HealthNone
+	if n.protocol != fsm.HTTP {
+		d.set(line, n.protocol, "protocol")
+	}
+	if health := mappingValue(d.root, "health"); health == nil || mappingValue(health, "type") == nil {
+		checkType := fsm.HealthNone
+		if n.surelyListens() {
+			checkType = fsm.HealthTCP
 		}
 		d.set(line, checkType, "health", "type")
 	}
-	return cr.exposeService(s, to, extension, d, line)
-}
-
-// exposeService makes the service public or private and returns a description of the result.
-func (cr *converter) exposeService(s types.ServiceConfig, to endpoint, extension *yaml.Node, d specDraft, line int) string {
-	declared := func(key string) bool { return mappingValue(extension, key) != nil }
-	routed := declared("hosts") || declared("routes")
+	publicPort, ports := cr.splitPublicPorts(n)
+	if len(ports) > 0 {
+		d.set(line, ports, "ports")
+	}
 	switch {
-	case routed && to.protocol != fsm.TCP:
-		return "HTTP on the hosts and routes in x-orch, and " + describeInternalAddress(s.Name, to)
-	case declared("private") && mappingValue(extension, "private").Value != "false":
-		return "private (set in x-orch), " + describeInternalAddress(s.Name, to)
-	case to.protocol == fsm.TCP && (to.published != "" || declared("public_port")):
-		if !declared("public_port") {
-			port, _ := strconv.Atoi(to.published)
-			d.set(cr.lines.lineOf("services", s.Name, "ports", to.index), cmp.Or(port, to.port), "public_port")
-			return fmt.Sprintf("TCP on port %d of every node, and %s", cmp.Or(port, to.port), describeInternalAddress(s.Name, to))
-		}
-		return "TCP on the public port in x-orch, and " + describeInternalAddress(s.Name, to)
-	case to.published == "" && !declared("private"):
+	case publicPort != 0:
+		d.set(line, publicPort, "public_port")
+		ports = slices.Insert(ports, 0, fsm.PublishedPort{Public: publicPort})
+	case !n.root && !n.routed() && !n.declares("public_port"):
 		d.set(line, true, "private")
-		return "private, " + describeInternalAddress(s.Name, to)
-	case cr.public != "":
-		cr.addError(fmt.Sprintf("%s already serves all hosts and paths on port 80 of every node. Choose how %s is reached by adding one of these lines:\n"+
-			"      x-orch: {hosts: [%s.example.com]}\n      x-orch: {routes: [/%s], strip_prefix: true}\n      x-orch: {protocol: tcp, public_port: %d}", cr.public, s.Name, s.Name, s.Name, suggestPublicPort(to)), "services", s.Name, "ports")
-		return ""
 	}
-	cr.public = s.Name
-	if to.published != "80" && to.published != "" {
-		cr.addNote(fmt.Sprintf("served on port 80 of every node (443 with a certificate), not on %s; for a dedicated port, set x-orch: {protocol: tcp, public_port: …}", to.published),
-			"services", s.Name, "ports", to.index)
-	}
-	return "HTTP on port 80 of every node, and " + describeInternalAddress(s.Name, to)
+	return n.describe(ports)
 }
 
-// suggestPublicPort returns the published port, shifted out of the range reserved for containers:
-// 9081 for 8081.
-func suggestPublicPort(to endpoint) int {
-	port, _ := strconv.Atoi(to.published)
-	if port = cmp.Or(port, to.port); port >= 8000 && port <= fsm.MaxPort {
-		port += 1000
-	}
-	return port
-}
-
-// describeInternalAddress describes how other containers reach a service.
-func describeInternalAddress(name string, to endpoint) string {
-	switch {
-	case to.port == 0:
-		return "with no port; if other services connect to it, set x-orch: {container_port: …}"
-	case to.protocol == fsm.TCP:
-		return fmt.Sprintf("reachable inside the cluster at %s:%d", name, to.port)
-	case to.port == 80:
-		return "reachable inside the cluster at http://" + name
-	}
-	return fmt.Sprintf("reachable inside the cluster at http://%s and http://%s:%d", name, name, to.port)
-}
-
-// publishedEndpoint returns the service's single public port: the one published as 80, or else the
-// first.
-func (cr *converter) publishedEndpoint(s types.ServiceConfig) (to endpoint) {
-	var ports []endpoint
-	for i, p := range s.Ports {
-		at := []string{"services", s.Name, "ports", strconv.Itoa(i)}
+// splitPublicPorts returns the values of public_port and ports. The main port of a TCP service goes
+// into the former where it can, which every state level supports.
+func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports []fsm.PublishedPort) {
+	for _, m := range n.mappings {
+		p := fsm.PublishedPort{Public: m.public, Container: m.target}
+		if m.loopback {
+			p.Address = fsm.LoopbackAddress
+		}
 		switch {
-		case p.Protocol != "" && p.Protocol != "tcp":
-			cr.addNote(strings.ToUpper(p.Protocol)+" ports are not supported", at...)
-		case p.Target == 443 && len(s.Ports) > 1:
-			cr.addNote("the nodes terminate TLS with their own certificates ('orchctl cert') and send plain HTTP to containers", at...)
-		case p.Target == 443:
-			cr.addError("the nodes terminate TLS with their own certificates ('orchctl cert'): make the service listen for plain HTTP, and publish that port",
-				at...)
-		case strings.HasPrefix(p.HostIP, "127.") || p.HostIP == "::1":
-			cr.addNote("a loopback port is not made public; set x-orch: {routes: [/]} to expose it", at...)
-			ports = append(ports, endpoint{port: int(p.Target), index: strconv.Itoa(i)})
+		case m.public == 0:
+		case m == n.main && !m.loopback && n.protocol == fsm.TCP && (m.public < firstContainerPort || m.public > fsm.MaxPort) &&
+			m.target != httpsPort:
+			publicPort = m.public
+		case cr.upgraded():
+			ports = append(ports, p)
+		case n.canDoWithout(m):
+			cr.addNoteOnce("only one port of each service is served, and none on 127.0.0.1: for the ports that the file names, "+applyAfterUpgrade, m.at...)
 		default:
-			ports = append(ports, endpoint{port: int(p.Target), published: cmp.Or(p.Published, strconv.Itoa(int(p.Target))), index: strconv.Itoa(i)})
+			cr.addError(fmt.Sprintf("the cluster can publish port %d only after 'orchctl upgrade --finish'", m.public), m.at...)
 		}
 	}
-	if len(ports) == 0 {
-		return endpoint{}
-	}
-	first := max(0, slices.IndexFunc(ports, func(p endpoint) bool { return p.published == "80" }))
-	for i, p := range ports {
-		if i != first && p.port != ports[first].port {
-			cr.addNote(fmt.Sprintf("port %d is ignored: a service has one port, here %d; set x-orch: {container_port: %d} to use this one instead", p.port, ports[first].port, p.port),
-				"services", s.Name, "ports", p.index)
-		}
-	}
-	return ports[first]
+	return publicPort, ports
 }
 
-// inferContainerPort finds the port of a service that publishes none: from expose, from the address
-// that other services use for it, or from its image.
-func (cr *converter) inferContainerPort(s types.ServiceConfig) (port int, protocol string) {
-	for _, text := range s.Expose {
-		number, _, _ := strings.Cut(text, "/")
-		if port, _ = strconv.Atoi(number); port != 0 {
-			return port, ""
+// describe returns one line that says how the service is reached.
+func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
+	var parts []string
+	var public, loopback []int
+	if port, given := n.extension["public_port"].(int); given {
+		public = append(public, port)
+	}
+	for _, p := range ports {
+		if p.Address == "" {
+			public = append(public, p.Public)
+		} else {
+			loopback = append(loopback, p.Public)
 		}
 	}
-	addressRE := regexp.MustCompile(`(?:([A-Za-z][A-Za-z0-9+.-]*)://(?:[^/\s@"']*@)?|[^\w.-]|^)` + regexp.QuoteMeta(s.Name) + `:(\d{2,5})\b`)
-	for _, text := range cr.referenceTexts(s.Name) {
-		if m := addressRE.FindStringSubmatch(text); m != nil {
-			port, _ = strconv.Atoi(m[2])
-			switch m[1] {
-			case "http", "ws":
-				protocol = fsm.HTTP
-			case "":
-			default:
-				protocol = fsm.TCP
-			}
-			return port, protocol
-		}
+	switch {
+	case n.routed():
+		parts = append(parts, "HTTP on the hosts and routes in x-orch")
+	case n.root:
+		public = append(public, httpPort)
 	}
-	return wellKnownPort(s.Image), ""
+	if len(public) > 0 {
+		parts = append(parts, "on "+formatPorts(public)+" of every node")
+	}
+	if len(loopback) > 0 {
+		parts = append(parts, "on "+formatPorts(loopback)+" of every node's 127.0.0.1")
+	}
+	if n.declares("ports") {
+		parts = append(parts, "on the ports in x-orch")
+	}
+	if len(parts) == 0 {
+		parts = append(parts, "private")
+	}
+	inside := "reachable by name"
+	if n.name != n.Name {
+		inside += "; its name in the cluster is " + n.name
+	}
+	return strings.Join(append(parts, inside), ", ")
+}
+
+// formatPorts returns a text such as "ports 80, 7000-7002".
+func formatPorts(ports []int) string {
+	slices.Sort(ports)
+	var ranges []string
+	for i := 0; i < len(ports); i++ {
+		first := ports[i]
+		for i+1 < len(ports) && ports[i+1] <= ports[i]+1 {
+			i++
+		}
+		text := strconv.Itoa(first)
+		if ports[i] != first {
+			text += "-" + strconv.Itoa(ports[i])
+		}
+		ranges = append(ranges, text)
+	}
+	if len(ports) == 1 {
+		return "port " + ranges[0]
+	}
+	return "ports " + strings.Join(ranges, ", ")
 }

@@ -1,9 +1,14 @@
 package compose
 
 import (
+	"maps"
 	"path"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/distribution/reference"
 
 	"orch/fsm"
@@ -26,7 +31,59 @@ const grpcPort = 50051
 // httpPortRanges are the inclusive ranges of conventional HTTP ports.
 var httpPortRanges = [][2]int{{80, 81}, {3000, 3999}, {4000, 4000}, {4200, 4200}, {5000, 5001}, {5173, 5173}, {8000, 8999}}
 
-// guessProtocol returns the likely protocol of a container port.
+// usualHTTPPorts are the ports in httpPortRanges that hardly ever serve another protocol. The rest
+// need evidence, because plain TCP is right for any program and HTTP is not.
+var usualHTTPPorts = []int{80, 81, 3000, 3001, 3002, 3003, 3004, 3005, 3030, 3080, 3100, 3333, 3456, 4000, 4200, 5000, 5173,
+	8000, 8001, 8002, 8003, 8008, 8010, 8025, 8055, 8065, 8069, 8080, 8081, 8082, 8083, 8084, 8085, 8086, 8088, 8090, 8096,
+	8111, 8112, 8123, 8181, 8384, 8501, 8686, 8787, 8800, 8888, 8989}
+
+// tcpImages use such ports for other protocols.
+var tcpImages = []string{"logstash", "aerospike", "aerospike-server", "tidb"}
+
+// tlsPorts are the conventional ports of HTTPS.
+var tlsPorts = []int{443, 4443, 8443, 9443}
+
+// grpcPorts serve gRPC, whose clients often write their addresses with http://.
+var grpcPorts = []int{2379, 2380, 3200, 4317, 6334, 7233, 8502, 9095, 19530, grpcPort}
+
+// plainHTTPSchemes are the URL schemes that the HTTP proxy serves.
+var plainHTTPSchemes = []string{"http", "ws"}
+
+// otherProtocolRE matches the name of a variable that sets a port which is not plain HTTP.
+var otherProtocolRE = regexp.MustCompile(`(?i)(grpc|https|tls|ssl|tcp)_?(port|listen|addr|bind)`)
+
+// protocolOf returns the protocol of a new service's main port: HTTP if the file or the port's
+// number shows that, and otherwise TCP.
+func (n *serviceNetwork) protocolOf(port int, published bool) string {
+	var http, other, bare bool
+	for _, a := range slices.Concat(n.incoming, n.references.addressesOf(append(n.hostNames(), "localhost", "127.0.0.1", "0.0.0.0")...)) {
+		switch {
+		case a.port != port:
+		case slices.Contains(plainHTTPSchemes, a.scheme):
+			http = true
+		case a.scheme != "":
+			other = true
+		case slices.Contains(n.incoming, a):
+			bare = true
+		}
+	}
+	for name, value := range n.Environment {
+		other = other || value != nil && otherProtocolRE.MatchString(name) && strings.HasSuffix(":"+*value, ":"+strconv.Itoa(port))
+	}
+	switch {
+	case other || tcpPorts[port] || slices.Contains(tlsPorts, port) || slices.Contains(grpcPorts, port):
+		return fsm.TCP
+	case slices.Contains(tcpImages, imageBaseName(n.Image)):
+		return fsm.TCP
+	case http && guessProtocol(port) == fsm.HTTP: // MinIO on port 9000 must not compete for port 80
+		return fsm.HTTP
+	case slices.Contains(usualHTTPPorts, port) && (published || port == 80 || !bare):
+		return fsm.HTTP
+	}
+	return fsm.TCP
+}
+
+// guessProtocol returns the protocol that the number of a container port suggests.
 func guessProtocol(port int) string {
 	switch {
 	case tcpPorts[port]:
@@ -52,10 +109,26 @@ var wellKnownImagePorts = map[string]int{
 }
 
 // wellKnownPort returns the conventional port of an image, or 0.
-func wellKnownPort(image string) int {
+func wellKnownPort(image string) int { return wellKnownImagePorts[imageBaseName(image)] }
+
+// imageBaseName returns redis for bitnami/redis:7.
+func imageBaseName(image string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
-		return 0
+		return ""
 	}
-	return wellKnownImagePorts[strings.ToLower(path.Base(reference.Path(named)))]
+	return strings.ToLower(path.Base(reference.Path(named)))
+}
+
+var listenSettingRE = regexp.MustCompile(`(?i)port|listen|bind|flags|args`)
+
+// runsWellKnownServer reports whether a service is a well-known image whose port nothing changes.
+func (n *serviceNetwork) runsWellKnownServer() bool {
+	configured := len(n.Command)+len(n.Entrypoint)+len(n.Configs) > 0 || n.Build != nil ||
+		slices.ContainsFunc(n.Volumes, func(v types.ServiceVolumeConfig) bool {
+			return v.Type == types.VolumeTypeBind && (strings.Contains(v.Target, "/etc") || strings.Contains(v.Target, "conf"))
+		}) ||
+		slices.ContainsFunc(slices.Collect(maps.Keys(n.Environment)), listenSettingRE.MatchString)
+	rebuiltWebServer := n.port == 80 && strings.Contains(n.Image, "/") // these often listen on 8080
+	return n.port == wellKnownPort(n.Image) && !configured && !rebuiltWebServer
 }

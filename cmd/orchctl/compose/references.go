@@ -1,42 +1,127 @@
 package compose
 
 import (
+	"cmp"
+	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/agent/specfile"
 )
 
-// referenceTexts returns the variables, commands and files of all services except the given one.
-// They may contain its address.
-func (cr *converter) referenceTexts(except string) (out []string) {
-	for _, name := range cr.project.ServiceNames() {
-		s := cr.project.Services[name]
-		if name == except {
-			continue
+// references are the names and addresses that occur in the settings and files of one service.
+type references struct {
+	words     map[string]bool // in lower case
+	addresses []address
+}
+
+// address is a host with a scheme, a port or both.
+type address struct {
+	scheme, host string
+	port         int
+}
+
+var (
+	wordRE = regexp.MustCompile(`[\w-]+(?:\.[\w-]+)*`)
+	ipv6RE = regexp.MustCompile(`[0-9a-f]{1,4}(?::[0-9a-f]{0,4}){2,7}`)
+	// addressRE takes nginx's uwsgi_pass and its relatives for schemes.
+	addressRE = regexp.MustCompile(`(?:([a-z][a-z0-9+.-]*)://(?:[^/\s@"']*@)?|\b(fastcgi|uwsgi|scgi|grpc)_pass\s+)?` +
+		`([\w-]+(?:\.[\w-]+)*)(?::(\d{2,5})\b)?`)
+	commentLineRE = regexp.MustCompile(`(?m)^\s*(#|//|;).*$`)
+)
+
+func parseReferences(texts []string) references {
+	r := references{words: map[string]bool{}}
+	for _, text := range texts {
+		text = strings.ToLower(commentLineRE.ReplaceAllString(text, ""))
+		for _, word := range wordRE.FindAllString(text, -1) {
+			r.words[word] = true
 		}
-		for _, variable := range slices.Sorted(maps.Keys(s.Environment)) {
-			if v := s.Environment[variable]; v != nil {
-				out = append(out, *v)
-			}
+		for _, word := range ipv6RE.FindAllString(text, -1) {
+			r.words[word] = true
 		}
-		out = append(append(out, s.Command...), s.Entrypoint...)
-		for _, v := range s.Volumes {
-			if v.Type == types.VolumeTypeBind {
-				content, _, _ := specfile.ReadInclude(cr.file, v.Source)
-				out = append(out, string(content))
+		for _, m := range addressRE.FindAllStringSubmatch(text, -1) {
+			port, _ := strconv.Atoi(m[4])
+			if scheme := cmp.Or(m[1], m[2]); (scheme != "" || port != 0) && port <= maxPortNumber {
+				r.addresses = append(r.addresses, address{scheme, m[3], port})
 			}
-		}
-		for _, c := range s.Configs {
-			from := cr.project.Configs[c.Source]
-			if from.File != "" {
-				content, _, _ := specfile.ReadInclude(cr.file, from.File)
-				out = append(out, string(content))
-			}
-			out = append(out, from.Content)
 		}
 	}
+	return r
+}
+
+// addressesOf returns the addresses that have one of these hosts.
+func (r references) addressesOf(hosts ...string) []address {
+	return slices.DeleteFunc(slices.Clone(r.addresses), func(a address) bool { return !slices.Contains(hosts, a.host) })
+}
+
+// readReferences finds the references of a service.
+func (cr *converter) readReferences(s types.ServiceConfig) references {
+	texts := slices.Concat(cr.referenceTexts(s), s.DNS, s.ExtraHosts.AsList("="))
+	if s.HealthCheck != nil {
+		texts = append(texts, s.HealthCheck.Test...)
+	}
+	for _, v := range s.Volumes {
+		if v.Type == types.VolumeTypeBind {
+			texts = append(texts, cr.readSmallDirectory(v.Source)...)
+		}
+	}
+	return parseReferences(texts)
+}
+
+// referenceTexts returns the variables, commands and single files of a service.
+func (cr *converter) referenceTexts(s types.ServiceConfig) (out []string) {
+	for _, variable := range slices.Sorted(maps.Keys(s.Environment)) {
+		if v := s.Environment[variable]; v != nil {
+			out = append(out, *v)
+		}
+	}
+	out = append(append(out, s.Command...), s.Entrypoint...)
+	for _, v := range s.Volumes {
+		if v.Type == types.VolumeTypeBind {
+			content, _, _ := specfile.ReadInclude(cr.file, v.Source)
+			out = append(out, string(content))
+		}
+	}
+	for _, c := range s.Configs {
+		from := cr.project.Configs[c.Source]
+		if from.File != "" {
+			content, _, _ := specfile.ReadInclude(cr.file, from.File)
+			out = append(out, string(content))
+		}
+		out = append(out, from.Content)
+	}
 	return out
+}
+
+// maxScannedEntries is the size from which a directory is taken for code or data, and not searched
+// for addresses.
+const maxScannedEntries = 32
+
+// readSmallDirectory returns the files of a configuration directory of the project.
+func (cr *converter) readSmallDirectory(dir string) (texts []string) {
+	relative, err := filepath.Rel(cr.project.WorkingDir, dir)
+	if info, statErr := os.Stat(dir); err != nil || statErr != nil || !info.IsDir() || relative == "." || !filepath.IsLocal(relative) {
+		return nil
+	}
+	entries := 0
+	_ = filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error { // the conversion of mounts reports errors
+		if entries++; entries > maxScannedEntries {
+			texts = nil
+			return filepath.SkipAll
+		}
+		if err == nil && e.Type().IsRegular() {
+			content, _, _ := specfile.ReadInclude(cr.file, name)
+			texts = append(texts, string(content))
+		}
+		return nil
+	})
+	return texts
 }

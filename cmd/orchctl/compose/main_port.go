@@ -1,0 +1,155 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"orch/fsm"
+)
+
+// chooseMainPort sets the container port and protocol of a service. Settings in x-orch take
+// precedence.
+func (cr *converter) chooseMainPort(n *serviceNetwork) {
+	n.port, _ = strconv.Atoi(fmt.Sprint(n.extension["container_port"]))
+	n.main = n.mainMapping()
+	if n.main != nil {
+		n.port = cmp.Or(n.port, n.main.target)
+	}
+	if n.earlier {
+		cr.chooseEarlierProtocol(n)
+	} else {
+		n.chooseProtocol()
+	}
+	if protocol, given := n.extension["protocol"].(string); given {
+		n.protocol = cmp.Or(strings.ToLower(protocol), fsm.HTTP)
+	}
+}
+
+// mainMapping returns the entry of ports that leads to the main port: the one published as 80, or
+// else the first.
+func (n *serviceNetwork) mainMapping() *portMapping {
+	notTLS := func(m *portMapping) bool { return m.target != httpsPort }
+	preferences := []func(*portMapping) bool{
+		func(m *portMapping) bool { return m.target == n.port && !m.loopback },
+		func(m *portMapping) bool { return m.target == n.port },
+		func(m *portMapping) bool { return m.asksFor(httpPort) },
+		func(m *portMapping) bool { return m.isChanceHTTPPort() },
+		func(m *portMapping) bool { return notTLS(m) && !m.loopback },
+		notTLS,
+		func(*portMapping) bool { return true },
+	}
+	if n.earlier {
+		preferences = []func(*portMapping) bool{
+			func(m *portMapping) bool { return notTLS(m) && m.asksFor(httpPort) || m.isChanceHTTPPort() },
+			notTLS,
+		}
+	}
+	for _, prefers := range preferences {
+		if i := slices.IndexFunc(n.mappings, prefers); i >= 0 {
+			return n.mappings[i]
+		}
+	}
+	if n.earlier && len(n.mappings) == 1 { // only 443, which earlier releases refused
+		return n.mappings[0]
+	}
+	return nil
+}
+
+func (n *serviceNetwork) chooseProtocol() {
+	if n.port == 0 {
+		n.port = n.inferPort()
+	}
+	health, _ := n.extension["health"].(map[string]any)
+	switch {
+	case n.routed() || n.main != nil && n.main.asksFor(httpPort):
+		n.protocol = fsm.HTTP
+	case n.port == grpcPort && health != nil:
+		n.protocol = fsm.HTTP2
+	case health["path"] != nil || n.declares("headers", "redirect", "page") || n.extension["private"] == false && n.port == 0:
+		n.protocol = fsm.HTTP
+	default: // also without a known port, so that no port passes through the HTTP proxy
+		n.protocol = n.protocolOf(n.port, n.main != nil)
+	}
+}
+
+// inferPort finds the port of a service that publishes none: from expose, from the address that
+// other services use for it, or from its image.
+func (n *serviceNetwork) inferPort() int {
+	for _, text := range n.Expose {
+		if port, _ := strconv.Atoi(strings.TrimSuffix(text, "/tcp")); port != 0 {
+			return port
+		}
+	}
+	for _, a := range n.incoming {
+		if a.port != 0 && !strings.HasSuffix(a.scheme, "udp") && !slices.Contains(udpPorts, a.port) {
+			return a.port
+		}
+	}
+	return wellKnownPort(n.Image)
+}
+
+// surelyListens reports whether a TCP health check of the main port is safe. A container that fails
+// it is replaced, which Compose never does.
+func (n *serviceNetwork) surelyListens() bool {
+	switch {
+	case n.port == 0:
+		return false
+	case n.earlier || n.routed() || n.declares("container_port", "public_port"):
+		return true
+	case n.main != nil && n.main.fixed(): // a worker may inherit other entries from an anchor
+		return true
+	}
+	return n.root && len(n.Command)+len(n.Entrypoint) == 0 || n.runsWellKnownServer() ||
+		slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port })
+}
+
+// chooseEarlierProtocol follows the rules from before fsm.ComposeLevel. Another result would
+// replace the containers of a running service.
+func (cr *converter) chooseEarlierProtocol(n *serviceNetwork) {
+	if n.port == 0 {
+		n.port, n.protocol = cr.inferEarlierPort(n)
+	}
+	m := n.main
+	switch {
+	case n.routed() || m != nil && (m.isChanceHTTPPort() || m.target != httpsPort && (m.asksFor(httpPort) || m.asksFor(httpsPort))):
+		n.protocol = fsm.HTTP
+	case n.protocol == "" && n.port != 0:
+		n.protocol = guessProtocol(n.port)
+	case n.protocol == "":
+		n.protocol = fsm.HTTP
+	}
+}
+
+func (cr *converter) inferEarlierPort(n *serviceNetwork) (port int, protocol string) {
+	for _, text := range n.Expose {
+		number, _, _ := strings.Cut(text, "/")
+		if port, _ = strconv.Atoi(number); port != 0 {
+			return port, ""
+		}
+	}
+	re := regexp.MustCompile(`(?:([A-Za-z][A-Za-z0-9+.-]*)://(?:[^/\s@"']*@)?|[^\w.-]|^)` + regexp.QuoteMeta(n.Name) + `:(\d{2,5})\b`)
+	for _, other := range cr.project.ServiceNames() {
+		if other == n.Name {
+			continue
+		}
+		for _, text := range cr.referenceTexts(cr.project.Services[other]) {
+			m := re.FindStringSubmatch(text)
+			if m == nil {
+				continue
+			}
+			port, _ = strconv.Atoi(m[2])
+			switch {
+			case m[1] == "":
+				return port, ""
+			case slices.Contains(plainHTTPSchemes, m[1]):
+				return port, fsm.HTTP
+			}
+			return port, fsm.TCP
+		}
+	}
+	return wellKnownPort(n.Image), ""
+}
