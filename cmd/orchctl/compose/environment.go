@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -9,24 +10,77 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// secretNameRE and secretValueRE match variables that should not be stored unencrypted in the Raft log
-// and snapshots.
+// These expressions match what should not be stored unencrypted in the Raft log and snapshots.
 var (
-	secretNameRE  = regexp.MustCompile(`(?i)passw|secret|token|credential|(api|private|access|encryption|signing)_?key`)
-	secretValueRE = regexp.MustCompile(`://[^/\s:@]*:[^/\s@]+@`)
+	// secretNameRE matches anywhere in a name, and secretWordRE only whole words of it.
+	secretNameRE = regexp.MustCompile(`(?i)passw|passphrase|secret|token|credential|(api|private|access|encryption|signing|master|license|app)_?key`)
+	secretWordRE = regexp.MustCompile(`(?i)(^|[^a-z])((pg|db|root|admin|user)?(pass|pw|pwd)|keys?|salt|pepper|dsn|auth|jwt|private|cookie)([^a-z]|$)`)
+	camelCaseRE  = regexp.MustCompile(`([a-z])([A-Z])`)
+	// embeddedPasswordRE captures the password of a URL, a connection string or an option.
+	embeddedPasswordRE = regexp.MustCompile(`://[^/\s:@]*:([^/\s@]+)@|[\w.-]:([^\s:@]+)@(?:tcp|unix)\(|` +
+		`(?i:passw(?:or)?d|\bpwd|[_.-]pass|secret|token|(?:api|access|account|master)[_-]?key)=(?:"([^"]+)"|'([^']+)'|([^\s;&"']+))`)
 )
 
+// staysUnsealed is the note on values that a running service already has unencrypted. Sealing them
+// would replace its containers, and its earlier revisions would still show them.
+const staysUnsealed = "secrets and values from .env that a running service already has unencrypted stay that way; change a value to have it sealed"
+
+// isSecretName reports whether a variable's name suggests that its value is a secret.
+func isSecretName(name string) bool {
+	if strings.HasSuffix(name, "_FILE") || name == "PWD" {
+		return false
+	}
+	return secretNameRE.MatchString(name) || secretWordRE.MatchString(camelCaseRE.ReplaceAllString(name, "${1}_$2"))
+}
+
 func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
+	running, _ := cr.runningSpec(s.Name)
 	for _, name := range slices.Sorted(maps.Keys(s.Environment)) {
-		value, line := s.Environment[name], cr.lines.lineOf("services", s.Name, "environment", name)
-		if value == nil {
-			cr.addNote("ignored: it is not set in orchctl's environment", "services", s.Name, "environment", name)
+		at := []string{"services", s.Name, "environment", name}
+		if s.Environment[name] == nil {
+			cr.noteUnsetVariables(at)
 			continue
 		}
-		key := "env"
-		if secretNameRE.MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValueRE.MatchString(*value) {
+		value, key := *s.Environment[name], "env"
+		_, wasSealed := running.SecretEnv[name]
+		previous, wasClear := running.Env[name]
+		switch secret := isSecretName(name) || cr.holdsSecret(value); {
+		case secret && wasClear && previous == value && cr.keepsEarlierDefaults(s.Name):
+			cr.addNoteOnce(staysUnsealed, at...)
+		case secret || wasSealed:
 			key = "secret_env"
 		}
-		d.setNew(line, *value, key, name)
+		d.setNew(cr.lines.lineOf(at...), value, key, name)
 	}
+}
+
+// holdsSecret reports whether a value is secret, whatever the name of its variable.
+func (cr *converter) holdsSecret(value string) bool {
+	return value != "" && (cr.fromEnvFile(value) || embeddedPasswordRE.MatchString(value) || len(findValues(value, cr.secretValues())) > 0)
+}
+
+// maxListedVariables limits the names in the note on variables without a value.
+const maxListedVariables = 5
+
+// noteUnsetVariables adds one note for all variables of the file that have no value.
+func (cr *converter) noteUnsetVariables(at []string) {
+	const text = "variables without a value are left out, because they are not set in orchctl's environment or in .env: "
+	if cr.noted[text] {
+		return
+	}
+	cr.noted[text] = true
+	unset := map[string]bool{}
+	for _, s := range cr.project.Services {
+		for name, value := range s.Environment {
+			if value == nil {
+				unset[name] = true
+			}
+		}
+	}
+	names := slices.Sorted(maps.Keys(unset))
+	list := strings.Join(names[:min(len(names), maxListedVariables)], ", ")
+	if len(names) > maxListedVariables {
+		list += fmt.Sprintf(" and %d more", len(names)-maxListedVariables)
+	}
+	cr.addNote(text+list, at[:len(at)-1]...)
 }
