@@ -38,7 +38,7 @@ func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 	for _, name := range slices.Sorted(maps.Keys(s.Environment)) {
 		at := []string{"services", s.Name, "environment", name}
 		if s.Environment[name] == nil {
-			cr.noteUnsetVariables(at)
+			cr.noteValuelessVariables(at)
 			continue
 		}
 		value, key := *s.Environment[name], "env"
@@ -59,11 +59,11 @@ func (cr *converter) holdsSecret(value string) bool {
 	return value != "" && (cr.fromEnvFile(value) || embeddedPasswordRE.MatchString(value) || len(findValues(value, cr.secretValues())) > 0)
 }
 
-// maxListedVariables limits the names in the note on variables without a value.
-const maxListedVariables = 5
+// maxValuelessNames limits the names in the note on variables without a value.
+const maxValuelessNames = 5
 
-// noteUnsetVariables adds one note for all variables of the file that have no value.
-func (cr *converter) noteUnsetVariables(at []string) {
+// noteValuelessVariables adds one note for all variables of the file that have no value.
+func (cr *converter) noteValuelessVariables(at []string) {
 	const text = "variables without a value are left out, because they are not set in orchctl's environment or in .env: "
 	if cr.noted[text] {
 		return
@@ -78,9 +78,9 @@ func (cr *converter) noteUnsetVariables(at []string) {
 		}
 	}
 	names := slices.Sorted(maps.Keys(unset))
-	list := strings.Join(names[:min(len(names), maxListedVariables)], ", ")
-	if len(names) > maxListedVariables {
-		list += fmt.Sprintf(" and %d more", len(names)-maxListedVariables)
+	list := strings.Join(names[:min(len(names), maxValuelessNames)], ", ")
+	if len(names) > maxValuelessNames {
+		list += fmt.Sprintf(" and %d more", len(names)-maxValuelessNames)
 	}
 	cr.addNote(text+list, at[:len(at)-1]...)
 }

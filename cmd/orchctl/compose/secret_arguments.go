@@ -11,6 +11,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
+
+	"orch/fsm"
 )
 
 // passwordOptionPattern matches an option whose next word is a secret.
@@ -154,6 +156,27 @@ func (cr *converter) findEnvFileValues(arg string) (spans []span) {
 	return spans
 }
 
+// draftCommand locates a command in a draft.
+type draftCommand struct {
+	path    []string
+	key     string   // in the Compose file
+	running []string // the same command of the running service
+}
+
+func (d specDraft) commands(running fsm.Spec) []draftCommand {
+	commands := []draftCommand{
+		{[]string{"entrypoint"}, "entrypoint", running.Entrypoint},
+		{[]string{"command"}, "command", running.Command},
+		{[]string{"health", "command"}, "healthcheck", running.Health.Command},
+		{[]string{"before"}, "x-orch", running.Before},
+	}
+	jobs := mappingValue(d.root, "jobs")
+	for i := 0; jobs != nil && jobs.Kind == yaml.MappingNode && i < len(jobs.Content); i += 2 {
+		commands = append(commands, draftCommand{[]string{"jobs", jobs.Content[i].Value, "command"}, "x-orch", nil})
+	}
+	return commands
+}
+
 // sealArguments moves the secrets in the commands of a finished draft to its secrets, and leaves
 // references in their place.
 func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
@@ -161,14 +184,7 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 	var commands [][]*yaml.Node
 	var secrets [][][]span
 	sealing := false
-	for _, c := range []struct {
-		path    []string
-		key     string // in the Compose file
-		running []string
-	}{
-		{[]string{"entrypoint"}, "entrypoint", running.Entrypoint}, {[]string{"command"}, "command", running.Command},
-		{[]string{"health", "command"}, "healthcheck", running.Health.Command}, {[]string{"before"}, "x-orch", running.Before},
-	} {
+	for _, c := range d.commands(running) {
 		nodes, command := d.stringList(c.path...)
 		spans := cr.findSecrets(command)
 		switch {

@@ -79,6 +79,15 @@ func TestRunningServiceKeepsUnsealedValuesUntilTheyChange(t *testing.T) {
 	}
 }
 
+func TestJobCommandsAreSealed(t *testing.T) {
+	d := newSpecDraft(1)
+	d.set(1, []string{"mysqldump", "-phunter2"}, "jobs", "dump", "command")
+	(&converter{project: &types.Project{}}).sealArguments(types.ServiceConfig{}, d)
+	if _, got := d.stringList("jobs", "dump", "command"); !slices.Equal(got, []string{"mysqldump", "-p${secret:argument-1}"}) {
+		t.Errorf("command = %q, want a reference in place of the password", got)
+	}
+}
+
 // FuzzSealArguments checks that sealing never changes what the container gets.
 func FuzzSealArguments(f *testing.F) {
 	f.Add("--password", "a${secret:argument-1}", "${secret:x}")
