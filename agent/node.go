@@ -88,7 +88,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 			addr, _ := dialAddr(v, row, cfg.NodeID)
 			return addr
 		},
-		Exec: healthCommandRunner(eng, m.Identity.ClusterID),
+		Exec: withSecrets(healthCommandRunner(eng, m.Identity.ClusterID), m.Views.Store.View, m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 	n.volumes = newNodeVolumes(n)
 	n.worker = worker.New(worker.Config{

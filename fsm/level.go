@@ -99,6 +99,9 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < ComposeLevel && put.Spec.unusualEnvName() != "" {
+		return ComposeLevel, "the variable name " + strconv.Quote(put.Spec.unusualEnvName())
+	}
 	if put, ok := c.(PutService); ok && level < ContainerOptionsLevel && put.Spec.namesUser() {
 		return ContainerOptionsLevel, "spec.user by name"
 	}

@@ -38,6 +38,9 @@ type Spec struct {
 	SecretEnv map[string]string `json:"secret_env,omitempty" yaml:"secret_env,omitempty"`
 	User      string            `json:"user,omitempty" yaml:"user,omitempty"` // USER or USER:GROUP, by name or number
 
+	// SecretArgs holds sealed values that commands refer to as ${secret:NAME}; see ExpandSecrets.
+	SecretArgs map[string]string `json:"secrets,omitempty" yaml:"secrets,omitempty" level:"13"`
+
 	// The fields from here to Labels default to the image's settings; see checkContainerSettings.
 	Entrypoint []string `json:"entrypoint,omitempty" yaml:"entrypoint,omitempty" level:"7"`
 	WorkingDir string   `json:"working_dir,omitempty" yaml:"working_dir,omitempty" level:"7"`
@@ -310,7 +313,6 @@ var (
 	nameRE    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
 	projectRE = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
 	hostRE    = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?(:[0-9]{1,5})?$`)
-	envRE     = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 )
 
 // Validate returns a SpecError with all faults of a spec, or nil. The defaults must be filled in.
@@ -396,16 +398,8 @@ func (s Spec) Validate() error {
 	}
 	s.checkVolumes(check)
 	s.checkSeparated(check)
-	for _, k := range sortedKeys(s.Env) {
-		check(envRE.MatchString(k) && !strings.Contains(s.Env[k], "\x00"), "env."+k, fmt.Sprintf("%q", k),
-			"a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
-	}
-	for _, k := range sortedKeys(s.SecretEnv) {
-		_, duplicate := s.Env[k]
-		check(envRE.MatchString(k) && !strings.Contains(s.SecretEnv[k], "\x00"), "secret_env."+k, "",
-			"invalid variable: use a name of letters, digits, _ . and - that does not start with a digit, and a value without NUL")
-		check(!duplicate, "secret_env."+k, "", "also set in env: remove one of them")
-	}
+	s.checkEnv(check)
+	s.checkSecrets(check)
 	if len(e) == 0 {
 		return nil
 	}

@@ -55,7 +55,7 @@ func TestValidateNamesTheKey(t *testing.T) {
 		"uncounted[0]":                 func(s *Spec) { s.Uncounted = []string{"?"} },
 		"volumes[0].name":              func(s *Spec) { s.Volumes = []Volume{{Name: "../x", Target: "/data"}} },
 		"volumes[0].target":            func(s *Spec) { s.Volumes = []Volume{{Name: "x", Target: "data"}} },
-		"env.A B":                      func(s *Spec) { s.Env = map[string]string{"A B": "1"} },
+		"env.A=B":                      func(s *Spec) { s.Env = map[string]string{"A=B": "1"} },
 	} {
 		s := Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
 		edit(&s)

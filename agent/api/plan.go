@@ -147,7 +147,8 @@ func Diff(a, b fsm.Spec) []Change {
 		}
 	}
 	for i := range out {
-		if c := &out[i]; strings.HasPrefix(c.Key, "env.") || strings.HasPrefix(c.Key, "secret_env.") || strings.HasPrefix(c.Key, "files.") {
+		if c := &out[i]; strings.HasPrefix(c.Key, "env.") || strings.HasPrefix(c.Key, "secret_env.") || strings.HasPrefix(c.Key, "files.") ||
+			strings.HasPrefix(c.Key, "secrets.") {
 			c.From, c.To = redactValue(c.From, "old value"), redactValue(c.To, "new value")
 			if c.From == "" {
 				c.To = "(new value)"

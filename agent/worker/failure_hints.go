@@ -74,6 +74,7 @@ func (w *Worker) addHints(ctx context.Context, list []Container) {
 	known := map[string]string{}
 	for i := range list {
 		c := &list[i]
+		c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
 		if c.State != stateExited && c.State != stateDying || c.ExitCode <= 0 || c.ExitCode == killedCode || c.Reason != "" {
 			continue
 		}
@@ -82,7 +83,7 @@ func (w *Worker) addHints(ctx context.Context, list []Container) {
 			ctx, cancel := context.WithTimeout(ctx, hintTimeout)
 			var text bytes.Buffer
 			if w.engine.Logs(ctx, c.ID, Output{Lines: hintLines}, &text) == nil {
-				hint = hintFromLog(text.String())
+				hint = hintFromLog(w.redactSecrets(c.Labels[LabelService], text.String()))
 			}
 			cancel()
 		}

@@ -25,7 +25,7 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 	maps.Copy(env, s.SecretEnv)
 	out := Spec{
 		Name: Name(w.cfg.ClusterID(), row), Image: row.Image, ImageID: row.ImageID, Labels: maps.Clone(s.Labels),
-		Env: containerEnv(row, env, w.cfg.Proxy), Entrypoint: s.Entrypoint, Command: s.Command, User: s.User,
+		Env: containerEnv(row, env, w.cfg.Proxy), Entrypoint: s.ExpandSecrets(s.Entrypoint), Command: s.ExpandSecrets(s.Command), User: s.User,
 		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable(), Capabilities: s.EffectiveCapabilities(),
 		HostIP: w.cfg.HostIP, HostPort: row.Port, ContainerPort: s.ContainerPort,
 		MemoryBytes: s.Resources.MemoryMiB << 20, NanoCPUs: int64(s.Resources.CPUs * 1e9), PidsLimit: s.Resources.Pids,

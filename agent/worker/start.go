@@ -188,5 +188,5 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	if _, lerr := w.listContainers(ctx); lerr != nil {
 		return startFailure{retry: true}
 	}
-	return startFailure{reason: fmt.Sprintf("%s%s: %v", fsm.ReasonCannotRun, row.Node, err)}
+	return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, w.redactSecrets(row.Service, err.Error()))}
 }

@@ -210,8 +210,12 @@ func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision
 	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: w.cfg.Node,
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	spec, err := w.prepareSpec(ctx, row, revision)
+	var command []string
 	if err == nil {
-		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), revision.Spec.Before)
+		command, err = w.revealCommand(revision.Spec, revision.Spec.Before)
+	}
+	if err == nil {
+		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), command)
 		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
 		timeoutCtx, cancel := context.WithTimeout(ctx, runTimeout)
 		_, err = w.engine.Run(timeoutCtx, spec)
@@ -294,11 +298,11 @@ func (s *Spec) setOneOffCommand(labels map[string]string, command []string) {
 func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	reason := fmt.Sprintf("exit code %d", c.ExitCode)
 	if c.Reason != "" {
-		reason += ", " + c.Reason
+		reason += ", " + w.redactSecrets(c.Labels[LabelService], c.Reason)
 	}
 	var out bytes.Buffer
 	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
-		if output := strings.Join(strings.Fields(strings.ToValidUTF8(out.String(), "")), " "); output != "" {
+		if output := strings.Join(strings.Fields(strings.ToValidUTF8(w.redactSecrets(c.Labels[LabelService], out.String()), "")), " "); output != "" {
 			reason += ": " + output
 		}
 	}

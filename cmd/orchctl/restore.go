@@ -32,7 +32,7 @@ are left alone, and a stopped service stays stopped. It is safe to repeat a rest
 A snapshot does not contain volume data. A volume of scope cluster or replica that had data does
 not start empty: its services wait until a node has its directory, or until you import it.
 
-The values of secret_env and secret files are encrypted with the original cluster's key. To
+The values of secret_env, secrets and secret files are encrypted with the original cluster's key. To
 restore them to another cluster, pass the file cluster.key from the data directory of any node
 of the original cluster.`,
 		Example: "  orchctl snapshot restore monday.snap\n  orchctl snapshot restore monday.snap --cluster-key old/cluster.key",

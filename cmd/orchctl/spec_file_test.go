@@ -33,7 +33,7 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	if err := json.Unmarshal(out.Bytes(), &plans); err != nil || len(plans) != 2 || !plans[0].Applied {
 		t.Errorf("%s: %v", out.String(), err)
 	}
-	for _, want := range []string{"web: HTTP on port 80", "db: private, reachable inside the cluster at db:5432", "compose.yaml:5: services.web.tty: ignored"} {
+	for _, want := range []string{"web: on port 80 of every node", "db: private, reachable by name", "compose.yaml:5: services.web.tty: ignored"} {
 		if !strings.Contains(stderr.String(), want) {
 			t.Errorf("no %q in\n%s", want, stderr.String())
 		}

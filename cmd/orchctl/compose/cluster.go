@@ -13,6 +13,13 @@ type Cluster struct {
 	// Running has the current specs of the file's services that already exist, by the names that
 	// they have in Project.Specs. The values of secrets are not readable.
 	Running map[string]fsm.Spec
+
+	// RootOwner is the service that serves all hosts and paths on port 80, and PortOwners has the
+	// service of each published port. Both may name the file's own services.
+	RootOwner  string
+	PortOwners map[int]string
+	// HasCertificates is set if the nodes terminate TLS on port 443.
+	HasCertificates bool
 }
 
 // upgraded reports whether the cluster accepts the keys of fsm.ComposeLevel.

@@ -61,10 +61,12 @@ type converter struct {
 	errs    specfile.Error
 	notes   specfile.Error
 	noted   map[string]bool // file-wide notes that were already added
-	public  string          // the service that has the route /
 
 	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
 	anonymous []AnonymousVolume
+
+	network networkPlan
+	secrets []string // see secretValues
 }
 
 // Read converts a Compose file. Variables are taken from env and from the .env file in its
@@ -80,6 +82,7 @@ func readFor(ctx context.Context, file string, content []byte, env map[string]st
 		return Project{}, err
 	}
 	out := Project{Name: r.project.Name, OwnVolumes: r.readVolumes()}
+	r.planNetworking()
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {
 			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, exposure)
@@ -154,9 +157,6 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 
 // checkProjectKeys notes the top-level settings that are ignored.
 func (cr *converter) checkProjectKeys() {
-	if len(cr.project.Networks) > 1 {
-		cr.addNote("networks do not isolate services: every service in the cluster can reach every other by name", "networks")
-	}
 	for _, name := range cr.project.DisabledServiceNames() {
 		cr.addNote(fmt.Sprintf("skipped: none of its profiles is active; set COMPOSE_PROFILES=%s to include it", cr.project.DisabledServices[name].Profiles[0]),
 			"services", name)

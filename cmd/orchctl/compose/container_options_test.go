@@ -43,7 +43,7 @@ secrets: {key: {file: ./key}}
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}
 	}
-	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: findSpec(t, p, "plain")}); level >= fsm.ContainerOptionsLevel {
-		t.Errorf("a service with init: false needs level %d for %s, want an earlier one", level, key)
+	if plain := findSpec(t, p, "plain"); plain.Init != nil {
+		t.Errorf("init = %v, want it omitted, so that the spec needs no newer level", *plain.Init)
 	}
 }

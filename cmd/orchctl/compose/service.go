@@ -30,6 +30,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertNames(s, d)
 	cr.convertLifecycle(s, d)
 	d.applyExtension(extension)
+	cr.sealArguments(s, d)
 	if len(cr.errs) > before {
 		return spec, "", false
 	}

@@ -11,7 +11,7 @@ import (
 
 // supportedKeys are the service keys that this package converts, or that have no meaning in a
 // cluster.
-var supportedKeys = strings.Fields(`name profiles deploy restart scale attach container_name extends links networks
+var supportedKeys = strings.Fields(`name profiles deploy restart scale attach container_name extends links external_links networks
 	cap_add cap_drop command configs cpus entrypoint environment env_file image labels label_file mem_limit pids_limit pull_policy
 	read_only secrets stop_grace_period stop_signal tmpfs user volumes working_dir build depends_on expose healthcheck ports
 	hostname init shm_size ulimits`)
@@ -40,11 +40,10 @@ var ignoredKeys = map[string]string{
 	"memswap_limit":  noLimit,
 	"mem_swappiness": noLimit, "oom_kill_disable": noLimit, "oom_score_adj": noLimit, "storage_opt": noLimit,
 	"dns": noDNS, "dns_opt": noDNS, "dns_search": noDNS, "domainname": noCustomIdentity, "mac_address": noCustomIdentity,
-	"uts":            noCustomIdentity,
-	"extra_hosts":    "ignored: the container cannot resolve these names",
-	"external_links": "ignored: the container cannot resolve these names",
-	"group_add":      "ignored: set a single group with user: UID:GID",
-	"isolation":      "only applies to Windows", "log_driver": noLogs, "log_opt": noLogs, "logging": noLogs,
+	"uts":         noCustomIdentity,
+	"extra_hosts": "ignored: the container cannot resolve these names",
+	"group_add":   "ignored: set a single group with user: UID:GID",
+	"isolation":   "only applies to Windows", "log_driver": noLogs, "log_opt": noLogs, "logging": noLogs,
 	"platform":           "ignored: each node runs the image for its own architecture",
 	"pull_refresh_after": "the registry is only checked by 'orchctl apply'",
 	"security_opt":       "ignored: every container runs with no-new-privileges and the engine's default profile",
