@@ -102,6 +102,9 @@ func RequiredLevel(c Command) (level int, key string) {
 	if put, ok := c.(PutService); ok && level < ComposeLevel && put.Spec.PublishesContainerPort() {
 		return ComposeLevel, "spec.public_port from 8000 to 8999"
 	}
+	if put, ok := c.(PutService); ok && level < ComposeLevel && put.Spec.unusualEnvName() != "" {
+		return ComposeLevel, "the variable name " + strconv.Quote(put.Spec.unusualEnvName())
+	}
 	if put, ok := c.(PutService); ok && level < ContainerOptionsLevel && put.Spec.namesUser() {
 		return ContainerOptionsLevel, "spec.user by name"
 	}
