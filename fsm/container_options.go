@@ -40,8 +40,6 @@ type Ulimit struct {
 	Hard int64 `json:"hard" yaml:"hard"`
 }
 
-const unlimited = -1
-
 // ulimitNames are Docker's, without nice and rtprio: those would let a container starve its node.
 var ulimitNames = []string{"core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nofile", "nproc", "rss", "rttime",
 	"sigpending", "stack"}
@@ -110,6 +108,7 @@ var (
 func (s Spec) namesUser() bool { return strings.Trim(s.User, "0123456789:") != "" }
 
 func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, want string)) {
+	s.checkDockerOptions(check)
 	check(accountRE.MatchString(s.User), "user", strconv.Quote(s.User),
 		"a user name or numeric ID with an optional group, such as postgres, 1000 or 1000:1000")
 	check(hostnameRE.MatchString(s.Hostname), "hostname", strconv.Quote(s.Hostname),
@@ -127,10 +126,10 @@ func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, w
 			check(false, key, strconv.Quote(name), "one of "+strings.Join(ulimitNames, ", "))
 		case name == "nofile" && min(limit.Soft, limit.Hard) < 1:
 			check(false, key, value, "a positive number such as 65536; Linux has no unlimited nofile")
-		case min(limit.Soft, limit.Hard) < unlimited:
+		case min(limit.Soft, limit.Hard) < Unlimited:
 			check(false, key, value, "a non-negative number, or -1 for no limit")
-		case limit.Hard != unlimited:
-			check(limit.Soft != unlimited && limit.Soft <= limit.Hard, key, value, "a soft limit that is not above the hard limit")
+		case limit.Hard != Unlimited:
+			check(limit.Soft != Unlimited && limit.Soft <= limit.Hard, key, value, "a soft limit that is not above the hard limit")
 		}
 	}
 }

@@ -38,7 +38,9 @@ func (s Spec) Writable() bool { return s.ReadOnly != nil && !*s.ReadOnly }
 // Limits for container settings.
 const (
 	maxTmpfs  = 16
-	maxLabels = 64
+	maxLabels = 1000
+	// maxLabelsBeforeComposeLevel is what nodes of earlier releases accept.
+	maxLabelsBeforeComposeLevel = 64
 	// ReservedLabelPrefix starts the labels by which the cluster identifies its containers.
 	ReservedLabelPrefix = "orch."
 )
@@ -54,7 +56,7 @@ func (s Spec) checkContainerSettings(check func(ok bool, key string, value any, 
 		return ok
 	}
 	for i, arg := range s.Entrypoint {
-		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("entrypoint[%d]", i), fmt.Sprintf("%q", arg),
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != "" || s.ClearsEntrypoint()), fmt.Sprintf("entrypoint[%d]", i), fmt.Sprintf("%q", arg),
 			"a program and its arguments as list items")
 	}
 	if s.WorkingDir != "" && s.WorkingDir != "/" {

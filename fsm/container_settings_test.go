@@ -12,7 +12,7 @@ func TestContainerSettingsAreValidated(t *testing.T) {
 		t.Fatal(err)
 	}
 	for key, edit := range map[string]func(*Spec){
-		"entrypoint[0]":   func(s *Spec) { s.Entrypoint = []string{""} },
+		"entrypoint[0]":   func(s *Spec) { s.Entrypoint = []string{"", "a"} },
 		"working_dir":     func(s *Spec) { s.WorkingDir = "srv" },
 		"stop_signal":     func(s *Spec) { s.StopSignal = "quit" },
 		"tmpfs[0]":        func(s *Spec) { s.Tmpfs = []string{"/"} },

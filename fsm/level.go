@@ -99,6 +99,11 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < ComposeLevel {
+		if value := put.Spec.composeLevelValue(); value != "" {
+			return ComposeLevel, "spec." + value
+		}
+	}
 	if put, ok := c.(PutService); ok && level < ContainerOptionsLevel && put.Spec.namesUser() {
 		return ContainerOptionsLevel, "spec.user by name"
 	}

@@ -192,7 +192,7 @@ func (c *documentChecker) checkScalar(n *yaml.Node, def reflect.Value, path stri
 }
 
 // enumKeyRE matches the keys whose values are case-insensitive enums.
-var enumKeyRE = regexp.MustCompile(`^(turn|pull|protocol|health\.type|scale\.count|volumes\[\d+\]\.if_lost)$`)
+var enumKeyRE = regexp.MustCompile(`^(turn|pull|protocol|health\.(type|fallback)|scale\.count|volumes\[\d+\]\.if_lost)$`)
 
 // leadingZero matches numbers that are octal in YAML 1.1 but decimal in YAML 1.2.
 var leadingZero = regexp.MustCompile(`^[-+]?0[0-9_]`)
@@ -205,6 +205,8 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 	}
 	value := strings.TrimSpace(n.Value)
 	switch {
+	case slices.Contains(limitKeys, path) && strings.EqualFold(value, unlimited):
+		n.Value, n.Tag, n.Style = strconv.Itoa(fsm.Unlimited), "!!int", 0
 	case enumKeyRE.MatchString(path):
 		n.Value = strings.ToLower(value)
 	case def.Type() == reflect.TypeFor[fsm.Duration]():
@@ -225,8 +227,13 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 	}
 }
 
+// unlimited is how fsm.Unlimited is written as the value of one of limitKeys.
+const unlimited = "unlimited"
+
+var limitKeys = []string{"max_body", "resources.memory_mib", "resources.swap_mib", "resources.cpus"}
+
 // sizeUnits maps the keys that are sizes to their unit in bytes.
-var sizeUnits = map[string]int64{"max_body": 1, "resources.memory_mib": 1 << 20}
+var sizeUnits = map[string]int64{"max_body": 1, "resources.memory_mib": 1 << 20, "resources.swap_mib": 1 << 20}
 
 var sizeRE = regexp.MustCompile(`(?i)^([1-9][0-9]{0,8}) ?([KMG])iB$`)
 

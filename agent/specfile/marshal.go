@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 
@@ -22,6 +24,7 @@ func Marshal(spec fsm.Spec) ([]byte, error) {
 		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: "uncounted"},
 			&yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle})
 	}
+	spellUnlimited(&root)
 	text := func() []byte {
 		var b bytes.Buffer
 		e := yaml.NewEncoder(&b)
@@ -51,6 +54,21 @@ func Marshal(spec fsm.Spec) ([]byte, error) {
 	}
 	removeDefaults(&root, roundTrips)
 	return text(), nil
+}
+
+// spellUnlimited writes the limits that are removed as a word.
+func spellUnlimited(root *yaml.Node) {
+	for _, path := range limitKeys {
+		n := root
+		for key := range strings.SplitSeq(path, ".") {
+			if n != nil {
+				n = mappingValue(n, key)
+			}
+		}
+		if n != nil && n.Value == strconv.Itoa(fsm.Unlimited) {
+			n.SetString(unlimited)
+		}
+	}
 }
 
 // removeDefaults removes every key without which the document still means the same. It tries a

@@ -42,7 +42,7 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 		"a misspelled Docker key":       {"name: acts\nimage: a\nenviroment: {A: b}\n", []string{`enviroment: unknown key; did you mean "env"?`}},
 		"not a size":                    {"name: acts\nimage: a\nmax_body: big\n", []string{`max_body: expected an integer or a size such as 16MiB, got "big"`}},
 		"a nested key":                  {"name: acts\nimage: a\nscale:\n  mx: 3\n", []string{`f.yaml:4: scale.mx: unknown key; did you mean "max"?`}},
-		"no similar key":                {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, host, interval, path, silence, start_timeout, timeout, type"}},
+		"no similar key":                {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, fallback, host, ignore_after, interval, path, silence, start_timeout, timeout, type"}},
 		"a nested key at the top level": {"name: acts\nimage: a\nmin: 3\n", []string{`f.yaml:3: min: unknown key; "min" belongs under scale:`}},
 		"a top-level key in a block":    {"name: acts\nimage: a\nscale: {turn: exact}\n", []string{`f.yaml:3: scale.turn: unknown key; "turn" belongs at the top level`}},
 		"a wrong value":                 {"name: acts\nimage: a\nscale:\n  min: 2\n  max: 900\n", []string{"f.yaml:5: scale.max: expected 1 to 500, got 900"}},
@@ -58,7 +58,7 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 		"quoted non-integers":           {"name: acts\nimage: a\nscale: {min: \"2 3\", max: \"3.5\"}\n", []string{`scale.min: expected an integer, got "2 3"`, `scale.max: expected an integer, got 3.5`}},
 		"a zero": {"name: acts\nimage: a\nscale: {min: 0}\ndrain: 0s\ncommand: []\n", []string{
 			"f.yaml:3: scale.min: 0 is not allowed: use another value, or omit the key to get the default (1)", `f.yaml:4: drain: "0s" is not allowed: use another value, or omit the key to get the default (30s)`}},
-		"no mapping":           {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; valid keys are aliases, before, before_timeout, capabilities,"}},
+		"no mapping":           {"- a\n- b\n", []string{"f.yaml:1: service: expected a mapping, got a list; valid keys are aliases, allow_setuid, before,"}},
 		"a value for a group":  {"name: acts\nimage: a\nscale: 3\n", []string{"f.yaml:3: scale: expected a mapping, got 3; valid keys are cooldown, count, cpu, in_flight, max, min"}},
 		"a value for a list":   {"name: acts\nimage: a\ncommand: run\nenv: [A]\n", []string{`f.yaml:3: command: expected a list such as [first, second], got "run"`, "f.yaml:4: env: expected a mapping such as {KEY: value}, got a list"}},
 		"in a list":            {"name: acts\nimage: a\nvolumes:\n  - name: x\n    target: y\n", []string{`f.yaml:5: volumes[0].target: expected an absolute path such as /data, got "y"`}},

@@ -1,0 +1,22 @@
+package specfile
+
+import (
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestUnlimitedRoundTrips(t *testing.T) {
+	specs, err := Parse("f.yaml", []byte("name: a\nimage: a\nmax_body: Unlimited\nresources: {memory_mib: unlimited, swap_mib: -1, cpus: unlimited}\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := fsm.Resources{MemoryMiB: fsm.Unlimited, SwapMiB: fsm.Unlimited, CPUs: fsm.Unlimited, Pids: 256}
+	if s := specs[0]; s.Resources != want || s.MaxBody != fsm.Unlimited {
+		t.Errorf("resources = %+v, max_body = %d; want no limits", s.Resources, s.MaxBody)
+	}
+	if text, err := Marshal(specs[0]); err != nil || strings.Count(string(text), ": unlimited\n") != 4 {
+		t.Errorf("Marshal = %s, %v; want four keys that are unlimited", text, err)
+	}
+}

@@ -1,0 +1,56 @@
+package fsm
+
+import "fmt"
+
+// Unlimited removes the limit of resources.memory_mib, resources.swap_mib, resources.cpus or
+// max_body. Zero cannot, because it selects the default.
+const Unlimited = -1
+
+// nominalMemoryMiB is what a container without a memory limit counts for in placement. It equals
+// the default limit.
+const nominalMemoryMiB = 256
+
+// PlacementMemoryMiB returns the memory that the scheduler expects a container to need.
+func (r Resources) PlacementMemoryMiB() int64 {
+	if r.MemoryMiB == Unlimited {
+		return nominalMemoryMiB
+	}
+	return r.MemoryMiB
+}
+
+// ScalingCPUs returns the number of CPUs that scale.cpu is a percentage of: the limit, or one CPU
+// if there is none.
+func (r Resources) ScalingCPUs() float64 {
+	if r.CPUs == Unlimited {
+		return 1
+	}
+	return r.CPUs
+}
+
+func (s Spec) checkLimits(check func(ok bool, key string, value any, want string)) {
+	checkLimit := func(key string, v, low, high int64, unit string) {
+		check(v == Unlimited || v >= low && v <= high, key, v, fmt.Sprintf("%d to %d %s, or unlimited", low, high, unit))
+	}
+	r := s.Resources
+	checkLimit("resources.memory_mib", r.MemoryMiB, 6, 1<<20, "MiB")
+	checkLimit("resources.swap_mib", r.SwapMiB, 0, 1<<20, "MiB")
+	check(r.CPUs == Unlimited || r.CPUs >= 0.01 && r.CPUs <= 512, "resources.cpus", r.CPUs, "0.01 to 512, or unlimited")
+	checkLimit("max_body", s.MaxBody, 1, 1<<40, "bytes")
+}
+
+// composeLevelValue describes a value of an older key that only ComposeLevel allows, or returns "".
+func (s Spec) composeLevelValue() string {
+	switch {
+	case s.Resources.MemoryMiB == Unlimited:
+		return "resources.memory_mib: unlimited"
+	case s.Resources.CPUs == Unlimited:
+		return "resources.cpus: unlimited"
+	case s.MaxBody == Unlimited:
+		return "max_body: unlimited"
+	case s.ClearsEntrypoint():
+		return "entrypoint: empty"
+	case len(s.Labels) > maxLabelsBeforeComposeLevel:
+		return fmt.Sprintf("labels: more than %d", maxLabelsBeforeComposeLevel)
+	}
+	return s.composeLevelHealthValue()
+}
