@@ -97,6 +97,8 @@ func engineSpec(s worker.Spec) engine.Spec {
 		DNS: s.DNS, Search: s.Search, Hosts: s.Hosts, User: s.User, LogMaxSize: s.LogMaxSize, LogMaxFiles: s.LogMaxFiles,
 		WaitForSlot: s.WaitForSlot, StartWhenPortFree: s.StartWhenPortFree,
 		Hostname: s.Hostname, Init: s.Init, InitOptional: s.InitOptional, ShmBytes: s.ShmBytes, Ulimits: map[string]engine.Ulimit{},
+		SwapBytes: s.SwapBytes, TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
+		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.Groups, Sysctls: s.Sysctls,
 	}
 	for name, limit := range s.Ulimits {
 		spec.Ulimits[name] = engine.Ulimit(limit)
@@ -141,9 +143,20 @@ func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]strin
 }
 
 // healthCommandRunner returns a function that runs health check commands in this node's containers.
+// Without a command, it runs the image's HEALTHCHECK.
 func healthCommandRunner(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.ExecResult, error) {
 	return func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
-		result, err := eng.Exec(ctx, worker.Name(clusterID(), row), command)
+		name := worker.Name(clusterID(), row)
+		if docker, ok := eng.(*engine.Docker); ok && len(command) == 0 {
+			var err error
+			if command, err = docker.HealthCommand(ctx, name); err != nil {
+				return control.ExecResult{}, err
+			}
+		}
+		if len(command) == 0 {
+			return control.ExecResult{}, control.ErrNoHealthCommand
+		}
+		result, err := eng.Exec(ctx, name, command)
 		if err != nil && !errors.Is(err, engine.ErrUnavailable) && !errors.Is(err, engine.ErrNotFound) {
 			result, err = engine.ExecResult{Code: 1, Output: err.Error()}, nil // the container is paused or exiting
 		}

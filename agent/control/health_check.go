@@ -1,11 +1,11 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"orch/fsm"
 )
@@ -13,6 +13,16 @@ import (
 // errProbeUnavailable means that a health check could not be run, which says nothing about the
 // container.
 var errProbeUnavailable = errors.New("cannot run health check")
+
+// ErrNoHealthCommand is what Config.Exec returns if it is given no command, which stands for the
+// image's HEALTHCHECK, and the image has none.
+var ErrNoHealthCommand = errors.New("no health command")
+
+// The exit codes of a shell or container runtime that cannot execute or find a program.
+const (
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
 
 // ExecResult is the result of a command that ran in a container.
 type ExecResult struct {
@@ -27,32 +37,46 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 	s := sv.SpecOf(row)
 	n, _ := v.Node(row.Node)
 	switch healthType := s.HealthType(); {
-	case healthType != fsm.HealthCommand && healthType != fsm.HealthNone:
+	case !s.ChecksByCommand() && healthType != fsm.HealthNone:
 	case isDown(n.Status): // the node cannot report on the container, so try its port
 		s.Health.Type = fsm.HealthTCP
 	case healthType == fsm.HealthNone:
 		return nil
 	case row.Node == c.cfg.Node:
-		return c.runHealthCommand(ctx, row, s.Health.Command, c.probeTimeout(sv.Spec))
+		if err := c.runHealthCommand(ctx, row, s, sv.Spec); !errors.Is(err, ErrNoHealthCommand) {
+			return err
+		}
+		if s.Health.Type = cmp.Or(sv.Spec.Health.Fallback, fsm.HealthNone); s.Health.Type == fsm.HealthNone {
+			return nil
+		}
 	default:
 		return c.probeFromOwner(ctx, row, sv)
 	}
 	return c.prober.probe(ctx, c.cfg.DialAddr(v, row), s, c.probeTimeout(sv.Spec))
 }
 
-// runHealthCommand runs the health command of a row on this node.
-func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, command []string, timeout time.Duration) error {
+// runHealthCommand runs the health command of a row on this node. own is the spec of its build. It
+// returns ErrNoHealthCommand if health.fallback applies.
+func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own, newest fsm.Spec) error {
+	timeout, name := c.probeTimeout(newest), "health.command"
+	if own.HealthType() == fsm.HealthImage {
+		name = "the image's HEALTHCHECK"
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	result, err := c.cfg.Exec(ctx, row, command)
+	result, err := c.cfg.Exec(ctx, row, own.Health.Command)
 	reason := ""
 	switch {
+	case errors.Is(err, ErrNoHealthCommand):
+		return err
 	case err != nil:
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
 	case result.Late:
-		reason = "health.command timed out after " + timeout.String()
+		reason = name + " timed out after " + timeout.String()
+	case (result.Code == exitNotExecutable || result.Code == exitNotFound) && newest.Health.IgnoreAfter != 0:
+		return ErrNoHealthCommand
 	case result.Code != 0:
-		reason = fmt.Sprintf("health.command exited with code %d", result.Code)
+		reason = fmt.Sprintf("%s exited with code %d", name, result.Code)
 	default:
 		return nil
 	}
@@ -65,7 +89,7 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, comma
 // probeFromOwner asks a row's node to run its health check.
 func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.Service) error {
 	margin := opinionMargin
-	if sv.SpecOf(row).HealthType() == fsm.HealthCommand {
+	if sv.SpecOf(row).ChecksByCommand() {
 		margin = commandMargin
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout(sv.Spec)+margin)

@@ -23,6 +23,7 @@ type healthChecker struct {
 	firstRoundRecorded bool      // the "polled" event of this term has been committed
 	tasks              sync.WaitGroup
 	defaultPaths       defaultPathBuilds
+	passing            passingBuilds
 }
 
 // probeResult is the result of a probe or, if isOpinion is set, the owning node's second opinion.
@@ -35,7 +36,7 @@ type probeResult struct {
 
 func newHealthChecker(t *leaderTerm) *healthChecker {
 	return &healthChecker{leaderTerm: t, watches: map[rowKey]*rowWatch{}, results: make(chan probeResult, maxProbes),
-		defaultPaths: defaultPathBuilds{}}
+		defaultPaths: defaultPathBuilds{}, passing: passingBuilds{}}
 }
 
 func (h *healthChecker) run(ctx context.Context) error {
@@ -95,6 +96,9 @@ func (h *healthChecker) pass(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if err := h.recordFirstRound(ctx); err != nil {
+		return 0, err
+	}
+	if err := h.recordIgnoredChecks(ctx); err != nil {
 		return 0, err
 	}
 	return h.nextWakeup(v, time.Now(), h.cfg.Now()), nil
@@ -208,7 +212,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 		return
 	}
 	w.unavailable = false
-	r.err = h.defaultPaths.interpret(sv, w.row, r.err)
+	r.err = h.ignoreBrokenCheck(w, sv, h.defaultPaths.interpret(sv, w.row, r.err))
 	starting := !w.state.WasHealthy && w.row.Since+startLimit(h.views.View(), w.row) > h.cfg.Now()
 	changed := w.recordProbe(r.err, now, next, starting, w.row.Node == h.cfg.Node)
 	h.scheduleNextProbe(w, sv, now, starting)

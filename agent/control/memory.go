@@ -86,8 +86,9 @@ func (m memoryUse) allowsRebalance(from, to string, limit int64) bool {
 // beyond what its current node has left. This is the only case in which memory moves a running
 // container.
 func (sr *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (string, bool) {
-	limit := sv.Spec.Resources.MemoryMiB
-	if limit <= sv.SpecOf(row).Resources.MemoryMiB || sr.memory.fit(row.Node, 0, false) == hasCapacity || hasData(sr.view, sv.Spec) {
+	limit := sv.Spec.Resources.PlacementMemoryMiB()
+	if limit <= sv.SpecOf(row).Resources.PlacementMemoryMiB() || sr.memory.fit(row.Node, 0, false) == hasCapacity ||
+		hasData(sr.view, sv.Spec) {
 		return "", false
 	}
 	node, ok := sr.pickNodeExcluding(func(at nodeService) bool {

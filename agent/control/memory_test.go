@@ -134,3 +134,15 @@ func TestMemoryNotes(t *testing.T) {
 		}
 	}
 }
+
+func TestContainersWithoutLimitsArePlacedAndScaled(t *testing.T) {
+	m := sizedModel(t, 1000, 1000, 1000)
+	m.putServices(specWithMemory("db", 1, 900))
+	m.putServices(specWithMemory("web", 6, fsm.Unlimited))
+	m.wantNodes("web", "b b b c c c")
+	m.run(time.Minute, m.checkUnchanged())
+	spec := fsm.Spec{Scale: fsm.Scale{CPU: 50}, Resources: fsm.Resources{CPUs: fsm.Unlimited}}.WithDefaults()
+	if got := scaleMetrics(spec)[0].perContainer; got != 15_000 {
+		t.Errorf("CPU time per container and window = %d ms, want half of one CPU for 30 s", got)
+	}
+}

@@ -6,14 +6,19 @@ import (
 	"orch/fsm"
 )
 
+// slowCommandInterval is the longest time between the health commands of a starting container.
+const slowCommandInterval = 5 * time.Second
+
 // scheduleNextProbe sets the time of a row's next probe if that is not the next round. The spec's
 // interval applies only to healthy containers. New, unresponsive and out-of-rotation containers are
 // probed every round, so that limits counted in rounds do not depend on the interval.
 func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.Time, starting bool) {
 	clusterNow := h.cfg.Now()
 	switch {
-	case starting && !w.state.Healthy && sv.SpecOf(w.row).HealthType() == fsm.HealthCommand:
-		w.next = now.Add(fastCommandInterval)
+	case starting && !w.state.Healthy && sv.SpecOf(w.row).ChecksByCommand():
+		// A start may take minutes, and the command competes with it for the CPU.
+		age := time.Duration(clusterNow-w.row.Since) * time.Millisecond
+		w.next = now.Add(min(max(fastCommandInterval, age/20), slowCommandInterval))
 	case starting, !w.row.Status, w.row.Silent != 0, w.state.TimedOut, clusterNow-w.row.Since < sv.Spec.SteadyFor().Milliseconds():
 	default:
 		w.next = w.next.Add(max(0, time.Duration(sv.Spec.Health.Interval)-h.cfg.Interval))

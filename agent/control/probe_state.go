@@ -61,6 +61,9 @@ type rowWatch struct {
 	round       uint64    // round of the probe in flight
 	// resultRound is the round of the latest result.
 	resultRound uint64
+	// ignored is the last failure of a check that is ignored; see ignoreBrokenCheck.
+	ignored         string
+	ignoredRecorded bool
 }
 
 // recordProbe records the result of a probe. nextRound is the start of the next round, and local is

@@ -135,12 +135,21 @@ func (d *Docker) Logs(ctx context.Context, id string, o Output, w io.Writer) err
 	if !o.Since.IsZero() {
 		opts.Since = o.Since.UTC().Format(time.RFC3339Nano)
 	}
+	c, err := d.api().ContainerInspect(ctx, id)
+	if err != nil {
+		return fmt.Errorf("logs of %.12s: %w", id, classify(err))
+	}
 	r, err := d.api().ContainerLogs(ctx, id, opts)
 	if err != nil {
 		return fmt.Errorf("logs of %.12s: %w", id, classify(err))
 	}
 	defer r.Close()
-	if _, err := stdcopy.StdCopy(w, w, r); err != nil && ctx.Err() == nil {
+	if c.Config != nil && c.Config.Tty { // a terminal has one stream, which is not multiplexed
+		_, err = io.Copy(w, r)
+	} else {
+		_, err = stdcopy.StdCopy(w, w, r)
+	}
+	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("logs of %.12s: %w", id, err)
 	}
 	return nil

@@ -28,6 +28,9 @@ func (p containerPlan) runsInit() bool {
 	// Docker ignores the image's command if the entrypoint is overridden. Only argv[0] matters
 	// here, and the override comes first.
 	argv := slices.Concat(p.Entrypoint, p.image.entrypoint, p.Command, p.image.command)
+	if slices.Equal(p.Entrypoint, []string{""}) {
+		argv = slices.Concat(p.Command, p.image.command)
+	}
 	return len(argv) == 0 || !slices.Contains(initPrograms, path.Base(argv[0]))
 }
 
@@ -41,9 +44,24 @@ func (d *Docker) dropInit(s *Spec, err error) (dropped bool) {
 	return true
 }
 
-// setOptions adds the init process, the size of /dev/shm and the ulimits.
+// memoryAndSwap returns Docker's MemorySwap, which limits the sum of the two.
+func (s Spec) memoryAndSwap() int64 {
+	switch {
+	case s.MemoryBytes == 0:
+		return 0
+	case s.SwapBytes < 0:
+		return -1
+	}
+	return s.MemoryBytes + s.SwapBytes
+}
+
+// setOptions adds the init process, the size of /dev/shm, the ulimits, groups, sysctls and security
+// options.
 func (p containerPlan) setOptions(host *container.HostConfig) {
-	host.ShmSize = p.ShmBytes
+	host.ShmSize, host.GroupAdd, host.Sysctls = p.ShmBytes, p.Groups, p.Sysctls
+	if !p.AllowSetuid {
+		host.SecurityOpt = []string{"no-new-privileges"}
+	}
 	for _, name := range slices.Sorted(maps.Keys(p.Ulimits)) {
 		host.Ulimits = append(host.Ulimits, &container.Ulimit{Name: name, Soft: p.Ulimits[name].Soft, Hard: p.Ulimits[name].Hard})
 	}

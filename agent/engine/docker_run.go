@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,9 +16,9 @@ import (
 	"github.com/docker/go-connections/nat"
 )
 
-// tmpfsOptions apply to /tmp and the spec's tmpfs mounts. By default, /tmp is the only place
-// besides its volumes that a container may write to. 64 MiB holds four uploads of the largest body
-// that the proxy accepts.
+// tmpfsOptions are the default for /tmp and the spec's tmpfs mounts. By default, /tmp is the only
+// place besides its volumes that a container may write to. 64 MiB holds four uploads of the largest
+// body that the proxy accepts by default.
 const tmpfsOptions = "rw,noexec,nosuid,nodev,size=64m"
 
 // Run creates and starts a container, or adopts a running one with the same name and all the
@@ -166,7 +167,6 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 		PortBindings:   nat.PortMap{port: {{HostIP: s.HostIP, HostPort: strconv.Itoa(s.HostPort)}}},
 		CapDrop:        []string{"ALL"},
 		CapAdd:         s.Capabilities,
-		SecurityOpt:    []string{"no-new-privileges"},
 		ReadonlyRootfs: !s.Writable,
 		DNS:            s.DNS, DNSSearch: s.Search, ExtraHosts: s.Hosts,
 		Tmpfs: map[string]string{},
@@ -174,7 +174,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 			"max-size": s.LogMaxSize, "max-file": strconv.Itoa(s.LogMaxFiles),
 		}},
 		Resources: container.Resources{
-			Memory: s.MemoryBytes, MemorySwap: s.MemoryBytes, // no additional swap
+			Memory: s.MemoryBytes, MemorySwap: s.memoryAndSwap(),
 			NanoCPUs: s.NanoCPUs, PidsLimit: &s.PidsLimit,
 		},
 	}
@@ -183,7 +183,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	}
 	binds, tmpfs := p.layout.dockerMounts(d.linksSource(p.layout))
 	for _, dir := range tmpfs {
-		host.Tmpfs[dir] = tmpfsOptions
+		host.Tmpfs[dir] = cmp.Or(s.TmpfsOptions[withoutLinks(dir)], tmpfsOptions)
 	}
 	if err := d.addMounts(host, binds); err != nil {
 		return "", err
@@ -192,6 +192,10 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	cfg := &container.Config{
 		Image: p.image.name, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Cmd: s.Command, User: s.User,
 		Hostname: s.Hostname, WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, ExposedPorts: nat.PortSet{port: {}},
+		Tty: s.TTY, OpenStdin: s.StdinOpen,
+	}
+	if slices.Equal(s.Entrypoint, []string{""}) {
+		cfg.Entrypoint = []string{} // as Compose sends it; [""] would also drop the image's command
 	}
 	if s.Unpublished {
 		cfg.ExposedPorts = nil

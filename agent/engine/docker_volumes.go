@@ -76,7 +76,10 @@ func (d *Docker) planContainer(ctx context.Context, s Spec) (containerPlan, erro
 	if err != nil {
 		return containerPlan{}, err
 	}
-	own := volumeLayout{mounts: s.Mounts, tmpfs: append([]string{"/tmp"}, s.Tmpfs...)}
+	own := volumeLayout{mounts: s.Mounts, tmpfs: s.Tmpfs}
+	if !s.ImageTmp {
+		own.tmpfs = append([]string{"/tmp"}, s.Tmpfs...)
+	}
 	l := volumeLayout{mounts: slices.Clone(own.mounts), tmpfs: own.tmpfs, imageVolumes: image.volumes}
 	keepDir := d.volumes.keepDir(s.Labels)
 	for _, target := range image.volumes {

@@ -36,7 +36,7 @@ type Spec struct {
 	ImageID       string            // takes precedence over Image if it exists on this host
 	Labels        map[string]string // ownership; Run adopts only a container that has all of them
 	Env           []string          // K=V
-	Entrypoint    []string          // program and first arguments; defaults to the image's
+	Entrypoint    []string          // program and first arguments; defaults to the image's, which [""] clears
 	Command       []string          // arguments; defaults to the image's
 	WorkingDir    string            // defaults to the image's
 	StopSignal    string            // defaults to the image's
@@ -71,6 +71,15 @@ type Spec struct {
 	ShmBytes           int64 // size of /dev/shm; 0: the engine's default
 	Ulimits            map[string]Ulimit
 	OwnedFiles         []OwnedFile // all in one directory
+
+	SwapBytes int64 // in addition to MemoryBytes; negative: no limit
+	// TmpfsOptions replaces the default mount options of directories in Tmpfs.
+	TmpfsOptions   map[string]string
+	ImageTmp       bool // mount no tmpfs at /tmp
+	AllowSetuid    bool // omit no-new-privileges
+	TTY, StdinOpen bool
+	Groups         []string // supplementary groups
+	Sysctls        map[string]string
 
 	// Talks is used if Attach is nil.
 	//

@@ -148,6 +148,14 @@ func (l volumeLayout) dockerMounts(links string) (binds []Mount, tmpfs []string)
 	return binds, tmpfs
 }
 
+// withoutLinks returns the path that a target from dockerMounts leads to.
+func withoutLinks(target string) string {
+	for prefix := linksTarget + "/" + rootLink; isBelow(target, prefix); {
+		target = target[len(prefix):]
+	}
+	return target
+}
+
 // makeLinks creates the directory that is mounted at linksTarget.
 func makeLinks(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {

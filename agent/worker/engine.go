@@ -65,6 +65,15 @@ type Spec struct {
 	Ulimits           map[string]fsm.Ulimit
 	OwnedFiles        []OwnedFile
 
+	SwapBytes int64 // in addition to MemoryBytes; negative: no limit
+	// TmpfsOptions replaces the default mount options of directories in Tmpfs.
+	TmpfsOptions   map[string]string
+	ImageTmp       bool // mount no tmpfs at /tmp
+	AllowSetuid    bool // omit no-new-privileges
+	TTY, StdinOpen bool
+	Groups         []string // supplementary groups
+	Sysctls        map[string]string
+
 	// Room is a copy of WaitForSlot.
 	//
 	// Deprecated: Use WaitForSlot.

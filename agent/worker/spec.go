@@ -28,16 +28,20 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		Env: containerEnv(row, env, w.cfg.Proxy), Entrypoint: s.Entrypoint, Command: s.Command, User: s.User,
 		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable(), Capabilities: s.EffectiveCapabilities(),
 		HostIP: w.cfg.HostIP, HostPort: row.Port, ContainerPort: s.ContainerPort,
-		MemoryBytes: s.Resources.MemoryMiB << 20, NanoCPUs: int64(s.Resources.CPUs * 1e9), PidsLimit: s.Resources.Pids,
+		MemoryBytes: max(0, s.Resources.MemoryMiB) << 20, NanoCPUs: int64(max(0, s.Resources.CPUs) * 1e9), PidsLimit: s.Resources.Pids,
 		LogMaxSize: logMaxSize, LogMaxFiles: logMaxFiles,
 		Hostname: s.HostnameOf(row.Number), Init: s.HasInit(), InitOptional: s.HasInit() && s.Init == nil,
-		ShmBytes: s.ShmSize.Bytes(), Ulimits: s.Ulimits,
+		ShmBytes: s.ShmSize.Bytes(), Ulimits: s.Ulimits, SwapBytes: s.Resources.SwapMiB << 20,
+		TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
+		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.GroupAdd, Sysctls: s.Sysctls,
 	}
 	if w.cfg.NamesFor != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.NamesFor(s)
 	} else if w.cfg.Names != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.Names()
 	}
+	// Resolvers use the first match in /etc/hosts, so the user's entries come first.
+	out.Hosts, out.Search = slices.Concat(s.ExtraHosts, out.Hosts), slices.Concat(out.Search, s.DNSSearch)
 	if out.Labels == nil {
 		out.Labels = map[string]string{}
 	}

@@ -1,0 +1,55 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"orch/fsm"
+)
+
+// Under Docker, a failing health check has no effect, so many are broken without anybody noticing.
+// With health.ignore_after, a command that has never passed does not keep a service from running.
+
+// passingBuilds records, for each service, the oldest build whose health command this term has
+// seen pass. That build and later ones must pass it, so that a broken update is rolled back.
+type passingBuilds map[serviceKey]uint64
+
+// ignoreBrokenCheck returns the result of a health check, or nil if its failure is ignored.
+func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error) error {
+	after := time.Duration(sv.Spec.Health.IgnoreAfter)
+	if after == 0 || w.nodeDown || !sv.SpecOf(w.row).ChecksByCommand() {
+		return err
+	}
+	k := serviceKey{sv.Name, sv.Added}
+	oldest, known := h.passing[k]
+	mustPass := known && w.row.Build >= oldest
+	switch {
+	case err == nil:
+		if w.ignored = ""; !mustPass {
+			h.passing[k] = w.row.Build
+		}
+	case w.ignored != "", !mustPass && h.cfg.Now()-w.row.Since >= after.Milliseconds():
+		w.ignored = err.Error()
+		return nil
+	}
+	return err
+}
+
+// recordIgnoredChecks commits an event, once per term, for each container whose check is ignored.
+func (h *healthChecker) recordIgnoredChecks(ctx context.Context) (err error) {
+	for k, w := range h.watches {
+		if w.ignored == "" || w.ignoredRecorded {
+			continue
+		}
+		note := fsm.Note{
+			ID: fmt.Sprintf("ignored-%s-%d-%d", k.service, k.number, k.generation), What: "health-check-ignored",
+			Service: k.service, Number: k.number, Node: w.row.Node,
+			Reason: fsm.ShortenReason("the check has never passed, so the container serves without it: "+w.ignored, 0),
+		}
+		if w.ignoredRecorded, err = h.propose(ctx, Action{note, note.Reason}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

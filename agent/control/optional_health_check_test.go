@@ -1,0 +1,82 @@
+package control
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+// deployWithCheck applies a new build of acts, and sets the result of all health commands.
+func deployWithCheck(c *fakeCluster, image string, h fsm.Health, result func(row fsm.Container) (ExecResult, error)) {
+	setHealthCommand(c, result)
+	c.mustPropose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: image, Health: h, Scale: fsm.Scale{Min: 2}}.WithDefaults()})
+}
+
+func TestCheckThatNeverPassedIsIgnoredUntilABuildPassesIt(t *testing.T) {
+	withTwoNodesAndLeader(t, func(c *fakeCluster) {
+		h := fsm.Health{Command: []string{"check"}, IgnoreAfter: fsm.Duration(10 * time.Second)}
+		result := func(row fsm.Container) (ExecResult, error) {
+			if row.Image == "fixed" {
+				return ExecResult{}, nil
+			}
+			return ExecResult{Code: 1, Output: "wrong URL"}, nil
+		}
+		deployWithCheck(c, "broken", h, result)
+		c.holdsFor(9*time.Second, "it may still be starting", healthyRows(0))
+		c.waitUntil(time.Minute, "it serves anyway", revisionIs(1, fsm.Good))
+		c.holdsFor(2*time.Minute, "no container is replaced", c.sameGenerations(c.generations()))
+		if want := "serves without it: health.command exited with code 1: wrong URL"; strings.Count(c.dump(), want) != 2 {
+			t.Errorf("want an event %q for each container:\n%s", want, c.dump())
+		}
+		deployWithCheck(c, "fixed", h, result)
+		c.waitUntil(2*time.Minute, "a build that passes", revisionIs(2, fsm.Good))
+		deployWithCheck(c, "broken-again", h, result)
+		c.waitUntil(2*time.Minute, "a later one has to pass too", revisionIs(3, fsm.Failed))
+	})
+}
+
+func TestFallbackReplacesMissingHealthCommand(t *testing.T) {
+	for name, tc := range map[string]struct {
+		health fsm.Health
+		result ExecResult
+		err    error
+	}{
+		"no HEALTHCHECK":  {fsm.Health{Type: fsm.HealthImage}, ExecResult{}, ErrNoHealthCommand},
+		"missing program": {fsm.Health{Command: []string{"curl"}, IgnoreAfter: fsm.Duration(time.Hour)}, ExecResult{Code: exitNotFound}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withTwoNodesAndLeader(t, func(c *fakeCluster) {
+				tc.health.Fallback, tc.health.Path = fsm.HealthHTTP, "/health"
+				deployWithCheck(c, "acts:1", tc.health, func(fsm.Container) (ExecResult, error) { return tc.result, tc.err })
+				c.waitUntil(5*time.Second, "healthy", healthyRows(2))
+				c.net.container("b:8001").setFaults(true, false)
+				c.waitUntil(5*time.Second, "the fallback finds a failure", func(v *fsm.State) bool { return v.RowsOn("b")[0].Generation > 1 })
+			})
+		})
+	}
+}
+
+func TestFailingImageCheckIsNamed(t *testing.T) {
+	withTwoNodesAndLeader(t, func(c *fakeCluster) {
+		deployWithCheck(c, "acts:1", fsm.Health{Type: fsm.HealthImage}, func(fsm.Container) (ExecResult, error) {
+			return ExecResult{Code: exitNotFound, Output: "curl: not found"}, nil
+		})
+		c.waitUntil(time.Minute, "the reason", func(*fsm.State) bool {
+			return strings.Contains(c.dump(), "the image's HEALTHCHECK exited with code 127: curl: not found")
+		})
+	})
+}
+
+func withTwoNodesAndLeader(t *testing.T, test func(c *fakeCluster)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "a", "b")
+		defer c.startDefaultWorkers("a", "b")()
+		_, stop := c.startLeader("a")
+		defer stop()
+		test(c)
+	})
+}
