@@ -23,9 +23,8 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 	}
 	// Docker accepts some values that a spec does not. A service works without them.
 	setIfValid := func(probe fsm.Spec, value any, key ...string) {
-		probe.Name, probe.Image = "probe", "probe"
-		if specErr, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
-			cr.addNote("ignored: expected "+specErr[0].Want, append([]string{"services", s.Name}, key...)...)
+		if fault, invalid := firstFault(probe); invalid {
+			cr.addNote("ignored: expected "+fault.Want, append([]string{"services", s.Name}, key...)...)
 			return
 		}
 		d.set(at(key...), value, key...)
@@ -42,6 +41,15 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 			setIfValid(fsm.Spec{Ulimits: map[string]fsm.Ulimit{name: limit}}, limit, "ulimits", name)
 		}
 	}
+}
+
+// firstFault validates a spec that has only the keys in question.
+func firstFault(probe fsm.Spec) (fault fsm.Fault, invalid bool) {
+	probe.Name, probe.Image = "probe", "probe"
+	if faults, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
+		return faults[0], true
+	}
+	return fault, false
 }
 
 // numericRoot writes root as 0, which also works in an image without /etc/passwd.

@@ -21,7 +21,6 @@ func TestContainerOptionsAreKept(t *testing.T) {
       - {source: key, target: a, mode: 0440}
       - {source: key, target: b, mode: 0400, uid: "999"}
       - key
-  plain: {image: db:1, init: false}
 secrets: {key: {file: ./key}}
 `}))
 	db := findSpec(t, p, "db")
@@ -43,7 +42,8 @@ secrets: {key: {file: ./key}}
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}
 	}
-	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: findSpec(t, p, "plain")}); level >= fsm.ContainerOptionsLevel {
+	plain, _ := mustConvertWeb(t, Cluster{Level: fsm.ContainerOptionsLevel - 1}, "init: false")
+	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: plain}); level >= fsm.ContainerOptionsLevel {
 		t.Errorf("a service with init: false needs level %d for %s, want an earlier one", level, key)
 	}
 }

@@ -16,47 +16,108 @@ const (
 	defaultHealthRetries  = 3
 )
 
-// minStartTimeout is the least time that a container gets to become healthy. A database initializes
-// its files on the first start.
-const minStartTimeout = time.Minute
+const (
+	// minStartTimeout is the least time that a container gets to become healthy. Applications
+	// install themselves or migrate their database on the first start.
+	minStartTimeout        = 10 * time.Minute
+	earlierMinStartTimeout = time.Minute
+	// A check that has never passed is ignored when Docker would call the container unhealthy,
+	// within these bounds.
+	minIgnoreAfter = time.Minute
+	maxIgnoreAfter = 5 * time.Minute
+	// healthSilence replaces the default of health.silence, which would be responseTimeout.
+	healthSilence = 5 * time.Minute
+)
 
-// convertHealthCheck converts a service's healthcheck. A service without one gets a TCP check,
-// which convertNetworking adds once it knows the port.
+// convertHealthCheck converts a service's healthcheck. It runs after convertNetworking, whose
+// choice of a check remains if there is no command to run.
 func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
-	h := s.HealthCheck
+	h, earlier, awaited := s.HealthCheck, cr.keepsEarlierDefaults(s.Name), cr.isAwaitedHealthy(s.Name)
 	line := cr.lines.lineOf("services", s.Name, "healthcheck")
-	d.set(line, minStartTimeout.String(), "health", "start_timeout")
+	if earlier {
+		d.set(line, earlierMinStartTimeout.String(), "health", "start_timeout")
+	} else {
+		d.set(line, minStartTimeout.String(), "health", "start_timeout")
+		d.set(line, healthSilence.String(), "health", "silence")
+	}
+	portCheck := mappingValue(mappingValue(d.root, "health"), "type")
 	switch {
-	case h == nil:
+	case h == nil && (earlier || !awaited): // the image's check would have no effect under Compose
 		return
+	case h == nil:
+		h = &types.HealthCheckConfig{}
+		d.set(line, fsm.HealthImage, "health", "type")
 	case h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE":
 		d.set(line, fsm.HealthNone, "health", "type")
 		return
-	case len(h.Test) < 2:
+	case len(h.Test) < 2 && earlier:
 		cr.addNote("the image's own healthcheck is not used: specify the command in test:", "services", s.Name, "healthcheck")
 		return
+	case len(h.Test) < 2:
+		d.set(line, fsm.HealthImage, "health", "type")
+	default:
+		command := []string(h.Test[1:])
+		if h.Test[0] == "CMD-SHELL" {
+			command = append([]string{"/bin/sh", "-c"}, command...)
+		}
+		line = cr.lines.lineOf("services", s.Name, "healthcheck", "test")
+		d.set(line, fsm.HealthCommand, "health", "type")
+		d.set(line, command, "health", "command")
 	}
-	command := []string(h.Test[1:])
-	if h.Test[0] == "CMD-SHELL" {
-		command = append([]string{"/bin/sh", "-c"}, command...)
+	unhealthyAfter := cr.convertHealthTiming(s.Name, h, d)
+	if earlier {
+		return
 	}
-	lineOf := func(key string) int { return cr.lines.lineOf("services", s.Name, "healthcheck", key) }
-	interval, timeout, retries := durationOr(h.Interval, defaultHealthInterval), durationOr(h.Timeout,
-		defaultHealthTimeout), uint64(defaultHealthRetries)
+	if portCheck != nil && portCheck.Value != fsm.HealthNone {
+		d.set(line, portCheck.Value, "health", "fallback")
+	}
+	if !awaited {
+		d.set(line, min(max(unhealthyAfter, minIgnoreAfter), maxIgnoreAfter).String(), "health", "ignore_after")
+	}
+}
+
+// convertHealthTiming converts interval, timeout, retries and start_period. It returns the time
+// after which Docker reports a container that never passes as unhealthy.
+func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig, d specDraft) time.Duration {
+	level, leastStart := fsm.ComposeLevel, minStartTimeout
+	if !cr.upgraded() {
+		level--
+	}
+	if cr.keepsEarlierDefaults(name) {
+		leastStart = earlierMinStartTimeout
+	}
+	limits := fsm.Spec{Health: fsm.Health{Type: fsm.HealthCommand}}.WithDefaults().HealthLimitsAt(level)
+	interval, timeout, retries := durationOr(h.Interval, defaultHealthInterval), durationOr(h.Timeout, defaultHealthTimeout), uint64(defaultHealthRetries)
 	if h.Retries != nil {
 		retries = cmp.Or(*h.Retries, retries)
 	}
-	d.set(lineOf("test"), fsm.HealthCommand, "health", "type")
-	d.set(lineOf("test"), command, "health", "command")
-	d.set(lineOf("interval"), interval.String(), "health", "interval")
-	d.set(lineOf("timeout"), timeout.String(), "health", "timeout")
-	d.set(lineOf("retries"), retries, "health", "failures")
-	startTimeout := min(durationOr(h.StartPeriod, 0)+time.Duration(min(retries, 1000))*min(interval, time.Hour), 10*time.Minute)
-	d.set(lineOf("start_period"), max(minStartTimeout, startTimeout).String(), "health", "start_timeout")
+	if !cr.upgraded() && (retries > uint64(limits.Failures) || timeout > limits.Timeout || interval > limits.Interval) {
+		cr.addNote("retries, timeout or interval is lowered: apply this file again after 'orchctl upgrade --finish'", "services", name, "healthcheck")
+	}
+	seconds := durationOr(h.StartPeriod, 0).Seconds() + float64(retries)*interval.Seconds() // a Duration could overflow
+	unhealthyAfter := time.Duration(min(seconds, limits.StartTimeout.Seconds())*1000) * time.Millisecond
+	lineOf := func(key string) int { return cr.lines.lineOf("services", name, "healthcheck", key) }
+	// The leader checks once a second at most, and no command can start in less than 50 ms.
+	d.set(lineOf("interval"), min(max(interval, time.Second), limits.Interval).String(), "health", "interval")
+	d.set(lineOf("timeout"), min(max(timeout, 50*time.Millisecond), limits.Timeout).String(), "health", "timeout")
+	d.set(lineOf("retries"), min(retries, uint64(limits.Failures)), "health", "failures")
+	d.set(lineOf("start_period"), max(leastStart, unhealthyAfter).String(), "health", "start_timeout")
+	return unhealthyAfter
+}
+
+// isAwaitedHealthy reports whether another service waits for this one with service_healthy. Only
+// then does a health check have an effect under Compose.
+func (cr *converter) isAwaitedHealthy(name string) bool {
+	for _, other := range cr.project.Services {
+		if other.DependsOn[name].Condition == types.ServiceConditionHealthy {
+			return true
+		}
+	}
+	return false
 }
 
 func durationOr(d *types.Duration, fallback time.Duration) time.Duration {
-	if d == nil || *d == 0 {
+	if d == nil || *d <= 0 {
 		return fallback
 	}
 	return time.Duration(*d)

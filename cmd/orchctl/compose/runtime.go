@@ -1,9 +1,11 @@
 package compose
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -14,19 +16,16 @@ import (
 // system is writable and Docker's default capabilities apply, unless the file says otherwise.
 func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(...string) int) {
 	for key, args := range map[string][]string{"entrypoint": s.Entrypoint, "command": s.Command} {
-		if args == nil {
-			continue
+		if len(args) > 0 { // for an empty command, Docker uses the image's
+			d.set(at(key), args, key)
 		}
-		if len(args) == 0 {
-			cr.addNote("an empty value does not clear the image's default", "services", s.Name, key)
-			continue
-		}
-		d.set(at(key), args, key)
 	}
 	if s.WorkingDir != "" {
 		d.set(at("working_dir"), containerPath(s.WorkingDir), "working_dir")
 	}
 	cr.convertContainerOptions(s, d, at)
+	cr.convertDockerOptions(s, d, at)
+	cr.convertTmpfs(s, d)
 	if s.StopSignal != "" {
 		signal := strings.ToUpper(s.StopSignal)
 		if _, err := strconv.Atoi(signal); err != nil && !strings.HasPrefix(signal, "SIG") {
@@ -34,18 +33,31 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 		}
 		d.set(at("stop_signal"), signal, "stop_signal")
 	}
-	if s.StopGracePeriod != nil && *s.StopGracePeriod != 0 {
-		d.set(at("stop_grace_period"), s.StopGracePeriod.String(), "grace")
+	if grace := durationOr(s.StopGracePeriod, 0); grace != 0 {
+		if grace > maxGrace {
+			cr.addNote("lowered to the maximum of "+maxGrace.String(), "services", s.Name, "stop_grace_period")
+		}
+		d.set(at("stop_grace_period"), min(grace, maxGrace).String(), "grace")
 	}
 	d.set(at("read_only"), s.ReadOnly, "read_only")
-	d.set(at("cap_drop"), effectiveCapabilities(s), "capabilities")
-	if len(s.Labels) > 0 {
-		d.set(at("labels"), map[string]string(s.Labels), "labels")
+	d.set(at("cap_drop"), cr.effectiveCapabilities(s), "capabilities")
+	for _, name := range slices.Sorted(maps.Keys(s.Labels)) {
+		if fault, invalid := firstFault(fsm.Spec{Labels: map[string]string{name: ""}}); invalid {
+			cr.addNote("ignored: expected "+fault.Want, "services", s.Name, "labels", name)
+			continue
+		}
+		d.setNew(at("labels"), s.Labels[name], "labels", name)
 	}
 }
 
+const maxGrace = 10 * time.Minute
+
+// optionalCapabilities are not granted, because they reach beyond the container. Programs ask for
+// them to tune themselves or for debugging, and run without them.
+var optionalCapabilities = []string{"IPC_LOCK", "SYS_NICE", "SYS_PTRACE", "SYS_RESOURCE"}
+
 // effectiveCapabilities returns Docker's default capabilities, minus cap_drop, plus cap_add.
-func effectiveCapabilities(s types.ServiceConfig) []string {
+func (cr *converter) effectiveCapabilities(s types.ServiceConfig) []string {
 	caps := []string{"default"}
 	for _, c := range s.CapDrop {
 		switch c = fsm.NormalCapability(c); {
@@ -58,10 +70,14 @@ func effectiveCapabilities(s types.ServiceConfig) []string {
 			caps = slices.DeleteFunc(caps, func(k string) bool { return k == c })
 		}
 	}
-	for _, c := range s.CapAdd {
+	for i, c := range s.CapAdd {
 		c = fsm.NormalCapability(c)
-		granted := slices.Contains(caps, c) || slices.Contains(caps, "default") && slices.Contains(fsm.DefaultCapabilities, c)
-		if !granted {
+		switch at := []string{"services", s.Name, "cap_add", strconv.Itoa(i)}; {
+		case slices.Contains(optionalCapabilities, c):
+			cr.addNote(c+" is not granted: programs usually run without it, and may log a warning", at...)
+		case !slices.Contains(fsm.DefaultCapabilities, c):
+			cr.addError(c+" is not granted: "+noPrivileges, at...)
+		case !slices.Contains(caps, c) && !slices.Contains(caps, "default"):
 			caps = append(caps, c)
 		}
 	}
