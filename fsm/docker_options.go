@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -30,6 +29,9 @@ var (
 	groupRE       = regexp.MustCompile(`^` + accountPattern + `$`)
 	domainRE      = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.-]{0,252}$`)
 	sysctlValueRE = regexp.MustCompile(`^[0-9][0-9 \t,-]{0,199}$`)
+	// hostAddressRE checks only the characters of an IPv6 address, and leaves the rest to Docker.
+	hostAddressRE = regexp.MustCompile(`^((25[0-5]|(2[0-4]|1\d|[1-9]?)\d)(\.(25[0-5]|(2[0-4]|1\d|[1-9]?)\d)){3}|` +
+		`([0-9A-Fa-f]{0,4}:){2,8}[0-9A-Fa-f.]{0,15})$`)
 	// tmpfsOptionRE leaves out the options that Docker accepts to make a bind mount or to change
 	// mount propagation.
 	tmpfsOptionRE = regexp.MustCompile(`^(defaults|rw|ro|(no)?(exec|suid|dev|atime|diratime|relatime|strictatime)|a?sync|` +
@@ -40,8 +42,7 @@ var (
 func (s Spec) checkDockerOptions(check func(ok bool, key string, value any, want string)) {
 	for i, entry := range s.ExtraHosts {
 		name, address, _ := strings.Cut(entry, ":")
-		ip, err := netip.ParseAddr(address)
-		check(domainRE.MatchString(name) && (err == nil && ip.Zone() == "" || address == hostGateway), fmt.Sprintf("extra_hosts[%d]", i),
+		check(domainRE.MatchString(name) && (hostAddressRE.MatchString(address) || address == hostGateway), fmt.Sprintf("extra_hosts[%d]", i),
 			strconv.Quote(entry), "NAME:ADDRESS, such as ldap:10.0.0.7 or host.docker.internal:"+hostGateway)
 	}
 	for i, domain := range s.DNSSearch {

@@ -45,6 +45,7 @@ func TestDockerOptionsAreValidated(t *testing.T) {
 	for key, s := range map[string]Spec{
 		"extra_hosts[1]":              {ExtraHosts: []string{"a:::1", "b:example.com"}},
 		"extra_hosts[0]":              {ExtraHosts: []string{"a\nb:10.0.0.1"}},
+		"extra_hosts[2]":              {ExtraHosts: []string{"a:0.10.199.255", "b:2001:db8::7", "c:10.0.0.256"}},
 		"dns_search[0]":               {DNSSearch: []string{"a b"}},
 		"group_add[1]":                {GroupAdd: []string{"video", "a:b"}},
 		"sysctls.net.ipv4.ip_forward": {Sysctls: map[string]string{"net.ipv4.ip_forward": "1", "net.core.somaxconn": "1024"}},
