@@ -76,7 +76,7 @@ func TestTmpfsKeepsItsOptionsInsideVolume(t *testing.T) {
 	b := newVolumeFixture(t, "VOLUME /store/data")
 	s := b.rowSpec(t, "1", "/store")
 	withShell(t, &s)
-	s.Tmpfs, s.TmpfsOptions = []string{"/store/cache"}, map[string]string{"/store/cache": "size=3m"}
+	s.User, s.Tmpfs, s.TmpfsOptions = "app", []string{"/store/cache"}, map[string]string{"/store/cache": "size=3m"}
 	got, err := b.d.Exec(t.Context(), b.run(t, s).ID, []string{"sh", "-c", "df -k --output=size /store/cache | tail -1"})
 	if err != nil || strings.TrimSpace(got.Output) != "3072" {
 		t.Errorf("size = %q, %v; want 3072 KiB", got.Output, err)
