@@ -54,7 +54,7 @@ func (s Spec) UsesDefaultHealthCheck() bool {
 // defaultHealthTimeout returns the default of health.timeout. Starting a command takes longer than
 // a request.
 func (s Spec) defaultHealthTimeout() Duration {
-	if s.HealthType() != HealthCommand {
+	if !s.ChecksByCommand() {
 		return Duration(750 * time.Millisecond)
 	}
 	return min(Duration(5*time.Second), max(cmp.Or(s.Timeout, Duration(5*time.Second)), Duration(900*time.Millisecond)))
@@ -72,8 +72,8 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 		valid := s.PublicPort > 0 && s.PublicPort <= 65535 && (s.PublicPort < 8000 || s.PublicPort > MaxPort)
 		check(valid, "public_port", s.PublicPort, fmt.Sprintf("a port from 1 to 65535 outside the container port range 8000 to %d", MaxPort))
 	}
-	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthNone}, s.Health.Type), "health.type",
-		fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
+	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthImage, HealthNone}, s.Health.Type), "health.type",
+		fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command", "image" or "none"`)
 	usesCommand := s.HealthType() == HealthCommand
 	check(usesCommand == (len(s.Health.Command) > 0), "health.command", fmt.Sprintf("%q", s.Health.Command),
 		`a command if health.type is command, and none otherwise`)

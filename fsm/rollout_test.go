@@ -231,6 +231,9 @@ func TestSameContainers(t *testing.T) {
 	base.Private, base.Protocol, base.PublicPort = true, TCP, 5432
 	base.Files = samples()["05-put-service-level-8"].(PutService).Spec.Files
 	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]Ulimit{"core": {}}, ContainerOptionsLevel
+	base.ExtraHosts, base.DNSSearch, base.GroupAdd = []string{"ldap:10.0.0.7"}, []string{"corp.example"}, []string{"video"}
+	base.Sysctls, base.TmpfsOptions = map[string]string{"net.core.somaxconn": "1024"}, map[string]string{"/run": "exec"}
+	base.TTY, base.StdinOpen, base.ImageTmp, base.AllowSetuid = true, true, true, true
 	v := reflect.TypeOf(base)
 	for i := range v.NumField() {
 		changed := base

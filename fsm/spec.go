@@ -61,6 +61,20 @@ type Spec struct {
 	// existing services.
 	DefaultsLevel int `json:"defaults_level,omitempty" yaml:"-" level:"12"`
 
+	// The fields from here to Sysctls mean what they do in Docker; see checkDockerOptions.
+	ExtraHosts []string          `json:"extra_hosts,omitempty" yaml:"extra_hosts,omitempty" level:"13"`
+	DNSSearch  []string          `json:"dns_search,omitempty" yaml:"dns_search,omitempty" level:"13"`
+	GroupAdd   []string          `json:"group_add,omitempty" yaml:"group_add,omitempty" level:"13"`
+	TTY        bool              `json:"tty,omitempty" yaml:"tty,omitempty" level:"13"`
+	StdinOpen  bool              `json:"stdin_open,omitempty" yaml:"stdin_open,omitempty" level:"13"`
+	Sysctls    map[string]string `json:"sysctls,omitempty" yaml:"sysctls,omitempty" level:"13"`
+	// TmpfsOptions replaces the default mount options of directories in Tmpfs, including the size.
+	TmpfsOptions map[string]string `json:"tmpfs_options,omitempty" yaml:"tmpfs_options,omitempty" level:"13"`
+	// ImageTmp keeps the image's /tmp, instead of mounting a tmpfs there.
+	ImageTmp bool `json:"image_tmp,omitempty" yaml:"image_tmp,omitempty" level:"13"`
+	// AllowSetuid turns off no-new-privileges, so that sudo and file capabilities work.
+	AllowSetuid bool `json:"allow_setuid,omitempty" yaml:"allow_setuid,omitempty" level:"13"`
+
 	// ContainerPort is where the service listens inside its container.
 	ContainerPort int `json:"container_port,omitempty" yaml:"container_port,omitempty"`
 	// PortBase is the first host port that its containers are published on.
@@ -171,6 +185,10 @@ type Health struct {
 	Command []string `json:"command,omitempty" yaml:"command,omitempty" level:"8"`
 	// Interval is the time between checks. Empty means one second.
 	Interval Duration `json:"interval,omitempty" yaml:"interval,omitempty" level:"8"`
+	// Fallback is the type of check that is used if there is no command to run. Empty means none.
+	Fallback string `json:"fallback,omitempty" yaml:"fallback,omitempty" level:"13"`
+	// IgnoreAfter is the age from which a container serves although its command has never passed.
+	IgnoreAfter Duration `json:"ignore_after,omitempty" yaml:"ignore_after,omitempty" level:"13"`
 }
 
 // Scale configures the number of replicas and autoscaling.
@@ -202,6 +220,8 @@ type Resources struct {
 	MemoryMiB int64   `json:"memory_mib,omitempty" yaml:"memory_mib,omitempty"`
 	CPUs      float64 `json:"cpus,omitempty" yaml:"cpus,omitempty"`
 	Pids      int64   `json:"pids,omitempty" yaml:"pids,omitempty"`
+	// SwapMiB is the swap space that a container with a memory limit may use in addition.
+	SwapMiB int64 `json:"swap_mib,omitempty" yaml:"swap_mib,omitempty" level:"13"`
 }
 
 // Rollout configures rolling updates.
@@ -337,16 +357,11 @@ func (s Spec) Validate() error {
 		`"missing", "always" or "never"`)
 	checkRange("container_port", int64(s.ContainerPort), 1, 65535, "")
 	checkRange("port_base", int64(s.PortBase), 8000, MaxPort, "")
-	checkRange("health.failures", int64(s.Health.Failures), 1, int64(max(10*time.Second, time.Duration(s.Timeout))/time.Second), "")
-	checkDuration("health.timeout", s.Health.Timeout, 50*time.Millisecond, max(900*time.Millisecond, time.Duration(s.Timeout)))
+	s.checkHealthLimits(check)
 	check(s.Health.Host == "" || hostRE.MatchString(s.Health.Host), "health.host", fmt.Sprintf("%q", s.Health.Host),
 		"a host name with an optional port, such as shop.example or shop.example:8080")
-	checkDuration("health.start_timeout", s.Health.StartTimeout, time.Second, 10*time.Minute)
 	if s.Health.Silence != 0 {
 		checkDuration("health.silence", s.Health.Silence, time.Second, time.Hour)
-	}
-	if s.Health.Interval != 0 {
-		checkDuration("health.interval", s.Health.Interval, time.Second, time.Hour)
 	}
 	checkRange("scale.max", int64(s.Scale.Max), 1, 500, "")
 	checkRange("scale.min", int64(s.Scale.Min), 1, int64(max(s.Scale.Max, 1)), " (scale.max)")
@@ -359,16 +374,14 @@ func (s Spec) Validate() error {
 		`"all"; omit it to count only requests under /api/`)
 	checkDuration("scale.window", s.Scale.Window, time.Second, 10*time.Minute)
 	checkDuration("scale.cooldown", s.Scale.Cooldown, time.Second, 30*time.Minute)
-	checkRange("resources.memory_mib", s.Resources.MemoryMiB, 6, 1<<20, " MiB")
-	check(s.Resources.CPUs >= 0.01 && s.Resources.CPUs <= 512, "resources.cpus", s.Resources.CPUs, "0.01 to 512")
+	s.checkLimits(check)
 	checkRange("resources.pids", s.Resources.Pids, 16, 1<<20, "")
 	checkRange("rollout.parallel", int64(s.Rollout.Parallel), 1, 50, "")
-	checkDuration("rollout.healthy_within", s.Rollout.HealthyWithin, max(time.Second, time.Duration(s.Health.StartTimeout)), time.Hour)
+	checkDuration("rollout.healthy_within", s.Rollout.HealthyWithin, max(time.Second, time.Duration(s.Health.StartTimeout)), s.maxHealthyWithin())
 	if s.Rollout.Steady != 0 {
 		checkDuration("rollout.steady", s.Rollout.Steady, time.Millisecond, time.Hour)
 	}
 	check(s.Turn == "leased" || s.Turn == "exact", "turn", fmt.Sprintf("%q", s.Turn), `"leased" or "exact"`)
-	checkRange("max_body", s.MaxBody, 1, 1<<40, " bytes")
 	checkDuration("timeout", s.Timeout, 100*time.Millisecond, time.Hour)
 	checkDuration("drain", s.Drain, 0, time.Hour)
 	checkDuration("grace", s.Grace, 0, 10*time.Minute)

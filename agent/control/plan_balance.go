@@ -40,7 +40,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		if len(s.kept) < s.wanted || s.renewing+len(s.outdated)+s.unresponsive > 0 {
 			return rebalanceMove{}
 		}
-		pinned[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.MemoryMiB
+		pinned[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.PlacementMemoryMiB()
 		memory.addService(s, limit[sv.Name])
 		stays := s.stopFirst || hasUnscoped(v, sv.Spec)
 		for _, row := range s.kept {

@@ -177,7 +177,7 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 	check := "TCP connection"
 	switch s.HealthType() {
-	case fsm.HealthCommand:
+	case fsm.HealthCommand, fsm.HealthImage:
 		return o.Reason
 	case fsm.HealthGRPC:
 		check = "gRPC health check"

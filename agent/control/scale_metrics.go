@@ -35,7 +35,7 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 			"concurrent requests", mean})
 	}
 	if sc.CPU > 0 {
-		each := float64(sc.CPU) / 100 * sp.Resources.CPUs * window
+		each := float64(sc.CPU) / 100 * sp.Resources.ScalingCPUs() * window
 		all = append(all, scaleMetric{func(b fsm.Bucket) uint64 { return b.Worked }, uint64(max(1, each)), "CPUs in use", mean})
 	}
 	return all

@@ -47,7 +47,7 @@ func newScheduler(v *fsm.State) *scheduler {
 	for _, sv := range v.Services {
 		sr.maxPerNode[sv.Name] = sv.Spec.Scale.PerNode
 		s := splitRows(v, sv)
-		sr.memory.addService(s, sv.Spec.Resources.MemoryMiB)
+		sr.memory.addService(s, sv.Spec.Resources.PlacementMemoryMiB())
 		if !s.stopFirst {
 			for _, row := range s.extra {
 				sr.standIns[nodeService{targetNode(row), sv.Name}]++
@@ -104,7 +104,7 @@ func (sr *scheduler) pickNodeExcluding(exclude func(nodeService) bool, service s
 // chooseNode picks the best node that is not excluded, and counts the new row on it.
 func (sr *scheduler) chooseNode(exclude func(nodeService) bool, service string, standIn bool) (string, bool) {
 	sv, _ := sr.view.Service(service)
-	best, limit := "", sv.Spec.Resources.MemoryMiB
+	best, limit := "", sv.Spec.Resources.PlacementMemoryMiB()
 	fit := func(node string) memoryFit { return sr.memory.fit(node, limit, standIn) }
 	for id := range sr.rowsOnNode {
 		if at := (nodeService{id, service}); !sr.labelMismatch[at] && !exclude(at) && (best == "" || sr.prefers(id, best, service, fit)) {

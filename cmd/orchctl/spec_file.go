@@ -48,6 +48,9 @@ func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (s
 	for _, line := range p.Chosen {
 		fmt.Fprintln(a.stderr, "  "+line)
 	}
+	if limits := p.Limits(); limits != "" {
+		fmt.Fprintln(a.stderr, limits)
+	}
 	for _, line := range p.Notes {
 		fmt.Fprintln(a.stderr, line)
 	}

@@ -24,7 +24,7 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	}
 	writeTestFile(t, "tls.key", "hunter2")
 	writeTestFile(t, "compose.yaml",
-		"services:\n  web:\n    image: nginx\n    ports: ['80:80']\n    tty: true\n    volumes: ['./tls.key:/etc/tls.key:ro']\n  db:\n    image: postgres:16\n    environment: {POSTGRES_PASSWORD: hunter2}\n")
+		"services:\n  web:\n    image: nginx\n    ports: ['80:80']\n    cpu_shares: 2\n    volumes: ['./tls.key:/etc/tls.key:ro']\n  db:\n    image: postgres:16\n    environment: {POSTGRES_PASSWORD: hunter2}\n")
 	var out, stderr bytes.Buffer
 	if err := run(t.Context(), []string{"apply", "-f", "compose.yaml", "-o", "json"}, &out, &stderr); err != nil {
 		t.Fatal(err)
@@ -33,7 +33,7 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	if err := json.Unmarshal(out.Bytes(), &plans); err != nil || len(plans) != 2 || !plans[0].Applied {
 		t.Errorf("%s: %v", out.String(), err)
 	}
-	for _, want := range []string{"web: HTTP on port 80", "db: private, reachable inside the cluster at db:5432", "compose.yaml:5: services.web.tty: ignored"} {
+	for _, want := range []string{"web: HTTP on port 80", "db: private, reachable inside the cluster at db:5432", "compose.yaml:5: services.web.cpu_shares: ignored"} {
 		if !strings.Contains(stderr.String(), want) {
 			t.Errorf("no %q in\n%s", want, stderr.String())
 		}

@@ -79,6 +79,7 @@ func readFor(ctx context.Context, file string, content []byte, env map[string]st
 	if err := r.load(ctx, content, env); err != nil {
 		return Project{}, err
 	}
+	r.omitServicesWithoutReplicas()
 	out := Project{Name: r.project.Name, OwnVolumes: r.readVolumes()}
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {

@@ -175,13 +175,15 @@ services:
 		Name: "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
 		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"},
 		Capabilities:  []string{"NET_BIND_SERVICE"},
-		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(60e9)},
+		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(minStartTimeout)},
 		Scale:     fsm.Scale{Min: 2},
-		Resources: fsm.Resources{MemoryMiB: 64, Pids: defaultPids}, Files: []fsm.File{
+		Resources: fsm.Resources{MemoryMiB: 64, CPUs: fsm.Unlimited, Pids: defaultPids}, Files: []fsm.File{
 			{Target: "/etc/app.yml", Content: "a: 1\n", Executable: true, Mode: "0555"}, {Target: "/inline", Content: "of demo"},
 			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true},
 			{Target: "/run/secrets/server.key", Content: "k", Secret: true},
 		},
+		MaxBody: fsm.Unlimited, Timeout: fsm.Duration(responseTimeout), ExposeInternal: true, ImageTmp: true, AllowSetuid: true,
+		TmpfsOptions: map[string]string{"/run": "rw"},
 	}.WithDefaults()
 	got := findSpec(t, p, "web")
 	if !reflect.DeepEqual(got, want) {
@@ -235,7 +237,7 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 		"image: x\n    x-orch: 5":                   {"4: services.web.x-orch: expected a mapping of orch spec keys"},
 		"image: x\n    command: ${NOPE:?is needed}": {"4: error while interpolating services.web.command: required variable NOPE is missing a value: is needed"},
 		"image: x\n    ports: ['443:443']":          {"4: services.web.ports[0]: the nodes terminate TLS"},
-		"image: x\n    cap_add: [SYS_ADMIN]":        {`services.web: capabilities[1]: expected default`, `got "SYS_ADMIN"`},
+		"image: x\n    cap_add: [SYS_ADMIN]":        {"4: services.web.cap_add[0]: SYS_ADMIN is not granted"},
 		"image: x\n    healthcheck: {tets: x}":      {"4: services.web.healthcheck"},
 		"image: x\n    volumes: [data:/x]":          {"undefined volume data"},
 		"image: x\n    ports: [80]\n  api:\n    image: x\n    ports: ['8000:8000']": {"7: services.api.ports: web already serves all hosts and paths on port 80",

@@ -21,15 +21,7 @@ import (
 func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	var volumes []fsm.Volume
 	var files []fsm.File
-	var tmpfs []string
 	line := func(key string) int { return cr.lines.lineOf("services", s.Name, key) }
-	for _, t := range s.Tmpfs {
-		dir, options, _ := strings.Cut(t, ":")
-		if options != "" {
-			cr.addNote("options are ignored: each tmpfs mount has 64 MiB", "services", s.Name, "tmpfs")
-		}
-		tmpfs = append(tmpfs, containerPath(dir))
-	}
 	for i, v := range s.Volumes {
 		at := []string{"services", s.Name, "volumes", strconv.Itoa(i)}
 		switch v.Type {
@@ -40,8 +32,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 			if v.Source != "" {
 				volumes = append(volumes, cr.namedVolume(v, at))
 			}
-		case types.VolumeTypeTmpfs:
-			tmpfs = append(tmpfs, containerPath(v.Target))
+		case types.VolumeTypeTmpfs: // see convertTmpfs
 		case types.VolumeTypeBind:
 			files = append(files, cr.convertBindMount(s, v, at)...)
 		default:
@@ -67,9 +58,6 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	}
 	if len(volumes) > 0 {
 		d.set(line("volumes"), volumes, "volumes")
-	}
-	if len(tmpfs) > 0 {
-		d.set(line("tmpfs"), tmpfs, "tmpfs")
 	}
 	if len(files) > 0 {
 		d.set(line("volumes"), files, "files")
