@@ -54,7 +54,7 @@ func (s Spec) UsesDefaultHealthCheck() bool {
 // defaultHealthTimeout returns the default of health.timeout. Starting a command takes longer than
 // a request.
 func (s Spec) defaultHealthTimeout() Duration {
-	if s.HealthType() != HealthCommand {
+	if !s.ChecksByCommand() {
 		return Duration(750 * time.Millisecond)
 	}
 	return min(Duration(5*time.Second), max(cmp.Or(s.Timeout, Duration(5*time.Second)), Duration(900*time.Millisecond)))
@@ -69,8 +69,8 @@ func (s Spec) checkProtocol(check func(ok bool, key string, value any, want stri
 	check(s.PublicPort == 0 || s.Protocol == TCP, "public_port", "", "requires protocol: tcp; other services are reached by hosts, routes and ports")
 	check(s.PublicPort == 0 || !s.Private, "public_port", "", "cannot be set for a private service: remove one of the two keys")
 	check(s.PublicPort >= 0 && s.PublicPort <= 65535, "public_port", s.PublicPort, "a port from 1 to 65535")
-	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthNone}, s.Health.Type), "health.type",
-		fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command" or "none"`)
+	check(slices.Contains([]string{"", HealthHTTP, HealthGRPC, HealthTCP, HealthCommand, HealthImage, HealthNone}, s.Health.Type), "health.type",
+		fmt.Sprintf("%q", s.Health.Type), `"http", "grpc", "tcp", "command", "image" or "none"`)
 	usesCommand := s.HealthType() == HealthCommand
 	check(usesCommand == (len(s.Health.Command) > 0), "health.command", fmt.Sprintf("%q", s.Health.Command),
 		`a command if health.type is command, and none otherwise`)

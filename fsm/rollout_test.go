@@ -234,6 +234,9 @@ func TestSameContainers(t *testing.T) {
 	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]Ulimit{"core": {}}, ContainerOptionsLevel
 	base.RunOnce, base.Restart, base.DependsOn = true, RestartOnFailure, map[string]string{"db": ConditionHealthy}
 	inPlace = append(inPlace, "Restart", "DependsOn")
+	base.ExtraHosts, base.DNSSearch, base.GroupAdd = []string{"ldap:10.0.0.7"}, []string{"corp.example"}, []string{"video"}
+	base.Sysctls, base.TmpfsOptions = map[string]string{"net.core.somaxconn": "1024"}, map[string]string{"/run": "exec"}
+	base.TTY, base.StdinOpen, base.ImageTmp, base.AllowSetuid = true, true, true, true
 	v := reflect.TypeOf(base)
 	for i := range v.NumField() {
 		changed := base

@@ -84,6 +84,7 @@ func readFor(ctx context.Context, file string, content []byte, env map[string]st
 	if err := r.load(ctx, content, env); err != nil {
 		return Project{}, err
 	}
+	r.omitServicesWithoutReplicas()
 	r.dropPortsOfRunOnce()
 	out := Project{Name: r.project.Name, OwnVolumes: r.readVolumes()}
 	r.planNetworking()

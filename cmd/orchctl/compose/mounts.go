@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"path"
 	"strconv"
-	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -16,15 +15,7 @@ import (
 // convertMounts converts the volumes, tmpfs mounts, configs and secrets of a service.
 func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	var m serviceMounts
-	var tmpfs []string
 	line := func(key string) int { return cr.lines.lineOf("services", s.Name, key) }
-	for _, t := range s.Tmpfs {
-		dir, options, _ := strings.Cut(t, ":")
-		if options != "" {
-			cr.addNote("options are ignored: each tmpfs mount has 64 MiB", "services", s.Name, "tmpfs")
-		}
-		tmpfs = append(tmpfs, containerPath(dir))
-	}
 	for i, v := range s.Volumes {
 		at := []string{"services", s.Name, "volumes", strconv.Itoa(i)}
 		if isDriveLetter(v) {
@@ -39,8 +30,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 			if v.Source != "" {
 				m.volumes = append(m.volumes, cr.namedVolume(s, v, at))
 			}
-		case types.VolumeTypeTmpfs:
-			tmpfs = append(tmpfs, containerPath(v.Target))
+		case types.VolumeTypeTmpfs: // see convertTmpfs
 		case types.VolumeTypeBind:
 			cr.convertBindMount(s, v, &m, at)
 		default:
@@ -66,9 +56,6 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	}
 	cr.moveFilesToBundles(&m, "services", s.Name)
 	m.setIn(d, line("volumes"))
-	if len(tmpfs) > 0 {
-		d.set(line("tmpfs"), tmpfs, "tmpfs")
-	}
 }
 
 // convertFileObject converts a top-level config or secret into a file.
