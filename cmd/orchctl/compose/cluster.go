@@ -2,6 +2,7 @@ package compose
 
 import (
 	"cmp"
+	"maps"
 
 	"orch/fsm"
 )
@@ -13,6 +14,27 @@ type Cluster struct {
 	// Running has the current specs of the file's services that already exist, by the names that
 	// they have in Project.Specs. The values of secrets are not readable.
 	Running map[string]fsm.Spec
+}
+
+// setCluster reads the cluster's level and the running specs of the project's services.
+func (cr *converter) setCluster(readCluster func(services []fsm.Spec) Cluster) {
+	names := cr.project.ServiceNames()
+	services := make([]fsm.Spec, len(names))
+	for i, name := range names {
+		extension, _ := cr.project.Services[name].Extensions["x-orch"].(map[string]any)
+		ownName, _ := extension["name"].(string)
+		ownProject, _ := extension["project"].(string)
+		services[i] = fsm.Spec{Name: cmp.Or(ownName, cr.serviceName(name)), Project: cmp.Or(ownProject, cr.project.Name),
+			Source: fsm.SpecSource{Compose: true}}
+	}
+	cluster := readCluster(services)
+	running := maps.Clone(cluster.Running)
+	for i, name := range names { // runningSpec does not know the names that x-orch gives
+		if spec, ok := cluster.Running[services[i].Name]; ok {
+			running[cr.serviceName(name)] = spec
+		}
+	}
+	cr.cluster, cr.cluster.Running = cluster, running
 }
 
 // upgraded reports whether the cluster accepts the keys of fsm.ComposeLevel.

@@ -10,7 +10,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"path"
 	"slices"
 
@@ -27,13 +27,38 @@ type Project struct {
 	Specs []fsm.Spec // in dependency order
 	// Chosen describes how each service is exposed, in the order of Specs.
 	Chosen []string
-	// Notes lists the ignored settings, with file and line.
+	// Notes lists the ignored settings, with file and line. Notes with the same text are one entry.
 	Notes []string
 	// OwnVolumes names the volumes that belong to the project, which are those without name: or
 	// external.
 	OwnVolumes []string
 	// Anonymous are the volumes without a name that the caller may add to the specs.
 	Anonymous []AnonymousVolume
+
+	// Builds are the images that the file can build, each after those that it needs.
+	Builds []Build
+}
+
+// File is a Compose file.
+type File struct {
+	Name    string
+	Content []byte
+}
+
+// Input is what 'docker compose' takes from its command line and environment.
+type Input struct {
+	// Files are merged in this order. Relative paths start at the directory of the first.
+	Files []File
+	Env   map[string]string
+	// EnvFiles replace the .env file of the project's directory.
+	EnvFiles []string
+	// Profiles and ProjectName take precedence over COMPOSE_PROFILES and COMPOSE_PROJECT_NAME.
+	Profiles    []string
+	ProjectName string
+	// Build builds images that could be pulled, too. NoBuild builds none, so sources may be absent.
+	Build, NoBuild bool
+
+	workingDir string // set by FindFiles; its .env file is read as well
 }
 
 // IsComposeFile reports whether content is a Compose file. Native spec files have no top-level
@@ -54,7 +79,7 @@ func IsComposeFile(content []byte) bool {
 
 // converter turns one Compose project into specs.
 type converter struct {
-	file    string
+	file    string // the first file
 	lines   lineIndex
 	project *types.Project
 	cluster Cluster
@@ -65,6 +90,12 @@ type converter struct {
 
 	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
 	anonymous []AnonymousVolume
+
+	input     Input
+	variables variables
+	builds    []Build
+	// faultyLines have an error from loading. Further errors on them would follow from that one.
+	faultyLines map[int]bool
 }
 
 // Read converts a Compose file. Variables are taken from env and from the .env file in its
@@ -75,10 +106,22 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 
 // readFor is Read for a given cluster.
 func readFor(ctx context.Context, file string, content []byte, env map[string]string, cluster Cluster) (Project, error) {
-	r := &converter{cluster: cluster, file: file, lines: newLineIndex(content), noted: map[string]bool{}}
-	if err := r.load(ctx, content, env); err != nil {
-		return Project{}, err
+	return ReadFiles(ctx, Input{Files: []File{{file, content}}, Env: env}, func([]fsm.Spec) Cluster { return cluster })
+}
+
+// ReadFiles merges and converts Compose files. Once their services are known, it calls readCluster
+// with specs that only have a name and a project. Problems in the files are returned as a
+// specfile.Error.
+func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Spec) Cluster) (Project, error) {
+	if len(in.Files) == 0 {
+		return Project{}, errors.New("no Compose file was given")
 	}
+	r := &converter{file: in.Files[0].Name, input: in, noted: map[string]bool{}, faultyLines: map[int]bool{}}
+	if !r.load(ctx) {
+		return Project{}, r.reportErrors()
+	}
+	r.setCluster(readCluster)
+	loadErrors := len(r.errs)
 	out := Project{Name: r.project.Name, OwnVolumes: r.readVolumes()}
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {
@@ -86,18 +129,16 @@ func readFor(ctx context.Context, file string, content []byte, env map[string]st
 		}
 	}
 	out.Anonymous = r.anonymous
+	out.Builds = r.builds
 	r.checkProjectKeys()
 	if len(out.Specs) == 0 && len(r.errs) == 0 {
-		r.addError("all services belong to inactive profiles: select one with COMPOSE_PROFILES", "services")
+		r.addError("all services belong to inactive profiles: select one with --profile or COMPOSE_PROFILES", "services")
 	}
 	if len(r.errs) > 0 {
-		slices.SortStableFunc(r.errs, byLine)
-		return Project{}, r.errs
+		r.dropErrors(loadErrors, r.faultyLines)
+		return Project{}, r.reportErrors()
 	}
-	slices.SortStableFunc(r.notes, byLine)
-	for _, n := range r.notes {
-		out.Notes = append(out.Notes, n.String())
-	}
+	out.Notes = r.reportNotes()
 	return out, nil
 }
 
@@ -157,10 +198,7 @@ func (cr *converter) checkProjectKeys() {
 	if len(cr.project.Networks) > 1 {
 		cr.addNote("networks do not isolate services: every service in the cluster can reach every other by name", "networks")
 	}
-	for _, name := range cr.project.DisabledServiceNames() {
-		cr.addNote(fmt.Sprintf("skipped: none of its profiles is active; set COMPOSE_PROFILES=%s to include it", cr.project.DisabledServices[name].Profiles[0]),
-			"services", name)
-	}
+	cr.noteSkippedProfiles()
 	if len(cr.project.Jobs)+len(cr.project.DisabledJobs) > 0 {
 		cr.addNote("ignored: the cluster only runs long-running services", "jobs")
 	}

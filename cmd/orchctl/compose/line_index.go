@@ -1,8 +1,6 @@
 package compose
 
 import (
-	"bytes"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,32 +8,141 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// lineIndex maps the keys of a file to line numbers, which the Compose parser discards.
+// lineIndex maps the keys of a project's files to lines, which the Compose parser discards. Lines
+// are counted through all files as if they were concatenated, so one number also names the file.
 type lineIndex struct {
-	root    *yaml.Node
+	sources []*source
+	// roots are the documents that make up the project, in the order in which they are merged.
+	roots []*yaml.Node
+	// bases has the services that an extends key refers to, by the value of that key.
+	bases   map[*yaml.Node]*yaml.Node
 	indexes map[*yaml.Node]keyIndex
 }
 
-func newLineIndex(content []byte) lineIndex {
-	var doc yaml.Node
-	if yaml.NewDecoder(bytes.NewReader(content)).Decode(&doc) != nil || len(doc.Content) == 0 {
-		return lineIndex{&yaml.Node{}, map[*yaml.Node]keyIndex{}}
+// position returns the file that has a line of the index, and the line's number in that file.
+func (l lineIndex) position(line int) (file string, lineInFile int) {
+	for _, s := range slices.Backward(l.sources) {
+		if line > s.offset {
+			return s.name, line - s.offset
+		}
 	}
-	return lineIndex{doc.Content[0], map[*yaml.Node]keyIndex{}}
+	return l.sources[0].name, 0
 }
 
-// lineOf returns the line of the key at the given path, or of its nearest ancestor in the file.
-// List elements are addressed by index.
+// lineOf returns the line of the key at the given path, or of its nearest ancestor in the files.
+// List elements are addressed by their index in the merged list.
 func (l lineIndex) lineOf(at ...string) int {
-	n, line := l.root, 1
-	for _, key := range at {
-		next, found := l.findChild(n, key, 0)
-		if next == nil {
+	found, depth := l.find(at)
+	switch {
+	case depth == 0:
+		return 1
+	case depth <= 2: // a service or volume is where it is first defined
+		return found[0].key.Line
+	}
+	return found[len(found)-1].key.Line
+}
+
+// find returns all definitions of the longest prefix of a path that has any, in merge order, and
+// the length of that prefix.
+func (l lineIndex) find(at []string) (found []keyPosition, depth int) {
+	parents := l.roots
+	for ; depth < len(at); depth++ {
+		children := l.findChildren(parents, at[:depth+1])
+		if len(children) == 0 {
 			break
 		}
-		n, line = next, found
+		found, parents = children, nil
+		for _, c := range children {
+			if depth == 1 && at[0] == "services" {
+				parents = append(parents, l.extendedServices(c.value)...)
+			}
+			parents = append(parents, resolveAlias(c.value))
+		}
 	}
-	return line
+	return found, depth
+}
+
+// findChildren returns the definitions of the last key of a path in the given parents.
+func (l lineIndex) findChildren(parents []*yaml.Node, at []string) (children []keyPosition) {
+	key := at[len(at)-1]
+	if i, err := strconv.Atoi(key); err == nil && len(at) > 1 {
+		if items := mergeLists(parents, at[len(at)-2]); i >= 0 && i < len(items) {
+			return []keyPosition{{items[i], items[i]}}
+		}
+	}
+	for _, parent := range parents {
+		if c, ok := l.findChild(parent, key, 0); ok {
+			if c.value.Tag == "!override" || c.value.Tag == "!reset" {
+				children = nil
+			}
+			children = append(children, c)
+		}
+	}
+	return children
+}
+
+// extendedServices returns the services that a service extends, the most distant first.
+func (l lineIndex) extendedServices(service *yaml.Node) (bases []*yaml.Node) {
+	for range maxMergeDepth {
+		if service = l.bases[l.child(service, "extends")]; service == nil {
+			break
+		}
+		bases = slices.Insert(bases, 0, service)
+	}
+	return bases
+}
+
+// mergeLists returns the items of a list that several files define, as Compose merges them.
+func mergeLists(lists []*yaml.Node, key string) (items []*yaml.Node) {
+	for _, list := range lists {
+		switch {
+		case list.Kind != yaml.SequenceNode:
+		case items == nil || key == "command" || key == "entrypoint" || key == "test":
+			items = list.Content
+		default:
+			items = slices.Clone(items)
+			for _, item := range list.Content {
+				id := itemIdentity(item, key)
+				if i := slices.IndexFunc(items, func(n *yaml.Node) bool { return id != "" && itemIdentity(n, key) == id }); i >= 0 {
+					items[i] = item
+				} else {
+					items = append(items, item)
+				}
+			}
+		}
+	}
+	return items
+}
+
+// itemIdentity returns what makes a list item replace that of an earlier file.
+func itemIdentity(item *yaml.Node, key string) string {
+	item = resolveAlias(item)
+	if key != "volumes" {
+		return item.Value
+	}
+	if target := mappingValue(item, "target"); target != nil {
+		return target.Value
+	}
+	parts := strings.Split(variableExpressionRE.ReplaceAllString(item.Value, "$$"), ":")
+	return parts[min(1, len(parts)-1)]
+}
+
+func resolveAlias(n *yaml.Node) *yaml.Node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+// child returns the value of a key in one mapping, following merge keys, or nil.
+func (l lineIndex) child(n *yaml.Node, key string) *yaml.Node {
+	if n == nil {
+		return nil
+	}
+	if c, ok := l.findChild(n, key, 0); ok {
+		return resolveAlias(c.value)
+	}
+	return nil
 }
 
 // maxMergeDepth bounds how deep merge keys are followed, because they may be recursive.
@@ -47,30 +154,28 @@ type keyIndex struct {
 	merged  []*yaml.Node
 }
 
-type keyPosition struct {
-	value *yaml.Node
-	line  int
-}
+// keyPosition is an entry of a mapping. For a list item, key and value are the same.
+type keyPosition struct{ key, value *yaml.Node }
 
 func (l lineIndex) indexOf(n *yaml.Node) keyIndex {
 	if index, ok := l.indexes[n]; ok {
 		return index
 	}
 	index := keyIndex{entries: map[string]keyPosition{}}
-	add := func(key string, value *yaml.Node, line int) {
-		if _, seen := index.entries[key]; !seen {
-			index.entries[key] = keyPosition{value, line}
+	add := func(name string, key, value *yaml.Node) {
+		if _, seen := index.entries[name]; !seen {
+			index.entries[name] = keyPosition{key, value}
 		}
 	}
 	for i, c := range n.Content {
 		switch {
 		case n.Kind == yaml.SequenceNode && c.Kind == yaml.ScalarNode: // KEY=value, or a short form that starts with the key
 			name, _, _ := strings.Cut(c.Value, "=")
-			add(c.Value, c, c.Line)
-			add(name, c, c.Line)
+			add(c.Value, c, c)
+			add(name, c, c)
 		case n.Kind != yaml.MappingNode || i%2 == 0:
 		case n.Content[i-1].ShortTag() != "!!merge":
-			add(n.Content[i-1].Value, c, n.Content[i-1].Line)
+			add(n.Content[i-1].Value, n.Content[i-1], c)
 		case c.Kind == yaml.SequenceNode:
 			index.merged = append(index.merged, c.Content...)
 		default:
@@ -81,26 +186,32 @@ func (l lineIndex) indexOf(n *yaml.Node) keyIndex {
 	return index
 }
 
-func (l lineIndex) findChild(n *yaml.Node, key string, depth int) (*yaml.Node, int) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
-	if i, err := strconv.Atoi(key); n.Kind == yaml.SequenceNode && err == nil && i >= 0 && i < len(n.Content) {
-		return n.Content[i], n.Content[i].Line
-	}
+func (l lineIndex) findChild(n *yaml.Node, key string, depth int) (keyPosition, bool) {
 	if depth > maxMergeDepth {
-		return nil, 0
+		return keyPosition{}, false
 	}
-	index := l.indexOf(n)
+	index := l.indexOf(resolveAlias(n))
 	if at, ok := index.entries[key]; ok {
-		return at.value, at.line
+		return at, true
 	}
 	for _, m := range index.merged {
-		if v, line := l.findChild(m, key, depth+1); v != nil {
-			return v, line
+		if at, ok := l.findChild(m, key, depth+1); ok {
+			return at, true
 		}
 	}
-	return nil, 0
+	return keyPosition{}, false
+}
+
+// walk calls visit for n and every node below it, with its key path. Aliases are not followed.
+func walk(n *yaml.Node, at []string, visit func(n *yaml.Node, at []string)) {
+	visit(n, at)
+	for i, c := range n.Content {
+		key := strconv.Itoa(i)
+		if n.Kind == yaml.MappingNode {
+			key = n.Content[i-i%2].Value
+		}
+		walk(c, append(at, key), visit)
+	}
 }
 
 // findRecursiveAlias returns the line of an alias that refers to a node containing it, or 0.
@@ -118,22 +229,6 @@ func findRecursiveAlias(n *yaml.Node, ancestors []*yaml.Node) int {
 		}
 	}
 	return 0
-}
-
-var variableRE = regexp.MustCompile(`\$\{?(\w+)`)
-
-// variableLines returns the first line that uses each variable.
-func variableLines(content []byte) map[string]int {
-	first, number := map[string]int{}, 0
-	for line := range bytes.Lines(content) {
-		number++
-		for _, m := range variableRE.FindAllSubmatch(line, -1) {
-			if name := string(m[1]); first[name] == 0 {
-				first[name] = number
-			}
-		}
-	}
-	return first
 }
 
 // dottedPath formats a key path, such as services.web.ports[0].

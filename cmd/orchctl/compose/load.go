@@ -1,17 +1,15 @@
 package compose
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
@@ -19,69 +17,82 @@ import (
 	"orch/agent/specfile"
 )
 
-// unsetVariableRE matches the parser's warning about an unset variable.
-var unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
+// maxParseRounds limits how often the files are parsed again to find a further fault.
+const maxParseRounds = 30
 
-// load parses the project as 'docker compose' does, including the .env file in its directory.
-func (cr *converter) load(ctx context.Context, content []byte, env map[string]string) (err error) {
-	if fileErr := specfile.CheckEntries(cr.file, cr.lines.root); fileErr != nil {
-		return fileErr
-	}
-	if line := findRecursiveAlias(cr.lines.root, nil); line > 0 {
-		return specfile.Error{{File: cr.file, Line: line, Text: "this alias refers to a value that contains it: write the value out"}}
-	}
-	if cr.checkUnknownKeys(); len(cr.errs) > 0 {
-		return cr.errs
-	}
+// load parses the project as 'docker compose' does, and records its faults. It reports whether
+// there is a project to convert, which may be so despite faults.
+func (cr *converter) load(ctx context.Context) bool {
 	dir, err := filepath.Abs(filepath.Dir(cr.file))
 	if err != nil {
-		return err
+		cr.errs = append(cr.errs, specfile.Fault{File: dir, Text: err.Error()})
 	}
-	all := types.Mapping(maps.Clone(env))
-	if all == nil {
-		all = types.Mapping{}
-	}
-	if envFile := filepath.Join(dir, ".env"); isFile(envFile) {
-		fromFile, err := dotenv.GetEnvFromFile(all, []string{envFile})
-		if err != nil {
-			return specfile.Error{{File: envFile, Text: trimErrorPrefix(err, envFile)}}
-		}
-		all = all.Merge(fromFile)
-	}
-	var profiles []string
-	for _, p := range strings.Split(all["COMPOSE_PROFILES"], ",") {
-		if p = strings.TrimSpace(p); p != "" {
-			profiles = append(profiles, p)
-		}
-	}
-	files := types.ConfigDetails{WorkingDir: dir, Environment: all, ConfigFiles: []types.ConfigFile{{Filename: cr.file, Content: content}}}
-	defer func() { // the parser can panic on input that passes its schema
-		if panicValue := recover(); panicValue != nil {
-			err = specfile.Error{{File: cr.file, Text: fmt.Sprintf("the Compose parser cannot read this file: %v", panicValue)}}
-		}
-	}()
 	warnings := captureWarnings(func() {
-		cr.project, err = loader.LoadWithContext(ctx, files, func(o *loader.Options) {
-			o.SetProjectName(projectName(dir), false)
-			o.Profiles = profiles
-		})
+		var faults specfile.Error
+		cr.variables, faults = readVariables(cr.input, filepath.Dir(cr.file))
+		cr.errs = append(cr.errs, faults...)
+		if cr.readSources(); len(cr.errs) > 0 {
+			return
+		}
+		cr.checkUnknownKeys()
+		// The parser stops at the first fault, so each faulty key is disabled for the next round.
+		for range maxParseRounds {
+			if cr.project, err = cr.parse(ctx, dir); err == nil || !cr.recordParseError(err) {
+				break
+			}
+		}
+		if cr.project != nil {
+			cr.resolveEnvironment()
+		}
 	})
-	if err != nil {
-		return specfile.Error{cr.locateError(err, content)}
+	if cr.project == nil {
+		return false
 	}
 	for _, name := range cr.project.ServiceNames() { // env_file, extends and merge keys can add entries after the first check
 		if n := len(cr.project.Services[name].Environment); n > specfile.MaxEntries {
 			cr.addError(fmt.Sprintf("has %d variables; at most %d are allowed", n, specfile.MaxEntries), "services", name)
-			return cr.errs
+			return false
 		}
 	}
-	firstUse := variableLines(content)
-	for _, w := range warnings {
-		if m := unsetVariableRE.FindStringSubmatch(w); m != nil {
-			cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: firstUse[m[1]], Text: fmt.Sprintf("variable %s is not set: using an empty string", m[1])})
+	cr.noteUnsetVariables(warnings)
+	return true
+}
+
+// parse runs the Compose parser on the files, without their disabled keys.
+func (cr *converter) parse(ctx context.Context, dir string) (project *types.Project, err error) {
+	defer func() { // the parser can panic on input that passes its schema
+		if panicValue := recover(); panicValue != nil {
+			project, err = nil, fmt.Errorf("the Compose parser cannot read this file: %v", panicValue)
+		}
+	}()
+	env := cr.variables.all
+	details := types.ConfigDetails{WorkingDir: dir, Environment: env.Clone()}
+	for _, s := range cr.lines.sources[:len(cr.input.Files)] {
+		content, err := s.currentContent()
+		if err != nil {
+			return nil, err
+		}
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: s.name, Content: content})
+	}
+	return loader.LoadWithContext(ctx, details, func(o *loader.Options) {
+		name := cmp.Or(cr.input.ProjectName, env["COMPOSE_PROJECT_NAME"])
+		o.SetProjectName(cmp.Or(name, projectName(dir)), name != "")
+		if o.Profiles = cr.input.Profiles; len(o.Profiles) == 0 {
+			o.Profiles = splitList(env["COMPOSE_PROFILES"], ",")
+		}
+		o.Interpolate.Substitute = cr.substitute
+		o.SkipResolveEnvironment = true
+	})
+}
+
+// splitList returns the items of a list that are not empty.
+func splitList(list, separator string) (items []string) {
+	for item := range strings.SplitSeq(list, separator) {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
 		}
 	}
-	return nil
+	return items
 }
 
 func isFile(name string) bool {

@@ -1,13 +1,10 @@
 package compose
 
 import (
-	"bytes"
 	"fmt"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -17,66 +14,205 @@ import (
 	"orch/fsm"
 )
 
+// The parser's errors have no types, and several formats.
 var (
-	// The parser reports a line for syntax errors, and a key path for schema violations.
-	lineRE       = regexp.MustCompile(`\bline (\d+)(?:, column \d+)?: `)
-	keyPathRE    = regexp.MustCompile(`\b(services|volumes|networks|configs|secrets)((?:\.[\w-]+)+)`)
-	unknownKeyRE = regexp.MustCompile(`additional propert(?:y|ies) '([^']+)' not allowed`)
-	// Its other errors each have their own format.
-	decodingErrorRE  = regexp.MustCompile(`(?s)^decoding failed due to the following error\(s\):\s*'services\[([^\]]+)\]([^']*)'`)
-	serviceErrorRE   = regexp.MustCompile(`^service "([^"]+)" `)
-	missingEnvFileRE = regexp.MustCompile(`^env file (.*) not found`)
+	lineRE          = regexp.MustCompile(`\bline (\d+)(?:, column \d+)?: `)
+	filePrefixRE    = regexp.MustCompile(`^(?:validating|failed to parse) (.+?): (?:yaml: )?`)
+	keyPathRE       = regexp.MustCompile(`\b(?:services|volumes|networks|configs|secrets)(?:\.[\w-]+|\[[\w.-]+\])+`)
+	unknownKeysRE   = regexp.MustCompile(`additional propert(?:y|ies) '(.+)' not allowed`)
+	decodingErrorRE = regexp.MustCompile(`(?s)^decoding failed due to the following error\(s\):\s*'services\[([^\]]+)\]([^']*)'([^\n]*).*`)
+	serviceErrorRE  = regexp.MustCompile(`^(?:cannot extend )?service "?([^" ]+)"? (.*)`)
+	undefinedRE     = regexp.MustCompile(`undefined (volume|network|config|secret|service|build secret) "?([^" ]+)`)
+	badValueRE      = regexp.MustCompile(`^(?:invalid|Invalid|label file|empty section)[^:]*?:? "?([^" ]+?)"?(?: not found.*|: .*)?$`)
 )
 
-// locateError attaches a line number to a parser error.
-func (cr *converter) locateError(err error, content []byte) specfile.Fault {
-	f := specfile.Fault{File: cr.file, Text: trimErrorPrefix(err, cr.file)}
-	f.Text = decodingErrorRE.ReplaceAllString(f.Text, "services.$1$2:")
-	if m := serviceErrorRE.FindStringSubmatch(f.Text); m != nil {
-		f.Line = cr.lines.lineOf("services", m[1])
-		return f
+// referringKeys are the keys of a service that refer to each kind of object.
+var referringKeys = map[string]string{"volume": "volumes", "network": "networks", "config": "configs", "secret": "secrets",
+	"service": "depends_on", "build secret": "build"}
+
+// placeholderImage stands in for an image that is missing because of a fault.
+const placeholderImage = "missing"
+
+// recordParseError records an error of the parser, and disables the key that caused it. It reports
+// whether parsing again can find another fault.
+func (cr *converter) recordParseError(err error) (again bool) {
+	file, text := cr.file, strings.TrimSuffix(err.Error(), ": invalid compose project")
+	if m := filePrefixRE.FindStringSubmatch(text); m != nil {
+		file, text = m[1], text[len(m[0]):]
 	}
-	if m := missingEnvFileRE.FindStringSubmatch(f.Text); m != nil {
-		f.Line = 1 + bytes.Count(content[:max(0, bytes.Index(content, []byte(filepath.Base(m[1]))))], []byte("\n"))
-		return f
+	text = decodingErrorRE.ReplaceAllString(text, "services.$1$2:$3")
+	at := cr.errorPath(text)
+	if m := unknownKeysRE.FindStringSubmatch(text); m != nil {
+		for key := range strings.SplitSeq(m[1], "', '") {
+			again = cr.rejectKey(append(slices.Clone(at), key), "unknown key") || again
+		}
+		return again
 	}
-	if m := lineRE.FindStringSubmatchIndex(f.Text); m != nil {
-		f.Line, _ = strconv.Atoi(f.Text[m[2]:m[3]])
-		f.Text = f.Text[:m[0]] + f.Text[m[1]:]
-		return f
+	if strings.HasSuffix(text, " false schema") {
+		return cr.rejectKey(at, "unknown key")
 	}
-	at := []string{}
-	if m := keyPathRE.FindStringSubmatch(f.Text); m != nil {
-		at = append([]string{m[1]}, strings.Split(m[2][1:], ".")...)
+	if len(at) == 0 {
+		if len(cr.errs) == 0 { // otherwise it may follow from a disabled key
+			cr.errs = append(cr.errs, cr.lines.syntaxFault(file, text))
+		}
+		return false
 	}
-	if m := unknownKeyRE.FindStringSubmatch(f.Text); m != nil {
-		at = append(at, m[1])
+	noImage := strings.Contains(text, "has neither an image nor a build")
+	if !cr.followsFromFault(at, noImage) {
+		cr.addLoadError(cr.lines.lineOf(at...), text)
 	}
-	if len(at) > 0 {
-		f.Line = cr.lines.lineOf(at...)
+	if noImage {
+		return cr.addPlaceholderImage(at)
 	}
-	f.Text = strings.Replace(f.Text, " false schema", ": unknown key", 1)
-	return f
+	return len(at) > 2 && cr.disableKey(at[:3])
 }
 
-// checkUnknownKeys reports all unknown service keys at once. The parser would stop at the first.
+// errorPath returns the path of the key that an error of the parser is about, if it can tell.
+func (cr *converter) errorPath(text string) []string {
+	if m := serviceErrorRE.FindStringSubmatch(text); m != nil {
+		at := []string{"services", m[1]}
+		if undefined := undefinedRE.FindStringSubmatch(m[2]); undefined != nil {
+			return cr.findValue(append(at, referringKeys[undefined[1]]), undefined[2])
+		}
+		if strings.HasPrefix(text, "cannot extend") {
+			return append(at, "extends")
+		}
+		return at
+	}
+	if path := keyPathRE.FindString(text); path != "" {
+		at := strings.FieldsFunc(path, func(r rune) bool { return strings.ContainsRune(".[]", r) })
+		for end := len(at); end > 2; end-- { // a name may contain dots
+			name := strings.Join(at[1:end], ".")
+			if _, depth := cr.lines.find([]string{at[0], name}); depth == 2 {
+				return append([]string{at[0], name}, at[end:]...)
+			}
+		}
+		return at
+	}
+	if m := badValueRE.FindStringSubmatch(text); m != nil {
+		for _, key := range []string{"ports", "volumes", "label_file", "devices"} {
+			for _, name := range cr.lines.serviceNames() {
+				if at := cr.findValue([]string{"services", name, key}, m[1]); len(at) > 3 {
+					return at
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// findValue extends the path of a list or mapping by the entry that has the given value, or has it
+// as a part between colons.
+func (cr *converter) findValue(at []string, value string) []string {
+	found, depth := cr.lines.find(at)
+	if depth < len(at) {
+		return at
+	}
+	var lists []*yaml.Node
+	for _, f := range found {
+		lists = append(lists, resolveAlias(f.value))
+	}
+	for i, item := range mergeLists(lists, at[len(at)-1]) {
+		if source := cr.lines.child(item, "source"); source != nil {
+			item = source
+		}
+		text := cr.variables.expand(item.Value)
+		if text == value || slices.Contains(strings.FieldsFunc(text, func(r rune) bool { return r == ':' || r == '/' }), value) {
+			return append(at, fmt.Sprint(i))
+		}
+	}
+	if _, depth := cr.lines.find(append(at, value)); depth > len(at) {
+		return append(at, value)
+	}
+	return at
+}
+
+// followsFromFault reports whether the key at a path is on a line that already has a fault. With
+// below, the lines of its value count too.
+func (cr *converter) followsFromFault(at []string, below bool) bool {
+	follows := cr.faultyLines[cr.lines.lineOf(at...)]
+	found, _ := cr.lines.find(at)
+	for _, f := range found {
+		walk(f.value, nil, func(n *yaml.Node, _ []string) { follows = follows || below && cr.faultyLines[n.Line] })
+	}
+	return follows
+}
+
+// addLoadError records a fault that was found before the conversion.
+func (cr *converter) addLoadError(line int, text string) {
+	cr.faultyLines[line] = true
+	cr.errs = append(cr.errs, specfile.Fault{File: cr.file, Line: line, Text: text})
+}
+
+// rejectKey records a fault of a key and disables it.
+func (cr *converter) rejectKey(at []string, text string) bool {
+	cr.addLoadError(cr.lines.lineOf(at...), dottedPath(at)+": "+text)
+	return cr.disableKey(at)
+}
+
+// disabledPrefix turns a key into an extension, which the parser accepts. Removing the key instead
+// would lose the anchors in its value.
+const disabledPrefix = "x-disabled-"
+
+// disableKey hides a key from the parser. It reports false if the key is in a file that the parser
+// reads by itself.
+func (cr *converter) disableKey(at []string) (disabled bool) {
+	found, depth := cr.lines.find(at)
+	for _, f := range found {
+		if depth == len(at) && f.key != f.value && !strings.HasPrefix(f.key.Value, disabledPrefix) && cr.markEdited(f.key.Line) {
+			f.key.Value, f.key.Tag, disabled = disabledPrefix+f.key.Value, "!!str", true
+			cr.faultyLines[f.key.Line] = true
+		}
+	}
+	return disabled
+}
+
+// addPlaceholderImage gives an image to a service, so that the parser goes on to other faults.
+func (cr *converter) addPlaceholderImage(at []string) bool {
+	found, depth := cr.lines.find(at)
+	if depth < len(at) {
+		return false
+	}
+	service := found[len(found)-1]
+	if service.value.Kind != yaml.MappingNode || !cr.markEdited(service.key.Line) {
+		return false
+	}
+	removeMappingKey(service.value, "image")
+	addMappingKey(service.value, "image", &yaml.Node{Kind: yaml.ScalarNode, Value: placeholderImage, Line: service.key.Line})
+	return true
+}
+
+// markEdited marks the file that has a line as edited, if it is one of those passed to the parser.
+func (cr *converter) markEdited(line int) bool {
+	for _, s := range cr.lines.sources[:len(cr.input.Files)] {
+		if line > s.offset && line <= s.offset+s.lines {
+			s.edited = true
+			return true
+		}
+	}
+	return false
+}
+
+// checkUnknownKeys reports the unknown keys of all services, with a suggestion for each.
 func (cr *converter) checkUnknownKeys() {
 	known, specKeys := yamlKeys(reflect.TypeFor[types.ServiceConfig]()), yamlKeys(reflect.TypeFor[fsm.Spec]())
-	services := mappingValue(cr.lines.root, "services")
-	for i := 0; services != nil && services.Kind == yaml.MappingNode && i+1 < len(services.Content); i += 2 {
-		name, s := services.Content[i].Value, services.Content[i+1]
-		for j := 0; s.Kind == yaml.MappingNode && j+1 < len(s.Content); j += 2 {
-			key := s.Content[j]
-			if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || strings.HasPrefix(key.Value, "x-") || slices.Contains(known, key.Value) {
-				continue
+	for _, name := range cr.lines.serviceNames() {
+		definitions, _ := cr.lines.find([]string{"services", name})
+		for _, definition := range definitions {
+			s := definition.value
+			for j := 0; s.Kind == yaml.MappingNode && j+1 < len(s.Content); j += 2 {
+				key := s.Content[j]
+				if key.Kind != yaml.ScalarNode || key.ShortTag() == "!!merge" || strings.HasPrefix(key.Value, "x-") || slices.Contains(known, key.Value) {
+					continue
+				}
+				text := "unknown key"
+				if slices.Contains(specKeys, key.Value) {
+					text = "this is an orch spec key: move it under x-orch:"
+				} else if suggestion, _ := specfile.Closest(key.Value, known); suggestion != "" {
+					text += fmt.Sprintf("; did you mean %q?", suggestion)
+				}
+				cr.rejectKey([]string{"services", name, key.Value}, text)
 			}
-			text := "unknown key"
-			if slices.Contains(specKeys, key.Value) {
-				text = "this is an orch spec key: move it under x-orch:"
-			} else if suggestion, _ := specfile.Closest(key.Value, known); suggestion != "" {
-				text += fmt.Sprintf("; did you mean %q?", suggestion)
-			}
-			cr.addError(text, "services", name, key.Value)
 		}
 	}
 }
@@ -89,13 +225,4 @@ func yamlKeys(t reflect.Type) (keys []string) {
 		}
 	}
 	return keys
-}
-
-// trimErrorPrefix removes the file name and other boilerplate from a parser error.
-func trimErrorPrefix(err error, file string) string {
-	text := err.Error()
-	for _, prefix := range []string{"validating " + file + ": ", "failed to parse " + file + ": ", "failed to read " + file + ": ", "yaml: "} {
-		text = strings.TrimPrefix(text, prefix)
-	}
-	return strings.TrimSuffix(text, ": invalid compose project")
 }

@@ -30,17 +30,30 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertNames(s, d)
 	cr.convertLifecycle(s, d)
 	d.applyExtension(extension)
+	spec, fileErr := specfile.ParseDocument(cr.file, d.root)
+	cr.addSpecErrors(s.Name, fileErr, before)
 	if len(cr.errs) > before {
 		return spec, "", false
 	}
-	spec, fileErr := specfile.ParseDocument(cr.file, d.root)
-	for _, f := range fileErr {
-		f.Text = "services." + s.Name + ": " + f.Text
-		cr.errs = append(cr.errs, f)
-	}
 	spec.Source.Compose = true
 	cr.anonymousVolumes(s, spec, extension)
-	return spec, s.Name + ": " + exposure, len(fileErr) == 0
+	return spec, s.Name + ": " + exposure, true
+}
+
+// addSpecErrors records the faults of a converted spec, except those that may follow from the
+// errors of its conversion, which start at cr.errs[first]: faults on the same line, and missing
+// keys, which are reported on the line of the service.
+func (cr *converter) addSpecErrors(service string, faults specfile.Error, first int) {
+	explained := map[int]bool{}
+	for _, f := range cr.errs[first:] {
+		explained[f.Line], explained[cr.lines.lineOf("services", service)] = true, true
+	}
+	for _, f := range faults {
+		if !explained[f.Line] {
+			f.Text = "services." + service + ": " + f.Text
+			cr.errs = append(cr.errs, f)
+		}
+	}
 }
 
 // readExtension returns the service's x-orch mapping, with line numbers.

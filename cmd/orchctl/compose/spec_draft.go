@@ -51,10 +51,12 @@ var mergedExtensionKeys = []string{"env", "secret_env", "labels", "resources", "
 
 // applyExtension overrides the converted keys with those of the service's x-orch.
 func (d specDraft) applyExtension(extension *yaml.Node) {
-	if mappingValue(extension, "health") != nil { // a health check in x-orch replaces the converted one, except for its start_timeout
+	if mappingValue(extension, "health") != nil && mappingValue(d.root, "health") != nil { // a health check in x-orch replaces the converted one, except for its start_timeout
 		startTimeout := mappingValue(mappingValue(d.root, "health"), "start_timeout")
 		removeMappingKey(d.root, "health")
-		d.set(startTimeout.Line, startTimeout.Value, "health", "start_timeout")
+		if startTimeout != nil {
+			d.set(startTimeout.Line, startTimeout.Value, "health", "start_timeout")
+		}
 	}
 	for i := 0; i+1 < len(extension.Content); i += 2 {
 		key, value := extension.Content[i].Value, extension.Content[i+1]

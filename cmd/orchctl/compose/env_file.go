@@ -1,0 +1,152 @@
+package compose
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/agent/specfile"
+)
+
+// resolveEnvironment adds each service's env_file to its environment. The parser would do the same,
+// but it stops at the first fault, reads only UTF-8, and does not tell where a value came from.
+func (cr *converter) resolveEnvironment() {
+	projectEnv, v := cr.project.Environment, cr.variables
+	for name, s := range cr.project.Services {
+		s.Environment = s.Environment.Resolve(projectEnv.Resolve)
+		values := s.Environment.ToMapping()
+		for i := range s.EnvFiles {
+			cr.readServiceEnvFile(s, i, values)
+		}
+		s.Environment = values.ToMappingWithEquals().OverrideBy(s.Environment)
+		for variable, value := range s.Environment {
+			if passed, ok := projectEnv[variable]; ok && value != nil && *value == passed && v.isFromFile(variable) {
+				v.fromFiles[passed] = true
+			}
+		}
+		cr.project.Services[name] = s
+	}
+	for _, config := range cr.project.Configs {
+		if config.Environment != "" && v.isFromFile(config.Environment) {
+			v.fromFiles[config.Content] = true
+		}
+	}
+}
+
+// readServiceEnvFile adds the variables of one env_file of a service to values.
+func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values types.Mapping) {
+	envFile, v := s.EnvFiles[i], cr.variables
+	if _, err := os.Stat(envFile.Path); os.IsNotExist(err) && !bool(envFile.Required) {
+		return
+	}
+	content, err := readTextFile(envFile.Path)
+	if err == nil && envFile.Format != "" && envFile.Format != "raw" {
+		err = fmt.Errorf("format: expected raw or none, got %q", envFile.Format)
+	}
+	if err != nil {
+		// Services often share a file, which is then reported for the first of them.
+		for _, other := range cr.project.Services {
+			shared := slices.ContainsFunc(other.EnvFiles, func(f types.EnvFile) bool { return f == envFile })
+			if shared && cr.lines.lineOf("services", other.Name) < cr.lines.lineOf("services", s.Name) {
+				return
+			}
+		}
+		if at := []string{"services", s.Name, "env_file", strconv.Itoa(i)}; !cr.faultyLines[cr.lines.lineOf(at...)] {
+			cr.addError(err.Error()+": create it, or set required: false", at...)
+		}
+		return
+	}
+	var used []string
+	fromProject := v.trackLookups(cr.project.Environment.Resolve, &used)
+	lookup := func(name string) (string, bool) {
+		if value, ok := fromProject(name); ok {
+			return value, true
+		}
+		if value := s.Environment[name]; value != nil {
+			if cr.fromEnvFile(*value) {
+				used = append(used, *value)
+			}
+			return *value, true
+		}
+		return "", false
+	}
+	before := values.Clone()
+	cr.errs = append(cr.errs, parseEnvFile(File{envFile.Path, content}, envFile.Format, values, lookup)...)
+	isProjectFile := slices.ContainsFunc(v.files, func(file string) bool { return samePath(file, envFile.Path) })
+	for name, value := range values {
+		if value != before[name] && (isProjectFile || containsAny(value, used)) {
+			v.fromFiles[value] = true
+		}
+	}
+}
+
+// parseEnvFile adds the variables of a file to values. Its faults never quote a value, which may be
+// a password.
+func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.LookupFn) specfile.Error {
+	content := normalizeText(f.Content)
+	lines := strings.Split(string(content), "\n")
+	for i, line := range lines {
+		if !utf8.ValidString(line) && !strings.HasPrefix(strings.TrimSpace(line), "#") {
+			return specfile.Error{{File: f.Name, Line: i + 1, Text: notUTF8Fault}}
+		}
+	}
+	if format == "raw" {
+		parseRawEnvFile(lines, values, lookup)
+		return nil
+	}
+	err := dotenv.ParseWithFormat(bytes.NewReader(content), f.Name, values, lookup, "")
+	if err == nil {
+		return nil
+	}
+	line, text := describeEnvFileError(strings.TrimPrefix(err.Error(), "failed to read "+f.Name+": "), lines)
+	return specfile.Error{{File: f.Name, Line: line, Text: text}}
+}
+
+// parseRawEnvFile reads NAME=VALUE lines as 'docker run --env-file' does, without quotes or variables.
+func parseRawEnvFile(lines []string, values types.Mapping, lookup dotenv.LookupFn) {
+	for _, line := range lines {
+		name, value, isSet := strings.Cut(strings.TrimLeft(line, " \t"), "=")
+		if !isSet {
+			value, isSet = lookup(name)
+		}
+		if isSet && name != "" && name[0] != '#' {
+			values[name] = value
+		}
+	}
+}
+
+var (
+	unterminatedRE     = regexp.MustCompile(`unterminated quoted value (.*)`)
+	requiredVariableRE = regexp.MustCompile(`^required variable (\w+) is missing a value`)
+)
+
+// describeEnvFileError returns the line and the cause of an error of the dotenv parser.
+func describeEnvFileError(text string, lines []string) (line int, cause string) {
+	lineWith := func(part string) int {
+		return 1 + slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, part) })
+	}
+	if m := unterminatedRE.FindStringSubmatch(text); m != nil { // the parser names the last line
+		return lineWith(m[1]), "the quote that starts this value is not closed"
+	}
+	if m := requiredVariableRE.FindStringSubmatch(text); m != nil {
+		return lineWith("${" + m[1]), m[0]
+	}
+	m := lineRE.FindStringSubmatch(text)
+	if m == nil {
+		return 1 + slices.IndexFunc(lines, func(l string) bool { return strings.Contains(variableExpressionRE.ReplaceAllString(l, ""), "${") }),
+			"invalid variable reference: write ${NAME}, or put the value in single quotes"
+	}
+	line, _ = strconv.Atoi(m[1])
+	if i := slices.IndexFunc(lines, fenceRE.MatchString); i >= 0 {
+		return i + 1, fenceFault
+	}
+	return line, "expected NAME=VALUE with a name of letters, digits and underscores, or a comment that starts with #"
+}

@@ -1,0 +1,106 @@
+package compose
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/agent/specfile"
+)
+
+// variables are the values that a project is interpolated with, and where they came from.
+type variables struct {
+	all     types.Mapping
+	process map[string]string // the environment, which takes precedence over the files
+	files   []string          // .env, or those of --env-file
+	// fromFiles has the strings of the project that were made from the values in those files.
+	fromFiles map[string]bool
+	missing   map[string]bool // required variables that were reported
+}
+
+// fromEnvFile reports whether a string of the project was interpolated with a variable from .env
+// or --env-file, or was passed through from there. Strings are compared by value, so it is also
+// true for a literal that equals such a string.
+func (cr *converter) fromEnvFile(value string) bool {
+	return value != "" && cr.variables.fromFiles[value]
+}
+
+// readVariables reads the variables for a project in dir.
+func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
+	v = variables{all: types.Mapping{}, process: in.Env, files: in.EnvFiles, fromFiles: map[string]bool{}, missing: map[string]bool{}}
+	if len(v.files) == 0 {
+		v.files = splitList(in.Env["COMPOSE_ENV_FILES"], ",")
+	}
+	if disabled := in.Env["COMPOSE_DISABLE_ENV_FILE"]; len(v.files) == 0 && disabled != "1" && !strings.EqualFold(disabled, "true") {
+		if own := filepath.Join(dir, ".env"); isFile(own) {
+			v.files = append(v.files, own)
+		}
+		if near := filepath.Join(in.workingDir, ".env"); in.workingDir != "" && !samePath(in.workingDir, dir) && isFile(near) {
+			v.files = append(v.files, near)
+		}
+	}
+	for _, file := range v.files {
+		content, err := readTextFile(file)
+		if err != nil {
+			faults = append(faults, specfile.Fault{File: "--env-file", Text: err.Error()})
+			continue
+		}
+		faults = append(faults, parseEnvFile(File{file, content}, "", v.all, types.Mapping(in.Env).Resolve)...)
+	}
+	maps.Copy(v.all, in.Env)
+	return v, faults
+}
+
+// isFromFile reports whether a variable that is set has its value from a file. That includes the
+// .env file of an included project, which only the parser reads.
+func (v variables) isFromFile(name string) bool {
+	_, inProcess := v.process[name]
+	return !inProcess && name != "COMPOSE_PROJECT_NAME" // the parser sets that one
+}
+
+// trackLookups wraps lookup so that the values that come from files are appended to used.
+func (v variables) trackLookups(lookup func(string) (string, bool), used *[]string) func(string) (string, bool) {
+	return func(name string) (string, bool) {
+		value, ok := lookup(name)
+		if value != "" && v.isFromFile(name) {
+			*used = append(*used, value)
+		}
+		return value, ok
+	}
+}
+
+// recordInterpolated records a string that was interpolated with the used values from files, and
+// the parts that the parser may split it into: the value of NAME=VALUE, and a command's words.
+func (v variables) recordInterpolated(result string, used []string) {
+	if len(used) == 0 {
+		return
+	}
+	v.fromFiles[result] = true
+	var words types.ShellCommand
+	if words.DecodeMapstructure(result) != nil {
+		words = nil
+	}
+	_, value, _ := strings.Cut(result, "=")
+	for _, part := range append(words, value) {
+		if containsAny(part, used) {
+			v.fromFiles[part] = true
+		}
+	}
+}
+
+func containsAny(s string, parts []string) bool {
+	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(s, part) })
+}
+
+// expand interpolates a string without recording anything. An invalid one is returned as it is.
+func (v variables) expand(text string) string {
+	expanded, err := template.SubstituteWithOptions(text, v.all.Resolve, template.WithoutLogging)
+	if err != nil {
+		return text
+	}
+	return expanded
+}

@@ -1,0 +1,118 @@
+package compose
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/template"
+	"gopkg.in/yaml.v3"
+
+	"orch/agent/specfile"
+)
+
+var (
+	variableRE           = regexp.MustCompile(`\$\{?(\w+)`)
+	variableExpressionRE = regexp.MustCompile(`\$\{[^}]*\}`)
+	// unsetVariableRE matches the parser's warning about an unset variable.
+	unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
+)
+
+// placeholderValue stands in for a required variable. It is valid in most places, such as a port
+// or an image's tag.
+const placeholderValue = "1"
+
+// substitute interpolates one string for the parser. It records a fault instead of returning it,
+// so that the parser goes on to the others.
+func (cr *converter) substitute(text string, lookup template.Mapping) (string, error) {
+	if !strings.Contains(text, "$") {
+		return text, nil
+	}
+	var used, missing []string
+	tracked := cr.variables.trackLookups(lookup, &used)
+	for {
+		result, err := template.Substitute(text, func(name string) (string, bool) {
+			if slices.Contains(missing, name) {
+				return placeholderValue, true
+			}
+			return tracked(name)
+		})
+		var required *template.MissingRequiredError
+		switch {
+		case err == nil:
+			cr.variables.recordInterpolated(result, used)
+			return result, nil
+		case !errors.As(err, &required) || slices.Contains(missing, required.Variable):
+			line, at := cr.markUses(text)
+			cr.addLoadError(line, at+": invalid variable reference: write ${NAME}, or $$ for a dollar sign")
+			return placeholderValue, nil
+		}
+		missing = append(missing, required.Variable)
+		cr.markUses(text)
+		if !cr.variables.missing[required.Variable] {
+			cr.variables.missing[required.Variable] = true
+			requiredUse := regexp.MustCompile(`\$\{` + regexp.QuoteMeta(required.Variable) + `:?\?`)
+			line, at := cr.markLines(requiredUse.MatchString)
+			cr.addLoadError(line, fmt.Sprintf("error while interpolating %s: %v", at, required))
+		}
+	}
+}
+
+// markUses is markLines for the strings that equal text.
+func (cr *converter) markUses(text string) (line int, at string) {
+	return cr.markLines(func(value string) bool { return value == text })
+}
+
+// markLines marks the lines of all matching strings as faulty, and returns the line and key of the
+// first.
+func (cr *converter) markLines(matches func(value string) bool) (line int, key string) {
+	cr.lines.walkAll(func(n *yaml.Node, at []string) {
+		if n.Kind == yaml.ScalarNode && matches(n.Value) {
+			if cr.faultyLines[n.Line] = true; line == 0 {
+				line, key = n.Line, dottedPath(at)
+			}
+		}
+	})
+	return line, key
+}
+
+// walkAll calls walk for every document of every file.
+func (l lineIndex) walkAll(visit func(n *yaml.Node, at []string)) {
+	for _, s := range l.sources {
+		for _, document := range s.documents {
+			walk(document, nil, visit)
+		}
+	}
+}
+
+// maxListedVariables limits the names in the note about unset variables.
+const maxListedVariables = 20
+
+// noteUnsetVariables turns the parser's warnings about unset variables into one note.
+func (cr *converter) noteUnsetVariables(warnings []string) {
+	var names []string
+	for _, w := range warnings {
+		if m := unsetVariableRE.FindStringSubmatch(w); m != nil {
+			names = append(names, m[1])
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	firstUse := map[string]int{}
+	cr.lines.walkAll(func(n *yaml.Node, _ []string) {
+		for _, m := range variableRE.FindAllStringSubmatch(n.Value, -1) {
+			firstUse[m[1]] = cmp.Or(firstUse[m[1]], n.Line)
+		}
+	})
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(firstUse[a], firstUse[b]), cmp.Compare(a, b)) })
+	names = slices.Compact(names)
+	text := "variable " + names[0] + " is not set: using an empty string"
+	if len(names) > 1 {
+		text = "variables " + joinLimited(names, maxListedVariables) + " are not set: using empty strings"
+	}
+	cr.notes = append(cr.notes, specfile.Fault{File: cr.file, Line: firstUse[names[0]], Text: text})
+}
