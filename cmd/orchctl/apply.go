@@ -21,9 +21,16 @@ type applyResult struct {
 	Applied bool `json:"applied"`
 	// Dropped is set for a service that --prune deletes because it is no longer in the file.
 	Dropped bool `json:"dropped,omitempty"`
+	// Build is the image that a dry run would build and push. The plan does not know whether that
+	// changes the image.
+	Build string `json:"build,omitempty"`
 }
 
-const applyHelp = `Create or update the services in a spec file or a Docker Compose file.
+const applyHelp = `Create or update the services in spec files or Docker Compose files.
+
+Without -f, apply reads what 'docker compose up' reads: the files in $COMPOSE_FILE, or else the
+nearest compose.yaml or docker-compose.yml and its override file. Several Compose files are
+merged in the order of -f. Of several spec files, all services are applied.
 
 The command first shows the plan for each container. New services are created immediately.
 Changes to running services need confirmation or --yes.
@@ -36,77 +43,126 @@ shows when that causes downtime.
 A Compose file is recognized by its services: key. Unsupported settings are reported with their
 line numbers. Use x-orch: in a Compose service to set orch spec keys.
 
+A service with build: is built by the docker command and pushed to the nodes. It is updated only
+if the image has changed. If it also has image:, that image is pulled if possible, unless it was
+built here before. A dry run builds nothing.
+
 If another project has a service or volume of the same name, apply asks whether to separate
 the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
 
+// applyFlags are the flags of apply.
+type applyFlags struct {
+	source                 fileFlags
+	clash                  clashFlags
+	why, dataFrom          string
+	yes, force, dry, prune bool
+	wait                   time.Duration
+}
+
 func (a *app) applyCommand() *cobra.Command {
-	var file, why, dataFrom string
-	var yes, force, dry, prune bool
-	var wait time.Duration
-	var clash clashFlags
+	var o applyFlags
 	cmd := &cobra.Command{
-		Use: "apply -f FILE", Short: "Create or update services from a spec or Compose file", Args: suggestFileFlag,
+		Use: "apply [-f FILE]...", Short: "Create or update services from a spec or Compose file", Args: suggestFileFlag,
 		SuggestFor: []string{"deploy", "up", "create", "update"},
 		Long:       applyHelp,
-		Example:    "  orchctl apply -f deploy/acts.yaml\n  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'\n  orchctl apply -f compose.yaml\n  orchctl apply -f - < acts.yaml",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			name, content, err := readSpecSource(file, cmd.InOrStdin())
-			if err != nil {
-				return err
-			}
-			parsed, err := a.parseSpecFile(cmd.Context(), name, content)
-			if err != nil {
-				return err
-			}
-			return a.withClient(cmd, func(_ context.Context, c *api.Client) error {
-				specs, err := a.nameSpecs(cmd, c, parsed, &clash, !yes && !dry)
-				if err == nil {
-					err = a.chooseVolumeData(cmd, specs, dataFrom)
-				}
-				if err != nil {
-					return err
-				}
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // restart the timeout after any prompt
-				defer cancel()
-				plans, err := planSpecs(ctx, c, specs, api.ApplyOptions{Restart: force, Why: why})
-				if err != nil {
-					return err
-				}
-				if !dry {
-					if plans, err = a.pushMissing(cmd, c, specs, plans, yes, force); err != nil {
-						return err
-					}
-				}
-				if prune {
-					if plans, err = appendDeletions(cmd.Context(), a.timeout, c, specs, plans); err != nil {
-						return err
-					}
-				}
-				confirm := func() error { return a.confirm(cmd, yes, "Apply these changes?") }
-				if dry {
-					confirm = nil
-				}
-				options, waits := api.ApplyOptions{Restart: force, Why: why, KeepProject: !clash.adopt}, wait != 0 && !dry
-				if err := a.applyPlans(cmd, c, specs, plans, confirm, options, waits); err != nil || !waits {
-					return err
-				}
-				return a.waitForRollouts(cmd, c, plans, wait)
-			})
-		},
+		Example: `  orchctl apply
+  orchctl apply -f compose.yaml -f compose.prod.yaml --env-file prod.env
+  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'
+  orchctl apply -f - < acts.yaml`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.runApply(cmd, &o) },
 	}
 	f := cmd.Flags()
-	f.StringVarP(&file, "file", "f", "", "Spec or Compose file (- for stdin)")
-	f.BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
-	f.BoolVar(&dry, "dry-run", false, "Show the plan without applying it")
-	f.BoolVar(&force, "force", false, "Replace all containers even if nothing changed, such as after rebuilding an image with the same tag")
-	f.BoolVar(&prune, "prune", false, "Remove the project's services that are no longer in the file")
-	f.DurationVar(&wait, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
-	f.StringVar(&why, "why", "", "Reason to record in the history")
-	f.StringVar(&dataFrom, "data-from", "",
+	f.BoolVarP(&o.yes, "yes", "y", false, "Do not prompt for confirmation")
+	f.BoolVar(&o.dry, "dry-run", false, "Show the plan without applying it")
+	f.BoolVar(&o.force, "force", false, "Replace all containers even if nothing changed, such as after rebuilding an image with the same tag")
+	f.BoolVar(&o.prune, "prune", false, "Remove the project's services that are no longer in the file")
+	f.DurationVar(&o.wait, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
+	f.StringVar(&o.why, "why", "", "Reason to record in the history")
+	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
-	clash.register(cmd)
-	cmd.MarkFlagRequired("file")
+	o.source.register(cmd)
+	o.clash.register(cmd)
 	return cmd
+}
+
+func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
+	in, err := o.source.read(cmd)
+	if err != nil {
+		return err
+	}
+	parsed, err := a.parseForCluster(cmd, in, o.clash.adopt)
+	if err != nil {
+		return err
+	}
+	return a.withClient(cmd, func(_ context.Context, c *api.Client) error {
+		adoptedByFlag := o.clash.adopt
+		specs, err := a.nameSpecs(cmd, c, parsed, &o.clash, !o.yes && !o.dry)
+		if err == nil && o.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
+			// The services that were adopted at the prompt are running, which changes their conversion.
+			if parsed, err = a.parseForCluster(cmd, in, true); err == nil {
+				specs, err = a.nameSpecs(cmd, c, parsed, &o.clash, false)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		plans, err := a.preparePlans(cmd, c, parsed, specs, o)
+		if err != nil {
+			return err
+		}
+		confirm := func() error { return a.confirm(cmd, o.yes, "Apply these changes?") }
+		if o.dry {
+			confirm = nil
+		}
+		options, waits := api.ApplyOptions{Restart: o.force, Why: o.why, KeepProject: !o.clash.adopt}, o.wait != 0 && !o.dry
+		if err := a.applyPlans(cmd, c, specs, plans, confirm, options, waits); err != nil || !waits {
+			return err
+		}
+		return a.waitForRollouts(cmd, c, plans, o.wait)
+	})
+}
+
+// preparePlans completes the specs, gets their images into the cluster unless this is a dry run,
+// and returns the plans. Whatever the cluster would refuse is found before anything is built.
+func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, specs []fsm.Spec, o *applyFlags) ([]applyResult, error) {
+	plan := func() ([]applyResult, error) {
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // prompts and builds do not count
+		defer cancel()
+		return planSpecs(ctx, c, specs, api.ApplyOptions{Restart: o.force, Why: o.why})
+	}
+	if o.prune {
+		if _, err := commonProject(specs); err != nil {
+			return nil, err
+		}
+	}
+	if err := a.chooseVolumeData(cmd, specs, o.dataFrom); err != nil {
+		return nil, err
+	}
+	builds, err := a.chooseBuilds(cmd.Context(), c, parsed.builds, specs, o.source.input.NoBuild)
+	if err != nil {
+		return nil, err
+	}
+	plans, err := plan()
+	if err == nil && !o.dry && len(builds) > 0 {
+		if err = a.buildAndPush(cmd.Context(), c, builds, specs, o.source.input.Build); err == nil {
+			plans, err = plan()
+		}
+		builds = nil
+	}
+	if err == nil && !o.dry {
+		plans, err = a.pushMissing(cmd, c, specs, plans, o.yes, o.force)
+	}
+	if err == nil && !o.dry && o.source.input.NoBuild {
+		err = checkUnbuiltImages(plans, specs, parsed.builds)
+	}
+	if err != nil {
+		return nil, err
+	}
+	describeBuilds(plans, specs, builds, parsed.builds)
+	if o.prune {
+		return appendDeletions(cmd.Context(), a.timeout, c, specs, plans)
+	}
+	return plans, nil
 }
 
 // suggestFileFlag rejects arguments, which are probably a file name without -f.
@@ -148,7 +204,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 					p.Service)
 				continue
 			}
-			if err := a.print(nil, func(w io.Writer) { planTable(w, p.Plan) }); err != nil {
+			if err := a.print(nil, func(w io.Writer) { planTable(w, p, len(plans) > 1) }); err != nil {
 				return err
 			}
 		}
@@ -163,7 +219,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 		name, done := plans[i].Service, "service %[1]s applied; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'\n"
-		if waits {
+		if waits || len(plans) > 1 {
 			done = "service %s applied\n"
 		}
 		if plans[i].Dropped {
@@ -184,6 +240,9 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 	}
 	if json {
 		return errors.Join(a.print(plans, nil), err)
+	}
+	if err == nil && !waits && len(plans) > 1 && slices.ContainsFunc(plans, func(p applyResult) bool { return p.Applied }) {
+		fmt.Fprintln(a.stdout, "watch with 'orchctl ps' and 'orchctl status', and see each result with 'orchctl history SERVICE'")
 	}
 	return err
 }
@@ -239,12 +298,21 @@ func changesRunningService(plans []applyResult) bool {
 	return slices.ContainsFunc(plans, func(p applyResult) bool { return p.Base != 0 && !p.Idle() })
 }
 
-func planTable(w io.Writer, p api.Plan) {
+// planTable prints the plan of one service. With brief, the containers of a new service are only
+// counted, because the table would say the same for each.
+func planTable(w io.Writer, result applyResult, brief bool) {
+	p := result.Plan
 	switch {
+	case p.Base == 0 && brief:
+		fmt.Fprintf(w, "service %s is new: %s\n", p.Service, plural(len(p.Rows), "container"))
 	case p.Base == 0:
 		fmt.Fprintf(w, "service %s is new\n", p.Service)
 	case p.Idle():
-		fmt.Fprintf(w, "service %s: nothing changes (revision %d)\n", p.Service, p.Base)
+		if result.Build != "" {
+			fmt.Fprintf(w, "service %s: image %s would be built, and rolled out if it has changed (revision %d)\n", p.Service, result.Build, p.Base)
+		} else {
+			fmt.Fprintf(w, "service %s: nothing changes (revision %d)\n", p.Service, p.Base)
+		}
 		if p.Stopped {
 			fmt.Fprintf(w, "  note: the service is stopped; 'orchctl start %s' starts it\n", p.Service)
 		}
@@ -267,6 +335,9 @@ func planTable(w io.Writer, p api.Plan) {
 		}
 		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", displayName(c.Key), cmp.Or(c.From, none), cmp.Or(c.To, none))
 	}
+	if result.Build != "" {
+		fmt.Fprintf(w, "  image:\t%s would be built and pushed\n", result.Build)
+	}
 	if p.Digest != "" {
 		fmt.Fprintf(w, "  image:\t%s\n", p.Digest)
 	}
@@ -275,6 +346,9 @@ func planTable(w io.Writer, p api.Plan) {
 	}
 	printVolumePlan(w, p)
 	printBeforePlan(w, p.Before)
+	if p.Base == 0 && brief {
+		return
+	}
 	fmt.Fprintln(w) // the blank line ends the column layout of the changes
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
 	for _, r := range p.Rows {

@@ -3,11 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"orch/agent/specfile"
 	"orch/cmd/orchctl/compose"
@@ -20,6 +23,8 @@ type specFile struct {
 	// Only a Compose file has volumes that belong to its project, or that have no name.
 	ownVolumes []string
 	anonymous  []compose.AnonymousVolume
+
+	builds []compose.Build
 }
 
 // ownsVolume reports whether a volume belongs to the file's project alone.
@@ -28,23 +33,77 @@ func (f specFile) ownsVolume(name string) bool {
 		slices.ContainsFunc(f.anonymous, func(a compose.AnonymousVolume) bool { return a.Volume.Name == name })
 }
 
-// parseSpecFile parses a native spec file or a Compose file. For a Compose file it prints to stderr
-// how each service is exposed and which settings are ignored.
-func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (specFile, error) {
-	if len(content) > specfile.MaxSize || !compose.IsComposeFile(content) {
-		specs, err := specfile.Parse(file, content)
-		return specFile{specs: specs}, err
-	}
-	env := map[string]string{}
+// fileFlags select the files that apply reads, with the flags of 'docker compose'.
+type fileFlags struct {
+	files []string
+	input compose.Input
+}
+
+// composeOnlyFlags have no meaning for native spec files.
+var composeOnlyFlags = []string{"env-file", "profile", "project-name", "build", "no-build"}
+
+func (f *fileFlags) register(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringArrayVarP(&f.files, "file", "f", nil, "Spec or Compose file (- for stdin); may be repeated")
+	flags.StringArrayVar(&f.input.EnvFiles, "env-file", nil, "Read a Compose file's variables from this file instead of .env; may be repeated")
+	flags.StringSliceVar(&f.input.Profiles, "profile", nil, "Include the Compose services of this profile; may be repeated")
+	flags.StringVarP(&f.input.ProjectName, "project-name", "p", "", "Project of a Compose file, instead of its name: or its directory's name")
+	flags.BoolVar(&f.input.Build, "build", false, "Build every image that has build:, even if it could be pulled")
+	flags.BoolVar(&f.input.NoBuild, "no-build", false, "Build no image; use those that the cluster or a registry has")
+	cmd.MarkFlagsMutuallyExclusive("build", "no-build")
+}
+
+// read reads the files of --file, or else those that Compose would find.
+func (f *fileFlags) read(cmd *cobra.Command) (compose.Input, error) {
+	in := f.input
+	in.Env = map[string]string{}
 	for _, e := range os.Environ() {
 		name, value, _ := strings.Cut(e, "=")
-		env[name] = value
+		in.Env[name] = value
 	}
-	p, err := compose.Read(ctx, file, content, env)
+	for _, file := range f.files {
+		name, content, err := readSpecSource(file, cmd.InOrStdin())
+		if err != nil {
+			return in, err
+		}
+		in.Files = append(in.Files, compose.File{Name: name, Content: content})
+	}
+	if len(f.files) == 0 {
+		if err := in.FindFiles(); errors.Is(err, compose.ErrNoFile) {
+			return in, withUsage(cmd, fmt.Errorf("%w: name a file with -f", err))
+		} else if err != nil {
+			return in, err
+		}
+	}
+	isCompose, err := in.IsCompose()
+	for _, flag := range composeOnlyFlags {
+		if err == nil && !isCompose && cmd.Flags().Changed(flag) {
+			err = fmt.Errorf("--%s only applies to Compose files, and %s is an orch spec file", flag, in.Files[0].Name)
+		}
+	}
+	return in, err
+}
+
+// parseSpecFiles parses native spec files, or merges Compose files. For Compose files it prints to
+// stderr how each service is exposed and which settings are ignored.
+func (a *app) parseSpecFiles(ctx context.Context, in compose.Input, readCluster func([]fsm.Spec) compose.Cluster) (specFile, error) {
+	if isCompose, err := in.IsCompose(); err != nil {
+		return specFile{}, err
+	} else if !isCompose {
+		return parseNativeFiles(in.Files)
+	}
+	p, err := compose.ReadFiles(ctx, in, readCluster)
+	if override := in.UnreadOverrideFile(); override != "" {
+		fmt.Fprintf(a.stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
+	}
 	if err != nil {
 		return specFile{}, err
 	}
-	fmt.Fprintf(a.stderr, "%s is a Docker Compose file with these services:\n", file)
+	names := make([]string, len(in.Files))
+	for i, f := range in.Files {
+		names[i] = f.Name
+	}
+	fmt.Fprintf(a.stderr, "Compose project %s, read from %s:\n", p.Name, strings.Join(names, " and "))
 	for _, line := range p.Chosen {
 		fmt.Fprintln(a.stderr, "  "+line)
 	}
@@ -55,7 +114,24 @@ func (a *app) parseSpecFile(ctx context.Context, file string, content []byte) (s
 	for i := range p.Specs {
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
-	return specFile{p.Specs, p.OwnVolumes, p.Anonymous}, nil
+	return specFile{specs: p.Specs, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, builds: p.Builds}, nil
+}
+
+// parseNativeFiles returns the services of all files, or the faults of all files.
+func parseNativeFiles(files []compose.File) (all specFile, err error) {
+	definedIn := map[string]string{}
+	for _, f := range files {
+		specs, fileErr := specfile.Parse(f.Name, f.Content)
+		err = errors.Join(err, fileErr)
+		for _, spec := range specs {
+			if first, ok := definedIn[spec.Name]; ok {
+				err = errors.Join(err, fmt.Errorf("%s: service %s is also defined in %s: only Compose files are merged", f.Name, spec.Name, first))
+			}
+			definedIn[spec.Name] = f.Name
+		}
+		all.specs = append(all.specs, specs...)
+	}
+	return all, err
 }
 
 // readSpecSource reads the file of --file, or standard input for "-". It returns a name for messages.

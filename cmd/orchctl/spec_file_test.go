@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"orch/agent/pki"
+	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 )
 
@@ -90,7 +91,9 @@ func TestServicesDocIsCompleteAndValid(t *testing.T) {
 		}
 		shown++
 		a := app{stderr: io.Discard}
-		if _, err := a.parseSpecFile(t.Context(), "services.md", []byte(strings.ReplaceAll(text, "\n    ", "\n")[4:])); err != nil {
+		// The sources that an example builds are not here.
+		in := compose.Input{Files: []compose.File{{Name: "services.md", Content: []byte(strings.ReplaceAll(text, "\n    ", "\n")[4:])}}, NoBuild: true}
+		if _, err := a.parseSpecFiles(t.Context(), in, func([]fsm.Spec) compose.Cluster { return compose.Cluster{} }); err != nil {
 			t.Errorf("%s\n%v", text, err)
 		}
 	}
