@@ -98,7 +98,12 @@ func containsAny(s string, parts []string) bool {
 
 // expand interpolates a string without recording anything. An invalid one is returned as it is.
 func (v variables) expand(text string) string {
-	expanded, err := template.SubstituteWithOptions(text, v.all.Resolve, template.WithoutLogging)
+	expanded, err := template.SubstituteWithOptions(text, func(name string) (string, bool) {
+		if v.missing[name] {
+			return placeholderValue, true
+		}
+		return v.all.Resolve(name)
+	}, template.WithoutLogging)
 	if err != nil {
 		return text
 	}

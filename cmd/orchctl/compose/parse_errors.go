@@ -2,11 +2,14 @@ package compose
 
 import (
 	"fmt"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/format"
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
 
@@ -23,7 +26,6 @@ var (
 	decodingErrorRE = regexp.MustCompile(`(?s)^decoding failed due to the following error\(s\):\s*'services\[([^\]]+)\]([^']*)'([^\n]*).*`)
 	serviceErrorRE  = regexp.MustCompile(`^(?:cannot extend )?service "?([^" ]+)"? (.*)`)
 	undefinedRE     = regexp.MustCompile(`undefined (volume|network|config|secret|service|build secret) "?([^" ]+)`)
-	badValueRE      = regexp.MustCompile(`^(?:invalid|Invalid|label file|empty section)[^:]*?:? "?([^" ]+?)"?(?: not found.*|: .*)?$`)
 )
 
 // referringKeys are the keys of a service that refer to each kind of object.
@@ -57,6 +59,9 @@ func (cr *converter) recordParseError(err error) (again bool) {
 		}
 		return false
 	}
+	if !strings.Contains(text, at[0]) && !serviceErrorRE.MatchString(text) {
+		text = dottedPath(at) + ": " + text
+	}
 	noImage := strings.Contains(text, "has neither an image nor a build")
 	if !cr.followsFromFault(at, noImage) {
 		cr.addLoadError(cr.lines.lineOf(at...), text)
@@ -89,11 +94,40 @@ func (cr *converter) errorPath(text string) []string {
 		}
 		return at
 	}
-	if m := badValueRE.FindStringSubmatch(text); m != nil {
-		for _, key := range []string{"ports", "volumes", "label_file", "devices"} {
-			for _, name := range cr.lines.serviceNames() {
-				if at := cr.findValue([]string{"services", name, key}, m[1]); len(at) > 3 {
-					return at
+	if key, _, ok := strings.Cut(text, " must be "); ok {
+		if _, depth := cr.lines.find([]string{key}); depth == 1 {
+			return []string{key}
+		}
+	}
+	return cr.findInvalidItem(text)
+}
+
+// itemChecks repeat the parser's checks of the list items for which its errors name no key.
+var itemChecks = []struct {
+	key   string
+	fails func(item, parserError string) bool
+}{
+	{"ports", func(item, parserError string) bool {
+		_, err := types.ParsePortConfig(item)
+		return err != nil && strings.Contains(parserError, err.Error())
+	}},
+	{"volumes", func(item, parserError string) bool {
+		_, err := format.ParseVolume(item)
+		return err != nil && strings.Contains(parserError, err.Error())
+	}},
+	{"label_file", func(item, parserError string) bool {
+		return strings.Contains(parserError, filepath.Base(item)+" not found")
+	}},
+}
+
+// findInvalidItem returns the path of the list item that causes an error of the parser, or nil.
+func (cr *converter) findInvalidItem(parserError string) []string {
+	for _, name := range cr.lines.serviceNames() {
+		for _, check := range itemChecks {
+			at := []string{"services", name, check.key}
+			for i, item := range cr.mergedItems(at) {
+				if item.Kind == yaml.ScalarNode && check.fails(cr.variables.expand(item.Value), parserError) {
+					return append(at, strconv.Itoa(i))
 				}
 			}
 		}
@@ -101,24 +135,26 @@ func (cr *converter) errorPath(text string) []string {
 	return nil
 }
 
-// findValue extends the path of a list or mapping by the entry that has the given value, or has it
-// as a part between colons.
-func (cr *converter) findValue(at []string, value string) []string {
+// mergedItems returns the items of the list at a path, unless it is disabled.
+func (cr *converter) mergedItems(at []string) []*yaml.Node {
 	found, depth := cr.lines.find(at)
-	if depth < len(at) {
-		return at
-	}
 	var lists []*yaml.Node
 	for _, f := range found {
-		lists = append(lists, resolveAlias(f.value))
+		if depth == len(at) && !strings.HasPrefix(f.key.Value, disabledPrefix) {
+			lists = append(lists, resolveAlias(f.value))
+		}
 	}
-	for i, item := range mergeLists(lists, at[len(at)-1]) {
+	return mergeLists(lists, at[len(at)-1])
+}
+
+// findValue extends the path of a list or mapping by the entry that refers to the given name.
+func (cr *converter) findValue(at []string, value string) []string {
+	for i, item := range cr.mergedItems(at) {
 		if source := cr.lines.child(item, "source"); source != nil {
 			item = source
 		}
-		text := cr.variables.expand(item.Value)
-		if text == value || slices.Contains(strings.FieldsFunc(text, func(r rune) bool { return r == ':' || r == '/' }), value) {
-			return append(at, fmt.Sprint(i))
+		if source, _, _ := strings.Cut(cr.variables.expand(item.Value), ":"); source == value {
+			return append(at, strconv.Itoa(i))
 		}
 	}
 	if _, depth := cr.lines.find(append(at, value)); depth > len(at) {

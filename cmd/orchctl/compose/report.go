@@ -10,7 +10,7 @@ import (
 )
 
 // maxListedPlaces limits the further places that a grouped note names.
-const maxListedPlaces = 6
+const maxListedPlaces = 4
 
 // inFile converts the line of a fault from the lineIndex to the file that has it.
 func (cr *converter) inFile(f specfile.Fault) specfile.Fault {

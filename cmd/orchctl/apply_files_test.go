@@ -1,0 +1,95 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+func TestApplyFindsComposeFileAndOverride(t *testing.T) {
+	l := serveActsAtNewestLevel(t)
+	writeTestFile(t, "compose.yaml", "services: {web: {image: 'web:1'}}\n")
+	writeTestFile(t, "compose.override.yaml", "services: {web: {image: 'web:2'}}\n")
+	for _, c := range []struct{ flags, image, want string }{
+		{"", "web:2", "Compose project shop, read from compose.yaml and compose.override.yaml"},
+		{"-f compose.yaml", "web:1", "compose.override.yaml was not read"},
+		{"-f compose.yaml -f compose.override.yaml", "web:2", "read from compose.yaml and compose.override.yaml"},
+	} {
+		out := mustRun(t, strings.Fields("apply --yes -p shop "+c.flags)...)
+		if sv, _ := l.View().Service("web"); sv.Spec.Image != c.image || !strings.Contains(out, c.want) {
+			t.Errorf("apply %s: image = %s, want %s and %q in\n%s", c.flags, sv.Spec.Image, c.image, c.want, out)
+		}
+	}
+}
+
+func TestApplySeveralSpecFiles(t *testing.T) {
+	l := serveActsAtNewestLevel(t)
+	writeTestFile(t, "a.yaml", "name: a\nimage: x\nprivate: true\n")
+	writeTestFile(t, "b.yaml", "name: b\nimage: x\nprivate: true\n")
+	writeTestFile(t, "compose.yaml", "services: {web: {image: x}}\n")
+	for flags, want := range map[string]string{
+		"-f a.yaml -f compose.yaml": "compose.yaml is a Compose file and a.yaml is an orch spec file",
+		"-f a.yaml -f a.yaml":       "service a is also defined in a.yaml",
+		"-f a.yaml --profile x":     "--profile only applies to Compose files",
+	} {
+		if _, err := runCLI(t, strings.Fields("apply "+flags)...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("apply %s: error = %v, want %q", flags, err, want)
+		}
+	}
+	mustRun(t, "apply", "-f", "a.yaml", "-f", "b.yaml")
+	if n := len(l.View().Services); n != 3 {
+		t.Errorf("%d services, want acts, a and b", n)
+	}
+}
+
+func TestComposeFaultsNeedNoCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for content, want := range map[string]string{
+		"services: {web: {image: x, privileged: true}}": "compose.yaml:1: services.web.privileged",
+		"services: {web: {image: x}}":                   "is orchd running there?",
+	} {
+		writeTestFile(t, "compose.yaml", content)
+		if _, err := runCLI(t, "--addr", "./none.sock", "apply"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error = %v, want %q", content, err, want)
+		}
+	}
+}
+
+func TestConversionSeesTheServicesThatItReplaces(t *testing.T) {
+	serveActsAtNewestLevel(t)
+	for _, project := range []string{"blog", "shop"} {
+		writeTestFile(t, "compose.yaml", "services: {db: {image: "+project+"}}")
+		mustRun(t, "apply", "-p", project, "--separate")
+	}
+	c := api.NewClient("run/node1/orchd.sock", nil)
+	defer c.Close()
+	for _, want := range []struct {
+		project string
+		adopt   bool
+		image   string
+	}{{"blog", false, "blog"}, {"shop", false, "shop"}, {"wiki", false, ""}, {"wiki", true, "blog"}} {
+		services := []fsm.Spec{{Name: "db", Project: want.project, Source: fsm.SpecSource{Compose: true}}}
+		cluster, err := readComposeCluster(t.Context(), c, services, want.adopt)
+		if err != nil || cluster.Level != fsm.NewestLevel || cluster.Running["db"].Image != want.image {
+			t.Errorf("%+v: cluster = %+v, %v", want, cluster, err)
+		}
+	}
+}
+
+func TestDryRunOfNewServicesIsShortAndBuildsNothing(t *testing.T) {
+	serveActsAtNewestLevel(t)
+	t.Setenv("PATH", t.TempDir()) // a build would fail
+	file := "name: shop\nservices:\n  web: {build: .}\n"
+	for i := range 9 {
+		file += fmt.Sprintf("  worker%d: {image: x}\n", i)
+	}
+	writeTestFile(t, "compose.yaml", file)
+	writeTestFile(t, "Dockerfile", "FROM scratch\n")
+	out := mustRun(t, "apply", "--dry-run")
+	if strings.Count(out, "is new: 1 container\n") != 10 || strings.Contains(out, "CONTAINER") || !strings.Contains(out, "shop-web would be built") {
+		t.Errorf("want one line for each service, no table, and the build:\n%s", out)
+	}
+}
