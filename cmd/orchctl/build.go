@@ -69,9 +69,13 @@ func (a *app) canPull(ctx context.Context, c *api.Client, spec fsm.Spec) bool {
 			return local.Digest != ""
 		}
 	}
-	// If the plan fails for another reason than the image, it fails again before anything is built.
 	plan, err := c.Plan(ctx, spec, api.ApplyOptions{})
-	return err == nil && plan.Digest != ""
+	if err != nil {
+		// An error such as a rejected password must not replace a published image with a local
+		// build. The plan that follows reports it.
+		return spec.Pull != fsm.PullAlways || !errors.Is(err, api.ErrBadRequest)
+	}
+	return plan.Digest != ""
 }
 
 // describeBuilds adds to the plans that were computed before the builds what they cannot know.

@@ -43,10 +43,11 @@ func findDockerBuilder(ctx context.Context, platform string) (dockerBuilder, err
 		b.platform = local
 	}
 	// Docker before version 23 has BuildKit built in but off, and later ones need the buildx plugin.
-	for _, buildKit := range []string{"1", "0"} {
-		if buildKit == "1" && os.Getenv("DOCKER_BUILDKIT") == "0" {
-			continue
-		}
+	settings := []string{"1", ""}
+	if os.Getenv("DOCKER_BUILDKIT") == "0" {
+		settings = []string{"0"}
+	}
+	for _, buildKit := range settings {
 		// An attestation has the time of the build, so it would give unchanged sources a new image ID.
 		b.env = append(os.Environ(), "DOCKER_BUILDKIT="+buildKit, "BUILDX_NO_DEFAULT_ATTESTATIONS=1")
 		cmd := exec.CommandContext(ctx, "docker", "build", "--help")
