@@ -105,6 +105,7 @@ func Images(v *fsm.State) []ImageInfo {
 
 func (s *Server) imageRoutes(anyRole, deploy, nodesOnly func(string, http.HandlerFunc)) {
 	anyRole("GET /v1/images", s.listImages)
+	deploy("GET /v1/images/platform", s.serveImagePlatform)
 	deploy("POST /v1/images/offer", s.offerImage)
 	deploy("PUT /v1/images/layer", s.uploadLayer)
 	deploy("POST /v1/images", s.pushImage)

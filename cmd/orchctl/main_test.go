@@ -83,7 +83,7 @@ func TestInvalidArgumentsAreRejected(t *testing.T) {
 		{[]string{"scale", "acts", "0"}, "auto"},
 		{[]string{"scale", "acts"}, "2 arg(s), received 1\nUsage: orchctl scale SERVICE N|auto"},
 		{[]string{"node", "drain"}, "Usage: orchctl node drain NODE"},
-		{[]string{"apply"}, "\"file\" not set\nUsage: orchctl apply -f FILE"},
+		{[]string{"apply"}, "name a file with -f\nUsage: orchctl apply [-f FILE]"},
 		{[]string{"apply", "web.yaml"}, "orchctl apply -f web.yaml"},
 		{[]string{"ps", "--all"}, "Usage: orchctl ps"},
 		{[]string{"logs", "acts/1"}, "orchctl logs acts --number 1"},

@@ -224,7 +224,7 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 	for definition, want := range map[string][]string{
 		"image: x\n    routes: [/a]": {"4: services.web.routes: this is an orch spec key: move it under x-orch:"},
 		"imgae: x\n    prots: [80]":  {`3: services.web.imgae: unknown key; did you mean "image"?`, `4: services.web.prots: unknown key; did you mean "ports"?`},
-		"build: .":                   {"3: services.web.build: the built image needs a name: add image: web:1"},
+		"build: .":                   {"3: services.web.build: ", "Dockerfile does not exist"},
 		"image: x\n    privileged: true\n    network_mode: host": {"4: services.web.privileged: ",
 			"5: services.web.network_mode: "},
 		"image: x\n    user: no/de": {`4: services.web: user: expected a user name or numeric ID`, `got "no/de"`},

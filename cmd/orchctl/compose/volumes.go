@@ -12,7 +12,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"gopkg.in/yaml.v3"
 
-	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -129,7 +128,6 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 			cr.addNote(AnonymousLost, at...)
 			continue
 		}
-		where := specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at)}
-		cr.anonymous = append(cr.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: where.String()})
+		cr.anonymous = append(cr.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: cr.place(at...)})
 	}
 }
