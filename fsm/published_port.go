@@ -119,7 +119,7 @@ func (s *State) checkPortClaim(service string, port int) error {
 		return s.portTakenError(port, owner)
 	case owner == service || s.AtLevel() < ComposeLevel:
 		return nil
-	case port == httpsPort && s.servesHTTPS():
+	case port == httpsPort && s.ServesHTTPS():
 		return fmt.Errorf("%w: cannot publish port %d: the nodes serve HTTPS there, with the cluster's certificates; "+
 			"remove the port and give the service a host name, such as 'hosts: [www.example.com]'%s, and the nodes terminate TLS for it",
 			ErrOutOfRange, port, composeKeyHint)
@@ -153,13 +153,13 @@ func (n Node) checkPortUnused(port int) error {
 	return nil
 }
 
-func (s *State) servesHTTPS() bool { return len(s.Certificates) > 0 || s.ACME.Directory != "" }
+func (s *State) ServesHTTPS() bool { return len(s.Certificates) > 0 || s.ACME.Directory != "" }
 
 // CheckHTTPSPort returns an error if the nodes cannot start to serve HTTPS, because a service
 // publishes its port. A cluster that already has both serves HTTPS on another port (--tls-addr).
 func (s *State) CheckHTTPSPort() error {
 	owner := s.PortOwner(httpsPort)
-	if owner == "" || s.AtLevel() < ComposeLevel || s.servesHTTPS() {
+	if owner == "" || s.AtLevel() < ComposeLevel || s.ServesHTTPS() {
 		return nil
 	}
 	return fmt.Errorf("%w: the nodes cannot serve HTTPS, because %s publishes port %d: "+

@@ -23,11 +23,19 @@ type Owners struct {
 	Mounts map[string][]string `json:"mounts"`
 	// Separated has the separated names of each project that has any.
 	Separated map[string]fsm.Separated `json:"separated"`
+
+	// Root is the service that serves all hosts and paths on port 80.
+	Root string `json:"root,omitempty"`
+	// Ports has the service of each published port.
+	Ports map[int]string `json:"ports,omitempty"`
+	// HTTPS is set if the nodes use port 443 themselves.
+	HTTPS bool `json:"https,omitempty"`
 }
 
 // OwnersOf lists the owners of the names in a state.
 func OwnersOf(v *fsm.State) Owners {
-	o := Owners{v.AtLevel(), map[string]string{}, map[string][]string{}, map[string][]string{}, map[string]fsm.Separated{}}
+	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
+		Separated: map[string]fsm.Separated{}, Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: map[int]string{}, HTTPS: v.ServesHTTPS()}
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
 			o.Volumes[name] = append(o.Volumes[name], project)
@@ -36,6 +44,9 @@ func OwnersOf(v *fsm.State) Owners {
 	for _, sv := range v.Services {
 		if !sv.Removing {
 			o.Services[sv.Name] = sv.Spec.Project
+		}
+		for _, p := range v.PublishedPorts(sv) {
+			o.Ports[p.Public] = sv.Name
 		}
 		for _, volume := range sv.Spec.Volumes {
 			addVolume(volume.Name, sv.Spec.Project)

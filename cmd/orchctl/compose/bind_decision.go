@@ -31,7 +31,7 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 		cr.addError(problem, at...)
 		return
 	}
-	listed := LocalDirectory{dir.name, dir.path, cr.volumesIn(dir), dir.volume, cr.bindPosition(at)}
+	listed := LocalDirectory{dir.name, dir.path, cr.volumesIn(dir), dir.volume, cr.place(at...)}
 	if dir.as = as; as == asCopy {
 		if dir.chosen == "" && cr.isWritten(dir) {
 			cr.binds.Copies = append(cr.binds.Copies, listed)

@@ -41,10 +41,6 @@ func (m serviceMounts) setIn(d specDraft, line int) {
 // writableCopyNote is the note on a directory or file that is mounted without :ro.
 const writableCopyNote = "each container gets its own copy, and what it changes there is lost when it is replaced"
 
-func (cr *converter) bindPosition(at []string) string {
-	return specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at)}.String()
-}
-
 // convertBindMount converts a bind mount according to the plan.
 func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolumeConfig, m *serviceMounts, at []string) {
 	source, target := filepath.Clean(v.Source), containerPath(v.Target)
@@ -68,7 +64,7 @@ func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolu
 	default:
 		mount := fsm.Mount{Source: source, Target: target, Writable: !v.ReadOnly}
 		m.host = append(m.host, mount)
-		cr.binds.HostPaths = append(cr.binds.HostPaths, HostPath{mount, cr.bindPosition(at)})
+		cr.binds.HostPaths = append(cr.binds.HostPaths, HostPath{mount, cr.place(at...)})
 	}
 }
 

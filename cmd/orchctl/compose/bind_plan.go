@@ -86,7 +86,9 @@ type bindUse struct {
 // are volumes.
 func (cr *converter) planBinds() (volumes []string) {
 	cr.binds = bindPlan{Binds: Binds{Bundles: map[string][]byte{}}, dirs: map[string]*plannedDir{}, relative: map[string]bool{}}
-	cr.findRelativePaths(cr.lines.root)
+	for _, root := range cr.lines.roots {
+		cr.findRelativePaths(root)
+	}
 	for _, s := range cr.servicesInOrder() {
 		for i, v := range s.Volumes {
 			if v.Type == types.VolumeTypeBind && !isDriveLetter(v) {
