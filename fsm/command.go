@@ -78,6 +78,13 @@ const (
 
 	// Node resources use 80 to 89.
 	KindReportMemory Kind = 80
+
+	// Jobs use 90 to 99.
+	KindScheduleJob Kind = 90
+	KindRequestJob  Kind = 91
+	KindBeginJob    Kind = 92
+	KindClaimJob    Kind = 93
+	KindEndJob      Kind = 94
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -161,6 +168,12 @@ var formats = [256]commandFormat{
 	KindAbortMove:     formatOf[AbortMove](1),
 
 	KindReportMemory: formatOf[ReportMemory](1),
+
+	KindScheduleJob: formatOf[ScheduleJob](1),
+	KindRequestJob:  formatOf[RequestJob](1),
+	KindBeginJob:    formatOf[BeginJob](1),
+	KindClaimJob:    formatOf[ClaimJob](1),
+	KindEndJob:      formatOf[EndJob](1),
 }
 
 // Command is one change of the state.
