@@ -108,6 +108,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"rows", t.rowsLoop},
 		{"drain", t.drainLoop},
 		{"tasks", t.tasksLoop},
+		{"jobs", t.jobsLoop},
 		{"volumes", t.volumesLoop},
 		{"nodes", newNodeReconciler(t).run},
 		{"keys", t.keysLoop},

@@ -33,7 +33,7 @@ func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
 	defer cancel()
 	var out tailBuffer
 	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true}, &out); err != nil {
-		w.log.Warn("failed to read output of before command", "container", c.Name, "reason", err)
+		w.log.Warn("failed to read output of command", "container", c.Name, "reason", err)
 	}
 	return out.String()
 }
@@ -62,22 +62,26 @@ func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func
 	}
 }
 
-// taskOutputPath returns the file that holds the label of a service's last task on its first line,
-// followed by that task's output.
-func (w *Worker) taskOutputPath(service string) string {
-	return filepath.Join(w.cfg.WordsDir, service+".before")
+// taskOutputPath returns the file that holds a task's label on its first line, followed by its
+// output. The before commands of a service share one file.
+func (w *Worker) taskOutputPath(k taskKey) string {
+	if k.job != "" {
+		return filepath.Join(w.jobOutputDir(), k.service+"."+k.label())
+	}
+	return filepath.Join(w.cfg.WordsDir, k.service+".before")
 }
 
 func (w *Worker) saveTaskOutput(k taskKey, text string) {
 	if w.cfg.WordsDir == "" {
 		return
 	}
-	err := os.MkdirAll(w.cfg.WordsDir, 0o700)
+	path := w.taskOutputPath(k)
+	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
-		err = atomicfile.WriteFile(w.taskOutputPath(k.service), []byte(k.label()+"\n"+text))
+		err = atomicfile.WriteFile(path, []byte(k.label()+"\n"+text))
 	}
 	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
-		w.log.Warn("failed to save output of before command", "service", k.service, "reason", err)
+		w.log.Warn("failed to save output of "+k.describe(), "service", k.service, "reason", err)
 	}
 }
 
@@ -85,8 +89,19 @@ func (w *Worker) saveTaskOutput(k taskKey, text string) {
 func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.Writer) error {
 	sv, _ := w.views.View().Service(service)
 	k := currentTask(sv)
-	for ; currentTask(sv) == k && sv.Task.Node == w.cfg.Node; sv, _ = w.views.View().Service(service) {
-		if sv.Task.Phase != fsm.Running {
+	return w.copyTaskOutput(ctx, k, o, out, func(sv fsm.Service) (here, active bool) {
+		return currentTask(sv) == k && sv.Task.Node == w.cfg.Node, sv.Task.Phase == fsm.Running
+	})
+}
+
+// copyTaskOutput copies a task's output from its container or its file. state reports whether the
+// task belongs to this node, and whether it has yet to end.
+func (w *Worker) copyTaskOutput(ctx context.Context, k taskKey, o Output, out io.Writer, state func(fsm.Service) (here, active bool)) error {
+	for {
+		sv, _ := w.views.View().Service(k.service)
+		if here, active := state(sv); !here {
+			return nil
+		} else if !active {
 			return w.savedTaskOutput(k, o, out)
 		}
 		found, err := w.taskContainers(ctx, k)
@@ -99,7 +114,6 @@ func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.
 			return w.savedTaskOutput(k, o, out) // its container may just have been removed
 		}
 	}
-	return nil
 }
 
 // liveTaskOutput falls back to the saved output of a command that is being stopped, because Docker
@@ -107,7 +121,7 @@ func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.
 func (w *Worker) liveTaskOutput(ctx context.Context, k taskKey, c Container, o Output, out io.Writer) error {
 	tracked := &trackingWriter{Writer: out}
 	err := w.engine.Logs(ctx, c.ID, o, tracked)
-	if _, _, wanted := w.taskState(k); err != nil && !wanted && !tracked.written {
+	if _, _, wanted := w.taskState(k); err != nil && (!wanted || w.markedTimedOut(k)) && !tracked.written {
 		return w.savedTaskOutput(k, o, out)
 	}
 	return err
@@ -125,9 +139,9 @@ func (t *trackingWriter) Write(p []byte) (int, error) {
 }
 
 func (w *Worker) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
-	content, err := os.ReadFile(w.taskOutputPath(k.service))
+	content, err := os.ReadFile(w.taskOutputPath(k))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read the output of the before command: %w", err)
+		return fmt.Errorf("read the output of the %s: %w", k.describe(), err)
 	}
 	label, text, _ := strings.Cut(string(content), "\n")
 	if label != k.label() {

@@ -14,31 +14,43 @@ import (
 	"orch/fsm"
 )
 
-// LabelTask marks the container of a before command or a one-off command. Such a container has no
-// row.
+// LabelTask marks the container of a before command, a job or a one-off command. Such a container
+// has no row.
 const LabelTask = "orch.task"
 
 // labelGrace holds the grace period of a before command, which may outlive its service.
 const labelGrace = "orch.grace"
 
-// taskKey identifies one attempt at a before command.
+// taskKey identifies one attempt at a before command, or one run of a job.
 type taskKey struct {
 	service string
-	build   uint64
-	attempt int
+	job     string // empty for a before command
+	build   uint64 // for a job, the ID of the run
+	attempt int    // 0 for a job
 }
 
+// label returns BUILD-ATTEMPT, or RUN-0-JOB.
 func (k taskKey) label() string {
-	return strconv.FormatUint(k.build, 10) + "-" + strconv.Itoa(k.attempt)
+	label := strconv.FormatUint(k.build, 10) + "-" + strconv.Itoa(k.attempt)
+	if k.job != "" {
+		label += "-" + k.job
+	}
+	return label
 }
 
-func currentTask(sv fsm.Service) taskKey { return taskKey{sv.Name, sv.Task.Build, sv.Task.Attempt} }
+func currentTask(sv fsm.Service) taskKey {
+	return taskKey{service: sv.Name, build: sv.Task.Build, attempt: sv.Task.Attempt}
+}
 
-// taskKeyOf returns a container's task key, or false if it does not run a before command.
+// taskKeyOf returns a container's task key, or false if it runs neither a before command nor a job.
 func taskKeyOf(c Container) (taskKey, bool) {
-	k := taskKey{service: c.Labels[LabelService]}
-	_, err := fmt.Sscanf(c.Labels[LabelTask], "%d-%d", &k.build, &k.attempt)
-	return k, err == nil && k.label() == c.Labels[LabelTask]
+	return parseTaskLabel(c.Labels[LabelService], c.Labels[LabelTask])
+}
+
+func parseTaskLabel(service, label string) (taskKey, bool) {
+	k := taskKey{service: service}
+	n, _ := fmt.Sscanf(label, "%d-%d-%s", &k.build, &k.attempt, &k.job)
+	return k, n >= 2 && k.label() == label
 }
 
 const (
@@ -56,16 +68,22 @@ const (
 func (w *Worker) taskState(k taskKey) (sv fsm.Service, awaited, wanted bool) {
 	v := w.views.View()
 	sv, _ = v.Service(k.service)
+	if k.job != "" {
+		awaited, wanted = w.jobState(sv, k)
+		return sv, awaited, wanted
+	}
 	ours := currentTask(sv) == k && sv.Task.Node == w.cfg.Node && sv.Task.Phase == fsm.Running
 	wanted = ours && v.TaskWanted(sv)
 	return sv, wanted || ours && v.AtLevel() >= fsm.TaskLevel, wanted
 }
 
-// reconcileTasks starts a goroutine for each before command that this node should run or has a
-// container for, and returns the containers that belong to rows. Only passes call it.
+// reconcileTasks starts a goroutine for each before command and job that this node should run or
+// has a container for, and returns the containers that belong to rows. Only passes call it.
 func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []Container) {
+	w.sweepJobOutput()
 	var keys []taskKey
 	for _, sv := range w.views.View().Services {
+		keys = append(keys, w.activeRuns(sv)...)
 		if sv.Task.Node != w.cfg.Node {
 			continue
 		}
@@ -91,7 +109,11 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 		}
 		w.activeTasks[k] = true
 		w.ops.Go(func() {
-			w.superviseTask(ctx, k)
+			if k.job != "" {
+				w.superviseJob(ctx, k)
+			} else {
+				w.superviseTask(ctx, k)
+			}
 			w.mu.Lock()
 			delete(w.activeTasks, k)
 			w.mu.Unlock()
@@ -115,21 +137,28 @@ func (w *Worker) superviseTask(ctx context.Context, k taskKey) {
 		w.retryTask(ctx, k, func() error { return w.stopTask(ctx, k) })
 		end.Canceled, end.Reason = true, "canceled: stopped before it finished"
 	}
-	// Until the view shows the report, a pass would start the command again.
+	if !end.Canceled || w.views.View().AtLevel() >= fsm.TaskLevel {
+		w.reportTaskEnd(ctx, k, end)
+	}
+	if ended {
+		w.retryTask(ctx, k, func() error { return w.removeTask(ctx, k) })
+	}
+}
+
+// reportTaskEnd proposes end until the view shows it. Before that, a pass would find the command
+// unfinished.
+func (w *Worker) reportTaskEnd(ctx context.Context, k taskKey, end fsm.Command) {
 	for n := 1; ctx.Err() == nil; n++ {
-		if _, awaited, _ := w.taskState(k); !awaited || end.Canceled && w.views.View().AtLevel() < fsm.TaskLevel {
-			break
+		if _, awaited, _ := w.taskState(k); !awaited {
+			return
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
 		_, err := w.proposer.Propose(timeoutCtx, end)
 		cancel()
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
-			w.log.Debug("failed to report result of before command", "service", k.service, "reason", err)
+			w.log.Debug("failed to report result of "+k.describe(), "service", k.service, "reason", err)
 		}
 		sleep(ctx, backoff(n))
-	}
-	if ended {
-		w.retryTask(ctx, k, func() error { return w.removeTask(ctx, k) })
 	}
 }
 
@@ -140,7 +169,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 			return
 		}
 		if n == 1 {
-			w.log.Warn("failed to manage before command, retrying", "service", k.service, "reason", err)
+			w.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", err)
 		}
 		sleep(ctx, backoff(n))
 	}
@@ -187,13 +216,13 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 	}
 }
 
-// hasOtherTask reports whether an earlier command of the service is still being stopped here. The
+// hasOtherTask reports whether an earlier run of the same command is still being stopped here. The
 // cluster does not know about a command that ran while this node was considered lost.
 func (w *Worker) hasOtherTask(k taskKey) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for other := range w.activeTasks {
-		if other != k && other.service == k.service {
+		if other != k && other.service == k.service && other.job == k.job {
 			return true
 		}
 	}
@@ -207,22 +236,33 @@ func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision
 	if len(revision.Spec.Before) == 0 { // below fsm.TaskLevel, removing it does not supersede the task
 		return "it was removed from the spec", nil
 	}
+	return w.startCommand(ctx, k, revision, revision.Spec.Before, func(spec Spec) error { return w.runCommand(ctx, spec) })
+}
+
+// startCommand prepares the container of a command and passes its spec to run. Its results are
+// those of startTask.
+func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revision, command []string, run func(Spec) error) (failure string, err error) {
 	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: w.cfg.Node,
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	spec, err := w.prepareSpec(ctx, row, revision)
 	if err == nil {
-		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), revision.Spec.Before)
+		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), command)
 		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
-		timeoutCtx, cancel := context.WithTimeout(ctx, runTimeout)
-		_, err = w.engine.Run(timeoutCtx, spec)
-		cancel()
+		err = run(spec)
 	}
-	if err != nil {
+	if err != nil && !errors.As(err, new(claimError)) {
 		if startErr := w.classifyStartError(ctx, row, err); !startErr.retry {
 			return startErr.reason, nil
 		}
 	}
 	return "", err
+}
+
+func (w *Worker) runCommand(ctx context.Context, spec Spec) error {
+	ctx, cancel := context.WithTimeout(ctx, runTimeout)
+	defer cancel()
+	_, err := w.engine.Run(ctx, spec)
+	return err
 }
 
 // stopTask sends the stop signal, and kills the command after its grace period. The engine then
@@ -237,7 +277,7 @@ func (w *Worker) stopTask(ctx context.Context, k taskKey) error {
 	if err != nil {
 		grace = unlabeledGrace
 	}
-	w.log.Info("stopping before command that is no longer needed", "service", k.service, "container", c.Name, "grace", grace)
+	w.log.Info("stopping "+k.describe()+" that is no longer needed", "service", k.service, "container", c.Name, "grace", grace)
 	finish := w.followTaskOutput(ctx, c)
 	err = w.stop(ctx, c, grace)
 	w.saveTaskOutput(k, finish())
@@ -252,7 +292,7 @@ func (w *Worker) removeTask(ctx context.Context, k taskKey) error {
 	return err
 }
 
-// stoppingTasks returns the keys of the before commands in list that are still running although
+// stoppingTasks returns the keys of the commands in list that are still running although
 // they are no longer wanted.
 func (w *Worker) stoppingTasks(list []Container) (keys []taskKey) {
 	for _, c := range list {
