@@ -171,6 +171,24 @@ func (s *logService) taskLogs(ctx context.Context, q api.LogQuery, node string, 
 	return c.Logs(ctx, q, out)
 }
 
+// JobLogs writes the output of a run, which only the node that ran it has.
+func (s *logService) JobLogs(ctx context.Context, q api.JobLogQuery, node string, w io.Writer) error {
+	if node == s.self {
+		out := (&lineWriter{w: w}).prefixed("")
+		defer out.flush()
+		return s.worker.JobLogs(ctx, q.Service, q.Job, q.Run, worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+	}
+	if n, member := s.views.View().Node(node); q.Local || !member || n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft {
+		return fmt.Errorf("%w from node %s, which has the output", api.ErrUnreachable, node)
+	}
+	c, err := s.peers.Client(node)
+	if err != nil {
+		return err
+	}
+	q.Local = true
+	return c.JobLogs(ctx, q, w)
+}
+
 // crashLogTimeout bounds the query to one node, so that a hanging node does not hide the others'
 // results.
 const crashLogTimeout = 3 * time.Second

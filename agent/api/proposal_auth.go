@@ -15,7 +15,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindKeepImage: fsm.RoleDeploy, fsm.KindDropImage: fsm.RoleDeploy, fsm.KindPutRegistry: fsm.RoleDeploy, fsm.KindRemoveRegistry: fsm.RoleDeploy,
 	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindRequestCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
-	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy,
+	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 }
@@ -37,6 +37,10 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.HaveImage:
 		return requireSelf(c.Node)
 	case fsm.EndTask:
+		return requireSelf(c.Node)
+	case fsm.ClaimJob:
+		return requireSelf(c.Node)
+	case fsm.EndJob:
 		return requireSelf(c.Node)
 	case fsm.ReportMemory:
 		return requireSelf(c.Node)

@@ -32,6 +32,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Nodes", sameAs("node ls", a.nodesCommand()), a.nodeCommand(), a.joinCommand(), a.leaveCommand(),
 		sameAs("node drain", node(a.drainCommand())), sameAs("node undrain", node(a.undrainCommand())),
 		node(a.labelCommand()), sameAs("node rm", node(a.removeCommand())))
+	addGroup("Jobs", a.jobCommand())
 	addGroup("Volumes", a.volumeCommand())
 	addGroup("Images", a.imagesCommand(), a.pushCommand(), a.registryCommand())
 	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(),

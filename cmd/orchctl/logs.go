@@ -113,9 +113,17 @@ func parseLogLine(s string) logLine {
 		return logLine{Line: s} // a message from the node itself
 	}
 	l := logLine{Service: service, Number: n, Before: number == "before", Line: text}
-	first, rest, _ := strings.Cut(text, " ")
-	if at, err := time.Parse(time.RFC3339Nano, first); err == nil {
+	if at, rest := cutTimestamp(text); !at.IsZero() {
 		l.At, l.Line = &at, rest
 	}
 	return l
+}
+
+// cutTimestamp splits a line into its leading timestamp, if it has one, and the rest.
+func cutTimestamp(line string) (time.Time, string) {
+	first, rest, _ := strings.Cut(line, " ")
+	if at, err := time.Parse(time.RFC3339Nano, first); err == nil {
+		return at, rest
+	}
+	return time.Time{}, line
 }

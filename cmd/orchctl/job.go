@@ -1,0 +1,245 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+func (a *app) jobCommand() *cobra.Command {
+	return parentCommand("job", "Manage scheduled jobs (ls, run, logs)",
+		a.withCompletion(a.listJobsCommand(), serviceNames), a.runJobCommand(), a.jobLogsCommand())
+}
+
+func (a *app) listJobsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "ls [SERVICE]", Aliases: []string{"list"}, Short: "List jobs with their next and last runs", Args: cobra.MaximumNArgs(1),
+		Long:    "List jobs with their next and last runs. Times are shown in each job's time zone.",
+		Example: "  orchctl job ls\n  orchctl job ls shop -o json",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				jobs, err := c.Jobs(ctx, strings.Join(args, ""))
+				if err != nil {
+					return err
+				}
+				return a.print(jobs, func(w io.Writer) { jobTable(w, jobs) })
+			})
+		},
+	}
+}
+
+func jobTable(w io.Writer, jobs []api.JobInfo) {
+	fmt.Fprintln(w, "JOB\tSCHEDULE\tZONE\tNEXT RUN\tLAST RUN\tRESULT\tDURATION")
+	for _, j := range jobs {
+		next, last := formatJobTime(j, j.Next), api.JobRunInfo{}
+		switch {
+		case j.Stopped:
+			next = "service stopped"
+		case j.Request != "":
+			next = "requested"
+		}
+		if len(j.Runs) > 0 {
+			last = j.Runs[len(j.Runs)-1]
+		}
+		fmt.Fprintf(w, "%s/%s\t%s\t%s\t%s\t%s\t%s\t%s\n", j.Service, j.Name, strings.Join(strings.Fields(j.Schedule), " "), j.Timezone,
+			next, formatJobTime(j, last.Started), orDash(string(last.Status)), runDuration(last))
+	}
+}
+
+// formatJobTime formats a time in the job's zone, so that it can be compared with the schedule.
+func formatJobTime(j api.JobInfo, t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	zone, err := time.LoadLocation(j.Timezone)
+	if err != nil {
+		return t.Format(time.RFC3339)
+	}
+	return t.In(zone).Format(time.DateTime)
+}
+
+func runDuration(run api.JobRunInfo) string {
+	d := time.Duration(run.DurationMS) * time.Millisecond
+	switch {
+	case run.ID == 0 || run.Status.Active() || run.Status == fsm.JobLost:
+		return "-"
+	case d < 10*time.Second:
+		return d.Round(100 * time.Millisecond).String()
+	}
+	return formatDuration(d.Round(time.Second))
+}
+
+// describeRun returns the state of a run, such as "failed on n2: exit code 1".
+func describeRun(run api.JobRunInfo) string {
+	return strings.TrimSuffix(fmt.Sprintf("%s on %s: %s", run.Status, run.Node, run.Reason), ": ")
+}
+
+func parseJobName(arg string) (service, job string, err error) {
+	service, job, _ = strings.Cut(arg, "/")
+	if service == "" || job == "" {
+		return "", "", fmt.Errorf("invalid job %q: expected SERVICE/JOB, as 'orchctl job ls' shows it", arg)
+	}
+	return service, job, nil
+}
+
+func findJob(jobs []api.JobInfo, service, job string) (api.JobInfo, error) {
+	i := slices.IndexFunc(jobs, func(j api.JobInfo) bool { return j.Name == job })
+	if i < 0 {
+		return api.JobInfo{}, fmt.Errorf("service %s has no job %q; run 'orchctl job ls' to list jobs", service, job)
+	}
+	return jobs[i], nil
+}
+
+func (a *app) runJobCommand() *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "run SERVICE/JOB", Short: "Run a job now", Args: cobra.ExactArgs(1),
+		Long: `Run a job now, in addition to its schedule, and wait for the result. The exit code is 0
+only if the run succeeds. A job that is already running is not started again.`,
+		Example: "  orchctl job run shop/backup\n  orchctl job run shop/backup --wait 0",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			service, job, err := parseJobName(args[0])
+			if err != nil {
+				return err
+			}
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				request, err := c.RunJob(ctx, service, job)
+				if err != nil {
+					return err
+				}
+				if wait == 0 {
+					return a.printResult(request, "a run of job %s is requested; watch it with 'orchctl job logs -f %[1]s'", args[0])
+				}
+				run, err := a.waitForRun(cmd, c, service, job, request.Request, wait)
+				if err != nil {
+					return fmt.Errorf("job %s has not finished: %w", args[0], err)
+				}
+				if run.Status != fsm.JobSucceeded {
+					return fmt.Errorf("job %s: %s; see 'orchctl job logs %[1]s'", args[0], describeRun(run))
+				}
+				return a.printResult(run, "job %s succeeded on %s in %s", args[0], run.Node, runDuration(run))
+			})
+		},
+	}
+	addWaitFlag(cmd, &wait, time.Hour, "the run has ended")
+	return cmd
+}
+
+// waitForRun waits until the run for a request has ended.
+func (a *app) waitForRun(cmd *cobra.Command, c *api.Client, service, job, request string, limit time.Duration) (run api.JobRunInfo, err error) {
+	fetch := func(c *api.Client, ctx context.Context) ([]api.JobInfo, error) { return c.Jobs(ctx, service) }
+	err = poll(cmd.Context(), a, c, limit, fetch, func(jobs []api.JobInfo) (string, error) {
+		j, err := findJob(jobs, service, job)
+		i := slices.IndexFunc(j.Runs, func(r api.JobRunInfo) bool { return r.Request == request })
+		switch {
+		case err != nil:
+			return "", err
+		case i < 0 && j.Stopped:
+			return "", errors.New("its service was stopped; the run starts when the service does")
+		case i < 0:
+			return "it has not started; 'orchctl status' shows why", nil
+		}
+		if run = j.Runs[i]; run.Status.Active() {
+			return "it is " + describeRun(run), nil
+		}
+		return "", nil
+	})
+	return run, err
+}
+
+func (a *app) jobLogsCommand() *cobra.Command {
+	var q api.JobLogQuery
+	cmd := &cobra.Command{
+		Use: "logs SERVICE/JOB", Short: "Show the output of a job's last runs", Args: cobra.ExactArgs(1),
+		Example: "  orchctl job logs shop/backup\n  orchctl job logs shop/backup -f",
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if q.Service, q.Job, err = parseJobName(args[0]); err != nil {
+				return err
+			}
+			c, err := a.client(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			j, err := a.fetchJob(cmd.Context(), c, q)
+			if err != nil {
+				return err
+			}
+			if len(j.Runs) == 0 {
+				fmt.Fprintf(a.stderr, "job %s has not run yet\n", args[0])
+			}
+			var errs []error
+			for _, run := range j.Runs {
+				if err := a.printRunOutput(cmd.Context(), c, q, j, run); err != nil {
+					errs = append(errs, fmt.Errorf("output of run %d on %s: %w", run.ID, run.Node, err))
+				}
+			}
+			return errors.Join(errs...)
+		},
+	}
+	cmd.Flags().BoolVarP(&q.Follow, "follow", "f", false, "Follow the output of the current run until it ends")
+	cmd.Flags().IntVar(&q.Tail, "tail", 100, "Number of lines to show from the end of each run (0 for all that are kept)")
+	return cmd
+}
+
+// fetchJob returns the job of a query. To follow a requested run, it waits until that is assigned.
+func (a *app) fetchJob(ctx context.Context, c *api.Client, q api.JobLogQuery) (api.JobInfo, error) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, a.timeout)
+		jobs, err := c.Jobs(attempt, q.Service)
+		cancel()
+		if err != nil {
+			return api.JobInfo{}, err
+		}
+		if j, err := findJob(jobs, q.Service, q.Job); err != nil || !q.Follow || j.Request == "" || j.Stopped {
+			return j, err
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+			return api.JobInfo{}, context.Cause(ctx)
+		}
+	}
+}
+
+// jobLogLine is a line of a run's output as JSON.
+type jobLogLine struct {
+	At   time.Time `json:"at,omitzero"`
+	Run  uint64    `json:"run"`
+	Line string    `json:"line"`
+}
+
+func (a *app) printRunOutput(ctx context.Context, c *api.Client, q api.JobLogQuery, j api.JobInfo, run api.JobRunInfo) error {
+	q.Run, q.Follow, q.Times = run.ID, q.Follow && run.Status.Active(), a.output == "json"
+	if !q.Follow {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, a.timeout)
+		defer cancel()
+	}
+	out := a.stdout
+	if q.Times {
+		enc := json.NewEncoder(a.stdout)
+		enc.SetEscapeHTML(false)
+		out = &lineWriter{each: func(line []byte) error {
+			at, text := cutTimestamp(string(line))
+			return enc.Encode(jobLogLine{at, run.ID, text})
+		}}
+	} else {
+		fmt.Fprintf(out, "--- run %d, %s %s, %s\n", run.ID, formatJobTime(j, run.Started), j.Timezone, describeRun(run))
+	}
+	err := c.JobLogs(ctx, q, out)
+	if err == nil && !q.Follow {
+		return ctx.Err() // a stream that is cut off ends without an error
+	}
+	return err
+}
