@@ -49,10 +49,15 @@ func impairedJobs(v *fsm.State, wall time.Time) (out []api.Impairment) {
 	return out
 }
 
-// pendingJobs lists the requested runs that cannot start yet.
+// pendingJobs lists the requested runs that cannot start yet, and the runs on draining nodes.
 func pendingJobs(v *fsm.State) (out []control.Pending) {
 	for _, sv := range v.Services {
 		for _, j := range sv.Jobs {
+			run, _ := j.ActiveRun()
+			if n, _ := v.Node(run.Node); n.Leaving() {
+				out = append(out, control.Pending{What: "finish job " + sv.Name + "/" + j.Name,
+					Reason: fmt.Sprintf("it is %s on %s, which is draining; wait for it before you shut the node down", run.Status, n.ID)})
+			}
 			if j.Request == "" || !sv.JobWanted(j.Name) {
 				continue
 			}

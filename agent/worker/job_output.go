@@ -52,12 +52,13 @@ func (w *Worker) sweepJobOutput() {
 	}
 }
 
-// JobLogs copies the output of a run on this node to out.
+// JobLogs copies the output of a run to out. The caller must know that the run is this node's.
 func (w *Worker) JobLogs(ctx context.Context, service, job string, id uint64, o Output, out io.Writer) error {
 	k := jobKey(service, job, id)
 	return w.copyTaskOutput(ctx, k, o, out, func(sv fsm.Service) (here, active bool) {
-		run, _ := sv.Job(job).Run(id)
-		return run.Node == w.cfg.Node, run.Status.Active()
+		run, known := sv.Job(job).Run(id)
+		// A daemon that has just started may not have applied the run yet.
+		return true, run.Status.Active() || !known && w.views.View().Changed < id
 	})
 }
 
