@@ -126,6 +126,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.Impaired = append(s.Impaired, impairedRoutes(v)...)
 	s.Impaired = append(s.Impaired, missingImages(v)...)
+	s.Impaired = append(s.Impaired, impairedJobs(v, time.Now())...)
 	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
 	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), sr.https.impairments()...)
 	return s
@@ -134,7 +135,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 // pendingActions lists the automatic actions that are coming. Without a leader they have no due
 // time.
 func (sr *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now int64, hasLeader bool, unhealthy map[string]string) []api.Pending {
-	list := control.Upcoming(v, now, unhealthy)
+	list := append(control.Upcoming(v, now, unhealthy), pendingJobs(v)...)
 	if _, waits, _ := sr.keyring.RotationProgress(ctx).Plan(v); waits != "" {
 		list = append(list, control.Pending{What: "rotate keys", Reason: waits})
 	}

@@ -117,7 +117,7 @@ func (d *draft) removeRow(c Container) {
 
 func (d *draft) removeServiceIfEmpty(name string) {
 	i, ok := findService(d.Services, name)
-	if !ok || !d.Services[i].Removing || len(d.Rows(name)) > 0 {
+	if !ok || !d.Services[i].Removing || len(d.Rows(name)) > 0 || d.Services[i].runsJob() {
 		return
 	}
 	if d.AtLevel() >= TaskLevel && d.Services[i].Task.Phase == Running {

@@ -17,6 +17,7 @@ func (s Spec) containerConfig() Spec {
 	s.Private, s.PublicPort, s.Nodes, s.Project = false, 0, nil, ""
 	s.Ports, s.Aliases = nil, nil
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
+	s.Jobs = nil
 	s.BeforeTimeout, s.Separated.Volumes = 0, nil
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
@@ -94,7 +95,7 @@ func (d *draft) revisionNeeded(s *Service, i int) bool {
 	if r.Outcome == Good && !slices.ContainsFunc(later, func(o Revision) bool { return o.Outcome == Good }) {
 		return true
 	}
-	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.TaskRevision().Number == r.Number {
+	if d.AtLevel() >= TaskLevel && s.Task.Phase == Running && s.TaskRevision().Number == r.Number || s.runsJobOf(r) {
 		return true
 	}
 	if slices.ContainsFunc(later, func(o Revision) bool { return o.Build == r.Build }) {

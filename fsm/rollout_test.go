@@ -219,12 +219,13 @@ func TestRevisionsAreBounded(t *testing.T) {
 
 // A change to any field of a spec replaces the containers, unless the field is listed here.
 func TestSameContainers(t *testing.T) {
-	inPlace := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
+	inPlace := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "Jobs", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
 	base.Hosts = []string{"a.example"}
 	base.Headers, base.Redirect, base.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
 	base.Before, base.BeforeTimeout = []string{"/acts", "migrate"}, 60e9
+	base.Jobs = map[string]Job{"backup": {Schedule: "@daily", Command: []string{"backup"}}}
 	base.Project, base.Mounts = "shop", []Mount{{Source: "/srv/www", Target: "/www"}}
 	base.Separated.Services = map[string]string{"db": "shop-db"}
 	base.Nodes = map[string]string{"disk": "ssd"}

@@ -102,6 +102,9 @@ type Spec struct {
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`
 	Mounts []Mount           `json:"mounts,omitempty" yaml:"mounts,omitempty" level:"8"`
 
+	// Jobs are commands that run on a schedule, by name.
+	Jobs map[string]Job `json:"jobs,omitempty" yaml:"jobs,omitempty" level:"13"`
+
 	Health    Health    `json:"health" yaml:"health,omitempty"`
 	Scale     Scale     `json:"scale" yaml:"scale,omitempty"`
 	Resources Resources `json:"resources" yaml:"resources,omitempty"`
@@ -385,6 +388,7 @@ func (s Spec) Validate() error {
 	s.checkResponseRules(check)
 	s.checkMounts(check)
 	s.checkBefore(check)
+	s.checkJobs(check)
 	s.checkContainerSettings(check)
 	s.checkContainerOptions(check)
 	s.checkFiles(check)

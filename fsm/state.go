@@ -136,6 +136,8 @@ type Service struct {
 	Unfit []Unfit `json:"unfit,omitempty" level:"4"`
 	// Task is the latest run of the before command.
 	Task Task `json:"task,omitzero" level:"8"`
+	// Jobs are the records of its scheduled jobs, by name.
+	Jobs []JobState `json:"jobs,omitempty" level:"13"`
 	// Inside is the number of its service discovery address on every node's container network, from
 	// 1.
 	Inside int `json:"inside,omitempty" level:"8"`

@@ -253,6 +253,9 @@ func (s *State) VolumeRemovable(key, node string) error {
 		if rows := filter(s.VolumeRows(k), func(row Container) bool { return at(row.Node) }); len(rows) > 0 {
 			return fmt.Errorf("%w: volume %s is in use by %s/%d on %s", ErrVolumeConflict, k, rows[0].Service, rows[0].Number, rows[0].Node)
 		}
+		if job, on := s.VolumeJob(k); job != "" && at(on) {
+			return s.checkNoJobUses(k)
+		}
 	}
 	for _, r := range records {
 		switch {
@@ -288,6 +291,9 @@ func (s *State) VolumeImportable(key string) error {
 	if rows := s.VolumeRows(key); len(rows) > 0 {
 		return fmt.Errorf("%w: volume %s is in use by %s/%d: run 'orchctl stop %[3]s' first",
 			ErrVolumeConflict, key, rows[0].Service, rows[0].Number)
+	}
+	if err := s.checkNoJobUses(key); err != nil {
+		return err
 	}
 	if service := s.VolumeTask(key); service != "" {
 		return fmt.Errorf("%w: volume %s is in use by the before command of %s", ErrVolumeConflict, key, service)

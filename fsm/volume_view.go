@@ -256,5 +256,5 @@ func (s *State) VolumeTask(key string) string {
 // VolumeIdle reports whether every container that mounts the key is known to have ended.
 func (s *State) VolumeIdle(key string) bool {
 	mayRun := func(row Container) bool { return !row.Paused || row.Observed != Stopped }
-	return s.VolumeTask(key) == "" && !slices.ContainsFunc(s.VolumeRows(key), mayRun)
+	return s.VolumeTask(key) == "" && s.checkNoJobUses(key) == nil && !slices.ContainsFunc(s.VolumeRows(key), mayRun)
 }

@@ -213,6 +213,7 @@ func (s *Server) routes() http.Handler {
 	nodesOnly("POST /v1/suspect", s.suspect)
 	nodesOnly("GET /v1/node/table", s.getState)
 	s.imageRoutes(anyRole, deploy, nodesOnly)
+	s.jobRoutes(anyRole, deploy)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)

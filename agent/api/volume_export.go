@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -190,6 +191,9 @@ func (g exportGuard) writer(v *fsm.State) string {
 	}
 	if sv, ok := v.Service(v.VolumeTask(g.key)); ok && v.SameLocation(sv.Task.Node, g.disk.Node) {
 		return sv.Name
+	}
+	if job, node := v.VolumeJob(g.key); job != "" && v.SameLocation(node, g.disk.Node) {
+		return path.Dir(job)
 	}
 	return ""
 }

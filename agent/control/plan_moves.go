@@ -211,6 +211,9 @@ func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 		if service := v.VolumeTask(r.Key); service != "" {
 			return fmt.Sprintf("the before command of %s is running", service)
 		}
+		if job, _ := v.VolumeJob(r.Key); job != "" {
+			return fmt.Sprintf("job %s is running", job)
+		}
 	}
 	for _, row := range moveRows(v, m) {
 		sv, _ := v.Service(row.Service)
@@ -248,5 +251,5 @@ func oldCopiesOn(v *fsm.State, node string) (keys []string) {
 
 // nodeInUse reports whether a node still has containers, or data that the cluster needs.
 func nodeInUse(v *fsm.State, n fsm.Node) bool {
-	return len(v.RowsOn(n.ID))+len(volumesOwnedBy(v, n.ID))+len(stoppedServicesOn(v, n)) > 0
+	return len(v.RowsOn(n.ID))+len(volumesOwnedBy(v, n.ID))+len(stoppedServicesOn(v, n)) > 0 || v.RunsJobOn(n.ID)
 }

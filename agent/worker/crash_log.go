@@ -125,6 +125,7 @@ func (w *Worker) saveCrashLog(l CrashLog) error {
 // pruneCrashLogs removes the oldest files beyond maxCrashLogs.
 func (w *Worker) pruneCrashLogs() error {
 	list, err := os.ReadDir(w.cfg.WordsDir)
+	list = slices.DeleteFunc(list, os.DirEntry.IsDir) // see sweepJobOutput
 	if err != nil || len(list) <= maxCrashLogs {
 		return err
 	}
