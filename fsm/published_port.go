@@ -153,6 +153,7 @@ func (n Node) checkPortUnused(port int) error {
 	return nil
 }
 
+// ServesHTTPS reports whether the nodes use port 443 for the cluster's certificates.
 func (s *State) ServesHTTPS() bool { return len(s.Certificates) > 0 || s.ACME.Directory != "" }
 
 // CheckHTTPSPort returns an error if the nodes cannot start to serve HTTPS, because a service

@@ -218,6 +218,7 @@ func (s *Server) routes() http.Handler {
 	s.imageRoutes(anyRole, deploy, nodesOnly)
 	restrictTo(accessRule{fsm.RoleDeploy, true})("GET /v1/allowed-mounts", s.allowedMounts)
 	s.bundleRoutes(deploy, nodesOnly)
+	s.jobRoutes(anyRole, deploy)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)
