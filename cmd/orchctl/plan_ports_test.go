@@ -41,7 +41,7 @@ func TestPausingAnotherServiceNeedsConfirmation(t *testing.T) {
 	for _, pause := range []bool{false, true} {
 		plan := api.Plan{Service: "web", Revision: 1, PortMoves: []api.PlanPortMove{{Service: "db", Number: 1, Port: 8000, Pause: pause}}}
 		var out strings.Builder
-		planTable(&out, plan)
+		planTable(&out, applyResult{Plan: plan}, false)
 		if changesRunningService([]applyResult{{Plan: plan}}) != pause || strings.Contains(out.String(), "db is down") != pause {
 			t.Errorf("pause = %t, want the confirmation and the plan to agree:\n%s", pause, &out)
 		}

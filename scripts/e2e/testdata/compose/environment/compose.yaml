@@ -10,7 +10,7 @@ services:
     command: sh -c 'echo "$$0 $$1" >/tmp/arguments; exec sleep 3600' --password ${DB_PASS}
     user: app
     group_add: ["4321"]
-    working_dir: /home/app
+    working_dir: /srv/app
     hostname: box
     init: true
     shm_size: 96m

@@ -8,7 +8,7 @@ services:
       - ./scripts:/opt/scripts:ro
       - ./settings.ini:/etc/app/settings.ini
       - ./uploads:/srv/uploads:ro
-      - home_state:/home/app/state
+      - home_state:/srv/app/state
     secrets: [token]
   uploader:
     image: ${IMAGE}

@@ -3,9 +3,9 @@ writable /etc/app/conf.d/new
 writable /etc/app/settings.ini
 writable /opt/scripts/new
 writable /srv/uploads/new
-writable /home/app/state/seed
+writable /srv/app/state/seed
 writable /new
 find /etc/app /opt/scripts -type f | sort | xargs md5sum
 /opt/scripts/hello.sh
-cat /srv/uploads/photo /run/secrets/token /home/app/state/seed
-stat -c '%U %a %n' /home/app/state /home/app/state/seed
+cat /srv/uploads/photo /run/secrets/token /srv/app/state/seed
+stat -c '%U %a %n' /srv/app/state /srv/app/state/seed
