@@ -73,6 +73,16 @@ func TestRequiredLevel(t *testing.T) {
 
 			"05-put-service-named-user":        {12, "spec.user by name"},
 			"05-put-service-container-options": {12, "spec.hostname"},
+
+			"05-put-service-level-13": {13, "spec.secrets"},
+			"05-put-service-run-once": {13, "spec.run_once"},
+			"16-observe-completed":    {13, "completed"},
+			"20-renew-port":           {13, "port"},
+			"90-schedule-job":         {13, "service"},
+			"91-request-job":          {13, "service"},
+			"92-begin-job":            {13, "service"},
+			"93-claim-job":            {13, "service"},
+			"94-end-job":              {13, "service"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

@@ -150,6 +150,32 @@ func samples() map[string]Command {
 			DefaultsLevel: 12, Files: []File{{Target: "/etc/db.conf", Content: "ssl = on", Mode: "0640"}},
 		}},
 
+		"05-put-service-level-13": PutService{Spec: composeLevelSpec()},
+		"05-put-service-run-once": PutService{Spec: Spec{Name: "migrate", Image: "shop:8", RunOnce: true, Restart: "on-failure:3"}},
+		"16-observe-completed":    Observe{Node: "n1", Service: "migrate", Number: 1, Generation: 2, Phase: Stopped, Reason: "exit code 0", Completed: true},
+		"20-renew-port":           Renew{Row: r, Node: "n1", Build: 4, Deadline: 1_700_000_030_000, Port: 8002},
+		"90-schedule-job":         ScheduleJob{Service: "shop", Job: "backup", Seen: 41, Schedule: "@daily UTC", Now: 1_700_000_000_000, Next: 1_700_006_400_000},
+		"91-request-job":          RequestJob{Service: "shop", Job: "backup", ID: "b1946ac9", By: "alice"},
+		"92-begin-job":            BeginJob{Service: "shop", Job: "backup", Seen: 42, Node: "n1", Revision: 4, Now: 1_700_006_400_000, Next: 1_700_092_800_000},
+		"93-claim-job":            ClaimJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Claim: "5fe1"},
+		"94-end-job":              EndJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Status: JobFailed, Reason: "exit code 1"},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
+	}
+}
+
+// composeLevelSpec sets every key of level 13 that a server can have.
+func composeLevelSpec() Spec {
+	return Spec{
+		Name: "shop", Image: "shop:8", DefaultsLevel: 13, Command: []string{"serve", "--password=${secret:db}"}, SecretArgs: map[string]string{"db": "sealed:AQID"},
+		ExtraHosts: []string{"ldap:10.0.0.7"}, DNSSearch: []string{"corp.example"}, GroupAdd: []string{"video"}, TTY: true, StdinOpen: true,
+		Sysctls: map[string]string{"net.core.somaxconn": "1024"}, Tmpfs: []string{"/run"}, TmpfsOptions: map[string]string{"/run": "exec"},
+		ImageTmp: true, AllowSetuid: true, Aliases: []string{"shop_web"}, Ports: []PublishedPort{{Public: 8080, Container: 80, Address: LoopbackAddress}},
+		Volumes: []Volume{{Name: "media", Target: "/media", ReadOnly: true, NoCopy: true}},
+		Bundles: []Bundle{{Target: "/etc/shop", Digest: "sha256:d16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16e", Writable: true}},
+		Restart: RestartOnFailure, DependsOn: map[string]string{"migrate": ConditionCompleted},
+		Jobs:      map[string]Job{"backup": {Schedule: "@daily", Timezone: "Europe/Berlin", Command: []string{"backup"}, Timeout: 3600e9}},
+		Health:    Health{Type: HealthImage, Fallback: HealthTCP, IgnoreAfter: 60e9},
+		Resources: Resources{MemoryMiB: 512, CPUs: Unlimited, SwapMiB: 512}, MaxBody: Unlimited,
 	}
 }

@@ -22,3 +22,22 @@ func level12Snapshots() map[string]*State {
 		"snapshot-reserved-addresses": {Level: 12, Applied: 9, Inside: 1, ReservedAddresses: []ReservedAddress{{Service: "users", Number: 1}}},
 	}
 }
+
+// level13Snapshot is a state that sets every field of level 13.
+func level13Snapshot() *State {
+	shop, migrate := composeLevelSpec(), samples()["05-put-service-run-once"].(PutService).Spec
+	failed := JobRun{ID: 30, Node: "n1", Revision: 1, Status: JobFailed, Reason: "exit code 1", At: 1_699_920_000_000, Began: 1_699_920_001_000, Ended: 1_699_920_002_000}
+	running := JobRun{ID: 43, Node: "n1", Revision: 1, Status: JobRunning, Request: "b1946ac9", Claim: "5fe1", At: 1_700_000_000_000, Began: 1_700_000_001_000}
+	return &State{
+		Level: 13, Applied: 50, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
+		Services: []Service{
+			{Name: "migrate", Spec: migrate, Revisions: []Revision{{Number: 1, Build: 1, Spec: migrate}}, Finished: []FinishedContainer{
+				{Build: 1, Number: 1, Generation: 4, Created: 8, Node: "n1", Failed: true, Reason: "exit code 1", At: 1_700_000_000_000}}},
+			{Name: "shop", Spec: shop, Revisions: []Revision{{Number: 1, Build: 1, Spec: shop}}, Jobs: []JobState{{
+				Name: "backup", Index: 44, Schedule: "@daily Europe/Berlin", Since: 1_699_920_000_000, Next: 1_700_002_800_000,
+				Done: []int64{1_699_916_400_000}, Request: "77aa", Runs: []JobRun{failed, running}, Failure: failed}}},
+		},
+		Containers: []Container{{Service: "shop", Number: 1, Generation: 1, Node: "n1", Port: 8080, Desired: Draining, Observed: Running, Build: 1,
+			DrainDeadline: 1_700_000_030_000, NextNode: "n1", NextPort: 8002}},
+	}
+}
