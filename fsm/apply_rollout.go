@@ -17,7 +17,7 @@ func (s Spec) containerConfig() Spec {
 	s.Private, s.PublicPort, s.Nodes, s.Project = false, 0, nil, ""
 	s.Ports, s.Aliases = nil, nil
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
-	s.Jobs = nil
+	s.Jobs, s.SecretArgs = nil, s.secretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
 	s.BeforeTimeout, s.Separated.Volumes = 0, nil
 	s.Restart, s.DependsOn = "", nil
 	s.Volumes = slices.Clone(s.Volumes)

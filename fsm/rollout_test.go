@@ -222,7 +222,7 @@ func TestSameContainers(t *testing.T) {
 	inPlace := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
-	base.SecretArgs = base.SecretEnv
+	base.Command, base.SecretArgs = composeLevelSpec().Command, composeLevelSpec().SecretArgs
 	base.Hosts = []string{"a.example"}
 	base.Headers, base.Redirect, base.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
 	base.Before, base.BeforeTimeout = []string{"/acts", "migrate"}, 60e9

@@ -72,6 +72,15 @@ func (s Spec) ExpandSecrets(command []string) []string {
 	return command
 }
 
+// secretsOf returns the entries of SecretArgs that a command refers to.
+func (s Spec) secretsOf(command []string) map[string]string {
+	used := maps.Clone(s.SecretArgs)
+	maps.DeleteFunc(used, func(name, _ string) bool {
+		return !slices.ContainsFunc(command, func(arg string) bool { return strings.Contains(arg, "${secret:"+name+"}") })
+	})
+	return used
+}
+
 // RedactSecrets hides the values of SecretArgs, which must be unsealed, in a text that may repeat a
 // command, such as an error of the engine.
 func (s Spec) RedactSecrets(text string) string {

@@ -36,3 +36,23 @@ func TestVariableNamesOfDockerNeedComposeLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestChangedSecretAffectsOnlyTheCommandThatUsesIt(t *testing.T) {
+	spec := func(changed string) Spec {
+		s := Spec{Name: "acts", Image: "acts:2", Command: []string{"${secret:command}"}, Before: []string{"${secret:before}"},
+			Jobs:       map[string]Job{"backup": {Schedule: "@daily", Command: []string{"${secret:job}"}}},
+			SecretArgs: map[string]string{"command": "old", "before": "old", "job": "old"}}.WithDefaults()
+		s.SecretArgs[changed] = "new"
+		return s
+	}
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetLevel{Level: ComposeLevel, Seen: s.Applied})
+	s = mustApply(t, s, PutService{Spec: spec("unused")})
+	first := actsService(t, s).Newest()
+	for name, want := range map[string][2]bool{"command": {true, true}, "before": {false, true}, "job": {false, false}} {
+		next := actsService(t, mustApply(t, s, PutService{Spec: spec(name)})).Newest()
+		if got := [2]bool{next.Build != first.Build, next.TaskID() != first.TaskID()}; got != want || next.Spec.SecretArgs[name] != "new" {
+			t.Errorf("secret %s: new containers and new before command = %v, want %v", name, got, want)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -79,7 +80,8 @@ func (s *State) withBeforeFrom(sv Service, r Revision) Revision {
 	last := sv.Newest()
 	switch {
 	case s.AtLevel() < TaskLevel || r.Build != last.Build:
-	case !slices.Equal(last.Spec.Before, r.Spec.Before), sv.NeedsBeforeTask() && sv.Task.Build == last.TaskID() && sv.Task.Failed():
+	case !slices.Equal(last.Spec.Before, r.Spec.Before), !maps.Equal(last.Spec.secretsOf(last.Spec.Before), r.Spec.secretsOf(r.Spec.Before)),
+		sv.NeedsBeforeTask() && sv.Task.Build == last.TaskID() && sv.Task.Failed():
 		r.BeforeFrom = r.Number
 	default:
 		r.BeforeFrom = last.BeforeFrom
