@@ -29,7 +29,7 @@ func (h *healthChecker) ignoreBrokenCheck(w *rowWatch, sv fsm.Service, err error
 		if w.ignored = ""; !mustPass {
 			h.passing[k] = w.row.Build
 		}
-	case w.ignored != "", !mustPass && h.cfg.Now()-w.row.Since >= after.Milliseconds():
+	case w.ignored != "", !mustPass && (w.row.Status || h.cfg.Now()-w.row.Since >= after.Milliseconds()): // Since restarts with Status
 		w.ignored = err.Error()
 		return nil
 	}

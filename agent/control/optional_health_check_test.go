@@ -80,3 +80,19 @@ func withTwoNodesAndLeader(t *testing.T, test func(c *fakeCluster)) {
 		test(c)
 	})
 }
+
+func TestNewLeaderKeepsIgnoringACheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "a", "b")
+		defer c.startDefaultWorkers("a", "b")()
+		_, stop := c.startLeader("a")
+		deployWithCheck(c, "broken", fsm.Health{Command: []string{"check"}, IgnoreAfter: fsm.Duration(10 * time.Second)},
+			func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1}, nil })
+		c.waitUntil(time.Minute, "it serves anyway", healthyRows(2))
+		unchanged := c.sameGenerations(c.generations())
+		stop()
+		_, stop = c.startLeader("b")
+		defer stop()
+		c.holdsFor(time.Minute, "no container is replaced", unchanged)
+	})
+}
