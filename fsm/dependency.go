@@ -78,8 +78,7 @@ func (s *State) unmetDependencies(sv Service) []string {
 		return nil
 	}
 	build := sv.Newest().Build
-	if len(sv.FinishedContainers()) > 0 ||
-		slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Build == build && r.Outcome == Good }) ||
+	if len(sv.FinishedContainers()) > 0 || sv.BuildWasGood(build) ||
 		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == build }) {
 		return nil
 	}

@@ -120,7 +120,7 @@ func (d *draft) finishRow(r Container, o Observe) bool {
 	spec := sv.SpecOf(r)
 	retries, limited := spec.Retries()
 	switch {
-	case o.Completed && spec.MayComplete() && (spec.RunOnce || !d.otherBuildServes(sv, r.Build)):
+	case o.Completed && spec.MayComplete() && (spec.RunOnce || !d.isServer(sv, r)):
 		d.markUsed(d.RowVolumes(r), r.Node) // it may have exited before it was reported as running
 		d.recordFinished(r, false)
 		d.addEvent("completed", r.Service, r.Number, r.Node, o.Reason)
@@ -139,12 +139,31 @@ func (d *draft) finishRow(r Container, o Observe) bool {
 	return true
 }
 
-// otherBuildServes reports whether a container of another build passes a health check. The service
-// is then a server, and an update that exits with code 0 is a failed one that must not replace it.
-func (s *State) otherBuildServes(sv Service, build uint64) bool {
-	return build == sv.Newest().Build && slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool {
-		return row.Build != build && row.Status && sv.SpecOf(row).HealthType() != HealthNone
-	})
+// serverAfter is how long (ms) a container with a port must have been healthy to count as a server.
+const serverAfter = 10 * 60 * 1000
+
+// isServer reports whether a row is restarted although it has exited with code 0 by itself. A server
+// does that on a signal that its node cannot see, such as systemd's at a shutdown. An update of a
+// server that exits has failed, and must not replace it.
+func (s *State) isServer(sv Service, row Container) bool {
+	if slices.ContainsFunc(s.rows(sv.Name), func(other Container) bool {
+		return other.Status && s.Stamp-other.Since >= serverAfter && sv.SpecOf(other).expectsConnections()
+	}) {
+		return true
+	}
+	if row.Build != sv.Newest().Build || len(sv.Finished) > 0 || sv.BuildWasGood(row.Build) {
+		return false
+	}
+	last, ok := sv.LastGood()
+	return ok && (last.Spec.expectsConnections() || last.Spec.HealthType() == HealthCommand)
+}
+
+// expectsConnections reports whether the health check or its fallback connects to the container.
+func (s Spec) expectsConnections() bool {
+	if s.ChecksByCommand() {
+		return s.Health.Fallback != "" && s.Health.Fallback != HealthNone
+	}
+	return s.HealthType() != HealthNone
 }
 
 // recordFinished adds a row to its service's finished containers. It keeps only those of the row's

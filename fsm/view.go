@@ -132,6 +132,12 @@ func (sv Service) LastGood() (Revision, bool) {
 	return Revision{}, false
 }
 
+// BuildWasGood reports whether a build has ever been rolled out completely. Later failures of its
+// rows are not blamed on the build.
+func (sv Service) BuildWasGood(build uint64) bool {
+	return slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Build == build && r.Outcome == Good })
+}
+
 // RollbackTarget returns the default target of a manual rollback: the latest good revision that
 // differs from the current one.
 func (sv Service) RollbackTarget() (Revision, bool) {

@@ -123,8 +123,11 @@ func abandonedRun(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64) (fsm.
 
 // servingRevision returns the revision that jobs run with. During a rollout, that is the old one
 // for as long as it serves. If the service has no healthy container and none is starting, it is the
-// newest, provided that it was rolled out.
+// newest, provided that it was rolled out. A service that runs once must have completed.
 func servingRevision(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
+	if sv.Spec.RunOnce || sv.Completed() {
+		return sv.Newest(), sv.Completed() && !v.AwaitsTask(sv)
+	}
 	healthy := v.Rotation(sv.Name)
 	for _, r := range slices.Backward(sv.Revisions) {
 		if i := slices.IndexFunc(healthy, func(row fsm.Container) bool { return row.Build == r.Build }); i >= 0 && r.Outcome == fsm.Good {
@@ -144,6 +147,9 @@ func servingRevision(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 // picks the node avoid only if there is no other.
 func placeJob(v *fsm.State, sv fsm.Service, name, avoid string) (revision fsm.Revision, node, obstacle string) {
 	revision, ok := servingRevision(v, sv)
+	if !ok && sv.Spec.RunOnce {
+		return revision, "", "the service has not completed"
+	}
 	if !ok {
 		return revision, "", "the service has no healthy container yet"
 	}

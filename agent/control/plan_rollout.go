@@ -13,6 +13,10 @@ import (
 // bad. The third restart of one row already waits 2 s.
 const crashLoopRestarts = 3
 
+// crashLoopLimit is how long a new container may keep exiting before its first successful health
+// check, for example while it waits for a database.
+const crashLoopLimit = 2 * time.Minute
+
 // planRollout marks each service's newest revision as good once it is rolled out. If one of its
 // containers does not become healthy in time, it rolls back to the last good revision.
 func planRollout(v *fsm.State, now int64) []Action {
@@ -33,7 +37,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 			continue
 		}
 		reason, bad := rolloutFailure(v, sv, now)
-		if s.pull.failed && !buildWasGood(sv, newest.Build) && len(v.Rows(sv.Name)) > 0 {
+		if s.pull.failed && !sv.BuildWasGood(newest.Build) && len(v.Rows(sv.Name)) > 0 {
 			reason, bad = s.pull.waitReason, true
 		}
 		if t := sv.Task; sv.NeedsBeforeTask() && t.Build == newest.TaskID() && t.Failed() {
@@ -83,12 +87,6 @@ func (s replicaSet) rolledOut(newest fsm.Revision, now int64) bool {
 	return s.wanted > 0 && len(s.kept) == s.wanted
 }
 
-// buildWasGood reports whether a build has ever been rolled out completely. Later failures of its
-// rows are not blamed on the build.
-func buildWasGood(sv fsm.Service, build uint64) bool {
-	return slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Build == build && r.Outcome == fsm.Good })
-}
-
 // rollbackTarget returns the revision to roll back to: the newest good one, or else one that was
 // superseded before it could be marked good and is still serving. A service that runs once has
 // none.
@@ -117,7 +115,7 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 	if sv.Spec.RunOnce {
 		return runFailure(v, sv, now)
 	}
-	if buildWasGood(sv, newest.Build) {
+	if sv.BuildWasGood(newest.Build) {
 		return "", false
 	}
 	within := time.Duration(sv.Spec.Rollout.HealthyWithin)
@@ -129,6 +127,8 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 		case !row.Status && !row.Proven && now-row.Began >= within.Milliseconds():
 			return withRowReason(fmt.Sprintf("%s/%d on %s was not healthy within %s: ",
 				row.Service, row.Number, row.Node, within), row), true
+		case keepsExitingAtStart(sv.Spec, row, now):
+			return withRowReason(fmt.Sprintf("%s/%d on %s keeps crashing: ", row.Service, row.Number, row.Node), row), true
 		case row.Proven && row.Failures > 0:
 			crashes += row.Failures
 			if !row.Status && row.Since >= last.Since {
@@ -140,6 +140,13 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 		return "", false
 	}
 	return withRowReason(fmt.Sprintf("%s/%d on %s keeps crashing: ", last.Service, last.Number, last.Node), last), true
+}
+
+// keepsExitingAtStart reports whether a row that has never been healthy is in a crash loop. A long
+// health.start_timeout is meant for a slow start, so a container that is running now is left alone.
+func keepsExitingAtStart(spec fsm.Spec, row fsm.Container, now int64) bool {
+	return spec.DefaultsLevel >= fsm.ComposeLevel && time.Duration(spec.Health.StartTimeout) > crashLoopLimit &&
+		!row.Proven && row.Observed == fsm.Stopped && row.Failures >= crashLoopRestarts && now-row.Began >= crashLoopLimit.Milliseconds()
 }
 
 // withRowReason appends a row's reason to what, shortened in the middle so that both fit in a
@@ -205,7 +212,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Reason += "; " + reason
 	}
 	target, ok := rollbackTarget(v, sv)
-	if !ok || newest.From != 0 || buildWasGood(sv, newest.Build) {
+	if !ok || newest.From != 0 || sv.BuildWasGood(newest.Build) {
 		return p, true
 	}
 	for _, row := range v.Rows(sv.Name) {

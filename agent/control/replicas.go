@@ -249,7 +249,7 @@ func (s replicaSet) wantedStandIns() int {
 // isSteady reports whether a row is healthy and either its build is known to be good or the row has
 // been up for long enough to show that.
 func isSteady(sv fsm.Service, row fsm.Container, now int64) bool {
-	return row.Status && (buildWasGood(sv, row.Build) || now-row.Since >= sv.Spec.SteadyFor().Milliseconds())
+	return row.Status && (sv.BuildWasGood(row.Build) || now-row.Since >= sv.Spec.SteadyFor().Milliseconds())
 }
 
 // countHealthy counts the serving rows. Draining rows get no requests and do not count.
