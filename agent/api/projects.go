@@ -24,6 +24,8 @@ type Owners struct {
 	// Separated has the separated names of each project that has any.
 	Separated map[string]fsm.Separated `json:"separated"`
 
+	// DefaultsLevels has each service's fsm.Spec.DefaultsLevel, which is left out when a spec is served.
+	DefaultsLevels map[string]int `json:"defaults_levels,omitempty"`
 	// Root is the service that serves all hosts and paths on port 80.
 	Root string `json:"root,omitempty"`
 	// Ports has the service of each published port.
@@ -35,7 +37,8 @@ type Owners struct {
 // OwnersOf lists the owners of the names in a state.
 func OwnersOf(v *fsm.State) Owners {
 	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
-		Separated: map[string]fsm.Separated{}, Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: map[int]string{}, HTTPS: v.ServesHTTPS()}
+		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{},
+		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: map[int]string{}, HTTPS: v.ServesHTTPS()}
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
 			o.Volumes[name] = append(o.Volumes[name], project)
@@ -43,7 +46,7 @@ func OwnersOf(v *fsm.State) Owners {
 	}
 	for _, sv := range v.Services {
 		if !sv.Removing {
-			o.Services[sv.Name] = sv.Spec.Project
+			o.Services[sv.Name], o.DefaultsLevels[sv.Name] = sv.Spec.Project, sv.Spec.DefaultsLevel
 		}
 		for _, p := range v.PublishedPorts(sv) {
 			o.Ports[p.Public] = sv.Name

@@ -49,6 +49,7 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 		case err != nil:
 			return compose.Cluster{}, fmt.Errorf("service %s: %w", named.Name, err)
 		default:
+			spec.DefaultsLevel = owners.DefaultsLevels[named.Name]
 			cluster.Running[services[i].Name] = spec
 		}
 	}
