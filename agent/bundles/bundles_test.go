@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -142,6 +143,19 @@ func TestPutRefusesInvalidArchives(t *testing.T) {
 	}
 	if left, _ := os.ReadDir(stores[0].cfg.Dir); len(left) > 0 {
 		t.Errorf("the store has %v, want nothing", left)
+	}
+}
+
+func TestPutLeavesDiskSpaceFree(t *testing.T) {
+	stores, _ := newStores(t, 1)
+	put := func() error { return stores[0].Put(Digest(EmptyDirectory()), bytes.NewReader(EmptyDirectory())) }
+	stores[0].reserved.Add(1 << 60)
+	if err := put(); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("Put on a full disk = %v, want ENOSPC", err)
+	}
+	stores[0].reserved.Add(-1 << 60)
+	if err := put(); err != nil || stores[0].reserved.Load() != diskReserve {
+		t.Errorf("Put = %v and %d bytes are reserved, want %d", err, stores[0].reserved.Load(), diskReserve)
 	}
 }
 

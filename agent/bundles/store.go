@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -31,6 +33,8 @@ const (
 	downloadTimeout = 2 * time.Minute
 	// incomingPrefix starts the name of a file that is being received.
 	incomingPrefix = ".incoming-"
+	// diskReserve is the space that bundles leave free for the Raft log, which is on the same disk.
+	diskReserve = 256 << 20
 )
 
 // ErrMissing means that no node that responds has a bundle.
@@ -51,6 +55,8 @@ type Store struct {
 	cfg       Config
 	downloads singleflight.Group
 	failing   bool // the last pass failed; used by Run only
+	// reserved is the disk space that has to stay free, including that for the archives being received.
+	reserved atomic.Int64
 
 	mu sync.Mutex
 	// unusedSince is kept in memory, so that a node that starts with an old view removes nothing.
@@ -58,7 +64,11 @@ type Store struct {
 }
 
 // NewStore returns a store that follows the state once Run is called.
-func NewStore(cfg Config) *Store { return &Store{cfg: cfg, unusedSince: map[string]time.Time{}} }
+func NewStore(cfg Config) *Store {
+	s := &Store{cfg: cfg, unusedSince: map[string]time.Time{}}
+	s.reserved.Store(diskReserve)
+	return s
+}
 
 func (s *Store) path(digest string) string { return filepath.Join(s.cfg.Dir, digest) }
 
@@ -86,6 +96,11 @@ func (s *Store) Put(digest string, r io.Reader) error {
 	if err := os.MkdirAll(s.cfg.Dir, 0o700); err != nil {
 		return err
 	}
+	needed := s.reserved.Add(MaxSize)
+	defer s.reserved.Add(-MaxSize)
+	if err := checkFreeSpace(s.cfg.Dir, needed); err != nil {
+		return err
+	}
 	f, err := os.CreateTemp(s.cfg.Dir, incomingPrefix)
 	if err != nil {
 		return err
@@ -110,6 +125,17 @@ func (s *Store) Put(digest string, r io.Reader) error {
 		return err
 	}
 	return errors.Join(dir.Sync(), dir.Close())
+}
+
+func checkFreeSpace(dir string, needed int64) error {
+	var disk syscall.Statfs_t
+	if err := syscall.Statfs(dir, &disk); err != nil {
+		return err
+	}
+	if free := int64(disk.Bavail) * int64(disk.Bsize); free < needed {
+		return fmt.Errorf("%w: %s has %d MiB free, and needs %d MiB: free some space", syscall.ENOSPC, dir, free>>20, needed>>20)
+	}
+	return nil
 }
 
 // verify checks an archive and its digest, and reports whether it has private entries.
