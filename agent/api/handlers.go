@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"orch/fsm"
@@ -82,9 +83,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 	q, err := logQuery(r)
 	if err == nil {
-		if _, ok := s.view().Service(q.Service); !ok {
-			err = fmt.Errorf("%w: %q", fsm.ErrNoSuchService, q.Service)
-		}
+		err = checkLogSource(s.view(), q)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -94,6 +93,19 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 	if err := s.backend.Logs.Logs(r.Context(), q, &flushWriter{w, http.NewResponseController(w)}); err != nil && r.Context().Err() == nil {
 		fmt.Fprintf(w, "orchd: log stream of %s failed: %v\n", q.Service, err)
 	}
+}
+
+// checkLogSource refuses a query that nothing can match. One that follows may wait for a container.
+func checkLogSource(v *fsm.State, q LogQuery) error {
+	if _, ok := v.Service(q.Service); !ok {
+		return fmt.Errorf("%w: %q", fsm.ErrNoSuchService, q.Service)
+	}
+	if q.Number == 0 || q.Follow || q.Local || q.Before ||
+		slices.ContainsFunc(v.RowsWithFinished(q.Service), func(row fsm.Container) bool { return row.Number == q.Number }) {
+		return nil
+	}
+	return fmt.Errorf("%w: service %s has no container %d: see 'orchctl ps %[2]s', or add --previous for one that has crashed",
+		fsm.ErrOutOfRange, q.Service, q.Number)
 }
 
 func logQuery(r *http.Request) (LogQuery, error) {

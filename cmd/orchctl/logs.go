@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 func (a *app) logsCommand() *cobra.Command {
@@ -48,6 +49,11 @@ func (a *app) logsCommand() *cobra.Command {
 				crashLogs, err := c.CrashLogs(ctx, q)
 				if err != nil {
 					return err
+				}
+				if len(crashLogs) == 0 { // a deleted service may still have some
+					if _, err := c.History(ctx, q.Service); errors.Is(err, fsm.ErrNoSuchService) {
+						return err
+					}
 				}
 				if a.output != "json" {
 					printCrashLogs(a.stdout, q, crashLogs)
