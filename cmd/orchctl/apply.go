@@ -24,6 +24,8 @@ type applyResult struct {
 	// Build is the image that a dry run would build and push. The plan does not know whether that
 	// changes the image.
 	Build string `json:"build,omitempty"`
+
+	createdStopped bool // the service is, or may be, waiting for startLateServices
 }
 
 const applyHelp = `Create or update the services in spec files or Docker Compose files.
@@ -114,15 +116,31 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 		if err != nil {
 			return err
 		}
-		confirm := func() error { return a.confirm(cmd, o.yes, "Apply these changes?") }
-		if o.dry {
-			confirm = nil
-		}
-		options, waits := api.ApplyOptions{Restart: o.force, Why: o.why, KeepProject: !o.clash.adopt}, o.wait != 0 && !o.dry
-		if err := a.applyPlans(cmd, c, specs, plans, confirm, options, waits); err != nil || !waits {
+		imports, err := a.offerImports(cmd, c, parsed.binds.Imports, specs, plans, o.dry)
+		if err != nil {
 			return err
 		}
-		return a.waitForRollouts(cmd, c, plans, o.wait)
+		prepare := func() error {
+			if err := a.confirm(cmd, o.yes || !changesRunningService(plans), "Apply these changes?"); err != nil {
+				return err
+			}
+			if err := uploadBundles(cmd.Context(), c, parsed.binds.Bundles, specs); err != nil {
+				return err
+			}
+			return a.importDirectories(cmd, c, imports, specs)
+		}
+		if o.dry {
+			prepare = nil
+		}
+		options, waits := api.ApplyOptions{Restart: o.force, Why: o.why, KeepProject: !o.clash.adopt}, o.wait != 0 && !o.dry
+		if err := a.applyPlans(cmd, c, specs, plans, prepare, options, waits); err != nil || !waits {
+			return err
+		}
+		deadline := time.Now().Add(o.wait)
+		if err := a.waitForRollouts(cmd, c, plans, o.wait); err != nil {
+			return err
+		}
+		return a.waitForPublishedPorts(cmd.Context(), c, specs, deadline, o.wait)
 	})
 }
 
@@ -138,6 +156,12 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 		if _, err := commonProject(specs); err != nil {
 			return nil, err
 		}
+	}
+	if err := a.checkHostPaths(cmd.Context(), c, parsed.binds.HostPaths, specs); err != nil {
+		return nil, err
+	}
+	if err := a.checkEarlierVolumes(cmd.Context(), c, parsed.binds.Copies, specs); err != nil {
+		return nil, err
 	}
 	if err := a.chooseVolumeData(cmd, specs, o.dataFrom); err != nil {
 		return nil, err
@@ -158,9 +182,6 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 	}
 	if err == nil && !o.dry && o.source.input.NoBuild {
 		err = checkUnbuiltImages(plans, specs, parsed.builds)
-	}
-	if err == nil {
-		err = a.prepareBinds(cmd, c, parsed.binds, specs, plans, o.dry)
 	}
 	if err != nil {
 		return nil, err
@@ -198,10 +219,10 @@ func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.Apply
 	return plans, nil
 }
 
-// applyPlans prints the plans, calls confirm if a running service changes, and applies every plan
-// that is not idle. If confirm is nil, it only prints. Time spent at the prompt does not count
-// against the timeout. If the caller waits for the rollouts, it omits the advice on watching them.
-func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, confirm func() error,
+// applyPlans prints the plans, calls prepare, and applies every plan that is not idle. If prepare is
+// nil, it only prints. Time spent in prepare does not count against the timeout. If the caller waits
+// for the rollouts, it omits the advice on watching them.
+func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, prepare func() error,
 	o api.ApplyOptions, waits bool) error {
 	json := a.output == "json"
 	if !json {
@@ -217,11 +238,11 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 		}
 	}
 	var err error
-	if confirm != nil && changesRunningService(plans) {
-		err = confirm()
+	if prepare != nil {
+		err = prepare()
 	}
 	for _, i := range deletionsFirst(plans) {
-		if err != nil || confirm == nil || plans[i].Idle() {
+		if err != nil || prepare == nil || plans[i].Idle() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
@@ -236,6 +257,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 			o.Base, o.Digest = plans[i].Base, plans[i].Digest
 			o.Stopped = startsLate(specs, plans, i)
 			err = c.Apply(ctx, specs[i], o)
+			plans[i].createdStopped = o.Stopped && mayHaveSucceeded(err)
 		}
 		if err != nil {
 			err = fmt.Errorf("service %s: %w", name, err)
@@ -246,7 +268,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 			fmt.Fprintf(a.stdout, done, name)
 		}
 	}
-	err = errors.Join(err, a.startLateServices(cmd.Context(), c, specs, plans))
+	err = errors.Join(err, a.startLateServices(cmd.Context(), c, plans))
 	if json {
 		return errors.Join(a.print(plans, nil), err)
 	}

@@ -10,35 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 )
-
-// prepareBinds does what the bind mounts of a Compose file need between planning and applying: it
-// checks host paths, imports data and uploads bundles. A dry run only checks.
-func (a *app) prepareBinds(cmd *cobra.Command, c *api.Client, binds compose.Binds, specs []fsm.Spec, plans []applyResult, dry bool) error {
-	if err := a.checkHostPaths(cmd.Context(), c, binds.HostPaths, specs); err != nil {
-		return err
-	}
-	if err := a.checkEarlierVolumes(cmd.Context(), c, binds.Copies, specs); err != nil {
-		return err
-	}
-	imported, err := a.offerImports(cmd, c, binds.Imports, specs, dry)
-	if err != nil || dry {
-		return err
-	}
-	for _, p := range plans {
-		for i, v := range p.Volumes {
-			if node := imported[v.Name]; node != "" {
-				p.Volumes[i].Note = "its data is on " + node
-			}
-		}
-	}
-	return uploadBundles(cmd.Context(), c, binds.Bundles, specs)
-}
 
 // checkEarlierVolumes refuses to send a directory whose volume is left from a deleted service. The
 // service would start without its data.

@@ -35,15 +35,14 @@ func addImportFlags(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive(importDataFlag, startEmptyFlag)
 }
 
-// offerImports imports the directories whose volumes do not exist yet, if the user wants that. It
-// returns the node of each imported volume.
-func (a *app) offerImports(cmd *cobra.Command, c *api.Client, dirs []compose.LocalDirectory, specs []fsm.Spec, dry bool) (map[string]string, error) {
+// offerImports returns the directories that the user wants to import into volumes that do not exist
+// yet, and adds that to the plans.
+func (a *app) offerImports(cmd *cobra.Command, c *api.Client, dirs []compose.LocalDirectory, specs []fsm.Spec, plans []applyResult,
+	dry bool) ([]compose.LocalDirectory, error) {
 	if len(dirs) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-	defer cancel()
-	existing, err := c.Volumes(ctx, false)
+	existing, err := a.listVolumes(cmd.Context(), c)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +52,32 @@ func (a *app) offerImports(cmd *cobra.Command, c *api.Client, dirs []compose.Loc
 	if wanted, err := a.chooseImport(cmd, dirs, dry); err != nil || !wanted {
 		return nil, err
 	}
-	nodes, imported := map[string]string{}, map[string]string{}
+	for _, p := range plans {
+		for i, v := range p.Volumes {
+			if j := slices.IndexFunc(dirs, func(dir compose.LocalDirectory) bool { return dir.Volume == v.Name }); j >= 0 {
+				p.Volumes[i].Note = "new, with the files of " + dirs[j].Name
+			}
+		}
+	}
+	return dirs, nil
+}
+
+func (a *app) listVolumes(ctx context.Context, c *api.Client) ([]api.VolumeInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	return c.Volumes(ctx, false)
+}
+
+// importDirectories imports each directory on the node of the volumes that are mounted with it.
+func (a *app) importDirectories(cmd *cobra.Command, c *api.Client, dirs []compose.LocalDirectory, specs []fsm.Spec) error {
+	if len(dirs) == 0 {
+		return nil
+	}
+	existing, err := a.listVolumes(cmd.Context(), c)
+	if err != nil {
+		return err
+	}
+	nodes := map[string]string{}
 	for _, v := range existing {
 		if v.Recorded {
 			nodes[v.Name] = v.Node
@@ -62,16 +86,16 @@ func (a *app) offerImports(cmd *cobra.Command, c *api.Client, dirs []compose.Loc
 	for _, dir := range dirs {
 		node, err := a.importDirectory(cmd, c, dir, nodeOfGroup(specs, dir.Volume, nodes))
 		if errors.Is(err, fs.ErrPermission) {
-			return nil, fmt.Errorf("%s: %w: import it as root with 'sudo tar -C %q -c . | orchctl volume import %s', and apply again",
+			return fmt.Errorf("%s: %w: import it as root with 'sudo tar -C %q -c . | orchctl volume import %s', and apply again",
 				dir.At, err, dir.Path, dir.Volume)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: import %s into volume %s: %w", dir.At, dir.Name, dir.Volume, err)
+			return fmt.Errorf("%s: import %s into volume %s: %w", dir.At, dir.Name, dir.Volume, err)
 		}
-		nodes[dir.Volume], imported[dir.Volume] = node, node
+		nodes[dir.Volume] = node
 		fmt.Fprintf(a.stderr, "imported %s into volume %s on %s\n", dir.Name, dir.Volume, node)
 	}
-	return imported, nil
+	return nil
 }
 
 // pendingImports returns the directories whose volumes the cluster does not have, with the volumes'

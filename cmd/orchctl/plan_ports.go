@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -44,19 +45,44 @@ func startsLate(specs []fsm.Spec, plans []applyResult, i int) bool {
 	return false
 }
 
+// mayHaveSucceeded reports whether a request may have taken effect, given its error.
+func mayHaveSucceeded(err error) bool {
+	var refusal *api.Error
+	return !errors.As(err, &refusal) || errors.Is(err, api.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+}
+
 // startLateServices starts the services that were created stopped, even if the command has failed
 // or was interrupted since.
-func (a *app) startLateServices(ctx context.Context, c *api.Client, specs []fsm.Spec, plans []applyResult) error {
+func (a *app) startLateServices(ctx context.Context, c *api.Client, plans []applyResult) error {
 	var errs []error
-	for i := range specs {
-		if !plans[i].Applied || !startsLate(specs, plans, i) {
+	for _, p := range plans {
+		if !p.createdStopped {
 			continue
 		}
 		startCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.timeout)
-		if err := c.StartService(startCtx, specs[i].Name); err != nil {
-			errs = append(errs, fmt.Errorf("service %s was created but not started: %w; run 'orchctl start %[1]s'", specs[i].Name, err))
+		if err := c.StartService(startCtx, p.Service); err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
+			errs = append(errs, fmt.Errorf("service %s was not started: %w; run 'orchctl start %[1]s'", p.Service, err))
 		}
 		cancel()
 	}
 	return errors.Join(errs...)
+}
+
+// waitForPublishedPorts waits until no container has a port that one of the specs publishes, because
+// its node cannot serve that port until then.
+func (a *app) waitForPublishedPorts(ctx context.Context, c *api.Client, specs []fsm.Spec, deadline time.Time, limit time.Duration) error {
+	if !slices.ContainsFunc(specs, fsm.Spec.PublishesContainerPort) {
+		return nil
+	}
+	return pollUntil(ctx, a, c, deadline, limit, (*api.Client).PS, func(rows []api.Row) (string, error) {
+		for _, spec := range specs {
+			for _, row := range rows {
+				if row.Port == spec.PublicPort || slices.ContainsFunc(spec.Ports, func(p fsm.PublishedPort) bool { return p.Public == row.Port }) {
+					return fmt.Sprintf("service %s cannot be reached at port %d of %s until container %s/%d has moved off it",
+						spec.Name, row.Port, row.Node, row.Service, row.Number), nil
+				}
+			}
+		}
+		return "", nil
+	})
 }

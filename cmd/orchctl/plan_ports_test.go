@@ -1,9 +1,17 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -45,5 +53,65 @@ func TestPausingAnotherServiceNeedsConfirmation(t *testing.T) {
 		if changesRunningService([]applyResult{{Plan: plan}}) != pause || strings.Contains(out.String(), "db is down") != pause {
 			t.Errorf("pause = %t, want the confirmation and the plan to agree:\n%s", pause, &out)
 		}
+	}
+}
+
+func TestServiceIsStartedIfItsCreationWasUncertain(t *testing.T) {
+	c := newVolumeCluster(t)
+	writeTestFile(t, "two.yaml", "name: first\nimage: a\nprivate: true\n---\nname: second\nimage: a\nprivate: true\nports: [{public: 8000, container: 80}]\n")
+	ctx, interrupt := context.WithCancel(t.Context())
+	returned := make(chan struct{})
+	hook := func(command fsm.Command) error {
+		_, err := c.ProposeHere(t.Context(), command)
+		if _, creates := command.(fsm.PutService); creates {
+			interrupt()
+			<-returned
+		}
+		return err
+	}
+	c.proposeHook.Store(&hook)
+	err := run(ctx, []string{"apply", "-f", "two.yaml"}, io.Discard, io.Discard)
+	close(returned)
+	if sv, ok := c.View().Service("first"); err == nil || !ok || sv.Stopped {
+		t.Errorf("error = %v, created = %t, stopped = %t; want an error and a started service", err, ok, sv.Stopped)
+	}
+}
+
+func TestWaitIncludesContainersThatHoldPublishedPorts(t *testing.T) {
+	var polls atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode([]api.Row{{Service: "db", Number: 1, Port: 8079 + int(polls.Add(1))}})
+	}))
+	defer server.Close()
+	specs := []fsm.Spec{{Name: "web", Ports: []fsm.PublishedPort{{Public: 8080, Container: 80}}}}
+	err := (&app{timeout: time.Minute}).waitForPublishedPorts(t.Context(), api.NewClient(server.Listener.Addr().String(), nil), specs,
+		time.Now().Add(time.Minute), time.Minute)
+	if err != nil || polls.Load() != 2 {
+		t.Errorf("error = %v after %d polls, want success once the container has left port 8080", err, polls.Load())
+	}
+}
+
+func TestProjectsShareThePortsOfTheNodes(t *testing.T) {
+	l := serveFakeLeader(t)
+	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
+		t.Fatal(err)
+	}
+	writeTestFile(t, "blog.yaml", "name: blog\nservices: {web: {image: x, ports: ['8080:80'], depends_on: [db]}, db: {image: x, ports: ['5432']}}")
+	writeTestFile(t, "shop.yaml", "name: shop\nservices: {web: {image: x, ports: ['8081:80'], depends_on: [db]}, db: {image: x, ports: ['5432']}}")
+	writeTestFile(t, "wiki.yaml", "name: wiki\nservices: {wiki: {image: x, ports: ['3000:3000']}}")
+	writeTestFile(t, "same.yaml", "name: same\nservices: {web: {image: x, ports: ['8080:80']}}")
+	mustRun(t, "apply", "-f", "blog.yaml")
+	wantOutput(t, "apply -f shop.yaml --separate", "not served on port 80")
+	wantOutput(t, "apply -f wiki.yaml", "not served on port 80")
+	wantRejected(t, "apply -f same.yaml --separate", "8080", "web")
+	for _, file := range []string{"blog.yaml", "shop.yaml", "wiki.yaml"} {
+		if out := mustRun(t, "apply", "--yes", "-f", file); strings.Contains(out, "applied") {
+			t.Errorf("applying %s again changed a service:\n%s", file, out)
+		}
+	}
+	owners := api.OwnersOf(l.View())
+	want := map[int]string{8080: "web", 5432: "db", 8081: "shop-web", 30000: "shop-db", 3000: "wiki"}
+	if owners.Root != "web" || owners.HTTPS || !maps.Equal(owners.Ports, want) {
+		t.Errorf("owners = %+v, want web on port 80, no HTTPS and the ports %v", owners, want)
 	}
 }

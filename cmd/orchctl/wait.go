@@ -29,7 +29,13 @@ func addWaitFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Durat
 // responding, it retries, through another node of the context if there is one.
 func poll[T any](parent context.Context, a *app, c *api.Client, limit time.Duration,
 	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
-	ctx, cancel := context.WithTimeout(parent, limit)
+	return pollUntil(parent, a, c, time.Now().Add(limit), limit, fetch, check)
+}
+
+// pollUntil is poll for a command that has already used a part of its limit.
+func pollUntil[T any](parent context.Context, a *app, c *api.Client, deadline time.Time, limit time.Duration,
+	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
+	ctx, cancel := context.WithDeadline(parent, deadline)
 	defer cancel()
 	defer func() { c.Close() }()
 	pending, responding := "the node has not responded", true
