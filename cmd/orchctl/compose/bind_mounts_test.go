@@ -127,15 +127,6 @@ func TestRefusedBindMounts(t *testing.T) {
 	}
 }
 
-func clusterRunning(p Project, defaults int) Cluster {
-	c := Cluster{Running: map[string]fsm.Spec{}}
-	for _, s := range p.Specs {
-		s.DefaultsLevel = defaults
-		c.Running[s.Name] = s
-	}
-	return c
-}
-
 func TestDirectoriesKeepTheirKind(t *testing.T) {
 	const parent, child = "a: {image: x, volumes: [./d:/etc/d]}", "\nb: {image: x, volumes: [./d/sub:/sub]}"
 	config := localFiles{"d/a.conf": "x"}
@@ -158,7 +149,7 @@ func TestDirectoriesKeepTheirKind(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := readBinds(t, c.then, c.thenFiles, clusterRunning(first, fsm.ComposeLevel))
+		p, err := readBinds(t, c.then, c.thenFiles, runningCluster(first, fsm.ComposeLevel))
 		if got := describeBinds(p); got != c.want && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s, then %s with %v:\n got %s (%v)\nwant %s", c.first, c.then, c.thenFiles, got, err, c.want)
 		}
@@ -173,7 +164,7 @@ func TestEarlierServicesKeepTheirMounts(t *testing.T) {
 	if got, want := describeBinds(before), "a data /data; a file /etc/c/a.conf; a file /f"; err != nil || got != want {
 		t.Fatalf("before the upgrade: %s (%v), want %s", got, err, want)
 	}
-	after, err := readFor(t.Context(), file, content, nil, clusterRunning(before, old.Level))
+	after, err := readFor(t.Context(), file, content, nil, runningCluster(before, old.Level))
 	if err != nil || !reflect.DeepEqual(after.Specs, before.Specs) {
 		t.Errorf("after the upgrade: %s (%v), want no change", describeBinds(after), err)
 	}

@@ -2,9 +2,14 @@ package compose
 
 import (
 	"cmp"
-	"maps"
 
 	"orch/fsm"
+)
+
+// Advice for a cluster below fsm.ComposeLevel.
+const (
+	finishUpgrade     = "'orchctl upgrade --finish'"
+	applyAfterUpgrade = "apply this file again after " + finishUpgrade
 )
 
 // Cluster is what the conversion needs to know about the cluster that the file is applied to. The
@@ -12,7 +17,8 @@ import (
 type Cluster struct {
 	Level int
 	// Running has the current specs of the file's services that already exist, by the names that
-	// they have in Project.Specs. The values of secrets are not readable.
+	// they have in Project.Specs. DefaultsLevel must be set. The values of secrets are not
+	// readable.
 	Running map[string]fsm.Spec
 
 	// RootOwner is the service that serves all hosts and paths on port 80, and PortOwners has the
@@ -25,23 +31,12 @@ type Cluster struct {
 
 // setCluster reads the cluster's level and the running specs of the project's services.
 func (cr *converter) setCluster(readCluster func(services []fsm.Spec) Cluster) {
-	names := cr.project.ServiceNames()
-	services := make([]fsm.Spec, len(names))
-	for i, name := range names {
-		extension, _ := cr.project.Services[name].Extensions["x-orch"].(map[string]any)
-		ownName, _ := extension["name"].(string)
-		ownProject, _ := extension["project"].(string)
-		services[i] = fsm.Spec{Name: cmp.Or(ownName, cr.serviceName(name)), Project: cmp.Or(ownProject, cr.project.Name),
-			Source: fsm.SpecSource{Compose: true}}
+	var services []fsm.Spec
+	for _, name := range cr.project.ServiceNames() {
+		ownProject, _ := extensionOf(cr.project.Services[name])["project"].(string)
+		services = append(services, fsm.Spec{Name: cr.serviceName(name), Project: cmp.Or(ownProject, cr.project.Name), Source: fsm.SpecSource{Compose: true}})
 	}
-	cluster := readCluster(services)
-	running := maps.Clone(cluster.Running)
-	for i, name := range names { // runningSpec does not know the names that x-orch gives
-		if spec, ok := cluster.Running[services[i].Name]; ok {
-			running[cr.serviceName(name)] = spec
-		}
-	}
-	cr.cluster, cr.cluster.Running = cluster, running
+	cr.cluster = readCluster(services)
 }
 
 // upgraded reports whether the cluster accepts the keys of fsm.ComposeLevel.

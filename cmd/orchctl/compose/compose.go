@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"path"
 	"slices"
 
@@ -172,13 +173,7 @@ func (cr *converter) addNoteOnce(text string, at ...string) {
 
 // servicesInOrder returns the services in file order, except that dependencies come first.
 func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
-	names := slices.SortedFunc(func(yield func(string) bool) {
-		for name := range cr.project.Services {
-			if !yield(name) {
-				return
-			}
-		}
-	}, func(a, b string) int {
+	names := slices.SortedFunc(maps.Keys(cr.project.Services), func(a, b string) int {
 		return cmp.Or(cmp.Compare(cr.lines.lineOf("services", a), cr.lines.lineOf("services", b)), cmp.Compare(a, b))
 	})
 	seen := map[string]bool{}
@@ -206,7 +201,7 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 func (cr *converter) checkProjectKeys() {
 	cr.noteSkippedProfiles()
 	if len(cr.project.Jobs)+len(cr.project.DisabledJobs) > 0 {
-		cr.addNote("ignored: the cluster only runs long-running services", "jobs")
+		cr.addNote("ignored: to run a command on a schedule, set jobs in the x-orch of a service", "jobs")
 	}
 }
 

@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -77,10 +76,5 @@ func (cr *converter) noteValuelessVariables(at []string) {
 			}
 		}
 	}
-	names := slices.Sorted(maps.Keys(unset))
-	list := strings.Join(names[:min(len(names), maxValuelessNames)], ", ")
-	if len(names) > maxValuelessNames {
-		list += fmt.Sprintf(" and %d more", len(names)-maxValuelessNames)
-	}
-	cr.addNote(text+list, at[:len(at)-1]...)
+	cr.addNote(text+joinLimited(slices.Sorted(maps.Keys(unset)), maxValuelessNames), at[:len(at)-1]...)
 }

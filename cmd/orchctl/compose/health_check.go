@@ -32,7 +32,8 @@ const (
 // convertHealthCheck converts a service's healthcheck. It runs after convertNetworking, whose
 // choice of a check remains if there is no command to run.
 func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
-	h, earlier, awaited := s.HealthCheck, cr.keepsEarlierDefaults(s.Name), cr.isAwaitedHealthy(s.Name)
+	h, earlier := s.HealthCheck, cr.keepsEarlierDefaults(s.Name)
+	awaited := cr.isAwaited(s.Name, types.ServiceConditionHealthy) // only then does a check have an effect under Compose
 	line := cr.lines.lineOf("services", s.Name, "healthcheck")
 	if earlier {
 		d.set(line, earlierMinStartTimeout.String(), "health", "start_timeout")
@@ -42,7 +43,7 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	}
 	portCheck := mappingValue(mappingValue(d.root, "health"), "type")
 	switch {
-	case h == nil && (earlier || !awaited): // the image's check would have no effect under Compose
+	case h == nil && (earlier || !awaited):
 		return
 	case h == nil:
 		h = &types.HealthCheckConfig{}
@@ -92,7 +93,7 @@ func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig
 		retries = cmp.Or(*h.Retries, retries)
 	}
 	if !cr.upgraded() && (retries > uint64(limits.Failures) || timeout > limits.Timeout || interval > limits.Interval) {
-		cr.addNote("retries, timeout or interval is lowered: apply this file again after 'orchctl upgrade --finish'", "services", name, "healthcheck")
+		cr.addNote("retries, timeout or interval is lowered: "+applyAfterUpgrade, "services", name, "healthcheck")
 	}
 	seconds := durationOr(h.StartPeriod, 0).Seconds() + float64(retries)*interval.Seconds() // a Duration could overflow
 	unhealthyAfter := time.Duration(min(seconds, limits.StartTimeout.Seconds())*1000) * time.Millisecond
@@ -103,17 +104,6 @@ func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig
 	d.set(lineOf("retries"), min(retries, uint64(limits.Failures)), "health", "failures")
 	d.set(lineOf("start_period"), max(leastStart, unhealthyAfter).String(), "health", "start_timeout")
 	return unhealthyAfter
-}
-
-// isAwaitedHealthy reports whether another service waits for this one with service_healthy. Only
-// then does a health check have an effect under Compose.
-func (cr *converter) isAwaitedHealthy(name string) bool {
-	for _, other := range cr.project.Services {
-		if other.DependsOn[name].Condition == types.ServiceConditionHealthy {
-			return true
-		}
-	}
-	return false
 }
 
 func durationOr(d *types.Duration, fallback time.Duration) time.Duration {

@@ -14,8 +14,6 @@ import (
 	"orch/fsm"
 )
 
-const finishUpgrade = "'orchctl upgrade --finish'"
-
 // restartPolicy is a service's restart, or its deploy.restart_policy, which takes precedence.
 type restartPolicy struct {
 	name    string // fsm.RestartAlways, fsm.RestartOnFailure or fsm.RestartNo
@@ -57,14 +55,16 @@ func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
 
 // runsOnce reports whether the file shows that a service is meant to run to completion.
 func (cr *converter) runsOnce(s types.ServiceConfig) bool {
-	if extension, _ := s.Extensions["x-orch"].(map[string]any); extension["run_once"] != nil {
-		return fmt.Sprint(extension["run_once"]) == "true"
+	if declared := extensionOf(s)["run_once"]; declared != nil {
+		return fmt.Sprint(declared) == "true"
 	}
-	if s.Deploy != nil && s.Deploy.Mode == "replicated-job" {
-		return true
-	}
+	return s.Deploy != nil && s.Deploy.Mode == "replicated-job" || cr.isAwaited(s.Name, types.ServiceConditionCompletedSuccessfully)
+}
+
+// isAwaited reports whether another service depends on this one with the given condition.
+func (cr *converter) isAwaited(name, condition string) bool {
 	for _, other := range cr.project.Services {
-		if other.DependsOn[s.Name].Condition == types.ServiceConditionCompletedSuccessfully {
+		if other.DependsOn[name].Condition == condition {
 			return true
 		}
 	}
@@ -119,7 +119,7 @@ func (cr *converter) convertRunOnce(s types.ServiceConfig, policy restartPolicy,
 	}
 	line := cr.lines.lineOf("services", s.Name)
 	d.set(line, true, "run_once")
-	for _, key := range []string{"command", "interval", "timeout", "failures"} {
+	for _, key := range []string{"command", "interval", "timeout", "failures", "fallback", "ignore_after"} {
 		removeMappingKey(d.parent(line, []string{"health", key}), key)
 	}
 	d.set(line, fsm.HealthNone, "health", "type")
@@ -148,7 +148,7 @@ func (cr *converter) convertDependencies(s types.ServiceConfig, d specDraft) {
 	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
 		dependency, at := s.DependsOn[name], []string{"services", s.Name, "depends_on", name}
 		condition := cmp.Or(conditions[dependency.Condition], fsm.ConditionStarted)
-		if other, active := cr.project.Services[name]; !active || other.GetScale() == 0 {
+		if _, active := cr.project.Services[name]; !active {
 			continue // the parser has refused it if it is required and its profile is inactive
 		}
 		if !cr.upgraded() {
@@ -160,12 +160,4 @@ func (cr *converter) convertDependencies(s types.ServiceConfig, d specDraft) {
 		}
 		d.set(cr.lines.lineOf(at...), condition, "depends_on", cr.serviceName(name))
 	}
-}
-
-// describeRun replaces the description of how a service is reached if it runs once.
-func describeRun(spec fsm.Spec, exposure string) string {
-	if spec.RunOnce {
-		return "runs once"
-	}
-	return exposure
 }

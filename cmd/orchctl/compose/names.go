@@ -151,8 +151,8 @@ func (cr *converter) assignName(name string, claims []nameClaim, owner *serviceN
 
 // validSpec reports whether the keys that are set in probe are valid.
 func validSpec(probe fsm.Spec) bool {
-	probe.Name, probe.Image = "probe", "probe"
-	return probe.WithDefaults().Validate() == nil
+	_, invalid := firstFault(probe)
+	return !invalid
 }
 
 // convertNames writes the aliases and the host name of a service.

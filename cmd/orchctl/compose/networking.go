@@ -8,12 +8,9 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"gopkg.in/yaml.v3"
 
 	"orch/fsm"
 )
-
-const applyAfterUpgrade = "apply this file again after 'orchctl upgrade --finish'"
 
 // serviceNetwork says how one service is reached. The services of a file compete for names and
 // ports, so this is decided for all of them before any is converted.
@@ -100,7 +97,7 @@ func (cr *converter) refuseIfNew(n *serviceNetwork, text string, at ...string) {
 }
 
 // convertNetworking writes to the draft how a service is reached, and returns a short description.
-func (cr *converter) convertNetworking(s types.ServiceConfig, _ *yaml.Node, d specDraft) string {
+func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) string {
 	n, line := cr.network.find(s.Name), cr.lines.lineOf("services", s.Name, "ports")
 	if n.port != 0 {
 		d.set(line, n.port, "container_port")
@@ -108,13 +105,11 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, _ *yaml.Node, d sp
 	if n.protocol != fsm.HTTP {
 		d.set(line, n.protocol, "protocol")
 	}
-	if health := mappingValue(d.root, "health"); health == nil || mappingValue(health, "type") == nil {
-		checkType := fsm.HealthNone
-		if n.surelyListens() {
-			checkType = fsm.HealthTCP
-		}
-		d.set(line, checkType, "health", "type")
+	checkType := fsm.HealthNone
+	if n.surelyListens() {
+		checkType = fsm.HealthTCP
 	}
+	d.set(line, checkType, "health", "type")
 	publicPort, ports := cr.splitPublicPorts(n)
 	if len(ports) > 0 {
 		d.set(line, ports, "ports")

@@ -194,7 +194,7 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 			clear(spans)
 		case !cr.upgraded():
 			cr.addNote("its secrets are stored unencrypted, because the cluster has not finished its upgrade: "+
-				"change them and apply this file again after 'orchctl upgrade --finish'", "services", s.Name, c.key)
+				"change them and "+applyAfterUpgrade, "services", s.Name, c.key)
 			clear(spans)
 		default:
 			sealing = true

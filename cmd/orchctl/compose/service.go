@@ -25,7 +25,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertEnvironment(s, d)
 	cr.convertMounts(s, d)
 	cr.convertScaleAndLimits(s, d)
-	exposure = cr.convertNetworking(s, extension, d)
+	exposure = cr.convertNetworking(s, d)
 	cr.convertHealthCheck(s, d)
 	cr.convertNames(s, d)
 	cr.convertLifecycle(s, d)
@@ -38,7 +38,10 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	}
 	spec.Source.Compose = true
 	cr.anonymousVolumes(s, spec, extension)
-	return spec, s.Name + ": " + describeRun(spec, exposure), true
+	if spec.RunOnce {
+		exposure = "runs once"
+	}
+	return spec, s.Name + ": " + exposure, true
 }
 
 // addSpecErrors records the faults of a converted spec, except those that may follow from the

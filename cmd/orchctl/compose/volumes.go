@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -70,11 +69,9 @@ func volumeName(name string) string {
 	return hashedVolumeName(name, name)
 }
 
-var notInVolumeNameRE = regexp.MustCompile(`[^a-z0-9]+`)
-
 // hashedVolumeName returns a valid volume name that resembles readable and is unique to identity.
 func hashedVolumeName(readable, identity string) string {
-	readable = strings.Trim(notInVolumeNameRE.ReplaceAllString(strings.ToLower(readable), "-"), "-")
+	readable = strings.Trim(notAlphanumericRE.ReplaceAllString(strings.ToLower(readable), "-"), "-")
 	if readable == "" || readable[0] < 'a' {
 		readable = "v" + readable
 	}
@@ -129,7 +126,7 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 	case cr.upgraded() && !ignoredSoFar:
 		volume.ReadOnly, volume.NoCopy = v.ReadOnly, v.Volume != nil && v.Volume.NoCopy
 	case v.ReadOnly && !cr.upgraded():
-		cr.addNote("read-only is ignored until the cluster has finished its upgrade: apply again after 'orchctl upgrade --finish'", at...)
+		cr.addNote("read-only is ignored until the cluster has finished its upgrade: "+applyAfterUpgrade, at...)
 	case v.ReadOnly:
 		cr.addNote("read-only is ignored for a service from an earlier release; to enforce it, delete the service and apply again", at...)
 	}
