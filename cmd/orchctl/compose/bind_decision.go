@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 
 	"orch/agent/bundles"
 	"orch/fsm"
@@ -18,7 +20,7 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 	}
 	dir.content = scanDirectory(dir.path, cr.volumesIn(dir))
 	running := cr.runsWithVolume(dir.volume)
-	if !running && dir.chosen == "" {
+	if !running && dir.chosen == "" && dir.assetBuilder() == "" {
 		cr.leaveOutCode(dir)
 	}
 	first := slices.IndexFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
@@ -70,6 +72,8 @@ func (cr *converter) kindOf(dir *plannedDir, running bool) (as, reason string) {
 		return asCopy, ""
 	case !c.occupied && writable:
 		return asVolume, ""
+	case dir.assetBuilder() != "":
+		return asVolume, dir.assetBuilder() + " builds files in it for other services, so later local changes are not sent"
 	case isCode && (c.tooLarge || c.unreadable):
 		return asCopy, ""
 	case c.stateFile != "" && writable:
@@ -115,6 +119,23 @@ func (dir *plannedDir) isPassedOn() bool {
 	return slices.ContainsFunc(dir.uses, (*bindUse).writes) && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return u.readOnly })
 }
 
+// buildCommandRE matches the commands that write dependencies or assets beside the source code.
+var buildCommandRE = regexp.MustCompile(`\b(npm|yarn|pnpm|bun|composer) (run )?(build|watch|install|ci)\b|\b(webpack|esbuild|tailwindcss|sass|gulp)\b`)
+
+// assetBuilder returns a service that only builds files in a directory that another service mounts,
+// or "". With separate copies, the other one would never get those files.
+func (dir *plannedDir) assetBuilder() string {
+	builds := func(u *bindUse) bool {
+		command := strings.Join(slices.Concat(u.service.Entrypoint, u.service.Command), " ")
+		steps := strings.Split(strings.ReplaceAll(strings.TrimRight(command, "; \n"), "&&", ";"), ";")
+		return !u.readOnly && len(u.service.Ports) == 0 && buildCommandRE.MatchString(steps[len(steps)-1])
+	}
+	if i := slices.IndexFunc(dir.uses, builds); i >= 0 && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return !builds(u) }) {
+		return dir.uses[i].service.Name
+	}
+	return ""
+}
+
 // hasPurpose reports whether a mount that writes to the directory has that purpose, or any mount if
 // none writes.
 func (dir *plannedDir) hasPurpose(purpose dirPurpose) bool {
@@ -138,7 +159,11 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 	shared := !isRoot && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
 	for _, u := range dir.uses {
 		if u.inImage = u.inImage && (u.readOnly || !shared); u.inImage {
-			cr.addNote("left out: the image is built with this source code. Files that a container writes there are lost when it is replaced", u.at...)
+			text := "left out: the image is built with this source code. Files that a container writes there are lost when it is replaced"
+			if dir.content.stateFile != "" && !u.readOnly {
+				text += "; to keep " + dir.content.stateFile + ", move it to a directory of its own and mount that"
+			}
+			cr.addNote(text, u.at...)
 		}
 	}
 }

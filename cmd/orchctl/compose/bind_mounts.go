@@ -114,7 +114,11 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 			return
 		}
 		m.bundles = append(m.bundles, fsm.Bundle{Target: u.target, Digest: dir.digest, Writable: !u.readOnly})
-		if !u.readOnly && dir.chosen == "" {
+		switch {
+		case u.readOnly || dir.chosen != "":
+		case dir.hasPurpose(purposeConfig): // as a volume, it would no longer get local changes
+			cr.addNote(writableCopyNote, u.at...)
+		default:
 			cr.addNote(writableCopyNote+". To keep changes, set 'x-orch: {as: volume}' in the long form of the mount", u.at...)
 		}
 	}
@@ -161,7 +165,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 	file, problem := cr.readSmallFile(v.Source, target)
 	switch {
 	case !isFile(v.Source):
-		cr.addError(problem, at...)
+		cr.addError(problem+": create it; if it is meant to be a directory, set 'x-orch: {as: volume}' in the long form of the mount", at...)
 	case chosen != nil && fmt.Sprint(chosen) != fmt.Sprint(map[string]any{"as": asCopy}):
 		cr.addError("a file cannot be a volume: mount its directory instead", at...)
 	case problem == "" && (v.ReadOnly || keepsForm):

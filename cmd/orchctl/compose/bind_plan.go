@@ -86,8 +86,9 @@ type bindUse struct {
 // are volumes.
 func (cr *converter) planBinds() (volumes []string) {
 	cr.binds = bindPlan{Binds: Binds{Bundles: map[string][]byte{}}, dirs: map[string]*plannedDir{}, relative: map[string]bool{}}
-	for _, root := range cr.lines.roots {
-		cr.findRelativePaths(root)
+	for n, dir := range cr.lines.directories {
+		dir, _ = filepath.Abs(dir) // load has reported an error
+		cr.findRelativePaths(n, dir)
 	}
 	for _, s := range cr.servicesInOrder() {
 		for i, v := range s.Volumes {
@@ -106,17 +107,17 @@ func (cr *converter) planBinds() (volumes []string) {
 	return volumes
 }
 
-// findRelativePaths records the paths that are written relative to the project or the home
+// findRelativePaths records the paths that are written relative to dir or to the home
 // directory. The parser makes them absolute.
-func (cr *converter) findRelativePaths(n *yaml.Node) {
+func (cr *converter) findRelativePaths(n *yaml.Node, dir string) {
 	for _, child := range n.Content {
-		cr.findRelativePaths(child)
+		cr.findRelativePaths(child, dir)
 	}
 	// The parser has already reported the variables that are not set.
 	text, _ := template.Substitute(n.Value, func(name string) (string, bool) { return cr.project.Environment[name], true })
 	switch source, _, _ := strings.Cut(text, ":"); {
 	case strings.HasPrefix(source, "."):
-		cr.binds.relative[filepath.Join(cr.project.WorkingDir, source)] = true
+		cr.binds.relative[filepath.Join(dir, source)] = true
 	case strings.HasPrefix(source, "~"):
 		home, _ := os.UserHomeDir()
 		cr.binds.relative[filepath.Join(home, source[1:])] = false
@@ -132,7 +133,7 @@ func (cr *converter) localName(source string) (name string, local bool) {
 	case written && !toProject:
 		rel, _ = relativeTo(home, source)
 		return path.Join("~", rel), true
-	case inProject && cr.project.WorkingDir != "/", written && inProject:
+	case inProject && (written || cr.project.WorkingDir != "/"):
 		return strings.TrimSuffix("./"+rel, "/."), true
 	case written:
 		return rel, true

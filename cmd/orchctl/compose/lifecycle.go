@@ -106,7 +106,9 @@ func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
 		if policy.name != fsm.RestartAlways {
 			d.set(line, fsm.RestartOnFailure, "restart")
 		}
-		if limitsRestarts {
+		if n := cr.network.find(s.Name); limitsRestarts && n.port != 0 {
+			cr.addNote("a container that fails is restarted without limit", policy.at...)
+		} else if limitsRestarts {
 			cr.addNote("a container that fails is restarted without limit; if this is a task that must not be, set x-orch: {run_once: true}", policy.at...)
 		}
 	}

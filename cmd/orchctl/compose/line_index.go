@@ -14,6 +14,8 @@ type lineIndex struct {
 	sources []*source
 	// roots are the documents that make up the project, in the order in which they are merged.
 	roots []*yaml.Node
+	// directories has the directory at which the relative paths of each root and base start.
+	directories map[*yaml.Node]string
 	// bases has the services that an extends key refers to, by the value of that key.
 	bases   map[*yaml.Node]*yaml.Node
 	indexes map[*yaml.Node]keyIndex

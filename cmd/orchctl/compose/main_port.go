@@ -29,16 +29,19 @@ func (cr *converter) chooseMainPort(n *serviceNetwork) {
 	}
 }
 
-// mainMapping returns the entry of ports that leads to the main port: the one published as 80, or
-// else the first.
+// mainMapping returns the entry of ports that leads to the main port: the one published as 80, the
+// one that leads to 80, or else the first that is not for TLS or a debugger.
 func (n *serviceNetwork) mainMapping() *portMapping {
 	notTLS := func(m *portMapping) bool { return m.target != httpsPort }
+	ordinary := func(m *portMapping) bool { return !m.suggestsTLS() && !slices.Contains(debugPorts, m.target) }
 	preferences := []func(*portMapping) bool{
 		func(m *portMapping) bool { return m.target == n.port && !m.loopback },
 		func(m *portMapping) bool { return m.target == n.port },
 		func(m *portMapping) bool { return m.asksFor(httpPort) },
 		func(m *portMapping) bool { return m.isChanceHTTPPort() },
-		func(m *portMapping) bool { return notTLS(m) && !m.loopback },
+		func(m *portMapping) bool { return m.target == httpPort && !m.loopback },
+		func(m *portMapping) bool { return ordinary(m) && !m.loopback },
+		ordinary,
 		notTLS,
 		func(*portMapping) bool { return true },
 	}
@@ -72,13 +75,16 @@ func (n *serviceNetwork) chooseProtocol() {
 	case health["path"] != nil || n.declares("headers", "redirect", "page") || n.extension["private"] == false && n.port == 0:
 		n.protocol = fsm.HTTP
 	default: // also without a known port, so that no port passes through the HTTP proxy
-		n.protocol = n.protocolOf(n.port, n.main != nil)
+		n.protocol = n.inferProtocol()
 	}
 }
 
-// inferPort finds the port of a service that publishes none: from expose, from the address that
-// other services use for it, or from its image.
+// inferPort finds the port of a service that publishes none: from its image, from expose, or from
+// the address that other services use for it.
 func (n *serviceNetwork) inferPort() int {
+	if port := wellKnownPort(n.Image); n.runsWellKnownServer(port) {
+		return port
+	}
 	for _, text := range n.Expose {
 		if port, _ := strconv.Atoi(strings.TrimSuffix(text, "/tcp")); port != 0 {
 			return port
@@ -100,11 +106,27 @@ func (n *serviceNetwork) surelyListens() bool {
 		return false
 	case n.earlier || n.routed() || n.declares("container_port", "public_port"):
 		return true
-	case n.main != nil && n.main.fixed(): // a worker may inherit other entries from an anchor
-		return true
+	case n.isIdle() || slices.Contains(debugPorts, n.port):
+		return false
+	case n.main != nil && n.main.fixed() && (n.protocol == fsm.HTTP || n.publishesOnlyMainPort()):
+		return true // a worker may inherit entries without a host port from an anchor
 	}
-	return n.root && len(n.Command)+len(n.Entrypoint) == 0 || n.runsWellKnownServer() ||
+	return n.root && len(n.Command)+len(n.Entrypoint) == 0 || n.runsWellKnownServer(n.port) ||
 		slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port })
+}
+
+// publishesOnlyMainPort is false for a program with several ports, some of which may be for features
+// that are turned off.
+func (n *serviceNetwork) publishesOnlyMainPort() bool {
+	return !slices.ContainsFunc(n.mappings, func(m *portMapping) bool { return m.target != n.port })
+}
+
+// idleCommandRE matches the end of a command that only keeps its container running.
+var idleCommandRE = regexp.MustCompile(`(\bsleep (infinity|inf|\d+[mhd]?)(; *done)?|\btail -[fF] /dev/null|^(/usr)?(/bin/)?(ba|z)?sh)[\s;]*$`)
+
+// isIdle reports whether a container waits for somebody to start its program by hand.
+func (n *serviceNetwork) isIdle() bool {
+	return idleCommandRE.MatchString(strings.Join(slices.Concat(n.Entrypoint, n.Command), " "))
 }
 
 // chooseEarlierProtocol follows the rules from before fsm.ComposeLevel. Another result would

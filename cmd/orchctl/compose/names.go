@@ -178,7 +178,10 @@ func (n *serviceNetwork) ownName() string {
 			return a.host
 		}
 	}
-	return names[max(0, slices.IndexFunc(names, func(name string) bool { return n.references.words[name] }))]
+	if i := slices.IndexFunc(names, func(name string) bool { return n.references.words[name] }); i >= 0 {
+		return names[i]
+	}
+	return n.name // many programs reject a host name with an underscore
 }
 
 // hostNames returns all names of a service, starting with the one in the file.

@@ -31,6 +31,7 @@ func mustConvertServices(t *testing.T, cluster Cluster, lines ...string) Project
 func runningCluster(p Project, defaultsLevel int) Cluster {
 	c := Cluster{Running: map[string]fsm.Spec{}, PortOwners: map[int]string{}}
 	for _, s := range p.Specs {
+		s, _ = s.MapSecrets(func(_, _, _ string) (string, error) { return "sealed", nil })
 		s.DefaultsLevel = defaultsLevel
 		c.Running[s.Name], c.PortOwners[s.PublicPort] = s, s.Name
 		for _, port := range s.Ports {
@@ -233,7 +234,7 @@ func TestNamesBecomeAliases(t *testing.T) {
 		"kafka: {image: x, container_name: broker, environment: {DIR: /kafka, LISTENERS: 'plain://broker:9092'}}",
 		"asker: {image: x, links: ['pages:origin'], command: demo-Main_DB-1, networks: {default: {aliases: [both]}}}", "^name: demo")
 	for name, want := range map[string]string{
-		"main-db": "main_db [demo-main_db-1 main_db]", "s-2fa-web": "mail [2fa.web mail mail.example.org]",
+		"main-db": "main-db [demo-main_db-1 main_db]", "s-2fa-web": "mail [2fa.web mail mail.example.org]",
 		long[:24] + "-bd913f": " [" + long + "]", "pages": "pages [content origin site_pages]", "kafka": "broker [broker]", "asker": "asker []",
 	} {
 		if s := findSpec(t, p, name); fmt.Sprint(s.Hostname, " ", s.Aliases) != want {

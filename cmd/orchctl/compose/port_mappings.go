@@ -38,6 +38,11 @@ func (m *portMapping) fixed() bool { return m.first != 0 && m.first == m.last }
 
 func (m *portMapping) asksFor(port int) bool { return m.fixed() && m.first == port && !m.loopback }
 
+// suggestsTLS reports whether either side of the entry is a conventional port of HTTPS.
+func (m *portMapping) suggestsTLS() bool {
+	return slices.Contains(tlsPorts, m.target) || m.target != httpPort && m.fixed() && slices.Contains(tlsPorts, m.first)
+}
+
 // isChanceHTTPPort reports whether the entry is "80", which leaves the host port to the engine.
 func (m *portMapping) isChanceHTTPPort() bool {
 	return m.target == httpPort && m.first == 0 && !m.loopback

@@ -43,6 +43,9 @@ var tcpImages = []string{"logstash", "aerospike", "aerospike-server", "tidb"}
 // tlsPorts are the conventional ports of HTTPS.
 var tlsPorts = []int{443, 4443, 8443, 9443}
 
+// debugPorts are those of the debuggers for Java, Node.js, Go, PHP and Ruby, which listen on request.
+var debugPorts = []int{5005, 5858, 9229, 9230, 2345, 40000, 9003, 12345}
+
 // grpcPorts serve gRPC, whose clients often write their addresses with http://.
 var grpcPorts = []int{2379, 2380, 3200, 4317, 6334, 7233, 8502, 9095, 19530, grpcPort}
 
@@ -52,9 +55,25 @@ var plainHTTPSchemes = []string{"http", "ws"}
 // otherProtocolRE matches the name of a variable that sets a port which is not plain HTTP.
 var otherProtocolRE = regexp.MustCompile(`(?i)(grpc|https|tls|ssl|tcp)_?(port|listen|addr|bind)`)
 
-// protocolOf returns the protocol of a new service's main port: HTTP if the file or the port's
+// tlsSettingRE matches a variable or option that gives a server its private key, or turns on TLS.
+var tlsSettingRE = regexp.MustCompile(`(?i)^[\w.-]*(tls|ssl|https)[\w.-]*key[\w.-]*(=.|$)|^--(key-?file|certfile)\b|^(https|tls|ssl)(_enabled?)?=(true|1|on)$`)
+
+// hasTLSSettings reports whether a service may do its own TLS on its main port.
+func (n *serviceNetwork) hasTLSSettings() bool {
+	settings := strings.Fields(strings.Join(slices.Concat(n.Entrypoint, n.Command), " "))
+	for name, value := range n.Environment {
+		if value != nil && *value != "" {
+			settings = append(settings, name+"="+*value)
+		}
+	}
+	return n.main != nil && n.main.suggestsTLS() || slices.Contains(n.references.tlsListeners, n.port) ||
+		n.port != httpPort && slices.ContainsFunc(settings, tlsSettingRE.MatchString)
+}
+
+// inferProtocol returns the protocol of a new service's main port: HTTP if the file or the port's
 // number shows that, and otherwise TCP.
-func (n *serviceNetwork) protocolOf(port int, published bool) string {
+func (n *serviceNetwork) inferProtocol() string {
+	port, published := n.port, n.main != nil
 	var http, other, bare bool
 	for _, a := range slices.Concat(n.incoming, n.references.addressesOf(append(n.hostNames(), "localhost", "127.0.0.1", "0.0.0.0")...)) {
 		switch {
@@ -73,7 +92,9 @@ func (n *serviceNetwork) protocolOf(port int, published bool) string {
 	switch {
 	case other || tcpPorts[port] || slices.Contains(tlsPorts, port) || slices.Contains(grpcPorts, port):
 		return fsm.TCP
-	case slices.Contains(tcpImages, imageBaseName(n.Image)):
+	case slices.Contains(tcpImages, imageBaseName(n.Image)) || n.hasTLSSettings():
+		return fsm.TCP
+	case port != httpPort && n.usesPort80(): // port 80 of an HTTP service's name leads to its main port
 		return fsm.TCP
 	case http && guessProtocol(port) == fsm.HTTP: // MinIO on port 9000 must not compete for port 80
 		return fsm.HTTP
@@ -81,6 +102,13 @@ func (n *serviceNetwork) protocolOf(port int, published bool) string {
 		return fsm.HTTP
 	}
 	return fsm.TCP
+}
+
+// usesPort80 reports whether other services connect to port 80. Beside an address with the main
+// port, a URL without one is usually the name of an upstream in nginx.
+func (n *serviceNetwork) usesPort80() bool {
+	usesMainPort := slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port })
+	return slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == httpPort || a.port == 0 && a.scheme == "http" && !usesMainPort })
 }
 
 // guessProtocol returns the protocol that the number of a container port suggests.
@@ -122,13 +150,14 @@ func imageBaseName(image string) string {
 
 var listenSettingRE = regexp.MustCompile(`(?i)port|listen|bind|flags|args`)
 
-// runsWellKnownServer reports whether a service is a well-known image whose port nothing changes.
-func (n *serviceNetwork) runsWellKnownServer() bool {
+// runsWellKnownServer reports whether a service is a well-known image that listens on this
+// port, and nothing changes that.
+func (n *serviceNetwork) runsWellKnownServer(port int) bool {
 	configured := len(n.Command)+len(n.Entrypoint)+len(n.Configs) > 0 || n.Build != nil ||
 		slices.ContainsFunc(n.Volumes, func(v types.ServiceVolumeConfig) bool {
 			return v.Type == types.VolumeTypeBind && (strings.Contains(v.Target, "/etc") || strings.Contains(v.Target, "conf"))
 		}) ||
 		slices.ContainsFunc(slices.Collect(maps.Keys(n.Environment)), listenSettingRE.MatchString)
-	rebuiltWebServer := n.port == 80 && strings.Contains(n.Image, "/") // these often listen on 8080
-	return n.port == wellKnownPort(n.Image) && !configured && !rebuiltWebServer
+	rebuiltWebServer := port == httpPort && strings.Contains(n.Image, "/") // these often listen on 8080
+	return port != 0 && port == wellKnownPort(n.Image) && !configured && !rebuiltWebServer
 }

@@ -20,6 +20,8 @@ import (
 type references struct {
 	words     map[string]bool // in lower case
 	addresses []address
+	// tlsListeners are the ports on which a configuration of nginx or HAProxy serves TLS.
+	tlsListeners []int
 }
 
 // address is a host with a scheme, a port or both.
@@ -33,7 +35,8 @@ var (
 	ipv6RE = regexp.MustCompile(`[0-9a-f]{1,4}(?::[0-9a-f]{0,4}){2,7}`)
 	// addressRE takes nginx's uwsgi_pass and its relatives for schemes.
 	addressRE = regexp.MustCompile(`(?:([a-z][a-z0-9+.-]*)://(?:[^/\s@"']*@)?|\b(fastcgi|uwsgi|scgi|grpc)_pass\s+)?` +
-		`([\w-]+(?:\.[\w-]+)*)(?::(\d{2,5})\b)?`)
+		`([\w-]+(?:\.[\w-]+)*)(?::(\d{2,5})\b(@)?)?`)
+	tlsListenerRE = regexp.MustCompile(`\b(?:listen|bind)\s+(?:\S*:)?(\d+)\s[^;\n]*\bssl\b`)
 	commentLineRE = regexp.MustCompile(`(?m)^\s*(#|//|;).*$`)
 )
 
@@ -47,9 +50,14 @@ func parseReferences(texts []string) references {
 		for _, word := range ipv6RE.FindAllString(text, -1) {
 			r.words[word] = true
 		}
+		for _, m := range tlsListenerRE.FindAllStringSubmatch(text, -1) {
+			port, _ := strconv.Atoi(m[1])
+			r.tlsListeners = append(r.tlsListeners, port)
+		}
 		for _, m := range addressRE.FindAllStringSubmatch(text, -1) {
 			port, _ := strconv.Atoi(m[4])
-			if scheme := cmp.Or(m[1], m[2]); (scheme != "" || port != 0) && port <= maxPortNumber {
+			isPassword := m[5] != "" // as in user:1234@tcp(host)
+			if scheme := cmp.Or(m[1], m[2]); (scheme != "" || port != 0) && port <= maxPortNumber && !isPassword {
 				r.addresses = append(r.addresses, address{scheme, m[3], port})
 			}
 		}

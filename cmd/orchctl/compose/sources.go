@@ -47,7 +47,7 @@ func (s *source) currentContent() ([]byte, error) {
 
 // readSources indexes the given files, and those that they include or extend.
 func (cr *converter) readSources() {
-	cr.lines = lineIndex{bases: map[*yaml.Node]*yaml.Node{}, indexes: map[*yaml.Node]keyIndex{}}
+	cr.lines = lineIndex{directories: map[*yaml.Node]string{}, bases: map[*yaml.Node]*yaml.Node{}, indexes: map[*yaml.Node]keyIndex{}}
 	for _, f := range cr.input.Files {
 		cr.addSource(f)
 	}
@@ -153,7 +153,7 @@ func (cr *converter) addToProject(s *source, dir string) {
 				}
 			}
 		}
-		cr.lines.roots = append(cr.lines.roots, document)
+		cr.lines.roots, cr.lines.directories[document] = append(cr.lines.roots, document), dir
 	}
 	cr.indexExtends(s, dir)
 }
@@ -188,7 +188,7 @@ func (cr *converter) indexBase(service *yaml.Node, s *source, dir string) {
 	}
 	for _, document := range s.documents {
 		if base := cr.lines.child(cr.lines.child(document, "services"), cr.variables.expand(name.Value)); base != nil {
-			cr.lines.bases[extends] = base
+			cr.lines.bases[extends], cr.lines.directories[base] = base, dir
 			cr.indexBase(base, s, dir)
 		}
 	}
