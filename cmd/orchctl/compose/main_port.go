@@ -124,7 +124,7 @@ func (n *serviceNetwork) publishesOnlyMainPort() bool {
 // idleCommandRE matches the end of a command that only keeps its container running.
 var idleCommandRE = regexp.MustCompile(`(\bsleep (infinity|inf|\d+[mhd]?)(; *done)?|\btail -[fF] /dev/null|^(/usr)?(/bin/)?(ba|z)?sh)[\s;]*$`)
 
-// isIdle reports whether a container waits for somebody to start its program by hand.
+// isIdle reports whether a container waits for a user to start its program by hand.
 func (n *serviceNetwork) isIdle() bool {
 	return idleCommandRE.MatchString(strings.Join(slices.Concat(n.Entrypoint, n.Command), " "))
 }
