@@ -55,6 +55,10 @@ func TestSameAsCompose(t *testing.T) {
 					t.Fatalf("through %s: %v", n.ID, err)
 				}
 			}
+			plan, err := p.run(c.ctx, append(orchctl, "apply", "--yes")...)
+			if err != nil || !strings.Contains(plan, "nothing changes") || strings.Contains(plan, " applied") {
+				t.Errorf("applying the unchanged project again: %v, want no change\n%s", err, plan)
+			}
 		})
 	}
 }

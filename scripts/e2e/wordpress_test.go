@@ -37,9 +37,9 @@ func TestWordPress(t *testing.T) {
 	for _, site := range sites {
 		site.verify(c.Nodes...)
 	}
-	if page, err := getWithHost(c.Cluster, c.ctx, c.via, "", "/"); err != nil || !strings.Contains(page, "Written on blog") {
-		t.Errorf("port 80 = %.200q, %v; want the first site", page, err)
-	}
+	onPort80 := *sites[0]
+	onPort80.port = "80"
+	onPort80.verify(c.Nodes...)
 	for _, service := range []string{"db", "wordpress", "shop-db"} {
 		if spec := c.ctl("get", service); strings.Contains(spec, "-db-pass") {
 			t.Errorf("orchctl get %s shows the password:\n%s", service, spec)
@@ -47,7 +47,7 @@ func TestWordPress(t *testing.T) {
 	}
 
 	drained := c.owner("db-data")
-	c.ctl("drain", drained.ID, "--yes", "--wait", "2m")
+	c.ctl("drain", drained.ID)
 	c.awaitHealthy("db", 1, c.others(drained)...)
 	for _, site := range sites {
 		site.verify(c.Nodes...)
