@@ -209,6 +209,11 @@ func flattenSpec(s fsm.Spec) map[string]string {
 		return out // unreachable for a spec that was read from JSON or YAML
 	}
 	flattenJSON(out, "", top)
+	for key, value := range out {
+		if value == fmt.Sprint(fsm.Unlimited) && (key == "max_body" || strings.HasPrefix(key, "resources.")) {
+			out[key] = "unlimited"
+		}
+	}
 	return out
 }
 

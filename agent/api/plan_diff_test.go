@@ -15,6 +15,13 @@ func TestDiffShowsShellOperatorsAsWritten(t *testing.T) {
 	}
 }
 
+func TestDiffSpellsOutUnlimited(t *testing.T) {
+	got := Diff(fsm.Spec{MaxBody: 1}, fsm.Spec{MaxBody: fsm.Unlimited})
+	if want := []Change{{"max_body", "1", "unlimited"}}; !slices.Equal(got, want) {
+		t.Errorf("changes = %v, want %v", got, want)
+	}
+}
+
 // A diff shows that files differ, but not their content.
 func TestFilesAreNotShownInADiff(t *testing.T) {
 	a := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter2"}, {Target: "/b"}}}
