@@ -136,7 +136,8 @@ func (d *Dir) writeFile(name string, content []byte) error {
 // SetAside moves the data of a cluster that this node has left into a new subdirectory, and returns
 // its path. The node can then join again, and nothing is lost.
 func (d *Dir) SetAside(clusterID string) (string, error) {
-	if err := os.RemoveAll(filepath.Join(d.Path, FilesDir)); err != nil { // its containers are gone
+	// Its containers are gone. An unprivileged orchd cannot remove what belongs to their users.
+	if err := os.RemoveAll(filepath.Join(d.Path, FilesDir)); err != nil && !errors.Is(err, fs.ErrPermission) {
 		return "", fmt.Errorf("remove the config files of old containers: %w", err)
 	}
 	return d.moveAside(clusterID, clusterFiles)

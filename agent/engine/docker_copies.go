@@ -2,6 +2,7 @@ package engine
 
 import (
 	"archive/tar"
+	"errors"
 	"io"
 	"io/fs"
 	"os"
@@ -17,6 +18,9 @@ func archiveCopy(w *tar.Writer, source string, uid, gid int) error {
 	}
 	defer root.Close()
 	return fs.WalkDir(root.FS(), filepath.Base(source), func(name string, e fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrPermission) && e != nil && e.IsDir() { // an earlier attempt has assigned it
+			return nil
+		}
 		if err != nil || !e.IsDir() && !e.Type().IsRegular() {
 			return err
 		}

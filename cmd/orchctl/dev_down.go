@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"orch/agent/datadir"
 	"orch/agent/engine"
 )
 
@@ -42,7 +43,7 @@ func (d *devCluster) down(ctx context.Context) error {
 	if err := d.removeImages(ctx); err != nil {
 		return withRetryAdvice(err)
 	}
-	if err := os.RemoveAll(d.dir); err != nil {
+	if err := removeContainerFiles(ctx, d.dir); err != nil {
 		return withRetryAdvice(err)
 	}
 	return d.printResult(map[string]bool{"removed": true}, "Stopped and removed the cluster in %s.", displayPath(d.dir))
@@ -64,6 +65,7 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 	for _, identity := range identities {
 		var output []byte
 		err := retryFor(ctx, processExitTimeout, func() (err error) { // a node that was just killed may still hold the lock on its directory
+			_ = removeContainerFiles(ctx, filepath.Join(data, datadir.FilesDir)) // purge reports what is left
 			output, err = exec.CommandContext(ctx, d.orchd, "purge", "--data-dir="+filepath.Dir(identity), "--engine="+d.engine,
 				"--process-image=acts="+d.acts).CombinedOutput()
 			return err
@@ -73,6 +75,16 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 		}
 	}
 	return nil
+}
+
+// removeContainerFiles removes a directory in which files may belong to the users of containers.
+func removeContainerFiles(ctx context.Context, dir string) error {
+	e, err := engine.NewDocker("")
+	if err != nil { // the process engine does not need Docker
+		return os.RemoveAll(dir)
+	}
+	defer e.Close()
+	return e.RemoveAll(ctx, dir)
 }
 
 // removeImages removes the images that were built for this cluster. An image that another cluster's
