@@ -2,11 +2,12 @@ package engine
 
 import (
 	"archive/tar"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,11 +35,17 @@ func (d *Docker) chownFiles(ctx context.Context, p containerPlan) error {
 			if err != nil {
 				return err
 			}
-			archive, err := archiveFiles(p.OwnedFiles, uid, gid)
+			// The archive may be large, and has to be complete before dockerd replaces the files in it.
+			archive, err := os.CreateTemp(dir, ".archive-")
 			if err != nil {
 				return err
 			}
-			return classify(d.api().CopyToContainer(ctx, id, helperMount, archive, container.CopyToContainerOptions{}))
+			defer archive.Close()
+			if err := errors.Join(os.Remove(archive.Name()), archiveFiles(archive, p.OwnedFiles, uid, gid)); err != nil {
+				return err
+			}
+			content := io.NewSectionReader(archive, 0, math.MaxInt64)
+			return classify(d.api().CopyToContainer(ctx, id, helperMount, content, container.CopyToContainerOptions{}))
 		})
 	})
 	if err != nil {
@@ -47,29 +54,28 @@ func (d *Docker) chownFiles(ctx context.Context, p containerPlan) error {
 	return nil
 }
 
-// archiveFiles returns a tar archive that replaces the files with copies of that owner.
-func archiveFiles(files []OwnedFile, uid, gid int) (*bytes.Buffer, error) {
-	var archive bytes.Buffer
-	w := tar.NewWriter(&archive)
+// archiveFiles writes a tar archive that replaces the files with copies of that owner.
+func archiveFiles(archive io.Writer, files []OwnedFile, uid, gid int) error {
+	w := tar.NewWriter(archive)
 	for _, f := range files {
 		if f.UnlessRoot && uid == 0 {
 			continue
 		}
 		if f.KeepModes {
 			if err := archiveCopy(w, f.Path, uid, gid); err != nil {
-				return nil, err
+				return err
 			}
 			continue
 		}
 		content, err := os.ReadFile(f.Path)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		err = w.WriteHeader(&tar.Header{Name: filepath.Base(f.Path), Mode: int64(f.Mode), Uid: uid, Gid: gid,
 			Size: int64(len(content)), ModTime: time.Now()})
 		if _, werr := w.Write(content); err != nil || werr != nil {
-			return nil, errors.Join(err, werr)
+			return errors.Join(err, werr)
 		}
 	}
-	return &archive, w.Close()
+	return w.Close()
 }
