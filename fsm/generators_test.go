@@ -65,7 +65,35 @@ func drawHostsAndRoutes(t *rapid.T, s *State, spec Spec) Spec {
 			spec.Protocol, spec.PublicPort = TCP, oneOf(t, 0, 1883, 5432)
 		}
 	}
-	return drawPortsAndAliases(t, s, spec)
+	return drawLifecycle(t, s, drawPortsAndAliases(t, s, spec))
+}
+
+var testJob = Job{Schedule: "@daily", Command: []string{"backup"}}
+
+// drawLifecycle sometimes lets a spec complete, wait for a service, or have a job.
+func drawLifecycle(t *rapid.T, s *State, spec Spec) Spec {
+	if s.AtLevel() >= ComposeLevel {
+		spec.RunOnce, spec.Restart = drawUniform(t, 4) == 0, oneOf(t, "", RestartOnFailure)
+		spec.DependsOn = oneOf(t, nil, nil, nil, map[string]string{oneOf(t, testServices...): oneOf(t, ConditionStarted, ConditionCompleted)})
+		spec.Jobs = oneOf(t, nil, map[string]Job{"backup": testJob}, map[string]Job{"backup": testJob, "vacuum": testJob})
+	}
+	return spec
+}
+
+// drawJobCommand draws a command about a job of a service.
+func drawJobCommand(t *rapid.T, s *State, service, node string) Command {
+	sv, _ := s.Service(service)
+	j := sv.Job(oneOf(t, "backup", "backup", "vacuum"))
+	seen := maybeStale(t, j.Index)
+	if run, active := j.ActiveRun(); active && drawUniform(t, 4) > 0 {
+		return oneOf[Command](t,
+			ClaimJob{Service: service, Job: j.Name, Run: run.ID, Node: run.Node, Claim: oneOf(t, "c1", "c2")},
+			EndJob{Service: service, Job: j.Name, Run: run.ID, Node: run.Node, Status: oneOf(t, JobSucceeded, JobFailed, JobCanceled, JobRunning), Reason: drawReason(t)})
+	}
+	return oneOf[Command](t,
+		ScheduleJob{Service: service, Job: j.Name, Seen: seen, Schedule: oneOf(t, "", testJob.ScheduleKey()), Now: s.Stamp, Next: s.Stamp + 1000},
+		RequestJob{Service: service, Job: j.Name, ID: oneOf(t, "", "r1", "r2"), By: drawReason(t)},
+		BeginJob{Service: service, Job: j.Name, Seen: seen, Node: node, Revision: maybeStale(t, sv.Newest().Number), Now: s.Stamp, Next: oneOf(t, 0, s.Stamp+1000)})
 }
 
 func drawReason(t *rapid.T) string {
@@ -130,6 +158,7 @@ func drawCommand(t *rapid.T, s *State) Command {
 		{1, func() Command { return RemoveService{Name: service} }},
 		{oneOf(t, 0, 2), func() Command { return drawImages(t, s, node) }},
 		{oneOf(t, 0, 2), func() Command { return drawCertificates(t, s) }},
+		{12 * (s.AtLevel() / ComposeLevel), func() Command { return drawJobCommand(t, s, service, node) }},
 		{1, func() Command { return ManualScale{Service: service, Count: drawUniform(t, 12)} }},
 		{1, func() Command {
 			sv, _ := s.Service(service)
@@ -251,6 +280,7 @@ func drawRowCommand(t *rapid.T, s *State, c Container) Command {
 				Node: oneOf(t, c.Node, c.Node, c.Node, "n1"), Service: c.Service, Number: c.Number, Generation: r.Generation,
 				Created: oneOf(t, 0, c.Created, c.Created, c.Created-1), Phase: oneOf(t, of...),
 				LocalAddr: oneOf(t, "", "172.17.0.2:8000"), PortTaken: drawUniform(t, 6) == 0, Reason: drawReason(t), Fingerprint: drawFingerprint(t, s),
+				Completed: s.AtLevel() >= ComposeLevel && drawUniform(t, 3) == 0,
 			}
 		}
 	}
@@ -327,7 +357,10 @@ func drawLog(t *rapid.T) (log []logEntry, states []*State) {
 		for _, id := range testNodes[:3] {
 			apply(drawPutNode(t, id))
 		}
-		apply(PutService{Spec: drawSpec(t, "acts")})
+		if drawUniform(t, 3) == 0 {
+			apply(SetLevel{Level: NewestLevel, Seen: s.Applied})
+		}
+		apply(PutService{Spec: drawLifecycle(t, s, drawSpec(t, "acts"))})
 		for i, id := range testNodes[:3] {
 			apply(Place{Service: "acts", Number: i + 1, Node: id, Port: 8000 + i})
 		}

@@ -104,7 +104,7 @@ func (c ScheduleJob) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	job, declared := s.Spec.Jobs[c.Job]
-	if j.Index != c.Seen || declared && c.Schedule != job.ScheduleKey() || !declared && c.Schedule != "" {
+	if j.Index != c.Seen || declared && c.Schedule != job.ScheduleKey() || !declared && (c.Schedule != "" || j.Index == 0) {
 		return nil, fmt.Errorf("%w: job %s/%s", ErrStale, c.Service, c.Job)
 	}
 	j.Schedule, j.Since, j.Next, j.Index = c.Schedule, c.Now, c.Next, d.index
@@ -172,7 +172,6 @@ func (c BeginJob) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// apply wakes no subscriber, because only the proposer acts on a claim.
 func (c ClaimJob) apply(d *draft) (any, error) {
 	s, j, run, err := d.editRun(c.Service, c.Job, c.Run, c.Node)
 	switch {
@@ -183,7 +182,8 @@ func (c ClaimJob) apply(d *draft) (any, error) {
 	case run.Status != JobPending || !s.JobWanted(c.Job):
 		return nil, fmt.Errorf("%w: run %d of job %s/%s may not start", ErrStale, c.Run, c.Service, c.Job)
 	}
-	run.Status, run.Claim, run.Began, j.Index = JobRunning, truncate(c.Claim), d.Stamp, d.index
+	run.Status, run.Claim, run.Began = JobRunning, truncate(c.Claim), d.Stamp
+	j.Index, d.Changed = d.index, d.index
 	return nil, nil
 }
 

@@ -310,15 +310,18 @@ func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
 	}
 }
 
-// A row that is being renewed always restarts with its number, unless its service is being deleted.
+// A row that is being renewed always restarts with its number, unless its service is being deleted or
+// its container has finished.
 func TestRowsAreNeverLost(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		_, states := drawLog(t)
+		log, states := drawLog(t)
 		for i := 1; i < len(states); i++ {
+			report, observed := log[i-1].cmd.(Observe)
 			for _, was := range states[i-1].Containers {
 				now, exists := states[i].Container(was.Service, was.Number)
 				sv, _ := states[i-1].Service(was.Service)
-				if was.NextNode != "" && !sv.Removing && !exists {
+				finished := observed && (sv.SpecOf(was).RunOnce || report.Completed && sv.SpecOf(was).MayComplete())
+				if was.NextNode != "" && !sv.Removing && !finished && !exists {
 					t.Fatalf("%+v is gone", was)
 				}
 				if exists && now.Created == was.Created && now.Build != was.Build && (now.Generation != was.Generation+1 || now.Proven) {

@@ -193,6 +193,7 @@ func checkFixedPoint(t *rapid.T, w *randomState) {
 		{"rows", 1, func() []Action { return planRows(w.s, w.now) }},
 		{"drain", 1, func() []Action { return planDrain(w.s, reports, w.now) }},
 		{"tasks", 1, func() []Action { return planTasks(w.s, w.now) }},
+		{"jobs", 3, func() []Action { return planJobs(w.s, w.now, time.UnixMilli(w.now)) }},
 		{"nodes", 1, func() []Action { return planNodes(w.s, "a", nodes) }},
 	} {
 		for pass := 0; ; pass++ {

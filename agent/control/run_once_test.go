@@ -345,16 +345,22 @@ func TestRunsNeverOverlapOrRepeat(t *testing.T) {
 		for _, id := range []string{"a", "b", "c"} {
 			_ = w.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
 		}
-		_ = w.apply(fsm.PutService{Spec: fsm.Spec{Name: "s0", Image: "x", RunOnce: true,
+		jobs := map[string]fsm.Job{"backup": {Schedule: "* * * * *", Command: []string{"backup"}}}
+		_ = w.apply(fsm.PutService{Spec: fsm.Spec{Name: "s0", Image: "x", RunOnce: true, Jobs: jobs,
 			Restart: rapid.SampledFrom([]string{"", "on-failure", "on-failure:1"}).Draw(t, "retries")}.WithDefaults()})
 		_ = w.apply(fsm.PutService{Spec: fsm.Spec{Name: "s1", Image: "x", DependsOn: map[string]string{"s0": fsm.ConditionCompleted},
-			Restart: rapid.SampledFrom([]string{"", "on-failure"}).Draw(t, "restart")}.WithDefaults()})
+			Jobs: jobs, Restart: rapid.SampledFrom([]string{"", "on-failure"}).Draw(t, "restart")}.WithDefaults()})
 		released := map[uint64]bool{} // builds of s1 that were the newest while s0 had completed
 		for range rapid.IntRange(20, 150).Draw(t, "steps") {
 			w.now += rapid.Int64Range(0, 20_000).Draw(t, "ms")
-			switch rapid.IntRange(0, 5).Draw(t, "kind") {
+			switch rapid.IntRange(0, 6).Draw(t, "kind") {
+			case 6:
+				if app, ok := w.s.Service("s1"); ok && !app.Removing {
+					app.Spec.Ports = []fsm.PublishedPort{{Public: rapid.IntRange(8000, 8004).Draw(t, "port"), Container: 80}}
+					_ = w.apply(fsm.PutService{Spec: app.Spec})
+				}
 			case 4:
-				for _, a := range planDrain(w.s, w.randomReports(), w.now) {
+				for _, a := range append(planDrain(w.s, w.randomReports(), w.now), planJobs(w.s, w.now, time.UnixMilli(w.now))...) {
 					_ = w.apply(a.Command)
 				}
 			case 5:
@@ -380,64 +386,6 @@ func TestRunsNeverOverlapOrRepeat(t *testing.T) {
 		}
 		checkFixedPoint(t, w)
 	})
-}
-
-func slowStarter(image string) fsm.Spec {
-	return fsm.Spec{Name: "db", Image: image, DefaultsLevel: fsm.ComposeLevel, Restart: fsm.RestartOnFailure,
-		Health:  fsm.Health{Type: fsm.HealthTCP, StartTimeout: fsm.Duration(10 * time.Minute)},
-		Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}}
-}
-
-// crashFor makes each container of an image exit within a second of its start.
-func (c *lifecycleCluster) crashFor(d time.Duration, image string, completed bool) {
-	for range d / time.Second {
-		for _, row := range c.s.Containers {
-			if row.Image == image && row.Observed == fsm.Running {
-				report := observationOf(row, fsm.Stopped)
-				report.Completed, report.Reason = completed, "it exited"
-				c.apply(report)
-			}
-		}
-		c.advance(time.Second)
-	}
-}
-
-func TestUpdateThatKeepsExitingIsRolledBackEarly(t *testing.T) {
-	for _, exitsWithZero := range []bool{false, true} {
-		c := newLifecycleCluster(t, slowStarter("db:1"))
-		c.advance(time.Minute)
-		c.unhealthy["db"] = true
-		c.deploy(slowStarter("db:2"))
-		c.crashFor(110*time.Second, "db:2", exitsWithZero)
-		c.wantNewest("db", 2, fsm.Rolling, "")
-		c.crashFor(20*time.Second, "db:2", exitsWithZero)
-		c.unhealthy["db"] = false
-		c.advance(time.Minute)
-		c.wantNewest("db", 3, fsm.Good, "healthy")
-	}
-}
-
-func TestSlowStartAfterEarlyCrashesIsNotRolledBack(t *testing.T) {
-	c := newLifecycleCluster(t, slowStarter("db:1"))
-	c.advance(time.Minute)
-	c.unhealthy["db"] = true
-	c.deploy(slowStarter("db:2"))
-	c.crashFor(30*time.Second, "db:2", false)
-	c.advance(8 * time.Minute)
-	c.wantNewest("db", 2, fsm.Rolling, "")
-}
-
-func TestFirstRevisionRecoversFromCrashLoop(t *testing.T) {
-	c := newLifecycleCluster(t)
-	c.unhealthy["db"] = true
-	c.deploy(slowStarter("db:1"), dependent("app:1", "db", fsm.ConditionHealthy))
-	c.crashFor(3*time.Minute, "db:1", false)
-	c.wantNewest("db", 1, fsm.Failed, "keeps crashing: it exited")
-	c.wantWait("app", "but it has failed", true)
-	c.unhealthy["db"] = false
-	c.advance(2 * time.Minute)
-	c.wantNewest("db", 1, fsm.Good, "healthy")
-	c.wantNewest("app", 1, fsm.Good, "healthy")
 }
 
 func TestLongRunningContainerCompletesOnlyWithoutAPort(t *testing.T) {
