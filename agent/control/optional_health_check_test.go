@@ -70,6 +70,18 @@ func TestFailingImageCheckIsNamed(t *testing.T) {
 	})
 }
 
+func TestFailingCheckIsShownBeforeALongStartDeadline(t *testing.T) {
+	withTwoNodesAndLeader(t, func(c *fakeCluster) {
+		h := fsm.Health{Command: []string{"check"}, StartTimeout: fsm.Duration(10 * time.Minute)}
+		deployWithCheck(c, "acts:1", h, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1, Output: "no database"}, nil })
+		c.waitUntil(time.Minute, "the first container shows the failure", func(v *fsm.State) bool {
+			row, _ := v.Container("acts", 1)
+			return row.Generation == 1 && row.Reason == "not healthy yet: health.command exited with code 1: no database"
+		})
+		c.holdsFor(time.Minute, "no container is replaced", c.sameGenerations(c.generations()))
+	})
+}
+
 func withTwoNodesAndLeader(t *testing.T, test func(c *fakeCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {

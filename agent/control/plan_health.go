@@ -150,6 +150,9 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 		return
 	case sv.SpecOf(row).RunOnce: // it has no health check, and a failure dates from when its node was down
 		return
+	case isSlowToStart(row, sv, o, rp.now):
+		rp.setStatus(row, false, slowStartMark+startFailureReason(row, sv.SpecOf(row), o))
+		return
 	case o.Held || !failureConfirmed(row, sv, o, rp.now):
 		return
 	}
@@ -176,6 +179,20 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 	default:
 		rp.restart(row, reason)
 	}
+}
+
+// A start deadline of minutes would hide a failing check for that long, so the failure becomes the
+// row's reason after slowStartAfter.
+const (
+	slowStartAfter = 30 * time.Second
+	slowStartMark  = "not healthy yet: "
+)
+
+// isSlowToStart reports whether the failing check of a starting row has yet to be shown.
+func isSlowToStart(row fsm.Container, sv fsm.Service, o probeState, now int64) bool {
+	age, limit := time.Duration(now-row.Since)*time.Millisecond, time.Duration(sv.Spec.Health.StartTimeout)
+	return o.Probed && !o.WasHealthy && !row.Status && limit > crashLoopLimit && age >= slowStartAfter && age < limit &&
+		row.RetryAt <= row.Since && !strings.HasPrefix(row.Reason, slowStartMark)
 }
 
 // startFailureReason describes the health check, its result, and the spec key that may be wrong.
