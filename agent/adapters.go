@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -67,6 +68,14 @@ type workerEngineAdapter struct{ containerEngine }
 func (e workerEngineAdapter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
 	c, err := e.containerEngine.Run(ctx, engineSpec(s))
 	return workerContainer(c), err
+}
+
+// RemoveAll removes a directory that containers have written to, even without root.
+func (e workerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
+	if docker, ok := e.containerEngine.(*engine.Docker); ok {
+		return docker.RemoveAll(ctx, dir)
+	}
+	return os.RemoveAll(dir)
 }
 
 // AdoptVolumes does nothing for processes, which have no anonymous volumes.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
 	"path/filepath"
 
 	"orch/agent/datadir"
@@ -67,7 +66,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			return id.NodeID, i, fmt.Errorf("remove %s: %w", c.Name, err)
 		}
 	}
-	if err := os.RemoveAll(filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
+	if err := (workerEngineAdapter{e}).RemoveAll(ctx, filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
 	if err := removeImages(ctx, e, id.ClusterID); err != nil {

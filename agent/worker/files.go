@@ -2,6 +2,7 @@ package worker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -62,7 +63,7 @@ func writeFile(spec *Spec, path string, f fsm.File) error {
 // sweepFiles removes the files of containers that no longer exist, including those left by an
 // earlier run of the daemon. It skips rows that were busy at the time of the listing, which may
 // have a newer container.
-func (w *Worker) sweepFiles(list []Container, busy map[rowKey]bool) {
+func (w *Worker) sweepFiles(ctx context.Context, list []Container, busy map[rowKey]bool) {
 	dirs, err := os.ReadDir(w.cfg.FilesDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
@@ -73,11 +74,23 @@ func (w *Worker) sweepFiles(list []Container, busy map[rowKey]bool) {
 			needed = needed || isBusy && strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
 		}
 		if !needed {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(w.cfg.FilesDir, f.Name())))
+			err = errors.Join(err, w.removeFiles(ctx, filepath.Join(w.cfg.FilesDir, f.Name())))
 		}
 	}
 	if err != nil && !w.sweepFailed {
 		w.log.Warn("failed to remove files of deleted containers, retrying", "reason", err)
 	}
 	w.sweepFailed = err != nil
+}
+
+// fileRemover is an Engine that can remove what the users of its containers own.
+type fileRemover interface {
+	RemoveAll(ctx context.Context, dir string) error
+}
+
+func (w *Worker) removeFiles(ctx context.Context, dir string) error {
+	if remover, ok := w.engine.(fileRemover); ok {
+		return remover.RemoveAll(ctx, dir)
+	}
+	return os.RemoveAll(dir)
 }

@@ -43,7 +43,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	list, spares := withoutSpares(list)
-	w.sweepFiles(list, busy)
+	w.sweepFiles(ctx, list, busy)
 	stopping := w.stoppingTasks(list)
 	list = w.reconcileTasks(ctx, list)
 	w.markDying(list, time.Now())
