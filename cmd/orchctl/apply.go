@@ -188,7 +188,7 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 	}
 	describeBuilds(plans, specs, builds, parsed.builds)
 	if o.prune {
-		return appendDeletions(cmd.Context(), a.timeout, c, specs, plans)
+		return appendDeletions(cmd.Context(), a.timeout, c, specs, parsed.skipped, plans)
 	}
 	return plans, nil
 }

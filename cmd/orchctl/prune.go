@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,14 +26,14 @@ func commonProject(specs []fsm.Spec) (string, error) {
 	return specs[0].Project, nil
 }
 
-// planDeletions returns a deletion plan for each service of the project that is not in specs.
-func planDeletions(ctx context.Context, c *api.Client, project string, specs []fsm.Spec) (out []applyResult, err error) {
+// planDeletions returns a deletion plan for each service of the project that is not in inFile.
+func planDeletions(ctx context.Context, c *api.Client, project string, inFile []string) (out []applyResult, err error) {
 	s, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range serviceNames(s) {
-		if slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Name == name }) {
+		if slices.Contains(inFile, name) {
 			continue
 		}
 		spec, err := c.Spec(ctx, name, 0)
@@ -47,15 +48,24 @@ func planDeletions(ctx context.Context, c *api.Client, project string, specs []f
 	return out, nil
 }
 
-// appendDeletions appends the plans for the services that --prune deletes.
-func appendDeletions(ctx context.Context, timeout time.Duration, c *api.Client, specs []fsm.Spec, plans []applyResult) ([]applyResult, error) {
+// appendDeletions appends the plans for the services that --prune deletes. Like Compose's
+// --remove-orphans, it keeps the skipped services, which are still in the file.
+func appendDeletions(ctx context.Context, timeout time.Duration, c *api.Client, specs []fsm.Spec, skipped []string,
+	plans []applyResult) ([]applyResult, error) {
 	project, err := commonProject(specs)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	deletions, err := planDeletions(ctx, c, project, specs)
+	var inFile []string
+	for _, s := range specs {
+		inFile = append(inFile, s.Name)
+	}
+	for _, name := range skipped { // every spec has the separated names of its whole project
+		inFile = append(inFile, cmp.Or(specs[0].Separated.Services[name], name))
+	}
+	deletions, err := planDeletions(ctx, c, project, inFile)
 	return append(plans, deletions...), err
 }
 

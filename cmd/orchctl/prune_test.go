@@ -34,3 +34,19 @@ func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
 		t.Errorf("remaining services = %s, want acts other web", got)
 	}
 }
+
+func TestPruneKeepsSkippedServices(t *testing.T) {
+	l := serveActs(t)
+	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
+		t.Fatal(err)
+	}
+	const start = "name: shop\nservices:\n  web: {image: x}\n  Debug_UI: {image: x, profiles: [debug]}\n" +
+		"  tool: {image: x, profiles: [debug], x-orch: {name: renamed}}\n"
+	writeTestFile(t, "all.yaml", start+"  idle: {image: x}\n  old: {image: x}\n")
+	writeTestFile(t, "fewer.yaml", start+"  idle: {image: x, scale: 0}\n")
+	mustRun(t, "apply", "-f", "all.yaml", "--profile", "debug", "--yes")
+	out := mustRun(t, "apply", "-f", "fewer.yaml", "--prune", "--dry-run")
+	if strings.Count(out, "is no longer in the file") != 1 || !strings.Contains(out, "service old is no longer") {
+		t.Errorf("the plan should only remove service old:\n%s", out)
+	}
+}

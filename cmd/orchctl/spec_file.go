@@ -20,6 +20,8 @@ import (
 // specFile holds the services of a file, under the names that the file gives them.
 type specFile struct {
 	specs []fsm.Spec
+	// skipped names the services that a Compose file has but does not start.
+	skipped []string
 	// Only a Compose file has volumes that belong to its project, or that have no name.
 	ownVolumes []string
 	anonymous  []compose.AnonymousVolume
@@ -118,7 +120,7 @@ func (a *app) parseSpecFiles(ctx context.Context, in compose.Input, readCluster 
 	for i := range p.Specs {
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
-	return specFile{specs: p.Specs, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds}, nil
+	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds}, nil
 }
 
 // parseNativeFiles returns the services of all files, or the faults of all files.

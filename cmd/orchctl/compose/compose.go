@@ -26,6 +26,9 @@ import (
 type Project struct {
 	Name  string
 	Specs []fsm.Spec // in dependency order
+	// Skipped names the services that are in the file but not in Specs, because their profiles are
+	// not active or they have no replicas.
+	Skipped []string
 	// Chosen describes how each service is exposed, in the order of Specs.
 	Chosen []string
 	// Notes lists the ignored settings, with file and line. Notes with the same text are one entry.
@@ -128,9 +131,10 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	}
 	r.setCluster(readCluster)
 	loadErrors := len(r.errs)
+	skipped := r.skippedServices()
 	r.omitServicesWithoutReplicas()
 	r.dropPortsOfRunOnce()
-	out := Project{Name: r.project.Name, OwnVolumes: r.readVolumes()}
+	out := Project{Name: r.project.Name, Skipped: skipped, OwnVolumes: r.readVolumes()}
 	r.planNetworking()
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {
@@ -195,6 +199,18 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 		visit(name)
 	}
 	return out
+}
+
+// skippedServices returns the spec names of the services of which Compose starts no container.
+func (cr *converter) skippedServices() (names []string) {
+	for name, s := range cr.project.AllServices() {
+		if _, active := cr.project.Services[name]; !active || s.GetScale() == 0 {
+			given, _ := extensionOf(s)["name"].(string)
+			names = append(names, cmp.Or(given, cr.serviceName(name)))
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // checkProjectKeys notes the top-level settings that are ignored.
