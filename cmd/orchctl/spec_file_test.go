@@ -84,6 +84,27 @@ func TestServicesDocIsCompleteAndValid(t *testing.T) {
 			t.Errorf("docs/services.md has no row for %s", key)
 		}
 	}
+	checkDocExamples(t, page, 10)
+}
+
+func TestComposeDocExamplesAreValid(t *testing.T) {
+	page, err := os.ReadFile("../../docs/compose.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The examples that start at volumes are parts of a file.
+	page = bytes.ReplaceAll(page, []byte("\n\n    volumes:\n      - "), []byte("\n\n    services:\n     a:\n      image: x\n      volumes:\n      - "))
+	page = bytes.ReplaceAll(page, []byte("\n\n    volumes:\n"), []byte("\n\n    services: {a: {image: x, volumes: ['cache:/c']}}\n    volumes:\n"))
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("dags", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	checkDocExamples(t, page, 3)
+}
+
+// checkDocExamples parses the spec and Compose files that a page shows.
+func checkDocExamples(t *testing.T, page []byte, atLeast int) {
+	t.Helper()
 	shown := 0
 	for text := range strings.SplitSeq(string(page), "\n\n") {
 		if !strings.HasPrefix(text, "    name: ") && !strings.HasPrefix(text, "    services:") {
@@ -92,12 +113,12 @@ func TestServicesDocIsCompleteAndValid(t *testing.T) {
 		shown++
 		a := app{stderr: io.Discard}
 		// The sources that an example builds are not here.
-		in := compose.Input{Files: []compose.File{{Name: "services.md", Content: []byte(strings.ReplaceAll(text, "\n    ", "\n")[4:])}}, NoBuild: true}
+		in := compose.Input{Files: []compose.File{{Name: "example.yaml", Content: []byte(strings.ReplaceAll(text, "\n    ", "\n")[4:])}}, NoBuild: true}
 		if _, err := a.parseSpecFiles(t.Context(), in, func([]fsm.Spec) compose.Cluster { return compose.Cluster{} }); err != nil {
 			t.Errorf("%s\n%v", text, err)
 		}
 	}
-	if shown < 10 {
+	if shown < atLeast {
 		t.Errorf("found only %d examples; has their format changed?", shown)
 	}
 }

@@ -35,6 +35,11 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 	}
 	listed := LocalDirectory{dir.name, dir.path, cr.volumesIn(dir), dir.volume, cr.place(at...)}
 	if dir.as = as; as == asCopy {
+		for _, u := range dir.uses {
+			if !u.inImage {
+				cr.refuseDatabase(dir, u)
+			}
+		}
 		if dir.chosen == "" && cr.isWritten(dir) {
 			cr.binds.Copies = append(cr.binds.Copies, listed)
 		}
@@ -159,11 +164,12 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 	shared := !isRoot && slices.ContainsFunc(dir.uses, func(u *bindUse) bool { return !u.inImage })
 	for _, u := range dir.uses {
 		if u.inImage = u.inImage && (u.readOnly || !shared); u.inImage {
-			text := "left out: the image is built with this source code. Files that a container writes there are lost when it is replaced"
-			if dir.content.stateFile != "" && !u.readOnly {
-				text += "; to keep " + dir.content.stateFile + ", move it to a directory of its own and mount that"
+			text := "left out: the image is built with this source code"
+			if !u.readOnly {
+				text += ". What the program writes there is lost at each update; to keep a directory such as uploads or media, mount it on its own"
 			}
 			cr.addNote(text, u.at...)
+			cr.refuseDatabase(dir, u)
 		}
 	}
 }

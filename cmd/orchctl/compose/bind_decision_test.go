@@ -40,7 +40,7 @@ func TestPathsOutsideTheProjectInOtherFiles(t *testing.T) {
 func TestAdviceFitsTheService(t *testing.T) {
 	files := localFiles{"Dockerfile": copyingDockerfile, "db.sqlite3": "SQLite\x00", "conf/a.conf": "x"}
 	for service, ending := range map[string]string{
-		"build: ., volumes: ['.:/app']":                 "to keep db.sqlite3, move it to a directory of its own and mount that",
+		"build: ., volumes: ['.:/app']":                 "to accept the loss, set 'x-orch: {as: copy}'",
 		"image: x, volumes: ['./conf:/etc/a']":          writableCopyNote,
 		"image: x, volumes: ['./acme.json:/acme.json']": "create it; if it is meant to be a directory, set 'x-orch: {as: volume}' in the long form of the mount",
 		"image: x, restart: no, ports: ['3000:3000']":   "restarted without limit",

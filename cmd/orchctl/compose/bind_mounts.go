@@ -24,6 +24,8 @@ type serviceMounts struct {
 	files   []fsm.File
 	bundles []fsm.Bundle
 	host    []fsm.Mount
+	// toSeal has the targets of further files with secrets, and where the Compose file names them.
+	toSeal map[string][]string
 }
 
 func (m serviceMounts) setIn(d specDraft, line int) {
@@ -100,12 +102,20 @@ func readTimeZone(file string) []byte {
 // mountDirectory adds one mount of a local directory, and the volumes inside it.
 func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMounts) {
 	switch {
-	case u.inImage || dir.as == "":
+	case u.inImage:
+		cr.supplyIgnoredFiles(dir, u, m)
+		return
+	case dir.as == "":
 		return
 	case dir.as == asVolume:
 		m.volumes = append(m.volumes, fsm.Volume{Name: dir.volume, Target: u.target, ReadOnly: u.readOnly, NoCopy: true})
 	case u.files != nil:
 		m.files = append(m.files, u.files...)
+		for _, f := range u.files {
+			if name, _ := relativeTo(u.target, f.Target); cr.isEnvFile(filepath.Join(dir.path, name)) {
+				m.toSeal[f.Target] = u.at
+			}
+		}
 		cr.addNote("its files are copied as they are now, and added to the image's files in that directory", u.at...)
 		return
 	default:
@@ -114,6 +124,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 			return
 		}
 		m.bundles = append(m.bundles, fsm.Bundle{Target: u.target, Digest: dir.digest, Writable: !u.readOnly})
+		cr.noteUnsealedFiles(dir, u.at)
 		switch {
 		case u.readOnly || dir.chosen != "":
 		case dir.hasPurpose(purposeConfig): // as a volume, it would no longer get local changes
@@ -163,6 +174,10 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 	keepsForm := !cr.upgraded() || slices.ContainsFunc(running.Files, func(f fsm.File) bool { return f.Target == target }) && cr.keepsEarlierDefaults(s.Name)
 	chosen := v.Extensions["x-orch"]
 	file, problem := cr.readSmallFile(v.Source, target)
+	hasVariables := cr.isEnvFile(v.Source) || cr.isEnvFile(target)
+	if hasVariables {
+		m.toSeal[target] = at
+	}
 	switch {
 	case !isFile(v.Source):
 		cr.addError(problem+": create it; if it is meant to be a directory, set 'x-orch: {as: volume}' in the long form of the mount", at...)
@@ -173,6 +188,10 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 		if !v.ReadOnly {
 			cr.addNote("the file is read-only in the container", at...)
 		}
+	case problem == "" && hasVariables && chosen == nil:
+		m.files = append(m.files, file)
+		cr.addNote("the file is sealed, and so read-only in the container. For a writable copy that is stored unencrypted, "+
+			"set 'x-orch: {as: copy}' in the long form of the mount", at...)
 	case !cr.upgraded():
 		cr.addError(needsUpgrade, at...)
 	case !v.ReadOnly && chosen == nil && isStateFile(v.Source):
@@ -187,6 +206,9 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 		m.bundles = append(m.bundles, fsm.Bundle{Target: target, Digest: cr.addBundle(archive), Writable: !v.ReadOnly})
 		if !v.ReadOnly && chosen == nil {
 			cr.addNote(writableCopyNote, at...)
+		}
+		if hasVariables && chosen == nil {
+			cr.addNote(tooLargeToSeal(file), at...)
 		}
 	}
 }
@@ -252,6 +274,9 @@ func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
 		archive, err := bundles.PackFile(content, mode)
 		if err != nil {
 			cr.addError(describePackError(f.Target, err), at...)
+		}
+		if f.Secret {
+			cr.addNote(tooLargeToSeal(f), at...)
 		}
 		m.files = slices.Delete(m.files, largest, largest+1)
 		m.bundles = append(m.bundles, fsm.Bundle{Target: f.Target, Digest: cr.addBundle(archive)})

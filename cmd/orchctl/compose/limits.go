@@ -47,7 +47,7 @@ func (p Project) Limits() string {
 	add(func(s fsm.Spec) bool {
 		return s.HealthType() != fsm.HealthNone && time.Duration(s.Health.StartTimeout) == minStartTimeout
 	}, fmt.Sprintf("%.0f minutes to become healthy (healthcheck.start_period)", minStartTimeout.Minutes()))
-	add(func(s fsm.Spec) bool { return s.Public() && time.Duration(s.Timeout) == responseTimeout }, "an hour to begin an HTTP response")
+	add(func(s fsm.Spec) bool { return s.Protocol != fsm.TCP && time.Duration(s.Timeout) == responseTimeout }, "an hour to begin an HTTP response")
 	for _, s := range p.Specs {
 		if s.Resources.MemoryMiB == earlierMemoryMiB && s.Resources.Pids == earlierPids {
 			earlier = append(earlier, s.Name)

@@ -14,7 +14,7 @@ import (
 
 // convertMounts converts the volumes, tmpfs mounts, configs and secrets of a service.
 func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
-	var m serviceMounts
+	m := serviceMounts{toSeal: map[string][]string{}}
 	line := func(key string) int { return cr.lines.lineOf("services", s.Name, key) }
 	for i, v := range s.Volumes {
 		at := []string{"services", s.Name, "volumes", strconv.Itoa(i)}
@@ -39,8 +39,11 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 	}
 	for i, c := range s.Configs {
 		from := types.FileObjectConfig(cr.project.Configs[c.Source])
-		if f, ok := cr.convertFileObject(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), "services", s.Name, "configs", strconv.Itoa(i)); ok {
-			m.files = append(m.files, f)
+		at := []string{"services", s.Name, "configs", strconv.Itoa(i)}
+		if f, ok := cr.convertFileObject(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), at...); ok {
+			if m.files = append(m.files, f); cr.isSecretConfig(from) {
+				m.toSeal[f.Target] = at
+			}
 		}
 	}
 	for i, c := range s.Secrets {
@@ -54,6 +57,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 			m.files = append(m.files, f)
 		}
 	}
+	cr.sealFiles(s, &m)
 	cr.moveFilesToBundles(&m, "services", s.Name)
 	m.setIn(d, line("volumes"))
 }

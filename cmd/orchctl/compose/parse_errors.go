@@ -43,6 +43,9 @@ func (cr *converter) recordParseError(err error) (again bool) {
 		file, text = m[1], text[len(m[0]):]
 	}
 	text = decodingErrorRE.ReplaceAllString(text, "services.$1$2:$3")
+	if strings.HasPrefix(text, "healthcheck.test must start") && cr.rejectHealthTests() {
+		return true
+	}
 	at := cr.errorPath(text)
 	if m := unknownKeysRE.FindStringSubmatch(text); m != nil {
 		for key := range strings.SplitSeq(m[1], "', '") {
@@ -70,6 +73,26 @@ func (cr *converter) recordParseError(err error) (again bool) {
 		return cr.addPlaceholderImage(at)
 	}
 	return len(at) > 2 && cr.disableKey(at[:3])
+}
+
+// rejectHealthTests records the health checks whose list does not start with its kind, for which the
+// parser names no service. It reports whether it has disabled one.
+func (cr *converter) rejectHealthTests() (disabled bool) {
+	for _, name := range cr.lines.serviceNames() {
+		at := []string{"services", name, "healthcheck", "test"}
+		found, depth := cr.lines.find(at)
+		if depth < len(at) {
+			continue
+		}
+		test := resolveAlias(found[len(found)-1].value)
+		if test.Kind != yaml.SequenceNode || len(test.Content) == 0 {
+			continue
+		}
+		if first := cr.variables.expand(resolveAlias(test.Content[0]).Value); !slices.Contains([]string{"CMD", "CMD-SHELL", "NONE"}, first) {
+			disabled = cr.rejectKey(at, fmt.Sprintf("expected a list that starts with CMD, CMD-SHELL or NONE, got %q: write [CMD, %[1]s, …]", first)) || disabled
+		}
+	}
+	return disabled
 }
 
 // errorPath returns the path of the key that an error of the parser is about, if it can tell.

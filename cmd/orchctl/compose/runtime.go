@@ -1,7 +1,9 @@
 package compose
 
 import (
+	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +33,9 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 		if _, err := strconv.Atoi(signal); err != nil && !strings.HasPrefix(signal, "SIG") {
 			signal = "SIG" + signal
 		}
+		if !signalRE.MatchString(signal) {
+			cr.addError(fmt.Sprintf("expected a Linux signal such as SIGQUIT, or its number, got %q", s.StopSignal), "services", s.Name, "stop_signal")
+		}
 		d.set(at("stop_signal"), signal, "stop_signal")
 	}
 	if grace := durationOr(s.StopGracePeriod, 0); grace != 0 {
@@ -46,11 +51,18 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 			cr.addNote("ignored: expected "+fault.Want, "services", s.Name, "labels", name)
 			continue
 		}
+		if cr.labelHoldsSecret(s.Labels[name]) {
+			cr.addNote("the label contains a secret, and labels are stored unencrypted and shown by 'orchctl get'", "services", s.Name, "labels", name)
+		}
 		d.setNew(at("labels"), s.Labels[name], "labels", name)
 	}
 }
 
 const maxGrace = 10 * time.Minute
+
+// signalRE matches the signals that Docker knows on Linux.
+var signalRE = regexp.MustCompile(`^([1-9]|[1-5]\d|6[0-4]|SIG(ABRT|ALRM|BUS|CH?LD|CONT|FPE|HUP|ILL|INT|IOT?|KILL|PIPE|POLL|PROF|PWR|QUIT|SEGV|` +
+	`STKFLT|STOP|SYS|TERM|TRAP|TSTP|TTIN|TTOU|URG|USR[12]|VTALRM|WINCH|XCPU|XFSZ|RTMIN(\+([1-9]|1[0-5]))?|RTMAX(-([1-9]|1[0-4]))?))$`)
 
 // optionalCapabilities are not granted, because they reach beyond the container. Programs ask for
 // them to tune themselves or for debugging, and run without them.

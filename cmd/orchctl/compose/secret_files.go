@@ -1,0 +1,90 @@
+package compose
+
+import (
+	"io/fs"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm"
+)
+
+var (
+	envFileRE  = regexp.MustCompile(`(?i)\.env$|^\.env\.`)
+	templateRE = regexp.MustCompile(`(?i)example|sample|template|\.dist$`)
+	keyFileRE  = regexp.MustCompile(`(?i)\.(key|p12|pfx|jks)$|key\.pem$|^id_(rsa|ecdsa|ed25519)$`)
+)
+
+// isEnvFile reports whether a file holds variables, by its name or by its use in the project.
+func (cr *converter) isEnvFile(file string) bool {
+	if name := filepath.Base(file); envFileRE.MatchString(name) && !templateRE.MatchString(name) {
+		return true
+	}
+	for _, s := range cr.project.Services {
+		if slices.ContainsFunc(s.EnvFiles, func(f types.EnvFile) bool { return f.Path == file }) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(cr.variables.files, func(f string) bool { return samePath(f, file) })
+}
+
+// isSecretConfig reports whether a top-level config has secrets or values from .env.
+func (cr *converter) isSecretConfig(c types.FileObjectConfig) bool {
+	if c.File != "" {
+		return cr.isEnvFile(c.File) || keyFileRE.MatchString(filepath.Base(c.File))
+	}
+	return c.Environment != "" || cr.holdsSecret(c.Content)
+}
+
+// sealFiles seals the files in m.toSeal, unless that would replace or refuse a service with the
+// earlier defaults.
+func (cr *converter) sealFiles(s types.ServiceConfig, m *serviceMounts) {
+	running, _ := cr.runningSpec(s.Name)
+	earlier := cr.keepsEarlierDefaults(s.Name)
+	for i, f := range m.files {
+		at, listed := m.toSeal[f.Target]
+		switch {
+		case !listed || f.Secret:
+		case earlier && slices.ContainsFunc(running.Files, func(r fsm.File) bool { return r.Target == f.Target && r.Content == f.Content && !r.Secret }):
+			cr.addNoteOnce(staysUnsealed, at...)
+		default:
+			if m.files[i].Secret = true; !cr.upgraded() && !fsm.FilesFit(m.files) {
+				m.files[i].Secret = false
+				cr.addNote(tooLargeToSeal(f), at...)
+			}
+		}
+	}
+}
+
+func tooLargeToSeal(f fsm.File) string {
+	return f.Target + " is stored unencrypted, because the service's files are too large to be sealed"
+}
+
+// noteUnsealedFiles names the secrets in a directory that is sent as a bundle.
+func (cr *converter) noteUnsealedFiles(dir *plannedDir, at []string) {
+	var names []string
+	// The archive also has the files that other mounts hide.
+	cr.walkMount(dir, &bindUse{}, func(name string, e fs.DirEntry) error {
+		if e.Type().IsRegular() && (cr.isEnvFile(filepath.Join(dir.path, name)) || keyFileRE.MatchString(e.Name())) {
+			names = append(names, dir.name+"/"+name)
+		}
+		return nil
+	})
+	if len(names) > 0 {
+		cr.addNote("the nodes store this directory unencrypted, including "+joinLimited(names, maxListedFiles)+
+			". To have a file sealed, keep it outside the directory and mount it on its own with ':ro'", at...)
+	}
+}
+
+// labelHoldsSecret is stricter than holdsSecret, because labels often take host names from .env.
+func (cr *converter) labelHoldsSecret(value string) bool {
+	secrets := slices.Clone(cr.secretValues())
+	for name, v := range cr.variables.all {
+		if cr.fromEnvFile(value) && isSecretName(name) && !settingRE.MatchString(v) {
+			secrets = append(secrets, v)
+		}
+	}
+	return embeddedPasswordRE.MatchString(value) || len(findValues(value, secrets)) > 0
+}
