@@ -71,7 +71,6 @@ func TestUnreadyAddresses(t *testing.T) {
 	address := func(int) netip.Addr { return netip.MustParseAddr("169.254.32.10") }
 	for want, spec := range map[string]fsm.Spec{
 		"[169.254.32.10:5432]":                  {Protocol: fsm.TCP, ContainerPort: 5432},
-		"[169.254.32.10:80]":                    {Project: "shop", Private: true, Health: fsm.Health{Type: fsm.HealthNone}},
 		"[169.254.32.10:8000 169.254.32.10:80]": {Project: "shop", Private: true},
 		"[]":                                    {Private: true},
 	} {

@@ -27,7 +27,7 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 			DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page,
 			Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
-			Port: s.Spec.ContainerPort, PortAssumed: hasAssumedPort(s.Spec), Targets: portTargets(v, s.Name, self, restarts),
+			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
 		}
 		for _, c := range v.Rows(s.Name) {
 			draining := c.Desired != fsm.Running && c.Observed == fsm.Running
@@ -70,17 +70,6 @@ func portTargets(v *fsm.State, service, self string, restarts *localRestarts) (o
 		out = append(out, t)
 	}
 	return out
-}
-
-// defaultContainerPort is the container_port of a spec that names none.
-const defaultContainerPort = 8000
-
-// hasAssumedPort reports whether a service looks like one whose Compose file names no port: it has
-// the defaults, and nothing checks that it listens there.
-func hasAssumedPort(s fsm.Spec) bool {
-	unchecked := s.HealthType() == fsm.HealthNone || s.HealthType() == fsm.HealthCommand
-	return unchecked && s.Project != "" && s.Private && s.ContainerPort == defaultContainerPort &&
-		s.Protocol != fsm.TCP && s.Protocol != fsm.HTTP2
 }
 
 // healthPath returns the path of the HTTP health check, or "" if there is none.

@@ -66,10 +66,7 @@ func (r *portRedirect) run(ctx context.Context) error {
 func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []netip.AddrPort) {
 	for _, s := range v.Services {
 		switch a := address(s.Inside); {
-		case !a.IsValid():
-		case hasAssumedPort(s.Spec):
-			out = append(out, netip.AddrPortFrom(a, PortProxy))
-		case len(v.Rotation(s.Name)) > 0:
+		case !a.IsValid() || len(v.Rotation(s.Name)) > 0:
 		case s.Spec.Protocol == fsm.TCP:
 			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))
 		case s.Spec.Project != "":

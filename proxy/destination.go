@@ -68,7 +68,7 @@ func (r *routingTable) insideDestination(addr netip.AddrPort) (destination, bool
 		return destination{}, false
 	}
 	d := destination{service: s.Name, port: int(addr.Port()), inside: addr}
-	if s.Port == 0 || d.port == s.Port || d.port == httpPort && !s.TCP && !s.PortAssumed {
+	if s.Port == 0 || d.port == s.Port || d.port == httpPort && !s.TCP {
 		d.port = 0
 	}
 	return d, true

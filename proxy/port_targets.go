@@ -136,9 +136,6 @@ func (p *Proxy) connectTarget(ctx context.Context, d destination) (*targetConn, 
 			return nil, nil
 		}
 		tc, err := p.tryTargets(ctx, s, cmp.Or(d.port, s.Port))
-		if errors.Is(err, ErrPortClosed) && s.PortAssumed && d.inside.Port() == httpPort {
-			tc, err = p.tryTargets(ctx, s, s.Port) // where port 80 leads for other HTTP services
-		}
 		if err == nil || errors.Is(err, ErrPortClosed) && d.port != 0 {
 			return tc, err
 		}

@@ -166,7 +166,6 @@ func TestPortsOfServiceAddress(t *testing.T) {
 		{Service{Port: 3000}, 80, 0},
 		{Service{Port: 3000}, 443, 443},
 		{Service{Port: 5432, TCP: true}, 80, 80},
-		{Service{Port: 8000, PortAssumed: true}, 80, 80},
 		{Service{}, 443, 0}, // a table of an older release
 	} {
 		c.service.Name, c.service.Inside = "s", insideIP

@@ -151,8 +151,7 @@ func sameService(a, b Service) bool {
 	return a.Name == b.Name && a.Mode == b.Mode && a.HealthPath == b.HealthPath && a.HealthHost == b.HealthHost &&
 		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
 		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
-		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && a.PortAssumed == b.PortAssumed &&
-		slices.Equal(a.Targets, b.Targets) &&
+		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && slices.Equal(a.Targets, b.Targets) &&
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout &&
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }

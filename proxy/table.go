@@ -57,9 +57,6 @@ type Service struct {
 
 	// Port is the declared port, to which Rows lead. If it is 0, all ports of Inside lead there.
 	Port int `json:",omitzero"`
-	// PortAssumed is true if Port is only a default, so that port 80 of Inside leads to port 80 of a
-	// container that listens there.
-	PortAssumed bool `json:",omitzero"`
 	// Targets serve the other ports.
 	Targets []Target `json:",omitempty"`
 }
