@@ -176,6 +176,9 @@ func TestMachines(t *testing.T) {
 	s.moveVolume()
 	s.logProgress("a volume has moved")
 
+	s.reachUndeclaredPort()
+	s.logProgress("an undeclared port is reachable by name and where it is published")
+
 	s.runOn(s.Machines[0], applyStateless)
 	acts, err := listRows(s.ctx, s.Machines[0], "acts")
 	s.must(err)
