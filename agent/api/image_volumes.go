@@ -16,20 +16,23 @@ import (
 const imageVolumesTimeout = 4 * time.Second
 
 // planImage resolves the spec's image, and adds a warning to its note for each VOLUME that is not
-// backed by a volume of the spec.
-func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (ResolvedImage, error) {
-	image, err := s.backend.ImageResolver.Image(ctx, spec, "")
+// backed by a volume of the spec. It also returns Plan.ImageVolumes.
+func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (image ResolvedImage, unused []string, err error) {
+	image, err = s.backend.ImageResolver.Image(ctx, spec, "")
 	reader, ok := s.backend.ImageResolver.(imageVolumeReader)
 	if err != nil || !ok {
-		return image, err
+		return image, nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)
 	defer cancel()
-	paths, err := reader.ImageVolumes(ctx, spec.Image, image)
+	paths, err := readImageVolumes(ctx, reader, spec.Image, image)
 	notes := imageVolumeWarnings(spec, paths)
-	if old, exists := s.view().Service(spec.Name); exists {
-		notes = append(notes, imageVolumeTakeovers(s.view(), old.Spec, spec, paths)...)
+	var inUse []string
+	if old, exists := s.view().Service(spec.Name); exists && !old.Removing {
+		inUse = imageVolumesInUse(ctx, reader, old, paths)
+		notes = append(notes, imageVolumeTakeovers(s.view(), spec, inUse)...)
 	}
+	unused = slices.DeleteFunc(paths, func(target string) bool { return storesPath(spec, target) || slices.Contains(inUse, target) })
 	if err != nil {
 		notes = append(notes, fmt.Sprintf("could not check whether %s has a VOLUME that is missing from 'volumes': %v", spec.Image, err))
 	}
@@ -37,7 +40,36 @@ func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (ResolvedImage, e
 		notes = append(notes, image.Note)
 	}
 	image.Note = strings.Join(notes, "; ")
-	return image, nil
+	return image, unused, nil
+}
+
+// readImageVolumes returns the VOLUMEs of an image. The result is nil only if they are unknown.
+func readImageVolumes(ctx context.Context, reader imageVolumeReader, name string, image ResolvedImage) ([]string, error) {
+	paths, err := reader.ImageVolumes(ctx, name, image)
+	readable := image.ID != "" || image.Digest != "" && image.Note == "" // from the engine or the registry
+	if err != nil || len(paths) == 0 && !readable {
+		return nil, err
+	}
+	return append([]string{}, paths...), nil
+}
+
+// imageVolumesInUse returns those of the paths at which a service's containers may have data outside
+// of a volume.
+func imageVolumesInUse(ctx context.Context, reader imageVolumeReader, sv fsm.Service, paths []string) []string {
+	paths = slices.DeleteFunc(slices.Clone(paths), func(target string) bool { return storesPath(sv.Spec, target) })
+	if len(paths) == 0 {
+		return nil
+	}
+	r := sv.Newest()
+	declared, _ := readImageVolumes(ctx, reader, r.Spec.Image, ResolvedImage{Image: fsm.Image{ID: r.ImageID, Fingerprint: r.Fingerprint, Digest: r.Digest}})
+	if declared == nil { // the running image is unknown, so it may declare all of them
+		return paths
+	}
+	return slices.DeleteFunc(paths, func(target string) bool {
+		return !slices.ContainsFunc(declared, func(d string) bool {
+			return strings.HasPrefix(d+"/", target+"/") || strings.HasPrefix(target, d+"/")
+		})
+	})
 }
 
 func imageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
@@ -51,7 +83,8 @@ func imageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
 		}
 		name := unusedVolumeName(spec.Name, names)
 		names = append(names, name)
-		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own data there and loses it when it moves to another node or is scaled down: "+
+		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own data there and loses it when it is scaled down or moves to another node, "+
+			"which orch may do by itself to balance the nodes: "+
 			"to keep it, add 'volumes: [{name: %s, target: %s}]' (Compose: '%s:%s')", target, name, target, name, target))
 	}
 	return warnings
@@ -59,9 +92,9 @@ func imageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
 
 // imageVolumeTakeovers describes what happens to the data of each VOLUME that an update puts into a
 // volume.
-func imageVolumeTakeovers(v *fsm.State, old, spec fsm.Spec, paths []string) (notes []string) {
-	for _, target := range paths {
-		if storesPath(old, target) || !storesPath(spec, target) {
+func imageVolumeTakeovers(v *fsm.State, spec fsm.Spec, inUse []string) (notes []string) {
+	for _, target := range inUse {
+		if !storesPath(spec, target) {
 			continue
 		}
 		i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return path.Clean(x.Target) == target })

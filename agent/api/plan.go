@@ -34,6 +34,9 @@ type Plan struct {
 	Missing bool `json:"missing,omitempty"`
 	// Volumes are all volumes of the spec.
 	Volumes []PlanVolume `json:"volumes,omitempty"`
+	// ImageVolumes are the image's VOLUMEs that the spec does not store, and in which the service
+	// has no data yet. It is nil if the image's VOLUMEs are unknown.
+	ImageVolumes []string `json:"image_volumes,omitzero"`
 	// Memory is a warning that its containers fit on no node.
 	Memory string `json:"memory,omitempty"`
 	// Pause is set if the service is down between stopping the old container and the new one

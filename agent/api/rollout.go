@@ -51,8 +51,9 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		err = s.view().VolumeConflict(spec, spec.Source.DataFrom)
 	}
 	var image ResolvedImage
+	var imageVolumes []string
 	if err == nil {
-		image, err = s.planImage(r.Context(), spec)
+		image, imageVolumes, err = s.planImage(r.Context(), spec)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -67,7 +68,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	p.Digest, p.Missing = image.Digest, image.Missing
+	p.Digest, p.Missing, p.ImageVolumes = image.Digest, image.Missing, imageVolumes
 	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
 	writeJSON(w, http.StatusOK, p)

@@ -166,6 +166,10 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 	if err := a.chooseVolumeData(cmd, specs, o.dataFrom); err != nil {
 		return nil, err
 	}
+	volumes, err := a.keepImageVolumes(cmd.Context(), c, specs)
+	if err != nil {
+		return nil, err
+	}
 	builds, err := a.chooseBuilds(cmd.Context(), c, parsed.builds, specs, o.source.input.NoBuild)
 	if err != nil {
 		return nil, err
@@ -179,6 +183,9 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 	}
 	if err == nil && !o.dry {
 		plans, err = a.pushMissing(cmd, c, specs, plans, o.yes, o.force)
+	}
+	if err == nil {
+		plans, err = a.addImageVolumes(cmd, volumes, parsed, plans, o, plan)
 	}
 	if err == nil && !o.dry && o.source.input.NoBuild {
 		err = checkUnbuiltImages(plans, specs, parsed.builds)

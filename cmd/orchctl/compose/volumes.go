@@ -144,13 +144,7 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 		if cr.masksSourceCode(s.Name, target) {
 			continue
 		}
-		readable := strings.Map(func(c rune) rune {
-			if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
-				return c
-			}
-			return '-'
-		}, strings.ToLower(spec.Name+"-"+path.Base(target)))
-		volume := fsm.Volume{Name: fmt.Sprintf("%.24s-%.3x", readable, sha256.Sum256([]byte(spec.Name+":"+target))), Target: target}
+		volume := fsm.Volume{Name: AnonymousVolumeName(spec.Name, target), Target: target}
 		kept := spec
 		kept.Volumes = append(slices.Clone(spec.Volumes), volume)
 		if spec.Scale.Max > 1 || kept.Validate() != nil {
@@ -159,4 +153,15 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 		}
 		cr.anonymous = append(cr.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: cr.place(at...)})
 	}
+}
+
+// AnonymousVolumeName returns the generated name of a service's volume at target.
+func AnonymousVolumeName(service, target string) string {
+	readable := strings.Map(func(c rune) rune {
+		if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
+			return c
+		}
+		return '-'
+	}, strings.ToLower(service+"-"+path.Base(target)))
+	return fmt.Sprintf("%.24s-%.3x", readable, sha256.Sum256([]byte(service+":"+target)))
 }
