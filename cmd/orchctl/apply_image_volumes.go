@@ -124,6 +124,9 @@ func (a *app) addImageVolumes(cmd *cobra.Command, iv imageVolumes, file specFile
 			changed = true
 		}
 		for _, target := range s.newTargets(p) {
+			if slices.Contains(file.binds.SourceTargets, compose.SourceTarget{Service: s.nameInFile, Path: target}) {
+				continue // a volume would keep the code of the first build
+			}
 			generated := compose.AnonymousVolumeName(s.nameInFile, target)
 			name, err := a.nameImageVolume(cmd, iv.owners, generated, s.spec.Project, o)
 			if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
 	"testing"
 
@@ -130,4 +131,18 @@ func TestImageVolumesOfOtherServicesAreOnlyNoted(t *testing.T) {
 		}
 	}
 	wantServices(t, l, "blog/db /native")
+}
+
+func TestSourceCodeInAnImageVolumeIsNotKept(t *testing.T) {
+	serveImageVolumes(t, fsm.ComposeLevel)
+	if err := os.Mkdir("src", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	writeTestFile(t, "src/Dockerfile", "FROM scratch\nCOPY . /data\n")
+	writeTestFile(t, "src/index.php", "<?php\n")
+	writeTestFile(t, "shop.yaml", "name: shop\nservices:\n  web: {image: more, build: src, volumes: [./src:/data]}\n")
+	out := mustRun(t, "apply", "--yes", "--no-build", "-f", "shop.yaml")
+	if strings.Contains(out, "VOLUME /data is kept") || !strings.Contains(out, "VOLUME /cache is kept") {
+		t.Errorf("want a volume for /cache and none for /data:\n%s", out)
+	}
 }

@@ -104,6 +104,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 	switch {
 	case u.inImage:
 		cr.supplyIgnoredFiles(dir, u, m)
+		cr.binds.SourceTargets = append(cr.binds.SourceTargets, SourceTarget{cr.serviceName(u.service.Name), u.target})
 		return
 	case dir.as == "":
 		return

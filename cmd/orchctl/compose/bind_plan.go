@@ -29,7 +29,12 @@ type Binds struct {
 	Copies []LocalDirectory
 	// HostPaths are the paths that a node has to allow.
 	HostPaths []HostPath
+	// SourceTargets are the mounts that are left out, because the image has their source code.
+	SourceTargets []SourceTarget
 }
+
+// SourceTarget is a path in the containers of a service, which has the name of its spec.
+type SourceTarget struct{ Service, Path string }
 
 // LocalDirectory is a directory on this machine that services mount.
 type LocalDirectory struct {
