@@ -28,6 +28,8 @@ func TestEveryWorkerSpecFieldReachesTheEngine(t *testing.T) {
 		MemoryBytes: 3, NanoCPUs: 4, PidsLimit: 5, Mounts: []worker.Mount{{Source: "o", Target: "p"}}, User: "q", LogMaxSize: "r", LogMaxFiles: 6, DNS: []string{"s"}, Search: []string{"t"}, Hosts: []string{"u"},
 		WaitForSlot: func() error { return nil }, StartWhenPortFree: true,
 		Hostname: "v", Init: true, InitOptional: true, ShmBytes: 7, Ulimits: map[string]fsm.Ulimit{"w": {}}, OwnedFiles: []worker.OwnedFile{{Path: "x"}},
+		SwapBytes: 8, TmpfsOptions: map[string]string{"l": "exec"}, ImageTmp: true, AllowSetuid: true, TTY: true, StdinOpen: true,
+		Groups: []string{"y"}, Sysctls: map[string]string{"z": "1"},
 	}
 	e := &recordingEngine{}
 	if _, err := (workerEngineAdapter{e}).Run(t.Context(), s); err != nil {

@@ -53,7 +53,7 @@ func (s Spec) PublishesContainerPort() bool {
 // declare it, that is the oldest.
 func (s *State) PortOwner(port int) string {
 	var owner *Service
-	for i := range s.Services { // the leader calls this for every row, so no service is copied
+	for i := range s.Services {
 		sv := &s.Services[i]
 		if port != 0 && !sv.Removing && sv.Spec.publishes(port) && (owner == nil || sv.createdAt() < owner.createdAt()) {
 			owner = sv
@@ -63,6 +63,19 @@ func (s *State) PortOwner(port int) string {
 		return ""
 	}
 	return owner.Name
+}
+
+// PortOwners returns the PortOwner of every published port.
+func (s *State) PortOwners() map[int]string {
+	owners, createdAt := map[int]string{}, map[int]int64{}
+	for _, sv := range s.Services {
+		for _, p := range sv.Spec.publishedPorts() {
+			if at, taken := createdAt[p.Public]; !sv.Removing && (!taken || sv.createdAt() < at) {
+				owners[p.Public], createdAt[p.Public] = sv.Name, sv.createdAt()
+			}
+		}
+	}
+	return owners
 }
 
 // UnavailablePorts returns the ports that a new container cannot get, because a row has or awaits

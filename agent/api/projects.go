@@ -38,7 +38,7 @@ type Owners struct {
 func OwnersOf(v *fsm.State) Owners {
 	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
 		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{},
-		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: map[int]string{}, HTTPS: v.ServesHTTPS()}
+		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
 			o.Volumes[name] = append(o.Volumes[name], project)
@@ -47,9 +47,6 @@ func OwnersOf(v *fsm.State) Owners {
 	for _, sv := range v.Services {
 		if !sv.Removing {
 			o.Services[sv.Name], o.DefaultsLevels[sv.Name] = sv.Spec.Project, sv.Spec.DefaultsLevel
-		}
-		for _, p := range v.PublishedPorts(sv) {
-			o.Ports[p.Public] = sv.Name
 		}
 		for _, volume := range sv.Spec.Volumes {
 			addVolume(volume.Name, sv.Spec.Project)

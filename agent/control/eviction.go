@@ -92,7 +92,7 @@ func DrainObstacles(v *fsm.State, node string, now int64) string {
 		if i < 0 {
 			continue
 		}
-		if reason := replicaSetDuringTask(v, sv, rebalanceMove{}, now).moveObstacle(v, node, now); reason != "" {
+		if reason := replicaSetDuringTask(v, sv, optionalMoves{}, now).moveObstacle(v, node, now); reason != "" {
 			reasons = append(reasons, fmt.Sprintf("%s cannot move: %s", sv.Name, reason))
 		}
 	}
@@ -141,7 +141,7 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 	switch {
 	case awaitsNodeReason(v, sv, row) == "" && mustMove(v, sv, row, now):
 		reason := fmt.Sprintf("node %s is dead; a replacement on another node must become healthy first", n.ID)
-		if obstacle := replicaSetOf(v, sv, rebalanceMove{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
+		if obstacle := replicaSetOf(v, sv, optionalMoves{}, now).moveObstacle(v, n.ID, now); obstacle != "" {
 			reason = fmt.Sprintf("node %s is dead; %s", n.ID, obstacle)
 		}
 		return Pending{"replace " + name, reason, noDueTime}

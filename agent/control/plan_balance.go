@@ -35,8 +35,9 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	pinned := map[string]bool{}    // services that must stay at a volume's location
 	total, perService := map[string]int{}, map[nodeService]int{}
 	memory, limit := newMemoryUse(v), map[string]int64{}
+	moves := optionalMoves{portOwners: v.PortOwners()}
 	for _, sv := range v.Services {
-		s := replicaSetOf(v, sv, rebalanceMove{}, now)
+		s := replicaSetOf(v, sv, moves, now)
 		if len(s.kept) < s.wanted || s.renewing+len(s.outdated)+s.unresponsive > 0 {
 			return rebalanceMove{}
 		}

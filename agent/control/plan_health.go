@@ -91,7 +91,7 @@ func (rp *repairPlanner) scheduler() *scheduler {
 func (rp *repairPlanner) isBlocked(sv fsm.Service, row fsm.Container) bool {
 	s, known := rp.replicaSets[sv.Name]
 	if !known {
-		s = replicaSetOf(rp.v, sv, rebalanceMove{}, rp.now)
+		s = replicaSetOf(rp.v, sv, optionalMoves{}, rp.now)
 		rp.replicaSets[sv.Name] = s
 	}
 	return s.isBlocked(row)

@@ -21,12 +21,13 @@ const crashLoopLimit = 2 * time.Minute
 // containers does not become healthy in time, it rolls back to the last good revision.
 func planRollout(v *fsm.State, now int64) []Action {
 	var plan []Action
+	moves := optionalMoves{portOwners: v.PortOwners()}
 	for _, sv := range v.Services {
 		newest := sv.Newest()
 		if sv.Removing || newest.Number == 0 || newest.Outcome == fsm.Good {
 			continue
 		}
-		s := replicaSetOf(v, sv, rebalanceMove{}, now)
+		s := replicaSetOf(v, sv, moves, now)
 		if !s.awaitsTask && (sv.Completed() || !sv.Spec.RunOnce && s.rolledOut(newest, now)) {
 			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
 			if sv.Completed() {
@@ -167,7 +168,7 @@ func reasonOrDefault(reason string) string {
 // first rollout is described by its rows instead.
 func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) (Pending, bool) {
 	newest := sv.Newest()
-	s := replicaSetOf(v, sv, rebalanceMove{}, now)
+	s := replicaSetOf(v, sv, optionalMoves{}, now)
 	if !sv.Removing && newest.Number == 1 && s.awaitsImage {
 		// 'orchctl start' looks for this What, so it must not change.
 		return Pending{"start " + sv.Name, s.pull.waitReason, noDueTime}, true

@@ -27,7 +27,7 @@ func planRows(v *fsm.State, now int64) []Action {
 	var plan []Action
 	p, rebalance := newScheduler(v), nextRebalance(v, now)
 	for _, sv := range v.Services {
-		s := replicaSetDuringTask(v, sv, rebalance, now)
+		s := replicaSetDuringTask(v, sv, optionalMoves{rebalance, p.portOwners}, now)
 		if s.paused {
 			continue // until its volume has moved
 		}

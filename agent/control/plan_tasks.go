@@ -74,16 +74,16 @@ func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action 
 // replicaSetDuringTask is replicaSetOf for planRows. While the newest revision waits for a before
 // command or a dependency, it treats the serving revision as the newest, so that the service still
 // scales and moves off drained nodes.
-func replicaSetDuringTask(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int64) replicaSet {
+func replicaSetDuringTask(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) replicaSet {
 	serving, ok := v.RevisionToPlace(sv)
 	if v.AtLevel() < fsm.TaskLevel || !v.AwaitsTask(sv) || !ok || serving.Spec.RunOnce || wouldAddWriter(v, sv) {
-		return replicaSetOf(v, sv, rebalance, now)
+		return replicaSetOf(v, sv, moves, now)
 	}
 	// Placement follows the newest spec, as it does for every row.
 	serving.Spec.Nodes, serving.Spec.Scale.PerNode, serving.Spec.Before = sv.Spec.Nodes, sv.Spec.Scale.PerNode, nil
 	sv.Spec, sv.Revisions, sv.Task = serving.Spec, append(slices.Clip(sv.Revisions), serving), fsm.Task{}
 	sv.Decision.Desired = min(sv.Decision.Desired, serving.Spec.Scale.Max)
-	s := replicaSetOf(v, sv, rebalance, now)
+	s := replicaSetOf(v, sv, moves, now)
 	s.outdated = slices.DeleteFunc(s.outdated, func(row fsm.Container) bool { return row.Build != serving.Build })
 	return s
 }

@@ -12,15 +12,15 @@ import (
 // mustChangePort reports whether a row is replaced only to free its port. A container that is still
 // starting is left alone, because it may be initializing its data. One of an older build gets
 // another port during the rollout.
-func mustChangePort(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
+func mustChangePort(v *fsm.State, sv fsm.Service, row fsm.Container, portOwners map[int]string) bool {
 	n, _ := v.Node(row.Node)
-	return !sv.Spec.RunOnce && row.Status && !isDown(n.Status) && row.Build == sv.Newest().Build && v.PortOwner(row.Port) != ""
+	return !sv.Spec.RunOnce && row.Status && !isDown(n.Status) && row.Build == sv.Newest().Build && portOwners[row.Port] != ""
 }
 
 // portForRenewal returns the port on which a row restarts on node, or 0 if it keeps its port, and
 // the reason for the renewal. It reports false if the port is the only reason and no other is free.
 func (sr *scheduler) portForRenewal(sv fsm.Service, row fsm.Container, node, reason string) (port int, _ string, ok bool) {
-	owner := sr.view.PortOwner(row.Port)
+	owner := sr.portOwners[row.Port]
 	if owner == "" {
 		return 0, reason, true
 	}
@@ -33,7 +33,7 @@ func (sr *scheduler) portForRenewal(sv fsm.Service, row fsm.Container, node, rea
 
 // portForRelaunch returns port, or a free one if a service publishes it.
 func (rp *repairPlanner) portForRelaunch(row fsm.Container, port int) int {
-	if rp.v.PortOwner(port) == "" {
+	if rp.scheduler().portOwners[port] == "" {
 		return port
 	}
 	sv, _ := rp.v.Service(row.Service)
@@ -46,7 +46,7 @@ func (rp *repairPlanner) portForRelaunch(row fsm.Container, port int) int {
 // upcomingPortChanges describes the running containers that have yet to leave a published port.
 func upcomingPortChanges(sr *scheduler) (out []Pending) {
 	for _, row := range sr.view.Containers {
-		owner := sr.view.PortOwner(row.Port)
+		owner := sr.portOwners[row.Port]
 		if owner == "" || row.Desired != fsm.Running || row.Observed != fsm.Running {
 			continue
 		}

@@ -96,9 +96,14 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	return s
 }
 
-// replicaSetOf classifies the rows of a service. rebalance names a row that should move to another
-// node although nothing is wrong with it.
-func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int64) replicaSet {
+// optionalMoves says which rows should move although nothing is wrong with them.
+type optionalMoves struct {
+	rebalance  rebalanceMove
+	portOwners map[int]string // a row leaves these ports
+}
+
+// replicaSetOf classifies the rows of a service.
+func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) replicaSet {
 	s := splitRows(v, sv)
 	rows := slices.Concat(s.kept, s.extra)
 	s.pull = pullProgressOf(v, sv, now)
@@ -114,8 +119,8 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, rebalance rebalanceMove, now int
 		if isDown(n.Status) && (awaitsData || awaitsNodeReason(v, sv, row) != "") { // it cannot start without its data
 			return false
 		}
-		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || rebalance.matches(row) ||
-			mustChangePort(v, sv, row) || mustMove(v, sv, row, now) && !s.isBlocked(row)
+		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || moves.rebalance.matches(row) ||
+			mustChangePort(v, sv, row, moves.portOwners) || mustMove(v, sv, row, now) && !s.isBlocked(row)
 	}
 	for _, row := range rows {
 		s.proven = s.proven || row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)

@@ -21,6 +21,7 @@ type scheduler struct {
 	zone          map[string]string
 	zoneRows      map[nodeService]int // row count by zone and service
 	ports         map[int]bool        // used or reserved by a row, or published
+	portOwners    map[int]string      // of the published ports
 	nextFreePort  map[int]int         // by starting port of a search; all ports in between are taken
 	highestPort   int
 }
@@ -34,6 +35,7 @@ func newScheduler(v *fsm.State) *scheduler {
 		serviceRows: map[nodeService]int{}, standIns: map[nodeService]int{},
 		unfit: unfitNodes(v), labelMismatch: labelMismatches(v), maxPerNode: map[string]int{},
 		zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: v.UnavailablePorts(), nextFreePort: map[int]int{},
+		portOwners: v.PortOwners(),
 	}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
