@@ -143,7 +143,10 @@ func (s *State) CheckRoutes(spec Spec) error {
 		}
 		hint := s.RouteConflictHint(spec.Name)
 		if len(spec.Ports) > 0 {
-			hint += ", or set 'private: true' to serve it only on its published ports"
+			hint += ", or set 'routes: []' to serve it only on its published ports"
+		}
+		if sv, _ := s.Service(owner); len(sv.Spec.Ports) > 0 {
+			hint += fmt.Sprintf("; to free the route, apply %s with 'routes: []', which keeps its published ports", owner)
 		}
 		if spec.Project != "" {
 			hint += composeKeyHint

@@ -31,7 +31,7 @@ var (
 	dataNameRE = regexp.MustCompile(`(?i)(^|[-_.])(\w*data|db|databases?|storage|store|uploads?|media|logs?|backups?|cache|files|` +
 		`library|state|content|sessions?|tmp|output)($|[-_.])`)
 	configNameRE = regexp.MustCompile(`(?i)(^|[-_.])(conf|configs?|configuration|etc|settings|init|initdb|provisioning|dashboards|rules|` +
-		`pipeline|certs?|ssl|tls|secrets|templates?|migrations|scripts|healthchecks|hooks|bin)($|[-_.])|\.d$`)
+		`pipeline|certs?|ssl|tls|secrets|templates?|migrations?|migrate|sql|changelogs?|seeds?|fixtures|scripts|healthchecks|hooks|bin)($|[-_.])|\.d$`)
 	codeNameRE     = regexp.MustCompile(`(?i)^(src|code|html|htdocs|www|site|public|static|dist|docs|functions|frontend|backend)$`)
 	configTargetRE = regexp.MustCompile(`^(/usr/local)?/(etc|bin)(/|$)|^/docker-entrypoint|^/run/secrets|^/usr/share/nginx/|/htdocs$`)
 	// statefulTargetRE matches the configuration directories in which programs keep their state.

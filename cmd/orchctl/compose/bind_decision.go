@@ -51,6 +51,9 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 	const toCopy = "If containers only read it, append ':ro', or set 'x-orch: {as: copy}' in the long form of the mount"
 	switch {
 	case dir.chosen != "":
+		if running && cr.isProjectRoot(dir) {
+			cr.addNote(dir.name+" is a volume, so changes to the code in it are not sent, and a new image does not replace it", at...)
+		}
 	case running && dir.content.occupied && dir.content.stateFile == "" && !dir.hasPurpose(purposeData):
 		cr.addNote(fmt.Sprintf("%s is already a volume, so its local files are not sent. To send them instead, set 'x-orch: {as: copy}' in the long form of the mount",
 			dir.name), at...)
@@ -189,6 +192,9 @@ func (cr *converter) directoryProblem(dir *plannedDir, as string, running bool) 
 		return fmt.Sprintf("directory %s does not exist: restore it, or for an empty volume %s", dir.path, toVolume)
 	case as == asCopy && c.tooLarge:
 		return fmt.Sprintf("%s %v: put code into the image (COPY in the Dockerfile) and remove the mount; for data, %s", dir.name, bundles.ErrTooLarge, toVolume)
+	case running && dir.chosen == "" && c.occupied && !cr.isWritten(dir) && cr.writesToVolume(dir.volume):
+		return fmt.Sprintf("%s is already a volume, and ':ro' does not send its local files: choose with 'x-orch: {as: copy}' or 'x-orch: {as: volume}' in the long form of the mount",
+			dir.name)
 	case as == asCopy || running || dir.chosen != "":
 		return ""
 	}

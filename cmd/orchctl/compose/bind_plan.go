@@ -204,6 +204,15 @@ func (cr *converter) runsWithVolume(name string) bool {
 	})
 }
 
+// writesToVolume reports whether a running service can write to the volume.
+func (cr *converter) writesToVolume(name string) bool {
+	return slices.ContainsFunc(cr.project.ServiceNames(), func(service string) bool {
+		spec, _ := cr.runningSpec(service)
+		v, mounted := spec.Volume(cmp.Or(spec.Separated.Volumes[name], name))
+		return mounted && !v.ReadOnly
+	})
+}
+
 // runsWithCopy reports whether a service already has a copy of the directory.
 func (cr *converter) runsWithCopy(dir *plannedDir) bool {
 	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"gopkg.in/yaml.v3"
 )
 
 // These expressions match what should not be stored unencrypted in the Raft log and snapshots.
@@ -50,6 +51,25 @@ func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 			key = "secret_env"
 		}
 		d.setNew(cr.lines.lineOf(at...), value, key, name)
+	}
+}
+
+// sealExtensionEnv moves the variables of a finished draft that x-orch took from .env to secret_env.
+func (cr *converter) sealExtensionEnv(s types.ServiceConfig, d specDraft) {
+	running, _ := cr.runningSpec(s.Name)
+	declared, _ := extensionOf(s)["env"].(map[string]any)
+	for _, name := range slices.Sorted(maps.Keys(declared)) {
+		value, _ := declared[name].(string)
+		at := []string{"services", s.Name, "x-orch", "env", name}
+		switch sealed := mappingValue(d.root, "secret_env"); {
+		case value == "" || !cr.fromEnvFile(value):
+		case sealed != nil && (sealed.Kind != yaml.MappingNode || mappingValue(sealed, name) != nil): // reported as an error
+		case running.Env[name] == value && cr.keepsEarlierDefaults(s.Name):
+			cr.addNoteOnce(staysUnsealed, at...)
+		default:
+			removeMappingKey(mappingValue(d.root, "env"), name)
+			d.setNew(cr.lines.lineOf(at...), value, "secret_env", name)
+		}
 	}
 }
 

@@ -53,7 +53,14 @@ func (n *serviceNetwork) declares(keys ...string) bool {
 	return slices.ContainsFunc(keys, func(key string) bool { _, ok := n.extension[key]; return ok })
 }
 
-func (n *serviceNetwork) routed() bool { return n.declares("hosts", "routes") }
+func (n *serviceNetwork) routed() bool { return n.declares("hosts", "routes") && !n.declinesRoutes() }
+
+// declinesRoutes reports whether x-orch has routes: [], which keeps a service off the nodes' proxy
+// port. Unlike private, it leaves its other ports published.
+func (n *serviceNetwork) declinesRoutes() bool {
+	routes, isList := n.extension["routes"].([]any)
+	return isList && len(routes) == 0 && !n.declares("hosts")
+}
 
 // at returns the path of one of the service's keys.
 func (n *serviceNetwork) at(keys ...string) []string {

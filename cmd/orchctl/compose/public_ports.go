@@ -37,6 +37,9 @@ func (cr *converter) assignPublicPorts() {
 		if port, given := n.extension["public_port"].(int); given {
 			a.claim(port, n, n.at("x-orch", "public_port"))
 		}
+		if n.extension["private"] == true && len(n.mappings) > 0 && !n.declares("ports") {
+			a.addNote("not published, because x-orch has private: true; to leave only port 80, set routes: [] instead", n.at("ports")...)
+		}
 		for _, m := range n.mappings {
 			switch {
 			case !n.publishes(m):
@@ -80,7 +83,7 @@ func (a portAssigner) assignRoot() {
 	for _, n := range a.network {
 		routes, _ := n.extension["routes"].([]any)
 		switch {
-		case n.protocol == fsm.TCP || n.extension["private"] == true:
+		case n.protocol == fsm.TCP || n.extension["private"] == true || n.declinesRoutes():
 		case n.routed():
 			if !n.declares("hosts") && (len(routes) == 0 || slices.Contains(routes, "/")) {
 				a.claim(httpPort, n, n.at("x-orch", "routes"))

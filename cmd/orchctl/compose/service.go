@@ -30,6 +30,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertNames(s, d)
 	cr.convertLifecycle(s, d)
 	d.applyExtension(extension)
+	cr.sealExtensionEnv(s, d)
 	cr.sealArguments(s, d)
 	spec, fileErr := specfile.ParseDocument(cr.file, d.root)
 	cr.addSpecErrors(s.Name, fileErr, before)

@@ -1,0 +1,54 @@
+package compose
+
+import (
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestMigrationDirectoriesAreSentWithEachApply(t *testing.T) {
+	for _, mount := range []string{"./sql:/sql", "./sql:/flyway/sql", "./sql:/db/migration", "./sql:/liquibase/changelog"} {
+		p, err := readBinds(t, "m: {image: x, volumes: ['"+mount+"']}", localFiles{"sql/1.sql": "select 1;"}, Cluster{})
+		if got := describeBinds(p); err != nil || !strings.HasPrefix(got, "m bundle /") {
+			t.Errorf("%s = %s, %v; want a copy", mount, got, err)
+		}
+	}
+}
+
+func TestReadOnlyMountOfAnExistingVolumeNeedsAChoice(t *testing.T) {
+	files := localFiles{"steps/1.sh": "true"}
+	first, err := readBinds(t, "m: {image: x, volumes: ['./steps:/steps']}", files, Cluster{})
+	if err != nil || len(first.Specs[0].Volumes) != 1 {
+		t.Fatalf("mounts = %s, %v; want a volume", describeBinds(first), err)
+	}
+	_, err = readBinds(t, "m: {image: x, volumes: ['./steps:/steps:ro']}", files, runningCluster(first, fsm.ComposeLevel))
+	if err == nil || !strings.Contains(err.Error(), "':ro' does not send its local files") {
+		t.Errorf("error = %v, want a refusal", err)
+	}
+}
+
+func TestCodeInAVolumeIsNotedAtEachApply(t *testing.T) {
+	const service = "web: {image: x, volumes: [{type: bind, source: ., target: /code, x-orch: {as: volume}}]}"
+	files := localFiles{"manage.py": "pass"}
+	first, err := readBinds(t, service, files, Cluster{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	second, err := readBinds(t, service, files, runningCluster(first, fsm.ComposeLevel))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantNotes(t, second, "changes to the code in it are not sent")
+}
+
+func TestExtensionVariablesFromEnvFileAreSealed(t *testing.T) {
+	const service = "web: {image: x, x-orch: {env: {A: '${FROM_FILE}', B: plain}}}"
+	p, err := readBinds(t, service, localFiles{".env": "FROM_FILE=zebra\n"}, Cluster{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s := p.Specs[0]; s.SecretEnv["A"] != "zebra" || len(s.Env) != 1 || s.Env["B"] != "plain" {
+		t.Errorf("env = %v, secret_env = %v; want only A sealed", s.Env, s.SecretEnv)
+	}
+}
