@@ -112,3 +112,18 @@ func durationOr(d *types.Duration, fallback time.Duration) time.Duration {
 	}
 	return time.Duration(*d)
 }
+
+// fitStartTimeout lowers the start deadline to a rollout.healthy_within of x-orch, which must not
+// be shorter.
+func fitStartTimeout(s types.ServiceConfig, d specDraft) {
+	rollout, _ := extensionOf(s)["rollout"].(map[string]any)
+	text, _ := rollout["healthy_within"].(string)
+	within, err := time.ParseDuration(text)
+	deadline := mappingValue(mappingValue(d.root, "health"), "start_timeout")
+	if err != nil || within < time.Second || deadline == nil {
+		return
+	}
+	if current, err := time.ParseDuration(deadline.Value); err == nil && within < current {
+		deadline.Value = within.String()
+	}
+}

@@ -3,6 +3,7 @@ package compose
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"orch/fsm"
 )
@@ -50,5 +51,15 @@ func TestExtensionVariablesFromEnvFileAreSealed(t *testing.T) {
 	}
 	if s := p.Specs[0]; s.SecretEnv["A"] != "zebra" || len(s.Env) != 1 || s.Env["B"] != "plain" {
 		t.Errorf("env = %v, secret_env = %v; want only A sealed", s.Env, s.SecretEnv)
+	}
+}
+
+// Such files were accepted when the start deadline was a minute.
+func TestHealthyWithinShortensTheStartDeadline(t *testing.T) {
+	for within, want := range map[string]time.Duration{"5m": 5 * time.Minute, "30m": minStartTimeout} {
+		p := mustConvertServices(t, Cluster{}, "web: {image: x, x-orch: {rollout: {healthy_within: "+within+"}}}")
+		if got := time.Duration(p.Specs[0].Health.StartTimeout); got != want {
+			t.Errorf("start_timeout with healthy_within: %s = %s, want %s", within, got, want)
+		}
 	}
 }

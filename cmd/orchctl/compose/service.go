@@ -29,6 +29,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertHealthCheck(s, d)
 	cr.convertNames(s, d)
 	cr.convertLifecycle(s, d)
+	fitStartTimeout(s, d)
 	d.applyExtension(extension)
 	cr.sealExtensionEnv(s, d)
 	cr.sealArguments(s, d)

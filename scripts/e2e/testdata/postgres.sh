@@ -23,6 +23,7 @@ cat >Dockerfile <<END
 FROM scratch
 COPY root /
 COPY --chown=999:999 data /data
+COPY --chown=999:999 data /tmp
 ENV PATH=$bin
 USER postgres
 STOPSIGNAL SIGINT
