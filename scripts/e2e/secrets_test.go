@@ -15,6 +15,7 @@ const secretsProject = `services:
     image: IMAGE
     entrypoint: [/bin/sh, -c, 'echo "$$1" > /tmp/got; exec /bin/sh /start', sh]
     command: ["--key=${FROM_FILE}"]
+    tmpfs: [/tmp]
     healthcheck:
       test: [CMD, /bin/sh, -c, 'read got < /tmp/got; echo "checked $$0"; test "$$got" = "--key=$$0" -a ! -e /tmp/sick', "${FROM_FILE}"]
       interval: 1s

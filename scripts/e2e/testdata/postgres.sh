@@ -23,10 +23,9 @@ cat >Dockerfile <<END
 FROM scratch
 COPY root /
 COPY --chown=999:999 data /data
-COPY --chown=999:999 data /tmp
 ENV PATH=$bin
 USER postgres
 STOPSIGNAL SIGINT
 ENTRYPOINT ["/bin/sh", "/start"]
 END
-docker build -q -t "$3" .
+docker build -q --label "test=$3" -t "$3" .
