@@ -19,10 +19,10 @@ func (s Spec) containerConfig() Spec {
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
 	s.Jobs, s.SecretArgs = nil, s.secretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
 	s.BeforeTimeout, s.Separated.Volumes = 0, nil
-	s.Restart, s.DependsOn = "", nil
+	s.Restart, s.DependsOn, s.Ready = "", nil, nil
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
-		s.Volumes[i].IfLost = ""
+		s.Volumes[i].IfLost, s.Volumes[i].Backup, s.Volumes[i].RestoreAfter = "", nil, 0
 		if s.Volumes[i].Scope != ScopeReplica { // the other scopes mount the same path
 			s.Volumes[i].Scope = ""
 		}

@@ -19,11 +19,15 @@ import (
 
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
 // predates levels.
-const NewestLevel = 13
+const NewestLevel = 14
 
 // ComposeLevel introduced what Compose files need, such as published ports, aliases, services that
 // run once and containers without limits, and scheduled jobs.
 const ComposeLevel = 13
+
+// BackupLevel introduced standby copies, backups, restores, readiness checks and what replicated
+// databases need.
+const BackupLevel = 14
 
 // ErrLevel means that a command uses a feature that not every node supports yet.
 var ErrLevel = errors.New("not supported by every node of this cluster yet")

@@ -129,6 +129,9 @@ type Spec struct {
 	// Jobs are commands that run on a schedule, by name.
 	Jobs map[string]Job `json:"jobs,omitempty" yaml:"jobs,omitempty" level:"13"`
 
+	// Ready is the readiness check. It decides which containers get traffic, and never restarts one.
+	Ready *Probe `json:"ready,omitempty" yaml:"ready,omitempty" level:"14"`
+
 	Health    Health    `json:"health" yaml:"health,omitempty"`
 	Scale     Scale     `json:"scale" yaml:"scale,omitempty"`
 	Resources Resources `json:"resources" yaml:"resources,omitempty"`
@@ -176,12 +179,19 @@ type Volume struct {
 	ReadOnly bool `json:"read_only,omitempty" yaml:"read_only,omitempty" level:"13"`
 	// NoCopy creates the volume empty, instead of with the files that the image has at Target.
 	NoCopy bool `json:"no_copy,omitempty" yaml:"no_copy,omitempty" level:"13"`
+
+	// Backup turns on the standby copy, and backups if the cluster has a repository.
+	Backup *Backup `json:"backup,omitempty" yaml:"backup,omitempty" level:"14"`
+	// RestoreAfter is how long the owner must be lost before IfLostRestore applies; see RestoreDelay.
+	RestoreAfter Duration `json:"restore_after,omitempty" yaml:"restore_after,omitempty" level:"14"`
 }
 
 // The values of Volume.IfLost.
 const (
 	IfLostWait  = "wait"
 	IfLostBegin = "begin"
+	// IfLostRestore continues from the standby copy on another node.
+	IfLostRestore = "restore"
 )
 
 // Health configures the health check.
@@ -206,6 +216,8 @@ type Health struct {
 	Fallback string `json:"fallback,omitempty" yaml:"fallback,omitempty" level:"13"`
 	// IgnoreAfter is the age from which a container serves although its command has never passed.
 	IgnoreAfter Duration `json:"ignore_after,omitempty" yaml:"ignore_after,omitempty" level:"13"`
+	// Port is the container port that is checked. Empty means ContainerPort.
+	Port int `json:"port,omitempty" yaml:"port,omitempty" level:"14"`
 }
 
 // Scale configures the number of replicas and autoscaling.
@@ -253,6 +265,8 @@ type Rollout struct {
 	Steady Duration `json:"steady,omitempty" yaml:"steady,omitempty" level:"3"`
 	// Order is StopFirst, or empty to start the new container first where the volumes allow it.
 	Order string `json:"order,omitempty" yaml:"order,omitempty" level:"11"`
+	// Check is what an updated container must pass before the next one is replaced.
+	Check *Probe `json:"check,omitempty" yaml:"check,omitempty" level:"14"`
 }
 
 const defaultMaxContainers = 10

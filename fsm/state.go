@@ -103,6 +103,8 @@ type State struct {
 	Directories []VolumeDirectory `json:"directories,omitempty" level:"11"` // by Key, Node
 
 	Separated []SeparatedProject `json:"separated,omitempty" level:"11"` // by Project
+
+	Backups []BackupRecord `json:"backups,omitempty" level:"14"` // by Key
 }
 
 // Service is a spec together with the service's cluster-wide state.
@@ -263,6 +265,11 @@ type Container struct {
 
 	// NextPort is the port on which the row restarts on NextNode, or 0 if it keeps its port.
 	NextPort int `json:"next_port,omitempty" level:"13"`
+
+	// Ready is true while this generation passes the service's readiness check; see Spec.IsReady.
+	Ready bool `json:"ready,omitempty" level:"14"`
+	// Checked is true while this generation passes the service's rollout.check.
+	Checked bool `json:"checked,omitempty" level:"14"`
 }
 
 // Node is a member of the cluster. Its key is ID.

@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// BackupRecord is the state of the copies and backups of one volume.
+type BackupRecord struct {
+	// Key is the volume's key. The replicas of a volume with a dump share one record, whose key is
+	// the volume's name.
+	Key string `json:"key"`
+	// Standby is the last good copy.
+	Standby StandbyCopy `json:"standby,omitzero"`
+	// History is the state of its backups in the repository.
+	History BackupHistory `json:"history,omitzero"`
+	// Verification is the state of the daily test of its newest backup.
+	Verification Verification `json:"verification,omitzero"`
+}
+
+// StandbyCopy is a complete and consistent copy of a volume on a node's disk.
+type StandbyCopy struct {
+	ID   uint64 `json:"id"` // the index of the command that started the copy
+	Node string `json:"node"`
+	// Epoch is the volume's epoch when it was copied.
+	Epoch uint64 `json:"epoch"`
+	// At is the time (ms) of the data: when the containers were frozen, or the dump started.
+	At    int64 `json:"at"`
+	Bytes int64 `json:"bytes,omitempty"`
+	// Dump is true if the copy holds DumpFile instead of the volume's files.
+	Dump bool `json:"dump,omitempty"`
+}
+
+// BackupFailure is the last attempt that failed. A success clears it.
+type BackupFailure struct {
+	At     int64  `json:"at"`    // timestamp, ms
+	Count  int    `json:"count"` // failures in a row
+	Reason string `json:"reason"`
+}
+
+func findBackup(s []BackupRecord, key string) (int, bool) {
+	return slices.BinarySearchFunc(s, key, func(r BackupRecord, key string) int { return cmp.Compare(r.Key, key) })
+}
+
+// BackupRecord returns the record with that key.
+func (s *State) BackupRecord(key string) (BackupRecord, bool) {
+	i, ok := findBackup(s.Backups, key)
+	if !ok {
+		return BackupRecord{}, false
+	}
+	return s.Backups[i], true
+}
+
+// editBackup returns a writable record, which it adds if there is none. The pointer is valid until
+// the next call.
+func (d *draft) editBackup(key string) *BackupRecord {
+	d.Backups, d.Changed = slices.Clone(d.Backups), d.index
+	i, ok := findBackup(d.Backups, key)
+	if !ok {
+		d.Backups = slices.Insert(d.Backups, i, BackupRecord{Key: key})
+	}
+	return &d.Backups[i]
+}
+
+// BackupOwner returns the first service that declares a backup for the volume with that key, and
+// the volume as it declares it.
+func (s *State) BackupOwner(key string) (Service, Volume, bool) {
+	name, _, _ := ParseVolumeKey(key)
+	for _, sv := range s.Services {
+		if v, ok := sv.Spec.Volume(name); ok && v.Backup != nil && !sv.Removing {
+			return sv, v, true
+		}
+	}
+	return Service{}, Volume{}, false
+}
