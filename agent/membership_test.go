@@ -179,6 +179,19 @@ func TestLeaveContinuesAfterRestart(t *testing.T) {
 	}
 }
 
+// A restarted node applies its log only once a leader has confirmed it. Until then it must not
+// claim that it is in no cluster.
+func TestLeaveWaitsForTheLogAfterRestart(t *testing.T) {
+	nodes := startCluster(t, "n1", "n2", "n3")
+	for _, n := range nodes {
+		n.stop()
+	}
+	nodes[2].start()
+	if err := nodes[2].Leave(t.Context()); !errors.Is(err, api.ErrNoLeader) {
+		t.Errorf("leave without a leader = %v, want %v", err, api.ErrNoLeader)
+	}
+}
+
 // runUntilExit runs a stopped node until it exits on its own.
 func (tn *testNode) runUntilExit(when string) {
 	tn.t.Helper()

@@ -134,6 +134,12 @@ func hasNodeWithStatus(nodes []api.NodeInfo, id string, matches func(fsm.NodeSta
 // Leave starts moving this node's containers away. When they are gone, the node leaves the cluster
 // and its daemon stops.
 func (l *Leaver) Leave(ctx context.Context, by string) error {
+	// After a restart, the state does not list this node until the leader has confirmed the log.
+	if _, listed := l.views.Committed().Node(l.cfg.NodeID); !listed && l.identity.ClusterID() != "" {
+		if err := l.peers.WaitCaughtUp(ctx); err != nil {
+			return fmt.Errorf("%w: %w", api.ErrNoLeader, err)
+		}
+	}
 	v := l.views.Committed()
 	self, ok := v.Node(l.cfg.NodeID)
 	if !ok {
