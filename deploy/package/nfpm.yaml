@@ -17,10 +17,10 @@ overrides:
     depends: [iptables, passwd]
     # apt installs the first one unless another is installed. The others conflict with docker.io,
     # and apt may remove one that is not listed.
-    recommends: ["docker.io | docker-ce | docker-ce-cli | moby-engine | podman-docker"]
+    recommends: ["docker.io | docker-ce | docker-ce-cli | moby-engine | podman-docker", restic]
   rpm:
     depends: [iptables, shadow-utils]
-    recommends: ["(moby-engine or docker-ce or docker)"]
+    recommends: ["(moby-engine or docker-ce or docker)", restic]
 rpm: {buildhost: localhost} # defaults to the name of the build machine
 contents:
   - {src: usr/bin/orchd, dst: /usr/bin/orchd}

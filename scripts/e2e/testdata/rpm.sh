@@ -20,8 +20,8 @@ check_install() {
 	in_root orchctl version && in_root orchd version || fail "$1: a binary does not run"
 }
 
-[ "$(rpm -qp --recommends /tmp/orch.rpm)" = '(moby-engine or docker-ce or docker)' ] ||
-	fail "the package recommends $(rpm -qp --recommends /tmp/orch.rpm), want one of the Docker Engines"
+[ "$(rpm -qp --recommends /tmp/orch.rpm)" = "$(printf '%s\n' '(moby-engine or docker-ce or docker)' restic)" ] ||
+	fail "the package recommends $(rpm -qp --recommends /tmp/orch.rpm), want one of the Docker Engines and restic"
 rpm -i --nodeps /tmp/orch.rpm
 check_install installed
 in_root getent group orch || fail "the group orch is missing"
