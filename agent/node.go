@@ -105,6 +105,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		ExtractBundle: n.mounts.store.Extract, Logger: cfg.Logger, Registry: cfg.Registry,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngineAdapter{eng})
 	n.volumes.worker = n.worker
+	n.volumes.commands = backupCommands{engine: eng, clusterID: m.Identity.ClusterID, unseal: m.Keyring.Unseal}
 }
 
 func (n *Node) wireRequests(eng containerEngine) {

@@ -37,6 +37,7 @@ type nodeVolumes struct {
 	peers    *cluster.Peers
 	proposer *cluster.Proposer
 	worker   *worker.Worker
+	commands backupCommands
 	log      *slog.Logger
 }
 

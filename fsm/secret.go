@@ -120,4 +120,10 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 	for _, name := range slices.Sorted(maps.Keys(s.Jobs)) {
 		checkReferences("jobs."+name+".command", s.Jobs[name].Command)
 	}
+	for i, v := range s.Volumes {
+		if v.Backup != nil {
+			checkReferences(fmt.Sprintf("volumes[%d].backup.dump", i), v.Backup.Dump)
+			checkReferences(fmt.Sprintf("volumes[%d].backup.verify", i), v.Backup.Verify)
+		}
+	}
 }
