@@ -219,7 +219,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 
 // A change to any field of a spec replaces the containers, unless the field is listed here.
 func TestSameContainers(t *testing.T) {
-	inPlace := []string{"Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
+	inPlace := []string{"Ready", "Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
 	base.Command, base.SecretArgs = composeLevelSpec().Command, composeLevelSpec().SecretArgs
@@ -235,6 +235,7 @@ func TestSameContainers(t *testing.T) {
 	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]Ulimit{"core": {}}, ContainerOptionsLevel
 	base.RunOnce, base.Restart, base.DependsOn = true, RestartOnFailure, map[string]string{"db": ConditionHealthy}
 	base.Bundles = composeLevelSpec().Bundles
+	base.Ready = &Probe{Path: "/primary"}
 	base.ExtraHosts, base.DNSSearch, base.GroupAdd = []string{"ldap:10.0.0.7"}, []string{"corp.example"}, []string{"video"}
 	base.Sysctls, base.TmpfsOptions = map[string]string{"net.core.somaxconn": "1024"}, map[string]string{"/run": "exec"}
 	base.TTY, base.StdinOpen, base.ImageTmp, base.AllowSetuid = true, true, true, true

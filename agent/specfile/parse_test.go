@@ -43,7 +43,7 @@ func TestFaultsNameFileLineAndKey(t *testing.T) {
 		"a misspelled Docker key":       {"name: acts\nimage: a\nenviroment: {A: b}\n", []string{`enviroment: unknown key; did you mean "env"?`}},
 		"not a size":                    {"name: acts\nimage: a\nmax_body: big\n", []string{`max_body: expected an integer or a size such as 16MiB, got "big"`}},
 		"a nested key":                  {"name: acts\nimage: a\nscale:\n  mx: 3\n", []string{`f.yaml:4: scale.mx: unknown key; did you mean "max"?`}},
-		"no similar key":                {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, fallback, host, ignore_after, interval, path, silence, start_timeout, timeout, type"}},
+		"no similar key":                {"name: acts\nimage: a\nhealth: {banana: 1}\n", []string{"f.yaml:3: health.banana: unknown key; valid keys are command, failures, fallback, host, ignore_after, interval, path, port, silence, start_timeout, timeout, type"}},
 		"a nested key at the top level": {"name: acts\nimage: a\nmin: 3\n", []string{`f.yaml:3: min: unknown key; "min" belongs under scale:`}},
 		"a top-level key in a block":    {"name: acts\nimage: a\nscale: {turn: exact}\n", []string{`f.yaml:3: scale.turn: unknown key; "turn" belongs at the top level`}},
 		"a wrong value":                 {"name: acts\nimage: a\nscale:\n  min: 2\n  max: 900\n", []string{"f.yaml:5: scale.max: expected 1 to 500, got 900"}},
