@@ -58,7 +58,8 @@ func newDocker(c Config) (containerEngine, error) {
 	if err != nil {
 		return nil, err
 	}
-	docker.ConfigureVolumes(engine.VolumeConfig{Dir: c.Complete().VolumeDir, KeepIn: worker.ImageVolumeDir, Logger: c.Logger})
+	store := volumes.Store{Dir: c.Complete().VolumeDir}
+	docker.ConfigureVolumes(engine.VolumeConfig{Dir: store.Dir, KeepIn: worker.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
 	return docker, nil
 }
 

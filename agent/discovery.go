@@ -69,7 +69,7 @@ func (c Config) wildcardProxyPort() int {
 func discoveryServices(v *fsm.State) []discovery.Service {
 	out := make([]discovery.Service, 0, len(v.Services))
 	for _, s := range v.Services {
-		x := discovery.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}}
+		x := discovery.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}, Replicas: s.ReplicaAddresses}
 		if s.Spec.Protocol != fsm.TCP && s.Spec.ContainerPort != 80 {
 			x.Ports = append(x.Ports, 80)
 		}

@@ -19,7 +19,7 @@ func (n *Node) containerDNS(spec fsm.Spec) (servers, search, hosts []string) {
 	}
 	names := nodeNames{n.discovery, n.member.Views.View(), n.cfg.NodeID}
 	servers, search = dns.HostResolvConf(names.resolver(spec)).ForContainer(discovery.Zone)
-	return servers, search, names.hosts(spec)
+	return servers, search, append(names.replicaHosts(spec), names.hosts(spec)...)
 }
 
 // hasOwnResolver reports whether a service's containers get a DNS server of their own, which tells
@@ -93,6 +93,9 @@ func (nn nodeNames) resolve(server, client netip.Addr, name string) (netip.Addr,
 	from, ownResolver := nn.clientSpec(server, client)
 	if ownResolver && from.HostnameIsOwnName() && slices.Contains(from.OwnNames(), name) && client.Is4() {
 		return client, true
+	}
+	if number := nn.view.ReplicaAddress(from, name); number != 0 {
+		return nn.discovery.Address(number), true
 	}
 	if owner := nn.view.AliasOwner(from, name); owner != "" {
 		return nn.discovery.Find(owner)

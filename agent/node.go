@@ -102,7 +102,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: m.Peers.WaitCaughtUp, Reveal: m.Keyring.Unseal, Image: n.images.store.ID, Spare: spareCreator(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.record,
-		ExtractBundle: n.mounts.store.Extract, Logger: cfg.Logger, Registry: cfg.Registry,
+		ExtractBundle: n.mounts.store.Extract, HasData: n.volumes.store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngineAdapter{eng})
 	n.volumes.worker = n.worker
 	n.volumes.commands = backupCommands{engine: eng, clusterID: m.Identity.ClusterID, unseal: m.Keyring.Unseal}

@@ -149,6 +149,7 @@ func (n *Node) updateRouting(ctx context.Context) error {
 		next.Away, next.Names = views.Unavailable(), n.certificates.proxyCertificates(v)
 		for i, s := range v.Services {
 			next.Services[i].Inside = n.discovery.Address(s.Inside)
+			next.Services[i].Replicas = n.replicaTargets(v, s)
 		}
 		n.proxy.SetTable(next)
 		n.predecessor.SetTable(next)

@@ -65,6 +65,11 @@ func (r *portRedirect) run(ctx context.Context) error {
 // known to listen behind them. An HTTP service outside a project responds with 503 instead.
 func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []netip.AddrPort) {
 	for _, s := range v.Services {
+		for _, number := range s.ReplicaAddresses { // their connections ignore the health check
+			if a := address(number); a.IsValid() {
+				out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))
+			}
+		}
 		switch a := address(s.Inside); {
 		case !a.IsValid() || len(v.Rotation(s.Name)) > 0:
 		case s.Spec.Protocol == fsm.TCP:

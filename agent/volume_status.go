@@ -53,5 +53,5 @@ func volumeNotes(v *fsm.State) (notes []string) {
 				r.Key, r.Node, strings.Join(others, ", ")))
 		}
 	}
-	return notes
+	return append(notes, replicaNameNotes(v)...)
 }

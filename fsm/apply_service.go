@@ -58,6 +58,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	if !same {
 		d.addRevision(s, d.withBeforeFrom(old, p.newRevision(old.Newest())))
 	}
+	d.assignReplicaAddresses()
 	d.syncImages()
 	d.addEvent("service-changed", s.Name, 0, "",
 		fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
@@ -112,6 +113,7 @@ func (de Decide) apply(d *draft) (any, error) {
 	}
 	s.Decision, s.Index = de.Decision, d.index
 	s.Decision.Reason = truncate(s.Decision.Reason)
+	d.assignReplicaAddresses()
 	d.addEvent("scaled", de.Service, 0, "", s.Decision.Reason)
 	return nil, nil
 }

@@ -105,6 +105,12 @@ func checkServiceAddresses(s *State) error {
 			return fmt.Errorf("%s and %s share the internal address %d", other, sv.Name, sv.Inside)
 		}
 		owners[sv.Inside] = sv.Name
+		for _, number := range sv.ReplicaAddresses {
+			if other, taken := owners[number]; taken {
+				return fmt.Errorf("%s and a replica of %s share the internal address %d", other, sv.Name, number)
+			}
+			owners[number] = sv.Name
+		}
 	}
 	for _, r := range s.ReservedAddresses {
 		if other, taken := owners[r.Number]; taken {

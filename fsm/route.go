@@ -132,7 +132,7 @@ func (s Spec) routes() []Route {
 // CheckRoutes returns an error if spec claims a route, a public port or an alias that is taken. A
 // service may keep the routes it already has, because an earlier release allowed duplicates.
 func (s *State) CheckRoutes(spec Spec) error {
-	if err := cmp.Or(s.checkPublishedPorts(spec), s.checkAliasClashes(spec)); err != nil {
+	if err := cmp.Or(s.checkPublishedPorts(spec), s.checkAliasClashes(spec), s.checkReplicaNames(spec)); err != nil {
 		return err
 	}
 	taken := s.routeConflicts(spec.Name)

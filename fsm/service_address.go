@@ -23,6 +23,9 @@ func (d *draft) reserveAddress(s Service) {
 	}
 	kept := d.ReservedAddresses[max(0, len(d.ReservedAddresses)+1-maxReservedAddresses):]
 	d.ReservedAddresses = append(slices.Clone(kept), ReservedAddress{Service: s.Name, Number: s.Inside})
+	for i, number := range s.ReplicaAddresses {
+		d.ReservedAddresses = append(d.ReservedAddresses, ReservedAddress{Service: replicaReservation(s.Name, i+1), Number: number})
+	}
 }
 
 // assignAddresses gives an internal address to each service that has none yet.
@@ -35,6 +38,7 @@ func (d *draft) assignAddresses() {
 			s.Inside = d.allocateAddress(s.Name)
 		}
 	}
+	d.assignReplicaAddresses()
 }
 
 // allocateAddress returns the address that is reserved for the service, else the next free one,
@@ -47,6 +51,9 @@ func (d *draft) allocateAddress(service string) int {
 	taken := map[int]bool{}
 	for _, s := range d.Services {
 		taken[s.Inside] = true
+		for _, number := range s.ReplicaAddresses {
+			taken[number] = true
+		}
 	}
 	for _, r := range d.ReservedAddresses {
 		taken[r.Number] = true

@@ -105,6 +105,9 @@ type State struct {
 	Separated []SeparatedProject `json:"separated,omitempty" level:"11"` // by Project
 
 	Backups []BackupRecord `json:"backups,omitempty" level:"14"` // by Key
+
+	// UsedReplicas are the sorted keys of the replica volumes that have or had data; see VolumeHistory.
+	UsedReplicas []string `json:"used_replicas,omitempty" level:"14"`
 }
 
 // Service is a spec together with the service's cluster-wide state.
@@ -145,6 +148,8 @@ type Service struct {
 	// Inside is the number of its service discovery address on every node's container network, from
 	// 1.
 	Inside int `json:"inside,omitempty" level:"8"`
+	// ReplicaAddresses are like Inside for its replicas, from replica 1; see ReplicaAddress.
+	ReplicaAddresses []int `json:"replica_addresses,omitempty" level:"14"`
 }
 
 // Unfit is a node that could not run a build of a service.

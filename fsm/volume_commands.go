@@ -19,6 +19,8 @@ type FoundDirectory struct {
 	Key   string `json:"key"`
 	Empty bool   `json:"empty,omitempty"`
 	Epoch uint64 `json:"epoch,omitempty"` // of its marker; 0 without one of this cluster
+	// Written is true for a replica's volume that has data, until the state has recorded that.
+	Written bool `json:"written,omitempty" level:"14"`
 }
 
 // ShareVolumes records whether two nodes have one volume directory, as Node has just tested.
@@ -106,6 +108,9 @@ func (v ReportVolumes) apply(d *draft) (any, error) {
 		if r.Node == v.Node && r.Index <= v.Seen {
 			f, present := found[r.Key]
 			d.confirmVolume(r, present && f.Epoch == r.Epoch)
+			if f.Written {
+				d.noteReplicaData(r)
+			}
 		}
 	}
 	d.trackVolumes()
@@ -218,6 +223,7 @@ func (v RemoveVolume) apply(d *draft) (any, error) {
 	}
 	d.Directories = dirs
 	d.Volumes = filter(d.Volumes, func(r VolumeRecord) bool { return v.Node != "" || !keyCovers(v.Key, r.Key) })
+	d.forgetRemovedReplicas()
 	d.addEvent("volume-removed", "", 0, v.Node, v.Key)
 	d.trackVolumes()
 	return nil, nil

@@ -203,6 +203,9 @@ func (v MoveVolume) abandon(d *draft, r VolumeRecord) error {
 	if r.Node == v.To && r.State == VolumeReady && !r.Missing {
 		return nil // there is nothing to give up
 	}
+	if r.State != VolumeNew { // its node may have been lost before it could report the data
+		d.noteReplicaData(r)
+	}
 	d.setOwner(d.editVolume(r.Key), v.To, VolumeNew)
 	reason := r.Key + " continues with what this node has"
 	if r.Node != "" {

@@ -24,6 +24,7 @@ type RedirectListener struct{ net.Listener }
 type destination struct {
 	service string // "" if routes select the service
 	port    int    // port of the container; 0 means the declared one
+	replica int    // number of the only container to connect to, or 0
 	// inside is the service discovery address and port that the client connected to, if any.
 	inside netip.AddrPort
 	// redirected means that the client's destination is not the connection's local address.
@@ -63,12 +64,13 @@ func (r *routingTable) destinationOf(conn net.Conn, listener destination) destin
 // insideDestination returns where a port of a service discovery address leads.
 func (r *routingTable) insideDestination(addr netip.AddrPort) (destination, bool) {
 	addr = unmapped(addr)
-	s := r.services[r.byAddr[addr.Addr()]]
+	owner := r.byAddr[addr.Addr()]
+	s := r.services[owner.service]
 	if s == nil {
 		return destination{}, false
 	}
-	d := destination{service: s.Name, port: int(addr.Port()), inside: addr}
-	if s.Port == 0 || d.port == s.Port || d.port == httpPort && !s.TCP {
+	d := destination{service: s.Name, port: int(addr.Port()), replica: owner.replica, inside: addr}
+	if d.replica == 0 && (s.Port == 0 || d.port == s.Port || d.port == httpPort && !s.TCP) {
 		d.port = 0
 	}
 	return d, true

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 )
@@ -48,6 +47,12 @@ func (c *clientConn) proxyToTarget(s *service, d destination, tc *targetConn) bo
 		conn = secure.tracked.Conn // the container does its own TLS
 	}
 	defer conn.Close()
+	if tc.lost != nil {
+		defer context.AfterFunc(tc.lost, func() {
+			conn.Close()
+			tc.stream.Close()
+		})()
+	}
 	if client, ok := conn.(*net.TCPConn); ok {
 		p.relay(c.ctx, client, tc.stream)
 	}
@@ -69,13 +74,11 @@ func (p *Proxy) RelayToContainer(ctx context.Context, to ContainerPort, accept f
 	if s == nil || p.relayCtx.Err() != nil {
 		return ErrNoTarget
 	}
-	i := slices.IndexFunc(s.Targets, func(t Target) bool {
-		return t.Node == p.cfg.Node && t.Number == to.Number && t.Generation == to.Generation
-	})
-	if i < 0 {
+	target, ok := p.localTarget(s, to)
+	if !ok {
 		return ErrNoTarget
 	}
-	container, err := p.dialBridge(ctx, s.Targets[i].IP, to.Port)
+	container, err := p.dialBridge(ctx, target.IP, to.Port)
 	if err != nil {
 		return err
 	}

@@ -113,6 +113,7 @@ func (ts *targetSet) candidates() (out []target) {
 type targetConn struct {
 	stream Stream
 	slots  *upstream
+	lost   context.Context // for a replica: done when its node is lost
 }
 
 func (tc *targetConn) close() {
@@ -124,6 +125,9 @@ func (tc *targetConn) close() {
 // on the declared port also for one that listens. It returns neither a connection nor an error if
 // the rotation serves d.
 func (p *Proxy) connectTarget(ctx context.Context, d destination) (*targetConn, error) {
+	if d.replica != 0 {
+		return p.connectReplica(ctx, d)
+	}
 	hold := time.NewTimer(p.cfg.Hold)
 	defer hold.Stop()
 	for {
@@ -160,7 +164,7 @@ func (p *Proxy) tryTargets(ctx context.Context, s *service, port int) (*targetCo
 		}
 		stream, err := p.dialTarget(ctx, s.Name, t.Target, port)
 		if err == nil {
-			return &targetConn{stream, t.slots}, nil
+			return &targetConn{stream: stream, slots: t.slots}, nil
 		}
 		t.slots.release()
 		if failure == nil || !errors.Is(err, ErrPortClosed) {

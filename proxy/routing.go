@@ -13,9 +13,9 @@ type routingTable struct {
 	routes   []route            // routes for all hosts, longest prefix first
 	hosts    map[string][]route // routes by host, with a leading dot for wildcards; nil if there are none
 	services map[string]*service
-	byAddr   map[netip.Addr]string // service names by service discovery address
-	certs    *certStore            // nil if the table has no TLS material
-	changed  chan struct{}         // closed when this table is replaced
+	byAddr   map[netip.Addr]addressOwner // by service discovery address
+	certs    *certStore                  // nil if the table has no TLS material
+	changed  chan struct{}               // closed when this table is replaced
 }
 
 // service is a Service with its upstreams and its turns.
@@ -26,6 +26,7 @@ type service struct {
 	// rows.
 	fallbacks int
 	targets   *targetSet
+	replicas  []*replica
 
 	exact       bool
 	turns       *turnAllocator
@@ -47,7 +48,7 @@ func (p *Proxy) SetTable(t Table) {
 		return
 	}
 	next := &routingTable{
-		table: t, services: map[string]*service{}, byAddr: map[netip.Addr]string{}, certs: newCertStore(t.Names),
+		table: t, services: map[string]*service{}, byAddr: map[netip.Addr]addressOwner{}, certs: newCertStore(t.Names),
 		changed: make(chan struct{}),
 	}
 	next.index.Store(t.Index)
@@ -56,7 +57,7 @@ func (p *Proxy) SetTable(t Table) {
 		svc := p.buildService(s, keep)
 		next.services[s.Name] = svc
 		if s.Inside.IsValid() {
-			next.byAddr[s.Inside] = s.Name
+			next.byAddr[s.Inside] = addressOwner{service: s.Name}
 		}
 		for _, r := range s.Routes {
 			next.addRoute(r, svc)
@@ -64,6 +65,7 @@ func (p *Proxy) SetTable(t Table) {
 	}
 	next.sortRoutes()
 	p.updateTargets(next)
+	p.updateReplicas(old, next)
 	p.routing.Store(next)
 	for k, u := range p.upstreams {
 		if !keep[k] {
@@ -152,7 +154,7 @@ func sameService(a, b Service) bool {
 		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
 		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
 		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && slices.Equal(a.Targets, b.Targets) &&
-		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout &&
+		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && slices.Equal(a.Replicas, b.Replicas) &&
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }
 

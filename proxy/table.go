@@ -59,6 +59,8 @@ type Service struct {
 	Port int `json:",omitzero"`
 	// Targets serve the other ports.
 	Targets []Target `json:",omitempty"`
+	// Replicas are the containers with addresses of their own, numbered from 1 without gaps.
+	Replicas []Replica `json:",omitempty"`
 }
 
 // Table is the routing configuration of a proxy. It must not be modified after it is passed to the

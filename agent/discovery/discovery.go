@@ -35,6 +35,8 @@ type Service struct {
 
 	// OwnResolver gives its containers a DNS server on its address, as separated names do.
 	OwnResolver bool
+	// Replicas are the indexes of its replicas' addresses, on which the first of Ports is served.
+	Replicas []int
 }
 
 // Config configures service discovery on one node.

@@ -141,6 +141,14 @@ func (d *Discovery) wantedEndpoints() (wanted map[endpoint]bool, blocked map[int
 		wanted[endpoint{addr: d.RedirectAddress().String(), redirected: true}] = true
 	}
 	for _, s := range services {
+		for i, number := range s.Replicas {
+			// The proxy knows the replica by its address. Until it does, a connection must not
+			// reach another one, so the listener names no real service.
+			if a := d.block.serviceAddr(number); a.IsValid() && s.Ports[0] != d.cfg.Covered {
+				addr := netip.AddrPortFrom(a, uint16(s.Ports[0])).String()
+				wanted[endpoint{addr: addr, service: s.Name + "/" + strconv.Itoa(i+1), container: s.Ports[0]}] = true
+			}
+		}
 		a := d.block.serviceAddr(s.Number)
 		for _, port := range s.Ports {
 			if a.IsValid() && port != d.cfg.Covered { // the proxy's wildcard listener identifies the service by local address

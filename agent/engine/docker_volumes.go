@@ -115,6 +115,7 @@ func (d *Docker) linksSource(l volumeLayout) string {
 
 // prepareVolumes creates the directories that a container mounts and that are missing.
 func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
+	var seeded []string
 	for _, m := range p.layout.mounts {
 		if !m.isVolume() || !isMissing(m.Source) {
 			continue
@@ -122,6 +123,9 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		promoted, err := d.promoteKept(p, m)
 		if !promoted && err == nil {
 			err = d.seedVolume(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
+			if err == nil && d.volumes.Seeded != nil {
+				seeded = append(seeded, m.Source)
+			}
 		}
 		if err != nil && !errors.Is(err, errOccupied) { // errOccupied means that another container was faster
 			return fmt.Errorf("create volume %s from %s in the image: %w", m.Source, m.Target, err)
@@ -131,6 +135,11 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		if err := d.seedNested(ctx, p, n); err != nil && !errors.Is(err, errOccupied) {
 			d.volumes.log().Warn("a VOLUME of the image could not be created in its volume; the container starts without it",
 				"container", p.Name, "path", n.target, "reason", err)
+		}
+	}
+	for _, dir := range seeded {
+		if err := d.volumes.Seeded(dir); err != nil {
+			d.volumes.log().Warn("failed to record the initial files of a volume; they count as its data", "directory", dir, "reason", err)
 		}
 	}
 	p.layout.makeMountPoints()

@@ -22,6 +22,9 @@ type VolumeConfig struct {
 	// these labels. If it returns "", they are anonymous volumes that are deleted with the container.
 	KeepIn func(labels map[string]string) string
 	Logger *slog.Logger
+	// Seeded is called with the directory of a new volume that has the image's files, before a
+	// container starts on it. It may be nil.
+	Seeded func(dir string) error
 }
 
 func (c VolumeConfig) keepDir(labels map[string]string) string {

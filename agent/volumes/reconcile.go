@@ -89,6 +89,11 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err
 	if err != nil {
 		return report, false, err
 	}
+	for i, f := range found {
+		if r, _ := v.Volume(f.Key); r.Node == s.Node && r.Scope() == fsm.ScopeReplica && v.AtLevel() >= fsm.BackupLevel {
+			found[i].Written = !v.ReplicaHadData(f.Key) && s.HasData(f.Key)
+		}
+	}
 	report = fsm.ReportVolumes{Node: s.Node, Seen: v.Applied, Directories: found}
 	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, report)
 	return report, err == nil && next.Changed != v.Changed, err

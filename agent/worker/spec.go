@@ -44,6 +44,9 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 	} else if w.cfg.Names != nil {
 		out.DNS, out.Search, out.Hosts = w.cfg.Names()
 	}
+	if s.HasScope(fsm.ScopeReplica) { // the engine adds the host name, with an address that the container can bind to
+		out.Hosts = slices.DeleteFunc(out.Hosts, func(entry string) bool { return strings.HasPrefix(entry, out.Hostname+":") })
+	}
 	// Resolvers use the first match in /etc/hosts, so the user's entries come first.
 	out.Hosts, out.Search = slices.Concat(s.ExtraHosts, out.Hosts), slices.Concat(out.Search, s.DNSSearch)
 	if out.Labels == nil {
@@ -66,6 +69,17 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		out.Mounts = append(out.Mounts, Mount{Source: m.Source, Target: m.Target, There: true, ReadOnly: !m.Writable})
 	}
 	return out, nil
+}
+
+// setVolumeHistory tells a container what has become of its replica's data.
+func (w *Worker) setVolumeHistory(out *Spec, s fsm.Spec, replica int) {
+	const prefix = "ORCH_VOLUME_HISTORY="
+	if w.cfg.HasData == nil {
+		return
+	}
+	if history := w.views.View().VolumeHistory(s, replica, w.cfg.HasData); history != "" {
+		out.Env = append(slices.DeleteFunc(out.Env, func(v string) bool { return strings.HasPrefix(v, prefix) }), prefix+history)
+	}
 }
 
 // mountNotAllowedError is a host path that containers on this node may not mount.

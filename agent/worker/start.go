@@ -82,6 +82,7 @@ func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 			return spec, err
 		}
 	}
+	w.setVolumeHistory(&spec, revision.Spec, replica)
 	if err := w.writeFiles(&spec, revision.Spec.Files); err != nil {
 		return spec, err
 	}

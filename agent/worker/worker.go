@@ -69,6 +69,8 @@ type Config struct {
 	// PrepareVolumes returns an error if the container with this spec and number must not mount its
 	// volumes here. Errors that Classify reports as Unavailable are retried. It may be nil.
 	PrepareVolumes func(spec fsm.Spec, number int) error
+	// HasData reports whether containers have written to a replica's volume. It may be nil.
+	HasData func(key string) bool
 	// ExtractBundle creates a copy of a bundle at dest, unless dest exists, and reports whether some
 	// of it is not readable by everyone. It may be nil if no spec has bundles.
 	ExtractBundle func(ctx context.Context, digest, dest string) (private bool, err error)
