@@ -51,6 +51,7 @@ func Apply(s *State, index, term uint64, stamp int64, c Command) (*State, any, e
 		d.Applied, d.Term, d.Stamp = index, term, max(s.Stamp, stamp)
 		return &d.State, nil, err
 	}
+	d.abortSupersededStandbys()
 	return &d.State, result, nil
 }
 

@@ -12,6 +12,15 @@ type BackupRecord struct {
 	Key string `json:"key"`
 	// Standby is the last good copy.
 	Standby StandbyCopy `json:"standby,omitzero"`
+	// Run is the copy in progress. Requested is true while a user waits for the next one to start.
+	Run       StandbyRun `json:"run,omitzero"`
+	Requested bool       `json:"requested,omitempty"`
+	// CopyFailure describes the last copy if that failed. FailedID is its ID, and FailedOn its target.
+	CopyFailure BackupFailure `json:"copy_failure,omitzero"`
+	FailedID    uint64        `json:"failed_id,omitempty"`
+	FailedOn    string        `json:"failed_on,omitempty"`
+	// PausedUntil is the time (ms) by which the latest pause of the volume's containers ends or ended.
+	PausedUntil int64 `json:"paused_until,omitempty"`
 	// History is the state of its backups in the repository.
 	History BackupHistory `json:"history,omitzero"`
 	// Verification is the state of the daily test of its newest backup.
@@ -29,6 +38,12 @@ type StandbyCopy struct {
 	Bytes int64 `json:"bytes,omitempty"`
 	// Dump is true if the copy holds DumpFile instead of the volume's files.
 	Dump bool `json:"dump,omitempty"`
+	// Slot says which of the node's two directories has the copy: 0 or 1.
+	Slot int `json:"slot,omitempty"`
+	// FreezeMS is how long the containers were paused or stopped for it.
+	FreezeMS int64 `json:"freeze_ms,omitempty"`
+	// Missing is set while the node reports that it does not have the copy.
+	Missing bool `json:"missing,omitempty"`
 }
 
 // BackupFailure is the last attempt that failed. A success clears it.

@@ -85,6 +85,17 @@ const (
 	KindBeginJob    Kind = 92
 	KindClaimJob    Kind = 93
 	KindEndJob      Kind = 94
+
+	// Standby copies use 100 to 109.
+	KindRequestStandby Kind = 100
+	KindBeginStandby   Kind = 101
+	KindReportStandby  Kind = 102
+	KindFreezeStandby  Kind = 103
+	KindConfirmStandby Kind = 104
+	KindFinishStandby  Kind = 105
+	KindAbortStandby   Kind = 106
+	KindObserveStandby Kind = 107
+	KindDropStandby    Kind = 108
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -174,6 +185,16 @@ var formats = [256]commandFormat{
 	KindBeginJob:    formatOf[BeginJob](1),
 	KindClaimJob:    formatOf[ClaimJob](1),
 	KindEndJob:      formatOf[EndJob](1),
+
+	KindRequestStandby: formatOf[RequestStandby](1),
+	KindBeginStandby:   formatOf[BeginStandby](1),
+	KindReportStandby:  formatOf[ReportStandby](1),
+	KindFreezeStandby:  formatOf[FreezeStandby](1),
+	KindConfirmStandby: formatOf[ConfirmStandby](1),
+	KindFinishStandby:  formatOf[FinishStandby](1),
+	KindAbortStandby:   formatOf[AbortStandby](1),
+	KindObserveStandby: formatOf[ObserveStandby](1),
+	KindDropStandby:    formatOf[DropStandby](1),
 }
 
 // Command is one change of the state.

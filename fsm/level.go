@@ -103,6 +103,9 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < BackupLevel && slices.ContainsFunc(put.Spec.Volumes, Volume.restores) {
+		return BackupLevel, "spec.volumes with if_lost: restore"
+	}
 	if put, ok := c.(PutService); ok && level < ComposeLevel {
 		if value := put.Spec.composeLevelValue(); value != "" {
 			return ComposeLevel, "spec." + value

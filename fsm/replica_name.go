@@ -134,4 +134,6 @@ func (d *draft) assignReplicaAddresses() {
 }
 
 // replicaReservation returns the ReservedAddress.Service of a replica.
-func replicaReservation(service string, number int) string { return service + "/" + strconv.Itoa(number) }
+func replicaReservation(service string, number int) string {
+	return service + "/" + strconv.Itoa(number)
+}

@@ -69,6 +69,8 @@ type VolumeRecord struct {
 	Failure MoveFailure `json:"failure,omitzero"`
 	// Index is the index that last changed Node, Epoch or State.
 	Index uint64 `json:"index"`
+	// StoppedForCopy is set while its containers are stopped for a standby copy.
+	StoppedForCopy bool `json:"stopped_for_copy,omitempty" level:"14"`
 }
 
 // VolumeDirectory is a directory that a node has reported below its volume directory, with or
@@ -151,8 +153,8 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 		check(nameRE.MatchString(v.Name), key+".name", fmt.Sprintf("%q", v.Name), "a name such as acts-data")
 		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), key+".target",
 			fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
-		check(v.IfLost == "" || v.IfLost == IfLostWait || v.IfLost == IfLostBegin, key+".if_lost", fmt.Sprintf("%q", v.IfLost),
-			`"wait" or "begin"`)
+		check(slices.Contains([]string{"", IfLostWait, IfLostBegin, IfLostRestore}, v.IfLost), key+".if_lost", fmt.Sprintf("%q", v.IfLost),
+			`"wait", "begin" or "restore"`)
 		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope,
 			`"cluster", "replica" or "node"`)
 		check(v.IfLost != IfLostBegin || v.Scope != ScopeCluster && v.Scope != ScopeReplica, key+".if_lost", "",
@@ -162,6 +164,7 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 		first, _ := s.Volume(v.Name)
 		check(first.Scope == v.Scope, key+".scope", "", fmt.Sprintf("volume %s is listed twice: give both the same scope", v.Name))
 	}
+	s.checkBackups(check)
 	check(s.Rollout.Order == "" || s.Rollout.Order == StopFirst, "rollout.order", fmt.Sprintf("%q", s.Rollout.Order),
 		`"stop-first"; omit it to let the volumes decide`)
 }

@@ -222,6 +222,9 @@ func (v RemoveVolume) apply(d *draft) (any, error) {
 		}
 	}
 	d.Directories = dirs
+	if v.Node == "" {
+		d.removeBackups(v.Key)
+	}
 	d.Volumes = filter(d.Volumes, func(r VolumeRecord) bool { return v.Node != "" || !keyCovers(v.Key, r.Key) })
 	d.forgetRemovedReplicas()
 	d.addEvent("volume-removed", "", 0, v.Node, v.Key)

@@ -46,8 +46,8 @@ type MoveFailure struct {
 // Moving reports whether a move is in progress.
 func (r VolumeRecord) Moving() bool { return r.Move.ID != 0 }
 
-// Frozen reports whether no container may start on the volume, because of a move.
-func (r VolumeRecord) Frozen() bool { return r.Move.Phase == MoveFrozen }
+// Frozen reports whether no container may start on the volume, because of a move or a standby copy.
+func (r VolumeRecord) Frozen() bool { return r.Move.Phase == MoveFrozen || r.StoppedForCopy }
 
 // Incoming returns the name under which the target stages the copies of a move.
 func (m VolumeMove) Incoming() string { return "move-" + strconv.FormatUint(m.ID, 10) }

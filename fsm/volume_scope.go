@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -28,7 +29,7 @@ func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
 		return nil
 	}
 	for _, v := range spec.Volumes {
-		for _, check := range []func(Spec, Volume) error{s.conflictWithUsers, s.conflictWithRecord} {
+		for _, check := range []func(Spec, Volume) error{s.conflictWithUsers, s.conflictWithRecord, s.conflictWithBackups} {
 			if err := check(spec, v); err != nil {
 				return err
 			}
@@ -85,7 +86,7 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 			ErrVolumeConflict, v.Name)
 	case v.perNode() && record.Moving():
 		return fmt.Errorf("%w: volume %s is moving to %s: change its scope when the move has ended", ErrVolumeConflict, v.Name, record.Move.To)
-	case recorded && v.Scope == "" && !v.perNode() && spec.Scale.Max > 1 && (was != v || old.Spec.Scale.Max != spec.Scale.Max):
+	case recorded && v.Scope == "" && !v.perNode() && spec.Scale.Max > 1 && (!reflect.DeepEqual(was, v) || old.Spec.Scale.Max != spec.Scale.Max):
 		return fmt.Errorf("%w: volume %s is one directory with one writer, and scale.max is %d: add scope: cluster to let all containers share it, "+
 			"or scope: node to give each node a directory of its own", ErrVolumeConflict, v.Name, spec.Scale.Max)
 	}
@@ -150,6 +151,7 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 			}
 		case !recorded && wasCluster && declared && now.perNode() && len(s.DataLocations(v.Name)) > 1:
 			earlier.Volumes[i].Scope, earlier.Volumes[i].IfLost = now.Scope, now.IfLost
+			earlier.Volumes[i].Backup, earlier.Volumes[i].RestoreAfter = nil, 0
 		}
 	}
 	return earlier
@@ -290,7 +292,7 @@ func (s *State) checkVolumePlacement(spec Spec, number int, node string) error {
 	for _, r := range s.VolumesOf(spec, number) {
 		switch {
 		case r.Frozen():
-			return fmt.Errorf("%w: volume %s is moving", ErrVolumeConflict, r.Key)
+			return fmt.Errorf("%w: volume %s is %s", ErrVolumeConflict, r.Key, r.FrozenReason())
 		case r.Node == "" && !s.Claimable(r):
 			return fmt.Errorf("%w: the location of the data of volume %s is unknown", ErrVolumeConflict, r.Key)
 		case r.Node != "" && !s.SameLocation(r.Node, node):

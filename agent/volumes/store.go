@@ -88,7 +88,7 @@ func (s Store) Prepare(v *fsm.State, spec fsm.Spec, number int) error {
 			return fmt.Errorf("%w: the previous data of %s are being removed", ErrNotYet, key)
 		case !recorded:
 		case record.Frozen():
-			return fmt.Errorf("%w: %s is moving to %s", ErrNotYet, key, record.Move.To)
+			return fmt.Errorf("%w: %s is %s", ErrNotYet, key, record.FrozenReason())
 		default:
 			if err := s.Open(v, record); err != nil {
 				return err

@@ -30,22 +30,25 @@ const (
 )
 
 // setAside renames a volume to .previous/KEY_TIME_EXPIRY.
-func (s Store) setAside(key string, until expiry) error {
+func (s Store) setAside(key string, until expiry) error { return s.setPathAside(s.Path(key), key, until) }
+
+func (s Store) setPathAside(path, key string, until expiry) error {
 	dir := filepath.Join(s.Dir, previousDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	name := key + "_" + time.Now().UTC().Format(setAsideTimeFormat) + "_" + string(until)
-	if err := os.Rename(s.Path(key), filepath.Join(dir, name)); err != nil {
+	if err := os.Rename(path, filepath.Join(dir, name)); err != nil {
 		return err
 	}
 	return errors.Join(syncDir(dir), syncDir(s.Dir))
 }
 
-// Sweep deletes what has been set aside for long enough, and staged copies that nothing needs.
+// Sweep deletes what has been set aside for long enough, and staged and standby copies that nothing needs.
 // It can take as long as deleting a volume does.
 func (s Store) Sweep(v *fsm.State, now time.Time) error {
 	return errors.Join(
+		s.sweepStandby(v),
 		s.sweep(previousDir, func(e fs.DirEntry) bool { return isExpired(e.Name(), now) }),
 		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !isStagingInUse(v, e.Name()) && isAbandoned(v, e, now) }),
 	)

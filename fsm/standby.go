@@ -1,0 +1,182 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// StandbyPhase is the progress of a standby copy. Phases only move forward.
+type StandbyPhase string
+
+// The phases of a standby copy. A dump goes from StandbyCopying straight to StandbySyncing.
+const (
+	// StandbyCopying means that the target is copying while the volume's containers run.
+	StandbyCopying StandbyPhase = "copying"
+	// StandbyCopied means that little is left to copy.
+	StandbyCopied StandbyPhase = "copied"
+	// StandbyFrozen means that the containers are paused or stopped for the last round.
+	StandbyFrozen StandbyPhase = "frozen"
+	// StandbySyncing means that the source has sent consistent data and its containers run again.
+	// The target has yet to confirm that the copy is on its disk.
+	StandbySyncing StandbyPhase = "syncing"
+)
+
+// StandbyDump is the StandbyRun.Method of a volume with Backup.Dump.
+const StandbyDump = "dump"
+
+// StandbyRun is a standby copy in progress. Volumes that are copied together have the same ID, and
+// differ only in Epoch and Slot.
+type StandbyRun struct {
+	ID   uint64 `json:"id"` // the index of its BeginStandby
+	From string `json:"from"`
+	To   string `json:"to"`
+	// Method is QuiescePause, QuiesceStop or StandbyDump.
+	Method string `json:"method"`
+	// Epoch, Slot, At and FreezeMS become those of the StandbyCopy.
+	Epoch    uint64 `json:"epoch,omitempty"`
+	Slot     int    `json:"slot,omitempty"`
+	At       int64  `json:"at"`
+	FreezeMS int64  `json:"freeze_ms,omitempty"`
+
+	Phase StandbyPhase `json:"phase"`
+	Since int64        `json:"since"` // timestamp of the phase or of the last progress, ms
+	// Deadline is the time (ms) at which the freeze ends, even if the copy is not complete.
+	Deadline int64 `json:"deadline,omitempty"`
+	// Bytes is the progress of the current round. In StandbySyncing, it is the size of a dump.
+	Bytes int64 `json:"bytes,omitempty"`
+}
+
+// Method returns how a consistent copy is made: QuiescePause, QuiesceStop or StandbyDump.
+func (b Backup) Method() string {
+	switch {
+	case len(b.Dump) > 0:
+		return StandbyDump
+	case b.Quiesce == QuiesceStop:
+		return QuiesceStop
+	}
+	return QuiescePause
+}
+
+// BackupKey returns the key of the BackupRecord for a volume's key. They differ only for the
+// replicas of a volume with a dump.
+func (s *State) BackupKey(key string) string {
+	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == StandbyDump {
+		return v.Name
+	}
+	return key
+}
+
+// BackupKeys returns the sorted keys that are to be copied, with or without a record.
+func (s *State) BackupKeys() (keys []string) {
+	for _, r := range s.Volumes {
+		if _, _, ok := s.BackupOwner(r.Key); ok {
+			keys = append(keys, s.BackupKey(r.Key))
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// StandbyRunOf returns the records of the copy with that ID; none once it has ended.
+func (s *State) StandbyRunOf(id uint64) []BackupRecord {
+	return filter(s.Backups, func(b BackupRecord) bool { return id != 0 && b.Run.ID == id })
+}
+
+// PausedSince reports whether a row's container may have been paused for a standby copy at the
+// given time (ms) or later. A check that started then and failed says nothing about the container.
+func (s *State) PausedSince(row Container, at int64) bool {
+	return len(s.Backups) > 0 && slices.ContainsFunc(s.RowVolumes(row), func(r VolumeRecord) bool {
+		b, _ := s.BackupRecord(r.Key)
+		return b.PausedUntil != 0 && b.PausedUntil >= at
+	})
+}
+
+// StandbySource returns the node from which a key of BackupKeys is copied, or why it cannot be
+// copied now.
+func (s *State) StandbySource(key string) (node string, err error) {
+	sv, v, declared := s.BackupOwner(key)
+	if !declared {
+		return "", fmt.Errorf("%w: volume %s has no backup: add backup to it in the spec of its service", ErrVolumeConflict, key)
+	}
+	if v.Backup.Method() == StandbyDump {
+		return s.dumpSource(sv, key)
+	}
+	r, _ := s.Volume(key)
+	if reason := s.standbyObstacle(r); reason != "" {
+		return "", fmt.Errorf("%w: volume %s %s", ErrVolumeConflict, key, reason)
+	}
+	return r.Node, nil
+}
+
+func (s *State) standbyObstacle(r VolumeRecord) string {
+	switch owner, member := s.Node(r.Node); {
+	case r.Node == "" || r.State == VolumeNew:
+		return "has no data yet"
+	case !member || owner.Status.gone():
+		return "is on " + r.Node + ", which is down"
+	case r.Missing:
+		return "is missing on " + r.Node
+	case r.Moving():
+		return "is moving to " + r.Move.To
+	case r.State != VolumeReady:
+		return "has not been confirmed by " + r.Node + " yet"
+	}
+	return ""
+}
+
+func (s *State) dumpSource(sv Service, key string) (string, error) {
+	for _, row := range s.DumpRows(key) {
+		if n, _ := s.Node(row.Node); !n.Status.gone() {
+			return row.Node, nil
+		}
+	}
+	return "", fmt.Errorf("%w: service %s has no healthy container to run the dump of volume %s in", ErrVolumeConflict, sv.Name, key)
+}
+
+// StandbyGroup returns the keys that are copied in one freeze with a key of BackupKeys, sorted and
+// including that one, and their method. If any of them asks for QuiesceStop, that applies to all.
+func (s *State) StandbyGroup(key string) (keys []string, method string) {
+	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == StandbyDump {
+		return []string{key}, StandbyDump
+	}
+	r, _ := s.Volume(key)
+	method = QuiescePause
+	for _, member := range s.MoveGroup(r) {
+		_, v, ok := s.BackupOwner(member.Key)
+		if !ok || v.Backup.Method() == StandbyDump || member.State == VolumeNew {
+			continue
+		}
+		if keys = append(keys, member.Key); v.Backup.Method() == QuiesceStop {
+			method = QuiesceStop
+		}
+	}
+	return keys, method
+}
+
+// FrozenReason says why a volume is Frozen, as in "volume db is moving to n2".
+func (r VolumeRecord) FrozenReason() string {
+	if r.Moving() {
+		return "moving to " + r.Move.To
+	}
+	return "being copied for its backup"
+}
+
+// checkStandbyRuns checks that no copy is written over the last good one, and that a volume is
+// stopped only for a copy that is in its last round.
+func checkStandbyRuns(s *State) error {
+	for i, b := range s.Backups {
+		switch {
+		case i > 0 && s.Backups[i-1].Key >= b.Key:
+			return fmt.Errorf("backup %s is not after %s", b.Key, s.Backups[i-1].Key)
+		case b.Run.ID != 0 && b.Run.To == b.Standby.Node && b.Run.Slot == b.Standby.Slot:
+			return fmt.Errorf("copy %d of %s is written over the last good copy", b.Run.ID, b.Key)
+		}
+	}
+	for _, r := range s.Volumes {
+		b, _ := s.BackupRecord(r.Key)
+		if stops := b.Run.Method == QuiesceStop && b.Run.Phase == StandbyFrozen; r.StoppedForCopy != stops {
+			return fmt.Errorf("volume %s has stopped_for_copy %t, and its copy is %q", r.Key, r.StoppedForCopy, b.Run.Phase)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,330 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// RequestStandby asks for a new standby copy of a key of BackupKeys, whatever its schedule says.
+type RequestStandby struct {
+	Key string `json:"key" level:"14"`
+	By  string `json:"by,omitempty"`
+}
+
+// BeginStandby starts copying the StandbyGroup of a key to a node. Seen is the index of the state
+// in which the copy was due.
+type BeginStandby struct {
+	Key  string `json:"key" level:"14"`
+	Seen uint64 `json:"seen"`
+	To   string `json:"to"`
+}
+
+// ReportStandby is the target's progress report. Copied means that the containers can be frozen now.
+type ReportStandby struct {
+	ID     uint64 `json:"id" level:"14"`
+	Node   string `json:"node"`
+	Bytes  int64  `json:"bytes,omitempty"`
+	Copied bool   `json:"copied,omitempty"`
+}
+
+// FreezeStandby starts the last round, which has to end by Deadline (ms). With QuiesceStop it stops
+// the containers; with QuiescePause it allows the source to pause them.
+type FreezeStandby struct {
+	ID       uint64 `json:"id" level:"14"`
+	Deadline int64  `json:"deadline"`
+}
+
+// ConfirmStandby is the source's confirmation that what it has sent is consistent: nothing could
+// write during the last round, or the dump has succeeded. It ends the freeze.
+type ConfirmStandby struct {
+	ID   uint64 `json:"id" level:"14"`
+	Node string `json:"node"`
+	// PausedMS is how long the containers were paused. Bytes is the size of a dump.
+	PausedMS int64 `json:"paused_ms,omitempty"`
+	Bytes    int64 `json:"bytes,omitempty"`
+}
+
+// FinishStandby is the target's confirmation that the copies are on its disk. It makes them the
+// last good copies. Bytes has their sizes, in the order of their keys.
+type FinishStandby struct {
+	ID    uint64  `json:"id" level:"14"`
+	Node  string  `json:"node"`
+	Bytes []int64 `json:"bytes"`
+}
+
+// AbortStandby ends a copy and its freeze. The last good copy stays. Node is the source or the
+// target if it gives up, and empty if the leader does.
+type AbortStandby struct {
+	ID     uint64 `json:"id" level:"14"`
+	Node   string `json:"node,omitempty"`
+	Reason string `json:"reason"`
+}
+
+// ObserveStandby reports whether a node has the last good copy, whose ID it names.
+type ObserveStandby struct {
+	Key     string `json:"key" level:"14"`
+	ID      uint64 `json:"id"`
+	Node    string `json:"node"`
+	Missing bool   `json:"missing,omitempty"`
+}
+
+// DropStandby gives up the last good copy of a volume that no longer has a backup. Its node then
+// deletes it.
+type DropStandby struct {
+	Key string `json:"key" level:"14"`
+	ID  uint64 `json:"id"`
+}
+
+// Kind implements Command.
+func (RequestStandby) Kind() Kind { return KindRequestStandby }
+func (BeginStandby) Kind() Kind   { return KindBeginStandby }
+func (ReportStandby) Kind() Kind  { return KindReportStandby }
+func (FreezeStandby) Kind() Kind  { return KindFreezeStandby }
+func (ConfirmStandby) Kind() Kind { return KindConfirmStandby }
+func (FinishStandby) Kind() Kind  { return KindFinishStandby }
+func (AbortStandby) Kind() Kind   { return KindAbortStandby }
+func (ObserveStandby) Kind() Kind { return KindObserveStandby }
+func (DropStandby) Kind() Kind    { return KindDropStandby }
+
+func (c RequestStandby) author() string { return c.By }
+
+// standbySourceOf is like StandbySource, for a key that may be anything.
+func (d *draft) standbySourceOf(key string) (string, error) {
+	if err := checkVolumeKey(key); err != nil {
+		return "", err
+	}
+	if d.BackupKey(key) != key {
+		return "", fmt.Errorf("%w: the replicas of volume %s share one dump", ErrVolumeConflict, d.BackupKey(key))
+	}
+	return d.StandbySource(key)
+}
+
+func (c RequestStandby) apply(d *draft) (any, error) {
+	if _, err := d.standbySourceOf(c.Key); err != nil {
+		return nil, err
+	}
+	if b, _ := d.BackupRecord(c.Key); !b.Requested {
+		d.editBackup(c.Key).Requested = true
+		d.addEvent("backup-requested", "", 0, "", c.Key)
+	}
+	return nil, nil
+}
+
+func (c BeginStandby) apply(d *draft) (any, error) {
+	from, err := d.standbySourceOf(c.Key)
+	if err != nil {
+		return nil, err
+	}
+	if target, ok := d.Node(c.To); !ok || target.Status.gone() {
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, truncate(c.To))
+	}
+	keys, method := d.StandbyGroup(c.Key)
+	for _, key := range keys {
+		if _, err := d.StandbySource(key); err != nil {
+			return nil, err
+		}
+		b := d.editBackup(key)
+		if b.Run.ID != 0 || max(b.Standby.ID, b.FailedID) > c.Seen {
+			return nil, fmt.Errorf("%w: another copy of volume %s has started", ErrStale, key)
+		}
+		r, _ := d.Volume(key)
+		b.Requested = false
+		b.Run = StandbyRun{ID: d.index, From: from, To: c.To, Method: method, Epoch: r.Epoch, At: d.Stamp, Phase: StandbyCopying, Since: d.Stamp}
+		if b.Standby.Node == c.To {
+			b.Run.Slot = 1 - b.Standby.Slot
+		}
+	}
+	return nil, nil
+}
+
+// activeStandby returns the records of a copy in progress, if accepts agrees.
+func (d *draft) activeStandby(id uint64, accepts func(StandbyRun) bool) ([]BackupRecord, error) {
+	records := d.StandbyRunOf(id)
+	if len(records) == 0 || !accepts(records[0].Run) {
+		return nil, fmt.Errorf("%w: copy %d has ended, or is in another phase", ErrStale, id)
+	}
+	return records, nil
+}
+
+func (c ReportStandby) apply(d *draft) (any, error) {
+	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool { return run.To == c.Node })
+	for _, b := range records {
+		if b.Run.Phase != StandbyCopying {
+			continue
+		}
+		run := &d.editBackup(b.Key).Run
+		run.Bytes, run.Since = c.Bytes, d.Stamp
+		if c.Copied && run.Method != StandbyDump {
+			run.Phase = StandbyCopied
+		}
+	}
+	return nil, err
+}
+
+// FrozenSibling returns a volume that is frozen for another copy and has a user in common with a
+// copy's volumes, or "". Freezing both would take out two replicas of one service.
+func (s *State) FrozenSibling(id uint64) string {
+	usersOf := func(key string) []string {
+		name, _, _ := ParseVolumeKey(key)
+		return s.VolumeUsers(name)
+	}
+	var users []string
+	for _, b := range s.StandbyRunOf(id) {
+		users = append(users, usersOf(b.Key)...)
+	}
+	for _, b := range s.Backups {
+		if b.Run.ID != id && b.Run.Phase == StandbyFrozen &&
+			slices.ContainsFunc(usersOf(b.Key), func(user string) bool { return slices.Contains(users, user) }) {
+			return b.Key
+		}
+	}
+	return ""
+}
+
+func (c FreezeStandby) apply(d *draft) (any, error) {
+	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool { return run.Phase == StandbyCopied })
+	if err != nil {
+		return nil, err
+	}
+	if key := d.FrozenSibling(c.ID); key != "" {
+		return nil, fmt.Errorf("%w: volume %s of the same service is frozen", ErrVolumeConflict, key)
+	}
+	for _, old := range records {
+		b := d.editBackup(old.Key)
+		b.Run.Phase, b.Run.Since, b.Run.At, b.Run.Deadline = StandbyFrozen, d.Stamp, d.Stamp, c.Deadline
+		if b.Run.Method == QuiescePause {
+			b.PausedUntil = c.Deadline
+			continue
+		}
+		d.editVolume(b.Key).StoppedForCopy = true
+		for _, row := range d.VolumeRows(b.Key) {
+			if row.Desired == Running || row.NextNode != "" {
+				d.pause(row, "volume "+b.Key+" is copied for its backup")
+			}
+		}
+	}
+	return nil, nil
+}
+
+func (c ConfirmStandby) apply(d *draft) (any, error) {
+	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool {
+		return run.From == c.Node && (run.Phase == StandbyFrozen || run.Method == StandbyDump && run.Phase == StandbyCopying)
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, old := range records {
+		b := d.editBackup(old.Key)
+		switch b.Run.Method {
+		case QuiescePause:
+			b.Run.FreezeMS, b.PausedUntil = c.PausedMS, d.Stamp
+		case QuiesceStop:
+			if !d.VolumeIdle(b.Key) {
+				return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, b.Key)
+			}
+			b.Run.FreezeMS = d.Stamp - b.Run.At
+		}
+		b.Run.Phase, b.Run.Since, b.Run.Bytes = StandbySyncing, d.Stamp, c.Bytes
+	}
+	d.restartAfterCopy(records)
+	return nil, nil
+}
+
+// restartAfterCopy resumes the containers that QuiesceStop has stopped.
+func (d *draft) restartAfterCopy(records []BackupRecord) {
+	for _, b := range records {
+		if r, _ := d.Volume(b.Key); r.StoppedForCopy {
+			d.editVolume(b.Key).StoppedForCopy = false
+		}
+	}
+	d.resumeAll()
+}
+
+func (c FinishStandby) apply(d *draft) (any, error) {
+	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool { return run.To == c.Node && run.Phase == StandbySyncing })
+	if err != nil {
+		return nil, err
+	}
+	if len(c.Bytes) != len(records) {
+		return nil, fmt.Errorf("%w: copy %d has %d volumes, not %d", ErrVolumeConflict, c.ID, len(records), len(c.Bytes))
+	}
+	for i, old := range records {
+		run, b := old.Run, d.editBackup(old.Key)
+		b.Standby = StandbyCopy{ID: run.ID, Node: run.To, Epoch: run.Epoch, At: run.At, Bytes: c.Bytes[i], Dump: run.Method == StandbyDump,
+			Slot: run.Slot, FreezeMS: run.FreezeMS}
+		b.Run, b.CopyFailure, b.FailedID, b.FailedOn = StandbyRun{}, BackupFailure{}, 0, ""
+		if old.Standby.Node != run.To || old.FailedID != 0 { // routine copies would displace all other events
+			d.addEvent("standby-copied", "", 0, run.To, old.Key)
+		}
+	}
+	return nil, nil
+}
+
+func (c AbortStandby) apply(d *draft) (any, error) {
+	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool { return c.Node == "" || c.Node == run.From || c.Node == run.To })
+	if err == nil {
+		d.abortStandby(records, c.Reason)
+	}
+	return nil, err
+}
+
+// abortStandby leaves PausedUntil as it is, because the source may not learn of the end before then.
+func (d *draft) abortStandby(records []BackupRecord, reason string) {
+	for _, old := range records {
+		b := d.editBackup(old.Key)
+		b.Run, b.FailedID, b.FailedOn = StandbyRun{}, old.Run.ID, old.Run.To
+		b.CopyFailure = BackupFailure{At: d.Stamp, Count: old.CopyFailure.Count + 1, Reason: truncate(reason)}
+		d.addEvent("standby-failed", "", 0, old.Run.To, old.Key+": "+reason)
+	}
+	d.restartAfterCopy(records)
+}
+
+// abortSupersededStandbys runs after every command. Whatever moves a volume or replaces its
+// directory takes precedence over a copy, and does not have to know of it.
+func (d *draft) abortSupersededStandbys() {
+	for _, b := range d.Backups {
+		if b.Run.ID == 0 || b.Run.Method == StandbyDump && b.Run.Epoch == 0 {
+			continue
+		}
+		switch r, _ := d.Volume(b.Key); {
+		case r.Epoch != b.Run.Epoch:
+			d.abortStandby(d.StandbyRunOf(b.Run.ID), "the data of volume "+b.Key+" were replaced during the copy")
+		case r.Moving() && b.Run.Method != StandbyDump:
+			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+b.Key+" began to move during the copy")
+		}
+	}
+}
+
+// removeBackups drops the records of a volume that is being removed.
+func (d *draft) removeBackups(key string) {
+	for _, b := range d.Backups {
+		if keyCovers(key, b.Key) && b.Run.ID != 0 {
+			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+b.Key+" was removed during the copy")
+		}
+	}
+	d.Backups = filter(d.Backups, func(b BackupRecord) bool { return !keyCovers(key, b.Key) })
+}
+
+func (c ObserveStandby) apply(d *draft) (any, error) {
+	b, _ := d.BackupRecord(c.Key)
+	if c.ID == 0 || b.Standby.ID != c.ID || b.Standby.Node != c.Node {
+		return nil, fmt.Errorf("%w: %d is not the last good copy of %q", ErrStale, c.ID, truncate(c.Key))
+	}
+	if b.Standby.Missing != c.Missing {
+		d.editBackup(c.Key).Standby.Missing = c.Missing
+		if c.Missing {
+			d.addEvent("standby-missing", "", 0, c.Node, c.Key+": the node does not have its standby copy")
+		}
+	}
+	return nil, nil
+}
+
+func (c DropStandby) apply(d *draft) (any, error) {
+	b, _ := d.BackupRecord(c.Key)
+	if c.ID == 0 || b.Standby.ID != c.ID || slices.Contains(d.BackupKeys(), c.Key) {
+		return nil, fmt.Errorf("%w: the standby copy of %q", ErrStale, truncate(c.Key))
+	}
+	d.editBackup(c.Key).Standby = StandbyCopy{}
+	d.addEvent("standby-removed", "", 0, b.Standby.Node, c.Key+" no longer has a backup")
+	return nil, nil
+}
