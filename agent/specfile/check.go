@@ -75,7 +75,11 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	case n.Kind == yaml.AliasNode:
 		c.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")
 	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !c.checkUlimit(n, path):
+	case def.Type() == reflect.TypeFor[*fsm.Backup]() && n.ShortTag() == "!!null": // it would look like a backup, and be none
+		c.rejectValue(n, path, "", "has no value: write 'backup: {}' for the defaults, or remove it")
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // same as omitted
+	case def.Kind() == reflect.Pointer && def.Type().Elem().Kind() == reflect.Struct:
+		c.checkValue(n, reflect.Zero(def.Type().Elem()), path)
 	case def.Type() == reflect.TypeFor[fsm.PublishedPort]() && n.Kind == yaml.ScalarNode:
 		c.rejectValue(n, path, displayValue(n), publishedPortHint)
 	case def.Kind() == reflect.Struct && n.Kind != yaml.MappingNode:
