@@ -93,9 +93,10 @@ type converter struct {
 	notes   specfile.Error
 	noted   map[string]bool // file-wide notes that were already added
 
-	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
-	anonymous []AnonymousVolume
-	binds     bindPlan
+	volumes        map[string]fsm.Volume // top-level volumes, by their key in the file
+	backupServices map[string]string     // by top-level volume; see chooseBackupService
+	anonymous      []AnonymousVolume
+	binds          bindPlan
 
 	network networkPlan
 	secrets []string // see secretValues

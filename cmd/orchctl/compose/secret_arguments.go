@@ -174,6 +174,14 @@ func (d specDraft) commands(running fsm.Spec) []draftCommand {
 	for i := 0; jobs != nil && jobs.Kind == yaml.MappingNode && i < len(jobs.Content); i += 2 {
 		commands = append(commands, draftCommand{[]string{"jobs", jobs.Content[i].Value, "command"}, "x-orch", nil})
 	}
+	commands = append(commands, draftCommand{[]string{"ready", "command"}, "x-orch", nil},
+		draftCommand{[]string{"rollout", "check", "command"}, "x-orch", nil})
+	volumes := mappingValue(d.root, "volumes")
+	for i := 0; volumes != nil && volumes.Kind == yaml.SequenceNode && i < len(volumes.Content); i++ {
+		for _, key := range []string{"dump", "verify"} {
+			commands = append(commands, draftCommand{[]string{"volumes", strconv.Itoa(i), "backup", key}, "volumes", nil})
+		}
+	}
 	return commands
 }
 
@@ -216,7 +224,9 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 func (d specDraft) stringList(at ...string) (nodes []*yaml.Node, values []string) {
 	n := d.root
 	for _, key := range at {
-		if n = mappingValue(n, key); n == nil {
+		if i, err := strconv.Atoi(key); err == nil && n.Kind == yaml.SequenceNode {
+			n = n.Content[i]
+		} else if n = mappingValue(n, key); n == nil {
 			return nil, nil
 		}
 	}

@@ -24,6 +24,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertRuntime(s, d, at)
 	cr.convertEnvironment(s, d)
 	cr.convertMounts(s, d)
+	cr.convertBackups(s, d)
 	cr.convertScaleAndLimits(s, d)
 	exposure = cr.convertNetworking(s, d)
 	cr.convertHealthCheck(s, d)

@@ -31,7 +31,7 @@ const AnonymousLost = "the volume has no name, so its data is lost when the cont
 // volumeKeys are the keys of x-orch in a top-level volume, and their values.
 var volumeKeys = map[string][]string{
 	"scope":   {fsm.ScopeCluster, fsm.ScopeReplica, fsm.ScopeNode},
-	"if_lost": {fsm.IfLostWait, fsm.IfLostBegin},
+	"if_lost": {fsm.IfLostWait, fsm.IfLostBegin, fsm.IfLostRestore},
 }
 
 // readVolumes reads the top-level volumes, and returns the names of those that belong to the
@@ -39,7 +39,7 @@ var volumeKeys = map[string][]string{
 // replace mounted directories.
 func (cr *converter) readVolumes() (owned []string) {
 	var shared []string
-	cr.volumes = map[string]fsm.Volume{}
+	cr.volumes, cr.backupServices = map[string]fsm.Volume{}, map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
 		declared := cr.project.Volumes[key]
 		// The parser prefixes the project name, which changes if the directory is renamed.
@@ -55,6 +55,7 @@ func (cr *converter) readVolumes() (owned []string) {
 		}
 		options := cr.volumeOptions(key, declared.Extensions["x-orch"])
 		cr.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
+		cr.backupServices[key] = cr.chooseBackupService(key)
 	}
 	owned = slices.DeleteFunc(owned, func(name string) bool { return slices.Contains(shared, name) })
 	return append(owned, cr.planBinds()...)
@@ -88,8 +89,11 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		value, allowed := fmt.Sprint(keys[key]), volumeKeys[key]
 		switch {
+		case key == "backup" && keys[key] == nil:
+			cr.addError("has no value: write 'backup: {}' for the defaults, or remove it", "volumes", volume, "x-orch", key)
+		case slices.Contains(backupKeys, key): // see convertBackups
 		case allowed == nil:
-			cr.addError("unknown key; a volume takes scope and if_lost", "volumes", volume, "x-orch", key)
+			cr.addError("unknown key; a volume takes scope, backup, if_lost and restore_after", "volumes", volume, "x-orch", key)
 		case !slices.Contains(allowed, value):
 			cr.addError(fmt.Sprintf("expected one of %s, got %q", strings.Join(allowed, ", "), value), "volumes", volume, "x-orch", key)
 		default:
