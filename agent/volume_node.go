@@ -39,6 +39,8 @@ type nodeVolumes struct {
 	worker   *worker.Worker
 	commands backupCommands
 	log      *slog.Logger
+
+	clusterKey func() []byte
 }
 
 func newNodeVolumes(n *Node) *nodeVolumes {
@@ -46,6 +48,7 @@ func newNodeVolumes(n *Node) *nodeVolumes {
 		store:  volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID},
 		copier: volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket},
 		views:  n.member.Views, peers: n.member.Peers, proposer: n.member.Proposer, log: n.log,
+		clusterKey: n.member.Auth.ClusterKey,
 	}
 }
 

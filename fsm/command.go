@@ -96,6 +96,11 @@ const (
 	KindAbortStandby   Kind = 106
 	KindObserveStandby Kind = 107
 	KindDropStandby    Kind = 108
+
+	// The backup repository uses 110 to 119.
+	KindSetBackupRepository Kind = 110
+	KindReportBackup        Kind = 111
+	KindReportPrune         Kind = 112
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -195,6 +200,10 @@ var formats = [256]commandFormat{
 	KindAbortStandby:   formatOf[AbortStandby](1),
 	KindObserveStandby: formatOf[ObserveStandby](1),
 	KindDropStandby:    formatOf[DropStandby](1),
+
+	KindSetBackupRepository: formatOf[SetBackupRepository](1),
+	KindReportBackup:        formatOf[ReportBackup](1),
+	KindReportPrune:         formatOf[ReportPrune](1),
 }
 
 // Command is one change of the state.

@@ -160,6 +160,14 @@ func samples() map[string]Command {
 		"93-claim-job":            ClaimJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Claim: "5fe1"},
 		"94-end-job":              EndJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Status: JobFailed, Reason: "exit code 1"},
 
+		"110-set-backup-repository": SetBackupRepository{
+			Repository: BackupRepository{ID: "5fe1", Location: "s3:https://s3.amazonaws.com/backups", Region: "eu-west-1", Password: "sealed:01", Credentials: "sealed:02", PasswordPending: true},
+			Replaces:   BackupRepository{ID: "b194", Location: "/mnt/backups", Password: "sealed:01"}, By: "alice",
+		},
+		"111-report-backup":        ReportBackup{Key: "db", Node: "n2", Repository: "5fe1", Stored: StoredBackup{ID: "6ac9d16e", Copy: 43, At: 1_700_006_400_000}, Series: 40},
+		"111-report-backup-failed": ReportBackup{Key: "db", Node: "n2", Repository: "5fe1", Error: "the repository is locked", Failures: 2},
+		"112-report-prune":         ReportPrune{Key: "db", Node: "n2", Repository: "5fe1", Error: "access denied", Failures: 1},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }

@@ -105,6 +105,8 @@ type State struct {
 	Separated []SeparatedProject `json:"separated,omitempty" level:"11"` // by Project
 
 	Backups []BackupRecord `json:"backups,omitempty" level:"14"` // by Key
+	// BackupRepository is nil if the cluster has none.
+	BackupRepository *BackupRepository `json:"backup_repository,omitempty" level:"14"`
 
 	// UsedReplicas are the sorted keys of the replica volumes that have or had data; see VolumeHistory.
 	UsedReplicas []string `json:"used_replicas,omitempty" level:"14"`

@@ -17,7 +17,8 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
-	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
+	fsm.KindSetBackupRepository: fsm.RoleAdmin,
+	fsm.KindSetLevel:            fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 }
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only
@@ -53,6 +54,10 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.FinishMove:
 		return requireSelf(c.Node)
 	case fsm.AbortMove:
+		return requireSelf(c.Node)
+	case fsm.ReportBackup:
+		return requireSelf(c.Node)
+	case fsm.ReportPrune:
 		return requireSelf(c.Node)
 	case fsm.PutNode:
 		if c.Node.Key != "" && c.Node.Key != caller.Key {

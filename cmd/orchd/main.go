@@ -82,7 +82,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 	root.Flags().StringVar(&format, "log-format", "text", "Log format: text, json, or journal (for systemd, without timestamps)")
 	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout),
 		resetAliasCommand(&cfg, stdout))
-	root.AddCommand(volumeHelperCommand(), manCommand(), &cobra.Command{
+	root.AddCommand(volumeHelperCommand(), restoreHelperCommand(), manCommand(), &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, version) },
 	})

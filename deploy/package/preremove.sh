@@ -4,7 +4,7 @@ set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
 # Run this even without a running systemd, as during an image build, to remove the units' symlinks.
 systemctl disable --now acts-save.timer orchaws.service orchd.socket orchd.service >/dev/null 2>&1 || true
-systemctl stop orchd-volumes.socket 'orchd-volumes@*.service' >/dev/null 2>&1 || true
+systemctl stop orchd-volumes.socket 'orchd-volumes@*.service' orchd-restore.socket 'orchd-restore@*.service' >/dev/null 2>&1 || true
 # Remove the containers and iptables rules, which would otherwise be orphaned.
 # Do not source /etc/default/orchd: it has systemd's syntax, which a shell may parse differently.
 options=$(sed -n 's/^ORCHD_OPTS=//p' /etc/default/orchd 2>/dev/null | tail -n 1 | tr -d "\"'")

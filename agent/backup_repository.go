@@ -1,0 +1,97 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/pki"
+	"orch/agent/restic"
+	"orch/fsm"
+)
+
+const (
+	// resticDir is the directory, next to the volumes, for what each node's restic keeps.
+	resticDir = ".restic"
+	// repositoryTimeout bounds a restic command that transfers no data of a volume. restic itself
+	// retries an unreachable server for up to a quarter of an hour.
+	repositoryTimeout = time.Minute
+
+	backupPasswordPurpose    = "backup password"
+	backupCredentialsPurpose = "backup credentials"
+)
+
+var (
+	errNoRepository      = fmt.Errorf("%w: the cluster has no backup repository: run 'orchctl backup init REPOSITORY'", api.ErrBadRequest)
+	errRepositoryTimeout = errors.New("the repository did not respond in time")
+)
+
+func withRepositoryTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, repositoryTimeout, errRepositoryTimeout)
+}
+
+// repositoryAt returns this node's access to a location, without secrets.
+func (nv *nodeVolumes) repositoryAt(l restic.Location) restic.Repository {
+	return restic.Repository{Location: l, StateDir: filepath.Join(nv.store.Dir, resticDir, nv.store.Node), HelperSocket: restic.DefaultHelperSocket}
+}
+
+func (nv *nodeVolumes) unsealRepository(sealed *fsm.BackupRepository) (r restic.Repository, err error) {
+	if sealed == nil {
+		return r, errNoRepository
+	}
+	r = nv.repositoryAt(restic.Location{Address: sealed.Location, Region: sealed.Region})
+	if r.Password, err = pki.OpenText(nv.clusterKey(), backupPasswordPurpose, sealed.Password); err != nil || sealed.Credentials == "" {
+		return r, err
+	}
+	credentials, err := pki.OpenText(nv.clusterKey(), backupCredentialsPurpose, sealed.Credentials)
+	if err != nil {
+		return r, err
+	}
+	return r, json.Unmarshal([]byte(credentials), &r.Credentials)
+}
+
+// explainRestic adds what to do about an error of restic on this node.
+func (nv *nodeVolumes) explainRestic(err error) error {
+	if errors.Is(err, restic.ErrNotInstalled) {
+		return fmt.Errorf("%w; run 'apt install restic' or 'dnf install restic' on node %s", err, nv.store.Node)
+	}
+	return err
+}
+
+// listBackups returns the backups that any cluster has stored under a key, newest first.
+func (nv *nodeVolumes) listBackups(ctx context.Context, key string) ([]restic.Snapshot, error) {
+	repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
+	if err != nil {
+		return nil, err
+	}
+	return nv.listIn(ctx, repository, key)
+}
+
+func (nv *nodeVolumes) listIn(ctx context.Context, repository restic.Repository, key string) ([]restic.Snapshot, error) {
+	ctx, cancel := withRepositoryTimeout(ctx)
+	defer cancel()
+	list, err := repository.List(ctx, key)
+	return list, nv.explainRestic(err)
+}
+
+// fetchBackup restores the backup that restic.Select chooses for id. dir must be missing or empty,
+// and becomes the volume's top directory.
+func (nv *nodeVolumes) fetchBackup(ctx context.Context, key, id, dir string) (restic.Snapshot, error) {
+	repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
+	if err != nil {
+		return restic.Snapshot{}, err
+	}
+	list, err := nv.listIn(ctx, repository, key)
+	if err != nil {
+		return restic.Snapshot{}, err
+	}
+	snapshot, err := restic.Select(list, id)
+	if err != nil {
+		return restic.Snapshot{}, err
+	}
+	return snapshot, repository.Restore(ctx, snapshot, dir, nv.store.Reserve())
+}

@@ -1,0 +1,211 @@
+// Package restic stores directories in a restic repository and restores them, by running the restic
+// program, 0.14 or newer. It knows nothing of Raft or HTTP.
+//
+// A backup is an ordinary snapshot that holds one directory, named after the volume, and is
+// described by its tags. Secrets reach restic only through its environment. No restic outlives the
+// process that started it, and no lock of a running restic is removed.
+package restic
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+var (
+	// ErrNotInstalled means that this machine has no restic, or one that is too old.
+	ErrNotInstalled = errors.New("restic 0.14 or newer is not installed")
+	// ErrPassword means that the repository exists and has another password.
+	ErrPassword = errors.New("the password does not open the repository")
+	// ErrLocked means that another restic has a conflicting lock.
+	ErrLocked = errors.New("the repository is locked")
+
+	errIncomplete = errors.New("some files could not be read")
+)
+
+const (
+	program = "restic"
+	// interruptGrace is how long restic has to remove its lock before it is killed.
+	interruptGrace = 10 * time.Second
+	// maxErrorBytes is how much of the end of restic's error output is kept.
+	maxErrorBytes = 16 << 10
+)
+
+// Credentials are the keys for an S3 bucket. Without them restic uses the instance role.
+type Credentials struct {
+	AccessKeyID     string `json:"access_key_id"`
+	SecretAccessKey string `json:"secret_access_key"`
+}
+
+// Repository is a restic repository as one node uses it.
+type Repository struct {
+	Location    Location    `json:"location"`
+	Password    string      `json:"password"`
+	Credentials Credentials `json:"credentials"`
+	// StateDir is this node's private directory, for restic's cache. It is created if need be.
+	StateDir string `json:"-"`
+	// HelperSocket is where the helper process listens, which runs restic for Restore. If the socket
+	// does not exist, this process runs it.
+	HelperSocket string `json:"-"`
+}
+
+// Version is a release of restic.
+type Version struct{ major, minor, patch int }
+
+func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v.major, v.minor, v.patch) }
+
+func (v Version) atLeast(minor int) bool { return v.major > 0 || v.minor >= minor }
+
+// Installed returns the version of this machine's restic, or ErrNotInstalled.
+func Installed(ctx context.Context) (v Version, err error) {
+	out, err := exec.CommandContext(ctx, program, "version").Output()
+	if errors.Is(err, exec.ErrNotFound) {
+		return v, ErrNotInstalled
+	}
+	if err != nil {
+		return v, fmt.Errorf("restic version: %w", err)
+	}
+	if _, err := fmt.Sscanf(string(out), "restic %d.%d.%d", &v.major, &v.minor, &v.patch); err != nil {
+		return v, fmt.Errorf("%w: 'restic version' prints %.60q", ErrNotInstalled, out)
+	}
+	if !v.atLeast(14) {
+		return v, fmt.Errorf("%w: found %s", ErrNotInstalled, v)
+	}
+	return v, nil
+}
+
+// invocation is one run of restic.
+type invocation struct {
+	args   []string
+	dir    string
+	stdout io.Writer
+}
+
+func (r Repository) output(ctx context.Context, args ...string) ([]byte, error) {
+	var out bytes.Buffer
+	err := r.run(ctx, invocation{args: args, stdout: &out})
+	return out.Bytes(), err
+}
+
+func (r Repository) run(ctx context.Context, in invocation) error {
+	stateDir, err := filepath.Abs(r.StateDir)
+	if err == nil {
+		err = os.MkdirAll(filepath.Join(stateDir, startedDir), 0o700)
+	}
+	if err != nil {
+		return fmt.Errorf("create restic's cache: %w", err)
+	}
+	stderr := new(tailBuffer)
+	cmd := exec.CommandContext(ctx, program, in.args...)
+	cmd.Env = r.environment(cmd.Environ(), filepath.Join(stateDir, "cache"))
+	cmd.Dir, cmd.Stdout, cmd.Stderr = in.dir, in.stdout, stderr
+	// Before 0.17, only SIGINT makes restic remove its lock.
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
+	// An orphan would go on reading a directory that is written to again, and store the mixture. The
+	// kernel sends this signal when the thread ends that started the process.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	switch err := cmd.Start(); {
+	case errors.Is(err, exec.ErrNotFound):
+		return ErrNotInstalled
+	case err != nil:
+		return fmt.Errorf("start restic: %w", err)
+	}
+	// restic must not inherit orchd's protection from the OOM killer. It works without this, too.
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("500"), 0)
+	forget := r.recordStart(cmd.Process.Pid, in.args)
+	err = cmd.Wait()
+	if err == nil || ctx.Err() == nil && cmd.ProcessState.Exited() {
+		forget()
+	}
+	switch {
+	case ctx.Err() != nil && stderr.reason() != "": // such as the request that restic was retrying
+		return fmt.Errorf("restic %s: %w: %s", in.args[0], context.Cause(ctx), stderr.reason())
+	case ctx.Err() != nil:
+		return fmt.Errorf("restic %s: %w", in.args[0], context.Cause(ctx))
+	case err != nil:
+		return failure(in.args[0], cmd.ProcessState, stderr)
+	}
+	return nil
+}
+
+// environment keeps settings such as HTTPS_PROXY, but none that selects another repository or identity.
+func (r Repository) environment(inherited []string, cacheDir string) []string {
+	hasKeys := r.Credentials != Credentials{}
+	env := slices.DeleteFunc(inherited, func(entry string) bool {
+		return strings.HasPrefix(entry, "RESTIC_") || hasKeys && strings.HasPrefix(entry, "AWS_") || strings.HasPrefix(entry, "NOTIFY_SOCKET=")
+	})
+	env = append(env, "TZ=UTC", "RESTIC_REPOSITORY="+r.Location.Address, "RESTIC_PASSWORD="+r.Password, "RESTIC_CACHE_DIR="+cacheDir)
+	if hasKeys {
+		env = append(env, "AWS_ACCESS_KEY_ID="+r.Credentials.AccessKeyID, "AWS_SECRET_ACCESS_KEY="+r.Credentials.SecretAccessKey)
+	}
+	if r.Location.Region != "" {
+		env = append(env, "AWS_DEFAULT_REGION="+r.Location.Region)
+	}
+	return env
+}
+
+// failure classifies an exit. Before 0.17, only the text tells a lock from a wrong password.
+func failure(command string, state *os.ProcessState, stderr *tailBuffer) error {
+	const codeIncomplete, codeLocked, codePassword = 3, 11, 12
+	code, text := state.ExitCode(), string(stderr.text)
+	switch {
+	case code == codePassword || code == 1 && strings.Contains(text, "wrong password or no key found"):
+		return ErrPassword
+	case code == codeLocked || code == 1 && strings.Contains(text, "repository is already locked"):
+		_, holder, _ := strings.Cut(text, "repository is already locked ")
+		holder, _, _ = strings.Cut(holder, " (UID")
+		return fmt.Errorf("%w %.100s; the lock of a restic that died expires after %.0f minutes", ErrLocked, holder, lockLifetime.Minutes())
+	case code == codeIncomplete && command == "backup":
+		first, _, _ := strings.Cut(text, "\n")
+		return fmt.Errorf("restic backup: %w: %.300s", errIncomplete, first)
+	case code < 0 || stderr.reason() == "":
+		return fmt.Errorf("restic %s: %s", command, state)
+	}
+	return fmt.Errorf("restic %s: %s", command, stderr.reason())
+}
+
+// tailBuffer keeps the end of what is written to it.
+type tailBuffer struct{ text []byte }
+
+func (b *tailBuffer) Write(p []byte) (int, error) {
+	b.text = append(b.text, p...)
+	b.text = b.text[max(0, len(b.text)-maxErrorBytes):]
+	return len(p), nil
+}
+
+// reason returns the line that best explains a failure: the fatal error, or else the first line,
+// because a stack trace may follow it.
+func (b *tailBuffer) reason() (reason string) {
+	for line := range strings.Lines(string(b.text)) {
+		line = strings.TrimSpace(strings.ReplaceAll(line, "\x1b[2K", ""))
+		if message, ok := cutJSONMessage(line); ok {
+			line, _, _ = strings.Cut(message, "\n")
+		}
+		fatal, isFatal := strings.CutPrefix(line, "Fatal: ")
+		// The count of errors says less than the first of them.
+		if isFatal && !strings.HasPrefix(fatal, "There were ") || reason == "" && !strings.Contains(line, "signal interrupt received") {
+			reason = fatal
+		}
+	}
+	return fmt.Sprintf("%.400s", reason)
+}
+
+// cutJSONMessage returns the text of an error that restic 0.18 or newer prints with --json.
+func cutJSONMessage(line string) (string, bool) {
+	var e struct{ Message string }
+	err := json.Unmarshal([]byte(line), &e)
+	return e.Message, err == nil && e.Message != ""
+}

@@ -1,0 +1,111 @@
+package restic
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// snapshotHost is the same on every node, so that restic finds the previous snapshot of a path.
+	snapshotHost = "orch"
+	// maxForget limits the IDs in one command line.
+	maxForget = 1000
+)
+
+// ID opens the repository and returns its ID.
+func (r Repository) ID(ctx context.Context) (string, error) {
+	text, err := r.output(ctx, "cat", "config", "--no-lock", "--quiet")
+	if err != nil {
+		return "", err
+	}
+	var config struct{ ID string }
+	if err := json.Unmarshal(text, &config); err != nil || config.ID == "" {
+		return "", fmt.Errorf("restic cat config printed %.80q, which has no ID", text)
+	}
+	return config.ID, nil
+}
+
+// Init creates the repository. It fails if there is one.
+func (r Repository) Init(ctx context.Context) error {
+	return r.run(ctx, invocation{args: []string{"init"}})
+}
+
+// Backup stores dir, whose name must be s.Key and which must not change meanwhile. It returns the
+// first ShortID characters of the snapshot's ID.
+func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id string, err error) {
+	if filepath.Base(dir) != s.Key {
+		return "", fmt.Errorf("the directory %s is not named after volume %s", dir, s.Key)
+	}
+	var out tailBuffer
+	// A backup of "." would lack the owner and mode of the top directory.
+	err = r.runLocking(ctx, invocation{dir: filepath.Dir(dir), stdout: &out, args: []string{
+		"backup", "--json", "--quiet", "--cleanup-cache", "--host", snapshotHost, "--tag", s.tags(), "--time", s.At.UTC().Format(time.DateTime), "--", s.Key,
+	}})
+	for line := range bytes.Lines(out.text) {
+		var summary struct {
+			ID string `json:"snapshot_id"`
+		}
+		if json.Unmarshal(line, &summary) == nil && len(summary.ID) >= ShortID {
+			id = summary.ID[:ShortID]
+		}
+	}
+	switch {
+	case errors.Is(err, errIncomplete) && id != "": // restic has stored the other files
+		if forgetErr := r.Forget(ctx, []string{id}); forgetErr != nil {
+			return "", fmt.Errorf("do not restore the incomplete snapshot %s: %w; %w", id, err, forgetErr)
+		}
+		return "", err
+	case err != nil:
+		return "", err
+	case id == "":
+		return "", errors.New("restic backup reported no snapshot")
+	}
+	return id, nil
+}
+
+// Expired returns the IDs of the backups to delete after the one with that ID was stored. policy
+// gets the times of that volume's backups, newest first, and returns indexes. Backups of another
+// volume or cluster, and of later copies, are never returned.
+func Expired(list []Snapshot, storedID string, policy func([]time.Time) []int) (ids []string) {
+	at := slices.IndexFunc(list, func(s Snapshot) bool { return strings.HasPrefix(s.ID, storedID) })
+	if at < 0 {
+		return nil
+	}
+	stored := list[at]
+	candidates, times := []string{stored.ID}, []time.Time{stored.At}
+	for _, s := range list {
+		switch {
+		case s.ID == stored.ID || !s.SameVolume(stored) || s.Copy > stored.Copy:
+		case s.Copy == stored.Copy: // from an attempt that was not reported
+			ids = append(ids, s.ID)
+		default:
+			candidates, times = append(candidates, s.ID), append(times, s.At)
+		}
+	}
+	for _, i := range policy(times) {
+		ids = append(ids, candidates[i])
+	}
+	return ids
+}
+
+// Forget deletes snapshots. Their data stay until Prune.
+func (r Repository) Forget(ctx context.Context, ids []string) error {
+	for chunk := range slices.Chunk(ids, maxForget) {
+		if err := r.runLocking(ctx, invocation{args: append([]string{"forget", "--quiet"}, chunk...)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Prune deletes the data that no snapshot uses. No backup can be made meanwhile.
+func (r Repository) Prune(ctx context.Context) error {
+	return r.runLocking(ctx, invocation{args: []string{"prune", "--quiet"}})
+}
