@@ -87,7 +87,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.firewall.publishedPorts = n.openPublishedPorts
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
-		GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
+		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
 		DialAddr: func(v *fsm.State, row fsm.Container) string {
 			addr, _ := dialAddr(v, row, cfg.NodeID)
 			return addr

@@ -75,7 +75,12 @@ func (p *probeService) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult
 		return api.ProbeResult{}, fmt.Errorf("%w: %s/%d generation %d on node %s",
 			fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.views.Self)
 	}
-	err := p.control.Probe(ctx, row)
+	var err error
+	if r.Check == "" {
+		err = p.control.Probe(ctx, row)
+	} else {
+		err = p.control.RunCheck(ctx, row, control.Check(r.Check))
+	}
 	var unhealthy *control.Unhealthy
 	if errors.As(err, &unhealthy) {
 		return api.ProbeResult{Reason: unhealthy.Reason, Silent: unhealthy.Silent}, nil

@@ -31,7 +31,7 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 		}
 		for _, c := range v.Rows(s.Name) {
 			draining := c.Desired != fsm.Running && c.Observed == fsm.Running
-			if !draining && !v.InRotation(c) {
+			if !draining && !(v.InRotation(c) && s.IsReady(c)) {
 				continue
 			}
 			c.LocalAddr = restarts.localAddr(c)
@@ -49,6 +49,7 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 			}
 			p.Rows = append(p.Rows, row)
 		}
+		addReadiness(&p, v, s)
 		t.Services = append(t.Services, p)
 	}
 	return t
@@ -72,9 +73,9 @@ func portTargets(v *fsm.State, service, self string, restarts *localRestarts) (o
 	return out
 }
 
-// healthPath returns the path of the HTTP health check, or "" if there is none.
+// healthPath returns the path of the HTTP health check, or "" if the declared port has none.
 func healthPath(s fsm.Spec) string {
-	if s.HealthType() != fsm.HealthHTTP {
+	if s.HealthType() != fsm.HealthHTTP || s.HealthPort() != s.ContainerPort {
 		return ""
 	}
 	return s.Health.Path

@@ -11,7 +11,7 @@ import (
 // cleared here.
 func (s Spec) containerConfig() Spec {
 	s.Pull, s.PortBase, s.Hosts, s.Routes, s.Scale, s.Rollout = "", 0, nil, nil, Scale{}, Rollout{}
-	s.Health = Health{Path: s.Health.Path, Type: s.Health.Type, Command: s.Health.Command}
+	s.Health = Health{Path: s.Health.Path, Type: s.Health.Type, Command: s.Health.Command, Port: s.Health.Port}
 	s.Turn, s.Uncounted, s.ExposeInternal, s.DebugHeaders, s.StripPrefix = "", nil, false, false, false
 	s.MaxBody, s.Timeout, s.Drain, s.Grace = 0, 0, 0, 0
 	s.Private, s.PublicPort, s.Nodes, s.Project = false, 0, nil, ""
@@ -69,6 +69,7 @@ func (sv Service) hasRestart(id string) bool {
 // addRevision makes r the newest revision of s, and drops old revisions beyond the limit.
 func (d *draft) addRevision(s *Service, r Revision) {
 	r.At, r.Outcome = d.Stamp, Rolling
+	d.carryOverReadiness(*s, r)
 	s.Revisions = slices.Clone(s.Revisions)
 	if n := len(s.Revisions); n > 0 && s.Revisions[n-1].Outcome == Rolling {
 		old := &s.Revisions[n-1]

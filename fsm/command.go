@@ -86,6 +86,9 @@ const (
 	KindClaimJob    Kind = 93
 	KindEndJob      Kind = 94
 
+	// Readiness uses 155 to 159.
+	KindSetReadiness Kind = 155
+
 	// Standby copies use 100 to 109.
 	KindRequestStandby Kind = 100
 	KindBeginStandby   Kind = 101
@@ -190,6 +193,8 @@ var formats = [256]commandFormat{
 	KindBeginJob:    formatOf[BeginJob](1),
 	KindClaimJob:    formatOf[ClaimJob](1),
 	KindEndJob:      formatOf[EndJob](1),
+
+	KindSetReadiness: formatOf[SetReadiness](1),
 
 	KindRequestStandby: formatOf[RequestStandby](1),
 	KindBeginStandby:   formatOf[BeginStandby](1),

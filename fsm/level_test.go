@@ -83,6 +83,9 @@ func TestRequiredLevel(t *testing.T) {
 			"92-begin-job":            {13, "service"},
 			"93-claim-job":            {13, "service"},
 			"94-end-job":              {13, "service"},
+
+			"155-set-readiness":         {14, "row"},
+			"155-set-readiness-unready": {14, "row"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

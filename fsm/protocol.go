@@ -34,6 +34,8 @@ func (s Spec) HealthType() string {
 		return s.Health.Type
 	case len(s.Health.Command) > 0:
 		return HealthCommand
+	case s.Health.Port != 0 && s.Health.Path != "" && s.Health.Path != defaultHealthPath:
+		return HealthHTTP
 	case s.Protocol == TCP:
 		return HealthTCP
 	case s.Protocol == HTTP2:

@@ -1,5 +1,11 @@
 package fsm
 
+import (
+	"cmp"
+	"fmt"
+	"strings"
+)
+
 // Probe is a readiness check or a rollout check: an HTTP request for Path, a TCP connection if only
 // Port is set, or a Command in the container.
 type Probe struct {
@@ -12,3 +18,112 @@ type Probe struct {
 // IsReady reports whether a container of this spec is healthy and passes its readiness check, if
 // there is one.
 func (s Spec) IsReady(c Container) bool { return c.Status && (s.Ready == nil || c.Ready) }
+
+// IsReady is Spec.IsReady for the row's own build, because an older image may not support the
+// newest check.
+func (sv Service) IsReady(c Container) bool {
+	return c.Status && (c.Ready || sv.SpecOf(c).Ready == nil)
+}
+
+// PassesRolloutCheck reports whether a row is healthy and passes the rollout.check of its build, if
+// there is one.
+func (sv Service) PassesRolloutCheck(c Container) bool {
+	return c.Status && (c.Checked || sv.SpecOf(c).Rollout.Check == nil)
+}
+
+// ReadyRows returns the rows in rotation that are ready. Only these get traffic.
+func (s *State) ReadyRows(sv Service) []Container {
+	return filter(s.rows(sv.Name), func(c Container) bool { return s.InRotation(c) && sv.IsReady(c) })
+}
+
+// HealthPort returns the container port of the health check.
+func (s Spec) HealthPort() int { return cmp.Or(s.Health.Port, s.ContainerPort) }
+
+// SetReadiness records the results of a row's readiness check and rollout check.
+type SetReadiness struct {
+	Row     Row  `json:"row" level:"14"`
+	Ready   bool `json:"ready,omitempty"`
+	Checked bool `json:"checked,omitempty"`
+	// Reason says why the row is not ready.
+	Reason string `json:"reason,omitempty"`
+}
+
+// Kind implements Command.
+func (SetReadiness) Kind() Kind { return KindSetReadiness }
+
+func (s SetReadiness) apply(d *draft) (any, error) {
+	r, err := d.editRow(s.Row)
+	if err != nil {
+		return nil, err
+	}
+	if (s.Ready || s.Checked) && r.Observed != Running {
+		return nil, fmt.Errorf("%w: %s/%d is %s, not running", ErrStale, r.Service, r.Number, r.Observed)
+	}
+	switch {
+	case s.Ready && !r.Ready:
+		d.addEvent("ready", r.Service, r.Number, r.Node, "it passes its readiness check")
+	case !s.Ready && r.Ready:
+		d.addEvent("unready", r.Service, r.Number, r.Node, s.Reason)
+	}
+	r.Ready, r.Checked, r.UnreadyReason = s.Ready, s.Checked, truncate(s.Reason)
+	return nil, nil
+}
+
+// carryOverReadiness is called before next becomes the newest revision of sv. Healthy rows that get
+// their first readiness check stay ready until it fails, so that adding one drops no traffic. The
+// results of a check that is removed are cleared.
+func (d *draft) carryOverReadiness(sv Service, next Revision) {
+	for i, row := range d.Containers {
+		if row.Service != sv.Name || row.Build != next.Build {
+			continue
+		}
+		updated := row
+		if next.Spec.Ready == nil {
+			updated.Ready, updated.UnreadyReason = false, ""
+		} else if sv.SpecOf(row).Ready == nil {
+			updated.Ready = row.Status
+		}
+		updated.Checked = row.Checked && next.Spec.Rollout.Check != nil
+		if updated != row {
+			updated.Index = d.index
+			*d.touchRow(i) = updated
+		}
+	}
+}
+
+func (p *Probe) command() []string {
+	if p == nil {
+		return nil
+	}
+	return p.Command
+}
+
+// checkProbes validates health.port, ready and rollout.check.
+func (s Spec) checkProbes(check func(ok bool, key string, value any, want string), checkPath func(key, path string)) {
+	checkPort := func(key string, port int) { check(port >= 0 && port <= 65535, key, port, "a port from 1 to 65535") }
+	checkPort("health.port", s.Health.Port)
+	check(s.Health.Port == 0 || !s.ChecksByCommand() && s.HealthType() != HealthNone, "health.port", "",
+		"cannot be set for a health check of type "+s.HealthType()+", which uses no port: remove it")
+	checkProbe := func(key string, p *Probe) {
+		if p == nil {
+			return
+		}
+		overNetwork := p.Path != "" || p.Port != 0
+		check(!s.RunOnce, key, "", runOnceConflict)
+		check(overNetwork || len(p.Command) > 0, key, "", "needs a path, a port or a command, such as {path: /ready}")
+		check(!overNetwork || len(p.Command) == 0, key+".command", "", "cannot be combined with path or port: remove one of them")
+		if p.Path != "" {
+			path, query, _ := strings.Cut(p.Path, "?")
+			checkPath(key+".path", path)
+			check(len(query) <= 200 && !strings.ContainsAny(query, " \t\r\n#"), key+".path", fmt.Sprintf("%q", p.Path),
+				"a query of up to 200 characters without spaces or #")
+		}
+		checkPort(key+".port", p.Port)
+		for i, arg := range p.Command {
+			check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("%s.command[%d]", key, i), fmt.Sprintf("%q", arg),
+				"a program and its arguments as list items")
+		}
+	}
+	checkProbe("ready", s.Ready)
+	checkProbe("rollout.check", s.Rollout.Check)
+}

@@ -168,6 +168,9 @@ func samples() map[string]Command {
 		"111-report-backup-failed": ReportBackup{Key: "db", Node: "n2", Repository: "5fe1", Error: "the repository is locked", Failures: 2},
 		"112-report-prune":         ReportPrune{Key: "db", Node: "n2", Repository: "5fe1", Error: "access denied", Failures: 1},
 
+		"155-set-readiness":         SetReadiness{Row: Row{Service: "db", Number: 2, Generation: 3, Seen: 42}, Ready: true, Checked: true},
+		"155-set-readiness-unready": SetReadiness{Row: Row{Service: "db", Number: 2, Generation: 3, Seen: 42}, Reason: "GET /primary returned 503"},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }

@@ -117,6 +117,8 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 	checkReferences("entrypoint", s.Entrypoint)
 	checkReferences("before", s.Before)
 	checkReferences("health.command", s.Health.Command)
+	checkReferences("ready.command", s.Ready.command())
+	checkReferences("rollout.check.command", s.Rollout.Check.command())
 	for _, name := range slices.Sorted(maps.Keys(s.Jobs)) {
 		checkReferences("jobs."+name+".command", s.Jobs[name].Command)
 	}

@@ -98,6 +98,7 @@ func (s Spec) Validate() error {
 	checkPath("health.path", s.Health.Path)
 	s.checkHosts(check)
 	s.checkProtocol(check)
+	s.checkProbes(check, checkPath)
 	s.checkPorts(check)
 	s.checkAliases(check)
 	s.checkNodes(check)

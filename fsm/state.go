@@ -275,6 +275,8 @@ type Container struct {
 
 	// Ready is true while this generation passes the service's readiness check; see Spec.IsReady.
 	Ready bool `json:"ready,omitempty" level:"14"`
+	// UnreadyReason says why the readiness check failed. It is empty until the first result.
+	UnreadyReason string `json:"unready_reason,omitempty" level:"14"`
 	// Checked is true while this generation passes the service's rollout.check.
 	Checked bool `json:"checked,omitempty" level:"14"`
 }

@@ -71,7 +71,8 @@ func (s *State) RowsOn(node string) []Container {
 	return filter(s.Containers, func(c Container) bool { return c.Node == node })
 }
 
-// Rotation returns the rows of a service that may get requests, in the order of their numbers.
+// Rotation returns the rows of a service that may get requests once they are ready, in the order of
+// their numbers. See also ReadyRows.
 func (s *State) Rotation(service string) []Container {
 	return filter(s.rows(service), s.InRotation)
 }
@@ -95,7 +96,7 @@ func (s *State) Degraded(c Container) bool {
 // mod n)-th row in rotation; degraded rows count only if there are no others.
 func (s *State) TurnRow(service string) (Container, bool) {
 	sv, ok := s.Service(service)
-	rows := s.Rotation(service)
+	rows := s.ReadyRows(sv)
 	if !ok || len(rows) == 0 {
 		return Container{}, false
 	}

@@ -148,6 +148,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 				}
 				return attemptResult{err: err, sent: sent}
 			}
+			rc.row = u
 		}
 		reused := !rc.fresh
 		c.attachUpstream(rc)

@@ -42,6 +42,7 @@ func (c *clientConn) proxyToTarget(s *service, d destination, tc *targetConn) bo
 		return false
 	}
 	defer tc.close()
+	c.attachTarget(tc)
 	conn := c.conn
 	if secure, ok := conn.(*tlsConn); ok {
 		conn = secure.tracked.Conn // the container does its own TLS

@@ -27,6 +27,8 @@ type Target struct {
 	// Fallback targets are tried after the others, because they are not in rotation or their node
 	// is dead.
 	Fallback bool `json:",omitempty"`
+	// Unready targets get no connections by the name or the ports of their service.
+	Unready bool `json:",omitempty"`
 }
 
 // ContainerPort is a port of one generation of a row.
@@ -76,10 +78,16 @@ func (p *Proxy) updateTargets(next *routingTable) {
 		for _, t := range s.Targets {
 			k := rowKey{service: s.Name, number: t.Number, generation: t.Generation}
 			if p.targetSlots[k] == nil {
-				p.targetSlots[k] = &upstream{Row: Row{Number: t.Number}, limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, t.Number)}
+				p.targetSlots[k] = &upstream{
+					Row: Row{Number: t.Number, Generation: t.Generation}, service: s.Name,
+					limit: uint64(p.cfg.MaxInFlight), stats: p.statsOf(s.Name, t.Number),
+				}
 			}
 			p.targetSlots[k].restore()
 			keep[k] = true
+			if t.Unready {
+				continue
+			}
 			at := len(s.targets.list)
 			if !t.Fallback {
 				at = s.targets.preferred

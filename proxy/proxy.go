@@ -60,6 +60,7 @@ type Proxy struct {
 	mu            sync.Mutex // serializes SetTable and guards the fields below
 	upstreams     map[rowKey]*upstream
 	targetSlots   map[rowKey]*upstream // connections that bypass the rotation
+	pendingCloses map[containerKey]*pendingClose
 	turns         map[string]*turnAllocator
 	queues        map[string]*waitQueue
 	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands by service, kept for the proxy's lifetime
@@ -74,7 +75,7 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 		cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{},
 		turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{},
 		stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer),
-		newListeners: make(chan net.Listener), targetSlots: map[rowKey]*upstream{},
+		newListeners: make(chan net.Listener), targetSlots: map[rowKey]*upstream{}, pendingCloses: map[containerKey]*pendingClose{},
 	}
 	p.relayCtx, p.abortRelays = context.WithCancel(context.Background())
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}

@@ -82,6 +82,7 @@ func (p *Proxy) SetTable(t Table) {
 		}
 	}
 	if old != nil {
+		p.scheduleCloses(old, next)
 		close(old.changed)
 	}
 }
@@ -154,6 +155,7 @@ func sameService(a, b Service) bool {
 		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
 		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
 		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && slices.Equal(a.Targets, b.Targets) &&
+		a.Readiness == b.Readiness && a.Drain == b.Drain && slices.Equal(a.LostNodes, b.LostNodes) &&
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && slices.Equal(a.Replicas, b.Replicas) &&
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }

@@ -59,6 +59,13 @@ type Service struct {
 	Port int `json:",omitzero"`
 	// Targets serve the other ports.
 	Targets []Target `json:",omitempty"`
+
+	// Readiness is true if the service has a readiness check. Connections to a container that is no
+	// longer one of Rows or a ready Target are then closed after Drain, or at once if its node is
+	// one of LostNodes.
+	Readiness bool          `json:",omitzero"`
+	Drain     time.Duration `json:",omitzero"`
+	LostNodes []string      `json:",omitempty"`
 	// Replicas are the containers with addresses of their own, numbered from 1 without gaps.
 	Replicas []Replica `json:",omitempty"`
 }

@@ -40,6 +40,7 @@ type connTimer struct {
 	mu            sync.Mutex    // held while other goroutines set socket deadlines
 	aborted       bool          // the drain has ended, so timeouts can no longer be cleared; guarded by mu
 	upstreamConn  *upstreamConn // also interrupted on timeout; guarded by mu
+	target        *targetConn   // closed when its container is unready; guarded by mu
 }
 
 type connPhase uint8

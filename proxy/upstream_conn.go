@@ -18,6 +18,7 @@ import (
 type upstreamConn struct {
 	*net.TCPConn
 	raw         syscall.RawConn
+	row         *upstream   // the row that it leads to
 	idleSince   int64       // in registry milliseconds
 	expiresAt   int64       // when the row may close it, in registry milliseconds; 0 if unknown
 	fresh       bool        // it has not carried a response yet

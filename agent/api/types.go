@@ -180,6 +180,8 @@ type RowRef struct {
 	Service    string `json:"service"`
 	Number     int    `json:"number"`
 	Generation uint64 `json:"generation"`
+	// Check selects "ready" or "rollout.check" for a probe, instead of the health check.
+	Check string `json:"check,omitempty"`
 }
 
 // ProbeResult is the result of a health check by the container's own node.

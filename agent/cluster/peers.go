@@ -231,11 +231,20 @@ func (p *Peers) Report(ctx context.Context, id string) (control.Report, error) {
 
 // ProbeFrom implements control.Peers.
 func (p *Peers) ProbeFrom(ctx context.Context, id string, row fsm.Container) error {
+	return p.probe(ctx, id, row, "")
+}
+
+// CheckFrom implements control.Config.CheckFrom.
+func (p *Peers) CheckFrom(ctx context.Context, row fsm.Container, check control.Check) error {
+	return p.probe(ctx, row.Node, row, check)
+}
+
+func (p *Peers) probe(ctx context.Context, id string, row fsm.Container, check control.Check) error {
 	c, err := p.Client(id)
 	if err != nil {
 		return err
 	}
-	v, err := c.Probe(ctx, api.RowRef{Service: row.Service, Number: row.Number, Generation: row.Generation})
+	v, err := c.Probe(ctx, api.RowRef{Service: row.Service, Number: row.Number, Generation: row.Generation, Check: string(check)})
 	if err == nil && !v.Healthy {
 		err = &control.Unhealthy{Reason: v.Reason, Silent: v.Silent}
 	}

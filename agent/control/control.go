@@ -118,9 +118,11 @@ type Config struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Exec runs a command in a container on this node until it exits or ctx is done. An error means
 	// that the command could not be run.
-	Exec   func(ctx context.Context, row fsm.Container, command []string) (ExecResult, error)
-	Now    func() int64   // cluster time in ms
-	Jitter func() float64 // returns a value from 0 to 1
+	Exec func(ctx context.Context, row fsm.Container, command []string) (ExecResult, error)
+	// CheckFrom makes a row's node call RunCheck, and returns its result.
+	CheckFrom func(ctx context.Context, row fsm.Container, check Check) error
+	Now       func() int64   // cluster time in ms
+	Jitter    func() float64 // returns a value from 0 to 1
 	// GossipKey generates a new sealed gossip key.
 	GossipKey func() (fsm.GossipKey, error)
 	Issuer    Issuer        // if nil, no certificates are ordered

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"orch/fsm"
 )
@@ -37,11 +38,12 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 	s := sv.SpecOf(row)
 	n, _ := v.Node(row.Node)
 	switch healthType := s.HealthType(); {
-	case !s.ChecksByCommand() && healthType != fsm.HealthNone:
+	case !checksOnOwner(s) && healthType != fsm.HealthNone:
 	case isDown(n.Status): // the node cannot report on the container, so try its port
-		s.Health.Type = fsm.HealthTCP
+		s.Health.Type, s.Health.Port = fsm.HealthTCP, 0
 	case healthType == fsm.HealthNone:
 		return nil
+	case row.Node == c.cfg.Node && !s.ChecksByCommand():
 	case row.Node == c.cfg.Node:
 		if err := c.runHealthCommand(ctx, row, s, sv.Spec); !errors.Is(err, ErrNoHealthCommand) {
 			return err
@@ -52,8 +54,11 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 	default:
 		return c.probeFromOwner(ctx, row, sv)
 	}
-	return c.prober.probe(ctx, c.cfg.DialAddr(v, row), s, c.probeTimeout(sv.Spec))
+	return c.probePort(ctx, v, row, s, c.probeTimeout(sv.Spec))
 }
+
+// checksOnOwner reports whether only a container's own node can run its health check.
+func checksOnOwner(s fsm.Spec) bool { return s.ChecksByCommand() || s.HealthPort() != s.ContainerPort }
 
 // runHealthCommand runs the health command of a row on this node. own is the spec of its build. It
 // returns ErrNoHealthCommand if health.fallback applies.
@@ -65,16 +70,23 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own, 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	result, err := c.cfg.Exec(ctx, row, own.Health.Command)
-	reason := ""
 	switch {
 	case errors.Is(err, ErrNoHealthCommand):
 		return err
 	case err != nil:
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
+	case !result.Late && (result.Code == exitNotExecutable || result.Code == exitNotFound) && newest.Health.IgnoreAfter != 0:
+		return ErrNoHealthCommand
+	}
+	return result.failure(name, timeout)
+}
+
+// failure returns an *Unhealthy if the command, which messages call name, has failed.
+func (result ExecResult) failure(name string, timeout time.Duration) error {
+	reason := ""
+	switch {
 	case result.Late:
 		reason = name + " timed out after " + timeout.String()
-	case (result.Code == exitNotExecutable || result.Code == exitNotFound) && newest.Health.IgnoreAfter != 0:
-		return ErrNoHealthCommand
 	case result.Code != 0:
 		reason = fmt.Sprintf("%s exited with code %d", name, result.Code)
 	default:

@@ -15,7 +15,7 @@ const slowCommandInterval = 5 * time.Second
 func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.Time, starting bool) {
 	clusterNow := h.cfg.Now()
 	switch {
-	case starting && !w.state.Healthy && sv.SpecOf(w.row).ChecksByCommand():
+	case starting && !w.state.Healthy && checksOnOwner(sv.SpecOf(w.row)):
 		// A start may take minutes, and the command competes with it for the CPU.
 		age := time.Duration(clusterNow-w.row.Since) * time.Millisecond
 		w.next = now.Add(min(max(fastCommandInterval, age/20), slowCommandInterval))

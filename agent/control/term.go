@@ -104,6 +104,7 @@ type leaderLoop struct {
 func (t *leaderTerm) loops() []leaderLoop {
 	return []leaderLoop{
 		{"health", newHealthChecker(t).run},
+		{"readiness", newReadinessChecker(t).run},
 		{"scale", t.scaleLoop},
 		{"rows", t.rowsLoop},
 		{"drain", t.drainLoop},

@@ -1,0 +1,111 @@
+package control
+
+import (
+	"iter"
+	"slices"
+
+	"orch/fsm"
+)
+
+// maxInconclusiveChecks is how many probes in a row may time out, or fail to run, before a container
+// stops being ready. A container under load is slow, but should keep its traffic.
+const maxInconclusiveChecks = 3
+
+// checkState is what this term's probes have found for one check of one container. The zero value
+// means not probed yet, and leaves the recorded result as it is.
+type checkState struct {
+	passed, failed bool // the last probe had this definite result
+	// timeouts and unavailable count the probes since the last definite result that timed out, and
+	// that could not be run.
+	timeouts, unavailable int
+	reason                string
+}
+
+func (s *checkState) record(err error) {
+	if err == nil {
+		*s = checkState{passed: true}
+		return
+	}
+	next := checkState{timeouts: s.timeouts, unavailable: s.unavailable, reason: err.Error()}
+	switch failed, timedOut := isCheckFailure(err); {
+	case timedOut:
+		next.timeouts++
+	case failed:
+		next = checkState{failed: true, reason: err.Error()}
+	default:
+		next.unavailable++
+	}
+	*s = next
+}
+
+// verdict returns whether the check passes, given the recorded result. On a lost node, a check must
+// pass to count. A check that cannot be run keeps its result unless mayGiveUp is set.
+func (s checkState) verdict(recorded, nodeDown, mayGiveUp bool) bool {
+	switch {
+	case s.passed, s == checkState{}:
+		return s.passed || recorded
+	case s.failed, nodeDown, s.timeouts >= maxInconclusiveChecks, mayGiveUp && s.unavailable >= maxInconclusiveChecks:
+		return false
+	}
+	return recorded
+}
+
+// checkedRows yields the running rows that have a readiness check or a rollout check. A row is
+// first checked when it is healthy.
+func checkedRows(v *fsm.State) iter.Seq2[fsm.Service, fsm.Container] {
+	hasChecks := func(r fsm.Revision) bool { return r.Spec.Ready != nil || r.Spec.Rollout.Check != nil }
+	return func(yield func(fsm.Service, fsm.Container) bool) {
+		for _, sv := range v.Services {
+			if !slices.ContainsFunc(sv.Revisions, hasChecks) {
+				continue
+			}
+			for _, row := range v.Rows(sv.Name) {
+				running := row.Observed == fsm.Running && row.Desired == fsm.Running
+				if running && (row.Status || row.Ready || row.Checked) && hasChecks(sv.RevisionOf(row)) && !yield(sv, row) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// planReadiness records the results that differ from the state. Rows that stop being ready come
+// first, so that a former primary leaves the routing before its successor enters it.
+func planReadiness(v *fsm.State, seen map[checkKey]checkState) []Action {
+	passing := map[string]bool{} // services with a container that is known to be ready
+	for k, s := range seen {
+		passing[k.service] = passing[k.service] || k.check == readinessCheck && s.passed
+	}
+	var leaving, others []Action
+	for sv, row := range checkedRows(v) {
+		n, _ := v.Node(row.Node)
+		readiness := seen[checkKeyOf(row, readinessCheck)]
+		c := fsm.SetReadiness{
+			Row: row.Row(), Ready: readiness.verdict(row.Ready, isDown(n.Status), passing[sv.Name]),
+			Checked: seen[checkKeyOf(row, rolloutCheck)].verdict(row.Checked, isDown(n.Status), true),
+		}
+		if !c.Ready {
+			c.Reason = unreadyReason(row, readiness, isDown(n.Status))
+		}
+		// Only the first reason is recorded, because a command's output may differ each time.
+		if c.Ready == row.Ready && c.Checked == row.Checked && (c.Reason == "" || row.UnreadyReason != "") {
+			continue
+		}
+		if row.Ready && !c.Ready {
+			leaving = append(leaving, Action{c, c.Reason})
+		} else {
+			others = append(others, Action{c, "check result changed"})
+		}
+	}
+	return limitActions(append(leaving, others...))
+}
+
+func unreadyReason(row fsm.Container, s checkState, nodeDown bool) string {
+	switch {
+	case s.reason == "":
+		return row.UnreadyReason
+	case nodeDown && !s.failed:
+		return "node " + row.Node + " is down"
+	}
+	return s.reason
+}
