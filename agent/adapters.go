@@ -108,7 +108,7 @@ func engineSpec(s worker.Spec) engine.Spec {
 		WaitForSlot: s.WaitForSlot, StartWhenPortFree: s.StartWhenPortFree,
 		Hostname: s.Hostname, Init: s.Init, InitOptional: s.InitOptional, ShmBytes: s.ShmBytes, Ulimits: map[string]engine.Ulimit{},
 		SwapBytes: s.SwapBytes, TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
-		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.Groups, Sysctls: s.Sysctls,
+		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.Groups, Sysctls: s.Sysctls, NoNetwork: s.NoNetwork,
 	}
 	for name, limit := range s.Ulimits {
 		spec.Ulimits[name] = engine.Ulimit(limit)

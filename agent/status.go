@@ -134,6 +134,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, impairedJobs(v, time.Now())...)
 	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
 	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), sr.https.impairments()...)
+	s.Impaired, s.Notes = append(s.Impaired, impairedBackups(v, now)...), append(s.Notes, backupNotes(v)...)
 	s.Notes = append(s.Notes, sr.redirect.notes()...)
 	return s
 }
@@ -142,6 +143,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 // time.
 func (sr *statusReporter) pendingActions(ctx context.Context, v *fsm.State, now int64, hasLeader bool, unhealthy map[string]string) []api.Pending {
 	list := append(control.Upcoming(v, now, unhealthy), pendingJobs(v)...)
+	list = append(list, pendingVerifications(v)...)
 	if _, waits, _ := sr.keyring.RotationProgress(ctx).Plan(v); waits != "" {
 		list = append(list, control.Pending{What: "rotate keys", Reason: waits})
 	}

@@ -81,6 +81,7 @@ func (nv *nodeVolumes) run(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error { return nv.receiveMoves(ctx) })
+	g.Go(func() error { return nv.runPeriodically(ctx, "delete the data of a verification", nv.verifyBackups) })
 	return g.Wait()
 }
 

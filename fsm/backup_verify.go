@@ -1,8 +1,134 @@
 package fsm
 
+import (
+	"fmt"
+	"time"
+)
+
+const (
+	// VerifyInterval is the time between two verifications that pass.
+	VerifyInterval = 24 * time.Hour
+	// VerifyTimeout limits one verification: the restore and the command together.
+	VerifyTimeout = 4 * time.Hour
+)
+
 // Verification is the state of the daily test of a volume's newest backup.
 type Verification struct {
 	// Passed is the time (ms) at which a test last passed.
 	Passed  int64         `json:"passed,omitempty"`
 	Failure BackupFailure `json:"failure,omitzero"`
+	// Run is the test in progress.
+	Run VerificationRun `json:"run,omitzero"`
+	// Ended is the ID of the last run that passed or failed.
+	Ended uint64 `json:"ended,omitempty"`
+	// Requested is true from a user's request until a run begins.
+	Requested bool `json:"requested,omitempty"`
+}
+
+// VerificationRun is the order to a node to restore a backup and run backup.verify on it.
+type VerificationRun struct {
+	ID   uint64 `json:"id"` // the index of its BeginVerification
+	Node string `json:"node"`
+	// Revision is the revision of the service that provides the image and the command.
+	Revision uint64 `json:"revision"`
+	// Backup is the ID of a backup in the repository. Empty means the node's standby copy.
+	Backup string `json:"backup,omitempty"`
+	Began  int64  `json:"began"` // timestamp, ms
+}
+
+// Verifies reports whether the spec has a backup.verify for the volume with that key.
+func (s Spec) Verifies(key string) bool {
+	name, _, _ := ParseVolumeKey(key)
+	v, _ := s.Volume(name)
+	return v.Backup != nil && len(v.Backup.Verify) > 0
+}
+
+// RequestVerification asks for a verification outside the schedule.
+type RequestVerification struct {
+	Key string `json:"key" level:"14"`
+	By  string `json:"by,omitempty"`
+}
+
+// BeginVerification assigns a verification to a node.
+type BeginVerification struct {
+	Key      string `json:"key" level:"14"`
+	Seen     uint64 `json:"seen"` // Verification.Ended
+	Node     string `json:"node"`
+	Revision uint64 `json:"revision"`
+	Backup   string `json:"backup,omitempty"`
+}
+
+// EndVerification records the result of a run. A canceled run says nothing about the backup, and is
+// repeated.
+type EndVerification struct {
+	Key      string `json:"key" level:"14"`
+	Run      uint64 `json:"run"`
+	Node     string `json:"node"`
+	Passed   bool   `json:"passed,omitempty"`
+	Canceled bool   `json:"canceled,omitempty"`
+	Reason   string `json:"reason,omitempty"`
+}
+
+// Kind implements Command.
+func (RequestVerification) Kind() Kind { return KindRequestVerification }
+func (BeginVerification) Kind() Kind   { return KindBeginVerification }
+func (EndVerification) Kind() Kind     { return KindEndVerification }
+
+func (c RequestVerification) author() string { return c.By }
+
+// editVerification returns the writable state of a volume that has backup.verify and a record.
+func (d *draft) editVerification(key string) (*Verification, error) {
+	sv, _, _ := d.BackupOwner(key)
+	if _, recorded := d.BackupRecord(key); !recorded || !sv.Spec.Verifies(key) {
+		return nil, fmt.Errorf("%w: volume %.80s has no backup to verify", ErrStale, key)
+	}
+	return &d.editBackup(key).Verification, nil
+}
+
+func (c RequestVerification) apply(d *draft) (any, error) {
+	state, err := d.editVerification(c.Key)
+	if err != nil {
+		return nil, err
+	}
+	state.Requested = true
+	return nil, nil
+}
+
+func (c BeginVerification) apply(d *draft) (any, error) {
+	state, err := d.editVerification(c.Key)
+	if err != nil {
+		return nil, err
+	}
+	if state.Run.ID != 0 || state.Ended != c.Seen {
+		return nil, fmt.Errorf("%w: the verification of %s", ErrStale, c.Key)
+	}
+	if n, ok := d.Node(c.Node); !ok || n.Status.gone() {
+		return nil, fmt.Errorf("%w: %q", ErrNodeDown, c.Node)
+	}
+	state.Run = VerificationRun{ID: d.index, Node: c.Node, Revision: c.Revision, Backup: truncate(c.Backup), Began: d.Stamp}
+	state.Requested = false
+	return nil, nil
+}
+
+func (c EndVerification) apply(d *draft) (any, error) {
+	r, _ := d.BackupRecord(c.Key)
+	run := r.Verification.Run
+	if run.ID == 0 || run.ID != c.Run || run.Node != c.Node {
+		return nil, fmt.Errorf("%w: volume %.80s has no verification %d on %.80s", ErrStale, c.Key, c.Run, c.Node)
+	}
+	sv, _, _ := d.BackupOwner(c.Key)
+	state := &d.editBackup(c.Key).Verification
+	state.Run = VerificationRun{}
+	switch {
+	case c.Canceled:
+		state.Requested = sv.Spec.Verifies(c.Key)
+		d.addEvent("verify-canceled", sv.Name, 0, c.Node, c.Key+": "+c.Reason)
+	case c.Passed:
+		state.Ended, state.Passed, state.Failure = run.ID, d.Stamp, BackupFailure{}
+		d.addEvent("verify-passed", sv.Name, 0, c.Node, c.Key+": "+c.Reason)
+	default:
+		state.Ended, state.Failure = run.ID, BackupFailure{At: d.Stamp, Count: state.Failure.Count + 1, Reason: truncate(c.Reason)}
+		d.addEvent("verify-failed", sv.Name, 0, c.Node, ShortenReason(c.Key+": "+c.Reason, 0))
+	}
+	return nil, nil
 }

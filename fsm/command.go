@@ -104,6 +104,11 @@ const (
 	KindSetBackupRepository Kind = 110
 	KindReportBackup        Kind = 111
 	KindReportPrune         Kind = 112
+
+	// Verifications of backups use 130 to 139.
+	KindRequestVerification Kind = 130
+	KindBeginVerification   Kind = 131
+	KindEndVerification     Kind = 132
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -209,6 +214,10 @@ var formats = [256]commandFormat{
 	KindSetBackupRepository: formatOf[SetBackupRepository](1),
 	KindReportBackup:        formatOf[ReportBackup](1),
 	KindReportPrune:         formatOf[ReportPrune](1),
+
+	KindRequestVerification: formatOf[RequestVerification](1),
+	KindBeginVerification:   formatOf[BeginVerification](1),
+	KindEndVerification:     formatOf[EndVerification](1),
 }
 
 // Command is one change of the state.

@@ -160,6 +160,11 @@ func samples() map[string]Command {
 		"93-claim-job":            ClaimJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Claim: "5fe1"},
 		"94-end-job":              EndJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Status: JobFailed, Reason: "exit code 1"},
 
+		"130-request-verification":      RequestVerification{Key: "db", By: "alice"},
+		"131-begin-verification":        BeginVerification{Key: "db", Seen: 41, Node: "n3", Revision: 4, Backup: "5fe1"},
+		"132-end-verification":          EndVerification{Key: "db", Run: 43, Node: "n3", Passed: true, Reason: "backup 5fe1"},
+		"132-end-verification-canceled": EndVerification{Key: "db", Run: 43, Node: "n3", Canceled: true, Reason: "node n3 is down"},
+
 		"110-set-backup-repository": SetBackupRepository{
 			Repository: BackupRepository{ID: "5fe1", Location: "s3:https://s3.amazonaws.com/backups", Region: "eu-west-1", Password: "sealed:01", Credentials: "sealed:02", PasswordPending: true},
 			Replaces:   BackupRepository{ID: "b194", Location: "/mnt/backups", Password: "sealed:01"}, By: "alice",

@@ -53,6 +53,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/images": anyRole, "GET /v1/registries": anyRole, "POST /v1/images/offer": deploy, "PUT /v1/images/layer?from=0&size=1": deploy, "POST /v1/images": deploy, "POST /v1/images/prune": deploy,
 		"POST /v1/registries": deploy, "DELETE /v1/registries/a.example": deploy,
 		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
+		"POST /v1/volumes/data/verify": deploy, "GET /v1/volumes/data/verify": anyRole,
 		"POST /v1/volumes/data/abandon": admin, "DELETE /v1/volumes/data": admin, "POST /v1/volumes/data/import": admin, "POST /v1/volumes/data/expect": admin,
 		"POST /v1/node/disk/sizes": nodes, "GET /v1/node/disk/export": nodes, "PUT /v1/node/disk/staged": nodes, "DELETE /v1/node/disk/staged": nodes,
 		"PUT /v1/bundles/DIGEST": deploy, "POST /v1/bundles/DIGEST": deploy, "GET /v1/node/bundles/DIGEST": nodes, "POST /v1/node/bundles/DIGEST": nodes,

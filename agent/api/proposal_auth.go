@@ -16,7 +16,8 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindRequestCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
-	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
+	fsm.KindRequestVerification: fsm.RoleDeploy,
+	fsm.KindRemoveVolume:        fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetBackupRepository: fsm.RoleAdmin,
 	fsm.KindSetLevel:            fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 }
@@ -42,6 +43,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.ClaimJob:
 		return requireSelf(c.Node)
 	case fsm.EndJob:
+		return requireSelf(c.Node)
+	case fsm.EndVerification:
 		return requireSelf(c.Node)
 	case fsm.ReportMemory:
 		return requireSelf(c.Node)

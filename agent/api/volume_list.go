@@ -51,6 +51,8 @@ type VolumeInfo struct {
 	Epoch    uint64          `json:"epoch,omitempty"`
 	Move     fsm.VolumeMove  `json:"move,omitzero"`
 	Failure  fsm.MoveFailure `json:"failure,omitzero"`
+	// Protection is set if the volume has a backup.
+	Protection VolumeProtection `json:"protection,omitzero"`
 }
 
 // Nodes lists all nodes that have the directory.
@@ -216,6 +218,9 @@ func (s *Server) listVolumes(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	list := volumeList(v)
+	if len(v.BackupKeys()) > 0 {
+		addProtection(v, list, max(v.Stamp, s.backend.Status.Report().Now))
+	}
 	if r.URL.Query().Get("sizes") == "1" {
 		s.addSizes(r.Context(), v, list)
 	}

@@ -17,6 +17,8 @@ type PlanVolume struct {
 	// Note says what happens to its data. Warning is set if the data is at risk.
 	Note    string `json:"note"`
 	Warning bool   `json:"warning,omitempty"`
+	// Backup says what its backup does, or that it ends.
+	Backup string `json:"backup,omitempty"`
 }
 
 // stateWithSpec returns the state after applying spec, or v if the spec is refused.
@@ -29,7 +31,7 @@ func stateWithSpec(v *fsm.State, spec fsm.Spec) *fsm.State {
 func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 	for _, x := range spec.Volumes {
 		record, _ := after.Volume(x.Name)
-		p := PlanVolume{Name: x.Name, Target: x.Target, Scope: after.ScopeOf(x), Node: record.Node}
+		p := PlanVolume{Name: x.Name, Target: x.Target, Scope: after.ScopeOf(x), Node: record.Node, Backup: backupPlan(before, after, x)}
 		switch warning := UnscopedWarning(after, spec, x); {
 		case warning != "":
 			p.Note, p.Warning = warning, true

@@ -20,6 +20,8 @@ func (s *Server) volumeRoutes(anyRole, deploy, admin, nodesOnly func(string, htt
 	admin("POST /v1/volumes/{key}/expect", s.expectVolume)
 	deploy("GET /v1/volumes/{key}/export", s.exportVolume)
 	admin("POST /v1/volumes/{key}/import", s.importVolume)
+	deploy("POST /v1/volumes/{key}/verify", s.verifyVolume)
+	anyRole("GET /v1/volumes/{key}/verify", s.listVerifications)
 	s.diskRoutes(nodesOnly)
 }
 

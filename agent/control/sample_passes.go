@@ -39,6 +39,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 		{"tasks", func() []Action { return planTasks(v, now) }},
 		{"jobs", func() []Action { return planJobs(v, now, time.UnixMilli(now)) }},
 		{"volumes", func() []Action { return planMoves(v, now) }},
+		{"verify", func() []Action { return planVerifications(v, now) }},
 		{"nodes", func() []Action {
 			planVoters(v, members, assumeAllHealthy(members), cfg)
 			return planNodes(v, cfg.Node, observations)

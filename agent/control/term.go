@@ -111,6 +111,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"tasks", t.tasksLoop},
 		{"jobs", t.jobsLoop},
 		{"volumes", t.volumesLoop},
+		{"verify", t.verifyLoop},
 		{"nodes", newNodeReconciler(t).run},
 		{"keys", t.keysLoop},
 		{"certificates", t.certificatesLoop},

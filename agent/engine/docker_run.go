@@ -181,6 +181,9 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	if s.Unpublished {
 		host.PortBindings = nil
 	}
+	if s.NoNetwork {
+		host.NetworkMode = "none"
+	}
 	binds, tmpfs := p.layout.dockerMounts(d.linksSource(p.layout))
 	for _, dir := range tmpfs {
 		host.Tmpfs[dir] = cmp.Or(s.TmpfsOptions[withoutLinks(dir)], tmpfsOptions)

@@ -80,6 +80,7 @@ type Spec struct {
 	TTY, StdinOpen bool
 	Groups         []string // supplementary groups
 	Sysctls        map[string]string
+	NoNetwork      bool // only a loopback interface; needs Unpublished
 
 	// Talks is used if Attach is nil.
 	//

@@ -73,6 +73,7 @@ type Spec struct {
 	TTY, StdinOpen bool
 	Groups         []string // supplementary groups
 	Sysctls        map[string]string
+	NoNetwork      bool // only a loopback interface
 
 	// Room is a copy of WaitForSlot.
 	//

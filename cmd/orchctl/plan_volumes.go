@@ -27,6 +27,9 @@ func printVolumePlan(w io.Writer, p api.Plan) {
 			scope = ", scope " + v.Scope
 		}
 		fmt.Fprintf(w, "  %s:\t%s at %s%s: %s\n", label, v.Name, v.Target, scope, v.Note)
+		if v.Backup != "" {
+			fmt.Fprintf(w, "  backup:\t%s: %s\n", v.Name, v.Backup)
+		}
 	}
 	if p.Memory != "" {
 		fmt.Fprintf(w, "  warning:\t%s\n", p.Memory)

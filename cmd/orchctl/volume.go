@@ -22,7 +22,7 @@ func (a *app) volumeCommand() *cobra.Command {
 		Example: "  orchctl volume ls\n  orchctl volume move db-data n2",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.volumeListCommand())
+	cmd.AddCommand(a.volumeListCommand(), a.withVolumeCompletion(a.volumeVerifyCommand()))
 	for _, sub := range []*cobra.Command{a.volumeMoveCommand(), a.volumeRemoveCommand(), a.volumeExportCommand(), a.volumeImportCommand()} {
 		cmd.AddCommand(a.withVolumeCompletion(sub))
 	}
@@ -33,7 +33,10 @@ func (a *app) volumeListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List volumes with their nodes, sizes and services", Args: cobra.NoArgs,
 		Long: `List volumes with their nodes, sizes and services. A volume of scope node, or without a scope,
-has one line per directory. A size is unknown if its node cannot measure it within a few seconds.`,
+has one line per directory. A size is unknown if its node cannot measure it within a few seconds.
+
+If a volume has a backup, COPY and BACKUP show the age of the data in its last standby copy and its
+newest backup, and VERIFIED shows when a verification last passed.`,
 		Example: "  orchctl volume ls\n  orchctl volume ls -o json | jq '.[] | select(.status != \"ready\")'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -48,10 +51,19 @@ has one line per directory. A size is unknown if its node cannot measure it with
 }
 
 func volumeTable(w io.Writer, list []api.VolumeInfo) {
-	fmt.Fprintln(w, "NAME\tPROJECT\tSCOPE\tNODE\tSIZE\tSERVICES\tSTATUS")
+	protected := slices.ContainsFunc(list, func(v api.VolumeInfo) bool { return v.Protection.Copy != nil })
+	fmt.Fprint(w, "NAME\tPROJECT\tSCOPE\tNODE\tSIZE\tSERVICES\t")
+	if protected {
+		fmt.Fprint(w, "COPY\tBACKUP\tVERIFIED\t")
+	}
+	fmt.Fprintln(w, "STATUS")
 	for _, v := range list {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Name, cmp.Or(v.Project, "-"), cmp.Or(v.Scope, "-"),
-			cmp.Or(strings.Join(v.Nodes(), ","), "-"), volumeSize(v), cmp.Or(strings.Join(v.Users, ","), "-"), v.Message)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t", v.Name, cmp.Or(v.Project, "-"), cmp.Or(v.Scope, "-"),
+			cmp.Or(strings.Join(v.Nodes(), ","), "-"), volumeSize(v), cmp.Or(strings.Join(v.Users, ","), "-"))
+		if protected {
+			fmt.Fprint(w, protectionColumns(v.Protection))
+		}
+		fmt.Fprintln(w, v.Message)
 	}
 }
 

@@ -1,0 +1,66 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strconv"
+
+	"orch/fsm"
+)
+
+// verifyService is the LabelService of containers that verify backups. No service can have this
+// name, so they never count as users of a real volume.
+const verifyService = "orch.verify"
+
+// RunVerification runs a volume's backup.verify in a new container of the given revision, with dir
+// mounted in place of the volume. The container has no network, no other volume and no host path. It
+// passes the container's spec to run, which must return when the container exits.
+func (w *Worker) RunVerification(ctx context.Context, revision fsm.Revision, volume fsm.Volume, dir string, run func(Spec) (int, error)) (int, error) {
+	row := fsm.Container{Service: revision.Spec.Name, Generation: rand.Uint64(), Node: w.cfg.Node,
+		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
+	id := strconv.FormatUint(row.Generation, 10)
+	defer w.trackOneOff(id, verifyService)()
+	spec, err := w.verificationSpec(ctx, row, revision, volume.Backup.Verify)
+	code := 0
+	if err == nil {
+		spec.Labels[LabelTask] = id
+		spec.Mounts = append(spec.Mounts, Mount{Source: dir, Target: volume.Target})
+		code, err = run(spec)
+	}
+	if err == nil {
+		return code, nil
+	}
+	if failure := w.classifyStartError(ctx, row, err); !failure.retry {
+		return 0, errors.New(failure.reason)
+	}
+	return 0, errors.New(w.redactSecrets(row.Service, err.Error()))
+}
+
+func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revision fsm.Revision, command []string) (spec Spec, err error) {
+	s := revision.Spec
+	s.Volumes, s.Mounts = nil, nil
+	if s.HasSecrets() {
+		if s, err = w.cfg.Reveal(s); err != nil {
+			return spec, err
+		}
+	}
+	if spec, err = w.containerSpec(row, s, 0); err != nil {
+		return spec, err
+	}
+	row.Service = verifyService
+	spec.Name = Name(w.cfg.ClusterID(), row)
+	spec.setOneOffCommand(w.taskLabels(fsm.Spec{Name: verifyService, Labels: s.Labels}, ""), s.ExpandSecrets(command))
+	spec.NoNetwork, spec.DNS, spec.Search, spec.Hosts = true, nil, nil, nil
+	if spec.Hostname != "" { // some databases do not start unless it resolves
+		spec.Hosts = []string{spec.Hostname + ":127.0.0.1"}
+	}
+	if err := w.resolveImage(ctx, &spec, revision); err != nil {
+		return spec, err
+	}
+	if err := w.writeFiles(&spec, s.Files); err != nil {
+		return spec, err
+	}
+	err = w.copyBundles(ctx, &spec, s.Bundles)
+	return spec, err
+}

@@ -1,0 +1,108 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+)
+
+// The stages of a volume's backup. Each works on the result of the one before.
+const (
+	StageCopy         = "copy"
+	StageBackup       = "backup"
+	StageVerification = "verification"
+)
+
+const (
+	// A stage may be late by its interval, within these limits, before it is overdue.
+	minBackupAllowance = 10 * time.Minute
+	maxBackupAllowance = 6 * time.Hour
+	// maxBackupFailures in a row make a copy or backup overdue, however long its interval is.
+	maxBackupFailures = 3
+)
+
+// BackupStage is the status of one stage of a volume's backup.
+type BackupStage struct {
+	Name string
+	// Last is the time (ms) of the data in the last copy or backup, or at which a verification last
+	// passed. It is 0 if there is none.
+	Last    int64
+	Failure BackupFailure
+	Overdue bool
+}
+
+// BackupStages returns the stages that apply to a key of BackupKeys, at cluster time now. A stage
+// that only waits for the one before is not overdue itself.
+func (s *State) BackupStages(key string, now int64) []BackupStage {
+	sv, v, declared := s.BackupOwner(key)
+	if !declared {
+		return nil
+	}
+	r, _ := s.BackupRecord(key)
+	interval := v.Backup.Interval()
+	since := sv.declaredSince(v.Name, func(Backup) bool { return true })
+
+	standby := BackupStage{Name: StageCopy, Failure: r.CopyFailure}
+	if !r.Standby.Missing {
+		standby.Last = r.Standby.At
+	}
+	record, recorded := s.Volume(key)
+	idle := recorded && record.State == VolumeNew || sv.Stopped && v.Backup.Method() == StandbyDump
+	standby.Overdue = !idle && (standby.Failure.Count >= maxBackupFailures || isLate(standby.Last, since, interval, now))
+	stages := []BackupStage{standby}
+
+	if s.BackupRepository != nil {
+		since = max(since, s.repositorySince())
+		stored := BackupStage{Name: StageBackup, Last: r.History.Newest.At, Failure: r.History.Failure}
+		behind := standby.Last != 0 && r.Standby.ID != r.History.Newest.Copy && (stored.Last == 0 || r.Standby.At > stored.Last)
+		// The allowance of the copy comes first.
+		late := isLate(stored.Last, since, interval, now-backupAllowance(interval).Milliseconds())
+		stored.Overdue = behind && (stored.Failure.Count >= maxBackupFailures || late)
+		stages = append(stages, stored)
+	}
+
+	if sv.Spec.Verifies(key) {
+		since = max(since, sv.declaredSince(v.Name, func(b Backup) bool { return len(b.Verify) > 0 }))
+		verified := BackupStage{Name: StageVerification, Last: r.Verification.Passed, Failure: r.Verification.Failure}
+		// One failure is enough: it is evidence that the backup cannot be used.
+		verified.Overdue = verified.Failure.Count > 0 || stages[len(stages)-1].Last != 0 && isLate(verified.Last, since, VerifyInterval, now)
+		stages = append(stages, verified)
+	}
+	return stages
+}
+
+func backupAllowance(interval time.Duration) time.Duration {
+	return min(max(interval, minBackupAllowance), maxBackupAllowance)
+}
+
+// isLate reports whether something that last succeeded at last (0: never), and has been wanted from
+// since on, has used up its allowance.
+func isLate(last, since int64, interval time.Duration, now int64) bool {
+	due := since
+	if last != 0 {
+		due = max(due, last+interval.Milliseconds())
+	}
+	return now-due > backupAllowance(interval).Milliseconds()
+}
+
+// declaredSince returns the time (ms) since which the service's revisions have had a matching backup
+// for a volume, as far as they are kept.
+func (sv Service) declaredSince(volume string, matches func(Backup) bool) (since int64) {
+	for _, r := range slices.Backward(sv.Revisions) {
+		if v, _ := r.Spec.Volume(volume); v.Backup == nil || !matches(*v.Backup) {
+			break
+		}
+		since = r.At
+	}
+	return since
+}
+
+// repositorySince returns the time (ms) at which the repository was set, or 0 if that is older than
+// the events.
+func (s *State) repositorySince() int64 {
+	for _, e := range slices.Backward(s.Events) {
+		if e.Kind == "backup-repository-set" {
+			return e.At
+		}
+	}
+	return 0
+}
