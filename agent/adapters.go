@@ -39,6 +39,8 @@ type containerEngine interface {
 	Pause(ctx context.Context, id string) error
 	Resume(ctx context.Context, id string) error
 	Crash(ctx context.Context, id string) error
+	Terminate(ctx context.Context, id string) error
+	VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) ([]engine.VolumeUser, error)
 	Close() error
 }
 
@@ -46,12 +48,14 @@ func newEngine(c Config) (containerEngine, error) {
 	if c.Engine == "docker" {
 		return newDocker(c)
 	}
-	dir, err := filepath.Abs(filepath.Join(c.DataDir, "processes"))
+	dir, err := processDir(c)
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	return engine.OpenProcess(engine.ProcessConfig{Dir: dir, Binaries: c.ProcessImages, KeepUser: true})
 }
+
+func processDir(c Config) (string, error) { return filepath.Abs(filepath.Join(c.DataDir, "processes")) }
 
 func newDocker(c Config) (containerEngine, error) {
 	docker, err := engine.NewDocker("")

@@ -73,6 +73,8 @@ type Config struct {
 	Requests ProxyConfig     // proxy settings
 	Sockets  systemd.Sockets // public ports inherited from systemd
 
+	Watchdog WatchdogConfig
+
 	Relieve bool   // relieve: take over from the running orchd of this node
 	Started func() // called after systemd was notified of the start; may be nil
 

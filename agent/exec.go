@@ -73,7 +73,11 @@ func (e *execService) Exec(ctx context.Context, req api.ExecRequest, streams api
 		Err: streams.Err,
 	}
 	if !req.Own {
-		return e.engine.Attach(ctx, worker.Name(e.identity.ClusterID(), row), session)
+		name := worker.Name(e.identity.ClusterID(), row)
+		if err := e.worker.AwaitThaw(ctx, name); err != nil {
+			return 0, err
+		}
+		return e.engine.Attach(ctx, name, session)
 	}
 	e.oneOffs.count(sv.SpecOf(row))
 	defer e.oneOffs.count(sv.SpecOf(row))

@@ -16,6 +16,7 @@ import (
 	"orch/agent/discovery"
 	"orch/agent/failover"
 	"orch/agent/handover"
+	"orch/agent/watchdog"
 	"orch/agent/worker"
 	"orch/fsm"
 	"orch/proxy"
@@ -41,6 +42,8 @@ type Node struct {
 	volumes  *nodeVolumes
 	mounts   *mountService
 	restarts *localRestarts
+	watchdog *watchdog.Client
+	leases   *leaseKeeper
 	firewall *firewallSync
 
 	// Requests.
@@ -92,17 +95,19 @@ func (n *Node) wireContainers(eng containerEngine) {
 			addr, _ := dialAddr(v, row, cfg.NodeID)
 			return addr
 		},
-		Exec: withSecrets(healthCommandRunner(eng, m.Identity.ClusterID), m.Views.Store.View, m.Keyring.Unseal),
+		Exec: withSecrets(n.unlessFrozen(healthCommandRunner(eng, m.Identity.ClusterID)), m.Views.Store.View, m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 	n.volumes = newNodeVolumes(n)
 	n.mounts = newMountService(n)
+	n.leases = newLeaseKeeper(n, eng)
 	n.worker = worker.New(worker.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.containerDNS, Allowed: cfg.AllowMounts,
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
-		CaughtUp: m.Peers.WaitCaughtUp, Reveal: m.Keyring.Unseal, Image: n.images.store.ID, Spare: spareCreator(eng),
+		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.store.ID, Spare: spareCreator(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.record,
 		ExtractBundle: n.mounts.store.Extract, HasData: n.volumes.store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
+		Pauser: workerPauser{eng}, Watchdog: workerWatchdog{n.leases},
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngineAdapter{eng})
 	n.volumes.worker = n.worker
 	n.volumes.commands = backupCommands{engine: eng, clusterID: m.Identity.ClusterID, unseal: m.Keyring.Unseal}

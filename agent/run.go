@@ -52,6 +52,10 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	defer eng.Close()
+	if n.watchdog, err = openWatchdog(cfg, eng, n.log); err != nil {
+		return err
+	}
+	defer n.watchdog.Close()
 	if err := n.member.OpenLog(); err != nil {
 		return err
 	}
@@ -69,6 +73,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	n.log.Info("orchd started", "version", cfg.Version, "api", cfg.APIAddr, "proxy", cfg.ProxyAddr, "engine", eng.Name(),
 		"cluster", n.member.Identity.ClusterID())
 	err = n.runTasks(listeners)
+	n.watchdog.Close() // before a successor gets the data directory
 	if n.successor.TookOver() {
 		return errors.Join(err, eng.Close(), dir.Close(), n.successor.Finish(ctx))
 	}

@@ -50,6 +50,8 @@ func (n *Node) workTasks(l nodeListeners) []task {
 	tasks := []task{
 		{"control", func(ctx context.Context) error { return n.control.Run(ctx, n.member.Views.Raft.Leadership()) }},
 		{"worker", n.worker.Run},
+		{"watchdog", n.watchdog.Run},
+		{"volume leases", n.leases.run},
 		{"volumes", n.volumes.run},
 		{"in-flight sampling", n.sampler.sampleInFlight},
 		{"cpu sampling", n.sampler.sampleCPU},

@@ -1,13 +1,11 @@
 package agent
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"orch/agent/api"
-	"orch/agent/control"
 	"orch/fsm"
 )
 
@@ -28,13 +26,8 @@ func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 		default:
 			continue
 		}
-		target := "NODE"
-		if r.Node != "" {
-			target = cmp.Or(control.NodeForEmptyReplica(v, r), target)
-		}
 		out = append(out, api.Impairment{What: "volume", Reason: reason, Meaning: fmt.Sprintf(
-			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s %s --abandon-data'",
-			remedy, r.Key, target)})
+			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s NODE --abandon-data'", remedy, r.Key)})
 	}
 	return out
 }
@@ -60,5 +53,5 @@ func volumeNotes(v *fsm.State) (notes []string) {
 				r.Key, r.Node, strings.Join(others, ", ")))
 		}
 	}
-	return slices.Concat(notes, replicaNameNotes(v), control.ReplicaNotes(v))
+	return append(notes, replicaNameNotes(v)...)
 }

@@ -25,6 +25,8 @@ type BackupRecord struct {
 	History BackupHistory `json:"history,omitzero"`
 	// Verification is the state of the daily test of its newest backup.
 	Verification Verification `json:"verification,omitzero"`
+	// Lease is what the owner has confirmed for IfLostRestore.
+	Lease VolumeLease `json:"lease,omitzero"`
 }
 
 // StandbyCopy is a complete and consistent copy of a volume on a node's disk.

@@ -109,6 +109,9 @@ const (
 	KindRequestVerification Kind = 130
 	KindBeginVerification   Kind = 131
 	KindEndVerification     Kind = 132
+
+	// Leases of volumes use 140 to 144.
+	KindConfirmLease Kind = 140
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -218,6 +221,8 @@ var formats = [256]commandFormat{
 	KindRequestVerification: formatOf[RequestVerification](1),
 	KindBeginVerification:   formatOf[BeginVerification](1),
 	KindEndVerification:     formatOf[EndVerification](1),
+
+	KindConfirmLease: formatOf[ConfirmLease](1),
 }
 
 // Command is one change of the state.

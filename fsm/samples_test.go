@@ -158,6 +158,7 @@ func samples() map[string]Command {
 		"91-request-job":          RequestJob{Service: "shop", Job: "backup", ID: "b1946ac9", By: "alice"},
 		"92-begin-job":            BeginJob{Service: "shop", Job: "backup", Seen: 42, Node: "n1", Revision: 4, Now: 1_700_006_400_000, Next: 1_700_092_800_000},
 		"93-claim-job":            ClaimJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Claim: "5fe1"},
+		"140-confirm-lease":       ConfirmLease{Key: "data", Node: "n1", Epoch: 43, Delay: 300e9},
 		"94-end-job":              EndJob{Service: "shop", Job: "backup", Run: 43, Node: "n1", Status: JobFailed, Reason: "exit code 1"},
 
 		"130-request-verification":      RequestVerification{Key: "db", By: "alice"},

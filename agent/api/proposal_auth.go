@@ -62,6 +62,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.ReportPrune:
 		return requireSelf(c.Node)
+	case fsm.ConfirmLease:
+		return requireSelf(c.Node)
 	case fsm.PutNode:
 		if c.Node.Key != "" && c.Node.Key != caller.Key {
 			return fmt.Errorf("%w: node %s proposed a key that differs from its certificate", ErrForbidden, caller.Node)

@@ -2,12 +2,33 @@ package engine
 
 import (
 	"context"
+	"fmt"
 	"syscall"
+	"time"
 )
 
 // Pause freezes a container's process group. It succeeds if the container is already paused.
-func (p *Process) Pause(_ context.Context, id string) error {
-	return p.signalGroup(id, syscall.SIGSTOP)
+func (p *Process) Pause(ctx context.Context, id string) error {
+	c, err := p.find(id)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, killTimeout)
+	defer cancel()
+	for { // a thread stops only when its system call has ended
+		if err := p.signalGroup(id, syscall.SIGSTOP); err != nil {
+			return err
+		}
+		if proc, running := p.runningProcess(c); !running || proc.isGroupStopped() {
+			p.refreshState(c)
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("pause %s: %w", c.Name, context.Cause(ctx))
+		case <-time.After(exitPollInterval):
+		}
+	}
 }
 
 // Resume unfreezes a paused container. It succeeds if the container is already running.

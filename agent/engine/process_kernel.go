@@ -60,6 +60,25 @@ func (p processIdentity) status() (alive, paused bool) {
 	return true, state == 'T'
 }
 
+// isGroupStopped reports whether no thread in the process group can run.
+func (p processIdentity) isGroupStopped() bool {
+	processes, _ := os.ReadDir("/proc")
+	for _, entry := range processes {
+		pid, err := strconv.Atoi(entry.Name())
+		if group, _ := syscall.Getpgid(pid); err != nil || group != p.Pid {
+			continue
+		}
+		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+		for _, thread := range threads {
+			tid, _ := strconv.Atoi(thread.Name())
+			if state, _, err := procStat(tid); err == nil && !strings.ContainsRune("TtZX", rune(state)) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // signal sends sig to the process, unless its PID has been reused.
 func (p processIdentity) signal(sig syscall.Signal) {
 	if alive, _ := p.status(); alive {

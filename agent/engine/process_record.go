@@ -29,6 +29,8 @@ type containerRecord struct {
 	LogMaxBytes int64             `json:"log_max_bytes"`
 	LogMaxFiles int               `json:"log_max_files"`
 	Process     processIdentity   `json:"process"`
+	// Mounts holds the host paths. It is nil only in the record of an earlier release.
+	Mounts []string `json:"mounts"`
 }
 
 // childProcess is this daemon's state for a container. Of the record's fields, only State,

@@ -85,6 +85,7 @@ func (p *Process) reserve(s Spec) (*childProcess, error) {
 	c := &childProcess{containerRecord: containerRecord{
 		ID: hex.EncodeToString(id[:]), Name: s.Name, Image: s.Image, Labels: s.Labels, State: stateCreated,
 		HostIP: s.HostIP, HostPort: s.HostPort, Created: time.Now(), LogMaxBytes: size, LogMaxFiles: s.LogMaxFiles,
+		Mounts: mountSources(s.Mounts),
 	}, done: make(chan struct{})}
 	p.mu.Lock()
 	defer p.mu.Unlock()

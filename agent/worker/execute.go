@@ -215,6 +215,11 @@ func (w *Worker) kill(ctx context.Context, c Container) error {
 }
 
 func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) error {
+	done, err := w.gate.beginStop(ctx, c.ID)
+	if err != nil {
+		return err
+	}
+	defer done()
 	ctx, cancel := context.WithTimeout(ctx, grace+killTimeout)
 	defer cancel()
 	if err := w.engine.Stop(ctx, c.ID, grace); err != nil {

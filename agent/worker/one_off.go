@@ -29,7 +29,16 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		return 0, err
 	}
 	spec.setOneOffCommand(w.taskLabels(revision.Spec, id), command)
-	return run(spec)
+	ended, err := w.admitStart(ctx, spec.Name, revision.Spec, replica)
+	if err != nil {
+		return 0, err
+	}
+	defer ended()
+	code, err := run(spec)
+	if lapsed := w.checkLeases(volumeKeys(revision.Spec, replica)); err == nil && lapsed != nil {
+		err = fmt.Errorf("the command may have been stopped before it finished: %w", lapsed)
+	}
+	return code, err
 }
 
 // trackOneOff keeps reconciliation from removing the one-off container with this ID, and its files,

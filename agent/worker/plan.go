@@ -38,7 +38,7 @@ type planInput struct {
 	present     []Container    // this node's containers with that number
 	state       rowState
 	neededPorts map[int]bool  // ports of this node's rows
-	blocked     bool          // another of our containers still holds the row's port
+	blocked     bool          // another of our containers still holds the row's port, or a lease is missing
 	firstPass   bool          // this process has not finished reconciling yet
 	leaderless  bool          // there has been no leader for a while
 	orphanDelay time.Duration // how long an orphan keeps running

@@ -37,7 +37,7 @@ type passSnapshot struct {
 func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	// An operation that started before the listing may make it stale. Such rows wait for the pass
 	// that follows the end of their operation.
-	busy := w.busyRows()
+	busy, listed := w.busyRows(), time.Now()
 	list, err := w.listContainers(ctx)
 	if err != nil {
 		return 0, err
@@ -47,6 +47,8 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	stopping := w.stoppingTasks(list)
 	list = w.reconcileTasks(ctx, list)
 	w.markDying(list, time.Now())
+	w.markFrozen(list, listed)
+	w.markLeaseStops(list)
 	w.addHints(ctx, list)
 	snap := w.takeSnapshot(list)
 	snap.stopping, snap.causes = stopping, w.witness.causes(list, snap.now)
@@ -168,10 +170,11 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 	}
 	state.syncWithRow(row)
 	w.trackOrphans(k, state, row, snap)
+	unleased := w.lacksLease(row, snap.specOf(row))
 	a := planAction(planInput{
 		spec: snap.specOf(row), causes: snap.causes,
 		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
-		blocked: snap.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: snap.now,
+		blocked: unleased || snap.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: snap.now,
 		leaderless: w.cfg.Alone != nil && w.cfg.Alone(),
 	})
 	if a.verb == verbNone {

@@ -18,9 +18,14 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		Created: row.Created, Phase: row.Observed}
 	spec, err := w.prepareSpec(ctx, row, revision)
 	var c Container
+	var started func()
+	if err == nil {
+		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
+	}
 	if err == nil {
 		spec.setSlot(waitForSlot, whenPortFree)
 		c, err = w.runContainer(ctx, row, spec)
+		started()
 	}
 	if err := waitForSlot(); err != nil { // not the new container's fault
 		return nil, err
@@ -162,6 +167,9 @@ type startFailure struct {
 }
 
 func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err error) startFailure {
+	if errors.As(err, new(noLeaseError)) {
+		return startFailure{retry: true}
+	}
 	if noImage := noImageError(""); errors.As(err, &noImage) {
 		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, noImage)}
 	}

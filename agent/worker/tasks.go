@@ -178,7 +178,9 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 func (w *Worker) taskContainers(ctx context.Context, k taskKey) ([]Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	return w.engine.List(ctx, w.taskLabels(fsm.Spec{Name: k.service}, k.label()))
+	list, err := w.engine.List(ctx, w.taskLabels(fsm.Spec{Name: k.service}, k.label()))
+	w.markLeaseStops(list)
+	return list, err
 }
 
 // runTask returns true when the command has a result, which it writes to end, and false when the
@@ -248,10 +250,15 @@ func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 	if err == nil {
 		command, err = w.revealCommand(revision.Spec, command)
 	}
+	var started func()
+	if err == nil {
+		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
+	}
 	if err == nil {
 		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), command)
 		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
 		err = run(spec)
+		started()
 	}
 	if err != nil && !errors.As(err, new(claimError)) {
 		if startErr := w.classifyStartError(ctx, row, err); !startErr.retry {
@@ -336,6 +343,9 @@ func (s *Spec) setOneOffCommand(labels map[string]string, command []string) {
 // taskExitReason describes how a command exited, including its last output if it failed.
 func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	reason := fmt.Sprintf("exit code %d", c.ExitCode)
+	if c.ExitCode < 0 {
+		reason = "exited"
+	}
 	if c.Reason != "" {
 		reason += ", " + w.redactSecrets(c.Labels[LabelService], c.Reason)
 	}

@@ -94,6 +94,9 @@ type Config struct {
 	// Spare creates a container with the given name for a later Run of s. It is nil for engines
 	// that do not benefit from this.
 	Spare func(ctx context.Context, name string, s Spec) error
+	// Pauser and Watchdog are needed for FreezeVolumes, and Watchdog also for leases. Both may be nil.
+	Pauser   Pauser
+	Watchdog Watchdog
 	// Classify returns the cause of an engine error.
 	Classify func(error) Cause
 
@@ -130,6 +133,7 @@ type Worker struct {
 	spares       spareTracker
 	sweeper      volumeSweeper
 	witness      exitWitness
+	gate         volumeGate
 	hints        map[string]string // by ID of an exited container; used by passes only
 	sweepFailed  bool              // the last pass failed to remove files; used by passes only
 
@@ -256,6 +260,7 @@ func (w *Worker) watchEvents(ctx context.Context) {
 		for e := range w.engine.Events(ctx, w.nodeLabels()) {
 			n = 1
 			w.recordEvent(e)
+			w.gate.recordEvent(e)
 			w.wake()
 		}
 		sleep(ctx, backoff(n))

@@ -66,7 +66,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 			if cfg.Relieve && !spawned { // the new process must be a child of the service manager
 				return handover.Spawn(cmd.Context())
 			}
-			cfg.Logger, cfg.Started = log, ready
+			cfg.Logger, cfg.Started, cfg.Watchdog = log, ready, watchdogConfig(format)
 			cfg.Registry = prometheus.NewRegistry()
 			cfg.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 			cfg.Sockets = systemd.InheritedSockets()
@@ -82,6 +82,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 	root.Flags().StringVar(&format, "log-format", "text", "Log format: text, json, or journal (for systemd, without timestamps)")
 	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout),
 		resetAliasCommand(&cfg, stdout))
+	root.AddCommand(watchdogCommand(stderr))
 	root.AddCommand(volumeHelperCommand(), restoreHelperCommand(), manCommand(), &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, version) },

@@ -1,0 +1,151 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"orch/agent/control"
+	"orch/agent/engine"
+	"orch/agent/watchdog"
+	"orch/agent/worker"
+	"orch/fsm"
+)
+
+// watchdogSuffix names the watchdog's directory after the admin socket, which is usually in /run.
+const watchdogSuffix = ".watchdog"
+
+// WatchdogConfig says how to start the process that runs ServeWatchdog. Without it, the node neither
+// pauses containers for a copy nor runs the users of a volume with if_lost: restore.
+type WatchdogConfig struct {
+	Socket  string   // where systemd starts it; may be empty
+	Command []string // starts it without systemd
+	// Env (K=V) configures its Docker client, because systemd does not give it orchd's environment.
+	Env []string
+}
+
+// watchdogEngineSettings tells the watchdog which engine the node uses. A running watchdog may be of
+// another release, so fields are only added.
+type watchdogEngineSettings struct {
+	ProcessDir string   `json:"process_dir,omitempty"` // empty for Docker
+	Env        []string `json:"env,omitempty"`
+}
+
+// ServeWatchdog runs the watchdog process for the node at the other end of conn. It returns when
+// that node has no freeze or lease left.
+func ServeWatchdog(ctx context.Context, conn io.ReadWriteCloser, log *slog.Logger) error {
+	return watchdog.Serve(ctx, conn, func(data []byte) (watchdog.Engine, error) {
+		var settings watchdogEngineSettings
+		if err := json.Unmarshal(data, &settings); err != nil {
+			return nil, err
+		}
+		if settings.ProcessDir != "" {
+			return watchdogEngine(func() (containerEngine, error) { return engine.PeekProcesses(settings.ProcessDir) }), nil
+		}
+		for _, kv := range settings.Env {
+			key, value, _ := strings.Cut(kv, "=")
+			if err := os.Setenv(key, value); err != nil {
+				return nil, err
+			}
+		}
+		docker, err := engine.NewDocker("")
+		return watchdogEngine(func() (containerEngine, error) { return docker, nil }), err
+	}, log)
+}
+
+func openWatchdog(cfg Config, eng containerEngine, log *slog.Logger) (*watchdog.Client, error) {
+	dir, err := filepath.Abs(cfg.Socket + watchdogSuffix)
+	settings := watchdogEngineSettings{Env: cfg.Watchdog.Env}
+	if err == nil && cfg.Engine != "docker" {
+		settings.ProcessDir, err = processDir(cfg)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return watchdog.Open(watchdog.Config{
+		Dir: dir, Socket: cfg.Watchdog.Socket, Command: cfg.Watchdog.Command, EngineSettings: settings, Logger: log,
+		Engine: watchdogEngine(func() (containerEngine, error) { return eng, nil }),
+	}), nil
+}
+
+// watchdogEngine adapts the engine that it returns to watchdog.Engine.
+type watchdogEngine func() (containerEngine, error)
+
+func (open watchdogEngine) Find(ctx context.Context, u watchdog.Users) (found []watchdog.Container, err error) {
+	eng, err := open()
+	if err != nil {
+		return nil, err
+	}
+	users, err := eng.VolumeUsers(ctx, u.Labels, u.Dirs)
+	for _, user := range users {
+		found = append(found, watchdog.Container(user))
+	}
+	return found, err
+}
+
+func (open watchdogEngine) Signal(ctx context.Context, id string, s watchdog.Signal) error {
+	eng, err := open()
+	switch {
+	case err != nil:
+		return err
+	case s == watchdog.Resume:
+		return eng.Resume(ctx, id)
+	case s == watchdog.Terminate:
+		return eng.Terminate(ctx, id)
+	}
+	return eng.Crash(ctx, id)
+}
+
+// workerPauser adapts an engine to worker.Pauser.
+type workerPauser struct{ containerEngine }
+
+func (e workerPauser) VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) (found []worker.VolumeUser, err error) {
+	users, err := e.containerEngine.VolumeUsers(ctx, labels, dirs)
+	for _, user := range users {
+		found = append(found, worker.VolumeUser(user))
+	}
+	return found, err
+}
+
+// workerWatchdog implements worker.Watchdog.
+type workerWatchdog struct{ *leaseKeeper }
+
+func (w workerWatchdog) WatchFreeze(ctx context.Context, labels map[string]string, dirs, ids []string, deadline time.Time) (func(bool), error) {
+	return w.watchdog.WatchFreeze(ctx, watchdog.Users{Labels: labels, Dirs: dirs}, ids, deadline)
+}
+
+func (w workerWatchdog) StopReason(id string) string { return w.watchdog.StopReason(id) }
+
+// prepareWorker returns when the worker may begin: the node has the newest state, and the containers
+// that an earlier orchd left paused are running.
+func (n *Node) prepareWorker(ctx context.Context) error {
+	if err := n.watchdog.ThawOverdue(ctx); err != nil {
+		return err
+	}
+	return n.member.Peers.WaitCaughtUp(ctx)
+}
+
+// checkRunner runs the command of a health or readiness check in a container.
+type checkRunner = func(context.Context, fsm.Container, []string) (control.ExecResult, error)
+
+// unlessFrozen makes a check wait for a freeze to end. A failure that overlaps with a freeze becomes
+// an error, which says nothing about the container.
+func (n *Node) unlessFrozen(run checkRunner) checkRunner {
+	return func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
+		name, began := worker.Name(n.member.Identity.ClusterID(), row), time.Now()
+		if err := n.worker.AwaitThaw(ctx, name); err != nil {
+			return control.ExecResult{}, err
+		}
+		result, err := run(ctx, row, command)
+		if (result.Code != 0 || result.Late) && n.worker.FrozenSince(name, began) {
+			return control.ExecResult{}, fmt.Errorf("container %s was paused for a copy of its volumes", name)
+		}
+		return result, err
+	}
+}
