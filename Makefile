@@ -186,7 +186,7 @@ check-aws: ## Check deploy/aws against a fake provider, if OpenTofu is installed
 	@scripts/check-aws
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-proxy simulate
+.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-proxy simulate
 
 bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
@@ -205,6 +205,9 @@ bench-images: ## Compare image distribution to three nodes with docker save and 
 
 bench-volumes: ## Compare copying a volume with rsync -a (ARGS='-memory-files 1000000')
 	@$(GO) run ./scripts/bench/volumes $(ARGS)
+
+bench-freeze: ## Measure how long a standby copy of 1 GiB pauses its container; needs root
+	BENCH_FREEZE=1 $(GO_TEST) -count=1 -v -timeout 20m -run '^TestMeasureFreeze$$' ./scripts/e2e
 
 bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (ARGS='-loads small -rounds 5')
 	@$(GO) run ./scripts/bench/proxy $(ARGS)

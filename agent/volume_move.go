@@ -175,6 +175,11 @@ func (nv *nodeVolumes) proposeUntilDecided(ctx context.Context, c fsm.Command) e
 
 // OpenCopy implements api.VolumePeer. It is the source's side of a round.
 func (nv *nodeVolumes) OpenCopy(ctx context.Context, target string, c api.CopyRequest) (func(context.Context, io.ReadWriteCloser), error) {
+	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
+	defer cancel()
+	if nv.views.WaitFor(wait, func(v *fsm.State) bool { return v.Applied >= c.Move }) == nil && len(nv.views.Committed().StandbyRunOf(c.Move)) > 0 {
+		return nv.openStandbyRound(ctx, target, c)
+	}
 	if err := nv.checkCopy(ctx, target, c); err != nil {
 		return nil, err
 	}

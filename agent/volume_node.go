@@ -36,9 +36,12 @@ type nodeVolumes struct {
 	views    *cluster.Views
 	peers    *cluster.Peers
 	proposer *cluster.Proposer
+	clock    *cluster.Clock
 	worker   *worker.Worker
 	commands backupCommands
 	log      *slog.Logger
+
+	lastRounds lastRounds
 
 	clusterKey func() []byte
 }
@@ -47,7 +50,7 @@ func newNodeVolumes(n *Node) *nodeVolumes {
 	return &nodeVolumes{
 		store:  volumes.Store{Dir: n.cfg.VolumeDir, Node: n.cfg.NodeID},
 		copier: volumecopy.Copier{HelperSocket: volumecopy.DefaultHelperSocket},
-		views:  n.member.Views, peers: n.member.Peers, proposer: n.member.Proposer, log: n.log,
+		views:  n.member.Views, peers: n.member.Peers, proposer: n.member.Proposer, clock: n.member.Clock, log: n.log,
 		clusterKey: n.member.Auth.ClusterKey,
 	}
 }
@@ -81,6 +84,7 @@ func (nv *nodeVolumes) run(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error { return nv.receiveMoves(ctx) })
+	g.Go(func() error { return nv.receiveStandbys(ctx) })
 	g.Go(func() error { return nv.runPeriodically(ctx, "delete the data of a verification", nv.verifyBackups) })
 	return g.Wait()
 }
@@ -118,7 +122,7 @@ func (nv *nodeVolumes) reconcile(ctx context.Context, v *fsm.State) error {
 	if err == nil && changed {
 		err = nv.propose(ctx, report)
 	}
-	return errors.Join(failed, err)
+	return errors.Join(failed, err, nv.observeStandbys(ctx, v))
 }
 
 func (nv *nodeVolumes) propose(ctx context.Context, c fsm.Command) error {

@@ -50,6 +50,9 @@ func (v Volume) checkRestore(key string, check func(ok bool, key string, value a
 func (b Backup) check(key string, check func(ok bool, key string, value any, want string)) {
 	every := b.Interval()
 	check(every >= minBackupInterval && every <= maxBackupInterval, key+".every", every, fmt.Sprintf("%s to %s", minBackupInterval, maxBackupInterval))
+	if err := b.Keep.Validate(); err != nil {
+		check(false, key+".keep", "", err.Error())
+	}
 	check(slices.Contains([]string{"", QuiescePause, QuiesceStop}, b.Quiesce), key+".quiesce", fmt.Sprintf("%q", b.Quiesce), `"pause" or "stop"`)
 	check(b.Quiesce == "" || len(b.Dump) == 0, key+".quiesce", "", "a dump runs while the service does: remove quiesce, or dump")
 	check(len(b.Dump) == 0 || b.Dump[0] != "", key+".dump", `""`, "a command such as [pg_dumpall]")

@@ -177,6 +177,16 @@ func samples() map[string]Command {
 		"155-set-readiness":         SetReadiness{Row: Row{Service: "db", Number: 2, Generation: 3, Seen: 42}, Ready: true, Checked: true},
 		"155-set-readiness-unready": SetReadiness{Row: Row{Service: "db", Number: 2, Generation: 3, Seen: 42}, Reason: "GET /primary returned 503"},
 
+		"100-request-standby": RequestStandby{Key: "db", By: "alice"},
+		"101-begin-standby":   BeginStandby{Key: "db", Seen: 41, To: "n2"},
+		"102-report-standby":  ReportStandby{ID: 42, Node: "n2", Bytes: 100, Copied: true},
+		"103-freeze-standby":  FreezeStandby{ID: 42, Deadline: 1_700_000_030_000},
+		"104-confirm-standby": ConfirmStandby{ID: 42, Node: "n1", PausedMS: 80, Bytes: 100},
+		"105-finish-standby":  FinishStandby{ID: 42, Node: "n2", Bytes: []int64{100}},
+		"106-abort-standby":   AbortStandby{ID: 42, Node: "n2", Reason: "no space"},
+		"107-observe-standby": ObserveStandby{Key: "db", ID: 42, Node: "n2", Missing: true},
+		"108-drop-standby":    DropStandby{Key: "db", ID: 42},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }

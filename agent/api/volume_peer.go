@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// CopyRequest asks the owner of a volume for one round of a move.
+// CopyRequest asks the owner of a volume for one round of a move or a standby copy.
 type CopyRequest struct {
 	Key   string
-	Move  uint64
+	Move  uint64 // the ID of the move or the standby copy
 	Final bool
 	Arch  string // the target's GOARCH
 }

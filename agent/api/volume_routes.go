@@ -22,6 +22,7 @@ func (s *Server) volumeRoutes(anyRole, deploy, admin, nodesOnly func(string, htt
 	admin("POST /v1/volumes/{key}/import", s.importVolume)
 	deploy("POST /v1/volumes/{key}/verify", s.verifyVolume)
 	anyRole("GET /v1/volumes/{key}/verify", s.listVerifications)
+	s.volumeBackupRoutes(anyRole, deploy)
 	s.diskRoutes(nodesOnly)
 }
 

@@ -207,6 +207,10 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
 	sv, _ := h.views.View().Service(r.key.service)
+	if r.err != nil && h.overlapsPause(w.row, w.last) {
+		w.next = next
+		return
+	}
 	if errors.Is(r.err, errProbeUnavailable) {
 		h.handleProbeUnavailable(w, r.err, next)
 		return

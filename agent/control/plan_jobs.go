@@ -157,6 +157,9 @@ func placeJob(v *fsm.State, sv fsm.Service, name, avoid string) (revision fsm.Re
 		return revision, "", "the revision that adds the job is not serving yet"
 	}
 	for _, r := range v.VolumesOf(revision.Spec, 0) {
+		if b, _ := v.BackupRecord(r.Key); r.StoppedForCopy || b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied {
+			return revision, "", fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
+		}
 		if r.Frozen() || r.Move.Phase == fsm.MoveCopied { // or frequent runs would delay the move forever
 			return revision, "", fmt.Sprintf("volume %s is moving", r.Key)
 		}

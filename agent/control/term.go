@@ -112,6 +112,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"jobs", t.jobsLoop},
 		{"volumes", t.volumesLoop},
 		{"verify", t.verifyLoop},
+		{"standby", t.standbyLoop},
 		{"nodes", newNodeReconciler(t).run},
 		{"keys", t.keysLoop},
 		{"certificates", t.certificatesLoop},

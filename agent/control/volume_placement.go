@@ -93,7 +93,7 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 	for _, r := range v.VolumesOf(spec, number) {
 		switch {
 		case r.Frozen():
-			return fmt.Sprintf("volume %s is moving to %s", r.Key, r.Move.To)
+			return fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
 		case r.Node == "" && !v.Claimable(r):
 			return noOwnerReason(v, r)
 		case r.Node == "":

@@ -55,13 +55,7 @@ type ReceiveOptions struct {
 
 // Send is the source side of one round. It closes conn when ctx ends and before it returns.
 func (c Copier) Send(ctx context.Context, conn io.ReadWriteCloser, dir string) (Stats, error) {
-	defer conn.Close()
-	root, err := openRoot(dir)
-	if err != nil {
-		return Stats{}, refuseRound(ctx, conn, err)
-	}
-	defer root.Close()
-	return send(ctx, conn, root, settleTime)
+	return c.SendWithHooks(ctx, conn, dir, SendHooks{})
 }
 
 // Receive is the target side of one round. It creates dir if need be, and closes conn when ctx

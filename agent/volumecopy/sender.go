@@ -27,6 +27,7 @@ type sender struct {
 	final   bool
 	bootID  []byte
 	settle  time.Duration
+	hooks   SendHooks
 	replies chan frame
 	files   chan sourceFile
 
@@ -34,9 +35,9 @@ type sender struct {
 	totalBytes         int64
 }
 
-func send(ctx context.Context, conn io.ReadWriteCloser, root *os.File, settle time.Duration) (Stats, error) {
+func send(ctx context.Context, conn io.ReadWriteCloser, root *os.File, settle time.Duration, hooks SendHooks) (Stats, error) {
 	s := &sender{
-		stream: openStream(ctx, conn, "target"), settle: settle,
+		stream: openStream(ctx, conn, "target"), settle: settle, hooks: hooks,
 		replies: make(chan frame, maxQueuedReplies), files: make(chan sourceFile, maxOpenFiles-1),
 	}
 	readerDone := make(chan struct{})
@@ -87,6 +88,11 @@ func (s *sender) run(root int) error {
 	if err := s.readStart(); err != nil {
 		return err
 	}
+	if s.hooks.BeforeRead != nil {
+		if err := s.hooks.BeforeRead(); err != nil {
+			return err
+		}
+	}
 	before, err := summarize(s.ctx, root)
 	if err != nil {
 		return err
@@ -109,6 +115,9 @@ func (s *sender) run(root int) error {
 		if after.version != before.version {
 			return errSourceChanged
 		}
+	}
+	if s.hooks.AfterRead != nil {
+		s.hooks.AfterRead()
 	}
 	if err := s.send(frameEnd); err != nil {
 		return err

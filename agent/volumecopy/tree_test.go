@@ -236,7 +236,7 @@ func (c *testCopy) tryRound(ctx context.Context, final bool) (r roundResult) {
 		}
 		root, _ := openRoot(c.source)
 		defer root.Close()
-		r.sent, r.sendErr = send(ctx, sourceEnd, root, c.settle)
+		r.sent, r.sendErr = send(ctx, sourceEnd, root, c.settle, SendHooks{})
 	}()
 	var conn io.ReadWriteCloser = targetEnd
 	if c.wrap != nil {

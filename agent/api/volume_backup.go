@@ -1,0 +1,160 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/docker/go-units"
+
+	"orch/fsm"
+)
+
+// BackupRequest is the response to a request for a backup.
+type BackupRequest struct {
+	// Volumes are the keys that are copied: the volume, or each of its replicas.
+	Volumes []string `json:"volumes"`
+	// After is less than the IDs of the requested copies, and at least those of earlier ones.
+	After uint64 `json:"after"`
+}
+
+// BackupProgress is the progress of a requested backup of one volume or replica.
+type BackupProgress struct {
+	Name string `json:"name"`
+	// Copy is the new standby copy, once it is complete.
+	Copy fsm.StandbyCopy `json:"copy,omitzero"`
+	// SameDisk is true if the copy is at the location of the volume itself.
+	SameDisk bool `json:"same_disk,omitempty"`
+	// Backup is the ID of the new backup in the repository, once it is stored.
+	Backup string `json:"backup,omitempty"`
+	// Pending says what is going on, and Error what has failed. Both are empty after a success.
+	Pending string `json:"pending,omitempty"`
+	Error   string `json:"error,omitempty"`
+}
+
+func (s *Server) volumeBackupRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
+	deploy("POST /v1/volumes/{key}/backup", s.requestBackup)
+	anyRole("GET /v1/volumes/{key}/backup", s.backupProgress)
+}
+
+// backupKeysOf returns the keys that are copied for a volume's name or a replica's key.
+func backupKeysOf(v *fsm.State, name string) ([]string, error) {
+	if v.AtLevel() < fsm.BackupLevel {
+		return nil, fmt.Errorf("%w: backups need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
+			fsm.ErrLevel, fsm.BackupLevel, v.AtLevel())
+	}
+	var keys []string
+	for _, r := range v.Volumes {
+		if r.Key == name || r.Name() == name {
+			keys = append(keys, v.BackupKey(r.Key))
+		}
+	}
+	if len(keys) == 0 && len(v.VolumeUsers(name)) == 0 {
+		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchVolume, name)
+	}
+	if len(keys) == 0 {
+		keys = []string{name} // StandbySource says why it cannot be copied
+	}
+	return slices.Compact(keys), nil
+}
+
+func (s *Server) requestBackup(w http.ResponseWriter, r *http.Request) {
+	v, err := s.volumeView(r.Context(), r.PathValue("key"), "")
+	var keys []string
+	if err == nil {
+		keys, err = backupKeysOf(v, r.PathValue("key"))
+	}
+	for i := 0; err == nil && i < len(keys); i++ {
+		_, err = v.StandbySource(keys[i])
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	for i := 0; err == nil && i < len(keys); i++ {
+		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
+			_, err := s.backend.Proposer.Propose(ctx, fsm.RequestStandby{Key: keys[i], By: s.callerName(r)})
+			return err
+		})
+	}
+	reply(w, BackupRequest{keys, v.Applied}, err)
+}
+
+func (s *Server) backupProgress(w http.ResponseWriter, r *http.Request) {
+	after, err := queryInt(r, "after")
+	var v *fsm.State
+	if err == nil {
+		v, err = s.volumeView(r.Context(), r.PathValue("key"), "")
+	}
+	var keys []string
+	if err == nil {
+		keys, err = backupKeysOf(v, r.PathValue("key"))
+	}
+	var list []BackupProgress
+	for _, key := range keys {
+		list = append(list, backupProgressOf(v, key, uint64(after)))
+	}
+	reply(w, list, err)
+}
+
+// backupProgressOf describes the copies of a key that began after an index, and their backups.
+func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
+	b, _ := v.BackupRecord(key)
+	p := BackupProgress{Name: key}
+	if b.Standby.ID > after {
+		r, _ := v.Volume(key)
+		p.Copy, p.SameDisk = b.Standby, v.SameLocation(b.Standby.Node, r.Node)
+	}
+	switch _, obstacle := v.StandbySource(key); {
+	case p.Copy.ID != 0 && v.BackupRepository == nil:
+	case p.Copy.ID != 0 && b.History.Newest.Copy > after:
+		p.Backup = b.History.Newest.ID
+	case p.Copy.ID != 0 && b.History.Failure.At > p.Copy.At:
+		p.Error = fmt.Sprintf("the standby copy on %s is good, but was not stored in the repository: %s", p.Copy.Node, b.History.Failure.Reason)
+	case p.Copy.ID != 0 && p.Copy.Missing:
+		p.Error = "the standby copy has disappeared from " + p.Copy.Node
+	case p.Copy.ID != 0:
+		p.Pending = p.Copy.Node + " is storing the copy in the repository"
+	case b.FailedID > after:
+		p.Error = b.CopyFailure.Reason
+	case b.Run.ID > after:
+		p.Pending = describeStandbyRun(b.Run)
+	case b.Run.ID != 0:
+		p.Pending = "waiting for an earlier copy: " + describeStandbyRun(b.Run)
+	case obstacle != nil:
+		p.Error = obstacle.Error()
+	default:
+		p.Pending = "waiting for a node to copy to, or for other copies to finish"
+	}
+	return p
+}
+
+func describeStandbyRun(run fsm.StandbyRun) string {
+	switch {
+	case run.Phase == fsm.StandbyCopied:
+		return "copied to " + run.To + "; waiting to freeze its containers"
+	case run.Phase == fsm.StandbyFrozen:
+		return "copying the last changes to " + run.To
+	case run.Phase == fsm.StandbySyncing:
+		return run.To + " is writing the copy to its disk"
+	case run.Bytes > 0:
+		return fmt.Sprintf("copying to %s, %s so far", run.To, units.BytesSize(float64(run.Bytes)))
+	}
+	return "copying to " + run.To
+}
+
+// BackUpVolume requests a standby copy of a volume, or of all its replicas, and so a backup if the
+// cluster has a repository.
+func (c *Client) BackUpVolume(ctx context.Context, name string) (req BackupRequest, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/backup", nil), nil, &req)
+	return req, err
+}
+
+// BackupProgress returns the progress of a BackupRequest.
+func (c *Client) BackupProgress(ctx context.Context, name string, after uint64) (list []BackupProgress, err error) {
+	err = c.volumeCall(ctx, http.MethodGet, volumePath(name, "/backup", url.Values{"after": {strconv.FormatUint(after, 10)}}), nil, &list)
+	return list, err
+}

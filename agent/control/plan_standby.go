@@ -1,0 +1,205 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+const (
+	// maxPause is how long containers may be paused for the last round of a standby copy.
+	maxPause = 30 * time.Second
+	// confirmMargin is how long the leader waits after a freeze's deadline for the source's report,
+	// which has the better reason.
+	confirmMargin = 5 * time.Second
+	// minStandbyRetry is the wait after a failed copy. It doubles, up to the volume's interval.
+	minStandbyRetry = 10 * time.Second
+	// maxCopiesPerNode limits the copies that a node sends at once. With two, a long first copy does
+	// not hold up all others.
+	maxCopiesPerNode = 2
+)
+
+// standbyLoop starts the standby copies that are due and drives each to completion.
+func (t *leaderTerm) standbyLoop(ctx context.Context) error {
+	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+		return t.cfg.Interval, t.proposeAll(ctx, planStandby(t.views.View(), t.cfg.Now()))
+	})
+}
+
+// planStandby advances the copies in progress, and starts the one that has been due longest. The
+// next pass, which follows at once, starts the next.
+func planStandby(v *fsm.State, now int64) (plan []Action) {
+	keys := v.BackupKeys()
+	sending, advanced := map[string]int{}, map[uint64]bool{}
+	for _, b := range v.Backups {
+		switch {
+		case b.Run.ID != 0 && !advanced[b.Run.ID]:
+			advanced[b.Run.ID] = true
+			sending[b.Run.From]++
+			plan = append(plan, advanceStandby(v, b.Run, now)...)
+		case b.Run.ID == 0 && b.Standby.ID != 0 && !slices.Contains(keys, b.Key) && isStandbyUnwanted(v, b):
+			plan = append(plan, Action{fsm.DropStandby{Key: b.Key, ID: b.Standby.ID}, "the volume no longer has a backup"})
+		}
+	}
+	var next fsm.BeginStandby
+	earliest := now + 1
+	for _, key := range keys {
+		from, err := v.StandbySource(key)
+		if b, _ := v.BackupRecord(key); err != nil || b.Run.ID != 0 || sending[from] >= maxCopiesPerNode {
+			continue
+		}
+		group, _ := v.StandbyGroup(key)
+		if slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member) }) {
+			continue
+		}
+		to := standbyTarget(v, group, from, now)
+		if due := standbyDueAt(v, key, to); to != "" && due < earliest {
+			next, earliest = fsm.BeginStandby{Key: key, Seen: v.Applied, To: to}, due
+		}
+	}
+	if next.Key != "" {
+		plan = append(plan, Action{next, "a standby copy is due"})
+	}
+	return limitActions(plan)
+}
+
+// isStandbyUnwanted reports whether a service goes on using a volume without the backup that the
+// copy was made for. While the volume's data cannot be reached, the copy may be all that is left.
+func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord) bool {
+	if _, _, declared := v.BackupOwner(b.Key); declared { // a dump has replaced copies of the replicas, or the reverse
+		name, _, _ := fsm.ParseVolumeKey(b.Key)
+		successor, _ := v.BackupRecord(v.BackupKey(fsm.VolumeKey(name, 1)))
+		return successor.Standby.ID > b.Standby.ID
+	}
+	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
+		owner, _ := v.Node(r.Node)
+		return (r.Key == b.Key || r.Name() == b.Key) && r.State == fsm.VolumeReady && !r.Missing && nodeRunning(owner) &&
+			slices.ContainsFunc(v.VolumeRows(r.Key), func(row fsm.Container) bool {
+				sv, _ := v.Service(row.Service)
+				return row.Status && !sv.Removing
+			})
+	}) && !slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
+		name, _, _ := fsm.ParseVolumeKey(b.Key)
+		x, _ := sv.Spec.Volume(name)
+		return x.Backup != nil // it is being removed, and its backup outlives it
+	})
+}
+
+// canBeginStandby reports whether a volume can be copied now. A container that is starting for the
+// first time may be initializing the data, and a freeze would use up its start deadline.
+func canBeginStandby(v *fsm.State, key string) bool {
+	b, _ := v.BackupRecord(key)
+	if _, err := v.StandbySource(key); err != nil || b.Run.ID != 0 {
+		return false
+	}
+	return b.Requested || !slices.ContainsFunc(v.VolumeRows(key), func(row fsm.Container) bool {
+		return row.Desired == fsm.Running && row.Observed != fsm.Stopped && !row.Proven && !row.Status && row.Failures == 0 &&
+			!specOf(v, row).RunOnce
+	})
+}
+
+func specOf(v *fsm.State, row fsm.Container) fsm.Spec {
+	sv, _ := v.Service(row.Service)
+	return sv.SpecOf(row)
+}
+
+// standbyDueAt returns the time (ms) at which the next copy of a volume to a node is due.
+func standbyDueAt(v *fsm.State, key, to string) int64 {
+	b, _ := v.BackupRecord(key)
+	r, _ := v.Volume(key)
+	_, volume, _ := v.BackupOwner(key)
+	every, last := volume.Backup.Interval(), b.Standby
+	switch {
+	case b.Requested:
+		return 0
+	case b.CopyFailure.Count > 0:
+		return b.CopyFailure.At + min(minStandbyRetry<<min(b.CopyFailure.Count-1, 20), every).Milliseconds()
+	case last.Node != to || last.Missing || last.Dump != (volume.Backup.Method() == fsm.StandbyDump) || !last.Dump && last.Epoch != r.Epoch:
+		return last.At
+	}
+	// However long a freeze takes, the service gets half of the interval to run.
+	return last.At + max(every.Milliseconds(), last.FreezeMS+every.Milliseconds()/2)
+}
+
+// advanceStandby aborts a copy that cannot succeed, and starts its freeze once the target is ready.
+func advanceStandby(v *fsm.State, run fsm.StandbyRun, now int64) []Action {
+	if reason := standbyAbortReason(v, run, now); reason != "" {
+		return []Action{{fsm.AbortStandby{ID: run.ID, Reason: reason}, reason}}
+	}
+	if run.Phase == fsm.StandbyCopied && standbyFreezeObstacle(v, run) == "" {
+		return []Action{{fsm.FreezeStandby{ID: run.ID, Deadline: now + freezeLimit(v, run).Milliseconds()}, "little is left to copy"}}
+	}
+	return nil
+}
+
+func standbyAbortReason(v *fsm.State, run fsm.StandbyRun, now int64) string {
+	for _, id := range []string{run.To, run.From} {
+		if n, _ := v.Node(id); !nodeRunning(n) && (id == run.To || run.Phase != fsm.StandbySyncing) {
+			return fmt.Sprintf("node %s is down", id)
+		}
+	}
+	switch {
+	case run.Phase == fsm.StandbyFrozen && now >= run.Deadline+confirmMargin.Milliseconds():
+		return fmt.Sprintf("the last round did not finish within %s", (time.Duration(run.Deadline-run.At) * time.Millisecond).Round(time.Second))
+	case run.Phase == fsm.StandbyFrozen || now-run.Since < copyStallTimeout.Milliseconds():
+		return ""
+	case run.Phase == fsm.StandbyCopied && standbyFreezeObstacle(v, run) != "":
+		return fmt.Sprintf("waited for %s: %s", copyStallTimeout, standbyFreezeObstacle(v, run))
+	}
+	return fmt.Sprintf("node %s has reported no progress for %s", run.To, copyStallTimeout)
+}
+
+// standbyFreezeObstacle returns why the containers of a copy cannot be frozen yet, or "".
+func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
+	if key := v.FrozenSibling(run.ID); key != "" {
+		return fmt.Sprintf("volume %s of the same service is frozen", key)
+	}
+	if run.Method != fsm.QuiesceStop {
+		return ""
+	}
+	for _, b := range v.StandbyRunOf(run.ID) {
+		if service := v.VolumeTask(b.Key); service != "" {
+			return fmt.Sprintf("the before command of %s is running", service)
+		}
+		if job, _ := v.VolumeJob(b.Key); job != "" {
+			return fmt.Sprintf("job %s is running", job)
+		}
+		for _, row := range v.VolumeRows(b.Key) {
+			if specOf(v, row).RunOnce && row.Observed != fsm.Stopped {
+				return fmt.Sprintf("%s/%d has not completed", row.Service, row.Number)
+			}
+			for _, other := range v.Rows(row.Service) {
+				if specOf(v, row).HasScope(fsm.ScopeReplica) && other.Number != row.Number && (!other.Status || other.Desired != fsm.Running) {
+					return fmt.Sprintf("%s/%d is not healthy, so no other replica is stopped", other.Service, other.Number)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// freezeLimit returns how long the freeze of a copy may take, including the stop of its containers.
+func freezeLimit(v *fsm.State, run fsm.StandbyRun) time.Duration {
+	if run.Method != fsm.QuiesceStop {
+		return maxPause
+	}
+	var stop time.Duration
+	for _, b := range v.StandbyRunOf(run.ID) {
+		for _, row := range v.VolumeRows(b.Key) {
+			spec := specOf(v, row)
+			stop = max(stop, spec.PauseDrain()+time.Duration(spec.Grace))
+		}
+	}
+	return stop + finalStallTimeout
+}
+
+// overlapsPause reports whether a failed check may only mean that the container was paused for a
+// standby copy.
+func (c *Control) overlapsPause(row fsm.Container, began time.Time) bool {
+	v := c.views.View()
+	n, _ := v.Node(row.Node)
+	return !isDown(n.Status) && v.PausedSince(row, c.cfg.Now()-time.Since(began).Milliseconds())
+}

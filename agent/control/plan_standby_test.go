@@ -1,0 +1,190 @@
+package control
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"orch/fsm"
+)
+
+// standbyModel adds the leader's plan for standby copies to a volumeModel, and both sides of a copy.
+type standbyModel struct {
+	*volumeModel
+	stuckIn fsm.StandbyPhase // the nodes do nothing in this phase
+	begun   int
+}
+
+func backedUpSpec(scope string, containers int, backup fsm.Backup, volumes ...string) fsm.Spec {
+	spec := dataSpec("db", scope, containers, volumes...)
+	for i := range spec.Volumes {
+		spec.Volumes[i].Backup = &backup
+	}
+	return spec
+}
+
+func (m *standbyModel) run(d time.Duration) {
+	for range int(d.Seconds()) {
+		m.step()
+		for _, a := range planStandby(m.s, m.now) {
+			if _, begins := a.Command.(fsm.BeginStandby); m.tryApply(a.Command) && begins {
+				m.begun++
+			}
+		}
+		frozen := map[uint64]bool{}
+		for _, b := range m.s.Backups {
+			if run := b.Run; run.Phase == fsm.StandbyFrozen {
+				frozen[run.ID] = true
+			}
+			switch run := b.Run; {
+			case run.Phase == m.stuckIn || !m.isUp(run.To):
+			case run.Phase == fsm.StandbyCopying && run.Method != fsm.StandbyDump:
+				m.tryApply(fsm.ReportStandby{ID: run.ID, Node: run.To, Copied: true})
+			case run.Phase == fsm.StandbySyncing:
+				m.tryApply(fsm.FinishStandby{ID: run.ID, Node: run.To, Bytes: make([]int64, len(m.s.StandbyRunOf(run.ID)))})
+			default:
+				m.tryApply(fsm.ConfirmStandby{ID: run.ID, Node: run.From})
+			}
+		}
+		if len(frozen) > 1 {
+			m.t.Fatalf("copies %v of one service are frozen at once", frozen)
+		}
+	}
+}
+
+func (m *standbyModel) record(key string) fsm.BackupRecord {
+	b, _ := m.s.BackupRecord(key)
+	return b
+}
+
+func (m *standbyModel) wantCopyOn(when, key, node string) {
+	m.t.Helper()
+	if b := m.record(key); b.Standby.Node != node || b.Standby.Missing {
+		m.t.Fatalf("%s: record = %+v, want a copy on %q", when, b, node)
+	}
+}
+
+func newStandbyModel(t *testing.T, spec fsm.Spec) *standbyModel {
+	m := &standbyModel{volumeModel: newVolumeModel(t, false, spec)}
+	m.run(time.Minute)
+	return m
+}
+
+func TestStandbyFollowsItsSchedule(t *testing.T) {
+	m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{Every: fsm.Duration(5 * time.Minute)}, "x", "y"))
+	m.run(15 * time.Minute)
+	if x, y := m.record("x").Standby, m.record("y").Standby; m.begun != 4 || x.ID != y.ID || x.Node != "b" {
+		t.Errorf("%d copies, the last are %+v and %+v; want 4, of both volumes to b", m.begun, x, y)
+	}
+	m.tryApply(fsm.RequestStandby{Key: "y"})
+	if m.run(time.Minute); m.begun != 5 {
+		t.Errorf("%d copies after a request, want 5", m.begun)
+	}
+}
+
+func TestStandbyNodeIsReplaced(t *testing.T) {
+	spec := backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{}, "x")
+	m := newStandbyModel(t, spec)
+	m.setStatus("b", fsm.NodeDead)
+	m.run(standbyNodePatience - time.Second)
+	m.wantCopyOn("b is briefly down", "x", "b")
+	m.run(time.Minute)
+	m.setStatus("b", fsm.NodeAlive)
+	m.run(time.Minute)
+	m.wantCopyOn("b was down for long", "x", "c")
+	m.tryApply(fsm.ObserveStandby{Key: "x", ID: m.record("x").Standby.ID, Node: "c", Missing: true})
+	m.run(time.Minute)
+	m.wantCopyOn("c has lost the copy", "x", "c")
+	m.tryApply(fsm.DrainNode{ID: "c", Deadline: m.now + 1e6})
+	m.run(time.Minute)
+	m.wantCopyOn("c is drained", "x", "b")
+	m.tryApply(fsm.MoveVolume{Key: "x", Seen: m.s.Applied, To: "b"})
+	m.run(time.Minute)
+	m.wantCopyOn("b is the owner", "x", "a")
+
+	m.setStatus("b", fsm.NodeDead)
+	m.tryApply(fsm.PutService{Spec: dataSpec("db", fsm.ScopeCluster, 1, "x")})
+	m.run(time.Minute)
+	m.wantCopyOn("no backup, but the owner is down", "x", "a")
+	m.setStatus("b", fsm.NodeAlive)
+	m.run(time.Minute)
+	m.wantCopyOn("no backup", "x", "")
+}
+
+func TestStandbyUsesItsOwnDiskOnlyWithoutAnotherLocation(t *testing.T) {
+	m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{}, "x"))
+	m.setStatus("b", fsm.NodeDead)
+	m.setStatus("c", fsm.NodeDead)
+	m.run(10 * time.Minute)
+	m.wantCopyOn("the others are down", "x", "b")
+	m.tryApply(fsm.RemoveNode{ID: "b"})
+	m.tryApply(fsm.RemoveNode{ID: "c"})
+	m.run(time.Minute)
+	m.wantCopyOn("the others were removed", "x", "a")
+}
+
+func TestStopForStandbyEndsAtItsDeadline(t *testing.T) {
+	m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{Quiesce: fsm.QuiesceStop}, "x"))
+	good := m.record("x").Standby
+	m.stuckIn = fsm.StandbyFrozen
+	m.tryApply(fsm.RequestStandby{Key: "x"})
+	for range 300 {
+		if m.run(time.Second); m.record("x").CopyFailure.Count > 0 {
+			break
+		}
+	}
+	m.run(minStandbyRetry - time.Second)
+	if b := m.record("x"); b.Standby != good || !strings.Contains(b.CopyFailure.Reason, "did not finish") || b.Run.ID != 0 || !m.s.Rows("db")[0].Status {
+		t.Fatalf("record = %+v, rows = %+v; want the old copy, a failure, and a healthy container", b, m.s.Rows("db"))
+	}
+	m.stuckIn = ""
+	if m.run(time.Minute); m.record("x").Standby.ID == good.ID || m.record("x").CopyFailure.Count != 0 {
+		t.Errorf("record = %+v, want a new copy", m.record("x"))
+	}
+}
+
+func TestReplicasAreCopiedOneByOneOrDumpedOnce(t *testing.T) {
+	for _, backup := range []fsm.Backup{{}, {Quiesce: fsm.QuiesceStop}} {
+		m := newStandbyModel(t, backedUpSpec(fsm.ScopeReplica, 3, backup, "x"))
+		for _, r := range m.s.Volumes {
+			if c := m.record(r.Key).Standby; c.ID == 0 || c.Node == r.Node {
+				t.Errorf("quiesce %q: copy of %s on %s = %+v, want one on another node", backup.Quiesce, r.Key, r.Node, c)
+			}
+		}
+	}
+	m := newStandbyModel(t, backedUpSpec(fsm.ScopeReplica, 3, fsm.Backup{Dump: []string{"dump"}}, "x"))
+	if m.begun != 1 || !m.record("x").Standby.Dump {
+		t.Errorf("%d copies, records = %+v; want one dump", m.begun, m.s.Backups)
+	}
+}
+
+func TestPauseForStandbyIsNotAHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "a", "b", "c")
+		c.mustPropose(fsm.SetLevel{Level: fsm.NewestLevel, Seen: c.View().Applied})
+		for _, n := range c.View().Nodes {
+			c.mustPropose(fsm.ReportVolumes{Node: n.ID, Seen: c.View().Applied})
+		}
+		defer c.startDefaultWorkers("a", "b", "c")()
+		_, stop := c.startLeader("a")
+		defer stop()
+		spec := testSpec(1)
+		spec.Scale.Max, spec.Volumes = 1, []fsm.Volume{{Name: "x", Target: "/x", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}}
+		c.mustPropose(fsm.PutService{Spec: spec})
+		c.waitUntil(5*time.Second, "healthy", healthyRows(1))
+		r, _ := c.View().Volume("x")
+		c.mustPropose(fsm.ReportVolumes{Node: r.Node, Seen: c.View().Applied, Directories: []fsm.FoundDirectory{{Key: "x", Epoch: r.Epoch}}})
+		c.waitUntil(5*time.Second, "a copy begins", func(v *fsm.State) bool { return len(v.Backups) > 0 })
+		run := c.View().Backups[0].Run
+		c.mustPropose(fsm.ReportStandby{ID: run.ID, Node: run.To, Copied: true})
+		c.waitUntil(5*time.Second, "frozen", func(v *fsm.State) bool { return v.Backups[0].Run.Phase == fsm.StandbyFrozen })
+
+		c.net.container(rowAddr(mustRow(t, c, 1))).setFaults(false, true)
+		untouched := func(v *fsm.State) bool {
+			return v.Containers[0].Status && v.Containers[0].Silent == 0 && v.Containers[0].Generation == 1
+		}
+		c.holdsFor(maxPause, "the paused container stays in rotation", untouched)
+		c.waitUntil(time.Minute, "a hang after the deadline is noticed", func(v *fsm.State) bool { return !untouched(v) })
+	})
+}
