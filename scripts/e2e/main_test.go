@@ -43,7 +43,7 @@ func runTests(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	binaries, err = testcluster.Build(ctx, root, dir, true)
+	binaries, err = testcluster.Build(ctx, root, dir, os.Getenv("BENCH_FREEZE") == "") // the race detector would distort it
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1
