@@ -40,7 +40,8 @@ func (b backupCommands) dump(ctx context.Context, row fsm.Container, spec fsm.Sp
 	if err != nil {
 		return err
 	}
-	out, stderr := &dumpOutput{to: stdout}, &outputTail{}
+	stalls := &stallDetector{to: stdout}
+	out, stderr := &dumpOutput{to: stalls}, &outputTail{}
 	code, err := b.engine.Attach(ctx, worker.Name(b.clusterID(), row), engine.Session{Command: spec.ExpandSecrets(command), Out: out, Err: stderr})
 	what := fmt.Sprintf("the dump in %s/%d", row.Service, row.Number)
 	switch {
@@ -54,6 +55,8 @@ func (b backupCommands) dump(ctx context.Context, row fsm.Container, spec fsm.Sp
 		return errors.New(stderr.explain(spec, what+" "+describeExit(code)))
 	case out.bytes == 0:
 		return errors.New(stderr.explain(spec, what+" wrote nothing to its standard output"))
+	case stalls.mayBeCutOff():
+		return fmt.Errorf("%s may be incomplete: its end was stored at less than 1 MB/s, and Docker drops output that waits; check the network and the target's disk", what)
 	}
 	return nil
 }
