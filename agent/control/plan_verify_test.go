@@ -89,7 +89,7 @@ func TestVerificationRunsDailyAndBacksOff(t *testing.T) {
 	want(24*time.Hour, false, "[0 10 30 70 150 310 630 990 1350]")
 	m.tryApply(fsm.RequestVerification{Key: "a"})
 	want(time.Hour, false, "[0]")
-	m.putServices(verifiedSpec("a", "fixed"))
+	m.tryApply(fsm.PutService{Spec: verifiedSpec("a", "fixed")})
 	m.run(60)
 	want(time.Hour, true, "[0]")
 	if state := m.record("a").Verification; state.Failure.Count != 0 || state.Passed == 0 {
