@@ -105,6 +105,13 @@ const (
 	KindReportBackup        Kind = 111
 	KindReportPrune         Kind = 112
 
+	// Restores use 120 to 129.
+	KindBeginRestore  Kind = 120
+	KindReportRestore Kind = 121
+	KindFreezeRestore Kind = 122
+	KindFinishRestore Kind = 123
+	KindAbortRestore  Kind = 124
+
 	// Verifications of backups use 130 to 139.
 	KindRequestVerification Kind = 130
 	KindBeginVerification   Kind = 131
@@ -223,6 +230,12 @@ var formats = [256]commandFormat{
 	KindEndVerification:     formatOf[EndVerification](1),
 
 	KindConfirmLease: formatOf[ConfirmLease](1),
+
+	KindBeginRestore:  formatOf[BeginRestore](1),
+	KindReportRestore: formatOf[ReportRestore](1),
+	KindFreezeRestore: formatOf[FreezeRestore](1),
+	KindFinishRestore: formatOf[FinishRestore](1),
+	KindAbortRestore:  formatOf[AbortRestore](1),
 }
 
 // Command is one change of the state.

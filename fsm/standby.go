@@ -118,6 +118,8 @@ func (s *State) standbyObstacle(r VolumeRecord) string {
 		return "is missing on " + r.Node
 	case r.Moving():
 		return "is moving to " + r.Move.To
+	case s.checkNotRestoring(r.Key) != nil:
+		return "is being restored"
 	case r.State != VolumeReady:
 		return "has not been confirmed by " + r.Node + " yet"
 	}
@@ -157,6 +159,9 @@ func (s *State) StandbyGroup(key string) (keys []string, method string) {
 func (r VolumeRecord) FrozenReason() string {
 	if r.Moving() {
 		return "moving to " + r.Move.To
+	}
+	if r.Restoring {
+		return "being restored"
 	}
 	return "being copied for its backup"
 }

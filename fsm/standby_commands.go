@@ -289,6 +289,8 @@ func (d *draft) abortSupersededStandbys() {
 		switch r, _ := d.Volume(b.Key); {
 		case r.Epoch != b.Run.Epoch:
 			d.abortStandby(d.StandbyRunOf(b.Run.ID), "the data of volume "+b.Key+" were replaced during the copy")
+		case d.checkNotRestoring(b.Key) != nil: // a new copy would replace the one that is being restored
+			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+b.Key+" is being restored")
 		case r.Moving() && b.Run.Method != StandbyDump:
 			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+b.Key+" began to move during the copy")
 		}

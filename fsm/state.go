@@ -104,7 +104,8 @@ type State struct {
 
 	Separated []SeparatedProject `json:"separated,omitempty" level:"11"` // by Project
 
-	Backups []BackupRecord `json:"backups,omitempty" level:"14"` // by Key
+	Backups  []BackupRecord  `json:"backups,omitempty" level:"14"`  // by Key
+	Restores []VolumeRestore `json:"restores,omitempty" level:"14"` // by ID
 	// BackupRepository is nil if the cluster has none.
 	BackupRepository *BackupRepository `json:"backup_repository,omitempty" level:"14"`
 

@@ -175,7 +175,7 @@ func (s *State) RequiredVolume(spec Spec) (volume string, waits bool) {
 		case ScopeReplica:
 			return x.Name, true
 		case "":
-			if x.IfLost == IfLostWait || x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4 {
+			if x.IfLost == IfLostWait || x.restores() || x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4 {
 				return x.Name, true
 			}
 		}

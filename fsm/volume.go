@@ -59,8 +59,8 @@ type VolumeRecord struct {
 	// Epoch is the index of the command that made Node's directory the valid one.
 	Epoch uint64      `json:"epoch,omitempty"`
 	State VolumeState `json:"state"`
-	// Incoming names the staged copy, from a move or an import, that becomes the directory of
-	// this epoch. Replaces is the epoch that it supersedes.
+	// Incoming names the staged copy, from a move, an import or a restore, that becomes the
+	// directory of this epoch. Replaces is the epoch that it supersedes.
 	Incoming string `json:"incoming,omitempty"`
 	Replaces uint64 `json:"replaces,omitempty"`
 	// Missing is set while the owner reports that it does not have the data.
@@ -71,6 +71,13 @@ type VolumeRecord struct {
 	Index uint64 `json:"index"`
 	// StoppedForCopy is set while its containers are stopped for a standby copy.
 	StoppedForCopy bool `json:"stopped_for_copy,omitempty" level:"14"`
+	// Restoring is set while its containers are stopped for a restore.
+	Restoring bool `json:"restoring,omitempty" level:"14"`
+	// FirstEpoch is the epoch at which its data began, if they have been moved since; see HasHistory.
+	FirstEpoch uint64 `json:"first_epoch,omitempty" level:"14"`
+	// LostEpoch is the last epoch that was replaced by a restore while its owner was down. A directory
+	// of that epoch or an earlier one may have the only copy of some writes, and is never deleted.
+	LostEpoch uint64 `json:"lost_epoch,omitempty" level:"14"`
 }
 
 // VolumeDirectory is a directory that a node has reported below its volume directory, with or

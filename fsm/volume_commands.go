@@ -268,6 +268,8 @@ func (s *State) VolumeRemovable(key, node string) error {
 	}
 	for _, r := range records {
 		switch {
+		case node == "" && s.checkNotRestoring(r.Key) != nil:
+			return s.checkNotRestoring(r.Key)
 		case r.Moving():
 			return fmt.Errorf("%w: volume %s is moving to %s: try again when the move has finished", ErrVolumeConflict, r.Key, r.Move.To)
 		case node != "" && at(r.Node):
@@ -295,8 +297,10 @@ func (s *State) VolumeImportable(key string) error {
 	if err := checkVolumeKey(key); err != nil {
 		return err
 	}
-	name, replica, _ := ParseVolumeKey(key)
-	record, recorded := s.Volume(key)
+	if err := s.checkNotRestoring(key); err != nil {
+		return err
+	}
+	record, _ := s.Volume(key)
 	if rows := s.VolumeRows(key); len(rows) > 0 {
 		return fmt.Errorf("%w: volume %s is in use by %s/%d: run 'orchctl stop %[3]s' first",
 			ErrVolumeConflict, key, rows[0].Service, rows[0].Number)
@@ -310,6 +314,13 @@ func (s *State) VolumeImportable(key string) error {
 	if record.Moving() {
 		return fmt.Errorf("%w: volume %s is moving to %s: try again when the move has finished", ErrVolumeConflict, key, record.Move.To)
 	}
+	return s.checkImportScope(key)
+}
+
+// checkImportScope refuses data for a key that no container would mount under that key.
+func (s *State) checkImportScope(key string) error {
+	name, replica, _ := ParseVolumeKey(key)
+	_, recorded := s.Volume(key)
 	if slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == name && (r.Scope() == ScopeReplica) != (replica > 0) }) {
 		return fmt.Errorf("%w: volume %s has a different scope: use the name that 'orchctl volume ls' shows", ErrVolumeConflict, name)
 	}

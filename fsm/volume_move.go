@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -46,8 +47,11 @@ type MoveFailure struct {
 // Moving reports whether a move is in progress.
 func (r VolumeRecord) Moving() bool { return r.Move.ID != 0 }
 
-// Frozen reports whether no container may start on the volume, because of a move or a standby copy.
-func (r VolumeRecord) Frozen() bool { return r.Move.Phase == MoveFrozen || r.StoppedForCopy }
+// Frozen reports whether no container may start on the volume, because of a move, a standby copy or
+// a restore.
+func (r VolumeRecord) Frozen() bool {
+	return r.Move.Phase == MoveFrozen || r.StoppedForCopy || r.Restoring
+}
 
 // Incoming returns the name under which the target stages the copies of a move.
 func (m VolumeMove) Incoming() string { return "move-" + strconv.FormatUint(m.ID, 10) }
@@ -142,19 +146,20 @@ func (s *State) Copyable(r VolumeRecord) error {
 	case r.Node == "":
 		return fmt.Errorf("%w: volume %s is not on any node yet", ErrVolumeConflict, r.Key)
 	case !member || source.Status.gone():
-		return fmt.Errorf("%w: volume %s is on %s, which is down: start that node, or give up the data with --abandon-data",
-			ErrVolumeConflict, r.Key, r.Node)
+		return fmt.Errorf("%w: volume %s is on %s, which is down: start that node, %s", ErrVolumeConflict, r.Key, r.Node, s.LostVolumeRemedy(r.Key))
 	case r.Missing:
-		return fmt.Errorf("%w: the data of volume %s is missing on %s: restore it, or give it up with --abandon-data",
-			ErrVolumeConflict, r.Key, r.Node)
+		return fmt.Errorf("%w: the data of volume %s is missing on %s: put it back, %s", ErrVolumeConflict, r.Key, r.Node, s.LostVolumeRemedy(r.Key))
 	}
-	return nil
+	return s.checkNotRestoring(r.Key)
 }
 
 func (v MoveVolume) apply(d *draft) (any, error) {
 	r, ok := d.Volume(v.Key)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchVolume, truncate(v.Key))
+	}
+	if err := d.checkNotRestoring(v.Key); err != nil {
+		return nil, err
 	}
 	switch target, ok := d.Node(v.To); {
 	case !ok:
@@ -348,6 +353,9 @@ func (m FinishMove) apply(d *draft) (any, error) {
 		case slices.Contains(m.Copied, old.Key):
 			d.setOwner(r, m.Node, VolumeExpected)
 			r.Incoming, r.Replaces = old.Move.Incoming(), old.Epoch
+			if d.AtLevel() >= BackupLevel {
+				r.FirstEpoch = cmp.Or(old.FirstEpoch, old.Epoch)
+			}
 			if slices.ContainsFunc(d.DirectoriesOf(old.Key), func(dir VolumeDirectory) bool { return dir.Node == m.Node && !dir.Empty }) {
 				d.addEvent("volume-set-aside", "", 0, m.Node, old.Key+": the unused directory of that name goes to .previous in the volume directory")
 			}

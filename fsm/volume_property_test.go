@@ -72,13 +72,21 @@ func drawVolumeCommand(t *rapid.T, s *State) Command {
 
 // eachVolumeStep draws a log and calls check with the states around each command that was accepted.
 func eachVolumeStep(t *rapid.T, check func(before, after *State, c Command)) {
-	s := &State{Level: VolumeLevel}
+	eachVolumeStepAt(t, oneOf(t, VolumeLevel, BackupLevel), check)
+}
+
+func eachVolumeStepAt(t *rapid.T, level int, check func(before, after *State, c Command)) {
+	s := &State{Level: level}
 	for _, id := range testNodes[:3] {
 		s, _, _ = Apply(s, s.Applied+1, 1, 0, PutNode{Node: Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
 	}
 	for range 60 + drawUniform(t, 120) {
-		c := drawVolumeCommand(t, s)
-		next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+100, c)
+		draw, elapsed := drawVolumeCommand, int64(100)
+		if level >= BackupLevel && drawUniform(t, 3) > 0 {
+			draw, elapsed = drawRestoreCommand, 4000
+		}
+		c := draw(t, s)
+		next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+elapsed, c)
 		if broken := Check(next); broken != nil {
 			t.Fatalf("after %#v: %v", c, broken)
 		}
@@ -91,9 +99,9 @@ func eachVolumeStep(t *rapid.T, check func(before, after *State, c Command)) {
 }
 
 // A volume changes its location only together with its epoch, and only by a finished move of idle
-// containers or because the user replaced its data.
+// containers, by a restore, or because the user replaced its data.
 func TestVolumeHasOneOwner(t *testing.T) {
-	finished := 0
+	finished, restored := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		eachVolumeStep(t, func(before, after *State, c Command) {
 			for _, was := range before.Volumes {
@@ -105,6 +113,11 @@ func TestVolumeHasOneOwner(t *testing.T) {
 					if !before.SameLocation(was.Node, now.Node) || now.State == VolumeNew && was.State != VolumeNew {
 						t.Fatalf("%#v turned %+v into %+v within one epoch", c, was, now)
 					}
+					continue
+				}
+				if _, ok := c.(FinishRestore); ok {
+					checkRestoreSwitch(t, before, was, now)
+					restored++
 					continue
 				}
 				move, _ := c.(MoveVolume)
@@ -122,8 +135,8 @@ func TestVolumeHasOneOwner(t *testing.T) {
 			}
 		})
 	})
-	if finished == 0 {
-		t.Error("no log finished a move, so moves were not tested")
+	if finished == 0 || restored == 0 {
+		t.Errorf("the logs finished %d moves and %d restores, want some of each", finished, restored)
 	}
 }
 

@@ -84,6 +84,8 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 	case v.Scope == ScopeReplica && !replicas && (recorded || len(s.DataLocations(v.Name)) > 0), v.Scope != ScopeReplica && replicas:
 		return fmt.Errorf("%w: volume %s exists, and cannot change to or from scope: replica: use another name, or delete its data with 'orchctl volume rm %[2]s'",
 			ErrVolumeConflict, v.Name)
+	case v.perNode() && s.checkNotRestoring(v.Name) != nil:
+		return s.checkNotRestoring(v.Name)
 	case v.perNode() && record.Moving():
 		return fmt.Errorf("%w: volume %s is moving to %s: change its scope when the move has ended", ErrVolumeConflict, v.Name, record.Move.To)
 	case recorded && v.Scope == "" && !v.perNode() && spec.Scale.Max > 1 && (!reflect.DeepEqual(was, v) || old.Spec.Scale.Max != spec.Scale.Max):
@@ -266,7 +268,8 @@ func (d *draft) addVolume(key, project string, state VolumeState) *VolumeRecord 
 
 // setOwner begins a new epoch. It is the only place where a volume gets another directory.
 func (d *draft) setOwner(r *VolumeRecord, node string, state VolumeState) {
-	*r = VolumeRecord{Key: r.Key, Project: r.Project, Node: node, Epoch: d.index, State: state, Index: d.index}
+	*r = VolumeRecord{Key: r.Key, Project: r.Project, Node: node, Epoch: d.index, State: state, Index: d.index,
+		Restoring: r.Restoring, LostEpoch: r.LostEpoch}
 }
 
 // claimVolumes refuses a container of that spec and number on a node that does not have its

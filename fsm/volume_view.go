@@ -188,7 +188,8 @@ func (s *State) Unreported() string {
 // Claimable reports whether a record has no owner and no data anywhere, so that the node of its
 // first user gets it.
 func (s *State) Claimable(r VolumeRecord) bool {
-	return r.Node == "" && r.State == VolumeNew && s.Unreported() == "" && len(s.DataLocations(r.Key)) == 0
+	return r.Node == "" && r.State == VolumeNew && s.Unreported() == "" && len(s.DataLocations(r.Key)) == 0 &&
+		s.checkNotRestoring(r.Key) == nil
 }
 
 // VolumeGroup returns the records that have to be on one node with key, because containers mount

@@ -27,7 +27,7 @@ func (s Store) Reconcile(v *fsm.State) error {
 			if err := s.Open(v, r); !errors.Is(err, ErrMissing) && !errors.Is(err, ErrNotYet) {
 				errs = append(errs, err)
 			}
-		case r.State == fsm.VolumeReady && r.Replaces != 0 && !v.SameLocation(r.Node, s.Node) && dirExists(s.Path(r.Key)):
+		case r.State == fsm.VolumeReady && (r.Replaces != 0 || r.LostEpoch != 0) && !v.SameLocation(r.Node, s.Node) && dirExists(s.Path(r.Key)):
 			errs = append(errs, s.withLock(func() error { return s.release(v.ClusterID, r) }))
 		}
 	}
@@ -50,16 +50,25 @@ func (s Store) remove(cluster string, dir fsm.VolumeDirectory) error {
 	return s.writeMarker(cluster, dir.Key, dir.Remove)
 }
 
-// release sets aside the directory that a move or an import has replaced.
+// release sets aside the directory that a move, an import or a restore has replaced.
 func (s Store) release(cluster string, r fsm.VolumeRecord) error {
 	epoch, err := s.readEpoch(cluster, r.Key)
-	if err != nil || epoch != r.Replaces {
+	if err != nil || epoch == 0 || epoch != r.Replaces && epoch > r.LostEpoch {
 		return err
 	}
-	if err := s.setAside(r.Key, keepOneDay); err != nil {
+	if err := s.setAside(r.Key, expiryOf(r, epoch)); err != nil {
 		return fmt.Errorf("set the old copy of volume %s aside: %w", r.Key, err)
 	}
 	return nil
+}
+
+// expiryOf returns how long to keep a directory of that epoch which is no longer the volume's. It
+// is kept forever if it only has the volume's name, or may have writes that a restore has left out.
+func expiryOf(r fsm.VolumeRecord, epoch uint64) expiry {
+	if epoch == r.Replaces && epoch > r.LostEpoch {
+		return keepOneDay
+	}
+	return keepForever
 }
 
 // List returns the volumes in the directory, sorted by key.
@@ -101,7 +110,8 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err
 
 // isStagingInUse reports whether the state still needs what is staged under a name.
 func isStagingInUse(v *fsm.State, incoming string) bool {
-	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
+	restoring := slices.ContainsFunc(v.Restores, func(r fsm.VolumeRestore) bool { return r.Active() && r.Incoming() == incoming })
+	return restoring || slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		return r.Moving() && r.Move.Incoming() == incoming || r.Incoming == incoming && r.State != fsm.VolumeReady
 	})
 }

@@ -136,8 +136,8 @@ func (s Store) open(v *fsm.State, r fsm.VolumeRecord) error {
 // repeated, and the marker never describes the old directory.
 func (s Store) install(cluster string, r fsm.VolumeRecord, oldEpoch uint64) error {
 	if dirExists(s.Path(r.Key)) {
-		expiry := keepForever // not a copy of this volume: it only has the same name
-		if oldEpoch == r.Replaces && oldEpoch != 0 || isEmpty(s.Path(r.Key)) {
+		expiry := expiryOf(r, oldEpoch)
+		if isEmpty(s.Path(r.Key)) {
 			expiry = keepOneDay
 		}
 		if err := s.setAside(r.Key, expiry); err != nil {

@@ -23,14 +23,16 @@ const (
 )
 
 const (
-	// KeepReplaced is how long the old copy of a volume stays after a move or an import.
+	// KeepReplaced is how long the old copy of a volume stays after a move, an import or a restore.
 	KeepReplaced = 24 * time.Hour
 	// setAsideTimeFormat is the format of the time in the name of a directory that was set aside.
 	setAsideTimeFormat = "20060102T150405.000000000Z"
 )
 
 // setAside renames a volume to .previous/KEY_TIME_EXPIRY.
-func (s Store) setAside(key string, until expiry) error { return s.setPathAside(s.Path(key), key, until) }
+func (s Store) setAside(key string, until expiry) error {
+	return s.setPathAside(s.Path(key), key, until)
+}
 
 func (s Store) setPathAside(path, key string, until expiry) error {
 	dir := filepath.Join(s.Dir, previousDir)
@@ -77,10 +79,10 @@ func isExpired(name string, now time.Time) bool {
 }
 
 // isAbandoned reports whether the state will never refer to a staged copy that it does not refer to
-// now. A move is in the state before its copy begins. An import is recorded only afterwards, so its
-// copy is kept for a day.
+// now. A move or a restore is in the state before its copy begins. An import is recorded only
+// afterwards, so its copy is kept for a day.
 func isAbandoned(v *fsm.State, staged fs.DirEntry, now time.Time) bool {
-	if id, isMove := strings.CutPrefix(staged.Name(), "move-"); isMove {
+	if kind, id, _ := strings.Cut(staged.Name(), "-"); kind == "move" || kind == "restore" {
 		index, err := strconv.ParseUint(id, 10, 64)
 		return err == nil && index <= v.Applied
 	}
