@@ -55,6 +55,8 @@ func TestRouteAuthorization(t *testing.T) {
 		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
 		"POST /v1/volumes/data/verify": deploy, "GET /v1/volumes/data/verify": anyRole,
 		"POST /v1/volumes/data/abandon": admin, "DELETE /v1/volumes/data": admin, "POST /v1/volumes/data/import": admin, "POST /v1/volumes/data/expect": admin,
+		"POST /v1/backup/init": admin, "POST /v1/backup/confirm-password": admin, "GET /v1/backup": anyRole, "GET /v1/volumes/data/backups": anyRole,
+		"POST /v1/node/backup-prepare": nodes, "POST /v1/node/backup-check": nodes,
 		"POST /v1/node/disk/sizes": nodes, "GET /v1/node/disk/export": nodes, "PUT /v1/node/disk/staged": nodes, "DELETE /v1/node/disk/staged": nodes,
 		"PUT /v1/bundles/DIGEST": deploy, "POST /v1/bundles/DIGEST": deploy, "GET /v1/node/bundles/DIGEST": nodes, "POST /v1/node/bundles/DIGEST": nodes,
 		"GET /v1/allowed-mounts?local=x": "node deploy admin",

@@ -66,6 +66,8 @@ type Server struct {
 	volumePeer VolumePeer
 	// volumeAccess is zero in a server without a volume directory.
 	volumeAccess VolumeAccess
+	// backupAccess is zero in a server that runs no restic.
+	backupAccess BackupAccess
 	// portRelay is nil in a server without a proxy.
 	portRelay PortRelay
 	// connContext is passed to http.Server.
@@ -222,6 +224,7 @@ func (s *Server) routes() http.Handler {
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)
+	s.backupRepositoryRoutes(anyRole, admin, nodesOnly)
 	s.trustRoutes(anyRole, admin, unauthenticated)
 	return m
 }

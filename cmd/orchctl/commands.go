@@ -37,7 +37,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Images", a.imagesCommand(), a.pushCommand(), a.registryCommand())
 	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(),
 		a.tokenCommand(), a.trustCommand(), a.caCommand(), a.gossipCommand(), a.certCommand())
-	addGroup("Backup and recovery", a.snapshotCommand(), a.recoverCommand())
+	addGroup("Backup and recovery", a.backupCommand(), a.snapshotCommand(), a.recoverCommand())
 	addGroup("Development", a.devCommand(), a.chaosCommand())
 
 	const other = "Other commands"

@@ -22,7 +22,7 @@ func (a *app) volumeCommand() *cobra.Command {
 		Example: "  orchctl volume ls\n  orchctl volume move db-data n2",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.volumeListCommand(), a.withVolumeCompletion(a.volumeVerifyCommand()))
+	cmd.AddCommand(a.volumeListCommand(), a.withVolumeCompletion(a.volumeBackupsCommand()), a.withVolumeCompletion(a.volumeVerifyCommand()))
 	for _, sub := range []*cobra.Command{a.volumeMoveCommand(), a.volumeRemoveCommand(), a.volumeExportCommand(), a.volumeImportCommand(), a.volumeBackupCommand()} {
 		cmd.AddCommand(a.withVolumeCompletion(sub))
 	}

@@ -1,0 +1,138 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// BackupInfo is one backup in the repository.
+type BackupInfo struct {
+	ID      string    `json:"id"`
+	Time    time.Time `json:"time"` // of the data
+	Size    int64     `json:"size"`
+	Dump    bool      `json:"dump"`
+	Cluster string    `json:"cluster"`
+	// Current is false for a backup of another cluster's volume, or of a removed one.
+	Current bool `json:"current"`
+}
+
+// StandbyListing is a volume's last good standby copy.
+type StandbyListing struct {
+	Node string    `json:"node"`
+	Time time.Time `json:"time"` // of the data
+	Size int64     `json:"size"`
+	Dump bool      `json:"dump"`
+}
+
+// VolumeBackups lists what a volume can be restored from.
+type VolumeBackups struct {
+	Volume  string          `json:"volume"`
+	Cluster string          `json:"cluster"`
+	Standby *StandbyListing `json:"standby,omitempty"`
+	// Repository is empty if the cluster has none. Error is why it could not be read.
+	Repository string       `json:"repository,omitempty"`
+	Error      string       `json:"error,omitempty"`
+	Backups    []BackupInfo `json:"backups"` // newest first
+}
+
+// RepositoryStatus is the state of the backup repository.
+type RepositoryStatus struct {
+	// Repository is the location as restic takes it, or empty if the cluster has none.
+	Repository string `json:"repository,omitempty"`
+	Region     string `json:"region,omitempty"`
+	// PasswordPending is true if the generated password may never have been printed.
+	PasswordPending bool               `json:"password_pending,omitempty"`
+	Nodes           []RepositoryNode   `json:"nodes"`
+	Volumes         []RepositoryVolume `json:"volumes"`
+}
+
+// RepositoryVolume is the state of one volume's backups.
+type RepositoryVolume struct {
+	Name string `json:"name"`
+	// Newest is the ID of its newest backup, and Time the time of that backup's data.
+	Newest string    `json:"newest,omitempty"`
+	Time   time.Time `json:"time,omitzero"`
+	// Pending is true if the standby copy is not in the repository yet.
+	Pending bool `json:"pending"`
+	// Error is why the last backup failed, and PruneError why expired ones were not deleted.
+	Error      string `json:"error,omitempty"`
+	PruneError string `json:"prune_error,omitempty"`
+}
+
+func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
+	v, err := s.repositoryView(r.Context())
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	status := RepositoryStatus{Nodes: []RepositoryNode{}, Volumes: []RepositoryVolume{}}
+	if repository := v.BackupRepository; repository != nil {
+		status.Repository, status.Region, status.PasswordPending = repository.Location, repository.Region, repository.PasswordPending
+		status.Nodes = s.backupAccess.CheckNodes(r.Context(), RepositoryCheck{Repository: *repository})
+	}
+	for _, key := range v.BackupKeys() {
+		b, _ := v.BackupRecord(key)
+		h := b.History
+		volume := RepositoryVolume{Name: key, Newest: h.Newest.ID, Pending: b.Standby.ID > h.Newest.Copy, Error: h.Failure.Reason, PruneError: h.PruneFailure.Reason}
+		if h.Newest.ID != "" {
+			volume.Time = time.UnixMilli(h.Newest.At).UTC()
+		}
+		status.Volumes = append(status.Volumes, volume)
+	}
+	writeJSON(w, http.StatusOK, status)
+}
+
+// volumeBackups does not require that the volume exists, because a new cluster has none.
+func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
+	key := r.PathValue("key")
+	v, err := s.repositoryView(r.Context())
+	if err == nil {
+		err = checkVolumeName(key)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	key = v.BackupKey(key)
+	keys := v.BackupKeys()
+	if i := slices.IndexFunc(keys, func(k string) bool { return strings.HasPrefix(k, key+".") }); i >= 0 {
+		writeError(w, fmt.Errorf("%w: each replica of volume %s has its own backups: name one, such as %s", ErrBadRequest, key, keys[i]))
+		return
+	}
+	list := VolumeBackups{Volume: key, Cluster: v.ClusterID, Standby: standbyListing(v, key), Backups: []BackupInfo{}}
+	if v.BackupRepository != nil {
+		list.Repository = v.BackupRepository.Location
+		if backups, err := s.backupAccess.List(r.Context(), key); err != nil {
+			list.Error = userMessage(err)
+		} else {
+			list.Backups = backups
+		}
+	}
+	writeJSON(w, http.StatusOK, list)
+}
+
+func standbyListing(v *fsm.State, key string) *StandbyListing {
+	b, _ := v.BackupRecord(key)
+	if b.Standby.ID == 0 || b.Standby.Missing {
+		return nil
+	}
+	return &StandbyListing{Node: b.Standby.Node, Time: time.UnixMilli(b.Standby.At).UTC(), Size: b.Standby.Bytes, Dump: b.Standby.Dump}
+}
+
+// RepositoryStatus returns the state of the backup repository, which every node opens for that.
+func (c *Client) RepositoryStatus(ctx context.Context) (status RepositoryStatus, err error) {
+	err = c.call(ctx, http.MethodGet, "/v1/backup", nil, &status)
+	return status, err
+}
+
+// VolumeBackups returns a volume's standby copy, and its backups in the repository.
+func (c *Client) VolumeBackups(ctx context.Context, name string) (list VolumeBackups, err error) {
+	err = c.call(ctx, http.MethodGet, volumePath(name, "/backups", nil), nil, &list)
+	return list, err
+}

@@ -1,0 +1,184 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"orch/fsm"
+)
+
+// maxBackupSecret limits the password and each S3 key, in bytes.
+const maxBackupSecret = 1024
+
+// BackupInitRequest sets the cluster's backup repository.
+type BackupInitRequest struct {
+	// Repository is an absolute directory or the URL of a bucket.
+	Repository string `json:"repository"`
+	// Password is empty to use the cluster's, which is generated if it has none.
+	Password        string `json:"password,omitempty"`
+	AccessKeyID     string `json:"access_key_id,omitempty"`
+	SecretAccessKey string `json:"secret_access_key,omitempty"`
+	InstanceRole    bool   `json:"instance_role,omitempty"`
+	// Replace allows a repository other than the current one.
+	Replace bool `json:"replace,omitempty"`
+}
+
+// BackupInitResult describes the repository after a BackupInitRequest.
+type BackupInitResult struct {
+	// Repository is the location as restic takes it.
+	Repository string `json:"repository"`
+	Created    bool   `json:"created"`
+	// Password is the generated password. Each result has it, until ConfirmBackupPassword.
+	Password string   `json:"password,omitempty"`
+	Notes    []string `json:"notes,omitempty"`
+}
+
+// PreparedRepository is a repository that every live node can use, and that is not committed yet.
+type PreparedRepository struct {
+	Repository fsm.BackupRepository `json:"repository"`
+	Replaces   fsm.BackupRepository `json:"replaces"`
+	Created    bool                 `json:"created"`
+	Password   string               `json:"password,omitempty"`
+	Notes      []string             `json:"notes,omitempty"`
+}
+
+// RepositoryCheck asks a node whether it can use a repository. One without an ID is not opened.
+type RepositoryCheck struct {
+	Repository fsm.BackupRepository `json:"repository"`
+	// Probe is a file that the node must find in the repository's directory.
+	Probe string `json:"probe,omitempty"`
+}
+
+// RepositoryNode is one node's result of a RepositoryCheck.
+type RepositoryNode struct {
+	Node   string `json:"node"`
+	Down   bool   `json:"down,omitempty"`
+	Restic string `json:"restic,omitempty"` // its version
+	Error  string `json:"error,omitempty"`
+}
+
+// BackupAccess is what the backup routes need from their node.
+type BackupAccess struct {
+	// Prepare runs PrepareHere on the leader, which opens or creates the repository.
+	Prepare, PrepareHere func(context.Context, BackupInitRequest) (PreparedRepository, error)
+	// CheckNodes runs CheckHere on every node.
+	CheckNodes func(context.Context, RepositoryCheck) []RepositoryNode
+	CheckHere  func(context.Context, RepositoryCheck) RepositoryNode
+	// List returns the backups of a key, newest first.
+	List func(ctx context.Context, key string) ([]BackupInfo, error)
+}
+
+// WithBackupAccess gives the backup routes their node.
+func WithBackupAccess(a BackupAccess) Option { return func(s *Server) { s.backupAccess = a } }
+
+func (s *Server) backupRepositoryRoutes(anyRole, admin, nodesOnly func(string, http.HandlerFunc)) {
+	admin("POST /v1/backup/init", s.initBackups)
+	admin("POST /v1/backup/confirm-password", s.confirmBackupPassword)
+	anyRole("GET /v1/backup", s.backupStatus)
+	anyRole("GET /v1/volumes/{key}/backups", s.volumeBackups)
+	nodesOnly("POST /v1/node/backup-prepare", func(w http.ResponseWriter, r *http.Request) {
+		var request BackupInitRequest
+		if err := readJSON(w, r, &request); err != nil {
+			writeError(w, err)
+			return
+		}
+		prepared, err := s.backupAccess.PrepareHere(r.Context(), request)
+		reply(w, prepared, err)
+	})
+	nodesOnly("POST /v1/node/backup-check", func(w http.ResponseWriter, r *http.Request) {
+		var check RepositoryCheck
+		if err := readJSON(w, r, &check); err != nil {
+			writeError(w, err)
+			return
+		}
+		writeJSON(w, http.StatusOK, s.backupAccess.CheckHere(r.Context(), check))
+	})
+}
+
+// repositoryView returns the current state, if its level has backups.
+func (s *Server) repositoryView(ctx context.Context) (*fsm.State, error) {
+	s.backend.Proposer.CatchUp(ctx)
+	switch v := s.view(); {
+	case v.ClusterID == "":
+		return nil, ErrNotMember
+	case v.AtLevel() < fsm.BackupLevel:
+		return nil, fmt.Errorf("%w: backups need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
+			fsm.ErrLevel, fsm.BackupLevel, v.AtLevel())
+	default:
+		return v, nil
+	}
+}
+
+func (r BackupInitRequest) validate() error {
+	for _, secret := range []string{r.Password, r.AccessKeyID, r.SecretAccessKey} {
+		if len(secret) > maxBackupSecret || strings.ContainsAny(secret, "\x00\r\n") {
+			return fmt.Errorf("%w: the password and each S3 key must be one line of at most %d bytes", ErrBadRequest, maxBackupSecret)
+		}
+	}
+	switch {
+	case (r.AccessKeyID == "") != (r.SecretAccessKey == ""):
+		return fmt.Errorf("%w: S3 credentials need both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", ErrBadRequest)
+	case r.InstanceRole && r.AccessKeyID != "":
+		return fmt.Errorf("%w: give either S3 credentials or the instance role, not both", ErrBadRequest)
+	}
+	return nil
+}
+
+func (s *Server) initBackups(w http.ResponseWriter, r *http.Request) {
+	var request BackupInitRequest
+	err := readJSON(w, r, &request)
+	if err == nil {
+		err = request.validate()
+	}
+	if err == nil {
+		_, err = s.repositoryView(r.Context())
+	}
+	var p PreparedRepository
+	if err == nil {
+		p, err = s.backupAccess.Prepare(r.Context(), request)
+	}
+	if err == nil {
+		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
+			_, err := s.backend.Proposer.Propose(ctx, fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)})
+			return err
+		})
+	}
+	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Password: p.Password, Notes: p.Notes}, err)
+}
+
+func (s *Server) confirmBackupPassword(w http.ResponseWriter, r *http.Request) {
+	v, err := s.repositoryView(r.Context())
+	if err != nil || v.BackupRepository == nil {
+		reply(w, struct{}{}, err)
+		return
+	}
+	confirmed := *v.BackupRepository
+	confirmed.PasswordPending = false
+	s.proposeAndReply(w, r, fsm.SetBackupRepository{Repository: confirmed, Replaces: *v.BackupRepository, By: s.callerName(r)})
+}
+
+// InitBackups opens or creates a repository, and makes it the cluster's. It is safe to repeat.
+func (c *Client) InitBackups(ctx context.Context, request BackupInitRequest) (result BackupInitResult, err error) {
+	err = c.call(ctx, http.MethodPost, "/v1/backup/init", request, &result)
+	return result, err
+}
+
+// ConfirmBackupPassword records that the user has the generated password, which is then never
+// returned again.
+func (c *Client) ConfirmBackupPassword(ctx context.Context) error {
+	return c.call(ctx, http.MethodPost, "/v1/backup/confirm-password", nil, nil)
+}
+
+// PrepareRepository asks the leader to open or create a repository.
+func (c *Client) PrepareRepository(ctx context.Context, request BackupInitRequest) (p PreparedRepository, err error) {
+	err = c.call(ctx, http.MethodPost, "/v1/node/backup-prepare", request, &p)
+	return p, err
+}
+
+// CheckRepository asks a node whether it can use a repository.
+func (c *Client) CheckRepository(ctx context.Context, check RepositoryCheck) (n RepositoryNode, err error) {
+	err = c.call(ctx, http.MethodPost, "/v1/node/backup-check", check, &n)
+	return n, err
+}

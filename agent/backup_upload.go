@@ -1,0 +1,281 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"orch/agent/restic"
+	"orch/fsm"
+)
+
+const (
+	// maxUploads limits the restic processes of a node that store or delete backups.
+	maxUploads = 2
+	// A failed upload is retried after firstUploadRetry, and then ever more rarely.
+	firstUploadRetry = 15 * time.Second
+	maxUploadRetry   = 10 * time.Minute
+	// Once there is a newer standby copy, the next one needs the directory that an upload reads. The
+	// upload may then go on for firstUploadGrace, which is longer than the 10 minutes after which
+	// restic records what it has stored. Each interruption in a row doubles that, so that a large
+	// first backup ends too.
+	firstUploadGrace = 15 * time.Minute
+	maxUploadGrace   = 2 * time.Hour
+	// pruneInterval is the least time between two prunes by one node. A prune reads the metadata of
+	// all backups, and none can be made meanwhile.
+	pruneInterval = time.Hour
+	// pruneTimeout bounds the deletion of a volume's expired backups and of their data.
+	pruneTimeout = time.Hour
+)
+
+var (
+	errUploadTooSlow  = errors.New("interrupted to let the next standby copy start, because the repository is too slow; the next attempt reuses what was stored")
+	errUploadObsolete = errors.New("the volume was removed, or the repository has changed")
+)
+
+// backupUploader stores this node's standby copies in the repository, and deletes expired backups.
+type backupUploader struct {
+	*nodeVolumes
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	uploads map[string]*upload // by key; those that run or wait for a retry
+	// hasGarbage is true if this node has deleted backups since prunedAt.
+	hasGarbage bool
+	prunedAt   time.Time
+}
+
+// upload is an attempt to store one volume's standby copy.
+type upload struct {
+	repository fsm.BackupRepository
+	cancel     context.CancelCauseFunc // nil once it has ended
+	// held is the ID of the copy that restic reads, and supersededAt when a newer one was first seen.
+	held         uint64
+	supersededAt time.Time
+
+	failures, interruptions int // in a row
+	retryAt                 time.Time
+}
+
+// storeBackups returns when ctx is done and every restic has ended.
+func (nv *nodeVolumes) storeBackups(ctx context.Context) error {
+	u := &backupUploader{nodeVolumes: nv, uploads: map[string]*upload{}}
+	defer u.running.Wait()
+	return nv.runPeriodically(ctx, "store backups", func(ctx context.Context, v *fsm.State) error {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		for _, key := range u.plan(v, time.Now()) {
+			u.start(ctx, key, *v.BackupRepository)
+		}
+		return nil
+	})
+}
+
+// plan interrupts the uploads that must end, and returns the keys whose upload is to start.
+func (u *backupUploader) plan(v *fsm.State, now time.Time) (keys []string) {
+	if v.BackupRepository == nil {
+		return nil
+	}
+	free := maxUploads
+	for key, up := range u.uploads {
+		record, _ := v.BackupRecord(key)
+		switch cause := up.interruption(*v.BackupRepository, record, now); {
+		case up.cancel != nil:
+			free--
+			if cause != nil {
+				up.cancel(cause)
+			}
+		case cause == errUploadObsolete: // new credentials are tried at once
+			delete(u.uploads, key)
+		}
+	}
+	due := slices.DeleteFunc(slices.Clone(v.Backups), func(b fsm.BackupRecord) bool {
+		up := u.uploads[b.Key]
+		return b.Standby.Node != u.store.Node || b.Standby.Missing || b.Standby.ID <= b.History.Newest.Copy ||
+			up != nil && (up.cancel != nil || now.Before(up.retryAt))
+	})
+	lastAttempt := func(b fsm.BackupRecord) int64 { return max(b.History.Newest.At, b.History.Failure.At) }
+	slices.SortStableFunc(due, func(a, b fsm.BackupRecord) int { return cmp.Compare(lastAttempt(a), lastAttempt(b)) })
+	for _, b := range due[:min(free, len(due))] {
+		keys = append(keys, b.Key)
+	}
+	return keys
+}
+
+// interruption returns why the upload must end, or nil.
+func (up *upload) interruption(repository fsm.BackupRepository, record fsm.BackupRecord, now time.Time) error {
+	repository.PasswordPending = up.repository.PasswordPending
+	switch {
+	case repository != up.repository || record.Key == "":
+		return errUploadObsolete
+	case up.held == 0 || record.Standby.ID <= up.held:
+	case up.supersededAt.IsZero():
+		up.supersededAt = now
+	case now.Sub(up.supersededAt) >= doubled(firstUploadGrace, up.interruptions, maxUploadGrace):
+		return errUploadTooSlow
+	}
+	return nil
+}
+
+// doubled returns first, doubled n times, or limit if that is less.
+func doubled(first time.Duration, n int, limit time.Duration) time.Duration {
+	return min(first<<min(n, 16), limit)
+}
+
+// start must be called with mu held.
+func (u *backupUploader) start(ctx context.Context, key string, repository fsm.BackupRepository) {
+	up := cmp.Or(u.uploads[key], &upload{})
+	uploading, cancel := context.WithCancelCause(ctx)
+	up.repository, up.cancel, u.uploads[key] = repository, cancel, up
+	u.running.Go(func() {
+		defer cancel(nil)
+		err := u.backUp(uploading, key, repository, up)
+		if err != nil && ctx.Err() == nil && context.Cause(uploading) != errUploadObsolete {
+			u.log.Warn("failed to store a backup; retrying", "volume", key, "reason", err)
+			record, _ := u.views.Committed().BackupRecord(key)
+			// If the report is lost, the next attempt makes another.
+			_ = u.propose(ctx, fsm.ReportBackup{
+				Key: key, Node: u.store.Node, Repository: repository.ID, Error: err.Error(), Failures: record.History.Failure.Count + 1,
+			})
+		}
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		if err == nil {
+			delete(u.uploads, key)
+			return
+		}
+		if errors.Is(err, errUploadTooSlow) {
+			up.interruptions++
+		}
+		wait := doubled(firstUploadRetry, up.failures, maxUploadRetry)
+		up.cancel, up.failures, up.retryAt = nil, up.failures+1, time.Now().Add(wait+rand.N(wait/4))
+	})
+}
+
+func (u *backupUploader) backUp(ctx context.Context, key string, sealed fsm.BackupRepository, up *upload) error {
+	repository, err := u.unsealRepository(&sealed)
+	if err != nil {
+		return err
+	}
+	// This comes first, so that a repository that is unreachable never holds up a standby copy.
+	if err := u.checkRepositoryID(ctx, repository, sealed.ID); err != nil {
+		return err
+	}
+	snapshot, at, err := u.storeCopy(ctx, repository, key, up)
+	if err != nil {
+		return err
+	}
+	u.log.Info("stored a backup", "volume", key, "id", snapshot.ID)
+	err = u.reportStored(ctx, fsm.ReportBackup{
+		Key: key, Node: u.store.Node, Repository: sealed.ID, Series: snapshot.Series,
+		Stored: fsm.StoredBackup{ID: snapshot.ID, Copy: snapshot.Copy, At: at},
+	})
+	if err != nil {
+		return err
+	}
+	err = u.deleteExpired(ctx, repository, snapshot)
+	record, _ := u.views.Committed().BackupRecord(key)
+	report := fsm.ReportPrune{Key: key, Node: u.store.Node, Repository: sealed.ID}
+	if err != nil && ctx.Err() == nil {
+		u.log.Warn("failed to delete expired backups; retrying after the next backup", "volume", key, "reason", err)
+		report.Error, report.Failures = err.Error(), record.History.PruneFailure.Count+1
+	}
+	if ctx.Err() == nil && (err != nil || record.History.PruneFailure.Count > 0) {
+		_ = u.propose(ctx, report) // if it is lost, the next backup makes another
+	}
+	return nil
+}
+
+// storeCopy returns the new snapshot, and the time (ms) of its data.
+func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Repository, key string, up *upload) (restic.Snapshot, int64, error) {
+	dir, standby, release, err := u.holdStandby(key)
+	if err != nil {
+		return restic.Snapshot{}, 0, err
+	}
+	defer release()
+	setHeld := func(id uint64) {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		up.held, up.supersededAt = id, time.Time{}
+	}
+	setHeld(standby.ID)
+	defer setHeld(0)
+	v := u.views.Committed()
+	record, _ := v.BackupRecord(key)
+	s := restic.Snapshot{
+		Key: key, Cluster: v.ClusterID, Series: cmp.Or(record.History.Series, standby.ID), Copy: standby.ID,
+		At: time.UnixMilli(standby.At), Bytes: standby.Bytes, Dump: standby.Dump,
+	}
+	s.ID, err = repository.Backup(ctx, dir, s)
+	return s, standby.At, err
+}
+
+// reportStored returns when this node's state has the report. It waits for a leader, because
+// without the report the same copy would be stored again.
+func (u *backupUploader) reportStored(ctx context.Context, report fsm.ReportBackup) error {
+	for {
+		// The state says whether it worked, and ctx ends if the report can no longer be applied.
+		_ = u.propose(ctx, report)
+		waiting, cancel := context.WithTimeout(ctx, volumeInterval)
+		err := u.views.WaitFor(waiting, func(v *fsm.State) bool {
+			record, _ := v.BackupRecord(report.Key)
+			return record.History.Newest.Copy >= report.Stored.Copy
+		})
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// deleteExpired applies `keep` to the volume of a snapshot that was just stored.
+func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Repository, stored restic.Snapshot) error {
+	_, volume, declared := u.views.Committed().BackupOwner(stored.Key)
+	if !declared {
+		return nil
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, pruneTimeout, errRepositoryTimeout)
+	defer cancel()
+	list, err := u.listIn(ctx, repository, stored.Key)
+	if err != nil {
+		return err
+	}
+	expired := restic.Expired(list, stored.ID, volume.Backup.Keep.Expired)
+	if err := repository.Forget(ctx, expired); err != nil {
+		return err
+	}
+	u.mu.Lock()
+	u.hasGarbage = u.hasGarbage || len(expired) > 0
+	previous := u.prunedAt
+	due := u.hasGarbage && time.Since(previous) >= pruneInterval
+	if due {
+		u.hasGarbage, u.prunedAt = false, time.Now()
+	}
+	u.mu.Unlock()
+	if !due {
+		return nil
+	}
+	if err = repository.Prune(ctx); err != nil {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.hasGarbage, u.prunedAt = true, previous
+	}
+	return err
+}
+
+// checkRepositoryID opens a repository, and checks that it is the one with that ID.
+func (nv *nodeVolumes) checkRepositoryID(ctx context.Context, repository restic.Repository, want string) error {
+	ctx, cancel := withRepositoryTimeout(ctx)
+	defer cancel()
+	id, err := repository.ID(ctx)
+	if err == nil && id != want {
+		return fmt.Errorf("%s has repository %.8s instead of %.8s; check what is mounted there, or run 'orchctl backup init --replace'",
+			repository.Location.Address, id, want)
+	}
+	return nv.explainRestic(err)
+}

@@ -1,0 +1,161 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/agent/restic"
+)
+
+const (
+	// repositoryWait replaces the default of --timeout. The nodes give up on a repository sooner,
+	// and say why.
+	repositoryWait = 5 * time.Minute
+	// maxCredentialsFile limits --credentials-file, in bytes.
+	maxCredentialsFile = 64 << 10
+)
+
+const backupInitHelp = `Set the restic repository in which the cluster stores the backups of volumes, and create it if need be.
+
+REPOSITORY is s3://BUCKET/PREFIX?region=REGION&endpoint=URL, where only BUCKET is required, or a
+directory that every node has mounted at the same path. Every node needs restic 0.14 or newer.
+
+The password is generated, and printed once. Keep it outside the cluster: without it nobody can
+read the backups. To use an existing repository, as in a new cluster, pass --password-file.
+
+A bucket's credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from
+--credentials-file, and stored encrypted. The command is safe to repeat; repeat it with new
+credentials to replace them.`
+
+func (a *app) backupCommand() *cobra.Command {
+	return parentCommand("backup", "Manage the repository for backups of volumes (init, status)", a.backupInitCommand(), a.backupStatusCommand())
+}
+
+// withRepositoryClient is withClient for requests that make the nodes run restic.
+func (a *app) withRepositoryClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {
+	if !cmd.Flags().Changed("timeout") {
+		a.timeout = repositoryWait
+	}
+	return a.withClient(cmd, f)
+}
+
+func (a *app) backupInitCommand() *cobra.Command {
+	var request api.BackupInitRequest
+	var passwordFile, credentialsFile string
+	cmd := &cobra.Command{
+		Use: "init REPOSITORY", Short: "Set the backup repository, and create it if need be", Long: backupInitHelp, Args: cobra.ExactArgs(1),
+		Example: `  orchctl backup init 's3://my-backups/orch?region=eu-west-1' --credentials-file keys.env
+  orchctl backup init /mnt/backups/orch
+  orchctl backup init /mnt/backups/orch --password-file password.txt`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			request.Repository = args[0]
+			if err := a.readBackupSecrets(&request, cmd.InOrStdin(), passwordFile, credentialsFile); err != nil {
+				return err
+			}
+			return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error { return a.initBackups(ctx, c, request) })
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&passwordFile, "password-file", "", "File with the repository's password (- for stdin)")
+	f.StringVar(&credentialsFile, "credentials-file", "", "File that sets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (- for stdin)")
+	f.BoolVar(&request.InstanceRole, "instance-role", false, "Let each node use the IAM role of its EC2 instance")
+	f.BoolVar(&request.Replace, "replace", false, "Replace the cluster's repository with this one; no backup is copied or deleted")
+	cmd.MarkFlagsMutuallyExclusive("credentials-file", "instance-role")
+	return cmd
+}
+
+func (a *app) readBackupSecrets(request *api.BackupInitRequest, stdin io.Reader, passwordFile, credentialsFile string) error {
+	location, err := restic.ParseLocation(request.Repository)
+	if err != nil {
+		return err
+	}
+	if passwordFile == "-" && credentialsFile == "-" {
+		return errors.New("only one of --password-file and --credentials-file can read stdin")
+	}
+	if passwordFile != "" {
+		if request.Password, err = promptSecret(passwordFile, stdin, a.stderr, "Password"); err != nil {
+			return fmt.Errorf("--password-file: %w", err)
+		}
+		if request.Password == "" {
+			return fmt.Errorf("--password-file %s: the password is empty", passwordFile)
+		}
+	}
+	lookup := os.Getenv
+	switch {
+	case credentialsFile != "":
+		text, err := readSecret(credentialsFile, stdin, maxCredentialsFile)
+		if err == nil {
+			lookup, err = parseS3Credentials(string(text))
+		}
+		if err != nil {
+			return fmt.Errorf("--credentials-file: %w", err)
+		}
+	case location.IsDirectory() || request.InstanceRole:
+		return nil
+	}
+	if lookup("AWS_SESSION_TOKEN") != "" {
+		return errors.New("AWS_SESSION_TOKEN is set, so the credentials will expire: use the access key of an IAM user, or --instance-role")
+	}
+	request.AccessKeyID, request.SecretAccessKey = lookup("AWS_ACCESS_KEY_ID"), lookup("AWS_SECRET_ACCESS_KEY")
+	return nil
+}
+
+// parseS3Credentials reads lines of NAME=VALUE, as in an env file or in one profile of ~/.aws/credentials.
+func parseS3Credentials(text string) (lookup func(string) string, err error) {
+	values := map[string]string{}
+	for line := range strings.Lines(text) {
+		name, value, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "export "), "=")
+		if name = strings.ToUpper(strings.TrimSpace(name)); name == "AWS_ACCESS_KEY_ID" && values[name] != "" {
+			return nil, errors.New("it has several access keys; expected one")
+		}
+		values[name] = strings.Trim(strings.TrimSpace(value), `"'`)
+	}
+	if values["AWS_ACCESS_KEY_ID"] == "" || values["AWS_SECRET_ACCESS_KEY"] == "" {
+		return nil, errors.New("expected the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…")
+	}
+	return func(name string) string { return values[name] }, nil
+}
+
+func (a *app) initBackups(ctx context.Context, c *api.Client, request api.BackupInitRequest) error {
+	result, err := c.InitBackups(ctx, request)
+	if err != nil {
+		return err
+	}
+	var text strings.Builder
+	if result.Created {
+		fmt.Fprintf(&text, "created a repository in %s\n", result.Repository)
+	}
+	fmt.Fprintf(&text, "the cluster stores its backups in %s\n", result.Repository)
+	if result.Password != "" {
+		fmt.Fprintf(&text, "\nPassword: %s\n\nKeep it outside the cluster. It is not shown again, and without it nobody can read the backups.\n", result.Password)
+	} else if result.Created && request.Password == "" {
+		text.WriteString("it has the same password as the previous repository\n")
+	}
+	// The password counts as printed only if the write succeeded.
+	if a.output == "json" {
+		err = a.print(result, nil)
+	} else {
+		_, err = io.WriteString(a.stdout, text.String())
+	}
+	if err != nil {
+		return err
+	}
+	for _, note := range result.Notes {
+		fmt.Fprintln(a.stderr, "warning:", note)
+	}
+	if result.Password == "" {
+		return nil
+	}
+	if err := c.ConfirmBackupPassword(ctx); err != nil {
+		fmt.Fprintln(a.stderr, "warning: repeating this command may print the password again:", err)
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+const noRepositoryHint = "the cluster has no backup repository; run 'orchctl backup init REPOSITORY'"
+
+func (a *app) backupStatusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the backup repository, and each volume's newest backup", Args: cobra.NoArgs,
+		Long:    "Show the backup repository, whether each node can open it now, and each volume's newest backup.",
+		Example: "  orchctl backup status\n  orchctl backup status -o json | jq '.nodes[], .volumes[] | select(.error)'",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error {
+				status, err := c.RepositoryStatus(ctx)
+				if err != nil {
+					return err
+				}
+				return a.print(status, func(w io.Writer) { repositoryTables(w, status) })
+			})
+		},
+	}
+}
+
+func repositoryTables(w io.Writer, status api.RepositoryStatus) {
+	if status.Repository == "" {
+		fmt.Fprintln(w, noRepositoryHint)
+		return
+	}
+	fmt.Fprintf(w, "Repository: %s\n", status.Repository)
+	if status.PasswordPending {
+		fmt.Fprintf(w, "Its password may never have been printed: run 'orchctl backup init %s'\n", status.Repository)
+	}
+	fmt.Fprintln(w, "\nNODE\tRESTIC\tSTATUS")
+	for _, n := range status.Nodes {
+		state := cmp.Or(n.Error, "ok")
+		if n.Down {
+			state = "node is down"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\n", n.Node, orDash(n.Restic), state)
+	}
+	if len(status.Volumes) == 0 {
+		fmt.Fprintln(w, "\nno volume has the key 'backup' in its spec")
+		return
+	}
+	fmt.Fprintln(w, "\nVOLUME\tNEWEST\tTIME\tSTATUS")
+	for _, v := range status.Volumes {
+		state := "ok"
+		switch {
+		case v.Error != "":
+			state = "backup failed: " + v.Error
+		case v.PruneError != "":
+			state = "pruning failed: " + v.PruneError
+		case v.Pending:
+			state = "storing the standby copy"
+		case v.Newest == "":
+			state = "waiting for the first standby copy"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, orDash(v.Newest), formatTime(v.Time), state)
+	}
+}
+
+func (a *app) volumeBackupsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "backups NAME", Short: "List a volume's standby copy and backups", Args: cobra.ExactArgs(1),
+		Long: `List a volume's standby copy, and its backups in the repository, newest first. The list includes
+the backups that another cluster or a removed volume has stored under that name, so the volume
+need not exist.`,
+		Example: "  orchctl volume backups db-data\n  orchctl volume backups db-data -o json | jq -r '.backups[0].id'",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error {
+				list, err := c.VolumeBackups(ctx, args[0])
+				if err != nil {
+					return err
+				}
+				if err := a.print(list, func(w io.Writer) { backupTable(w, list) }); err != nil {
+					return err
+				}
+				switch {
+				case list.Error != "":
+					return fmt.Errorf("cannot list the backups in %s: %s", list.Repository, list.Error)
+				case list.Repository == "":
+					fmt.Fprintln(a.stderr, noRepositoryHint)
+				case len(list.Backups) == 0:
+					fmt.Fprintf(a.stderr, "%s has no backup of %s\n", list.Repository, list.Volume)
+				}
+				return nil
+			})
+		},
+	}
+}
+
+func backupTable(w io.Writer, list api.VolumeBackups) {
+	fmt.Fprintln(w, "ID\tTIME\tAGE\tSIZE\tCONTENTS\tNOTE")
+	row := func(id string, at time.Time, size int64, dump bool, note string) {
+		contents := "files"
+		if dump {
+			contents = "dump"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", id, formatTime(at), units.HumanDuration(time.Since(at)), units.BytesSize(float64(size)), contents, note)
+	}
+	if s := list.Standby; s != nil {
+		row("standby", s.Time, s.Size, s.Dump, "on node "+s.Node)
+	}
+	for _, b := range list.Backups {
+		note := "-"
+		if b.Cluster != list.Cluster {
+			note = "from cluster " + b.Cluster
+		} else if !b.Current {
+			note = "from a removed volume"
+		}
+		row(b.ID, b.Time, b.Size, b.Dump, note)
+	}
+}
