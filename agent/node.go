@@ -169,7 +169,8 @@ func (n *Node) newAPIServer() *api.Server {
 		Bundles: n.mounts, Mounts: n.mounts,
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
-		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()), api.WithPortRelay(portRelay(n.proxy)),
+		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()), api.WithRestoreAccess(n.restoreAccess()),
+		api.WithPortRelay(portRelay(n.proxy)),
 		api.WithBackupAccess(n.volumes.backupAccess()))
 }
 

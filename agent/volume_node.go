@@ -84,6 +84,7 @@ func (nv *nodeVolumes) run(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error { return nv.receiveMoves(ctx) })
+	g.Go(func() error { return nv.receiveRestores(ctx) })
 	g.Go(func() error { return nv.receiveStandbys(ctx) })
 	g.Go(func() error { return nv.runPeriodically(ctx, "delete the data of a verification", nv.verifyBackups) })
 	g.Go(func() error { return nv.storeBackups(ctx) })

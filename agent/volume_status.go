@@ -26,6 +26,9 @@ func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 		default:
 			continue
 		}
+		if v.MayRestore(r.Key) {
+			remedy += fmt.Sprintf(", or run 'orchctl volume restore %s'", r.Key)
+		}
 		out = append(out, api.Impairment{What: "volume", Reason: reason, Meaning: fmt.Sprintf(
 			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s NODE --abandon-data'", remedy, r.Key)})
 	}

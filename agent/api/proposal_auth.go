@@ -18,8 +18,8 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
 	fsm.KindRequestVerification: fsm.RoleDeploy,
 	fsm.KindRemoveVolume:        fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
-	fsm.KindSetBackupRepository: fsm.RoleAdmin,
-	fsm.KindSetLevel:            fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
+	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
+	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 }
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only
@@ -64,6 +64,18 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.ConfirmLease:
 		return requireSelf(c.Node)
+	case fsm.ReportRestore:
+		return requireSelf(c.Node)
+	case fsm.FinishRestore:
+		return requireSelf(c.Node)
+	case fsm.AbortRestore:
+		if c.Node != "" {
+			return requireSelf(c.Node)
+		}
+	case fsm.BeginRestore:
+		if c.Automatic {
+			return fmt.Errorf("%w: only the leader may begin an automatic restore", ErrForbidden)
+		}
 	case fsm.PutNode:
 		if c.Node.Key != "" && c.Node.Key != caller.Key {
 			return fmt.Errorf("%w: node %s proposed a key that differs from its certificate", ErrForbidden, caller.Node)

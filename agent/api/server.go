@@ -68,6 +68,8 @@ type Server struct {
 	volumeAccess VolumeAccess
 	// backupAccess is zero in a server that runs no restic.
 	backupAccess BackupAccess
+	// restoreAccess is zero in such a server too.
+	restoreAccess RestoreAccess
 	// portRelay is nil in a server without a proxy.
 	portRelay PortRelay
 	// connContext is passed to http.Server.

@@ -67,14 +67,20 @@ func exportSource(v *fsm.State, key, node string) (string, error) {
 	return liveNodeAt(v, locations[0]), nil
 }
 
-// sendExport streams a tar. An error after the first byte goes into a trailer if the client reads
-// trailers. Otherwise it aborts the connection, so that no client mistakes the response for
-// complete.
 func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeDisk, key string) {
-	w.Header().Set("Content-Type", "application/x-tar")
+	s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error {
+		return disk.export(r.Context(), key, r.URL.Query().Get("live") == "1", w)
+	})
+}
+
+// sendStream streams data of a volume. An error after the first byte goes into a trailer if the client
+// reads trailers. Otherwise it aborts the connection, so that no client mistakes the response for
+// complete.
+func (s *Server) sendStream(w http.ResponseWriter, r *http.Request, key, contentType string, write func(io.Writer) error) {
+	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Trailer", errorTrailer)
 	out := &trackingWriter{ResponseWriter: w}
-	err := disk.export(r.Context(), key, r.URL.Query().Get("live") == "1", out)
+	err := write(out)
 	if err == nil {
 		return
 	}

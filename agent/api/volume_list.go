@@ -106,6 +106,9 @@ func recordInfo(v *fsm.State, r fsm.VolumeRecord) VolumeInfo {
 	}
 	info.locate(v, r.Node)
 	info.Status, info.Message = recordStatus(v, r)
+	if restore, active := v.RestoreOf(r.Key); active {
+		info.Message += "; being restored: " + restore.Progress()
+	}
 	if r.Failure.ID != 0 && !r.Moving() {
 		info.Message += fmt.Sprintf("; the last move, to %s, did not complete: %s", r.Failure.To, r.Failure.Reason)
 	}

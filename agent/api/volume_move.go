@@ -76,7 +76,7 @@ func planMove(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 		return MovePlan{}, immovableError(v, c.Key)
 	case !c.Abandon && record.Node == "" && !v.Claimable(record):
 		_, status := recordStatus(v, record)
-		return MovePlan{}, fmt.Errorf("%w: volume %s is not on any node (%s): import data with 'orchctl volume import', or add --abandon-data to continue with what %s has",
+		return MovePlan{}, fmt.Errorf("%w: volume %s is not on any node (%s): run 'orchctl volume restore' or 'orchctl volume import', or add --abandon-data to continue with what %s has",
 			fsm.ErrVolumeConflict, c.Key, status, c.To)
 	case c.Abandon && record.State == fsm.VolumeReady && !record.Missing && v.SameLocation(record.Node, c.To):
 		return MovePlan{}, fmt.Errorf("%w: volume %s has its data on %s, so there is nothing to abandon", fsm.ErrVolumeConflict, c.Key, c.To)

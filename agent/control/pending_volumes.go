@@ -10,6 +10,7 @@ import (
 
 // upcomingVolumes lists volume moves and the services that are waiting for a volume.
 func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
+	out = upcomingRestores(v, now)
 	split := splitVolumes(v)
 	for _, r := range v.Volumes {
 		owner, _ := v.Node(r.Node)
@@ -70,8 +71,7 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 		}
 		for _, r := range v.VolumesOf(sv.Spec, number) {
 			if n, member := v.Node(r.Node); r.Node != "" && (!member || isDown(n.Status)) && sharedStoragePeer(v, r.Node) == "" {
-				return fmt.Sprintf("volume %s is on node %s, which is down: start that node, "+
-					"or give up the data with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key, r.Node)
+				return fmt.Sprintf("volume %s is on node %s, which is down: start that node, %s", r.Key, r.Node, v.LostVolumeRemedy(r.Key))
 			}
 		}
 	}

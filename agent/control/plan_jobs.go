@@ -157,6 +157,9 @@ func placeJob(v *fsm.State, sv fsm.Service, name, avoid string) (revision fsm.Re
 		return revision, "", "the revision that adds the job is not serving yet"
 	}
 	for _, r := range v.VolumesOf(revision.Spec, 0) {
+		if restore, active := v.RestoreOf(r.Key); active && restore.Phase != fsm.RestoreStaging {
+			return revision, "", fmt.Sprintf("volume %s is being restored", r.Key)
+		}
 		if b, _ := v.BackupRecord(r.Key); r.StoppedForCopy || b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied {
 			return revision, "", fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
 		}

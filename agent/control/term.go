@@ -111,6 +111,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"tasks", t.tasksLoop},
 		{"jobs", t.jobsLoop},
 		{"volumes", t.volumesLoop},
+		{"restores", t.restoresLoop},
 		{"verify", t.verifyLoop},
 		{"standby", t.standbyLoop},
 		{"nodes", newNodeReconciler(t).run},

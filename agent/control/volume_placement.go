@@ -124,7 +124,10 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 
 // noOwnerReason explains why a volume that cannot be claimed has no owner.
 func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
+	_, restoring := v.RestoreOf(r.Key)
 	switch nodes := v.DataLocations(r.Key); {
+	case restoring:
+		return fmt.Sprintf("volume %s is being restored", r.Key)
 	case v.Unreported() != "":
 		return fmt.Sprintf("node %s may have the data of volume %s, and has not reported since the upgrade: start it, or remove it with 'orchctl node rm'",
 			v.Unreported(), r.Key)
@@ -132,7 +135,7 @@ func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 		return fmt.Sprintf("volume %s has data on each of %s: choose one with 'orchctl volume move %[1]s NODE --abandon-data'",
 			r.Key, joinNames(nodes))
 	}
-	return fmt.Sprintf("no node has the data of volume %s: join the node that has it, run 'orchctl volume import %[1]s', "+
+	return fmt.Sprintf("no node has the data of volume %s: join the node that has it, run 'orchctl volume restore %[1]s' or 'orchctl volume import %[1]s', "+
 		"or start empty with 'orchctl volume move %[1]s NODE --abandon-data'", r.Key)
 }
 
@@ -285,6 +288,9 @@ func awaitsNodeReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 		return ""
 	case runMayContinue(v, sv, row):
 		return lostRunReason(row)
+	case len(records) > 0 && sharedStoragePeer(v, row.Node) == "" && v.MayRestore(records[0].Key):
+		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume restore %[2]s'",
+			row.Node, records[0].Key)
 	case len(records) > 0 && sharedStoragePeer(v, row.Node) == "":
 		return fmt.Sprintf("node %s is down and has the data of volume %s; start that node, or run 'orchctl volume move %[2]s NODE --abandon-data'",
 			row.Node, records[0].Key)

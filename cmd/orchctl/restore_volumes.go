@@ -66,6 +66,7 @@ func (v volumeRestore) describe(w io.Writer) {
 	default:
 		fmt.Fprint(w, `Each volume stays on the node that has its directory. If no node or several nodes have it, its services wait:
   orchctl volume import NAME < NAME.tar          imports the data
+  orchctl volume restore NAME                    restores a backup, after 'orchctl backup init'
   orchctl volume move NAME NODE --abandon-data   uses the data on NODE, or starts empty
 `)
 	}

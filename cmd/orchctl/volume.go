@@ -23,7 +23,8 @@ func (a *app) volumeCommand() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(a.volumeListCommand(), a.withVolumeCompletion(a.volumeBackupsCommand()), a.withVolumeCompletion(a.volumeVerifyCommand()))
-	for _, sub := range []*cobra.Command{a.volumeMoveCommand(), a.volumeRemoveCommand(), a.volumeExportCommand(), a.volumeImportCommand(), a.volumeBackupCommand()} {
+	for _, sub := range []*cobra.Command{a.volumeMoveCommand(), a.volumeRemoveCommand(), a.volumeExportCommand(), a.volumeImportCommand(),
+		a.volumeRestoreCommand(), a.volumeBackupCommand()} {
 		cmd.AddCommand(a.withVolumeCompletion(sub))
 	}
 	return cmd

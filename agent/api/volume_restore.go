@@ -1,0 +1,210 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"orch/fsm"
+)
+
+// RestoreAccess is what the routes for restores need from their node.
+type RestoreAccess struct {
+	Now func() int64 // cluster time, ms
+	// FindBackup returns the backup of a key with that ID, or the newest one for an empty ID.
+	FindBackup func(ctx context.Context, key, id string) (fsm.RestoreSource, error)
+	// HasForeignBackups reports whether another cluster has stored backups under a key.
+	HasForeignBackups func(ctx context.Context, key string) bool
+	// ExportStandby writes this node's standby copy with that ID as a tar archive.
+	ExportStandby func(ctx context.Context, key string, id uint64, w io.Writer) error
+	WriteDump     func(ctx context.Context, from fsm.RestoreSource, w io.Writer) error
+}
+
+// WithRestoreAccess lets the server restore volumes.
+func WithRestoreAccess(a RestoreAccess) Option { return func(s *Server) { s.restoreAccess = a } }
+
+// FromStandby in RestoreRequest.From selects the standby copy.
+const FromStandby = "standby"
+
+// RestoreRequest is the body of a restore.
+type RestoreRequest struct {
+	// From is FromStandby or the ID of a backup. Empty means the standby copy, or else the newest backup.
+	From string `json:"from,omitempty"`
+	As   string `json:"as,omitempty"`   // the name of a new volume, instead of the volume itself
+	Node string `json:"node,omitempty"` // empty lets the cluster choose
+	Dry  bool   `json:"dry,omitempty"`  // only check and plan
+	// Confirmed, if set, makes the request fail unless it does what that plan said.
+	Confirmed *RestorePlan `json:"confirmed,omitempty"`
+}
+
+// RestorePlan describes what a restore does.
+type RestorePlan struct {
+	Request string               `json:"request,omitempty"` // identifies the restore once it has begun
+	Node    string               `json:"node"`
+	Volumes []fsm.RestoredVolume `json:"volumes"`
+	Now     int64                `json:"now"` // cluster time (ms), for the age of the data
+	// Replaces are the volumes that have data now.
+	Replaces []VolumeInfo `json:"replaces"`
+	// Pauses are the services that have a container on these volumes.
+	Pauses   []string `json:"pauses"`
+	Warnings []string `json:"warnings"`
+}
+
+// sameEffect compares what a user has to agree to.
+func (p RestorePlan) sameEffect(other RestorePlan) bool {
+	return p.Node == other.Node && slices.Equal(p.Volumes, other.Volumes) &&
+		slices.EqualFunc(p.Replaces, other.Replaces, func(a, b VolumeInfo) bool { return a.Name == b.Name && a.NodeDown == b.NodeDown })
+}
+
+func (s *Server) restoreRoutes(anyRole, admin, nodesOnly func(string, http.HandlerFunc)) {
+	anyRole("GET /v1/restores", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, append([]fsm.VolumeRestore{}, s.view().Restores...))
+	})
+	admin("POST /v1/volumes/{key}/restore", s.restoreVolume)
+	admin("DELETE /v1/volumes/{key}/restore", s.cancelRestore)
+	admin("GET /v1/volumes/{key}/dump", s.sendDump)
+	nodesOnly("GET /v1/node/standby-archive", s.sendStandbyArchive)
+}
+
+// restoreView is volumeView for requests about restores.
+func (s *Server) restoreView(ctx context.Context, key, node string) (*fsm.State, error) {
+	v, err := s.volumeView(ctx, key, node)
+	switch {
+	case err != nil:
+		return nil, err
+	case v.AtLevel() < fsm.BackupLevel:
+		return nil, fmt.Errorf("%w: restores need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
+			fsm.ErrLevel, fsm.BackupLevel, v.AtLevel())
+	case s.restoreAccess.Now == nil:
+		return nil, errNoVolumeAccess
+	}
+	return v, nil
+}
+
+func (s *Server) restoreVolume(w http.ResponseWriter, r *http.Request) {
+	var req RestoreRequest
+	if err := readJSON(w, r, &req); err != nil {
+		writeError(w, err)
+		return
+	}
+	plan, err := s.beginRestore(r.Context(), r.PathValue("key"), req, s.callerName(r))
+	reply(w, plan, err)
+}
+
+func (s *Server) beginRestore(ctx context.Context, key string, req RestoreRequest, by string) (RestorePlan, error) {
+	v, err := s.restoreView(ctx, key, req.Node)
+	if err != nil {
+		return RestorePlan{}, err
+	}
+	from, warnings, err := s.chooseSource(ctx, v, key, req.From)
+	if err != nil {
+		return RestorePlan{}, err
+	}
+	plan, err := planRestore(s.view(), from, req) // the repository may have been slow
+	plan.Now, plan.Warnings = s.restoreAccess.Now(), slices.Concat([]string{}, warnings, plan.Warnings)
+	if err != nil || req.Dry {
+		return plan, err
+	}
+	if req.Confirmed != nil && !plan.sameEffect(*req.Confirmed) {
+		return plan, fmt.Errorf("%w: volume %s, its node or its copies have changed since the plan was shown, so nothing was done: run the command again", fsm.ErrStale, key)
+	}
+	plan.Request = rand.Text()
+	return plan, s.commit(ctx, true, func(ctx context.Context, _ bool) error {
+		_, err := s.backend.Proposer.Propose(ctx, fsm.BeginRestore{Request: plan.Request, Node: plan.Node, Volumes: plan.Volumes, By: by})
+		return err
+	})
+}
+
+// cancelRestore responds with the restore that it has ended.
+func (s *Server) cancelRestore(w http.ResponseWriter, r *http.Request) {
+	key := r.PathValue("key")
+	v, err := s.restoreView(r.Context(), key, "")
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	restore, active := v.RestoreOf(key)
+	if !active {
+		writeError(w, fmt.Errorf("%w: volume %s is not being restored; for a restore with --as, give the new name", fsm.ErrVolumeConflict, key))
+		return
+	}
+	reply(w, restore, s.commit(r.Context(), false, func(ctx context.Context, _ bool) error {
+		_, err := s.backend.Proposer.Propose(ctx, fsm.AbortRestore{ID: restore.ID, Reason: "it was cancelled", By: s.callerName(r)})
+		return err
+	}))
+}
+
+// sendDump streams the output of backup.dump. With dry=1 it responds with the plan that names it.
+func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) {
+	key := r.PathValue("key")
+	v, err := s.restoreView(r.Context(), key, "")
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	from, warnings, err := s.chooseSource(r.Context(), v, key, r.URL.Query().Get("from"))
+	switch {
+	case err != nil:
+		writeError(w, err)
+	case !from.Dump:
+		writeError(w, fmt.Errorf("%w: %s holds files, not a dump: restore it with --as NEW, then run 'orchctl volume export NEW'", ErrBadRequest, from.Describe()))
+	case r.URL.Query().Get("dry") == "1":
+		writeJSON(w, http.StatusOK, RestorePlan{Volumes: []fsm.RestoredVolume{{Key: key, From: from}}, Now: s.restoreAccess.Now(), Warnings: warnings})
+	default:
+		s.log.Info("sending dump", "by", s.callerName(r), "volume", key, "from", from.Describe())
+		s.sendStream(w, r, key, "application/octet-stream", func(w io.Writer) error { return s.restoreAccess.WriteDump(r.Context(), from, w) })
+	}
+}
+
+func (s *Server) sendStandbyArchive(w http.ResponseWriter, r *http.Request) {
+	key := r.URL.Query().Get("key")
+	id, err := queryInt(r, "copy")
+	if err == nil {
+		_, err = s.restoreView(r.Context(), key, "")
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error { return s.restoreAccess.ExportStandby(r.Context(), key, uint64(id), w) })
+}
+
+// RestoreVolume begins a restore, which continues in the cluster; Restores shows its outcome.
+func (c *Client) RestoreVolume(ctx context.Context, name string, req RestoreRequest) (plan RestorePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/restore", nil), req, &plan)
+	return plan, err
+}
+
+// CancelRestore ends the restore of a volume, which keeps its data.
+func (c *Client) CancelRestore(ctx context.Context, name string) (cancelled fsm.VolumeRestore, err error) {
+	err = c.volumeCall(ctx, http.MethodDelete, volumePath(name, "/restore", nil), nil, &cancelled)
+	return cancelled, err
+}
+
+// Restores lists the restores in progress and the last that have ended, oldest first.
+func (c *Client) Restores(ctx context.Context) (list []fsm.VolumeRestore, err error) {
+	err = c.volumeCall(ctx, http.MethodGet, "/v1/restores", nil, &list)
+	return list, err
+}
+
+// PlanDump says which dump DownloadDump would write. from is that of RestoreRequest.
+func (c *Client) PlanDump(ctx context.Context, name, from string) (plan RestorePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodGet, volumePath(name, "/dump", url.Values{"from": {from}, "dry": {"1"}}), nil, &plan)
+	return plan, err
+}
+
+// DownloadDump writes the saved output of a volume's backup.dump to w. After an error, what was
+// written is incomplete.
+func (c *Client) DownloadDump(ctx context.Context, name, from string, w io.Writer) error {
+	return c.download(ctx, volumePath(name, "/dump", url.Values{"from": {from}}), w)
+}
+
+// ExportStandby writes the node's standby copy with that ID to w as a tar archive.
+func (c *Client) ExportStandby(ctx context.Context, key string, id uint64, w io.Writer) error {
+	return c.download(ctx, "/v1/node/standby-archive?"+url.Values{"key": {key}, "copy": {strconv.FormatUint(id, 10)}}.Encode(), w)
+}

@@ -1,0 +1,141 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+// foreignBackupsTimeout keeps an unreachable repository from delaying a restore of the standby copy.
+const foreignBackupsTimeout = 10 * time.Second
+
+// chooseSource returns the data that a RestoreRequest.From means, and what the user should know.
+func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string) (from fsm.RestoreSource, warnings []string, err error) {
+	standby, readable := v.StandbyOf(v.BackupKey(key))
+	unreadable := fmt.Sprintf("volume %s has no standby copy", key)
+	if standby.Copy != 0 {
+		unreadable = standby.Describe() + " is missing, or that node is down"
+	}
+	switch {
+	case readable && id == FromStandby:
+		return standby, nil, nil
+	case readable && id == "":
+		return standby, nil, s.checkNoForeignBackups(ctx, v, standby.Key)
+	case id == FromStandby:
+		err = fmt.Errorf("%w: %s", fsm.ErrVolumeConflict, unreadable)
+	case id == "" && v.BackupRepository == nil:
+		err = fmt.Errorf("%w: %s, and the cluster has no backup repository; if there is one from an earlier cluster, run 'orchctl backup init REPOSITORY'",
+			fsm.ErrVolumeConflict, unreadable)
+	default:
+		from, err = s.restoreAccess.FindBackup(ctx, v.BackupKey(key), id)
+	}
+	if _, volume, _ := v.BackupOwner(key); err != nil && (volume.Backup == nil || len(volume.Backup.Dump) == 0) {
+		if replicated := checkNotReplicated(v, key); replicated != nil {
+			err = replicated
+		}
+	}
+	if id == "" && standby.Copy != 0 {
+		warnings = append(warnings, unreadable)
+	}
+	return from, warnings, err
+}
+
+// checkNoForeignBackups refuses to choose the standby copy in a cluster that replaces another one. It
+// may be a copy of the empty volume that the first apply created.
+func (s *Server) checkNoForeignBackups(ctx context.Context, v *fsm.State, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, foreignBackupsTimeout)
+	defer cancel()
+	if v.BackupRepository == nil || !s.restoreAccess.HasForeignBackups(ctx, key) {
+		return nil
+	}
+	return fmt.Errorf("%w: the repository has backups of %s from another cluster: run 'orchctl volume backups %[2]s' and choose one with --from ID, or choose this cluster's copy with --from %s",
+		fsm.ErrVolumeConflict, key, FromStandby)
+}
+
+// planRestore returns what a restore from a source would do, or why it is refused.
+func planRestore(v *fsm.State, from fsm.RestoreSource, req RestoreRequest) (RestorePlan, error) {
+	plan := RestorePlan{Node: req.Node, Replaces: []VolumeInfo{}, Pauses: []string{}}
+	var err error
+	if plan.Volumes, err = restoredVolumes(v, from, req.As); err != nil {
+		return plan, err
+	}
+	if plan.Node == "" {
+		plan.Node, err = v.ChooseRestoreNode(plan.Volumes)
+	} else {
+		err = v.CheckRestoreNode(plan.Volumes, plan.Node)
+	}
+	if err != nil {
+		return plan, err
+	}
+	if _, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.BeginRestore{Request: "plan", Node: plan.Node, Volumes: plan.Volumes}); err != nil {
+		return plan, err
+	}
+	for _, volume := range plan.Volumes {
+		record, _ := v.Volume(volume.Key)
+		if record.Node != "" && record.State != fsm.VolumeNew && !record.Missing {
+			plan.Replaces = append(plan.Replaces, recordInfo(v, record))
+		}
+		for _, row := range v.VolumeRows(volume.Key) {
+			if !slices.Contains(plan.Pauses, row.Service) {
+				plan.Pauses = append(plan.Pauses, row.Service)
+			}
+		}
+		plan.Warnings = append(plan.Warnings, plan.warningsAbout(v, volume)...)
+	}
+	return plan, nil
+}
+
+// restoredVolumes returns the volumes that a source is restored to. A standby copy takes along those
+// that were frozen with it, because containers expect them to agree.
+func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes []fsm.RestoredVolume, err error) {
+	if as != "" {
+		if err := checkVolumeName(as); err != nil {
+			return nil, err
+		}
+		record, _ := v.Volume(as)
+		if record.Node != "" && record.State != fsm.VolumeNew || len(v.DataLocations(as)) > 0 {
+			return nil, fmt.Errorf("%w: --as %s: that volume exists: choose another name, or delete it with 'orchctl volume rm %[2]s'", fsm.ErrVolumeConflict, as)
+		}
+		return []fsm.RestoredVolume{{Key: as, Epoch: record.Epoch, From: from}}, nil
+	}
+	record, recorded := v.Volume(from.Key)
+	if from.Backup != "" || from.Dump || !recorded {
+		return []fsm.RestoredVolume{{Key: from.Key, Epoch: record.Epoch, From: from}}, nil
+	}
+	for _, member := range v.VolumeGroup(from.Key) {
+		switch theirs, readable := v.StandbyOf(member.Key); {
+		case theirs.Copy == 0 || theirs.Dump:
+		case theirs.Copy != from.Copy || !readable:
+			return nil, fmt.Errorf("%w: volumes %s and %s are mounted together, and have no standby copies from the same moment: restore each from a backup with --from ID, or this one with --as NEW",
+				fsm.ErrVolumeConflict, from.Key, member.Key)
+		default:
+			volumes = append(volumes, fsm.RestoredVolume{Key: member.Key, Epoch: member.Epoch, From: theirs})
+		}
+	}
+	return volumes, nil
+}
+
+func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (warnings []string) {
+	record, _ := v.Volume(volume.Key)
+	if _, lost := v.OwnerLoss(record); lost {
+		warnings = append(warnings, fmt.Sprintf("%s is down. If it is only cut off, its containers may still accept writes to %s until it reaches the leader, "+
+			"and those will not be in the restored volume. Switch it off if you can", record.Node, volume.Key))
+	}
+	if b, _ := v.BackupRecord(volume.Key); volume.From.Backup == "" && volume.From.Key == volume.Key && !record.HasHistory(b.Standby.Epoch) {
+		warnings = append(warnings, fmt.Sprintf("this copy is from before the data of %s were last imported, restored or abandoned", volume.Key))
+	}
+	for _, other := range v.VolumeGroup(volume.Key) {
+		if slices.ContainsFunc(p.Volumes, func(restored fsm.RestoredVolume) bool { return restored.Key == other.Key }) {
+			continue
+		}
+		warning := fmt.Sprintf("%s is mounted together with %s, and is not restored with it", other.Key, volume.Key)
+		if _, lost := v.OwnerLoss(other); lost || other.Missing {
+			warning += fmt.Sprintf("; their services wait until you restore it or run 'orchctl volume move %s %s --abandon-data'", other.Key, p.Node)
+		}
+		warnings = append(warnings, warning)
+	}
+	return warnings
+}

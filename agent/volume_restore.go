@@ -1,0 +1,185 @@
+package agent
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+
+	"orch/agent/api"
+	"orch/agent/restic"
+	"orch/fsm"
+)
+
+// receiveRestores runs the target's side of each restore to this node, until the restore or ctx ends.
+func (nv *nodeVolumes) receiveRestores(ctx context.Context) error {
+	changed, unsubscribe := nv.views.Subscribe()
+	defer unsubscribe()
+	var receivers sync.WaitGroup
+	defer receivers.Wait()
+	active := map[uint64]context.CancelFunc{}
+	for {
+		v := nv.views.Committed()
+		for id, cancel := range active {
+			if _, ok := v.ActiveRestore(id); !ok {
+				cancel()
+				delete(active, id)
+			}
+		}
+		for _, r := range v.Restores {
+			if r.Active() && r.Node == nv.store.Node && active[r.ID] == nil {
+				restoreCtx, cancel := context.WithCancel(ctx)
+				active[r.ID] = cancel
+				receivers.Go(func() { nv.receiveRestore(restoreCtx, r) })
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+// receiveRestore stages the volumes of a restore and finishes it, or aborts it with the reason.
+func (nv *nodeVolumes) receiveRestore(ctx context.Context, r fsm.VolumeRestore) {
+	err := nv.stageAndFinish(ctx, r)
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	nv.log.Warn("volume restore failed; the volume keeps its data", "volumes", r.Keys(), "reason", err)
+	_ = nv.proposeUntilDecided(ctx, fsm.AbortRestore{ID: r.ID, Node: nv.store.Node, Reason: fsm.ShortenReason(err.Error(), 0)})
+}
+
+func (nv *nodeVolumes) stageAndFinish(ctx context.Context, r fsm.VolumeRestore) error {
+	if r.Phase == fsm.RestoreStaging {
+		if err := nv.stageRestore(ctx, r); err != nil {
+			return err
+		}
+		if err := nv.proposeUntilDecided(ctx, fsm.ReportRestore{ID: r.ID, Node: nv.store.Node}); err != nil {
+			return err
+		}
+	}
+	err := nv.views.WaitFor(ctx, func(v *fsm.State) bool {
+		now, _ := v.ActiveRestore(r.ID)
+		return v.RestoreIdle(now)
+	})
+	if err != nil {
+		return err
+	}
+	for _, key := range r.Keys() { // an earlier process may have staged them, on a disk that is gone
+		if _, err := os.Stat(nv.store.Staged(r.Incoming(), key)); err != nil {
+			return fmt.Errorf("the restored data of %s have disappeared: %w", key, err)
+		}
+	}
+	return nv.proposeUntilDecided(ctx, fsm.FinishRestore{ID: r.ID, Node: nv.store.Node})
+}
+
+// stageRestore writes the new directories, after it has deleted what an interrupted attempt left.
+func (nv *nodeVolumes) stageRestore(ctx context.Context, r fsm.VolumeRestore) error {
+	if err := os.RemoveAll(nv.store.Staging(r.Incoming())); err != nil {
+		return err
+	}
+	if err := nv.store.Stage(r.Incoming()); err != nil {
+		return err
+	}
+	for _, volume := range r.Volumes {
+		if err := nv.fetchSource(ctx, volume.From, nv.store.Staged(r.Incoming(), volume.Key)); err != nil {
+			return err
+		}
+	}
+	return nv.store.Sync(r.Incoming())
+}
+
+// fetchSource fills the new directory dir from a backup, or from the standby copy on any node.
+func (nv *nodeVolumes) fetchSource(ctx context.Context, from fsm.RestoreSource, dir string) error {
+	if from.Backup != "" {
+		_, err := nv.fetchBackup(ctx, from.Key, from.Backup, dir)
+		return err
+	}
+	return nv.unpack(ctx, dir, func(ctx context.Context, w io.Writer) error {
+		if from.Node == nv.store.Node {
+			return nv.exportStandby(ctx, from.Key, from.Copy, w)
+		}
+		peer, err := nv.peers.Client(from.Node)
+		if err == nil {
+			err = peer.ExportStandby(ctx, from.Key, from.Copy, w)
+		}
+		if err != nil {
+			return fmt.Errorf("node %s: %w", from.Node, err)
+		}
+		return nil
+	})
+}
+
+// exportStandby writes this node's standby copy with that ID as a tar archive.
+func (nv *nodeVolumes) exportStandby(ctx context.Context, key string, id uint64, w io.Writer) error {
+	// The caller may have seen the copy before this node has. If it never does, holdStandby says so.
+	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
+	defer cancel()
+	_ = nv.views.WaitFor(wait, func(v *fsm.State) bool {
+		b, _ := v.BackupRecord(key)
+		return b.Standby.ID >= id
+	})
+	dir, c, release, err := nv.holdStandby(key)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if c.ID != id {
+		return fmt.Errorf("%w: a newer standby copy of %s has replaced that one", fsm.ErrVolumeConflict, key)
+	}
+	_, err = nv.copier.Export(ctx, w, dir)
+	return err
+}
+
+// writeDump writes the output of backup.dump that a source holds. It fetches all of it first, so that
+// a damaged backup or a lost node does not feed half a dump to a database.
+func (nv *nodeVolumes) writeDump(ctx context.Context, from fsm.RestoreSource, w io.Writer) error {
+	incoming := "dump-" + rand.Text()
+	if err := nv.store.Stage(incoming); err != nil {
+		return err
+	}
+	defer os.RemoveAll(nv.store.Staging(incoming)) // otherwise the sweep deletes it after a day
+	dir := nv.store.Staged(incoming, from.Key)
+	if err := nv.fetchSource(ctx, from, dir); err != nil {
+		return err
+	}
+	dump, err := os.OpenInRoot(dir, fsm.DumpFile)
+	if err != nil {
+		return err
+	}
+	defer dump.Close()
+	_, err = io.Copy(w, dump)
+	return err
+}
+
+// findBackup returns the backup of a key with that ID, or the newest one for an empty ID.
+func (nv *nodeVolumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreSource, error) {
+	list, err := nv.listBackups(ctx, key)
+	if err != nil {
+		return fsm.RestoreSource{}, err
+	}
+	s, err := restic.Select(list, id)
+	if errors.Is(err, restic.ErrNoBackup) {
+		err = fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+	}
+	return fsm.RestoreSource{Key: key, Backup: s.ID, At: s.At.UnixMilli(), Dump: s.Dump}, err
+}
+
+// hasForeignBackups reports whether another cluster is known to have stored backups under a key.
+func (nv *nodeVolumes) hasForeignBackups(ctx context.Context, key string) bool {
+	list, _ := nv.listBackups(ctx, key) // the standby copy can be restored without the repository
+	cluster := nv.views.Committed().ClusterID
+	return slices.ContainsFunc(list, func(s restic.Snapshot) bool { return s.Cluster != cluster })
+}
+
+func (n *Node) restoreAccess() api.RestoreAccess {
+	nv := n.volumes
+	return api.RestoreAccess{Now: nv.clock.Now, FindBackup: nv.findBackup, HasForeignBackups: nv.hasForeignBackups,
+		ExportStandby: nv.exportStandby, WriteDump: nv.writeDump}
+}

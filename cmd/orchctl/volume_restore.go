@@ -1,0 +1,201 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// restoreRequestTimeout is added to --timeout, because planning a restore may read the repository.
+const restoreRequestTimeout = 90 * time.Second
+
+// restoreResult is what `volume restore` prints as JSON.
+type restoreResult struct {
+	api.RestorePlan
+	Done bool `json:"done"`
+}
+
+func (a *app) volumeRestoreCommand() *cobra.Command {
+	var req api.RestoreRequest
+	var yes, cancel, stdout bool
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "restore NAME", Short: "Restore a volume from its standby copy or from a backup", Args: cobra.ExactArgs(1),
+		Long: `Restore a volume from its standby copy, or from the newest backup if there is no usable copy. The
+command first says how old the data are and what they replace. They are written to a new directory
+while the services run. Then the services stop, and start on the restored data. If anything fails
+before that, nothing has changed. The replaced data are kept for a day, and those of a node that is
+down until you delete them.
+
+The volume does not have to exist: a new cluster can restore from the repository of an old one after
+'orchctl backup init'. The output of backup.dump cannot replace a volume: use --stdout or --as.`,
+		Example: `  orchctl volume restore uploads
+  orchctl volume restore uploads --from 4f1c09ab --as uploads-tuesday
+  orchctl volume restore db --stdout > db.sql && orchctl exec db -- psql < db.sql`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				switch {
+				case cancel:
+					return a.cancelVolumeRestore(ctx, c, args[0])
+				case stdout:
+					return a.writeDump(cmd.Context(), c, args[0], req.From)
+				}
+				return a.restoreVolume(cmd, c, args[0], req, yes, wait)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&req.From, "from", "", "Restore the backup with this `ID` from 'orchctl volume backups', or \"standby\"")
+	cmd.Flags().StringVar(&req.As, "as", "", "Restore into a new volume with this `name`, and leave the volume as it is")
+	cmd.Flags().StringVar(&req.Node, "node", "", "Restore to this node (default: the volume's node if it is up)")
+	cmd.Flags().BoolVar(&stdout, "stdout", false, "Write the saved output of backup.dump to standard output")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "Cancel the restore that is in progress")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt before replacing data")
+	addWaitFlag(cmd, &wait, 6*time.Hour, "the restored volume is ready")
+	cmd.MarkFlagsMutuallyExclusive("cancel", "stdout", "as")
+	cmd.MarkFlagsMutuallyExclusive("cancel", "stdout", "node")
+	cmd.MarkFlagsMutuallyExclusive("cancel", "from")
+	return cmd
+}
+
+func (a *app) restoreVolume(cmd *cobra.Command, c *api.Client, name string, req api.RestoreRequest, yes bool, wait time.Duration) error {
+	if cmd.Flags().Changed("as") && req.As == "" || cmd.Flags().Changed("from") && req.From == "" {
+		// A script's unset variable must not replace the volume, or choose other data.
+		return errors.New("--as and --from must not be empty: give a value, or omit the flag")
+	}
+	send := func(req api.RestoreRequest) (api.RestorePlan, error) {
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout+restoreRequestTimeout)
+		defer cancel()
+		return c.RestoreVolume(ctx, name, req)
+	}
+	dry := req
+	dry.Dry = true
+	shown, err := send(dry)
+	if err != nil {
+		return err
+	}
+	a.describeRestore(shown)
+	target := cmp.Or(req.As, name)
+	if err := a.confirm(cmd, yes || len(shown.Replaces)+len(shown.Pauses) == 0, fmt.Sprintf("Replace the data of %s?", target)); err != nil {
+		return err
+	}
+	// Naming the source keeps a backup that is stored meanwhile from changing the plan.
+	req.From, req.Confirmed = cmp.Or(shown.Volumes[0].From.Backup, api.FromStandby), &shown
+	plan, err := send(req)
+	if err != nil {
+		return err
+	}
+	if wait == 0 {
+		return a.printResult(restoreResult{plan, false}, "volume %s is being restored on %s; watch it with 'orchctl status'", target, plan.Node)
+	}
+	if err := a.waitForVolumeRestore(cmd, c, plan, wait); err != nil {
+		return fmt.Errorf("restore volume %s: %w", target, err)
+	}
+	return a.printResult(restoreResult{plan, true}, "volume %s was restored and is ready on %s", target, plan.Node)
+}
+
+func describeSource(from fsm.RestoreSource, now int64) string {
+	return fmt.Sprintf("%s, which is %s old (%s)", from.Describe(), from.Age(now), formatTime(time.UnixMilli(from.At)))
+}
+
+func (a *app) describeRestore(plan api.RestorePlan) {
+	for _, v := range plan.Volumes {
+		fmt.Fprintf(a.stderr, "This restores volume %s on %s from %s.\n", v.Key, plan.Node, describeSource(v.From, plan.Now))
+		if v.From.Dump {
+			fmt.Fprintf(a.stderr, "That is a dump: the volume will have the one file %q.\n", fsm.DumpFile)
+		}
+	}
+	for _, v := range plan.Replaces {
+		kept := "for a day"
+		if v.NodeDown {
+			kept = "until you delete them"
+		}
+		fmt.Fprintf(a.stderr, "It replaces the data of %s on %s. They are kept %s, in .previous in that node's volume directory.\n", v.Name, v.Node, kept)
+	}
+	if len(plan.Pauses) > 0 {
+		fmt.Fprintf(a.stderr, "Services that restart: %s.\n", strings.Join(plan.Pauses, ", "))
+	}
+	for _, warning := range plan.Warnings {
+		fmt.Fprintln(a.stderr, "warning:", warning)
+	}
+}
+
+// waitForVolumeRestore waits until a restore has ended, and its node has put the data in place.
+func (a *app) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan api.RestorePlan, wait time.Duration) error {
+	deadline := time.Now().Add(wait)
+	var shown string
+	err := pollUntil(cmd.Context(), a, c, deadline, wait, (*api.Client).Restores, func(list []fsm.VolumeRestore) (string, error) {
+		i := slices.IndexFunc(list, func(r fsm.VolumeRestore) bool { return r.Request == plan.Request })
+		switch {
+		case i < 0:
+			return "the node does not list the restore", nil
+		case list[i].Phase == fsm.RestoreFailed:
+			return "", errors.New(list[i].Reason + "; no data were replaced")
+		case list[i].Phase == fsm.RestoreDone:
+			return "", nil
+		case list[i].Progress() != shown:
+			shown = list[i].Progress()
+			fmt.Fprintln(a.stderr, shown)
+		}
+		return shown, nil
+	})
+	if err != nil {
+		return err
+	}
+	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
+	return pollUntil(cmd.Context(), a, c, deadline, wait, fetch, func(list []api.VolumeInfo) (string, error) {
+		for _, restored := range plan.Volumes {
+			switch v, _ := findVolume(list, restored.Key); {
+			case v.Epoch <= restored.Epoch:
+				return "the node does not list the restored volume yet", nil
+			case v.Status == api.VolumeMissing:
+				return "", fmt.Errorf("%s could not put the data in place: see the log of its orchd", v.Node)
+			case v.Status != api.VolumeReady && v.Status != api.VolumeMoving:
+				return v.Message, nil
+			}
+		}
+		return "", nil
+	})
+}
+
+func (a *app) cancelVolumeRestore(ctx context.Context, c *api.Client, name string) error {
+	cancelled, err := c.CancelRestore(ctx, name)
+	if err != nil {
+		return err
+	}
+	if cancelled.Automatic {
+		fmt.Fprintln(a.stderr, "warning: the leader will try again, unless you remove if_lost: restore from the spec")
+	}
+	return a.printResult(cancelled, "the restore of %s was cancelled; no data were replaced", strings.Join(cancelled.Keys(), ", "))
+}
+
+func (a *app) writeDump(ctx context.Context, c *api.Client, name, from string) error {
+	if isTerminal(a.stdout) {
+		return fmt.Errorf("standard output is a terminal: redirect it, as in 'orchctl volume restore %s --stdout > %[1]s.dump'", name)
+	}
+	planning, cancel := context.WithTimeout(ctx, a.timeout+restoreRequestTimeout)
+	defer cancel()
+	plan, err := c.PlanDump(planning, name, from)
+	if err != nil {
+		return err
+	}
+	source := plan.Volumes[0].From
+	fmt.Fprintf(a.stderr, "Writing the dump in %s.\n", describeSource(source, plan.Now))
+	for _, warning := range plan.Warnings {
+		fmt.Fprintln(a.stderr, "warning:", warning)
+	}
+	out := &countingWriter{w: a.stdout}
+	err = c.DownloadDump(ctx, name, cmp.Or(source.Backup, api.FromStandby), out)
+	if err != nil && out.written > 0 {
+		return fmt.Errorf("the dump is incomplete, do not use it: %w", err)
+	}
+	return err
+}
