@@ -52,10 +52,18 @@ func (s *Service) handleError(w http.ResponseWriter, r *http.Request, err error)
 	writeError(w, reqErr.status, "%s", reqErr.message)
 }
 
-// writeInternalError logs an error that is not the client's fault, and responds with 500.
+// writeInternalError logs an error that is not the client's fault, and responds with 500. If the
+// database is unavailable and the request has changed nothing, it responds with 503.
 func (s *Service) writeInternalError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() == nil {
 		s.log.Error("request failed", "method", r.Method, "path", r.URL.Path, "reason", err)
+	}
+	if s.database != nil && isDatabaseOutage(err) {
+		s.database.requestCheck()
+		if !errors.Is(err, errOutcomeUnknown) {
+			writeDatabaseUnavailable(w)
+			return
+		}
 	}
 	writeError(w, http.StatusInternalServerError, "the service could not access its database or photo storage; try again")
 }

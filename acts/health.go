@@ -29,12 +29,16 @@ const (
 // errNoResponse means that a health check timed out.
 var errNoResponse = fmt.Errorf("no response from the database or disk within %s", healthTimeout)
 
-// handleHealth responds within healthTimeout even if the check hangs. A call that is blocked on a
-// disk cannot be cancelled, so concurrent requests share one check.
 func (s *Service) handleHealth(w http.ResponseWriter, r *http.Request) {
+	s.serveCheck(w, r, s.checkHealth, &s.stall)
+}
+
+// serveCheck responds within healthTimeout even if the check hangs. A call that is blocked on a
+// disk cannot be cancelled, so concurrent requests share one check.
+func (s *Service) serveCheck(w http.ResponseWriter, r *http.Request, check func() error, stall *stallTracker) {
 	timeout := time.NewTimer(healthTimeout)
 	defer timeout.Stop()
-	outcome := s.healthChecks.DoChan("", func() (any, error) { return nil, s.checkHealth() })
+	outcome := s.healthChecks.DoChan(r.URL.Path, func() (any, error) { return nil, check() })
 	var err error
 	select {
 	case x := <-outcome:
@@ -44,7 +48,7 @@ func (s *Service) handleHealth(w http.ResponseWriter, r *http.Request) {
 	case <-r.Context().Done():
 		return // the client has disconnected
 	}
-	if err = s.stall.tolerate(err, time.Now()); err != nil {
+	if err = stall.tolerate(err, time.Now()); err != nil {
 		s.log.Error("health check failed", "reason", err)
 		writeError(w, http.StatusInternalServerError, "this container cannot use its database or has no disk space for photos; see its log for the reason, and retry on another container")
 	}
@@ -85,16 +89,23 @@ func (s *Service) checkHealth() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	for _, dir := range s.dataDirs {
-		if err := s.checkFreeSpace(dir, s.maxPhoto); err != nil {
-			return err
-		}
+	if err := s.checkDataDirs(); err != nil {
+		return err
 	}
 	err := s.store.ping(ctx)
 	if err != nil && (ctx.Err() != nil || outOfConnections(err)) {
 		err = fmt.Errorf("%w: %w", errNoResponse, err)
 	}
 	return err
+}
+
+func (s *Service) checkDataDirs() error {
+	for _, dir := range s.dataDirs {
+		if err := s.checkFreeSpace(dir, s.maxPhoto); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkFreeSpace returns an error if dir has no space for a photo of photoSize bytes.

@@ -250,6 +250,18 @@ paths:
       responses:
         "200": {description: Healthy; the body is empty}
         "500": {description: Unhealthy, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
+  /api/v1/_live:
+    get:
+      summary: Check like _health, but without PostgreSQL, so that a container is not replaced during a failover
+      responses:
+        "200": {description: Alive; the body is empty}
+        "500": {description: Unhealthy, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
+  /api/v1/_ready:
+    get:
+      summary: Report whether PostgreSQL accepted a write at the last check, and start the next check
+      responses:
+        "200": {description: Ready; the body is empty}
+        "503": {description: The database is unavailable, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
   /api/v1/_crash:
     post:
       summary: Make this container respond with 500 to every request until it is replaced
@@ -257,7 +269,7 @@ paths:
         "200": {$ref: '#/components/responses/Done'}
   /api/v1/_count:
     get:
-      summary: Count the requests to all containers of this service, including failed ones, except for _health, _crash and _count
+      summary: Count the requests to all containers of this service, including failed ones, except for _health, _live, _ready, _crash and _count
       responses:
         "200": {$ref: '#/components/responses/Number'}
     delete:

@@ -30,7 +30,8 @@ const (
 
 type postgresStore struct {
 	sqlStore
-	pool *pgxpool.Pool
+	pool    *pgxpool.Pool
+	sockets socketSet
 }
 
 // poolConfig parses a DSN. The driver's errors are dropped because they may show the password.
@@ -68,11 +69,13 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 	if err != nil {
 		return nil, err
 	}
+	s := &postgresStore{}
+	configureFailover(&cfg.ConnConfig.Config, &s.sockets)
 	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("open database %s on %s: %w", cfg.ConnConfig.Database, cfg.ConnConfig.Host, err)
 	}
-	s := &postgresStore{pool: pool}
+	s.pool = pool
 	s.db, s.placeholder = sql.OpenDB(validatingConnector{stdlib.GetPoolConnector(pool)}), "$"
 	// database/sql never returns its connections to the pgx pool, so a request that waited in the
 	// pgx pool would wait forever. Make requests queue in database/sql instead, and leave one
@@ -88,9 +91,10 @@ func openPostgres(ctx context.Context, dsn string) (*postgresStore, error) {
 		var pgErr *pgconn.PgError
 		return errors.As(err, &pgErr) && pgErr.Code == "54000" // program_limit_exceeded
 	}
-	s.isDefiniteFailure = func(err error) bool { // the server itself reported the failure
+	s.isDefiniteFailure = func(err error) bool { // nothing was sent, or the server reported a rollback
 		var pgErr *pgconn.PgError
-		return errors.As(err, &pgErr)
+		var connectErr *pgconn.ConnectError
+		return errors.As(err, &connectErr) || errors.As(err, &pgErr) && pgErr.SeverityUnlocalized == "ERROR"
 	}
 	if err := s.migrateLocked(ctx); err != nil {
 		s.Close()
@@ -152,8 +156,13 @@ func (s *postgresStore) Close() error {
 }
 
 func (s *postgresStore) ping(ctx context.Context) error {
-	t, err := s.pool.Exec(ctx, "UPDATE alive SET at = $1 WHERE one = 1", time.Now().UnixNano())
-	if err == nil && t.RowsAffected() == 0 {
+	conn, err := s.pool.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Release()
+	t, err := conn.Exec(ctx, "UPDATE alive SET at = $1 WHERE one = 1", time.Now().UnixNano())
+	if err = requireReplicated(conn.Conn().PgConn(), err); err == nil && t.RowsAffected() == 0 {
 		err = errNotFound
 	}
 	return err

@@ -81,7 +81,9 @@ func (m *mux) match(r *http.Request) (route, bool) {
 // newMux registers the routes for a --serve mode. openapi.yaml documents all of them.
 func (s *Service) newMux(mode string) *mux {
 	m := &mux{}
-	m.handle("GET", "/api/v1/_health", s.handleHealth)
+	m.handle("GET", healthPath, s.handleHealth)
+	m.handle("GET", livenessPath, s.handleLiveness)
+	m.handle("GET", readinessPath, s.handleReadiness)
 	m.handle("POST", "/api/v1/_crash", s.handleCrash)
 	m.handle("GET", "/api/v1/_count", s.getRequestCount)
 	m.handle("DELETE", "/api/v1/_count", s.resetRequestCount)
@@ -145,10 +147,10 @@ func setCommonHeaders(h http.Header, path string) {
 }
 
 // isCountedPath reports whether a request counts toward _count. All API requests do, except for the
-// three internal routes.
+// internal routes.
 func isCountedPath(path string) bool {
 	switch path {
-	case "/api/v1/_health", "/api/v1/_crash", "/api/v1/_count":
+	case healthPath, livenessPath, readinessPath, "/api/v1/_crash", "/api/v1/_count":
 		return false
 	}
 	return strings.HasPrefix(path, "/api/")
@@ -208,6 +210,10 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, matched route
 		method = http.MethodGet
 	}
 	if f, ok := matched.methods[method]; ok {
+		if s.database.unavailable() && isCountedPath(r.URL.Path) {
+			writeDatabaseUnavailable(w)
+			return
+		}
 		for _, field := range matched.parameters() {
 			if value := r.PathValue(field); !isStorable(value) { // no stored name can match it
 				writeError(w, http.StatusBadRequest, "%s: there is no %.80q; choose one that exists", field, value)

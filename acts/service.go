@@ -133,6 +133,7 @@ const (
 // Service serves the API and the web page.
 type Service struct {
 	store     store
+	database  *databaseMonitor // nil with SQLite
 	counter   counter
 	photos    *photoStore
 	users     userDirectory
@@ -152,6 +153,7 @@ type Service struct {
 	inFlight       *semaphore.Weighted // one unit per request being served
 	healthChecks   singleflight.Group
 	stall          stallTracker // tracks health checks that time out
+	diskStall      stallTracker // the same for liveness checks with PostgreSQL
 	dataDirs       []string     // checked for free space
 	checkFreeSpace func(dir string, photo int64) error
 
@@ -213,7 +215,8 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 			return nil, err
 		}
 		s.counter = counter
-		s.stall.limit = maxDatabasePause
+		s.database = newDatabaseMonitor(db, c.Logger)
+		s.stall.limit, s.diskStall.limit = maxDatabasePause, maxDatabasePause
 	} else {
 		if err := checkDataFileSystem(c.Data, c.Logger); err != nil {
 			return nil, err
@@ -266,19 +269,19 @@ func Run(ctx context.Context, c Config) error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
-	s, err := openService(ctx, c)
+	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
-		return err
+		return fmt.Errorf("--listen: %w", err)
+	}
+	s, err := openWhenAvailable(ctx, c, l)
+	if err != nil {
+		return errors.Join(err, l.Close())
 	}
 	defer func() {
 		if err := s.Close(); err != nil { // all requests are finished, so an unreachable database is not a failure
 			s.log.Error("failed to close cleanly", "reason", err)
 		}
 	}()
-	l, err := net.Listen("tcp", c.Listen)
-	if err != nil {
-		return fmt.Errorf("--listen: %w", err)
-	}
 	var metricsListener net.Listener
 	if c.Metrics != "" {
 		if metricsListener, err = net.Listen("tcp", c.Metrics); err != nil {
@@ -289,12 +292,13 @@ func Run(ctx context.Context, c Config) error {
 	return s.run(ctx, l, metricsListener)
 }
 
-// run starts the servers and the sweeper, and returns when all of them have stopped.
+// run starts the servers and the background tasks, and returns when all of them have stopped.
 func (s *Service) run(ctx context.Context, l, metricsListener net.Listener) error {
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.runSweeper(ctx) })
+	g.Go(func() error { return s.database.run(background) })
 	if metricsListener != nil {
 		g.Go(func() error { return s.metrics.serve(background, metricsListener) })
 	}

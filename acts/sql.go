@@ -93,6 +93,9 @@ func (s *sqlStore) exec(ctx context.Context, errNoRow error, statement string, a
 	if err != nil && s.isTooLongError(err) {
 		return errTooLong
 	}
+	if err != nil && !s.isDefiniteFailure(err) {
+		return fmt.Errorf("%w: %w", errOutcomeUnknown, err)
+	}
 	return requireRowAffected(r, err, errNoRow)
 }
 

@@ -17,11 +17,21 @@ import (
 	"time"
 )
 
+// stopWhenWaiting is a log that stops acts once it waits for its database.
+type stopWhenWaiting context.CancelFunc
+
+func (stop stopWhenWaiting) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "waiting for the database") {
+		stop()
+	}
+	return len(line), nil
+}
+
 // startupError returns the error that prevents acts from starting, or nil if it serves.
 func startupError(t *testing.T, args []string, env func(string) string) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	return run(ctx, args, env, io.Discard, io.Discard)
+	return run(ctx, args, env, io.Discard, stopWhenWaiting(cancel))
 }
 
 // TestDSNIsReadFromFileOrEnvironment also checks that no error reveals the password.
