@@ -144,7 +144,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, keyring: m.Keyring, auth: m.Auth,
 		clock: m.Clock, gossip: m.Gossip, firewall: n.firewall, discovery: n.discovery, https: n.https, worker: n.worker,
 		proxy: n.proxy, predecessor: n.predecessor, images: n.images.store, backups: n.backups, failover: n.failover,
-		redirect: n.redirect,
+		redirect: n.redirect, leases: n.leases,
 	}
 }
 
@@ -166,7 +166,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Status: n.status, Logs: n.logs, Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
-		Bundles: n.mounts, Mounts: n.mounts,
+		Bundles: n.mounts, Mounts: n.mounts, Leases: n.leases,
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
 		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()), api.WithRestoreAccess(n.restoreAccess()),

@@ -45,6 +45,7 @@ func startNode(t *testing.T, id, ip string, options ...func(*Config)) *testNode 
 	c.NodeID, c.Addr, c.DataDir, c.Socket = id, ip, filepath.Join(dir, "data"), filepath.Join(dir, "s")
 	c.ProxyAddr, c.MetricsAddr = ip+":8480", ip+":7483"
 	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, firewallOff, "v1"
+	c.Watchdog.Command = []string{"/proc/self/exe", watchdogArg}
 	for _, f := range options {
 		f(&c)
 	}

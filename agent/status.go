@@ -44,6 +44,7 @@ type statusReporter struct {
 	failover    *failover.Updater // nil without --dns-name
 
 	redirect *portRedirect
+	leases   *leaseKeeper
 
 	serving  atomic.Bool // the public port is open
 	stopping atomic.Bool
@@ -93,6 +94,7 @@ func (sr *statusReporter) Report() api.Report {
 	r.TrustIndex, _, _ = sr.auth.SyncStatus()
 	r.Public, r.Impaired = sr.cfg.clientAddrs(), sr.impairedDNSFailover()
 	r.Impaired = append(append(r.Impaired, impairedPublishedPorts(sr.discovery)...), sr.redirect.impairments()...)
+	r.Impaired = append(r.Impaired, sr.leases.impairments()...)
 	index, loads := sr.predecessor.MergeLoads(sr.proxy.TableIndex(), sr.proxy.InFlight())
 	r.ServingIndex = index
 	for _, l := range loads {

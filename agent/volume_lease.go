@@ -102,12 +102,12 @@ func (k *leaseKeeper) run(ctx context.Context) error {
 	var renewed map[string]leaseTerms
 	var due <-chan time.Time
 	for isDue := len(k.watchdog.Leases()) > 0; ; {
-		if needed := neededLeases(k.views.Committed(), k.self); isDue || k.failure.Load() == nil && !maps.Equal(needed, renewed) {
+		if needed := neededLeases(k.views.View(), k.self); isDue || k.failure.Load() == nil && !maps.Equal(needed, renewed) {
 			wait := maxRenewalInterval
 			for _, terms := range needed {
 				wait = min(wait, terms.delay/renewalsPerDelay)
 			}
-			err := k.renew(ctx)
+			err := k.renew(ctx, max(wait, cluster.CatchUpTimeout))
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -144,12 +144,12 @@ func (k *leaseKeeper) recordResult(err error) {
 }
 
 // renew extends the leases, and then confirms those whose delay has changed.
-func (k *leaseKeeper) renew(ctx context.Context) error {
+func (k *leaseKeeper) renew(ctx context.Context, timeout time.Duration) error {
 	sent := watchdog.Now()
-	catchUp, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
+	catchUp, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := k.peers.WaitCaughtUp(catchUp); err != nil {
-		return fmt.Errorf("no contact with a leader: %w", err)
+	if k.peers.WaitCaughtUp(catchUp) != nil { // it fails only by timing out
+		return errors.New("no contact with a leader that has a quorum")
 	}
 	v := k.views.Committed()
 	leases, needed := k.watchdog.Leases(), neededLeases(v, k.self)
@@ -205,7 +205,7 @@ func (k *leaseKeeper) confirm(ctx context.Context, v *fsm.State, needed map[stri
 
 // CheckLease implements worker.Watchdog.
 func (k *leaseKeeper) CheckLease(key string) error {
-	if enforcedDelay(k.views.Committed(), key) == 0 || k.watchdog.Holds(key) {
+	if enforcedDelay(k.views.View(), key) == 0 || k.watchdog.Holds(key) {
 		return nil
 	}
 	err := fmt.Errorf("node %s has no lease for volume %s (if_lost: restore)", k.self, key)
@@ -213,6 +213,19 @@ func (k *leaseKeeper) CheckLease(key string) error {
 		err = fmt.Errorf("%w: %w", err, failure.err)
 	}
 	return err
+}
+
+// MissingLease implements api.LeaseReporter.
+func (k *leaseKeeper) MissingLease(v *fsm.State, row fsm.Container) string {
+	if row.Node != k.self || k.failure.Load() == nil { // without a failure, the first renewal is about to succeed
+		return ""
+	}
+	for _, r := range v.RowVolumes(row) {
+		if err := k.CheckLease(r.Key); err != nil {
+			return err.Error()
+		}
+	}
+	return ""
 }
 
 // impairments reports the volumes whose containers cannot run for lack of a lease.
@@ -224,7 +237,7 @@ func (k *leaseKeeper) impairments() (out []api.Impairment) {
 	for _, key := range slices.Sorted(maps.Keys(neededLeases(k.views.View(), k.self))) {
 		if !k.watchdog.Holds(key) {
 			out = append(out, api.Impairment{
-				What: "lease", Since: failure.since, Reason: fmt.Sprintf("%s has no lease for volume %s: %v", k.self, key, failure.err),
+				What: "lease", Since: failure.since, Reason: fmt.Sprintf("volume %s has no lease: %v", key, failure.err),
 				Meaning: "its containers do not run here, because with if_lost: restore another node may take over; they start again with the lease",
 			})
 		}

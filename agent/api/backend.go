@@ -39,6 +39,8 @@ type Backend struct {
 
 	Bundles BundleStore
 	Mounts  MountLister
+
+	Leases LeaseReporter // may be nil
 }
 
 // StateReader gives access to the replicated state.

@@ -22,6 +22,7 @@ const (
 func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 	v := s.view()
 	rows := Rows(v)
+	s.markUnleased(v, rows)
 	if r.URL.Query().Get("all") == "1" {
 		rows = withUnscheduled(v, rows)
 	}

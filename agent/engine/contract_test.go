@@ -33,6 +33,8 @@ type engineUnderTest interface {
 	Pause(ctx context.Context, id string) error
 	Resume(ctx context.Context, id string) error
 	Crash(ctx context.Context, id string) error
+	Terminate(ctx context.Context, id string) error
+	VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) ([]VolumeUser, error)
 	Events(ctx context.Context, labels map[string]string) <-chan Event
 	Close() error
 }
@@ -77,6 +79,7 @@ func TestContract(t *testing.T) {
 		{"CrashLeavesTheContainer", testCrashLeavesContainer},
 		{"LifecycleEvents", testLifecycleEvents},
 		{"Volume", testVolume},
+		{"VolumeUsers", testVolumeUsers},
 		{"RunWaitsForSlot", testRunWaitsForSlot},
 		{"StartWhenPortFree", testStartWhenPortFree},
 	}

@@ -184,7 +184,27 @@ func (c *Client) SetLeases(ctx context.Context, leases map[string]Lease) error {
 	if err != nil && ctx.Err() == nil {
 		err = errors.Join(err, c.change(func(o *orders) { o.Leases = earlier }))
 	}
+	c.pruneStops(earlier)
 	return err
+}
+
+// stopRetention is how long StopReason remembers a stop.
+const stopRetention = 24 * time.Hour
+
+// pruneStops deletes old records of stops. It waits until the leases are renewed in time again,
+// because the exits cannot have been reported before.
+func (c *Client) pruneStops(earlier map[string]Lease) {
+	for _, l := range earlier {
+		if Now() >= l.Expires {
+			return
+		}
+	}
+	records, _ := os.ReadDir(filepath.Join(c.cfg.Dir, stoppedDir))
+	for _, r := range records {
+		if info, err := r.Info(); err == nil && time.Since(info.ModTime()) > stopRetention {
+			os.Remove(filepath.Join(c.cfg.Dir, stoppedDir, r.Name()))
+		}
+	}
 }
 
 // Holds reports whether a volume has a lease that has not expired and that a watchdog enforces.

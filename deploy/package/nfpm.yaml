@@ -32,6 +32,8 @@ contents:
   - {src: usr/lib/systemd/system/orchd-volumes@.service, dst: /usr/lib/systemd/system/orchd-volumes@.service}
   - {src: usr/lib/systemd/system/orchd-restore.socket, dst: /usr/lib/systemd/system/orchd-restore.socket}
   - {src: usr/lib/systemd/system/orchd-restore@.service, dst: /usr/lib/systemd/system/orchd-restore@.service}
+  - {src: usr/lib/systemd/system/orchd-watchdog.socket, dst: /usr/lib/systemd/system/orchd-watchdog.socket}
+  - {src: usr/lib/systemd/system/orchd-watchdog@.service, dst: /usr/lib/systemd/system/orchd-watchdog@.service}
   - {src: usr/lib/systemd/system/orchaws.service, dst: /usr/lib/systemd/system/orchaws.service}
   - {src: usr/lib/systemd/system/acts-save.service, dst: /usr/lib/systemd/system/acts-save.service}
   - {src: usr/lib/systemd/system/acts-save.timer, dst: /usr/lib/systemd/system/acts-save.timer}

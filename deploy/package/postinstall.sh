@@ -9,6 +9,7 @@ configure:?* | 2:*)
 		# Starting orchd also starts these sockets, but reloading it does not.
 		systemctl start orchd-volumes.socket || echo "orchd: orchd-volumes.socket did not start, so volumes may not be able to move to this node" >&2
 		systemctl start orchd-restore.socket || echo "orchd: orchd-restore.socket did not start, so this node may not be able to restore backups" >&2
+		systemctl start orchd-watchdog.socket || echo "orchd: orchd-watchdog.socket did not start, so the watchdog will run inside orchd.service" >&2
 		# Fall back to a restart if orchd is too old to reload, or is unhealthy.
 		systemctl reload orchd.service 2>/dev/null || systemctl try-restart orchd.service
 		systemctl try-restart orchaws.service

@@ -10,3 +10,4 @@ systemctl stop orchd-volumes.socket 'orchd-volumes@*.service' orchd-restore.sock
 options=$(sed -n 's/^ORCHD_OPTS=//p' /etc/default/orchd 2>/dev/null | tail -n 1 | tr -d "\"'")
 # shellcheck disable=SC2086
 orchd purge $options 2>/dev/null || orchd purge || echo "orchd: some of this node's containers may remain; check with 'docker ps'" >&2
+systemctl stop orchd-watchdog.socket 'orchd-watchdog@*.service' >/dev/null 2>&1 || true

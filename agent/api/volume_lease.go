@@ -1,0 +1,26 @@
+package api
+
+import "orch/fsm"
+
+// LeaseReporter knows the leases that this node holds for volumes with if_lost: restore.
+type LeaseReporter interface {
+	// MissingLease returns why a row of this node cannot run for lack of a lease, or "".
+	MissingLease(v *fsm.State, row fsm.Container) string
+}
+
+// markUnleased corrects the rows that lack a lease. The state cannot show that, because it happens
+// when there is no leader to record it.
+func (s *Server) markUnleased(v *fsm.State, rows []Row) {
+	if s.backend.Leases == nil {
+		return
+	}
+	for i, r := range rows {
+		row, _ := v.Container(r.Service, r.Number)
+		if reason := s.backend.Leases.MissingLease(v, row); reason != "" {
+			rows[i].Status, rows[i].Degraded, rows[i].Turn, rows[i].Reason = false, false, 0, reason
+			if r.Phase == fsm.Running {
+				rows[i].Phase = fsm.Stopped
+			}
+		}
+	}
+}
