@@ -1,11 +1,13 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"orch/agent/api"
+	"orch/agent/control"
 	"orch/fsm"
 )
 
@@ -29,8 +31,13 @@ func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 		if v.MayRestore(r.Key) {
 			remedy += fmt.Sprintf(", or run 'orchctl volume restore %s'", r.Key)
 		}
+		target := "NODE"
+		if r.Node != "" {
+			target = cmp.Or(control.NodeForEmptyReplica(v, r), target)
+		}
 		out = append(out, api.Impairment{What: "volume", Reason: reason, Meaning: fmt.Sprintf(
-			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s NODE --abandon-data'", remedy, r.Key)})
+			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s %s --abandon-data'",
+			remedy, r.Key, target)})
 	}
 	return out
 }
@@ -56,5 +63,5 @@ func volumeNotes(v *fsm.State) (notes []string) {
 				r.Key, r.Node, strings.Join(others, ", ")))
 		}
 	}
-	return append(notes, replicaNameNotes(v)...)
+	return slices.Concat(notes, replicaNameNotes(v), control.ReplicaNotes(v))
 }

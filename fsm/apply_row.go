@@ -145,6 +145,7 @@ func (rh Relaunch) apply(d *draft) (any, error) {
 
 // startGeneration starts the next generation of a row, keeping its build.
 func (d *draft) startGeneration(r *Container, node, reason string) {
+	d.noteCheckEnded(r)
 	r.Generation++
 	r.Node, r.Desired, r.Observed, r.LocalAddr = node, Running, Pending, ""
 	r.PortTaken, r.RetryAt, r.Reason, r.Since = false, 0, truncate(reason), d.Stamp
@@ -173,6 +174,9 @@ func (dn Drain) apply(d *draft) (any, error) {
 	}
 	if r.Desired != Running {
 		return nil, fmt.Errorf("%w: the desired state of %s/%d is %s", ErrStale, r.Service, r.Number, r.Desired)
+	}
+	if err := d.checkReplicaStop(r.Service, r.Number); err != nil {
+		return nil, err
 	}
 	r.Desired, r.DrainDeadline, r.Reason = Draining, dn.Deadline, truncate(dn.Reason)
 	d.addEvent("draining", r.Service, r.Number, r.Node, dn.Reason)

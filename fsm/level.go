@@ -106,6 +106,9 @@ func RequiredLevel(c Command) (level int, key string) {
 	if put, ok := c.(PutService); ok && level < BackupLevel && slices.ContainsFunc(put.Spec.Volumes, Volume.restores) {
 		return BackupLevel, "spec.volumes with if_lost: restore"
 	}
+	if put, ok := c.(PutService); ok && level < BackupLevel && slices.ContainsFunc(put.Spec.Volumes, Volume.BeginsEmpty) {
+		return BackupLevel, "spec.volumes with scope: replica and if_lost: begin"
+	}
 	if put, ok := c.(PutService); ok && level < ComposeLevel {
 		if value := put.Spec.composeLevelValue(); value != "" {
 			return ComposeLevel, "spec." + value

@@ -65,8 +65,18 @@ func (s SetReadiness) apply(d *draft) (any, error) {
 	case !s.Ready && r.Ready:
 		d.addEvent("unready", r.Service, r.Number, r.Node, s.Reason)
 	}
+	if !s.Checked {
+		d.noteCheckEnded(r)
+	}
 	r.Ready, r.Checked, r.UnreadyReason = s.Ready, s.Checked, truncate(s.Reason)
 	return nil, nil
+}
+
+// noteCheckEnded is called before Checked is cleared.
+func (d *draft) noteCheckEnded(r *Container) {
+	if r.Checked {
+		r.CheckedUntil = d.Stamp
+	}
 }
 
 // carryOverReadiness is called before next becomes the newest revision of sv. Healthy rows that get

@@ -280,6 +280,8 @@ type Container struct {
 	UnreadyReason string `json:"unready_reason,omitempty" level:"14"`
 	// Checked is true while this generation passes the service's rollout.check.
 	Checked bool `json:"checked,omitempty" level:"14"`
+	// CheckedUntil is the time (ms) at which Checked was last cleared.
+	CheckedUntil int64 `json:"checked_until,omitempty" level:"14"`
 }
 
 // Node is a member of the cluster. Its key is ID.

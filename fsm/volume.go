@@ -164,7 +164,7 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 			`"wait", "begin" or "restore"`)
 		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope,
 			`"cluster", "replica" or "node"`)
-		check(v.IfLost != IfLostBegin || v.Scope != ScopeCluster && v.Scope != ScopeReplica, key+".if_lost", "",
+		check(v.IfLost != IfLostBegin || v.Scope != ScopeCluster, key+".if_lost", "",
 			fmt.Sprintf("a volume of scope %s never starts empty: remove if_lost, or use scope: node", v.Scope))
 		check(v.IfLost != IfLostWait || v.Scope != ScopeNode, key+".if_lost", "",
 			"containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")

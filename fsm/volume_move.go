@@ -267,6 +267,13 @@ func (m FreezeMove) apply(d *draft) (any, error) {
 	if next.Phase != MoveCopied {
 		return nil, fmt.Errorf("%w: move %d is %s", ErrStale, m.ID, next.Phase)
 	}
+	for _, r := range records {
+		for _, row := range d.VolumeRows(r.Key) {
+			if err := d.checkReplicaStop(row.Service, row.Number); err != nil {
+				return nil, err
+			}
+		}
+	}
 	next.Phase, next.Since, next.Bytes = MoveFrozen, d.Stamp, 0
 	d.updateMove(records, next)
 	for _, r := range records {

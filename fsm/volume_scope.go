@@ -13,7 +13,9 @@ func (s Spec) impliesCluster(v Volume) bool {
 }
 
 // perNode reports whether a volume explicitly asks for a directory on each node.
-func (v Volume) perNode() bool { return v.Scope == ScopeNode || v.IfLost == IfLostBegin }
+func (v Volume) perNode() bool {
+	return v.Scope == ScopeNode || v.IfLost == IfLostBegin && !v.BeginsEmpty()
+}
 
 func (v Volume) declaration() string {
 	if v.Scope == "" {

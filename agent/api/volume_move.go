@@ -101,6 +101,9 @@ func planMove(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 		if err := checkLabels(v, member.Name(), c.To); err != nil {
 			return MovePlan{}, err
 		}
+		if err := v.CheckReplicaTarget(member.Key, c.To); err != nil && !v.SameLocation(record.Node, c.To) {
+			return MovePlan{}, err
+		}
 		for _, row := range v.VolumeRows(member.Key) {
 			if (plan.Copies || c.Abandon) && !slices.Contains(plan.Pauses, row.Service) {
 				plan.Pauses = append(plan.Pauses, row.Service)

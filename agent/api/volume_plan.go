@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -42,6 +43,10 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 			}
 		case p.Scope == fsm.ScopeReplica:
 			p.Note = "one directory for each container number"
+			if room, limited := replicaRoom(after, spec); limited {
+				p.Note, p.Warning = fmt.Sprintf("%s; a node runs only one replica, so %d of %d can start: add nodes, or set scale.per_node",
+					p.Note, room, spec.Scale.Min), true
+			}
 		case p.Scope == "" && x.IfLost != fsm.IfLostBegin:
 			p.Note = "a directory on the node of its container"
 		default:
@@ -53,6 +58,19 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 		out = append(out, p)
 	}
 	return out
+}
+
+// replicaRoom returns how many replicas have a node or can get one, and whether that is too few.
+func replicaRoom(v *fsm.State, spec fsm.Spec) (room int, limited bool) {
+	sv, _ := v.Service(spec.Name)
+	used := slices.Collect(maps.Values(v.ReplicaNodes(sv)))
+	room = len(used)
+	for _, n := range v.Nodes {
+		if n.Status != fsm.NodeLeft && spec.MatchesNode(n) && !slices.Contains(used, n.ID) {
+			room++
+		}
+	}
+	return room, v.Replicated(spec) && spec.Scale.PerNode == 0 && room < spec.Scale.Min
 }
 
 // clusterVolumeWarning returns a warning about surprising behavior of a cluster volume, or "".

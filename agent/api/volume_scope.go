@@ -94,7 +94,7 @@ func usedPerNode(v *fsm.State, spec fsm.Spec, volume string) bool {
 	users := v.VolumeUsers(volume)
 	for _, name := range users {
 		sv, _ := v.Service(name)
-		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.IfLostBegin || v.Scales(sv)) {
+		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.IfLostBegin && !x.BeginsEmpty() || v.Scales(sv)) {
 			return true
 		}
 	}

@@ -48,7 +48,7 @@ func (s replicaSet) isBlocked(row fsm.Container) bool {
 // freeSlots returns how many rows of the service other nodes can take, given their labels and
 // scale.per_node.
 func (s replicaSet) freeSlots(v *fsm.State) int {
-	perNode, rowsOnNode := s.service.Spec.Scale.PerNode, map[string]int{}
+	perNode, rowsOnNode := v.NodeLimit(s.service.Spec), map[string]int{}
 	for _, row := range s.kept {
 		rowsOnNode[targetNode(row)]++
 	}
@@ -77,7 +77,7 @@ func blockedReason(v *fsm.State, sv fsm.Service) string {
 		return noNodeReason(sv.Spec)
 	}
 	return fmt.Sprintf("every other eligible node is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers",
-		sv.Spec.Scale.PerNode)
+		v.NodeLimit(sv.Spec))
 }
 
 // DrainObstacles explains why containers cannot move off a node that is drained or leaving. It is
@@ -85,6 +85,12 @@ func blockedReason(v *fsm.State, sv fsm.Service) string {
 func DrainObstacles(v *fsm.State, node string, now int64) string {
 	var reasons []string
 	for _, sv := range v.Services {
+		if v.Replicated(sv.Spec) {
+			if reason := replicaDrainObstacle(v, sv, node, now); reason != "" {
+				reasons = append(reasons, reason)
+			}
+			continue
+		}
 		rows := v.Rows(sv.Name)
 		i := slices.IndexFunc(rows, func(row fsm.Container) bool {
 			return row.Node == node && row.Desired == fsm.Running && mustMove(v, sv, row, now)

@@ -26,6 +26,7 @@ const noDueTime = 0
 // voter is removed, however long it has been dead.
 func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 	out := append([]Pending{}, upcomingVolumes(v, now)...)
+	out = append(out, upcomingReplicas(v, now)...)
 	for _, row := range v.Containers {
 		if p, ok := upcomingRow(v, row, now); ok {
 			out = append(out, p)
@@ -113,7 +114,7 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 		return Pending{"remove node " + n.ID,
 			fmt.Sprintf("it is leaving; %s left", containerCount(rows)) +
 				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID), noDueTime}, true
-	case n.DrainDeadline != 0 && inUse:
+	case n.DrainDeadline != 0 && drainUnfinished(v, n):
 		return Pending{"move remaining containers off node " + n.ID,
 			fmt.Sprintf("it is draining; %s left; after the deadline, containers move without waiting for a replacement", containerCount(rows)) +
 				drainObstaclesSuffix(v, n.ID, now) + drainedDataSuffix(v, n.ID),

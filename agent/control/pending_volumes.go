@@ -21,6 +21,7 @@ func upcomingVolumes(v *fsm.State, now int64) (out []Pending) {
 				reason += "; waiting: " + obstacle
 			}
 			out = append(out, Pending{fmt.Sprintf("move volume %s from %s to %s", r.Key, r.Node, r.Move.To), reason, noDueTime})
+		case staysDuringDrain(v, r):
 		case nodeRunning(owner) && !r.Missing && (owner.Leaving() || split[r.Key] && r.Failure.Count > 0):
 			out = append(out, upcomingMove(v, r, now))
 		}
@@ -85,10 +86,14 @@ func DrainedData(v *fsm.State, node string) string {
 
 // drainedDataSuffix formats DrainedData for appending to a message.
 func drainedDataSuffix(v *fsm.State, node string) string {
-	var keys, pinned []string
+	var keys, staying, pinned []string
 	var leftBehind string
 	for _, r := range volumesOwnedBy(v, node) {
-		keys = append(keys, r.Key)
+		if staysDuringDrain(v, r) {
+			staying = append(staying, r.Key)
+		} else {
+			keys = append(keys, r.Key)
+		}
 	}
 	for _, row := range v.RowsOn(node) {
 		sv, _ := v.Service(row.Service)
@@ -111,6 +116,9 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 		text = fmt.Sprintf("; volumes cannot be copied until the node is back: %s", joinNames(keys))
 	default:
 		text = fmt.Sprintf("; volumes are copied first, regardless of the deadline, and their services pause briefly: %s", joinNames(keys))
+	}
+	if len(staying) > 0 {
+		text += "; no other node can take these replicas, so they stop until the undrain and keep their volumes: " + joinNames(staying)
 	}
 	if len(pinned) > 0 {
 		fix := fmt.Sprintf("apply scope: cluster to move the data too, or leave it behind with 'orchctl node drain %s --abandon-data'", node)

@@ -34,7 +34,7 @@ func (t *leaderTerm) volumesLoop(ctx context.Context) error {
 // planMoves advances the moves in progress and starts those that are due. A node is the source of
 // at most one move at a time.
 func planMoves(v *fsm.State, now int64) []Action {
-	var plan []Action
+	plan := planEmptyReplica(v)
 	var p *scheduler
 	busy, advanced := map[string]bool{}, map[uint64]bool{}
 	for _, r := range v.Volumes {
@@ -144,7 +144,7 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 		node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
 			return slices.Contains(avoid, at.node) || sr.view.SameLocation(r.Node, at.node) ||
 				slices.ContainsFunc(users, func(service string) bool {
-					return sr.labelMismatch[nodeService{at.node, service}] || sr.atNodeLimit(nodeService{at.node, service})
+					return sr.labelMismatch[nodeService{at.node, service}] || sr.atNodeLimit(nodeService{at.node, service}) && needsRoom(sr.view, r, service)
 				})
 		}, first)
 		if ok {
@@ -221,6 +221,9 @@ func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 		if image, kept := v.Image(key); kept && !image.On(m.To).Has && slices.Contains(v.WantedImages(), key) {
 			return fmt.Sprintf("node %s does not have image %s yet", m.To, row.Image)
 		}
+	}
+	if other := replicaFreezeObstacle(v, m); other != "" {
+		return waitsForReplica(other)
 	}
 	return ""
 }

@@ -128,6 +128,8 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 		case !row.Status && !row.Proven && now-row.Began >= within.Milliseconds():
 			return withRowReason(fmt.Sprintf("%s/%d on %s was not healthy within %s: ",
 				row.Service, row.Number, row.Node, within), row), true
+		case failedCheckReason(sv, row, now) != "":
+			return failedCheckReason(sv, row, now), true
 		case keepsExitingAtStart(sv.Spec, row, now):
 			return withRowReason(fmt.Sprintf("%s/%d on %s keeps crashing: ", row.Service, row.Number, row.Node), row), true
 		case row.Proven && row.Failures > 0:
@@ -187,7 +189,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	}
 	updated := 0
 	for _, row := range s.kept {
-		if row.Build == newest.Build && row.Status {
+		if row.Build == newest.Build && sv.PassesRolloutCheck(row) {
 			updated++
 		}
 	}
@@ -212,6 +214,9 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if reason := standInObstacle(sched, s); reason != "" && updated < s.wanted {
 		p.Reason += "; " + reason
 	}
+	if reason := s.replicaRolloutObstacle(v, now); reason != "" {
+		p.Reason += "; " + reason
+	}
 	target, ok := rollbackTarget(v, sv)
 	if !ok || newest.From != 0 || sv.BuildWasGood(newest.Build) {
 		return p, true
@@ -222,6 +227,11 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 			p.DueMS = left
 			p.What = fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, target.Number)
 			p.Reason = fmt.Sprintf("unless %s/%d is healthy by then (%s)", sv.Name, row.Number, reasonOrDefault(row.Reason))
+		}
+		if deadline, waits := checkDeadline(sv, row); waits && deadline > now && (p.DueMS == noDueTime || deadline-now < p.DueMS) {
+			p.DueMS = deadline - now
+			p.What = fmt.Sprintf("roll %s back from revision %d to %d", sv.Name, newest.Number, target.Number)
+			p.Reason = fmt.Sprintf("unless %s/%d passes rollout.check by then", sv.Name, row.Number)
 		}
 	}
 	return p, true

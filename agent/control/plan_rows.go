@@ -32,8 +32,9 @@ func planRows(v *fsm.State, now int64) []Action {
 			continue // until its volume has moved
 		}
 		plan = append(plan, s.planPlacements(p)...)
+		plan = append(plan, s.planDrainStops(v, now)...)
 		plan = append(plan, s.planRenewals(v, p, rebalance, now)...)
-		plan = append(plan, s.planDrains(now)...)
+		plan = append(plan, s.planDrains(v, now)...)
 	}
 	return limitActions(plan)
 }
@@ -102,6 +103,11 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
 		uncovered := row.Status && standIns <= covered && !s.stopFirst
 		waits := s.awaitsTask || !forced && finishesInPlace(s.service, row, n, now)
+		if s.replicated {
+			full, waits = false, waits || !s.takesTurn(v, row, now) || !forced && s.awaitsSteadyReplica(v, row)
+		} else if olderBuild && busy+s.countUnchecked(now) >= max(1, s.service.Spec.Rollout.Parallel) {
+			full = true
+		}
 		if waits || olderBuild && !s.proven && !s.stopFirst || !forced && (olderBuild && full || row.Status && full || uncovered) {
 			remaining = append(remaining, row)
 			continue
@@ -114,10 +120,11 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		}
 		deadline := now
 		if !forced {
-			deadline += s.drainTime()
+			deadline += s.drainTimeOf(row)
 		}
 		busy++
 		s.renewing++
+		s.stopsReplica = true
 		if row.Status {
 			covered++
 		} else if !row.Proven {
@@ -174,9 +181,8 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 
 // planDrains drains surplus rows, highest port first. A healthy row stays as long as a kept row is
 // not serving, for whatever reason, so that no request fails.
-func (s replicaSet) planDrains(now int64) []Action {
+func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 	var plan []Action
-	deadline := now + s.drainTime()
 	cover := max(s.renewing+s.unproven+s.unresponsive, s.wanted-countHealthy(s.kept)+s.degraded)
 	surplusStandIns := len(s.standIns) - s.wantedStandIns()
 	surplusHealthy := countHealthy(s.extra) - cover
@@ -189,6 +195,10 @@ func (s replicaSet) planDrains(now int64) []Action {
 		if row.NextNode != "" || standIn && surplusStandIns <= 0 || row.Status && surplusHealthy <= 0 && !s.singleWriter {
 			continue
 		}
+		if s.wanted > 0 && !s.takesTurn(v, row, now) {
+			continue
+		}
+		s.stopsReplica = true
 		if standIn {
 			surplusStandIns--
 		}
@@ -196,7 +206,7 @@ func (s replicaSet) planDrains(now int64) []Action {
 			surplusHealthy--
 		}
 		reason := surplusReason(s.service, row)
-		plan = append(plan, Action{fsm.Drain{Row: row.Row(), Deadline: deadline, Reason: reason}, reason})
+		plan = append(plan, Action{fsm.Drain{Row: row.Row(), Deadline: now + s.drainTimeOf(row), Reason: reason}, reason})
 	}
 	return plan
 }

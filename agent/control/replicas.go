@@ -58,11 +58,15 @@ type replicaSet struct {
 	finished int
 	// runStopping is true while a run that must not overlap with the next one is being stopped.
 	runStopping bool
+	// replicated is true if planned changes stop one row at a time; see fsm.State.Replicated.
+	// stopsReplica is true once this pass has planned such a stop.
+	replicated, stopsReplica bool
 }
 
 // splitRows returns a replicaSet in which the rows are only split into kept and extra.
 func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.StopsFirst(sv.Spec), usedNumbers: map[int]bool{}}
+	s.replicated = v.Replicated(sv.Spec)
 	_, awaitsData := v.RequiredVolume(sv.Spec)
 	if _, s.singleWriter = v.SingleWriter(sv.Spec); s.singleWriter || awaitsData && sv.Spec.Scale.Max == 1 {
 		s.singleWriter, s.wanted = true, min(s.wanted, 1)
@@ -158,6 +162,9 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		}
 	}
 	slices.SortStableFunc(s.outdated, func(a, b fsm.Container) int { return cmp.Or(compareBool(a.Status, b.Status), byPort(a, b)) })
+	if s.replicated {
+		sortReplicas(v, sv, s.outdated)
+	}
 	return s
 }
 
@@ -251,10 +258,10 @@ func (s replicaSet) wantedStandIns() int {
 	return n
 }
 
-// isSteady reports whether a row is healthy and either its build is known to be good or the row has
-// been up for long enough to show that.
+// isSteady reports whether a row is healthy and either its build is known to be good or the row
+// passes rollout.check and has been up for long enough to show that.
 func isSteady(sv fsm.Service, row fsm.Container, now int64) bool {
-	return row.Status && (sv.BuildWasGood(row.Build) || now-row.Since >= sv.Spec.SteadyFor().Milliseconds())
+	return row.Status && (sv.BuildWasGood(row.Build) || sv.PassesRolloutCheck(row) && now-row.Since >= sv.Spec.SteadyFor().Milliseconds())
 }
 
 // countHealthy counts the serving rows. Draining rows get no requests and do not count.

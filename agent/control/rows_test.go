@@ -140,7 +140,7 @@ func TestDrainingRowDoesNotCountAsStandIn(t *testing.T) {
 	s := replicaSet{wanted: 1, unproven: 1, kept: []fsm.Container{{Service: "acts", Number: 1, Desired: fsm.Running}}}
 	s.standIns = []fsm.Container{standIn(5), standIn(4)}
 	s.extra = append(slices.Clone(s.standIns), drains)
-	if plan := s.planDrains(0); len(plan) != 1 {
+	if plan := s.planDrains(&fsm.State{}, 0); len(plan) != 1 {
 		t.Errorf("one of two has to stay until acts/1 is healthy: %+v", plan)
 	}
 }

@@ -17,6 +17,7 @@ type scheduler struct {
 	unfit         map[nodeService]int64 // when the node last failed to run the service
 	labelMismatch map[nodeService]bool  // the node lacks a label that the service requires
 	maxPerNode    map[string]int        // by service; 0 means no limit
+	reserved      map[nodeService][]int // the replicas that will get a row there; see reserveReplicaNodes
 	memory        memoryUse
 	zone          map[string]string
 	zoneRows      map[nodeService]int // row count by zone and service
@@ -35,7 +36,7 @@ func newScheduler(v *fsm.State) *scheduler {
 		serviceRows: map[nodeService]int{}, standIns: map[nodeService]int{},
 		unfit: unfitNodes(v), labelMismatch: labelMismatches(v), maxPerNode: map[string]int{},
 		zone: map[string]string{}, zoneRows: map[nodeService]int{}, ports: v.UnavailablePorts(), nextFreePort: map[int]int{},
-		portOwners: v.PortOwners(),
+		portOwners: v.PortOwners(), reserved: map[nodeService][]int{},
 	}
 	for _, n := range v.Nodes {
 		if n.Status == fsm.NodeAlive && !n.Leaving() {
@@ -47,7 +48,8 @@ func newScheduler(v *fsm.State) *scheduler {
 	}
 	sr.memory = newMemoryUse(v)
 	for _, sv := range v.Services {
-		sr.maxPerNode[sv.Name] = sv.Spec.Scale.PerNode
+		sr.maxPerNode[sv.Name] = v.NodeLimit(sv.Spec)
+		sr.reserveReplicaNodes(sv)
 		s := splitRows(v, sv)
 		sr.memory.addService(s, sv.Spec.Resources.PlacementMemoryMiB())
 		if !s.stopFirst {
@@ -81,7 +83,7 @@ func (sr *scheduler) hasOtherCandidate(except, service string) bool {
 // count, because one must not take the only slot that the row it covers for can move to.
 func (sr *scheduler) atNodeLimit(at nodeService) bool {
 	limit := sr.maxPerNode[at.service]
-	return limit > 0 && sr.serviceRows[at]-sr.standIns[at] >= limit
+	return limit > 0 && sr.serviceRows[at]-sr.standIns[at]+len(sr.reserved[at]) >= limit
 }
 
 // pickNode returns the best schedulable node for a service, never except. It prefers, in this

@@ -26,15 +26,18 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 		owner = s.near
 	}
 	service := s.spec.Name
-	full := func(at nodeService) bool { return !s.standIn && sr.atNodeLimit(at) }
+	full := func(at nodeService) bool { return !s.standIn && sr.isFullFor(at, s.number) }
 	node, ok := sr.chooseNode(func(at nodeService) bool {
 		return at.node == s.except || full(at) || owner != "" && !sr.view.SameLocation(owner, at.node)
 	}, service, s.standIn)
 	// Data takes precedence over labels and drains: the container runs there until the data has
 	// moved.
-	if n, _ := sr.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && !full(nodeService{owner, service}) {
+	if n, _ := sr.view.Node(owner); !ok && s.except == "" && nodeRunning(n) && sr.mayRunWithData(s, n, full(nodeService{owner, service})) {
 		node, ok = owner, true
 		sr.serviceRows[nodeService{owner, service}]++
+	}
+	if ok {
+		sr.releaseReservation(service, s.number)
 	}
 	if ok && s.standIn {
 		sr.standIns[nodeService{node, service}]++

@@ -23,7 +23,10 @@ func (a *app) drainCommand() *cobra.Command {
 
 Each container is replaced before it stops. A volume of scope cluster or replica is copied
 while its service runs; the service then pauses for the last changes. A container whose data
-cannot move stays on the node, and 'orchctl status' says why.`,
+cannot move stays on the node, and 'orchctl status' says why.
+
+The replicas of a volume of scope replica stop one at a time, and never while another is out.
+One that no other node can take is stopped, keeps its volume, and starts again at the undrain.`,
 		Example: "  orchctl drain n2 --deadline 10m\n  orchctl node ls\n  orchctl node undrain n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if deadline < time.Millisecond {

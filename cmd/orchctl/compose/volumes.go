@@ -100,7 +100,7 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 			options[key] = value
 		}
 	}
-	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && (scope == fsm.ScopeNode) != (ifLost == fsm.IfLostBegin) {
+	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && scope != fsm.ScopeReplica && (scope == fsm.ScopeNode) != (ifLost == fsm.IfLostBegin) {
 		cr.addError(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
 		return nil
 	}

@@ -1,0 +1,156 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// The replicas of a service with a replica volume usually keep copies of the same data. They
+// survive the loss of one, so they get a node each, and planned changes stop one at a time.
+
+// Replicated reports whether those rules apply to a spec. They cannot if a cluster volume keeps
+// all its containers on one node and moves them together.
+func (s *State) Replicated(spec Spec) bool {
+	return s.AtLevel() >= BackupLevel && spec.HasScope(ScopeReplica) && !spec.RunOnce &&
+		!slices.ContainsFunc(spec.Volumes, func(v Volume) bool { return s.ScopeOf(v) == ScopeCluster })
+}
+
+// NodeLimit returns how many containers of a spec a node may get; 0 means any number.
+func (s *State) NodeLimit(spec Spec) int {
+	if spec.Scale.PerNode == 0 && s.Replicated(spec) {
+		return 1
+	}
+	return spec.Scale.PerNode
+}
+
+// ReplicaVolume returns the record of a replica's first volume that has one.
+func (s *State) ReplicaVolume(spec Spec, number int) (VolumeRecord, bool) {
+	for _, v := range spec.Volumes {
+		if r, ok := s.Volume(v.Key(number)); ok && v.Scope == ScopeReplica {
+			return r, true
+		}
+	}
+	return VolumeRecord{}, false
+}
+
+// replicaNumbers returns the sorted numbers of a service's rows, and of the replicas that should
+// have one.
+func (s *State) replicaNumbers(sv Service) (numbers []int) {
+	for number := 1; number <= sv.Decision.Desired; number++ {
+		if !slices.ContainsFunc(sv.FinishedContainers(), func(f FinishedContainer) bool { return f.Number == number }) {
+			numbers = append(numbers, number)
+		}
+	}
+	for _, row := range s.rows(sv.Name) {
+		numbers = append(numbers, row.Number)
+	}
+	slices.Sort(numbers)
+	return slices.Compact(numbers)
+}
+
+// ReplicaNodes returns the node that each replica of a service is on or is moving to, by number.
+// It includes the replicas that are stopped but have a volume.
+func (s *State) ReplicaNodes(sv Service) map[int]string {
+	nodes := map[int]string{}
+	for _, number := range s.replicaNumbers(sv) {
+		row, placed := s.Container(sv.Name, number)
+		switch r, _ := s.ReplicaVolume(sv.Spec, number); {
+		case r.Moving():
+			nodes[number] = r.Move.To
+		case row.NextNode != "":
+			nodes[number] = row.NextNode
+		case placed && (r.Node == "" || s.SameLocation(r.Node, row.Node)):
+			nodes[number] = row.Node
+		case r.Node != "":
+			nodes[number] = r.Node
+		}
+	}
+	return nodes
+}
+
+// CheckReplicaTarget returns an error if a node has no room for the replica whose volume has that key.
+func (s *State) CheckReplicaTarget(key, node string) error {
+	name, replica, _ := ParseVolumeKey(key)
+	for _, user := range s.VolumeUsers(name) {
+		sv, _ := s.Service(user)
+		if !s.Replicated(sv.Spec) || sv.Removing {
+			continue
+		}
+		nodes, others := s.ReplicaNodes(sv), 0
+		for number, on := range nodes {
+			if on == node && number != replica {
+				others++
+			}
+		}
+		if current, wanted := nodes[replica]; wanted && current != node && others >= s.NodeLimit(sv.Spec) {
+			return fmt.Errorf("%w: node %s has a replica of %s already: choose another node, or apply scale.per_node: %d",
+				ErrVolumeConflict, node, user, others+1)
+		}
+	}
+	return nil
+}
+
+// ReplicaDown returns why a replica is not running and healthy, as in "is not healthy", or "". One
+// that has never been placed is not down.
+func (s *State) ReplicaDown(sv Service, number int) string {
+	row, placed := s.Container(sv.Name, number)
+	if !placed {
+		if r, _ := s.ReplicaVolume(sv.Spec, number); r.Node != "" {
+			return "is not running on " + r.Node
+		}
+		return ""
+	}
+	for _, r := range s.RowVolumes(row) {
+		if r.Missing || r.Node != "" && !s.SameLocation(r.Node, row.Node) {
+			return "has lost its data"
+		}
+	}
+	switch n, _ := s.Node(row.Node); {
+	case n.Status != NodeAlive && n.Status != NodeDraining:
+		return fmt.Sprintf("is on node %s (%s)", n.ID, n.Status)
+	case row.Desired != Running:
+		return "is stopping"
+	case !row.Status || row.Silent != 0:
+		return "is not healthy"
+	}
+	return ""
+}
+
+// ReplicaFault is like ReplicaDown, and also reports a replica that fails rollout.check. A replica
+// with a fault is "out".
+func (s *State) ReplicaFault(sv Service, number int) string {
+	if reason := s.ReplicaDown(sv, number); reason != "" {
+		return reason
+	}
+	if row, placed := s.Container(sv.Name, number); placed && !sv.PassesRolloutCheck(row) {
+		return "does not pass rollout.check"
+	}
+	return ""
+}
+
+// ReplicaOut describes the first replica other than except that is out, as in "db/2 is not
+// healthy". It returns "" if there is none, or if the service is not Replicated.
+func (s *State) ReplicaOut(sv Service, except int) string {
+	if !s.Replicated(sv.Spec) || sv.Removing || sv.Stopped {
+		return ""
+	}
+	for _, number := range s.replicaNumbers(sv) {
+		if fault := s.ReplicaFault(sv, number); number != except && fault != "" {
+			return fmt.Sprintf("%s/%d %s", sv.Name, number, fault)
+		}
+	}
+	return ""
+}
+
+// checkReplicaStop refuses to stop a working replica while another one is out. The plans wait for
+// the same, but two control loops can each plan a stop from the same state.
+func (s *State) checkReplicaStop(service string, number int) error {
+	sv, _ := s.Service(service)
+	if other := s.ReplicaOut(sv, number); other != "" && s.ReplicaFault(sv, number) == "" {
+		return fmt.Errorf("%w: %s/%d must keep running, because %s", ErrStale, service, number, other)
+	}
+	return nil
+}
+
+// BeginsEmpty reports whether a replica's volume is replaced by an empty one when its data are gone.
+func (v Volume) BeginsEmpty() bool { return v.Scope == ScopeReplica && v.IfLost == IfLostBegin }
