@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -52,6 +53,7 @@ func (s *State) replicaNumbers(sv Service) (numbers []int) {
 // It includes the replicas that are stopped but have a volume.
 func (s *State) ReplicaNodes(sv Service) map[int]string {
 	nodes := map[int]string{}
+	var stopped []int
 	for _, number := range s.replicaNumbers(sv) {
 		row, placed := s.Container(sv.Name, number)
 		switch r, _ := s.ReplicaVolume(sv.Spec, number); {
@@ -62,8 +64,15 @@ func (s *State) ReplicaNodes(sv Service) map[int]string {
 		case placed && (r.Node == "" || s.SameLocation(r.Node, row.Node)):
 			nodes[number] = row.Node
 		case r.Node != "":
-			nodes[number] = r.Node
+			stopped = append(stopped, number)
 		}
+	}
+	for _, number := range stopped { // each takes a free node at the location of its volume, if there is one
+		r, _ := s.ReplicaVolume(sv.Spec, number)
+		owner, _ := s.Node(r.Node)
+		used := slices.Collect(maps.Values(nodes))
+		free := filter(append([]string{r.Node}, owner.SharedWith()...), func(id string) bool { return !slices.Contains(used, id) })
+		nodes[number] = append(free, r.Node)[0]
 	}
 	return nodes
 }

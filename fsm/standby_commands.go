@@ -198,6 +198,9 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 		}
 		d.editVolume(b.Key).StoppedForCopy = true
 		for _, row := range d.VolumeRows(b.Key) {
+			if err := d.checkReplicaStop(row.Service, row.Number); err != nil {
+				return nil, err
+			}
 			if row.Desired == Running || row.NextNode != "" {
 				d.pause(row, "volume "+b.Key+" is copied for its backup")
 			}

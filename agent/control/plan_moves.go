@@ -222,7 +222,7 @@ func freezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
 			return fmt.Sprintf("node %s does not have image %s yet", m.To, row.Image)
 		}
 	}
-	if other := replicaFreezeObstacle(v, m); other != "" {
+	if other := replicaStopObstacle(v, moveRows(v, m)); other != "" {
 		return waitsForReplica(other)
 	}
 	return ""

@@ -161,6 +161,9 @@ func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
 		return ""
 	}
 	for _, b := range v.StandbyRunOf(run.ID) {
+		if other := replicaStopObstacle(v, v.VolumeRows(b.Key)); other != "" {
+			return waitsForReplica(other)
+		}
 		if service := v.VolumeTask(b.Key); service != "" {
 			return fmt.Sprintf("the before command of %s is running", service)
 		}

@@ -90,6 +90,8 @@ func TestReplicaBeginsEmptyOnlyWhileTheOthersAreUp(t *testing.T) {
 			if test.to == "" {
 				return
 			}
+			m.commit(plan)
+			m.commit(planHealth(m.s, nil, m.now, 0))
 			m.disks[m.dir(test.to, "db.2")] = m.written["db.2"] // it copies from the others
 			m.nodes = append(m.nodes, "d")
 			m.until("it runs again", func() bool { return m.nodeOf(2) == test.to && m.whole() })

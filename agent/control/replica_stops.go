@@ -124,9 +124,9 @@ func drainUnfinished(v *fsm.State, n fsm.Node) bool {
 		slices.ContainsFunc(volumesOwnedBy(v, n.ID), func(r fsm.VolumeRecord) bool { return !staysDuringDrain(v, r) })
 }
 
-// replicaFreezeObstacle returns why the replicas of a move must not be stopped now, or "".
-func replicaFreezeObstacle(v *fsm.State, m fsm.VolumeMove) string {
-	for _, row := range moveRows(v, m) {
+// replicaStopObstacle returns why rows must not be stopped for a copy of their volume now, or "".
+func replicaStopObstacle(v *fsm.State, rows []fsm.Container) string {
+	for _, row := range rows {
 		sv, _ := v.Service(row.Service)
 		if other := v.ReplicaOut(sv, row.Number); other != "" && row.Status {
 			return other

@@ -127,7 +127,7 @@ func (m *replicaModel) wantOnePerNode() {
 func (m *replicaModel) until(what string, ok func() bool) {
 	m.t.Helper()
 	for i := 0; i == 0 || !ok(); i++ {
-		if i == 5000 {
+		if i == 1000 {
 			m.t.Fatalf("timed out waiting for: %s\n%s", what, m.dump())
 		}
 		m.tick()
@@ -192,7 +192,7 @@ func TestPlansNeverTakeASecondReplicaOut(t *testing.T) {
 				m.primary = number
 			}
 			m.wait(rapid.IntRange(0, 15).Draw(t, "seconds"))
-			if !scaled && !m.shared { // a replica that was scaled away returns to its volume, wherever that is
+			if !scaled { // a replica that was scaled away returns to its volume, wherever that is
 				m.wantOnePerNode()
 			}
 		}

@@ -68,7 +68,7 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	s := replicaSet{service: sv, wanted: sv.Decision.Desired, stopFirst: v.StopsFirst(sv.Spec), usedNumbers: map[int]bool{}}
 	s.replicated = v.Replicated(sv.Spec)
 	_, awaitsData := v.RequiredVolume(sv.Spec)
-	if _, s.singleWriter = v.SingleWriter(sv.Spec); s.singleWriter || awaitsData && sv.Spec.Scale.Max == 1 {
+	if _, s.singleWriter = v.SingleWriter(sv.Spec); s.singleWriter || awaitsData && sv.Spec.Scale.Max == 1 && !s.replicated {
 		s.singleWriter, s.wanted = true, min(s.wanted, 1)
 	}
 	if sv.Removing || sv.Stopped {

@@ -251,9 +251,11 @@ func (m *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 func TestContainersAlwaysSeeTheirData(t *testing.T) {
 	migrating := dataSpec("db", fsm.ScopeCluster, 1, "db")
 	migrating.Before = []string{"migrate"}
+	etcd := dataSpec("etcd", fsm.ScopeReplica, 3, "etcd")
+	etcd.Scale.PerNode = 3 // so that a drain moves them
 	all := []fsm.Spec{
 		migrating, dataSpec("implied", "", 1, "logs"), dataSpec("backup", fsm.ScopeCluster, 1, "db", "logs"),
-		dataSpec("web", fsm.ScopeCluster, 2, "uploads"), dataSpec("etcd", fsm.ScopeReplica, 3, "etcd"),
+		dataSpec("web", fsm.ScopeCluster, 2, "uploads"), etcd,
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		var specs []fsm.Spec

@@ -89,7 +89,7 @@ func checkServicesShareVolume(c *volumeCluster) {
 }
 
 func checkReplicasKeepData(c *volumeCluster) {
-	c.apply(notesSpec("member", "volumes: [{name: member, target: /data, scope: replica}]", "scale: {min: 1, max: 3}"))
+	c.apply(notesSpec("member", "volumes: [{name: member, target: /data, scope: replica}]", "scale: {min: 1, max: 3, per_node: 2}"))
 	c.ctl("scale", "member", "3")
 	for _, row := range c.awaitHealthy("member", 3) {
 		_, err := requestNotes(c.ctx, c.HTTP, row.Addr, "member", fmt.Sprint("replica-", row.Number))

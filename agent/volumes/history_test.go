@@ -1,0 +1,40 @@
+package volumes
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestFilesOfTheImageAreNoData(t *testing.T) {
+	s := Store{Dir: t.TempDir()}
+	put := func(name, content string) {
+		t.Helper()
+		path := filepath.Join(s.Path("db.1"), name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := func(when string, hasData bool) {
+		t.Helper()
+		if got := s.HasData("db.1"); got != hasData {
+			t.Errorf("%s: HasData = %t, want %t", when, got, hasData)
+		}
+	}
+	want("without a directory", false)
+	put("conf/default", "from the image")
+	want("with files of unknown origin", true)
+	if err := s.RecordSeed(s.Path("db.1")); err != nil {
+		t.Fatal(err)
+	}
+	put("mount/point", "")
+	want("with the image's files and a mount point", false)
+	put("rows", "1")
+	want("with a new file", true)
+	put("rows", "")
+	put("conf/default", "changed")
+	want("with a changed file", true)
+}
