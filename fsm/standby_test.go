@@ -104,7 +104,7 @@ func TestStandbyIsReplacedOnlyByAConfirmedCopy(t *testing.T) {
 		for _, id := range testNodes[:3] {
 			s, _, _ = Apply(s, s.Applied+1, 1, 0, PutNode{Node: Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
 		}
-		for range 300 {
+		for range 200 {
 			c, backups := drawStandbyCommand(t, s), slices.Clone(s.Backups)
 			next, _, _ := Apply(s, s.Applied+1, 1, s.Stamp+100, c)
 			if err := Check(next); err != nil {

@@ -69,22 +69,21 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 // isStandbyUnwanted reports whether a service goes on using a volume without the backup that the
 // copy was made for. While the volume's data cannot be reached, the copy may be all that is left.
 func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord) bool {
+	name, _, _ := fsm.ParseVolumeKey(b.Key)
 	if _, _, declared := v.BackupOwner(b.Key); declared { // a dump has replaced copies of the replicas, or the reverse
-		name, _, _ := fsm.ParseVolumeKey(b.Key)
 		successor, _ := v.BackupRecord(v.BackupKey(fsm.VolumeKey(name, 1)))
 		return successor.Standby.ID > b.Standby.ID
 	}
+	for _, sv := range v.Services {
+		if x, _ := sv.Spec.Volume(name); x.Backup != nil { // it is being removed, and its backup outlives it
+			return false
+		}
+	}
 	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		owner, _ := v.Node(r.Node)
-		return (r.Key == b.Key || r.Name() == b.Key) && r.State == fsm.VolumeReady && !r.Missing && nodeRunning(owner) &&
-			slices.ContainsFunc(v.VolumeRows(r.Key), func(row fsm.Container) bool {
-				sv, _ := v.Service(row.Service)
-				return row.Status && !sv.Removing
-			})
-	}) && !slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
-		name, _, _ := fsm.ParseVolumeKey(b.Key)
-		x, _ := sv.Spec.Volume(name)
-		return x.Backup != nil // it is being removed, and its backup outlives it
+		_, restoring := v.RestoreOf(r.Key)
+		return (r.Key == b.Key || r.Name() == b.Key) && r.State == fsm.VolumeReady && !r.Missing && !restoring && nodeRunning(owner) &&
+			slices.ContainsFunc(v.VolumeRows(r.Key), func(row fsm.Container) bool { return row.Status && row.Desired == fsm.Running })
 	})
 }
 
@@ -173,11 +172,6 @@ func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
 		for _, row := range v.VolumeRows(b.Key) {
 			if specOf(v, row).RunOnce && row.Observed != fsm.Stopped {
 				return fmt.Sprintf("%s/%d has not completed", row.Service, row.Number)
-			}
-			for _, other := range v.Rows(row.Service) {
-				if specOf(v, row).HasScope(fsm.ScopeReplica) && other.Number != row.Number && (!other.Status || other.Desired != fsm.Running) {
-					return fmt.Sprintf("%s/%d is not healthy, so no other replica is stopped", other.Service, other.Number)
-				}
 			}
 		}
 	}

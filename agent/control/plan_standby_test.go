@@ -27,6 +27,7 @@ func backedUpSpec(scope string, containers int, backup fsm.Backup, volumes ...st
 func (m *standbyModel) run(d time.Duration) {
 	for range int(d.Seconds()) {
 		m.step()
+		m.reportDirectories()
 		for _, a := range planStandby(m.s, m.now) {
 			if _, begins := a.Command.(fsm.BeginStandby); m.tryApply(a.Command) && begins {
 				m.begun++
@@ -50,6 +51,19 @@ func (m *standbyModel) run(d time.Duration) {
 		if len(frozen) > 1 {
 			m.t.Fatalf("copies %v of one service are frozen at once", frozen)
 		}
+	}
+}
+
+func (m *standbyModel) reportDirectories() {
+	for _, r := range m.s.Volumes {
+		if r.State != fsm.VolumeExpected {
+			continue
+		}
+		report := fsm.ReportVolumes{Node: r.Node, Seen: m.s.Applied}
+		for _, owned := range volumesOwnedBy(m.s, r.Node) {
+			report.Directories = append(report.Directories, fsm.FoundDirectory{Key: owned.Key, Epoch: owned.Epoch})
+		}
+		m.tryApply(report)
 	}
 }
 
