@@ -84,6 +84,7 @@ func TestRequiredLevel(t *testing.T) {
 			"93-claim-job":            {13, "service"},
 			"94-end-job":              {13, "service"},
 
+			"60-report-volumes-written": {14, "directories[0].written"},
 			"155-set-readiness":         {14, "row"},
 			"155-set-readiness-unready": {14, "row"},
 		}[name]
