@@ -42,7 +42,9 @@ func (c *clientConn) proxyToTarget(s *service, d destination, tc *targetConn) bo
 		return false
 	}
 	defer tc.close()
-	c.attachTarget(tc)
+	if d.replica == 0 { // readiness does not apply to a replica's own address
+		c.attachTarget(tc)
+	}
 	conn := c.conn
 	if secure, ok := conn.(*tlsConn); ok {
 		conn = secure.tracked.Conn // the container does its own TLS

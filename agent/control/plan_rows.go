@@ -104,7 +104,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		uncovered := row.Status && standIns <= covered && !s.stopFirst
 		waits := s.awaitsTask || !forced && finishesInPlace(s.service, row, n, now)
 		if s.replicated {
-			full, waits = false, waits || !s.takesTurn(v, row, now) || !forced && s.awaitsSteadyReplica(v, row)
+			full, waits = false, waits || !s.mayStopNow(v, row, now) || !forced && s.awaitsSteadyReplica(v, row)
 		} else if olderBuild && busy+s.countUnchecked(now) >= max(1, s.service.Spec.Rollout.Parallel) {
 			full = true
 		}
@@ -195,7 +195,7 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 		if row.NextNode != "" || standIn && surplusStandIns <= 0 || row.Status && surplusHealthy <= 0 && !s.singleWriter {
 			continue
 		}
-		if s.wanted > 0 && !s.takesTurn(v, row, now) {
+		if s.wanted > 0 && !s.mayStopNow(v, row, now) {
 			continue
 		}
 		s.stopsReplica = true

@@ -27,8 +27,8 @@ func (s replicaSet) stopObstacle(v *fsm.State, row fsm.Container, now int64) str
 	return v.ReplicaOut(s.service, row.Number)
 }
 
-// takesTurn reports whether a row may be stopped in this pass, which stops at most one healthy replica.
-func (s replicaSet) takesTurn(v *fsm.State, row fsm.Container, now int64) bool {
+// mayStopNow reports whether a row may be stopped in this pass, which stops at most one healthy replica.
+func (s replicaSet) mayStopNow(v *fsm.State, row fsm.Container, now int64) bool {
 	return !s.replicated || s.stopObstacle(v, row, now) == "" && !(s.stopsReplica && row.Status && !hasStaleVolume(v, row))
 }
 
@@ -95,7 +95,7 @@ func (s *replicaSet) planDrainStops(v *fsm.State, now int64) []Action {
 		return nil
 	}
 	for _, row := range s.kept {
-		if s.hasNowhereToGo(v, row) && s.takesTurn(v, row, now) && s.movingReplica(v) == "" {
+		if s.hasNowhereToGo(v, row) && s.mayStopNow(v, row, now) && s.movingReplica(v) == "" {
 			s.stopsReplica = true
 			s.outdated = slices.DeleteFunc(s.outdated, func(o fsm.Container) bool { return o.Number == row.Number })
 			reason := fmt.Sprintf("node %s is drained, and no other node can take this replica; its volume stays", row.Node)
