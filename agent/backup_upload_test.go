@@ -1,0 +1,148 @@
+package agent
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/restic"
+	"orch/agent/volumes"
+	"orch/fsm"
+)
+
+func TestUploadsYieldToStandbyCopies(t *testing.T) {
+	repository := fsm.BackupRepository{ID: "r1"}
+	record := func(key, node string, copyID, stored uint64) fsm.BackupRecord {
+		return fsm.BackupRecord{
+			Key: key, Standby: fsm.StandbyCopy{ID: copyID, Node: node}, History: fsm.BackupHistory{Newest: fsm.StoredBackup{Copy: stored, At: int64(stored)}},
+		}
+	}
+	v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{
+		record("a", "n1", 9, 8), record("b", "n1", 9, 2), record("c", "n1", 9, 0), record("elsewhere", "n2", 9, 0), record("stored", "n1", 1, 1),
+	}}
+	u := &backupUploader{nodeVolumes: &nodeVolumes{store: volumes.Store{Node: "n1"}}, uploads: map[string]*upload{}}
+	var cause error
+	start := time.Unix(1e9, 0)
+	expect := func(after time.Duration, wantCause error, want ...string) {
+		t.Helper()
+		if got := u.plan(v, start.Add(after)); !slices.Equal(got, want) || cause != wantCause {
+			t.Fatalf("after %s: starts %v and interrupts with %v, want %v and %v", after, got, cause, want, wantCause)
+		}
+	}
+	expect(0, nil, "c", "b")
+
+	u.uploads["c"] = &upload{repository: repository, held: 9, interruptions: 1, cancel: func(err error) { cause = err }}
+	u.uploads["b"] = &upload{repository: repository, retryAt: start.Add(100 * time.Hour)}
+	expect(10*time.Hour, nil, "a") // no standby copy waits for it
+	v.Backups[2].Standby.ID = 10
+	expect(11*time.Hour, nil, "a")
+	expect(11*time.Hour+firstUploadGrace, nil, "a")
+	expect(11*time.Hour+2*firstUploadGrace, errUploadTooSlow, "a")
+
+	v.BackupRepository = &fsm.BackupRepository{ID: "r1", Credentials: "new"}
+	expect(12*time.Hour, errUploadObsolete, "b")
+}
+
+// addBackedUpVolume adds the volume db with one file, and a stopped service that keeps two backups.
+func (tn *testNode) addBackedUpVolume() {
+	tn.t.Helper()
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	err := errors.Join(w.WriteHeader(&tar.Header{Name: "file", Mode: 0o600, Uid: os.Getuid(), Gid: os.Getgid()}), w.Close())
+	if err != nil {
+		tn.t.Fatal(err)
+	}
+	tn.waitFor("the volume is imported", func(ctx context.Context) error {
+		_, err := tn.ImportVolume(ctx, "db", api.ImportOptions{Node: tn.cfg.NodeID, Replace: true}, bytes.NewReader(archive.Bytes()))
+		return err
+	})
+	spec := fsm.Spec{Name: "db", Image: "none", Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
+	spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{Keep: "2"}}}
+	if err := tn.Apply(tn.t.Context(), spec, api.ApplyOptions{Stopped: true}); err != nil {
+		tn.t.Fatal(err)
+	}
+}
+
+// waitForBackups waits until the volume db has that many backups, the newest of which is not old.
+func (tn *testNode) waitForBackups(count int, old string) (backups []api.BackupInfo) {
+	tn.t.Helper()
+	for deadline := time.Now().Add(10 * testTimeout); ; time.Sleep(time.Second) {
+		list, err := tn.VolumeBackups(tn.t.Context(), "db")
+		if err == nil && len(list.Backups) == count && list.Backups[0].ID != old {
+			return list.Backups
+		}
+		if time.Now().After(deadline) {
+			tn.t.Fatalf("backups = %+v, %v; want %d, the newest of them not %q", list, err, count, old)
+		}
+	}
+}
+
+func TestBackupsAreStoredPrunedAndFoundByANewCluster(t *testing.T) {
+	if _, err := restic.Installed(t.Context()); err != nil {
+		t.Skip("needs restic: apt install restic")
+	}
+	t.Parallel()
+	nodes, dir := startCluster(t, "n1", "n2"), filepath.Join(t.TempDir(), "repository")
+	node := nodes[1]
+	initBackups := func(tn *testNode, request api.BackupInitRequest, wantErr string) api.BackupInitResult {
+		t.Helper()
+		result, err := tn.InitBackups(t.Context(), request)
+		if (err == nil) != (wantErr == "") || !strings.Contains(fmt.Sprint(err), wantErr) {
+			t.Fatalf("init %s: %v, want %q", request.Repository, err, wantErr)
+		}
+		return result
+	}
+	request := api.BackupInitRequest{Repository: dir}
+	first := initBackups(node, request, "")
+	// To the cluster, a reply that was not confirmed may have been lost.
+	if again := initBackups(node, request, ""); !first.Created || first.Password == "" || again.Created || again.Password != first.Password {
+		t.Fatalf("results = %+v and %+v, want one repository and its password twice", first, again)
+	}
+	if err := node.ConfirmBackupPassword(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if result := initBackups(node, request, ""); result.Password != "" {
+		t.Error("the password was returned after it had been confirmed")
+	}
+	initBackups(node, api.BackupInitRequest{Repository: dir + "2"}, "--replace")
+	var state bytes.Buffer
+	if err := node.Archive(t.Context(), false, &state); err != nil || bytes.Contains(state.Bytes(), []byte(first.Password)) {
+		t.Errorf("the snapshot has the password, or failed: %v", err)
+	}
+
+	node.addBackedUpVolume()
+	oldest := node.waitForBackups(1, "")
+	backups := oldest
+	for range 2 {
+		if _, err := node.BackUpVolume(t.Context(), "db"); err != nil {
+			t.Fatal(err)
+		}
+		backups = node.waitForBackups(2, backups[0].ID)
+	}
+	status, err := node.RepositoryStatus(t.Context())
+	if err != nil || nodeFailures(status.Nodes) != nil || len(status.Nodes) != 2 || status.Volumes[0].Newest != backups[0].ID || backups[1].ID == oldest[0].ID {
+		t.Fatalf("status = %+v, %v; want two good nodes, and the newest of %+v", status, err, backups)
+	}
+	for _, n := range nodes {
+		n.stop()
+	}
+
+	fresh := startCluster(t, "m1")[0]
+	initBackups(fresh, request, "--password-file")
+	request.Password = first.Password
+	initBackups(fresh, request, "")
+	fresh.addBackedUpVolume()
+	all := fresh.waitForBackups(3, "")
+	if !all[0].Current || all[1].Current || all[1].ID != backups[0].ID || all[2].ID != backups[1].ID {
+		t.Errorf("backups = %+v, want a current one and then the old cluster's %+v", all, backups)
+	}
+}
