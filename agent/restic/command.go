@@ -126,8 +126,7 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 	// restic must not inherit orchd's protection from the OOM killer. It works without this, too.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("500"), 0)
 	forget := r.recordStart(cmd.Process.Pid, in.args)
-	err = cmd.Wait()
-	if err == nil || ctx.Err() == nil && cmd.ProcessState.Exited() {
+	if err = cmd.Wait(); err == nil {
 		forget()
 	}
 	switch {

@@ -84,15 +84,27 @@ func explainUnwritable(dir string, err error) error {
 	return fmt.Errorf("orchd cannot write to %s: %w", dir, err)
 }
 
-// checkPersistent refuses what systemd's PrivateTmp= deletes when the service stops.
+// checkPersistent refuses the directories of PrivateTmp= and ProtectHome=tmpfs, which systemd
+// deletes when the service stops.
 func checkPersistent(dir string) error {
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // without /proc there is no systemd
-	for line := range strings.Lines(string(mounts)) {
-		const root, mountPoint = 3, 4
-		f := strings.Fields(line)
-		if len(f) > mountPoint && strings.Contains(f[root], "/systemd-private-") && strings.HasPrefix(dir+"/", f[mountPoint]+"/") {
-			return fmt.Errorf("orchd has a private %s, which systemd deletes when orchd stops; use a directory under /mnt, /srv or /var/backups", f[mountPoint])
-		}
+	if private := privateMount(string(mounts), dir); private != "" {
+		return fmt.Errorf("orchd has a private %s, which systemd deletes when orchd stops; use a directory under /mnt, /srv or /var/backups", private)
 	}
 	return nil
+}
+
+func privateMount(mountinfo, dir string) string {
+	const root, mountPoint = 3, 4
+	for line := range strings.Lines(mountinfo) {
+		f := strings.Fields(line)
+		if len(f) <= mountPoint || !strings.HasPrefix(dir+"/", f[mountPoint]+"/") {
+			continue
+		}
+		isHome := f[mountPoint] == "/home" || f[mountPoint] == "/root"
+		if strings.Contains(f[root], "/systemd-private-") || isHome && strings.Contains(line, " - tmpfs ") {
+			return f[mountPoint]
+		}
+	}
+	return ""
 }

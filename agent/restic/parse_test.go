@@ -121,3 +121,15 @@ func TestOnlyEarlierBackupsOfTheSameVolumeExpire(t *testing.T) {
 		}
 	})
 }
+
+func TestPrivateMounts(t *testing.T) {
+	const mountinfo = `134 1 8:1 / / rw - ext4 /dev/sda1 rw
+165 134 0:62 / /home rw,nosuid,relatime shared:40 - tmpfs tmpfs rw
+175 134 8:1 /tmp/systemd-private-df61-orchd.service-zrZ56Y/tmp /tmp rw shared:29 - ext4 /dev/sda1 rw
+`
+	for dir, want := range map[string]string{"/home/ann/backups": "/home", "/tmp": "/tmp", "/homes": "", "/root/backups": "", "/mnt/backups": ""} {
+		if got := privateMount(mountinfo, dir); got != want {
+			t.Errorf("privateMount(%s) = %q, want %q", dir, got, want)
+		}
+	}
+}
