@@ -16,8 +16,8 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindRequestCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
-	fsm.KindRequestVerification: fsm.RoleDeploy,
-	fsm.KindRemoveVolume:        fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
+	fsm.KindRequestVerification: fsm.RoleDeploy, fsm.KindRequestStandby: fsm.RoleDeploy,
+	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 }
@@ -57,6 +57,16 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.FinishMove:
 		return requireSelf(c.Node)
 	case fsm.AbortMove:
+		return requireSelf(c.Node)
+	case fsm.ReportStandby:
+		return requireSelf(c.Node)
+	case fsm.ConfirmStandby:
+		return requireSelf(c.Node)
+	case fsm.FinishStandby:
+		return requireSelf(c.Node)
+	case fsm.AbortStandby:
+		return requireSelf(c.Node)
+	case fsm.ObserveStandby:
 		return requireSelf(c.Node)
 	case fsm.ReportBackup:
 		return requireSelf(c.Node)
