@@ -30,6 +30,10 @@ func (nv *nodeVolumes) runDump(ctx context.Context, key string, stdout io.Writer
 	if i < 0 {
 		return fmt.Errorf("%w: %s has no healthy container for the dump of %s", fsm.ErrNoSuchRow, nv.store.Node, key)
 	}
+	// The container may be paused for the copy of another volume.
+	if err := nv.worker.AwaitThaw(ctx, worker.Name(nv.commands.clusterID(), rows[i])); err != nil {
+		return err
+	}
 	sv, volume, _ := v.BackupOwner(key)
 	return nv.commands.dump(ctx, rows[i], sv.Spec, volume.Backup.Dump, stdout)
 }
