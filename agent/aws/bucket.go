@@ -79,6 +79,11 @@ func (b *Bucket) WriteObject(ctx context.Context, name string, body []byte) erro
 	return b.wrapError("write", name, b.bucket.Put(ctx, name, "text/plain", body))
 }
 
+// CreateObject writes a named object, or returns fs.ErrExist if it already exists.
+func (b *Bucket) CreateObject(ctx context.Context, name string, body []byte) error {
+	return b.wrapError("write", name, b.bucket.Create(ctx, name, "text/plain", body))
+}
+
 func (b *Bucket) wrapError(op, name string, err error) error {
 	if err == nil {
 		return nil

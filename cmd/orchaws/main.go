@@ -45,7 +45,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 orchaws runs next to orchd on each instance. The first instance to write an auto-join record to
 the bucket creates the cluster, and the others join it. The leader keeps the record up to date,
 removes nodes whose instances are terminated, and moves the cluster's Elastic IPs away from nodes
-that do not serve requests. Run 'systemctl status orchaws' to see what it is doing or waiting for.`,
+that do not serve requests. It also sets up the backup repository that deploy/aws has created. Run
+'systemctl status orchaws' to see what it is doing or waiting for.`,
 		Example: `  orchaws            # as the systemd unit runs it
   orchaws restore    # after the disks of all nodes are lost`,
 		Args: cobra.NoArgs, SilenceUsage: true, SilenceErrors: true, Version: version,
@@ -105,6 +106,7 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	group.Go(func() error { return newFailoverUpdater(elasticIPs, node, log).Run(ctx) })
 	group.Go(func() error { return maintainSecondaryAddresses(ctx, elasticIPs, node, instances, log) })
 	group.Go(func() error { return acts.run(ctx) })
+	group.Go(func() error { return (&backupSetup{node: node, bucket: bucket, log: log}).run(ctx) })
 	return group.Wait()
 }
 

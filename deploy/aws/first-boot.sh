@@ -20,7 +20,7 @@ apt="apt-get -qq -o Acquire::Retries=10 -o DPkg::Lock::Timeout=600"
 for try in $(seq 30); do # Debian's own timers may hold the lists
   $apt update && break || sleep 5
 done
-$apt install -y ca-certificates curl docker.io
+$apt install -y ca-certificates curl docker.io restic
 package=$(mktemp -d)/orch.deb
 url='${package_url}'
 case $url in

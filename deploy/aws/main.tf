@@ -1,5 +1,5 @@
 # Three machines in three zones that form a cluster automatically; see docs/install.md.
-# `tofu destroy` removes everything, including snapshots.
+# `tofu destroy` removes everything, including snapshots and backups.
 terraform {
   required_version = ">= 1.8"
   required_providers {

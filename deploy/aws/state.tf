@@ -1,7 +1,8 @@
-# The auto-join ("notices") bucket holds the join token and the cluster key. Snapshots have their
-# own bucket, because anyone who can read both can decrypt the secrets in them.
+# The auto-join ("notices") bucket holds the join token, the cluster key and the backup password.
+# Snapshots and backups have their own buckets, because anyone who can also read that one can
+# decrypt them.
 resource "aws_s3_bucket" "state" {
-  for_each      = toset(["notices", "snapshots"])
+  for_each      = toset(["notices", "snapshots", "backups"])
   bucket_prefix = "${var.name}-${each.key}-"
   force_destroy = true
 }
@@ -46,8 +47,8 @@ resource "aws_iam_role_policy" "node" {
       },
       {
         Effect   = "Allow"
-        Action   = "s3:DeleteObject" # old snapshots
-        Resource = "${aws_s3_bucket.state["snapshots"].arn}/*"
+        Action   = "s3:DeleteObject" # old snapshots and backups, and restic's locks
+        Resource = [for name in ["snapshots", "backups"] : "${aws_s3_bucket.state[name].arn}/*"]
       },
       {
         Effect   = "Allow"
