@@ -40,7 +40,7 @@ The volume does not have to exist: a new cluster can restore from the repository
 'orchctl backup init'. The output of backup.dump cannot replace a volume: use --stdout or --as.`,
 		Example: `  orchctl volume restore uploads
   orchctl volume restore uploads --from 4f1c09ab --as uploads-tuesday
-  orchctl volume restore db --stdout > db.sql && orchctl exec db -- psql < db.sql`,
+  orchctl volume restore db --stdout | orchctl exec -i db -- psql`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				switch {
