@@ -1,0 +1,79 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+// restorableState has a service on n1 with the volumes data and logs, which have a standby copy on
+// n3, and cache, which has none.
+func restorableState(t *testing.T, then ...func(*fsm.State) fsm.Command) *fsm.State {
+	v := &fsm.State{}
+	apply := func(commands ...fsm.Command) {
+		for _, c := range commands {
+			var err error
+			if v, _, err = fsm.Apply(v, v.Applied+1, 1, 1000, c); err != nil {
+				t.Fatalf("%T: %v", c, err)
+			}
+		}
+	}
+	apply(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
+	for _, id := range []string{"n1", "n2", "n3"} {
+		apply(fsm.PutNode{Node: fsm.Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
+	}
+	spec := fsm.Spec{Name: "db", Image: "db", Volumes: []fsm.Volume{{Name: "cache", Target: "/cache", Scope: fsm.ScopeCluster},
+		{Name: "data", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}, {Name: "logs", Target: "/logs", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}}}
+	apply(fsm.PutService{Spec: spec.WithDefaults()}, fsm.Place{Service: "db", Number: 1, Node: "n1", Port: 8000})
+	epoch := v.Applied
+	apply(fsm.ReportVolumes{Node: "n1", Seen: epoch, Directories: []fsm.FoundDirectory{{Key: "cache", Epoch: epoch}, {Key: "data", Epoch: epoch}, {Key: "logs", Epoch: epoch}}},
+		fsm.BeginStandby{Key: "data", Seen: epoch, To: "n3"})
+	id := v.Applied
+	apply(fsm.ReportStandby{ID: id, Node: "n3", Copied: true}, fsm.FreezeStandby{ID: id}, fsm.ConfirmStandby{ID: id, Node: "n1"},
+		fsm.FinishStandby{ID: id, Node: "n3", Bytes: []int64{1, 1}})
+	for _, next := range then {
+		apply(next(v))
+	}
+	return v
+}
+
+func TestPlanRestore(t *testing.T) {
+	up := restorableState(t)
+	lost := restorableState(t, func(v *fsm.State) fsm.Command {
+		return fsm.SetNodeStatus{ID: "n1", Seen: v.Applied, Status: fsm.NodeDead}
+	})
+	moving := restorableState(t, func(v *fsm.State) fsm.Command { return fsm.MoveVolume{Key: "data", Seen: v.Applied, To: "n2"} })
+	standby, _ := up.StandbyOf("data")
+	backup, dump := fsm.RestoreSource{Key: "data", Backup: "4f1c"}, fsm.RestoreSource{Key: "data", Backup: "4f1c", Dump: true}
+	for name, c := range map[string]struct {
+		v    *fsm.State
+		from fsm.RestoreSource
+		req  RestoreRequest
+		want string
+	}{
+		"standby copy":       {up, standby, RestoreRequest{}, "[data logs] on n1 replaces 2: cache is mounted together with data"},
+		"backup":             {up, backup, RestoreRequest{}, "[data] on n1 replaces 1"},
+		"lost owner":         {lost, standby, RestoreRequest{}, "[data logs] on n3 replaces 2: n1 is down. If it is only cut off"},
+		"lost companion":     {lost, standby, RestoreRequest{Node: "n2"}, "'orchctl volume move cache n2 --abandon-data'"},
+		"new name":           {up, standby, RestoreRequest{As: "old"}, "[old] on n3 replaces 0"},
+		"dump under a name":  {up, dump, RestoreRequest{As: "sql"}, "[sql] on n1 replaces 0"},
+		"dump over the data": {up, dump, RestoreRequest{}, "--stdout"},
+		"name is taken":      {up, standby, RestoreRequest{As: "logs"}, "that volume exists"},
+		"name is a path":     {up, standby, RestoreRequest{As: "../x"}, "invalid volume name"},
+		"name is a replica":  {up, standby, RestoreRequest{As: "logs.2"}, "different scope"},
+		"splits the volumes": {up, standby, RestoreRequest{Node: "n2"}, "restore it there"},
+		"node is down":       {lost, standby, RestoreRequest{Node: "n1"}, "n1 is down, drained or leaving"},
+		"during a move":      {moving, standby, RestoreRequest{}, "is moving to n2"},
+	} {
+		plan, err := planRestore(c.v, c.from, c.req)
+		got := fmt.Sprintf("%s on %s replaces %d: %s", fsm.VolumeRestore{Volumes: plan.Volumes}.Keys(), plan.Node, len(plan.Replaces), strings.Join(plan.Warnings, "; "))
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s: plan = %s, want %q", name, got, c.want)
+		}
+	}
+}
