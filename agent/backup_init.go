@@ -295,12 +295,17 @@ func (s *backupService) list(ctx context.Context, key string) ([]api.BackupInfo,
 	defer s.queries.Release(1)
 	snapshots, err := s.listBackups(ctx, key)
 	v := s.views.Committed()
-	record, _ := v.BackupRecord(key)
 	list := []api.BackupInfo{}
 	for _, b := range snapshots {
-		// The first backup of a series is in the repository before the state has the series.
-		current := b.Cluster == v.ClusterID && (b.Series == record.History.Series || record.History.Series == 0 && b.Series == record.Standby.ID)
-		list = append(list, api.BackupInfo{ID: b.ID[:restic.ShortID], Time: b.At, Size: b.Bytes, Dump: b.Dump, Cluster: b.Cluster, Current: current})
+		list = append(list, api.BackupInfo{ID: b.ID[:restic.ShortID], Time: b.At, Size: b.Bytes, Dump: b.Dump, Cluster: b.Cluster,
+			Current: isCurrentBackup(v, b)})
 	}
 	return list, err
+}
+
+// isCurrentBackup is false for a backup of another cluster's volume, or of a removed one.
+func isCurrentBackup(v *fsm.State, b restic.Snapshot) bool {
+	record, _ := v.BackupRecord(b.Key)
+	// The first backup of a series is in the repository before the state has the series.
+	return b.Cluster == v.ClusterID && (b.Series == record.History.Series || record.History.Series == 0 && b.Series == record.Standby.ID)
 }

@@ -171,11 +171,12 @@ func (nv *nodeVolumes) findBackup(ctx context.Context, key, id string) (fsm.Rest
 	return fsm.RestoreSource{Key: key, Backup: s.ID, At: s.At.UnixMilli(), Dump: s.Dump}, err
 }
 
-// hasForeignBackups reports whether another cluster is known to have stored backups under a key.
+// hasForeignBackups reports whether a key is known to have backups of another cluster or of a removed
+// volume.
 func (nv *nodeVolumes) hasForeignBackups(ctx context.Context, key string) bool {
 	list, _ := nv.listBackups(ctx, key) // the standby copy can be restored without the repository
-	cluster := nv.views.Committed().ClusterID
-	return slices.ContainsFunc(list, func(s restic.Snapshot) bool { return s.Cluster != cluster })
+	v := nv.views.Committed()
+	return slices.ContainsFunc(list, func(s restic.Snapshot) bool { return !isCurrentBackup(v, s) })
 }
 
 func (n *Node) restoreAccess() api.RestoreAccess {

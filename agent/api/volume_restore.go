@@ -18,7 +18,7 @@ type RestoreAccess struct {
 	Now func() int64 // cluster time, ms
 	// FindBackup returns the backup of a key with that ID, or the newest one for an empty ID.
 	FindBackup func(ctx context.Context, key, id string) (fsm.RestoreSource, error)
-	// HasForeignBackups reports whether another cluster has stored backups under a key.
+	// HasForeignBackups reports whether a key has backups of another cluster or of a removed volume.
 	HasForeignBackups func(ctx context.Context, key string) bool
 	// ExportStandby writes this node's standby copy with that ID as a tar archive.
 	ExportStandby func(ctx context.Context, key string, id uint64, w io.Writer) error

@@ -43,15 +43,15 @@ func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string)
 	return from, warnings, err
 }
 
-// checkNoForeignBackups refuses to choose the standby copy in a cluster that replaces another one. It
-// may be a copy of the empty volume that the first apply created.
+// checkNoForeignBackups refuses to choose the standby copy of a volume that has the name of an earlier
+// one. It may be a copy of the empty volume that the first apply created.
 func (s *Server) checkNoForeignBackups(ctx context.Context, v *fsm.State, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, foreignBackupsTimeout)
 	defer cancel()
 	if v.BackupRepository == nil || !s.restoreAccess.HasForeignBackups(ctx, key) {
 		return nil
 	}
-	return fmt.Errorf("%w: the repository has backups of %s from another cluster: run 'orchctl volume backups %[2]s' and choose one with --from ID, or choose this cluster's copy with --from %s",
+	return fmt.Errorf("%w: the repository has backups of %s from another cluster or a removed volume: run 'orchctl volume backups %[2]s' and choose one with --from ID, or choose this volume's copy with --from %s",
 		fsm.ErrVolumeConflict, key, FromStandby)
 }
 

@@ -40,6 +40,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 		{"jobs", func() []Action { return planJobs(v, now, time.UnixMilli(now)) }},
 		{"volumes", func() []Action { return planMoves(v, now) }},
 		{"verify", func() []Action { return planVerifications(v, now) }},
+		{"restores", func() []Action { return planRestores(v, now, func(lostOwner) time.Duration { return time.Hour }) }},
 		{"nodes", func() []Action {
 			planVoters(v, members, assumeAllHealthy(members), cfg)
 			return planNodes(v, cfg.Node, observations)
