@@ -137,6 +137,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
 	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), sr.https.impairments()...)
 	s.Impaired, s.Notes = append(s.Impaired, impairedBackups(v, now)...), append(s.Notes, backupNotes(v)...)
+	s.Impaired = append(s.Impaired, api.ReadinessImpairments(v)...)
 	s.Notes = append(s.Notes, sr.redirect.notes()...)
 	return s
 }

@@ -271,6 +271,9 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 // send sends the request to one row, and reports whether any of it may have arrived.
 func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendState, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
+	if e.state.service.Readiness {
+		u.cancelWhenUnready(ctx, cancel)
+	}
 	var wrote atomic.Bool // may be set concurrently, even after the response has arrived
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
 	timer := newResponseTimer(e.state.responseTimeout(), func() { cancel(errResponseTimeout) })
@@ -322,6 +325,8 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 			e.proxy.metrics.countLimit(limitQuietTime)
 			cancel(errResponseTimeout)
 		})
+	} else if conn := resp.Body; e.state.service.Readiness {
+		context.AfterFunc(ctx, func() { conn.Close() }) // the transport no longer watches ctx
 	}
 	resp.Body = withOnClose(resp.Body, func() { cancel(nil) })
 	if u.HTTP2 && isGRPC(resp.Header) {

@@ -26,6 +26,8 @@ type upstream struct {
 	// withheld is the amount by which throttling reduces limit.
 	withheld atomic.Uint64
 	throttle throttleState
+	// exchanges has the requests of the net/http path, if the service has a readiness check.
+	exchanges sync.Map
 
 	_ [64]byte // state is written by every request, so it has its own cache line
 	// state holds the number of in-flight requests, with stateDrained and stateEjected in the high

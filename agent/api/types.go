@@ -28,6 +28,8 @@ type Row struct {
 	Reason     string    `json:"reason"`
 	// Degraded is set if the container passes its health check but its node is dead.
 	Degraded bool `json:"degraded,omitempty"`
+	// Ready says whether it gets traffic. It is absent without a readiness check.
+	Ready *bool `json:"ready,omitempty"`
 }
 
 // NodeInfo is a node as `nodes` shows it.
@@ -208,7 +210,7 @@ func Rows(v *fsm.State) []Row {
 		r := Row{
 			Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
 			Status: c.Status, Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: displayRowReason(c.Reason),
-		}
+		}.withReadiness(v, c)
 		if r.Degraded = v.Degraded(c); r.Degraded {
 			r.Reason = fmt.Sprintf("orchd on %s is down: it cannot reach other services, and gets requests only when no other container can take them", c.Node)
 		}

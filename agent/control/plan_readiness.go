@@ -50,18 +50,23 @@ func (s checkState) verdict(recorded, nodeDown, mayGiveUp bool) bool {
 	return recorded
 }
 
+func hasChecks(sv fsm.Service) bool { return slices.ContainsFunc(sv.Revisions, revisionHasChecks) }
+
+func revisionHasChecks(r fsm.Revision) bool {
+	return r.Spec.Ready != nil || r.Spec.Rollout.Check != nil
+}
+
 // checkedRows yields the running rows that have a readiness check or a rollout check. A row is
 // first checked when it is healthy.
 func checkedRows(v *fsm.State) iter.Seq2[fsm.Service, fsm.Container] {
-	hasChecks := func(r fsm.Revision) bool { return r.Spec.Ready != nil || r.Spec.Rollout.Check != nil }
 	return func(yield func(fsm.Service, fsm.Container) bool) {
 		for _, sv := range v.Services {
-			if !slices.ContainsFunc(sv.Revisions, hasChecks) {
+			if !hasChecks(sv) {
 				continue
 			}
 			for _, row := range v.Rows(sv.Name) {
 				running := row.Observed == fsm.Running && row.Desired == fsm.Running
-				if running && (row.Status || row.Ready || row.Checked) && hasChecks(sv.RevisionOf(row)) && !yield(sv, row) {
+				if running && (row.Status || row.Ready || row.Checked) && revisionHasChecks(sv.RevisionOf(row)) && !yield(sv, row) {
 					return
 				}
 			}

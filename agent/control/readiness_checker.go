@@ -37,8 +37,10 @@ type checkWatch struct {
 }
 
 type checkResult struct {
-	watch *checkWatch
-	err   error
+	watch     *checkWatch
+	row       fsm.Container
+	startedAt int64 // cluster time, ms
+	err       error
 }
 
 func newReadinessChecker(t *leaderTerm) *readinessChecker {
@@ -95,7 +97,8 @@ func (r *readinessChecker) startProbes(ctx context.Context, v *fsm.State, now ti
 			if !now.Before(w.next) {
 				w.busy, w.next = true, now.Add(r.checkInterval(revision.Spec, p))
 				r.inFlight++
-				r.tasks.Go(func() { r.results <- checkResult{w, r.runCheck(ctx, v, row, revision.Spec, check)} })
+				startedAt := r.cfg.Now()
+				r.tasks.Go(func() { r.results <- checkResult{w, row, startedAt, r.runCheck(ctx, v, row, revision.Spec, check)} })
 			} else if w.next.Before(next) {
 				next = w.next
 			}
@@ -116,7 +119,9 @@ func (r *readinessChecker) checkInterval(s fsm.Spec, p *fsm.Probe) time.Duration
 func (r *readinessChecker) handleResult(result checkResult) {
 	r.inFlight--
 	result.watch.busy = false
-	result.watch.record(result.err)
+	if result.err == nil || !r.views.View().PausedSince(result.row, result.startedAt) {
+		result.watch.record(result.err)
+	}
 }
 
 func (r *readinessChecker) observations() map[checkKey]checkState {

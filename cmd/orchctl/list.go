@@ -30,7 +30,7 @@ func (a *app) psCommand() *cobra.Command {
   PHASE        pending, starting, running, draining or stopped; completed or failed if it is
                not restarted
   IMAGE        the image that it runs
-  REASON       why it is in this state`,
+  REASON       why it is in this state; "not ready" if its readiness check keeps traffic away`,
 		Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {

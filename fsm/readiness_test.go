@@ -1,0 +1,26 @@
+package fsm
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestProbesAreValidated(t *testing.T) {
+	for want, change := range map[string]func(*Spec){
+		"":                                     func(s *Spec) { s.Ready, s.Rollout.Check = &Probe{Port: 1}, &Probe{Path: "/a?lag=1MB"} },
+		"ready: needs a path":                  func(s *Spec) { s.Ready = &Probe{} },
+		"ready.path: expected a path":          func(s *Spec) { s.Ready = &Probe{Path: "primary"} },
+		"ready.path: expected a query":         func(s *Spec) { s.Ready = &Probe{Path: "/a?b c"} },
+		"ready.port: expected a port":          func(s *Spec) { s.Ready = &Probe{Port: 65536} },
+		"ready.command: cannot be combined":    func(s *Spec) { s.Ready = &Probe{Port: 1, Command: []string{"true"}} },
+		"rollout.check.command[0]: expected a": func(s *Spec) { s.Rollout.Check = &Probe{Command: []string{""}} },
+		"health.port: expected a port":         func(s *Spec) { s.Health.Port = -1 },
+		"health.port: cannot be set":           func(s *Spec) { s.Health.Port, s.Health.Command = 1, []string{"true"} },
+	} {
+		s := Spec{Name: "db", Image: "db:1"}.WithDefaults()
+		change(&s)
+		if err := s.Validate(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("Validate = %v, want %q", err, want)
+		}
+	}
+}
