@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -214,7 +215,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if reason := standInObstacle(sched, s); reason != "" && updated < s.wanted {
 		p.Reason += "; " + reason
 	}
-	if reason := s.replicaRolloutObstacle(v, now); reason != "" {
+	if reason := cmp.Or(s.replicaRolloutObstacle(v, now), s.readinessObstacle()); reason != "" {
 		p.Reason += "; " + reason
 	}
 	target, ok := rollbackTarget(v, sv)

@@ -101,7 +101,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		// Writes to a stale volume directory are lost, so such a row does not wait either.
 		forced := n.DrainDeadline != 0 && now >= n.DrainDeadline && !isDown(n.Status) && s.leavesNode(v, row) || hasStaleVolume(v, row)
 		full := busy >= max(1, s.service.Spec.Rollout.Parallel)
-		uncovered := row.Status && standIns <= covered && !s.stopFirst
+		uncovered := row.Status && standIns <= covered && !s.stopFirst || !s.readyCover.allows(row)
 		waits := s.awaitsTask || !forced && finishesInPlace(s.service, row, n, now)
 		if s.replicated {
 			full, waits = false, waits || !s.mayStopNow(v, row, now) || !forced && s.awaitsSteadyReplica(v, row)
@@ -124,6 +124,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		}
 		busy++
 		s.renewing++
+		s.readyCover.take(row)
 		s.stopsReplica = true
 		if row.Status {
 			covered++
@@ -192,13 +193,15 @@ func (s replicaSet) planDrains(v *fsm.State, now int64) []Action {
 	}
 	for _, row := range s.extra {
 		standIn := standIns[row.Number]
-		if row.NextNode != "" || standIn && surplusStandIns <= 0 || row.Status && surplusHealthy <= 0 && !s.singleWriter {
+		if row.NextNode != "" || standIn && surplusStandIns <= 0 || row.Status && surplusHealthy <= 0 && !s.singleWriter ||
+			!s.readyCover.allows(row) {
 			continue
 		}
 		if s.wanted > 0 && !s.mayStopNow(v, row, now) {
 			continue
 		}
 		s.stopsReplica = true
+		s.readyCover.take(row)
 		if standIn {
 			surplusStandIns--
 		}

@@ -58,6 +58,8 @@ type replicaSet struct {
 	finished int
 	// runStopping is true while a run that must not overlap with the next one is being stopped.
 	runStopping bool
+	// readyCover limits the ready rows that may be stopped.
+	readyCover readyCover
 	// replicated is true if planned changes stop one row at a time; see fsm.State.Replicated.
 	// stopsReplica is true once this pass has planned such a stop.
 	replicated, stopsReplica bool
@@ -115,7 +117,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		s.pull.waitReason = cmp.Or(s.pull.waitReason, taskWaitReason(v, sv))
 	}
 	s.awaitsImage = len(rows) == 0 && s.pull.waitReason != "" && !s.pull.failed
-	s.blocked = s.blockedRows(v, now)
+	s.blocked, s.readyCover = s.blockedRows(v, now), s.newReadyCover(now)
 	newest := sv.Newest().Build
 	_, awaitsData := v.RequiredVolume(sv.Spec)
 	needsReplacement := func(row fsm.Container) bool {
