@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/scripts/testcluster"
 )
 
 // standbyCopy is a copy that 'orchctl volume backup' has made.
@@ -136,10 +137,13 @@ func TestMeasureFreeze(t *testing.T) {
 		t.Skip("run 'make bench-freeze'")
 	}
 	const files, changed, runs = 1000, 10, 5
-	c := newVolumeCluster(t, 2, testdataImage(t, "notes"))
+	disk := t.TempDir() // the nodes' own directories may be on tmpfs, where every file is read in each round
+	c := newVolumeCluster(t, 2, testdataImage(t, "notes"), func(n *testcluster.Node) {
+		n.ExtraArgs = append(n.ExtraArgs, "--volume-dir="+filepath.Join(disk, n.ID))
+	})
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data, backup: {every: 24h}}]"))
 	c.addNote("store", "first")
-	dir, content := filepath.Join(c.owner("store").VolumeDir(), "store"), make([]byte, 1<<30/files)
+	dir, content := filepath.Join(disk, c.owner("store").ID, "store"), make([]byte, 1<<30/files)
 	rewrite := func(from, count int) {
 		for i := range count {
 			rand.Read(content)
