@@ -107,6 +107,7 @@ func TestHTTP2StreamToUnreadyContainerIsClosed(t *testing.T) {
 		ended <- ""
 	})
 	p, addr := startTLSWithConfig(t, Config{}, withReadiness(untimedTable(row), 0))
+	defer p.stop()
 	resp, err := http2Client(t).Get("https://" + addr)
 	if err != nil {
 		t.Fatal(err)
