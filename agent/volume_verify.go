@@ -8,9 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"orch/agent/engine"
+	"orch/agent/restic"
 	"orch/agent/worker"
 	"orch/fsm"
 )
@@ -18,7 +20,10 @@ import (
 // verifyDir holds a directory for each node, with the restored data that it is verifying.
 const verifyDir = ".verify"
 
-var errVerifyTimeout = fmt.Errorf("it did not finish within %s", fsm.VerifyTimeout)
+var (
+	errVerifyTimeout = fmt.Errorf("it did not finish within %s", fsm.VerifyTimeout)
+	errBackupExpired = errors.New("it has expired, and there is a newer one")
+)
 
 // verifyBackups runs the verifications that are assigned to this node, one at a time. A run that an
 // earlier orchd did not finish starts again, after its data have been deleted here and its container
@@ -46,7 +51,7 @@ func (nv *nodeVolumes) verifyBackups(ctx context.Context, v *fsm.State) error {
 	nv.log.Info("verifying backup", "volume", key)
 	end.Reason, err = nv.verify(runCtx, v, key, run, scratch)
 	if end.Passed = err == nil; err != nil {
-		end.Reason = fsm.ShortenReason(err.Error(), 0)
+		end.Canceled, end.Reason = errors.Is(err, errBackupExpired), fsm.ShortenReason(err.Error(), 0)
 	}
 	err = nv.removeScratch(ctx, scratch)
 	if runCtx.Err() == nil {
@@ -102,6 +107,9 @@ func (nv *nodeVolumes) restoreScratch(ctx context.Context, key, backup, dir stri
 	} else {
 		snapshot, fetchErr := nv.fetchBackup(ctx, key, backup, dir)
 		what, at, dump, err = fmt.Sprintf("backup %.8s", backup), snapshot.At, snapshot.Dump, fetchErr
+		if err != nil && nv.hasExpired(ctx, key, backup) {
+			err = errBackupExpired
+		}
 	}
 	if err == nil && dump { // the service's user needs the file, and room to load it; the parent keeps others out
 		err = errors.Join(os.Chmod(dir, 0o777), os.Chmod(filepath.Join(dir, fsm.DumpFile), 0o644))
@@ -110,6 +118,16 @@ func (nv *nodeVolumes) restoreScratch(ctx context.Context, key, backup, dir stri
 		return "", fmt.Errorf("restore %s: %w", what, err)
 	}
 	return what + " of " + at.UTC().Format(time.RFC3339), nil
+}
+
+// hasExpired reports whether a backup was pruned after a newer one was made, which a small
+// backup.keep allows during a verification.
+func (nv *nodeVolumes) hasExpired(ctx context.Context, key, backup string) bool {
+	if r, _ := nv.views.Committed().BackupRecord(key); r.History.Newest.ID == backup {
+		return false
+	}
+	list, err := nv.listBackups(ctx, key)
+	return err == nil && !slices.ContainsFunc(list, func(s restic.Snapshot) bool { return strings.HasPrefix(s.ID, backup) })
 }
 
 func (nv *nodeVolumes) runVerifyCommand(ctx context.Context, revision fsm.Revision, volume fsm.Volume, dir string) error {
