@@ -68,10 +68,13 @@ func (w *Worker) sweepFiles(ctx context.Context, list []Container, busy map[rowK
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
+	busyNow := w.busyRows() // a one-off container may have got its files since the listing
 	for _, f := range dirs {
 		needed := slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
-		for k, isBusy := range busy {
-			needed = needed || isBusy && strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
+		for _, rows := range []map[rowKey]bool{busy, busyNow} {
+			for k, isBusy := range rows {
+				needed = needed || isBusy && strings.HasPrefix(f.Name(), fmt.Sprintf("%s-%d-", k.service, k.number))
+			}
 		}
 		if !needed {
 			err = errors.Join(err, w.removeFiles(ctx, filepath.Join(w.cfg.FilesDir, f.Name())))
