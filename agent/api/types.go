@@ -28,7 +28,7 @@ type Row struct {
 	Reason     string    `json:"reason"`
 	// Degraded is set if the container passes its health check but its node is dead.
 	Degraded bool `json:"degraded,omitempty"`
-	// Ready says whether it gets traffic. It is absent without a readiness check.
+	// Ready reports whether it gets traffic. It is absent without a readiness check.
 	Ready *bool `json:"ready,omitempty"`
 }
 
