@@ -81,13 +81,13 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 	switch {
 	case errors.Is(err, restic.ErrPassword) && request.Password == "":
 		return p, fmt.Errorf("%s already has a repository: pass its password with --password-file", repository.Location.Address)
-	case errors.Is(err, restic.ErrPassword), errors.Is(err, errRepositoryTimeout):
-		return p, err
+	case err != nil && !errors.Is(err, restic.ErrNoRepository):
+		return p, fmt.Errorf("open %s: %w", repository.Location.Address, err)
 	case err != nil && mustExist:
-		return p, fmt.Errorf("cannot open the cluster's repository: %w; if it is lost, pass --replace to create a new one", err)
+		return p, fmt.Errorf("%s no longer has a repository: check what is mounted there, or pass --replace to create a new one", repository.Location.Address)
 	case err == nil && mustExist && id != p.Replaces.ID:
 		return p, fmt.Errorf("%s now has another repository: pass --replace to use it", repository.Location.Address)
-	case err != nil: // restic 0.14 does not say whether there is none, but it overwrites none
+	case err != nil:
 		if id, err = createRepository(ctx, repository); err != nil {
 			return p, err
 		}

@@ -219,7 +219,7 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 // without the report the same copy would be stored again.
 func (u *backupUploader) reportStored(ctx context.Context, report fsm.ReportBackup) error {
 	for {
-		// The state says whether it worked, and ctx ends if the report can no longer be applied.
+		// The state shows if it worked, and ctx ends if the report can no longer be applied.
 		_ = u.propose(ctx, report)
 		waiting, cancel := context.WithTimeout(ctx, volumeInterval)
 		err := u.views.WaitFor(waiting, func(v *fsm.State) bool {

@@ -75,7 +75,9 @@ func (tn *testNode) addBackedUpVolume() {
 // waitForBackups waits until the volume db has that many backups, the newest of which is not old.
 func (tn *testNode) waitForBackups(count int, old string) (backups []api.BackupInfo) {
 	tn.t.Helper()
-	for deadline := time.Now().Add(10 * testTimeout); ; time.Sleep(time.Second) {
+	tick := time.NewTicker(time.Second) // each request runs restic
+	defer tick.Stop()
+	for deadline := time.Now().Add(10 * testTimeout); ; <-tick.C {
 		list, err := tn.VolumeBackups(tn.t.Context(), "db")
 		if err == nil && len(list.Backups) == count && list.Backups[0].ID != old {
 			return list.Backups
@@ -86,7 +88,7 @@ func (tn *testNode) waitForBackups(count int, old string) (backups []api.BackupI
 	}
 }
 
-func TestBackupsAreStoredPrunedAndFoundByANewCluster(t *testing.T) {
+func TestBackupsAreStoredPrunedAndFoundByAnotherCluster(t *testing.T) {
 	if _, err := restic.Installed(t.Context()); err != nil {
 		t.Skip("needs restic: apt install restic")
 	}

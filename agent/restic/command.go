@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -26,12 +27,15 @@ import (
 var (
 	// ErrNotInstalled means that this machine has no restic, or one that is too old.
 	ErrNotInstalled = errors.New("restic 0.14 or newer is not installed")
+	// ErrNoRepository means that the location was read, and has no repository.
+	ErrNoRepository = errors.New("there is no repository")
 	// ErrPassword means that the repository exists and has another password.
 	ErrPassword = errors.New("the password does not open the repository")
 	// ErrLocked means that another restic has a conflicting lock.
 	ErrLocked = errors.New("the repository is locked")
 
 	errIncomplete = errors.New("some files could not be read")
+	errRetries    = errors.New("the request keeps failing")
 )
 
 const (
@@ -40,6 +44,9 @@ const (
 	interruptGrace = 10 * time.Second
 	// maxErrorBytes is how much of the end of restic's error output is kept.
 	maxErrorBytes = 16 << 10
+	// maxQueryRetries limits the failed requests of a command that only reads a little. From 0.17 on,
+	// restic would retry for a quarter of an hour, even with wrong credentials.
+	maxQueryRetries = 3
 )
 
 // Credentials are the keys for an S3 bucket. Without them restic uses the instance role.
@@ -90,11 +97,14 @@ type invocation struct {
 	args   []string
 	dir    string
 	stdout io.Writer
+	// maxRetries, unless 0, ends restic when it announces that many retries.
+	maxRetries int
 }
 
-func (r Repository) output(ctx context.Context, args ...string) ([]byte, error) {
+// query returns the output of a command that only reads a little.
+func (r Repository) query(ctx context.Context, args ...string) ([]byte, error) {
 	var out bytes.Buffer
-	err := r.run(ctx, invocation{args: args, stdout: &out})
+	err := r.run(ctx, invocation{args: args, stdout: &out, maxRetries: maxQueryRetries})
 	return out.Bytes(), err
 }
 
@@ -106,7 +116,13 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 	if err != nil {
 		return fmt.Errorf("create restic's cache: %w", err)
 	}
-	stderr := new(tailBuffer)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stderr := &tailBuffer{changed: func(text []byte) {
+		if in.maxRetries > 0 && bytes.Count(text, []byte("returned error, retrying")) >= in.maxRetries {
+			cancel(errRetries)
+		}
+	}}
 	cmd := exec.CommandContext(ctx, program, in.args...)
 	cmd.Env = r.environment(cmd.Environ(), filepath.Join(stateDir, "cache"))
 	cmd.Dir, cmd.Stdout, cmd.Stderr = in.dir, in.stdout, stderr
@@ -156,11 +172,15 @@ func (r Repository) environment(inherited []string, cacheDir string) []string {
 	return env
 }
 
-// failure classifies an exit. Before 0.17, only the text tells a lock from a wrong password.
+var missingConfig = regexp.MustCompile(`unable to open config file: .*(specified (key|bucket) does not exist|no such file or directory)`)
+
+// failure classifies an exit. Before 0.17, only the text tells these apart.
 func failure(command string, state *os.ProcessState, stderr *tailBuffer) error {
-	const codeIncomplete, codeLocked, codePassword = 3, 11, 12
+	const codeIncomplete, codeNoRepository, codeLocked, codePassword = 3, 10, 11, 12
 	code, text := state.ExitCode(), string(stderr.text)
 	switch {
+	case code == codeNoRepository || code == 1 && missingConfig.MatchString(text):
+		return ErrNoRepository
 	case code == codePassword || code == 1 && strings.Contains(text, "wrong password or no key found"):
 		return ErrPassword
 	case code == codeLocked || code == 1 && strings.Contains(text, "repository is already locked"):
@@ -177,11 +197,17 @@ func failure(command string, state *os.ProcessState, stderr *tailBuffer) error {
 }
 
 // tailBuffer keeps the end of what is written to it.
-type tailBuffer struct{ text []byte }
+type tailBuffer struct {
+	text    []byte
+	changed func(text []byte) // may be nil
+}
 
 func (b *tailBuffer) Write(p []byte) (int, error) {
 	b.text = append(b.text, p...)
 	b.text = b.text[max(0, len(b.text)-maxErrorBytes):]
+	if b.changed != nil {
+		b.changed(b.text)
+	}
 	return len(p), nil
 }
 
@@ -193,9 +219,15 @@ func (b *tailBuffer) reason() (reason string) {
 		if message, ok := cutJSONMessage(line); ok {
 			line, _, _ = strings.Cut(message, "\n")
 		}
+		if strings.Contains(line, "signal interrupt received") { // what follows is caused by that
+			break
+		}
+		if _, cause, ok := strings.Cut(line, "returned error, retrying after "); ok {
+			_, line, _ = strings.Cut(cause, ": ")
+		}
 		fatal, isFatal := strings.CutPrefix(line, "Fatal: ")
 		// The count of errors says less than the first of them.
-		if isFatal && !strings.HasPrefix(fatal, "There were ") || reason == "" && !strings.Contains(line, "signal interrupt received") {
+		if isFatal && !strings.HasPrefix(fatal, "There were ") || reason == "" {
 			reason = fatal
 		}
 	}

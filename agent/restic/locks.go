@@ -86,14 +86,14 @@ func (r Repository) removeStaleLocks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ids, err := r.output(ctx, "list", "locks", "--no-lock", "--quiet")
+	ids, err := r.query(ctx, "list", "locks", "--no-lock", "--quiet")
 	if err != nil {
 		return err
 	}
 	stale := false
 	for id := range strings.FieldsSeq(string(ids)) {
 		var l lock
-		text, err := r.output(ctx, "cat", "lock", id, "--no-lock", "--quiet")
+		text, err := r.query(ctx, "cat", "lock", id, "--no-lock", "--quiet")
 		if err != nil || json.Unmarshal(text, &l) != nil {
 			return nil // it was removed or renewed meanwhile, so its owner is running
 		}

@@ -36,7 +36,9 @@ func holdLock(t *testing.T, r Repository) (kill func()) {
 		}
 	}
 	t.Cleanup(kill)
-	for deadline := time.Now().Add(2 * time.Minute); countLocks(r) == before; time.Sleep(20 * time.Millisecond) {
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.Now().Add(2 * time.Minute); countLocks(r) == before; <-tick.C {
 		if time.Now().After(deadline) {
 			t.Fatal("restic created no lock")
 		}

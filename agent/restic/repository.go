@@ -21,7 +21,7 @@ const (
 
 // ID opens the repository and returns its ID.
 func (r Repository) ID(ctx context.Context) (string, error) {
-	text, err := r.output(ctx, "cat", "config", "--no-lock", "--quiet")
+	text, err := r.query(ctx, "cat", "config", "--no-lock", "--quiet")
 	if err != nil {
 		return "", err
 	}
@@ -32,7 +32,8 @@ func (r Repository) ID(ctx context.Context) (string, error) {
 	return config.ID, nil
 }
 
-// Init creates the repository. It fails if there is one.
+// Init creates the repository. Call it only after ErrNoRepository: restic 0.14 overwrites a
+// repository in a bucket if it fails to read it.
 func (r Repository) Init(ctx context.Context) error {
 	return r.run(ctx, invocation{args: []string{"init"}})
 }

@@ -38,6 +38,9 @@ func newRepository(t *testing.T, location string) Repository {
 	if !l.IsDirectory() {
 		r.Credentials = Credentials{testutil.Credentials["AWS_ACCESS_KEY_ID"], testutil.Credentials["AWS_SECRET_ACCESS_KEY"]}
 	}
+	if _, err := r.ID(t.Context()); !errors.Is(err, ErrNoRepository) {
+		t.Fatalf("ID before Init: %v, want ErrNoRepository", err)
+	}
 	must(t, r.Init(t.Context()))
 	return r
 }
@@ -169,6 +172,12 @@ func TestBucketRepository(t *testing.T) {
 		t.Fatalf("List = %+v, want %+v", list, second)
 	}
 	expectRestore(t, r, second, volume)
+
+	// Without a region, newer releases of restic keep retrying this.
+	r.Credentials.SecretAccessKey, r.Location.Region = "wrong", ""
+	if _, err := r.ID(t.Context()); err == nil || errors.Is(err, ErrNoRepository) || !strings.Contains(err.Error(), "signature") {
+		t.Errorf("ID with a wrong key: %v, want the server's reason", err)
+	}
 }
 
 func TestSnapshotWithADeviceNodeIsNotRestored(t *testing.T) {

@@ -91,7 +91,7 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 // List returns the backups of every volume that has had that key, in any cluster, newest first. It
 // works while the repository is locked.
 func (r Repository) List(ctx context.Context, key string) ([]Snapshot, error) {
-	text, err := r.output(ctx, "snapshots", "--json", "--no-lock", "--tag", "volume="+key)
+	text, err := r.query(ctx, "snapshots", "--json", "--no-lock", "--tag", "volume="+key)
 	if err != nil {
 		return nil, err
 	}
