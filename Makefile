@@ -151,6 +151,11 @@ test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m ./scripts/machines
 
+.PHONY: test-watchdog
+test-watchdog: export ARCHS = $(HOST_ARCH)
+test-watchdog: package ## Kill, stop and cut off the owner of a volume on three machines (not in CI)
+	deb=$(HOST_DEB) && WATCHDOG_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 25m -run TestWatchdog ./scripts/machines
+
 test-installed: ## Test installing the .deb and .rpm in dist/; run `make package` first
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
 
