@@ -127,7 +127,7 @@ func TestPrivateMounts(t *testing.T) {
 165 134 0:62 / /home rw,nosuid,relatime shared:40 - tmpfs tmpfs rw
 175 134 8:1 /tmp/systemd-private-df61-orchd.service-zrZ56Y/tmp /tmp rw shared:29 - ext4 /dev/sda1 rw
 `
-	for dir, want := range map[string]string{"/home": "/home", "/tmp/backups": "/tmp", "/homes": "", "/root/backups": "", "/mnt/backups": ""} {
+	for dir, want := range map[string]string{"/home": "/home", "/tmp/backups": "/tmp", "/homes": "", "/root": "", "/mnt/backups": ""} {
 		if got := privateMount(mountinfo, dir); got != want {
 			t.Errorf("privateMount(%s) = %q, want %q", dir, got, want)
 		}
