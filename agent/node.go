@@ -43,7 +43,7 @@ type Node struct {
 	mounts   *mountService
 	restarts *localRestarts
 	watchdog *watchdog.Client
-	leases   *leaseKeeper
+	leases   *leaseRenewer
 	firewall *firewallSync
 
 	// Requests.
@@ -99,7 +99,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 	n.volumes = newNodeVolumes(n)
 	n.mounts = newMountService(n)
-	n.leases = newLeaseKeeper(n, eng)
+	n.leases = newLeaseRenewer(n, eng)
 	n.worker = worker.New(worker.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.containerDNS, Allowed: cfg.AllowMounts,
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,

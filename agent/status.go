@@ -44,7 +44,7 @@ type statusReporter struct {
 	failover    *failover.Updater // nil without --dns-name
 
 	redirect *portRedirect
-	leases   *leaseKeeper
+	leases   *leaseRenewer
 
 	serving  atomic.Bool // the public port is open
 	stopping atomic.Bool

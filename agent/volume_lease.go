@@ -34,8 +34,8 @@ const (
 	graceDivisor = 8
 )
 
-// leaseKeeper renews this node's leases.
-type leaseKeeper struct {
+// leaseRenewer renews this node's leases.
+type leaseRenewer struct {
 	self, volumeDir string
 	views           *cluster.Views
 	peers           *cluster.Peers
@@ -54,9 +54,9 @@ type leaseFailure struct {
 	since time.Time
 }
 
-func newLeaseKeeper(n *Node, eng containerEngine) *leaseKeeper {
+func newLeaseRenewer(n *Node, eng containerEngine) *leaseRenewer {
 	m := n.member
-	return &leaseKeeper{
+	return &leaseRenewer{
 		self: n.cfg.NodeID, volumeDir: n.cfg.VolumeDir, views: m.Views, peers: m.Peers, proposer: m.Proposer,
 		watchdog: n.watchdog, engine: eng, granted: func() { n.worker.Wake() }, log: n.log,
 	}
@@ -96,26 +96,26 @@ func neededLeases(v *fsm.State, self string) map[string]leaseTerms {
 }
 
 // run renews the leases at an interval and when their terms change. Without leases it does nothing.
-func (k *leaseKeeper) run(ctx context.Context) error {
-	changed, unsubscribe := k.views.Subscribe()
+func (lr *leaseRenewer) run(ctx context.Context) error {
+	changed, unsubscribe := lr.views.Subscribe()
 	defer unsubscribe()
 	var renewed map[string]leaseTerms
 	var due <-chan time.Time
-	for isDue := len(k.watchdog.Leases()) > 0; ; {
-		if needed := neededLeases(k.views.View(), k.self); isDue || k.failure.Load() == nil && !maps.Equal(needed, renewed) {
+	for isDue := len(lr.watchdog.Leases()) > 0; ; {
+		if needed := neededLeases(lr.views.View(), lr.self); isDue || lr.failure.Load() == nil && !maps.Equal(needed, renewed) {
 			wait := maxRenewalInterval
 			for _, terms := range needed {
 				wait = min(wait, terms.delay/renewalsPerDelay)
 			}
-			err := k.renew(ctx, max(wait, cluster.CatchUpTimeout))
+			err := lr.renew(ctx, max(wait, cluster.CatchUpTimeout))
 			if ctx.Err() != nil {
 				return nil
 			}
-			k.recordResult(err)
+			lr.recordResult(err)
 			switch renewed, due = needed, nil; {
 			case err != nil:
 				due = time.After(leaseRetryInterval)
-			case len(needed)+len(k.watchdog.Leases()) > 0:
+			case len(needed)+len(lr.watchdog.Leases()) > 0:
 				due = time.After(max(wait, leaseRetryInterval))
 			}
 		}
@@ -130,72 +130,72 @@ func (k *leaseKeeper) run(ctx context.Context) error {
 	}
 }
 
-func (k *leaseKeeper) recordResult(err error) {
-	switch last := k.failure.Load(); {
+func (lr *leaseRenewer) recordResult(err error) {
+	switch last := lr.failure.Load(); {
 	case err != nil && last == nil:
-		k.log.Warn("failed to renew the leases of volumes with if_lost: restore; their containers stop when the leases expire", "reason", err)
-		k.failure.Store(&leaseFailure{err, time.Now()})
+		lr.log.Warn("failed to renew the leases of volumes with if_lost: restore; their containers stop when the leases expire", "reason", err)
+		lr.failure.Store(&leaseFailure{err, time.Now()})
 	case err != nil:
-		k.failure.Store(&leaseFailure{err, last.since})
+		lr.failure.Store(&leaseFailure{err, last.since})
 	case last != nil:
-		k.log.Info("renewed the leases of volumes again", "after", time.Since(last.since).Round(time.Millisecond))
-		k.failure.Store(nil)
+		lr.log.Info("renewed the leases of volumes again", "after", time.Since(last.since).Round(time.Millisecond))
+		lr.failure.Store(nil)
 	}
 }
 
 // renew extends the leases, and then confirms those whose delay has changed.
-func (k *leaseKeeper) renew(ctx context.Context, timeout time.Duration) error {
+func (lr *leaseRenewer) renew(ctx context.Context, timeout time.Duration) error {
 	sent := watchdog.Now()
 	catchUp, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if k.peers.WaitCaughtUp(catchUp) != nil { // it fails only by timing out
+	if lr.peers.WaitCaughtUp(catchUp) != nil { // it fails only by timing out
 		return errors.New("no contact with a leader that has a quorum")
 	}
-	v := k.views.Committed()
-	leases, needed := k.watchdog.Leases(), neededLeases(v, k.self)
+	v := lr.views.Committed()
+	leases, needed := lr.watchdog.Leases(), neededLeases(v, lr.self)
 	maps.DeleteFunc(leases, func(key string, l watchdog.Lease) bool {
 		_, isNeeded := needed[key]
-		return !isNeeded && (enforcedDelay(v, key) == 0 || k.isUnused(ctx, l))
+		return !isNeeded && (enforcedDelay(v, key) == 0 || lr.isUnused(ctx, l))
 	})
 	for key, terms := range needed {
 		if terms.lost {
 			return errors.New("the leader considers this node dead")
 		}
-		leases[key] = k.newLease(v.ClusterID, key, terms.delay, sent)
+		leases[key] = lr.newLease(v.ClusterID, key, terms.delay, sent)
 	}
-	if err := k.watchdog.SetLeases(ctx, leases); err != nil {
+	if err := lr.watchdog.SetLeases(ctx, leases); err != nil {
 		return err
 	}
-	k.granted()
-	return k.confirm(ctx, v, needed)
+	lr.granted()
+	return lr.confirm(ctx, v, needed)
 }
 
 // isUnused reports whether the lease of a volume that has left this node protects nothing any more.
-func (k *leaseKeeper) isUnused(ctx context.Context, l watchdog.Lease) bool {
+func (lr *leaseRenewer) isUnused(ctx context.Context, l watchdog.Lease) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // the other leases wait for this
 	defer cancel()
-	users, err := k.engine.VolumeUsers(ctx, l.Labels, l.Dirs)
+	users, err := lr.engine.VolumeUsers(ctx, l.Labels, l.Dirs)
 	return err == nil && len(users) == 0
 }
 
-func (k *leaseKeeper) newLease(clusterID, key string, delay time.Duration, from watchdog.Instant) watchdog.Lease {
+func (lr *leaseRenewer) newLease(clusterID, key string, delay time.Duration, from watchdog.Instant) watchdog.Lease {
 	return watchdog.Lease{
 		Users: watchdog.Users{
-			Labels: map[string]string{labelCluster: clusterID, labelNode: k.self}, Dirs: []string{filepath.Join(k.volumeDir, key)},
+			Labels: map[string]string{labelCluster: clusterID, labelNode: lr.self}, Dirs: []string{filepath.Join(lr.volumeDir, key)},
 		},
 		Expires: from.Add(delay / 2), Grace: delay / graceDivisor,
-		Reason: fmt.Sprintf("the lease of volume %s expired: %s had no contact with a leader for %s (if_lost: restore)", key, k.self, delay/2),
+		Reason: fmt.Sprintf("the lease of volume %s expired: %s had no contact with a leader for %s (if_lost: restore)", key, lr.self, delay/2),
 	}
 }
 
-func (k *leaseKeeper) confirm(ctx context.Context, v *fsm.State, needed map[string]leaseTerms) error {
+func (lr *leaseRenewer) confirm(ctx context.Context, v *fsm.State, needed map[string]leaseTerms) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
 	defer cancel()
 	for key, terms := range needed {
-		if r, _ := v.Volume(key); r.Node != k.self || v.ConfirmedLease(key) == terms.wanted {
+		if r, _ := v.Volume(key); r.Node != lr.self || v.ConfirmedLease(key) == terms.wanted {
 			continue
 		}
-		_, err := k.proposer.Propose(ctx, fsm.ConfirmLease{Key: key, Node: k.self, Epoch: terms.epoch, Delay: fsm.Duration(terms.wanted)})
+		_, err := lr.proposer.Propose(ctx, fsm.ConfirmLease{Key: key, Node: lr.self, Epoch: terms.epoch, Delay: fsm.Duration(terms.wanted)})
 		if err != nil && !errors.Is(err, fsm.ErrStale) { // stale terms cause the next renewal
 			return fmt.Errorf("confirm the lease of volume %s: %w", key, err)
 		}
@@ -204,24 +204,24 @@ func (k *leaseKeeper) confirm(ctx context.Context, v *fsm.State, needed map[stri
 }
 
 // CheckLease implements worker.Watchdog.
-func (k *leaseKeeper) CheckLease(key string) error {
-	if enforcedDelay(k.views.View(), key) == 0 || k.watchdog.Holds(key) {
+func (lr *leaseRenewer) CheckLease(key string) error {
+	if enforcedDelay(lr.views.View(), key) == 0 || lr.watchdog.Holds(key) {
 		return nil
 	}
-	err := fmt.Errorf("node %s has no lease for volume %s (if_lost: restore)", k.self, key)
-	if failure := k.failure.Load(); failure != nil {
+	err := fmt.Errorf("node %s has no lease for volume %s (if_lost: restore)", lr.self, key)
+	if failure := lr.failure.Load(); failure != nil {
 		err = fmt.Errorf("%w: %w", err, failure.err)
 	}
 	return err
 }
 
 // MissingLease implements api.LeaseReporter.
-func (k *leaseKeeper) MissingLease(v *fsm.State, row fsm.Container) string {
-	if row.Node != k.self || k.failure.Load() == nil { // without a failure, the first renewal is about to succeed
+func (lr *leaseRenewer) MissingLease(v *fsm.State, row fsm.Container) string {
+	if row.Node != lr.self || lr.failure.Load() == nil { // without a failure, the first renewal is about to succeed
 		return ""
 	}
 	for _, r := range v.RowVolumes(row) {
-		if err := k.CheckLease(r.Key); err != nil {
+		if err := lr.CheckLease(r.Key); err != nil {
 			return err.Error()
 		}
 	}
@@ -229,13 +229,13 @@ func (k *leaseKeeper) MissingLease(v *fsm.State, row fsm.Container) string {
 }
 
 // impairments reports the volumes whose containers cannot run for lack of a lease.
-func (k *leaseKeeper) impairments() (out []api.Impairment) {
-	failure := k.failure.Load()
+func (lr *leaseRenewer) impairments() (out []api.Impairment) {
+	failure := lr.failure.Load()
 	if failure == nil {
 		return nil
 	}
-	for _, key := range slices.Sorted(maps.Keys(neededLeases(k.views.View(), k.self))) {
-		if !k.watchdog.Holds(key) {
+	for _, key := range slices.Sorted(maps.Keys(neededLeases(lr.views.View(), lr.self))) {
+		if !lr.watchdog.Holds(key) {
 			out = append(out, api.Impairment{
 				What: "lease", Since: failure.since, Reason: fmt.Sprintf("volume %s has no lease: %v", key, failure.err),
 				Meaning: "its containers do not run here, because with if_lost: restore another node may take over; they start again with the lease",

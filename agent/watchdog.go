@@ -114,7 +114,7 @@ func (e workerPauser) VolumeUsers(ctx context.Context, labels map[string]string,
 }
 
 // workerWatchdog implements worker.Watchdog.
-type workerWatchdog struct{ *leaseKeeper }
+type workerWatchdog struct{ *leaseRenewer }
 
 func (w workerWatchdog) WatchFreeze(ctx context.Context, labels map[string]string, dirs, ids []string, deadline time.Time) (func(bool), error) {
 	return w.watchdog.WatchFreeze(ctx, watchdog.Users{Labels: labels, Dirs: dirs}, ids, deadline)

@@ -105,7 +105,7 @@ func (c *Client) change(edit func(*orders)) error {
 	return nil
 }
 
-// claimDir creates the directory and takes daemonLock, also if somebody has deleted them.
+// claimDir creates the directory and takes daemonLock, also after they were deleted.
 func (c *Client) claimDir() error {
 	if c.present != nil && isLocked(c.cfg.Dir, daemonLock) {
 		return nil

@@ -79,7 +79,7 @@ func (c *Client) spawn() (net.Conn, error) {
 	cmd := exec.Command(c.cfg.Command[0], c.cfg.Command[1:]...)
 	cmd.Args[0], cmd.Dir = os.Args[0], "/" // for ps
 	cmd.Stdin, cmd.SysProcAttr = theirs, &syscall.SysProcAttr{Setsid: true}
-	// Whoever reads a pipe would wait for the watchdog to exit, and may also block its writes.
+	// The reader of a pipe would wait for the watchdog to exit, and may also block its writes.
 	if info, err := os.Stderr.Stat(); err == nil && info.Mode()&os.ModeNamedPipe == 0 {
 		cmd.Stderr = os.Stderr
 	}
