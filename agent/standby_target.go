@@ -176,6 +176,7 @@ func (t *standbyTarget) setProgress(volume int, bytes int64) {
 }
 
 func (t *standbyTarget) copyVolumes(ctx context.Context) error {
+	var previous time.Duration
 	for round := 1; round <= maxLiveRounds; round++ {
 		began := time.Now()
 		for i := range t.records {
@@ -183,9 +184,11 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 				return err
 			}
 		}
-		if time.Since(began) < shortRound {
+		took := time.Since(began)
+		if took < shortRound || round > 1 && took > previous*3/4 { // another round would not shorten the freeze
 			break
 		}
+		previous = took
 	}
 	if err := t.proposeUntilDecided(ctx, fsm.ReportStandby{ID: t.run.ID, Node: t.store.Node, Copied: true}); err != nil {
 		return err

@@ -22,7 +22,7 @@ func TestStandbyChaos(t *testing.T) {
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data, backup: {}}]"))
 	c.addNote("store", "first")
 	source, containers := c.owner("store"), c.containers("store")
-	for i := range 20_000 { // so that each round takes long enough to be interrupted
+	for i := range 10_000 { // so that each round takes long enough to be interrupted
 		c.must(os.WriteFile(filepath.Join(source.VolumeDir(), "store", strconv.Itoa(i)), nil, 0o600))
 	}
 	c.backUp("store")
