@@ -24,7 +24,6 @@ func newRestoreCluster(t *testing.T) *volumeCluster {
 	if _, err := exec.LookPath("restic"); err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root and the package restic")
 	}
-	runParallel(t)
 	return newVolumeCluster(t, 3, testdataImage(t, "notes"))
 }
 
