@@ -185,6 +185,8 @@ func samples() map[string]Command {
 		"155-set-readiness":         SetReadiness{Row: Row{Service: "db", Number: 2, Generation: 3, Seen: 42}, Ready: true, Checked: true},
 		"155-set-readiness-unready": SetReadiness{Row: Row{Service: "db", Number: 2, Generation: 3, Seen: 42}, Reason: "GET /primary returned 503"},
 
+		"05-put-service-level-14": PutService{Spec: backupLevelSpec()},
+
 		"100-request-standby": RequestStandby{Key: "db", By: "alice"},
 		"101-begin-standby":   BeginStandby{Key: "db", Seen: 41, To: "n2"},
 		"102-report-standby":  ReportStandby{ID: 42, Node: "n2", Bytes: 100, Copied: true},
@@ -212,5 +214,18 @@ func composeLevelSpec() Spec {
 		Jobs:      map[string]Job{"backup": {Schedule: "@daily", Timezone: "Europe/Berlin", Command: []string{"backup"}, Timeout: 3600e9}},
 		Health:    Health{Type: HealthImage, Fallback: HealthTCP, IgnoreAfter: 60e9},
 		Resources: Resources{MemoryMiB: 512, CPUs: Unlimited, SwapMiB: 512}, MaxBody: Unlimited,
+	}
+}
+
+// backupLevelSpec sets every key of level 14.
+func backupLevelSpec() Spec {
+	return Spec{
+		Name: "db", Image: "db:17", Health: Health{Port: 8008}, Ready: &Probe{Path: "/primary", Port: 8008},
+		Rollout: Rollout{Check: &Probe{Command: []string{"caught-up"}}},
+		Volumes: []Volume{
+			{Name: "db", Target: "/data", Scope: ScopeCluster, IfLost: IfLostRestore, RestoreAfter: 120e9,
+				Backup: &Backup{Every: 300e9, Keep: "30d", Quiesce: QuiesceStop, Verify: []string{"check"}}},
+			{Name: "wal", Target: "/wal", Scope: ScopeReplica, Backup: &Backup{Dump: []string{"dump"}}},
+		},
 	}
 }

@@ -41,3 +41,35 @@ func level13Snapshot() *State {
 			DrainDeadline: 1_700_000_030_000, NextNode: "n1", NextPort: 8002}},
 	}
 }
+
+// level14Snapshot is a state that sets every field of level 14.
+func level14Snapshot() *State {
+	const at = 1_700_000_000_000
+	db, failure := backupLevelSpec(), BackupFailure{At: at, Count: 2, Reason: "no space"}
+	repository := samples()["110-set-backup-repository"].(SetBackupRepository).Repository
+	return &State{
+		Level: 14, Applied: 50, Inside: 2, Nodes: []Node{{ID: "n1", Status: NodeAlive}, {ID: "n2", Status: NodeAlive}},
+		Services: []Service{{Name: "db", Spec: db, Inside: 1, ReplicaAddresses: []int{2}, Revisions: []Revision{{Number: 1, Build: 1, Spec: db}}}},
+		Containers: []Container{{Service: "db", Number: 1, Generation: 1, Node: "n1", Port: 8000, Desired: Running, Observed: Running, Build: 1,
+			Ready: true, UnreadyReason: "GET /primary returned 503", Checked: true, CheckedUntil: at}},
+		Volumes: []VolumeRecord{
+			{Key: "db", Node: "n1", Epoch: 9, FirstEpoch: 7, LostEpoch: 8, State: VolumeReady, StoppedForCopy: true, Index: 10},
+			{Key: "media", Node: "n1", Epoch: 9, State: VolumeReady, Restoring: true, Index: 10},
+		},
+		UsedReplicas: []string{"wal.1"}, BackupRepository: &repository,
+		Backups: []BackupRecord{{
+			Key: "db", Requested: true, CopyFailure: failure, FailedID: 35, FailedOn: "n2", PausedUntil: at,
+			Standby: StandbyCopy{ID: 30, Node: "n2", Epoch: 9, At: at, Bytes: 100, Dump: true, Slot: 1, FreezeMS: 80, Missing: true},
+			Run: StandbyRun{ID: 42, From: "n1", To: "n3", Method: QuiesceStop, Epoch: 9, Slot: 1, At: at, FreezeMS: 80, Phase: StandbyFrozen,
+				Since: at, Deadline: at + 30_000, Bytes: 100},
+			History: BackupHistory{Newest: StoredBackup{ID: "4f2a9c1e", Copy: 30, At: at}, Failure: failure, PruneFailure: failure, Series: 20},
+			Verification: Verification{Passed: at, Failure: failure, Ended: 33, Requested: true,
+				Run: VerificationRun{ID: 43, Node: "n2", Revision: 1, Backup: "4f2a9c1e", Began: at}},
+			Lease: VolumeLease{Epoch: 9, Delay: 120e9},
+		}},
+		Restores: []VolumeRestore{{
+			ID: 44, Request: "b1946ac9", Node: "n2", Phase: RestoreFrozen, Since: at, Automatic: true, LossIndex: 40, OwnerLost: true, Failures: 1, Reason: "no space",
+			Volumes: []RestoredVolume{{Key: "media", Epoch: 9, From: RestoreSource{Key: "media", Copy: 30, Node: "n2", Backup: "4f2a9c1e", At: at, Dump: true}}},
+		}},
+	}
+}
