@@ -9,10 +9,17 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"orch/agent/api"
 	"orch/agent/restic"
 	"orch/fsm"
+)
+
+// A target tries maxStageAttempts times to reach the standby copy of a restore, stageRetry apart.
+const (
+	maxStageAttempts = 10
+	stageRetry       = 3 * time.Second
 )
 
 // receiveRestores runs the target's side of each restore to this node, until the restore or ctx ends.
@@ -57,7 +64,7 @@ func (nv *nodeVolumes) receiveRestore(ctx context.Context, r fsm.VolumeRestore) 
 
 func (nv *nodeVolumes) stageAndFinish(ctx context.Context, r fsm.VolumeRestore) error {
 	if r.Phase == fsm.RestoreStaging {
-		if err := nv.stageRestore(ctx, r); err != nil {
+		if err := nv.stageWithRetries(ctx, r); err != nil {
 			return err
 		}
 		if err := nv.proposeUntilDecided(ctx, fsm.ReportRestore{ID: r.ID, Node: nv.store.Node}); err != nil {
@@ -77,6 +84,22 @@ func (nv *nodeVolumes) stageAndFinish(ctx context.Context, r fsm.VolumeRestore) 
 		}
 	}
 	return nv.proposeUntilDecided(ctx, fsm.FinishRestore{ID: r.ID, Node: nv.store.Node})
+}
+
+// stageWithRetries tries again while the node with the standby copy does not respond. It may be
+// restarting, and the volume's containers are still running.
+func (nv *nodeVolumes) stageWithRetries(ctx context.Context, r fsm.VolumeRestore) error {
+	for attempt := 1; ; attempt++ {
+		err := nv.stageRestore(ctx, r)
+		if !errors.Is(err, api.ErrUnreachable) || attempt == maxStageAttempts {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(stageRetry):
+		}
+	}
 }
 
 // stageRestore writes the new directories, after it has deleted what an interrupted attempt left.
