@@ -32,6 +32,10 @@ var dockerOptions = []string{
 	"--memory", "1g", "--pids-limit", "4000", "--stop-signal", "SIGRTMIN+3", "--env", "container=docker",
 }
 
+// resticCredentials are those of the machines' role in cloud/metadata.go. restic cannot be pointed
+// to the lab's metadata service, so it gets them in variables that only it reads, and reads first.
+const resticCredentials = "[Manager]\nDefaultEnvironment=MINIO_ACCESS_KEY=ASIALAB MINIO_SECRET_KEY=a-secret-of-the-lab\n"
+
 // Launch boots a new machine with the given host number, which must be unused in the lab's network.
 func (l *Lab) Launch(ctx context.Context, hostNumber int) (*Machine, error) {
 	l.launched++
@@ -42,6 +46,7 @@ func (l *Lab) Launch(ctx context.Context, hostNumber int) (*Machine, error) {
 	err := l.startContainer(ctx, m.Name, hostNumber, []containerFile{
 		{seed + "meta-data", fmt.Appendf(nil, "instance-id: %s\nlocal-hostname: %s\n", m.Instance, host)},
 		{seed + "user-data", []byte(l.userData)},
+		{"etc/systemd/system.conf.d/restic.conf", []byte(resticCredentials)},
 	}, args)
 	l.Machines = append(l.Machines, m)
 	return m, err

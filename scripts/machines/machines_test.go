@@ -166,6 +166,7 @@ func TestMachines(t *testing.T) {
 		s.runOn(m, "if ip route get 169.254.169.254; then exit 1; fi # the host metadata service must be unroutable")
 	}
 
+	s.offerBackupRepository()
 	s.runOn(s.Machines[0], documentedCommands(t))
 	s.waitForService()
 	s.logProgress("acts is reachable through every machine and by its domain")
@@ -178,6 +179,9 @@ func TestMachines(t *testing.T) {
 
 	s.reachUndeclaredPort()
 	s.logProgress("an undeclared port is reachable by name and where it is published")
+
+	s.checkBackupRepository()
+	s.logProgress("the backup repository is set up")
 
 	s.runOn(s.Machines[0], applyStateless)
 	acts, err := listRows(s.ctx, s.Machines[0], "acts")
