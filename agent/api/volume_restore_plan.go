@@ -127,6 +127,13 @@ func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (war
 	if b, _ := v.BackupRecord(volume.Key); volume.From.Backup == "" && volume.From.Key == volume.Key && !record.HasHistory(b.Standby.Epoch) {
 		warnings = append(warnings, fmt.Sprintf("this copy is from before the data of %s were last imported, restored or abandoned", volume.Key))
 	}
+	// This is no refusal, because restored replicas may become healthy only when all are restored.
+	for _, row := range v.VolumeRows(volume.Key) {
+		sv, _ := v.Service(row.Service)
+		if out := v.ReplicaOut(sv, row.Number); out != "" && v.ReplicaFault(sv, row.Number) == "" {
+			warnings = append(warnings, fmt.Sprintf("this stops %s/%d and replaces its data while %s", row.Service, row.Number, out))
+		}
+	}
 	for _, other := range v.VolumeGroup(volume.Key) {
 		if slices.ContainsFunc(p.Volumes, func(restored fsm.RestoredVolume) bool { return restored.Key == other.Key }) {
 			continue

@@ -46,6 +46,18 @@ func TestPlanRestore(t *testing.T) {
 	})
 	moving := restorableState(t, func(v *fsm.State) fsm.Command { return fsm.MoveVolume{Key: "data", Seen: v.Applied, To: "n2"} })
 	standby, _ := up.StandbyOf("data")
+	replicaOut := restorableState(t, func(*fsm.State) fsm.Command {
+		return fsm.PutService{Spec: fsm.Spec{Name: "etcd", Image: "etcd", Private: true, Scale: fsm.Scale{Min: 2, Max: 2},
+			Volumes: []fsm.Volume{{Name: "wal", Target: "/wal", Scope: fsm.ScopeReplica}}}.WithDefaults()}
+	}, func(*fsm.State) fsm.Command {
+		return fsm.Place{Service: "etcd", Number: 1, Node: "n1", Port: 8100}
+	}, func(*fsm.State) fsm.Command {
+		return fsm.Place{Service: "etcd", Number: 2, Node: "n2", Port: 8101}
+	}, func(*fsm.State) fsm.Command {
+		return fsm.Observe{Node: "n1", Service: "etcd", Number: 1, Generation: 1, Phase: fsm.Running}
+	}, func(v *fsm.State) fsm.Command {
+		return fsm.SetStatus{Row: v.Rows("etcd")[0].Row(), Status: true}
+	})
 	backup, dump := fsm.RestoreSource{Key: "data", Backup: "4f1c"}, fsm.RestoreSource{Key: "data", Backup: "4f1c", Dump: true}
 	for name, c := range map[string]struct {
 		v    *fsm.State
@@ -65,6 +77,7 @@ func TestPlanRestore(t *testing.T) {
 		"name is a replica":  {up, standby, RestoreRequest{As: "logs.2"}, "different scope"},
 		"splits the volumes": {up, standby, RestoreRequest{Node: "n2"}, "restore it there"},
 		"node is down":       {lost, standby, RestoreRequest{Node: "n1"}, "n1 is down, drained or leaving"},
+		"a replica is out":   {replicaOut, fsm.RestoreSource{Key: "wal.1", Backup: "4f1c"}, RestoreRequest{}, "stops etcd/1 and replaces its data while etcd/2 is not healthy"},
 		"during a move":      {moving, standby, RestoreRequest{}, "is moving to n2"},
 	} {
 		plan, err := planRestore(c.v, c.from, c.req)
