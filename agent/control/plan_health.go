@@ -212,6 +212,9 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o probeState) string {
 	if o.Responded {
 		return o.Reason
 	}
+	if s.HealthPort() != s.ContainerPort {
+		return fmt.Sprintf("%s: %s; does it listen on health.port %d?", check, o.Reason, s.HealthPort())
+	}
 	reason := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
 	if s.Protocol == fsm.HTTP2 {
 		reason = strings.TrimSuffix(reason, "?") + ", and serve HTTP/2 there without TLS?"

@@ -122,7 +122,8 @@ func (sr *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolum
 			return c, !sr.view.SameLocation(r.Node, n.ID)
 		}
 	}
-	if !owner.Leaving() {
+	// A move that could not finish would hold a node that the replica which is out may need.
+	if !owner.Leaving() || replicaStopObstacle(sr.view, sr.view.VolumeRows(r.Key)) != "" {
 		return c, false
 	}
 	c.To, c.Reason = sr.moveTarget(r), fmt.Sprintf("node %s is drained or leaving", r.Node)
@@ -130,7 +131,8 @@ func (sr *scheduler) nextMove(r fsm.VolumeRecord, owner fsm.Node) (fsm.MoveVolum
 }
 
 // moveTarget returns a node that can run all services that use a volume, or "". If possible it
-// avoids the target of the last failed move and nodes that have other data under the same name.
+// avoids the target of the last failed move, and nodes that have other data under the same name or
+// the volume of another replica.
 func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	var users []string
 	for _, member := range sr.view.MoveGroup(r) {
@@ -140,7 +142,8 @@ func (sr *scheduler) moveTarget(r fsm.VolumeRecord) string {
 	if len(users) > 0 {
 		first = users[0]
 	}
-	for _, avoid := range [][]string{append(sr.view.DataLocations(r.Key), r.Failure.To), {r.Failure.To}, nil} {
+	withData := slices.Concat(sr.view.DataLocations(r.Key), scaledDownNodes(sr.view, users))
+	for _, avoid := range [][]string{append(withData, r.Failure.To), {r.Failure.To}, nil} {
 		node, ok := sr.pickNodeExcluding(func(at nodeService) bool {
 			return slices.Contains(avoid, at.node) || sr.view.SameLocation(r.Node, at.node) ||
 				slices.ContainsFunc(users, func(service string) bool {

@@ -95,6 +95,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 	var remaining []fsm.Container
 	defer func() { s.outdated = remaining }()
 	busy, covered, standIns := s.renewing+s.starting, s.notServing, countHealthy(s.standIns)
+	unchecked := s.countUnchecked(now)
 	for _, row := range s.outdated {
 		n, _ := v.Node(row.Node)
 		olderBuild := row.Build != s.service.Newest().Build
@@ -105,7 +106,7 @@ func (s *replicaSet) planRenewals(v *fsm.State, p *scheduler, rebalance rebalanc
 		waits := s.awaitsTask || !forced && finishesInPlace(s.service, row, n, now)
 		if s.replicated {
 			full, waits = false, waits || !s.mayStopNow(v, row, now) || !forced && s.awaitsSteadyReplica(v, row)
-		} else if olderBuild && busy+s.countUnchecked(now) >= max(1, s.service.Spec.Rollout.Parallel) {
+		} else if olderBuild && busy+unchecked >= max(1, s.service.Spec.Rollout.Parallel) {
 			full = true
 		}
 		if waits || olderBuild && !s.proven && !s.stopFirst || !forced && (olderBuild && full || row.Status && full || uncovered) {

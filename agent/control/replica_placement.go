@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"orch/fsm"
@@ -13,7 +14,9 @@ func (sr *scheduler) reserveReplicaNodes(sv fsm.Service) {
 	if !sr.view.Replicated(sv.Spec) {
 		return
 	}
-	for number, node := range sr.view.ReplicaNodes(sv) {
+	nodes := sr.view.ReplicaNodes(sv)
+	for _, number := range slices.Sorted(maps.Keys(nodes)) {
+		node := nodes[number]
 		if row, placed := sr.view.Container(sv.Name, number); !placed || targetNode(row) != node {
 			at := nodeService{node, sv.Name}
 			sr.reserved[at] = append(sr.reserved[at], number)
@@ -21,10 +24,10 @@ func (sr *scheduler) reserveReplicaNodes(sv fsm.Service) {
 	}
 }
 
-// isFullFor is atNodeLimit for a replica, whose own reservation does not count.
+// isFullFor is atNodeLimit for a replica. If it has a reservation, only those of lower numbers count.
 func (sr *scheduler) isFullFor(at nodeService, number int) bool {
-	if slices.Contains(sr.reserved[at], number) {
-		return sr.serviceRows[at]+len(sr.reserved[at]) > sr.maxPerNode[at.service]
+	if ahead := slices.Index(sr.reserved[at], number); ahead >= 0 {
+		return sr.serviceRows[at]+ahead >= sr.maxPerNode[at.service]
 	}
 	return sr.atNodeLimit(at)
 }
@@ -64,6 +67,24 @@ func needsRoom(v *fsm.State, r fsm.VolumeRecord, service string) bool {
 	return !v.Replicated(sv.Spec) || replica <= sv.Decision.Desired || !owner.LeaveRequested()
 }
 
+// scaledDownNodes returns the nodes that have the volume of a replica which a service does not want
+// now. Scaling up would start that replica there.
+func scaledDownNodes(v *fsm.State, services []string) (nodes []string) {
+	for _, name := range services {
+		sv, _ := v.Service(name)
+		if !v.Replicated(sv.Spec) {
+			continue
+		}
+		for _, r := range v.Volumes {
+			_, replica, _ := fsm.ParseVolumeKey(r.Key)
+			if _, mounts := sv.Spec.Volume(r.Name()); mounts && replica > sv.Decision.Desired {
+				nodes = append(nodes, r.Node)
+			}
+		}
+	}
+	return nodes
+}
+
 // dataGone reports whether the data of a volume are known to be gone, and not just unreachable.
 func dataGone(v *fsm.State, r fsm.VolumeRecord) bool {
 	n, member := v.Node(r.Node)
@@ -97,7 +118,7 @@ func emptyReplicaObstacle(v *fsm.State, sv fsm.Service, r fsm.VolumeRecord) stri
 		if reason := v.ReplicaDown(sv, number); reason != "" {
 			return fmt.Sprintf("%s/%d %s", sv.Name, number, reason)
 		}
-		if peer, _ := v.Volume(fsm.VolumeKey(r.Name(), number)); v.ReplicaHadData(peer.Key) && peer.State == fsm.VolumeReady {
+		if peer, _ := v.Volume(fsm.VolumeKey(r.Name(), number)); replicaHasData(v, peer) {
 			peers++
 		}
 	}
@@ -108,6 +129,12 @@ func emptyReplicaObstacle(v *fsm.State, sv fsm.Service, r fsm.VolumeRecord) stri
 		return noRoomReason(v, sv.Spec)
 	}
 	return ""
+}
+
+// replicaHasData reports whether a replica has had data, and its node has last found its volume not empty.
+func replicaHasData(v *fsm.State, r fsm.VolumeRecord) bool {
+	return v.ReplicaHadData(r.Key) && r.State == fsm.VolumeReady &&
+		slices.ContainsFunc(v.DirectoriesOf(r.Key), func(dir fsm.VolumeDirectory) bool { return dir.Node == r.Node && !dir.Empty })
 }
 
 // beginsEmpty returns a service whose wanted replica has lost a volume, if all its users declare

@@ -60,8 +60,18 @@ func (s replicaSet) drainTimeOf(row fsm.Container) int64 {
 
 // stopsForDrain reports whether a replica on that node is stopped until the drain ends, if no other
 // node can take it. The only replica keeps running, and so do those of a node that leaves for good.
+// Several on one node do too: only one of them could stop, which would not finish the drain.
 func stopsForDrain(v *fsm.State, sv fsm.Service, n fsm.Node) bool {
-	return n.DrainDeadline != 0 && !n.LeaveRequested() && sv.Decision.Desired > 1 && v.Replicated(sv.Spec)
+	if n.DrainDeadline == 0 || n.LeaveRequested() || sv.Decision.Desired <= 1 || !v.Replicated(sv.Spec) {
+		return false
+	}
+	replicas := 0
+	for _, node := range v.ReplicaNodes(sv) {
+		if node == n.ID {
+			replicas++
+		}
+	}
+	return replicas <= 1
 }
 
 // hasNowhereToGo reports whether a row has to be stopped for the drain of its node.

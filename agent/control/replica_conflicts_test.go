@@ -1,0 +1,117 @@
+package control
+
+import (
+	"slices"
+	"testing"
+
+	"orch/fsm"
+)
+
+// upgradedReplicas runs more replicas than the three nodes take from level 14 on.
+func upgradedReplicas(t *testing.T, replicas int) (*volumeModel, fsm.Spec) {
+	spec := dataSpec("db", fsm.ScopeReplica, replicas, "db")
+	m := newVolumeModel(t, false)
+	m.s.Level = fsm.ComposeLevel
+	m.tryApply(fsm.PutService{Spec: spec})
+	m.runUntil("it runs", m.settled)
+	m.run(20)
+	m.tryApply(fsm.SetLevel{Level: fsm.BackupLevel, Seen: m.s.Applied})
+	return m, spec
+}
+
+func TestReplicasThatShareANodeSurviveCrashesAndUpdates(t *testing.T) {
+	m, spec := upgradedReplicas(t, 5)
+	for _, row := range m.s.Containers {
+		m.tryApply(fsm.Observe{Node: row.Node, Service: "db", Number: row.Number, Generation: row.Generation, Phase: fsm.Stopped})
+	}
+	m.runUntil("all five are restarted", m.settled)
+	spec.Image = "y"
+	m.tryApply(fsm.PutService{Spec: spec})
+	m.runUntil("all five are updated", func() bool {
+		return m.settled() && !slices.ContainsFunc(m.s.Containers, func(row fsm.Container) bool { return row.Image != "y" })
+	})
+}
+
+func TestDrainThatCannotFinishStopsNoReplica(t *testing.T) {
+	m, _ := upgradedReplicas(t, 6)
+	m.drain("a", false)
+	m.run(60)
+	if countHealthy(m.s.Containers) != 6 || !m.upcomingContains("cannot move: every eligible node has a replica of db already") {
+		t.Errorf("want six replicas, and status to say that two cannot move\n%s", m.dump())
+	}
+}
+
+func TestOneOfTwoReplicasStartsOnANodeWithRoomForOne(t *testing.T) {
+	m, spec := upgradedReplicas(t, 6)
+	spec.Scale.PerNode = 1
+	m.tryApply(fsm.PutService{Spec: spec})
+	m.tryApply(fsm.StopService{Service: "db", Stopped: true})
+	m.runUntil("it has stopped", func() bool { return len(m.s.Containers) == 0 })
+	m.tryApply(fsm.StopService{Service: "db"})
+	if m.run(30); len(m.s.Containers) != 3 {
+		t.Errorf("want one replica on each node\n%s", m.dump())
+	}
+}
+
+func TestStoppedReplicaGetsTheNewNodeFirst(t *testing.T) {
+	m := newReplicaModel(t, false)
+	m.drain("b", false)
+	m.wait(10)
+	m.drain("a", false)
+	m.nodes = append(m.nodes, "d")
+	m.join("d")
+	m.until("db/2 runs on d, and a is empty", func() bool {
+		return m.nodeOf(2) == "d" && slices.Equal(m.working(), []int{2, 3}) && len(m.s.RowsOn("a")) == 0
+	})
+}
+
+// newBeginModel runs replicas that have data and if_lost: begin.
+func newBeginModel(t *testing.T, spareNodes ...string) *replicaModel {
+	m := newReplicaModel(t, false, spareNodes...)
+	m.spec.Volumes = []fsm.Volume{{Name: "db", Target: "/db", Scope: fsm.ScopeReplica, IfLost: fsm.IfLostBegin}}
+	m.update("x")
+	m.report(true, 1, 2, 3)
+	return m
+}
+
+func TestDrainLeavesTheSpareNodeToALostReplica(t *testing.T) {
+	m := newBeginModel(t, "d")
+	m.setStatus("c", fsm.NodeLeft)
+	m.drain("a", false)
+	m.wantUpcoming("replicas stop one at a time, and db/3 is on node c (left)")
+	if plan := planMoves(m.s, m.now); len(plan) != 1 || plan[0].Command.(fsm.MoveVolume).Key != "db.3" {
+		t.Errorf("plan = %+v, want only db.3 to go to d", plan)
+	}
+}
+
+func TestReplicaDoesNotBeginEmptyIfTheOthersAreEmpty(t *testing.T) {
+	m := newBeginModel(t)
+	for _, key := range []string{"db.2", "db.3"} {
+		r, _ := m.s.Volume(key)
+		m.tryApply(fsm.ReportVolumes{Node: r.Node, Seen: m.s.Applied, Directories: []fsm.FoundDirectory{{Key: key, Epoch: r.Epoch, Empty: true}}})
+	}
+	m.report(false, 1)
+	m.wantUpcoming("waiting: no other replica has data")
+}
+
+func TestDrainAvoidsTheNodeOfAScaledDownReplica(t *testing.T) {
+	m := newReplicaModel(t, false, "d")
+	scale := func(replicas int) {
+		m.spec.Scale.Min, m.spec.Scale.Max = replicas, replicas
+		m.update("x")
+		m.until("it is scaled", func() bool { return len(m.s.Containers) == replicas && m.whole() })
+	}
+	scale(2)
+	m.drain("b", false)
+	m.until("db/2 has moved", func() bool { return m.nodeOf(2) != "b" && m.whole() })
+	scale(3)
+	m.wantOnePerNode()
+}
+
+func TestStartFailureNamesHealthPort(t *testing.T) {
+	s := fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP, Health: fsm.Health{Port: 8008}}.WithDefaults()
+	const want = "TCP connection: refused; does it listen on health.port 8008?"
+	if got := startFailureReason(fsm.Container{}, s, probeState{Reason: "refused"}); got != want {
+		t.Errorf("reason = %q, want %q", got, want)
+	}
+}
