@@ -3,6 +3,7 @@ package watchdog
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -84,12 +85,17 @@ func stopUsers(ctx context.Context, e Engine, dir string, l Lease, s Signal, log
 	}))
 }
 
-// recordStop reports whether the container had no record yet.
+// recordStop reports whether the container had no record yet. The leases of several volumes may stop
+// it at the same time.
 func recordStop(dir, id, reason string) (isNew bool, err error) {
-	path := filepath.Join(dir, stoppedDir, id)
-	if _, err := os.Stat(path); err == nil {
+	f, err := os.OpenFile(filepath.Join(dir, stoppedDir, id), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
 		return false, nil
 	}
-	err = os.WriteFile(path, []byte(reason), 0o600)
+	if err != nil {
+		return false, err
+	}
+	_, err = f.WriteString(reason)
+	err = errors.Join(err, f.Close())
 	return err == nil, err
 }

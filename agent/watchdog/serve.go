@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -119,22 +120,33 @@ func (w *watcher) refresh() {
 
 func (w *watcher) isDone() bool { return w.orders.isEmpty() || w.now() >= w.lastNeeded.Add(linger) }
 
-// pass enforces the orders that are due.
+// pass enforces the orders that are due. It does so concurrently, because a node's leases expire
+// together, and killing a container can take a second.
 func (w *watcher) pass(ctx context.Context) error {
-	var errs []error
+	var (
+		steps sync.WaitGroup
+		mu    sync.Mutex // guards errs, recheck and w.lastNeeded
+		errs  []error
+	)
 	recheck := map[string]Instant{}
-	// enforce calls step unless it recently found nothing to do. A new stage of an order has a new name.
+	// enforce starts step unless it recently found nothing to do. A new stage of an order has a new name.
 	enforce := func(name string, step func() (users int, err error)) {
+		mu.Lock()
+		defer mu.Unlock()
 		if recheck[name] = w.recheck[name]; w.now() < recheck[name] {
 			return
 		}
-		users, err := step()
-		if errs = append(errs, err); err == nil {
-			recheck[name] = w.now().Add(recheckInterval)
-		}
-		if users > 0 || err != nil {
-			w.lastNeeded = w.now()
-		}
+		steps.Go(func() {
+			users, err := step()
+			mu.Lock()
+			defer mu.Unlock()
+			if errs = append(errs, err); err == nil {
+				recheck[name] = w.now().Add(recheckInterval)
+			}
+			if users > 0 || err != nil {
+				w.lastNeeded = w.now()
+			}
+		})
 	}
 	for key, l := range w.orders.Leases {
 		switch now := w.now(); {
@@ -154,6 +166,7 @@ func (w *watcher) pass(ctx context.Context) error {
 			enforce("thaw "+id, func() (int, error) { return 0, thaw(ctx, w.engine, f, w.log) })
 		}
 	}
+	steps.Wait()
 	w.recheck = recheck
 	return errors.Join(errs...)
 }
