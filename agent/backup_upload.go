@@ -178,17 +178,35 @@ func (u *backupUploader) backUp(ctx context.Context, key string, sealed fsm.Back
 	if err != nil {
 		return err
 	}
-	err = u.deleteExpired(ctx, repository, snapshot)
+	if !u.applyRetention(ctx, repository, sealed.ID, key, snapshot.ID) {
+		return nil
+	}
+	// Deleting needs an exclusive lock, which a volume never gets if each of its backups ends during
+	// that of a larger one. So the backup that ends last deletes for the others.
+	for _, b := range u.views.Committed().Backups {
+		if h := b.History; b.Key != key && h.PruneFailure.Count > 0 && !u.applyRetention(ctx, repository, sealed.ID, b.Key, h.Newest.ID) {
+			break
+		}
+	}
+	return nil
+}
+
+// applyRetention runs deleteExpired, and records its result in the state.
+func (u *backupUploader) applyRetention(ctx context.Context, repository restic.Repository, repositoryID, key, newestID string) (ok bool) {
+	err := u.deleteExpired(ctx, repository, key, newestID)
+	if ctx.Err() != nil {
+		return false
+	}
 	record, _ := u.views.Committed().BackupRecord(key)
-	report := fsm.ReportPrune{Key: key, Node: u.store.Node, Repository: sealed.ID}
-	if err != nil && ctx.Err() == nil {
+	report := fsm.ReportPrune{Key: key, Node: u.store.Node, Repository: repositoryID}
+	if err != nil {
 		u.log.Warn("failed to delete expired backups; retrying after the next backup", "volume", key, "reason", err)
 		report.Error, report.Failures = err.Error(), record.History.PruneFailure.Count+1
 	}
-	if ctx.Err() == nil && (err != nil || record.History.PruneFailure.Count > 0) {
+	if err != nil || record.History.PruneFailure.Count > 0 {
 		_ = u.propose(ctx, report) // if it is lost, the next backup makes another
 	}
-	return nil
+	return err == nil
 }
 
 // storeCopy returns the new snapshot, and the time (ms) of its data.
@@ -233,19 +251,19 @@ func (u *backupUploader) reportStored(ctx context.Context, report fsm.ReportBack
 	}
 }
 
-// deleteExpired applies `keep` to the volume of a snapshot that was just stored.
-func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Repository, stored restic.Snapshot) error {
-	_, volume, declared := u.views.Committed().BackupOwner(stored.Key)
-	if !declared {
+// deleteExpired applies `keep` to a volume's backups, up to the one with newestID.
+func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Repository, key, newestID string) error {
+	_, volume, declared := u.views.Committed().BackupOwner(key)
+	if !declared || newestID == "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, pruneTimeout, errRepositoryTimeout)
 	defer cancel()
-	list, err := u.listIn(ctx, repository, stored.Key)
+	list, err := u.listIn(ctx, repository, key)
 	if err != nil {
 		return err
 	}
-	expired := restic.Expired(list, stored.ID, volume.Backup.Keep.Expired)
+	expired := restic.Expired(list, newestID, volume.Backup.Keep.Expired)
 	if err := repository.Forget(ctx, expired); err != nil {
 		return err
 	}
