@@ -17,6 +17,7 @@ import (
 	"orch/agent/restic"
 	"orch/agent/volumes"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 func TestUploadsYieldToStandbyCopies(t *testing.T) {
@@ -55,6 +56,12 @@ func TestUploadsYieldToStandbyCopies(t *testing.T) {
 // addBackedUpVolume adds the volume db with one file, and a stopped service that keeps two backups.
 func (tn *testNode) addBackedUpVolume() {
 	tn.t.Helper()
+	tn.importOneFile("db")
+	tn.declareBackup("db", "2")
+}
+
+func (tn *testNode) importOneFile(volume string) {
+	tn.t.Helper()
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	err := errors.Join(w.WriteHeader(&tar.Header{Name: "file", Mode: 0o600, Uid: os.Getuid(), Gid: os.Getgid()}), w.Close())
@@ -62,11 +69,15 @@ func (tn *testNode) addBackedUpVolume() {
 		tn.t.Fatal(err)
 	}
 	tn.waitFor("the volume is imported", func(ctx context.Context) error {
-		_, err := tn.ImportVolume(ctx, "db", api.ImportOptions{Node: tn.cfg.NodeID, Replace: true}, bytes.NewReader(archive.Bytes()))
+		_, err := tn.ImportVolume(ctx, volume, api.ImportOptions{Node: tn.cfg.NodeID, Replace: true}, bytes.NewReader(archive.Bytes()))
 		return err
 	})
-	spec := fsm.Spec{Name: "db", Image: "none", Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
-	spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{Keep: "2"}}}
+}
+
+func (tn *testNode) declareBackup(volume string, keep fsm.Retention) {
+	tn.t.Helper()
+	spec := fsm.Spec{Name: volume, Image: "none", Routes: []string{"/" + volume}, Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
+	spec.Volumes = []fsm.Volume{{Name: volume, Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{Keep: keep}}}
 	if err := tn.Apply(tn.t.Context(), spec, api.ApplyOptions{Stopped: true}); err != nil {
 		tn.t.Fatal(err)
 	}
@@ -75,10 +86,15 @@ func (tn *testNode) addBackedUpVolume() {
 // waitForBackups waits until the volume db has that many backups, the newest of which is not old.
 func (tn *testNode) waitForBackups(count int, old string) (backups []api.BackupInfo) {
 	tn.t.Helper()
-	tick := time.NewTicker(time.Second) // each request runs restic
+	return tn.waitForBackupsOf("db", count, old)
+}
+
+func (tn *testNode) waitForBackupsOf(volume string, count int, old string) (backups []api.BackupInfo) {
+	tn.t.Helper()
+	tick := time.NewTicker(250 * time.Millisecond) // each request runs restic
 	defer tick.Stop()
 	for deadline := time.Now().Add(10 * testTimeout); ; <-tick.C {
-		list, err := tn.VolumeBackups(tn.t.Context(), "db")
+		list, err := tn.VolumeBackups(tn.t.Context(), volume)
 		if err == nil && len(list.Backups) == count && list.Backups[0].ID != old {
 			return list.Backups
 		}
@@ -88,39 +104,48 @@ func (tn *testNode) waitForBackups(count int, old string) (backups []api.BackupI
 	}
 }
 
-func TestBackupsAreStoredPrunedAndFoundByAnotherCluster(t *testing.T) {
-	if _, err := restic.Installed(t.Context()); err != nil {
-		t.Skip("needs restic: apt install restic")
+// initBackups expects an error that contains wantErr, or none if that is empty.
+func (tn *testNode) initBackups(request api.BackupInitRequest, wantErr string) api.BackupInitResult {
+	tn.t.Helper()
+	result, err := tn.InitBackups(tn.t.Context(), request)
+	if (err == nil) != (wantErr == "") || !strings.Contains(fmt.Sprint(err), wantErr) {
+		tn.t.Fatalf("init %s: %v, want %q", request.Repository, err, wantErr)
 	}
+	return result
+}
+
+func existingRepository(t *testing.T) api.BackupInitRequest {
+	return api.BackupInitRequest{Repository: testutil.ResticRepository(t, t.TempDir()), Password: testutil.ResticPassword}
+}
+
+func TestGeneratedBackupPasswordIsReturnedUntilConfirmed(t *testing.T) {
 	t.Parallel()
-	nodes, dir := startCluster(t, "n1", "n2"), filepath.Join(t.TempDir(), "repository")
-	node := nodes[1]
-	initBackups := func(tn *testNode, request api.BackupInitRequest, wantErr string) api.BackupInitResult {
-		t.Helper()
-		result, err := tn.InitBackups(t.Context(), request)
-		if (err == nil) != (wantErr == "") || !strings.Contains(fmt.Sprint(err), wantErr) {
-			t.Fatalf("init %s: %v, want %q", request.Repository, err, wantErr)
-		}
-		return result
-	}
+	other := existingRepository(t)
+	node, dir := startCluster(t, "n1")[0], filepath.Join(t.TempDir(), "repository")
 	request := api.BackupInitRequest{Repository: dir}
-	first := initBackups(node, request, "")
+	first := node.initBackups(request, "")
 	// To the cluster, a reply that was not confirmed may have been lost.
-	if again := initBackups(node, request, ""); !first.Created || first.Password == "" || again.Created || again.Password != first.Password {
+	if again := node.initBackups(request, ""); !first.Created || first.Password == "" || again.Created || again.Password != first.Password {
 		t.Fatalf("results = %+v and %+v, want one repository and its password twice", first, again)
 	}
 	if err := node.ConfirmBackupPassword(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if result := initBackups(node, request, ""); result.Password != "" {
+	if result := node.initBackups(request, ""); result.Password != "" {
 		t.Error("the password was returned after it had been confirmed")
 	}
-	initBackups(node, api.BackupInitRequest{Repository: dir + "2"}, "--replace")
+	node.initBackups(other, "--replace")
 	var state bytes.Buffer
 	if err := node.Archive(t.Context(), false, &state); err != nil || bytes.Contains(state.Bytes(), []byte(first.Password)) {
 		t.Errorf("the snapshot has the password, or failed: %v", err)
 	}
+}
 
+func TestBackupsAreStoredPrunedAndFoundByAnotherCluster(t *testing.T) {
+	t.Parallel()
+	request, nodes := existingRepository(t), startCluster(t, "n1", "n2")
+	node := nodes[1]
+	node.initBackups(request, "")
 	node.addBackedUpVolume()
 	oldest := node.waitForBackups(1, "")
 	backups := oldest
@@ -139,12 +164,44 @@ func TestBackupsAreStoredPrunedAndFoundByAnotherCluster(t *testing.T) {
 	}
 
 	fresh := startCluster(t, "m1")[0]
-	initBackups(fresh, request, "--password-file")
-	request.Password = first.Password
-	initBackups(fresh, request, "")
+	fresh.initBackups(api.BackupInitRequest{Repository: request.Repository}, "--password-file")
+	fresh.initBackups(request, "")
 	fresh.addBackedUpVolume()
 	all := fresh.waitForBackups(3, "")
 	if !all[0].Current || all[1].Current || all[1].ID != backups[0].ID || all[2].ID != backups[1].ID {
 		t.Errorf("backups = %+v, want a current one and then the old cluster's %+v", all, backups)
 	}
+}
+
+// A volume whose backup always ends during that of a larger one never gets the exclusive lock.
+func TestFailedPruningIsCompletedAfterAnotherVolumesBackup(t *testing.T) {
+	t.Parallel()
+	request, node := existingRepository(t), startCluster(t, "n1")[0]
+	node.initBackups(request, "")
+	node.importOneFile("small")
+	node.declareBackup("small", "2")
+	first := node.waitForBackupsOf("small", 1, "")
+	if _, err := node.BackUpVolume(t.Context(), "small"); err != nil {
+		t.Fatal(err)
+	}
+	node.waitForBackupsOf("small", 2, first[0].ID)
+	node.declareBackup("small", "1")
+	id, err := restic.Repository{Location: restic.Location{Address: request.Repository}, Password: request.Password, StateDir: t.TempDir()}.ID(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	propose := node.peerProposer(node)
+	node.waitFor("the failure is reported", func(ctx context.Context) error {
+		return propose(ctx, fsm.ReportPrune{Key: "small", Node: "n1", Repository: id, Error: "locked", Failures: 1})
+	})
+
+	node.addBackedUpVolume()
+	node.waitForBackupsOf("small", 1, first[0].ID)
+	node.waitFor("the failure is cleared", func(ctx context.Context) error {
+		status, err := node.RepositoryStatus(ctx)
+		if slices.ContainsFunc(status.Volumes, func(v api.RepositoryVolume) bool { return v.PruneError != "" }) {
+			return fmt.Errorf("volumes = %+v", status.Volumes)
+		}
+		return err
+	})
 }

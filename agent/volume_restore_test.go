@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/restic"
 	"orch/fsm"
 )
 
@@ -48,24 +47,17 @@ func (tn *testNode) wantRestored(r fsm.VolumeRestore) {
 }
 
 func TestRestoreFromStandbyCopyAndRepository(t *testing.T) {
-	if _, err := restic.Installed(t.Context()); err != nil {
-		t.Skip("needs restic: apt install restic")
-	}
 	t.Parallel()
-	nodes := startCluster(t, "n1", "n2")
+	request, nodes := existingRepository(t), startCluster(t, "n1", "n2")
 	standby, owner := nodes[0], nodes[1]
-	request := api.BackupInitRequest{Repository: filepath.Join(t.TempDir(), "repository")}
-	repository, err := owner.InitBackups(t.Context(), request)
-	if err != nil {
-		t.Fatal(err)
-	}
+	owner.initBackups(request, "")
 	owner.addBackedUpVolume()
 	backup := owner.waitForBackups(1, "")[0].ID
 	if err := os.WriteFile(filepath.Join(owner.cfg.VolumeDir, "db", "late"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	_, err = owner.RestoreVolume(t.Context(), "db", api.RestoreRequest{Confirmed: &api.RestorePlan{Node: "n1"}})
+	_, err := owner.RestoreVolume(t.Context(), "db", api.RestoreRequest{Confirmed: &api.RestorePlan{Node: "n1"}})
 	if !strings.Contains(fmt.Sprint(err), "since the plan was shown") {
 		t.Errorf("restore with another plan: %v, want a refusal", err)
 	}
@@ -77,9 +69,6 @@ func TestRestoreFromStandbyCopyAndRepository(t *testing.T) {
 	}
 
 	fresh := startCluster(t, "n1")[0]
-	request.Password = repository.Password
-	if _, err := fresh.InitBackups(t.Context(), request); err != nil {
-		t.Fatal(err)
-	}
+	fresh.initBackups(request, "")
 	fresh.wantRestored(fresh.restoreVolume(api.RestoreRequest{}))
 }

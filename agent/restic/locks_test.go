@@ -26,6 +26,7 @@ func holdLock(t *testing.T, r Repository) (kill func()) {
 	must(t, err)
 	wait, err := testutil.Start(cmd)
 	must(t, err)
+	must(t, os.MkdirAll(filepath.Join(r.StateDir, startedDir), 0o700))
 	r.recordStart(cmd.Process.Pid, nil)
 	killed := false
 	kill = func() {
@@ -48,7 +49,7 @@ func holdLock(t *testing.T, r Repository) (kill func()) {
 
 func TestOnlyStaleLocksAreRemoved(t *testing.T) {
 	t.Parallel()
-	r := newRepository(t, t.TempDir())
+	r := newRepository(t)
 	expectLocks := func(by Repository, when string, want int) {
 		t.Helper()
 		if must(t, by.removeStaleLocks(t.Context())); countLocks(r) != want {
@@ -73,7 +74,7 @@ func TestOnlyStaleLocksAreRemoved(t *testing.T) {
 
 func TestRestoreNeedsNoLock(t *testing.T) {
 	t.Parallel()
-	r, volume := newRepository(t, t.TempDir()), newVolume(t)
+	r, volume := newRepository(t), newVolume(t)
 	stored := backUp(t, r, volume, sample)
 	// This holds an exclusive lock while it reads the new password.
 	fifo := filepath.Join(volume, "fifo")

@@ -27,22 +27,30 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func newRepository(t *testing.T, location string) Repository {
+func repositoryAt(t *testing.T, location string) Repository {
 	t.Helper()
-	if _, err := Installed(t.Context()); err != nil {
-		t.Skip("needs restic: apt install restic")
-	}
 	l, err := ParseLocation(location)
 	must(t, err)
-	r := Repository{Location: l, Password: "a password", StateDir: t.TempDir()}
+	r := Repository{Location: l, Password: testutil.ResticPassword, StateDir: t.TempDir()}
 	if !l.IsDirectory() {
 		r.Credentials = Credentials{testutil.Credentials["AWS_ACCESS_KEY_ID"], testutil.Credentials["AWS_SECRET_ACCESS_KEY"]}
 	}
+	return r
+}
+
+func newRepository(t *testing.T) Repository {
+	t.Helper()
+	return repositoryAt(t, testutil.ResticRepository(t, t.TempDir()))
+}
+
+func expectInit(t *testing.T, r Repository) {
+	t.Helper()
 	if _, err := r.ID(t.Context()); !errors.Is(err, ErrNoRepository) {
 		t.Fatalf("ID before Init: %v, want ErrNoRepository", err)
 	}
 	must(t, r.Init(t.Context()))
-	return r
+	_, err := r.ID(t.Context())
+	must(t, err)
 }
 
 // newVolume returns a directory named db with every kind of metadata that this user can set.
@@ -131,7 +139,7 @@ func serveHelper(t *testing.T) string {
 
 func TestDirectoryRepository(t *testing.T) {
 	t.Parallel()
-	r, volume := newRepository(t, t.TempDir()), newVolume(t)
+	r, volume := newRepository(t), newVolume(t)
 	stored := backUp(t, r, volume, sample)
 	r.HelperSocket = serveHelper(t)
 	expectRestore(t, r, stored, volume)
@@ -144,6 +152,7 @@ func TestDirectoryRepository(t *testing.T) {
 	if err := r.Restore(t.Context(), stored, dir, 1<<62); err == nil || !strings.Contains(err.Error(), "free space") || exists(dir) {
 		t.Errorf("Restore on a full disk: %v, want an error and no directory", err)
 	}
+	expectInit(t, repositoryAt(t, t.TempDir()))
 	if err := r.Init(t.Context()); err == nil {
 		t.Error("Init overwrote a repository")
 	}
@@ -154,8 +163,10 @@ func TestDirectoryRepository(t *testing.T) {
 }
 
 func TestBucketRepository(t *testing.T) {
-	url, _ := testutil.S3(t)
-	r, volume := newRepository(t, url+"&prefix=orch"), newVolume(t)
+	url, bucket := testutil.S3(t)
+	testutil.ResticRepository(t, filepath.Join(bucket, "orch"))
+	expectInit(t, repositoryAt(t, url+"&prefix=new"))
+	r, volume := repositoryAt(t, url+"&prefix=orch"), newVolume(t)
 	first := backUp(t, r, volume, sample)
 	must(t, os.WriteFile(filepath.Join(volume, "more"), []byte("data"), 0o600))
 	second := sample
@@ -186,7 +197,7 @@ func TestSnapshotWithADeviceNodeIsNotRestored(t *testing.T) {
 	if err := unix.Mknod(filepath.Join(volume, "null"), unix.S_IFCHR|0o600, int(unix.Mkdev(1, 3))); err != nil {
 		t.Skip("needs root")
 	}
-	r, dir := newRepository(t, t.TempDir()), filepath.Join(t.TempDir(), "new")
+	r, dir := newRepository(t), filepath.Join(t.TempDir(), "new")
 	if err := r.Restore(t.Context(), backUp(t, r, volume, sample), dir, 0); err == nil || !strings.Contains(err.Error(), "device node") || exists(dir) {
 		t.Errorf("Restore: %v, want an error about the device node and no directory", err)
 	}
@@ -194,7 +205,7 @@ func TestSnapshotWithADeviceNodeIsNotRestored(t *testing.T) {
 
 func TestDocumentedRestoreWithResticAlone(t *testing.T) {
 	t.Parallel()
-	r, volume, work := newRepository(t, t.TempDir()), newVolume(t), t.TempDir()
+	r, volume, work := newRepository(t), newVolume(t), t.TempDir()
 	backUp(t, r, volume, sample)
 	other := sample
 	other.Key, other.At = "db.2", sample.At.Add(time.Hour)
