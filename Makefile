@@ -160,7 +160,7 @@ test-installed: ## Test installing the .deb and .rpm in dist/; run `make package
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
 
 ##@ Further checks
-.PHONY: fuzz chaos soak chaos-volumes chaos-standby chaos-restores test-wordpress check-aws
+.PHONY: fuzz chaos soak chaos-volumes chaos-backups test-wordpress check-aws
 
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 
@@ -184,11 +184,10 @@ soak: ## Run random chaos cases for a long time (HOURS=1)
 chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CASE=source-killed)
 	CHAOS_VOLUMES=1 $(GO_TEST_E2E) -v -timeout 60m -run '^TestVolumeChaos$$/$(CASE)' ./scripts/e2e
 
-chaos-restores: ## Restore from each source, and kill each node in each phase of a restore; needs root and restic
-	CHAOS_RESTORES=1 $(GO_TEST_E2E) -v -timeout 40m -run '^Test(RestoreFromEachSource|RestoreSurvivesKilledNodes|OldOwnerBootsWithoutQuorum)$$' ./scripts/e2e
+BACKUP_TESTS = BackupChaos$(if $(CASE),,|StandbyCopyOnOneNode|RestoreFromEachSource|OldOwnerBootsWithoutQuorum)
 
-chaos-standby: ## Kill the source and the target of a standby copy, before and during its freeze; needs root
-	CHAOS_VOLUMES=1 $(GO_TEST_E2E) -v -timeout 20m -run '^TestStandbyChaos' ./scripts/e2e
+chaos-backups: ## Kill each party in each phase of a backup and a restore of PostgreSQL; needs root and restic (CASE=backup-sync)
+	CHAOS_BACKUPS=1 $(GO_TEST) -count=1 -v -timeout 60m -run '^Test($(BACKUP_TESTS))$$/$(CASE)' ./scripts/e2e
 
 test-wordpress: ## Run WordPress and MariaDB twice from a Compose file, and drain a database's node; needs root
 	WORDPRESS=1 $(GO_TEST_E2E) -v -timeout 40m -run '^TestWordPress$$' ./scripts/e2e

@@ -20,19 +20,20 @@ import (
 // standbyCopy is a copy that 'orchctl volume backup' has made.
 type standbyCopy struct {
 	fsm.StandbyCopy
-	c *volumeCluster
+	backup string // its ID in the repository, if there is one
+	c      *volumeCluster
 }
 
 func (c *volumeCluster) backUp(volume string) standbyCopy {
 	c.t.Helper()
 	out := c.ctl("volume", "backup", volume, "-o", "json")
 	var result struct {
-		Results []struct{ Copy fsm.StandbyCopy }
+		Results []testcluster.BackupProgress
 	}
 	if err := json.Unmarshal([]byte(out[max(0, strings.Index(out, "{")):]), &result); err != nil || len(result.Results) != 1 {
 		c.t.Fatalf("volume backup printed %s: %v", out, err)
 	}
-	return standbyCopy{result.Results[0].Copy, c}
+	return standbyCopy{result.Results[0].Copy, result.Results[0].Backup, c}
 }
 
 // paths returns the file of a volume in this copy's slot, if it exists.
@@ -129,6 +130,22 @@ func copyWhilePaused(c *volumeCluster) {
 	c.ctl("node", "undrain", last.Node)
 }
 
+// Without another location, the copy is made on the volume's own disk.
+func TestStandbyCopyOnOneNode(t *testing.T) {
+	skipUnlessBackupChaos(t)
+	c := newVolumeCluster(t, 1, testdataImage(t, "notes"))
+	c.apply(notesSpec("store", "volumes: [{name: store, target: /data, backup: {}}]"))
+	c.addNote("store", "first")
+	c.owner("store")
+	c.ctl("volume", "backup", "store", "--wait", "0")
+	c.via.Kill()
+	c.must(c.via.Start(c.ctx))
+	c.awaitOutput("on the same disk", "volume", "backup", "store")
+	if got := c.backUp("store").lines("store", "notes"); !slices.Equal(got, []string{"first"}) {
+		t.Errorf("copy has %q, want the note", got)
+	}
+}
+
 // TestMeasureFreeze prints how long a container is paused for the copy of a 1 GiB volume in 1,000
 // files. Ten of them are rewritten just before each copy, too recently for their times to be trusted,
 // so the last round reads them again.
@@ -138,12 +155,10 @@ func TestMeasureFreeze(t *testing.T) {
 	}
 	const files, changed, runs = 1000, 10, 5
 	disk := t.TempDir() // the nodes' own directories may be on tmpfs, where every file is read in each round
-	c := newVolumeCluster(t, 2, testdataImage(t, "notes"), func(n *testcluster.Node) {
-		n.ExtraArgs = append(n.ExtraArgs, "--volume-dir="+filepath.Join(disk, n.ID))
-	})
+	c := newVolumeCluster(t, 2, testdataImage(t, "notes"), func(n *testcluster.Node) { n.VolumeDisk = filepath.Join(disk, n.ID) })
 	c.apply(notesSpec("store", "volumes: [{name: store, target: /data, backup: {every: 24h}}]"))
 	c.addNote("store", "first")
-	dir, content := filepath.Join(disk, c.owner("store").ID, "store"), make([]byte, 1<<30/files)
+	dir, content := filepath.Join(c.owner("store").VolumeDir(), "store"), make([]byte, 1<<30/files)
 	rewrite := func(from, count int) {
 		for i := range count {
 			rand.Read(content)

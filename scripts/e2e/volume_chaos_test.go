@@ -95,19 +95,24 @@ func newMoveScenario(t *testing.T, image string) *moveScenario {
 	m.source = m.owner("store")
 	m.target, m.leader = m.others(m.source)[0], m.others(m.source)[1]
 	m.via = m.leader
-	m.await(m.leader.ID+" is the leader", func() error {
-		if now, err := m.Leader(m.ctx); err != nil || now == m.leader {
-			return err
-		}
-		_, err := m.via.Ctl(m.ctx, "transfer", m.leader.ID)
-		return fmt.Errorf("transfer returned %v", err)
-	})
+	m.transferLeadership(m.leader)
 	m.writer = m.startWriter(func(ctx context.Context, number int) error {
 		_, err := requestNotes(ctx, m.HTTP, publicAddr(m.Nodes[number%len(m.Nodes)]), "store", strconv.Itoa(number))
 		return err
 	})
 	m.writer.awaitMore()
 	return m
+}
+
+func (c *volumeCluster) transferLeadership(to *testcluster.Node) {
+	c.t.Helper()
+	c.await(to.ID+" is the leader", func() error {
+		if now, err := c.Leader(c.ctx); err != nil || now == to {
+			return err
+		}
+		_, err := c.via.Ctl(c.ctx, "transfer", to.ID)
+		return fmt.Errorf("transfer returned %v", err)
+	})
 }
 
 // outage injects a fault into a node during a phase and repairs it once the cluster has reacted.

@@ -72,13 +72,7 @@ func (m *moveScenario) holdLastRound() (release func()) {
 
 // holdInstall takes the lock that the target needs to put its copy in place, after the switch.
 func (m *moveScenario) holdInstall() (release func()) {
-	markers := filepath.Join(m.target.VolumeDir(), ".markers")
-	m.must(os.MkdirAll(markers, 0o700))
-	lock, err := os.Open(markers)
-	m.must(err)
-	release = func() { lock.Close() }
-	m.t.Cleanup(release)
-	m.must(unix.Flock(int(lock.Fd()), unix.LOCK_EX))
+	release = m.lockVolumes(m.target)
 	m.addFile("large", 1<<20)
 	m.beginMove()
 	m.awaitVolume("store", "has switched", func(v testcluster.Volume) bool { return v.Node == m.target.ID && v.Status == "unconfirmed" })
@@ -86,17 +80,38 @@ func (m *moveScenario) holdInstall() (release func()) {
 	return release
 }
 
-// addBlockingFile adds a file to the volume whose second read blocks until release is called. The
-// kernel asks this process for permission before each read of that one file (fanotify(7)).
+// lockVolumes takes the lock that a node needs to put a directory in place.
+func (c *volumeCluster) lockVolumes(n *testcluster.Node) (release func()) {
+	markers := filepath.Join(n.VolumeDir(), ".markers")
+	c.must(os.MkdirAll(markers, 0o700))
+	lock, err := os.Open(markers)
+	c.must(err)
+	release = func() { lock.Close() }
+	c.t.Cleanup(release)
+	c.must(unix.Flock(int(lock.Fd()), unix.LOCK_EX))
+	return release
+}
+
+// requirePermission makes the kernel ask this process before each access of that kind to the paths
+// (fanotify(7)). release allows those that wait, and all later ones.
+func (c *volumeCluster) requirePermission(mask uint64, paths ...string) (group *os.File, release func()) {
+	c.t.Helper()
+	fd, err := unix.FanotifyInit(unix.FAN_CLASS_CONTENT|unix.FAN_CLOEXEC|unix.FAN_NONBLOCK, unix.O_RDONLY|unix.O_CLOEXEC)
+	c.must(os.NewSyscallError("fanotify_init", err))
+	group = os.NewFile(uintptr(fd), "fanotify")
+	release = sync.OnceFunc(func() { group.Close() })
+	c.t.Cleanup(release)
+	for _, path := range paths {
+		c.must(os.NewSyscallError("fanotify_mark", unix.FanotifyMark(fd, unix.FAN_MARK_ADD, mask, unix.AT_FDCWD, path)))
+	}
+	return group, release
+}
+
+// addBlockingFile adds a file to the volume whose second read blocks until release is called.
 func (m *moveScenario) addBlockingFile() (awaitReader, release func()) {
 	m.t.Helper()
 	m.addFile("blocking", 16<<20)
-	fd, err := unix.FanotifyInit(unix.FAN_CLASS_CONTENT|unix.FAN_CLOEXEC|unix.FAN_NONBLOCK, unix.O_RDONLY|unix.O_CLOEXEC)
-	m.must(os.NewSyscallError("fanotify_init", err))
-	group := os.NewFile(uintptr(fd), "fanotify")
-	release = sync.OnceFunc(func() { group.Close() }) // allows the reads that wait
-	m.t.Cleanup(release)
-	m.must(os.NewSyscallError("fanotify_mark", unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_ACCESS_PERM, unix.AT_FDCWD, m.sourceFile("blocking"))))
+	group, release := m.requirePermission(unix.FAN_ACCESS_PERM, m.sourceFile("blocking"))
 	nextRead := func() int32 {
 		m.t.Helper()
 		var event unix.FanotifyEventMetadata

@@ -37,6 +37,8 @@ type Node struct {
 	// SharedVolumes gives the node the one volume directory of all nodes that set it, as under
 	// `orchctl dev up`. By default it has its own, as a machine does.
 	SharedVolumes bool
+	// VolumeDisk, if not empty, is where the node has its own volume directory. Dir may be on tmpfs.
+	VolumeDisk string
 
 	cluster *Cluster
 	nodeProcess
@@ -112,7 +114,7 @@ func (n *Node) VolumeDir() string {
 	if n.SharedVolumes {
 		return filepath.Join(n.cluster.Dir, "volumes")
 	}
-	return filepath.Join(n.Dir, "volumes")
+	return filepath.Join(cmp.Or(n.VolumeDisk, n.Dir), "volumes")
 }
 
 func (n *Node) args() []string {
