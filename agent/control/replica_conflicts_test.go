@@ -115,3 +115,12 @@ func TestStartFailureNamesHealthPort(t *testing.T) {
 		t.Errorf("reason = %q, want %q", got, want)
 	}
 }
+
+func TestLeavingNodeGetsNoSecondReplica(t *testing.T) {
+	m := newReplicaModel(t, true)
+	m.drain("a", false)
+	m.wait(10)
+	m.setStatus("b", fsm.NodeDraining)
+	m.wait(10)
+	m.wantOnePerNode()
+}

@@ -16,10 +16,11 @@ func (sr *scheduler) reserveReplicaNodes(sv fsm.Service) {
 	}
 	nodes := sr.view.ReplicaNodes(sv)
 	for _, number := range slices.Sorted(maps.Keys(nodes)) {
-		node := nodes[number]
-		if row, placed := sr.view.Container(sv.Name, number); !placed || targetNode(row) != node {
-			at := nodeService{node, sv.Name}
+		at := nodeService{nodes[number], sv.Name}
+		if row, placed := sr.view.Container(sv.Name, number); !placed || targetNode(row) != at.node {
 			sr.reserved[at] = append(sr.reserved[at], number)
+		} else if _, counted := sr.rowsOnNode[at.node]; !counted {
+			sr.serviceRows[at]++ // a replica may start with its data on a node that is not schedulable
 		}
 	}
 }
