@@ -192,6 +192,9 @@ func (rw Renew) apply(d *draft) (any, error) {
 	if err := d.checkVolumePlacement(next.Spec, r.Number, rw.Node); err != nil {
 		return nil, err
 	}
+	if err := d.checkReplicaArrival(sv, r.Number, rw.Node); err != nil {
+		return nil, err
+	}
 	if err := d.checkReplicaStop(r.Service, r.Number); err != nil {
 		return nil, err
 	}

@@ -51,6 +51,9 @@ func (p Place) apply(d *draft) (any, error) {
 	if volume, single := d.SingleWriter(revision.Spec); single && len(d.rows(s.Name)) > 0 {
 		return nil, fmt.Errorf("%w: volume %s would have two writers", ErrVolumeConflict, volume)
 	}
+	if err := d.checkReplicaArrival(s, p.Number, p.Node); err != nil {
+		return nil, err
+	}
 	if err := d.claimVolumes(revision.Spec, p.Number, p.Node); err != nil {
 		return nil, err
 	}

@@ -99,6 +99,24 @@ func (s *State) CheckReplicaTarget(key, node string) error {
 	return nil
 }
 
+// checkReplicaArrival refuses to put a replica on a node whose last room has been taken by the move of
+// another one. The plans avoid that, but two control loops can each choose the node from the same state.
+func (s *State) checkReplicaArrival(sv Service, number int, node string) error {
+	if !s.Replicated(sv.Spec) {
+		return nil
+	}
+	nodes, others, incoming := s.ReplicaNodes(sv), 0, false
+	for other, on := range nodes {
+		if r, _ := s.ReplicaVolume(sv.Spec, other); on == node && other != number {
+			others, incoming = others+1, incoming || r.Moving()
+		}
+	}
+	if row, _ := s.Container(sv.Name, number); incoming && row.Node != node && nodes[number] != node && others >= s.NodeLimit(sv.Spec) {
+		return fmt.Errorf("%w: another replica of %s is moving to node %s", ErrVolumeConflict, sv.Name, node)
+	}
+	return nil
+}
+
 // ReplicaDown returns why a replica is not running and healthy, as in "is not healthy", or "". One
 // that has never been placed is not down.
 func (s *State) ReplicaDown(sv Service, number int) string {

@@ -115,3 +115,16 @@ func TestStateRefusesToStopASecondReplica(t *testing.T) {
 		}
 	}
 }
+
+func TestStateRefusesToSendTwoReplicasToOneNode(t *testing.T) {
+	s := runOn(t, runOn(t, mustApply(t, threeNodes(t, BackupLevel), putReplicated("", "db")), "db", "n1"), "db", "n2")
+	s = mustApply(t, s, ShareVolumes{Node: "n1", With: "n3", Shared: true})
+	move := MoveVolume{Key: "db.2", Seen: s.Applied, To: "n3", ForDrain: true}
+	for _, other := range []Command{Place{Service: "db", Number: 3, Node: "n3", Port: 8100}, Renew{Row: s.Containers[0].Row(), Node: "n3", Build: 1}} {
+		for _, order := range [][2]Command{{move, other}, {other, move}} {
+			if err := applyError(mustApply(t, s, order[0]), order[1]); !errors.Is(err, ErrVolumeConflict) {
+				t.Errorf("%T after %T: err = %v, want ErrVolumeConflict", order[1], order[0], err)
+			}
+		}
+	}
+}

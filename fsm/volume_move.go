@@ -195,6 +195,9 @@ func (v MoveVolume) apply(d *draft) (any, error) {
 		if member.Node == v.To {
 			continue
 		}
+		if err := d.CheckReplicaTarget(member.Key, v.To); err != nil && v.ForDrain { // the API checks a user's move
+			return nil, err
+		}
 		d.editVolume(member.Key).Move = VolumeMove{ID: d.index, To: v.To, Phase: MoveCopying, Since: d.Stamp, ForDrain: v.ForDrain}
 		d.addEvent("volume-moving", "", 0, member.Node, fmt.Sprintf("%s to %s: %s", member.Key, v.To, v.Reason))
 	}
