@@ -19,6 +19,13 @@ const stateFrozen = "frozen"
 // settleInterval is how often a freeze checks whether starts and stops in progress have ended.
 const settleInterval = 20 * time.Millisecond
 
+// A container is paused in up to pauseAttempts attempts, pauseRetry apart. The runtime gives up if
+// a process waits for the disk for too long, as those of a busy database do.
+const (
+	pauseAttempts = 10
+	pauseRetry    = 100 * time.Millisecond
+)
+
 // VolumeUser is a container that has a process and mounts a volume.
 type VolumeUser struct {
 	ID, Name string
@@ -105,12 +112,21 @@ func (fr *freezer) pause(ctx context.Context) error {
 		}
 		fr.ids, fr.done = ids, done
 	}
-	// The engine would finish a canceled pause, possibly after the resume.
-	if err := fr.forEach(context.WithoutCancel(ctx), fr.cfg.Pauser.Pause); err != nil {
+	if err := fr.forEach(ctx, fr.pauseContainer); err != nil {
 		return err
 	}
 	fr.gate.markPaused(fr.freeze)
 	return ctx.Err()
+}
+
+func (fr *freezer) pauseContainer(ctx context.Context, id string) error {
+	for attempt := 1; ; attempt++ {
+		// The engine would finish a canceled pause, possibly after the resume.
+		err := fr.cfg.Pauser.Pause(context.WithoutCancel(ctx), id)
+		if err == nil || attempt == pauseAttempts || !sleep(ctx, pauseRetry) {
+			return err
+		}
+	}
 }
 
 // settledUsers claims the users once none is starting or stopping.

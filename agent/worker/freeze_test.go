@@ -17,6 +17,7 @@ type fakeGuard struct {
 	*fakeEngine
 	unavailable, noLease error
 	watched              int // freezes that the watchdog still has to end
+	failingPauses        int // how many of the next pauses fail
 	stopReasons          map[string]string
 }
 
@@ -43,6 +44,11 @@ func (g *fakeGuard) changeState(id, state, event string) (err error) {
 }
 
 func (g *fakeGuard) Pause(_ context.Context, id string) error {
+	fails := false
+	g.locked(func() { fails, g.failingPauses = g.failingPauses > 0, g.failingPauses-1 })
+	if fails {
+		return errors.New("unable to freeze")
+	}
 	return g.changeState(id, "paused", "pause")
 }
 
@@ -135,6 +141,22 @@ func TestFreezeDefersStartsAndStops(t *testing.T) {
 		if !h.w.FrozenSince(name, began) || h.w.FrozenSince(name, time.Now()) {
 			t.Error("FrozenSince must be true only for times before the thaw")
 		}
+	})
+}
+
+func TestFreezeRetriesFailedPause(t *testing.T) {
+	withGuardedRow(t, func(h *testNode, g *fakeGuard) {
+		g.locked(func() { g.failingPauses = 2 })
+		thaw := h.mustFreeze()
+		h.wantState(g, 1, "paused")
+		if err := thaw(); err != nil {
+			t.Fatal(err)
+		}
+		g.locked(func() { g.failingPauses = 1000 })
+		if _, err := h.freezeData(time.Minute); err == nil || !strings.Contains(err.Error(), "unable to freeze") || g.watched != 0 {
+			t.Errorf("freeze = %v with %d watched freezes, want the engine's error and none", err, g.watched)
+		}
+		h.wantState(g, 1, "running")
 	})
 }
 
