@@ -54,6 +54,15 @@ func (r Repository) recordStart(pid int, args []string) (forget func()) {
 	return func() { _ = os.Remove(r.startedFile(pid)) }
 }
 
+// mayHaveLeftLock reports whether a restic of this node has failed or was killed recently.
+func (r Repository) mayHaveLeftLock() bool {
+	entries, _ := os.ReadDir(filepath.Join(r.StateDir, startedDir))
+	return slices.ContainsFunc(entries, func(entry os.DirEntry) bool {
+		pid, _ := strconv.Atoi(entry.Name())
+		return !processExists(pid)
+	})
+}
+
 func processExists(pid int) bool { return pid <= 0 || syscall.Kill(pid, 0) != syscall.ESRCH }
 
 // runLocking runs a command that locks the repository. It removes stale locks, and waits a limited

@@ -72,6 +72,16 @@ func TestOnlyStaleLocksAreRemoved(t *testing.T) {
 	}
 }
 
+func TestRestoreRemovesLockOfKilledRestic(t *testing.T) {
+	t.Parallel()
+	r, volume := newRepository(t), newVolume(t)
+	stored := backUp(t, r, volume, sample)
+	holdLock(t, r)()
+	if expectRestore(t, r, stored, volume); countLocks(r) != 0 {
+		t.Errorf("%d locks after the restore, want none", countLocks(r))
+	}
+}
+
 func TestRestoreNeedsNoLock(t *testing.T) {
 	t.Parallel()
 	r, volume := newRepository(t), newVolume(t)
