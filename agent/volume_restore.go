@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"orch/agent/api"
@@ -86,12 +87,13 @@ func (nv *nodeVolumes) stageAndFinish(ctx context.Context, r fsm.VolumeRestore) 
 	return nv.proposeUntilDecided(ctx, fsm.FinishRestore{ID: r.ID, Node: nv.store.Node})
 }
 
-// stageWithRetries tries again while the node with the standby copy does not respond. It may be
-// restarting, and the volume's containers are still running.
+// stageWithRetries tries again while the node with the standby copy does not respond, or stops
+// in the middle. It may be restarting, and the volume's containers are still running.
 func (nv *nodeVolumes) stageWithRetries(ctx context.Context, r fsm.VolumeRestore) error {
 	for attempt := 1; ; attempt++ {
 		err := nv.stageRestore(ctx, r)
-		if !errors.Is(err, api.ErrUnreachable) || attempt == maxStageAttempts {
+		cutOff := errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
+		if !cutOff && !errors.Is(err, api.ErrUnreachable) || attempt == maxStageAttempts {
 			return err
 		}
 		select {
