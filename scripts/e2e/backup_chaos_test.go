@@ -159,7 +159,7 @@ func (s *backupScenario) interruptBackup(phase backupPhase, victim string) {
 		}
 		return err
 	})
-	s.t.Logf("outcome: %+v", outcome)
+	s.t.Logf("outcome: copy %d, backup %q, error %q", outcome.Copy.ID, outcome.Backup, outcome.Error)
 	from := "standby"
 	if phase.name == "backup-upload" {
 		if from = outcome.Backup; from == "" {
@@ -199,7 +199,8 @@ func (s *backupScenario) interruptRestore(phase backupPhase, victim string) {
 	})
 	s.t.Logf("outcome: %s %s", outcome.Phase, outcome.Reason)
 	restored := outcome.Phase == fsm.RestoreDone
-	if restored && victim == "cancel" || !restored && name == "restore-staging-target" {
+	// While the server runs, a restore waits for nodes that restart. Later it may give up.
+	if restored && victim == "cancel" || !restored && victim != "cancel" && phase.name == "restore-staging" {
 		s.t.Fatalf("restored = %t, want %t", restored, !restored)
 	}
 	if wantData(restored); !restored {

@@ -79,8 +79,11 @@ func (s *backupScenario) holdLiveRound() (pid int, release func()) {
 // holdFreeze blocks the owner in the last round, while the server is paused or stopped.
 func (s *backupScenario) holdFreeze() (pid int, release func()) {
 	return s.holdOpen(s.beginBackup, func(pid int) bool {
-		s.touchMarker()
-		return pid == s.owner.Pid() && s.backupIs(s.owner, "copying the last changes") && s.serverState() != "running"
+		if !s.backupIs(s.owner, "copying the last changes") {
+			s.touchMarker()
+			return false
+		}
+		return pid == s.owner.Pid() && s.serverState() != "running"
 	}, s.ownerFile(markerFile))
 }
 

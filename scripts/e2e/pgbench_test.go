@@ -103,7 +103,8 @@ func (c *volumeCluster) wantRightSums(port string, minTransfers int) {
 // wantGoodCopy restores volume pg under a new name, and checks the sums with a server of its own.
 func (c *volumeCluster) wantGoodCopy(from string, minTransfers int) {
 	c.t.Helper()
-	c.t.Log(strings.TrimSpace(c.ctl("volume", "restore", "pg", "--from", from, "--as", "copy")))
+	source, _, _ := strings.Cut(c.ctl("volume", "restore", "pg", "--from", from, "--as", "copy"), "\n")
+	c.t.Log(source)
 	c.apply(strings.NewReplacer("name: db", "name: copy", "name: pg", "name: copy", databasePort, copyPort).Replace(postgresSpec))
 	c.wantRightSums(copyPort, minTransfers)
 	c.delete("copy")
