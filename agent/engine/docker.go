@@ -20,6 +20,9 @@ type Docker struct {
 	names  nameLocks
 	spares spareSet
 
+	execLocks nameLocks // keeps new commands out of a container that is being paused
+	ownExecs  sync.Map  // the IDs of the commands in progress
+
 	volumes   VolumeConfig
 	adoptions adoptionGroup
 

@@ -32,10 +32,11 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		return 0, false, err
 	}
 	cli := d.api()
-	created, err := cli.ContainerExecCreate(ctx, id, s.execOptions())
+	created, err := d.createExec(ctx, id, s.execOptions())
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
+	defer d.ownExecs.Delete(created.ID)
 	// Closing the connection ends the command's input, so it stays open until the command is killed.
 	attachCtx, detach := context.WithCancel(context.WithoutCancel(ctx))
 	defer detach()

@@ -5,11 +5,6 @@ import (
 	"fmt"
 )
 
-// Pause freezes a container. It succeeds if the container is already paused.
-func (d *Docker) Pause(ctx context.Context, id string) error {
-	return d.changeState(ctx, "pause", id, statePaused, func(ctx context.Context) error { return d.api().ContainerPause(ctx, id) })
-}
-
 // Resume unfreezes a paused container. It succeeds if the container is already running.
 func (d *Docker) Resume(ctx context.Context, id string) error {
 	return d.changeState(ctx, "resume", id, stateRunning, func(ctx context.Context) error { return d.api().ContainerUnpause(ctx, id) })
