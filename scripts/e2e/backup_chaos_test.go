@@ -48,6 +48,7 @@ func backupPhases() []backupPhase {
 		{"backup-stopped", "stop", (*s).holdFreeze, backup, "owner standby leader"},
 		{"restore-staging", "pause", (*s).holdStaging, restore, "owner standby target leader cancel"},
 		{"restore-stopping", "pause", (*s).holdStop, restore, "owner target leader cancel"},
+		{"restore-stopped", "pause", (*s).holdStopped, restore, "owner target leader"},
 		{"restore-switched", "pause", (*s).holdSwitch, restore, "owner target leader"},
 		{"restore-download", "pause", (*s).holdDownload, restore, "target restic"},
 	}
@@ -112,18 +113,19 @@ func (s *backupScenario) backUpAndAssignRoles() {
 	s.third = s.others(s.owner, s.standby)[0]
 }
 
-// interrupt kills a party in a phase. A node is started again once the others have a leader and the
-// server is not paused. The leader is only killed as such: it is the node with the least part in the phase.
+// interrupt kills a party in a phase. A node is started again once the server is not paused and the
+// others have a leader. leader is the node that does least in this phase. It does not lead when it is
+// killed in another role.
 func (s *backupScenario) interrupt(phase backupPhase, victim string, leader *testcluster.Node) {
 	s.t.Helper()
 	killed := map[string]*testcluster.Node{"owner": s.owner, "standby": s.standby, "target": s.third, "leader": leader}[victim]
+	s.via = s.others(killed, s.third)[0]
 	if killed == leader && victim != "leader" {
-		leader = s.others(killed)[0]
+		leader = s.via
 	}
-	s.via = s.others(killed)[0]
 	s.transferLeadership(leader)
 	pid, release := phase.hold(s)
-	if now, err := s.Leader(s.ctx); victim == "leader" && now != leader {
+	if now, err := leader.Status(s.ctx); victim == "leader" && now.Leader != leader.ID {
 		s.t.Fatalf("%s is no longer the leader: %v", leader.ID, err)
 	}
 	switch victim {

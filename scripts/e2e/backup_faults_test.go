@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -134,6 +135,27 @@ func (s *backupScenario) holdStop() (pid int, release func()) {
 		status, _ := os.ReadFile(s.ownerFile("postmaster.pid"))
 		return strings.Contains(string(status), "stopping") && s.lastRestore(s.owner).Phase == fsm.RestoreFrozen
 	}, s.ownerFile("global/pg_control"))
+}
+
+// holdStopped suspends the target while the server exits, so that it cannot propose the switch.
+func (s *backupScenario) holdStopped() (pid int, release func()) {
+	_, endStop := s.holdStop()
+	s.must(unix.Kill(s.third.Pid(), unix.SIGSTOP))
+	endStop()
+	s.await("the server has exited", func() error {
+		if state := s.serverState(); state != "" {
+			return errors.New(state)
+		}
+		return nil
+	})
+	if now := s.lastRestore(s.owner); now.Phase != fsm.RestoreFrozen {
+		s.t.Fatalf("restore = %+v, want it still frozen", now)
+	}
+	return s.third.Pid(), func() {
+		if s.third.Running() {
+			s.must(unix.Kill(s.third.Pid(), unix.SIGCONT))
+		}
+	}
 }
 
 // holdSwitch keeps the new owner from putting the restored directory in place.

@@ -42,7 +42,7 @@ func pgbench(ctx context.Context, n *testcluster.Node, args ...string) *exec.Cmd
 }
 
 // startPgbench runs transfers and two checkpoints a second until the test ends. A copy that spans a
-// checkpoint lacks changes that recovery does not repeat, so an inconsistent one has wrong sums.
+// checkpoint lacks changes that recovery does not repeat, so an inconsistent one can have wrong sums.
 func (c *volumeCluster) startPgbench() {
 	c.t.Helper()
 	for _, sql := range []string{ // keep the volume small
