@@ -141,8 +141,12 @@ func (s Store) invalidate(path string, id uint64) error {
 	case present >= id: // the caller's state is old, so the copy may be the last good one
 		return fmt.Errorf("%w: %s already has copy %d", fsm.ErrVolumeConflict, path, present)
 	}
-	if err := os.Remove(filepath.Join(path, standbyIDFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+	// A process that was killed in Complete has left a temporary file.
+	leftovers, _ := fs.Glob(os.DirFS(path), ".*.tmp") // the pattern is valid
+	for _, name := range append(leftovers, standbyIDFile) {
+		if err := os.Remove(filepath.Join(path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
 	for dir := path; ; dir = filepath.Dir(dir) {
 		if err := syncDir(dir); err != nil || dir == filepath.Clean(s.Dir) {
