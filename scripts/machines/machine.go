@@ -139,7 +139,7 @@ func (m *Machine) Exec(ctx context.Context, command string) (string, error) {
 
 // Log returns the machine's recent logs and failed units, for debugging.
 func (m *Machine) Log(ctx context.Context) string {
-	out, err := m.Exec(ctx, "tail -n 30 /var/log/cloud-init-output.log; systemctl --no-pager --failed; journalctl --no-pager -n 40 -u orchd -u orchaws -u 'orchd-volumes*'")
+	out, err := m.Exec(ctx, "tail -n 30 /var/log/cloud-init-output.log; systemctl --no-pager --failed; journalctl --no-pager -n 40 -u orchd -u orchaws -u 'orchd-volumes*' -u 'orchd-restore*'")
 	if err != nil {
 		return err.Error()
 	}

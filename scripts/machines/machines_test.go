@@ -174,14 +174,14 @@ func TestMachines(t *testing.T) {
 	s.pullAfterDockerLogin()
 	s.logProgress("an image is pulled with the credentials of docker login")
 
+	s.checkBackupRepository()
+	s.logProgress("the backup repository is set up")
+
 	s.moveVolume()
-	s.logProgress("a volume has moved")
+	s.logProgress("a backup of it is restored")
 
 	s.reachUndeclaredPort()
 	s.logProgress("an undeclared port is reachable by name and where it is published")
-
-	s.checkBackupRepository()
-	s.logProgress("the backup repository is set up")
 
 	s.runOn(s.Machines[0], applyStateless)
 	acts, err := listRows(s.ctx, s.Machines[0], "acts")

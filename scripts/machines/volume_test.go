@@ -32,7 +32,8 @@ setcap cap_net_bind_service=ep team/tool`
 	specialFiles     = "team 1234:5678 2775\nteam/tool 4321:5678 750\nteam/tool cap_net_bind_service=ep\nprogram"
 )
 
-// moveVolume moves the volume of a running service between two machines, under the packaged units.
+// moveVolume moves the volume of a running service between two machines and then restores a backup
+// of it, under the packaged units.
 func (s *scenario) moveVolume() {
 	s.t.Helper()
 	s.runOn(s.Machines[0], applyStore)
@@ -52,6 +53,9 @@ func (s *scenario) moveVolume() {
 		}
 		return err
 	})
+
+	s.logProgress("a volume has moved")
+	s.restoreBackup(target)
 
 	s.runOn(source, "orchctl delete --yes store")
 }
