@@ -2,25 +2,8 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 )
-
-// Duration is a time.Duration written as text ("2m", "750ms") in specs.
-type Duration time.Duration
-
-// MarshalText writes d as time.Duration prints it.
-func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
-
-// UnmarshalText reads what time.ParseDuration reads.
-func (d *Duration) UnmarshalText(b []byte) error {
-	v, err := time.ParseDuration(string(b))
-	if err != nil {
-		return fmt.Errorf("invalid duration %q: expected a value such as 2m, 30s or 750ms", b)
-	}
-	*d = Duration(v)
-	return nil
-}
 
 // Spec defines a service: its image, routes, health check and scaling. WithDefaults fills in its
 // zero fields.
