@@ -187,7 +187,7 @@ chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CA
 BACKUP_TESTS = BackupChaos$(if $(CASE),,|StandbyCopyOnOneNode|RestoreFromEachSource|OldOwnerBootsWithoutQuorum)
 
 chaos-backups: ## Kill each party in each phase of a backup and a restore of PostgreSQL; needs root and restic (CASE=backup-sync)
-	CHAOS_BACKUPS=1 $(GO_TEST) -count=1 -v -timeout 60m -run '^Test($(BACKUP_TESTS))$$/$(CASE)' ./scripts/e2e
+	CHAOS_BACKUPS=1 $(GO_TEST) -count=1 -v -timeout 60m -run '^Test($(BACKUP_TESTS))$$/($(CASE))' ./scripts/e2e
 
 test-wordpress: ## Run WordPress and MariaDB twice from a Compose file, and drain a database's node; needs root
 	WORDPRESS=1 $(GO_TEST_E2E) -v -timeout 40m -run '^TestWordPress$$' ./scripts/e2e
