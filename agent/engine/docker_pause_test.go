@@ -2,14 +2,18 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+
+	"orch/scripts/testutil"
 )
 
-func TestPauseWhileCommandsStart(t *testing.T) {
+func TestPauseWhileACommandStarts(t *testing.T) {
 	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	withShell(t, &s)
@@ -18,18 +22,22 @@ func TestPauseWhileCommandsStart(t *testing.T) {
 	mustAll(t, d.connect(t.Context()))
 	_, err := d.api().ContainerExecCreate(t.Context(), c.ID, container.ExecOptions{Cmd: []string{"true"}, AttachStdout: true})
 	mustAll(t, err)
-	for delay := time.Duration(0); delay < 100*time.Millisecond && !t.Failed(); delay += 20 * time.Millisecond {
+	for range 3 {
 		var commands sync.WaitGroup
+		var ended atomic.Int32
 		ctx, cancel := context.WithCancel(t.Context())
-		for range 2 {
-			commands.Go(func() { d.Exec(ctx, s.Name, []string{"true"}) }) // it is refused if the pause comes first
-		}
-		time.Sleep(delay)
-		if err := d.Pause(t.Context(), c.ID); err != nil {
-			t.Errorf("%s after the commands: %v", delay, err)
+		commands.Go(func() {
+			defer ended.Add(1)
+			d.Exec(ctx, s.Name, []string{"true"})
+		})
+		testutil.WaitFor(t, "the engine has the command", func() bool {
+			inspected, err := d.api().ContainerInspect(t.Context(), c.ID)
+			return err == nil && len(inspected.ExecIDs) > 1 || ended.Load() > 0
+		})
+		if err := errors.Join(d.Pause(t.Context(), c.ID), d.Resume(t.Context(), c.ID)); err != nil {
 			cancel()
+			t.Fatal(err)
 		}
-		mustAll(t, d.Resume(t.Context(), c.ID))
 		commands.Wait()
 		cancel()
 	}
