@@ -54,13 +54,17 @@ func (r Repository) recordStart(pid int, args []string) (forget func()) {
 	return func() { _ = os.Remove(r.startedFile(pid)) }
 }
 
-// mayHaveLeftLock reports whether a restic of this node has failed or was killed recently.
-func (r Repository) mayHaveLeftLock() bool {
+// removeOwnStaleLocks removes the locks of restics that were killed on this node. No other node can
+// tell that they are stale, so none could delete backups until they expire.
+func (r Repository) removeOwnStaleLocks(ctx context.Context) {
 	entries, _ := os.ReadDir(filepath.Join(r.StateDir, startedDir))
-	return slices.ContainsFunc(entries, func(entry os.DirEntry) bool {
+	hasEnded := func(entry os.DirEntry) bool {
 		pid, _ := strconv.Atoi(entry.Name())
 		return !processExists(pid)
-	})
+	}
+	if slices.ContainsFunc(entries, hasEnded) {
+		_ = r.removeStaleLocks(ctx) // otherwise they expire
+	}
 }
 
 func processExists(pid int) bool { return pid <= 0 || syscall.Kill(pid, 0) != syscall.ESRCH }

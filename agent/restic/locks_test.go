@@ -72,10 +72,14 @@ func TestOnlyStaleLocksAreRemoved(t *testing.T) {
 	}
 }
 
-func TestRestoreRemovesLockOfKilledRestic(t *testing.T) {
+func TestBackupAndRestoreRemoveLockOfKilledRestic(t *testing.T) {
 	t.Parallel()
 	r, volume := newRepository(t), newVolume(t)
+	holdLock(t, r)()
 	stored := backUp(t, r, volume, sample)
+	if countLocks(r) != 0 {
+		t.Errorf("%d locks after the backup, want none", countLocks(r))
+	}
 	holdLock(t, r)()
 	if expectRestore(t, r, stored, volume); countLocks(r) != 0 {
 		t.Errorf("%d locks after the restore, want none", countLocks(r))

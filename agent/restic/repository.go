@@ -49,6 +49,7 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 	err = r.runLocking(ctx, invocation{dir: filepath.Dir(dir), stdout: &out, args: []string{
 		"backup", "--json", "--quiet", "--cleanup-cache", "--host", snapshotHost, "--tag", s.tags(), "--time", s.At.UTC().Format(time.DateTime), "--", s.Key,
 	}})
+	r.removeOwnStaleLocks(ctx)
 	for line := range bytes.Lines(out.text) {
 		var summary struct {
 			ID string `json:"snapshot_id"`

@@ -96,11 +96,7 @@ func (r Repository) restoreInto(ctx context.Context, id, scratch string) error {
 	if _, statErr := os.Stat(filepath.Join(scratch, targetDir)); err != nil && statErr != nil && ctx.Err() == nil {
 		err = r.run(ctx, invocation{args: append(args, "--no-lock")})
 	}
-	// Only this node can tell that the lock of a restore that was killed here is stale. It would keep
-	// the others from deleting backups until it expires, which is also all that a failure here means.
-	if r.mayHaveLeftLock() {
-		_ = r.removeStaleLocks(ctx)
-	}
+	r.removeOwnStaleLocks(ctx)
 	return err
 }
 
