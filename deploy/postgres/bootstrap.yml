@@ -2,7 +2,6 @@
 # `patronictl edit-config` changes it.
 bootstrap:
   initdb: [data-checksums, {encoding: UTF8}]
-  post_bootstrap: member initialize
   dcs:
     ttl: 20 # the lowest that Patroni allows
     loop_wait: 2
