@@ -1,0 +1,63 @@
+package deploy_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// runWithPrograms runs a script with programs, given as shell code, in place of the installed ones.
+func runWithPrograms(t *testing.T, programs map[string]string, script string, args ...string) (string, error) {
+	t.Helper()
+	dir := t.TempDir()
+	for name, code := range programs {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+code+"\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.CommandContext(t.Context(), "sh", append([]string{script}, args...)...)
+	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// TestPostgresCommandRefuses covers what must fail before anything is applied. scripts/machines runs
+// the command on a real cluster.
+func TestPostgresCommandRefuses(t *testing.T) {
+	const alive = `nodes) echo '[{"status":"alive"},{"status":"alive"},{"status":"alive"}]' ;;`
+	for _, c := range []struct{ name, args, orchctl, want string }{
+		{"no command", "", "", "Usage:"},
+		{"unknown flag", "start --replicas 5", "", "--replicas 5: expected --image IMAGE"},
+		{"no cluster", "start", "ls) exit 1 ;;", "cannot list the services"},
+		{"another db", "start", "ls) echo db ;; get) echo 'name: db' ;;", "the service db exists, but this command did not create it"},
+		{"a dead node", "start", `nodes) echo '[{"status":"alive"},{"status":"dead"},{"status":"alive"}]' ;;`, "needs three nodes, but 2 are alive"},
+		{"a failed build", "start", alive, "docker failed"},
+		{"another image", "start --image postgres:17", alive, "cannot use the image postgres:17"},
+		{"not started", "acts-spec", "", "the database is not set up"},
+		{"a missing dump", "restore no.dump", "", "cannot read no.dump"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			out, err := runWithPrograms(t, map[string]string{
+				"orchctl": "case $1 in " + c.orchctl + " apply) echo applied ;; esac",
+				"docker":  "echo docker failed >&2; exit 1",
+			}, "postgres/postgres", strings.Fields(c.args)...)
+			if err == nil || !strings.Contains(out, c.want) || strings.Contains(out, "applied") {
+				t.Errorf("postgres %s: %v\n%s\nwant a failure with %q, and nothing applied", c.args, err, out, c.want)
+			}
+		})
+	}
+}
+
+func TestOldPatroniIsRefused(t *testing.T) {
+	if _, err := exec.LookPath("dpkg"); err != nil {
+		t.Skip("requires dpkg, as in the image")
+	}
+	for version, accepted := range map[string]bool{"3.0.2": false, "4.0.6": false, "4.0.7": true, "4.0.10": true, "4.1.0": true} {
+		out, err := runWithPrograms(t, map[string]string{"python3": "echo " + version}, "postgres/member", "check-patroni")
+		if (err == nil) != accepted || !accepted && !strings.Contains(out, "has Patroni "+version) {
+			t.Errorf("Patroni %s: %v %s, want accepted = %t", version, err, out, accepted)
+		}
+	}
+}
