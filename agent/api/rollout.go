@@ -149,6 +149,8 @@ type RolledBack struct {
 	Service string `json:"service"`
 	Left    uint64 `json:"left"`
 	To      uint64 `json:"to"`
+	// Warning says which volumes the rollback leaves without a backup.
+	Warning string `json:"warning,omitempty"`
 }
 
 // rollBack rolls a service back to the given revision, or to the previous good one.
@@ -175,7 +177,8 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		}
 		c.To = target.Number
 	}
-	reply(w, RolledBack{sv.Name, c.Left, c.To}, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
+	result := RolledBack{Service: sv.Name, Left: c.Left, To: c.To, Warning: rollbackWarning(sv, c.To)}
+	reply(w, result, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {
 			if now, ok := s.view().Service(sv.Name); ok && now.Newest().From == c.To {

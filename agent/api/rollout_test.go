@@ -148,10 +148,10 @@ func TestRolloutOverTheAPI(t *testing.T) {
 	}
 	markGood(t, n)
 	r, err := c.RollBack(ctx, "acts", 0, "slow")
-	if err != nil || r != (RolledBack{"acts", 3, 2}) {
+	if err != nil || r != (RolledBack{Service: "acts", Left: 3, To: 2}) {
 		t.Errorf("rolled back to the build before: %+v, %v", r, err)
 	}
-	if r, err = c.RollBack(ctx, "acts", 1, "slower"); err != nil || r != (RolledBack{"acts", 4, 1}) {
+	if r, err = c.RollBack(ctx, "acts", 1, "slower"); err != nil || r != (RolledBack{Service: "acts", Left: 4, To: 1}) {
 		t.Errorf("rolled back to the first: %+v, %v", r, err)
 	}
 	if sv, _ := n.View().Service("acts"); sv.Spec.Image != "acts:1" || sv.Newest().Why != "slower" {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,4 +96,25 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 		parts = append(parts, fmt.Sprintf("if its node is lost for %s, the last copy replaces it and newer writes are lost", FormatAge(x.RestoreDelay())))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// rollbackWarning names the volumes whose backup a rollback removes. Unlike an apply, a rollback has
+// no plan that would show it.
+func rollbackWarning(sv fsm.Service, to uint64) string {
+	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == to })
+	if i < 0 {
+		return ""
+	}
+	var names []string
+	for _, x := range sv.Spec.Volumes {
+		keepsBackup := func(old fsm.Volume) bool { return old.Name == x.Name && old.Backup != nil }
+		if x.Backup != nil && !slices.ContainsFunc(sv.Revisions[i].Spec.Volumes, keepsBackup) {
+			names = append(names, x.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("revision %d has no backup for %s: no standby copy or backup is made until you apply a spec that has it",
+		to, strings.Join(names, ", "))
 }

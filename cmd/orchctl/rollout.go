@@ -28,6 +28,9 @@ has finished.`,
 				if err != nil {
 					return err
 				}
+				if r.Warning != "" {
+					fmt.Fprintln(a.stderr, "warning:", r.Warning)
+				}
 				return a.printResult(r, "rolling back service %s from revision %d to revision %d; see the result with 'orchctl history %s'",
 					r.Service, r.Left, r.To, r.Service)
 			})
