@@ -58,7 +58,16 @@ func volumeNotes(v *fsm.State) (notes []string) {
 		if r.State != fsm.VolumeReady || r.Moving() {
 			continue
 		}
-		if others := slices.DeleteFunc(v.DataLocations(r.Key), func(node string) bool { return v.SameLocation(r.Node, node) }); len(others) > 0 {
+		others := slices.DeleteFunc(v.DataLocations(r.Key), func(node string) bool { return v.SameLocation(r.Node, node) })
+		for _, dir := range v.DirectoriesOf(r.Key) {
+			// Nobody must be told to delete the only copy of the last writes.
+			if i := slices.Index(others, dir.Node); i >= 0 && r.LostEpoch != 0 && dir.Epoch == r.LostEpoch {
+				others = slices.Delete(others, i, i+1)
+				notes = append(notes, fmt.Sprintf("volume %s was restored without its last writes; they are only on %s, which keeps them in .previous when it returns",
+					r.Key, dir.Node))
+			}
+		}
+		if len(others) > 0 {
 			notes = append(notes, fmt.Sprintf("volume %s is on %s; data under its name on %s are not used: see 'orchctl volume ls', and delete them with 'orchctl volume rm %[1]s --node NODE'",
 				r.Key, r.Node, strings.Join(others, ", ")))
 		}
