@@ -106,10 +106,12 @@ func (r VolumeRestore) includes(key string) bool {
 
 // Progress describes the phase of an active restore.
 func (r VolumeRestore) Progress() string {
-	switch r.Phase {
-	case RestoreStaging:
+	switch {
+	case r.Phase == RestoreStaging:
 		return "copying the data to " + r.Node
-	case RestoreStaged:
+	case !slices.ContainsFunc(r.Volumes, func(v RestoredVolume) bool { return v.Epoch != 0 }):
+		return "copied to " + r.Node // a volume without an owner has no running containers
+	case r.Phase == RestoreStaged:
 		return "copied to " + r.Node + "; its containers stop next"
 	}
 	return "stopping its containers"
