@@ -28,7 +28,7 @@ var (
 	// ErrNotInstalled means that this machine has no restic, or one that is too old.
 	ErrNotInstalled = errors.New("restic 0.14 or newer is not installed")
 	// ErrNoRepository means that the location was read, and has no repository.
-	ErrNoRepository = errors.New("there is no repository")
+	ErrNoRepository = errors.New("the repository is missing; check its mount or bucket")
 	// ErrPassword means that the repository exists and has another password.
 	ErrPassword = errors.New("the password does not open the repository")
 	// ErrLocked means that another restic has a conflicting lock.

@@ -89,6 +89,13 @@ func TestSelect(t *testing.T) {
 	}
 }
 
+// A new cluster does not know that a name belongs to replicas.
+func TestSelectWithoutBackupsSaysHowReplicasAreNamed(t *testing.T) {
+	if _, err := Select(nil, ""); err == nil || !strings.Contains(err.Error(), "db.2") {
+		t.Errorf("error = %v, want an example of a replica's name", err)
+	}
+}
+
 func TestOnlyEarlierBackupsOfTheSameVolumeExpire(t *testing.T) {
 	allButNewest := func(times []time.Time) (indexes []int) {
 		for i := 1; i < len(times); i++ {

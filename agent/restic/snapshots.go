@@ -104,7 +104,7 @@ func Select(list []Snapshot, id string) (Snapshot, error) {
 	found := slices.DeleteFunc(slices.Clone(list), func(s Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
 	switch {
 	case len(list) == 0:
-		return Snapshot{}, fmt.Errorf("%w: the repository has none of this volume", ErrNoBackup)
+		return Snapshot{}, fmt.Errorf("%w: the repository has none under that name; a replica's volume needs its number, as in db.2", ErrNoBackup)
 	case len(found) == 0:
 		return Snapshot{}, fmt.Errorf("%w: %.80q; run 'orchctl volume backups %s' to list them", ErrNoBackup, id, list[0].Key)
 	case id != "" && len(found) > 1:

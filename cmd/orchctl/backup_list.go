@@ -92,7 +92,7 @@ need not exist.`,
 				case list.Repository == "":
 					fmt.Fprintln(a.stderr, noRepositoryHint)
 				case len(list.Backups) == 0:
-					fmt.Fprintf(a.stderr, "%s has no backup of %s\n", list.Repository, list.Volume)
+					fmt.Fprintf(a.stderr, "%s has no backup of %s; a replica's volume needs its number, as in db.2\n", list.Repository, list.Volume)
 				}
 				return nil
 			})

@@ -18,7 +18,7 @@ import (
 func (a *app) volumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "volume", Aliases: []string{"volumes"}, Short: "Manage volumes", Args: cobra.NoArgs,
-		Long:    "List, move, remove, export and import volumes. NAME.N is replica N of a volume of scope replica.",
+		Long:    "List, move, remove, back up, restore, export and import volumes.\nNAME.N is replica N of a volume of scope replica.",
 		Example: "  orchctl volume ls\n  orchctl volume move db-data n2",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
