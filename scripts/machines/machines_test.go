@@ -215,4 +215,8 @@ func TestMachines(t *testing.T) {
 
 	s.runOn(s.Machines[0], "orchctl delete --yes stateless")
 	s.runChaosCases("container-killed", "leader-killed")
+
+	s.runOn(s.Machines[0], "orchctl delete --yes chaos\norchctl delete --yes ledger")
+	s.loseDatabasePrimary()
+	s.logProgress("the database has survived the loss of its primary")
 }

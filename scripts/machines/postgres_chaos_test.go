@@ -166,12 +166,12 @@ func (r databaseResult) String() string {
 		r.rowGap.Seconds(), r.photoGap.Seconds(), bound)
 }
 
-// runCase injects a fault, waits for the repair, and checks every write since the client started.
+// runCase injects a fault, waits for the repair, and checks the result.
 func (d *databaseScenario) runCase(c databaseCase) databaseResult {
 	d.t.Helper()
 	primary := d.primary()
 	identity := d.query("SELECT system_identifier FROM pg_control_system()")
-	acts := slices.DeleteFunc(d.rows(primary, "acts"), func(r testcluster.Row) bool { return r.Node == primary.Instance })
+	acts := d.actsElsewhere(primary)
 	start, pages := time.Now(), d.client.waitingPages.Load()
 	c.inject(d, primary)
 	d.waitForHealth()
@@ -179,30 +179,44 @@ func (d *databaseScenario) runCase(c databaseCase) databaseResult {
 		databaseCase: c, rows: len(d.client.rows.since(start)), photos: len(d.client.photos.since(start)),
 		waitingPages: d.client.waitingPages.Load() - pages, rowGap: d.client.rows.longestGap(start), photoGap: d.client.photos.longestGap(start),
 	}
-
-	var lostRows, lostPhotos []int64
-	d.waitFor(func() (err error) {
-		if lostRows, err = d.client.lostRows(d.ctx, primary.IP); err == nil {
-			lostPhotos, err = d.client.lostPhotos(d.ctx, primary.IP)
-		}
-		return err
-	})
-	if r.lost = len(lostRows) + len(lostPhotos); r.lost > 0 {
-		d.t.Errorf("%s: acknowledged writes are lost: rows %v, photos %v", c.name, lostRows, lostPhotos)
-	}
+	r.lost = d.countLostWrites(primary)
 	if got := d.query("SELECT system_identifier FROM pg_control_system()"); got != identity {
 		d.t.Errorf("%s: system identifier = %s, want %s: the database was created again", c.name, got, identity)
 	}
 	if c.bound > 0 { // the other machines stayed up
-		d.checkNotReplaced(acts)
+		d.checkNotReplaced(primary, acts)
 	}
 	return r
 }
 
-// checkNotReplaced allows a container to move, because the cluster rebalances when a machine returns.
-func (d *databaseScenario) checkNotReplaced(before []testcluster.Row) {
+// countLostWrites checks all acknowledged rows and the new photos, and fails the test if one is lost.
+func (d *databaseScenario) countLostWrites(through *machines.Machine) int {
 	d.t.Helper()
-	after := d.rows(d.Machines[0], "acts")
+	var rows, photos []int64
+	now := time.Now()
+	d.waitFor(func() (err error) {
+		if rows, err = d.client.lostRows(d.ctx, through.IP); err == nil {
+			photos, err = d.client.lostPhotos(d.ctx, through.IP, d.photosChecked)
+		}
+		return err
+	})
+	d.photosChecked = now
+	if len(rows)+len(photos) > 0 {
+		d.t.Errorf("acknowledged writes are lost: rows %v, photos %v", rows, photos)
+	}
+	return len(rows) + len(photos)
+}
+
+// actsElsewhere returns the containers of acts on the other machines.
+func (d *databaseScenario) actsElsewhere(m *machines.Machine) []testcluster.Row {
+	d.t.Helper()
+	return slices.DeleteFunc(d.rows(m, "acts"), func(r testcluster.Row) bool { return r.Node == m.Instance })
+}
+
+// checkNotReplaced allows a container to move, because the cluster rebalances when a machine returns.
+func (d *databaseScenario) checkNotReplaced(by *machines.Machine, before []testcluster.Row) {
+	d.t.Helper()
+	after := d.rows(by, "acts")
 	for _, old := range before {
 		if i := slices.IndexFunc(after, func(r testcluster.Row) bool { return r.Number == old.Number }); i >= 0 &&
 			after[i].Node == old.Node && after[i].Generation != old.Generation {

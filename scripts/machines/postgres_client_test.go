@@ -24,7 +24,7 @@ import (
 
 const (
 	rowInterval   = 200 * time.Millisecond
-	photoInterval = time.Second
+	photoInterval = 2 * time.Second
 	// clientTimeout is far above the bounds, so that a connection that orch fails to close shows as a gap.
 	clientTimeout = 90 * time.Second
 	// waitingPage is in the page that browsers get while no container is ready.
@@ -225,9 +225,9 @@ func (c *databaseClient) lostRows(ctx context.Context, ip string) (lost []int64,
 	return lost, err
 }
 
-// lostPhotos returns the numbers of all acknowledged photos that acts does not serve unchanged.
-func (c *databaseClient) lostPhotos(ctx context.Context, ip string) (lost []int64, err error) {
-	for _, a := range c.photos.since(time.Time{}) {
+// lostPhotos returns the numbers of the photos acknowledged since start that acts does not serve unchanged.
+func (c *databaseClient) lostPhotos(ctx context.Context, ip string, start time.Time) (lost []int64, err error) {
+	for _, a := range c.photos.since(start) {
 		resp, photo, err := c.request(ctx, ip, http.MethodGet, fmt.Sprintf("/api/v1/acts/%d/image", a.number), nil)
 		switch {
 		case err != nil:

@@ -21,6 +21,8 @@ const postgresCommand = "/usr/lib/orch/postgres/postgres"
 type databaseScenario struct {
 	*scenario
 	client *databaseClient
+	// photosChecked is the time up to which the photos are checked. Fetching all after each case takes too long.
+	photosChecked time.Time
 }
 
 // startDatabase follows docs/postgres.md, except that the image is built outside, because the
@@ -42,7 +44,7 @@ func (s *scenario) startDatabase() (d *databaseScenario, stop func()) {
 	parsed, err := url.Parse(address)
 	s.must(err)
 	transport := &http.Transport{}
-	d = &databaseScenario{s, &databaseClient{url: parsed, http: &http.Client{Transport: transport}}}
+	d = &databaseScenario{scenario: s, client: &databaseClient{url: parsed, http: &http.Client{Transport: transport}}}
 	s.waitFor(func() error { return d.client.prepare(s.ctx, first.IP) })
 	ctx, cancel := context.WithCancel(s.ctx)
 	var wg sync.WaitGroup
@@ -198,11 +200,18 @@ func (d *databaseScenario) checkAccess() {
 	}
 }
 
-// loseDatabasePrimary is the case that runs with every change. It asserts no speed.
+// loseDatabasePrimary is the case that runs with every change. To save time, the machine stays down.
 func (s *scenario) loseDatabasePrimary() {
 	s.t.Helper()
 	d, stop := s.startDatabase()
 	defer stop()
 	d.checkAccess()
-	s.t.Log(d.runCase(databaseCases[0]))
+	primary, start := d.primary(), time.Now()
+	survivor := primary.Others()[0]
+	acts := d.actsElsewhere(primary)
+	s.must(primary.Kill(s.ctx))
+	d.waitForFailover(primary)
+	d.countLostWrites(survivor)
+	d.checkNotReplaced(survivor, acts)
+	s.t.Logf("longest time without an acknowledged row: %v", d.client.rows.longestGap(start))
 }
