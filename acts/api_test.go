@@ -82,6 +82,7 @@ var rareStatuses = []string{
 	"DELETE /api/v1/categories/{category} 403",
 	"POST /api/v1/categories 401", "GET /api/v1/acts/{actId}/image 403",
 	"GET /api/v1/_health 500", "POST /api/v1/_crash 200", "GET /api/openapi.yaml 200",
+	"GET /api/v1/_live 200", "GET /api/v1/_live 500", "GET /api/v1/_ready 200", "GET /api/v1/_ready 503",
 }
 
 // TestContract runs the contract against two processes in round robin, and compares the responses
@@ -250,7 +251,7 @@ func TestCrashAffectsOnlyOneProcess(t *testing.T) {
 		h.Get("Content-Type") != "application/json" {
 		t.Fatalf("crash: %d %s %v", status, body, h)
 	}
-	for _, path := range []string{"/", "/api/v1/_health", "/api/v1/_crash", "/api/v1/categories", "/none", "/api/openapi.yaml"} {
+	for _, path := range []string{"/", "/api/v1/_health", livenessPath, "/api/v1/_crash", "/api/v1/categories", "/none", "/api/openapi.yaml"} {
 		for _, method := range []string{"GET", "POST", "DELETE"} {
 			status, body, h := doRequest(t, one.URL, method, path, "")
 			if status != 500 || !strings.Contains(body, `"message":"this container has crashed`) ||
