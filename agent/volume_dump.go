@@ -28,7 +28,7 @@ func (nv *nodeVolumes) runDump(ctx context.Context, key string, stdout io.Writer
 	rows := v.DumpRows(key)
 	i := slices.IndexFunc(rows, func(row fsm.Container) bool { return row.Node == nv.store.Node })
 	if i < 0 {
-		return fmt.Errorf("%w: %s has no healthy container for the dump of %s", fsm.ErrNoSuchRow, nv.store.Node, key)
+		return fmt.Errorf("%w: %s has no healthy and ready container for the dump of %s", fsm.ErrNoSuchRow, nv.store.Node, key)
 	}
 	// The container may be paused for the copy of another volume.
 	if err := nv.worker.AwaitThaw(ctx, worker.Name(nv.commands.clusterID(), rows[i])); err != nil {

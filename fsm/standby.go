@@ -132,7 +132,7 @@ func (s *State) dumpSource(sv Service, key string) (string, error) {
 			return row.Node, nil
 		}
 	}
-	return "", fmt.Errorf("%w: service %s has no healthy container to run the dump of volume %s in", ErrVolumeConflict, sv.Name, key)
+	return "", fmt.Errorf("%w: service %s has no healthy and ready container to run the dump of volume %s in", ErrVolumeConflict, sv.Name, key)
 }
 
 // StandbyGroup returns the keys that are copied in one freeze with a key of BackupKeys, sorted and
