@@ -29,7 +29,7 @@ func TestEveryWorkerSpecFieldReachesTheEngine(t *testing.T) {
 		WaitForSlot: func() error { return nil }, StartWhenPortFree: true,
 		Hostname: "v", Init: true, InitOptional: true, ShmBytes: 7, Ulimits: map[string]fsm.Ulimit{"w": {}}, OwnedFiles: []worker.OwnedFile{{Path: "x"}},
 		SwapBytes: 8, TmpfsOptions: map[string]string{"l": "exec"}, ImageTmp: true, AllowSetuid: true, TTY: true, StdinOpen: true,
-		Groups: []string{"y"}, Sysctls: map[string]string{"z": "1"},
+		Groups: []string{"y"}, Sysctls: map[string]string{"z": "1"}, NoNetwork: true,
 	}
 	e := &recordingEngine{}
 	if _, err := (workerEngineAdapter{e}).Run(t.Context(), s); err != nil {
