@@ -16,6 +16,7 @@ func (s *scenario) checkBackupRepository() {
 		_, err := s.Machines[0].Exec(s.ctx, "orchctl backup status | grep lab-backups")
 		return err
 	})
-	s.runOn(s.Machines[0], `export RESTIC_PASSWORD_COMMAND="aws s3 --region us-east-1 --endpoint-url $AWS_ENDPOINT_URL_S3 cp s3://lab-notices/backup.password -"
+	s.runOn(s.Machines[0], exportAccessKeys+`
+export RESTIC_PASSWORD_COMMAND="aws s3 --region us-east-1 --endpoint-url $AWS_ENDPOINT_URL_S3 cp s3://lab-notices/backup.password -"
 restic --no-cache -r "s3:$AWS_ENDPOINT_URL_S3/lab-backups" cat config`)
 }

@@ -6,8 +6,11 @@ import (
 	"orch/scripts/machines"
 )
 
-// useAccessKeys replaces the instance role with the keys of cloud/metadata.go.
-const useAccessKeys = `export AWS_ACCESS_KEY_ID=ASIALAB AWS_SECRET_ACCESS_KEY=a-secret-of-the-lab
+// exportAccessKeys gives a shell the keys of cloud/metadata.go.
+const exportAccessKeys = "export AWS_ACCESS_KEY_ID=ASIALAB AWS_SECRET_ACCESS_KEY=a-secret-of-the-lab"
+
+// useAccessKeys replaces the instance role with those keys.
+const useAccessKeys = exportAccessKeys + `
 orchctl backup init "s3://lab-backups?region=us-east-1&endpoint=$AWS_ENDPOINT_URL_S3"`
 
 // restoreBackup stores the volume with the special files in the repository, and restores it on a
