@@ -78,7 +78,16 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own, 
 	case !result.Late && (result.Code == exitNotExecutable || result.Code == exitNotFound) && newest.Health.IgnoreAfter != 0:
 		return ErrNoHealthCommand
 	}
-	return result.failure(name, timeout)
+	return unlessCanceled(ctx, result.failure(name, timeout))
+}
+
+// unlessCanceled returns the result of a check that ran under ctx. A check that was canceled, for
+// example because its orchd is stopping, says nothing about the container.
+func unlessCanceled(ctx context.Context, result error) error {
+	if result != nil && errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("%w: %w", errProbeUnavailable, ctx.Err())
+	}
+	return result
 }
 
 // failure returns an *Unhealthy if the command, which messages call name, has failed.

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -72,6 +73,32 @@ func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 			t.Errorf("row = %+v, want generation 1 and a timeout as reason", r)
 		}
 	})
+}
+
+// An orchd that stops or hands over kills the commands that are running.
+func TestCanceledCheckIsNoFailure(t *testing.T) {
+	command := []string{"ready"}
+	for name, change := range map[string]func(*fsm.Spec){
+		"command": func(s *fsm.Spec) { s.Health.Command, s.Ready = command, &fsm.Probe{Command: command} },
+		"network": func(s *fsm.Spec) { s.Ready = &fsm.Probe{Path: "/primary"} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newFakeCluster(t, "a")
+			c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", change)})
+			setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: true}, nil })
+			owner := c.newControl("a")
+			defer owner.prober.close()
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+			row := fsm.Container{Service: "acts", Number: 1, Node: "a", Build: 1}
+			if err := owner.Probe(ctx, row); !errors.Is(err, errProbeUnavailable) {
+				t.Errorf("health check = %v, want an unknown result", err)
+			}
+			if err := owner.RunCheck(ctx, row, readinessCheck); !errors.Is(err, errProbeUnavailable) {
+				t.Errorf("readiness check = %v, want an unknown result", err)
+			}
+		})
+	}
 }
 
 // Containers whose health check does not use the network count as healthy while they run, and are

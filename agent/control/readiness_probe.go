@@ -88,21 +88,21 @@ func (c *Control) runCheckCommand(ctx context.Context, row fsm.Container, check 
 	if err != nil {
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
 	}
-	return result.failure(string(check)+".command", timeout)
+	return unlessCanceled(ctx, result.failure(string(check)+".command", timeout))
 }
 
 // probePort runs the network health check of s. Only the declared port is published, so for any
 // other port the row must be on this node.
 func (c *Control) probePort(ctx context.Context, v *fsm.State, row fsm.Container, s fsm.Spec, timeout time.Duration) error {
 	if s.HealthPort() == s.ContainerPort {
-		return c.prober.probe(ctx, c.cfg.DialAddr(v, row), s, timeout)
+		return unlessCanceled(ctx, c.prober.probe(ctx, c.cfg.DialAddr(v, row), s, timeout))
 	}
 	host, _, err := net.SplitHostPort(row.LocalAddr)
 	if err != nil {
 		return &Unhealthy{Reason: fmt.Sprintf("its node cannot reach port %d, as with rootless Docker: check container_port or use a command", s.HealthPort())}
 	}
 	s.Health.Type, s.Protocol = s.HealthType(), "" // protocol describes only the declared port
-	return c.prober.probe(ctx, net.JoinHostPort(host, strconv.Itoa(s.HealthPort())), s, timeout)
+	return unlessCanceled(ctx, c.prober.probe(ctx, net.JoinHostPort(host, strconv.Itoa(s.HealthPort())), s, timeout))
 }
 
 // isCheckFailure reports whether a check ran and failed, and whether that was a timeout.
