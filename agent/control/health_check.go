@@ -39,7 +39,7 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 	n, _ := v.Node(row.Node)
 	switch healthType := s.HealthType(); {
 	case !checksOnOwner(s) && healthType != fsm.HealthNone:
-	case isDown(n.Status): // the node cannot report on the container, so try its port
+	case isDown(n.Status) && row.Node != c.cfg.Node: // the node cannot report on the container, so try its port
 		s.Health.Type, s.Health.Port = fsm.HealthTCP, 0
 	case healthType == fsm.HealthNone:
 		return nil

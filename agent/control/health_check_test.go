@@ -101,6 +101,19 @@ func TestCanceledCheckIsNoFailure(t *testing.T) {
 	}
 }
 
+// While a node is down, the leader tries the port instead, on which a container need not listen.
+func TestReturningNodeRunsItsHealthCommand(t *testing.T) {
+	c := newFakeCluster(t, "a", "b")
+	c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", func(s *fsm.Spec) { s.Health.Command = []string{"ready"} })})
+	node, _ := c.View().Node("b")
+	c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: node.Index, Status: fsm.NodeDead})
+	owner := c.newControl("b")
+	defer owner.prober.close()
+	if err := owner.Probe(t.Context(), fsm.Container{Service: "acts", Number: 1, Node: "b", Build: 1}); err != nil {
+		t.Errorf("health check on a node whose state still calls it dead: %v, want the command to pass", err)
+	}
+}
+
 // Containers whose health check does not use the network count as healthy while they run, and are
 // recreated elsewhere when their node is lost.
 func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
