@@ -122,8 +122,11 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		}
 		promoted, err := d.promoteKept(p, m)
 		if !promoted && err == nil {
-			err = d.seedVolume(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error { return renameNew(staged, m.Source) })
-			if err == nil && d.volumes.Seeded != nil {
+			err = d.seedVolume(ctx, p, m.Target, filepath.Dir(m.Source), func(staged string) error {
+				d.recordSeed(m.Source, staged) // first, so that nobody takes the image's files for data
+				return renameNew(staged, m.Source)
+			})
+			if err == nil && len(p.layout.nested) > 0 {
 				seeded = append(seeded, m.Source)
 			}
 		}
@@ -138,15 +141,22 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 		}
 	}
 	for _, dir := range seeded {
-		if err := d.volumes.Seeded(dir); err != nil {
-			d.volumes.log().Warn("failed to record the initial files of a volume; they count as its data", "directory", dir, "reason", err)
-		}
+		d.recordSeed(dir, dir) // a nested VOLUME may have added files
 	}
 	p.layout.makeMountPoints()
 	if links := d.linksSource(p.layout); links != "" {
 		return makeLinks(links)
 	}
 	return nil
+}
+
+func (d *Docker) recordSeed(volume, files string) {
+	if d.volumes.Seeded == nil {
+		return
+	}
+	if err := d.volumes.Seeded(volume, files); err != nil {
+		d.volumes.log().Warn("failed to record the initial files of a volume; they count as its data", "directory", volume, "reason", err)
+	}
 }
 
 // promoteKept turns the directory that has held a container's VOLUME into the new volume at that

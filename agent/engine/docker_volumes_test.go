@@ -307,3 +307,21 @@ func TestNewVolumeTakesOverTheImageVolumeAtItsTarget(t *testing.T) {
 	b.serve(t, without) // a rollback
 	wantInContainer(t, without, "/store/note", "after")
 }
+
+// Otherwise the node could report the image's files as data, and a new replica would count as lost.
+func TestInitialFilesAreRecordedBeforeTheVolumeExists(t *testing.T) {
+	f := newVolumeFixture(t)
+	calls := 0
+	f.d.volumes.Seeded = func(volume, files string) error {
+		calls++
+		if volume != f.path() || !isMissing(volume) {
+			t.Errorf("recorded the files of %s (missing: %t), want %s before it exists", volume, isMissing(volume), f.path())
+		}
+		wantOnHost(t, filepath.Join(files, "seed"), "top")
+		return nil
+	}
+	f.serve(t, f.rowSpec(t, "1", "/store"))
+	if calls != 1 {
+		t.Errorf("recorded the files %d times, want once", calls)
+	}
+}

@@ -22,9 +22,9 @@ type VolumeConfig struct {
 	// these labels. If it returns "", they are anonymous volumes that are deleted with the container.
 	KeepIn func(labels map[string]string) string
 	Logger *slog.Logger
-	// Seeded is called with the directory of a new volume that has the image's files, before a
-	// container starts on it. It may be nil.
-	Seeded func(dir string) error
+	// Seeded is called with the path of a new volume and a directory that has its files from the
+	// image. The first call comes before that path exists. It may be nil.
+	Seeded func(volume, files string) error
 }
 
 func (c VolumeConfig) keepDir(labels map[string]string) string {

@@ -48,14 +48,14 @@ func listFiles(dir string, limit int) (listing, error) {
 // maxSeedFiles limits the cost of HasData. A volume that starts with more files always has data.
 const maxSeedFiles = 10_000
 
-// RecordSeed notes the files of the new volume at path, which are those of its image. It ignores all
-// but the volumes of replicas.
-func (s Store) RecordSeed(path string) error {
+// RecordSeed notes that the new volume at path starts with its image's files, which are in the
+// directory files. It ignores all but the volumes of replicas.
+func (s Store) RecordSeed(path, files string) error {
 	key := filepath.Base(path)
 	if _, replica, ok := fsm.ParseVolumeKey(key); !ok || replica == 0 || path != s.Path(key) {
 		return nil
 	}
-	seed, err := listFiles(path, maxSeedFiles)
+	seed, err := listFiles(files, maxSeedFiles)
 	if err != nil || seed.Files == 0 || seed.Files > maxSeedFiles {
 		return nil // an unprivileged orchd cannot read every directory
 	}

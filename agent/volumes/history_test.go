@@ -27,7 +27,7 @@ func TestFilesOfTheImageAreNoData(t *testing.T) {
 	want("without a directory", false)
 	put("conf/default", "from the image")
 	want("with files of unknown origin", true)
-	if err := s.RecordSeed(s.Path("db.1")); err != nil {
+	if err := s.RecordSeed(s.Path("db.1"), s.Path("db.1")); err != nil {
 		t.Fatal(err)
 	}
 	put("mount/point", "")
