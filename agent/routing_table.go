@@ -41,6 +41,7 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 			}
 			row := proxy.Row{Number: c.Number, Generation: c.Generation, Node: c.Node, Addr: addr, Direct: direct, Draining: draining}
 			row.Fallback = c.Node != self && v.Degraded(c) // this node is up, whatever the others believe
+			row.Build = c.Build
 			own := s.SpecOf(c)
 			row.HTTP2 = own.Protocol == fsm.HTTP2
 			if healthPath(own) != p.HealthPath || own.Health.Host != p.HealthHost {
@@ -49,6 +50,7 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 			}
 			p.Rows = append(p.Rows, row)
 		}
+		p.CountBuilds = countsBuilds(v, s)
 		addReadiness(&p, v, s)
 		t.Services = append(t.Services, p)
 	}

@@ -20,6 +20,7 @@ func (s Spec) containerConfig() Spec {
 	s.Jobs, s.SecretArgs = nil, s.secretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
 	s.BeforeTimeout, s.Separated.Volumes = 0, nil
 	s.Restart, s.DependsOn, s.Ready = "", nil, nil
+	s.Compress, s.Sticky, s.Allow, s.BasicAuth, s.RateLimit = false, false, nil, nil, nil
 	s.Volumes = slices.Clone(s.Volumes)
 	for i := range s.Volumes {
 		s.Volumes[i].IfLost, s.Volumes[i].Backup, s.Volumes[i].RestoreAfter = "", nil, 0

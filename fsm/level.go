@@ -19,7 +19,7 @@ import (
 
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
 // predates levels.
-const NewestLevel = 14
+const NewestLevel = 15
 
 // ComposeLevel introduced what Compose files need, such as published ports, aliases, services that
 // run once and containers without limits, and scheduled jobs.
@@ -28,6 +28,10 @@ const ComposeLevel = 13
 // BackupLevel introduced standby copies, backups, restores, readiness checks and what replicated
 // databases need.
 const BackupLevel = 14
+
+// TrafficLevel introduced compression, access rules and sticky sessions, and rolling updates that
+// are judged by their responses.
+const TrafficLevel = 15
 
 // ErrLevel means that a command uses a feature that not every node supports yet.
 var ErrLevel = errors.New("not supported by every node of this cluster yet")

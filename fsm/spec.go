@@ -115,6 +115,15 @@ type Spec struct {
 	// Ready is the readiness check. It decides which containers get traffic, and never restarts one.
 	Ready *Probe `json:"ready,omitempty" yaml:"ready,omitempty" level:"14"`
 
+	// The proxy applies the fields from here to RateLimit; see checkProxyOptions.
+	Compress bool `json:"compress,omitempty" yaml:"compress,omitempty" level:"15"`
+	Sticky   bool `json:"sticky,omitempty" yaml:"sticky,omitempty" level:"15"`
+	// Allow lists the addresses and prefixes of the only clients that are served.
+	Allow []string `json:"allow,omitempty" yaml:"allow,omitempty" level:"15"`
+	// BasicAuth maps user names to bcrypt hashes, which are always stored sealed.
+	BasicAuth map[string]string `json:"basic_auth,omitempty" yaml:"basic_auth,omitempty" level:"15"`
+	RateLimit *RateLimit        `json:"rate_limit,omitempty" yaml:"rate_limit,omitempty" level:"15"`
+
 	Health    Health    `json:"health" yaml:"health,omitempty"`
 	Scale     Scale     `json:"scale" yaml:"scale,omitempty"`
 	Resources Resources `json:"resources" yaml:"resources,omitempty"`

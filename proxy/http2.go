@@ -251,6 +251,7 @@ func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			}
 			continue
 		}
+		e.state.countResponse(u, resp.StatusCode)
 		if resp.StatusCode >= 500 {
 			browser := acceptsHTML(r.Method, []byte(r.Header.Get("Accept")))
 			switch retry, err := e.state.afterServerError(r.Context(), resp.StatusCode, u, e.body == nil, browser); {

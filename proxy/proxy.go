@@ -65,6 +65,7 @@ type Proxy struct {
 	queues        map[string]*waitQueue
 	seqs          map[string]*atomic.Uint64 // sequence numbers of turn commands by service, kept for the proxy's lifetime
 	stats         map[statsKey]*rowStats
+	builds        map[buildKey]*buildStats
 	startRefiller func(*turnAllocator) // starts a service's lease refiller; nil before Run
 }
 
@@ -74,7 +75,7 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	p := &Proxy{
 		cfg: cfg, source: source, suspects: suspects, upstreams: map[rowKey]*upstream{},
 		turns: map[string]*turnAllocator{}, queues: map[string]*waitQueue{}, seqs: map[string]*atomic.Uint64{},
-		stats: map[statsKey]*rowStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer),
+		stats: map[statsKey]*rowStats{}, builds: map[buildKey]*buildStats{}, accessLog: make(chan accessLogEntry, accessLogBuffer),
 		newListeners: make(chan net.Listener), targetSlots: map[rowKey]*upstream{}, pendingCloses: map[containerKey]*pendingClose{},
 	}
 	p.relayCtx, p.abortRelays = context.WithCancel(context.Background())

@@ -21,6 +21,7 @@ type requestState struct {
 	stripLen         int    // bytes of path to strip before forwarding
 	method           string
 	start            time.Time
+	attemptStart     time.Time // zero unless the current attempt is yet to be counted for its build
 	holdDeadline     time.Time // end of the wait for a row; zero until a wait is needed
 	responseDeadline time.Time // when the response must have started; zero means no limit
 	turn             uint64
@@ -143,7 +144,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 	if rs.upstream = rs.service.pick(rs.turn, rs.tried, rs.avoidNode); rs.upstream == nil {
 		return false
 	}
-	rs.tried = append(rs.tried, rs.upstream)
+	rs.beginAttempt()
 	return true
 }
 
@@ -156,8 +157,16 @@ func (rs *requestState) tryClaimEjected() bool {
 	if rs.upstream = rs.service.pickEjected(rs.turn, rs.tried); rs.upstream == nil {
 		return false
 	}
-	rs.tried = append(rs.tried, rs.upstream)
+	rs.beginAttempt()
 	return true
+}
+
+// beginAttempt is called when a row has been claimed.
+func (rs *requestState) beginAttempt() {
+	rs.tried = append(rs.tried, rs.upstream)
+	if rs.service.CountBuilds {
+		rs.attemptStart = time.Now()
+	}
 }
 
 // hasUntried reports whether a row in rotation has not been tried. If such a row could not be

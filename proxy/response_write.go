@@ -28,12 +28,14 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		if !bufs.req.wantsUpgrade() || !bytes.EqualFold(resp.protocol, bufs.req.protocol) || !resp.connUpgrade {
 			return c.abortAttempt(rc, pump, errBadResponse)
 		}
+		bufs.state.countResponse(u, resp.code)
 		return c.tunnel(rc)
 	}
 	noBody := resp.hasNoBody(bufs.req.method)
 	if have := int64(bufs.respW - bufs.respR); noBody && have > 0 || !noBody && resp.length >= 0 && have > resp.length {
 		return c.abortAttempt(rc, pump, errBadResponse) // more data than the header declared
 	}
+	bufs.state.countResponse(u, resp.code)
 	if resp.code >= 500 {
 		switch retry, err := bufs.state.afterServerError(c.ctx, resp.code, u, pump == nil, bufs.req.acceptsHTML()); {
 		case err != nil:

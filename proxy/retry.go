@@ -21,6 +21,7 @@ const (
 // the leader. The result is nil if the request may be retried on another row, and otherwise the
 // error for the client. replayable means that the whole request body is still available.
 func (rs *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
+	rs.countFailure(u, err)
 	rs.releaseUpstream()
 	if !isUpstreamFault(err) {
 		return err

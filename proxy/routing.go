@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"bytes"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -64,6 +66,7 @@ func (p *Proxy) SetTable(t Table) {
 		}
 	}
 	next.sortRoutes()
+	p.pruneBuildStats(next)
 	p.updateTargets(next)
 	p.updateReplicas(old, next)
 	p.routing.Store(next)
@@ -104,6 +107,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 			p.upstreams[k] = u
 		}
 		keep[k] = true
+		u.build.Store(p.buildStatsOf(&s, r.Build))
 		if r.Draining {
 			u.drain()
 			u.idle.close()
@@ -157,6 +161,8 @@ func sameService(a, b Service) bool {
 		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && slices.Equal(a.Targets, b.Targets) &&
 		a.Readiness == b.Readiness && a.Drain == b.Drain && slices.Equal(a.LostNodes, b.LostNodes) &&
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && slices.Equal(a.Replicas, b.Replicas) &&
+		a.CountBuilds == b.CountBuilds && a.Compress == b.Compress && slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal) &&
+		slices.Equal(a.Allow, b.Allow) && maps.Equal(a.BasicAuth, b.BasicAuth) && a.RateLimit == b.RateLimit &&
 		slices.Equal(a.Routes, b.Routes) && slices.Equal(a.Uncounted, b.Uncounted) && slices.Equal(a.Rows, b.Rows)
 }
 

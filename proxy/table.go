@@ -27,6 +27,8 @@ type Row struct {
 	Draining bool
 	// Fallback rows get a request only when no other row can take it.
 	Fallback bool `json:",omitempty"`
+	// Build identifies the version of the service that the row runs; see Service.CountBuilds.
+	Build uint64 `json:",omitzero"`
 }
 
 // Service describes a service's routes, rows and proxy options.
@@ -68,6 +70,30 @@ type Service struct {
 	LostNodes []string      `json:",omitempty"`
 	// Replicas are the containers with addresses of their own, numbered from 1 without gaps.
 	Replicas []Replica `json:",omitempty"`
+
+	// CountBuilds turns on the counts that Proxy.BuildResponses returns.
+	CountBuilds bool `json:",omitzero"`
+
+	// Compress compresses text responses for clients that accept zstd or gzip.
+	Compress bool `json:",omitzero"`
+	// StickyKeys turns on sticky sessions. The first key signs cookies, and all are accepted. The
+	// keys must be the same on every node.
+	StickyKeys [][]byte `json:",omitempty"`
+
+	// The remaining fields restrict clients. They do not apply to the service discovery address.
+
+	// Allow lists the only clients that are served, also on published ports. Empty allows all.
+	Allow []netip.Prefix `json:",omitempty"`
+	// BasicAuth maps user names to bcrypt hashes. No password matches an invalid hash.
+	BasicAuth map[string]string `json:",omitempty"`
+	RateLimit RateLimit         `json:",omitzero"`
+}
+
+// RateLimit allows each client a burst of Requests, and that many in each Per on average. The zero
+// value is no limit.
+type RateLimit struct {
+	Requests int
+	Per      time.Duration
 }
 
 // Table is the routing configuration of a proxy. It must not be modified after it is passed to the

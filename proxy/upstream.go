@@ -21,6 +21,7 @@ type upstream struct {
 	service string
 	limit   uint64 // maximum requests in flight
 	stats   *rowStats
+	build   atomic.Pointer[buildStats] // nil unless the service has CountBuilds
 	idle    idlePool
 	health  sharedProbe
 	// withheld is the amount by which throttling reduces limit.
