@@ -1,7 +1,7 @@
 // Command proxy compares orch's proxy with its own net/http code path and with HAProxy, nginx and
 // Caddy, if they are installed. All of them get the same backends and workloads, in interleaved
 // rounds, so that other load on the machine affects them equally. It prints medians and their
-// ratios to HAProxy, and has no pass or fail.
+// ratios to HAProxy, and sets no target for them.
 package main
 
 import (
@@ -21,6 +21,8 @@ import (
 // options holds the command-line flags.
 type options struct {
 	role, addr string
+	tlsAddr    string
+	cert       string
 	nethttp    bool
 	profile    string
 
@@ -30,6 +32,7 @@ type options struct {
 	peers    string
 	procs    string
 	against  string
+	base     string
 	exact    bool
 	threads  int
 }
@@ -48,14 +51,17 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f := flag.NewFlagSet("bench-proxy", flag.ContinueOnError)
 	f.StringVar(&o.role, "role", "", "internal: role of a child process")
 	f.StringVar(&o.addr, "addr", "", "internal: listen address of a child process")
+	f.StringVar(&o.tlsAddr, "tls-addr", "", "internal: TLS listen address of a child process")
+	f.StringVar(&o.cert, "cert", "", "internal: certificate and key file of a child process")
 	f.BoolVar(&o.nethttp, "nethttp", false, "internal: make a child process use net/http")
-	f.StringVar(&o.profile, "profile", "", "directory for CPU profiles of orch's two code paths, covering the whole run")
+	f.StringVar(&o.profile, "profile", "", "directory for a CPU profile of each of orch's proxies (PEER.pprof), covering the whole run")
 	f.IntVar(&o.rounds, "rounds", 3, "number of times each proxy runs each workload, 1 to 100")
 	f.DurationVar(&o.duration, "span", 2*time.Second, "duration of each workload, 200ms to 1m")
 	f.StringVar(&o.loads, "loads", "all", "comma-separated workloads: "+strings.Join(workloadNames(), ","))
 	f.StringVar(&o.peers, "peers", "all", "comma-separated proxies: "+strings.Join(peerNames(), ","))
 	f.StringVar(&o.procs, "procs", "0", "GOMAXPROCS of orch's proxy, or a comma-separated list to compare; 0 means one per core, as in orchd")
 	f.StringVar(&o.against, "against", "", "path of another build of this benchmark, whose proxy is measured as \"before\"")
+	f.StringVar(&o.base, "base", "haproxy", "proxy that the ratios refer to, such as before or caddy")
 	f.BoolVar(&o.exact, "exact", false, "measure leased and exact turns on three real nodes instead")
 	f.IntVar(&o.threads, "threads", 2, "number of HAProxy and nginx threads")
 	if err := f.Parse(args); err != nil {
@@ -82,6 +88,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	if _, err := exec.LookPath("wrk"); err != nil {
 		return errors.New("wrk is needed to generate load: apt-get install wrk")
+	}
+	if o.profile != "" {
+		if err := os.MkdirAll(o.profile, 0o755); err != nil {
+			return fmt.Errorf("-profile: %w", err)
+		}
 	}
 	if o.exact {
 		return measureTurns(ctx, o, out)
@@ -126,6 +137,10 @@ func measurePeers(ctx context.Context, o options, out io.Writer) (err error) {
 		}
 	}
 	for _, l := range loads {
+		if _, err := exec.LookPath("h2load"); err != nil && l.streams > 0 {
+			fmt.Fprintf(os.Stderr, "skipping %s: h2load is not installed (apt-get install nghttp2-client)\n", l.name)
+			continue
+		}
 		results := map[string][]measurement{}
 		for range o.rounds {
 			for _, p := range b.running {
@@ -136,7 +151,7 @@ func measurePeers(ctx context.Context, o options, out io.Writer) (err error) {
 				results[p.name] = append(results[p.name], r)
 			}
 		}
-		printReport(out, l, b.running, results)
+		printReport(out, l, o.base, b.running, results)
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
 	"runtime/pprof"
 	"strconv"
@@ -35,20 +34,16 @@ func (l *fakeLeader) Take(ctx context.Context, r proxy.TakeRequest) (uint64, err
 func (l *fakeLeader) Suspect(string, int, uint64, string) {}
 
 // runProxy runs orch's proxy on its own. The first address in -addr is the listen address and the
-// rest are backends.
+// rest are backends. -profile names a file here.
 func runProxy(ctx context.Context, o options) error {
 	procs, err := strconv.Atoi(o.procs)
 	if err != nil || procs < 0 {
 		return fmt.Errorf("-procs %q: expected a number", o.procs)
 	}
 	runtime.GOMAXPROCS(procs) // 0 keeps the default
-	proxy.Tune()
+	proxy.Tune()              // the only runtime setting that orchd changes
 	if o.profile != "" {
-		name := "own.pprof"
-		if o.nethttp {
-			name = "nethttp.pprof"
-		}
-		f, err := os.Create(filepath.Join(o.profile, name))
+		f, err := os.Create(o.profile)
 		if err != nil {
 			return err
 		}
@@ -63,6 +58,13 @@ func runProxy(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
+	secure, err := proxy.Listen(ctx, o.tlsAddr)
+	if err != nil {
+		return err
+	}
+	if secure, err = proxy.NewTLSListener(secure, o.cert, o.cert); err != nil {
+		return err
+	}
 	s := proxy.Service{Name: "bench", Routes: []string{"/"}, Mode: string(proxy.Leased), Timeout: 30 * time.Second, MaxBody: 16 << 20}
 	for i, a := range addrs[1:] {
 		s.Rows = append(s.Rows, proxy.Row{Number: i + 1, Generation: 1, Node: "n1", Addr: a, Direct: true})
@@ -70,5 +72,5 @@ func runProxy(ctx context.Context, o options) error {
 	c := &fakeLeader{}
 	p := proxy.New(proxy.Config{Node: "n1", NetHTTP: o.nethttp}, c, c)
 	p.SetTable(proxy.Table{Index: 1, Services: []proxy.Service{s}})
-	return p.Run(ctx, l)
+	return p.Run(ctx, l, secure)
 }

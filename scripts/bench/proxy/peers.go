@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -17,37 +18,40 @@ import (
 type peerProxy struct {
 	name       string
 	binary     string // must be installed; "" means this benchmark itself
-	args       func(b *benchmark, addr, dir string) []string
+	args       func(b *benchmark, at peerSite) []string
 	configFile string // name of the configuration file
-	config     func(b *benchmark, addr, dir string) string
+	config     func(b *benchmark, at peerSite) string
 }
 
+// peerSite is where one proxy listens and keeps its files.
+type peerSite struct{ name, addr, tlsAddr, dir string }
+
 var allPeers = []peerProxy{
-	{name: "own", args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, b.options.procs, false) }},
-	{name: "nethttp", args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, "0", true) }},
+	{name: "own", args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, b.options.procs, false) }},
+	{name: "nethttp", args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, "0", true) }},
 	{name: "haproxy", binary: "haproxy", configFile: "haproxy.cfg", config: haproxyConfig,
-		args: func(_ *benchmark, _, dir string) []string {
-			return []string{"-db", "-f", filepath.Join(dir, "haproxy.cfg")}
+		args: func(_ *benchmark, at peerSite) []string {
+			return []string{"-db", "-f", filepath.Join(at.dir, "haproxy.cfg")}
 		}},
 	{name: "nginx", binary: "nginx", configFile: "nginx.conf", config: nginxConfig,
-		args: func(_ *benchmark, _, dir string) []string {
-			return []string{"-p", dir, "-e", filepath.Join(dir, "error.log"), "-c", filepath.Join(dir, "nginx.conf")}
+		args: func(_ *benchmark, at peerSite) []string {
+			return []string{"-p", at.dir, "-e", filepath.Join(at.dir, "error.log"), "-c", filepath.Join(at.dir, "nginx.conf")}
 		}},
 	{name: "caddy", binary: "caddy", configFile: "Caddyfile", config: caddyConfig,
-		args: func(_ *benchmark, _, dir string) []string {
-			return []string{"run", "--adapter", "caddyfile", "--config", filepath.Join(dir, "Caddyfile")}
+		args: func(_ *benchmark, at peerSite) []string {
+			return []string{"run", "--adapter", "caddyfile", "--config", filepath.Join(at.dir, "Caddyfile")}
 		}},
 }
 
 // orchWithProcs returns orch's proxy with a different GOMAXPROCS.
 func orchWithProcs(procs string) peerProxy {
-	return peerProxy{name: "own@" + procs, args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, procs, false) }}
+	return peerProxy{name: "own@" + procs, args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, procs, false) }}
 }
 
 // baselinePeer returns the proxy of another build of this benchmark.
 func baselinePeer(binary string) peerProxy {
 	return peerProxy{name: "before", binary: binary,
-		args: func(b *benchmark, addr, _ string) []string { return b.proxyArgs(addr, "0", false) }}
+		args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, "0", false) }}
 }
 
 func peerNames() (out []string) {
@@ -57,7 +61,7 @@ func peerNames() (out []string) {
 	return out
 }
 
-func haproxyConfig(b *benchmark, addr, _ string) string {
+func haproxyConfig(b *benchmark, at peerSite) string {
 	s := fmt.Sprintf(`global
   maxconn 10200
   no strict-limits
@@ -73,18 +77,19 @@ defaults
   http-reuse always
 frontend in
   bind %s
+  bind %s ssl crt %s alpn h2,http/1.1 ssl-min-ver TLSv1.3 ciphersuites %s curves X25519
   default_backend rows
 backend rows
   balance roundrobin
-`, b.options.threads, addr)
+`, b.options.threads, at.addr, at.tlsAddr, b.certFile(), cipherSuite)
 	for i, a := range b.backends {
 		s += fmt.Sprintf("  server r%d %s maxconn 1024\n", i, a)
 	}
 	return s
 }
 
-func nginxConfig(b *benchmark, addr, dir string) string {
-	rows := ""
+func nginxConfig(b *benchmark, at peerSite) string {
+	dir, rows := at.dir, ""
 	for _, a := range b.backends {
 		rows += "    server " + a + ";\n"
 	}
@@ -108,6 +113,12 @@ http {
   }
   server {
     listen %s backlog=4096;
+    listen %s ssl http2 backlog=4096;
+    ssl_certificate %s;
+    ssl_certificate_key %s;
+    ssl_protocols TLSv1.3;
+    ssl_conf_command Ciphersuites %s;
+    ssl_ecdh_curve X25519;
     location / {
       proxy_pass http://rows;
       proxy_http_version 1.1;
@@ -118,30 +129,51 @@ http {
     }
   }
 }
-`, b.options.threads, dir, dir, dir, dir, dir, dir, dir, rows, addr)
+`, b.options.threads, dir, dir, dir, dir, dir, dir, dir, rows, at.addr, at.tlsAddr, b.certFile(), b.certFile(), cipherSuite)
 }
 
-func caddyConfig(b *benchmark, addr, _ string) string {
+// caddyConfig raises the number of idle upstream connections to nginx's. With the default, Caddy
+// would keep reconnecting to the backends.
+func caddyConfig(b *benchmark, at peerSite) string {
 	return fmt.Sprintf(`{
   admin off
   auto_https off
   log {
     level ERROR
   }
-}
-http://%s {
-  reverse_proxy %s {
-    lb_policy round_robin
+  servers {
+    protocols h1 h2
   }
 }
-`, addr, strings.Join(b.backends, " "))
+(rows) {
+  bind 127.0.0.1
+  reverse_proxy %s {
+    lb_policy round_robin
+    transport http {
+      keepalive_idle_conns_per_host 512
+      compression off
+    }
+  }
+}
+http://%s {
+  import rows
+}
+https://%s {
+  import rows
+  tls %s %s {
+    protocols tls1.3
+    curves x25519
+  }
+}
+`, strings.Join(b.backends, " "), at.addr, at.tlsAddr, b.certFile(), b.certFile())
 }
 
 // childProcess is a running proxy or helper.
 type childProcess struct {
-	name string
-	addr string
-	cmd  *exec.Cmd
+	name    string
+	addr    string
+	tlsAddr string // only proxies have one
+	cmd     *exec.Cmd
 }
 
 // benchmark holds the processes of one run.
@@ -150,6 +182,7 @@ type benchmark struct {
 	dir      string
 	self     string
 	backends []string
+	roots    *x509.CertPool  // contains the certificate that all proxies serve
 	running  []*childProcess // the proxies
 	helpers  []*childProcess
 }
@@ -161,6 +194,9 @@ func newBenchmark(ctx context.Context, o options, dir string) (*benchmark, error
 		return nil, err
 	}
 	b := &benchmark{options: o, dir: dir, self: self}
+	if err := b.writeCertificate(); err != nil {
+		return nil, err
+	}
 	for range 3 {
 		addr, err := freeAddr()
 		if err != nil {
@@ -168,7 +204,7 @@ func newBenchmark(ctx context.Context, o options, dir string) (*benchmark, error
 		}
 		b.backends = append(b.backends, addr)
 	}
-	p, err := b.startProcess(ctx, "backend", b.backends[0], self, "-role=backend", "-addr="+strings.Join(b.backends, ","))
+	p, err := b.startProcess(ctx, peerSite{name: "backend", addr: b.backends[0]}, self, "-role=backend", "-addr="+strings.Join(b.backends, ","))
 	if err != nil {
 		return nil, err
 	}
@@ -177,10 +213,14 @@ func newBenchmark(ctx context.Context, o options, dir string) (*benchmark, error
 }
 
 // proxyArgs returns the arguments that run this binary as a proxy.
-func (b *benchmark) proxyArgs(addr, procs string, nethttp bool) []string {
+func (b *benchmark) proxyArgs(at peerSite, procs string, nethttp bool) []string {
+	profile := ""
+	if b.options.profile != "" {
+		profile = filepath.Join(b.options.profile, at.name+".pprof")
+	}
 	return []string{
-		"-role=proxy", fmt.Sprintf("-nethttp=%t", nethttp), "-procs=" + procs, "-profile=" + b.options.profile,
-		"-addr=" + addr + "," + strings.Join(b.backends, ","),
+		"-role=proxy", fmt.Sprintf("-nethttp=%t", nethttp), "-procs=" + procs, "-profile=" + profile,
+		"-tls-addr=" + at.tlsAddr, "-cert=" + b.certFile(), "-addr=" + at.addr + "," + strings.Join(b.backends, ","),
 	}
 }
 
@@ -199,16 +239,21 @@ func (b *benchmark) startPeer(ctx context.Context, p peerProxy) error {
 	if err != nil {
 		return err
 	}
+	tlsAddr, err := freeAddr()
+	if err != nil {
+		return err
+	}
 	dir := filepath.Join(b.dir, p.name)
+	at := peerSite{name: p.name, addr: addr, tlsAddr: tlsAddr, dir: dir}
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
 	if p.config != nil {
-		if err := os.WriteFile(filepath.Join(dir, p.configFile), []byte(p.config(b, addr, dir)), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, p.configFile), []byte(p.config(b, at)), 0o644); err != nil {
 			return err
 		}
 	}
-	x, err := b.startProcess(ctx, p.name, addr, binary, p.args(b, addr, dir)...)
+	x, err := b.startProcess(ctx, at, binary, p.args(b, at)...)
 	if err != nil {
 		return err
 	}
@@ -217,7 +262,7 @@ func (b *benchmark) startPeer(ctx context.Context, p peerProxy) error {
 }
 
 // startProcess starts a binary and waits until it listens.
-func (b *benchmark) startProcess(ctx context.Context, name, addr, binary string, args ...string) (*childProcess, error) {
+func (b *benchmark) startProcess(ctx context.Context, at peerSite, binary string, args ...string) (*childProcess, error) {
 	cmd := exec.Command(binary, args...)
 	stderr := &strings.Builder{}
 	cmd.Stderr = stderr // includes startup banners, so it is shown only if the start fails
@@ -226,18 +271,24 @@ func (b *benchmark) startProcess(ctx context.Context, name, addr, binary string,
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &childProcess{name, addr, cmd}
+	p := &childProcess{name: at.name, addr: at.addr, tlsAddr: at.tlsAddr, cmd: cmd}
 	deadline := time.Now().Add(10 * time.Second)
 	for {
-		c, err := net.DialTimeout("tcp", addr, time.Second)
-		if err == nil {
-			c.Close()
+		if isListening(at.addr) && (at.tlsAddr == "" || isListening(at.tlsAddr)) {
 			return p, nil
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
-			return nil, errors.Join(fmt.Errorf("%s is not listening on %s", name, addr), p.stop(), errors.New(stderr.String()))
+			return nil, errors.Join(fmt.Errorf("%s is not listening on %s", at.name, at.addr), p.stop(), errors.New(stderr.String()))
 		}
 	}
+}
+
+func isListening(addr string) bool {
+	c, err := net.DialTimeout("tcp", addr, time.Second)
+	if err == nil {
+		c.Close()
+	}
+	return err == nil
 }
 
 func (p *childProcess) stop() error {

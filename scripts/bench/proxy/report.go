@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// printReport prints the medians of a workload and their ratios to HAProxy's.
-func printReport(out io.Writer, l workload, peers []*childProcess, results map[string][]measurement) {
+// printReport prints the medians of a workload and their ratios to those of basePeer.
+func printReport(out io.Writer, l workload, basePeer string, peers []*childProcess, results map[string][]measurement) {
 	memory := "RSS MiB"
 	if l.backgroundRole != "" {
 		memory = "RSS added"
@@ -17,7 +17,7 @@ func printReport(out io.Writer, l workload, peers []*childProcess, results map[s
 	fmt.Fprintf(out, "\n%s: %s, medians of %d\n", l.name, l.description, len(results[peers[0].name]))
 	fmt.Fprintf(out, "  %-8s %9s %6s  %9s %9s %6s  %8s %6s  %8s %7s\n", "", "req/s", "ratio", "p50", "p99", "ratio", "CPU µs", "ratio",
 		memory, "failed")
-	base, compare := results["haproxy"]
+	base, compare := results[basePeer]
 	for _, p := range peers {
 		rs := results[p.name]
 		rate, tail, cpu := medianRatio(base, rs, measurement.rate, compare), medianRatio(base, rs, measurement.tailLatency, compare), medianRatio(base, rs, measurement.cpuPerRequest, compare)

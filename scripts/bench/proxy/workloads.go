@@ -24,6 +24,8 @@ type workload struct {
 	args              []string // extra wrk arguments
 	script            string   // wrk Lua script
 	backgroundRole    string   // role of a child process that holds other connections open during the run
+	alpn              string   // protocol to negotiate over TLS; "" means no TLS
+	streams           int      // concurrent requests per TLS connection; 0 means a new connection for each request
 }
 
 var workloads = []workload{
@@ -38,6 +40,18 @@ var workloads = []workload{
 	{name: "idle", description: "64 busy connections plus 10,000 idle ones", conns: 64, path: "/", backgroundRole: "parked"},
 	{name: "slow", description: "64 busy connections plus 1,000 that send one header byte every 500 ms", conns: 64, path: "/",
 		backgroundRole: "slow"},
+	{name: "tls", description: "HTTP/1.1 over TLS, 64 connections, 44-byte responses", conns: 64, path: "/", alpn: "http/1.1", streams: 1},
+	{name: "tls-64k", description: "HTTP/1.1 over TLS, 64 connections, 64 KiB responses", conns: 64, path: "/64k",
+		alpn: "http/1.1", streams: 1},
+	{name: "h2", description: "HTTP/2 over TLS, 64 connections with 1 stream each, 44-byte responses", conns: 64, path: "/",
+		alpn: "h2", streams: 1},
+	{name: "h2x8", description: "HTTP/2 over TLS, 16 connections with 8 streams each, 44-byte responses", conns: 16, path: "/",
+		alpn: "h2", streams: 8},
+	{name: "h2-64k", description: "HTTP/2 over TLS, 64 connections with 1 stream each, 64 KiB responses", conns: 64, path: "/64k",
+		alpn: "h2", streams: 1},
+	{name: "h2x8-64k", description: "HTTP/2 over TLS, 16 connections with 8 streams each, 64 KiB responses", conns: 16, path: "/64k",
+		alpn: "h2", streams: 8},
+	{name: "newtls", description: "64 concurrent HTTP/1.1 requests, each after a full TLS handshake", conns: 64, path: "/", alpn: "http/1.1"},
 }
 
 func workloadNames() (out []string) {
@@ -57,7 +71,7 @@ type measurement struct {
 }
 
 // warmUp is the duration of the unmeasured run before each workload.
-const warmUp = 300 * time.Millisecond
+const warmUp = time.Second
 
 // runWorkload measures one workload on one proxy.
 func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess) (measurement, error) {
@@ -73,14 +87,14 @@ func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess
 		}
 		defer background.stop()
 	}
-	if _, err := b.runWrk(ctx, l, p, warmUp); err != nil {
+	if _, _, err := b.sendLoad(ctx, l, p, warmUp); err != nil {
 		return measurement{}, err
 	}
 	cpuBefore, err := b.cpuTime(p)
 	if err != nil {
 		return measurement{}, err
 	}
-	out, err := b.runWrk(ctx, l, p, b.options.duration)
+	r, requests, err := b.sendLoad(ctx, l, p, b.options.duration)
 	if err != nil {
 		return measurement{}, err
 	}
@@ -88,14 +102,25 @@ func (b *benchmark) runWorkload(ctx context.Context, l workload, p *childProcess
 	if err != nil {
 		return measurement{}, err
 	}
-	r, requests, err := parseWrkOutput(out)
-	if err != nil {
-		return measurement{}, err
-	}
 	r.cpu = float64((cpuAfter - cpuBefore).Microseconds()) / float64(requests)
 	r.rss, err = b.rssMiB(p)
 	r.rss -= rssBefore
 	return r, err
+}
+
+// sendLoad runs the workload's load generator, and also returns the number of requests.
+func (b *benchmark) sendLoad(ctx context.Context, l workload, p *childProcess, duration time.Duration) (measurement, int, error) {
+	switch {
+	case l.streams > 0:
+		return b.runH2load(ctx, l, p, duration)
+	case l.alpn != "":
+		return b.runHandshakes(ctx, l, p, duration)
+	}
+	out, err := b.runWrk(ctx, l, p, duration)
+	if err != nil {
+		return measurement{}, 0, err
+	}
+	return parseWrkOutput(out)
 }
 
 func (b *benchmark) runWrk(ctx context.Context, l workload, p *childProcess, duration time.Duration) (string, error) {
@@ -177,7 +202,7 @@ func (b *benchmark) startBackgroundConns(ctx context.Context, role string, p *ch
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	x := &childProcess{role, p.addr, cmd}
+	x := &childProcess{name: role, addr: p.addr, cmd: cmd}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		return nil, errors.Join(fmt.Errorf("open background connections: %q: %w", line, err), x.stop())
 	}
