@@ -36,6 +36,7 @@ require (
 	github.com/miekg/dns v1.1.72
 	github.com/moby/patternmatcher v0.6.1
 	github.com/moby/sys/user v0.5.1
+	github.com/pires/go-proxyproto v0.15.0
 	github.com/pressly/goose/v3 v3.29.0
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/procfs v0.22.0

@@ -26,6 +26,8 @@ type ProxyConfig struct {
 	RedirectHTTP   string   // redirect-http: auto, always or off
 	AccessLog      int      // access-log: log one in this many requests; 0 for none
 
+	ProxyProtocolFrom []string // proxy-protocol-from: addresses and prefixes
+
 	MaxConns     int           // max-connections
 	MaxInFlight  int           // max-in-flight, per container, from this node
 	MaxQueue     int           // max-queue, per service
@@ -57,12 +59,9 @@ func defaultProxyConfig() ProxyConfig {
 
 // proxyConfig converts the settings for package proxy.
 func (c *ProxyConfig) proxyConfig() proxy.Config {
-	trusted, invalid := c.trustedPrefixes()
-	if len(invalid) > 0 {
-		panic(fmt.Sprintf("invalid trusted proxies %q", invalid)) // checked by Validate
-	}
 	return proxy.Config{
-		Redirects: proxy.RedirectMode(c.RedirectHTTP), TrustedProxies: trusted, AccessLog: c.AccessLog, DrainTimeout: handover.DrainTimeout,
+		TrustedProxies: mustParsePrefixes(c.TrustedProxies), ProxyProtocolFrom: mustParsePrefixes(c.ProxyProtocolFrom),
+		Redirects: proxy.RedirectMode(c.RedirectHTTP), AccessLog: c.AccessLog, DrainTimeout: handover.DrainTimeout,
 		MaxConns: c.MaxConns, MaxInFlight: c.MaxInFlight, MaxQueue: c.MaxQueue, MaxHead: c.MaxHead, MaxFields: c.MaxFields,
 		MaxTarget: c.MaxTarget, MinBodyRate: c.MinBodyRate,
 		Hold: c.Hold, DialTimeout: c.DialTimeout, HeadTimeout: c.HeadTimeout, BodyTimeout: c.BodyTimeout, IdleTimeout: c.IdleTimeout,
@@ -70,9 +69,17 @@ func (c *ProxyConfig) proxyConfig() proxy.Config {
 	}
 }
 
-// trustedPrefixes parses TrustedProxies, and also returns the entries that are invalid.
-func (c *ProxyConfig) trustedPrefixes() (out []netip.Prefix, invalid []string) {
-	for _, s := range c.TrustedProxies {
+func mustParsePrefixes(list []string) []netip.Prefix {
+	prefixes, invalid := parsePrefixes(list)
+	if len(invalid) > 0 {
+		panic(fmt.Sprintf("invalid prefixes %q", invalid)) // checked by Validate
+	}
+	return prefixes
+}
+
+// parsePrefixes parses addresses and prefixes, and also returns the entries that are invalid.
+func parsePrefixes(list []string) (out []netip.Prefix, invalid []string) {
+	for _, s := range list {
 		p, perr := netip.ParsePrefix(s)
 		if a, aerr := netip.ParseAddr(s); aerr == nil {
 			p, perr = netip.PrefixFrom(a, a.BitLen()), nil
@@ -88,10 +95,14 @@ func (c *ProxyConfig) trustedPrefixes() (out []netip.Prefix, invalid []string) {
 
 // validate reports every invalid setting.
 func (c *ProxyConfig) validate(report func(flag, value, want string)) {
-	_, invalid := c.trustedPrefixes()
-	for _, s := range invalid {
-		report("trusted-proxies", s, "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
+	checkPrefixes := func(flag string, list []string) {
+		_, invalid := parsePrefixes(list)
+		for _, s := range invalid {
+			report(flag, s, "expected addresses or prefixes, for example 10.0.0.0/8,192.0.2.1")
+		}
 	}
+	checkPrefixes("trusted-proxies", c.TrustedProxies)
+	checkPrefixes("proxy-protocol-from", c.ProxyProtocolFrom)
 	if !slices.Contains([]string{string(proxy.RedirectAuto), string(proxy.RedirectAlways), string(proxy.RedirectOff)}, c.RedirectHTTP) {
 		report("redirect-http", c.RedirectHTTP, `expected "auto", "always" or "off"`)
 	}

@@ -34,6 +34,8 @@ func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 		"tls-cert":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey = "/nowhere/cert.pem", "/nowhere/key.pem" },
 		"tls-key":         func(r *ProxyConfig) { r.TLSCert = notPEMFile },
 		"tls-addr":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey, r.TLSAddr = notPEMFile, notPEMFile, "443" },
+
+		"proxy-protocol-from": func(r *ProxyConfig) { r.ProxyProtocolFrom = []string{"10.0.0.0/33"} },
 	} {
 		c := Default()
 		c.NodeID = "n1"
@@ -52,7 +54,11 @@ func TestProxyFlagsReachTheProxy(t *testing.T) {
 	r := defaultProxyConfig()
 	r.TrustedProxies = []string{"10.1.2.3/8", "::1"}
 	r.MaxConns, r.Hold = 7, time.Second
+	r.ProxyProtocolFrom = []string{"192.0.2.1"}
 	p := r.proxyConfig()
+	if len(p.ProxyProtocolFrom) != 1 || p.ProxyProtocolFrom[0].String() != "192.0.2.1/32" {
+		t.Errorf("ProxyProtocolFrom = %v, want 192.0.2.1/32", p.ProxyProtocolFrom)
+	}
 	if len(p.TrustedProxies) != 2 || p.TrustedProxies[0].String() != "10.0.0.0/8" || p.TrustedProxies[1].String() != "::1/128" || p.MaxConns != 7 || p.Hold != time.Second {
 		t.Errorf("proxy configuration = %+v, want the values of the flags", p)
 	}

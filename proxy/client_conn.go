@@ -22,6 +22,7 @@ type clientConn struct {
 	raw             syscall.RawConn // same as sock, but nil over TLS
 	fd              uintptr         // valid only within onReadable
 	peer            peerInfo
+	announcedAddr   *net.TCPAddr    // the client according to a PROXY protocol header, or nil
 	listenerService string          // service whose ServiceListener accepted the connection; "" on public ports
 	bufs            *requestBuffers // nil while idle
 	partialHeader   []byte          // start of an incomplete header
@@ -46,7 +47,8 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	c := &clientConn{proxy: p, ctx: ctx, conn: conn}
 	peer, _ := conn.RemoteAddr().(*net.TCPAddr)
 	secure, isTLS := conn.(*tlsConn)
-	c.peer = p.newPeerInfo(peer.AddrPort().Addr().Unmap(), isTLS)
+	peerIP := peer.AddrPort().Addr().Unmap()
+	c.peer = p.newPeerInfo(peerIP, isTLS)
 	if secure != nil {
 		c.sock = rawSocket(secure.tracked.Conn)
 	} else {
@@ -59,6 +61,15 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	r := p.routing.Load()
 	to := r.destinationOf(conn, listener)
 	c.listenerService = to.service
+	if c.allowsProxyHeader(peerIP, to) {
+		if !c.acceptProxyHeader() {
+			return
+		}
+		if c.announcedAddr != nil {
+			c.peer = p.newPeerInfo(c.announcedAddr.AddrPort().Addr().Unmap(), isTLS)
+		}
+		r = p.routing.Load() // the table may have changed during the wait
+	}
 	if c.serveTCP(r.services[to.service], to, peer) {
 		return
 	}

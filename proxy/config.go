@@ -67,6 +67,9 @@ type Config struct {
 	// TrustedProxies lists the peers that may set X-Forwarded-* and Forwarded. Those headers are
 	// replaced for all other peers.
 	TrustedProxies []netip.Prefix
+	// ProxyProtocolFrom lists the peers that may announce a client's address in a PROXY protocol
+	// header. With NetHTTP, it does not apply to the public HTTP port.
+	ProxyProtocolFrom []netip.Prefix
 	// AccessLog logs one in this many requests. 0 disables the log, and 1 logs every request.
 	AccessLog int
 	// Redirects selects when to redirect HTTP to HTTPS. The default is RedirectAuto.
@@ -134,8 +137,10 @@ func (c Config) withDefaults() Config {
 func Default() Config { return Config{}.withDefaults() }
 
 // trusts reports whether peer is a trusted proxy.
-func (c *Config) trusts(peer netip.Addr) bool {
-	for _, p := range c.TrustedProxies {
+func (c *Config) trusts(peer netip.Addr) bool { return anyContains(c.TrustedProxies, peer) }
+
+func anyContains(prefixes []netip.Prefix, peer netip.Addr) bool {
+	for _, p := range prefixes {
 		if p.Contains(peer) {
 			return true
 		}

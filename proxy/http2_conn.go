@@ -23,6 +23,8 @@ type trackedConn struct {
 	retryRead func() bool
 	closed    chan struct{}
 	once      sync.Once
+
+	announcedAddr *net.TCPAddr // the client according to a PROXY protocol header, or nil
 }
 
 func newTrackedConn(c net.Conn) *trackedConn {
@@ -79,6 +81,7 @@ func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 		conn, tracked.unread = tracked, c.preface
 	}
 	tracked.listenerService = c.listenerService
+	tracked.announcedAddr = c.announcedAddr
 	if http2.serve(c.ctx, conn, tracked.closed) {
 		return true
 	}

@@ -52,6 +52,8 @@ func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 	f.StringVar(&r.TLSKey, "tls-key", "", "PEM key file for --tls-cert, reloaded on change")
 	f.StringSliceVar(&r.TrustedProxies, "trusted-proxies", nil,
 		"Addresses and CIDR ranges of proxies whose X-Forwarded-* and Forwarded headers are passed on")
+	f.StringSliceVar(&r.ProxyProtocolFrom, "proxy-protocol-from", nil,
+		"Accept the client's address in a PROXY protocol header (version 1 or 2) from these addresses and CIDR ranges")
 	f.StringVar(&r.RedirectHTTP, "redirect-http", r.RedirectHTTP,
 		"When to redirect HTTP to HTTPS: auto (hosts with a cluster certificate), always (also those of --tls-cert) or off")
 	f.IntVar(&r.AccessLog, "access-log", r.AccessLog, "Log one in this many requests (1 for all, 0 for none)")
