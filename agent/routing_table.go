@@ -15,7 +15,7 @@ import (
 	"orch/proxy"
 )
 
-// routingTable builds the proxy's routing table from a state.
+// routingTable builds the proxy's routing table from a state. routingSecrets must complete it.
 func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Table {
 	owners := v.RouteOwners()
 	t := proxy.Table{Index: v.Applied, Services: make([]proxy.Service, 0, len(v.Services))}
@@ -28,6 +28,10 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 			Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
+			Compress: s.Spec.Compress, Allow: s.Spec.AllowedPrefixes(),
+		}
+		if r := s.Spec.RateLimit; r != nil {
+			p.RateLimit = proxy.RateLimit{Requests: r.Requests, Per: r.Period()}
 		}
 		for _, c := range v.Rows(s.Name) {
 			draining := c.Desired != fsm.Running && c.Observed == fsm.Running
@@ -146,9 +150,11 @@ func (n *Node) updateRouting(ctx context.Context) error {
 	views := n.member.Views
 	changed, unsubscribe := views.Subscribe()
 	defer unsubscribe()
+	secrets := routingSecrets{log: n.log}
 	for {
 		v := views.View()
 		next := routingTable(v, n.cfg.NodeID, n.restarts)
+		secrets.addTo(&next, v, n.member.Auth.ClusterKey())
 		next.Away, next.Names = views.Unavailable(), n.certificates.proxyCertificates(v)
 		for i, s := range v.Services {
 			next.Services[i].Inside = n.discovery.Address(s.Inside)

@@ -25,7 +25,7 @@ var headerRE = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}$")
 var reservedHeaders = []string{"connection", "content-encoding", "content-length", "content-range", "date", "keep-alive", "set-cookie",
 	"te", "trailer", "transfer-encoding", "upgrade"}
 
-// checkResponseRules validates the headers, redirects and error page of a spec.
+// checkResponseRules validates the headers, redirects, error page and proxy options of a spec.
 func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Headers) <= maxResponseRules, "headers", len(s.Headers), fmt.Sprintf("at most %d entries", maxResponseRules))
 	for _, k := range sortedKeys(s.Headers) {
@@ -56,4 +56,5 @@ func (s Spec) checkResponseRules(check func(ok bool, key string, value any, want
 	}
 	check(s.Page == "" || strings.Contains(s.Page, "<"), "page", "plain text", "HTML")
 	check(len(s.Page) <= MaxPage, "page", len(s.Page), fmt.Sprintf("at most %d bytes; link to external images and styles instead", MaxPage))
+	s.checkProxyOptions(check)
 }

@@ -37,6 +37,12 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 			return s, err
 		}
 	}
+	s.BasicAuth = maps.Clone(s.BasicAuth)
+	for _, user := range sortedKeys(s.BasicAuth) {
+		if s.BasicAuth[user], err = convert("basic_auth."+user, "basic_auth="+user, s.BasicAuth[user]); err != nil {
+			return s, err
+		}
+	}
 	s.Files = slices.Clone(s.Files)
 	for i, f := range s.Files {
 		if !f.Secret {
@@ -51,7 +57,7 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 
 // HasSecrets reports whether the spec has any secret values.
 func (s Spec) HasSecrets() bool {
-	return len(s.SecretEnv)+len(s.SecretArgs) > 0 || slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
+	return len(s.SecretEnv)+len(s.SecretArgs)+len(s.BasicAuth) > 0 || slices.ContainsFunc(s.Files, func(f File) bool { return f.Secret })
 }
 
 // ExpandSecrets returns a command with each ${secret:NAME} replaced by that entry of SecretArgs, which

@@ -18,10 +18,15 @@ func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 		Rows: []proxy.Row{{Number: 1, Generation: 2, Node: "n1", Addr: "a", Direct: true, HealthPath: "/i", HealthHost: "y", Draining: true}},
 	}}}
 	later := proxy.Table{Index: 8, Services: []proxy.Service{{Name: "db", TCP: true, CountAll: true, Page: "<p>", Headers: []proxy.Header{{Name: "a", Value: "b"}}, Redirects: []proxy.Redirect{{From: "/c", To: "/d"}}, Inside: netip.MustParseAddr("169.254.32.2"), Rows: []proxy.Row{{Number: 1, HTTP2: true}}}}}
+	restricted := proxy.Table{Index: 9, Services: []proxy.Service{{
+		Name: "shop", CountBuilds: true, Rows: []proxy.Row{{Number: 1, Build: 2}}, Compress: true, StickyKeys: [][]byte{{1, 2, 3}},
+		Allow: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), {}}, BasicAuth: map[string]string{"bob": "!"}, RateLimit: proxy.RateLimit{Requests: 4, Per: 5},
+	}}}
 	remaining := inFlight{Index: 8, Loads: []proxy.RowLoad{{Service: "acts", Number: 1, Generation: 2, InFlight: 3}}, Served: map[string]uint64{"acts": 4}}
 	for file, msg := range map[string]message{
-		"words.json":       {SocketNames: []string{"a"}, SystemdEnv: []string{"b"}, TakeOverPID: 5, Released: true, Table: &table, Serving: true, InFlight: &remaining},
-		"words-names.json": {Table: &later},
+		"words.json":        {SocketNames: []string{"a"}, SystemdEnv: []string{"b"}, TakeOverPID: 5, Released: true, Table: &table, Serving: true, InFlight: &remaining},
+		"words-names.json":  {Table: &later},
+		"words-access.json": {Table: &restricted},
 	} {
 		got, err := json.MarshalIndent(msg, "", "  ")
 		if err != nil {

@@ -30,9 +30,9 @@ not start empty: its services wait until a node has its directory, or until you 
 Nor does it contain the directories and files that are sent for a Compose file. Services that
 need them are skipped unless the cluster has them: apply their file after the restore.
 
-The values of secret_env, secrets and secret files are encrypted with the original cluster's key. To
-restore them to another cluster, pass the file cluster.key from the data directory of any node
-of the original cluster.`
+The values of secret_env, secrets, basic_auth and secret files are encrypted with the original
+cluster's key. To restore them to another cluster, pass the file cluster.key from the data
+directory of any node of the original cluster.`
 
 func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var yes, abandon bool

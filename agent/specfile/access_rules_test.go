@@ -1,0 +1,84 @@
+package specfile
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+const saltAndDigest = "Q5wj4988FOaLkavfFF0xheWhc8l64jsJ0.nZYnF9AXYeRDcum.HSS"
+
+func proxyOptionsFile(keys string) []byte {
+	return []byte("name: web\nimage: web\n" + strings.ReplaceAll(keys, "REST", saltAndDigest) + "\n")
+}
+
+func TestValidProxyOptionsRoundTrip(t *testing.T) {
+	for _, keys := range []string{
+		"compress: true\nsticky: true\nrate_limit: {requests: 5}",
+		"rate_limit: {requests: 1000000, per: 24h}",
+		"basic_auth: {bob: $2y$05$REST, a@example.com: $2a$14$REST, zoë: $2b$04$REST, 7: 'sealed:01ab'}",
+		"protocol: tcp\npublic_port: 5432\nallow: [10.0.0.0/8]",
+		"private: true\nports: [{public: 81, container: 8000}]\nbasic_auth: {bob: $2y$05$REST}\nallow: ['::1']",
+	} {
+		specs, err := Parse("f", proxyOptionsFile(keys))
+		if err == nil {
+			_, err = Marshal(specs[0])
+		}
+		if err != nil {
+			t.Errorf("%s: %v", keys, err)
+		}
+	}
+}
+
+func TestAllowAcceptsAddressesAndPrefixes(t *testing.T) {
+	specs, err := Parse("f", proxyOptionsFile("allow: [192.0.2.7, '::1', 2001:db8::/32, '::ffff:192.0.2.8', '::ffff:10.0.0.0/104']"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := fmt.Sprint(specs[0].AllowedPrefixes()), "[192.0.2.7/32 ::1/128 2001:db8::/32 192.0.2.8/32 10.0.0.0/8]"; got != want {
+		t.Errorf("prefixes = %s, want %s", got, want)
+	}
+}
+
+func TestInvalidProxyOptionsAreExplainedWithoutSecrets(t *testing.T) {
+	for _, c := range []struct{ keys, want string }{
+		{"allow:", "f:3: allow: has no value"},
+		{"allow: []", "f:3: allow: is empty"},
+		{"allow: [example.com]", "allow[0]: expected an IP address"},
+		{"allow: ['fe80::1%eth0']", "expected an IP address"},
+		{"allow: ['::ffff:10.0.0.0/8']", "expected an IP address"},
+		{"allow: [10.1.2.3/8]", "10.0.0.0/8 for the network, or 10.1.2.3 for one"},
+		{"allow: [" + strings.Repeat("10.0.0.1,", 257) + "]", "at most 256"},
+		{"basic_auth:", "has no value"},
+		{"basic_auth: {}", "is empty"},
+		{"basic_auth: {null: $2y$05$REST}", "is empty"},
+		{"basic_auth: bob:hunter2", "expected a mapping"},
+		{"basic_auth: ['bob:$2y$05$REST']", "expected a mapping"},
+		{"basic_auth: {bob:$2y$05$REST}", "with a space"},
+		{"basic_auth: {bob: }", "the hash is empty"},
+		{"basic_auth:\n  bob: hunter2", "f:4: basic_auth.bob: expected a bcrypt hash, got a plain password"},
+		{"basic_auth: {bob: 'sealed:hunter2'}", "htpasswd -nB"},
+		{"basic_auth: {bob: $apr1$hunter2$abc}", "another kind"},
+		{"basic_auth: {bob: $2y$05.hunter2}", "read as a variable"},
+		{"basic_auth: {bob: $$2y$$05$$REST}", "$$ in place of $"},
+		{"basic_auth: {bob: 'bob:$2y$05$REST'}", "starts with a user name"},
+		{"basic_auth: {bob: '$2y$05$REST '}", "spaces or a line break"},
+		{"basic_auth: {bob: $2y$15$REST}", "cost of 4 to 14, got 15"},
+		{"rate_limit:", "has no value"},
+		{"rate_limit: {}", "rate_limit.requests: expected 1 to 1000000, got 0"},
+		{"rate_limit: {requests: 1000001}", "rate_limit.requests"},
+		{"rate_limit: {requests: 1, per: 25h}", "rate_limit.per"},
+		{"rate_limit: {requests: 1, per: -1s}", "rate_limit.per"},
+		{"private: true\ncompress: true", "compress: has no effect on a private"},
+		{"private: true\nallow: [10.0.0.1]", "allow: has no effect"},
+		{"private: true\nports: [{public: 81, container: 22}]\nrate_limit: {requests: 1}", "rate_limit: has no effect"},
+		{"protocol: tcp\nsticky: true", "sticky: has no effect on a TCP"},
+		{"protocol: tcp\npublic_port: 81\nbasic_auth: {bob: $2y$05$REST}", "basic_auth: has no effect on a TCP"},
+	} {
+		_, err := Parse("f", proxyOptionsFile(c.keys))
+		got := fmt.Sprint(err)
+		if !strings.Contains(got, c.want) || strings.Contains(got, "\n") || strings.Contains(got, "hunter2") || strings.Contains(got, saltAndDigest[:8]) {
+			t.Errorf("%s: error = %s, want one fault with %q and no secret", c.keys, got, c.want)
+		}
+	}
+}

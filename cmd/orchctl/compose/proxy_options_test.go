@@ -1,0 +1,51 @@
+package compose
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+const passwordHash = "$2y$04$Q5wj4988FOaLkavfFF0xheWhc8l64jsJ0.nZYnF9AXYeRDcum.HSS"
+
+func convertWithExtension(t *testing.T, keys, dotEnv string) (Project, error) {
+	t.Helper()
+	content := "services:\n  web: {image: web, ports: ['8080:80'], x-orch: {" + keys + "}}\n  other: {image: web, ports: ['80:80']}\n"
+	return readFor(t.Context(), writeProject(t, map[string]string{"compose.yaml": content, ".env": dotEnv}), []byte(content), nil, Cluster{})
+}
+
+func TestProxyOptionsApplyToAPublishedPort(t *testing.T) {
+	p, err := convertWithExtension(t, "compress: true, sticky: true, allow: [10.0.0.0/8], rate_limit: {requests: 5}, "+
+		"basic_auth: {ann: '${HASH}', bob: "+strings.ReplaceAll(passwordHash, "$", "$$")+"}", "HASH='"+passwordHash+"'")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := findSpec(t, p, "web")
+	if !s.Compress || !s.Sticky || len(s.Allow) != 1 || s.RateLimit == nil || s.BasicAuth["ann"] != passwordHash || s.BasicAuth["bob"] != passwordHash {
+		t.Errorf("spec = %+v, want all five keys", s)
+	}
+	if without, err := convertWithExtension(t, "", ""); err != nil || !fsm.SameContainers(s, findSpec(t, without, "web")) {
+		t.Errorf("the keys change the containers (error: %v)", err)
+	}
+}
+
+func TestInvalidAccessRulesAreRefusedWithoutTheHash(t *testing.T) {
+	for _, c := range []struct{ keys, dotEnv, want string }{
+		{"allow: []", "", "is empty"},
+		{"allow: ", "", "has no value"},
+		{"allow: ['${UNSET}']", "", "expected an IP address"},
+		{"basic_auth: {}", "", "is empty"},
+		{"basic_auth: ", "", "has no value"},
+		{"basic_auth: {bob: '${UNSET}'}", "", "the hash is empty"},
+		{"basic_auth: {bob: " + passwordHash + "}", "", "$$"},
+		{"basic_auth: ['bob:" + passwordHash + "']", "", "expected a mapping"},
+		{"basic_auth: {bob: '${HASH}'}", "HASH=" + passwordHash, "single quotes"},
+	} {
+		p, err := convertWithExtension(t, c.keys, c.dotEnv)
+		if got := fmt.Sprint(err, p.Notes); err == nil || !strings.Contains(got, c.want) || strings.Contains(got, passwordHash[7:15]) {
+			t.Errorf("%s: error and notes = %s, want %q and no part of the hash", c.keys, got, c.want)
+		}
+	}
+}
