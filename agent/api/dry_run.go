@@ -108,7 +108,7 @@ func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
 	list := make([]checkedSpec, len(specs))
 	for i, spec := range specs {
 		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
-		spec.SecretArgs = nil
+		spec.SecretArgs, spec.BasicAuth = nil, nil
 		query := url.Values{}
 		encodeSource(query, spec)
 		list[i] = checkedSpec{spec, query.Encode()}

@@ -50,6 +50,8 @@ type Plan struct {
 	PortMoves []PlanPortMove `json:"port_moves,omitempty"`
 	// StaleAliases are the new aliases that running containers still resolve to another service.
 	StaleAliases []PlanStaleAlias `json:"stale_aliases,omitempty"`
+	// AccessWarnings say where or when allow, basic_auth and rate_limit would not protect the service.
+	AccessWarnings []string `json:"access_warnings,omitempty"`
 }
 
 // Idle reports whether there is nothing to do.
@@ -77,6 +79,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	p.Before = planBefore(v, spec, image, restart)
 	p.Memory = memoryWarning(v, after, spec)
 	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)
+	p.AccessWarnings = bypassWarnings(spec)
 	if !exists {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {
@@ -94,6 +97,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	}
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
 	p.planRows(v, after, spec, renew)
+	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.Before != nil && p.Before.Runs)...)
 	return p
 }
 
@@ -175,7 +179,7 @@ func Diff(a, b fsm.Spec) []Change {
 	}
 	for i := range out {
 		if c := &out[i]; strings.HasPrefix(c.Key, "env.") || strings.HasPrefix(c.Key, "secret_env.") || strings.HasPrefix(c.Key, "files.") ||
-			strings.HasPrefix(c.Key, "secrets.") {
+			strings.HasPrefix(c.Key, "secrets.") || strings.HasPrefix(c.Key, "basic_auth.") {
 			c.From, c.To = redactValue(c.From, "old value"), redactValue(c.To, "new value")
 			if c.From == "" {
 				c.To = "(new value)"

@@ -149,7 +149,7 @@ type RolledBack struct {
 	Service string `json:"service"`
 	Left    uint64 `json:"left"`
 	To      uint64 `json:"to"`
-	// Warning says which volumes the rollback leaves without a backup.
+	// Warning says which volumes the rollback leaves without a backup, and which access rules it undoes.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -177,7 +177,8 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		}
 		c.To = target.Number
 	}
-	result := RolledBack{Service: sv.Name, Left: c.Left, To: c.To, Warning: rollbackWarning(sv, c.To)}
+	warnings := slices.DeleteFunc([]string{accessRollbackWarning(sv, c.To), rollbackWarning(sv, c.To)}, func(s string) bool { return s == "" })
+	result := RolledBack{Service: sv.Name, Left: c.Left, To: c.To, Warning: strings.Join(warnings, "; ")}
 	reply(w, result, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {

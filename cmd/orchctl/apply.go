@@ -390,6 +390,9 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 	printVolumePlan(w, p)
 	printBeforePlan(w, p.Before)
 	printEffectsOnOthers(w, p)
+	for _, warning := range p.AccessWarnings {
+		fmt.Fprintf(w, "  warning:\t%s\n", warning)
+	}
 	if p.Base == 0 && brief {
 		return
 	}

@@ -1,0 +1,56 @@
+package api
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestDiffHidesPasswordHashes(t *testing.T) {
+	got := Diff(fsm.Spec{BasicAuth: map[string]string{"bob": "1"}}, fsm.Spec{BasicAuth: map[string]string{"ann": "2", "bob": "3"}})
+	if want := []Change{{"basic_auth.ann", "", "(new value)"}, {"basic_auth.bob", "(old value)", "(new value)"}}; !slices.Equal(got, want) {
+		t.Errorf("changes = %q, want %q", got, want)
+	}
+}
+
+func TestPlanWarnsOfPortsThatBypassAccessRules(t *testing.T) {
+	spec := fsm.Spec{Name: "git", Image: "git", RateLimit: &fsm.RateLimit{Requests: 1}, BasicAuth: map[string]string{"bob": "1"},
+		Ports: []fsm.PublishedPort{{Public: 81, Container: 8000}, {Public: 2222, Container: 22}, {Public: 82, Container: 82, Address: fsm.LoopbackAddress}}}
+	got := PlanOf(&fsm.State{}, spec.WithDefaults(), fsm.Image{}, false).AccessWarnings
+	if len(got) != 1 || !strings.HasPrefix(got[0], "port 2222 is forwarded as plain TCP, without basic_auth and rate_limit") {
+		t.Errorf("warnings = %q, want one about port 2222", got)
+	}
+}
+
+func TestPlanWarnsIfAFailedUpdateWouldUndoAccessRules(t *testing.T) {
+	open := fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults()
+	v := &fsm.State{Services: []fsm.Service{{Name: "web", Spec: open, Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: open, Outcome: fsm.Good}}}}}
+	for image, want := range map[string]int{"web:1": 0, "web:2": 1} {
+		spec := open
+		spec.Image, spec.Allow = image, []string{"10.0.0.0/8"}
+		if got := PlanOf(v, spec, fsm.Image{}, false).AccessWarnings; len(got) != want {
+			t.Errorf("%s: warnings = %q, want %d", image, got, want)
+		}
+	}
+}
+
+func TestLoosenedAccess(t *testing.T) {
+	current := fsm.Spec{Allow: []string{"10.0.0.0/16"}, BasicAuth: map[string]string{"ann": "1", "bob": "2"}}
+	for i, c := range []struct {
+		target fsm.Spec
+		want   string
+	}{
+		{current, ""},
+		{fsm.Spec{Private: true}, ""},
+		{fsm.Spec{Allow: []string{"10.0.0.7"}, BasicAuth: map[string]string{"ann": "1"}}, ""},
+		{fsm.Spec{}, "serves every address (no allow) and asks for no password (no basic_auth)"},
+		{fsm.Spec{Allow: []string{"10.0.0.0/8"}, BasicAuth: current.BasicAuth}, "allows other addresses"},
+		{fsm.Spec{Allow: current.Allow, BasicAuth: map[string]string{"ann": "1", "bob": "3", "eve": "4"}}, "accepts the earlier password of bob, eve"},
+	} {
+		if got := loosenedAccess(current, c.target); got != c.want {
+			t.Errorf("case %d: got %q, want %q", i, got, c.want)
+		}
+	}
+}
