@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/specfile"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -28,7 +29,7 @@ func routingTable(v *fsm.State, self string, restarts *localRestarts) proxy.Tabl
 			Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
-			Compress: s.Spec.Compress, Allow: s.Spec.AllowedPrefixes(),
+			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 		}
 		if r := s.Spec.RateLimit; r != nil {
 			p.RateLimit = proxy.RateLimit{Requests: r.Requests, Per: r.Period()}

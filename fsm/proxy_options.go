@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -39,29 +38,6 @@ type RateLimit struct {
 // Period returns Per, or its default.
 func (r RateLimit) Period() time.Duration { return cmp.Or(time.Duration(r.Per), time.Second) }
 
-// AllowedPrefixes returns Allow as prefixes. An invalid entry becomes a prefix that contains no
-// address, because leaving it out could empty the list, which allows everyone.
-func (s Spec) AllowedPrefixes() (prefixes []netip.Prefix) {
-	for _, entry := range s.Allow {
-		prefixes = append(prefixes, parseAllowEntry(entry))
-	}
-	return prefixes
-}
-
-// parseAllowEntry parses an address or a prefix, and converts an IPv4-mapped one to IPv4.
-func parseAllowEntry(entry string) netip.Prefix {
-	var p netip.Prefix
-	if strings.Contains(entry, "/") {
-		p, _ = netip.ParsePrefix(entry) // zero on error
-	} else if a, err := netip.ParseAddr(entry); err == nil && a.Zone() == "" {
-		p = netip.PrefixFrom(a, a.BitLen())
-	}
-	if p.Addr().Is4In6() {
-		return netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
-	}
-	return p
-}
-
 // checkProxyOptions validates compress, sticky, allow, basic_auth and rate_limit.
 func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want string)) {
 	if problem := s.externalHTTPProblem(); problem != "" {
@@ -96,16 +72,12 @@ func (s Spec) externalHTTPProblem() string {
 	return ""
 }
 
+// checkAllow leaves the entries to specfile.Validate, because fsm imports no network package.
 func (s Spec) checkAllow(check func(ok bool, key string, value any, want string)) {
 	check(s.Public() || len(s.publishedPorts()) > 0, "allow", "",
 		"has no effect without routes or published ports, because it never restricts other containers: remove it")
 	check(len(s.Allow) > 0, "allow", "", "is empty: list addresses or prefixes such as 10.0.0.0/8, or remove the key to allow everyone")
 	check(len(s.Allow) <= maxAllowEntries, "allow", len(s.Allow), fmt.Sprintf("at most %d entries", maxAllowEntries))
-	for i, p := range s.AllowedPrefixes() {
-		key, value := fmt.Sprintf("allow[%d]", i), strconv.Quote(s.Allow[i])
-		check(p.IsValid(), key, value, "an IP address or a prefix, such as 192.0.2.7 or 10.0.0.0/8")
-		check(!p.IsValid() || p == p.Masked(), key, value, fmt.Sprintf("%s for the network, or %s for one address", p.Masked(), p.Addr()))
-	}
 }
 
 // checkBasicAuth never repeats a value, which may be a password, nor an invalid user name, which may

@@ -86,7 +86,7 @@ func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 	}
 	c.Spec.Source = decodeSource(query)
 	spec := specfile.Normalize(c.Spec)
-	if err := spec.Validate(); err != nil {
+	if err := specfile.Validate(spec); err != nil {
 		return nil, err
 	}
 	if err := v.CheckDependencies(spec); err != nil {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"orch/agent/specfile"
 	"orch/fsm"
 )
 
@@ -69,7 +70,7 @@ func loosenedAccess(current, target fsm.Spec) string {
 		return ""
 	}
 	var changes []string
-	allowed := current.AllowedPrefixes()
+	allowed := specfile.AllowedPrefixes(current)
 	isNew := func(p netip.Prefix) bool {
 		return !slices.ContainsFunc(allowed, func(a netip.Prefix) bool { return a.Bits() <= p.Bits() && a.Contains(p.Addr()) })
 	}
@@ -77,7 +78,7 @@ func loosenedAccess(current, target fsm.Spec) string {
 	case len(allowed) == 0:
 	case len(target.Allow) == 0:
 		changes = append(changes, "serves every address (no allow)")
-	case slices.ContainsFunc(target.AllowedPrefixes(), isNew):
+	case slices.ContainsFunc(specfile.AllowedPrefixes(target), isNew):
 		changes = append(changes, "allows other addresses")
 	}
 	var users []string

@@ -36,6 +36,14 @@ func TestPlanWarnsIfAFailedUpdateWouldUndoAccessRules(t *testing.T) {
 	}
 }
 
+func TestApplyRefusesAnInvalidAllowEntry(t *testing.T) {
+	_, c := startLeader(t)
+	err := c.Apply(t.Context(), fsm.Spec{Name: "web", Image: "web:1", Allow: []string{"office"}}, ApplyOptions{})
+	if err == nil || !strings.Contains(err.Error(), "allow[0]: expected an IP address") {
+		t.Errorf("error = %v, want a fault of allow[0]", err)
+	}
+}
+
 func TestLoosenedAccess(t *testing.T) {
 	current := fsm.Spec{Allow: []string{"10.0.0.0/16"}, BasicAuth: map[string]string{"ann": "1", "bob": "2"}}
 	for i, c := range []struct {

@@ -21,7 +21,7 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	}
 	spec.Source = decodeSource(r.URL.Query())
 	spec = specfile.Normalize(spec)
-	if err := spec.Validate(); err != nil {
+	if err := specfile.Validate(spec); err != nil {
 		return spec, err
 	}
 	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node

@@ -1,6 +1,63 @@
 package specfile
 
-import "gopkg.in/yaml.v3"
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"orch/fsm"
+)
+
+// Validate is [fsm.Spec.Validate] with a check of the addresses in allow.
+func Validate(s fsm.Spec) error {
+	var faults fsm.SpecError
+	if err := s.Validate(); err != nil && !errors.As(err, &faults) {
+		return err
+	}
+	for i, p := range AllowedPrefixes(s) {
+		f := fsm.Fault{Key: fmt.Sprintf("allow[%d]", i), Value: strconv.Quote(s.Allow[i])}
+		switch {
+		case !p.IsValid():
+			f.Want = "an IP address or a prefix, such as 192.0.2.7 or 10.0.0.0/8"
+		case p != p.Masked():
+			f.Want = fmt.Sprintf("%s for the network, or %s for one address", p.Masked(), p.Addr())
+		default:
+			continue
+		}
+		faults = append(faults, f)
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	return faults
+}
+
+// AllowedPrefixes returns s.Allow as prefixes. An invalid entry becomes a prefix that contains no
+// address, because leaving it out could empty the list, which allows everyone.
+func AllowedPrefixes(s fsm.Spec) (prefixes []netip.Prefix) {
+	for _, entry := range s.Allow {
+		prefixes = append(prefixes, parseAllowEntry(entry))
+	}
+	return prefixes
+}
+
+// parseAllowEntry parses an address or a prefix, and converts an IPv4-mapped one to IPv4.
+func parseAllowEntry(entry string) netip.Prefix {
+	var p netip.Prefix
+	if strings.Contains(entry, "/") {
+		p, _ = netip.ParsePrefix(entry) // zero on error
+	} else if a, err := netip.ParseAddr(entry); err == nil && a.Zone() == "" {
+		p = netip.PrefixFrom(a, a.BitLen())
+	}
+	if p.Addr().Is4In6() {
+		return netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
+	}
+	return p
+}
 
 // accessRuleExamples has the keys that restrict clients.
 var accessRuleExamples = map[string]string{

@@ -35,7 +35,7 @@ func TestAllowAcceptsAddressesAndPrefixes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := fmt.Sprint(specs[0].AllowedPrefixes()), "[192.0.2.7/32 ::1/128 2001:db8::/32 192.0.2.8/32 10.0.0.0/8]"; got != want {
+	if got, want := fmt.Sprint(AllowedPrefixes(specs[0])), "[192.0.2.7/32 ::1/128 2001:db8::/32 192.0.2.8/32 10.0.0.0/8]"; got != want {
 		t.Errorf("prefixes = %s, want %s", got, want)
 	}
 }

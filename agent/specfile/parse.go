@@ -111,7 +111,7 @@ func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
 	}
 	spec = Normalize(spec)
 	var invalid fsm.SpecError
-	if errors.As(spec.Validate(), &invalid) {
+	if errors.As(Validate(spec), &invalid) {
 		for _, f := range invalid {
 			if !c.hasFault(f.Key) {
 				c.faults = append(c.faults, Fault{file, c.lineOf(f.Key, root.Line), f.String()})
