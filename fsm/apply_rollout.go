@@ -75,8 +75,11 @@ func (d *draft) addRevision(s *Service, r Revision) {
 	if n := len(s.Revisions); n > 0 && s.Revisions[n-1].Outcome == Rolling {
 		old := &s.Revisions[n-1]
 		old.Outcome, old.Ended, old.Reason = Replaced, d.Stamp, fmt.Sprintf("by revision %d", r.Number)
+		if old.Build == r.Build { // the same update continues with other settings
+			r.Responses = old.Responses
+		}
 	}
-	s.Revisions = append(s.Revisions, r)
+	s.Revisions, s.ResponseReports = append(s.Revisions, r), nil
 	s.Spec = r.Spec
 	if s.Manual != 0 {
 		s.Manual = min(max(s.Manual, s.Spec.Scale.Min), s.Spec.Scale.Max)
@@ -162,7 +165,7 @@ func (e EndRollout) apply(d *draft) (any, error) {
 	s.Revisions = slices.Clone(s.Revisions)
 	r := &s.Revisions[len(s.Revisions)-1]
 	r.Outcome, r.Reason, r.Ended = e.Outcome, truncate(e.Reason), d.Stamp
-	s.Index = d.index
+	s.Index, s.ResponseReports = d.index, nil
 	kind := "rolled-out"
 	if e.Outcome == Failed {
 		kind = "roll-out-failed"

@@ -39,6 +39,8 @@ const (
 	KindStopService Kind = 27
 	KindTimeOutTask Kind = 28
 
+	KindReportResponses Kind = 29
+
 	// Authentication uses 30 to 39.
 	KindAdmit         Kind = 30
 	KindPutToken      Kind = 31
@@ -167,6 +169,8 @@ var formats = [256]commandFormat{
 	KindEndTask:     formatOf[EndTask](1),
 	KindStopService: formatOf[StopService](1),
 	KindTimeOutTask: formatOf[TimeOutTask](1),
+
+	KindReportResponses: formatOf[ReportResponses](1),
 
 	KindAdmit:         formatOf[Admit](1),
 	KindPutToken:      formatOf[PutToken](1),

@@ -150,6 +150,10 @@ func drawCommand(t *rapid.T, s *State) Command {
 			return BeginTask{Service: service, Build: maybeStale(t, sv.Newest().Build), Attempt: sv.Task.Attempt - drawUniform(t, 2), Node: node, Reason: drawReason(t)}
 		}},
 		{1, func() Command {
+			if sv, _ := s.Service(service); s.AtLevel() >= TrafficLevel && drawUniform(t, 2) == 0 {
+				total := CompareWindow(ResponseCounts{Requests: oneOf[int64](t, 1, 50, 200), Failures: 2}, ResponseCounts{Requests: 100})
+				return ReportResponses{Node: node, Service: service, Revision: maybeStale(t, sv.Newest().Number), Total: total}
+			}
 			if s.AtLevel() >= MemoryLevel && drawUniform(t, 3) == 0 {
 				return ReportMemory{Node: node, MemoryMiB: oneOf[int64](t, 0, 1024, 4096)}
 			}

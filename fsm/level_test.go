@@ -111,6 +111,9 @@ func TestRequiredLevel(t *testing.T) {
 			"140-confirm-lease":             {14, "key"},
 			"155-set-readiness":             {14, "row"},
 			"155-set-readiness-unready":     {14, "row"},
+
+			"05-put-service-level-15": {15, "spec.compress"},
+			"29-report-responses":     {15, "node"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

@@ -232,13 +232,17 @@ func TestClocksOnlyGoForward(t *testing.T) {
 	})
 }
 
-// tableBytes encodes a state without the fields that change with each lease.
+// tableBytes encodes a state without the fields that change with each lease or response report.
 func tableBytes(t interface{ Fatal(...any) }, s *State) []byte {
 	x := *s
 	x.Applied, x.Term, x.Changed, x.Stamp, x.Leases = 0, 0, 0, 0, nil
 	x.Services = slices.Clone(s.Services)
 	for i := range x.Services {
 		x.Services[i].Turn, x.Services[i].Buckets = 0, nil
+		x.Services[i].ResponseReports, x.Services[i].Revisions = nil, slices.Clone(x.Services[i].Revisions)
+		for j := range x.Services[i].Revisions {
+			x.Services[i].Revisions[j].Responses = Comparison{}
+		}
 	}
 	return snapshotBytes(t, &x)
 }

@@ -28,3 +28,6 @@ func ShortenReason(reason string, more int) string {
 	}
 	return strings.ToValidUTF8(reason[:head]+gap+reason[len(reason)-(limit-head-len(gap)):], "")
 }
+
+// ReasonTooFewRequests ends the reason of a rollout that succeeded without a verdict on its responses.
+const ReasonTooFewRequests = "; too few requests reached both versions to check rollout.max_errors"

@@ -187,6 +187,10 @@ func samples() map[string]Command {
 
 		"05-put-service-level-14": PutService{Spec: backupLevelSpec()},
 
+		"05-put-service-level-15": PutService{Spec: trafficLevelSpec()},
+		"29-report-responses": ReportResponses{Node: "n1", Service: "acts", Revision: 2, Total: Comparison{
+			New: ResponseCounts{200, 14, 900_000}, Old: ResponseCounts{1800, 0, 7_200_000}, Excess: 12_600_000, Variance: 1_251_806, Weight: 180_000_000}},
+
 		"100-request-standby": RequestStandby{Key: "db", By: "alice"},
 		"101-begin-standby":   BeginStandby{Key: "db", Seen: 41, To: "n2"},
 		"102-report-standby":  ReportStandby{ID: 42, Node: "n2", Bytes: 100, Copied: true},
@@ -227,5 +231,13 @@ func backupLevelSpec() Spec {
 				Backup: &Backup{Every: 300e9, Keep: "30d", Quiesce: QuiesceStop, Verify: []string{"check"}}},
 			{Name: "wal", Target: "/wal", Scope: ScopeReplica, Backup: &Backup{Dump: []string{"dump"}}},
 		},
+	}
+}
+
+// trafficLevelSpec sets every key of level 15.
+func trafficLevelSpec() Spec {
+	return Spec{
+		Name: "acts", Image: "acts:2", Rollout: Rollout{MaxErrors: "5%"}, Compress: true, Sticky: true, Allow: []string{"10.0.0.0/8"},
+		BasicAuth: map[string]string{"alice": "sealed:AQID"}, RateLimit: &RateLimit{Requests: 100, Per: 60e9},
 	}
 }

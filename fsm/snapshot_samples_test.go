@@ -73,3 +73,12 @@ func level14Snapshot() *State {
 		}},
 	}
 }
+
+// level15Snapshot is a state that sets every field of level 15.
+func level15Snapshot() *State {
+	spec, total := trafficLevelSpec(), samples()["29-report-responses"].(ReportResponses).Total
+	return &State{Level: 15, Applied: 50, Nodes: []Node{{ID: "n1", Status: NodeAlive}}, Services: []Service{{
+		Name: "acts", Spec: spec, ResponseReports: []ResponseReport{{Node: "n1", Total: total}},
+		Revisions: []Revision{{Number: 2, Build: 2, Spec: spec, Outcome: Rolling, Responses: total}},
+	}}}
+}

@@ -259,6 +259,9 @@ type Rollout struct {
 	Order string `json:"order,omitempty" yaml:"order,omitempty" level:"11"`
 	// Check is what an updated container must pass before the next one is replaced.
 	Check *Probe `json:"check,omitempty" yaml:"check,omitempty" level:"14"`
+	// MaxErrors is how far the new version's share of failed requests may exceed the old one's
+	// before the update is rolled back. Empty means no limit.
+	MaxErrors Percent `json:"max_errors,omitempty" yaml:"max_errors,omitempty" level:"15"`
 }
 
 const defaultMaxContainers = 10

@@ -153,6 +153,8 @@ type Service struct {
 	Inside int `json:"inside,omitempty" level:"8"`
 	// ReplicaAddresses are like Inside for its replicas, from replica 1; see ReplicaAddress.
 	ReplicaAddresses []int `json:"replica_addresses,omitempty" level:"14"`
+	// ResponseReports are kept only during a rollout, by Node. Revision.Responses has their sum.
+	ResponseReports []ResponseReport `json:"response_reports,omitempty" level:"15"`
 }
 
 // Unfit is a node that could not run a build of a service.
@@ -199,6 +201,8 @@ type Revision struct {
 	Outcome Outcome `json:"outcome"`
 	Reason  string  `json:"reason,omitempty"`
 	Ended   int64   `json:"ended,omitempty"` // timestamp of the outcome, ms
+	// Responses compares its build with the one that it replaced, while both were serving.
+	Responses Comparison `json:"responses,omitzero" level:"15"`
 }
 
 // Bucket holds the request statistics of one second.

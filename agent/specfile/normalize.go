@@ -23,8 +23,9 @@ func Normalize(spec fsm.Spec) fsm.Spec {
 	return normalizeHosts(normalizeOptions(spec).WithDefaults())
 }
 
-// normalizeOptions converts sizes and modes to their canonical form.
+// normalizeOptions converts sizes, percentages and modes to their canonical form.
 func normalizeOptions(spec fsm.Spec) fsm.Spec {
+	spec.Rollout.MaxErrors = spec.Rollout.MaxErrors.Normalized()
 	spec.ShmSize, spec.Files = spec.ShmSize.Normalized(), slices.Clone(spec.Files)
 	for i, f := range spec.Files {
 		spec.Files[i].Mode = f.Mode.Normalized()

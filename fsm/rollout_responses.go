@@ -1,0 +1,97 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// ResponseReport is what the proxy of one node has seen of the current rollout.
+type ResponseReport struct {
+	Node  string     `json:"node"`
+	Total Comparison `json:"total"`
+}
+
+// ReportResponses replaces a node's ResponseReport. It carries totals, so a report that is lost,
+// repeated or overtaken does no harm.
+type ReportResponses struct {
+	Node     string     `json:"node" level:"15"`
+	Service  string     `json:"service"`
+	Revision uint64     `json:"revision"`
+	Total    Comparison `json:"total"`
+}
+
+// Kind implements Command.
+func (ReportResponses) Kind() Kind { return KindReportResponses }
+
+// apply leaves Changed alone, like other request counts. The leader's next pass reads the result.
+func (r ReportResponses) apply(d *draft) (any, error) {
+	s, err := d.editService(r.Service)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := d.Node(r.Node); !ok {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(r.Node))
+	}
+	previous := s.ReportedBy(r.Node)
+	switch newest := s.Newest(); {
+	case !r.Total.inRange():
+		return nil, fmt.Errorf("%w: impossible response counts %+v", ErrOutOfRange, r.Total)
+	case newest.Number != r.Revision || newest.Outcome != Rolling:
+		return nil, fmt.Errorf("%w: revision %d of %s is not being rolled out", ErrStale, r.Revision, r.Service)
+	case r.Total.New.Requests <= previous.New.Requests:
+		return nil, nil
+	}
+	s.Revisions, s.ResponseReports = slices.Clone(s.Revisions), slices.Clone(s.ResponseReports)
+	i, found := s.findReport(r.Node)
+	if !found {
+		s.ResponseReports = slices.Insert(s.ResponseReports, i, ResponseReport{Node: r.Node})
+	}
+	s.ResponseReports[i].Total = r.Total
+	sum := &s.Revisions[len(s.Revisions)-1].Responses
+	*sum = sum.addMultiple(previous, -1).Add(r.Total)
+	return nil, nil
+}
+
+// These limits of one report keep the sum over a thousand nodes from overflowing.
+const (
+	maxReportedRequests  = 1 << 33
+	maxReportedLatencyUS = 1 << 53
+)
+
+func (c Comparison) inRange() bool {
+	within := func(n, limit int64) bool { return n >= 0 && n <= limit }
+	for _, v := range []ResponseCounts{c.New, c.Old} {
+		if !within(v.Requests, maxReportedRequests) || !within(v.Failures, v.Requests) || !within(v.LatencyUS, maxReportedLatencyUS) {
+			return false
+		}
+	}
+	limit := min(c.New.Requests, c.Old.Requests) * comparisonScale
+	return within(max(c.Excess, -c.Excess), limit) && within(c.Variance, limit) && within(c.Weight, limit)
+}
+
+func (sv Service) findReport(node string) (int, bool) {
+	return slices.BinarySearchFunc(sv.ResponseReports, node, func(r ResponseReport, node string) int { return cmp.Compare(r.Node, node) })
+}
+
+// ReportedBy returns the totals that a node has reported for the current rollout.
+func (sv Service) ReportedBy(node string) Comparison {
+	if i, ok := sv.findReport(node); ok {
+		return sv.ResponseReports[i].Total
+	}
+	return Comparison{}
+}
+
+func (s Spec) checkMaxErrors(check func(ok bool, key string, value any, want string)) {
+	const key = "rollout.max_errors"
+	if s.Rollout.MaxErrors == "" {
+		return
+	}
+	n, ok := s.Rollout.MaxErrors.number()
+	check(ok && n < 100, key, fmt.Sprintf("%q", s.Rollout.MaxErrors), "a percentage below 100% with its sign, such as 5% or 0.5%")
+	if s.RunOnce {
+		check(false, key, "", runOnceConflict)
+		return
+	}
+	check(s.Protocol != TCP, key, "", "cannot be set for a TCP service, whose responses the proxy does not read: use rollout.check instead")
+}
