@@ -53,6 +53,7 @@ type Node struct {
 	certificates *certificateService
 	suspects     *suspectReporter
 	sampler      *loadSampler
+	responses    *responseReporter
 	discovery    *discovery.Discovery // nil with the process engine
 	failover     *failover.Updater    // nil without --dns-name
 
@@ -125,6 +126,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.redirect = newPortRedirect(n)
 	n.https = &httpsListener{cfg: cfg, views: m.Views, proxy: n.proxy, log: n.log}
 	n.failover = newDNSFailover(cfg, m.Views, m.Peers, n.log)
+	n.responses = newResponseReporter(n)
 	n.sampler = &loadSampler{
 		self: cfg.NodeID, clusterID: m.Identity.ClusterID, views: m.Views, proxy: n.proxy, predecessor: n.predecessor, engine: eng,
 		log: n.log,

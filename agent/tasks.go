@@ -55,6 +55,8 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"volumes", n.volumes.run},
 		{"in-flight sampling", n.sampler.sampleInFlight},
 		{"cpu sampling", n.sampler.sampleCPU},
+		{"response sampling", n.responses.sample},
+		{"response reports", n.responses.report},
 		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},
 		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},
 		{"https", func(ctx context.Context) error { return n.https.run(ctx, n.systemd.listenPublic) }},

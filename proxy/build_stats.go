@@ -3,15 +3,16 @@ package proxy
 import (
 	"maps"
 	"net/http"
-	"sync/atomic"
+	"sync"
 	"time"
 )
 
-// BuildResponses counts the attempts on the rows of one build, since the service has had
-// CountBuilds. A request that is retried counts once for each row that it was sent to.
+// BuildResponses counts the attempts on the rows of one build on one node, since the service has
+// had CountBuilds. A request that is retried counts once for each row that it was sent to.
 type BuildResponses struct {
 	Service  string
 	Build    uint64
+	Node     string
 	Requests uint64
 	Failures uint64        // 5xx responses, and attempts without a valid response
 	Latency  time.Duration // sum of the times until the response header or the failure
@@ -22,7 +23,11 @@ type buildKey struct {
 	build   uint64
 }
 
-type buildStats struct{ successes, failures, nanos atomic.Uint64 }
+// buildStats keeps nodes apart, so that the failures of a lost node are not blamed on the build.
+type buildStats struct {
+	mu     sync.Mutex
+	byNode map[string]BuildResponses
+}
 
 // BuildResponses returns the counts of the services that have CountBuilds.
 func (p *Proxy) BuildResponses() []BuildResponses {
@@ -30,8 +35,12 @@ func (p *Proxy) BuildResponses() []BuildResponses {
 	defer p.mu.Unlock()
 	var out []BuildResponses
 	for k, s := range p.builds {
-		failures := s.failures.Load()
-		out = append(out, BuildResponses{k.service, k.build, s.successes.Load() + failures, failures, time.Duration(s.nanos.Load())})
+		s.mu.Lock()
+		for node, c := range s.byNode {
+			c.Service, c.Build, c.Node = k.service, k.build, node
+			out = append(out, c)
+		}
+		s.mu.Unlock()
 	}
 	return out
 }
@@ -43,7 +52,7 @@ func (p *Proxy) buildStatsOf(s *Service, build uint64) *buildStats {
 	}
 	k := buildKey{s.Name, build}
 	if p.builds[k] == nil {
-		p.builds[k] = &buildStats{}
+		p.builds[k] = &buildStats{byNode: map[string]BuildResponses{}}
 	}
 	return p.builds[k]
 }
@@ -62,17 +71,25 @@ func (rs *requestState) countResponse(u *upstream, code int) {
 	if s == nil || rs.attemptStart.IsZero() {
 		return
 	}
-	s.nanos.Add(uint64(time.Since(rs.attemptStart)))
+	latency := time.Since(rs.attemptStart)
 	rs.attemptStart = time.Time{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.byNode[u.Node]
+	c.Requests++
+	c.Latency += latency
 	if code >= http.StatusInternalServerError {
-		s.failures.Add(1)
-	} else {
-		s.successes.Add(1)
+		c.Failures++
 	}
+	s.byNode[u.Node] = c
 }
 
-// countFailure counts an attempt that got no response, unless the client or this node is at fault.
+// countFailure counts an attempt that got no response, unless the client, this node or the network
+// is at fault.
 func (rs *requestState) countFailure(u *upstream, err error) {
+	if isNetworkUnreachable(err) {
+		return
+	}
 	if code := responseFor(err).status; code == http.StatusBadGateway || code == http.StatusGatewayTimeout {
 		rs.countResponse(u, code)
 	}

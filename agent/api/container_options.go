@@ -46,10 +46,17 @@ func withoutOptions(spec fsm.Spec) fsm.Spec {
 }
 
 // sendSpec posts a spec, and returns notes on what it had to omit. A Compose file that an earlier
-// release accepted keeps working during an upgrade.
+// release accepted keeps working during an upgrade, and so do the specs that orch ships.
 func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (notes []string, err error) {
 	noScopes, err := c.postSpec(ctx, path, spec, o, out)
 	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBadRequest) // an older node does not know the key
+	if refused && spec.Rollout.MaxErrors != "" {
+		if status, statusErr := c.Status(ctx); statusErr == nil && status.Upgrade.Level < fsm.TrafficLevel {
+			spec.Rollout.MaxErrors = ""
+			notes, err = c.sendSpec(ctx, path, spec, o, out)
+			return append(notes, maxErrorsIgnored), err
+		}
+	}
 	if plain := withoutOptions(spec); refused && spec.Source.Compose && !fsm.SameContainers(spec, plain) {
 		if status, statusErr := c.Status(ctx); statusErr == nil && status.Upgrade.Level < fsm.ContainerOptionsLevel {
 			notes = append(notes, optionsIgnored)

@@ -109,6 +109,7 @@ func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
 	for i, spec := range specs {
 		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
 		spec.SecretArgs, spec.BasicAuth = nil, nil
+		spec.Rollout.MaxErrors = "" // an older node does not know the key
 		query := url.Values{}
 		encodeSource(query, spec)
 		list[i] = checkedSpec{spec, query.Encode()}

@@ -254,6 +254,8 @@ type RevisionInfo struct {
 	// Lost is set if no node has its image anymore.
 	Lost bool `json:"lost,omitempty"`
 
+	Responses RolloutResponses `json:"responses,omitzero"`
+
 	RevisionProgress
 }
 
@@ -263,7 +265,7 @@ func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
 	for i, r := range sv.Revisions {
 		info := RevisionInfo{
 			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: displayWhy(r),
-			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{},
+			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{}, Responses: responsesOf(r),
 		}
 		info.RevisionProgress = progressOf(v, sv, r)
 		image, kept := v.Image(r.ImageKey())

@@ -46,6 +46,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.EndVerification:
 		return requireSelf(c.Node)
+	case fsm.ReportResponses:
+		return requireSelf(c.Node)
 	case fsm.ReportMemory:
 		return requireSelf(c.Node)
 	case fsm.ReportVolumes:

@@ -69,7 +69,8 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	p.Digest, p.Missing, p.ImageVolumes = image.Digest, image.Missing, imageVolumes
-	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
+	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)),
+		maxErrorsNote(spec, p), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
 	writeJSON(w, http.StatusOK, p)
 }

@@ -19,7 +19,8 @@ const crashLoopRestarts = 3
 const crashLoopLimit = 2 * time.Minute
 
 // planRollout marks each service's newest revision as good once it is rolled out. If one of its
-// containers does not become healthy in time, it rolls back to the last good revision.
+// containers does not become healthy in time, or it fails too many requests, it rolls back to the
+// last good revision.
 func planRollout(v *fsm.State, now int64) []Action {
 	var plan []Action
 	moves := optionalMoves{portOwners: v.PortOwners()}
@@ -29,8 +30,9 @@ func planRollout(v *fsm.State, now int64) []Action {
 			continue
 		}
 		s := replicaSetOf(v, sv, moves, now)
-		if !s.awaitsTask && (sv.Completed() || !sv.Spec.RunOnce && s.rolledOut(newest, now)) {
-			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted)
+		failedRequests := responseFailure(sv)
+		if failedRequests == "" && !s.awaitsTask && (sv.Completed() || !sv.Spec.RunOnce && s.rolledOut(newest, now)) {
+			reason := fmt.Sprintf("%d of %d containers updated and healthy", len(s.kept), s.wanted) + tooFewRequestsSuffix(sv)
 			if sv.Completed() {
 				reason = "completed with exit code 0"
 			}
@@ -39,6 +41,9 @@ func planRollout(v *fsm.State, now int64) []Action {
 			continue
 		}
 		reason, bad := rolloutFailure(v, sv, now)
+		if !bad && failedRequests != "" {
+			reason, bad = failedRequests, true
+		}
 		if s.pull.failed && !sv.BuildWasGood(newest.Build) && len(v.Rows(sv.Name)) > 0 {
 			reason, bad = s.pull.waitReason, true
 		}

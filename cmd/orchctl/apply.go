@@ -311,6 +311,9 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 			if err == nil && !inProgress {
 				break // it ended before this command, and the service may have recovered long since
 			}
+			if i >= 0 && list[i].Outcome != fsm.Rolling && a.output != "json" {
+				printResponses(a.stdout, p.Service, list[i].Responses)
+			}
 			if i >= 0 && list[i].Outcome == fsm.Good {
 				if a.output != "json" {
 					fmt.Fprintf(a.stdout, "service %s: %s\n", p.Service, rolloutSuccess(list[i]))

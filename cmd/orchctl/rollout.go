@@ -83,6 +83,7 @@ func (a *app) historyCommand() *cobra.Command {
 						fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n",
 							r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason)
 					}
+					responsesTable(w, list)
 				})
 			})
 		},

@@ -1,0 +1,31 @@
+package control
+
+import (
+	"fmt"
+
+	"orch/fsm"
+)
+
+// judgedByResponses reports whether rollout.max_errors applies to a service's newest revision. It
+// does not apply to a first version or to a rollback.
+func judgedByResponses(sv fsm.Service) bool {
+	r := sv.Newest()
+	return sv.Spec.Rollout.MaxErrors != "" && r.Outcome == fsm.Rolling && r.Build > 1 && r.From == 0 && !sv.BuildWasGood(r.Build)
+}
+
+// responseFailure returns why the responses of the newest revision fail its rollout, or "".
+func responseFailure(sv fsm.Service) string {
+	responses, limit := sv.Newest().Responses, sv.Spec.Rollout.MaxErrors
+	if !judgedByResponses(sv) || !responses.Exceeds(limit) {
+		return ""
+	}
+	return fmt.Sprintf("more failed requests than rollout.max_errors (%s) allows: %s", limit, responses.Summary())
+}
+
+// tooFewRequestsSuffix returns a note for the reason of a rollout that succeeds without a verdict.
+func tooFewRequestsSuffix(sv fsm.Service) string {
+	if !judgedByResponses(sv) || !sv.Newest().Responses.TooFew(sv.Spec.Rollout.MaxErrors) {
+		return ""
+	}
+	return fsm.ReasonTooFewRequests
+}
