@@ -31,10 +31,12 @@ resources:
   cpus: 1
   pids: 256
 
-# Rolling updates replace one container at a time, and roll back if it is not healthy in time.
+# Rolling updates replace one container at a time, and roll back if it is not healthy in time or
+# fails more requests than the old version.
 rollout:
   parallel: 1
   healthy_within: 30s
+  max_errors: 5%
 
 turn: leased
 max_body: 16777216

@@ -16,6 +16,7 @@ volumes:
     scope: cluster
 scale: {min: 1, max: 10}
 resources: {memory_mib: 256, cpus: 1, pids: 256}
+rollout: {max_errors: 5%}
 ---
 name: acts
 image: acts:latest
@@ -34,3 +35,4 @@ volumes:
     scope: cluster
 scale: {min: 1, max: 10}
 resources: {memory_mib: 256, cpus: 1, pids: 256}
+rollout: {max_errors: 5%}

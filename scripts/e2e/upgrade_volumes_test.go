@@ -49,6 +49,7 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 			for _, n := range c.Nodes { // a new one and an old one
 				s.expect(n, "scope is ignored", "apply", "--dry-run", "-f", cache)
 				s.expect(n, "scope is ignored", "apply", "--yes", "-f", s.files["acts"])
+				s.expect(n, "rollout.max_errors is ignored", "apply", "--dry-run", "-f", s.files["acts"])
 			}
 			s.upgradeNode(c.Nodes[1])
 			s.eventually("upgrade finished", "upgrade", "--finish")
