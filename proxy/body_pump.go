@@ -17,6 +17,7 @@ type bodyPump struct {
 	rc        *upstreamConn
 	startedAt time.Time
 	total     int64
+	maxBody   int64
 	done      chan struct{} // nil until it is started
 	err       error         // set before done is closed
 	stopping  atomic.Bool
@@ -30,7 +31,9 @@ var errStopped = errors.New("the rest of the request body is no longer needed")
 
 const copySize = 32 << 10 // size of a body copy buffer
 
-func newBodyPump(c *clientConn) *bodyPump { return &bodyPump{c: c} }
+func newBodyPump(c *clientConn) *bodyPump {
+	return &bodyPump{c: c, maxBody: c.bufs.state.service.MaxBody}
+}
 
 // started reports whether part of the body may have been consumed.
 func (p *bodyPump) started() bool { return p != nil && p.done != nil }
@@ -119,11 +122,13 @@ func (p *bodyPump) aborted() bool { return p != nil && p.stopping.Load() }
 func (p *bodyPump) run() {
 	defer close(p.done)
 	defer p.c.recoverRequest(p.rc)
-	r := &p.c.bufs.req
-	if r.chunked {
+	switch bufs := p.c.bufs; {
+	case !bufs.req.chunked:
+		p.err = p.sendFixedLength(bufs.req.length)
+	case bufs.stream != nil:
+		p.err = p.sendStream(bufs.stream)
+	default:
 		p.err = p.sendChunked()
-	} else {
-		p.err = p.sendFixedLength(r.length)
 	}
 	if p.err == nil {
 		p.mu.Lock()
@@ -204,7 +209,6 @@ func (p *bodyPump) splice(s *splicePipe, left int64) error {
 // sendChunked decodes a chunked body and re-encodes it for the upstream.
 func (p *bodyPump) sendChunked() error {
 	bufs := p.c.bufs
-	limit := bufs.state.service.MaxBody
 	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
 	defer p.c.proxy.copyBufs.Put(buf)
 	var out []byte
@@ -224,8 +228,8 @@ func (p *bodyPump) sendChunked() error {
 				return err
 			}
 			p.total += int64(len(data))
-			if limit > 0 && p.total > limit {
-				return bodyTooLarge(limit)
+			if p.maxBody > 0 && p.total > p.maxBody {
+				return bodyTooLarge(p.maxBody)
 			}
 			if len(data) > 0 {
 				out = appendChunk(out, data)
@@ -307,7 +311,7 @@ func (p *bodyPump) read(b []byte) (int, error) {
 // retried.
 func (p *bodyPump) readError(err error) error {
 	switch {
-	case errors.Is(err, io.EOF):
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return errBodyTruncated
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return errClientGone

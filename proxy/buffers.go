@@ -13,6 +13,7 @@ type requestBuffers struct {
 	req     request
 	resp    response
 	state   requestState
+	stream  *http2Stream // nil for HTTP/1.x
 
 	responseChunks, requestChunks chunkReader
 }

@@ -33,6 +33,7 @@ func renderErrorPage(title, text, icon, refresh string) []byte {
 // SVG paths that the page draws inside a circle.
 const (
 	iconClock   = "M12 6.5V12l3.5 2"
+	iconLock    = "M8.5 11h7v5h-7zM10 11V9.5a2 2 0 0 1 4 0V11"
 	iconCompass = "M16 8l-2.5 5.5L8 16l2.5-5.5z"
 )
 
@@ -40,6 +41,9 @@ var (
 	pageNotFound    = renderErrorPage("Page not found", "There is no such page here. Check the address for typos.", iconCompass, "")
 	pageUnavailable = renderErrorPage("One moment, please",
 		"This site is temporarily unavailable. The page will reload automatically when it’s back.", iconClock, autoRefresh)
+	pageForbidden       = renderErrorPage("Access denied", "This site is not available from your network.", iconLock, "")
+	pageUnauthorized    = renderErrorPage("Please sign in", "Reload the page to enter your user name and password.", iconLock, "")
+	pageTooManyRequests = renderErrorPage("Too many requests", "Please wait a moment, and then reload the page.", iconClock, "")
 )
 
 // errorPage returns the HTML page for the response, or nil if browsers get the JSON error too, as
@@ -76,10 +80,10 @@ func (r *request) acceptsHTML() bool {
 // content returns the response body and the header fields that describe it.
 func (r *localResponse) content(browser bool) (fields string, body []byte) {
 	if body = r.errorPage(); browser && body != nil {
-		return "Content-Type: text/html; charset=utf-8\r\nCache-Control: no-store\r\nVary: Accept\r\n", body
+		return "Content-Type: text/html; charset=utf-8\r\nCache-Control: no-store\r\nVary: Accept\r\n" + r.fields, body
 	}
 	if contentType := r.contentType(); contentType != "" {
 		fields = "Content-Type: " + contentType + "\r\n"
 	}
-	return fields, r.body()
+	return fields + r.fields, r.body()
 }

@@ -43,7 +43,12 @@ func (c *clientConn) serveRequest(streaming bool) {
 	} else if !bufs.req.wantsUpgrade() {
 		pump = newBodyPump(c)
 	}
-	c.finishRequest(c.forwardWithRetries(pump))
+	code, err := c.forwardWithRetries(pump)
+	if err != nil {
+		c.writeError(err, pump != nil || !bufs.req.keepAlive())
+		code = responseFor(err).status
+	}
+	c.finishRequest(code)
 }
 
 // finishRequest releases and records a request that completed with the given status code.
@@ -57,12 +62,10 @@ func (c *clientConn) finishRequest(code int) {
 	}
 }
 
-// admit checks a request against its service's redirects and limits.
+// admit checks a request against its service's rules and limits.
 func (c *clientConn) admit() error {
-	if state := &c.bufs.state; state.listenerService == "" {
-		if err := state.service.matchRedirect(state.host, state.path, unsafeString(c.bufs.req.target)); err != nil {
-			return err
-		}
+	if err := c.bufs.state.admit(c.ctx, &c.peer, &c.bufs.req, unsafeString(c.bufs.req.target)); err != nil {
+		return err
 	}
 	if maxBody := c.bufs.state.service.MaxBody; maxBody > 0 && c.bufs.req.length > maxBody {
 		return bodyTooLarge(maxBody)
@@ -93,34 +96,31 @@ func (c *clientConn) writeError(err error, closeAfter bool) {
 }
 
 // forwardWithRetries sends the request to the row whose turn it is, and retries on other rows when
-// that is safe. It returns the status code that the client got.
-func (c *clientConn) forwardWithRetries(pump *bodyPump) int {
+// that is safe. It returns the status code that the client got, or the error to respond with.
+func (c *clientConn) forwardWithRetries(pump *bodyPump) (code int, err error) {
 	state := &c.bufs.state
 	for {
 		if err := state.claimUpstream(c.ctx); err != nil {
-			c.writeError(err, pump != nil || !c.bufs.req.keepAlive())
-			return responseFor(err).status
+			return 0, err
 		}
 		u := state.upstream
 		if u.HTTP2 {
-			c.writeError(errHTTP2Required, pump != nil || !c.bufs.req.keepAlive())
-			return errHTTP2Required.status
+			return 0, errHTTP2Required
 		}
 		result := c.attempt(u, pump)
 		if result.err == nil && !result.retry {
-			return result.code
+			return result.code, nil
 		}
 		if result.responded {
 			c.closing = true // the client has a partial response, so no other can follow
-			return result.code
+			return result.code, nil
 		}
 		if result.retry {
 			state.prepareRetry(u, errUnreachable)
 			continue
 		}
 		if err := state.handleFailure(u, result.err, result.sent, !pump.started()); err != nil {
-			c.writeError(err, pump != nil || !c.bufs.req.keepAlive())
-			return responseFor(err).status
+			return 0, err
 		}
 	}
 }

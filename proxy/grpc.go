@@ -74,7 +74,9 @@ func (r *localResponse) grpcCode() codes.Code {
 		return codes.Unimplemented
 	case http.StatusForbidden:
 		return codes.PermissionDenied
-	case http.StatusRequestEntityTooLarge, http.StatusRequestHeaderFieldsTooLarge:
+	case http.StatusUnauthorized:
+		return codes.Unauthenticated
+	case http.StatusTooManyRequests, http.StatusRequestEntityTooLarge, http.StatusRequestHeaderFieldsTooLarge:
 		return codes.ResourceExhausted
 	}
 	return codes.Internal

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net/netip"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 
 // peerInfo holds the client details that are the same for all requests on a connection.
 type peerInfo struct {
+	addr      netip.Addr
 	ip        string
 	forwarded string // for=…
 	scheme    string
@@ -17,7 +19,7 @@ type peerInfo struct {
 }
 
 func (p *Proxy) newPeerInfo(peer netip.Addr, secure bool) peerInfo {
-	info := peerInfo{ip: peer.String(), forwarded: forwardedFor(peer), scheme: "http", trusted: p.cfg.trusts(peer)}
+	info := peerInfo{addr: peer, ip: peer.String(), forwarded: forwardedFor(peer), scheme: "http", trusted: p.cfg.trusts(peer)}
 	if secure {
 		info.scheme = "https"
 	}
@@ -97,8 +99,11 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 	if r.stripLen > 0 {
 		b = appendField(b, forwardedPrefixHeader, r.target[:r.stripLen])
 	}
-	b = append(b, "Via: 1."...)
-	b = append(b, '0'+r.minor)
+	if r.http2 {
+		b = append(b, "Via: 2.0"...)
+	} else {
+		b = append(append(b, "Via: 1."...), '0'+r.minor)
+	}
 	b = append(b, " orchd\r\nX-Request-Id: "...)
 	if r.id == nil {
 		r.id = appendRequestID(r.idBuf[:0])
@@ -188,6 +193,9 @@ func (re *response) append(b []byte, r *request, state *requestState, closeAfter
 			b = f.append(b)
 		}
 	}
+	if state.service.sticky != nil && (re.code >= 200 || re.code == 101) {
+		b = state.appendStickyCookie(b)
+	}
 	if re.code == 101 {
 		return append(re.appendUpgrade(b), "\r\n"...)
 	}
@@ -200,9 +208,9 @@ func (re *response) append(b []byte, r *request, state *requestState, closeAfter
 	}
 	switch {
 	case re.code == 204:
-	case re.length >= 0:
+	case re.length >= 0 && !re.compressed:
 		b = appendLength(b, re.length)
-	case re.hasNoBody(r.method):
+	case re.hasNoBody(r.method), r.http2:
 	case r.minor == 1:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	}
@@ -226,7 +234,7 @@ func (rs *requestState) appendDebugHeaders(b []byte) []byte {
 	b = append(b, "\r\nX-Orch-Turn: "...)
 	b = strconv.AppendUint(b, rs.turn, 10)
 	b = append(b, ' ')
-	b = append(b, rs.source...)
+	b = append(b, cmp.Or(rs.source, "sticky")...) // a request with a sticky cookie takes no turn
 	return append(b, "\r\n"...)
 }
 

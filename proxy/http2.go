@@ -2,59 +2,75 @@ package proxy
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"io"
-	"log"
-	"net"
 	"net/http"
-	"net/http/httptrace"
-	"net/http/httputil"
 	"net/netip"
-	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 )
 
-// This file is the net/http path: net/http's server and reverse proxy around the same requestState
-// as the native path. It serves HTTP/2, and is the reference in tests of the native path.
+// This file admits the requests that arrive through net/http's server, and selects their path.
 
 // ServeHTTP serves one request.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	rec := &responseRecorder{ResponseWriter: w}
+	e := &httpExchange{proxy: p, in: r, out: responseRecorder{ResponseWriter: w}}
+	e.identifyPeer()
 	if r.ProtoMajor > 1 {
-		rec.writeTimeout = p.cfg.BodyTimeout
-		defer rec.extendDeadline() // buffered output is written after the handler returns
+		e.out.writeTimeout = p.cfg.BodyTimeout
+		defer e.out.extendDeadline() // buffered output is written after the handler returns
 	}
 	if r.ProtoMajor == 1 { // otherwise the server reads the whole body before it sends a response
 		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil {
 			p.cfg.Logger.Debug("failed to enable full duplex", "reason", err)
 		}
 	}
-	exchange := &httpExchange{proxy: p, in: r, out: rec}
 	defer func() {
-		exchange.state.releaseUpstream()
-		host, _, _ := net.SplitHostPort(r.RemoteAddr)
-		p.recordRequest(&exchange.state, rec.status, r.Method, r.RequestURI, host, exchange.id)
+		e.state.releaseUpstream()
+		p.recordRequest(&e.state, e.out.status, r.Method, r.RequestURI, e.peer.ip, e.id)
 	}()
-	if err := exchange.admit(r); err != nil {
-		exchange.writeError(rec, err)
-	} else {
-		exchange.forward(rec, r)
+	if err := e.serve(); err != nil {
+		e.writeError(&e.out, err)
 	}
 }
 
-// httpExchange is the state of one request on the net/http path.
+// httpExchange is the state of one request that arrived through net/http's server.
 type httpExchange struct {
 	proxy *Proxy
+	conn  *trackedConn // nil unless the proxy passed the connection to net/http as HTTP/2
+	peer  peerInfo
 	in    *http.Request
 	state requestState
 	id    string       // X-Request-Id, once the request has been sent
 	body  *requestBody // nil if there is no body or it must not be read
-	out   *responseRecorder
+	out   responseRecorder
+}
+
+func (e *httpExchange) identifyPeer() {
+	if e.conn, _ = e.in.Context().Value(trackedConnKey{}).(*trackedConn); e.conn != nil {
+		e.peer = e.conn.peerInfo
+		return
+	}
+	addr, _ := netip.ParseAddrPort(e.in.RemoteAddr) // an invalid address is neither trusted nor allowed
+	e.peer = e.proxy.newPeerInfo(addr.Addr().Unmap(), e.in.TLS != nil)
+}
+
+// serve forwards the request, or returns the error to respond with.
+func (e *httpExchange) serve() error {
+	if err := e.admit(e.in); err != nil {
+		return err
+	}
+	if out, ok := e.out.ResponseWriter.(streamWriter); ok && e.conn != nil && !e.proxy.cfg.NetHTTP {
+		// The row decides the path, because a rolling update can change a service's protocol.
+		if err := e.state.claimUpstream(e.in.Context()); err != nil {
+			return err
+		}
+		if !e.state.upstream.HTTP2 {
+			if err := e.forwardStream(out); err != errHTTP2Required {
+				return err
+			}
+		}
+	}
+	e.forward(&e.out, e.in)
+	return nil
 }
 
 // hasUnreadBody reports whether part of an HTTP/1 request body is unread. The connection must then
@@ -70,14 +86,16 @@ func (e *httpExchange) admit(r *http.Request) error {
 	if r.URL.Host != "" {
 		path = cmp.Or(path, "/") // http://host has an empty path
 	}
-	if err := e.state.begin(e.proxy, listenerServiceFrom(r.Context()), r.Method, r.Host, path, time.Now(), e.intercept(r, path)); err != nil {
+	listenerService := ""
+	if e.conn != nil {
+		listenerService = e.conn.listenerService
+	}
+	if err := e.state.begin(e.proxy, listenerService, r.Method, r.Host, path, time.Now(), e.intercept(r, path)); err != nil {
 		return err
 	}
 	s := e.state.service
-	if e.state.listenerService == "" {
-		if err := s.matchRedirect(r.Host, path, r.URL.RequestURI()); err != nil {
-			return err
-		}
+	if err := e.state.admit(r.Context(), &e.peer, mapHeader{r.Header}, originForm(r)); err != nil {
+		return err
 	}
 	if r.ProtoMajor > 1 {
 		if err := e.checkHeaderLimits(r); err != nil {
@@ -119,254 +137,17 @@ func (e *httpExchange) checkHeaderLimits(r *http.Request) error {
 		return errTargetTooLong
 	case fields > limits.fields:
 		return errTooManyFields
-	case !validHost([]byte(r.Host)):
+	case !isProtocolToken(r.Method):
+		return errRequestLine
+	case r.URL.Opaque != "":
+		return errTarget
+	case !validHost(unsafeBytes(r.Host)):
 		return errHost
 	}
 	for _, host := range r.Header["Host"] { // must match :authority, which is in r.Host
 		if !strings.EqualFold(host, r.Host) {
 			return errHost
 		}
-	}
-	return nil
-}
-
-// forward sends the request through httputil.ReverseProxy with e as the transport. The reverse
-// proxy removes hop-by-hop headers, handles upgrades, and streams in both directions.
-func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
-	if r.Body != nil && r.Body != http.NoBody {
-		limited, isGRPCCall := r.Body, e.state.service.usesHTTP2() && isGRPCRequest(r)
-		if n := e.state.service.MaxBody; n > 0 && !isGRPCCall {
-			limited = http.MaxBytesReader(w, r.Body, n)
-		}
-		e.body = &requestBody{
-			ReadCloser: limited, cfg: &e.proxy.cfg, remaining: r.ContentLength, start: time.Now(),
-			expectContinue: r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1), continueSent: make(chan struct{}),
-			done: make(chan struct{}),
-		}
-		if isGRPCCall {
-			e.body.cfg = &e.proxy.grpcCfg
-		}
-		if r.ProtoMajor > 1 {
-			e.body.setDeadline = http.NewResponseController(w).SetReadDeadline
-		}
-		w.onContinue = sync.OnceFunc(func() { close(e.body.continueSent) })
-		defer e.body.finish()
-		r.Body = e.body
-	}
-	if !upgradeAllowed(r.Method, r.Header.Get("Upgrade")) || e.body != nil || !r.ProtoAtLeast(1, 1) {
-		r.Header.Del("Upgrade") // protocols such as h2c would hide later requests from the proxy
-	}
-	proxy := httputil.ReverseProxy{
-		Transport:      e,
-		Rewrite:        e.rewrite,
-		FlushInterval:  -1,
-		ModifyResponse: e.modifyResponse,
-		ErrorHandler:   func(w http.ResponseWriter, _ *http.Request, err error) { e.writeError(w, err) },
-		ErrorLog:       log.New(io.Discard, "", 0), // relevant errors already appear in responses or metrics
-	}
-	proxy.ServeHTTP(w, r)
-}
-
-// rewrite prepares the upstream request and sets its forwarding headers. A trusted peer's values
-// take precedence.
-func (e *httpExchange) rewrite(r *httputil.ProxyRequest) {
-	r.Out.URL.Scheme, r.Out.Host = "http", r.In.Host
-	r.Out.URL.RawQuery = r.In.URL.RawQuery // keep what net/url cannot parse; the container may understand it
-	if r.In.ContentLength == 0 || r.In.ProtoMajor == 1 && r.In.ProtoMinor == 0 {
-		r.Out.Header.Del("Expect") // there is no body, or the client does not support 100 Continue
-	}
-	if stripLen := e.state.stripLen; stripLen > 0 {
-		sent := r.In.URL.EscapedPath()
-		end := encodedPrefixLen(sent, stripLen)
-		r.Out.URL.Path, r.Out.URL.RawPath = stripPath(r.In.URL.Path, stripLen), stripPath(sent, end)
-		defer r.Out.Header.Add(forwardedPrefixHeader, sent[:end]) // after any values from the client
-	}
-	peer, err := netip.ParseAddrPort(r.In.RemoteAddr)
-	trusted := err == nil && e.proxy.cfg.trusts(peer.Addr().Unmap())
-	for name := range r.Out.Header {
-		switch classifyField([]byte(name)) {
-		case fieldKeepAlive, fieldHopByHop, fieldAlias, fieldOrch:
-			delete(r.Out.Header, name)
-		case fieldProxyInfo:
-			if !trusted {
-				delete(r.Out.Header, name)
-			}
-		}
-	}
-	if trusted {
-		for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "Forwarded"} {
-			r.Out.Header[name] = r.In.Header[name]
-		}
-	} else {
-		r.Out.Header.Del("Forwarded")
-	}
-	host, proto := r.Out.Header.Get("X-Forwarded-Host"), r.Out.Header.Get("X-Forwarded-Proto")
-	r.SetXForwarded()
-	if host != "" {
-		r.Out.Header.Set("X-Forwarded-Host", host)
-	} else if r.In.Host == "" {
-		r.Out.Header.Del("X-Forwarded-Host")
-	}
-	if proto != "" {
-		r.Out.Header.Set("X-Forwarded-Proto", proto)
-	}
-	scheme := "http"
-	if r.In.TLS != nil {
-		scheme = "https"
-	}
-	r.Out.Header.Add("Forwarded", forwardedFor(peer.Addr().Unmap())+string(appendForwarded(nil, r.In.Host, scheme)))
-	for _, v := range r.In.Header.Values("X-Request-Id") {
-		if validRequestID(v) {
-			e.id = v
-		}
-	}
-	if e.id == "" {
-		e.id = string(appendRequestID(nil))
-	}
-	r.Out.Header.Set("X-Request-Id", e.id)
-	r.Out.Header.Add("Via", fmt.Sprintf("%d.%d orchd", r.In.ProtoMajor, r.In.ProtoMinor))
-	if n, applies := maxForwards(r.In); applies {
-		r.Out.Header.Set("Max-Forwards", strconv.FormatInt(n-1, 10))
-	}
-}
-
-// RoundTrip sends the request to the row whose turn it is, and retries on other rows when that is
-// safe. Each row is tried at most once.
-func (e *httpExchange) RoundTrip(r *http.Request) (*http.Response, error) {
-	for {
-		if err := e.state.claimUpstream(r.Context()); err != nil {
-			return nil, err
-		}
-		u := e.state.upstream
-		resp, sent, err := e.send(r, u)
-		if err != nil {
-			if r.Context().Err() != nil {
-				err = errClientGone
-			}
-			if e.body != nil && e.body.clientErr.Load() != nil { // not the row's fault
-				return nil, requestBodyError(*e.body.clientErr.Load())
-			}
-			if err := e.state.handleFailure(u, err, sent, e.body == nil || !e.body.read.Load()); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		e.state.countResponse(u, resp.StatusCode)
-		if resp.StatusCode >= 500 {
-			browser := acceptsHTML(r.Method, []byte(r.Header.Get("Accept")))
-			switch retry, err := e.state.afterServerError(r.Context(), resp.StatusCode, u, e.body == nil, browser); {
-			case err != nil:
-				resp.Body.Close()
-				return nil, err
-			case retry:
-				resp.Body.Close()
-				e.state.prepareRetry(u, errUnreachable)
-				continue
-			}
-		}
-		e.state.servedBy = u
-		return resp, nil
-	}
-}
-
-// send sends the request to one row, and reports whether any of it may have arrived.
-func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendState, error) {
-	ctx, cancel := context.WithCancelCause(r.Context())
-	if e.state.service.Readiness {
-		u.cancelWhenUnready(ctx, cancel)
-	}
-	var wrote atomic.Bool // may be set concurrently, even after the response has arrived
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
-	timer := newResponseTimer(e.state.responseTimeout(), func() { cancel(errResponseTimeout) })
-	out := r.WithContext(ctx)
-	url := *r.URL
-	url.Host = u.Addr
-	out.URL = &url
-	if e.body != nil {
-		out.Body = e.body // the reverse proxy's wrapper would not survive a failed attempt
-		if u.HTTP2 {
-			out.Body = e.body.forAttempt()
-		}
-	}
-	if e.body != nil {
-		e.body.sentAt, e.body.timer, e.body.responseTimeout = time.Now(), timer, e.state.service.Timeout
-		e.body.clientTrailers, e.body.trailers = e.in.Trailer, out.Trailer
-		clear(out.Trailer) // keep only the declared trailers that may be forwarded
-		for name := range e.in.Trailer {
-			if allowed, err := trailerAllowed([]byte(name + ":")); allowed && err == nil {
-				out.Trailer[name] = nil
-			}
-		}
-	}
-	transport := e.proxy.transport
-	if u.HTTP2 {
-		transport = e.proxy.h2cTransport
-	} else if !isIdempotent(r.Method) || e.state.delivered {
-		transport = e.proxy.recentTransport
-	}
-	resp, err := transport.RoundTrip(out)
-	timer.stop()
-	if e.body != nil && err == nil {
-		e.body.markResponded()
-	}
-	if err != nil {
-		if cause := context.Cause(ctx); errors.Is(cause, errResponseTimeout) {
-			err = errResponseTimeout
-		} else if resetErr := streamResetError(e.in, err); resetErr != nil {
-			err = resetErr
-		}
-		cancel(nil)
-		if wrote.Load() {
-			return nil, sentMaybe, err
-		}
-		return nil, sentNothing, err
-	}
-	if _, upgraded := resp.Body.(io.ReadWriteCloser); !upgraded {
-		resp.Body = newIdleTimeoutBody(resp.Body, e.proxy.cfg.QuietTimeout, func() {
-			e.proxy.metrics.countLimit(limitQuietTime)
-			cancel(errResponseTimeout)
-		})
-	} else if conn := resp.Body; e.state.service.Readiness {
-		context.AfterFunc(ctx, func() { conn.Close() }) // the transport no longer watches ctx
-	}
-	resp.Body = withOnClose(resp.Body, func() { cancel(nil) })
-	if u.HTTP2 && isGRPC(resp.Header) {
-		resp.Body = &grpcBody{resp.Body, e.in, resp}
-	}
-	return resp, sentMaybe, nil
-}
-
-// modifyResponse applies the service's header rules, restores a stripped prefix in Location, and
-// adds the debug headers if they are enabled.
-func (e *httpExchange) modifyResponse(resp *http.Response) error {
-	if resp.StatusCode == http.StatusSwitchingProtocols && !strings.EqualFold(resp.Header.Get("Upgrade"), e.in.Header.Get("Upgrade")) {
-		return errBadResponse // the reverse proxy also rejects this, but leaves the container's connection open
-	}
-	e.out.headerOnly = resp.ContentLength == 0
-	for _, h := range [3]string{"X-Orch-Node", "X-Orch-Container", "X-Orch-Turn"} {
-		resp.Header.Del(h)
-	}
-	if e.hasUnreadBody() {
-		resp.Header.Set("Connection", "close")
-	}
-	state := &e.state
-	for _, h := range state.service.Headers {
-		if h.replaces() {
-			resp.Header.Del(h.Name)
-		}
-		if h.Value != "" {
-			resp.Header.Add(h.Name, h.Value)
-		}
-	}
-	if state.stripLen > 0 {
-		for i, location := range resp.Header["Location"] {
-			resp.Header["Location"][i] = state.restorePrefix(location, e.in.URL.EscapedPath())
-		}
-	}
-	if state.service.DebugHeaders {
-		resp.Header.Set("X-Orch-Node", e.proxy.cfg.Node)
-		resp.Header.Set("X-Orch-Container", state.service.Name+"/"+strconv.Itoa(state.upstream.Number))
-		resp.Header.Set("X-Orch-Turn", strconv.FormatUint(state.turn, 10)+" "+string(state.source))
 	}
 	return nil
 }

@@ -25,6 +25,7 @@ type trackedConn struct {
 	once      sync.Once
 
 	announcedAddr *net.TCPAddr // the client according to a PROXY protocol header, or nil
+	peerInfo      peerInfo
 }
 
 func newTrackedConn(c net.Conn) *trackedConn {
@@ -80,13 +81,26 @@ func (c *clientConn) serveHTTP2(http2 *connListener) bool {
 	} else {
 		conn, tracked.unread = tracked, c.preface
 	}
-	tracked.listenerService = c.listenerService
 	tracked.announcedAddr = c.announcedAddr
+	tracked.listenerService, tracked.peerInfo = c.listenerService, c.peer
+	socket := tracked.Conn
+	defer context.AfterFunc(c.ctx, func() { socket.Close() })()
+	gathered := newGatheredConn(socket, c.proxy.cfg.BodyTimeout)
+	c.replaceSocket(tracked, gathered)
 	if http2.serve(c.ctx, conn, tracked.closed) {
+		gathered.awaitFlushed()
 		return true
 	}
+	c.replaceSocket(tracked, socket)
 	c.closing, c.finalResponse = true, []byte(goAwayFrames)
 	return false
+}
+
+// replaceSocket changes the connection below tracked, on which other goroutines set deadlines.
+func (c *clientConn) replaceSocket(tracked *trackedConn, socket net.Conn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	tracked.Conn = socket
 }
 
 // connListener is the net.Listener through which HTTP/2 connections are passed to net/http.
@@ -139,22 +153,16 @@ func (l *connListener) Close() error {
 // Addr implements net.Listener.
 func (l *connListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// listenerServiceKey is the context key for the service whose ServiceListener accepted a
-// connection.
-type listenerServiceKey struct{}
+// trackedConnKey is the context key for the trackedConn that a request arrived on.
+type trackedConnKey struct{}
 
-// withListenerService implements http.Server.ConnContext.
-func withListenerService(ctx context.Context, c net.Conn) context.Context {
+// withTrackedConn implements http.Server.ConnContext.
+func withTrackedConn(ctx context.Context, c net.Conn) context.Context {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()
 	}
-	if n, ok := c.(*trackedConn); ok && n.listenerService != "" {
-		return context.WithValue(ctx, listenerServiceKey{}, n.listenerService)
+	if tracked, ok := c.(*trackedConn); ok {
+		return context.WithValue(ctx, trackedConnKey{}, tracked)
 	}
 	return ctx
-}
-
-func listenerServiceFrom(ctx context.Context) string {
-	name, _ := ctx.Value(listenerServiceKey{}).(string)
-	return name
 }

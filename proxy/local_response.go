@@ -18,7 +18,8 @@ type localResponse struct {
 	// text, if set, is a plain-text body that replaces the JSON error. location is the redirect
 	// target.
 	text, location string
-	customPage     []byte // the service's own error page
+	customPage     []byte // replaces the error page of the status
+	fields         string // further header lines
 }
 
 func (r *localResponse) Error() string { return r.message }

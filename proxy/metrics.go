@@ -147,12 +147,18 @@ const (
 	limitClientGone
 	limitDial
 	limitRetry
+	limitAllow
+	limitAuth
+	limitHashing
+	limitRate
+	limitEncoders
 	numLimits
 )
 
 var limitNames = [numLimits]string{
 	"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time",
-	"idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries",
+	"idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries", "allow", "basic_auth",
+	"password_queue", "rate_limit", "compress",
 }
 
 // countLimit records that a limit was hit.

@@ -8,8 +8,9 @@
 // request is only resent to the same row on a new connection, after the row closed an idle one
 // without responding.
 //
-// There are two request paths, which share requestState. The native path (clientConn) serves
-// HTTP/1.x. The net/http path (httpExchange) serves HTTP/2.
+// There are two request paths, which share requestState. The native path (clientConn) forwards to
+// rows that use HTTP/1.1, whatever the client uses. The net/http path (httpExchange) forwards to
+// rows that use HTTP/2.
 //
 // The package imports no other package of this project and knows nothing about Raft, Docker or
 // gossip.
@@ -48,6 +49,8 @@ type Proxy struct {
 	unrouted        rowStats      // responses to requests that matched no service
 	requestCount    atomic.Uint64 // for access log sampling
 	retryBudget     retryBudget
+	hashing         *hashQueue
+	encoders        encoderPool
 	accessLog       chan accessLogEntry // entries waiting to be written
 	routing         atomic.Pointer[routingTable]
 	shuttingDown    atomic.Bool                 // Run is about to return, and clients should use other nodes
@@ -102,6 +105,7 @@ func New(cfg Config, source Turns, suspects Suspects) *Proxy {
 	p.limits = headerLimits{cfg.MaxHead, cfg.MaxFields, cfg.MaxTarget}
 	p.requestBufs.New = func() any { return newRequestBuffers(&p.limits) }
 	p.copyBufs.New = func() any { return new([copySize]byte) }
+	p.hashing = newHashQueue()
 	p.metrics = newMetrics(p)
 	p.clients.start, p.clients.wakeup = time.Now(), make(chan struct{}, 1)
 	p.SetTable(Table{})
@@ -226,14 +230,14 @@ const upstreamPingTimeout = 15 * time.Second
 
 var errDraining = errors.New("the node is shutting down")
 
-// newHTTPServer returns the server for the net/http path.
+// newHTTPServer returns the server for HTTP/2 clients.
 func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
-		Protocols: protocols, ConnContext: withListenerService,
+		Protocols: protocols, ConnContext: withTrackedConn,
 		Handler: http.HandlerFunc(p.ServeHTTP), ReadHeaderTimeout: p.cfg.HeadTimeout, IdleTimeout: p.cfg.IdleTimeout, MaxHeaderBytes: p.cfg.MaxHead,
 		ErrorLog:    slog.NewLogLogger(p.cfg.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return abortCtx },

@@ -17,11 +17,15 @@ type request struct {
 	idBuf  [requestIDLen]byte
 	// maxForwards is the value of Max-Forwards if it applies to the method, and otherwise -1.
 	maxForwards int64
-	stripLen    int // bytes of target to strip before forwarding
+	stripLen    int  // bytes of target to strip before forwarding
+	http2       bool // translated from HTTP/2
 }
 
 // unsafeString returns b as a string without copying. It is valid only until b is modified.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// unsafeBytes returns s as a slice without copying. It must not be modified.
+func unsafeBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
 // parse parses a complete request header. secure is true if it arrived over TLS.
 func (r *request) parse(b []byte, secure bool) error {

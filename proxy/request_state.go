@@ -12,7 +12,7 @@ import (
 // requestState is the routing and retry state of one request. Both request paths use it.
 type requestState struct {
 	proxy            *Proxy
-	client           *clientConn   // nil on the net/http path, where the context signals a disconnect
+	client           *clientConn   // nil if the context signals a disconnect, as for HTTP/2
 	routing          *routingTable // the table that service came from
 	service          *service
 	listenerService  string // service whose ServiceListener accepted the request
@@ -32,11 +32,14 @@ type requestState struct {
 	delivered        bool        // a container received the request but did not respond
 	avoidNode        string      // node of the last row that failed
 	lastErr          error       // error for the client if no other row is left
+	counts           bool        // it counts for autoscaling, once it is admitted
+	secure           bool        // it arrived over TLS; only set for sticky sessions
+	cookie           string      // value of the sticky cookie
 }
 
-// begin resets the state, finds the service and counts the request for autoscaling, or returns the
-// response that rejects it. If intercepted is not nil, a request on a public port gets it as the
-// response instead of going to a service.
+// begin resets the state and finds the service, or returns the response that rejects the request.
+// If intercepted is not nil, a request on a public port gets it as the response instead of going to
+// a service.
 func (rs *requestState) begin(p *Proxy, listenerService, method, host, path string, now time.Time, intercepted error) error {
 	r := p.routing.Load()
 	*rs = requestState{
@@ -67,9 +70,7 @@ func (rs *requestState) begin(p *Proxy, listenerService, method, host, path stri
 		}
 		return nil
 	}
-	if countsForScaling(rs.service, stripPath(path, rs.stripLen)) {
-		rs.service.turns.served.Add(1)
-	}
+	rs.counts = countsForScaling(rs.service, stripPath(path, rs.stripLen))
 	return nil
 }
 
@@ -82,8 +83,11 @@ func (rs *requestState) findService(r *routingTable) *service {
 }
 
 // claimUpstream claims the row whose turn it is, or else one of the following rows. It waits if no
-// row is in rotation or all are full.
+// row is in rotation or all are full. It does nothing if a row is claimed already.
 func (rs *requestState) claimUpstream(ctx context.Context) error {
+	if rs.upstream != nil {
+		return nil
+	}
 	if len(rs.tried) > 0 {
 		rs.refresh()
 	}
@@ -137,6 +141,14 @@ func (rs *requestState) waitForUntried(ctx context.Context) bool {
 func (rs *requestState) tryClaim(ctx context.Context) bool {
 	if len(rs.service.rows) == 0 {
 		return false
+	}
+	if u := rs.stickyRow(); u != nil {
+		if !u.claim() { // wait for a full row, because another one lacks the session
+			return false
+		}
+		rs.upstream = u
+		rs.beginAttempt()
+		return true
 	}
 	if rs.source == "" {
 		rs.turn, rs.source = rs.service.turns.take(ctx, rs.service.exact)

@@ -5,8 +5,9 @@ import "bytes"
 // response is a parsed response header. Its slices point into the upstream read buffer.
 type response struct {
 	header
-	code   int
-	reason []byte
+	code       int
+	reason     []byte
+	compressed bool // the proxy compresses the body, so length does not apply to the client
 }
 
 // parse parses a complete response header. Any defect makes the response unusable.
@@ -41,6 +42,9 @@ func (re *response) parse(b []byte) error {
 func (re *response) hasNoBody(method string) bool {
 	return method == "HEAD" || re.code < 200 || re.code == 204 || re.code == 304 || re.length == 0
 }
+
+// endsAtEOF reports whether a body lasts until the upstream closes the connection.
+func (re *response) endsAtEOF() bool { return !re.chunked && re.length < 0 }
 
 // reusable reports whether the upstream connection can carry another request.
 func (re *response) reusable() bool {

@@ -17,11 +17,8 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 		if resp.code >= 200 || resp.code == 101 {
 			break
 		}
-		if bufs.req.minor == 1 && (resp.code != 100 || bufs.req.expect) {
-			bufs.respOut = resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, false)
-			if c.write(bufs.respOut) != nil {
-				return c.abortAttempt(rc, pump, errClientGone)
-			}
+		if bufs.req.minor == 1 && (resp.code != 100 || bufs.req.expect) && c.writeInterim() != nil {
+			return c.abortAttempt(rc, pump, errClientGone)
 		}
 	}
 	if resp.code == 101 {
@@ -45,7 +42,26 @@ func (c *clientConn) handleResponse(u *upstream, rc *upstreamConn, pump *bodyPum
 			return attemptResult{retry: true}
 		}
 	}
-	return c.writeResponse(rc, pump, noBody)
+	pump.markResponded()
+	if bufs.req.stripLen > 0 {
+		bufs.restoreLocation()
+	}
+	e := bufs.negotiateCompression()
+	defer c.proxy.encoders.release(e)
+	if bufs.stream != nil {
+		return bufs.stream.writeResponse(rc, pump, e, noBody)
+	}
+	return c.writeResponse(rc, pump, e, noBody)
+}
+
+// writeInterim writes a 1xx response to the client.
+func (c *clientConn) writeInterim() error {
+	bufs := c.bufs
+	if bufs.stream != nil {
+		return bufs.stream.writeHeader()
+	}
+	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, false)
+	return c.write(bufs.respOut)
 }
 
 // abortAttempt ends an attempt whose response the client has not started to receive.
@@ -95,15 +111,11 @@ func (c *clientConn) makeReadSpace() {
 	}
 }
 
-// writeResponse writes a final response to the client. noBody means that it has no body.
-func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, noBody bool) attemptResult {
+// writeResponse writes a final response to the client, compressed by e unless that is nil.
+func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, e *encoder, noBody bool) attemptResult {
 	bufs, resp, r := c.bufs, &c.bufs.resp, &c.bufs.req
-	pump.markResponded()
 	result := attemptResult{code: resp.code, sent: sentMaybe, responded: true}
 	closeAfter := !r.keepAlive() || c.draining() || !pump.fullyRead() || !noBody && resp.length < 0 && r.minor == 0
-	if r.stripLen > 0 {
-		bufs.restoreLocation()
-	}
 	bufs.respOut = resp.append(bufs.respOut[:0], r, &bufs.state, closeAfter)
 	keep := resp.reusable()
 	c.awaitClient()
@@ -111,6 +123,11 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, noBody bool
 	case noBody:
 		c.lastWrite = closeAfter
 		result.err = c.flush()
+	case e != nil:
+		if result.err = c.copyDecoded(rc, chunkWriter{c}, e); result.err == nil {
+			result.err = c.endChunks()
+		}
+		keep = keep && !resp.endsAtEOF()
 	case resp.chunked:
 		bufs.responseChunks.reset()
 		if c.decodeChunks() != nil || bufs.responseChunks.done() && bufs.respR < bufs.respW {
@@ -131,7 +148,7 @@ func (c *clientConn) writeResponse(rc *upstreamConn, pump *bodyPump, noBody bool
 		keep = false
 		c.finalResponse, c.bodyLeft = []byte{}, true // the request body is unread, so linger to make sure that the client gets the response
 	}
-	if e := pump.stop(rc); e != nil || pump.aborted() {
+	if pump.stop(rc) != nil || pump.aborted() {
 		keep = false
 	}
 	c.closing = c.closing || closeAfter

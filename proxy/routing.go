@@ -35,6 +35,11 @@ type service struct {
 	queue       *waitQueue
 	headerLines []byte    // Headers in wire format
 	localStats  *rowStats // responses that the proxy generated itself
+
+	restricted bool         // it has Allow, BasicAuth or RateLimit
+	limiter    *rateLimiter // nil if unused, like auth and sticky
+	auth       *basicAuth
+	sticky     *stickyCookies
 }
 
 // SetTable installs a new table. After it returns, no new request claims a row that is absent or
@@ -125,6 +130,8 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 		svc.fallbacks = len(fallbacks)
 	}
 	svc.rows = append(svc.rows, fallbacks...)
+	svc.sticky = newStickyCookies(svc)
+	svc.setAccessRules(p.routing.Load().services[s.Name])
 	return svc
 }
 

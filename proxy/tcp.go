@@ -18,6 +18,11 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 		c.resetConn()
 		return true
 	}
+	if (s.TCP || to.port != 0) && !to.inside.IsValid() && !s.allows(c.peer.addr) {
+		c.proxy.metrics.countLimit(limitAllow)
+		c.resetConn()
+		return true
+	}
 	prepared := c.proxy.prepared.takeFor(peer, to, s)
 	if (prepared != nil || to.bypassesRotation(s)) && c.proxyToTarget(s, to, prepared) {
 		return true

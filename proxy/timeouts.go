@@ -35,7 +35,7 @@ type connTimer struct {
 	nextProbe     int64         // when to probe the sockets next; owned by the sweep
 	ackedDeadline int64         // the deadline for which acked was sampled; owned by the sweep
 	acked         int64         // bytes that the client had acknowledged at that point
-	clientGone    atomic.Bool   // a probe found that the client has disconnected
+	clientGone    atomic.Bool   // the client has disconnected, or has reset the stream
 	detached      atomic.Bool   // served by net/http or proxied as plain TCP
 	mu            sync.Mutex    // held while other goroutines set socket deadlines
 	aborted       bool          // the drain has ended, so timeouts can no longer be cleared; guarded by mu
@@ -115,11 +115,11 @@ func (c *clientConn) attachUpstream(rc *upstreamConn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.upstreamConn = rc
-	timedOut := c.deadline.Load() == overdue
-	if timedOut && rc != nil {
+	interrupted := c.deadline.Load() == overdue || c.clientGone.Load()
+	if interrupted && rc != nil {
 		rc.SetDeadline(longAgo) // fails only on a closed connection
 	}
-	return !timedOut && !c.clientGone.Load()
+	return !interrupted
 }
 
 // longAgo is a deadline in the past. Setting it interrupts pending I/O.

@@ -17,10 +17,22 @@ type responseRecorder struct {
 	writeTimeout time.Duration // 0 means that only the connection's timeouts apply
 	headerOnly   bool          // the response has no body, like a gRPC error, so its header must not be flushed separately
 	onContinue   func()        // called after 100 Continue has been sent; may be nil
+	encoder      *encoder      // nil unless the body is compressed
+}
+
+// compressWith makes e, which may be nil, compress the body.
+func (rr *responseRecorder) compressWith(e *encoder) {
+	if rr.encoder = e; e != nil {
+		e.Reset(rr.ResponseWriter)
+	}
 }
 
 // extendDeadline sets the deadline for the next write. Only HTTP/2 has per-stream deadlines.
-func (rr *responseRecorder) extendDeadline() { rr.setDeadline(time.Now().Add(rr.writeTimeout)) }
+func (rr *responseRecorder) extendDeadline() {
+	if rr.writeTimeout > 0 {
+		rr.setDeadline(time.Now().Add(rr.writeTimeout))
+	}
+}
 
 func (rr *responseRecorder) setDeadline(t time.Time) {
 	http.NewResponseController(rr.ResponseWriter).SetWriteDeadline(t) // fails only on a closed stream
@@ -31,6 +43,9 @@ func (rr *responseRecorder) Write(b []byte) (int, error) {
 	if rr.writeTimeout > 0 {
 		rr.extendDeadline()
 		defer rr.setDeadline(time.Time{})
+	}
+	if rr.encoder != nil {
+		return rr.encoder.Write(b)
 	}
 	return rr.ResponseWriter.Write(b)
 }
@@ -43,6 +58,11 @@ func (rr *responseRecorder) FlushError() error {
 	if rr.writeTimeout > 0 {
 		rr.extendDeadline()
 		defer rr.setDeadline(time.Time{})
+	}
+	if rr.encoder != nil {
+		if err := rr.encoder.Flush(); err != nil {
+			return err
+		}
 	}
 	return http.NewResponseController(rr.ResponseWriter).Flush()
 }

@@ -1,0 +1,112 @@
+package proxy
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+var errNotAllowed = &localResponse{
+	status: http.StatusForbidden, message: "this service does not accept requests from your address",
+	limit: limitAllow, customPage: pageForbidden,
+}
+
+// setAccessRules prepares the service's restrictions. It keeps the request counts and verified
+// passwords of old, which may be nil, if their settings are unchanged.
+func (s *service) setAccessRules(old *service) {
+	switch {
+	case old != nil && old.RateLimit == s.RateLimit:
+		s.limiter = old.limiter
+	case s.RateLimit.Requests > 0:
+		s.limiter = newRateLimiter(s.RateLimit)
+	}
+	switch {
+	case old != nil && maps.Equal(old.BasicAuth, s.BasicAuth):
+		s.auth = old.auth
+	case len(s.BasicAuth) > 0:
+		s.auth = newBasicAuth(s.Name, s.BasicAuth)
+	}
+	s.restricted = len(s.Allow) > 0 || s.limiter != nil || s.auth != nil
+}
+
+// admit applies the service's access rules and redirects, reads the sticky cookie, and counts the
+// request for autoscaling. target is as the client sent it.
+func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerLookup, target string) (err error) {
+	s := rs.service
+	switch {
+	case rs.listenerService != "":
+	case s.restricted:
+		if err := rs.checkAccess(ctx, rs.proxy.clientAddr(peer, h), h, target); err != nil {
+			return err // not counted, so that rejected clients cannot cause scaling
+		}
+	default:
+		err = s.matchRedirect(rs.host, rs.path, target)
+	}
+	if rs.counts {
+		s.turns.served.Add(1)
+	}
+	if s.sticky != nil {
+		rs.cookie, rs.secure = findCookie(h.get("Cookie"), s.sticky.name), peer.scheme == "https"
+	}
+	return err
+}
+
+// checkAccess checks the password last, so that guessing is rate limited and a redirect does not
+// make a browser ask twice.
+func (rs *requestState) checkAccess(ctx context.Context, client netip.Addr, h headerLookup, target string) error {
+	s := rs.service
+	if !s.allows(client) {
+		return errNotAllowed
+	}
+	if s.limiter != nil {
+		if wait := s.limiter.take(clientKeyOf(client), rs.start.Sub(rs.proxy.clients.start)); wait > 0 {
+			return tooManyRequests(wait)
+		}
+	}
+	if err := s.matchRedirect(rs.host, rs.path, target); err != nil || s.auth == nil {
+		return err
+	}
+	return s.auth.check(ctx, rs.proxy.hashing, clientKeyOf(client), h.get("Authorization"))
+}
+
+func (s *service) allows(client netip.Addr) bool {
+	client = client.WithZone("")
+	return len(s.Allow) == 0 || slices.ContainsFunc(s.Allow, func(p netip.Prefix) bool { return p.Contains(client) })
+}
+
+// clientAddr returns the last address in the chain of proxies that is not a trusted one. Entries
+// before it come from the client itself. The result is invalid if that entry is not an address.
+func (p *Proxy) clientAddr(peer *peerInfo, h headerLookup) netip.Addr {
+	addr := peer.addr
+	if !peer.trusted {
+		return addr
+	}
+	for chain := h.get("X-Forwarded-For"); chain != "" && p.cfg.trusts(addr); {
+		comma := strings.LastIndexByte(chain, ',')
+		addr, chain = parseForwardedAddr(strings.TrimSpace(chain[comma+1:])), chain[:max(comma, 0)]
+	}
+	return addr
+}
+
+func parseForwardedAddr(s string) netip.Addr {
+	addr, err := netip.ParseAddr(s)
+	if err != nil {
+		withPort, _ := netip.ParseAddrPort(s) // some load balancers add the port
+		addr = withPort.Addr()
+	}
+	return addr.Unmap()
+}
+
+// clientKey identifies a client: an IPv4 address, or the /64 that an IPv6 host can choose from.
+type clientKey [16]byte
+
+func clientKeyOf(addr netip.Addr) clientKey {
+	k := clientKey(addr.As16())
+	if !addr.Is4() {
+		clear(k[8:])
+	}
+	return k
+}

@@ -1,0 +1,148 @@
+package proxy
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+// This file decides which responses are compressed, and adjusts their headers.
+
+// minCompressedLength is the size below which a body fits in one packet anyway.
+const minCompressedLength = 1024
+
+// headerEditor changes a parsed header or an http.Header.
+type headerEditor interface {
+	headerLookup
+	Add(name, value string)
+	Del(name string)
+}
+
+// negotiateCompression adjusts a final response's header for a service with Compress. It returns
+// the encoder for the body, which the caller must release, or nil if the body stays as it is. length
+// is -1 if it is unknown. canStream is false for HTTP/1.0, which has no chunks.
+func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor, code int, length int64, canStream bool) *encoder {
+	if rs.listenerService != "" { // between containers it would only cost CPU time
+		return nil
+	}
+	if code == http.StatusNotModified { // caches copy these fields to the response that they have
+		if resp.get("Vary") != "" {
+			addVary(resp)
+		}
+		if strings.Contains(req.get("If-None-Match"), "W/"+resp.get("Etag")) {
+			weakenETag(resp)
+		}
+		return nil
+	}
+	if !rs.service.isCompressible(resp, code, length) {
+		return nil
+	}
+	addVary(resp)
+	coding := preferredCoding(req.get("Accept-Encoding"))
+	if coding == "" || !canStream || rs.method == http.MethodHead || req.get("Range") != "" {
+		return nil
+	}
+	e := rs.proxy.encoders.get(coding)
+	if e == nil {
+		rs.proxy.metrics.countLimit(limitEncoders)
+		return nil
+	}
+	for _, name := range [...]string{"Content-Length", "Accept-Ranges", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest"} {
+		resp.Del(name) // they describe the uncompressed bytes
+	}
+	weakenETag(resp)
+	resp.Add("Content-Encoding", coding)
+	return e
+}
+
+func (s *service) isCompressible(resp headerLookup, code int, length int64) bool {
+	switch {
+	case code < http.StatusOK, code == http.StatusNoContent, code == http.StatusResetContent, code == http.StatusPartialContent,
+		length >= 0 && length < minCompressedLength, resp.get("Content-Range") != "",
+		resp.get("Content-Encoding") != "", s.overridesHeader([]byte("Content-Encoding")),
+		hasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform"):
+		return false
+	}
+	return isTextType(s.effectiveHeader(resp, "Content-Type"))
+}
+
+// effectiveHeader returns a response field as the client will get it.
+func (s *service) effectiveHeader(resp headerLookup, name string) string {
+	for _, h := range s.Headers {
+		if strings.EqualFold(h.Name, name) {
+			return h.Value
+		}
+	}
+	return resp.get(name)
+}
+
+// isTextType reports whether a Content-Type is text, or compresses as well as text.
+func isTextType(contentType string) bool {
+	t, _, _ := strings.Cut(contentType, ";")
+	switch t = strings.ToLower(strings.TrimSpace(t)); t {
+	case "text/event-stream":
+		return false
+	case "application/json", "application/javascript", "application/x-javascript", "application/xml",
+		"application/yaml", "application/wasm", "font/ttf", "font/otf":
+		return true
+	}
+	if strings.HasPrefix(t, "application/grpc") || strings.HasPrefix(t, "application/connect+") {
+		return false // these compress each message themselves
+	}
+	return strings.HasPrefix(t, "text/") || strings.HasSuffix(t, "+json") || strings.HasSuffix(t, "+xml")
+}
+
+// preferredCoding returns the coding with the highest weight in Accept-Encoding, or "" for none (RFC
+// 9110, 12.5.3). zstd wins a tie, but only if it is named, because old clients also send "*".
+func preferredCoding(accept string) string {
+	zstd, gzip, identity, other := 0.0, -1.0, 0.0, 0.0
+	for item := range strings.SplitSeq(accept, ",") {
+		name, parameter, _ := strings.Cut(item, ";")
+		switch name = strings.TrimSpace(name); {
+		case equalFold(name, codingZstd):
+			zstd = parseWeight(parameter)
+		case equalFold(name, codingGzip):
+			gzip = parseWeight(parameter)
+		case equalFold(name, "identity"):
+			identity = parseWeight(parameter)
+		case name == "*":
+			other = parseWeight(parameter)
+		}
+	}
+	if gzip < 0 {
+		gzip = other
+	}
+	switch best := max(zstd, gzip); {
+	case best == 0 || best < identity:
+		return ""
+	case best == zstd:
+		return codingZstd
+	}
+	return codingGzip
+}
+
+// parseWeight parses "q=0.5". A missing weight is 1, and a malformed one is 0.
+func parseWeight(parameter string) float64 {
+	if parameter = strings.TrimSpace(parameter); parameter == "" {
+		return 1
+	}
+	name, value, _ := strings.Cut(parameter, "=")
+	if q, err := strconv.ParseFloat(value, 64); err == nil && equalFold(name, "q") && q >= 0 && q <= 1 {
+		return q
+	}
+	return 0
+}
+
+func addVary(resp headerEditor) {
+	if vary := unsafeBytes(resp.get("Vary")); !hasToken(vary, "accept-encoding") && !hasToken(vary, "*") {
+		resp.Add("Vary", "Accept-Encoding")
+	}
+}
+
+// weakenETag marks an ETag as weak, because a strong one promises identical bytes.
+func weakenETag(resp headerEditor) {
+	if tag := resp.get("Etag"); strings.HasPrefix(tag, `"`) {
+		resp.Del("Etag")
+		resp.Add("ETag", "W/"+tag)
+	}
+}
