@@ -36,22 +36,27 @@ func (s *service) setAccessRules(old *service) {
 // request for autoscaling. target is as the client sent it.
 func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerLookup, target string) (err error) {
 	s := rs.service
-	switch {
-	case rs.listenerService != "":
-	case s.restricted:
-		if err := rs.checkAccess(ctx, rs.proxy.clientAddr(peer, h), h, target); err != nil {
-			return err // not counted, so that rejected clients cannot cause scaling
-		}
-	default:
-		err = s.matchRedirect(rs.host, rs.path, target)
+	if rs.inside = peer.inside; rs.inside || !s.restricted {
+		err = rs.matchRedirect(target)
+	} else if err := rs.checkAccess(ctx, rs.proxy.clientAddr(peer, h), h, target); err != nil {
+		return err // not counted, so that rejected clients cannot cause scaling
 	}
 	if rs.counts {
 		s.turns.served.Add(1)
 	}
 	if s.sticky != nil {
-		rs.cookie, rs.secure = findCookie(h.get("Cookie"), s.sticky.name), peer.scheme == "https"
+		rs.cookie = findCookie(h.get("Cookie"), s.sticky.name)
+		rs.secure = peer.scheme == "https" || peer.trusted && equalFold(h.get("X-Forwarded-Proto"), "https")
 	}
 	return err
+}
+
+// matchRedirect returns the service's redirect for a request that a route selected, or nil.
+func (rs *requestState) matchRedirect(target string) error {
+	if rs.listenerService != "" {
+		return nil
+	}
+	return rs.service.matchRedirect(rs.host, rs.path, target)
 }
 
 // checkAccess checks the password last, so that guessing is rate limited and a redirect does not
@@ -66,9 +71,10 @@ func (rs *requestState) checkAccess(ctx context.Context, client netip.Addr, h he
 			return tooManyRequests(wait)
 		}
 	}
-	if err := s.matchRedirect(rs.host, rs.path, target); err != nil || s.auth == nil {
+	if err := rs.matchRedirect(target); err != nil || s.auth == nil {
 		return err
 	}
+	defer rs.restartResponseDeadline() // the wait for a hash must not count against the row
 	return s.auth.check(ctx, rs.proxy.hashing, clientKeyOf(client), h.get("Authorization"))
 }
 

@@ -60,7 +60,7 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	defer c.recoverConn()
 	r := p.routing.Load()
 	to := r.destinationOf(conn, listener)
-	c.listenerService = to.service
+	c.listenerService, c.peer.inside = to.service, to.inside.IsValid()
 	if c.allowsProxyHeader(peerIP, to) {
 		if !c.acceptProxyHeader() {
 			return

@@ -22,7 +22,7 @@ type headerEditor interface {
 // the encoder for the body, which the caller must release, or nil if the body stays as it is. length
 // is -1 if it is unknown. canStream is false for HTTP/1.0, which has no chunks.
 func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor, code int, length int64, canStream bool) *encoder {
-	if rs.listenerService != "" { // between containers it would only cost CPU time
+	if rs.inside { // between containers it would only cost CPU time
 		return nil
 	}
 	if code == http.StatusNotModified { // caches copy these fields to the response that they have

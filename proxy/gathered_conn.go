@@ -105,7 +105,7 @@ func (g *gatheredConn) flush() {
 	}
 }
 
-// send writes b to the socket. It fails if the peer accepts nothing for one to two stall timeouts.
+// send writes b to the socket. It fails if the peer accepts nothing for a whole stall timeout.
 func (g *gatheredConn) send(b []byte) error {
 	for {
 		if time.Until(g.stallAt) < g.stallTimeout { // moving the deadline for every write is too slow

@@ -16,6 +16,7 @@ type peerInfo struct {
 	forwarded string // for=…
 	scheme    string
 	trusted   bool
+	inside    bool // it connected to a service discovery address
 }
 
 func (p *Proxy) newPeerInfo(peer netip.Addr, secure bool) peerInfo {

@@ -33,7 +33,8 @@ type requestState struct {
 	avoidNode        string      // node of the last row that failed
 	lastErr          error       // error for the client if no other row is left
 	counts           bool        // it counts for autoscaling, once it is admitted
-	secure           bool        // it arrived over TLS; only set for sticky sessions
+	inside           bool        // it arrived on a service discovery address
+	secure           bool        // the client uses TLS; only set for sticky sessions
 	cookie           string      // value of the sticky cookie
 }
 
