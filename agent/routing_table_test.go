@@ -39,9 +39,9 @@ func TestTableDialsOwnContainersDirectly(t *testing.T) {
 		t.Fatalf("table %+v", got)
 	}
 	want := []proxy.Row{
-		{Number: 1, Generation: 1, Node: "n1", Addr: "10.0.0.1:8000"},
-		{Number: 2, Generation: 1, Node: "n2", Addr: "172.17.0.9:8000", Direct: true},
-		{Number: 3, Generation: 1, Node: "n2", Addr: "172.17.0.9:8000", Direct: true, Draining: true},
+		{Number: 1, Generation: 1, Build: 1, Node: "n1", Addr: "10.0.0.1:8000"},
+		{Number: 2, Generation: 1, Build: 1, Node: "n2", Addr: "172.17.0.9:8000", Direct: true},
+		{Number: 3, Generation: 1, Build: 1, Node: "n2", Addr: "172.17.0.9:8000", Direct: true, Draining: true},
 	}
 	rows := got.Services[0].Rows
 	if len(rows) != len(want) {
