@@ -1,0 +1,140 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Figures describe a service, a node or the cluster over a period. A part that was not measured is
+// absent, which is not the same as zero.
+type Figures struct {
+	Traffic *Traffic `json:"traffic,omitempty"`
+	// Usage is that of a service's containers, of a node's whole machine, or of all machines.
+	Usage *Usage `json:"usage,omitempty"`
+	// Replicas is absent for a node.
+	Replicas *Replicas `json:"replicas,omitempty"`
+}
+
+// Traffic describes completed HTTP requests. A request belongs to the node whose proxy received it.
+type Traffic struct {
+	Requests uint64 `json:"requests"`
+	Errors   uint64 `json:"errors"` // responses with a 5xx status
+	// RequestRate and ErrorRate are per second.
+	RequestRate float64 `json:"request_rate"`
+	ErrorRate   float64 `json:"error_rate"`
+	// The latency percentiles are estimated from a histogram. They are absent without requests.
+	P50MS float64 `json:"p50_ms,omitempty"`
+	P95MS float64 `json:"p95_ms,omitempty"`
+	P99MS float64 `json:"p99_ms,omitempty"`
+}
+
+// Usage is the use of resources.
+type Usage struct {
+	CPU         float64 `json:"cpu"` // in cores
+	MemoryBytes uint64  `json:"memory_bytes"`
+	// DiskBytes is the used space of the data directory's file system. Only machines have it.
+	DiskBytes uint64 `json:"disk_bytes,omitempty"`
+}
+
+// Replicas counts containers. In a history, it is the moment of the step when the most were missing.
+type Replicas struct {
+	Healthy int `json:"healthy"`
+	Desired int `json:"desired"`
+}
+
+// Stats are the current figures of the cluster. Traffic covers the window that ends at At, and the
+// rest are the latest measurements.
+type Stats struct {
+	At       time.Time `json:"at"`
+	WindowMS int64     `json:"window_ms"`
+	Cluster  Figures   `json:"cluster"`
+	// The lists are sorted, and have an entry for everything that exists, measured or not.
+	Services   []ServiceStats   `json:"services"`
+	Nodes      []NodeStats      `json:"nodes"`
+	Containers []ContainerStats `json:"containers"`
+	Missing    []MissingNode    `json:"missing"`
+}
+
+// ServiceStats are the current figures of a service.
+type ServiceStats struct {
+	Name string `json:"name"`
+	Figures
+}
+
+// NodeStats are the current figures of a node.
+type NodeStats struct {
+	ID string `json:"id"`
+	Figures
+	// Capacity is what its machine has in total.
+	Capacity *Usage `json:"capacity,omitempty"`
+	// Targets is the requests per second that it sends to the containers of each node, over the last
+	// few seconds.
+	Targets map[string]float64 `json:"targets,omitempty"`
+}
+
+// ContainerStats are the current figures of a container.
+type ContainerStats struct {
+	Service string `json:"service"`
+	Number  int    `json:"number"`
+	Node    string `json:"node"`
+	// RequestRate is the requests per second from all nodes, over the last few seconds.
+	RequestRate float64 `json:"request_rate"`
+	Usage       *Usage  `json:"usage,omitempty"`
+}
+
+// MissingNode is a node whose figures are not included.
+type MissingNode struct {
+	Node   string `json:"node"`
+	Reason string `json:"reason"`
+}
+
+// StatsQuery selects the current figures.
+type StatsQuery struct {
+	// Service restricts Services and Containers to one service.
+	Service string
+	// Window is from 1 s to 5 min; 0 means 5 s.
+	Window time.Duration
+}
+
+// StatsHistoryQuery selects the history of a service, of a node, or with neither, of the cluster.
+type StatsHistoryQuery struct {
+	Service string
+	Node    string
+	// Range is how far to go back, from 1 s to 24 h; 0 means an hour.
+	Range time.Duration
+}
+
+// StatsHistory has a point for every step of a range, oldest first. The step is a second for a range
+// of up to 5 min, and otherwise the fewest whole minutes that give at most 360 points. The last step
+// may be incomplete, so plot rates rather than counts.
+type StatsHistory struct {
+	StepMS  int64         `json:"step_ms"`
+	Points  []StatsPoint  `json:"points"`
+	Missing []MissingNode `json:"missing"`
+}
+
+// StatsPoint has the figures of the step that starts at At. In a gap, it has only At.
+type StatsPoint struct {
+	At time.Time `json:"at"`
+	Figures
+}
+
+// Stats returns the current figures of the cluster.
+func (c *Client) Stats(ctx context.Context, q StatsQuery) (s Stats, err error) {
+	v := url.Values{"service": {q.Service}}
+	if q.Window != 0 {
+		v.Set("window", q.Window.String())
+	}
+	return s, c.call(ctx, http.MethodGet, "/v1/stats?"+v.Encode(), nil, &s)
+}
+
+// StatsHistory returns figures over time.
+func (c *Client) StatsHistory(ctx context.Context, q StatsHistoryQuery) (h StatsHistory, err error) {
+	v := url.Values{"service": {q.Service}, "node": {q.Node}}
+	if q.Range != 0 {
+		v.Set("range", q.Range.String())
+	}
+	return h, c.call(ctx, http.MethodGet, "/v1/stats/history?"+v.Encode(), nil, &h)
+}
