@@ -121,6 +121,12 @@ const (
 
 	// Leases of volumes use 140 to 144.
 	KindConfirmLease Kind = 140
+
+	// Notifications use 160 to 169.
+	KindAddNotifyTarget    Kind = 160
+	KindRemoveNotifyTarget Kind = 161
+	KindUpdateAlerts       Kind = 162
+	KindReportDelivery     Kind = 163
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -240,6 +246,11 @@ var formats = [256]commandFormat{
 	KindFreezeRestore: formatOf[FreezeRestore](1),
 	KindFinishRestore: formatOf[FinishRestore](1),
 	KindAbortRestore:  formatOf[AbortRestore](1),
+
+	KindAddNotifyTarget:    formatOf[AddNotifyTarget](1),
+	KindRemoveNotifyTarget: formatOf[RemoveNotifyTarget](1),
+	KindUpdateAlerts:       formatOf[UpdateAlerts](1),
+	KindReportDelivery:     formatOf[ReportDelivery](1),
 }
 
 // Command is one change of the state.

@@ -161,6 +161,7 @@ func drawCommand(t *rapid.T, s *State) Command {
 		}},
 		{1, func() Command { return RemoveService{Name: service} }},
 		{oneOf(t, 0, 2), func() Command { return drawImages(t, s, node) }},
+		{oneOf(t, 0, 3), func() Command { return drawNotifyCommand(t, s) }},
 		{oneOf(t, 0, 2), func() Command { return drawCertificates(t, s) }},
 		{12 * (s.AtLevel() / ComposeLevel), func() Command { return drawJobCommand(t, s, service, node) }},
 		{1, func() Command { return ManualScale{Service: service, Count: drawUniform(t, 12)} }},

@@ -114,6 +114,11 @@ func TestRequiredLevel(t *testing.T) {
 
 			"05-put-service-level-15": {15, "spec.compress"},
 			"29-report-responses":     {15, "node"},
+
+			"160-add-notify-target":    {16, "name"},
+			"161-remove-notify-target": {16, "name"},
+			"162-update-alerts":        {16, "seen"},
+			"163-report-delivery":      {16, "name"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

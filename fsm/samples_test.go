@@ -187,6 +187,14 @@ func samples() map[string]Command {
 
 		"05-put-service-level-14": PutService{Spec: backupLevelSpec()},
 
+		"160-add-notify-target":    AddNotifyTarget{Name: "ops", Format: NotifyJSON, URL: "sealed:00", SigningSecret: "sealed:01", By: "alice"},
+		"161-remove-notify-target": RemoveNotifyTarget{Name: "ops", By: "alice"},
+		"162-update-alerts": UpdateAlerts{Seen: 40, EventIndex: 41, Remove: []string{"node:n3"},
+			Put:     []Alert{{Key: "disk@n1", Node: "n1", Since: 1_700_000_000_000, Firing: true, Summary: "full", ClearSince: 1_700_000_090_000, Count: 1}},
+			Notices: []Notice{{Seq: 4, At: 1_700_000_060_000, Type: "problem", Key: "disk@n1", Summary: "full", Advice: "free some space"}}},
+		"163-report-delivery": ReportDelivery{Name: "ops", Created: 9, Cursor: 3, By: "alice",
+			Failure: DeliveryFailure{Count: 2, Since: 1_700_000_060_000, RetryAt: 1_700_000_075_000, Reason: "HTTP 503"}},
+
 		"05-put-service-level-15": PutService{Spec: trafficLevelSpec()},
 		"29-report-responses": ReportResponses{Node: "n1", Service: "acts", Revision: 2, Total: Comparison{
 			New: ResponseCounts{200, 14, 900_000}, Old: ResponseCounts{1800, 0, 7_200_000}, Excess: 12_600_000, Variance: 1_251_806, Weight: 180_000_000}},

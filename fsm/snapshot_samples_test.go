@@ -82,3 +82,15 @@ func level15Snapshot() *State {
 		Revisions: []Revision{{Number: 2, Build: 2, Spec: spec, Outcome: Rolling, Responses: total}},
 	}}}
 }
+
+// level16Snapshot is a state that sets every field of level 16.
+func level16Snapshot() *State {
+	update := samples()["162-update-alerts"].(UpdateAlerts)
+	return &State{Level: 16, Applied: 50, Notifications: Notifications{
+		Alerts: update.Put, Queue: update.Notices, Seq: 4, EventIndex: 41, Index: 42,
+		Targets: []NotifyTarget{{
+			Name: "ops", Format: NotifyJSON, URL: "sealed:00", SigningSecret: "sealed:01", Created: 9, Cursor: 3,
+			DeliveredAt: 1_700_000_000_000, Dropped: 1, Failure: samples()["163-report-delivery"].(ReportDelivery).Failure,
+		}},
+	}}
+}

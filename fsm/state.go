@@ -111,6 +111,8 @@ type State struct {
 
 	// UsedReplicas are the sorted keys of the replica volumes that have or had data; see VolumeHistory.
 	UsedReplicas []string `json:"used_replicas,omitempty" level:"14"`
+
+	Notifications Notifications `json:"notifications,omitzero" level:"16"`
 }
 
 // Service is a spec together with the service's cluster-wide state.
