@@ -39,6 +39,9 @@ func NewClient(addr string, transport *http.Transport) *Client {
 	return &Client{&http.Client{Transport: transport}, "http://" + addr, addr}
 }
 
+// Addr returns the address or socket path of the node.
+func (c *Client) Addr() string { return c.name }
+
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 

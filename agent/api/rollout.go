@@ -168,18 +168,12 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	c := fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: body.To, By: s.callerName(r), Reason: body.Why}
-	if c.To == 0 {
-		target, ok := sv.RollbackTarget()
-		if !ok {
-			writeError(w, fmt.Errorf("%w: service %s has no earlier good revision: choose one from 'orchctl history %s' and pass it with --to",
-				fsm.ErrOutOfRange, sv.Name, sv.Name))
-			return
-		}
-		c.To = target.Number
+	result, err := describeRollback(sv, body.To)
+	if err != nil {
+		writeError(w, err)
+		return
 	}
-	warnings := slices.DeleteFunc([]string{accessRollbackWarning(sv, c.To), rollbackWarning(sv, c.To)}, func(s string) bool { return s == "" })
-	result := RolledBack{Service: sv.Name, Left: c.Left, To: c.To, Warning: strings.Join(warnings, "; ")}
+	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why}
 	reply(w, result, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {

@@ -174,6 +174,7 @@ func (s *Server) routes() http.Handler {
 	nodesOnly := restrictTo(accessRule{"", true})
 
 	m.Handle("GET /-/", HealthHandler(s.backend.Status))
+	anyRole("GET /v1/overview", s.overview)
 	anyRole("GET /v1/ps", s.ps)
 	anyRole("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())))
@@ -193,6 +194,7 @@ func (s *Server) routes() http.Handler {
 	deploy("POST /v1/plan", s.plan)
 	deploy("POST /v1/check", s.checkTogether)
 	deploy("POST /v1/services", s.apply)
+	deploy("GET /v1/services/{name}/rollback", s.planRollback)
 	deploy("POST /v1/services/{name}/rollback", s.rollBack)
 	deploy("POST /v1/services/{name}/restart", s.restart)
 	admin("POST /v1/nodes/{id}/drain", s.drainNode)

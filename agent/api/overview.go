@@ -1,0 +1,99 @@
+package api
+
+import (
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+
+	"orch/fsm"
+)
+
+// Overview is what a dashboard refreshes continuously, in one response.
+type Overview struct {
+	Node string `json:"node"` // the responding node
+	// User and Role are those of the caller.
+	User string   `json:"user"`
+	Role fsm.Role `json:"role"`
+	// Addrs are the API addresses of the nodes that have not left.
+	Addrs      []string                   `json:"addrs"`
+	Status     Status                     `json:"status"`
+	Containers []Row                      `json:"containers"`
+	Services   map[string]ServiceSettings `json:"services"`
+	LastEvent  uint64                     `json:"last_event"` // the index of the newest event
+}
+
+// ServiceSettings are the settings of a service that every role may read.
+type ServiceSettings struct {
+	Revision uint64    `json:"revision"`
+	Image    string    `json:"image"`
+	Project  string    `json:"project,omitempty"`
+	Scale    fsm.Scale `json:"scale"`
+	Manual   int       `json:"manual,omitempty"` // the fixed number of replicas; 0 means autoscaling
+	Stopped  bool      `json:"stopped,omitempty"`
+	Removing bool      `json:"removing,omitempty"`
+	RunOnce  bool      `json:"run_once,omitempty"`
+	// StopsFirst is set if an update stops each container before it starts the replacement.
+	StopsFirst bool `json:"stops_first,omitempty"`
+}
+
+func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
+	status := displayStatus(s.backend.Status.Status(r.Context()))
+	v, caller := s.view(), s.identify(r)
+	rows := Rows(v)
+	s.markUnleased(v, rows)
+	o := Overview{Node: s.backend.Status.Report().Node, User: caller.Name, Role: caller.Role, Addrs: []string{},
+		Status: status, Containers: withUnscheduled(v, rows), Services: map[string]ServiceSettings{}}
+	for _, n := range v.Nodes {
+		if n.Status != fsm.NodeLeft {
+			o.Addrs = append(o.Addrs, n.APIAddr)
+		}
+	}
+	for _, sv := range v.Services {
+		o.Services[sv.Name] = ServiceSettings{Revision: sv.Newest().Number, Image: sv.Spec.Image, Project: sv.Spec.Project,
+			Scale: sv.Spec.Scale, Manual: sv.Manual, Stopped: sv.Stopped, Removing: sv.Removing, RunOnce: sv.Spec.RunOnce,
+			StopsFirst: v.StopsFirst(sv.Spec)}
+	}
+	if n := len(v.Events); n > 0 {
+		o.LastEvent = v.Events[n-1].Index
+	}
+	writeCompressedJSON(w, r, o)
+}
+
+// writeCompressedJSON is for large responses that orchctl polls, possibly over a slow link.
+func writeCompressedJSON(w http.ResponseWriter, r *http.Request, body any) {
+	if r.Header.Get("Accept-Encoding") != "gzip" {
+		writeJSON(w, http.StatusOK, body)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Encoding", "gzip")
+	compressed, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
+	defer compressed.Close()
+	json.NewEncoder(compressed).Encode(body) // fails only if the client has disconnected
+}
+
+// Overview returns the state of the cluster with all its containers.
+func (c *Client) Overview(ctx context.Context) (o Overview, err error) {
+	err = c.call(ctx, http.MethodGet, "/v1/overview", nil, &o)
+	return o, err
+}
+
+// Get returns the undecoded response to a GET of a path, which may have a query.
+func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
+	r, err := c.open(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	body, err := io.ReadAll(io.LimitReader(r, maxResponseSize+1))
+	if err != nil {
+		return nil, fmt.Errorf("read response from %s: %w", c.name, err)
+	}
+	if len(body) > maxResponseSize {
+		return nil, &Error{"too_large", fmt.Sprintf("the response from %s exceeds the limit of %d bytes", c.name, maxResponseSize)}
+	}
+	return body, nil
+}
