@@ -60,6 +60,7 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 	if !d.isDefaultCluster(ctx) { // use the last node, which survives the suggestions below
 		d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, "point orchctl at this cluster")
 	}
+	d.printSuggestion(d.ctl+" ui", "watch the cluster in your browser")
 	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see X-Orch-Container change with each response")
 	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps",
 		"autoscale to three containers with 50 requests in two minutes")

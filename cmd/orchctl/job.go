@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/logline"
 	"orch/fsm"
 )
 
@@ -231,7 +232,7 @@ func (a *app) printRunOutput(ctx context.Context, c *api.Client, q api.JobLogQue
 		enc := json.NewEncoder(a.stdout)
 		enc.SetEscapeHTML(false)
 		out = &lineWriter{each: func(line []byte) error {
-			at, text := cutTimestamp(string(line))
+			at, text := logline.CutTimestamp(string(line))
 			return enc.Encode(jobLogLine{at, run.ID, text})
 		}}
 	} else {

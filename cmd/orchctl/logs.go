@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/logline"
 	"orch/fsm"
 )
 
@@ -69,7 +70,7 @@ func (a *app) logsCommand() *cobra.Command {
 				q.Times = true
 				enc := json.NewEncoder(a.stdout)
 				enc.SetEscapeHTML(false)
-				out = &lineWriter{each: func(line []byte) error { return enc.Encode(parseLogLine(string(line))) }}
+				out = &lineWriter{each: func(line []byte) error { return enc.Encode(logline.Parse(string(line))) }}
 			}
 			return c.Logs(cmd.Context(), q, out)
 		},
@@ -98,38 +99,4 @@ func printCrashLogs(w io.Writer, q api.LogQuery, crashLogs []api.CrashLog) {
 	if len(crashLogs) == 0 {
 		fmt.Fprintf(w, "(no node has a crash log for %s)\n", q.Service)
 	}
-}
-
-// logLine is a line of output as JSON.
-type logLine struct {
-	At      *time.Time `json:"at,omitempty"`
-	Service string     `json:"service,omitempty"`
-	Number  int        `json:"number,omitempty"`
-	Before  bool       `json:"before,omitempty"` // printed by the before command
-	Line    string     `json:"line"`
-}
-
-// parseLogLine parses "acts/3 | TIME line". The time is optional, because the process engine
-// records none.
-func parseLogLine(s string) logLine {
-	from, text, ok := strings.Cut(s, " | ")
-	service, number, hasNumber := strings.Cut(from, "/")
-	n, err := strconv.Atoi(number)
-	if !ok || !hasNumber || err != nil && number != "before" {
-		return logLine{Line: s} // a message from the node itself
-	}
-	l := logLine{Service: service, Number: n, Before: number == "before", Line: text}
-	if at, rest := cutTimestamp(text); !at.IsZero() {
-		l.At, l.Line = &at, rest
-	}
-	return l
-}
-
-// cutTimestamp splits a line into its leading timestamp, if it has one, and the rest.
-func cutTimestamp(line string) (time.Time, string) {
-	first, rest, _ := strings.Cut(line, " ")
-	if at, err := time.Parse(time.RFC3339Nano, first); err == nil {
-		return at, rest
-	}
-	return time.Time{}, line
 }

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/ui"
+	"orch/fsm"
+)
+
+func (a *app) uiCommand() *cobra.Command {
+	var noOpen bool
+	var port int
+	cmd := &cobra.Command{
+		Use: "ui", Short: "Open the dashboard in your browser", Args: cobra.NoArgs, SuggestFor: []string{"dashboard"},
+		Long: `Serve the dashboard on 127.0.0.1 until Ctrl-C, and open it in your browser. It uses your own
+certificate or socket, so it can do what your role allows.
+
+The printed link logs in one browser, within 15 minutes. Press Enter for another link.`,
+		Example: "  orchctl ui\n  ssh -t -L 7490:127.0.0.1:7490 node1 sudo orchctl ui --no-open --port 7490",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if port < 0 || port > 65535 {
+				return fmt.Errorf("--port %d: expected 1 to 65535, or 0 for any free port", port)
+			}
+			ctx := cmd.Context()
+			cfg, err := a.uiConfig(ctx)
+			if err != nil {
+				return err
+			}
+			listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
+			if err != nil {
+				return fmt.Errorf("%w: choose another port with --port", err)
+			}
+			defer listener.Close()
+			server := ui.New(cfg, listener)
+			printLink := func() {
+				link := server.NewLink()
+				a.printResult(map[string]string{"url": link}, "Dashboard: %s", link)
+			}
+			return server.Run(ctx, func() {
+				printLink()
+				fmt.Fprintln(a.stderr, "The link works once. Press Enter for a new link, or Ctrl-C to stop.")
+				if !noOpen && os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != "" {
+					go a.openBrowser(server.NewOwnerLink())
+				}
+				go onEnter(ctx, cmd.InOrStdin(), printLink)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&noOpen, "no-open", false, "Only print the link")
+	cmd.Flags().IntVar(&port, "port", 0, "Port on 127.0.0.1 (default: any free port)")
+	return cmd
+}
+
+// uiConfig selects the cluster as every command does, and lists all the ways to reach it.
+func (a *app) uiConfig(ctx context.Context) (ui.Config, error) {
+	c, err := a.client(ctx)
+	if err != nil {
+		return ui.Config{}, err
+	}
+	c.Close()
+	cfg := ui.Config{Timeout: a.timeout, Addrs: []string{c.Addr()}}
+	if a.context != "" {
+		cfg.Flags = append(cfg.Flags, "--context", a.context)
+	}
+	if a.addr != "" {
+		cfg.Flags = append(cfg.Flags, "--addr", a.addr)
+	}
+	if b := a.activeBundle; b != nil {
+		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.client, true
+		cfg.User, cfg.Role, cfg.Expires = b.Name, b.Role, b.Until
+		return cfg, nil
+	}
+	cfg.Addrs, cfg.Role = append(cfg.Addrs, devSockets(c.Addr())...), fsm.RoleAdmin
+	cfg.Connect = func(socket string) (*api.Client, error) { return api.NewClient(socket, nil), nil }
+	return cfg, nil
+}
+
+// devSockets returns the sockets of the development cluster that socket belongs to, if any. That
+// includes the nodes that are stopped now.
+func devSockets(socket string) (sockets []string) {
+	nodeDir := filepath.Dir(socket)
+	if filepath.Base(socket) != "orchd.sock" || !strings.HasPrefix(filepath.Base(nodeDir), "node") {
+		return nil
+	}
+	dirs, _ := filepath.Glob(filepath.Join(filepath.Dir(nodeDir), "node[0-9]*"))
+	for _, dir := range dirs {
+		sockets = append(sockets, filepath.Join(dir, "orchd.sock"))
+	}
+	return sockets
+}
+
+func (a *app) openBrowser(link string) {
+	opener := exec.Command("xdg-open", link)
+	opener.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not close the browser
+	if err := opener.Run(); err != nil {
+		fmt.Fprintf(a.stderr, "Cannot start a browser (%v): open the link yourself.\n", err)
+	}
+}
+
+// onEnter calls f for each line of the input.
+func onEnter(ctx context.Context, in io.Reader, f func()) {
+	// A background job that reads its terminal would be suspended. Now the read fails instead.
+	signal.Ignore(syscall.SIGTTIN)
+	for {
+		lines := bufio.NewScanner(in)
+		for lines.Scan() {
+			f()
+		}
+		if !errors.Is(lines.Err(), syscall.EIO) {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
+}

@@ -1,0 +1,7 @@
+//go:build !uidev
+
+package ui
+
+import "io/fs"
+
+var devFiles fs.FS
