@@ -26,7 +26,7 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 		return nil
 	}
 	if code == http.StatusNotModified { // caches copy these fields to the response that they have
-		if resp.get("Vary") != "" {
+		if rs.service.effectiveHeader(resp, "Vary") != "" { // without one, the cache keeps its own
 			addVary(resp)
 		}
 		if strings.Contains(req.get("If-None-Match"), "W/"+resp.get("Etag")) {
@@ -60,6 +60,7 @@ func (s *service) isCompressible(resp headerLookup, code int, length int64) bool
 	case code < http.StatusOK, code == http.StatusNoContent, code == http.StatusResetContent, code == http.StatusPartialContent,
 		length >= 0 && length < minCompressedLength, resp.get("Content-Range") != "",
 		resp.get("Content-Encoding") != "", s.overridesHeader([]byte("Content-Encoding")),
+		s.overridesHeader([]byte("Vary")), // a cache would serve the compressed body to every client
 		hasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform"):
 		return false
 	}

@@ -32,6 +32,14 @@ type compressor interface {
 type encoder struct {
 	compressor
 	pool *sync.Pool
+	// out is what the compressor writes to. Clearing it is cheaper than a second Reset.
+	out struct{ io.Writer }
+}
+
+// Reset starts a body that is written to w.
+func (e *encoder) Reset(w io.Writer) {
+	e.out.Writer = w
+	e.compressor.Reset(&e.out)
 }
 
 type encoderPool struct {
@@ -52,12 +60,13 @@ func (p *encoderPool) get(coding string) *encoder {
 	if e, ok := pool.Get().(*encoder); ok {
 		return e
 	}
-	return &encoder{newCompressor(coding), pool}
+	return &encoder{compressor: newCompressor(coding), pool: pool}
 }
 
 // release returns e, which may be nil, to the pool.
 func (p *encoderPool) release(e *encoder) {
 	if e != nil {
+		e.out.Writer = nil // the pool must not keep a connection in memory
 		e.pool.Put(e)
 		p.active.Add(-1)
 	}
