@@ -1,26 +1,22 @@
 package proxy
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/crypto/bcrypt"
 )
 
 func TestAccessRulesApplyToRoutesAndPublishedPorts(t *testing.T) {
-	hash, err := bcrypt.GenerateFromPassword([]byte("right"), bcrypt.MinCost)
-	if err != nil {
-		t.Fatal(err)
-	}
 	loopback := netip.MustParsePrefix("127.0.0.0/8")
 	table := untimedTable(startBackend(t, 1, nil))
 	table.Names = &TLSMaterial{Answers: map[string]string{"token": "answer"}}
 	s := &table.Services[0]
 	s.Allow, s.RateLimit = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}, RateLimit{Requests: 4, Per: time.Hour}
-	s.BasicAuth = map[string]string{"admin": string(hash)}
+	s.BasicAuth = adminWithPassword(t, "right")
 	for _, name := range []string{"http1 route", "http1 port", "http2 route", "http2 port"} {
 		t.Run(name, func(t *testing.T) {
 			p := startWithConfig(t, Config{TrustedProxies: []netip.Prefix{loopback}}, table)
@@ -85,4 +81,75 @@ func TestRateLimiterKeepsHeavyClientsInBoundedMemory(t *testing.T) {
 	if before, after := l.take(heavy, 0), l.take(heavy, 30*time.Second); before != 30*time.Second || after != 0 {
 		t.Errorf("waits = %v and then %v, want 30s and then none", before, after)
 	}
+}
+
+func TestTableChangesKeepRatesAndRevokePasswords(t *testing.T) {
+	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
+		row := pp.startRow(t, 1, serveText("hello"))
+		withPassword := func(password string) Table {
+			table := untimedTable(row)
+			table.Services[0].BasicAuth = adminWithPassword(t, password)
+			table.Services[0].RateLimit = RateLimit{Requests: 3, Per: time.Hour}
+			return table
+		}
+		c := pp.start(t, Config{}, withPassword("old"))
+		expect := func(password string, code int, fields ...string) {
+			t.Helper()
+			resp, _ := c.get(t, "/api/x", "Authorization", basicCredentials("admin:"+password))
+			expectResponseFields(t, resp, code, fields...)
+		}
+		expect("old", 200)
+		c.proxy.SetTable(withPassword("new"))
+		expect("old", 401, "WWW-Authenticate", `Basic realm="acts", charset="UTF-8"`)
+		expect("new", 200)
+		expect("new", 429)
+	})
+}
+
+func TestAccessRulesUseProxyProtocolAddress(t *testing.T) {
+	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
+		table := untimedTable(pp.startRow(t, 1, serveText("hello")))
+		balancer := netip.PrefixFrom(loopbackIP, 32)
+		table.Services[0].Allow = []netip.Prefix{balancer, netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/32")}
+		table.Services[0].RateLimit = RateLimit{Requests: 1, Per: time.Hour}
+		c := pp.start(t, Config{ProxyProtocolFrom: []netip.Prefix{balancer}, TrustedProxies: []netip.Prefix{balancer}}, table)
+		for _, r := range []struct {
+			announced string
+			want      int
+		}{
+			{"TCP4 198.51.100.1 127.0.0.1", 403},
+			{"TCP4 192.0.2.1 127.0.0.1", 200},
+			{"TCP4 192.0.2.1 127.0.0.1", 429},
+			{"TCP4 192.0.2.2 127.0.0.1", 200},
+			{"TCP6 2001:db8::1 ::1", 200},
+			{"TCP6 2001:db8::2 ::1", 429},
+			{"TCP6 2001:db8:0:1::1 ::1", 200},
+		} {
+			c.transport = c.transport.Clone()
+			t.Cleanup(c.transport.CloseIdleConnections)
+			c.transport.DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
+				return dialAndSendFrom(t, "127.0.0.1", addr, "PROXY "+r.announced+" 1234 80\r\n"), nil
+			}
+			if resp, _ := c.get(t, "/", "X-Forwarded-For", "192.0.2.99"); resp.StatusCode != r.want {
+				t.Errorf("%s: status = %d, want %d", r.announced, resp.StatusCode, r.want)
+			}
+		}
+	})
+}
+
+func TestDiscoveryAddressSkipsAccessRulesAndCompression(t *testing.T) {
+	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
+		table := untimedTable(pp.startRow(t, 1, serveText(compressibleText)))
+		s := &table.Services[0]
+		s.Inside, s.Compress, s.BasicAuth = insideIP, true, adminWithPassword(t, "right")
+		s.Allow, s.RateLimit = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}, RateLimit{Requests: 1, Per: time.Hour}
+		c := pp.start(t, Config{}, table)
+		resp, _ := c.get(t, "/")
+		expectResponseFields(t, resp, 403)
+		c.url = "http://" + addListener(t, c.proxy, insideIP.String()+":0", func(l net.Listener) net.Listener { return l })
+		for range 2 {
+			resp, _ := c.get(t, "/", "Accept-Encoding", "gzip")
+			expectResponseFields(t, resp, 200, "Content-Encoding", "")
+		}
+	})
 }
