@@ -34,6 +34,7 @@ type containerEngine interface {
 	Events(ctx context.Context, labels map[string]string) <-chan engine.Event
 	Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error)
 	Attach(ctx context.Context, id string, s engine.Session) (int, error)
+	OpenUsage(ctx context.Context, id string) (engine.UsageReader, error)
 	CPUTime(ctx context.Context, id string) (time.Duration, error)
 	RunOnce(ctx context.Context, s engine.Spec) (int, error)
 	Pause(ctx context.Context, id string) error

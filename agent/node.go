@@ -53,6 +53,7 @@ type Node struct {
 	certificates *certificateService
 	suspects     *suspectReporter
 	sampler      *loadSampler
+	stats        *nodeStats
 	responses    *responseReporter
 	discovery    *discovery.Discovery // nil with the process engine
 	failover     *failover.Updater    // nil without --dns-name
@@ -127,6 +128,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.https = &httpsListener{cfg: cfg, views: m.Views, proxy: n.proxy, log: n.log}
 	n.failover = newDNSFailover(cfg, m.Views, m.Peers, n.log)
 	n.responses = newResponseReporter(n)
+	n.stats = newNodeStats(n, eng)
 	n.sampler = &loadSampler{
 		self: cfg.NodeID, clusterID: m.Identity.ClusterID, views: m.Views, proxy: n.proxy, predecessor: n.predecessor, engine: eng,
 		log: n.log,
@@ -172,7 +174,7 @@ func (n *Node) newAPIServer() *api.Server {
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
 		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()), api.WithRestoreAccess(n.restoreAccess()),
-		api.WithPortRelay(portRelay(n.proxy)),
+		api.WithPortRelay(portRelay(n.proxy)), api.WithStats(n.stats.source),
 		api.WithBackupAccess(n.volumes.backupAccess()))
 }
 

@@ -55,6 +55,8 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"volumes", n.volumes.run},
 		{"in-flight sampling", n.sampler.sampleInFlight},
 		{"cpu sampling", n.sampler.sampleCPU},
+		{"stats", n.stats.recorder.Run},
+		{"resource sampling", n.stats.resources.Run},
 		{"response sampling", n.responses.sample},
 		{"response reports", n.responses.report},
 		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},

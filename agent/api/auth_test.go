@@ -43,6 +43,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /-/healthy": all, "GET /-/ready": all, "POST /v1/admit": all,
 		"GET /v1/ps": anyRole, "GET /v1/nodes": anyRole, "GET /v1/status": anyRole, "GET /v1/events": anyRole, "GET /v1/logs": anyRole, "GET /v1/last-words": anyRole, "GET /v1/node/report": anyRole,
 		"GET /v1/services/none/revisions": anyRole, "GET /v1/recover": anyRole, "GET /v1/trust": anyRole,
+		"GET /v1/stats": anyRole, "GET /v1/stats/history": anyRole, "POST /v1/node/stats": nodes,
 		"GET /v1/owners": deploy, "POST /v1/plan": deploy, "POST /v1/check": deploy, "POST /v1/services": deploy, "DELETE /v1/services/none": deploy, "POST /v1/services/none/scale": deploy,
 		"GET /v1/overview": anyRole, "GET /v1/services/none/rollback": deploy,
 		"POST /v1/services/none/rollback": deploy, "POST /v1/services/none/restart": deploy,

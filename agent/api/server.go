@@ -72,6 +72,8 @@ type Server struct {
 	restoreAccess RestoreAccess
 	// portRelay is nil in a server without a proxy.
 	portRelay PortRelay
+	// stats is nil in a server that records no figures.
+	stats *statsCollector
 	// connContext is passed to http.Server.
 	connContext func(context.Context, net.Conn) context.Context
 }
@@ -225,6 +227,7 @@ func (s *Server) routes() http.Handler {
 	restrictTo(accessRule{fsm.RoleDeploy, true})("GET /v1/allowed-mounts", s.allowedMounts)
 	s.bundleRoutes(deploy, nodesOnly)
 	s.jobRoutes(anyRole, deploy)
+	s.statsRoutes(anyRole, nodesOnly)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)

@@ -24,7 +24,8 @@ type Traffic struct {
 	// RequestRate and ErrorRate are per second.
 	RequestRate float64 `json:"request_rate"`
 	ErrorRate   float64 `json:"error_rate"`
-	// The latency percentiles are estimated from a histogram. They are absent without requests.
+	// The latency percentiles are estimated from a histogram that ends at 4,295 ms, so that value means
+	// "or more". They are absent without requests.
 	P50MS float64 `json:"p50_ms,omitempty"`
 	P95MS float64 `json:"p95_ms,omitempty"`
 	P99MS float64 `json:"p99_ms,omitempty"`
@@ -118,6 +119,8 @@ type StatsHistory struct {
 // StatsPoint has the figures of the step that starts at At. In a gap, it has only At.
 type StatsPoint struct {
 	At time.Time `json:"at"`
+	// Nodes is how many nodes contributed. A node has no figures from before its last start.
+	Nodes int `json:"nodes,omitempty"`
 	Figures
 }
 

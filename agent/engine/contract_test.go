@@ -29,6 +29,7 @@ type engineUnderTest interface {
 	Logs(ctx context.Context, id string, o Output, w io.Writer) error
 	Exec(ctx context.Context, id string, command []string) (ExecResult, error)
 	Attach(ctx context.Context, id string, s Session) (int, error)
+	OpenUsage(ctx context.Context, id string) (UsageReader, error)
 	CPUTime(ctx context.Context, id string) (time.Duration, error)
 	Pause(ctx context.Context, id string) error
 	Resume(ctx context.Context, id string) error
@@ -74,6 +75,7 @@ func TestContract(t *testing.T) {
 		{"ExecReturnsResult", testExecReturnsResult},
 		{"HungExecIsKilled", testHungExecIsKilled},
 		{"AttachStreamsInput", testAttachStreamsInput},
+		{"Usage", testUsage},
 		{"CPUTime", testCPUTime},
 		{"PauseAndResume", testPauseAndResume},
 		{"CrashLeavesTheContainer", testCrashLeavesContainer},

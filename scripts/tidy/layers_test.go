@@ -32,7 +32,7 @@ var agentTiers = []string{"agent/datadir", "agent/auth", "agent/cluster"}
 
 // extraImports are the exceptions for leaf packages.
 var extraImports = map[string][]string{
-	"agent/api":      {"agent/specfile"},
+	"agent/api":      {"agent/specfile", "agent/stats"},
 	"agent/handover": {"agent/systemd", "proxy"},
 }
 

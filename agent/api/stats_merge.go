@@ -1,0 +1,131 @@
+package api
+
+import (
+	"math"
+	"time"
+
+	"orch/agent/stats"
+	"orch/fsm"
+)
+
+// sampleSum adds up what several nodes measured in the same period.
+type sampleSum struct {
+	nodes   int
+	traffic Traffic
+	latency stats.Histogram
+	usage   stats.Usage
+	// Every node counts all replicas, so these come from the one that saw the most of the period.
+	replicas       *Replicas
+	replicaSeconds uint16
+}
+
+func (t *sampleSum) add(s stats.Sample) {
+	t.usage = t.usage.Plus(s.Usage)
+	if s.Seconds == 0 {
+		return
+	}
+	t.nodes++
+	t.latency.Add(s.Latency)
+	t.traffic.Requests += s.Latency.Count()
+	t.traffic.Errors += uint64(s.Errors)
+	t.traffic.RequestRate += float64(s.Latency.Count()) / float64(s.Seconds)
+	t.traffic.ErrorRate += float64(s.Errors) / float64(s.Seconds)
+	if s.HasReplicas && s.Seconds > t.replicaSeconds {
+		t.replicas, t.replicaSeconds = &Replicas{int(s.Replicas.Healthy), int(s.Replicas.Desired)}, s.Seconds
+	}
+}
+
+func (t *sampleSum) figures(replicas *Replicas) Figures {
+	f := Figures{Usage: usageOf(t.usage), Replicas: replicas}
+	if t.nodes > 0 {
+		ms := func(q float64) float64 { return roundFigure(t.latency.Quantile(q).Seconds() * 1000) }
+		f.Traffic = &Traffic{
+			Requests: t.traffic.Requests, Errors: t.traffic.Errors,
+			RequestRate: roundFigure(t.traffic.RequestRate), ErrorRate: roundFigure(t.traffic.ErrorRate),
+			P50MS: ms(0.5), P95MS: ms(0.95), P99MS: ms(0.99),
+		}
+	}
+	return f
+}
+
+// roundFigure keeps meaningless digits out of the JSON.
+func roundFigure(x float64) float64 { return math.Round(x*1e4) / 1e4 }
+
+func usageOf(u stats.Usage) *Usage {
+	if u == (stats.Usage{}) {
+		return nil
+	}
+	return &Usage{roundFigure(float64(u.CPU)), uint64(u.Memory), uint64(u.Disk)}
+}
+
+func sumPoint(i int, reports ...stats.Report) *sampleSum {
+	sum := &sampleSum{}
+	for _, r := range reports {
+		if i < len(r.Points) {
+			sum.add(r.Points[i])
+		}
+	}
+	return sum
+}
+
+func mergeHistory(q stats.Query, reports []stats.Report, withReplicas bool) []StatsPoint {
+	points := make([]StatsPoint, q.Points)
+	for i := range points {
+		sum := sumPoint(i, reports...)
+		points[i] = StatsPoint{At: time.Unix(q.From+int64(i)*q.Step, 0).UTC(), Nodes: sum.nodes, Figures: sum.figures(nil)}
+		if withReplicas {
+			points[i].Replicas = sum.replicas
+		}
+	}
+	return points
+}
+
+func mergeCurrent(v *fsm.State, reports []stats.Report) Stats {
+	out := Stats{
+		Cluster:  sumPoint(0, reports...).figures(&Replicas{}),
+		Services: []ServiceStats{}, Nodes: []NodeStats{}, Containers: make([]ContainerStats, len(v.Containers)),
+	}
+	for _, s := range Services(v, v.Stamp) {
+		var sum sampleSum
+		for _, r := range reports {
+			sum.add(r.Services[s.Name])
+		}
+		out.Services = append(out.Services, ServiceStats{s.Name, sum.figures(&Replicas{s.Healthy, s.Desired})})
+		out.Cluster.Replicas.Healthy += s.Healthy
+		out.Cluster.Replicas.Desired += s.Desired
+	}
+	containers := map[stats.Container]*ContainerStats{}
+	for i, c := range v.Containers {
+		out.Containers[i] = ContainerStats{Service: c.Service, Number: c.Number, Node: c.Node}
+		containers[stats.Container{Service: c.Service, Number: c.Number}] = &out.Containers[i]
+	}
+	byNode := map[string]stats.Report{}
+	for _, r := range reports {
+		byNode[r.Node] = r
+	}
+	for _, n := range v.Nodes {
+		if r := byNode[n.ID]; n.Status != fsm.NodeLeft {
+			out.Nodes = append(out.Nodes, NodeStats{n.ID, sumPoint(0, r).figures(nil), usageOf(r.Capacity), addContainers(containers, r)})
+		}
+	}
+	return out
+}
+
+// addContainers adds a node's report to the containers, and returns its request rate to each node.
+func addContainers(containers map[stats.Container]*ContainerStats, r stats.Report) map[string]float64 {
+	targets := map[string]float64{}
+	for _, reported := range r.Containers {
+		c := containers[reported.Container]
+		if c == nil {
+			continue
+		}
+		if c.Node == r.Node {
+			c.Usage = usageOf(reported.Usage)
+		}
+		if reported.Rate > 0 {
+			c.RequestRate = roundFigure(c.RequestRate + reported.Rate)
+			targets[c.Node] = roundFigure(targets[c.Node] + reported.Rate)
+		}
+	}
+	return targets
+}

@@ -1,0 +1,197 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"orch/agent/stats"
+	"orch/fsm"
+)
+
+const (
+	defaultStatsWindow = 5 * time.Second
+	defaultStatsRange  = time.Hour
+	// statsClockSkew is how far a query stays in the past, so that every node has finished its last second.
+	statsClockSkew = 100 * time.Millisecond
+	// statsTimeout bounds the query to a node. One that exceeds it gets only statsRetryTimeout for the
+	// next statsRetryPeriod, because without a quorum no node is declared dead.
+	statsTimeout      = 500 * time.Millisecond
+	statsRetryTimeout = 50 * time.Millisecond
+	statsRetryPeriod  = 10 * time.Second
+)
+
+// StatsSource provides the figures of single nodes.
+type StatsSource struct {
+	Self  string
+	Now   func() int64 // cluster time in ms
+	Local func(stats.Query) stats.Report
+	Peer  func(id string) (*Client, error)
+}
+
+// WithStats enables the routes for figures.
+func WithStats(source StatsSource) Option {
+	return func(s *Server) { s.stats = &statsCollector{StatsSource: source, timedOut: map[string]time.Time{}} }
+}
+
+func (s *Server) statsRoutes(anyRole, nodesOnly func(string, http.HandlerFunc)) {
+	handle := func(f func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case s.stats == nil:
+				http.NotFound(w, r)
+			case len(s.view().Nodes) == 0:
+				writeError(w, fmt.Errorf("%w: run 'orchctl init' or 'orchctl join ADDR'", ErrNotMember))
+			default:
+				body, err := f(w, r)
+				reply(w, body, err)
+			}
+		}
+	}
+	anyRole("GET /v1/stats", handle(s.currentStats))
+	anyRole("GET /v1/stats/history", handle(s.statsHistory))
+	nodesOnly("POST /v1/node/stats", handle(func(w http.ResponseWriter, r *http.Request) (any, error) {
+		var q stats.Query
+		if err := readJSON(w, r, &q); err != nil {
+			return nil, err
+		}
+		return s.stats.Local(q), nil
+	}))
+}
+
+func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, error) {
+	window, err := querySeconds(r, "window", defaultStatsWindow, stats.FineRange)
+	if err != nil {
+		return nil, err
+	}
+	v, service := s.view(), r.URL.Query().Get("service")
+	if _, ok := v.Service(service); !ok && service != "" {
+		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, service)
+	}
+	end, seconds := s.stats.lastSecond(), int64(window/time.Second)
+	reports, missing := s.stats.collect(r.Context(), v.Nodes, stats.Query{Current: true, From: end - seconds, Step: seconds})
+	out := mergeCurrent(v, reports)
+	out.At, out.WindowMS, out.Missing = time.Unix(end, 0).UTC(), window.Milliseconds(), missing
+	if service != "" {
+		out.Services = slices.DeleteFunc(out.Services, func(s ServiceStats) bool { return s.Name != service })
+		out.Containers = slices.DeleteFunc(out.Containers, func(c ContainerStats) bool { return c.Service != service })
+	}
+	return out, nil
+}
+
+func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, error) {
+	span, err := querySeconds(r, "range", defaultStatsRange, stats.MaxRange)
+	if err != nil {
+		return nil, err
+	}
+	v, service, id := s.view(), r.URL.Query().Get("service"), r.URL.Query().Get("node")
+	nodes := v.Nodes
+	switch _, exists := v.Service(service); {
+	case service != "" && id != "":
+		return nil, fmt.Errorf("%w: got both service=%q and node=%q: expected at most one", ErrBadRequest, service, id)
+	case service != "" && !exists:
+		return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, service)
+	case id != "":
+		node, ok := v.Node(id)
+		if !ok {
+			return nil, fmt.Errorf("%w: %q", fsm.ErrNoSuchNode, id)
+		}
+		nodes = []fsm.Node{node}
+	}
+	q := stats.HistoryQuery(service, s.stats.lastSecond(), span)
+	reports, missing := s.stats.collect(r.Context(), nodes, q)
+	return StatsHistory{StepMS: q.Step * 1000, Points: mergeHistory(q, reports, id == ""), Missing: missing}, nil
+}
+
+func querySeconds(r *http.Request, key string, fallback, limit time.Duration) (time.Duration, error) {
+	text := r.URL.Query().Get(key)
+	if text == "" {
+		return fallback, nil
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < time.Second || d > limit || d%time.Second != 0 {
+		return 0, fmt.Errorf("%w: invalid %s=%q: expected whole seconds from 1s to %s, such as 30s or 2m", ErrBadRequest, key, text, limit)
+	}
+	return d, nil
+}
+
+// statsCollector queries the nodes for their figures.
+type statsCollector struct {
+	StatsSource
+
+	mu       sync.Mutex
+	timedOut map[string]time.Time // when each node exceeded statsTimeout
+}
+
+func (c *statsCollector) lastSecond() int64 { return (c.Now() - statsClockSkew.Milliseconds()) / 1000 }
+
+func (c *statsCollector) collect(ctx context.Context, nodes []fsm.Node, q stats.Query) (reports []stats.Report, missing []MissingNode) {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n fsm.Node) bool { return n.Status == fsm.NodeLeft })
+	results, errs := make([]stats.Report, len(nodes)), make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() { results[i], errs[i] = c.queryNode(ctx, n, q) })
+	}
+	wg.Wait()
+	missing = []MissingNode{}
+	for i, n := range nodes {
+		if errs[i] != nil {
+			missing = append(missing, MissingNode{n.ID, errs[i].Error()})
+		} else {
+			reports = append(reports, results[i])
+		}
+	}
+	return reports, missing
+}
+
+// queryNode returns a node's report, or the reason to show for its absence.
+func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Query) (r stats.Report, err error) {
+	if n.ID == c.Self {
+		return c.Local(q), nil
+	}
+	if n.Status == fsm.NodeDead {
+		return r, errors.New("it is dead")
+	}
+	peer, err := c.Peer(n.ID)
+	if err != nil {
+		return r, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeoutFor(n.ID))
+	defer cancel()
+	err = peer.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)
+	c.recordResult(n.ID, err)
+	switch {
+	case errors.Is(err, ErrNoRoute):
+		return r, errors.New("it runs an older release")
+	case errors.Is(err, ErrUnreachable), errors.Is(err, context.DeadlineExceeded):
+		return r, errors.New("it does not respond")
+	case err == nil && r.Node != n.ID:
+		return r, fmt.Errorf("node %q responded at its address", r.Node)
+	}
+	return r, err
+}
+
+func (c *statsCollector) timeoutFor(id string) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.timedOut, func(_ string, at time.Time) bool { return time.Since(at) >= statsRetryPeriod })
+	if _, recently := c.timedOut[id]; recently {
+		return statsRetryTimeout
+	}
+	return statsTimeout
+}
+
+func (c *statsCollector) recordResult(id string, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, recently := c.timedOut[id]; err == nil {
+		delete(c.timedOut, id)
+	} else if !recently && errors.Is(err, context.DeadlineExceeded) {
+		c.timedOut[id] = time.Now()
+	}
+}

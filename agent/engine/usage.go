@@ -1,0 +1,125 @@
+package engine
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/prometheus/procfs"
+)
+
+// UsageReader returns the CPU time that a container has used since it started, and its memory in
+// bytes. As in 'docker stats', the memory excludes the inactive file cache.
+type UsageReader = func(context.Context) (cpu time.Duration, memory uint64, err error)
+
+// OpenUsage returns a reader for a running container. It reads the container's cgroup if that is
+// visible from here, which costs much less than a query to the engine.
+func (d *Docker) OpenUsage(ctx context.Context, id string) (UsageReader, error) {
+	if err := d.connect(ctx); err != nil {
+		return nil, err
+	}
+	c, err := d.api().ContainerInspect(ctx, id)
+	if err != nil {
+		return nil, fmt.Errorf("inspect %.64s: %w", id, classify(err))
+	}
+	if c.State == nil || !c.State.Running {
+		return nil, fmt.Errorf("%w: %.64s is not running", ErrNotFound, id)
+	}
+	if proc, err := procfs.NewProc(c.State.Pid); err == nil {
+		groups, _ := proc.Cgroups() // without any, the first read fails
+		read := cgroupUsage(os.DirFS("/sys/fs/cgroup"), groups, c.ID)
+		if _, _, err := read(ctx); err == nil {
+			return read, nil
+		}
+	}
+	return func(ctx context.Context) (time.Duration, uint64, error) { return d.queryUsage(ctx, c.ID) }, nil
+}
+
+func (d *Docker) queryUsage(ctx context.Context, id string) (time.Duration, uint64, error) {
+	r, err := d.api().ContainerStatsOneShot(ctx, id)
+	if err != nil {
+		return 0, 0, fmt.Errorf("get resource usage of %.64s: %w", id, classify(err))
+	}
+	defer r.Body.Close()
+	var stats container.StatsResponse
+	if err := json.NewDecoder(r.Body).Decode(&stats); err != nil {
+		return 0, 0, fmt.Errorf("read resource usage of %.64s: %w", id, err)
+	}
+	m := stats.MemoryStats
+	cache := max(m.Stats["total_inactive_file"], m.Stats["inactive_file"])
+	return time.Duration(stats.CPUStats.CPUUsage.TotalUsage), m.Usage - min(m.Usage, cache), nil
+}
+
+// cgroupUsage returns a reader for cgroup v1 or v2. Only a group that is named after the container
+// counts, because the engine's process IDs may be those of another namespace or machine.
+func cgroupUsage(root fs.FS, groups []procfs.Cgroup, id string) UsageReader {
+	var cpu, memory, cache cgroupValue
+	var cpuUnit time.Duration
+	for _, g := range groups {
+		dir := path.Join(".", strings.Join(g.Controllers, ","), g.Path)
+		switch {
+		case !strings.Contains(path.Base(dir), id):
+		case slices.Contains(g.Controllers, "cpuacct"):
+			cpu, cpuUnit = cgroupValue{dir + "/cpuacct.usage", ""}, time.Nanosecond
+		case slices.Contains(g.Controllers, "memory"):
+			memory, cache = cgroupValue{dir + "/memory.usage_in_bytes", ""}, cgroupValue{dir + "/memory.stat", "total_inactive_file "}
+		case g.HierarchyID == 0 && cpuUnit == 0:
+			cpu, cpuUnit = cgroupValue{dir + "/cpu.stat", "usage_usec "}, time.Microsecond
+			memory, cache = cgroupValue{dir + "/memory.current", ""}, cgroupValue{dir + "/memory.stat", "inactive_file "}
+		}
+	}
+	return func(context.Context) (time.Duration, uint64, error) {
+		used, cpuErr := cpu.read(root)
+		total, memoryErr := memory.read(root)
+		cached, cacheErr := cache.read(root)
+		return time.Duration(used) * cpuUnit, total - min(total, cached), errors.Join(cpuErr, memoryErr, cacheErr)
+	}
+}
+
+// cgroupValue is the number that follows a prefix at the start of a line.
+type cgroupValue struct{ file, prefix string }
+
+func (v cgroupValue) read(root fs.FS) (uint64, error) {
+	data, err := fs.ReadFile(root, v.file)
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(data)) {
+		if number, ok := strings.CutPrefix(line, v.prefix); ok {
+			return strconv.ParseUint(strings.TrimSpace(number), 10, 63)
+		}
+	}
+	return 0, fmt.Errorf("%s has no line that starts with %q", v.file, v.prefix)
+}
+
+// OpenUsage returns a reader for a process. Children that still run are not included.
+func (p *Process) OpenUsage(_ context.Context, id string) (UsageReader, error) {
+	c, err := p.find(id)
+	if err != nil {
+		return nil, err
+	}
+	return func(context.Context) (time.Duration, uint64, error) {
+		process, running := p.runningProcess(c)
+		if !running {
+			return 0, 0, fmt.Errorf("%w: %.64s is not running", ErrNotFound, id)
+		}
+		proc, err := procfs.NewProc(process.Pid)
+		if err != nil {
+			return 0, 0, fmt.Errorf("%w: %w", ErrNotFound, err)
+		}
+		s, err := proc.Stat()
+		if err != nil {
+			return 0, 0, fmt.Errorf("%w: %w", ErrNotFound, err)
+		}
+		return (time.Duration(s.UTime+s.STime) + time.Duration(s.CUTime+s.CSTime)) * userTick, uint64(s.ResidentMemory()), nil
+	}, nil
+}

@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"orch/agent/api"
+	"orch/agent/stats"
+	"orch/agent/worker"
+	"orch/fsm"
+)
+
+// nodeStats records this node's figures.
+type nodeStats struct {
+	recorder  *stats.Recorder
+	resources *stats.ResourceSampler
+	source    api.StatsSource
+}
+
+func newNodeStats(n *Node, eng containerEngine) *nodeStats {
+	m, self := n.member, n.cfg.NodeID
+	running := perView(m.Views.View, func(v *fsm.State) map[string]stats.Container {
+		names := map[string]stats.Container{}
+		for _, row := range v.RowsOn(self) {
+			if row.Observed == fsm.Running {
+				names[worker.Name(m.Identity.ClusterID(), row)] = stats.Container{Service: row.Service, Number: row.Number}
+			}
+		}
+		return names
+	})
+	resources := &stats.ResourceSampler{Dir: n.cfg.DataDir, Running: running, Open: eng.OpenUsage, Logger: n.log}
+	responses, replicas := n.proxy.ResponseReader(), perView(m.Views.View, countReplicas)
+	recorder := stats.NewRecorder(self, m.Clock.Now, func() stats.Reading {
+		in := stats.Reading{Services: replicas(), Stale: m.Views.Leader() == "" || !n.worker.Ready(), Resources: resources.Latest()}
+		for _, r := range responses() {
+			in.Responses = append(in.Responses, stats.Responses{
+				Container: stats.Container{Service: r.Service, Number: r.Number}, Errors: r.Errors, Latency: r.Latency,
+			})
+		}
+		return in
+	})
+	return &nodeStats{recorder, resources, api.StatsSource{Self: self, Now: m.Clock.Now, Local: recorder.Report, Peer: m.Peers.Client}}
+}
+
+func countReplicas(v *fsm.State) map[string]stats.Replicas {
+	counts := map[string]stats.Replicas{}
+	for _, s := range api.Services(v, v.Stamp) {
+		counts[s.Name] = stats.Replicas{Healthy: int32(s.Healthy), Desired: int32(s.Desired)}
+	}
+	return counts
+}
+
+// perView caches a result until the state changes. The function must not be called concurrently.
+func perView[T any](view func() *fsm.State, compute func(*fsm.State) T) func() T {
+	var seen *fsm.State
+	var result T
+	return func() T {
+		if v := view(); v != seen {
+			seen, result = v, compute(v)
+		}
+		return result
+	}
+}

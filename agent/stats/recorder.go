@@ -1,0 +1,194 @@
+package stats
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+)
+
+const (
+	// maxServices limits the services that have figures.
+	maxServices = 1000
+	// maxSampleSeconds is the longest period that one sample may cover. After a longer stall, or a jump
+	// of the clock, it is unknown when the requests were served.
+	maxSampleSeconds = 30
+	// recentSamples is how many samples the request rate of a container covers.
+	recentSamples = 5
+)
+
+// Container identifies a container across its generations.
+type Container struct {
+	Service string `json:"service"`
+	Number  int    `json:"number"`
+}
+
+// Responses counts what a container has served. Number is 0 for the proxy itself.
+type Responses struct {
+	Container
+	Errors  uint32
+	Latency Histogram
+}
+
+// Reading is the input for one sample. The recorder does not modify its maps.
+type Reading struct {
+	// Responses are those since the previous reading.
+	Responses []Responses
+	// Services has every service. The history of any other is deleted.
+	Services map[string]Replicas
+	// Stale is set if the numbers of replicas may be out of date.
+	Stale bool
+	Resources
+}
+
+// Report is one node's response to a Query.
+type Report struct {
+	Node string `json:"node"`
+	// Points is empty if the node does not know the service.
+	Points []Sample `json:"points"`
+	// The rest is set for a query of the current figures.
+	Services   map[string]Sample `json:"services,omitempty"`
+	Containers []ContainerReport `json:"containers,omitempty"`
+	Capacity   Usage             `json:"capacity,omitzero"`
+}
+
+// ContainerReport has the requests per second that a node sends to a container, and its usage if it
+// runs there.
+type ContainerReport struct {
+	Container
+	Rate  float64 `json:"rate,omitempty"`
+	Usage Usage   `json:"usage,omitzero"`
+}
+
+// Recorder takes a sample every second, and responds to queries.
+type Recorder struct {
+	self string
+	now  func() int64
+	read func() Reading
+
+	mu        sync.Mutex
+	end       int64 // the second at which the last sample ended
+	node      *series
+	services  map[string]*series
+	resources Resources
+	recent    []recentResponses
+}
+
+type recentResponses struct {
+	seconds uint16
+	list    []Responses
+}
+
+// NewRecorder returns a recorder for a node. now returns the cluster time in ms. read must not
+// block, and is never called concurrently.
+func NewRecorder(self string, now func() int64, read func() Reading) *Recorder {
+	return &Recorder{self: self, now: now, read: read, end: now() / 1000, node: newSeries(), services: map[string]*series{}}
+}
+
+// Run takes samples until ctx is done.
+func (r *Recorder) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Duration(1000-r.now()%1000) * time.Millisecond):
+		}
+		r.mu.Lock()
+		r.sampleIfDue()
+		r.mu.Unlock()
+	}
+}
+
+func (r *Recorder) sampleIfDue() {
+	now := r.now() / 1000
+	switch elapsed := now - r.end; {
+	case elapsed < -maxSampleSeconds: // this node's clock was ahead until it heard from the leader
+		r.end, r.node, r.services = now, newSeries(), map[string]*series{}
+	case elapsed > maxSampleSeconds:
+		r.end, r.recent, r.resources = now, nil, r.read().Resources
+	case elapsed > 0:
+		r.end = now
+		r.record(r.read(), uint16(elapsed))
+	}
+}
+
+func (r *Recorder) record(in Reading, seconds uint16) {
+	r.resources = in.Resources
+	r.recent = append(r.recent[max(0, len(r.recent)+1-recentSamples):], recentResponses{seconds, in.Responses})
+	maps.DeleteFunc(r.services, func(name string, _ *series) bool { _, exists := in.Services[name]; return !exists })
+
+	node, traffic := Sample{Seconds: seconds, HasReplicas: !in.Stale}, map[string]Sample{}
+	if in.Machine != (Usage{}) {
+		node.Usage, node.usageSeconds = in.Machine, seconds
+	}
+	for i := range in.Responses {
+		c := &in.Responses[i]
+		s, added := traffic[c.Service], Sample{Latency: &c.Latency, Errors: c.Errors}
+		s.extend(added)
+		node.extend(added)
+		traffic[c.Service] = s
+	}
+	usage := in.byService()
+	for name, replicas := range in.Services {
+		node.Replicas.Healthy += replicas.Healthy
+		node.Replicas.Desired += replicas.Desired
+		if r.services[name] == nil {
+			if len(r.services) == maxServices {
+				continue
+			}
+			r.services[name] = newSeries()
+		}
+		s := traffic[name]
+		s.Seconds, s.Replicas, s.HasReplicas = seconds, replicas, !in.Stale
+		// Time without a container here counts as zero, or one that moves would count on both nodes.
+		if u, runsHere := usage[name]; !runsHere || u != (Usage{}) {
+			s.Usage, s.usageSeconds = u, seconds
+		}
+		r.services[name].add(r.end-1, s)
+	}
+	r.node.add(r.end-1, node)
+}
+
+// Report returns this node's figures.
+func (r *Recorder) Report(q Query) Report {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sampleIfDue() // the timer is late on a busy machine
+	out := Report{Node: r.self}
+	switch {
+	case q.Current:
+		current := func(s *series, latest Usage) Sample {
+			sum := s.seconds.sum(q.From, q.From+q.Step)
+			sum.Usage = latest
+			return sum
+		}
+		out.Points, out.Services = []Sample{current(r.node, r.resources.Machine)}, map[string]Sample{}
+		out.Capacity, out.Containers = r.resources.Capacity, r.containerReports()
+		usage := r.resources.byService()
+		for name, s := range r.services {
+			out.Services[name] = current(s, usage[name])
+		}
+	case q.Service == "":
+		out.Points = r.node.points(q)
+	case r.services[q.Service] != nil:
+		out.Points = r.services[q.Service].points(q)
+	}
+	return out
+}
+
+func (r *Recorder) containerReports() (out []ContainerReport) {
+	requests, seconds := map[Container]uint64{}, 0.0
+	for c := range r.resources.Containers {
+		requests[c] = 0
+	}
+	for _, sample := range r.recent {
+		seconds += float64(sample.seconds)
+		for _, c := range sample.list {
+			requests[c.Container] += c.Latency.Count()
+		}
+	}
+	for c, n := range requests {
+		out = append(out, ContainerReport{c, float64(n) / max(1, seconds), r.resources.Containers[c]})
+	}
+	return out
+}
