@@ -75,7 +75,7 @@ type Config struct {
 	// Redirects selects when to redirect HTTP to HTTPS. The default is RedirectAuto.
 	Redirects RedirectMode
 	// NetHTTP serves every connection with net/http. That path is the reference that the proxy's
-	// native HTTP/1.1 path is tested against. HTTP/2 always uses it.
+	// native HTTP/1.1 path is tested against. Rows that use HTTP/2 always take it.
 	NetHTTP bool
 	// Nodes reaches the undeclared ports of containers on other nodes. It may be nil.
 	Nodes Nodes

@@ -123,11 +123,15 @@ func (b attemptBody) Close() error {
 	return nil
 }
 
-func (b *requestBody) forAttempt() io.ReadCloser {
+// forAttempt returns the body for the next attempt, whatever protocol the previous one used.
+func (b *requestBody) forAttempt(http2 bool) io.ReadCloser {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.attemptDone = false
-	return attemptBody{b}
+	if http2 {
+		return attemptBody{b}
+	}
+	return b
 }
 
 func (b *requestBody) Read(p []byte) (int, error) {

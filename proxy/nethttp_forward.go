@@ -172,12 +172,7 @@ func (e *httpExchange) send(r *http.Request, u *upstream) (*http.Response, sendS
 	url.Host = u.Addr
 	out.URL = &url
 	if e.body != nil {
-		out.Body = e.body // the reverse proxy's wrapper would not survive a failed attempt
-		if u.HTTP2 {
-			out.Body = e.body.forAttempt()
-		}
-	}
-	if e.body != nil {
+		out.Body = e.body.forAttempt(u.HTTP2) // the reverse proxy's wrapper would not survive a failed attempt
 		e.body.sentAt, e.body.timer, e.body.responseTimeout = time.Now(), timer, e.state.service.Timeout
 		e.body.clientTrailers, e.body.trailers = e.in.Trailer, out.Trailer
 		clear(out.Trailer) // keep only the declared trailers that may be forwarded
