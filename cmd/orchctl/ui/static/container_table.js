@@ -1,0 +1,26 @@
+// @ts-check
+import { badge, link, prose, table } from './components.js';
+import { h } from './dom.js';
+import { NONE, bytes, percent, rate } from './format.js';
+import { containerState } from './health.js';
+import { href } from './router.js';
+
+/** @param {{service: string, number: number}} container */
+const name = ({ service, number }) => `${service}/${number}`;
+
+/** @param {Cluster} cluster @param {Container[]} containers */
+export function containerTable(cluster, containers) {
+  const figures = new Map(cluster.stats?.containers.map((c) => [name(c), c]));
+  return table(containers, name, [
+    ['Container', (c) => [link('services', c.service), `/${c.number}`]],
+    ['State', (c) => badge(...containerState(c))],
+    ['Node', (c) => link('nodes', c.node)],
+    ['Address', (c) => c.addr || NONE, 'mono optional'],
+    ['Image', (c) => h('span.clip', { title: c.image }, c.image), 'mono optional'],
+    ['Requests', (c) => rate(figures.get(name(c))?.request_rate), 'num'],
+    ['CPU', (c) => percent(figures.get(name(c))?.usage?.cpu), 'num'],
+    ['Memory', (c) => bytes(figures.get(name(c))?.usage?.memory_bytes), 'num'],
+    ['Reason', (c) => prose(c.reason), 'text muted'],
+    ['', (c) => h('a', { href: href('logs', '', { service: c.service, number: String(c.number) }) }, 'Logs'), 'end'],
+  ]);
+}

@@ -1,0 +1,67 @@
+// @ts-check
+// Numbers, times and names as text. What was not measured is a dash, never a zero.
+
+export const NONE = '–';
+
+const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
+
+/** @param {number} [n] */
+export const number = (n) => (n == null ? NONE : compact.format(n < 1 ? Number(n.toPrecision(2)) : n));
+
+/** @param {number} [n] */
+export const rate = (n) => (n == null ? NONE : `${number(n)}/s`);
+
+/** @param {number} [fraction] */
+export function percent(fraction) {
+  if (fraction == null) return NONE;
+  if (fraction > 0 && fraction < 0.001) return '<0.1%';
+  return `${Number((fraction * 100).toFixed(fraction < 0.1 ? 1 : 0))}%`;
+}
+
+/** @param {number} [ms] */
+export function latency(ms) {
+  if (ms == null) return NONE;
+  return ms < 999.5 ? `${number(ms)} ms` : `${number(ms / 1000)} s`;
+}
+
+/** @param {number | null} [n] */
+export function bytes(n) {
+  if (n == null) return NONE;
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
+  let unit = 0;
+  for (; n >= 999.5 && unit < units.length - 1; unit++) n /= 1024;
+  return `${number(n)} ${units[unit]}`;
+}
+
+/** @param {number} ms */
+export function duration(ms) {
+  const seconds = Math.max(0, Math.round(ms / 1000));
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 2 * 3600) return `${Math.round(seconds / 60)} min`;
+  if (seconds < 2 * 86400) return `${Math.round(seconds / 3600)} h`;
+  return `${Math.round(seconds / 86400)} days`;
+}
+
+/** Returns the local time of day, as "14:05:09". @param {number | string} time */
+export function clock(time) {
+  const date = new Date(time);
+  return [date.getHours(), date.getMinutes(), date.getSeconds()].map(twoDigits).join(':');
+}
+
+/** @param {number | string} time */
+export function dateTime(time) {
+  const date = new Date(time);
+  return `${[date.getFullYear(), date.getMonth() + 1, date.getDate()].map(twoDigits).join('-')} ${clock(time)}`;
+}
+
+/** @param {number} n */
+const twoDigits = (n) => String(n).padStart(2, '0');
+
+/** @param {number} n @param {string} noun */
+export const plural = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
+
+/** @param {string} text */
+export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** Removes a terminal's colour and cursor codes from a container's output. @param {string} text */
+export const plainText = (text) => text.replace(/\x1b\[[0-9;?]*[A-Za-z]/g, '');

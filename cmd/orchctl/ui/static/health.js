@@ -1,0 +1,112 @@
+// @ts-check
+// Decides which state each part of the cluster is shown in, and what counts as a problem.
+import { displayName } from './display_names.js';
+import { capitalize, plural } from './format.js';
+
+/** @typedef {[label: string, tone: Tone]} State */
+/** @typedef {{title: string, reason: string, cure: string, tone: Tone, since?: string, service?: string}} Problem */
+
+/** These impairments are over or do not affect service; `orchctl status --check` ignores them too. */
+const HARMLESS = ['restarted', 'slow disk'];
+
+/** @param {Cluster} cluster @param {Service} service @returns {State} */
+export function serviceState(cluster, service) {
+  const settings = cluster.services[service.name];
+  if (settings?.removing) return ['removing', 'idle'];
+  if (settings?.stopped) return ['stopped', 'idle'];
+  if (service.completed) return ['completed', 'idle'];
+  if (service.desired === 0 && cluster.containers.some((c) => c.service === service.name && c.phase === 'failed')) return ['failed', 'bad'];
+  if (service.healthy === 0 && service.desired > 0) return ['down', 'bad'];
+  if (service.rollout?.outcome === 'rolling') return ['updating', 'info'];
+  if (service.healthy < service.desired) return ['degraded', 'warn'];
+  if (service.rollout) return ['update failed', 'warn'];
+  return service.healthy > 0 ? ['healthy', 'good'] : ['not running', 'idle'];
+}
+
+/** @param {Container} container @returns {State} */
+export function containerState({ phase, status, degraded, ready }) {
+  if (degraded) return ['degraded', 'warn'];
+  if (phase === 'failed') return [phase, 'bad'];
+  if (phase === 'pending' || phase === 'starting') return [phase, 'info'];
+  if (phase !== 'running') return [phase, 'idle'];
+  if (!status) return ['unhealthy', 'bad'];
+  return ready === false ? ['not ready', 'warn'] : ['healthy', 'good'];
+}
+
+/** @param {NodeInfo} node @returns {State} */
+export function nodeState({ status }) {
+  /** @type {Record<string, Tone>} */
+  const tones = { alive: 'good', suspect: 'warn', dead: 'bad', draining: 'info' };
+  return [status, tones[status] ?? 'idle'];
+}
+
+/** Lists the problems, and with the tone "info", what only deserves attention. @param {Cluster} cluster */
+export function problems(cluster) {
+  const { impaired, services, notes = [], upgrade } = cluster.status;
+  /** @type {Problem[]} */
+  const found = impaired.map(({ what, reason, meaning, since }) => ({
+    title: capitalize(displayName(what)), reason, cure: meaning, since, tone: HARMLESS.includes(what) ? 'info' : 'warn',
+  }));
+  found.push(...services.flatMap((service) => serviceProblems(cluster, service)));
+  for (const reason of notes) found.push({ title: 'Note', reason, cure: '', tone: 'info' });
+  if (upgrade.to > upgrade.level) {
+    const cure = upgrade.waits?.join('; ') || "Run 'orchctl upgrade' for the next step.";
+    found.push({ title: 'Upgrade', reason: 'the upgrade is not finished', cure, tone: 'info' });
+  }
+  const order = ['bad', 'warn', 'info'];
+  return found.sort((a, b) => order.indexOf(a.tone) - order.indexOf(b.tone));
+}
+
+/** @param {Cluster} cluster @param {Service} service */
+export function serviceProblems(cluster, { name, healthy, desired, rollout }) {
+  /** @type {Problem[]} */
+  const found = [];
+  if (healthy < desired) {
+    const cause = cluster.containers.find((c) => c.service === name && c.reason && containerState(c)[1] !== 'good');
+    found.push({
+      title: name, service: name, tone: healthy ? 'warn' : 'bad',
+      reason: `${healthy} of ${plural(desired, 'container')} healthy${cause ? `: ${cause.reason}` : ''}`,
+      cure: `If this lasts, 'orchctl ps ${name}' shows why, and 'orchctl logs ${name} --previous' shows the output before a crash.`,
+    });
+  }
+  if (rollout?.outcome === 'failed') {
+    const rolledBack = rollout.runs !== rollout.revision;
+    found.push({
+      title: name, service: name, tone: 'info',
+      reason: `revision ${rollout.revision} failed${rolledBack ? ' and was rolled back' : ''}: ${rollout.reason}`,
+      cure: "Fix the cause, then run 'orchctl apply -f FILE' again.",
+    });
+  }
+  return found;
+}
+
+/** Sums up the cluster in one sentence. @param {Cluster} cluster @returns {State} */
+export function summary(cluster) {
+  const { leader, nodes, services } = cluster.status;
+  if (!leader) return ['The cluster has no leader: requests are served, but nothing can change.', 'bad'];
+  const down = services.filter((s) => s.healthy === 0 && s.desired > 0).map((s) => s.name);
+  const degraded = services.filter((s) => s.healthy > 0 && s.healthy < s.desired).map((s) => s.name);
+  const dead = nodes.filter((n) => n.status === 'dead').map((n) => n.id);
+  const clauses = [clause(dead, 'node', 'down'), clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers')].filter(Boolean);
+  if (clauses.length) return [`${capitalize(new Intl.ListFormat('en').format(clauses))}.`, down.length ? 'bad' : 'warn'];
+  const count = problems(cluster).filter((p) => p.tone !== 'info').length;
+  if (count) return [`${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention.`, 'warn'];
+  return [`The cluster is healthy, with ${plural(services.length, 'service')} on ${plural(nodes.length, 'node')}.`, 'good'];
+}
+
+/** @param {string[]} names @param {string} noun @param {string} state */
+function clause(names, noun, state) {
+  if (names.length === 0) return '';
+  return names.length === 1 ? `${noun} ${names[0]} is ${state}` : `${plural(names.length, noun)} are ${state}`;
+}
+
+/** @param {Status} status */
+export function describeQuorum({ votes }) {
+  const available = `${votes.able} of ${plural(votes.all, 'voter')} available`;
+  if (votes.able * 2 <= votes.all) return `${available}: there is no quorum.`;
+  if (votes.may_lose > 0) return `${available}; the cluster can lose ${votes.may_lose} and keep quorum.`;
+  return votes.all < 3 ? `${available}; fault tolerance needs three nodes.` : `${available}; losing one more blocks all changes.`;
+}
+
+/** Returns the share of requests that failed. @param {Traffic} [traffic] */
+export const errorShare = (traffic) => (traffic?.request_rate ? traffic.error_rate / traffic.request_rate : undefined);

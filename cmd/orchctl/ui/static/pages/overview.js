@@ -1,0 +1,62 @@
+// @ts-check
+import { plot } from '../chart.js';
+import { clusterMap } from '../cluster_map.js';
+import { card, detail, noServices, notice, problemList, prose } from '../components.js';
+import { h } from '../dom.js';
+import { capitalize, duration, latency, percent, rate } from '../format.js';
+import { describeQuorum, errorShare, problems, summary } from '../health.js';
+import { CHARTS, loadHistory, missingNote } from '../history.js';
+import { icon } from '../icons.js';
+import { href } from '../router.js';
+import { recentEvents } from './events.js';
+import { serviceTable } from './services.js';
+
+const MAX_SERVICES = 12;
+
+/** @param {Cluster} cluster */
+function headlineFigures({ stats, status }) {
+  const history = loadHistory({});
+  const points = history.error ? [] : history.value?.points ?? [];
+  const traffic = stats?.cluster.traffic;
+  const total = (/** @type {'healthy' | 'desired'} */ key) => status.services.reduce((sum, s) => sum + s[key], 0);
+  /** @param {string} label @param {Child} value @param {import('../chart.js').Chart} chart */
+  const figure = (label, value, chart) =>
+    h('div.card.figure', {}, h('span.muted', {}, label), h('strong', {}, value),
+      h('div.sparkline', { title: 'The last 5 minutes' }, plot({ ...chart, series: chart.series.slice(0, 1) }, points).svg));
+  return h('div.figures', {},
+    figure('Requests', rate(traffic?.request_rate), CHARTS.requests),
+    figure('Errors', percent(errorShare(traffic)), CHARTS.errors),
+    figure('Latency, p95', latency(traffic?.p95_ms), CHARTS.latency),
+    figure('Healthy containers', [total('healthy'), h('small', {}, ` of ${total('desired')}`)], CHARTS.containers));
+}
+
+/** @param {Status} status */
+function nextActions({ pending }) {
+  if (pending.length === 0) return h('p.body.muted', {}, 'The cluster has no changes planned.');
+  return h('ul.list.scroll', {}, pending.map(({ what, reason, due_in_ms: dueIn }) =>
+    h('li', { key: what },
+      h('div.spread', {}, h('strong', {}, capitalize(what)), dueIn > 0 && h('span.tag', {}, `in ${duration(dueIn)}`)),
+      detail(prose(reason)))));
+}
+
+/** @param {Cluster} cluster */
+export function overviewPage(cluster) {
+  const { status } = cluster;
+  const [sentence, tone] = summary(cluster);
+  const found = problems(cluster);
+  const more = status.services.length > MAX_SERVICES ? `All ${status.services.length} services` : 'All services';
+  return [
+    h('header.health', { class: tone }, icon(tone), h('div', {},
+      h('h1', { 'data-health': tone, 'aria-live': 'polite' }, sentence),
+      h('p.muted', {}, status.leader && `The leader is ${status.leader}. `, status.votes.all > 0 && describeQuorum(status)))),
+    found.length > 0 && card('Needs attention', h('span.tag', {}, found.length), problemList(found)),
+    headlineFigures(cluster),
+    cluster.stats_error && notice('info', `There are no figures: ${cluster.stats_error}`),
+    missingNote(cluster.stats?.missing),
+    clusterMap(cluster),
+    h('div.columns', {},
+      card('Services', h('a', { href: href('services') }, more),
+        status.services.length ? serviceTable(cluster, status.services.slice(0, MAX_SERVICES), true) : noServices()),
+      h('div.stack', {}, card('What happens next', '', nextActions(status)), recentEvents({}))),
+  ];
+}

@@ -1,0 +1,90 @@
+// @ts-check
+import { actionButton } from '../actions.js';
+import { ago, badge, card, changeList, detail, empty, loaded, notice, pageHeader, problemList, prose } from '../components.js';
+import { containerTable } from '../container_table.js';
+import { h } from '../dom.js';
+import { plainText } from '../format.js';
+import { serviceProblems, serviceState } from '../health.js';
+import { historySection } from '../history.js';
+import { load } from '../resources.js';
+import { href } from '../router.js';
+import { scalingCard } from '../scaling.js';
+import { loadEvents, recentEvents } from './events.js';
+import { addresses } from './services.js';
+
+const CRASH_LINES = 40;
+const MAX_CRASHES = 5;
+const SCALE_EVENTS = ['scaled', 'scale-by-hand'];
+/** @type {Record<string, Tone>} */
+const OUTCOMES = { good: 'good', rolling: 'info', failed: 'bad' };
+
+/** @param {string} service @param {Revision[]} revisions @returns {import('../chart.js').Marker[]} */
+function markers(service, revisions) {
+  const scalings = (loadEvents().value ?? []).filter((e) => e.service === service && SCALE_EVENTS.includes(e.kind));
+  return [
+    ...revisions.map((r) => /** @type {const} */ ({ at: Date.parse(r.at), kind: 'deploy', text: `Revision ${r.revision}: ${r.why || r.image}` })),
+    ...scalings.map((e) => /** @type {const} */ ({ at: Date.parse(e.at), kind: 'scale', text: `Scaled: ${e.reason}` })),
+  ];
+}
+
+/** @param {string} service @param {Revision[]} revisions newest first */
+const revisionList = (service, revisions) =>
+  h('ul.list', {}, revisions.map((r, i) =>
+    h('li.revision', { key: r.revision },
+      h('div.spread', {},
+        h('div.tools', {}, h('strong', {}, `Revision ${r.revision}`), badge(r.outcome, OUTCOMES[r.outcome] ?? 'idle'), i === 0 && h('span.tag', {}, 'current')),
+        i > 0 && !r.lost && actionButton('Roll back to this', { action: 'rollback', service, revision: r.revision })),
+      detail([ago(r.at), r.by && ` by ${r.by}`, ` · ${r.image}`, r.lost && ' (no node has this image)',
+        r.from > 0 && ` · rollback to revision ${r.from}`, r.why && ` · ${r.why}`]),
+      r.reason && h('p', {}, prose(r.reason)),
+      changeList(r.changes ?? []))));
+
+/** @param {string} service */
+function crashCard(service) {
+  /** @type {import('../resources.js').Resource<CrashLog[]>} */
+  const crashes = load(`last-words?service=${service}&tail=${CRASH_LINES}`);
+  if (!crashes.value?.length && !crashes.error) return false;
+  const newest = [...(crashes.value ?? [])].sort((a, b) => Date.parse(b.ended) - Date.parse(a.ended)).slice(0, MAX_CRASHES);
+  return card('Last output of crashed containers', h('code', {}, `orchctl logs ${service} --previous`), loaded(crashes, () =>
+    h('ul.list', {}, newest.map((crash, i) => h('li', { key: crash.number }, h('details', { open: i === 0 },
+      h('summary', {}, h('strong', {}, `${service}/${crash.number}`), ` on ${crash.node} · ${crash.how} · `, ago(crash.ended)),
+      h('pre.output', { tabindex: 0 }, plainText(crash.text) || '(no output)')))))));
+}
+
+/** @param {Service} service @param {boolean} stopped @param {boolean} hasHistory */
+const serviceActions = ({ name: service, desired }, stopped, hasHistory) => [
+  !stopped && actionButton('Scale', { action: 'scale', service, count: Math.max(1, desired) }),
+  !stopped && actionButton('Restart', { action: 'restart', service }),
+  hasHistory && actionButton('Roll back', { action: 'rollback', service }),
+  stopped ? actionButton('Start', { action: 'start', service }) : actionButton('Stop', { action: 'stop', service }),
+];
+
+/** @param {Cluster} cluster @param {string} name */
+export function servicePage(cluster, name) {
+  const service = cluster.status.services.find((s) => s.name === name);
+  if (!service) return [pageHeader(name, ''), card('', '', empty('No such service', 'It may have been removed. List the services:', 'orchctl service ls'))];
+  const settings = cluster.services[name];
+  /** @type {import('../resources.js').Resource<Revision[]>} */
+  const history = load(`services/${name}/revisions`);
+  const revisions = history.value ?? [];
+  const containers = cluster.containers.filter((c) => c.service === name);
+  const found = serviceProblems(cluster, service);
+  const facts = [addresses(service), settings?.image, settings && `revision ${settings.revision}`, settings?.project && `project ${settings.project}`];
+  const none = settings?.stopped
+    ? empty('The service is stopped', 'Its spec and data are kept. To start it:', `orchctl start ${name}`)
+    : empty('No containers', service.scale_reason);
+  return [
+    pageHeader([name, badge(...serviceState(cluster, service))], facts.filter(Boolean).join(' · '),
+      h('a.button', { href: href('logs', '', { service: name }) }, 'Logs'),
+      !settings?.removing && serviceActions(service, Boolean(settings?.stopped), revisions.length > 1)),
+    service.rollout?.outcome === 'rolling' && notice('info', `Revision ${service.rollout.revision} is being rolled out.`),
+    found.length > 0 && card('', '', problemList(found)),
+    historySection({ service: name }, ['requests', 'errors', 'latency', 'containers', 'cpu', 'memory'],
+      cluster.stats?.services.find((s) => s.name === name), markers(name, revisions)),
+    card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`), containers.length ? containerTable(cluster, containers) : none),
+    crashCard(name),
+    h('div.columns', {},
+      card('Revisions', '', loaded(history, () => revisionList(name, revisions))),
+      h('div.stack', {}, scalingCard(service, settings), recentEvents({ service: name }))),
+  ];
+}

@@ -1,0 +1,46 @@
+// @ts-check
+import { badge, card, detail, filterBox, link, noMatch, noServices, pageHeader, table } from '../components.js';
+import { h } from '../dom.js';
+import { NONE, bytes, latency, percent, plural, rate } from '../format.js';
+import { errorShare, serviceState } from '../health.js';
+import { missingNote } from '../history.js';
+import { textFilter } from '../router.js';
+
+/** Says where clients reach a service. @param {Service} service */
+export function addresses({ inside, hosts = ['any host'], ports = [] }) {
+  return [...(inside ? [] : hosts), ...ports.map((p) => `port ${p.public}`)].join(', ') || 'internal';
+}
+
+/** @param {Cluster} cluster @param {Service[]} services @param {boolean} [brief] omits the image and the usage */
+export function serviceTable(cluster, services, brief) {
+  const figures = new Map(cluster.stats?.services.map((s) => [s.name, s]));
+  const traffic = (/** @type {Service} */ s) => figures.get(s.name)?.traffic;
+  /** @type {[string, (service: Service) => Child, string?][]} */
+  const columns = [
+    ['Service', (s) => [link('services', s.name), detail(h('span.clip', {}, addresses(s)))]],
+    ['State', (s) => badge(...serviceState(cluster, s))],
+    ['Image', (s) => h('span.clip', {}, cluster.services[s.name]?.image ?? NONE), 'mono optional'],
+    ['Healthy', (s) => `${s.healthy} of ${s.desired}`, 'num'],
+    ['Requests', (s) => rate(traffic(s)?.request_rate), 'num'],
+    ['Errors', (s) => h('span', { class: traffic(s)?.error_rate ? 'toned bad' : '' }, percent(errorShare(traffic(s)))), 'num'],
+    ['p95', (s) => latency(traffic(s)?.p95_ms), 'num'],
+    ['CPU', (s) => percent(figures.get(s.name)?.usage?.cpu), 'num optional'],
+    ['Memory', (s) => bytes(figures.get(s.name)?.usage?.memory_bytes), 'num optional'],
+  ];
+  return table(services, (s) => s.name, columns.filter(([, , classes]) => !brief || !classes?.includes('optional')));
+}
+
+/** @param {Cluster} cluster */
+export function servicesPage(cluster) {
+  const all = cluster.status.services;
+  const matches = textFilter();
+  const shown = all.filter((s) => {
+    const settings = cluster.services[s.name];
+    return matches([s.name, addresses(s), serviceState(cluster, s)[0], settings?.image, settings?.project].join(' '));
+  });
+  return [
+    pageHeader('Services', `${plural(all.length, 'service')} with ${plural(cluster.containers.length, 'container')}.`, filterBox('Filter services')),
+    card('', '', shown.length ? serviceTable(cluster, shown) : all.length ? noMatch() : noServices()),
+    missingNote(cluster.stats?.missing),
+  ];
+}

@@ -1,0 +1,59 @@
+// @ts-check
+// Keeps the newest snapshot of the cluster, and knows how old it is.
+import { get, toAPIError } from './api.js';
+import { redraw } from './dom.js';
+
+const POLL_MS = 400;
+const TIMEOUT_MS = 3000;
+
+export const session = {
+  /** @type {'loading' | 'live' | 'stale' | 'denied' | 'login'} */
+  state: 'loading',
+  /** @type {Snapshot | undefined} */
+  snapshot: undefined,
+  /** @type {Cluster | undefined} */
+  cluster: undefined,
+  /** When the cluster was last read, by this browser's clock. */
+  readAt: 0,
+  error: '',
+};
+
+export async function pollForever() {
+  for (;;) {
+    if (!document.hidden) await poll();
+    redraw();
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  }
+}
+
+async function poll() {
+  try {
+    const query = session.cluster ? `?have=${session.snapshot?.version}` : '';
+    /** @type {Snapshot} */
+    const snapshot = await get(`snapshot${query}`, AbortSignal.timeout(TIMEOUT_MS));
+    session.snapshot = snapshot;
+    session.readAt = Date.now() - snapshot.age_ms;
+    session.error = snapshot.error?.message ?? '';
+    if (snapshot.data) session.cluster = withEmptyLists(snapshot.data);
+    if (snapshot.denied) session.state = 'denied';
+    else if (snapshot.stale) session.state = 'stale';
+    else session.state = session.cluster ? 'live' : 'loading';
+  } catch (error) {
+    const { code, message } = toAPIError(error);
+    session.state = code === 'unauthorized' ? 'login' : 'stale';
+    session.error = message;
+  }
+  if (session.state === 'denied' || session.state === 'login') session.cluster = undefined;
+}
+
+/** Go writes some empty lists as null. @param {Cluster} cluster */
+function withEmptyLists(cluster) {
+  cluster.containers ??= [];
+  // A service may be called "constructor".
+  cluster.services = Object.assign(Object.create(null), cluster.services);
+  cluster.status.services ??= [];
+  cluster.status.nodes ??= [];
+  cluster.status.pending ??= [];
+  cluster.status.impaired ??= [];
+  return cluster;
+}

@@ -1,0 +1,83 @@
+// The parts of the JSON of agent/api and of the dashboard's server that the pages read.
+
+interface VNode { tag: string; props: Record<string, any>; children: Child[] }
+type Child = VNode | string | number | false | null | undefined | Child[];
+type Tone = 'good' | 'warn' | 'bad' | 'info' | 'idle';
+
+interface Snapshot {
+  version: number; node: string; age_ms: number; stale: boolean; denied: boolean;
+  error?: { code: string; message: string };
+  user: string; role: string; actions: string[]; data?: Cluster;
+}
+interface Cluster {
+  status: Status; containers: Container[]; services: Record<string, ServiceSettings | undefined>;
+  last_event: number; stats: Stats | null; stats_error?: string;
+}
+interface Status {
+  cluster_id: string; leader: string; term: number; services: Service[]; nodes: NodeInfo[]; notes?: string[];
+  pending: { what: string; reason: string; due_in_ms: number }[];
+  impaired: { what: string; reason: string; since?: string; meaning: string }[];
+  votes: { all: number; able: number; may_lose: number };
+  upgrade: { level: number; to: number; waits: string[] | null };
+}
+interface Service {
+  name: string; hosts?: string[]; inside?: boolean; desired: number; healthy: number; min: number; max: number;
+  requests_in_window: number; scale_reason: string; completed?: boolean;
+  rollout?: { revision: number; outcome: string; reason: string; runs: number };
+  ports?: { public: number; container: number }[];
+}
+interface ServiceSettings {
+  stopped?: boolean; removing?: boolean; manual?: number; revision: number; image: string; project?: string;
+  scale: { window?: string; requests_per_container?: number; in_flight?: number; cpu?: number };
+}
+interface Container {
+  service: string; number: number; node: string; addr: string; status: boolean; turn: number; generation: number;
+  phase: string; image: string; reason: string; degraded?: boolean; ready?: boolean;
+}
+interface NodeInfo {
+  id: string; addr: string; role: string; status: string; version: string;
+  labels?: Record<string, string>; data?: string; blocked?: string;
+}
+
+interface Traffic { request_rate: number; error_rate: number; p50_ms?: number; p95_ms?: number; p99_ms?: number }
+interface Usage { cpu: number; memory_bytes: number; disk_bytes?: number }
+interface Figures { traffic?: Traffic; usage?: Usage; replicas?: { healthy: number; desired: number } }
+interface NodeStats extends Figures { id: string; capacity?: Usage; targets?: Record<string, number> }
+interface MissingNode { node: string; reason: string }
+interface Stats {
+  cluster: Figures; services: (Figures & { name: string })[]; nodes: NodeStats[]; missing: MissingNode[] | null;
+  containers: { service: string; number: number; request_rate: number; usage?: Usage }[];
+}
+interface Point extends Figures { at: string }
+interface StatsHistory { step_ms: number; points: Point[]; missing: MissingNode[] | null }
+
+interface ClusterEvent {
+  index: number; at: string; kind: string; service: string; number: number; node: string; reason: string; by?: string;
+}
+interface Change { key: string; from: string; to: string }
+interface Revision {
+  revision: number; image: string; at: string; by: string; why: string; from: number;
+  outcome: string; reason: string; changes: Change[] | null; lost?: boolean;
+}
+interface CrashLog { number: number; generation: number; node: string; ended: string; how: string; text: string }
+interface LogLine { at?: string; service: string; number?: number; before?: boolean; notice?: boolean; line: string }
+
+interface BackupStage { age_seconds: number | null; node?: string; overdue: boolean; failure?: string }
+interface Volume {
+  name: string; scope: string; node: string; size: number | null; users: string[] | null; status: string; message: string;
+  protection?: { copy?: BackupStage; backup?: BackupStage; verification?: BackupStage };
+}
+interface VolumeBackups {
+  standby?: { node: string; time: string; size: number; dump: boolean }; repository?: string; error?: string;
+  backups: { id: string; time: string; size: number; dump: boolean; current: boolean }[] | null;
+}
+interface JobRun { id: number; node: string; status: string; reason?: string; request?: string; started: string; duration_ms?: number }
+interface Job {
+  service: string; name: string; schedule: string; timezone: string;
+  stopped?: boolean; next?: string; request?: string; runs: JobRun[] | null;
+}
+interface Certificate { names: string[]; own?: boolean; issuer?: string; until?: string; state: string; reason?: string; next?: string }
+interface Certificates { acme?: { directory: string }; certificates: Certificate[] | null }
+
+interface Action { action: string; service?: string; node?: string; volume?: string; job?: string; count?: number; revision?: number }
+interface Preview { id: string; title: string; command: string; effects: string[]; warnings: string[]; changes: Change[] }
