@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"orch/scripts/testutil"
 )
 
 // maxPhoto is the default photo limit in bytes.
@@ -21,9 +23,7 @@ const maxPhoto = DefaultMaxPhoto << 20
 var sharedTempDir string
 
 func TestMain(m *testing.M) {
-	if program := os.Getenv(browserVariable); program != "" {
-		panic(execBrowser(program))
-	}
+	testutil.ExecBrowserIfRequested()
 	var err error
 	if sharedTempDir, err = os.MkdirTemp("", "acts"); err != nil {
 		panic(err)

@@ -1,16 +1,47 @@
-package acts
+package testutil
 
 import (
 	"os"
+	"os/exec"
 	"runtime"
 	"syscall"
+	"testing"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
 // browserVariable names the browser that the test binary executes instead of running tests.
-const browserVariable = "ACTS_TEST_BROWSER"
+const browserVariable = "ORCH_TEST_BROWSER"
+
+// Browser returns the program that starts a headless Chromium, and the environment variable that it
+// needs. TestMain must call ExecBrowserIfRequested. Without Chromium the test is skipped, or fails
+// in CI.
+func Browser(t testing.TB) (program, env string) {
+	t.Helper()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"} {
+		if path, err := exec.LookPath(name); err == nil {
+			return self, browserVariable + "=" + path
+		}
+	}
+	const missing = "no Chromium is installed (apt-get install chromium-headless-shell)"
+	if os.Getenv("CI") == "true" {
+		t.Fatal(missing)
+	}
+	t.Skip(missing)
+	return "", ""
+}
+
+// ExecBrowserIfRequested does not return in a process that was started as Browser says.
+func ExecBrowserIfRequested() {
+	if program := os.Getenv(browserVariable); program != "" {
+		panic(execBrowser(program))
+	}
+}
 
 // execBrowser executes a browser that cannot open netlink sockets. Through netlink, Chromium
 // notices every container that starts on this host and aborts its requests, even to loopback
