@@ -1,0 +1,83 @@
+package notify
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// planEvents returns the changes for the oldest log entry with events that are reported at once,
+// and whether there is one. reason returns an event's reason as users see it.
+func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string) (c fsm.UpdateAlerts, changed bool) {
+	n := v.Notifications
+	c.Seen = n.Index
+	for _, e := range v.Events {
+		if e.Index <= n.EventIndex {
+			continue
+		}
+		// Only failed standby copies share an entry. Those beyond the limit are reported as problems.
+		if changed && e.Index != c.EventIndex || len(c.Notices) == maxChanges {
+			break
+		}
+		noticeType, p := describeEvent(e)
+		if noticeType == "" {
+			continue
+		}
+		p.Summary += reason(v, e)
+		c.EventIndex, changed = e.Index, true
+		a := fsm.Alert{Key: cleanKey(p.Key)}
+		if i := slices.IndexFunc(n.Alerts, func(o fsm.Alert) bool { return o.Key == a.Key }); i >= 0 {
+			a = n.Alerts[i]
+		} else if noticeType == typeProblem && len(n.Alerts)+len(c.Put) >= fsm.MaxAlerts {
+			noticeType = typeFailure
+		}
+		switch {
+		case noticeType != typeProblem:
+			c.Notices = append(c.Notices, newNotice(noticeType, p, e.At))
+		case !a.Firing:
+			a.Since = e.At
+			fired, notices := fire(a, p, e.At)
+			c.Put, c.Notices = append(c.Put, fired), append(c.Notices, notices...)
+		}
+	}
+	return c, changed
+}
+
+// describeEvent returns the type of notice for an event, or "". The event's reason completes the
+// summary. A failed job or backup has the key of the problem that lasts until it succeeds.
+func describeEvent(e fsm.Event) (noticeType string, p Problem) {
+	name, _, _ := strings.Cut(e.Reason, ": ") // the texts in the state never change
+	switch {
+	case e.Kind == "roll-out-failed":
+		return typeFailure, failedUpdate(e.Service, ": ")
+	case e.Kind == "rolled-back" && e.By == "orchd":
+		return typeFailure, failedUpdate(e.Service, " and is rolled back ")
+	case e.Kind == "job-failed":
+		job := e.Service + "/" + name
+		return typeProblem, Problem{Key: "job:" + job, Summary: "a job failed: " + e.Service + "/",
+			Advice: fmt.Sprintf("further failures are not reported until a run succeeds; see 'orchctl job logs %s'", job)}
+	case e.Kind == "standby-failed":
+		return typeProblem, FailedBackup(name, fsm.StageCopy, "")
+	case e.Kind == "backup-failed":
+		return typeProblem, FailedBackup(strings.TrimPrefix(name, "volume "), fsm.StageBackup, "")
+	case e.Kind == "verify-failed":
+		return typeProblem, FailedBackup(name, fsm.StageVerification, "")
+	case e.Kind == leaderRestoredEvent:
+		return typeResolved, Problem{Key: noLeaderKey}
+	}
+	return "", p
+}
+
+func failedUpdate(service, outcome string) Problem {
+	return Problem{Key: "update:" + service, Summary: "the update of " + service + " failed" + outcome,
+		Advice: fmt.Sprintf("see 'orchctl history %s' and 'orchctl logs %[1]s'", service)}
+}
+
+// FailedBackup returns the problem of a volume whose last attempt at a stage of its backup failed.
+func FailedBackup(volume, stage, reason string) Problem {
+	noun := map[string]string{fsm.StageCopy: "standby copy", fsm.StageBackup: "backup", fsm.StageVerification: "backup's verification"}
+	return Problem{Key: "backup:" + volume + "/" + stage, Summary: "a " + noun[stage] + " failed: " + reason,
+		Advice: "further failures are not reported until an attempt succeeds; see 'orchctl backup status'"}
+}
