@@ -52,7 +52,7 @@ func describeOverdue(v *fsm.State, key string, stage fsm.BackupStage, now int64)
 	if obstacle != "" {
 		reason += "; the next attempt waits: " + obstacle
 	}
-	return api.Impairment{What: "backup", Reason: reason, Meaning: advice}
+	return api.Impairment{What: "backup", Subject: key + "/" + stage.Name, Reason: reason, Meaning: advice}
 }
 
 // backupNotes returns one line for each way in which volumes are less protected than they could be.

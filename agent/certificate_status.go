@@ -19,7 +19,7 @@ func impairedCertificates(v *fsm.State, now time.Time) (out []api.Impairment) {
 		wanted, hasACME := len(c.Names) == 1 && slices.Contains(ordered, name), v.ACME.Directory != ""
 		switch {
 		case wanted && !hasACME && pair.Until > 0 && now.UnixMilli() > pair.ExpiringAt():
-			out = append(out, api.Impairment{What: "https",
+			out = append(out, api.Impairment{What: "https", Subject: name,
 				Reason: fmt.Sprintf("the certificate for %s expires at %s, and no ACME server is configured to renew it",
 					name, until.Format(time.DateTime)),
 				Since:   time.UnixMilli(pair.ExpiringAt()),
@@ -31,12 +31,12 @@ func impairedCertificates(v *fsm.State, now time.Time) (out []api.Impairment) {
 			} else if c.Own {
 				what = "no replacement for your own certificate for " + name
 			}
-			out = append(out, api.Impairment{What: "https", Reason: what + ": " + c.Reason, Since: time.UnixMilli(c.TriedAt),
+			out = append(out, api.Impairment{What: "https", Subject: name, Reason: what + ": " + c.Reason, Since: time.UnixMilli(c.TriedAt),
 				Meaning: fmt.Sprintf("the order is retried at %s; %s must resolve to these nodes, and port 80 must be publicly reachable. To retry now, run 'orchctl cert order %s'",
 					time.UnixMilli(v.ACME.NextOrder(c)).Format(time.DateTime), name, c.Names[0])})
 		}
 		if c.Own && now.UnixMilli() > c.Pair.ExpiringAt() && !hasReplacement(v, c, now.UnixMilli()) {
-			out = append(out, api.Impairment{What: "https",
+			out = append(out, api.Impairment{What: "https", Subject: name + "/own",
 				Reason:  fmt.Sprintf("your own certificate for %s expires at %s", name, time.UnixMilli(c.Pair.Until).Format(time.DateTime)),
 				Since:   time.UnixMilli(c.Pair.ExpiringAt()),
 				Meaning: "upload a new one with 'orchctl cert put', or remove it with 'orchctl cert rm' so that the ACME server, if one is configured, issues one"})

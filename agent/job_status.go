@@ -20,7 +20,8 @@ func impairedJobs(v *fsm.State, wall time.Time) (out []api.Impairment) {
 			name := sv.Name + "/" + j.Name
 			if _, declared := sv.Spec.Jobs[j.Name]; declared && j.Failure.ID != 0 {
 				out = append(out, api.Impairment{
-					What: "job", Reason: fmt.Sprintf("%s failed on %s: %s", name, j.Failure.Node, j.Failure.Reason), Since: time.UnixMilli(j.Failure.At),
+					What: "job", Subject: name,
+					Reason: fmt.Sprintf("%s failed on %s: %s", name, j.Failure.Node, j.Failure.Reason), Since: time.UnixMilli(j.Failure.At),
 					Meaning: fmt.Sprintf("this is shown until a run succeeds; see 'orchctl job logs %s', and try again with 'orchctl job run %[1]s'", name),
 				})
 			}
@@ -33,13 +34,15 @@ func impairedJobs(v *fsm.State, wall time.Time) (out []api.Impairment) {
 			switch {
 			case run.Status == fsm.JobRunning && node.Status == fsm.NodeDead:
 				out = append(out, api.Impairment{
-					What: "job", Reason: fmt.Sprintf("%s may still be running on %s, which is dead", name, node.ID), Since: time.UnixMilli(node.Since),
+					What: "job", Subject: name + "/lost",
+					Reason: fmt.Sprintf("%s may still be running on %s, which is dead", name, node.ID), Since: time.UnixMilli(node.Since),
 					Meaning: fmt.Sprintf("the next run waits, so that the two do not overlap; start the node again, or remove it with 'orchctl node rm %s' if it is permanently lost", node.ID),
 				})
 			case run.Status != fsm.JobRunning && sv.JobWanted(j.Name) && j.Next != 0 && wall.Sub(due) >= jobLateAfter:
 				if obstacle := control.JobObstacle(v, sv, j.Name); obstacle != "" {
 					out = append(out, api.Impairment{
-						What: "job", Reason: fmt.Sprintf("%s is overdue: %s", name, obstacle), Since: due,
+						What: "job", Subject: name + "/overdue",
+						Reason: fmt.Sprintf("%s is overdue: %s", name, obstacle), Since: due,
 						Meaning: "it runs once as soon as that has changed",
 					})
 				}

@@ -69,6 +69,8 @@ type Node struct {
 	snapshots *snapshotService
 	backups   *backup.Schedule // nil without --snapshot-to
 
+	notifications *notifyService
+
 	// The process.
 	systemd     *systemdNotifier
 	predecessor *handover.Predecessor // nil unless this process took over from another
@@ -150,6 +152,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		proxy: n.proxy, predecessor: n.predecessor, images: n.images.store, backups: n.backups, failover: n.failover,
 		redirect: n.redirect, leases: n.leases,
 	}
+	n.notifications = newNotifyService(n)
 }
 
 func (n *Node) wireProcess() {
@@ -175,6 +178,7 @@ func (n *Node) newAPIServer() *api.Server {
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
 		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()), api.WithRestoreAccess(n.restoreAccess()),
 		api.WithPortRelay(portRelay(n.proxy)), api.WithStats(n.stats.source),
+		api.WithNotifier(n.notifications),
 		api.WithBackupAccess(n.volumes.backupAccess()))
 }
 

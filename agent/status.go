@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -92,9 +93,7 @@ func (sr *statusReporter) Report() api.Report {
 		r.Leader, _ = sr.views.Raft.Leader()
 	}
 	r.TrustIndex, _, _ = sr.auth.SyncStatus()
-	r.Public, r.Impaired = sr.cfg.clientAddrs(), sr.impairedDNSFailover()
-	r.Impaired = append(append(r.Impaired, impairedPublishedPorts(sr.discovery)...), sr.redirect.impairments()...)
-	r.Impaired = append(r.Impaired, sr.leases.impairments()...)
+	r.Public, r.Impaired = sr.cfg.clientAddrs(), sr.reportedImpairments()
 	index, loads := sr.predecessor.MergeLoads(sr.proxy.TableIndex(), sr.proxy.InFlight())
 	r.ServingIndex = index
 	for _, l := range loads {
@@ -117,28 +116,11 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	for i, sv := range v.Services { // use the current request count, not that of the last decision
 		s.Services[i].ScaleReason = cmp.Or(api.LifecycleReason(v, sv), control.ScaleReason(sv, now))
 	}
-	for _, i := range raft.Impaired {
-		s.Impaired = append(s.Impaired, api.Impairment{
-			What: i.What, Reason: i.Reason, Since: i.Since, Meaning: consensusAdvice(i.What),
-		})
-	}
-	explained := leader != "" && raft.Fenced // the loop above has reported the cause
-	if since := raft.Leaderless; !since.IsZero() && s.ClusterID != "" && !sr.identity.Excluded.Load() && !explained {
-		s.Impaired = append(s.Impaired, impairedLeadership(since, leader, voters, unhealthy)...)
-	}
-	s.Impaired = append(s.Impaired, deadNodes(v)...)
-	s.Impaired = append(s.Impaired, sr.auth.Impairments(v, time.Now())...)
-	s.Impaired = append(s.Impaired, sr.impairedComponents()...)
+	s.Impaired = append(s.Impaired, sr.raftImpairments(leader, voters, unhealthy)...)
+	s.Impaired = append(s.Impaired, clusterImpairments(v, now)...)
+	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
-	s.Impaired = append(s.Impaired, impairedRoutes(v)...)
-	s.Impaired = append(s.Impaired, missingImages(v)...)
-	s.Impaired = append(s.Impaired, api.LifecycleImpairments(v)...)
-	s.Impaired = append(s.Impaired, impairedJobs(v, time.Now())...)
-	s.Impaired, s.Notes = append(s.Impaired, impairedVolumes(v)...), append(volumeNotes(v), control.MemoryNotes(v)...)
-	s.Impaired = append(append(s.Impaired, impairedCertificates(v, time.Now())...), sr.https.impairments()...)
-	s.Impaired, s.Notes = append(s.Impaired, impairedBackups(v, now)...), append(s.Notes, backupNotes(v)...)
-	s.Impaired = append(s.Impaired, api.ReadinessImpairments(v)...)
-	s.Notes = append(s.Notes, sr.redirect.notes()...)
+	s.Notes = slices.Concat(volumeNotes(v), control.MemoryNotes(v), backupNotes(v), sr.redirect.notes())
 	return s
 }
 

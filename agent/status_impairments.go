@@ -10,12 +10,44 @@ import (
 	"orch/fsm"
 )
 
+// clusterImpairments returns the impairments that follow from the state at cluster time now.
+func clusterImpairments(v *fsm.State, now int64) []api.Impairment {
+	return slices.Concat(deadNodes(v), impairedRoutes(v), missingImages(v), api.LifecycleImpairments(v), impairedJobs(v, time.Now()),
+		impairedVolumes(v), impairedCertificates(v, time.Now()), impairedBackups(v, now), api.ReadinessImpairments(v),
+		impairedNotifyTargets(v))
+}
+
+// raftImpairments returns the impairments of Raft on this node. voters and unhealthy
+// are optional, and explain the lack of a leader.
+func (sr *statusReporter) raftImpairments(leader string, voters []string, unhealthy map[string]string) (out []api.Impairment) {
+	raft := sr.views.Raft.Status()
+	for _, i := range raft.Impaired {
+		out = append(out, api.Impairment{What: i.What, Reason: i.Reason, Since: i.Since, Meaning: consensusAdvice(i.What)})
+	}
+	explained := leader != "" && raft.Fenced // the loop above has reported the cause
+	if since := raft.Leaderless; !since.IsZero() && sr.identity.ClusterID() != "" && !sr.identity.Excluded.Load() && !explained {
+		out = append(out, impairedLeadership(since, leader, voters, unhealthy)...)
+	}
+	return out
+}
+
+// nodeImpairments returns the other impairments that only this node's status shows.
+func (sr *statusReporter) nodeImpairments(v *fsm.State) []api.Impairment {
+	return slices.Concat(sr.auth.Impairments(v, time.Now()), sr.impairedComponents(), sr.https.impairments())
+}
+
+// reportedImpairments returns the impairments of this node that every node's status shows.
+func (sr *statusReporter) reportedImpairments() []api.Impairment {
+	return slices.Concat(sr.impairedDNSFailover(), impairedPublishedPorts(sr.discovery), sr.redirect.impairments(), sr.leases.impairments())
+}
+
 // deadNodes reports the nodes that were declared dead.
 func deadNodes(v *fsm.State) (out []api.Impairment) {
 	for _, o := range v.Nodes {
 		if o.Status == fsm.NodeDead {
 			out = append(out, api.Impairment{
-				What: "node", Reason: fmt.Sprintf("%s is dead: %s", o.ID, o.Reason), Since: time.UnixMilli(o.Since),
+				What: "node", Subject: o.ID,
+				Reason: fmt.Sprintf("%s is dead: %s", o.ID, o.Reason), Since: time.UnixMilli(o.Since),
 				Meaning: fmt.Sprintf("%s; start it again, or remove it with 'orchctl node rm %s' if it is permanently lost",
 					containersOfDeadNode(v, o.ID), o.ID),
 			})
@@ -39,7 +71,8 @@ func missingImages(v *fsm.State) (out []api.Impairment) {
 		for _, c := range image.Copies {
 			if n, _ := v.Node(c.Node); c.Failed && n.Status == fsm.NodeAlive {
 				out = append(out, api.Impairment{
-					What: "image", Reason: fmt.Sprintf("%s cannot get %s: %s", c.Node, image.Name, c.Reason), Since: time.UnixMilli(c.At),
+					What: "image", Subject: key + "@" + c.Node,
+					Reason: fmt.Sprintf("%s cannot get %s: %s", c.Node, image.Name, c.Reason), Since: time.UnixMilli(c.At),
 					Meaning: "its containers run on the other nodes; the transfer is retried automatically",
 				})
 			}
@@ -52,7 +85,8 @@ func missingImages(v *fsm.State) (out []api.Impairment) {
 func impairedRoutes(v *fsm.State) (out []api.Impairment) {
 	for _, r := range v.Shadowed() {
 		out = append(out, api.Impairment{
-			What: "route", Reason: fmt.Sprintf("%s declares %s, which %s declared first", r.Service, r.Route, r.Owner),
+			What: "route", Subject: fmt.Sprintf("%s %s", r.Service, r.Route),
+			Reason:  fmt.Sprintf("%s declares %s, which %s declared first", r.Service, r.Route, r.Owner),
 			Meaning: fmt.Sprintf("%s gets no requests there; %s", r.Service, v.RouteConflictHint(r.Service)),
 		})
 	}

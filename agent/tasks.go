@@ -64,6 +64,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"https", func(ctx context.Context) error { return n.https.run(ctx, n.systemd.listenPublic) }},
 		{"service discovery", n.runDiscovery},
 		{"port redirect", n.redirect.run},
+		{"notifications", n.notifications.notifier.Run},
 		{"leave", n.member.Leaver.WaitUntilRemoved},
 		{"step down", n.stepDownOnStop},
 	}

@@ -237,7 +237,8 @@ func (lr *leaseRenewer) impairments() (out []api.Impairment) {
 	for _, key := range slices.Sorted(maps.Keys(neededLeases(lr.views.View(), lr.self))) {
 		if !lr.watchdog.Holds(key) {
 			out = append(out, api.Impairment{
-				What: "lease", Since: failure.since, Reason: fmt.Sprintf("volume %s has no lease: %v", key, failure.err),
+				What: "lease", Subject: key,
+				Since: failure.since, Reason: fmt.Sprintf("volume %s has no lease: %v", key, failure.err),
 				Meaning: "its containers do not run here, because with if_lost: restore another node may take over; they start again with the lease",
 			})
 		}

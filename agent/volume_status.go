@@ -35,7 +35,7 @@ func impairedVolumes(v *fsm.State) (out []api.Impairment) {
 		if r.Node != "" {
 			target = cmp.Or(control.NodeForEmptyReplica(v, r), target)
 		}
-		out = append(out, api.Impairment{What: "volume", Reason: reason, Meaning: fmt.Sprintf(
+		out = append(out, api.Impairment{What: "volume", Subject: r.Key, Reason: reason, Meaning: fmt.Sprintf(
 			"no container starts on it; %s, or run 'orchctl volume import %s', or give up the data with 'orchctl volume move %[2]s %s --abandon-data'",
 			remedy, r.Key, target)})
 	}

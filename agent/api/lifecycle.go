@@ -95,12 +95,12 @@ func LifecycleReason(v *fsm.State, sv fsm.Service) string {
 func LifecycleImpairments(v *fsm.State) (out []Impairment) {
 	for _, sv := range v.Services {
 		if f, failed := sv.FailedRun(); failed && !sv.Removing && !sv.Stopped {
-			out = append(out, Impairment{What: "service", Since: time.UnixMilli(f.At),
+			out = append(out, Impairment{What: "service", Subject: sv.Name, Since: time.UnixMilli(f.At),
 				Reason:  fmt.Sprintf("%s/%d failed on %s: %s", sv.Name, f.Number, f.Node, displayRowReason(f.Reason)),
 				Meaning: "it is not retried; " + rerunAdvice(sv.Name)})
 		}
 		if wait, blocked := v.DependencyWait(sv); blocked {
-			out = append(out, Impairment{What: "dependency", Reason: sv.Name + " is " + wait,
+			out = append(out, Impairment{What: "dependency", Subject: sv.Name, Reason: sv.Name + " is " + wait,
 				Meaning: fmt.Sprintf("revision %d starts as soon as the condition is met; containers of earlier revisions keep running",
 					sv.Newest().Number)})
 		}

@@ -14,6 +14,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindSetNodeStatus: fsm.RoleAdmin, fsm.KindRemoveNode: fsm.RoleAdmin, fsm.KindDrainNode: fsm.RoleAdmin, fsm.KindLabelNode: fsm.RoleAdmin, fsm.KindNote: fsm.RoleAdmin,
 	fsm.KindKeepImage: fsm.RoleDeploy, fsm.KindDropImage: fsm.RoleDeploy, fsm.KindPutRegistry: fsm.RoleDeploy, fsm.KindRemoveRegistry: fsm.RoleDeploy,
 	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindRequestCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
+	fsm.KindAddNotifyTarget: fsm.RoleAdmin, fsm.KindRemoveNotifyTarget: fsm.RoleAdmin, fsm.KindReportDelivery: fsm.RoleAdmin,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
 	fsm.KindRequestVerification: fsm.RoleDeploy, fsm.KindRequestStandby: fsm.RoleDeploy,
@@ -94,7 +95,7 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		}
 		return requireSelf(c.Node.ID)
 	case fsm.Note:
-		if c.What == "died" {
+		if c.What == "died" || c.What == "leader-restored" {
 			return requireSelf(c.Node)
 		}
 	case fsm.Admit:

@@ -34,7 +34,7 @@ func ReadinessImpairments(v *fsm.State) (out []Impairment) {
 		if i < 0 || slices.ContainsFunc(healthy, sv.IsReady) {
 			continue
 		}
-		out = append(out, Impairment{What: "service",
+		out = append(out, Impairment{What: "service", Subject: sv.Name + "/ready",
 			Reason:  fmt.Sprintf("no container of %s is ready; %[1]s/%d: %s", sv.Name, healthy[i].Number, healthy[i].UnreadyReason),
 			Meaning: fmt.Sprintf("it gets no traffic until one passes its readiness check; see 'orchctl logs %s'", sv.Name)})
 	}

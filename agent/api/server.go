@@ -74,6 +74,8 @@ type Server struct {
 	portRelay PortRelay
 	// stats is nil in a server that records no figures.
 	stats *statsCollector
+	// notifier is nil in a server that sends no notifications.
+	notifier Notifier
 	// connContext is passed to http.Server.
 	connContext func(context.Context, net.Conn) context.Context
 }
@@ -228,6 +230,7 @@ func (s *Server) routes() http.Handler {
 	s.bundleRoutes(deploy, nodesOnly)
 	s.jobRoutes(anyRole, deploy)
 	s.statsRoutes(anyRole, nodesOnly)
+	s.notifyRoutes(admin, nodesOnly)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)

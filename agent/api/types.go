@@ -126,6 +126,9 @@ type Impairment struct {
 	Reason  string    `json:"reason"`
 	Since   time.Time `json:"since,omitzero"` // zero if unknown
 	Meaning string    `json:"meaning"`        // the impact, and what to do
+	// Subject names what is affected, if there can be several. Together with What, it identifies
+	// the impairment while Reason changes.
+	Subject string `json:"subject,omitempty"`
 }
 
 // Event is a line of `events`.

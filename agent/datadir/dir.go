@@ -59,6 +59,9 @@ const (
 	CrashLogDir = "last-words"
 )
 
+// OutageFile exists from a notification that there is no leader until the one that there is.
+const OutageFile = "outage.json"
+
 // BundlesDir holds the directories and files that were uploaded for the cluster's services.
 const BundlesDir = "bundles"
 
@@ -152,7 +155,7 @@ func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
 
 // clusterFiles are the files that belong to a cluster. The identity comes first, so that an
 // interrupted move leaves a node that is not in a cluster.
-var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, BundlesDir, "raft.db", "snapshots"}, secretFiles...)
+var clusterFiles = append([]string{IdentityFile, ViewFile, CrashLogDir, BundlesDir, OutageFile, "raft.db", "snapshots"}, secretFiles...)
 
 func (d *Dir) moveAside(clusterID string, names []string) (string, error) {
 	to, err := os.MkdirTemp(d.Path, "left-"+clusterID[:min(8, len(clusterID))]+"-")

@@ -72,6 +72,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 					return err
 				}
 				a.warnOfTakeovers(v, current)
+				a.warnOfMissingTargets(v, current)
 				if len(skipped) > 0 && !yes {
 					fmt.Fprintln(a.stderr, "warning:", missingBundlesError(skipped))
 				}
