@@ -20,6 +20,7 @@ import (
 var binaries *testcluster.Binaries
 
 func TestMain(m *testing.M) {
+	testutil.ExecBrowserIfRequested()
 	os.Exit(runTests(m))
 }
 

@@ -1,6 +1,6 @@
 // Command migrate is a service with a before command that never finishes.
 //
-//	migrate        listens on port 8000
+//	migrate        prints $BANNER and listens on port 8000
 //	migrate NAME   prints that NAME began, waits for SIGTERM, and takes a second to clean up
 package main
 
@@ -16,6 +16,7 @@ import (
 
 func main() {
 	if len(os.Args) == 1 {
+		fmt.Print(os.Getenv("BANNER"))
 		log.Fatal(http.ListenAndServe(":8000", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	}
 	stop := make(chan os.Signal, 1)

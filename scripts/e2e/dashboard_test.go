@@ -1,0 +1,143 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
+)
+
+const dashboardMarkup = "<b id=injected>bold</b>"
+
+const dashboardSpec = `name: shop
+image: %s
+env: {BANNER: "` + dashboardMarkup + `\n"}
+scale: {min: 1, max: 3}
+volumes: [{name: orders, target: /data, scope: cluster, backup: {every: 24h}}]
+jobs: {report: {schedule: '30 2 29 2 *', command: [/migrate, report]}}
+` + fastRollout
+
+// TestDashboard uses 'orchctl ui' in Chromium, as a reader and then as an admin whose node, the
+// leader, is killed.
+func TestDashboard(t *testing.T) {
+	runParallel(t)
+	b := startBrowser(t)
+	c, ctx := startCluster(t, 3, "")
+	first := c.Nodes[0]
+	applySpec(t, c, first, "shop", fmt.Sprintf(dashboardSpec, testdataImage(t, "migrate")))
+	if _, err := first.WaitHealthy(stepContext(t, ctx, time.Minute), 1); err != nil {
+		t.Fatal(err)
+	}
+
+	link := startDashboard(t, ctx, first, "ann", "read")
+	home, _, _ := strings.Cut(link, "#")
+	for _, step := range [][2]string{{home, "login"}, {link, "live"}, {home, "live"}} {
+		b.load(step[0])
+		b.waitFor("document.body.dataset.state === %q && !location.hash.includes('login=')", step[1])
+		b.expectNoErrors(step[1] == "login")
+	}
+	visitDashboardPages(b, "#injected, [data-action]")
+	if _, err := first.Ctl(ctx, "revoke", "ann"); err != nil {
+		t.Fatal(err)
+	}
+	b.waitForText("body[data-state=denied]", "ann has no access")
+	b.waitFor("!document.body.innerText.includes('shop')")
+
+	leader, err := c.Leader(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.load(startDashboard(t, ctx, leader, "bob", "admin"))
+	b.waitFor("document.body.dataset.state === 'live'")
+	b.expectNoErrors(true)
+	visitDashboardPages(b, "#injected")
+	confirmAction(b, "#/volumes", "backup", "orchctl volume backup orders", "was requested")
+	confirmAction(b, "#/jobs", "run-job", "orchctl job run shop/report", "A run of shop/report")
+	b.waitFor("location.hash = '#/'")
+	b.waitForText("[data-leader]", leader.ID)
+	b.expectNoErrors(false)
+
+	testutil.WaitFor(t, "three voters", func() bool {
+		out, _ := leader.Ctl(ctx, "status", "-o", "json")
+		return strings.Contains(out, `"may_lose": 1`)
+	})
+	leader.Kill()
+	b.waitFor("document.querySelector('body[data-state=live] [data-leader]').dataset.leader !== %q", leader.ID)
+	confirmAction(b, "#/services/shop", "stop", "orchctl stop shop", "is stopping")
+	b.waitForText("[data-action=start]", "Start")
+
+	for _, n := range c.Nodes {
+		if n.Running() {
+			n.Kill()
+		}
+	}
+	b.waitForText("body[data-state=stale] main", "shop")
+	b.expectNoErrors(true)
+}
+
+// startDashboard runs 'orchctl ui' through a node, as a new remote user, and returns its link.
+func startDashboard(t *testing.T, ctx context.Context, n *testcluster.Node, name, role string) string {
+	t.Helper()
+	user := grantAndLogIn(t, ctx, n, name, role)
+	cmd := exec.Command(filepath.Join(binaries.Dir, "orchctl"), "ui", "--no-open", "-o", "json", "--addr", n.IP+":7480")
+	cmd.Env, cmd.Stderr = []string{"XDG_CONFIG_HOME=" + user.home}, t.Output()
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	wait, err := testutil.Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cmd.Process.Signal(os.Interrupt)
+		if err := wait(); err != nil {
+			t.Errorf("orchctl ui after Ctrl-C: %v", err)
+		}
+	})
+	var printed struct{ URL string }
+	if err := json.NewDecoder(stdout).Decode(&printed); err != nil {
+		t.Fatal(err)
+	}
+	return printed.URL
+}
+
+// visitDashboardPages checks that every page shows its data, and nothing that matches a selector.
+func visitDashboardPages(b *browser, absent string) {
+	b.t.Helper()
+	for _, page := range []struct{ route, title, text string }{
+		{"#/", "", "n3"},
+		{"#/services", "Services", "shop"},
+		{"#/services/shop", "shop", "migrate"},
+		{"#/nodes", "Nodes", "n3"},
+		{"#/nodes/n2", "n2", "CPU"},
+		{"#/volumes", "Volumes", "orders"},
+		{"#/jobs", "Jobs", "report"},
+		{"#/certificates", "Certificates", "orchctl cert"},
+		{"#/events", "Events", "ann"},
+		{"#/logs?service=shop", "Logs", dashboardMarkup},
+	} {
+		b.waitFor("location.hash = %q", page.route)
+		b.waitForText("h1", page.title)
+		b.waitForText("main", page.text)
+		b.waitFor("!document.querySelector(%q)", absent)
+	}
+	b.expectNoErrors(false)
+}
+
+func confirmAction(b *browser, route, action, command, result string) {
+	b.t.Helper()
+	b.waitFor("location.hash = %q", route)
+	b.click("button[data-action=" + action + "]")
+	b.waitForText("dialog[open]", command)
+	b.click("dialog[open] button[data-confirm]")
+	b.waitForText("#toasts", result)
+}
