@@ -20,7 +20,11 @@ const DISRUPTIVE = ['stop', 'drain'];
 /** @type {Prompt | undefined} */
 let current;
 
-/** Returns nothing if the user's role does not allow the action. @param {string} label @param {Action} action */
+/**
+ * Returns nothing if the user's role does not allow the action.
+ * @param {string} label
+ * @param {Action} action
+ */
 export function actionButton(label, action) {
   if (!session.snapshot?.actions?.includes(action.action)) return false;
   const onclick = () => {

@@ -27,7 +27,11 @@ export async function request(path, options) {
   throw new APIError(body.error?.code ?? 'internal', body.error?.message ?? `HTTP status ${response.status}`);
 }
 
-/** Returns the JSON or text at path. @param {string} path @param {AbortSignal} signal */
+/**
+ * Returns the JSON or text at path.
+ * @param {string} path
+ * @param {AbortSignal} signal
+ */
 export async function get(path, signal) {
   const response = await request(path, { signal });
   return response.headers.get('Content-Type')?.includes('json') ? response.json() : response.text();

@@ -80,7 +80,6 @@ function draw() {
   drawnPath = `${page}/${name}`;
   closeDialog();
   clearCursor();
-  document.querySelector('nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
   scrollTo(0, 0);
   focusContent();
 }

@@ -18,7 +18,10 @@ const TICK_MINUTES = [1, 5, 15, 30, 60, 120, 360];
 const MAX_TICKS = 5;
 const MAX_MARKER_NOTES = 3;
 
-/** The position, from 0 to 1, that all charts show the values of. @type {{title: string, x: number} | undefined} */
+/**
+ * The position, from 0 to 1, that all charts show the values of.
+ * @type {{title: string, x: number} | undefined}
+ */
 let cursor;
 
 export function clearCursor() {
@@ -26,7 +29,11 @@ export function clearCursor() {
   redraw();
 }
 
-/** Returns a top for the axis whose half is a round number too. @param {number} max @param {Chart['unit']} unit */
+/**
+ * Returns a top for the axis whose half is a round number too.
+ * @param {number} max
+ * @param {Chart['unit']} unit
+ */
 function axisTop(max, unit) {
   if (unit === 'bytes') return 2 ** Math.ceil(Math.log2(max));
   if (unit === 'count') return 2 * Math.ceil((max + 1) / 2);
@@ -34,34 +41,49 @@ function axisTop(max, unit) {
   return power * ([1, 2, 3, 4, 6, 8].find((step) => step * power >= max) ?? 10);
 }
 
-/** Draws a line that breaks where a value is missing. @param {(number | undefined)[]} values @param {number} top @param {boolean} steps */
+/**
+ * Draws a line that breaks where a value is missing. A value without neighbours becomes a dot.
+ * @param {(number | undefined)[]} values
+ * @param {number} top
+ * @param {boolean} steps
+ */
 function outline(values, top, steps) {
   let line = '';
   let area = '';
+  let dots = '';
   values.forEach((value, i) => {
     if (value == null) return;
     const x = ((100 * i) / Math.max(1, values.length - 1)).toFixed(2);
     const y = (100 - (100 * value) / top).toFixed(1);
     const segment = steps ? `H${x}V${y}` : `L${x} ${y}`;
-    line += values[i - 1] == null ? `M${x} ${y}h.1` : segment;
+    line += values[i - 1] == null ? `M${x} ${y}` : segment;
     area += values[i - 1] == null ? `M${x} 100V${y}` : segment;
     if (values[i + 1] == null) area += 'V100Z';
+    if (values[i - 1] == null && values[i + 1] == null) dots += `M${x} ${y}h.01`;
   });
-  return { line, area };
+  return { line, area, dots };
 }
 
-/** Returns the SVG of a chart's series, and the value at its top. @param {Chart} chart @param {Point[]} points */
+/**
+ * Returns the SVG of a chart's series, and the value at its top.
+ * @param {Chart} chart
+ * @param {Point[]} points
+ */
 export function plot({ series, floor, unit }, points) {
   const values = series.map((s) => points.map(s.value));
   const top = axisTop(Math.max(floor, ...values.flat().map((v) => v ?? 0)), unit);
   const groups = series.map(({ style }, i) => {
-    const { line, area } = outline(values[i], top, unit === 'count');
-    return h('g', { class: style }, i === 0 && h('path.area', { d: area }), h('path.line', { d: line }));
+    const { line, area, dots } = outline(values[i], top, unit === 'count');
+    return h('g', { class: style }, i === 0 && h('path.area', { d: area }), h('path.line', { d: line }), h('path.line.isolated', { d: dots }));
   });
   return { top, svg: h('svg.series', { viewBox: '0 0 100 100', preserveAspectRatio: 'none', 'aria-hidden': 'true' }, groups.reverse()) };
 }
 
-/** Returns round local times between two times. @param {number} start @param {number} end */
+/**
+ * Returns round local times between two times.
+ * @param {number} start
+ * @param {number} end
+ */
 function ticks(start, end) {
   const step = 60_000 * (TICK_MINUTES.find((minutes) => (end - start) / 60_000 / minutes <= MAX_TICKS) ?? 720);
   const offset = new Date(end).getTimezoneOffset() * 60_000;
@@ -70,7 +92,11 @@ function ticks(start, end) {
   return times;
 }
 
-/** Moves the cursor with the pointer or the arrow keys. @param {string} title @param {number} count of points */
+/**
+ * Moves the cursor with the pointer or the arrow keys.
+ * @param {string} title
+ * @param {number} count of points
+ */
 function cursorHandlers(title, count) {
   const move = (/** @type {number} */ x) => {
     cursor = { title, x: Math.min(1, Math.max(0, x)) };

@@ -15,7 +15,10 @@ const MAX_FLOWS = 36;
 
 /** @typedef {{from: number, to: number, rate: number}} Flow from and to are heights in percent */
 
-/** Each fourfold rate doubles the dots. The gaps divide the length of the CSS animation. @param {number} perSecond */
+/**
+ * Each fourfold rate doubles the dots. The gaps divide the length of the CSS animation.
+ * @param {number} perSecond
+ */
 const dotGap = (perSecond) => 192 / 2 ** Math.min(4, Math.max(0, Math.ceil(Math.log2(perSecond) / 2)));
 
 /** @param {string} side @param {Flow[]} flows */

@@ -22,26 +22,41 @@ export const card = (title, tools, ...body) =>
 /** @param {string} label @param {Tone} tone */
 export const badge = (label, tone) => h('span.badge', { class: tone }, label);
 
-/** A second, quieter line. @param {Child} text */
+/**
+ * A second, quieter line.
+ * @param {Child} text
+ */
 export const detail = (text) => text && h('div.detail', {}, text);
 
 /** @param {string} page @param {string} name */
 export const link = (page, name) => (name ? h('a.name', { href: href(page, name) }, name) : NONE);
 
-/** Shows a past time as "5 min ago". @param {string} time */
+/**
+ * Shows a past time as "5 min ago".
+ * @param {string} time
+ */
 export const ago = (time) => h('time', { title: dateTime(time) }, `${duration(Date.now() - Date.parse(time))} ago`);
 
-/** Shows a future time as "in 5 min". @param {string} time */
+/**
+ * Shows a future time as "in 5 min".
+ * @param {string} time
+ */
 export function due(time) {
   const left = Date.parse(time) - Date.now();
   return h('time', { title: dateTime(time) }, left > 0 ? `in ${duration(left)}` : 'now');
 }
 
-/** Sets the quoted commands in a message as code. @param {string} text */
+/**
+ * Sets the quoted commands in a message as code.
+ * @param {string} text
+ */
 export const prose = (text = '') =>
   text.split(/['`]((?:orchctl|orchd|sudo|systemctl|journalctl|docker) [^'`]*)['`]/).map((part, i) => (i % 2 ? h('code', {}, part) : part));
 
-/** A line to type, with a button that copies it. @param {string} line */
+/**
+ * A line to type, with a button that copies it.
+ * @param {string} line
+ */
 export function command(line) {
   const onclick = () => navigator.clipboard.writeText(line).then(() => toast('Copied.'), () => toast('The browser did not allow copying.'));
   return h('div.command', {}, h('code', {}, line), h('button.quiet', { type: 'button', 'aria-label': 'Copy', title: 'Copy', onclick }, icon('copy')));
@@ -66,7 +81,9 @@ export function filterBox(label) {
 
 /**
  * A drop-down list for a URL parameter.
- * @param {string} key @param {string} all the label of no choice @param {string[]} values
+ * @param {string} key
+ * @param {string} all the label of no choice
+ * @param {string[]} values
  * @param {Record<string, string>} [reset] other parameters to set along with it
  */
 export function select(key, all, values, reset = {}) {
@@ -75,7 +92,11 @@ export function select(key, all, values, reset = {}) {
   return h('select', { name: key, 'aria-label': key, value: param(key), onchange }, options);
 }
 
-/** A row of buttons for a URL parameter. @param {string} key @param {Record<string, string>} labels by value */
+/**
+ * A row of buttons for a URL parameter.
+ * @param {string} key
+ * @param {Record<string, string>} labels by value
+ */
 export const segments = (key, labels) =>
   h('div.segments', { role: 'group', 'aria-label': key }, Object.entries(labels).map(([value, label]) =>
     h('button', { 'aria-pressed': String(param(key) === value), onclick: () => setParams({ [key]: value }) }, label)));
@@ -84,7 +105,9 @@ export const segments = (key, labels) =>
  * A column is its title, its cell and its classes: "num" for figures, "text" for sentences, and
  * "optional" to hide it on a narrow screen.
  * @template T
- * @param {T[]} rows @param {(row: T) => string | number} key @param {[string, (row: T) => Child, string?][]} columns
+ * @param {T[]} rows
+ * @param {(row: T) => string | number} key
+ * @param {[string, (row: T) => Child, string?][]} columns
  */
 export function table(rows, key, columns) {
   const limit = Number(param('rows')) || TABLE_ROWS;
@@ -101,7 +124,8 @@ export function table(rows, key, columns) {
 /**
  * Shows a resource. If it could not be refreshed, it is greyed and has its age.
  * @template T
- * @param {import('./resources.js').Resource<T>} resource @param {(value: T | null) => Child} view
+ * @param {import('./resources.js').Resource<T>} resource
+ * @param {(value: T | null) => Child} view
  */
 export function loaded({ value, error, readAt }, view) {
   if (value === undefined) return error ? notice('warn', error) : h('div.empty.muted', { 'aria-busy': 'true' }, 'Loading…');
@@ -123,10 +147,15 @@ export const changeList = (changes) =>
 export const problemList = (problems) =>
   h('ul.list.scroll', {}, problems.map(({ title, service, reason, cure, tone, since }) =>
     h('li.problem', { key: title, class: tone }, icon(tone),
-      h('div', {}, h('p', {}, service ? link('services', service) : h('strong', {}, title), ' · ', prose(reason)), h('p.muted', {}, prose(cure))),
+      h('div', {}, h('p', {}, service ? link('services', service) : h('strong', {}, title), title && ' · ', prose(reason)), h('p.muted', {}, prose(cure))),
       since && detail(ago(since)))));
 
-/** A modal dialog that is open for as long as it is drawn. @param {string} title @param {() => void} onclose @param {...Child} body */
+/**
+ * A modal dialog that is open for as long as it is drawn.
+ * @param {string} title
+ * @param {() => void} onclose
+ * @param {...Child} body
+ */
 export function dialog(title, onclose, ...body) {
   const updated = (/** @type {HTMLDialogElement} */ element) => {
     if (element.dataset.shown) return;

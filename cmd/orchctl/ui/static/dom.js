@@ -45,11 +45,13 @@ export function render(parent, children) {
 
 /**
  * Gives each child an identity. Omitted children keep their position, so their siblings stay the same.
- * @param {Child[]} children @param {string} path @param {Map<string, VNode | string>} out
+ * @param {Child[]} children
+ * @param {string} path
+ * @param {Map<string, VNode | string>} out
  */
 function flatten(children, path, out) {
   children.forEach((child, i) => {
-    if (child === false || child == null || child === '') return;
+    if (typeof child === 'boolean' || child == null || child === '') return;
     if (Array.isArray(child)) flatten(child, `${path}${i}/`, out);
     else if (typeof child !== 'object') out.set(path + i, String(child));
     else {
@@ -99,7 +101,10 @@ function setProp(element, name, value, old) {
 let draw = () => {};
 let scheduled = false;
 
-/** Sets the function that redraw calls. @param {() => void} callback */
+/**
+ * Sets the function that redraw calls.
+ * @param {() => void} callback
+ */
 export function onRedraw(callback) {
   draw = callback;
 }

@@ -24,6 +24,12 @@ export function latency(ms) {
   return ms < 999.5 ? `${number(ms)} ms` : `${number(ms / 1000)} s`;
 }
 
+/** The last bound of the nodes' latency histogram. */
+const MAX_PERCENTILE_MS = 4295;
+
+/** @param {number} [ms] */
+export const percentile = (ms) => (ms && Math.round(ms) === MAX_PERCENTILE_MS ? `≥ ${latency(ms)}` : latency(ms));
+
 /** @param {number | null} [n] */
 export function bytes(n) {
   if (n == null) return NONE;
@@ -42,7 +48,10 @@ export function duration(ms) {
   return `${Math.round(seconds / 86400)} days`;
 }
 
-/** Returns the local time of day, as "14:05:09". @param {number | string} time */
+/**
+ * Returns the local time of day, as "14:05:09".
+ * @param {number | string} time
+ */
 export function clock(time) {
   const date = new Date(time);
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map(twoDigits).join(':');
@@ -63,5 +72,8 @@ export const plural = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ?
 /** @param {string} text */
 export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-/** Removes a terminal's colour and cursor codes from a container's output. @param {string} text */
+/**
+ * Removes a terminal's colour and cursor codes from a container's output.
+ * @param {string} text
+ */
 export const plainText = (text) => text.replace(/\x1b\[[0-9;?]*[A-Za-z]/g, '');

@@ -1,13 +1,34 @@
 // @ts-check
 // Decides which state each part of the cluster is shown in, and what counts as a problem.
 import { displayName } from './display_names.js';
-import { capitalize, plural } from './format.js';
+import { capitalize, percent, plural } from './format.js';
 
 /** @typedef {[label: string, tone: Tone]} State */
 /** @typedef {{title: string, reason: string, cure: string, tone: Tone, since?: string, service?: string}} Problem */
 
 /** These impairments are over or do not affect service; `orchctl status --check` ignores them too. */
 const HARMLESS = ['restarted', 'slow disk'];
+/** A service whose health checks pass is still failing if its 5xx responses reach this share and this rate. */
+const FAILING = { share: 0.1, perSecond: 1 };
+/** Each scale-up lacks a container for a moment. Listing that as a problem at once would make the page jump. */
+const SHORTAGE_GRACE_MS = 3000;
+
+/**
+ * When each service last had all its containers.
+ * @type {Map<string, number>}
+ */
+let completeAt = new Map();
+
+/** @param {Cluster} cluster */
+export function trackShortages({ status }) {
+  completeAt = new Map(status.services.map((s) => [s.name, s.healthy >= s.desired ? Date.now() : completeAt.get(s.name) ?? 0]));
+}
+
+/** @param {Cluster} cluster @param {string} name */
+function failsRequests({ stats }, name) {
+  const traffic = stats?.services.find((s) => s.name === name)?.traffic;
+  return traffic && traffic.error_rate >= Math.max(FAILING.perSecond, FAILING.share * traffic.request_rate);
+}
 
 /** @param {Cluster} cluster @param {Service} service @returns {State} */
 export function serviceState(cluster, service) {
@@ -19,14 +40,16 @@ export function serviceState(cluster, service) {
   if (service.healthy === 0 && service.desired > 0) return ['down', 'bad'];
   if (service.rollout?.outcome === 'rolling') return ['updating', 'info'];
   if (service.healthy < service.desired) return ['degraded', 'warn'];
+  if (failsRequests(cluster, service.name)) return ['failing requests', 'warn'];
   if (service.rollout) return ['update failed', 'warn'];
   return service.healthy > 0 ? ['healthy', 'good'] : ['not running', 'idle'];
 }
 
 /** @param {Container} container @returns {State} */
-export function containerState({ phase, status, degraded, ready }) {
+export function containerState({ phase, status, degraded, ready, reason }) {
   if (degraded) return ['degraded', 'warn'];
-  if (phase === 'failed') return [phase, 'bad'];
+  // The API has one phase for a crash and for a planned stop, so only the reason can choose the colour.
+  if (phase === 'failed' || (phase === 'stopped' && !reason.includes('as requested'))) return [phase, 'bad'];
   if (phase === 'pending' || phase === 'starting') return [phase, 'info'];
   if (phase !== 'running') return [phase, 'idle'];
   if (!status) return ['unhealthy', 'bad'];
@@ -40,7 +63,10 @@ export function nodeState({ status }) {
   return [status, tones[status] ?? 'idle'];
 }
 
-/** Lists the problems, and with the tone "info", what only deserves attention. @param {Cluster} cluster */
+/**
+ * Lists the problems, and with the tone "info", what only deserves attention.
+ * @param {Cluster} cluster
+ */
 export function problems(cluster) {
   const { impaired, services, notes = [], upgrade } = cluster.status;
   /** @type {Problem[]} */
@@ -48,7 +74,7 @@ export function problems(cluster) {
     title: capitalize(displayName(what)), reason, cure: meaning, since, tone: HARMLESS.includes(what) ? 'info' : 'warn',
   }));
   found.push(...services.flatMap((service) => serviceProblems(cluster, service)));
-  for (const reason of notes) found.push({ title: 'Note', reason, cure: '', tone: 'info' });
+  for (const reason of notes) found.push({ title: '', reason, cure: '', tone: 'info' });
   if (upgrade.to > upgrade.level) {
     const cure = upgrade.waits?.join('; ') || "Run 'orchctl upgrade' for the next step.";
     found.push({ title: 'Upgrade', reason: 'the upgrade is not finished', cure, tone: 'info' });
@@ -61,7 +87,7 @@ export function problems(cluster) {
 export function serviceProblems(cluster, { name, healthy, desired, rollout }) {
   /** @type {Problem[]} */
   const found = [];
-  if (healthy < desired) {
+  if (healthy < desired && (healthy === 0 || Date.now() - (completeAt.get(name) ?? 0) > SHORTAGE_GRACE_MS)) {
     const cause = cluster.containers.find((c) => c.service === name && c.reason && containerState(c)[1] !== 'good');
     found.push({
       title: name, service: name, tone: healthy ? 'warn' : 'bad',
@@ -69,10 +95,14 @@ export function serviceProblems(cluster, { name, healthy, desired, rollout }) {
       cure: `If this lasts, 'orchctl ps ${name}' shows why, and 'orchctl logs ${name} --previous' shows the output before a crash.`,
     });
   }
+  if (healthy > 0 && failsRequests(cluster, name)) {
+    const reason = `at least ${percent(FAILING.share)} of its requests fail with a 5xx status`;
+    found.push({ title: name, service: name, tone: 'warn', reason, cure: `Look for the cause with 'orchctl logs ${name}'.` });
+  }
   if (rollout?.outcome === 'failed') {
     const rolledBack = rollout.runs !== rollout.revision;
     found.push({
-      title: name, service: name, tone: 'info',
+      title: name, service: name, tone: 'warn',
       reason: `revision ${rollout.revision} failed${rolledBack ? ' and was rolled back' : ''}: ${rollout.reason}`,
       cure: "Fix the cause, then run 'orchctl apply -f FILE' again.",
     });
@@ -80,7 +110,11 @@ export function serviceProblems(cluster, { name, healthy, desired, rollout }) {
   return found;
 }
 
-/** Sums up the cluster in one sentence. @param {Cluster} cluster @returns {State} */
+/**
+ * Sums up the cluster in one sentence.
+ * @param {Cluster} cluster
+ * @returns {State}
+ */
 export function summary(cluster) {
   const { leader, nodes, services } = cluster.status;
   if (!leader) return ['The cluster has no leader: requests are served, but nothing can change.', 'bad'];
@@ -91,6 +125,7 @@ export function summary(cluster) {
   if (clauses.length) return [`${capitalize(new Intl.ListFormat('en').format(clauses))}.`, down.length ? 'bad' : 'warn'];
   const count = problems(cluster).filter((p) => p.tone !== 'info').length;
   if (count) return [`${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention.`, 'warn'];
+  if (services.length === 0) return ['The cluster is healthy, and ready for its first service.', 'good'];
   return [`The cluster is healthy, with ${plural(services.length, 'service')} on ${plural(nodes.length, 'node')}.`, 'good'];
 }
 
@@ -108,5 +143,8 @@ export function describeQuorum({ votes }) {
   return votes.all < 3 ? `${available}; fault tolerance needs three nodes.` : `${available}; losing one more blocks all changes.`;
 }
 
-/** Returns the share of requests that failed. @param {Traffic} [traffic] */
+/**
+ * Returns the share of requests that failed.
+ * @param {Traffic} [traffic]
+ */
 export const errorShare = (traffic) => (traffic?.request_rate ? traffic.error_rate / traffic.request_rate : undefined);

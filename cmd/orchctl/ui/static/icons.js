@@ -3,7 +3,10 @@ import { h } from './dom.js';
 
 const CIRCLE = 'M8 1.5a6.5 6.5 0 1 0 0 13a6.5 6.5 0 0 0 0-13';
 
-/** Outlines on a grid of 16 by 16. @type {Record<string, string>} */
+/**
+ * Outlines on a grid of 16 by 16.
+ * @type {Record<string, string>}
+ */
 const PATHS = {
   overview: 'M2 2h5v6H2zM10 2h4v3h-4zM2 11h5v3H2zM10 8h4v6h-4z',
   services: 'M8 1.5l6 3v7l-6 3l-6-3v-7zM2 4.5l6 3l6-3M8 7.5v7',

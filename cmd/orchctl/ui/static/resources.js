@@ -17,7 +17,8 @@ const cache = new Map();
 /**
  * Returns what is known of an API path. It is read again after `every` ms, and when `version`
  * changes, which by default is at each cluster event.
- * @param {string} path @param {{every?: number, version?: unknown}} [options]
+ * @param {string} path
+ * @param {{every?: number, version?: unknown}} options
  * @returns {Resource<any>}
  */
 export function load(path, { every = REFRESH_MS, version = session.cluster?.last_event } = {}) {

@@ -11,7 +11,10 @@ export function route() {
 /** @param {string} key */
 export const param = (key) => route().query.get(key) ?? '';
 
-/** Changes parameters without adding to the history. @param {Record<string, string>} values */
+/**
+ * Changes parameters without adding to the history.
+ * @param {Record<string, string>} values
+ */
 export function setParams(values) {
   const { page, name, query } = route();
   for (const [key, value] of Object.entries(values)) {

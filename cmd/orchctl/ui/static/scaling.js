@@ -9,7 +9,8 @@ const MAX_STEPS = 6;
 /**
  * Draws the requests in the window against the thresholds. The autoscaler asks for
  * floor(requests / target) + 1 containers, so step n ends at n times the target.
- * @param {Service} service @param {number} target
+ * @param {Service} service
+ * @param {number} target
  */
 function thresholds({ min, max, requests_in_window: requests }, target) {
   const wanted = Math.min(max, Math.max(min, Math.floor(requests / target) + 1));

@@ -2,6 +2,7 @@
 // Keeps the newest snapshot of the cluster, and knows how old it is.
 import { get, toAPIError } from './api.js';
 import { redraw } from './dom.js';
+import { trackShortages } from './health.js';
 
 const POLL_MS = 400;
 const TIMEOUT_MS = 3000;
@@ -35,6 +36,7 @@ async function poll() {
     session.readAt = Date.now() - snapshot.age_ms;
     session.error = snapshot.error?.message ?? '';
     if (snapshot.data) session.cluster = withEmptyLists(snapshot.data);
+    if (session.cluster) trackShortages(session.cluster);
     if (snapshot.denied) session.state = 'denied';
     else if (snapshot.stale) session.state = 'stale';
     else session.state = session.cluster ? 'live' : 'loading';
@@ -46,7 +48,10 @@ async function poll() {
   if (session.state === 'denied' || session.state === 'login') session.cluster = undefined;
 }
 
-/** Go writes some empty lists as null. @param {Cluster} cluster */
+/**
+ * Go writes some empty lists as null.
+ * @param {Cluster} cluster
+ */
 function withEmptyLists(cluster) {
   cluster.containers ??= [];
   // A service may be called "constructor".

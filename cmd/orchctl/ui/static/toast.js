@@ -6,7 +6,10 @@ const VISIBLE_MS = 8000;
 let message = '';
 let timer = 0;
 
-/** Shows a message for a few seconds, in place of the previous one. @param {string} text */
+/**
+ * Shows a message for a few seconds, in place of the previous one.
+ * @param {string} text
+ */
 export function toast(text) {
   message = text;
   clearTimeout(timer);

@@ -1,7 +1,7 @@
 // The parts of the JSON of agent/api and of the dashboard's server that the pages read.
 
 interface VNode { tag: string; props: Record<string, any>; children: Child[] }
-type Child = VNode | string | number | false | null | undefined | Child[];
+type Child = VNode | string | number | boolean | null | undefined | Child[];
 type Tone = 'good' | 'warn' | 'bad' | 'info' | 'idle';
 
 interface Snapshot {
@@ -48,7 +48,7 @@ interface Stats {
   cluster: Figures; services: (Figures & { name: string })[]; nodes: NodeStats[]; missing: MissingNode[] | null;
   containers: { service: string; number: number; request_rate: number; usage?: Usage }[];
 }
-interface Point extends Figures { at: string }
+interface Point extends Figures { at: string; nodes?: number }
 interface StatsHistory { step_ms: number; points: Point[]; missing: MissingNode[] | null }
 
 interface ClusterEvent {

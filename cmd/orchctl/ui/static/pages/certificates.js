@@ -37,7 +37,7 @@ function certificateTable(all) {
     ['Issuer', (c) => [c.issuer || NONE, c.own && detail('uploaded')]],
     ['Expires', expiry],
     ['Next order', ({ next = '' }) => (Date.parse(next) > 0 ? due(next) : NONE)],
-    ['Reason', (c) => prose(c.reason), 'text muted'],
+    ['Reason', (c) => prose(c.reason), 'text wide muted'],
   ]);
 }
 

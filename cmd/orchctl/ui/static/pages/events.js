@@ -19,13 +19,20 @@ function tone({ kind }) {
   return /^(service|scale|node|leader)/.test(kind) ? 'info' : 'idle';
 }
 
-/** One log entry can have several events. @param {ClusterEvent} e */
+/**
+ * One log entry can have several events.
+ * @param {ClusterEvent} e
+ */
 const eventKey = (e) => [e.index, e.kind, e.service, e.number, e.node].join(' ');
 
 /** @param {ClusterEvent} e */
 const subject = (e) => e.service && [link('services', e.service), e.number > 0 && `/${e.number}`];
 
-/** Returns the events of a service or a node, newest first. @param {ClusterEvent[] | null} events @param {Record<string, string>} about */
+/**
+ * Returns the events of a service or a node, newest first.
+ * @param {ClusterEvent[] | null} events
+ * @param {Record<string, string>} about
+ */
 const eventsAbout = (events, { service, node }) =>
   (events ?? []).filter((e) => (!service || e.service === service) && (!node || e.node === node)).reverse();
 

@@ -10,7 +10,10 @@ const OUTPUT_LINES = 500;
 /** @type {Record<string, Tone>} */
 const TONES = { succeeded: 'good', pending: 'info', running: 'info', failed: 'bad', 'timed-out': 'bad', lost: 'warn' };
 
-/** A scheduled run causes no event, so jobs are polled. @returns {import('../resources.js').Resource<Job[]>} */
+/**
+ * A scheduled run causes no event, so jobs are polled.
+ * @returns {import('../resources.js').Resource<Job[]>}
+ */
 const loadJobs = () => load('jobs', { every: 500 });
 
 /** @param {Job} job */

@@ -14,7 +14,10 @@ const COLORS = ['info', 'teal', 'violet', 'good', 'warn'];
 /** @typedef {import('../log_stream.js').Line} Line */
 /** @type {LogStream | undefined} */
 let stream;
-/** The lines that were last drawn. While paused, they stay. @type {Line[]} */
+/**
+ * The lines that were last drawn. While paused, they stay.
+ * @type {Line[]}
+ */
 let lines = [];
 let paused = false;
 let selection = '';
@@ -52,7 +55,11 @@ function openStream(cluster, services) {
   return stream;
 }
 
-/** A line never changes, so its view is built once. @param {Line} line @param {string[]} services */
+/**
+ * A line never changes, so its view is built once.
+ * @param {Line} line
+ * @param {string[]} services
+ */
 const lineView = (line, services) =>
   (line.view ??= h('div.log-line', { key: line.id, class: line.notice && 'muted' },
     h('time', { title: dateTime(line.at) }, `${clock(line.at)}  `),

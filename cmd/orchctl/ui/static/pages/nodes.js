@@ -54,7 +54,7 @@ export const nodesPage = (cluster) => [
     h('div', { key: node.id }, card([link('nodes', node.id), badges(node)], drainButton(node), nodeSummary(cluster, node))))),
   detail(prose("To add a node, run 'orchctl token' and use the join command that it prints.")),
   h('h2', {}, 'All nodes together'),
-  historySection({}, ['cpu', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.cluster),
+  historySection({}, ['cores', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.cluster),
 ];
 
 /** @param {Cluster} cluster @param {string} id */
@@ -64,7 +64,7 @@ export function nodePage(cluster, id) {
   const containers = cluster.containers.filter((c) => c.node === id);
   return [
     pageHeader([id, badges(node)], node.addr, drainButton(node)),
-    historySection({ node: id }, ['cpu', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.nodes.find((n) => n.id === id)),
+    historySection({ node: id }, ['cores', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.nodes.find((n) => n.id === id)),
     card('Containers', '', containers.length ? containerTable(cluster, containers) : h('p.body.muted', {}, 'This node runs no containers.')),
     h('div.columns', {}, recentEvents({ node: id }), card('Machine', '', nodeSummary(cluster, node))),
   ];

@@ -3,9 +3,9 @@ import { plot } from '../chart.js';
 import { clusterMap } from '../cluster_map.js';
 import { card, detail, noServices, notice, problemList, prose } from '../components.js';
 import { h } from '../dom.js';
-import { capitalize, duration, latency, percent, rate } from '../format.js';
+import { capitalize, duration, percent, percentile, rate } from '../format.js';
 import { describeQuorum, errorShare, problems, summary } from '../health.js';
-import { CHARTS, loadHistory, missingNote } from '../history.js';
+import { CHARTS, chartPoints, loadHistory, missingNote } from '../history.js';
 import { icon } from '../icons.js';
 import { href } from '../router.js';
 import { recentEvents } from './events.js';
@@ -16,17 +16,18 @@ const MAX_SERVICES = 12;
 /** @param {Cluster} cluster */
 function headlineFigures({ stats, status }) {
   const history = loadHistory({});
-  const points = history.error ? [] : history.value?.points ?? [];
+  const points = history.value ? chartPoints(history.value) : [];
+  const sparkline = history.error ? { class: 'stale', title: history.error } : { title: 'The last 5 minutes' };
   const traffic = stats?.cluster.traffic;
   const total = (/** @type {'healthy' | 'desired'} */ key) => status.services.reduce((sum, s) => sum + s[key], 0);
   /** @param {string} label @param {Child} value @param {import('../chart.js').Chart} chart */
   const figure = (label, value, chart) =>
     h('div.card.figure', {}, h('span.muted', {}, label), h('strong', {}, value),
-      h('div.sparkline', { title: 'The last 5 minutes' }, plot({ ...chart, series: chart.series.slice(0, 1) }, points).svg));
+      h('div.sparkline', sparkline, plot({ ...chart, series: chart.series.slice(0, 1) }, points).svg));
   return h('div.figures', {},
     figure('Requests', rate(traffic?.request_rate), CHARTS.requests),
     figure('Errors', percent(errorShare(traffic)), CHARTS.errors),
-    figure('Latency, p95', latency(traffic?.p95_ms), CHARTS.latency),
+    figure('Latency, p95', percentile(traffic?.p95_ms), CHARTS.latency),
     figure('Healthy containers', [total('healthy'), h('small', {}, ` of ${total('desired')}`)], CHARTS.containers));
 }
 
@@ -43,20 +44,24 @@ function nextActions({ pending }) {
 export function overviewPage(cluster) {
   const { status } = cluster;
   const [sentence, tone] = summary(cluster);
-  const found = problems(cluster);
+  const all = problems(cluster);
+  const notes = all.filter((p) => p.tone === 'info');
+  const found = all.filter((p) => p.tone !== 'info');
   const more = status.services.length > MAX_SERVICES ? `All ${status.services.length} services` : 'All services';
   return [
     h('header.health', { class: tone }, icon(tone), h('div', {},
       h('h1', { 'data-health': tone, 'aria-live': 'polite' }, sentence),
-      h('p.muted', {}, status.leader && `The leader is ${status.leader}. `, status.votes.all > 0 && describeQuorum(status)))),
-    found.length > 0 && card('Needs attention', h('span.tag', {}, found.length), problemList(found)),
+      h('p.muted', {}, status.leader && `Leader ${status.leader} · `, status.votes.all > 0 && describeQuorum(status)))),
+    found.length > 0 && card('', '', problemList(found)),
     headlineFigures(cluster),
     cluster.stats_error && notice('info', `There are no figures: ${cluster.stats_error}`),
     missingNote(cluster.stats?.missing),
     clusterMap(cluster),
     h('div.columns', {},
-      card('Services', h('a', { href: href('services') }, more),
-        status.services.length ? serviceTable(cluster, status.services.slice(0, MAX_SERVICES), true) : noServices()),
+      h('div.stack', {},
+        card('Services', h('a', { href: href('services') }, more),
+          status.services.length ? serviceTable(cluster, status.services.slice(0, MAX_SERVICES), true) : noServices()),
+        notes.length > 0 && card('Notes', '', problemList(notes))),
       h('div.stack', {}, card('What happens next', '', nextActions(status)), recentEvents({}))),
   ];
 }

@@ -84,7 +84,7 @@ export function servicePage(cluster, name) {
     card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`), containers.length ? containerTable(cluster, containers) : none),
     crashCard(name),
     h('div.columns', {},
-      card('Revisions', '', loaded(history, () => revisionList(name, revisions))),
-      h('div.stack', {}, scalingCard(service, settings), recentEvents({ service: name }))),
+      h('div.stack', {}, scalingCard(service, settings), card('Revisions', '', loaded(history, () => revisionList(name, revisions)))),
+      recentEvents({ service: name })),
   ];
 }

@@ -1,12 +1,15 @@
 // @ts-check
 import { badge, card, detail, filterBox, link, noMatch, noServices, pageHeader, table } from '../components.js';
 import { h } from '../dom.js';
-import { NONE, bytes, latency, percent, plural, rate } from '../format.js';
+import { NONE, bytes, percent, percentile, plural, rate } from '../format.js';
 import { errorShare, serviceState } from '../health.js';
 import { missingNote } from '../history.js';
 import { textFilter } from '../router.js';
 
-/** Says where clients reach a service. @param {Service} service */
+/**
+ * Says where clients reach a service.
+ * @param {Service} service
+ */
 export function addresses({ inside, hosts = ['any host'], ports = [] }) {
   return [...(inside ? [] : hosts), ...ports.map((p) => `port ${p.public}`)].join(', ') || 'internal';
 }
@@ -23,7 +26,7 @@ export function serviceTable(cluster, services, brief) {
     ['Healthy', (s) => `${s.healthy} of ${s.desired}`, 'num'],
     ['Requests', (s) => rate(traffic(s)?.request_rate), 'num'],
     ['Errors', (s) => h('span', { class: traffic(s)?.error_rate ? 'toned bad' : '' }, percent(errorShare(traffic(s)))), 'num'],
-    ['p95', (s) => latency(traffic(s)?.p95_ms), 'num'],
+    ['p95', (s) => percentile(traffic(s)?.p95_ms), 'num'],
     ['CPU', (s) => percent(figures.get(s.name)?.usage?.cpu), 'num optional'],
     ['Memory', (s) => bytes(figures.get(s.name)?.usage?.memory_bytes), 'num optional'],
   ];

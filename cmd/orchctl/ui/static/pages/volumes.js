@@ -9,8 +9,9 @@ import { textFilter } from '../router.js';
 /** @type {Record<string, Tone>} */
 const TONES = { ready: 'good', moving: 'info', missing: 'bad', node_down: 'bad', choice_needed: 'warn', unconfirmed: 'warn' };
 
-/** Measuring volumes and listing backups are expensive, so they are repeated only on request. */
+/** Measuring volumes and listing backups are expensive, so they are repeated only on request or after a backup. */
 let refreshes = 0;
+let lastBackupAge = 0;
 
 /** @param {string} path */
 const loadOnce = (path) => load(path, { every: Infinity, version: refreshes });
@@ -58,7 +59,7 @@ export function volumesPage() {
   const matches = textFilter();
   const measured = loadOnce('volumes?sizes=1');
   return [
-    pageHeader('Volumes', 'Where the data is, and how old its copies are. Open a volume to see its backups.', filterBox('Filter volumes')),
+    pageHeader('Volumes', 'Where the data are, and how old their copies are. Open a volume to see its backups.', filterBox('Filter volumes')),
     card('', '', loaded(load('volumes'), (/** @type {Volume[] | null} */ all) => {
       if (!all?.length) {
         return empty('No volumes yet', "Add one to a service's spec, and apply the file:", 'volumes: [{name: data, target: /data}]', 'orchctl apply -f FILE');
@@ -100,6 +101,10 @@ export const volumePage = (_cluster, name) => [
   loaded(load('volumes'), (/** @type {Volume[] | null} */ all) => {
     const own = (all ?? []).filter((v) => v.name === name);
     if (own.length === 0) return card('', '', empty('No such volume', 'It may have been removed. List the volumes:', 'orchctl volume ls'));
+    const stage = own[0].protection?.backup ?? own[0].protection?.copy;
+    const age = stage?.age_seconds ?? Infinity;
+    if (age < lastBackupAge) refreshes++;
+    lastBackupAge = age;
     const listing = loadOnce(`volumes/${name}/backups`);
     return h('div.stack', {},
       card('', '', volumeTable(own, loadOnce('volumes?sizes=1'))),
