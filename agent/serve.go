@@ -96,6 +96,12 @@ func (n *Node) serveRequests(ctx context.Context) error {
 }
 
 func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
+	status := statusMetrics{func() api.Status { return n.status.Status(ctx) }, n.member.Views.View, n.member.Clock.Now}
+	if err := n.cfg.Registry.Register(status); err != nil {
+		l.Close()
+		return fmt.Errorf("register metrics: %w", err)
+	}
+	defer n.cfg.Registry.Unregister(status)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.cfg.Registry, promhttp.HandlerOpts{}))
 	mux.Handle("GET /", api.DashboardHandler(n.member.Views, n.status))

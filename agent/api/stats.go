@@ -17,7 +17,8 @@ type Figures struct {
 	Replicas *Replicas `json:"replicas,omitempty"`
 }
 
-// Traffic describes completed HTTP requests. A request belongs to the node whose proxy received it.
+// Traffic describes completed requests and TCP connections. Each belongs to the node whose proxy
+// received it.
 type Traffic struct {
 	Requests uint64 `json:"requests"`
 	Errors   uint64 `json:"errors"` // responses with a 5xx status

@@ -32,7 +32,8 @@ func (a *app) statsCommand() *cobra.Command {
 and its containers.
 
   HEALTHY    healthy and desired containers
-  REQUESTS   HTTP requests within the window; a node counts those that its proxy received
+  REQUESTS   requests and TCP connections that ended within the window; a node counts those
+             that its proxy received
   REQ/S      requests per second; for a container, over the last 5 seconds
   5XX        responses with a server error within the window
   P50-P99    estimated latency percentiles
