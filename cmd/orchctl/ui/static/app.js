@@ -60,7 +60,9 @@ function dashboard(cluster, page, name) {
     h('button.skip', { onclick: focusContent }, 'Skip to content'),
     sidebar(cluster, page),
     h('div.content', { class: page === 'logs' && 'fill' },
-      stale && h('div', { id: 'stale' }, notice('warn', `Last updated ${duration(Date.now() - session.readAt)} ago. ${session.error}`)),
+      stale && h('div.banner', { id: 'stale' }, notice('warn', `Last updated ${duration(Date.now() - session.readAt)} ago. ${session.error}`)),
+      !stale && page !== '' && !cluster.status.leader &&
+        h('div.banner', {}, notice('bad', 'The cluster has no leader. The states shown are the last that it recorded.')),
       h('main.stack', { key: `${page}/${name}`, tabindex: -1, class: stale && 'stale' },
         name && section && h('a.back', { href: href(page) }, `← ${section.title}`),
         content ?? empty('No such page', 'Choose one from the navigation.'))),

@@ -11,7 +11,9 @@ import { href } from './router.js';
 /** With more containers than this on a node, all are drawn as squares without names. */
 const MAX_NAMED = 16;
 /** Only the busiest lines between nodes are drawn. */
-const MAX_FLOWS = 36;
+const MAX_FLOWS = 81;
+/** With more lines than this, each has the fewest dots. */
+const CROWDED_FLOWS = 25;
 
 /** @typedef {{from: number, to: number, rate: number}} Flow from and to are heights in percent */
 
@@ -26,7 +28,8 @@ const flowLines = (side, flows) =>
   h('svg.flows', { class: side, viewBox: '0 0 100 100', preserveAspectRatio: 'none', 'aria-hidden': 'true' }, flows.map((flow) => {
     const d = `M0 ${flow.from}C50 ${flow.from} 50 ${flow.to} 100 ${flow.to}`;
     const style = { 'animation-delay': `${-(flow.from * 7 + flow.to * 13)}ms` };
-    return h('g', { key: d }, h('path.wire', { d }), flow.rate > 0 && h('path.dots', { d, style, 'stroke-dasharray': `0 ${dotGap(flow.rate)}` }));
+    const gap = dotGap(flows.length > CROWDED_FLOWS ? 1 : flow.rate);
+    return h('g', { key: d }, h('path.wire', { d }), flow.rate > 0 && h('path.dots', { d, style, 'stroke-dasharray': `0 ${gap}` }));
   }));
 
 /** @param {Container} container @param {boolean} named @param {number} [perSecond] */
@@ -68,7 +71,7 @@ export function clusterMap({ status, containers, stats }) {
       h('div.map-node', { key: node.id, class: node.status === 'dead' && 'dead', 'data-leader': node.id === status.leader && node.id },
         h('div.proxy', {},
           h('div.spread', {}, link('nodes', node.id), node.id === status.leader && h('span.tag.leader', {}, 'leader'),
-            node.status !== 'alive' && badge(...nodeState(node))),
+            nodeState(node)[1] !== 'good' && badge(...nodeState(node))),
           h('div.spread.detail', {}, h('span', {}, plural(own.length, 'container')), rate(figures?.traffic?.request_rate))),
         h('div.chips', { class: !named && 'dense' },
           own.map((c) => chip(c, named, rates.get(`${c.service}/${c.number}`))), own.length === 0 && detail('No containers')))),

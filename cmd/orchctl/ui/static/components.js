@@ -103,7 +103,7 @@ export const segments = (key, labels) =>
 
 /**
  * A column is its title, its cell and its classes: "num" for figures, "text" for sentences, and
- * "optional" to hide it on a narrow screen.
+ * on a narrow screen, "optional" to hide it or "double" to widen it.
  * @template T
  * @param {T[]} rows
  * @param {(row: T) => string | number} key

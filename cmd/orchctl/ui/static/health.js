@@ -57,7 +57,9 @@ export function containerState({ phase, status, degraded, ready, reason }) {
 }
 
 /** @param {NodeInfo} node @returns {State} */
-export function nodeState({ status }) {
+export function nodeState({ status, applied_index: appliedIndex }) {
+  // Without a leader, nobody records that a node has died.
+  if (status === 'alive' && appliedIndex === 0) return ['unreachable', 'warn'];
   /** @type {Record<string, Tone>} */
   const tones = { alive: 'good', suspect: 'warn', dead: 'bad', draining: 'info' };
   return [status, tones[status] ?? 'idle'];
@@ -92,7 +94,9 @@ export function serviceProblems(cluster, { name, healthy, desired, rollout }) {
     found.push({
       title: name, service: name, tone: healthy ? 'warn' : 'bad',
       reason: `${healthy} of ${plural(desired, 'container')} healthy${cause ? `: ${cause.reason}` : ''}`,
-      cure: `If this lasts, 'orchctl ps ${name}' shows why, and 'orchctl logs ${name} --previous' shows the output before a crash.`,
+      cure: cause?.degraded
+        ? `Start orchd on ${cause.node} again.`
+        : `If this lasts, 'orchctl ps ${name}' shows why, and 'orchctl logs ${name} --previous' shows the output before a crash.`,
     });
   }
   if (healthy > 0 && failsRequests(cluster, name)) {

@@ -35,7 +35,7 @@ interface Container {
   phase: string; image: string; reason: string; degraded?: boolean; ready?: boolean;
 }
 interface NodeInfo {
-  id: string; addr: string; role: string; status: string; version: string;
+  id: string; addr: string; role: string; status: string; version: string; applied_index: number;
   labels?: Record<string, string>; data?: string; blocked?: string;
 }
 

@@ -34,7 +34,7 @@ function certificateTable(all) {
   return table(shown, (c) => c.names.join(), [
     ['Names', (c) => c.names.map((name) => h('div', {}, h('strong', {}, name)))],
     ['State', stateBadge],
-    ['Issuer', (c) => [c.issuer || NONE, c.own && detail('uploaded')]],
+    ['Issuer', (c) => [c.issuer || NONE, c.own && detail('uploaded')], 'double'],
     ['Expires', expiry],
     ['Next order', ({ next = '' }) => (Date.parse(next) > 0 ? due(next) : NONE)],
     ['Reason', (c) => prose(c.reason), 'text wide muted'],

@@ -43,9 +43,9 @@ const jobTable = (jobs) =>
   table(jobs.map((job) => ({ ...job, last: job.runs?.at(-1) })), jobName, [
     ['Job', (j) => link('jobs', jobName(j))],
     ['Last result', ({ last }) => (last ? [badge(last.status, tone(last)), detail(last.reason)] : badge('never run', 'idle'))],
-    ['Schedule', (j) => [h('span.mono', {}, j.schedule), detail(j.timezone)]],
-    ['Next run', nextRun],
-    ['Last run', ({ last }) => (last ? ago(last.started) : NONE)],
+    ['Schedule', (j) => [h('span.mono', {}, j.schedule), detail(j.timezone)], 'double'],
+    ['Next run', nextRun, 'double'],
+    ['Last run', ({ last }) => (last ? ago(last.started) : NONE), 'double'],
     ['Duration', ({ last }) => runDuration(last?.duration_ms)],
     ['History', (j) => h('div.runs', {}, j.runs?.map((run) =>
       h('a.square', { key: run.id, class: tone(run), href: runHref(j, run), tabindex: -1, title: `${run.status}, ${dateTime(run.started)}` }))), 'optional'],

@@ -43,12 +43,17 @@ const revisionList = (service, revisions) =>
 function crashCard(service) {
   /** @type {import('../resources.js').Resource<CrashLog[]>} */
   const crashes = load(`last-words?service=${service}&tail=${CRASH_LINES}`);
-  if (!crashes.value?.length && !crashes.error) return false;
-  const newest = [...(crashes.value ?? [])].sort((a, b) => Date.parse(b.ended) - Date.parse(a.ended)).slice(0, MAX_CRASHES);
+  // A node that does not respond has an entry without a container.
+  const unreachable = (crashes.value ?? []).filter((crash) => crash.number === 0).map((crash) => crash.node);
+  const note = detail(unreachable.length > 0 && `Crash logs could not be read from ${unreachable.join(', ')}.`);
+  const found = (crashes.value ?? []).filter((crash) => crash.number > 0);
+  if (found.length === 0 && !crashes.error) return note;
+  const newest = found.sort((a, b) => Date.parse(b.ended) - Date.parse(a.ended)).slice(0, MAX_CRASHES);
   return card('Last output of crashed containers', h('code', {}, `orchctl logs ${service} --previous`), loaded(crashes, () =>
     h('ul.list', {}, newest.map((crash, i) => h('li', { key: crash.number }, h('details', { open: i === 0 },
       h('summary', {}, h('strong', {}, `${service}/${crash.number}`), ` on ${crash.node} · ${crash.how} · `, ago(crash.ended)),
-      h('pre.output', { tabindex: 0 }, plainText(crash.text) || '(no output)')))))));
+      h('pre.output', { tabindex: 0 }, plainText(crash.text) || '(no output)')))))),
+    note && h('footer', {}, note));
 }
 
 /** @param {Service} service @param {boolean} stopped @param {boolean} hasHistory */
