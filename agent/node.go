@@ -125,6 +125,9 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig := cfg.Requests.proxyConfig()
 	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
 	proxyConfig.Nodes = &containerDialer{peers: m.Peers, log: n.log}
+	if n.discovery != nil {
+		proxyConfig.IsLocalPeer = n.discovery.Allows
+	}
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
 	n.redirect = newPortRedirect(n)
 	n.https = &httpsListener{cfg: cfg, views: m.Views, proxy: n.proxy, log: n.log}

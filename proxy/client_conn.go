@@ -60,6 +60,10 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	defer c.recoverConn()
 	r := p.routing.Load()
 	to := r.destinationOf(conn, listener)
+	if !p.mayReach(peerIP, to) {
+		c.resetConn()
+		return
+	}
 	c.listenerService, c.peer.inside = to.service, to.inside.IsValid()
 	if c.allowsProxyHeader(peerIP, to) {
 		if !c.acceptProxyHeader() {

@@ -79,6 +79,8 @@ type Config struct {
 	NetHTTP bool
 	// Nodes reaches the undeclared ports of containers on other nodes. It may be nil.
 	Nodes Nodes
+	// IsLocalPeer reports whether a peer may use service discovery addresses. If it is nil, all may.
+	IsLocalPeer func(netip.Addr) bool
 }
 
 // Fixed limits for upstream connections. The first three are also the defaults of MaxHead,

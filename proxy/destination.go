@@ -61,6 +61,13 @@ func (r *routingTable) destinationOf(conn net.Conn, listener destination) destin
 	return listener
 }
 
+// mayReach keeps other hosts away from service discovery addresses, which lead to private services
+// and skip the access rules. Without firewall rules, a host on the same link can reach them through
+// any listener on all addresses.
+func (p *Proxy) mayReach(peer netip.Addr, to destination) bool {
+	return !to.inside.IsValid() || p.cfg.IsLocalPeer == nil || p.cfg.IsLocalPeer(peer)
+}
+
 // insideDestination returns where a port of a service discovery address leads.
 func (r *routingTable) insideDestination(addr netip.AddrPort) (destination, bool) {
 	addr = unmapped(addr)

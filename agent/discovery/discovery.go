@@ -92,7 +92,7 @@ func Open(cfg Config) *Discovery {
 		d.setFault("", err)
 		return d
 	}
-	d.block = b
+	d.block, d.peers.block = b, b.prefix
 	return d
 }
 

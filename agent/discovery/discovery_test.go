@@ -246,10 +246,10 @@ func TestListenersFilterClients(t *testing.T) {
 // TestOnlyLocalPeersAreAllowed checks that a route to the service addresses is not enough for
 // access.
 func TestOnlyLocalPeersAreAllowed(t *testing.T) {
-	peers := localPeers{bridge: "lo"}
+	peers := localPeers{bridge: "lo", block: blockPrefix(0)}
 	for addr, want := range map[string]bool{
 		"127.0.0.9": true, "::ffff:127.0.0.1": true, "169.254.33.7": true, "169.254.169.254": false, "192.0.2.1": false,
-		"2001:db8::1": false,
+		"2001:db8::1": false, "169.254.36.7": false,
 	} {
 		if got := peers.contains(netip.MustParseAddr(addr)); got != want {
 			t.Errorf("contains(%s) = %t, want %t", addr, got, want)

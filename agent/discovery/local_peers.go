@@ -11,6 +11,9 @@ import (
 // this filter, other hosts on the same link could reach the service addresses by adding a route.
 type localPeers struct {
 	bridge string
+	// block has this node's service addresses. A process on this host that connects to one of them
+	// gets it as its source address.
+	block netip.Prefix
 
 	mu          sync.Mutex
 	refreshedAt time.Time
@@ -22,7 +25,7 @@ const peerRefreshInterval = 2 * time.Second
 
 func (l *localPeers) contains(a netip.Addr) bool {
 	a = a.Unmap()
-	if a.IsLoopback() || inServiceRange(a) {
+	if a.IsLoopback() || l.block.Contains(a) {
 		return true
 	}
 	l.mu.Lock()
@@ -36,12 +39,6 @@ func (l *localPeers) contains(a netip.Addr) bool {
 		}
 	}
 	return false
-}
-
-// inServiceRange reports whether a is in the block of any orchd. A process on this host gets such a
-// source address when it connects to a service address.
-func inServiceRange(a netip.Addr) bool {
-	return a.Compare(firstBlock) >= 0 && a.Less(blockPrefix(maxBlocks).Addr())
 }
 
 // localPrefixes returns this host's addresses and the bridge's network.
