@@ -195,14 +195,20 @@ func TestResponsesAboveEncoderLimitAreUncompressed(t *testing.T) {
 	pool := &c.proxy.encoders
 	pool.active.Store(maxEncoders - 1)
 	last := pool.get(codingGzip)
-	last.Reset(io.Discard)
 	resp, _ := c.get(t, "/", "Accept-Encoding", "gzip")
 	expectResponseFields(t, resp, 200, "Content-Encoding", "", "Content-Length", "1024", "Etag", `"v1"`)
-	if pool.release(last); last.out.Writer != nil {
-		t.Error("a released encoder keeps its writer")
-	}
+	pool.release(last)
 	resp, _ = c.get(t, "/", "Accept-Encoding", "gzip")
 	expectResponseFields(t, resp, 200, "Content-Encoding", "gzip")
+}
+
+func TestReleasedEncoderDropsItsWriter(t *testing.T) {
+	var pool encoderPool
+	e := pool.get(codingGzip)
+	e.Reset(io.Discard)
+	if pool.release(e); e.out.Writer != nil {
+		t.Error("a released encoder keeps its writer")
+	}
 }
 
 var preferredCodings = map[string]string{
