@@ -91,7 +91,7 @@ func (s Spec) checkBasicAuth(check func(ok bool, key string, value any, want str
 			continue
 		}
 		problem := passwordHashProblem(s.BasicAuth[user])
-		check(problem == "", "basic_auth."+user, "", problem+"; run 'htpasswd -nB USER' and use the text after the colon")
+		check(problem == "", "basic_auth."+user, "", problem+"; run 'htpasswd -nB -C 10 USER' and use the text after the colon")
 	}
 }
 

@@ -73,7 +73,7 @@ func (c *documentChecker) checkAccessRule(n *yaml.Node, path string) (ok bool) {
 	case example != "" && n.ShortTag() == "!!null":
 		c.rejectValue(n, path, "", "has no value: write '"+path+": "+example+"', or remove it")
 	case path == "basic_auth" && n.Kind != yaml.MappingNode:
-		c.rejectValue(n, path, "", "expected a mapping such as "+example+": write each line of 'htpasswd -nB USER' with a space after the colon and no dash")
+		c.rejectValue(n, path, "", "expected a mapping such as "+example+": write each line of 'htpasswd -nB -C 10 USER' with a space after the colon and no dash")
 	default:
 		return true
 	}
