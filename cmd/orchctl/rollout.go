@@ -76,7 +76,11 @@ func (a *app) historyCommand() *cobra.Command {
 				}
 				return a.print(list, func(w io.Writer) {
 					fmt.Fprintln(w, "REVISION\tAT\tIMAGE\tOUTCOME\tBY\tWHY\tREASON")
-					for _, r := range list {
+					for i, r := range list {
+						// An automatic rollback repeats the next line's reason, which would widen every line.
+						if i+1 < len(list) && r.Why != "" && r.Why == list[i+1].Reason {
+							r.Why = fmt.Sprintf("revision %d failed", list[i+1].Revision)
+						}
 						if r.Lost {
 							r.Reason = strings.TrimPrefix(r.Reason+"; no node has its image any more", "; ")
 						}

@@ -52,7 +52,7 @@ func TestFailedRequestsRollBackUpdate(t *testing.T) {
 	leader.Kill()
 	stop, _ := startGETs(t, ctx, others)
 	defer stop()
-	waitForHistory(`\n3 .* good .*\n2 .* failed .*rollout.max_errors.* failed, against 0 of `)
+	waitForHistory(`\n3 .* good .* revision 2 failed .*\n2 .* failed .*rollout.max_errors.* failed, against 0 of `)
 
 	apply(204, "1h")
 	waitForHistory(`revision 4 +0 of \d{3,} failed .* 0 of \d{3,} failed`)
