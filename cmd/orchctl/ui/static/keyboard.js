@@ -13,7 +13,7 @@ const HELP = [
   ['Light or dark', 't'], ['Close, or leave a field', 'Esc'], ['This help', '?'],
 ];
 
-let goPressedAt = -Infinity;
+let prefixPressedAt = -Infinity;
 let helpOpen = false;
 
 /** @param {boolean} open */
@@ -49,8 +49,8 @@ export function handleKey(event) {
     }
     return;
   }
-  const section = event.timeStamp - goPressedAt < SEQUENCE_MS && SECTIONS.find(({ title }) => title[0].toLowerCase() === key);
-  goPressedAt = key === 'g' ? event.timeStamp : -Infinity;
+  const section = event.timeStamp - prefixPressedAt < SEQUENCE_MS && SECTIONS.find(({ title }) => title[0].toLowerCase() === key);
+  prefixPressedAt = key === 'g' ? event.timeStamp : -Infinity;
   if (section) location.hash = href(section.path);
   else if (key === 'j' || key === 'k') focusRow(key === 'j' ? 1 : -1);
   else if (key === '/') {
