@@ -1,0 +1,66 @@
+// @ts-check
+// Run by TestDashboardModules, which fails on any error in the console.
+import { plot } from '../../../cmd/orchctl/ui/static/chart.js';
+import { h, render } from '../../../cmd/orchctl/ui/static/dom.js';
+import { summary } from '../../../cmd/orchctl/ui/static/health.js';
+import { CHARTS } from '../../../cmd/orchctl/ui/static/history.js';
+import { LogStream } from '../../../cmd/orchctl/ui/static/log_stream.js';
+
+/** @param {string} what @param {unknown} got @param {unknown} want */
+function expect(what, got, want) {
+  if (got !== want) console.error(`${what} = ${got}, want ${want}`);
+}
+
+function testUpdateKeepsFocusAndSelection() {
+  const draw = (/** @type {string[]} */ names) =>
+    render(document.body, [names.length > 2 && h('p'), h('div', {}, names.map((key) => h('a', { key, id: key, href: '#' }, key)))]);
+  draw(['removed', 'kept']);
+  const kept = /** @type {HTMLElement} */ (document.getElementById('kept'));
+  kept.focus();
+  getSelection()?.selectAllChildren(kept);
+  draw(['<b>', '<b>', 'kept']);
+  expect('text', document.body.textContent, '<b><b>kept');
+  expect('focus', document.activeElement?.id, 'kept');
+  expect('selection', String(getSelection()), 'kept');
+}
+
+function testChartLeavesGaps() {
+  const points = [0, 2, null, null, 1].map((cpu) => (cpu === null ? { at: '' } : { at: '', usage: { cpu, memory_bytes: 0 } }));
+  render(document.body, [plot(CHARTS.cores, points).svg]);
+  expect('line', document.querySelector('.line')?.getAttribute('d'), 'M0.00 100.0L25.00 0.0M100.00 50.0');
+  expect('dots', document.querySelector('.isolated')?.getAttribute('d'), 'M100.00 50.0h.01');
+}
+
+function testHealthSummary() {
+  const web = { name: 'web', healthy: 2, desired: 2 };
+  const healthy = { leader: 'n1', nodes: [], services: [web], impaired: [], upgrade: {} };
+  for (const { status, errors = 0, want } of [
+    { want: 'good' },
+    { errors: 50, want: 'warn' },
+    { status: { impaired: [{ what: 'slow disk' }] }, want: 'good' },
+    { status: { impaired: [{ what: 'job' }] }, want: 'warn' },
+    { status: { nodes: [{ id: 'n2', status: 'dead' }] }, want: 'warn' },
+    { status: { services: [{ ...web, healthy: 1 }] }, want: 'warn' },
+    { status: { services: [{ ...web, healthy: 0 }] }, want: 'bad' },
+    { status: { leader: '' }, want: 'bad' },
+  ]) {
+    const stats = { services: [{ name: 'web', traffic: { request_rate: 100, error_rate: errors } }] };
+    const [, tone] = summary(/** @type {any} */ ({ status: { ...healthy, ...status }, containers: [], stats }));
+    expect(`health with ${JSON.stringify({ status, errors })}`, tone, want);
+  }
+}
+
+async function testLogsAreSortedAndBounded() {
+  const stream = new LogStream('service=web');
+  stream.follow();
+  while (!stream.error) await new Promise((resolve) => setTimeout(resolve, 10)); // set when the response ends
+  stream.close();
+  expect('lines', stream.lines.length, 5000);
+  expect('last line', stream.lines.at(-1)?.text, 'newest');
+}
+
+testUpdateKeepsFocusAndSelection();
+testChartLeavesGaps();
+testHealthSummary();
+await testLogsAreSortedAndBounded();
+document.title = 'finished';
