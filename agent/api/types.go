@@ -208,6 +208,12 @@ type Admission struct {
 // Rows converts a state to the output of `ps`, sorted by service and number.
 func Rows(v *fsm.State) []Row {
 	rows := make([]Row, 0, len(v.Containers))
+	next := make(map[string]int, len(v.Services)) // the number of the container whose turn it is
+	for _, sv := range v.Services {
+		if c, ok := v.TurnRow(sv.Name); ok {
+			next[sv.Name] = c.Number
+		}
+	}
 	for _, c := range v.Containers {
 		n, _ := v.Node(c.Node)
 		r := Row{
@@ -222,7 +228,7 @@ func Rows(v *fsm.State) []Row {
 				r.Reason = fmt.Sprintf("volume %s is moving to %s: %s", volume.Key, volume.Move.To, v.MoveProgress(volume))
 			}
 		}
-		if t, ok := v.TurnRow(c.Service); ok && t.Number == c.Number {
+		if next[c.Service] == c.Number {
 			r.Turn = 1
 		}
 		rows = append(rows, r)
