@@ -73,13 +73,7 @@ func (a *app) uiConfig(ctx context.Context) (ui.Config, error) {
 		return ui.Config{}, err
 	}
 	c.Close()
-	cfg := ui.Config{Timeout: a.timeout, Addrs: []string{c.Addr()}}
-	if a.context != "" {
-		cfg.Flags = append(cfg.Flags, "--context", a.context)
-	}
-	if a.addr != "" {
-		cfg.Flags = append(cfg.Flags, "--addr", a.addr)
-	}
+	cfg := ui.Config{Timeout: a.timeout, Addrs: []string{c.Addr()}, Context: a.context, ByAddr: a.addr != ""}
 	if b := a.activeBundle; b != nil {
 		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.client, true
 		cfg.User, cfg.Role, cfg.Expires = b.Name, b.Role, b.Until

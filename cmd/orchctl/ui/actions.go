@@ -101,7 +101,7 @@ func (s *Server) previewAction(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	p.Command = shellJoin(slices.Concat([]string{"orchctl"}, p.args, s.cfg.Flags))
+	p.Command = s.commandLine(p.args)
 	p.ID = s.previews.add(p)
 	writeJSON(w, http.StatusOK, p)
 }
@@ -149,6 +149,19 @@ func (s *Server) sendOnce(ctx context.Context, p *preview) error {
 			current.overview.Node)
 	}
 	return err
+}
+
+// commandLine returns an orchctl command for this cluster. With --addr it names the node in use,
+// because the one that the user chose may have failed.
+func (s *Server) commandLine(args []string) string {
+	words := append([]string{"orchctl"}, args...)
+	if s.cfg.Context != "" {
+		words = append(words, "--context", s.cfg.Context)
+	}
+	if s.cfg.ByAddr {
+		words = append(words, "--addr", s.monitor.current().node.addr)
+	}
+	return shellJoin(words)
 }
 
 var plainShellWord = regexp.MustCompile(`^[\w./:@-]+$`)

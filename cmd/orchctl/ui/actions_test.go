@@ -117,6 +117,15 @@ func TestDeployInvalidatesPreview(t *testing.T) {
 	})
 }
 
+func TestCommandNamesNodeInUse(t *testing.T) {
+	withCluster(t, fsm.RoleDeploy, func(t *testing.T, c *testCluster) {
+		c.server.cfg.Context, c.server.cfg.ByAddr = "prod", true
+		c.setFaults("dead", "dead")
+		c.watch(time.Second)
+		c.expect("orchctl restart web --context prod --addr 127.0.0.3:1", "POST /api/preview", restartWeb)
+	})
+}
+
 func TestShellJoinQuotes(t *testing.T) {
 	if got, want := shellJoin([]string{"--addr", "/it's $HOME", "", "a\n"}), `--addr '/it'\''s $HOME' '' 'a`+"\n'"; got != want {
 		t.Errorf("shellJoin = %q, want %q", got, want)

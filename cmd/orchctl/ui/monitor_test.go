@@ -90,7 +90,7 @@ func TestLogsResumeWithoutRepeatsAndEndOnRevocation(t *testing.T) {
 			}
 		}
 		expectLine("line 1")
-		c.watch(5 * time.Minute) // longer than every timeout
+		c.watch(35 * time.Second) // longer than the timeout of other requests
 		c.setFaults("hung", "", "dead")
 		expectLine("continues through node n2")
 		expectLine("line 2")

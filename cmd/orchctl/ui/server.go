@@ -35,8 +35,9 @@ type Config struct {
 	Role fsm.Role
 	// Expires is when the user's certificate does; zero with a socket.
 	Expires time.Time
-	// Flags select this cluster in the orchctl commands that previews show.
-	Flags []string
+	// Context and ByAddr say how the user selected the cluster, for the commands in previews.
+	Context string
+	ByAddr  bool
 	// Timeout bounds each request of the page, except streams.
 	Timeout time.Duration
 }
@@ -80,9 +81,6 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 
 func (s *Server) routes() http.Handler {
 	files, _ := fs.Sub(static, "static") // the name is valid
-	if devFiles != nil {
-		files = devFiles
-	}
 	m := http.NewServeMux()
 	m.Handle("GET /", http.FileServerFS(files))
 	m.HandleFunc("POST /api/login", s.login)

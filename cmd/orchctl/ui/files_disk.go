@@ -1,7 +1,0 @@
-//go:build uidev
-
-package ui
-
-import "os"
-
-var devFiles = os.DirFS("cmd/orchctl/ui/static")

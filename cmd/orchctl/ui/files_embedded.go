@@ -1,7 +1,0 @@
-//go:build !uidev
-
-package ui
-
-import "io/fs"
-
-var devFiles fs.FS
