@@ -54,6 +54,7 @@ func ownsConnection(uid int, client, server string) bool {
 	if err != nil {
 		return false
 	}
+	//lint:ignore SA1019 netlink is faster, but needs a kernel module, and this runs once for each login
 	sockets, _ := proc.NetTCP() // without the list, no user is accepted
 	for _, s := range sockets {
 		if fmt.Sprintf("%s:%d", s.LocalAddr, s.LocalPort) == client && fmt.Sprintf("%s:%d", s.RemAddr, s.RemPort) == server {
