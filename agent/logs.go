@@ -67,6 +67,10 @@ type logSource struct {
 	generation uint64
 }
 
+func rowLogSource(row fsm.Container) logSource {
+	return logSource{row.Number, row.Created, row.Generation}
+}
+
 // logStreams are the logs that are being copied for one query.
 type logStreams struct {
 	service *logService
@@ -82,7 +86,7 @@ type logStreams struct {
 // startRow starts copying a row's log, once for each generation. The query's tail applies only to
 // containers that existed when it began.
 func (s *logStreams) startRow(ctx context.Context, row fsm.Container, first bool) {
-	g := logSource{row.Number, row.Created, row.Generation}
+	g := rowLogSource(row)
 	follows := s.query.Follow && !s.query.Local
 	starting := follows && (row.Observed == fsm.Pending || row.Observed == fsm.Starting)
 	if s.seen[g] || starting || !first && row.Observed != fsm.Running {
@@ -145,14 +149,22 @@ func (s *logService) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Contai
 		options := worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}
 		return s.worker.Logs(ctx, row.Service, row.Number, options, out)
 	}
-	c, err := s.peers.Client(row.Node)
-	if err != nil {
-		return err
+	read := func(ctx context.Context, q api.LogQuery, w io.Writer) error {
+		c, err := s.peers.Client(row.Node)
+		if err != nil {
+			return err
+		}
+		return c.Logs(ctx, q, w)
 	}
 	out := lines.prefixed("")
 	defer out.flush()
 	q.Number, q.Local = row.Number, true
-	return c.Logs(ctx, q, out)
+	if !q.Follow {
+		return read(ctx, q, out)
+	}
+	rows := func() []fsm.Container { return s.views.Committed().RowsWithFinished(row.Service) }
+	(&resumingLog{row: row, query: q, rows: rows, read: read, out: out}).follow(ctx)
+	return nil
 }
 
 func (s *logService) taskLogs(ctx context.Context, q api.LogQuery, node string, lines *lineWriter) error {
