@@ -139,3 +139,11 @@ func FuzzRetryAfterIsBounded(f *testing.F) {
 		}
 	})
 }
+
+func TestTargetPortMustBeInRange(t *testing.T) {
+	for port, valid := range map[string]bool{"": true, ":65535": true, ":0": false, ":65536": false} {
+		if _, err := NewTarget(fsm.Notifications{}, "", "http://127.0.0.1"+port+"/hook", ""); (err == nil) != valid {
+			t.Errorf("port %q: error = %v, want valid = %v", port, err, valid)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"orch/fsm"
@@ -32,6 +33,8 @@ func NewTarget(existing fsm.Notifications, name, address string, format fsm.Noti
 		return t, fmt.Errorf("the URL is %d bytes long, and the limit is %d", len(address), maxURL)
 	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || strings.Contains(address, " "):
 		return t, errors.New("invalid URL: expected https://HOST/PATH or http://HOST/PATH, without spaces")
+	case !validPort(u.Port()):
+		return t, errors.New("invalid port in the URL: expected 1 to 65535")
 	case name != "" && !targetName.MatchString(name):
 		return t, fmt.Errorf("invalid name %q: expected up to 32 lowercase letters, digits and hyphens", name)
 	}
@@ -51,6 +54,11 @@ func NewTarget(existing fsm.Notifications, name, address string, format fsm.Noti
 	}
 	t.Name = cmp.Or(name, unusedName(existing, string(t.Format)))
 	return t, nil
+}
+
+func validPort(port string) bool {
+	n, err := strconv.ParseUint(port, 10, 16)
+	return port == "" || err == nil && n > 0
 }
 
 func unusedName(n fsm.Notifications, base string) string {

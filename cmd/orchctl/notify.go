@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -74,7 +76,10 @@ func (a *app) readNotifyURL(args []string, file string, stdin io.Reader) (string
 	if err != nil {
 		return "", fmt.Errorf("read the URL: %w", err)
 	}
-	if address == "" {
+	if !utf8.ValidString(address) {
+		return "", errors.New("the URL is not UTF-8 text: save the file as UTF-8")
+	}
+	if address = strings.TrimSpace(strings.TrimPrefix(address, "\ufeff")); address == "" {
 		return "", errors.New("the URL is empty: pass it as an argument, on stdin or with --url-file")
 	}
 	return address, nil
