@@ -80,7 +80,9 @@ func failingBackups(v *fsm.State, now int64) (out []notify.Problem) {
 	for _, key := range v.BackupKeys() {
 		for _, stage := range v.BackupStages(key, now) {
 			if stage.Failure.Count > 0 {
-				out = append(out, notify.FailedBackup(key, stage.Name, key+": "+stage.Failure.Reason))
+				p := notify.FailedBackup(key, stage.Name, key+": "+stage.Failure.Reason)
+				p.Expected = stage.Name == fsm.StageCopy && !stage.Overdue && notify.CopyInterrupted(stage.Failure.Reason)
+				out = append(out, p)
 			}
 		}
 	}

@@ -37,3 +37,13 @@ func TestObservedProblemsHaveDistinctKeys(t *testing.T) {
 		t.Errorf("unreachable = %q, want n2 and n3", seen.Unreachable)
 	}
 }
+
+func TestInterruptedCopyIsExpectedUntilOverdue(t *testing.T) {
+	for count, want := range map[int]bool{1: true, 3: false} {
+		failure := fsm.BackupFailure{Count: count, Reason: "container db-1 exited during the copy"}
+		got := failingBackups(stateWithBackup(fsm.BackupRecord{Key: "a", CopyFailure: failure}), 2)
+		if len(got) != 1 || got[0].Expected != want {
+			t.Errorf("problems after %d interruptions = %+v, want one with Expected = %v", count, got, want)
+		}
+	}
+}

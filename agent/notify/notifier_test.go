@@ -82,6 +82,7 @@ func TestFailuresAreReportedAtOnce(t *testing.T) {
 		c.commit(fsm.Note{What: "rolled-back", Service: "blog", By: "orchd"})
 		c.commit(fsm.Note{What: "backup-failed", Reason: "volume db: restic: locked"})
 		c.commit(fsm.Note{What: "standby-failed", Reason: "db: no space"})
+		c.commit(fsm.Note{What: "standby-failed", Reason: "files: volume files began to move during the copy"})
 		c.commit(fsm.Note{What: "verify-failed", Reason: "db: exit code 1"})
 		c.elect("n2")
 		c.advance(10 * time.Second)

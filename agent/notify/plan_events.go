@@ -58,7 +58,7 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 		job := e.Service + "/" + name
 		return typeProblem, Problem{Key: "job:" + job, Summary: "a job failed: " + e.Service + "/",
 			Advice: fmt.Sprintf("further failures are not reported until a run succeeds; see 'orchctl job logs %s'", job)}
-	case e.Kind == "standby-failed":
+	case e.Kind == "standby-failed" && !CopyInterrupted(e.Reason):
 		return typeProblem, FailedBackup(name, fsm.StageCopy, "")
 	case e.Kind == "backup-failed":
 		return typeProblem, FailedBackup(strings.TrimPrefix(name, "volume "), fsm.StageBackup, "")
@@ -73,6 +73,12 @@ func describeEvent(e fsm.Event) (noticeType string, p Problem) {
 func failedUpdate(service, outcome string) Problem {
 	return Problem{Key: "update:" + service, Summary: "the update of " + service + " failed" + outcome,
 		Advice: fmt.Sprintf("see 'orchctl history %s' and 'orchctl logs %[1]s'", service)}
+}
+
+// CopyInterrupted reports whether a standby copy failed because of another operation, such as an
+// update, a move or a restart of orchd. The state records only the text of the reason.
+func CopyInterrupted(reason string) bool {
+	return strings.HasSuffix(reason, " during the copy") || strings.HasSuffix(reason, " is being restored")
 }
 
 // FailedBackup returns the problem of a volume whose last attempt at a stage of its backup failed.
