@@ -27,8 +27,9 @@ func newNodeStats(n *Node, eng containerEngine) *nodeStats {
 	})
 	resources := &stats.ResourceSampler{Dir: n.cfg.DataDir, Running: running, Open: eng.OpenUsage, Logger: n.log}
 	responses, replicas := n.proxy.ResponseReader(), perView(m.Views.View, countReplicas)
+	tcp := perView(m.Views.View, tcpServices)
 	recorder := stats.NewRecorder(self, m.Clock.Now, func() stats.Reading {
-		in := stats.Reading{Services: replicas(), Stale: m.Views.Leader() == "" || !n.worker.Ready(), Resources: resources.Latest()}
+		in := stats.Reading{Services: replicas(), TCP: tcp(), Stale: m.Views.Leader() == "" || !n.worker.Ready(), Resources: resources.Latest()}
 		for _, r := range responses() {
 			in.Responses = append(in.Responses, stats.Responses{
 				Container: stats.Container{Service: r.Service, Number: r.Number}, Errors: r.Errors, Latency: r.Latency,
@@ -45,6 +46,14 @@ func countReplicas(v *fsm.State) map[string]stats.Replicas {
 		counts[s.Name] = stats.Replicas{Healthy: int32(s.Healthy), Desired: int32(s.Desired)}
 	}
 	return counts
+}
+
+func tcpServices(v *fsm.State) map[string]bool {
+	tcp := map[string]bool{}
+	for _, sv := range v.Services {
+		tcp[sv.Name] = sv.Spec.Protocol == fsm.TCP
+	}
+	return tcp
 }
 
 // perView caches a result until the state changes. The function must not be called concurrently.

@@ -26,9 +26,9 @@ func (t *sampleSum) add(s stats.Sample) {
 	}
 	t.nodes++
 	t.latency.Add(s.Latency)
-	t.traffic.Requests += s.Latency.Count()
+	t.traffic.Requests += s.Requests()
 	t.traffic.Errors += uint64(s.Errors)
-	t.traffic.RequestRate += float64(s.Latency.Count()) / float64(s.Seconds)
+	t.traffic.RequestRate += float64(s.Requests()) / float64(s.Seconds)
 	t.traffic.ErrorRate += float64(s.Errors) / float64(s.Seconds)
 	if s.HasReplicas && s.Seconds > t.replicaSeconds {
 		t.replicas, t.replicaSeconds = &Replicas{int(s.Replicas.Healthy), int(s.Replicas.Desired)}, s.Seconds

@@ -36,6 +36,8 @@ type Reading struct {
 	Responses []Responses
 	// Services has every service. The history of any other is deleted.
 	Services map[string]Replicas
+	// TCP has the services whose latency is the duration of a connection. That of the node excludes them.
+	TCP map[string]bool
 	// Stale is set if the numbers of replicas may be out of date.
 	Stale bool
 	Resources
@@ -125,6 +127,9 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 		c := &in.Responses[i]
 		s, added := traffic[c.Service], Sample{Latency: &c.Latency, Errors: c.Errors}
 		s.extend(added)
+		if in.TCP[c.Service] {
+			added.Latency, added.Connections = nil, uint32(c.Latency.Count())
+		}
 		node.extend(added)
 		traffic[c.Service] = s
 	}

@@ -161,3 +161,14 @@ func BenchmarkSample(b *testing.B) {
 	runtime.ReadMemStats(&m)
 	b.ReportMetric(float64(m.HeapAlloc)/1024/float64(len(r.services)), "KiB/service")
 }
+
+func TestNodeLatencyExcludesTCPConnections(t *testing.T) {
+	r := newTestRecorder()
+	r.in.TCP = map[string]bool{"db": true}
+	r.in.Responses = append(r.in.Responses, Responses{Container{"db", 1}, 0, Histogram{16: 5}})
+	r.advance(2)
+	node := r.Report(Query{From: r.second - 2, Step: 2, Current: true}).Points[0]
+	if want := (Histogram{4: 6}); node.Requests() != 16 || *node.Latency != want {
+		t.Errorf("node has %d requests with latency %v, want 16 with %v", node.Requests(), *node.Latency, want)
+	}
+}

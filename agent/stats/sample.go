@@ -76,6 +76,8 @@ type Replicas struct {
 type Sample struct {
 	Latency *Histogram `json:"latency,omitempty"` // nil without requests
 	Errors  uint32     `json:"errors,omitempty"`
+	// Connections counts the TCP connections that are not in Latency.
+	Connections uint32 `json:"connections,omitempty"`
 	// Seconds is for how long requests were counted.
 	Seconds uint16 `json:"seconds,omitempty"`
 	// Usage is the mean over usageSeconds. It is zero if nothing was measured.
@@ -86,6 +88,9 @@ type Sample struct {
 	HasReplicas bool     `json:"has_replicas,omitempty"`
 }
 
+// Requests returns the number of requests and TCP connections.
+func (s *Sample) Requests() uint64 { return s.Latency.Count() + uint64(s.Connections) }
+
 // extend adds a later period. It shares no memory with that sample.
 func (s *Sample) extend(later Sample) {
 	if later.Latency != nil {
@@ -95,6 +100,7 @@ func (s *Sample) extend(later Sample) {
 		s.Latency.Add(later.Latency)
 	}
 	s.Errors += later.Errors
+	s.Connections += later.Connections
 	s.Seconds += later.Seconds
 	if later.usageSeconds > 0 {
 		s.usageSeconds += later.usageSeconds
