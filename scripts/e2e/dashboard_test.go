@@ -45,6 +45,9 @@ func TestDashboard(t *testing.T) {
 		b.expectNoErrors(step[1] == "login")
 	}
 	visitDashboardPages(b, "#injected, [data-action]")
+	// Ages do not depend on the browser's clock.
+	b.waitFor("Date.now = () => new Date().getTime() + 10 * 86400e3, location.hash = '#/'")
+	b.waitFor("document.querySelector('[data-leader]') && /(s|min) ago/.test(document.body.innerText) && !/days ago/.test(document.body.innerText)")
 	if _, err := first.Ctl(ctx, "revoke", "ann"); err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import { h } from './dom.js';
 import { NONE, dateTime, duration } from './format.js';
 import { icon } from './icons.js';
 import { href, param, setParams } from './router.js';
-import { session } from './session.js';
+import { clusterNow, session } from './session.js';
 import { toast } from './toast.js';
 
 /** How many rows a table shows at first, and adds on request. */
@@ -35,14 +35,14 @@ export const link = (page, name) => (name ? h('a.name', { href: href(page, name)
  * Shows a past time as "5 min ago".
  * @param {string} time
  */
-export const ago = (time) => h('time', { title: dateTime(time) }, `${duration(Date.now() - Date.parse(time))} ago`);
+export const ago = (time) => h('time', { title: dateTime(time) }, `${duration(clusterNow() - Date.parse(time))} ago`);
 
 /**
  * Shows a future time as "in 5 min".
  * @param {string} time
  */
 export function due(time) {
-  const left = Date.parse(time) - Date.now();
+  const left = Date.parse(time) - clusterNow();
   return h('time', { title: dateTime(time) }, left > 0 ? `in ${duration(left)}` : 'now');
 }
 

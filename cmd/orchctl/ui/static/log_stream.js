@@ -2,6 +2,7 @@
 // Follows the logs of some services, and keeps the newest lines in the order of their times.
 import { request, toAPIError } from './api.js';
 import { plainText } from './format.js';
+import { clusterNow } from './session.js';
 
 export const MAX_LINES = 5000;
 const MAX_LINE_LENGTH = 4000;
@@ -63,5 +64,5 @@ export class LogStream {
 function toLine({ at, service, number, before, notice = false, line = '' }) {
   const text = line.length > MAX_LINE_LENGTH ? `${line.slice(0, MAX_LINE_LENGTH)}… (truncated)` : line;
   const source = [service, before ? 'before' : number].filter(Boolean).join('/');
-  return { id: nextID++, at: at ? Date.parse(at) : Date.now(), service, source, text: plainText(text), notice };
+  return { id: nextID++, at: at ? Date.parse(at) : clusterNow(), service, source, text: plainText(text), notice };
 }

@@ -6,6 +6,13 @@ import { trackShortages } from './health.js';
 
 const POLL_MS = 400;
 const TIMEOUT_MS = 3000;
+/** A smaller difference between the clocks may just be the age of the figures. */
+const MIN_CLOCK_OFFSET_MS = 10000;
+
+let clockOffset = 0;
+
+/** Returns the time to compare with the cluster's timestamps, because the browser's clock may be wrong. */
+export const clusterNow = () => Date.now() + clockOffset;
 
 export const session = {
   /** @type {'loading' | 'live' | 'stale' | 'denied' | 'login'} */
@@ -36,6 +43,10 @@ async function poll() {
     session.readAt = Date.now() - snapshot.age_ms;
     session.error = snapshot.error?.message ?? '';
     if (snapshot.data) session.cluster = withEmptyLists(snapshot.data);
+    if (snapshot.data?.stats && !snapshot.stale) {
+      const offset = Date.parse(snapshot.data.stats.at) - session.readAt;
+      clockOffset = Math.abs(offset) >= MIN_CLOCK_OFFSET_MS ? offset : 0;
+    }
     if (session.cluster) trackShortages(session.cluster);
     if (snapshot.denied) session.state = 'denied';
     else if (snapshot.stale) session.state = 'stale';

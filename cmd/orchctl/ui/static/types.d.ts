@@ -45,7 +45,7 @@ interface Figures { traffic?: Traffic; usage?: Usage; replicas?: { healthy: numb
 interface NodeStats extends Figures { id: string; capacity?: Usage; targets?: Record<string, number> }
 interface MissingNode { node: string; reason: string }
 interface Stats {
-  cluster: Figures; services: (Figures & { name: string })[]; nodes: NodeStats[]; missing: MissingNode[] | null;
+  at: string; cluster: Figures; services: (Figures & { name: string })[]; nodes: NodeStats[]; missing: MissingNode[] | null;
   containers: { service: string; number: number; request_rate: number; usage?: Usage }[];
 }
 interface Point extends Figures { at: string; nodes?: number }

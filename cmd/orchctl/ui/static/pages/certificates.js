@@ -4,6 +4,7 @@ import { h } from '../dom.js';
 import { NONE, dateTime } from '../format.js';
 import { load } from '../resources.js';
 import { textFilter } from '../router.js';
+import { clusterNow } from '../session.js';
 
 /** An uploaded certificate is not renewed, so its owner is warned this long before it expires. */
 const WARN_MS = 14 * 24 * 3600_000;
@@ -12,14 +13,14 @@ const STATES = { valid: ['valid', 'good'], ended: ['expired', 'bad'], ordered: [
 
 /** @param {Certificate} certificate */
 function stateBadge({ state, own, until = '' }) {
-  if (state === 'valid' && own && Date.parse(until) - Date.now() < WARN_MS) return badge('expires soon', 'warn');
+  if (state === 'valid' && own && Date.parse(until) - clusterNow() < WARN_MS) return badge('expires soon', 'warn');
   return badge(...(STATES[state] ?? [state, 'idle']));
 }
 
 /** @param {Certificate} certificate */
 function expiry({ until = '' }) {
   if (!(Date.parse(until) > 0)) return NONE;
-  return [Date.parse(until) > Date.now() ? due(until) : ago(until), detail(dateTime(until).slice(0, 10))];
+  return [Date.parse(until) > clusterNow() ? due(until) : ago(until), detail(dateTime(until).slice(0, 10))];
 }
 
 /** @param {Certificate[]} all */
