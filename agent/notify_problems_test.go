@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/engine"
 	"orch/fsm"
 )
 
@@ -40,7 +41,7 @@ func TestObservedProblemsHaveDistinctKeys(t *testing.T) {
 
 func TestInterruptedCopyIsExpectedUntilOverdue(t *testing.T) {
 	for count, want := range map[int]bool{1: true, 3: false} {
-		failure := fsm.BackupFailure{Count: count, Reason: "container db-1 exited during the copy"}
+		failure := fsm.BackupFailure{Count: count, Reason: freezeFailure(engine.ErrNotFound).Error()}
 		got := failingBackups(stateWithBackup(fsm.BackupRecord{Key: "a", CopyFailure: failure}), 2)
 		if len(got) != 1 || got[0].Expected != want {
 			t.Errorf("problems after %d interruptions = %+v, want one with Expected = %v", count, got, want)

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/engine"
 	"orch/agent/volumecopy"
 	"orch/fsm"
 )
@@ -175,13 +177,21 @@ func (nv *nodeVolumes) whileFrozen(ctx context.Context, run fsm.StandbyRun, keys
 	began := time.Now()
 	thaw, err := nv.worker.FreezeVolumes(ctx, keys, deadline)
 	if err != nil {
-		return 0, fmt.Errorf("pause the containers: %w", err)
+		return 0, freezeFailure(err)
 	}
 	err = f()
 	if thawErr := thaw(); err == nil {
 		err = thawErr
 	}
 	return time.Since(began).Milliseconds(), err
+}
+
+// freezeFailure returns the reason to record when containers could not be paused.
+func freezeFailure(err error) error {
+	if errors.Is(err, engine.ErrNotFound) {
+		return errors.New("a container was removed during the copy") // see notify.CopyInterrupted
+	}
+	return fmt.Errorf("pause the containers: %w", err)
 }
 
 func receiveSignals(ctx context.Context, signals <-chan struct{}, count int) error {
