@@ -56,7 +56,7 @@ image: bin/acts ## Build the image acts:latest, if Docker is available
 install: build ## Install the binaries, man pages and systemd units (DESTDIR, PREFIX=/usr/local)
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install bin
 
-package: build $(OUT)/orchaws ## Build .deb and .rpm packages into dist/ (ARCHS='amd64 arm64')
+package: build $(OUT)/orchaws ## Build .deb and .rpm packages, and orchctl for macOS, into dist/ (ARCHS, MAC_ARCHS)
 	@CGO_ENABLED=0 scripts/package
 
 clean: ## Remove all build output
@@ -88,7 +88,7 @@ test: build lint check-api test-packages test-smoke ## Run the fast tier; uses D
 
 test-all: test test-slow ## Run the fast tier, then the slow tier
 
-test-slow: build test-e2e ## Run the slow tier
+test-slow: build check-macos test-e2e ## Run the slow tier
 	@if [ "$$CI" = true ] || { [ "$$(id -u)" = 0 ] && command -v docker && command -v mmdebstrap && command -v docker-registry; } >/dev/null; then \
 		$(MAKE) --no-print-directory test-containerd; \
 	else echo 'Skipped test-containerd: it needs root, Docker, mmdebstrap and docker-registry.'; fi
@@ -132,7 +132,11 @@ test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling a
 	$(GO_TEST_E2E) -timeout 20m -run '^($(SMOKE_TESTS))$$' ./scripts/e2e
 
 ##@ Parts of the slow tier
-.PHONY: test-e2e test-containerd test-machines test-installed
+.PHONY: check-macos test-e2e test-containerd test-machines test-installed
+
+check-macos: ## Compile orchctl for macOS
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/orchctl
+	GOOS=darwin GOARCH=amd64 $(GO) build -o /dev/null ./cmd/orchctl
 
 test-e2e: ## Run all other end-to-end tests
 	$(GO_TEST_E2E) -timeout 40m -skip '^($(SMOKE_TESTS))$$' ./scripts/e2e

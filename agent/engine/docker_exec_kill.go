@@ -131,14 +131,14 @@ func (e runningExec) killChildrenFirst(foreground int) {
 func restrictProcess(pid int) error {
 	var err error
 	for _, resource := range []int{unix.RLIMIT_CORE, unix.RLIMIT_NOFILE, unix.RLIMIT_AS} {
-		err = errors.Join(err, unix.Prlimit(pid, resource, &unix.Rlimit{}, nil))
+		err = errors.Join(err, prlimit(pid, resource, &unix.Rlimit{}, nil))
 	}
 	return err
 }
 
 // lacksPrivileges reports whether this process lacks the privileges to signal or restrict p.
 func lacksPrivileges(p procfs.ProcStat) bool {
-	err := errors.Join(syscall.Kill(p.PID, 0), unix.Prlimit(p.PID, unix.RLIMIT_NOFILE, nil, &unix.Rlimit{}))
+	err := errors.Join(syscall.Kill(p.PID, 0), prlimit(p.PID, unix.RLIMIT_NOFILE, nil, &unix.Rlimit{}))
 	return errors.Is(err, os.ErrPermission)
 }
 

@@ -63,7 +63,7 @@ func portIsFree(ip string, port int) bool {
 	if addr.Is4() {
 		family, at = unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4(), Port: port}
 	}
-	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	fd, err := streamSocket(family)
 	if err != nil {
 		return false
 	}

@@ -59,7 +59,7 @@ func restrictToOwner(dir string) error {
 
 // renameNew renames a directory, and returns errOccupied if anything exists at the new name.
 func renameNew(from, to string) error {
-	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
+	err := renameNoReplace(from, to)
 	if errors.Is(err, unix.EINVAL) { // NFS lacks the flag; os.Rename refuses an existing directory
 		err = os.Rename(from, to)
 	}
@@ -151,5 +151,5 @@ func syncDisk(dir string) error {
 		return err
 	}
 	defer f.Close()
-	return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
+	return os.NewSyscallError("syncfs", syncfs(int(f.Fd())))
 }

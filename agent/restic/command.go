@@ -20,7 +20,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -130,7 +129,7 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
 	// An orphan would go on reading a directory that is written to again, and store the mixture. The
 	// kernel sends this signal when the thread ends that started the process.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = killWithParent()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	switch err := cmd.Start(); {

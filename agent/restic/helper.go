@@ -86,12 +86,12 @@ func (r Repository) restoreInHelper(ctx context.Context, id string, scratch *os.
 // the client; ServeHelper itself fails only if it cannot talk to the client.
 func ServeHelper(ctx context.Context, socket *os.File) error {
 	// The socket's mode may have been changed, and a client can create setuid files.
-	peer, err := unix.GetsockoptUcred(int(socket.Fd()), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	uid, err := peerUID(int(socket.Fd()))
 	if err != nil {
 		return fmt.Errorf("identify the client: %w; this command is started by orchd-restore.socket", err)
 	}
-	if int(peer.Uid) != os.Geteuid() {
-		return fmt.Errorf("rejected a client with user ID %d; only %d may connect", peer.Uid, os.Geteuid())
+	if uid != os.Geteuid() {
+		return fmt.Errorf("rejected a client with user ID %d; only %d may connect", uid, os.Geteuid())
 	}
 	fds, err := receiveDescriptors(socket)
 	for _, fd := range fds {
@@ -131,7 +131,7 @@ func ServeHelper(ctx context.Context, socket *os.File) error {
 
 func receiveDescriptors(socket *os.File) ([]int, error) {
 	rights := make([]byte, unix.CmsgSpace(4*maxHelperFiles))
-	_, n, _, _, err := unix.Recvmsg(int(socket.Fd()), make([]byte, 1), rights, unix.MSG_CMSG_CLOEXEC)
+	_, n, _, _, err := unix.Recvmsg(int(socket.Fd()), make([]byte, 1), rights, receiveFlags)
 	if err != nil {
 		return nil, err
 	}

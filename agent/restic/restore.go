@@ -61,7 +61,7 @@ func (r Repository) Restore(ctx context.Context, s Snapshot, dir string, minFree
 	if err := unix.Rename(filepath.Join(path, targetDir, s.Key), dir); err != nil {
 		return fmt.Errorf("move the restored directory to %s: %w", dir, err)
 	}
-	return os.NewSyscallError("syncfs", unix.Syncfs(int(scratch.Fd())))
+	return os.NewSyscallError("syncfs", syncfs(int(scratch.Fd())))
 }
 
 func watchFreeSpace(dir *os.File, minFree int64, done <-chan struct{}) error {

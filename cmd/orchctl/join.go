@@ -104,7 +104,7 @@ func promptSecret(file string, stdin io.Reader, stderr io.Writer, label string) 
 		file = "-"
 	}
 	if in, ok := stdin.(*os.File); ok && file == "-" {
-		if old, err := unix.IoctlGetTermios(int(in.Fd()), unix.TCGETS); err == nil {
+		if old, err := unix.IoctlGetTermios(int(in.Fd()), getTermios); err == nil {
 			return readHiddenLine(in, *old, stderr, label)
 		}
 	}
@@ -120,10 +120,10 @@ func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, label strin
 	fmt.Fprintf(stderr, "%s (input is hidden): ", label)
 	quiet := old
 	quiet.Lflag &^= unix.ECHO
-	if err := unix.IoctlSetTermios(int(in.Fd()), unix.TCSETS, &quiet); err != nil {
+	if err := unix.IoctlSetTermios(int(in.Fd()), setTermios, &quiet); err != nil {
 		return "", err
 	}
-	defer unix.IoctlSetTermios(int(in.Fd()), unix.TCSETS, &old)
+	defer unix.IoctlSetTermios(int(in.Fd()), setTermios, &old)
 	defer fmt.Fprintln(stderr)
 	b := make([]byte, maxTokenSize)
 	n, err := in.Read(b) // a terminal returns one line per read

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"strings"
@@ -54,8 +52,8 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 			return server.Run(ctx, func() {
 				printLink()
 				fmt.Fprintln(a.stderr, "The link works once. Press Enter for a new link, or Ctrl-C to stop.")
-				if !noOpen && os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != "" {
-					go a.openBrowser(server.NewOwnerLink())
+				if !noOpen {
+					go a.openBrowser(server)
 				}
 				go onEnter(ctx, cmd.InOrStdin(), printLink)
 			})
@@ -98,8 +96,11 @@ func devSockets(socket string) (sockets []string) {
 	return sockets
 }
 
-func (a *app) openBrowser(link string) {
-	opener := exec.Command("xdg-open", link)
+func (a *app) openBrowser(server *ui.Server) {
+	opener := browserCommand(server)
+	if opener == nil {
+		return
+	}
 	opener.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not close the browser
 	if err := opener.Run(); err != nil {
 		fmt.Fprintf(a.stderr, "Cannot start a browser (%v): open the link yourself.\n", err)

@@ -1,0 +1,20 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+
+	"golang.org/x/sys/unix"
+
+	"orch/cmd/orchctl/ui"
+)
+
+const getTermios, setTermios = unix.TCGETS, unix.TCSETS
+
+// browserCommand returns the command that opens the dashboard, or nil if there is no desktop.
+func browserCommand(server *ui.Server) *exec.Cmd {
+	if os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") == "" {
+		return nil
+	}
+	return exec.Command("xdg-open", server.NewOwnerLink())
+}
