@@ -28,7 +28,8 @@ func (a *app) addCommands(root *cobra.Command) {
 		a.withCompletion(a.scaleCommand(), serviceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
 		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()))
-	addGroup("Cluster", a.initCommand(), a.statusCommand(), a.uiCommand(), service(a.statsCommand()), a.eventsCommand(), a.notifyCommand(),
+	addGroup("Cluster", a.setupCommand(), a.initCommand(),
+		a.statusCommand(), a.uiCommand(), service(a.statsCommand()), a.eventsCommand(), a.notifyCommand(),
 		a.upgradeCommand(), node(a.transferCommand()))
 	addGroup("Nodes", sameAs("node ls", a.nodesCommand()), a.nodeCommand(), a.joinCommand(), a.leaveCommand(),
 		sameAs("node drain", node(a.drainCommand())), sameAs("node undrain", node(a.undrainCommand())),

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/pki"
+	"orch/cmd/orchctl/setup"
 )
 
 // defaultSocket is where an installed orchd listens.
@@ -95,18 +97,52 @@ func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, e
 		return nil, err
 	}
 	var last error
-	for _, addr := range b.Addrs {
+	for i, addr := range b.Addrs {
 		c, err := b.client(addr)
 		if err != nil {
 			return nil, err
 		}
-		if last = checkHealth(ctx, c); last == nil {
+		if last = b.checkHealth(ctx, c); last == nil {
+			if i > 0 && len(b.SSH) > 0 {
+				// ssh takes long to give up on a machine, so the next command starts with this one.
+				b.Addrs[0], b.Addrs[i] = b.Addrs[i], b.Addrs[0]
+				b.store() // a failure only costs that time again
+			}
 			a.activeBundle = b
 			return c, nil
 		}
 		c.Close()
 	}
 	return nil, fmt.Errorf("no node of context %q is reachable: %w", b.context, last)
+}
+
+// sshIdleTimeout is how long an unused connection through ssh is kept. Each new one is a login.
+const sshIdleTimeout = 30 * time.Second
+
+func (b *bundle) checkHealth(ctx context.Context, c *api.Client) error {
+	if len(b.SSH) == 0 {
+		return checkHealth(ctx, c)
+	}
+	ctx, cancel := context.WithTimeout(ctx, setup.DialTimeout)
+	defer cancel()
+	return c.Healthy(ctx)
+}
+
+// dial connects to a node's API. With ssh, a node without a route is reached through another.
+func (b *bundle) dial(ctx context.Context, addr string, config *tls.Config) (conn *tls.Conn, err error) {
+	if len(b.SSH) == 0 {
+		return pki.NewConns().Dial(ctx, addr, config)
+	}
+	if route, ok := b.SSH[addr]; ok {
+		return route.Dial(ctx, config)
+	}
+	for _, route := range b.SSH {
+		route.Addr = addr
+		if conn, err = route.Dial(ctx, config); err == nil || ctx.Err() != nil {
+			break
+		}
+	}
+	return conn, err
 }
 
 // credentials decodes the bundle's key and certificates, and checks that they match.
@@ -133,14 +169,21 @@ func (b *bundle) client(addr string) (*api.Client, error) {
 		return nil, fmt.Errorf("context %q: %w: log in again with 'orchctl login BUNDLE'", b.context, err)
 	}
 	if end := creds.Cert.NotAfter; time.Now().After(end) {
+		if route, ok := b.SSH[addr]; ok {
+			return nil, fmt.Errorf("context %q: the certificate expired at %s: renew it with 'orchctl setup %s'",
+				b.context, end.Format(time.DateTime), route.Target)
+		}
 		return nil, fmt.Errorf("context %q: the certificate expired at %s: ask an admin for a new bundle ('orchctl grant %s --role %s')",
 			b.context, end.Format(time.DateTime), b.Name, b.Role)
 	}
 	var live pki.Live
 	live.Set(creds)
-	conns, tls := pki.NewConns(), live.Client("", nil)
-	return api.NewClient(addr, &http.Transport{IdleConnTimeout: time.Second, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		c, err := conns.Dial(ctx, addr, tls)
+	config, idle := live.Client("", nil), time.Second
+	if len(b.SSH) > 0 {
+		idle = sshIdleTimeout
+	}
+	return api.NewClient(addr, &http.Transport{IdleConnTimeout: idle, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+		c, err := b.dial(ctx, addr, config)
 		if errors.Is(err, pki.ErrUntrusted) {
 			err = fmt.Errorf("%w (if the cluster CA was rotated, ask an admin for a new bundle: 'orchctl grant %s --role %s')",
 				err, b.Name, b.Role)

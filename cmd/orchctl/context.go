@@ -16,6 +16,7 @@ import (
 
 	"orch/agent/atomicfile"
 	"orch/agent/pki"
+	"orch/cmd/orchctl/setup"
 	"orch/fsm"
 )
 
@@ -31,6 +32,8 @@ type bundle struct {
 	Authorities []byte    `json:"authorities"`
 	Key         []byte    `json:"key"`
 	Until       time.Time `json:"until"`
+	// SSH has the routes to the nodes, by API address. If it is set, all connections use ssh.
+	SSH map[string]setup.Route `json:"ssh,omitempty"`
 
 	context string // name of the context that it is stored as
 }
@@ -160,7 +163,7 @@ func (a *app) loginCommand() *cobra.Command {
 			if !pki.ValidName(name) || name == currentFile {
 				return fmt.Errorf("--name %q: use lower-case letters, digits, dots, dashes and underscores", name)
 			}
-			b.context = name
+			b.context, b.SSH = name, nil // a file from someone else must not choose where ssh logs in
 			if _, err := b.client(b.Addrs[0]); err != nil {
 				return err
 			}

@@ -1,0 +1,152 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/pki"
+	"orch/cmd/orchctl/setup"
+)
+
+func (a *app) setupCommand() *cobra.Command {
+	cfg := setup.Config{Progress: a.stderr, Login: a.loginThroughSSH}
+	cmd := &cobra.Command{
+		Use: "setup USER@HOST…", Short: "Install, extend or upgrade a cluster over ssh", Args: cobra.MinimumNArgs(1),
+		Long: `Install, extend or upgrade a cluster over ssh, and log in to it.
+
+setup checks all machines first, and changes nothing if one has a problem. Then it installs
+Docker and orch where they are missing, and joins the machines to the cluster of the first one,
+which it creates if necessary. Nodes with an older release are upgraded one at a time. If setup
+is interrupted, run it again.
+
+It uses your ssh, with its keys and configuration. USER is root or can use sudo without a
+password. Later commands also connect through ssh, so no other port has to be open to you.`,
+		Example: "  orchctl setup root@a root@b root@c\n  orchctl setup root@a ssh://admin@d:2222 --packages ~/orch/dist",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if a.addr != "" || a.context != "" {
+				return fmt.Errorf("--addr and --context do not apply to setup: the first machine, %s, determines the cluster", args[0])
+			}
+			cfg.Targets = args
+			c, err := setup.Run(cmd.Context(), cfg)
+			if err != nil {
+				return err
+			}
+			return a.printSetupResult(cmd.Context(), c)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&cfg.Packages, "packages", "dist", "Directory with the packages from 'make package'")
+	f.StringVar(&cfg.WireGuard, "wireguard", "auto", "Encrypt requests between nodes: on, off, or auto if their addresses are public")
+	f.StringToStringVar(&cfg.NodeAddrs, "node-addr", nil,
+		"HOST=IP: address at which the other nodes reach a new machine, on a private network or behind 1:1 NAT (repeatable)")
+	f.DurationVar(&cfg.Wait, "wait", 2*time.Minute, "How long to wait for each node to become healthy")
+	return cmd
+}
+
+func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
+	b := a.activeBundle
+	text := fmt.Sprintf("\nCluster %s is healthy and has %s. You are logged in with context %s until %s.\n",
+		b.ClusterID, plural(len(c.Status.Nodes), "node"), b.context, b.Until.Local().Format(time.DateOnly))
+	switch {
+	case c.WireGuard:
+		text += "Requests between nodes are encrypted with WireGuard.\n"
+	case c.Public:
+		text += "Warning: requests between nodes cross public addresses in plain text. Run 'orchctl wireguard on'.\n"
+	}
+	text += "\nNext:\n\n"
+	local, _ := findLocalNode(ctx)
+	if local != nil {
+		local.Close()
+	}
+	if local != nil || os.Getenv("ORCH_CONTEXT") != "" || os.Getenv("ORCH_ADDR") != "" {
+		text += "  export ORCH_ADDR= ORCH_CONTEXT=" + b.context + "   # otherwise orchctl may use another cluster\n"
+	}
+	if !c.Status.Upgrade.Finished() {
+		text += "  orchctl upgrade                 # show what remains of the upgrade\n"
+	}
+	text += `  orchctl apply                   # run the Compose file in the current directory
+  orchctl cert auto letsencrypt   # turn on HTTPS, once your DNS names point to the machines
+  orchctl ui                      # open the dashboard`
+	return a.printResult(map[string]any{"cluster_id": b.ClusterID, "context": b.context, "nodes": c.Status.Nodes, "wireguard": c.WireGuard},
+		"%s", text)
+}
+
+// renewLoginWithin is how long before its expiry setup replaces a login.
+const renewLoginWithin = 30 * 24 * time.Hour
+
+// loginThroughSSH creates or updates the context for a cluster, and checks that it works.
+func (a *app) loginThroughSSH(ctx context.Context, c setup.Cluster, grant func(user string) ([]byte, error)) error {
+	b := findSSHContext(c.Status.ClusterID)
+	if b == nil {
+		name := newUserName()
+		b = &bundle{Name: name, context: name + "." + c.Status.ClusterID[:min(6, len(c.Status.ClusterID))], SSH: map[string]setup.Route{}}
+	}
+	maps.Copy(b.SSH, c.Routes)
+	b.Addrs = slices.Sorted(maps.Keys(b.SSH))
+	if time.Until(b.Until) > renewLoginWithin && a.useContext(ctx, b) == nil {
+		return nil
+	}
+	content, err := grant(b.Name)
+	if err != nil {
+		return err
+	}
+	granted, err := readBundle(content)
+	if err != nil {
+		return err
+	}
+	granted.context, granted.Addrs, granted.SSH = b.context, b.Addrs, b.SSH
+	if err := a.useContext(ctx, granted); err != nil {
+		return fmt.Errorf("%w (sshd must have AllowTcpForwarding on)", err)
+	}
+	return nil
+}
+
+// useContext makes b the current context and checks that the cluster accepts it.
+func (a *app) useContext(ctx context.Context, b *bundle) error {
+	if err := b.saveAsCurrent(); err != nil {
+		return err
+	}
+	c, err := a.clientForContext(ctx, b.context)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	_, err = c.Nodes(ctx)
+	return err
+}
+
+// findSSHContext returns the context that an earlier setup has stored for a cluster, or nil.
+func findSSHContext(clusterID string) *bundle {
+	dir, err := contextsDir()
+	if err != nil {
+		return nil
+	}
+	paths, _ := filepath.Glob(filepath.Join(dir, "*.json"))
+	for _, path := range paths {
+		b, err := loadContext(strings.TrimSuffix(filepath.Base(path), ".json"))
+		if err == nil && b.ClusterID == clusterID && len(b.SSH) > 0 {
+			return b
+		}
+	}
+	return nil
+}
+
+// newUserName has a random part, because a grant invalidates any other with the same name.
+func newUserName() string {
+	user := strings.ToLower(os.Getenv("USER"))
+	if !pki.ValidName(user) || len(user) > 20 {
+		user = "admin"
+	}
+	return user + "-" + strings.ToLower(rand.Text()[:4])
+}

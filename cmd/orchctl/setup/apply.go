@@ -1,0 +1,206 @@
+package setup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+)
+
+//go:embed install.sh
+var installScript string
+
+func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
+	c := Cluster{Routes: map[string]Route{}, WireGuard: p.wireGuard, Public: p.public}
+	for _, m := range p.upgrade {
+		if err := r.upgrade(ctx, m); err != nil {
+			return c, err
+		}
+	}
+	if err := forEach(r.machines, func(m *machine) error { return r.prepare(ctx, m, p.wireGuard) }); err != nil {
+		return c, err
+	}
+	if err := r.formCluster(ctx, p); err != nil {
+		return c, err
+	}
+	first := r.machines[0]
+	if err := first.query(ctx, &c.Status, "status"); err != nil {
+		return c, err
+	}
+	for _, m := range r.machines {
+		c.Routes[m.peerIP()+apiPort] = Route{m.target, m.bindIP() + apiPort}
+	}
+	// The login comes before the last check, because the user needs it to repair a cluster.
+	r.progress(first, "logging in")
+	err := r.cfg.Login(ctx, c, func(user string) ([]byte, error) {
+		return first.orchctl(ctx, nil, "grant", user, "--role", "admin", "--out", "-")
+	})
+	if err != nil {
+		return c, fmt.Errorf("log in: %w", err)
+	}
+	return c, forEach(r.machines, func(m *machine) error { return r.waitUntilHealthy(ctx, m, r.release.version) })
+}
+
+// step announces a script and runs it.
+func (r *runner) step(ctx context.Context, m *machine, what string, input io.Reader, script string, args ...string) error {
+	r.progress(m, what)
+	if _, err := m.run(ctx, input, script, args...); err != nil {
+		return fmt.Errorf("%s: %s: %w", m.target, what, err)
+	}
+	return nil
+}
+
+// query runs orchctl on the machine and decodes its output.
+func (m *machine) query(ctx context.Context, into any, args ...string) error {
+	out, err := m.orchctl(ctx, nil, append(args, "-o", "json")...)
+	if err == nil {
+		err = json.Unmarshal(out, into)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %s: %w", m.target, args[0], err)
+	}
+	return nil
+}
+
+func (r *runner) installPackage(ctx context.Context, m *machine) error {
+	content, err := os.ReadFile(r.release.files[m.platform()])
+	if err != nil {
+		return err
+	}
+	return r.step(ctx, m, "uploading and installing orch "+r.release.version, bytes.NewReader(content),
+		installScript, m.format, "orch", fmt.Sprintf("%x", sha256.Sum256(content)))
+}
+
+// upgrade also checks health beforehand, so that a repeated run does not go past an unhealthy node.
+func (r *runner) upgrade(ctx context.Context, m *machine) error {
+	err := r.waitUntilHealthy(ctx, m, "")
+	if err != nil {
+		return err
+	}
+	if m.installed == r.release.version {
+		err = r.step(ctx, m, "reloading orchd", nil, "systemctl reload orchd")
+	} else {
+		err = r.installPackage(ctx, m)
+	}
+	if err != nil {
+		return err
+	}
+	return r.waitUntilHealthy(ctx, m, r.release.version)
+}
+
+// prepare installs what the machine lacks, and starts orchd on a new one.
+func (r *runner) prepare(ctx context.Context, m *machine, wireGuard bool) error {
+	if wireGuard && m.wireGuardSupport == "installable" {
+		if err := r.step(ctx, m, "installing wireguard-go", nil, installScript, m.format, "wireguard-go"); err != nil {
+			return err
+		}
+	}
+	if m.isMember() {
+		return nil
+	}
+	if !m.docker {
+		if err := r.step(ctx, m, "installing Docker", nil, installScript, m.format, "docker.io"); err != nil {
+			return err
+		}
+	}
+	if len(m.newOptions) > 0 {
+		added := strings.Join(m.newOptions, " ")
+		const script = `printf '\nORCHD_OPTS="%s"\n' "$1" >>/etc/default/orchd` // the last assignment counts
+		if err := r.step(ctx, m, "configuring "+added, nil, script, strings.TrimSpace(m.options+" "+added)); err != nil {
+			return err
+		}
+	}
+	if m.installed != r.release.version {
+		if err := r.installPackage(ctx, m); err != nil {
+			return err
+		}
+	}
+	// An orchd from an earlier attempt may still have other flags or another host name.
+	return r.step(ctx, m, "starting orchd", nil,
+		"systemctl -q enable --now docker; docker version >/dev/null && systemctl -q enable orchd && systemctl restart orchd")
+}
+
+func (r *runner) formCluster(ctx context.Context, p plan) error {
+	first, timeout := r.machines[0], "--timeout="+r.cfg.Wait.String()
+	if !first.isMember() {
+		if err := r.step(ctx, first, "creating the cluster", nil, orchctlScript, "init", timeout); err != nil {
+			return err
+		}
+	}
+	// Before the joins, so that no request reaches a new node in plain text.
+	if p.wireGuard {
+		if err := r.step(ctx, first, "turning on WireGuard", nil, orchctlScript, "wireguard", "on", timeout); err != nil {
+			return err
+		}
+	}
+	for _, m := range p.add {
+		if m == first {
+			continue
+		}
+		token, err := first.joinToken(ctx)
+		if err != nil {
+			return err
+		}
+		err = r.step(ctx, m, "joining the cluster", strings.NewReader(token), orchctlScript, "join", first.peerIP()+apiPort, timeout)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// minTokenLife is how long a token must remain valid to be used for a join.
+const minTokenLife = 10 * time.Minute
+
+// joinToken keeps a valid token, because somebody else may be about to use it.
+func (m *machine) joinToken(ctx context.Context) (string, error) {
+	var t api.JoinToken
+	err := m.query(ctx, &t, "token", "show")
+	if err != nil || t.Uses == 0 || time.Until(t.Expires) < minTokenLife {
+		err = m.query(ctx, &t, "token", "rotate", "--ttl", "1h", "--uses", "1")
+	}
+	return t.Token, err
+}
+
+// waitUntilHealthy waits until the node reports no problem and, if version is set, runs it.
+func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version string) error {
+	deadline := time.Now().Add(r.cfg.Wait)
+	for attempt := 0; ; attempt++ {
+		err := m.checkHealth(ctx, version)
+		switch {
+		case err == nil:
+			r.progress(m, "healthy, runs orch "+printable(m.runningVersion()))
+			return nil
+		case time.Now().After(deadline):
+			return fmt.Errorf("%s: not healthy after %s: %w", m.target, r.cfg.Wait, err)
+		case attempt == 0:
+			r.progress(m, "waiting until it is healthy")
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func (m *machine) checkHealth(ctx context.Context, version string) error {
+	m.status = nil
+	if err := m.query(ctx, &m.status, "status"); err != nil {
+		return err
+	}
+	// If a new release fails to start, the old one keeps running, and is healthy.
+	if running := m.runningVersion(); version != "" && running != version {
+		return fmt.Errorf("it runs orch %q instead of %s: see 'journalctl -u orchd' there", running, version)
+	}
+	_, err := m.run(ctx, nil, orchctlScript+" >&2", "status", "--check")
+	return err
+}

@@ -1,0 +1,183 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+)
+
+//go:embed inspect.sh
+var inspectScript string
+
+// machine is one of the machines that the user has named.
+type machine struct {
+	target      string
+	controlPath string
+	sudo        bool
+	facts
+	inspected   bool
+	clockOffset time.Duration
+	newOptions  []string // orchd flags that setup has to add
+	problems    []string
+}
+
+// facts is the output of inspect.sh.
+type facts struct {
+	system, processor, format, hostname string
+	missing                             []string // required programs
+	time                                time.Time
+	freeMiB                             int64
+	installed                           string // version of the package
+	newer                               bool   // than the one to install
+	docker                              bool
+	defaultIP                           string
+	ips                                 []string
+	listeners                           []listener
+	wireGuardSupport                    string // ready, installable or empty
+	wireGuardOn                         bool
+	options                             string // ORCHD_OPTS
+	clusterID, memberID                 string
+	status                              *api.Status // nil unless orchd responds
+}
+
+// listener is a socket in use. Its port has the form 80/tcp.
+type listener struct{ ip, port, process string }
+
+func parseFacts(text string) (facts, error) {
+	all := map[string][]string{}
+	for line := range strings.Lines(printable(text)) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		all[key] = append(all[key], value)
+	}
+	one := func(key string) string { return cmp.Or(all[key]...) }
+	f := facts{
+		system: one("system"), processor: one("processor"), format: one("format"), hostname: one("hostname"),
+		missing: all["missing"], installed: one("installed"), newer: one("newer") != "", docker: one("docker") != "",
+		defaultIP: one("default_ip"), ips: all["ip"], wireGuardSupport: one("wireguard"), options: strings.Trim(one("options"), `"'`),
+	}
+	seconds, err := strconv.ParseInt(one("time"), 10, 64)
+	if err != nil {
+		return f, fmt.Errorf("read the clock: %w", err)
+	}
+	f.time = time.Unix(seconds, 0)
+	if f.freeMiB, err = strconv.ParseInt(one("free_mib"), 10, 64); err != nil {
+		return f, fmt.Errorf("read the free space in /var/lib: %w", err)
+	}
+	for _, line := range all["listener"] {
+		protocol, rest, _ := strings.Cut(line, " ")
+		addr, process, _ := strings.Cut(rest, " ")
+		if i := strings.LastIndex(addr, ":"); i >= 0 {
+			f.listeners = append(f.listeners, listener{addr[:i], addr[i+1:] + "/" + protocol, process})
+		}
+	}
+	var identity struct {
+		ClusterID string `json:"cluster_id"`
+		NodeID    string `json:"node_id"`
+	}
+	var tunnel struct{ Mode string }
+	for key, into := range map[string]any{"identity": &identity, "status": &f.status, "tunnel": &tunnel} {
+		if err := json.Unmarshal([]byte(cmp.Or(one(key), "null")), into); err != nil {
+			return f, fmt.Errorf("read the node's %s: %w", key, err)
+		}
+	}
+	f.clusterID, f.memberID = identity.ClusterID, identity.NodeID
+	if f.status != nil {
+		f.clusterID = cmp.Or(f.status.ClusterID, f.clusterID)
+	}
+	f.wireGuardOn = tunnel.Mode != "" && tunnel.Mode != "off"
+	return f, nil
+}
+
+func (m *machine) report(format string, args ...any) {
+	m.problems = append(m.problems, fmt.Sprintf(format, args...))
+}
+
+// connect logs in and finds out how to become root. It reports whether scripts can run.
+func (m *machine) connect(ctx context.Context) bool {
+	out, err := m.run(ctx, nil, `if [ "$(id -u)" = 0 ]; then echo root; elif sudo -n bash -c true; then echo sudo; fi`)
+	if err != nil {
+		m.report("cannot connect: %v", err)
+		return false
+	}
+	m.sudo = string(out) == "sudo\n"
+	if !m.sudo && string(out) != "root\n" {
+		m.report("this user cannot use sudo without a password: connect as root, or add a NOPASSWD rule")
+	}
+	return true
+}
+
+func (m *machine) inspect(ctx context.Context, version string) {
+	start := time.Now()
+	out, err := m.run(ctx, nil, inspectScript, version)
+	if err == nil {
+		m.facts, err = parseFacts(string(out))
+	}
+	if err != nil {
+		m.report("cannot inspect the machine: %v", err)
+		return
+	}
+	// The clock was read at some moment between start and now.
+	m.inspected, m.clockOffset = true, max(0, start.Sub(m.time), time.Until(m.time))
+}
+
+// option returns the value that one of orchd's flags has, or will have, on the machine.
+func (m *machine) option(flag string) (value string) {
+	words := append(strings.Fields(m.options), m.newOptions...)
+	for i, word := range words {
+		if v, ok := strings.CutPrefix(word, flag+"="); ok {
+			value = v
+		} else if word == flag && i+1 < len(words) {
+			value = words[i+1]
+		}
+	}
+	return value
+}
+
+func (m *machine) isMember() bool { return m.clusterID != "" }
+
+func (m *machine) platform() platform { return platform{m.format, goArch[m.processor]} }
+
+func (m *machine) nodeID() string {
+	return cmp.Or(m.option("--node-id"), m.memberID, strings.ToLower(m.hostname))
+}
+
+// bindIP is the address on which orchd listens.
+func (m *machine) bindIP() string {
+	if ip := m.option("--addr"); ip != "" && ip != "auto" {
+		return ip
+	}
+	return m.defaultIP
+}
+
+// peerIP is the address at which the other nodes reach the machine.
+func (m *machine) peerIP() string { return cmp.Or(m.option("--advertise-addr"), m.bindIP()) }
+
+// portUser returns the process that listens on a port of the node's addresses.
+func (m *machine) portUser(port string) (process string, used bool) {
+	for _, l := range m.listeners {
+		if l.port == port && slices.Contains([]string{"*", "0.0.0.0", "[::]", m.bindIP(), m.defaultIP}, l.ip) {
+			return l.process, true
+		}
+	}
+	return "", false
+}
+
+// runningVersion returns the release that the cluster has recorded for the node.
+func (m *machine) runningVersion() string {
+	if m.status != nil {
+		for _, n := range m.status.Nodes {
+			if n.ID == m.nodeID() {
+				return n.Version
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,164 @@
+package setup
+
+import (
+	"cmp"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// maxClockOffset keeps any two nodes within the five minutes that certificates tolerate.
+	maxClockOffset = 2 * time.Minute
+	// A new machine needs room for Docker and a first image, a member only for the package.
+	minFreeMiB       = 2048
+	minMemberFreeMiB = 512
+)
+
+// plan is what setup will do, provided that no machine has a problem.
+type plan struct {
+	upgrade, add []*machine
+	public       bool // some traffic between nodes crosses the internet
+	wireGuard    bool
+}
+
+// makePlan decides what to do, and records the problems of each machine. The first machine
+// determines the cluster.
+func makePlan(machines []*machine, r release, cfg Config) (p plan) {
+	first := machines[0]
+	machines = slices.DeleteFunc(slices.Clone(machines), func(m *machine) bool { return !m.inspected })
+	for _, m := range machines {
+		m.chooseAddress(cfg.nodeAddr(m.target))
+		p.public = p.public || isPublic(m.peerIP())
+		if !m.isMember() {
+			p.add = append(p.add, m)
+		} else if m.installed != r.version || m.runningVersion() != r.version {
+			p.upgrade = append(p.upgrade, m)
+		}
+	}
+	p.wireGuard = first.wireGuardOn || cfg.WireGuard == "on" || cfg.WireGuard == "auto" && p.public && len(p.add) > 0
+	if first.wireGuardOn && cfg.WireGuard == "off" {
+		first.report("its cluster uses WireGuard: leave out --wireguard off, or run 'orchctl wireguard off' first")
+	}
+	for i, m := range machines {
+		m.checkSystem(r)
+		m.checkNetwork(p.wireGuard)
+		m.checkMembership(first)
+		m.checkUnique(machines[:i])
+	}
+	return p
+}
+
+// sharedAddresses (RFC 6598) are used by providers' internal networks and by Tailscale.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+func isPublic(ip string) bool {
+	a, err := netip.ParseAddr(ip)
+	return err == nil && a.IsGlobalUnicast() && !a.IsPrivate() && !sharedAddresses.Contains(a)
+}
+
+// chooseAddress makes ip, if set, the address at which the other nodes reach the machine.
+func (m *machine) chooseAddress(ip string) {
+	switch {
+	case ip == "" || ip == m.peerIP():
+	case m.isMember() || m.option("--advertise-addr") != "":
+		m.report("--node-addr %s: the node already has the address %s (see /etc/default/orchd)", ip, m.peerIP())
+	case !slices.Contains(m.ips, ip):
+		m.newOptions = []string{"--advertise-addr", ip}
+	case m.option("--proxy-addr") == "" && m.defaultIP != "":
+		m.newOptions = []string{"--addr", ip, "--proxy-addr", m.defaultIP + ":80"} // clients still come from the internet
+	default:
+		m.newOptions = []string{"--addr", ip}
+	}
+}
+
+func (m *machine) checkSystem(r release) {
+	switch p := m.platform(); {
+	case m.system != "Linux":
+		m.report("the system is %s: orch needs Linux", m.system)
+	case p.arch == "":
+		m.report("the processor is %s: orch needs amd64 or arm64", m.processor)
+	case p.format == "":
+		m.report("found neither apt nor dnf: install orch by hand (docs/install.md)")
+	case r.files[p] == "":
+		m.report("there is no .%s package for %s: build it with 'make package'", p.format, p.arch)
+	}
+	if len(m.missing) > 0 {
+		m.report("required programs are missing: %s", strings.Join(m.missing, ", "))
+	}
+	if m.newer {
+		m.report("orch %s is installed, which is newer than %s: use the newer packages", m.installed, r.version)
+	}
+	if m.clockOffset > maxClockOffset {
+		m.report("the clock differs from this computer's by %s: run 'timedatectl set-ntp true'", m.clockOffset.Round(time.Second))
+	}
+	need := int64(minFreeMiB)
+	if m.isMember() {
+		need = minMemberFreeMiB
+	}
+	if m.freeMiB < need {
+		m.report("the disk of /var/lib has %d MiB free: at least %d MiB are needed", m.freeMiB, need)
+	}
+}
+
+func (m *machine) checkNetwork(wireGuard bool) {
+	if m.bindIP() == "" {
+		m.report("there is no IPv4 default route: choose an address with --node-addr")
+	}
+	if wireGuard && m.wireGuardSupport == "" {
+		m.report("WireGuard needs its kernel module, or /dev/net/tun and wireguard-go: on a trusted network, pass --wireguard off")
+	}
+	for _, flag := range []string{"--api-addr", "--raft-addr", "--gossip-addr", "--socket", "--data-dir"} {
+		if m.option(flag) != "" {
+			m.report("/etc/default/orchd sets %s, which setup does not support: manage this node by hand (docs/install.md)", flag)
+		}
+	}
+	if m.isMember() {
+		return
+	}
+	ports := append(clusterPorts(wireGuard), "7483/tcp")
+	if addr := m.option("--proxy-addr"); addr == "" || addr == m.defaultIP+":80" {
+		ports = append(ports, "80/tcp", "443/tcp")
+	}
+	for _, port := range ports {
+		// systemd keeps a copy of orchd's public sockets.
+		if process, used := m.portUser(port); used && process != "orchd" && (process != "systemd" || m.status == nil) {
+			m.report("port %s is in use by %s: stop it", port, cmp.Or(process, "another program"))
+		}
+	}
+}
+
+var nodeIDRE = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,62}$`)
+
+const renameAdvice = "change it with 'hostnamectl set-hostname NAME'"
+
+func (m *machine) checkMembership(first *machine) {
+	switch {
+	case m.isMember() && first.inspected && !first.isMember():
+		m.report("it belongs to another cluster (%s): to add machines to that cluster, name this one first", m.clusterID)
+	case m.isMember() && first.inspected && m.clusterID != first.clusterID:
+		m.report("it belongs to another cluster (%s) than %s: leave it out, or run 'orchctl leave' on it", m.clusterID, first.target)
+	case m.isMember() && m.status == nil:
+		m.report("it is a node, but orchd does not respond: see 'systemctl status orchd' there")
+	case !nodeIDRE.MatchString(m.nodeID()):
+		m.report("the host name %q is not a valid node name: %s", m.nodeID(), renameAdvice)
+	case !m.isMember() && first.status != nil:
+		for _, n := range first.status.Nodes {
+			if n.ID == m.nodeID() && n.Addr != m.peerIP() && n.Addr != m.bindIP() && n.Addr != m.peerIP()+apiPort {
+				m.report("the cluster already has a node with the host name %q: %s", n.ID, renameAdvice)
+			}
+		}
+	}
+}
+
+func (m *machine) checkUnique(others []*machine) {
+	for _, other := range others {
+		if m.bindIP() != "" && (m.bindIP() == other.bindIP() || m.peerIP() == other.peerIP()) {
+			m.report("it has the same address as %s: name each machine once, and give each its own address", other.target)
+		} else if m.nodeID() == other.nodeID() {
+			m.report("it has the same host name as %s, %q: %s", other.target, m.nodeID(), renameAdvice)
+		}
+	}
+}

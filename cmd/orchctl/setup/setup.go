@@ -1,0 +1,179 @@
+// Package setup installs, extends and upgrades a cluster through the system's ssh, and connects to
+// a node's API the same way.
+//
+// It changes no machine until all have passed their checks, and it never removes a node's data. It
+// keeps no state: each run works from what it finds, so an interrupted run can be repeated.
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"orch/agent/api"
+)
+
+// Config describes one run.
+type Config struct {
+	Targets   []string          // ssh destinations; the first determines the cluster
+	Packages  string            // directory
+	WireGuard string            // auto, on or off
+	NodeAddrs map[string]string // IP addresses, by target or its host
+	Wait      time.Duration     // for a node to become healthy
+	Progress  io.Writer
+	// Login is called once all machines are members. grant returns a new admin bundle.
+	Login func(ctx context.Context, c Cluster, grant func(user string) ([]byte, error)) error
+}
+
+// Cluster is the result of a run.
+type Cluster struct {
+	Status    api.Status
+	Routes    map[string]Route // by the API address that the node announces
+	WireGuard bool
+	Public    bool // some nodes reach each other at public addresses
+}
+
+func hostOf(target string) string {
+	if rest, ok := strings.CutPrefix(target, "ssh://"); ok {
+		target, _, _ = strings.Cut(rest, ":")
+	}
+	return target[strings.LastIndex(target, "@")+1:]
+}
+
+func (c Config) nodeAddr(target string) string {
+	if ip, ok := c.NodeAddrs[target]; ok {
+		return ip
+	}
+	return c.NodeAddrs[hostOf(target)]
+}
+
+func (c Config) validate() error {
+	var errs []error
+	if len(c.Targets) == 0 {
+		errs = append(errs, errors.New("name at least one machine"))
+	}
+	for _, target := range c.Targets {
+		errs = append(errs, checkTarget(target))
+	}
+	if !slices.Contains([]string{"auto", "on", "off"}, c.WireGuard) {
+		errs = append(errs, fmt.Errorf("--wireguard %q: expected auto, on or off", c.WireGuard))
+	}
+	if c.Wait <= 0 {
+		errs = append(errs, fmt.Errorf("--wait %s: expected a positive duration, such as 2m", c.Wait))
+	}
+	for host, ip := range c.NodeAddrs {
+		named := slices.ContainsFunc(c.Targets, func(t string) bool { return t == host || hostOf(t) == host })
+		if a, err := netip.ParseAddr(ip); err != nil || !a.Is4() || !a.IsGlobalUnicast() || !named {
+			errs = append(errs, fmt.Errorf("--node-addr %q: expected HOST=IP with one of the named machines and its IPv4 address", host+"="+ip))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// runner carries out one run.
+type runner struct {
+	cfg      Config
+	release  release
+	machines []*machine
+	printing sync.Mutex
+}
+
+// Run makes the machines members of one cluster that run the release in cfg.Packages.
+func Run(ctx context.Context, cfg Config) (Cluster, error) {
+	packages, err := findRelease(cfg.Packages)
+	if err := errors.Join(cfg.validate(), err); err != nil {
+		return Cluster{}, err
+	}
+	sockets, err := os.MkdirTemp("/tmp", "orch-ssh-") // $TMPDIR on macOS is too long for a socket's path
+	if err != nil {
+		return Cluster{}, err
+	}
+	defer os.RemoveAll(sockets)
+	r := &runner{cfg: cfg, release: packages}
+	for i, target := range cfg.Targets {
+		m := &machine{target: target, controlPath: filepath.Join(sockets, strconv.Itoa(i))}
+		defer m.disconnect()
+		r.machines = append(r.machines, m)
+	}
+	p, err := r.check(ctx)
+	if err != nil {
+		return Cluster{}, err
+	}
+	c, err := r.apply(ctx, p)
+	if err != nil {
+		return c, fmt.Errorf("%w\nSetup has stopped. Run the same command again to continue", err)
+	}
+	return c, nil
+}
+
+// check returns the plan, or the problems of all machines.
+func (r *runner) check(ctx context.Context) (plan, error) {
+	var connected, peers []*machine
+	for _, m := range r.machines { // one at a time, because ssh may prompt
+		r.progress(m, "checking")
+		if m.connect(ctx) {
+			connected = append(connected, m)
+		}
+	}
+	forEach(connected, func(m *machine) error { m.inspect(ctx, r.release.version); return nil })
+	p := makePlan(r.machines, r.release, r.cfg)
+	for _, m := range connected {
+		foreign := m.isMember() && m.clusterID != r.machines[0].clusterID
+		duplicate := slices.ContainsFunc(peers, func(other *machine) bool { return other.bindIP() == m.bindIP() })
+		if m.inspected && len(m.missing) == 0 && m.bindIP() != "" && !foreign && !duplicate {
+			peers = append(peers, m)
+		}
+	}
+	if len(peers) > 1 {
+		checkPorts(ctx, peers, p.wireGuard)
+	}
+	if ctx.Err() != nil {
+		return p, fmt.Errorf("nothing was changed: %w", context.Cause(ctx))
+	}
+	var problems strings.Builder
+	for _, m := range r.machines {
+		for _, problem := range m.problems {
+			fmt.Fprintf(&problems, "\n  %s: %s", m.target, problem)
+		}
+	}
+	if problems.Len() > 0 {
+		return p, fmt.Errorf("nothing was changed, because of these problems:%s", &problems)
+	}
+	return p, nil
+}
+
+func (r *runner) progress(m *machine, text string) {
+	width := 0
+	for _, target := range r.cfg.Targets {
+		width = max(width, len(target))
+	}
+	r.printing.Lock()
+	defer r.printing.Unlock()
+	fmt.Fprintf(r.cfg.Progress, "%-*s  %s\n", width, m.target, text)
+}
+
+// maxParallel is how many machines are worked on at once.
+const maxParallel = 16
+
+// forEach calls f for all machines concurrently and returns all errors.
+func forEach(machines []*machine, f func(*machine) error) error {
+	errs := make([]error, len(machines))
+	var group errgroup.Group
+	group.SetLimit(maxParallel)
+	for i, m := range machines {
+		group.Go(func() error { errs[i] = f(m); return nil })
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}
