@@ -63,7 +63,7 @@ clean: ## Remove all build output
 	rm -rf bin dist artifacts
 
 ##@ Local clusters
-.PHONY: up down load lab lab-down
+.PHONY: up down load lab lab-bare lab-down
 
 up: build image ## Start a local cluster that runs acts (NODES=3)
 	@bin/orchctl dev up --nodes '$(NODES)'$(if $(NETWORK), --network '$(NETWORK)')$(if $(ENGINE), --engine '$(ENGINE)')
@@ -77,6 +77,10 @@ load: ## Send simulated user traffic to 127.0.0.1 (ARGS='-for 10m -rate 20', or 
 lab: export ARCHS = $(HOST_ARCH)
 lab: package ## Boot three machines as deploy/aws does, as containers with systemd
 	@$(GO) run ./scripts/machines/lab up dist/orch_*_$(ARCHS).deb
+
+lab-bare: export ARCHS = $(HOST_ARCH)
+lab-bare: package ## Boot three machines with sshd and without orch, to try orchctl setup
+	@$(GO) run ./scripts/machines/lab bare dist/orch_*_$(ARCHS).deb
 
 lab-down: ## Remove those machines, but keep their image (docker images orch-machine)
 	@$(GO) run ./scripts/machines/lab down
@@ -159,6 +163,11 @@ test-machines: package ## Test the package on three machines, including two chao
 test-watchdog: export ARCHS = $(HOST_ARCH)
 test-watchdog: package ## Kill, stop and cut off the owner of a volume on three machines (not in CI)
 	deb=$(HOST_DEB) && WATCHDOG_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 25m -run TestWatchdog ./scripts/machines
+
+.PHONY: test-setup
+test-setup: export ARCHS = $(HOST_ARCH)
+test-setup: package ## Install, extend and upgrade a cluster on bare machines over ssh (not in CI)
+	deb=$(HOST_DEB) && SETUP_PACKAGE=$$deb $(GO_TEST) -v -count=1 -timeout 40m -run '^TestSetup$$' ./scripts/machines
 
 test-installed: ## Test installing the .deb and .rpm in dist/; run `make package` first
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m -run TestInstalled ./scripts/e2e

@@ -142,7 +142,11 @@ func renderUserData(root string, deb []byte) (string, error) {
 
 // ensureImage returns the name of the machine image and builds it if its sources have changed.
 func ensureImage(ctx context.Context, root string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(root, "scripts/machines/image"))
+	return runImageScript(ctx, filepath.Join(root, "scripts/machines/image"))
+}
+
+func runImageScript(ctx context.Context, script string) (string, error) {
+	cmd := exec.CommandContext(ctx, script)
 	var output bytes.Buffer
 	cmd.Stderr = &output
 	name, err := cmd.Output()

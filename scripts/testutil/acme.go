@@ -48,6 +48,17 @@ func ACME(t *testing.T, port int, lifetime time.Duration, addresses func(name st
 // requires external account binding with one of them.
 func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
 	t.Helper()
+	return startACME(t, "127.0.0.2", port, lifetime, addresses, hmacKeys)
+}
+
+// ACMEAt is like ACME, but listens on ip, such as this host's address in the network of a lab.
+func ACMEAt(t *testing.T, ip string, port int, lifetime time.Duration, addresses func(name string) []net.IP) ACMEServer {
+	t.Helper()
+	return startACME(t, ip, port, lifetime, addresses, nil)
+}
+
+func startACME(t *testing.T, ip string, port int, lifetime time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
+	t.Helper()
 	dir := t.TempDir()
 	if err := buildTool(t.Context(), pebblePackage, dir); err != nil {
 		if os.Getenv("CI") == "true" {
@@ -55,8 +66,9 @@ func ACMEWithBinding(t *testing.T, port int, lifetime time.Duration, addresses f
 		}
 		t.Skip(err)
 	}
-	public, private := FreeAddr(t), FreeAddr(t)
-	cert, key := Certificate(t, dir, "127.0.0.2") // the address that FreeAddr uses
+	_, freePort, _ := net.SplitHostPort(FreeAddr(t))
+	public, private := net.JoinHostPort(ip, freePort), FreeAddr(t)
+	cert, key := Certificate(t, dir, ip, "127.0.0.2") // the second is the address that FreeAddr uses
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
 		"listenAddress": public, "managementListenAddress": private, "certificate": cert, "privateKey": key, "httpPort": port, "tlsPort": 1,
 		"keyAlgorithm":                   "ecdsa",

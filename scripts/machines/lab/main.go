@@ -1,5 +1,5 @@
 // Command lab creates and removes three local machines that are set up as in deploy/aws, without
-// using AWS. It implements `make lab` and `make lab-down`.
+// using AWS. It implements `make lab`, `make lab-bare` and `make lab-down`.
 package main
 
 import (
@@ -31,14 +31,30 @@ func run(ctx context.Context, args []string, stdout io.Writer) error {
 	switch {
 	case len(args) == 2 && args[0] == "up":
 		return up(ctx, args[1], stdout)
+	case len(args) == 2 && args[0] == "bare":
+		return upBare(ctx, args[1], stdout)
 	case len(args) == 1 && args[0] == "down":
 		return machines.Down(ctx, labName)
 	}
-	return errors.New("usage: lab up PACKAGE.deb | lab down")
+	return errors.New("usage: lab up PACKAGE.deb | lab bare PACKAGE.deb | lab down")
 }
 
 // bootTimeout is twice the time of the first boot, including the image build, on two busy cores.
 const bootTimeout = 25 * time.Minute
+
+func upBare(ctx context.Context, deb string, stdout io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
+	defer cancel()
+	l, err := machines.UpBare(ctx, labName, ".", deb, 3)
+	if errors.Is(err, machines.ErrExists) {
+		return fmt.Errorf("%w: run 'make lab-down' to remove it", err)
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(stdout, "Try:\n\n  docker exec -it %s orchctl setup root@n1 admin@n2 root@n3\n\nRun 'make lab-down' to remove the machines.\n", l.Client)
+	return nil
+}
 
 func up(ctx context.Context, deb string, stdout io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
