@@ -213,7 +213,7 @@ check-aws: ## Check deploy/aws against a fake provider, if OpenTofu is installed
 	@scripts/check-aws
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-proxy simulate
+.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-proxy bench-wireguard test-wireguard-kernel simulate
 
 bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
@@ -238,6 +238,12 @@ bench-freeze: ## Measure how long a standby copy of 1 GiB pauses its container; 
 
 bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (ARGS='-loads small -rounds 5')
 	@$(GO) run ./scripts/bench/proxy $(ARGS)
+
+bench-wireguard: ## Compare a connection through the WireGuard tunnel with a plain one (needs root)
+	$(GO_TEST) -run '^$$' -bench Tunnel -benchtime 3s -count 3 ./agent/wireguard
+
+test-wireguard-kernel: ## Test the tunnel with Debian's kernel in qemu
+	scripts/wireguard-kernel
 
 simulate: ## Measure the leader with 100 simulated nodes and 1,000 containers (ARGS='-span 20s')
 	@$(GO) run ./scripts/bench/leader $(ARGS)

@@ -21,3 +21,10 @@ func defaultRouteAddr() string {
 	}
 	return ""
 }
+
+func (c Config) validateAdvertiseAddr(report func(flag, value, want string)) {
+	ip := net.ParseIP(c.AdvertiseAddr)
+	if c.AdvertiseAddr != "" && (!ip.IsGlobalUnicast() || (ip.To4() == nil) != (net.ParseIP(c.Addr).To4() == nil)) {
+		report("advertise-addr", c.AdvertiseAddr, "expected the IP address that NAT maps to --addr, of the same IP version")
+	}
+}

@@ -65,6 +65,8 @@ type Config struct {
 	SnapshotEvery time.Duration // snapshot-every
 	SnapshotKeep  int           // snapshot-keep: files
 
+	AdvertiseAddr string // advertise-addr: IP address that 1:1 NAT maps to Addr; empty for none
+
 	PublicAddrs []string // public-addr: this node's IP addresses in DNSName; defaults to Addr
 	DNSName     string   // dns-name: DNS name to keep pointed at healthy nodes; empty for none
 	DNSServer   string   // dns-server: host or host:port that accepts the updates
@@ -217,6 +219,7 @@ func (c Config) Validate() error {
 		}
 	}
 	c.validateDNSFailover(report)
+	c.validateAdvertiseAddr(report)
 	if c.Profile != "lan" && c.Profile != "cloud" && c.Profile != "wan" {
 		report("profile", c.Profile, `expected "lan", "cloud" or "wan"`)
 	}

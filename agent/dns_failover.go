@@ -44,6 +44,9 @@ func (c Config) clientAddrs() []string {
 	if len(c.PublicAddrs) > 0 {
 		return c.PublicAddrs
 	}
+	if c.AdvertiseAddr != "" {
+		return []string{c.AdvertiseAddr}
+	}
 	return []string{c.Addr}
 }
 

@@ -15,6 +15,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/datadir"
 	"orch/agent/firewall"
+	"orch/agent/wireguard"
 	"orch/fsm"
 )
 
@@ -138,6 +139,9 @@ func (c Config) daemonPorts() (ports []uint16) {
 // peerAddrs returns the addresses of all nodes that have not left, including dead ones.
 func (f *firewallSync) peerAddrs() (addrs []netip.Addr) {
 	for _, o := range f.views.KnownNodes() {
+		if p, ok := f.views.View().WireGuardPeer(o.ID); ok {
+			addrs = append(addrs, wireguard.Addr(p))
+		}
 		if a, err := netip.ParseAddr(o.Addr); err == nil && o.Status != fsm.NodeLeft {
 			addrs = append(addrs, a)
 		}

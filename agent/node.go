@@ -17,6 +17,7 @@ import (
 	"orch/agent/failover"
 	"orch/agent/handover"
 	"orch/agent/watchdog"
+	"orch/agent/wireguard"
 	"orch/agent/worker"
 	"orch/fsm"
 	"orch/proxy"
@@ -45,6 +46,7 @@ type Node struct {
 	watchdog *watchdog.Client
 	leases   *leaseRenewer
 	firewall *firewallSync
+	tunnel   *wireguard.Tunnel
 
 	// Requests.
 	proxy        *proxy.Proxy
@@ -92,6 +94,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.restarts = newLocalRestarts(m.Views.Store.Poke)
 	n.firewall = &firewallSync{cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.discovery.Block(), log: n.log}
 	n.firewall.publishedPorts = n.openPublishedPorts
+	n.tunnel = newTunnel(n)
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
@@ -99,6 +102,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 			addr, _ := dialAddr(v, row, cfg.NodeID)
 			return addr
 		},
+		Dial: control.DialWith(n.tunnel.Dial),
 		Exec: withSecrets(n.unlessFrozen(healthCommandRunner(eng, m.Identity.ClusterID)), m.Views.Store.View, m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 	n.volumes = newNodeVolumes(n)
@@ -125,6 +129,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig := cfg.Requests.proxyConfig()
 	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
 	proxyConfig.Nodes = &containerDialer{peers: m.Peers, log: n.log}
+	proxyConfig.Dial = n.tunnel.Dial
 	if n.discovery != nil {
 		proxyConfig.IsLocalPeer = n.discovery.Allows
 	}
@@ -153,7 +158,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, keyring: m.Keyring, auth: m.Auth,
 		clock: m.Clock, gossip: m.Gossip, firewall: n.firewall, discovery: n.discovery, https: n.https, worker: n.worker,
 		proxy: n.proxy, predecessor: n.predecessor, images: n.images.store, backups: n.backups, failover: n.failover,
-		redirect: n.redirect, leases: n.leases,
+		redirect: n.redirect, leases: n.leases, tunnel: n.tunnel,
 	}
 	n.notifications = newNotifyService(n)
 }

@@ -94,6 +94,7 @@ func (s *notifyService) NodeProblems() api.NodeProblems {
 	leader := s.member.Views.Leader()
 	return api.NodeProblems{
 		Impaired: slices.Concat(s.status.raftImpairments(leader, nil, nil), s.status.nodeImpairments(s.member.Views.View()),
+			s.status.tunnelImpairments(),
 			s.status.reportedImpairments()),
 		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.notifier.Outage()),
 	}

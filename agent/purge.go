@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"orch/agent/datadir"
+	"orch/agent/wireguard"
 )
 
 // The container labels that the worker sets.
@@ -73,6 +74,9 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 		return id.NodeID, len(list), err
 	}
 	if err := removeServiceAddresses(ctx, dir.Path); err != nil {
+		return id.NodeID, len(list), err
+	}
+	if err := wireguard.Remove(dir.Path, id.ClusterID, id.NodeID); err != nil {
 		return id.NodeID, len(list), err
 	}
 	if cfg.Firewall == firewallOff {

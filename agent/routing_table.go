@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/specfile"
+	"orch/agent/wireguard"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -133,7 +134,8 @@ func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
 }
 
 // dialAddr returns the address at which node self reaches a container: the bridge address on the
-// same machine, which bypasses docker-proxy, and otherwise the published port.
+// same machine, which bypasses docker-proxy, and otherwise the published port. With WireGuard, only
+// wireguard.Tunnel.Dial can connect to the latter.
 func dialAddr(v *fsm.State, c fsm.Container, self string) (addr string, direct bool) {
 	if c.Node == self && c.LocalAddr != "" {
 		return c.LocalAddr, true
@@ -141,6 +143,10 @@ func dialAddr(v *fsm.State, c fsm.Container, self string) (addr string, direct b
 	n, ok := v.Node(c.Node)
 	if !ok {
 		return "", false
+	}
+	if v.WireGuard.Mode == fsm.WireGuardOn && c.Node != self {
+		peer, _ := v.WireGuardPeer(c.Node) // a node without an entry must be unreachable
+		n.Addr = wireguard.Addr(peer).String()
 	}
 	return net.JoinHostPort(n.Addr, strconv.Itoa(c.Port)), false
 }

@@ -10,6 +10,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/datadir"
 	"orch/agent/handover"
+	"orch/agent/wireguard"
 )
 
 // transferTimeout bounds a leadership transfer, and the closing of the Raft log.
@@ -86,7 +87,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 func (n *Node) clusterConfig() cluster.Config {
 	c := n.cfg
 	return cluster.Config{
-		NodeID: c.NodeID, Version: c.Version, DataDir: c.DataDir, Profile: c.Profile,
+		NodeID: c.NodeID, Version: c.Version, DataDir: c.DataDir, Profile: c.Profile, AdvertiseAddr: c.AdvertiseAddr,
 		Addr: c.Addr, APIAddr: c.APIAddr, RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, ProxyAddr: c.ProxyAddr,
 		Report: func() api.Report { return n.status.Report() }, Stop: n.stop, Logger: c.Logger, Registry: c.Registry,
 	}
@@ -97,6 +98,9 @@ func (n *Node) clusterConfig() cluster.Config {
 func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	clusterID := n.member.Identity.ClusterID()
 	n.firewall.remove()
+	if err := wireguard.Remove(dir.Path, clusterID, n.cfg.NodeID); err != nil {
+		n.log.Warn("failed to remove the WireGuard tunnel", "reason", err)
+	}
 	if err := removeServiceAddresses(context.WithoutCancel(n.ctx), n.cfg.DataDir); err != nil {
 		n.log.Warn("failed to remove the service addresses", "reason", err)
 	}

@@ -18,6 +18,7 @@ import (
 	"orch/agent/failover"
 	"orch/agent/handover"
 	"orch/agent/images"
+	"orch/agent/wireguard"
 	"orch/agent/worker"
 	"orch/fsm"
 	"orch/proxy"
@@ -35,6 +36,7 @@ type statusReporter struct {
 	clock       *cluster.Clock
 	gossip      *cluster.Gossip
 	firewall    *firewallSync
+	tunnel      *wireguard.Tunnel
 	https       *httpsListener
 	discovery   *discovery.Discovery // nil without service discovery
 	worker      *worker.Worker
@@ -94,6 +96,7 @@ func (sr *statusReporter) Report() api.Report {
 	}
 	r.TrustIndex, _, _ = sr.auth.SyncStatus()
 	r.Public, r.Impaired = sr.cfg.clientAddrs(), sr.reportedImpairments()
+	r.WireGuard = sr.tunnelImpairments()
 	index, loads := sr.predecessor.MergeLoads(sr.proxy.TableIndex(), sr.proxy.InFlight())
 	r.ServingIndex = index
 	for _, l := range loads {
@@ -120,6 +123,7 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, clusterImpairments(v, now)...)
 	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
+	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
 	s.Notes = slices.Concat(volumeNotes(v), control.MemoryNotes(v), backupNotes(v), sr.redirect.notes())
 	return s
 }

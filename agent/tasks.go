@@ -31,6 +31,7 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 		{"memory report", m.ReportMemory},
 		{"state relay", m.RelayState},
 		{"firewall", n.firewall.run},
+		{"wireguard", n.runTunnel},
 		{"images", n.images.store.Run},
 		{"bundles", n.mounts.store.Run},
 		{"key sync", func(ctx context.Context) error { return m.Auth.Run(ctx, m.Views.Subscribe, m.Gossip.SetKeys) }},

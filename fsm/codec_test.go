@@ -202,6 +202,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 		"snapshot-8": level5, "snapshot-9": level6, "snapshot-10": level7, "snapshot-11": containerSettings, "snapshot-12": level8,
 		"snapshot-13": level9, "snapshot-14": level11, "snapshot-separated": separated, "snapshot-level-13": level13Snapshot(),
 		"snapshot-level-14": level14Snapshot(), "snapshot-level-15": level15Snapshot(), "snapshot-level-16": level16Snapshot(),
+		"snapshot-level-17": level17Snapshot(),
 	}
 	maps.Copy(snapshots, level12Snapshots())
 	set := map[string]bool{}

@@ -127,6 +127,10 @@ const (
 	KindRemoveNotifyTarget Kind = 161
 	KindUpdateAlerts       Kind = 162
 	KindReportDelivery     Kind = 163
+
+	// WireGuard uses 170 to 179.
+	KindSetWireGuard    Kind = 170
+	KindReportWireGuard Kind = 171
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -251,6 +255,9 @@ var formats = [256]commandFormat{
 	KindRemoveNotifyTarget: formatOf[RemoveNotifyTarget](1),
 	KindUpdateAlerts:       formatOf[UpdateAlerts](1),
 	KindReportDelivery:     formatOf[ReportDelivery](1),
+
+	KindSetWireGuard:    formatOf[SetWireGuard](1),
+	KindReportWireGuard: formatOf[ReportWireGuard](1),
 }
 
 // Command is one change of the state.

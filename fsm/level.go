@@ -19,7 +19,7 @@ import (
 
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
 // predates levels.
-const NewestLevel = 16
+const NewestLevel = 17
 
 // ComposeLevel introduced what Compose files need, such as published ports, aliases, services that
 // run once and containers without limits, and scheduled jobs.

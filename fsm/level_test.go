@@ -119,6 +119,9 @@ func TestRequiredLevel(t *testing.T) {
 			"161-remove-notify-target": {16, "name"},
 			"162-update-alerts":        {16, "seen"},
 			"163-report-delivery":      {16, "name"},
+
+			"170-set-wireguard":    {17, "mode"},
+			"171-report-wireguard": {17, "node"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

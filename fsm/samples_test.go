@@ -145,6 +145,9 @@ func samples() map[string]Command {
 
 		"80-report-memory": ReportMemory{Node: "n1", MemoryMiB: 3900},
 
+		"170-set-wireguard":    SetWireGuard{Mode: WireGuardOn, By: "alice"},
+		"171-report-wireguard": wireGuardReport(1, true),
+
 		"05-put-service-named-user": PutService{Spec: Spec{Name: "db", Image: "postgres:16", User: "postgres"}},
 		"05-put-service-container-options": PutService{Spec: Spec{
 			Name: "db", Image: "postgres:16", Hostname: "primary", Init: new(false), ShmSize: "256m", Ulimits: map[string]Ulimit{"nofile": {1024, 4096}},

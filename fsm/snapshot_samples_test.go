@@ -94,3 +94,10 @@ func level16Snapshot() *State {
 		}},
 	}}
 }
+
+// level17Snapshot is a state that sets every field of level 17.
+func level17Snapshot() *State {
+	return &State{Level: 17, Applied: 50, WireGuard: WireGuard{Mode: WireGuardOn, Peers: []WireGuardPeer{
+		{Node: "n1", NodeKey: "5fe1", Number: 1, PublicKey: wireGuardReport(1, true).PublicKey, BindAddr: "10.0.0.1", Ready: true},
+	}}}
+}

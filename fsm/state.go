@@ -113,6 +113,8 @@ type State struct {
 	UsedReplicas []string `json:"used_replicas,omitempty" level:"14"`
 
 	Notifications Notifications `json:"notifications,omitzero" level:"16"`
+
+	WireGuard WireGuard `json:"wireguard,omitzero" level:"17"`
 }
 
 // Service is a spec together with the service's cluster-wide state.

@@ -2,7 +2,9 @@ package proxy
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
+	"net"
 	"net/netip"
 	"time"
 
@@ -81,6 +83,8 @@ type Config struct {
 	Nodes Nodes
 	// IsLocalPeer reports whether a peer may use service discovery addresses. If it is nil, all may.
 	IsLocalPeer func(netip.Addr) bool
+	// Dial connects to a row, with the settings of d. If it is nil, d is used directly.
+	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 }
 
 // Fixed limits for upstream connections. The first three are also the defaults of MaxHead,

@@ -38,7 +38,7 @@ var errStaleConn = errors.New("the idle connection is stale")
 // connect opens a connection to a row. A local shortage of file descriptors or ports is not blamed
 // on the row.
 func (p *Proxy) connect(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := p.dialer.DialContext(ctx, network, addr)
+	c, err := p.openSocket(ctx, network, addr)
 	if err == nil {
 		return c, nil
 	}
@@ -189,4 +189,11 @@ func send(fd uintptr, b []byte, flags uintptr) (int, syscall.Errno) {
 		}
 		return int(n), 0
 	}
+}
+
+func (p *Proxy) openSocket(ctx context.Context, network, addr string) (net.Conn, error) {
+	if p.cfg.Dial != nil {
+		return p.cfg.Dial(ctx, p.dialer, network, addr)
+	}
+	return p.dialer.DialContext(ctx, network, addr)
 }

@@ -54,6 +54,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"POST /v1/transfer": "node admin", "POST /v1/chaos": "node admin",
 		"GET /v1/images": anyRole, "GET /v1/registries": anyRole, "POST /v1/images/offer": deploy, "PUT /v1/images/layer?from=0&size=1": deploy, "POST /v1/images": deploy, "POST /v1/images/prune": deploy,
 		"GET /v1/notify": admin, "POST /v1/notify": admin, "DELETE /v1/notify/NAME": admin, "POST /v1/notify/NAME/test": admin, "GET /v1/node/problems": nodes,
+		"POST /v1/wireguard":  admin,
 		"POST /v1/registries": deploy, "DELETE /v1/registries/a.example": deploy,
 		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
 		"POST /v1/volumes/data/verify": deploy, "GET /v1/volumes/data/verify": anyRole,

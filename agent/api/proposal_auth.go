@@ -21,6 +21,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
+	fsm.KindSetWireGuard: fsm.RoleAdmin,
 }
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only
@@ -48,6 +49,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.EndVerification:
 		return requireSelf(c.Node)
 	case fsm.ReportResponses:
+		return requireSelf(c.Node)
+	case fsm.ReportWireGuard:
 		return requireSelf(c.Node)
 	case fsm.ReportMemory:
 		return requireSelf(c.Node)

@@ -231,6 +231,7 @@ func (s *Server) routes() http.Handler {
 	s.jobRoutes(anyRole, deploy)
 	s.statsRoutes(anyRole, nodesOnly)
 	s.notifyRoutes(admin, nodesOnly)
+	admin("POST /v1/wireguard", s.setWireGuard)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)
 	s.volumeRoutes(anyRole, deploy, admin, nodesOnly)

@@ -66,8 +66,10 @@ type Status struct {
 	Nodes       []NodeInfo      `json:"nodes"`
 	Pending     []Pending       `json:"pending"`
 	Impaired    []Impairment    `json:"impaired"`
-	Upgrade     Upgrade         `json:"upgrade"`
-	Votes       Votes           `json:"votes"`
+	// WireGuard is absent if the tunnel between nodes was never turned on.
+	WireGuard fsm.WireGuardMode `json:"wireguard,omitempty"`
+	Upgrade   Upgrade           `json:"upgrade"`
+	Votes     Votes             `json:"votes"`
 	// Notes describe things that work but deserve attention.
 	Notes []string `json:"notes,omitempty"`
 }
@@ -170,6 +172,8 @@ type Report struct {
 	Public []string `json:"public,omitempty"`
 	// Impaired lists the leader duties that it cannot perform, now or if it is elected.
 	Impaired []Impairment `json:"impaired,omitempty"`
+	// WireGuard is its problem with the tunnel between nodes, if any.
+	WireGuard []Impairment `json:"wireguard,omitempty"`
 }
 
 // Load is the number of requests a node has in flight on a row.

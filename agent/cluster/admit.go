@@ -140,7 +140,7 @@ func (a *Admitter) JoinToken(context.Context) (api.JoinToken, error) {
 	if err != nil {
 		return api.JoinToken{}, err
 	}
-	return api.JoinToken{Token: token.String(), Addr: a.cfg.APIAddr, Expires: time.UnixMilli(t.Expires).UTC(), Uses: t.Uses}, nil
+	return api.JoinToken{Token: token.String(), Addr: a.cfg.advertised(a.cfg.APIAddr), Expires: time.UnixMilli(t.Expires).UTC(), Uses: t.Uses}, nil
 }
 
 // NewJoinToken replaces the join token and returns the new one.

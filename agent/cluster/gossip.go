@@ -39,10 +39,14 @@ func (g *Gossip) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("--gossip-addr %q: %w", g.cfg.GossipAddr, err)
 	}
+	advertised, err := netip.ParseAddrPort(g.cfg.advertised(g.cfg.GossipAddr))
+	if err != nil {
+		return fmt.Errorf("--advertise-addr %q: %w", g.cfg.AdvertiseAddr, err)
+	}
 	list, err := membership.New(membership.Config{
 		ID: g.cfg.NodeID, BindAddr: at.Addr().String(), BindPort: int(at.Port()), ClusterID: g.identity.ClusterID(),
 		Keys: g.auth.GossipKeys(), Timings: timings, Allow: g.allowMember, Logger: g.cfg.Logger, Registry: g.cfg.Registry,
-		Meta: g.nodeMeta(), Gone: g.isAddrAbandoned,
+		Meta: g.nodeMeta(), Gone: g.isAddrAbandoned, AdvertiseAddr: advertised.Addr().String(),
 	})
 	if err != nil {
 		return err
@@ -72,7 +76,8 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 // nodeMeta returns the metadata that this node advertises.
 func (g *Gossip) nodeMeta() membership.Meta {
 	return membership.Meta{
-		API: g.cfg.APIAddr, Raft: g.cfg.RaftAddr, Proxy: g.cfg.ProxyAddr, Version: g.cfg.Version, Epoch: g.identity.Epoch(),
+		API: g.cfg.advertised(g.cfg.APIAddr), Raft: g.cfg.advertised(g.cfg.RaftAddr), Proxy: g.cfg.advertised(g.cfg.ProxyAddr),
+		Version: g.cfg.Version, Epoch: g.identity.Epoch(),
 	}
 }
 

@@ -195,7 +195,7 @@ func (j *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
 		case <-tick.C:
 		case <-ctx.Done():
 			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s ('orchctl status' there has details); the node is promoted automatically once it can",
-				cluster, j.cfg.RaftAddr)
+				cluster, j.cfg.advertised(j.cfg.RaftAddr))
 		}
 	}
 }

@@ -7,10 +7,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,6 +31,7 @@ const checkInterval = time.Second
 type Config struct {
 	NodeID, Version, DataDir, Profile              string
 	Addr, APIAddr, RaftAddr, GossipAddr, ProxyAddr string
+	AdvertiseAddr                                  string
 
 	// Report returns this node's own report.
 	Report func() api.Report
@@ -42,8 +45,8 @@ type Config struct {
 // nodeRecord returns this node as the state records it. key is the digest of its public key.
 func (c Config) nodeRecord(key string) fsm.Node {
 	return fsm.Node{
-		ID: c.NodeID, Addr: c.Addr, APIAddr: c.APIAddr, RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, ProxyAddr: c.ProxyAddr,
-		Version: c.Version, Key: key,
+		ID: c.NodeID, Addr: cmp.Or(c.AdvertiseAddr, c.Addr), APIAddr: c.advertised(c.APIAddr), RaftAddr: c.advertised(c.RaftAddr),
+		GossipAddr: c.advertised(c.GossipAddr), ProxyAddr: c.advertised(c.ProxyAddr), Version: c.Version, Key: key,
 	}
 }
 
@@ -141,6 +144,9 @@ func (m *Member) OpenLog() (err error) {
 	layer, err := m.Auth.ListenRaft(m.cfg.RaftAddr, m.Rejections.HandshakeReporter("raft"))
 	if err != nil {
 		return err
+	}
+	if addr, err := netip.ParseAddrPort(m.cfg.advertised(m.cfg.RaftAddr)); err == nil && m.cfg.AdvertiseAddr != "" {
+		layer = advertisedLayer{layer, addr}
 	}
 	machine := &stateMachine{Store: m.Views.Store, clock: m.Clock}
 	raft, err := consensus.Open(consensus.Config{

@@ -60,6 +60,13 @@ func newProber(dial func(ctx context.Context, network, addr string) (net.Conn, e
 	return &prober{wrappedDial, http1, http2}
 }
 
+// DialWith returns a Config.Dial that passes the default dialer to dial.
+func DialWith(dial func(context.Context, net.Dialer, string, string) (net.Conn, error)) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		return dial(ctx, net.Dialer{Timeout: dialTimeout}, network, addr)
+	}
+}
+
 // dialError wraps an error that occurred before a connection was made.
 type dialError struct{ error }
 

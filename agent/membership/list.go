@@ -8,6 +8,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,8 +38,10 @@ type Config struct {
 	BindPort  int      // used for both TCP and UDP
 	ClusterID string   // packets from other clusters are dropped
 	Keys      [][]byte // 32 bytes each; the first one encrypts. Without keys, BindAddr must be a loopback address
-	Meta      Meta
-	Timings   Timings // from Profile
+	// AdvertiseAddr, if set, is the IP address that other nodes dial instead of BindAddr.
+	AdvertiseAddr string
+	Meta          Meta
+	Timings       Timings // from Profile
 	// Allow returns an error for a node that must not be a member. It is called with memberlist's
 	// lock held, so it must return quickly and must not call the List. If it is nil, every node
 	// with the cluster's ID and key is allowed.
@@ -244,7 +247,7 @@ func (l *List) memberlistConfig() *memberlist.Config {
 	l.cfg.Timings.apply(c)
 	c.Name, c.Label = l.cfg.ID, l.cfg.ClusterID
 	c.BindAddr, c.BindPort = l.cfg.BindAddr, l.cfg.BindPort
-	c.AdvertiseAddr, c.AdvertisePort = l.cfg.BindAddr, l.cfg.BindPort
+	c.AdvertiseAddr, c.AdvertisePort = cmp.Or(l.cfg.AdvertiseAddr, l.cfg.BindAddr), l.cfg.BindPort
 	c.Keyring = l.keys
 	c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
 	c.EnableCompression = false // messages are small, and decompression is an attack surface

@@ -79,9 +79,12 @@ func (t *transport) bind(addr *net.TCPAddr) (err error) {
 func (t *transport) addr() *net.TCPAddr { return t.tcp.Addr().(*net.TCPAddr) }
 
 // FinalAdvertiseAddr implements memberlist.Transport. A node advertises the address that it listens
-// on.
-func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	addr := t.addr()
+// on, unless another is configured.
+func (t *transport) FinalAdvertiseAddr(configured string, _ int) (net.IP, int, error) {
+	addr := *t.addr()
+	if ip := net.ParseIP(configured); ip != nil {
+		addr.IP = ip
+	}
 	if short := addr.IP.To4(); short != nil { // peers compare addresses byte by byte
 		return short, addr.Port, nil
 	}

@@ -29,7 +29,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()))
 	addGroup("Cluster", a.setupCommand(), a.initCommand(),
-		a.statusCommand(), a.uiCommand(), service(a.statsCommand()), a.eventsCommand(), a.notifyCommand(),
+		a.statusCommand(), a.uiCommand(), service(a.statsCommand()), a.eventsCommand(), a.notifyCommand(), a.wireGuardCommand(),
 		a.upgradeCommand(), node(a.transferCommand()))
 	addGroup("Nodes", sameAs("node ls", a.nodesCommand()), a.nodeCommand(), a.joinCommand(), a.leaveCommand(),
 		sameAs("node drain", node(a.drainCommand())), sameAs("node undrain", node(a.undrainCommand())),

@@ -96,6 +96,9 @@ func statusTable(w io.Writer, s api.Status) {
 	if s.Votes.All > 0 {
 		fmt.Fprintf(w, "Quorum\t%s\n", describeQuorum(s.Votes))
 	}
+	if s.WireGuard != "" {
+		fmt.Fprintf(w, "WireGuard\t%s\n", s.WireGuard)
+	}
 	fmt.Fprintf(w, "Turns\t%s\n\n", s.TurnMode)
 	for _, i := range s.Impaired {
 		since := ""

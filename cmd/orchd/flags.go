@@ -14,6 +14,7 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 	f.StringVar(&cfg.VolumeDir, "volume-dir", "", "Directory for volumes (default DATA-DIR/volumes)")
 	f.StringVar(&cfg.Addr, "addr", cfg.Addr,
 		"IP address for peers and published container ports, or auto for the address of the default route's interface")
+	f.StringVar(&cfg.AdvertiseAddr, "advertise-addr", "", "IP address at which other nodes reach ADDR through 1:1 NAT (default ADDR)")
 	f.StringVar(&cfg.ProxyAddr, "proxy-addr", "", "Public address of the proxy (default ADDR:80)")
 	f.StringVar(&cfg.APIAddr, "api-addr", "", "API address (default ADDR:7480)")
 	f.StringVar(&cfg.RaftAddr, "raft-addr", "", "Raft address (default ADDR:7481)")

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+const (
+	// wireGuardWait is the default of --timeout while the tunnel starts.
+	wireGuardWait = time.Minute
+	wireGuardPoll = 500 * time.Millisecond
+)
+
+// wireGuardStatus is the output of the wireguard commands.
+type wireGuardStatus struct {
+	Mode     fsm.WireGuardMode `json:"mode"`
+	Problems []string          `json:"problems,omitempty"`
+}
+
+func (s wireGuardStatus) String() string {
+	text := "WireGuard is " + string(s.Mode)
+	if s.Mode != fsm.WireGuardOn {
+		text += ": requests between nodes are not encrypted"
+	}
+	return strings.Join(append([]string{text}, s.Problems...), "\n  ")
+}
+
+func (a *app) wireGuardCommand() *cobra.Command {
+	subcommand := func(use, short string, run func(context.Context, *api.Client) (wireGuardStatus, error)) *cobra.Command {
+		return &cobra.Command{
+			Use: use, Short: short, Args: cobra.NoArgs, Example: "  orchctl wireguard " + use,
+			RunE: func(cmd *cobra.Command, _ []string) error {
+				if use == "on" && !cmd.Flags().Changed("timeout") {
+					a.timeout = wireGuardWait
+				}
+				return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+					s, err := run(ctx, c)
+					if err != nil {
+						return err
+					}
+					return a.print(s, func(w io.Writer) { fmt.Fprintln(w, s) })
+				})
+			},
+		}
+	}
+	return parentCommand("wireguard", "Encrypt requests between nodes (on, off, status)",
+		subcommand("on", "Turn the tunnel on, and wait until every node uses it", turnWireGuardOn),
+		subcommand("off", "Send requests between nodes unencrypted", func(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
+			return wireGuardStatus{Mode: fsm.WireGuardOff}, c.SetWireGuard(ctx, fsm.WireGuardOff)
+		}),
+		subcommand("status", "Show whether the tunnel is on, and its problems", readWireGuardStatus))
+}
+
+func readWireGuardStatus(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
+	status, err := c.Status(ctx)
+	s := wireGuardStatus{Mode: cmp.Or(status.WireGuard, fsm.WireGuardOff)}
+	for _, i := range status.Impaired {
+		if i.What == api.WireGuardImpairment {
+			s.Problems = append(s.Problems, i.Reason)
+		}
+	}
+	return s, err
+}
+
+func turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
+	last := wireGuardStatus{Mode: fsm.WireGuardStarting}
+	if err := c.SetWireGuard(ctx, fsm.WireGuardOn); err != nil {
+		return last, err
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return last, fmt.Errorf("stopped waiting, but the nodes keep trying. %s", last)
+		case <-time.After(wireGuardPoll):
+		}
+		switch s, err := readWireGuardStatus(ctx, c); {
+		case err == nil && s.Mode == fsm.WireGuardOn && len(s.Problems) == 0:
+			return s, nil
+		case err == nil:
+			last = s
+		case len(last.Problems) == 0:
+			last.Problems = []string{err.Error()}
+		}
+	}
+}

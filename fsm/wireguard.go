@@ -1,0 +1,155 @@
+package fsm
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// WireGuardLevel introduced the tunnel between nodes.
+const WireGuardLevel = 17
+
+// MaxWireGuardPeers is the number of addresses in the tunnel's network.
+const MaxWireGuardPeers = 254
+
+// WireGuardMode says how nodes reach the containers of other nodes.
+type WireGuardMode string
+
+// The modes. The zero value means that WireGuard was never turned on.
+const (
+	WireGuardOff      WireGuardMode = "off"
+	WireGuardStarting WireGuardMode = "starting" // nodes test the tunnel; traffic is still plain
+	WireGuardOn       WireGuardMode = "on"
+)
+
+// WireGuard is the state of the tunnel between nodes.
+type WireGuard struct {
+	Mode WireGuardMode `json:"mode"`
+	// Peers may include removed nodes; see State.WireGuardPeer.
+	Peers []WireGuardPeer `json:"peers,omitempty"` // by Number
+}
+
+// Enabled reports whether nodes maintain the tunnel.
+func (w WireGuard) Enabled() bool { return w.Mode == WireGuardStarting || w.Mode == WireGuardOn }
+
+// WireGuardPeer is one node's end of the tunnel.
+type WireGuardPeer struct {
+	Node      string `json:"node"`
+	NodeKey   string `json:"node_key,omitempty"` // Node.Key, because a later node may have the same ID
+	Number    int    `json:"number"`             // determines its address in the tunnel
+	PublicKey string `json:"public_key"`
+	BindAddr  string `json:"bind_addr"`       // address that its containers are published on
+	Ready     bool   `json:"ready,omitempty"` // it reached all others while the tunnel was starting
+}
+
+// WireGuardPeer returns the entry of a node that is a member and has reported its key.
+func (s *State) WireGuardPeer(node string) (WireGuardPeer, bool) {
+	if n, ok := s.Node(node); ok && n.Status != NodeLeft {
+		for _, p := range s.WireGuard.Peers {
+			if p.Node == node && p.NodeKey == n.Key {
+				return p, true
+			}
+		}
+	}
+	return WireGuardPeer{}, false
+}
+
+// SetWireGuard starts the tunnel (WireGuardOn) or turns it off.
+type SetWireGuard struct {
+	Mode WireGuardMode `json:"mode" level:"17"`
+	By   string        `json:"by,omitempty"`
+}
+
+// Kind implements Command.
+func (SetWireGuard) Kind() Kind { return KindSetWireGuard }
+
+func (c SetWireGuard) author() string { return c.By }
+
+func (c SetWireGuard) apply(d *draft) (any, error) {
+	w := &d.WireGuard
+	switch {
+	case c.Mode != WireGuardOn && c.Mode != WireGuardOff:
+		return nil, fmt.Errorf(`%w: mode is %q, expected "on" or "off"`, ErrOutOfRange, truncate(string(c.Mode)))
+	case c.Mode == WireGuardOff && w.Enabled():
+		w.Mode = WireGuardOff
+		d.addEvent("wireguard-off", "", 0, "", "requests between nodes are not encrypted")
+	case c.Mode == WireGuardOn && !w.Enabled():
+		w.Mode, w.Peers = WireGuardStarting, slices.Clone(w.Peers)
+		for i := range w.Peers {
+			w.Peers[i].Ready = false
+		}
+		d.addEvent("wireguard-starting", "", 0, "", "the nodes are testing the tunnel")
+	}
+	return nil, nil
+}
+
+// ReportWireGuard records a node's public key. It turns a starting tunnel on once every live node
+// is ready.
+type ReportWireGuard struct {
+	Node      string `json:"node" level:"17"`
+	PublicKey string `json:"public_key"`
+	BindAddr  string `json:"bind_addr"`
+	Ready     bool   `json:"ready,omitempty"`
+}
+
+// Kind implements Command.
+func (ReportWireGuard) Kind() Kind { return KindReportWireGuard }
+
+func (c ReportWireGuard) validate() error {
+	key, err := base64.StdEncoding.DecodeString(c.PublicKey)
+	if err != nil || len(key) != 32 || base64.StdEncoding.EncodeToString(key) != c.PublicKey {
+		return fmt.Errorf("%w: public_key is %q, expected 32 bytes in base64", ErrOutOfRange, truncate(c.PublicKey))
+	}
+	if a, err := netip.ParseAddr(c.BindAddr); err != nil || a.Unmap().WithZone("").String() != c.BindAddr {
+		return fmt.Errorf("%w: bind_addr is %q, expected an IP address", ErrOutOfRange, truncate(c.BindAddr))
+	}
+	return nil
+}
+
+func (c ReportWireGuard) apply(d *draft) (any, error) {
+	n, ok := d.Node(c.Node)
+	if !ok || n.Status == NodeLeft {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchNode, truncate(c.Node))
+	}
+	if err := c.validate(); err != nil || !d.WireGuard.Enabled() {
+		return nil, err
+	}
+	var peers []WireGuardPeer
+	for _, p := range d.WireGuard.Peers {
+		if _, member := d.WireGuardPeer(p.Node); !member || p.Node == c.Node {
+			continue
+		}
+		if p.BindAddr != c.BindAddr && p.PublicKey != c.PublicKey {
+			peers = append(peers, p)
+		} else if other, _ := d.Node(p.Node); !other.Status.gone() { // a new machine may get a dead one's address
+			return nil, fmt.Errorf("%w: node %s has the same key or --addr (%s); both must be unique", ErrExists, p.Node, p.BindAddr)
+		}
+	}
+	old, _ := d.WireGuardPeer(c.Node)
+	number := max(old.Number, 1)
+	for slices.ContainsFunc(peers, func(p WireGuardPeer) bool { return p.Number == number }) {
+		number++
+	}
+	if number > MaxWireGuardPeers {
+		return nil, fmt.Errorf("%w: the tunnel connects at most %d nodes", ErrOutOfRange, MaxWireGuardPeers)
+	}
+	peers = append(peers, WireGuardPeer{Node: n.ID, NodeKey: n.Key, Number: number, PublicKey: c.PublicKey, BindAddr: c.BindAddr, Ready: c.Ready})
+	slices.SortFunc(peers, func(a, b WireGuardPeer) int { return a.Number - b.Number })
+	if !slices.Equal(peers, d.WireGuard.Peers) {
+		d.WireGuard.Peers, d.Changed = peers, d.index
+	}
+	if d.WireGuardCanTurnOn() {
+		d.WireGuard.Mode = WireGuardOn
+		d.addEvent("wireguard-on", "", 0, "", "every node reaches the others through the tunnel")
+	}
+	return nil, nil
+}
+
+// WireGuardCanTurnOn reports whether the tunnel is starting and every live node is ready.
+func (s *State) WireGuardCanTurnOn() bool {
+	return s.WireGuard.Mode == WireGuardStarting && !slices.ContainsFunc(s.Nodes, func(n Node) bool {
+		p, _ := s.WireGuardPeer(n.ID)
+		return !p.Ready && !n.Status.gone()
+	})
+}
