@@ -163,7 +163,7 @@ func (a *app) loginCommand() *cobra.Command {
 			if !pki.ValidName(name) || name == currentFile {
 				return fmt.Errorf("--name %q: use lower-case letters, digits, dots, dashes and underscores", name)
 			}
-			b.context, b.SSH = name, nil // a file from someone else must not choose where ssh logs in
+			b.context, b.SSH = name, nil // a file from another user must not choose where ssh logs in
 			if _, err := b.client(b.Addrs[0]); err != nil {
 				return err
 			}

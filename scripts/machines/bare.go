@@ -42,8 +42,8 @@ func UpBare(ctx context.Context, name, root, deb string, n int) (_ *Lab, err err
 	}
 	client := &Machine{Name: l.Client}
 	key, err := client.Exec(ctx, `dpkg-deb --fsys-tarfile /dist/*.deb | tar -xC / ./usr/bin/orchctl &&
-		ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 && cat /root/.ssh/id_ed25519.pub &&
-		echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >/root/.ssh/known_hosts`) // the host key is in the image
+		ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519 && cat ~/.ssh/id_ed25519.pub &&
+		echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >~/.ssh/known_hosts`) // the host key is in the image
 	if err != nil {
 		return nil, err
 	}

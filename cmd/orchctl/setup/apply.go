@@ -160,7 +160,7 @@ func (r *runner) formCluster(ctx context.Context, p plan) error {
 // minTokenLife is how long a token must remain valid to be used for a join.
 const minTokenLife = 10 * time.Minute
 
-// joinToken keeps a valid token, because somebody else may be about to use it.
+// joinToken keeps a valid token, because another user may be about to use it.
 func (m *machine) joinToken(ctx context.Context) (string, error) {
 	var t api.JoinToken
 	err := m.query(ctx, &t, "token", "show")
