@@ -3,8 +3,8 @@ package fsm
 import (
 	"encoding/base64"
 	"fmt"
-	"net/netip"
 	"slices"
+	"strings"
 )
 
 // WireGuardLevel introduced the tunnel between nodes.
@@ -101,7 +101,8 @@ func (c ReportWireGuard) validate() error {
 	if err != nil || len(key) != 32 || base64.StdEncoding.EncodeToString(key) != c.PublicKey {
 		return fmt.Errorf("%w: public_key is %q, expected 32 bytes in base64", ErrOutOfRange, truncate(c.PublicKey))
 	}
-	if a, err := netip.ParseAddr(c.BindAddr); err != nil || a.Unmap().WithZone("").String() != c.BindAddr {
+	const longestIPv6 = 39
+	if c.BindAddr == "" || len(c.BindAddr) > longestIPv6 || strings.Trim(c.BindAddr, "0123456789abcdef.:") != "" {
 		return fmt.Errorf("%w: bind_addr is %q, expected an IP address", ErrOutOfRange, truncate(c.BindAddr))
 	}
 	return nil

@@ -43,7 +43,7 @@ func wantedPeers(v *fsm.State, self string) (peers []wgtypes.PeerConfig) {
 		p, ok := v.WireGuardPeer(n.ID)
 		key, keyErr := wgtypes.ParseKey(p.PublicKey)
 		endpoint, addrErr := netip.ParseAddr(n.Addr)
-		if !ok || n.ID == self || keyErr != nil || addrErr != nil {
+		if !ok || n.ID == self || keyErr != nil || addrErr != nil || !bindAddr(p).IsValid() {
 			continue
 		}
 		bits := Addr(p).BitLen()

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strconv"
 	"syscall"
 
 	"orch/fsm"
@@ -42,7 +41,7 @@ func addrIn(network netip.Prefix, number int) netip.Addr {
 }
 
 func bindAddr(p fsm.WireGuardPeer) netip.Addr {
-	addr, _ := netip.ParseAddr(p.BindAddr) // checked by fsm.ReportWireGuard
+	addr, _ := netip.ParseAddr(p.BindAddr) // a peer with an invalid address gets no entry
 	return addr
 }
 
@@ -70,7 +69,7 @@ func (t *Tunnel) Dial(ctx context.Context, d net.Dialer, network, addr string) (
 	for _, p := range v.WireGuard.Peers {
 		if Addr(p) == to.Addr() {
 			d.Control = bindTo(InterfaceName(v.ClusterID, t.cfg.Node), d.Control)
-			return d.DialContext(ctx, network, net.JoinHostPort(p.BindAddr, strconv.Itoa(int(to.Port()))))
+			return d.DialContext(ctx, network, netip.AddrPortFrom(bindAddr(p), to.Port()).String())
 		}
 	}
 	if !v.WireGuard.Enabled() && to.Addr() != network4.Addr() { // a node whose own address is in the range

@@ -37,7 +37,7 @@ func TestConnectionsUseTheTunnelOrFail(t *testing.T) {
 	}
 }
 
-func TestRemovedNodeIsShutOut(t *testing.T) {
+func TestRemovedNodeIsRejected(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t, "192.0.2.")
 	b.cfg.View().Nodes[0].Status = fsm.NodeLeft

@@ -173,6 +173,15 @@ func TestWireGuardBehindNAT(t *testing.T) {
 	}
 	c.turnOnUnderLoad()
 
+	t.Log("a blocked port while the tunnel is on")
+	c.runOn(0, "iptables -w -I INPUT -p udp --dport 7484 -j DROP")
+	c.waitForOutput(`node n1: no response from n2.*\n.*only the tunnel`, "status")
+	if _, readable := c.capture(); readable {
+		t.Error("requests fell back to plain text")
+	}
+	c.runOn(0, "iptables -w -D INPUT -p udp --dport 7484 -j DROP")
+	c.waitForEncryptedRequests()
+
 	t.Log("a reload and a crash")
 	c.must(c.Nodes[1].Reload())
 	c.waitForEncryptedRequests()
