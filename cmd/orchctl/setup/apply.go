@@ -137,7 +137,11 @@ func (r *runner) formCluster(ctx context.Context, p plan) error {
 	}
 	// Before the joins, so that no request reaches a new node in plain text.
 	if p.wireGuard {
-		if err := r.step(ctx, first, "turning on WireGuard", nil, orchctlScript, "wireguard", "on", timeout); err != nil {
+		what := "turning on WireGuard"
+		if first.wireGuardOn {
+			what = "checking WireGuard"
+		}
+		if err := r.step(ctx, first, what, nil, orchctlScript, "wireguard", "on", timeout); err != nil {
 			return err
 		}
 	}

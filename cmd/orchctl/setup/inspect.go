@@ -19,9 +19,10 @@ var inspectScript string
 
 // machine is one of the machines that the user has named.
 type machine struct {
-	target      string
-	controlPath string
-	sudo        bool
+	target       string
+	controlPath  string
+	sudo         bool
+	unprivileged bool // so some facts are missing
 	facts
 	inspected   bool
 	clockOffset time.Duration
@@ -108,7 +109,8 @@ func (m *machine) connect(ctx context.Context) bool {
 		return false
 	}
 	m.sudo = string(out) == "sudo\n"
-	if !m.sudo && string(out) != "root\n" {
+	m.unprivileged = !m.sudo && string(out) != "root\n"
+	if m.unprivileged {
 		m.report("this user cannot use sudo without a password: connect as root, or add a NOPASSWD rule")
 	}
 	return true

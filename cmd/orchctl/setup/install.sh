@@ -23,7 +23,7 @@ install_deb() {
 		apt-get -q update && break
 		sleep 5
 	done
-	apt-get -qy --no-remove -o DPkg::Lock::Timeout=600 install "$package"
+	apt-get -qy --no-remove -o Dpkg::Use-Pty=0 -o DPkg::Lock::Timeout=600 install "$package"
 }
 
 install_rpm() {

@@ -107,7 +107,7 @@ func (m *machine) checkNetwork(wireGuard bool) {
 	if m.bindIP() == "" {
 		m.report("there is no IPv4 default route: choose an address with --node-addr")
 	}
-	if wireGuard && m.wireGuardSupport == "" {
+	if wireGuard && m.wireGuardSupport == "" && !m.unprivileged {
 		m.report("WireGuard needs its kernel module, or /dev/net/tun and wireguard-go: on a trusted network, pass --wireguard off")
 	}
 	for _, flag := range []string{"--api-addr", "--raft-addr", "--gossip-addr", "--socket", "--data-dir"} {
@@ -115,7 +115,7 @@ func (m *machine) checkNetwork(wireGuard bool) {
 			m.report("/etc/default/orchd sets %s, which setup does not support: manage this node by hand (docs/install.md)", flag)
 		}
 	}
-	if m.isMember() {
+	if m.isMember() || m.unprivileged && m.installed != "" {
 		return
 	}
 	ports := append(clusterPorts(wireGuard), "7483/tcp")
@@ -135,10 +135,11 @@ var nodeIDRE = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,62}$`)
 const renameAdvice = "change it with 'hostnamectl set-hostname NAME'"
 
 func (m *machine) checkMembership(first *machine) {
+	known := first.inspected && !first.unprivileged
 	switch {
-	case m.isMember() && first.inspected && !first.isMember():
+	case m.isMember() && known && !first.isMember():
 		m.report("it belongs to another cluster (%s): to add machines to that cluster, name this one first", m.clusterID)
-	case m.isMember() && first.inspected && m.clusterID != first.clusterID:
+	case m.isMember() && known && m.clusterID != first.clusterID:
 		m.report("it belongs to another cluster (%s) than %s: leave it out, or run 'orchctl leave' on it", m.clusterID, first.target)
 	case m.isMember() && m.status == nil:
 		m.report("it is a node, but orchd does not respond: see 'systemctl status orchd' there")
@@ -146,7 +147,7 @@ func (m *machine) checkMembership(first *machine) {
 		m.report("the host name %q is not a valid node name: %s", m.nodeID(), renameAdvice)
 	case !m.isMember() && first.status != nil:
 		for _, n := range first.status.Nodes {
-			if n.ID == m.nodeID() && n.Addr != m.peerIP() && n.Addr != m.bindIP() && n.Addr != m.peerIP()+apiPort {
+			if n.ID == m.nodeID() && n.Addr != m.peerIP() && n.Addr != m.bindIP() {
 				m.report("the cluster already has a node with the host name %q: %s", n.ID, renameAdvice)
 			}
 		}

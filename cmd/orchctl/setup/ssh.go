@@ -113,7 +113,7 @@ const exitSSHFailed = 255
 
 func sshError(err error, stderr *output) error {
 	if text := stderr.lastLines(); text != "" {
-		return errors.New(text)
+		return errors.New(strings.TrimPrefix(text, "orchctl: "))
 	}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.ExitCode() == exitSSHFailed {

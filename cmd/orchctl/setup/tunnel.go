@@ -41,6 +41,7 @@ func (r Route) Dial(ctx context.Context, config *tls.Config) (*tls.Conn, error) 
 	}
 	go func() {
 		if _, err := io.Copy(stdin, remote); err == nil { // the caller has closed the connection
+			stdout.Close() // a shared ssh connection would keep it open
 			stop()
 		}
 	}()
