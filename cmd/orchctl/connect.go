@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,7 +52,7 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 	if name, err := currentContext(); err == nil && name != "" {
 		return a.clientForContext(ctx, name)
 	}
-	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, or log in to a remote cluster with 'orchctl login BUNDLE'")
+	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, install a cluster with 'orchctl setup USER@HOST', or log in to a remote cluster with 'orchctl login BUNDLE'")
 }
 
 // findLocalNode returns a client for the first local socket that responds, and its path. If none
@@ -104,9 +105,7 @@ func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, e
 		}
 		if last = b.checkHealth(ctx, c); last == nil {
 			if i > 0 && len(b.SSH) > 0 {
-				// ssh takes long to give up on a machine, so the next command starts with this one.
-				b.Addrs[0], b.Addrs[i] = b.Addrs[i], b.Addrs[0]
-				b.store() // a failure only costs that time again
+				b.preferAddr(addr)
 			}
 			a.activeBundle = b
 			return c, nil
@@ -114,6 +113,18 @@ func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, e
 		c.Close()
 	}
 	return nil, fmt.Errorf("no node of context %q is reachable: %w", b.context, last)
+}
+
+// preferAddr makes the next command start with addr, because ssh takes long to give up on a machine.
+func (b *bundle) preferAddr(addr string) {
+	stored, err := loadContext(b.context) // connecting may have removed an old CA from it
+	if err != nil {
+		return
+	}
+	if i := slices.Index(stored.Addrs, addr); i > 0 {
+		stored.Addrs[0], stored.Addrs[i] = addr, stored.Addrs[0]
+		stored.store() // a failure only costs that time again
+	}
 }
 
 // sshIdleTimeout is how long an unused connection through ssh is kept. Each new one is a login.

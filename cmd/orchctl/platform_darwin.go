@@ -26,7 +26,7 @@ func (a *app) devCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "dev", Short: "Run a local development cluster (needs Linux)", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return errors.New("'orchctl dev' needs Linux: run it in a Linux virtual machine, or log in to a cluster with 'orchctl login BUNDLE'")
+			return errors.New("'orchctl dev' needs Linux: run it in a Linux virtual machine, or install a cluster with 'orchctl setup USER@HOST'")
 		},
 	}
 }

@@ -61,6 +61,8 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 		text += "Requests between nodes are encrypted with WireGuard.\n"
 	case c.Public:
 		text += "Warning: requests between nodes cross public addresses in plain text. Run 'orchctl wireguard on'.\n"
+	case len(c.Status.Nodes) > 1:
+		text += "Requests between nodes are not encrypted. If others share their private network, run 'orchctl wireguard on'.\n"
 	}
 	text += "\nNext:\n\n"
 	local, _ := findLocalNode(ctx)
