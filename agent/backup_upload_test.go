@@ -162,6 +162,13 @@ func TestBackupsAreStoredPrunedAndFoundByAnotherCluster(t *testing.T) {
 	for _, n := range nodes {
 		n.stop()
 	}
+	// A prune that is interrupted while it takes its lock leaves it, and others respect it for 30 minutes.
+	locks, _ := filepath.Glob(filepath.Join(request.Repository, "locks", "*"))
+	for _, lock := range locks {
+		if err := os.Remove(lock); err != nil {
+			t.Fatal(err)
+		}
+	}
 
 	fresh := startCluster(t, "m1")[0]
 	fresh.initBackups(api.BackupInitRequest{Repository: request.Repository}, "--password-file")
