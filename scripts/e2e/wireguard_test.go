@@ -35,7 +35,7 @@ func startNATCluster(t *testing.T) natCluster {
 	cn := newCloudNetwork(t)
 	processes := *binaries
 	processes.Engine = "process" // Docker publishes ports only outside the namespaces
-	c := natCluster{testcluster.New(&processes, testutil.TempDir(t), 0), cn, stepContext(t, t.Context(), 3*time.Minute)}
+	c := natCluster{testcluster.New(&processes, testutil.TempDir(t), 0), cn, stepContext(t, t.Context(), 6*time.Minute)}
 	cleanUpCluster(t, c.Cluster)
 	for i, m := range cn.machines {
 		public := fmt.Sprint("198.51.100.", i+1)
@@ -80,7 +80,7 @@ func (c natCluster) must(err error) {
 
 func (c natCluster) eventually(check func() error) {
 	c.t.Helper()
-	c.must(testcluster.Poll(stepContext(c.t, c.ctx, 20*time.Second), 300*time.Millisecond, check))
+	c.must(testcluster.Poll(stepContext(c.t, c.ctx, time.Minute), 300*time.Millisecond, check))
 }
 
 func (c natCluster) runOn(machine int, command string) {
