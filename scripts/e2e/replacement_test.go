@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,25 +32,44 @@ func TestExternallyStoppedContainerIsReplaced(t *testing.T) {
 			if id := containerIDs(t, ctx, rows[1:])[0]; id == old {
 				t.Errorf("container %s was restarted, want a new one", id)
 			}
-			if fault[0] != "kill" {
-				return
-			}
-			// The logs are saved when the old container is removed, which may be after the new one
-			// serves.
-			if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
-				out, err := n.Ctl(ctx, "logs", "acts", "--previous")
-				ended := strings.Contains(out, "exit code 137") || strings.Contains(out, ": connection refused)") // a slow engine reports the exit code later
-				if err != nil || !strings.Contains(out, "acts/2 | ") || !ended {
-					return fmt.Errorf("logs of the previous container: %v\n%s", err, out)
-				}
-				return nil
-			}); err != nil {
-				t.Error(err)
+			if fault[0] == "kill" {
+				waitForCrashLog(t, ctx, n, rows[1])
 			}
 		})
 	}
 	if now, err := n.WaitHealthy(stepContext(t, ctx, 10*time.Second), 2); err != nil || now[0].Generation != rows[0].Generation {
 		t.Errorf("the other row changed: %+v, %v", now, err)
+	}
+}
+
+// waitForCrashLog waits for the logs of the killed container that row has replaced. They are saved
+// when it is removed, which may be after the new one serves.
+func waitForCrashLog(t *testing.T, ctx context.Context, n *testcluster.Node, row testcluster.Row) {
+	t.Helper()
+	// If a health check fails before a slow engine reports the exit, the leader's reason takes the
+	// place of the exit code. How the check fails depends on when it meets the dying process.
+	reasons := []string{"exit code 137"}
+	events, err := n.Events(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range events {
+		if _, reason, ok := strings.Cut(e.Reason, ": "); ok && e.Kind == "relaunched" && e.Number == row.Number {
+			reasons = append(reasons, reason)
+		}
+	}
+	if err := testcluster.Poll(stepContext(t, ctx, 30*time.Second), 200*time.Millisecond, func() error {
+		out, err := n.Ctl(ctx, "logs", row.Service, "--previous")
+		if err != nil {
+			return err
+		}
+		hasReason := slices.ContainsFunc(reasons, func(reason string) bool { return strings.Contains(out, ": "+reason+")") })
+		if !hasReason || !strings.Contains(out, fmt.Sprintf("%s/%d | ", row.Service, row.Number)) {
+			return fmt.Errorf("logs --previous = %q, want the container's output and one of the reasons %q", out, reasons)
+		}
+		return nil
+	}); err != nil {
+		t.Error(err)
 	}
 }
 
