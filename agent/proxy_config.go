@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"orch/agent/handover"
@@ -80,6 +81,7 @@ func mustParsePrefixes(list []string) []netip.Prefix {
 // parsePrefixes parses addresses and prefixes, and also returns the entries that are invalid.
 func parsePrefixes(list []string) (out []netip.Prefix, invalid []string) {
 	for _, s := range list {
+		s = strings.TrimSpace(s)
 		p, perr := netip.ParsePrefix(s)
 		if a, aerr := netip.ParseAddr(s); aerr == nil {
 			p, perr = netip.PrefixFrom(a, a.BitLen()), nil
@@ -103,6 +105,13 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 	}
 	checkPrefixes("trusted-proxies", c.TrustedProxies)
 	checkPrefixes("proxy-protocol-from", c.ProxyProtocolFrom)
+	// An address copied from 'ip addr' would let its whole network announce any client. Released
+	// versions accept this form for --trusted-proxies, so it stays valid there.
+	for _, s := range c.ProxyProtocolFrom {
+		if p, err := netip.ParsePrefix(strings.TrimSpace(s)); err == nil && p != p.Masked() {
+			report("proxy-protocol-from", s, fmt.Sprintf("expected %s for the network, or %s for one address", p.Masked(), p.Addr()))
+		}
+	}
 	if !slices.Contains([]string{string(proxy.RedirectAuto), string(proxy.RedirectAlways), string(proxy.RedirectOff)}, c.RedirectHTTP) {
 		report("redirect-http", c.RedirectHTTP, `expected "auto", "always" or "off"`)
 	}

@@ -73,3 +73,18 @@ func TestInvalidTLSFilesFailAtStart(t *testing.T) {
 		t.Errorf("error = %v, want one that names --tls-cert", err)
 	}
 }
+
+func TestProxyProtocolFromAllowsSpacesAndRejectsHostBits(t *testing.T) {
+	validate := func(list ...string) error {
+		c := Default()
+		c.NodeID, c.Requests.ProxyProtocolFrom = "n1", list
+		return c.Complete().Validate()
+	}
+	if err := validate("10.0.0.1", " 10.1.0.0/16"); err != nil {
+		t.Errorf("a space after the comma: %v, want no error", err)
+	}
+	const want = "10.0.0.0/8 for the network, or 10.0.0.5 for one address"
+	if err := validate("10.0.0.5/8"); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("error = %v, want %q", err, want)
+	}
+}
