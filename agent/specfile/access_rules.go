@@ -59,19 +59,22 @@ func parseAllowEntry(entry string) netip.Prefix {
 	return p
 }
 
-// accessRuleExamples has the keys that restrict clients.
-var accessRuleExamples = map[string]string{
+// protectionExamples has the keys that restrict clients or guard an update.
+var protectionExamples = map[string]string{
 	"allow":      "[10.0.0.0/8]",
 	"basic_auth": "{USER: HASH}",
 	"rate_limit": "{requests: 100, per: 1s}",
+
+	"rollout.max_errors": "5%",
 }
 
-// checkAccessRule rejects such a key without a value, which would look like a restriction and be
+// checkProtection rejects such a key without a value, which would look like a protection and be
 // none. It also rejects lines of htpasswd, without repeating them.
-func (c *documentChecker) checkAccessRule(n *yaml.Node, path string) (ok bool) {
-	switch example := accessRuleExamples[path]; {
+func (c *documentChecker) checkProtection(n *yaml.Node, path string) (ok bool) {
+	switch example := protectionExamples[path]; {
 	case example != "" && n.ShortTag() == "!!null":
-		c.rejectValue(n, path, "", "has no value: write '"+path+": "+example+"', or remove it")
+		key := path[strings.LastIndexByte(path, '.')+1:]
+		c.rejectValue(n, path, "", "has no value: write '"+key+": "+example+"', or remove it")
 	case path == "basic_auth" && n.Kind != yaml.MappingNode:
 		c.rejectValue(n, path, "", "expected a mapping such as "+example+": write each line of 'htpasswd -nB -C 10 USER' with a space after the colon and no dash")
 	default:

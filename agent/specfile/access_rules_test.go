@@ -69,6 +69,8 @@ func TestInvalidProxyOptionsAreExplainedWithoutSecrets(t *testing.T) {
 		{"rate_limit: {requests: 1000001}", "rate_limit.requests"},
 		{"rate_limit: {requests: 1, per: 25h}", "rate_limit.per"},
 		{"rate_limit: {requests: 1, per: -1s}", "rate_limit.per"},
+		{"rollout: {max_errors: }", "f:3: rollout.max_errors: has no value: write 'max_errors: 5%'"},
+		{"rollout.max_errors: 5%", "unknown key; write 'rollout: {max_errors: VALUE}'"},
 		{"private: true\ncompress: true", "compress: has no effect on a private"},
 		{"private: true\nallow: [10.0.0.1]", "allow: has no effect"},
 		{"private: true\nports: [{public: 81, container: 22}]\nrate_limit: {requests: 1}", "rate_limit: has no effect"},

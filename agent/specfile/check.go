@@ -74,7 +74,7 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	switch {
 	case n.Kind == yaml.AliasNode:
 		c.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")
-	case !c.checkAccessRule(n, path):
+	case !c.checkProtection(n, path):
 	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !c.checkUlimit(n, path):
 	case def.Type() == reflect.TypeFor[*fsm.Backup]() && n.ShortTag() == "!!null": // it would look like a backup, and be none
 		c.rejectValue(n, path, "", "has no value: write 'backup: {}' for the defaults, or remove it")

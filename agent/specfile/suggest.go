@@ -19,6 +19,11 @@ func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 	if ours, ok := dockerKeyEquivalent(key, known); ok {
 		return fmt.Sprintf("did you mean %q?", ours), ours
 	}
+	if group, nested, dotted := strings.Cut(key, "."); dotted && isPlainKey(nested) { // as the docs' tables name it
+		if _, ok := known[group]; ok {
+			return fmt.Sprintf("write '%s: {%s: VALUE}'", group, nested), ""
+		}
+	}
 	all := slices.Sorted(maps.Keys(known))
 	suggestion, distance := Closest(key, all)
 	if placement, ok := misplacedKeyHint(key); ok {
@@ -31,6 +36,11 @@ func suggestKey(key string, known map[string]int) (hint, suggestion string) {
 		return fmt.Sprintf("did you mean %q?", suggestion), suggestion
 	}
 	return "valid keys are " + strings.Join(all, ", "), ""
+}
+
+// isPlainKey reports whether s looks like one of our keys, and is therefore safe to print.
+func isPlainKey(s string) bool {
+	return s != "" && len(s) <= maxShown && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
 }
 
 // publishedPortHint is for an entry of ports in Docker's notation.
