@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -65,6 +67,9 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 		text += "Requests between nodes are not encrypted. If others share their private network, run 'orchctl wireguard on'.\n"
 	}
 	text += "\nNext:\n\n"
+	if exe, err := os.Executable(); err == nil {
+		text += aliasHint(exe)
+	}
 	local, _ := findLocalNode(ctx)
 	if local != nil {
 		local.Close()
@@ -81,6 +86,21 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	return a.printResult(map[string]any{"cluster_id": b.ClusterID, "context": b.context, "nodes": c.Status.Nodes, "wireguard": c.WireGuard},
 		"%s", text)
 }
+
+// aliasHint returns a line that makes the name orchctl run exe, or "" if it does so already. In a
+// clone, orchctl is not in PATH, and the next command runs in another directory.
+func aliasHint(exe string) string {
+	if found, err := exec.LookPath("orchctl"); err == nil && sameFile(found, exe) {
+		return ""
+	}
+	if !plainPath.MatchString(exe) {
+		quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+		exe = quote(quote(exe)) // the shell parses an alias when it is defined, and again when it is used
+	}
+	return "  alias orchctl=" + exe + "   # or copy it to a directory in your PATH\n"
+}
+
+var plainPath = regexp.MustCompile(`^[\w./+-]+$`)
 
 // renewLoginWithin is how long before its expiry setup replaces a login.
 const renewLoginWithin = 30 * 24 * time.Hour
