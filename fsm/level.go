@@ -19,7 +19,7 @@ import (
 
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
 // predates levels.
-const NewestLevel = 17
+const NewestLevel = 18
 
 // ComposeLevel introduced what Compose files need, such as published ports, aliases, services that
 // run once and containers without limits, and scheduled jobs.
@@ -32,6 +32,10 @@ const BackupLevel = 14
 // TrafficLevel introduced compression, access rules and sticky sessions, and rolling updates that
 // are judged by their responses.
 const TrafficLevel = 15
+
+// ProjectLevel introduced what several applications in one cluster need, such as backup settings
+// that a rollback keeps.
+const ProjectLevel = 18
 
 // ErrLevel means that a command uses a feature that not every node supports yet.
 var ErrLevel = errors.New("not supported by every node of this cluster yet")
