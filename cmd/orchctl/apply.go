@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -285,130 +284,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 	return err
 }
 
-// rolloutPollInterval is the time between checks of a rolling update, which takes seconds.
-const rolloutPollInterval = 250 * time.Millisecond
-
-// waitForRollouts waits until every rollout has finished, including one that an earlier command
-// started for the same spec. It returns an error if one fails or limit elapses.
-func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyResult, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
-	defer cancel()
-	for _, p := range plans {
-		inProgress, watch := p.Applied, rolloutWatch{app: a, client: c, service: p.Service}
-		for !p.Dropped && !p.Stopped && p.Revision != 0 {
-			list, err := c.History(ctx, p.Service)
-			var apiErr *api.Error
-			if errors.As(err, &apiErr) { // other errors are retried, because an unreachable node may come back
-				return err
-			}
-			i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.Revision == p.Revision })
-			if i >= 0 {
-				if err := watch.check(ctx, list[i]); err != nil {
-					return err
-				}
-			}
-			inProgress = inProgress || i >= 0 && list[i].Outcome == fsm.Rolling
-			if err == nil && !inProgress {
-				break // it ended before this command, and the service may have recovered long since
-			}
-			if i >= 0 && list[i].Outcome != fsm.Rolling && a.output != "json" {
-				printResponses(a.stdout, p.Service, list[i].Responses)
-			}
-			if i >= 0 && list[i].Outcome == fsm.Good {
-				if a.output != "json" {
-					fmt.Fprintf(a.stdout, "service %s: %s\n", p.Service, rolloutSuccess(list[i]))
-				}
-				break
-			}
-			if i >= 0 && list[i].Outcome != fsm.Rolling {
-				outcome := string(list[i].Outcome)
-				if list[i].Outcome == fsm.Replaced {
-					outcome = "was replaced"
-				}
-				return fmt.Errorf("service %s: revision %d %s: %s; run 'orchctl history %s' to see the current revision",
-					p.Service, p.Revision, outcome, list[i].Reason, p.Service)
-			}
-			select {
-			case <-time.After(rolloutPollInterval):
-			case <-ctx.Done():
-				return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s; the rolling update continues, and 'orchctl status' shows its progress",
-					p.Service, p.Revision, limit)
-			}
-		}
-	}
-	return nil
-}
-
 // changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []applyResult) bool {
 	return slices.ContainsFunc(plans, func(p applyResult) bool { return p.Base != 0 && !p.Idle() || p.pausesAnotherService() })
-}
-
-// planTable prints the plan of one service. With brief, the containers of a new service are only
-// counted, because the table would say the same for each.
-func planTable(w io.Writer, result applyResult, brief bool) {
-	p := result.Plan
-	switch {
-	case p.Base == 0 && brief:
-		fmt.Fprintf(w, "service %s is new: %s\n", p.Service, plural(len(p.Rows), "container"))
-	case p.Base == 0:
-		fmt.Fprintf(w, "service %s is new\n", p.Service)
-	case p.Idle():
-		if result.Build != "" {
-			fmt.Fprintf(w, "service %s: image %s would be built, and rolled out if it has changed (revision %d)\n", p.Service, result.Build, p.Base)
-		} else {
-			fmt.Fprintf(w, "service %s: nothing changes (revision %d)\n", p.Service, p.Base)
-		}
-		if p.Stopped {
-			fmt.Fprintf(w, "  note: the service is stopped; 'orchctl start %s' starts it\n", p.Service)
-		}
-		if p.Note != "" {
-			fmt.Fprintf(w, "  note: %s\n", p.Note)
-		}
-		for _, v := range p.Volumes {
-			if v.Warning {
-				fmt.Fprintf(w, "  warning: volume %s: %s\n", v.Name, v.Note)
-			}
-		}
-		return
-	default:
-		fmt.Fprintf(w, "service %s: revision %d becomes %d\n", p.Service, p.Base, p.Revision)
-	}
-	for _, c := range p.Changes {
-		none := "(none)"
-		if c.Key == "hosts" {
-			none = "(any host)"
-		}
-		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", displayName(c.Key), cmp.Or(c.From, none), cmp.Or(c.To, none))
-	}
-	if result.Build != "" {
-		fmt.Fprintf(w, "  image:\t%s would be built and pushed\n", result.Build)
-	}
-	if p.Digest != "" {
-		fmt.Fprintf(w, "  image:\t%s\n", p.Digest)
-	}
-	if p.Note != "" {
-		fmt.Fprintf(w, "  note:\t%s\n", p.Note)
-	}
-	printVolumePlan(w, p)
-	printBeforePlan(w, p.Before)
-	printEffectsOnOthers(w, p)
-	for _, warning := range p.AccessWarnings {
-		fmt.Fprintf(w, "  warning:\t%s\n", warning)
-	}
-	if p.Base == 0 && brief {
-		return
-	}
-	fmt.Fprintln(w) // the blank line ends the column layout of the changes
-	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
-	for _, r := range p.Rows {
-		node, port := r.Node, fmt.Sprint(r.Port)
-		if node == "" {
-			node = "-"
-		}
-		if r.Port == 0 {
-			port = "-"
-		}
-		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, displayAction(r.Action), r.Reason)
-	}
 }

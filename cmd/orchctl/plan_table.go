@@ -1,0 +1,76 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+)
+
+// planTable prints the plan of one service. With brief, the containers of a new service are only
+// counted, because the table would say the same for each.
+func planTable(w io.Writer, result applyResult, brief bool) {
+	p := result.Plan
+	switch {
+	case p.Base == 0 && brief:
+		fmt.Fprintf(w, "service %s is new: %s\n", p.Service, plural(len(p.Rows), "container"))
+	case p.Base == 0:
+		fmt.Fprintf(w, "service %s is new\n", p.Service)
+	case p.Idle():
+		if result.Build != "" {
+			fmt.Fprintf(w, "service %s: image %s would be built, and rolled out if it has changed (revision %d)\n", p.Service, result.Build, p.Base)
+		} else {
+			fmt.Fprintf(w, "service %s: nothing changes (revision %d)\n", p.Service, p.Base)
+		}
+		if p.Stopped {
+			fmt.Fprintf(w, "  note: the service is stopped; 'orchctl start %s' starts it\n", p.Service)
+		}
+		if p.Note != "" {
+			fmt.Fprintf(w, "  note: %s\n", p.Note)
+		}
+		for _, v := range p.Volumes {
+			if v.Warning {
+				fmt.Fprintf(w, "  warning: volume %s: %s\n", v.Name, v.Note)
+			}
+		}
+		return
+	default:
+		fmt.Fprintf(w, "service %s: revision %d becomes %d\n", p.Service, p.Base, p.Revision)
+	}
+	for _, c := range p.Changes {
+		none := "(none)"
+		if c.Key == "hosts" {
+			none = "(any host)"
+		}
+		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", displayName(c.Key), cmp.Or(c.From, none), cmp.Or(c.To, none))
+	}
+	if result.Build != "" {
+		fmt.Fprintf(w, "  image:\t%s would be built and pushed\n", result.Build)
+	}
+	if p.Digest != "" {
+		fmt.Fprintf(w, "  image:\t%s\n", p.Digest)
+	}
+	if p.Note != "" {
+		fmt.Fprintf(w, "  note:\t%s\n", p.Note)
+	}
+	printVolumePlan(w, p)
+	printBeforePlan(w, p.Before)
+	printEffectsOnOthers(w, p)
+	for _, warning := range p.AccessWarnings {
+		fmt.Fprintf(w, "  warning:\t%s\n", warning)
+	}
+	if p.Base == 0 && brief {
+		return
+	}
+	fmt.Fprintln(w) // the blank line ends the column layout of the changes
+	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
+	for _, r := range p.Rows {
+		node, port := r.Node, fmt.Sprint(r.Port)
+		if node == "" {
+			node = "-"
+		}
+		if r.Port == 0 {
+			port = "-"
+		}
+		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, displayAction(r.Action), r.Reason)
+	}
+}
