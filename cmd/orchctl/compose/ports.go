@@ -2,14 +2,12 @@ package compose
 
 import (
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"github.com/distribution/reference"
 
 	"orch/fsm"
 )
@@ -125,27 +123,6 @@ func guessProtocol(port int) string {
 		}
 	}
 	return fsm.TCP
-}
-
-// wellKnownImagePorts are the ports of images that are often used without specifying a port.
-var wellKnownImagePorts = map[string]int{
-	"postgres": 5432, "postgresql": 5432, "postgis": 5432, "pgvector": 5432, "timescaledb": 5432, "mysql": 3306, "mysql-server": 3306,
-	"mariadb": 3306, "percona": 3306,
-	"redis": 6379, "redis-stack-server": 6379, "valkey": 6379, "keydb": 6379, "memcached": 11211, "mongo": 27017, "mongodb": 27017,
-	"rabbitmq": 5672, "nats": 4222,
-	"eclipse-mosquitto": 1883, "kafka": 9092, "zookeeper": 2181, "cassandra": 9042, "neo4j": 7687, "nginx": 80, "httpd": 80, "caddy": 80,
-}
-
-// wellKnownPort returns the conventional port of an image, or 0.
-func wellKnownPort(image string) int { return wellKnownImagePorts[imageBaseName(image)] }
-
-// imageBaseName returns redis for bitnami/redis:7.
-func imageBaseName(image string) string {
-	named, err := reference.ParseNormalizedNamed(image)
-	if err != nil {
-		return ""
-	}
-	return strings.ToLower(path.Base(reference.Path(named)))
 }
 
 var listenSettingRE = regexp.MustCompile(`(?i)port|listen|bind|flags|args`)
