@@ -24,10 +24,18 @@ type Job struct {
 	Command  []string `json:"command" yaml:"command"`
 	// Timeout limits one run; zero is no limit.
 	Timeout Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`
+	// Suspend turns the schedule off. A user can still request a run.
+	Suspend bool `json:"suspend,omitempty" yaml:"suspend,omitempty" level:"18"`
 }
 
-// ScheduleKey changes whenever the job's due times have to be computed again.
-func (j Job) ScheduleKey() string { return j.Schedule + " " + j.Zone() }
+// ScheduleKey changes whenever the job's due times have to be computed again. That includes the end
+// of a suspension, whose runs are not made up.
+func (j Job) ScheduleKey() string {
+	if j.Suspend {
+		return "suspended"
+	}
+	return j.Schedule + " " + j.Zone()
+}
 
 // JobState is the cluster's record of a job. Its due times are wall-clock times (ms) that the leader
 // has computed, because cluster time may drift away from the time of day.

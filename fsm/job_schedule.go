@@ -81,7 +81,8 @@ func parseSchedule(text string) (cronSchedule, error) {
 	for i, f := range cronFields {
 		var ok bool
 		if values[i], ok = f.values(fields[i], segments[i+1], i+1); !ok {
-			return cronSchedule{}, fmt.Errorf("the %s to be *, or values, ascending ranges and steps within %d-%d", f.name, f.low, f.high)
+			return cronSchedule{}, fmt.Errorf("the %s to be *, or values, ascending ranges and steps within %d-%d%s", f.name, f.low, f.high,
+				f.descendingRangeHint(segments[i+1]))
 		}
 	}
 	c := cronSchedule{minutes: values[0], hours: values[1], days: append([]string{"*", "*", "*"}, segments[3:]...)}
@@ -120,6 +121,24 @@ func (f cronField) values(field, segment string, position int) (values []int, ok
 	}
 	slices.Sort(values)
 	return slices.Compact(values), true
+}
+
+// descendingRangeHint says how to write a range that wraps around, such as sat-sun or 22-2. segment
+// is the field with numbers in place of names.
+func (f cronField) descendingRangeHint(segment string) string {
+	for item := range strings.SplitSeq(segment, ",") {
+		first, last, _ := strings.Cut(item, "-")
+		from, _ := strconv.Atoi(first)
+		to, err := strconv.Atoi(last)
+		switch {
+		case err != nil || from <= to || from > f.high || to < f.low:
+		case f.high == 7 && to == 0: // Sunday is 0 and 7
+			return fmt.Sprintf(" (write %d-7 for a range that ends on Sunday)", from)
+		default:
+			return fmt.Sprintf(" (write %d-%d,%d-%d for a range that wraps around)", from, f.high, f.low, to)
+		}
+	}
+	return ""
 }
 
 // firstFrom returns the first match at or after a local time. Local times are seconds since

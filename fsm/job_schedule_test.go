@@ -134,3 +134,20 @@ func FuzzJobSchedule(f *testing.F) {
 		}
 	})
 }
+
+func TestDescendingRangeGetsAValidSuggestion(t *testing.T) {
+	for _, c := range []struct{ format, wrong, want string }{
+		{"0 0 * * %s", "sat-sun", "6-7"}, {"0 0 * * %s", "FRI-MON", "5-7,0-1"}, {"0 %s * * *", "22-2", "22-23,0-2"}, {"0 0 1 %s *", "dec-feb", "12-12,1-2"},
+	} {
+		if _, err := parseSchedule(fmt.Sprintf(c.format, c.wrong)); err == nil || !strings.Contains(err.Error(), "write "+c.want+" ") {
+			t.Errorf("%s: error = %v, want it to suggest %s", c.wrong, err, c.want)
+		}
+		if _, err := parseSchedule(fmt.Sprintf(c.format, c.want)); err != nil {
+			t.Errorf("the suggestion %s is refused: %v", c.want, err)
+		}
+	}
+}
+
+func suspendedJobSpec() Spec {
+	return Spec{Name: "shop", Image: "shop:1", Jobs: map[string]Job{"report": {Schedule: "@daily", Command: []string{"report"}, Suspend: true}}}
+}

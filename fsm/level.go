@@ -138,7 +138,7 @@ type leveledField struct {
 
 // leveledFields lists the leveled fields of a type.
 func leveledFields(t reflect.Type) (keys []leveledField) {
-	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()
 	}
 	if t.Kind() != reflect.Struct {
@@ -170,6 +170,12 @@ func highestLevel(v reflect.Value, keys []leveledField, path string) (level int,
 	case v.Kind() == reflect.Slice:
 		for i := range v.Len() {
 			raise(highestLevel(v.Index(i), keys, path+"["+strconv.Itoa(i)+"]"))
+		}
+	case v.Kind() == reflect.Map:
+		names := v.MapKeys()
+		slices.SortFunc(names, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
+		for _, name := range names {
+			raise(highestLevel(v.MapIndex(name), keys, path+"."+name.String()))
 		}
 	case v.Kind() == reflect.Struct:
 		for _, k := range keys {

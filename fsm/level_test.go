@@ -122,6 +122,8 @@ func TestRequiredLevel(t *testing.T) {
 
 			"170-set-wireguard":    {17, "mode"},
 			"171-report-wireguard": {17, "node"},
+
+			"05-put-service-level-18-suspend": {18, "spec.jobs.report.suspend"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

@@ -212,6 +212,8 @@ func samples() map[string]Command {
 		"107-observe-standby": ObserveStandby{Key: "db", ID: 42, Node: "n2", Missing: true},
 		"108-drop-standby":    DropStandby{Key: "db", ID: 42},
 
+		"05-put-service-level-18-suspend": PutService{Spec: suspendedJobSpec()},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }
