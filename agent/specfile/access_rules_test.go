@@ -67,6 +67,7 @@ func TestInvalidProxyOptionsAreExplainedWithoutSecrets(t *testing.T) {
 		{"rate_limit:", "has no value"},
 		{"rate_limit: {}", "rate_limit.requests: expected 1 to 1000000, got 0"},
 		{"rate_limit: {requests: 1000001}", "rate_limit.requests"},
+		{"rate_limit: {requests: 1, per: 0s}", "rate_limit.per: \"0s\" is not allowed: use another value, or omit the key to get the default (1s)"},
 		{"rate_limit: {requests: 1, per: 25h}", "rate_limit.per"},
 		{"rate_limit: {requests: 1, per: -1s}", "rate_limit.per"},
 		{"rollout: {max_errors: }", "f:3: rollout.max_errors: has no value: write 'max_errors: 5%'"},

@@ -79,6 +79,8 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	case def.Type() == reflect.TypeFor[*fsm.Backup]() && n.ShortTag() == "!!null": // it would look like a backup, and be none
 		c.rejectValue(n, path, "", "has no value: write 'backup: {}' for the defaults, or remove it")
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // same as omitted
+	case def.Type() == reflect.TypeFor[*fsm.RateLimit]():
+		c.checkValue(n, reflect.ValueOf(fsm.RateLimit{Per: fsm.Duration(fsm.RateLimit{}.Period())}), path)
 	case def.Kind() == reflect.Pointer && def.Type().Elem().Kind() == reflect.Struct:
 		c.checkValue(n, reflect.Zero(def.Type().Elem()), path)
 	case def.Type() == reflect.TypeFor[fsm.PublishedPort]() && n.Kind == yaml.ScalarNode:

@@ -12,8 +12,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"gopkg.in/yaml.v3"
 
 	"orch/fsm"
@@ -65,15 +66,19 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 			break
 		}
 		if err != nil { // the parser cannot continue after a syntax error
-			if line := firstInvalidUTF8Line(content); line > 0 {
-				return nil, Error{{file, line, "this line is not valid UTF-8: save the file as UTF-8"}}
+			if line, text := FindTextFault(asUTF8(content), nil, err); line > 0 {
+				return nil, Error{{file, line, text}}
 			}
 			return nil, append(faults, syntaxFault(file, err))
 		}
 		if doc.Kind != yaml.DocumentNode || doc.Content[0].ShortTag() == "!!null" {
 			continue // empty document
 		}
+		line, text := FindTextFault(nil, doc.Content, nil) // before ParseDocument removes what is invalid
 		spec, invalid := ParseDocument(file, doc.Content[0])
+		if line > 0 && len(invalid) > 0 {
+			invalid = append(Error{{file, line, text}}, invalid...)
+		}
 		if first, duplicate := names[spec.Name]; duplicate && spec.Name != "" {
 			invalid = append(invalid, Fault{file, doc.Content[0].Line, fmt.Sprintf("name: duplicate service %q, first defined in the document at line %d; give each service a unique name",
 				spec.Name, first)})
@@ -122,20 +127,13 @@ func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
 	return spec, c.faults
 }
 
-// firstInvalidUTF8Line returns the first line that is not valid UTF-8, or 0. YAML also accepts
-// UTF-16.
-func firstInvalidUTF8Line(content []byte) int {
-	if utf8.Valid(content) || bytes.HasPrefix(content, []byte("\xff\xfe")) || bytes.HasPrefix(content, []byte("\xfe\xff")) {
-		return 0
+// asUTF8 decodes content if it is in UTF-16, which YAML also accepts, and drops a byte order mark.
+func asUTF8(content []byte) []byte {
+	decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
+	if err != nil {
+		return content
 	}
-	n := 1
-	for line := range bytes.Lines(content) {
-		if !utf8.Valid(line) {
-			return n
-		}
-		n++
-	}
-	return n
+	return decoded
 }
 
 var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): ((?s).*)$`)

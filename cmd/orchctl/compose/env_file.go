@@ -123,10 +123,19 @@ func parseRawEnvFile(lines []string, values types.Mapping, lookup dotenv.LookupF
 	}
 }
 
+const (
+	fenceFault   = "this line is a Markdown code fence: remove it and the matching one"
+	notUTF8Fault = "this line is not valid UTF-8: save the file as UTF-8"
+)
+
 var (
 	unterminatedRE     = regexp.MustCompile(`unterminated quoted value (.*)`)
 	requiredVariableRE = regexp.MustCompile(`^required variable (\w+) is missing a value`)
 )
+
+func isCodeFence(line string) bool {
+	return strings.HasPrefix(line, "```") || strings.HasPrefix(line, "~~~")
+}
 
 // describeEnvFileError returns the line and the cause of an error of the dotenv parser.
 func describeEnvFileError(text string, lines []string) (line int, cause string) {
@@ -145,7 +154,7 @@ func describeEnvFileError(text string, lines []string) (line int, cause string) 
 			"invalid variable reference: write ${NAME}, or put the value in single quotes"
 	}
 	line, _ = strconv.Atoi(m[1])
-	if i := slices.IndexFunc(lines, fenceRE.MatchString); i >= 0 {
+	if i := slices.IndexFunc(lines, isCodeFence); i >= 0 {
 		return i + 1, fenceFault
 	}
 	return line, "expected NAME=VALUE with a name of letters, digits and underscores, or a comment that starts with #"

@@ -235,8 +235,8 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 	for _, c := range []struct{ file, text, want string }{
 		{"compose.yaml", "```yaml\n" + clean["compose.yaml"] + "```\n", "compose.yaml:1: " + fenceFault},
-		{"compose.yaml", "name:\u00a0demo\nservices: {}\n", "compose.yaml:1: " + noBreakSpaceFault},
-		{"compose.yaml", "services:\n  web:\n\u00a0\u00a0  image: x\n", "compose.yaml:3: " + noBreakSpaceFault},
+		{"compose.yaml", "name:\u00a0demo\nservices: {}\n", "compose.yaml:1: this line has a no-break space"},
+		{"compose.yaml", "services:\n  web:\n\u00a0\u00a0  image: x\n", "compose.yaml:3: this line has a no-break space"},
 		{"compose.yaml", "services:\n  web:\n    image: caf\xe9\n", "compose.yaml:3: " + notUTF8Fault},
 		{"compose.yaml", "services: {}\nname:\n", "compose.yaml:2: name must be a string"},
 		{".env", "```\nTAG=1\n```\n", ".env:1: " + fenceFault},

@@ -70,7 +70,7 @@ func (cr *converter) addSource(f File) *source {
 		return s
 	}
 	documents, err := parseDocuments(s.content)
-	if line, text := findPastingFault(s.content, documents, err); line > 0 {
+	if line, text := specfile.FindTextFault(s.content, documents, err); line > 0 {
 		cr.addLoadError(s.offset+line, text)
 		return s
 	}
