@@ -74,8 +74,19 @@ func (rs *requestState) checkAccess(ctx context.Context, client netip.Addr, h he
 	if err := rs.matchRedirect(target); err != nil || s.auth == nil {
 		return err
 	}
+	if rs.method == http.MethodOptions && s.answersPreflight(h) {
+		return errPreflight
+	}
 	defer rs.restartResponseDeadline() // the wait for a hash must not count against the row
 	return s.auth.check(ctx, rs.proxy.hashing, clientKeyOf(client), h.get("Authorization"))
+}
+
+// answersPreflight reports whether an OPTIONS request is a CORS preflight that the service's headers
+// answer. Browsers send it without a password. It is not forwarded, because many applications serve
+// a page to any method.
+func (s *service) answersPreflight(h headerLookup) bool {
+	return h.get("Origin") != "" && h.get("Access-Control-Request-Method") != "" && h.get("Authorization") == "" &&
+		slices.ContainsFunc(s.Headers, func(h Header) bool { return equalFold(h.Name, "access-control-allow-origin") && h.Value != "" })
 }
 
 func (s *service) allows(client netip.Addr) bool {

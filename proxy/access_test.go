@@ -164,3 +164,27 @@ func TestOnlyLocalPeersReachDiscoveryAddresses(t *testing.T) {
 	expectGreetingAndEcho(t, dialAndSendFrom(t, "127.0.0.1", addServiceListener(t, p, "db"), ""), "")
 	expectReset(t, inside)
 }
+
+func TestBrowsersCanCallAProtectedServiceFromAnotherOrigin(t *testing.T) {
+	const origin, allowOrigin = "https://app.example", "Access-Control-Allow-Origin"
+	preflight := []string{"Origin", origin, "Access-Control-Request-Method", "PUT"}
+	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
+		table := untimedTable(pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+			t.Errorf("%s %s reached the container without a password", r.Method, r.URL)
+		}))
+		table.Services[0].BasicAuth = adminWithPassword(t, "right")
+		expectResponseFields(t, pp.start(t, Config{}, table).send(t, "OPTIONS", "/without-cors", nil, preflight...), 401)
+
+		s := table.Services[0]
+		s.Headers = []Header{{allowOrigin, origin}, {"Cache-Control", "max-age=3600"}, {"Content-Type", "image/png"}}
+		s.RateLimit = RateLimit{Requests: 3, Per: time.Hour}
+		table.Services = []Service{s}
+		c := pp.start(t, Config{}, table)
+		expectResponseFields(t, c.send(t, "OPTIONS", "/preflight", nil, preflight...), 200, allowOrigin, origin)
+		expectResponseFields(t, c.send(t, "OPTIONS", "/no-preflight", nil), 401)
+		for _, code := range []int{401, 429} {
+			resp, _ := c.get(t, "/get", preflight...)
+			expectResponseFields(t, resp, code, allowOrigin, origin, "Cache-Control", "", "Content-Type", "application/json")
+		}
+	})
+}

@@ -37,9 +37,9 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 	if !rs.service.isCompressible(resp, code, length) {
 		return nil
 	}
-	addVary(resp)
+	addVary(resp) // also to a part, because caches combine it with the whole (RFC 9110, 15.3.7)
 	coding := preferredCoding(req.get("Accept-Encoding"))
-	if coding == "" || !canStream || rs.method == http.MethodHead || req.get("Range") != "" {
+	if coding == "" || code == http.StatusPartialContent || !canStream || rs.method == http.MethodHead || req.get("Range") != "" {
 		return nil
 	}
 	e := rs.proxy.encoders.get(coding)
@@ -55,16 +55,19 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 	return e
 }
 
+// isCompressible reports whether a body may be compressed or, for a 206, the whole that it is part of.
 func (s *service) isCompressible(resp headerLookup, code int, length int64) bool {
+	partial := code == http.StatusPartialContent
 	switch {
-	case code < http.StatusOK, code == http.StatusNoContent, code == http.StatusResetContent, code == http.StatusPartialContent,
-		length >= 0 && length < minCompressedLength, resp.get("Content-Range") != "",
+	case code < http.StatusOK, code == http.StatusNoContent, code == http.StatusResetContent,
+		!partial && (length >= 0 && length < minCompressedLength || resp.get("Content-Range") != ""),
 		resp.get("Content-Encoding") != "", s.overridesHeader([]byte("Content-Encoding")),
 		s.overridesHeader([]byte("Vary")), // a cache would serve the compressed body to every client
 		hasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform"):
 		return false
 	}
-	return isTextType(s.effectiveHeader(resp, "Content-Type"))
+	contentType := s.effectiveHeader(resp, "Content-Type")
+	return isTextType(contentType) || partial && strings.HasPrefix(contentType, "multipart/byteranges")
 }
 
 // effectiveHeader returns a response field as the client will get it.

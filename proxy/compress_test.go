@@ -104,8 +104,12 @@ func TestCompressionExclusions(t *testing.T) {
 				t.Errorf("%s: body = %q, want it unchanged", target, body)
 			}
 		}
-		resp, _ := c.get(t, "/range", "Accept-Encoding", "gzip", "Range", "bytes=0-")
-		expectResponseFields(t, resp, 206, "Content-Encoding", "", "Etag", `"v1"`)
+		for _, ranges := range []string{"bytes=0-", "bytes=0-9", "bytes=0-9,20-29"} {
+			resp, _ := c.get(t, "/range", "Accept-Encoding", "gzip", "Range", ranges)
+			expectResponseFields(t, resp, 206, "Content-Encoding", "", "Etag", `"v1"`, "Vary", "Accept-Encoding")
+		}
+		resp, _ := c.get(t, "/range?Content-Type=video/mp4", "Accept-Encoding", "gzip", "Range", "bytes=0-")
+		expectResponseFields(t, resp, 206, "Vary", "")
 
 		uncompressed := []string{"Content-Encoding", "", "Content-Length", "1024", "Etag", `"v1"`, "Vary", "Accept-Encoding"}
 		expectResponseFields(t, c.send(t, "HEAD", "/head", nil, "Accept-Encoding", "gzip"), 200, uncompressed...)

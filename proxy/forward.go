@@ -79,7 +79,7 @@ func (c *clientConn) writeError(err error, closeAfter bool) {
 		c.closing = true
 		return
 	}
-	r := responseFor(err).withServicePage(c.bufs.state.service)
+	r := responseFor(err).forService(c.bufs.state.service)
 	c.proxy.metrics.countLimit(r.limit)
 	closeAfter = closeAfter || c.draining() || c.timedOut()
 	if closeAfter {

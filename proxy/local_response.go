@@ -50,6 +50,7 @@ var (
 	errGRPCDeadline      = &localResponse{status: http.StatusGatewayTimeout, message: "the container canceled the request because its deadline expired"}
 	errResponseTruncated = &localResponse{status: http.StatusBadGateway, message: "the container closed the connection in the middle of its response"}
 	errFinalRecipient    = &localResponse{status: http.StatusOK}
+	errPreflight         = &localResponse{status: http.StatusOK}
 	errAlive             = &localResponse{status: http.StatusOK}
 	errNodeUnavailable   = &localResponse{status: http.StatusServiceUnavailable, message: "this node is not in a cluster or is about to leave; use another node"}
 	errTrace             = &localResponse{status: http.StatusNotImplemented, message: "TRACE is not supported by this node"}
@@ -144,10 +145,10 @@ func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
 		return
 	}
 	h := w.Header()
-	fields, body := r.withServicePage(e.state.service).content(acceptsHTML(e.in.Method, []byte(e.in.Header.Get("Accept"))))
+	fields, body := r.forService(e.state.service).content(acceptsHTML(e.in.Method, []byte(e.in.Header.Get("Accept"))))
 	for line := range strings.Lines(fields) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
-		h.Set(name, value)
+		h.Add(name, value)
 	}
 	if r.location != "" {
 		h.Set("Location", r.location)

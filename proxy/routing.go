@@ -35,6 +35,8 @@ type service struct {
 	queue       *waitQueue
 	headerLines []byte    // Headers in wire format
 	localStats  *rowStats // responses that the proxy generated itself
+	// localHeaderLines are the Headers for those responses, in wire format.
+	localHeaderLines string
 
 	restricted bool         // it has Allow, BasicAuth or RateLimit
 	limiter    *rateLimiter // nil if unused, like auth and sticky
@@ -99,7 +101,7 @@ func (p *Proxy) SetTable(t Table) {
 func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 	svc := &service{
 		Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
-		localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers),
+		localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers), localHeaderLines: encodeLocalHeaders(s.Headers),
 	}
 	svc.Redirects = sortRedirects(s.Redirects)
 	var fallbacks []*upstream

@@ -37,6 +37,17 @@ func encodeHeaders(headers []Header) (b []byte) {
 	return b
 }
 
+// encodeLocalHeaders returns the headers that also apply to the proxy's own responses, such as those
+// of CORS and HSTS. It leaves out those that would misdescribe an error page or let it be cached.
+func encodeLocalHeaders(headers []Header) string {
+	return string(encodeHeaders(slices.DeleteFunc(slices.Clone(headers), func(h Header) bool {
+		name := strings.ToLower(h.Name)
+		return strings.HasPrefix(name, "content-") || strings.HasSuffix(name, "cache-control") || slices.Contains([]string{
+			"etag", "expires", "last-modified", "location", "refresh", "retry-after", "surrogate-control", "www-authenticate",
+		}, name)
+	})))
+}
+
 // matchRedirect returns the redirect for a request, or nil. path is decoded, and target is as the
 // client sent it. Everything after the replaced part is kept, including the query.
 func (s *service) matchRedirect(host, path, target string) error {
@@ -90,13 +101,16 @@ func sortRedirects(redirects []Redirect) []Redirect {
 	return out
 }
 
-// withServicePage returns the response with the service's own error page, if it has one and the
-// status is 502 to 504.
-func (r *localResponse) withServicePage(s *service) *localResponse {
-	if s == nil || s.Page == "" || r.status < http.StatusBadGateway || r.status > http.StatusGatewayTimeout {
+// forService returns the response with the service's headers, and with its own error page if the
+// status is 502 to 504. s may be nil.
+func (r *localResponse) forService(s *service) *localResponse {
+	if s == nil || s.Page == "" && s.localHeaderLines == "" {
 		return r
 	}
-	withPage := *r
-	withPage.customPage = []byte(s.Page)
-	return &withPage
+	own := *r
+	own.fields += s.localHeaderLines
+	if s.Page != "" && r.status >= http.StatusBadGateway && r.status <= http.StatusGatewayTimeout {
+		own.customPage = []byte(s.Page)
+	}
+	return &own
 }
