@@ -15,6 +15,10 @@ const (
 	discardIdle  = 2 * time.Second
 )
 
+// streamResetDelay is the time between an HTTP/2 response to an unfinished upload and the reset of
+// its stream.
+const streamResetDelay = 200 * time.Millisecond
+
 // bodyTooLarge returns the response to a body that exceeds a service's limit.
 func bodyTooLarge(limit int64) *localResponse {
 	size := fmt.Sprintf("%d bytes", limit)
@@ -48,4 +52,16 @@ func (c *clientConn) discardBody(buf []byte) (closed bool) {
 		}
 	}
 	return false
+}
+
+// delayStreamReset sends the response ahead of the reset that ends an unread upload. RFC 9113, 8.1
+// allows both at once, but curl 7.88 then drops the response.
+func (e *httpExchange) delayStreamReset() {
+	if e.out.FlushError() != nil {
+		return
+	}
+	select {
+	case <-time.After(streamResetDelay):
+	case <-e.in.Context().Done():
+	}
 }

@@ -29,6 +29,9 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}()
 	if err := e.serve(); err != nil {
 		e.writeError(&e.out, err)
+		if r.ProtoMajor > 1 && e.out.status == http.StatusRequestEntityTooLarge {
+			e.delayStreamReset()
+		}
 	}
 }
 
