@@ -27,7 +27,7 @@ func impairedJobs(v *fsm.State, wall time.Time) (out []api.Impairment) {
 			}
 			run, active := j.ActiveRun()
 			node, _ := v.Node(run.Node)
-			due := time.UnixMilli(j.Next)
+			due, scheduled := time.UnixMilli(j.Next), j.Next != 0 && (active || !sv.Spec.Jobs[j.Name].Suspend)
 			if active {
 				due = time.UnixMilli(run.At)
 			}
@@ -38,7 +38,7 @@ func impairedJobs(v *fsm.State, wall time.Time) (out []api.Impairment) {
 					Reason: fmt.Sprintf("%s may still be running on %s, which is dead", name, node.ID), Since: time.UnixMilli(node.Since),
 					Meaning: fmt.Sprintf("the next run waits, so that the two do not overlap; start the node again, or remove it with 'orchctl node rm %s' if it is permanently lost", node.ID),
 				})
-			case run.Status != fsm.JobRunning && sv.JobWanted(j.Name) && j.Next != 0 && wall.Sub(due) >= jobLateAfter:
+			case run.Status != fsm.JobRunning && sv.JobWanted(j.Name) && scheduled && wall.Sub(due) >= jobLateAfter:
 				if obstacle := control.JobObstacle(v, sv, j.Name); obstacle != "" {
 					out = append(out, api.Impairment{
 						What: "job", Subject: name + "/overdue",

@@ -24,6 +24,8 @@ type JobInfo struct {
 	Timezone string `json:"timezone"`
 	// Stopped is true while the service is stopped or being deleted.
 	Stopped bool `json:"stopped,omitempty"`
+	// Suspended is true if the job runs only on request.
+	Suspended bool `json:"suspended,omitempty"`
 	// Next is the next due time. It is in the past while a run is waiting to start.
 	Next time.Time `json:"next,omitzero"`
 	// Request identifies a requested run that is waiting to start.
@@ -88,8 +90,8 @@ func (s *Server) listJobs(w http.ResponseWriter, r *http.Request) {
 func jobInfo(sv fsm.Service, name string) JobInfo {
 	job, state := sv.Spec.Jobs[name], sv.Job(name)
 	info := JobInfo{Service: sv.Name, Name: name, Schedule: job.Schedule, Timezone: job.Zone(), Stopped: !sv.JobWanted(name),
-		Request: state.Request, Runs: []JobRunInfo{}}
-	if !info.Stopped && state.Schedule == job.ScheduleKey() {
+		Suspended: job.Suspend, Request: state.Request, Runs: []JobRunInfo{}}
+	if !info.Stopped && !job.Suspend && state.Schedule == job.ScheduleKey() {
 		info.Next = time.UnixMilli(state.Next).UTC()
 	}
 	for _, run := range state.Runs {

@@ -67,7 +67,7 @@ func planJob(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64, wall time.
 	case !sv.JobWanted(j.Name) || run.Status == fsm.JobRunning:
 		return Action{}, false
 	}
-	due := !active && wall.UnixMilli() >= j.Next
+	due := !active && !job.Suspend && wall.UnixMilli() >= j.Next
 	n, _ := v.Node(run.Node)
 	stuck := active && (!nodeRunning(n) || now-run.Began >= reassignJobAfter.Milliseconds())
 	if !due && !stuck && (active || j.Request == "") {

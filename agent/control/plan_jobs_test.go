@@ -93,6 +93,20 @@ func TestChangedScheduleDoesNotFireForThePast(t *testing.T) {
 	}
 }
 
+func TestSuspendedJobRunsOnlyOnRequest(t *testing.T) {
+	m := newJobModel(t, dataSpec("shop", "", 1), "0 * * * *", 0)
+	unchanged, active := m.checkUnchanged(), m.spec.Jobs
+	m.spec.Jobs = map[string]fsm.Job{"backup": {Schedule: "0 * * * *", Command: []string{"backup"}, Suspend: true}}
+	m.putServices(m.spec)
+	m.wantStarts(150*time.Minute, "")
+	m.tryApply(fsm.RequestJob{Service: "shop", Job: "backup", ID: "by-hand"})
+	m.wantStarts(time.Hour, "01T14:31")
+	m.spec.Jobs = active
+	m.putServices(m.spec)
+	m.wantStarts(time.Hour, "01T16:00")
+	unchanged()
+}
+
 func TestRunsDoNotOverlapAndAreMadeUpOnce(t *testing.T) {
 	m := newJobModel(t, dataSpec("shop", "", 1), "*/10 * * * *", 0)
 	m.result = ""

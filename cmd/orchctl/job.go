@@ -48,6 +48,8 @@ func jobTable(w io.Writer, jobs []api.JobInfo) {
 			next = "service stopped"
 		case j.Request != "":
 			next = "requested"
+		case j.Suspended:
+			next = "suspended"
 		}
 		if len(j.Runs) > 0 {
 			last = j.Runs[len(j.Runs)-1]
@@ -182,7 +184,7 @@ func (a *app) jobLogsCommand() *cobra.Command {
 			var errs []error
 			for _, run := range j.Runs {
 				if err := a.printRunOutput(cmd.Context(), c, q, j, run); err != nil {
-					errs = append(errs, fmt.Errorf("output of run %d on %s: %w", run.ID, run.Node, err))
+					errs = append(errs, fmt.Errorf("output of the run of %s on %s: %w", formatJobTime(j, run.Started), run.Node, err))
 				}
 			}
 			return errors.Join(errs...)
@@ -236,7 +238,7 @@ func (a *app) printRunOutput(ctx context.Context, c *api.Client, q api.JobLogQue
 			return enc.Encode(jobLogLine{at, run.ID, text})
 		}}
 	} else {
-		fmt.Fprintf(out, "--- run %d, %s %s, %s\n", run.ID, formatJobTime(j, run.Started), j.Timezone, describeRun(run))
+		fmt.Fprintf(out, "--- run of %s %s, %s\n", formatJobTime(j, run.Started), j.Timezone, describeRun(run))
 	}
 	err := c.JobLogs(ctx, q, out)
 	if err == nil && !q.Follow {

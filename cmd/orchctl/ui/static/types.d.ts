@@ -74,7 +74,7 @@ interface VolumeBackups {
 interface JobRun { id: number; node: string; status: string; reason?: string; request?: string; started: string; duration_ms?: number }
 interface Job {
   service: string; name: string; schedule: string; timezone: string;
-  stopped?: boolean; next?: string; request?: string; runs: JobRun[] | null;
+  stopped?: boolean; suspended?: boolean; next?: string; request?: string; runs: JobRun[] | null;
 }
 interface Certificate { names: string[]; own?: boolean; issuer?: string; until?: string; state: string; reason?: string; next?: string }
 interface Certificates { acme?: { directory: string }; certificates: Certificate[] | null }

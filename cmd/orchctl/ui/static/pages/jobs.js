@@ -32,9 +32,10 @@ const runButton = (job) => !job.stopped && actionButton('Run now', { action: 'ru
 const runDuration = (ms) => (ms && ms >= 10_000 ? duration(ms) : latency(ms));
 
 /** @param {Job} job */
-function nextRun({ stopped, request, next }) {
+function nextRun({ stopped, suspended, request, next }) {
   if (stopped) return 'service stopped';
   if (request) return 'requested';
+  if (suspended) return 'suspended';
   return next ? due(next) : NONE;
 }
 
@@ -68,7 +69,7 @@ export const jobsPage = () => [
 /** @param {Job} job @param {JobRun} run */
 function outputCard(job, run) {
   const path = `services/${job.service}/jobs/${job.name}/runs/${run.id}/logs?tail=${OUTPUT_LINES}`;
-  return card(`Output of run ${run.id}`, h('code', {}, `orchctl job logs ${jobName(job)}`),
+  return card(`Output of the run of ${dateTime(run.started)}`, h('code', {}, `orchctl job logs ${jobName(job)}`),
     run.status === 'pending'
       ? h('p.body.muted', {}, 'The run has not started yet.')
       : loaded(load(path, { every: run.status === 'running' ? 700 : 30_000, version: run.status }), (text) =>
@@ -85,7 +86,7 @@ export const jobPage = (_cluster, name) =>
     return h('div.stack', {},
       pageHeader(name, [h('code', {}, job.schedule), ` ${job.timezone} · next run: `, nextRun(job)], runButton(job)),
       card('Runs', '', runs.length === 0 ? empty('No runs yet', 'Wait for the schedule, or run it now:', `orchctl job run ${name}`) : table(runs, (r) => r.id, [
-        ['Run', (r) => h('a.name', { href: runHref(job, r), 'aria-current': r === chosen && 'true' }, `Run ${r.id}`)],
+        ['Run', (r) => h('a.name', { href: runHref(job, r), 'aria-current': r === chosen && 'true' }, dateTime(r.started))],
         ['Result', (r) => badge(r.status, tone(r))],
         ['Started', (r) => ago(r.started)],
         ['Duration', (r) => runDuration(r.duration_ms)],
