@@ -203,6 +203,7 @@ func (d *draft) handleRowStopped(r *Container) {
 		d.removeRow(*r) // the leader places another one when the volumes allow it
 		return
 	}
+	d.noteSkippedDependencies(sv, next.Build)
 	d.setHealthy(r, false)
 	r.Build, r.Image, r.ImageID = next.Build, next.Spec.Image, next.ImageID
 	r.Began, r.Proven, r.Failures = d.Stamp, false, 0

@@ -65,6 +65,7 @@ func (p Place) apply(d *draft) (any, error) {
 		d.Services = slices.Clone(d.Services)
 		d.Services[si].Finished = nil
 	}
+	d.noteSkippedDependencies(s, revision.Build)
 	row := Container{
 		Service: p.Service, Number: p.Number, Generation: 1, Node: p.Node, Port: p.Port,
 		Desired: Running, Observed: Pending, Build: revision.Build, Image: revision.Spec.Image, ImageID: revision.ImageID,

@@ -21,11 +21,12 @@ const maxDependencies = 64
 func (s Spec) checkDependsOn(check func(ok bool, key string, value any, want string)) {
 	check(len(s.DependsOn) <= maxDependencies, "depends_on", len(s.DependsOn), fmt.Sprintf("at most %d services", maxDependencies))
 	for _, name := range sortedKeys(s.DependsOn) {
-		key, condition := "depends_on."+name, s.DependsOn[name]
+		key := "depends_on." + name
+		condition, _ := s.dependencyOn(name)
 		check(nameRE.MatchString(name), key, strconv.Quote(name), "the name of a service")
 		check(name != s.Name, key, "", "a service cannot depend on itself: remove the entry")
 		check(slices.Contains([]string{ConditionStarted, ConditionHealthy, ConditionCompleted}, condition), key,
-			strconv.Quote(condition), `"started", "healthy" or "completed"`)
+			strconv.Quote(s.DependsOn[name]), `"started", "healthy" or "completed"; add ":optional" to start even if it fails`)
 	}
 }
 
@@ -35,10 +36,13 @@ func (s *State) CheckDependencies(spec Spec) error {
 	for _, name := range sortedKeys(spec.DependsOn) {
 		want := ""
 		other, exists := s.Service(name)
+		condition, optional := spec.dependencyOn(name)
 		switch path := s.dependencyPath(name, spec.Name, map[string]bool{}); {
+		case optional && (!exists || other.Removing):
+			continue
 		case !exists || other.Removing:
 			want = "no such service: add it to the file or apply it first, or remove the entry"
-		case spec.DependsOn[name] == ConditionCompleted && !other.Spec.MayComplete():
+		case condition == ConditionCompleted && !other.Spec.MayComplete():
 			want = fmt.Sprintf("%s never completes: set run_once: true there, or wait for started or healthy", name)
 		case path != nil:
 			want = fmt.Sprintf("dependency cycle %s -> %s: remove one of these dependencies", spec.Name, strings.Join(path, " -> "))
@@ -71,9 +75,14 @@ func (s *State) dependencyPath(from, to string, visited map[string]bool) []strin
 	return nil
 }
 
-// unmetDependencies returns the services that the newest build of sv waits for. A build that has
-// run waits for nothing, so that repairs, scaling, moves and rollbacks are never held up.
+// unmetDependencies returns the services that the newest build of sv waits for.
 func (s *State) unmetDependencies(sv Service) []string {
+	return slices.DeleteFunc(s.unmetConditions(sv), func(name string) bool { return s.skipsDependency(sv, name) })
+}
+
+// unmetConditions is unmetDependencies with the optional ones that have failed. A build that has
+// run waits for nothing, so that repairs, scaling, moves and rollbacks are never held up.
+func (s *State) unmetConditions(sv Service) []string {
 	if len(sv.Spec.DependsOn) == 0 || sv.Removing || sv.Stopped {
 		return nil
 	}
@@ -82,7 +91,10 @@ func (s *State) unmetDependencies(sv Service) []string {
 		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == build }) {
 		return nil
 	}
-	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool { return !s.meetsCondition(name, sv.Spec.DependsOn[name]) })
+	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
+		condition, _ := sv.Spec.dependencyOn(name)
+		return !s.meetsCondition(name, condition)
+	})
 }
 
 // AwaitsDependency reports whether the newest build of a service must not start yet because of
@@ -127,7 +139,7 @@ func (s *State) dependencyWait(sv Service, visited map[string]bool) (reason stri
 	visited[sv.Name] = true
 	var waits []string
 	for _, name := range s.unmetDependencies(sv) {
-		condition := sv.Spec.DependsOn[name]
+		condition, _ := sv.Spec.dependencyOn(name)
 		wait := name + map[string]string{ConditionStarted: " to start", ConditionHealthy: " to be healthy", ConditionCompleted: " to complete"}[condition]
 		if obstacle := s.dependencyObstacle(sv.Name, name, condition, visited); obstacle != "" {
 			return fmt.Sprintf("waiting for %s, but %s", wait, obstacle), true

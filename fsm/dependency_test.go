@@ -20,6 +20,9 @@ func TestInvalidLifecycleKeysAreRefused(t *testing.T) {
 	}{
 		{on("job", ConditionCompleted), "<nil>"},
 		{Spec{RunOnce: true, Restart: "on-failure:3"}, "<nil>"},
+		{on("none", "started:optional"), "<nil>"},
+		{on("api", "completed:optional"), "api never completes"},
+		{on("job", ":optional"), `got ":optional"`},
 		{on("web", ConditionStarted), "depends_on.web: a service cannot depend on itself"},
 		{on("job", "ready"), `depends_on.job: expected "started", "healthy" or "completed", got "ready"`},
 		{on("none", ConditionStarted), "depends_on.none: no such service"},
@@ -42,5 +45,11 @@ func TestInvalidLifecycleKeysAreRefused(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("error = %v, want %q", err, c.want)
 		}
+	}
+}
+
+func TestOptionalDependencyRequiresLevel18(t *testing.T) {
+	if level, key := RequiredLevel(PutService{Spec: Spec{DependsOn: map[string]string{"db": "healthy:optional"}}}); level != ProjectLevel {
+		t.Errorf("level = %d for %q, want %d", level, key, ProjectLevel)
 	}
 }

@@ -111,6 +111,9 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < ProjectLevel && put.Spec.hasOptionalDependency() {
+		return ProjectLevel, "spec.depends_on with " + OptionalSuffix
+	}
 	if put, ok := c.(PutService); ok && level < BackupLevel && slices.ContainsFunc(put.Spec.Volumes, Volume.restores) {
 		return BackupLevel, "spec.volumes with if_lost: restore"
 	}
