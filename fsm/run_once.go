@@ -151,6 +151,9 @@ func (s *State) isServer(sv Service, row Container) bool {
 	}) {
 		return true
 	}
+	if s.AtLevel() >= ProjectLevel && row.Proven && !row.Status && s.Stamp-row.Began >= serverAfter && sv.SpecOf(row).expectsConnections() {
+		return true // it has closed its port some time before it exited
+	}
 	if row.Build != sv.Newest().Build || len(sv.Finished) > 0 || sv.BuildWasGood(row.Build) {
 		return false
 	}

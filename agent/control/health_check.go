@@ -51,6 +51,11 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 		if s.Health.Type = cmp.Or(sv.Spec.Health.Fallback, fsm.HealthNone); s.Health.Type == fsm.HealthNone {
 			return nil
 		}
+		err := c.probePort(ctx, v, row, s, c.probeTimeout(sv.Spec))
+		if unhealthy := (*Unhealthy)(nil); errors.As(err, &unhealthy) {
+			unhealthy.Reason = fallbackMark + unhealthy.Reason
+		}
+		return err
 	default:
 		return c.probeFromOwner(ctx, row, sv)
 	}

@@ -122,7 +122,7 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
 		}
 		w.row = row
-		w.state.WasHealthy = w.state.WasHealthy || row.Status || row.Silent != 0
+		w.state.WasHealthy = w.state.WasHealthy || row.Status || row.Silent != 0 || hasClosedPort(row)
 	}
 	for k := range h.watches {
 		if !live[k] {

@@ -90,6 +90,9 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 			noDueTime}, true
 	case row.RetryAt > max(row.Since, now):
 		return Pending{"relaunch " + name, row.Reason, row.RetryAt - now}, true
+	case row.Observed == fsm.Running && hasClosedPort(row):
+		return Pending{"replace " + name, row.Reason + "; unless it accepts them again by then",
+			max(0, row.Since+guessedCheckDelay.Milliseconds()-now)}, true
 	case row.Observed == fsm.Running:
 		if left := row.Since + startLimit(v, row) - now; left > 0 {
 			return Pending{"relaunch " + name, "unless it passes its health check first", left}, true

@@ -22,7 +22,7 @@ func (m rebalanceMove) matches(row fsm.Container) bool {
 // share. It first spreads each service, by moving a row to a node that has at least two fewer of
 // that service. It then evens out the totals, using services that have more rows on the source than
 // on the target. A row never moves away from its data, nor to a node with less memory for it (see
-// allowsRebalance).
+// allowsRebalance). The only container of a Compose service stays where it is.
 //
 // Rows move one at a time, and only when every row has been healthy for a while and there is no
 // rollout or drain. Stand-ins do not count, or each move would look complete before it had started.
@@ -43,7 +43,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		}
 		pinned[sv.Name], limit[sv.Name] = hasData(v, sv.Spec), sv.Spec.Resources.PlacementMemoryMiB()
 		memory.addService(s, limit[sv.Name])
-		stays := s.stopFirst || hasUnscoped(v, sv.Spec)
+		stays := s.stopFirst || hasUnscoped(v, sv.Spec) || s.wanted == 1 && isFromCompose(sv.Spec)
 		for _, row := range s.kept {
 			if !row.Status || now-row.Since < fsm.StableAfter {
 				return rebalanceMove{}

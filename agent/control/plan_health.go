@@ -174,6 +174,8 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service, o probeS
 		if row.Status {
 			rp.setStatus(row, false, reason)
 		}
+	case failsGuessedCheck(row, sv, o):
+		rp.planClosedPort(row, reason)
 	case isUnresponsive(row, sv, o, rp.now) && rp.v.AtLevel() >= 3: // level 3 added the silent status
 		rp.planUnresponsive(row, sv, reason)
 	default:
@@ -255,6 +257,8 @@ func failureConfirmed(row fsm.Container, sv fsm.Service, o probeState, now int64
 	switch {
 	case !o.Probed || o.Healthy:
 		return false
+	case failsGuessedCheck(row, sv, o):
+		return true
 	case o.WasHealthy && o.TimedOut:
 		return o.Failures >= max(maxProbeTimeouts, sv.Spec.Health.Failures)
 	case o.WasHealthy, row.RetryAt > row.Since: // in backoff, so a previous leader has already found it unhealthy

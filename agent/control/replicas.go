@@ -56,7 +56,7 @@ type replicaSet struct {
 	paused      bool
 	// finished counts the containers that are not restarted. They are not included in wanted.
 	finished int
-	// runStopping is true while a run that must not overlap with the next one is being stopped.
+	// runStopping is true while a container that must not overlap with the next one is being stopped.
 	runStopping bool
 	// readyCover limits the ready rows that may be stopped.
 	readyCover readyCover
@@ -87,7 +87,7 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 		s.highestNumber, s.usedNumbers[row.Number], s.paused = max(s.highestNumber, row.Number), true, s.paused || row.Paused
 		if row.Desired == fsm.Running || row.NextNode != "" {
 			rows = append(rows, row)
-		} else if sv.Spec.RunOnce {
+		} else if sv.Spec.RunOnce || sv.Spec.Rollout.Order == fsm.StopFirst && s.wanted == 1 && !s.replicated {
 			s.runStopping = true
 		}
 	}

@@ -1,0 +1,50 @@
+package control
+
+import (
+	"strings"
+	"time"
+
+	"orch/fsm"
+)
+
+// Under Compose, a container is neither moved nor replaced while it runs, so applications keep state
+// in it. The state does not record which specs came from a Compose file. They are recognized by what
+// the conversion always sets, which also covers those that an earlier release has converted.
+
+// isFromCompose reports whether a spec was converted from a Compose file.
+func isFromCompose(s fsm.Spec) bool {
+	return s.Project != "" && s.ReadOnly != nil && (s.Init != nil || s.DefaultsLevel == 0)
+}
+
+// guessedCheckDelay is how long a container may fail a guessed check before it is replaced. It is the
+// health.silence of converted checks, which a check in x-orch does not inherit.
+const guessedCheckDelay = 5 * time.Minute
+
+const (
+	// closedPortMark starts the reason of a row that waits for guessedCheckDelay.
+	closedPortMark = "stopped accepting connections: "
+	// fallbackMark starts the result of health.fallback, which may come from another node.
+	fallbackMark = "health.fallback: "
+)
+
+// failsGuessedCheck reports whether a container that was healthy refuses connections on a port that
+// is checked although its Compose file does not ask for that. Programs close their port for a
+// while when they reload.
+func failsGuessedCheck(row fsm.Container, sv fsm.Service, o probeState) bool {
+	return o.WasHealthy && !o.TimedOut && isFromCompose(sv.Spec) && time.Duration(sv.Spec.Health.Silence) == guessedCheckDelay &&
+		(sv.SpecOf(row).HealthType() == fsm.HealthTCP || strings.HasPrefix(o.Reason, fallbackMark))
+}
+
+// hasClosedPort reports whether a row is out of rotation because of planClosedPort.
+func hasClosedPort(row fsm.Container) bool { return strings.HasPrefix(row.Reason, closedPortMark) }
+
+// planClosedPort takes a container that fails a guessed check out of rotation, and replaces it after
+// guessedCheckDelay. It gets no stand-in, which would serve without its state.
+func (rp *repairPlanner) planClosedPort(row fsm.Container, reason string) {
+	switch {
+	case !row.Status && rp.now-row.Since >= guessedCheckDelay.Milliseconds():
+		rp.restart(row, "no connection accepted for "+guessedCheckDelay.String()+": "+reason)
+	case row.Status || !hasClosedPort(row):
+		rp.setStatus(row, false, closedPortMark+reason)
+	}
+}
