@@ -102,7 +102,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 			addr, _ := dialAddr(v, row, cfg.NodeID)
 			return addr
 		},
-		Dial: control.DialWith(n.tunnel.Dial),
+		Dial: control.DialWith(n.tunnel.Dial), Unseal: m.Keyring.Unseal,
 		Exec: withSecrets(n.unlessFrozen(healthCommandRunner(eng, m.Identity.ClusterID)), m.Views.Store.View, m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 	n.volumes = newNodeVolumes(n)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"orch/agent/api"
@@ -32,6 +33,7 @@ func newSuspectReporter(p *probeService, peers *cluster.Peers, log *slog.Logger)
 func (s *suspectReporter) Suspect(service string, number int, generation uint64, reason string) {
 	select {
 	case s.queue <- api.RowRef{Service: service, Number: number, Generation: generation}:
+		reason, _, _ = strings.Cut(reason, ` "`) // net/http quotes a malformed response, which may have a secret
 		s.log.Debug("container suspected", "service", service, "number", number, "reason", reason)
 	default:
 	}

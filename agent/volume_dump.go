@@ -35,16 +35,16 @@ func (nv *nodeVolumes) runDump(ctx context.Context, key string, stdout io.Writer
 		return err
 	}
 	sv, volume, _ := v.BackupOwner(key)
-	return nv.commands.dump(ctx, rows[i], sv.Spec, volume.Backup.Dump, stdout)
+	return nv.commands.dump(ctx, rows[i], sv, volume.Backup.Dump, stdout)
 }
 
-// dump runs a command of the sealed spec in a row's container.
-func (b backupCommands) dump(ctx context.Context, row fsm.Container, spec fsm.Spec, command []string, stdout io.Writer) error {
-	spec, err := b.unsealArguments(spec)
+// dump runs a command of the service's spec in a row's container.
+func (b backupCommands) dump(ctx context.Context, row fsm.Container, sv fsm.Service, command []string, stdout io.Writer) error {
+	spec, err := unsealArguments(sv.Spec, b.unseal)
 	if err != nil {
 		return err
 	}
-	stalls := &stallDetector{to: stdout}
+	redact, stalls := b.redactor(sv), &stallDetector{to: stdout}
 	out, stderr := &dumpOutput{to: stalls}, &outputTail{}
 	code, err := b.engine.Attach(ctx, worker.Name(b.clusterID(), row), engine.Session{Command: spec.ExpandSecrets(command), Out: out, Err: stderr})
 	what := fmt.Sprintf("the dump in %s/%d", row.Service, row.Number)
@@ -54,23 +54,20 @@ func (b backupCommands) dump(ctx context.Context, row fsm.Container, spec fsm.Sp
 	case out.err != nil:
 		return fmt.Errorf("store %s: %w", what, out.err)
 	case err != nil:
-		return fmt.Errorf("%s failed: %s", what, spec.RedactSecrets(err.Error()))
+		return fmt.Errorf("%s failed: %s", what, redact(err.Error()))
 	case code != 0:
-		return errors.New(stderr.explain(spec, what+" "+describeExit(code)))
+		return errors.New(stderr.explain(redact, what+" "+describeExit(code)))
 	case out.bytes == 0:
-		return errors.New(stderr.explain(spec, what+" wrote nothing to its standard output"))
+		return errors.New(stderr.explain(redact, what+" wrote nothing to its standard output"))
 	case stalls.mayBeCutOff():
 		return fmt.Errorf("%s may be incomplete: its end was stored at less than 1 MB/s, and Docker drops output that waits; check the network and the target's disk", what)
 	}
 	return nil
 }
 
-// unsealArguments returns a spec whose ExpandSecrets and RedactSecrets work.
-func (b backupCommands) unsealArguments(spec fsm.Spec) (fsm.Spec, error) {
-	if len(spec.SecretArgs) == 0 {
-		return spec, nil
-	}
-	return b.unseal(spec)
+// redactor returns a function that hides the secrets of sv in the output of its commands.
+func (b backupCommands) redactor(sv fsm.Service) func(string) string {
+	return func(text string) string { return sv.RedactSecrets(text, b.unseal) }
 }
 
 func describeExit(code int) string {
@@ -117,11 +114,10 @@ func (t *outputTail) Write(b []byte) (int, error) {
 }
 
 // explain returns failure and as much of the end of the output as fits in a reason, on one line.
-// The secrets of the unsealed spec are hidden.
-func (t *outputTail) explain(spec fsm.Spec, failure string) string {
+func (t *outputTail) explain(redact func(string) string, failure string) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	output := strings.Join(strings.Fields(spec.RedactSecrets(string(t.kept))), " ")
+	output := strings.Join(strings.Fields(redact(string(t.kept))), " ")
 	if output == "" {
 		return failure
 	}

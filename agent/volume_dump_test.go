@@ -49,15 +49,17 @@ func startDumpSource(t *testing.T) (backupCommands, fsm.Container) {
 func TestDumpSucceedsOnlyWithOutputAndExitCodeZero(t *testing.T) {
 	commands, row := startDumpSource(t)
 	spec := fsm.Spec{SecretArgs: map[string]string{"password": "correct-horse"}}
+	earlier := fsm.Spec{SecretEnv: map[string]string{"DSN": "postgres://db:battery-staple@db/db"}} // the container may still run it
 	for script, want := range map[string]string{
 		"echo ${secret:password}; echo warning >&2":                 "",
 		"echo part; echo denied for ${secret:password} >&2; exit 3": "the dump in db/1 exited with code 3: denied for (secret)",
+		`printf '\033[31mbattery-staple' >&2; exit 3`:               "exited with code 3: (secret)",
 		"seq 9000 >&2; exit 1":                                      " 8999 9000",
 		"echo no tables >&2":                                        "wrote nothing to its standard output: no tables",
 		"echo part; exit 137":                                       "was killed (out of memory, or its container stopped)",
 	} {
 		var out bytes.Buffer
-		err := commands.dump(t.Context(), row, spec, []string{"sh", "-c", script}, &out)
+		err := commands.dump(t.Context(), row, fsm.Service{Spec: spec, Revisions: []fsm.Revision{{Spec: earlier}, {Spec: spec}}}, []string{"sh", "-c", script}, &out)
 		switch {
 		case want == "" && (err != nil || out.String() != "correct-horse\n"):
 			t.Errorf("%s: output = %q, error = %v, want only the password", script, &out, err)
@@ -74,12 +76,12 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 func TestInterruptedDumpFails(t *testing.T) {
 	commands, row := startDumpSource(t)
 	broken := writerFunc(func([]byte) (int, error) { return 0, net.ErrClosed })
-	if err := commands.dump(t.Context(), row, fsm.Spec{}, []string{"echo", "data"}, broken); !errors.Is(err, net.ErrClosed) {
+	if err := commands.dump(t.Context(), row, fsm.Service{}, []string{"echo", "data"}, broken); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("error = %v, want that of the writer", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	canceling := writerFunc(func(b []byte) (int, error) { cancel(); return len(b), nil })
-	if err := commands.dump(ctx, row, fsm.Spec{}, []string{"sh", "-c", "echo part; sleep 600"}, canceling); !errors.Is(err, context.Canceled) {
+	if err := commands.dump(ctx, row, fsm.Service{}, []string{"sh", "-c", "echo part; sleep 600"}, canceling); !errors.Is(err, context.Canceled) {
 		t.Errorf("error = %v, want it canceled", err)
 	}
 }

@@ -86,7 +86,7 @@ func (nv *nodeVolumes) verify(ctx context.Context, v *fsm.State, key string, run
 	dir := filepath.Join(scratch, key)
 	what, err := nv.restoreScratch(ctx, key, run.Backup, dir)
 	if err == nil {
-		err = nv.runVerifyCommand(ctx, revision, volume, dir)
+		err = nv.runVerifyCommand(ctx, sv, revision, volume, dir)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -130,11 +130,7 @@ func (nv *nodeVolumes) hasExpired(ctx context.Context, key, backup string) bool 
 	return err == nil && !slices.ContainsFunc(list, func(s restic.Snapshot) bool { return strings.HasPrefix(s.ID, backup) })
 }
 
-func (nv *nodeVolumes) runVerifyCommand(ctx context.Context, revision fsm.Revision, volume fsm.Volume, dir string) error {
-	unsealed, err := nv.commands.unsealArguments(revision.Spec)
-	if err != nil {
-		return err
-	}
+func (nv *nodeVolumes) runVerifyCommand(ctx context.Context, sv fsm.Service, revision fsm.Revision, volume fsm.Volume, dir string) error {
 	output := &outputTail{}
 	code, err := nv.worker.RunVerification(ctx, revision, volume, dir, func(s worker.Spec) (int, error) {
 		spec := engineSpec(s)
@@ -142,7 +138,7 @@ func (nv *nodeVolumes) runVerifyCommand(ctx context.Context, revision fsm.Revisi
 		return nv.commands.engine.RunOnce(ctx, spec)
 	})
 	if err == nil && code != 0 {
-		err = errors.New(output.explain(unsealed, "the command "+describeExit(code)))
+		err = errors.New(output.explain(nv.commands.redactor(sv), "the command "+describeExit(code)))
 	}
 	return err
 }

@@ -1,12 +1,10 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -16,10 +14,6 @@ var (
 	secretNameRE      = regexp.MustCompile(`^` + secretNamePattern + `$`)
 	secretReferenceRE = regexp.MustCompile(`\$\{secret:(` + secretNamePattern + `)\}`)
 )
-
-// minRedactedLength is the length of the shortest value that RedactSecrets hides. Shorter ones
-// occur in any text, and hiding them would show what they are.
-const minRedactedLength = 4
 
 // MapSecrets returns s with each secret value replaced by the result of convert. key is the value's
 // key in the spec, and name identifies it among all secrets of the spec.
@@ -85,22 +79,6 @@ func (s Spec) secretsOf(command []string) map[string]string {
 		return !slices.ContainsFunc(command, func(arg string) bool { return strings.Contains(arg, "${secret:"+name+"}") })
 	})
 	return used
-}
-
-// RedactSecrets hides the values of SecretArgs, which must be unsealed, in a text that may repeat a
-// command, such as an error of the engine.
-func (s Spec) RedactSecrets(text string) string {
-	var forms, pairs []string
-	for _, value := range s.SecretArgs {
-		if quoted := strconv.Quote(value); len(value) >= minRedactedLength {
-			forms = append(forms, value, quoted[1:len(quoted)-1])
-		}
-	}
-	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // one value may begin with another
-	for _, form := range forms {
-		pairs = append(pairs, form, "(secret)")
-	}
-	return strings.NewReplacer(pairs...).Replace(text)
 }
 
 func (s Spec) checkSecrets(check func(ok bool, key string, value any, want string)) {

@@ -103,6 +103,7 @@ func (c *Client) callRaw(ctx context.Context, method, path string, body []byte, 
 	if err := json.Unmarshal(b, out); err != nil {
 		return fmt.Errorf("decode response from %s: %w", c.name, err)
 	}
+	cleanReasons(out)
 	return nil
 }
 

@@ -49,7 +49,7 @@ type Error struct {
 	Message string `json:"message"`
 }
 
-func (e *Error) Error() string { return e.Message }
+func (e *Error) Error() string { return fsm.PlainText(e.Message) }
 
 // Unwrap returns the sentinel of the code.
 func (e *Error) Unwrap() error {

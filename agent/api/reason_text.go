@@ -56,9 +56,10 @@ var (
 // clusterAuthor is the author of an automatic rollback.
 const clusterAuthor = "orchd"
 
-// displayRowReason rewords a row's reason, or a text that quotes one.
+// displayRowReason rewords a row's reason, or a text that quotes one. Older nodes stored reasons with
+// the escape sequences of a container's output.
 func displayRowReason(reason string) string {
-	reason = cannotRunReason.ReplaceAllString(reason, "${1}cannot run on ")
+	reason = cannotRunReason.ReplaceAllString(fsm.PlainText(reason), "${1}cannot run on ")
 	reason = noEngineReason.ReplaceAllString(reason, "${1}the container engine is not responding: ")
 	return abandonedReason.ReplaceAllString(reason, "$1 was abandoned")
 }
@@ -77,7 +78,7 @@ func displayEventReason(v *fsm.State, e fsm.Event) string {
 			reason = r.stored.ReplaceAllString(reason, r.shown)
 		}
 	}
-	return verbatim + reason
+	return fsm.PlainText(verbatim + reason)
 }
 
 // splitManualRollback splits the reason of a rolled-back event after the text that the user gave.
@@ -103,7 +104,8 @@ func displayWhy(r fsm.Revision) string {
 
 // displayStatus rewords the rows' reasons that the backend quotes in a status.
 func displayStatus(s Status) Status {
-	s.Pending, s.Nodes = slices.Clone(s.Pending), slices.Clone(s.Nodes)
+	s.Pending, s.Nodes, s.Impaired = slices.Clone(s.Pending), slices.Clone(s.Nodes), slices.Clone(s.Impaired)
+	cleanReasons(s.Impaired)
 	for i, p := range s.Pending {
 		s.Pending[i].Reason = displayRowReason(p.Reason)
 	}

@@ -123,6 +123,7 @@ func (c *Client) exchange(ctx context.Context, method, path string, body io.Read
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
 	if err == nil && out != nil {
 		err = json.Unmarshal(text, out)
+		cleanReasons(out)
 	}
 	if err != nil {
 		return fmt.Errorf("read response from %s: %w", c.name, err)

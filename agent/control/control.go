@@ -119,6 +119,8 @@ type Config struct {
 	// Exec runs a command in a container on this node until it exits or ctx is done. An error means
 	// that the command could not be run.
 	Exec func(ctx context.Context, row fsm.Container, command []string) (ExecResult, error)
+	// Unseal decrypts the secrets of a spec, to hide them in a container's response to a probe.
+	Unseal func(fsm.Spec) (fsm.Spec, error)
 	// CheckFrom makes a row's node call RunCheck, and returns its result.
 	CheckFrom func(ctx context.Context, row fsm.Container, check Check) error
 	Now       func() int64   // cluster time in ms
@@ -152,6 +154,9 @@ func New(cfg Config, views Views, prop Proposer, members Members, peers Peers, v
 	}
 	if cfg.Stable <= 0 {
 		cfg.Stable = defaultStableTime
+	}
+	if cfg.Unseal == nil {
+		cfg.Unseal = func(s fsm.Spec) (fsm.Spec, error) { return s, nil }
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)

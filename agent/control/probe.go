@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"syscall"
 	"time"
 
@@ -27,6 +28,8 @@ type Unhealthy struct {
 	dialFailed bool
 	// defaultPathMissing is true if the spec sets no health path and the default one returned 404.
 	defaultPathMissing bool
+	// quotesResponse is true if Reason has text from the container, which must be redacted.
+	quotesResponse bool
 }
 
 func (u *Unhealthy) Error() string { return u.Reason }
@@ -150,5 +153,7 @@ func shortReason(err error, timeout time.Duration) string {
 	for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
 		err = next
 	}
-	return err.Error()
+	// net/http quotes a word or line of a malformed response, which may be part of a secret.
+	reason, _, _ := strings.Cut(err.Error(), `"`)
+	return strings.TrimRight(reason, " :=")
 }

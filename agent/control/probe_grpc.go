@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -54,12 +55,16 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 	code, err := strconv.ParseUint(rawStatus, 10, 32)
 	switch code := codes.Code(code); {
 	case err != nil:
-		return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned invalid status %q", rawStatus), responded: true}
+		return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned invalid status %q", rawStatus), responded: true, quotesResponse: true}
 	case code == codes.Unimplemented, code == codes.NotFound:
 		return nil
 	case code != codes.OK:
 		reason := cmp.Or(resp.Trailer.Get("Grpc-Message"), resp.Header.Get("Grpc-Message"))
-		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("gRPC health check returned %s: %s", code, reason), ": "), responded: true}
+		if decoded, err := url.PathUnescape(reason); err == nil { // gRPC percent-encodes it
+			reason = decoded
+		}
+		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("gRPC health check returned %s: %s", code, reason), ": "),
+			responded: true, quotesResponse: true}
 	}
 	status, ok := parseServingStatus(body)
 	if !ok {

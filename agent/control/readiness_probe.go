@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"orch/fsm"
@@ -95,14 +96,24 @@ func (c *Control) runCheckCommand(ctx context.Context, row fsm.Container, check 
 // other port the row must be on this node.
 func (c *Control) probePort(ctx context.Context, v *fsm.State, row fsm.Container, s fsm.Spec, timeout time.Duration) error {
 	if s.HealthPort() == s.ContainerPort {
-		return unlessCanceled(ctx, c.prober.probe(ctx, c.cfg.DialAddr(v, row), s, timeout))
+		return c.probeAddr(ctx, v, row, c.cfg.DialAddr(v, row), s, timeout)
 	}
 	host, _, err := net.SplitHostPort(row.LocalAddr)
 	if err != nil {
 		return &Unhealthy{Reason: fmt.Sprintf("its node cannot reach port %d, as with rootless Docker: check container_port or use a command", s.HealthPort())}
 	}
 	s.Health.Type, s.Protocol = s.HealthType(), "" // protocol describes only the declared port
-	return unlessCanceled(ctx, c.prober.probe(ctx, net.JoinHostPort(host, strconv.Itoa(s.HealthPort())), s, timeout))
+	return c.probeAddr(ctx, v, row, net.JoinHostPort(host, strconv.Itoa(s.HealthPort())), s, timeout)
+}
+
+// probeAddr probes a row at addr, and hides the secrets of its service in the result.
+func (c *Control) probeAddr(ctx context.Context, v *fsm.State, row fsm.Container, addr string, s fsm.Spec, timeout time.Duration) error {
+	err := c.prober.probe(ctx, addr, s, timeout)
+	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok && unhealthy.quotesResponse {
+		sv, _ := v.Service(row.Service)
+		unhealthy.Reason = strings.Join(strings.Fields(sv.RedactSecrets(unhealthy.Reason, c.cfg.Unseal)), " ")
+	}
+	return unlessCanceled(ctx, err)
 }
 
 // isCheckFailure reports whether a check ran and failed, and whether that was a timeout.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+
+	"orch/fsm"
 )
 
 // Limits of a notice, in bytes. One notice fits into a message of every format, however it is escaped.
@@ -22,7 +24,7 @@ func cleanText(text string, limit int) string {
 			return ' '
 		}
 		return r
-	}, text)
+	}, fsm.PlainText(text))
 	if len(text) > limit {
 		return strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
 	}

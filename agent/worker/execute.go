@@ -88,7 +88,7 @@ func (w *Worker) recordOutcome(k rowKey, state *rowState, a rowAction, err, caus
 		state.notBefore = time.Now().Add(backoff(state.failures))
 		if state.failures == 1 {
 			w.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number,
-				"action", string(a.verb), "reason", err)
+				"action", string(a.verb), "reason", w.redactSecrets(k.service, err.Error()))
 		}
 	}
 }

@@ -45,19 +45,19 @@ var knownFailures = []struct{ text, hint string }{
 var quotedPath = regexp.MustCompile("[\"'`](/[A-Za-z0-9._/-]{1,100})[\"'`:]")
 
 // hintFromLog suggests a spec change that would have kept a container running, based on its last
-// output. It returns "" if it recognizes no error.
-func hintFromLog(output string) string {
+// output. It returns "" if it recognizes no error. What it quotes passes through redact.
+func hintFromLog(output string, redact func(string) string) string {
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	for i := len(lines) - 1; i >= 0; i-- {
 		if failed := initFailedRE.FindStringSubmatch(lines[i]); failed != nil {
-			return failed[1] + ": check entrypoint and command"
+			return redact(failed[1]) + ": check entrypoint and command"
 		}
 		line := strings.ToLower(lines[i])
 		for _, failure := range knownFailures {
 			if !strings.Contains(line, failure.text) {
 				continue
 			}
-			quoted := quotedPath.FindStringSubmatch(lines[i])
+			quoted := quotedPath.FindStringSubmatch(redact(lines[i]))
 			if quoted == nil || failure.hint != hintReadOnly || path.Dir(quoted[1]) == "/" {
 				return failure.hint
 			}
@@ -83,7 +83,7 @@ func (w *Worker) addHints(ctx context.Context, list []Container) {
 			ctx, cancel := context.WithTimeout(ctx, hintTimeout)
 			var text bytes.Buffer
 			if w.engine.Logs(ctx, c.ID, Output{Lines: hintLines}, &text) == nil {
-				hint = hintFromLog(w.redactSecrets(c.Labels[LabelService], text.String()))
+				hint = hintFromLog(text.String(), func(s string) string { return w.redactSecrets(c.Labels[LabelService], s) })
 			}
 			cancel()
 		}

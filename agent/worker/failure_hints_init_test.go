@@ -15,7 +15,7 @@ func TestHintsForInitAndPidsLimit(t *testing.T) {
 		"sh: 1: Cannot fork": "resources.pids",
 		"runtime: failed to create new OS thread (have 16 already; errno=11)": "resources.pids",
 	} {
-		if got := hintFromLog(output); !strings.Contains(got, want) {
+		if got := hintFromLog(output, strings.Clone); !strings.Contains(got, want) {
 			t.Errorf("hintFromLog(%q) = %q, want it to contain %q", output, got, want)
 		}
 	}

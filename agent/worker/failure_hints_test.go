@@ -15,7 +15,7 @@ func TestHintsMatchRealProgramOutput(t *testing.T) {
 		"panic: secret=hunter2": "",
 		"":                      "",
 	} {
-		if got := hintFromLog(output); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := hintFromLog(output, strings.Clone); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("hintFromLog(%q) = %q, want %q", output, got, want)
 		}
 	}
@@ -24,7 +24,7 @@ func TestHintsMatchRealProgramOutput(t *testing.T) {
 func FuzzHintFromLog(f *testing.F) {
 	f.Add("x\nmkdir \"/a/b\": read-only file system")
 	f.Fuzz(func(t *testing.T, output string) {
-		if got := hintFromLog(output); len(got) > 250 || strings.ContainsAny(got, "\n\x00") {
+		if got := hintFromLog(output, strings.Clone); len(got) > 250 || strings.ContainsAny(got, "\n\x00") {
 			t.Errorf("hint = %q, want one short line", got)
 		}
 	})

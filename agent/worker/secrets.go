@@ -14,20 +14,12 @@ func (w *Worker) revealCommand(s fsm.Spec, command []string) ([]string, error) {
 	return s.ExpandSecrets(command), nil
 }
 
-// redactSecrets hides the secret arguments of a service in a text from the engine or a container,
-// before it is logged or becomes a reason in the state.
+// redactSecrets hides the secrets of a service in a text from the engine or a container, before it is
+// logged or becomes a reason in the state.
 func (w *Worker) redactSecrets(service, text string) string {
-	if text == "" {
-		return ""
+	if text == "" || text == "out of memory" { // our own words, whatever values are sealed
+		return text
 	}
 	sv, _ := w.views.View().Service(service)
-	for _, revision := range sv.Revisions {
-		if len(revision.Spec.SecretArgs) == 0 {
-			continue
-		}
-		if s, err := w.cfg.Reveal(revision.Spec); err == nil { // otherwise no container got its secrets
-			text = s.RedactSecrets(text)
-		}
-	}
-	return text
+	return sv.RedactSecrets(text, w.cfg.Reveal)
 }

@@ -169,7 +169,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 			return
 		}
 		if n == 1 {
-			w.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", err)
+			w.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", w.redactSecrets(k.service, err.Error()))
 		}
 		sleep(ctx, backoff(n))
 	}
@@ -351,7 +351,7 @@ func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
 	}
 	var out bytes.Buffer
 	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
-		if output := strings.Join(strings.Fields(strings.ToValidUTF8(w.redactSecrets(c.Labels[LabelService], out.String()), "")), " "); output != "" {
+		if output := strings.Join(strings.Fields(w.redactSecrets(c.Labels[LabelService], out.String())), " "); output != "" {
 			reason += ": " + output
 		}
 	}

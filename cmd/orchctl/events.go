@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 func (a *app) eventsCommand() *cobra.Command {
@@ -45,7 +46,7 @@ func printEvent(w io.Writer, line []byte) error {
 	if e.Number > 0 {
 		subject += "/" + strconv.Itoa(e.Number)
 	}
-	reason := e.Reason
+	reason := fsm.PlainText(e.Reason)
 	if e.By != "" {
 		reason = strings.TrimLeft(reason+" (by "+e.By+")", " ")
 	}

@@ -2,6 +2,8 @@
 // Pages describe what they show with h, and render changes only what differs. Elements therefore
 // keep their focus, selection and scroll position. A string only ever becomes a text node.
 
+import { plainText } from './format.js';
+
 const SVG = 'http://www.w3.org/2000/svg';
 
 /** @typedef {{node: Element | Text, view?: VNode | string}} Mounted */
@@ -75,7 +77,7 @@ function update(entry, view) {
   const old = typeof entry.view === 'object' ? entry.view.props : {};
   entry.view = view;
   if (typeof view === 'string') {
-    entry.node.nodeValue = view;
+    entry.node.nodeValue = plainText(view);
     return;
   }
   const element = /** @type {HTMLInputElement} */ (entry.node);
@@ -95,7 +97,7 @@ function setProp(element, name, value, old) {
   else if (name === 'style') {
     for (const key in { ...old, ...value }) element.style.setProperty(key, value?.[key] ?? '');
   } else if (value === false || value == null) element.removeAttribute(name);
-  else element.setAttribute(name, value === true ? '' : value);
+  else element.setAttribute(name, value === true ? '' : plainText(String(value)));
 }
 
 let draw = () => {};

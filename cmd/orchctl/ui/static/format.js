@@ -72,8 +72,16 @@ export const plural = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ?
 /** @param {string} text */
 export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
+// The same as terminalControlRE in fsm/plain_text.go, which explains it.
+const TERMINAL_CONTROL = new RegExp([
+  /(?:\x1b\[|\x9b)[0-?]*[ -/]*[@-~]?/,
+  /(?:\x1b[\]PX^_]|[\x90\x98\x9d-\x9f])[^\x07\x1b\x9c\n]*/,
+  /\x1b[ -/]*[0-~]?/,
+  /[\x00-\x08\x0e-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/,
+].map((part) => part.source).join('|'), 'g');
+
 /**
- * Removes a terminal's colour and cursor codes from a container's output.
+ * Removes escape sequences and control characters from a text that may quote a container.
  * @param {string} text
  */
-export const plainText = (text) => text.replace(/\x1b\[[0-9;?]*[A-Za-z]/g, '');
+export const plainText = (text) => text.replace(TERMINAL_CONTROL, '');

@@ -1,0 +1,179 @@
+package fsm
+
+import (
+	"encoding/json"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// minRedactedLength is the length of the shortest value that is hidden. Shorter ones occur in any
+// text, and hiding them would show what they are.
+const minRedactedLength = 4
+
+// settingValues are not hidden either. Compose files get them sealed by taking them from .env.
+var settingValues = []string{"true", "false", "none", "null"}
+
+const quotedValuePattern = `"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'`
+
+var (
+	// secretPartREs capture the parts of a secret that a program may print on their own.
+	secretPartREs = []*regexp.Regexp{
+		regexp.MustCompile(`://[^/\s:]*:([^/\s]+)@`),                     // the password of a URL
+		regexp.MustCompile(`://[^/\s:]*:([^@\s]+)@`),                     // the same, with an unescaped slash
+		regexp.MustCompile(`://([^/\s:@]{16,}):?@`),                      // a token in place of the user
+		regexp.MustCompile(`^[\w.-]+:([^/].*)@`),                         // user:password@tcp(host)
+		regexp.MustCompile(`(?i)(?:password|pwd)\s*=\s*\{?([^;]*?)\}?;`), // ADO.NET and ODBC allow spaces
+		regexp.MustCompile(`(?i)(?:pass(?:word|wd|phrase)?|pwd|secret|token|key|auth|sig(?:nature)?)["']?\s*[=:]\s*` +
+			`(?:` + quotedValuePattern + `|([^\s;&"']+))`),
+	}
+	// variableRE captures the value in a line of an env file.
+	variableRE = regexp.MustCompile(`^(?:export\s+)?[\w.-]+\s*=\s*(?:` + quotedValuePattern + `|(.*?)(?:\s+#|$))`)
+	// shortWordRE matches the values that are likely to be part of other words.
+	shortWordRE = regexp.MustCompile(`^[a-z]{1,7}$`)
+)
+
+// RedactSecrets returns a container's output, or an error that may repeat its command, as PlainText
+// with "(secret)" in place of the secrets of all revisions. Call it before shortening the text.
+func (sv Service) RedactSecrets(text string, unseal func(Spec) (Spec, error)) string {
+	forms := secretForms{}
+	for _, r := range sv.Revisions {
+		if text == "" || !r.Spec.HasSecrets() {
+			continue
+		}
+		if s, err := unseal(r.Spec); err == nil { // otherwise no container got its secrets
+			forms.addSpec(s)
+		}
+	}
+	return forms.redact(text)
+}
+
+// RedactSecrets is Service.RedactSecrets for a single spec, which must be unsealed.
+func (s Spec) RedactSecrets(text string) string {
+	forms := secretForms{}
+	forms.addSpec(s)
+	return forms.redact(text)
+}
+
+// secretForms is the set of strings that give a secret away.
+type secretForms map[string]bool
+
+func (forms secretForms) addSpec(s Spec) {
+	for _, value := range s.SecretArgs {
+		forms.addValue(value)
+	}
+	for _, value := range s.SecretEnv {
+		forms.addValue(value)
+		if strings.Contains(value, "${ORCH_PROXY}") { // the container has an address there
+			forms.addValue(strings.ReplaceAll(value, "${ORCH_PROXY}", "\n"))
+		}
+	}
+	for _, f := range s.Files {
+		if content, err := f.Bytes(); f.Secret && err == nil {
+			forms.addValue(string(content))
+			for line := range strings.Lines(string(content)) {
+				forms.addParts(variableRE, strings.TrimSpace(line))
+			}
+		}
+	}
+}
+
+// addValue adds a value, each of its lines, and the passwords in them.
+func (forms secretForms) addValue(value string) {
+	forms.addEncodings(value)
+	for line := range strings.Lines(value) {
+		forms.addEncodings(line)
+		for _, re := range secretPartREs {
+			forms.addParts(re, strings.TrimSpace(line)+";")
+		}
+	}
+}
+
+func (forms secretForms) addParts(re *regexp.Regexp, line string) {
+	for _, groups := range re.FindAllStringSubmatch(line, -1) {
+		part := strings.Join(groups[1:], "") // only one group matches
+		forms.addEncodings(part)
+		for _, decode := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape, removeBackslashes} {
+			if decoded, err := decode(part); err == nil && decoded != part {
+				forms.addEncodings(decoded)
+			}
+		}
+	}
+}
+
+func removeBackslashes(quoted string) (string, error) {
+	return strings.NewReplacer(`\\`, `\`, `\`, "").Replace(quoted), nil
+}
+
+// addEncodings adds a value as shells, loggers and URLs write it.
+func (forms secretForms) addEncodings(value string) {
+	value = strings.TrimSpace(value)
+	if len(value) < minRedactedLength || slices.Contains(settingValues, strings.ToLower(value)) {
+		return
+	}
+	inGo := strconv.Quote(value)
+	inJSON, _ := json.Marshal(value) // cannot fail for a string
+	for _, form := range []string{
+		value, strings.Join(strings.Fields(value), " "), inGo[1 : len(inGo)-1], string(inJSON[1 : len(inJSON)-1]),
+		url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(url.QueryEscape(value), "+", "%20"),
+	} {
+		forms[form] = true
+	}
+}
+
+// redact searches text with and without its escape sequences, because one may split a secret, and
+// an incomplete one may swallow the start of a secret.
+func (forms secretForms) redact(text string) string {
+	hidden := make([]bool, len(text))
+	forms.mark(text, hidden)
+	var visible []byte
+	from := 0
+	for _, control := range append(terminalControlRE.FindAllStringIndex(text, -1), []int{len(text), len(text)}) {
+		copy(hidden[len(visible):], hidden[from:control[0]])
+		visible, from = append(visible, text[from:control[0]]...), control[1]
+	}
+	forms.mark(string(visible), hidden)
+	var out strings.Builder
+	for i, b := range visible {
+		if !hidden[i] {
+			out.WriteByte(b)
+		} else if i == 0 || !hidden[i-1] {
+			out.WriteString("(secret)")
+		}
+	}
+	return PlainText(out.String())
+}
+
+// mark sets hidden for each byte of text that belongs to a secret.
+func (forms secretForms) mark(text string, hidden []bool) {
+	hide := func(start, end int) {
+		for i := start; i < end; i++ {
+			hidden[i] = true
+		}
+	}
+	for form := range forms {
+		for end := 0; strings.Contains(text[end:], form); {
+			start := end + strings.Index(text[end:], form)
+			if end = start + len(form); !shortWordRE.MatchString(form) || !insideWord(text, start, end) {
+				hide(start, end)
+			}
+		}
+		// A long text may be the tail of an output, and so begin in the middle of a secret.
+		for n := len(form) - 1; n >= minRedactedLength && len(text) > MaxReason; n-- {
+			if strings.HasPrefix(text, form[len(form)-n:]) {
+				hide(0, n)
+				break
+			}
+		}
+	}
+}
+
+// insideWord reports whether text[start:end] is part of a longer word. The letter of an option such
+// as -p, or of an escape such as \n, does not count.
+func insideWord(text string, start, end int) bool {
+	isLetter := func(i int) bool { return i >= 0 && i < len(text) && text[i] <= 'z' && unicode.IsLetter(rune(text[i])) }
+	return isLetter(end) || isLetter(start-1) && (start < 2 || text[start-2] != '-' && text[start-2] != '\\')
+}
