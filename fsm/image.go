@@ -91,7 +91,7 @@ func (s *State) PushedImage(name string) (KeptImage, bool) {
 }
 
 // WantedImages returns the keys of the images that every node should have: those of the newest
-// revisions, those in use, and pushed ones. Images of older revisions stay where they are.
+// revisions, those in use or about to be, and pushed ones. Other images stay where they are.
 func (s *State) WantedImages() (keys []string) {
 	type serviceBuild struct {
 		service string
@@ -102,8 +102,9 @@ func (s *State) WantedImages() (keys []string) {
 		running[serviceBuild{c.Service, c.Build}] = true
 	}
 	for _, sv := range s.Services {
+		next, _ := s.RevisionToPlace(sv)
 		for i, r := range sv.Revisions {
-			if i == len(sv.Revisions)-1 || running[serviceBuild{sv.Name, r.Build}] {
+			if i == len(sv.Revisions)-1 || r.Number == next.Number || running[serviceBuild{sv.Name, r.Build}] {
 				keys = append(keys, r.ImageKey())
 			}
 		}

@@ -45,10 +45,14 @@ func (s *State) AwaitsTask(sv Service) bool {
 
 // RevisionToPlace returns the revision for a new container of a service. While the newest one
 // awaits a task, that is a version which still has containers: the last good one, or else the last
-// that has been healthy. It reports false if there is none.
+// that has been healthy. A service without containers gets its revisionToRevive. It reports false if
+// there is none.
 func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 	if s.AtLevel() < TaskLevel || !s.AwaitsTask(sv) {
 		return sv.Newest(), true
+	}
+	if s.AtLevel() >= ProjectLevel && len(s.rows(sv.Name)) == 0 {
+		return s.revisionToRevive(sv)
 	}
 	var proven Revision
 	for _, r := range slices.Backward(sv.Revisions) {
@@ -63,6 +67,28 @@ func (s *State) RevisionToPlace(sv Service) (Revision, bool) {
 		}
 	}
 	return proven, proven.Number != 0
+}
+
+// revisionToRevive returns the last good version of a service that has no container while its newest
+// revision awaits a task. One that was stopped gets it only after a failure, because it may have been
+// stopped so that the old version does not run during a migration.
+func (s *State) revisionToRevive(sv Service) (Revision, bool) {
+	good, ok := sv.LastGood()
+	completed := slices.ContainsFunc(sv.Finished, func(f FinishedContainer) bool { return f.Build == good.Build })
+	if !ok || good.Spec.RunOnce || completed || len(sv.LastNodes) > 0 && !s.awaitsInVain(sv, map[string]bool{}) {
+		return Revision{}, false
+	}
+	return sv.RevisionOf(Container{Build: good.Build}), true
+}
+
+// awaitsInVain reports whether the newest revision of a service has failed, or waits for a service
+// that has failed or was removed.
+func (s *State) awaitsInVain(sv Service, visited map[string]bool) bool {
+	visited[sv.Name] = true
+	return sv.Newest().Outcome == Failed || slices.ContainsFunc(s.unmetDependencies(sv), func(name string) bool {
+		other, exists := s.Service(name)
+		return !exists || other.Removing || !visited[name] && s.awaitsInVain(other, visited)
+	})
 }
 
 // nextRevision returns the revision that a renewed row starts with. While the newest revision

@@ -91,7 +91,8 @@ func replicaSetDuringTask(v *fsm.State, sv fsm.Service, moves optionalMoves, now
 // wouldAddWriter reports whether a new container could mount a single-writer volume that the before
 // command has, or is about to get.
 func wouldAddWriter(v *fsm.State, sv fsm.Service) bool {
-	if !sv.NeedsBeforeTask() && sv.Task.Phase != fsm.Running {
+	failed := sv.Task.Build == sv.Newest().TaskID() && sv.Task.Failed()
+	if sv.Task.Phase != fsm.Running && (!sv.NeedsBeforeTask() || failed || v.AwaitsDependency(sv)) {
 		return false
 	}
 	first, ok := v.Container(sv.Name, 1) // the command mounts the first replica's volumes
