@@ -55,6 +55,20 @@ func (t *leaderTerm) collectReports(ctx context.Context, v *fsm.State) map[strin
 
 func isDown(s fsm.NodeStatus) bool { return s == fsm.NodeDead || s == fsm.NodeLeft }
 
+// routingGrace is how long after its deadline a drain waits for nodes that have not seen it yet. A
+// drain that does not wait for connections is past its deadline before any follower can know of it.
+const routingGrace = time.Second
+
+// routesToRow reports whether some node's routing table is older than the drain of a row.
+func routesToRow(reports map[string]Report, row fsm.Container) bool {
+	for _, r := range reports {
+		if r.Serving < row.Index {
+			return true
+		}
+	}
+	return false
+}
+
 // planDrain stops each draining row that every live node has released, whose deadline has passed,
 // or whose container has exited. It removes the rows whose node is down and cannot confirm the
 // stop.
@@ -81,6 +95,7 @@ func planDrain(v *fsm.State, reports map[string]Report, now int64) []Action {
 			stop(row.Reason, "container has exited")
 		case free:
 			stop(row.Reason, "no requests in flight")
+		case expired && now < row.DrainDeadline+routingGrace.Milliseconds() && routesToRow(reports, row):
 		case expired:
 			stop(blocker+" at the drain deadline", "deadline")
 		}

@@ -69,10 +69,23 @@ func TestDrainDeadlineNamesBlockingNode(t *testing.T) {
 		case b.Serving > 0:
 			reports["b"] = *b
 		}
-		plan := planDrain(v, reports, 1)
+		plan := planDrain(v, reports, 1+routingGrace.Milliseconds())
 		if len(plan) != 1 || !strings.Contains(plan[0].Command.(fsm.Stop).Reason+plan[0].Reason, want) {
 			t.Errorf("%+v, want one for %q", plan, want)
 		}
+	}
+}
+
+// The drain of a TCP service's only container has no time for connections.
+func TestDrainWithoutTimeWaitsForRoutingTables(t *testing.T) {
+	row := fsm.Container{Service: "db", Number: 1, Node: "a", Desired: fsm.Draining, Observed: fsm.Running, DrainDeadline: 5000, Index: 7}
+	v := &fsm.State{Nodes: []fsm.Node{{ID: "a", Status: fsm.NodeAlive}, {ID: "b", Status: fsm.NodeAlive}}, Containers: []fsm.Container{row}}
+	connected := Report{Serving: 7, Loads: []Load{{Service: "db", Number: 1, InFlight: 1}}}
+	if plan := planDrain(v, map[string]Report{"a": connected, "b": {Serving: 6}}, 5001); len(plan) != 0 {
+		t.Errorf("plan = %+v, want no stop while b routes to the container", plan)
+	}
+	if plan := planDrain(v, map[string]Report{"a": connected, "b": {Serving: 7}}, 5001); len(plan) != 1 {
+		t.Errorf("plan = %+v, want a stop that does not wait for the connection", plan)
 	}
 }
 
