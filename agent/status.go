@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -110,17 +109,16 @@ func (sr *statusReporter) Status(ctx context.Context) api.Status {
 	v, raft := sr.views.View(), sr.views.Raft.Status()
 	now, leader, reports := sr.clock.Now(), sr.views.Leader(), sr.peers.Reports(ctx, v)
 	voters, unhealthy, _ := sr.quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
+	services, down := describeServices(v, now)
 	s := api.Status{
 		ClusterID: sr.identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
-		TurnMode: sr.turnMode(), Services: api.Services(v, now), Nodes: sr.nodeInfos(v, leader, reports),
+		TurnMode: sr.turnMode(), Services: services, Nodes: sr.nodeInfos(v, leader, reports),
 		Votes:   cluster.CountVotes(voters, unhealthy),
 		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
 	}
-	for i, sv := range v.Services { // use the current request count, not that of the last decision
-		s.Services[i].ScaleReason = cmp.Or(api.LifecycleReason(v, sv), control.ScaleReason(sv, now))
-	}
 	s.Impaired = append(s.Impaired, sr.raftImpairments(leader, voters, unhealthy)...)
 	s.Impaired = append(s.Impaired, clusterImpairments(v, now)...)
+	s.Impaired = append(s.Impaired, down...)
 	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)

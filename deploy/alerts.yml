@@ -62,7 +62,7 @@ groups:
 
       # Every other problem, except the notice that Raft has recovered.
       - alert: Impaired
-        expr: max by (job, what, subject) (orch_impaired{what!~"node|backup|no leader|restarted"})
+        expr: max by (job, what, subject) (orch_impaired{what!~"node|backup|no leader|restarted|service down"})
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -95,6 +95,15 @@ func (s Spec) MatchesNode(n Node) bool {
 	return true
 }
 
+// MissingLabels returns the labels that a spec requires, as "K=V K=V", if no member has them all.
+// Otherwise it returns "".
+func (s *State) MissingLabels(spec Spec) string {
+	if slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Status != NodeLeft && spec.MatchesNode(n) }) {
+		return ""
+	}
+	return strings.ReplaceAll(encodeLabels(spec.Nodes), ",", " ")
+}
+
 var (
 	labelRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?$`)
 	valueRE = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?)?$`)

@@ -18,23 +18,23 @@ const (
 )
 
 // ps serves the container table. With all=1 it adds what has no row: finished containers, and the
-// first container of each service that waits for a dependency.
+// first container of each service that waits for a dependency or a node.
 func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 	v := s.view()
 	rows := Rows(v)
 	s.markUnleased(v, rows)
 	if r.URL.Query().Get("all") == "1" {
-		rows = withUnscheduled(v, rows)
+		rows = withUnscheduled(v, rows, unplacedRows(s.backend.Status, v))
 	}
 	writeJSON(w, http.StatusOK, rows)
 }
 
-// PSAll is like PS, but includes the containers that have finished or wait for a dependency.
+// PSAll is like PS, but includes the containers that have finished, or wait for a dependency or a node.
 func (c *Client) PSAll(ctx context.Context) (rows []Row, err error) {
 	return rows, c.call(ctx, http.MethodGet, "/v1/ps?all=1", nil, &rows)
 }
 
-func withUnscheduled(v *fsm.State, rows []Row) []Row {
+func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container) []Row {
 	for _, sv := range v.Services {
 		for _, f := range sv.FinishedContainers() {
 			row := Row{Service: sv.Name, Number: f.Number, Node: f.Node, Generation: f.Generation, Phase: PhaseCompleted,
@@ -45,11 +45,24 @@ func withUnscheduled(v *fsm.State, rows []Row) []Row {
 			rows = append(rows, row)
 		}
 		wait, _ := v.DependencyWait(sv)
+		next, placeable := v.RevisionToPlace(sv)
+		row := Row{Service: sv.Name, Number: 1, Phase: fsm.Pending, Image: sv.Spec.Image}
+		switch missing, ok := unplaced[sv.Name]; {
+		case ok:
+			row.Number, row.Reason = missing.Number, missing.Reason
+		case len(v.Rows(sv.Name)) > 0 || sv.Stopped || sv.Removing:
+		case placeable && next.Number != sv.Newest().Number:
+			row.Image, row.Reason = next.Spec.Image, fmt.Sprintf("starting revision %d, the last good one", next.Number)
+		case !placeable && sv.Newest().Outcome == fsm.Failed && sv.Task.Failed():
+			row.Phase, row.Reason = PhaseFailed, displayRowReason(sv.Newest().Reason)+"; "+rerunAdvice(sv.Name)
+		default:
+			row.Reason = wait
+		}
+		if row.Reason != "" {
+			rows = append(rows, row)
+		}
 		if wait == "" {
 			continue
-		}
-		if len(v.Rows(sv.Name)) == 0 {
-			rows = append(rows, Row{Service: sv.Name, Number: 1, Phase: fsm.Pending, Image: sv.Spec.Image, Reason: wait})
 		}
 		for i, row := range rows {
 			if row.Service == sv.Name && row.Reason == "" {
@@ -89,6 +102,9 @@ func LifecycleReason(v *fsm.State, sv fsm.Service) string {
 	}
 	return wait
 }
+
+// ServiceDownImpairment is the Impairment.What of a service that should run and has no healthy container.
+const ServiceDownImpairment = "service down"
 
 // LifecycleImpairments reports the services that stay as they are until the user acts: those whose
 // run has failed, and those that wait for a dependency in vain.

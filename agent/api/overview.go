@@ -45,7 +45,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	rows := Rows(v)
 	s.markUnleased(v, rows)
 	o := Overview{Node: s.backend.Status.Report().Node, User: caller.Name, Role: caller.Role, Addrs: []string{},
-		Status: status, Containers: withUnscheduled(v, rows), Services: map[string]ServiceSettings{}}
+		Status: status, Containers: withUnscheduled(v, rows, unplacedRows(s.backend.Status, v)), Services: map[string]ServiceSettings{}}
 	for _, n := range v.Nodes {
 		if n.Status != fsm.NodeLeft {
 			o.Addrs = append(o.Addrs, n.APIAddr)

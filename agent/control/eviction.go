@@ -74,7 +74,7 @@ func isEligible(spec fsm.Spec, n fsm.Node) bool {
 // blockedReason explains why no node can take the blocked rows of a service, and what to do about it.
 func blockedReason(v *fsm.State, sv fsm.Service) string {
 	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return isEligible(sv.Spec, n) }) {
-		return noNodeReason(sv.Spec)
+		return noNodeReason(v, sv.Spec)
 	}
 	return fmt.Sprintf("every other eligible node is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers",
 		v.NodeLimit(sv.Spec))

@@ -34,7 +34,10 @@ func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 }
 
 // noNodeReason explains what a service is waiting for when no node can run it.
-func noNodeReason(s fsm.Spec) string {
+func noNodeReason(v *fsm.State, s fsm.Spec) string {
+	if labels := v.MissingLabels(s); labels != "" {
+		return fmt.Sprintf("no node has %s: change nodes in the spec, or run 'orchctl label NODE %[1]s'", labels)
+	}
 	if len(s.Nodes) == 0 {
 		return "waiting for a node that is alive and not drained: start one, or run 'orchctl node undrain'"
 	}

@@ -82,7 +82,7 @@ func TestLabelsMoveContainers(t *testing.T) {
 			t.Errorf("with %v: %+v", nodes, plan)
 		}
 	}
-	if reason := noNodeReason(s); !strings.Contains(reason, "disk=ssd") || !strings.Contains(reason, "orchctl label") {
+	if reason := noNodeReason(&fsm.State{}, s); !strings.Contains(reason, "disk=ssd") || !strings.Contains(reason, "orchctl label") {
 		t.Errorf("reason = %q, want it to name the label and the command", reason)
 	}
 	sv.Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}

@@ -75,10 +75,10 @@ func standInObstacle(p *scheduler, s replicaSet) string {
 		}
 	}
 	if _, ok := p.pickStandInNode(s.service.Name); !ok {
-		return noNodeReason(s.service.Spec)
+		return noNodeReason(p.view, s.service.Spec)
 	}
 	if p.lowestFreePort(firstPort) == 0 {
-		return fmt.Sprintf("waiting for a free port in the range %d to %d: scale a service down", firstPort, fsm.MaxPort)
+		return noPortReason()
 	}
 	return ""
 }

@@ -31,7 +31,8 @@ func planRows(v *fsm.State, now int64) []Action {
 		if s.paused {
 			continue // until its volume has moved
 		}
-		plan = append(plan, s.planPlacements(p)...)
+		placements, _ := s.planPlacements(p)
+		plan = append(plan, placements...)
 		plan = append(plan, s.planDrainStops(v, now)...)
 		plan = append(plan, s.planRenewals(v, p, rebalance, now)...)
 		plan = append(plan, s.planDrains(v, now)...)
@@ -39,14 +40,17 @@ func planRows(v *fsm.State, now int64) []Action {
 	return limitActions(plan)
 }
 
-// planPlacements places the missing rows, including stand-ins.
-func (s replicaSet) planPlacements(p *scheduler) []Action {
-	var plan []Action
+// planPlacements places the missing rows, including stand-ins. unplaced has the number of the first
+// that no node can take, and the reason.
+func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Container) {
 	former, blocked := formerNodes(p.view, s.service)
-	if s.awaitsImage || s.awaitsTask || blocked != "" {
-		return nil
+	if s.awaitsImage || s.awaitsTask {
+		return nil, unplaced
 	}
 	for i, number := range s.freeNumbers() {
+		if blocked != "" {
+			return nil, fsm.Container{Number: number, Reason: blocked}
+		}
 		reason, standIn := s.service.Decision.Reason, len(s.kept)+len(s.standIns)+i >= s.wanted
 		if standIn {
 			reason = "stand-in for other containers"
@@ -54,23 +58,26 @@ func (s replicaSet) planPlacements(p *scheduler) []Action {
 		// Allocate the port first, so that no node is counted as used if there is no free port.
 		port := p.allocatePort(s.service.Spec.PortBase)
 		if port == 0 {
-			return plan
+			return plan, fsm.Container{Number: number, Reason: noPortReason()}
 		}
 		next := placementRequest{spec: s.service.Spec, number: number, standIn: standIn}
 		if i < len(former) {
 			next.near = former[i]
 		}
 		node, ok := p.nodeFor(next)
+		if !ok && unplaced.Reason == "" {
+			unplaced = fsm.Container{Number: number, Reason: p.placementObstacle(s.service, number)}
+		}
 		if !ok && s.service.Spec.HasScope(fsm.ScopeReplica) {
 			continue // the other replicas have other volumes
 		}
 		if !ok {
-			return plan
+			break
 		}
 		plan = append(plan, Action{fsm.Place{Service: s.service.Name, Number: number, Node: node, Port: port,
 			Reason: reason, StandIn: standIn}, reason})
 	}
-	return plan
+	return plan, unplaced
 }
 
 // dataLeftBehindSuffix returns a note, for appending to a reason, if a row leaves data behind when

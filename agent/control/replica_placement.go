@@ -171,7 +171,7 @@ func planEmptyReplica(v *fsm.State) []Action {
 // noRoomReason explains why no node can take a replica.
 func noRoomReason(v *fsm.State, spec fsm.Spec) string {
 	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return isEligible(spec, n) }) {
-		return noNodeReason(spec)
+		return noNodeReason(v, spec)
 	}
 	return fmt.Sprintf("every eligible node has a replica of %s already: add a node, or allow more on each with scale.per_node: %d",
 		spec.Name, v.NodeLimit(spec)+1)

@@ -71,7 +71,10 @@ func statusProblems(s api.Status) (out []string) {
 		return []string{"this node is not in a cluster"}
 	}
 	for _, i := range s.Impaired {
-		if i.What != "restarted" && i.What != "slow disk" { // these are already resolved, or do not affect service
+		switch i.What {
+		case "restarted", "slow disk": // these are already resolved, or do not affect service
+		case api.ServiceDownImpairment: // the next loop reports it
+		default:
 			out = append(out, displayName(i.What)+": "+i.Reason)
 		}
 	}

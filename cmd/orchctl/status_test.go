@@ -41,6 +41,14 @@ func TestStatusCheck(t *testing.T) {
 	wantExitCode(exitUnreachable)
 }
 
+func TestServiceThatIsDownIsOneProblem(t *testing.T) {
+	s := api.Status{ClusterID: "c1", Services: []api.ServiceStatus{{Name: "web", Desired: 1}},
+		Impaired: []api.Impairment{{What: api.ServiceDownImpairment, Subject: "web"}}}
+	if got := statusProblems(s); len(got) != 1 {
+		t.Errorf("problems = %q, want one", got)
+	}
+}
+
 func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 	for want, v := range map[string]api.Votes{
 		"3 of 3 voters available; the cluster can lose 1 more and keep quorum": {All: 3, Able: 3, MayLose: 1},

@@ -73,6 +73,7 @@ tests:
       - {series: 'orch_impaired{job="orch", instance="n1", what="backup", subject="data/copy"}', values: 1+0x9}
       - {series: 'orch_impaired{job="orch", instance="n1", what="disk"}', values: 1+0x9}
       - {series: 'orch_impaired{job="orch", instance="n1", what="restarted"}', values: 1+0x9}
+      - {series: 'orch_impaired{job="orch", instance="n1", what="service down", subject="shop"}', values: 1+0x9}
     alert_rule_test:
       - alertname: NodeDead
         eval_time: 1m

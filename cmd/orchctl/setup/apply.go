@@ -20,6 +20,7 @@ var installScript string
 
 func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 	c := Cluster{Routes: map[string]Route{}, WireGuard: p.wireGuard, Public: p.public}
+	r.noteDownServices()
 	for _, m := range p.upgrade {
 		if err := r.upgrade(ctx, m); err != nil {
 			return c, err
@@ -178,7 +179,7 @@ func (m *machine) joinToken(ctx context.Context) (string, error) {
 func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version string) error {
 	deadline := time.Now().Add(r.cfg.Wait)
 	for attempt := 0; ; attempt++ {
-		err := m.checkHealth(ctx, version)
+		err := m.checkHealth(ctx, version, r.down)
 		switch {
 		case err == nil:
 			r.progress(m, "healthy, runs orch "+printable(m.runningVersion()))
@@ -196,7 +197,7 @@ func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version strin
 	}
 }
 
-func (m *machine) checkHealth(ctx context.Context, version string) error {
+func (m *machine) checkHealth(ctx context.Context, version string, down []string) error {
 	m.status = nil
 	if err := m.query(ctx, &m.status, "status"); err != nil {
 		return err
@@ -204,6 +205,9 @@ func (m *machine) checkHealth(ctx context.Context, version string) error {
 	// If a new release fails to start, the old one keeps running, and is healthy.
 	if running := m.runningVersion(); version != "" && running != version {
 		return fmt.Errorf("it runs orch %q instead of %s: see 'journalctl -u orchd' there", running, version)
+	}
+	if onlyServicesDown(*m.status, down) {
+		return nil
 	}
 	_, err := m.run(ctx, nil, orchctlScript+" >&2", "status", "--check")
 	return err

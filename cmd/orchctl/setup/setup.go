@@ -87,6 +87,7 @@ type runner struct {
 	release  release
 	machines []*machine
 	printing sync.Mutex
+	down     []string // the services that had no healthy container before the run
 }
 
 // Run makes the machines members of one cluster that run the release in cfg.Packages.

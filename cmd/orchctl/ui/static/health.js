@@ -8,6 +8,8 @@ import { capitalize, percent, plural } from './format.js';
 
 /** These impairments are over or do not affect service; `orchctl status --check` ignores them too. */
 const HARMLESS = ['restarted', 'slow disk'];
+/** `serviceProblems` lists this impairment, with a link to the service. */
+const SERVICE_DOWN = 'service down';
 /** A service whose health checks pass is still failing if its 5xx responses reach this share and this rate. */
 const FAILING = { share: 0.1, perSecond: 1 };
 /** Each scale-up lacks a container for a moment. Listing that as a problem at once would make the page jump. */
@@ -72,7 +74,7 @@ export function nodeState({ status, applied_index: appliedIndex }) {
 export function problems(cluster) {
   const { impaired, services, notes = [], upgrade } = cluster.status;
   /** @type {Problem[]} */
-  const found = impaired.map(({ what, reason, meaning, since }) => ({
+  const found = impaired.filter(({ what }) => what !== SERVICE_DOWN).map(({ what, reason, meaning, since }) => ({
     title: capitalize(displayName(what)), reason, cure: meaning, since, tone: HARMLESS.includes(what) ? 'info' : 'warn',
   }));
   found.push(...services.flatMap((service) => serviceProblems(cluster, service)));

@@ -1,0 +1,64 @@
+package control
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"orch/fsm"
+)
+
+func TestUnplacedRowsSayWhy(t *testing.T) {
+	noSuchLabel := func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "sdd"} }
+	replicas := func(s *fsm.Spec) {
+		s.Volumes, s.Scale.Min, s.Scale.Max = []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeReplica}}, 4, 4
+	}
+	for name, tc := range map[string]struct {
+		first  func(*fsm.Spec) // the running revision; nil for a new service
+		drain  bool
+		edit   func(*fsm.Spec)
+		number int
+		want   string
+	}{
+		"fits":                   {edit: noEdit},
+		"update that fits":       {first: noEdit, edit: nextImage},
+		"too little memory":      {edit: func(s *fsm.Spec) { s.Resources.MemoryMiB = 1 << 20 }},
+		"label":                  {edit: noSuchLabel, number: 1, want: "no node has disk=sdd"},
+		"label and a new volume": {edit: func(s *fsm.Spec) { noSuchLabel(s); withSingleWriter(s) }, number: 1, want: "no node has disk=sdd"},
+		"label and replicas":     {edit: func(s *fsm.Spec) { noSuchLabel(s); replicas(s) }, number: 1, want: "no node has disk=sdd"},
+		"label in an update":     {first: noEdit, edit: func(s *fsm.Spec) { noSuchLabel(s); nextImage(s) }, number: 2, want: "no node has disk=sdd"},
+		"label and a new before command": {first: noEdit, edit: func(s *fsm.Spec) { noSuchLabel(s); s.Before = []string{"migrate"} },
+			number: 2, want: "no node has disk=sdd"},
+		"data outranks the label": {first: withSingleWriter, edit: func(s *fsm.Spec) { noSuchLabel(s); nextImage(s) }},
+		"all nodes drained":       {drain: true, edit: noEdit, number: 1, want: "alive and not drained"},
+		"per_node":                {edit: func(s *fsm.Spec) { s.Scale.Min, s.Scale.PerNode = 4, 1 }, number: 4, want: "scale.per_node (1)"},
+		"a replica too many":      {edit: replicas, number: 4, want: "every eligible node has a replica"},
+		"ports":                   {edit: func(s *fsm.Spec) { s.Scale.Min, s.Scale.Max = 1001, 1001 }, number: 1001, want: "free port"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newLifecycleCluster(t)
+			c.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: c.s.Applied})
+			spec := fsm.Spec{Name: "web", Image: "web:1"}
+			if tc.first != nil {
+				tc.first(&spec)
+				c.deploy(spec)
+				c.advance(time.Minute)
+			}
+			for _, n := range c.s.Nodes {
+				if tc.drain {
+					c.apply(fsm.DrainNode{ID: n.ID, Deadline: c.now + 1e9})
+				}
+			}
+			tc.edit(&spec)
+			c.apply(fsm.PutService{Spec: spec.WithDefaults()})
+			for _, when := range []string{"in the plan", "after the leader's passes"} {
+				if got := UnplacedRows(c.s, c.now)["web"]; got.Number != tc.number || !strings.Contains(got.Reason, tc.want) {
+					t.Errorf("%s: container %d: %q, want %d: %q", when, got.Number, got.Reason, tc.number, tc.want)
+				}
+				if tc.number < 1000 {
+					c.advance(time.Minute)
+				}
+			}
+		})
+	}
+}

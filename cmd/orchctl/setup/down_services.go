@@ -1,0 +1,46 @@
+package setup
+
+import (
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+)
+
+// noteDownServices records the services that have no healthy container. They do not stop the run,
+// because the upgrade may be what repairs them. One that goes down during the run does.
+func (r *runner) noteDownServices() {
+	first := r.machines[0]
+	if first.status == nil {
+		return
+	}
+	for _, s := range first.status.Services {
+		if s.Healthy > 0 {
+			continue
+		}
+		r.down = append(r.down, s.Name)
+		if s.Desired > 0 {
+			r.progress(first, "warning: service "+printable(s.Name)+" has no healthy container; continuing")
+		}
+	}
+}
+
+// onlyServicesDown reports whether all that 'orchctl status --check' would report is about the services
+// in down. The machine's own orchctl cannot decide that, because it may be an older release.
+func onlyServicesDown(s api.Status, down []string) bool {
+	for _, i := range s.Impaired {
+		service, _, _ := strings.Cut(i.Subject, "/")
+		switch i.What {
+		case "restarted", "slow disk":
+		case api.ServiceDownImpairment, "service", "dependency":
+			if !slices.Contains(down, service) {
+				return false
+			}
+		default:
+			return false
+		}
+	}
+	return s.ClusterID != "" && !slices.ContainsFunc(s.Services, func(v api.ServiceStatus) bool {
+		return v.Healthy < v.Desired && !slices.Contains(down, v.Name)
+	})
+}
