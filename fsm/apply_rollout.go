@@ -108,7 +108,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s.Index = d.index
-	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.withCurrentScopes(was, d.withoutTakenRoutes(*s, to.Spec)), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(b.By), Why: truncate(b.Reason), From: b.To})
+	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.WithCurrentBackups(d.withCurrentScopes(was, d.withoutTakenRoutes(*s, to.Spec))), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(b.By), Why: truncate(b.Reason), From: b.To})
 	d.assignReplicaAddresses()
 	d.syncImages()
 	d.trackVolumes()

@@ -11,6 +11,8 @@ type BackupHistory struct {
 	// Series is the ID of the first copy that was stored. It tells this volume's backups from those
 	// of a removed volume that had the same name.
 	Series uint64 `json:"series,omitempty"`
+	// Keep is the retention under which Newest was stored. It outlives the service that declared it.
+	Keep Retention `json:"keep,omitempty" level:"18"`
 }
 
 // StoredBackup is a standby copy that was stored in the repository.
@@ -54,6 +56,9 @@ func (r ReportBackup) apply(d *draft) (any, error) {
 	case r.Stored.Copy > old.Newest.Copy:
 		h := &d.editBackup(r.Key).History
 		h.Newest, h.Series, h.Failure = r.Stored, r.Series, BackupFailure{}
+		if _, v, declared := d.BackupOwner(r.Key); declared && d.AtLevel() >= ProjectLevel {
+			h.Keep = d.currentRetention(v.Name)
+		}
 	}
 	return nil, nil
 }

@@ -204,6 +204,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 		"snapshot-level-14": level14Snapshot(), "snapshot-level-15": level15Snapshot(), "snapshot-level-16": level16Snapshot(),
 		"snapshot-level-17": level17Snapshot(),
 	}
+	snapshots["snapshot-level-18-retention"] = &State{Level: 18, Applied: 9, Backups: []BackupRecord{{Key: "db", History: BackupHistory{Keep: "14"}}}}
 	maps.Copy(snapshots, level12Snapshots())
 	set := map[string]bool{}
 	for _, s := range snapshots {

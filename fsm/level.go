@@ -111,6 +111,9 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < ProjectLevel && strings.Contains(strings.Join(sortedKeys(put.Spec.SecretArgs), ""), "@") {
+		return ProjectLevel, "spec.secrets with @ in a name"
+	}
 	if put, ok := c.(PutService); ok && level < ProjectLevel && put.Spec.hasOptionalDependency() {
 		return ProjectLevel, "spec.depends_on with " + OptionalSuffix
 	}

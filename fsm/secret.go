@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-const secretNamePattern = `[A-Za-z_][A-Za-z0-9_.-]*`
+// secretNamePattern allows the suffix that adoptSecrets adds.
+const secretNamePattern = `[A-Za-z_][A-Za-z0-9_.-]*(?:@[0-9]+)?`
 
 var (
 	secretNameRE      = regexp.MustCompile(`^` + secretNamePattern + `$`)
@@ -27,7 +28,7 @@ func (s Spec) MapSecrets(convert func(key, name, value string) (string, error)) 
 	}
 	s.SecretArgs = maps.Clone(s.SecretArgs)
 	for _, name := range sortedKeys(s.SecretArgs) { // no variable has = in its name
-		if s.SecretArgs[name], err = convert("secrets."+name, "secret="+name, s.SecretArgs[name]); err != nil {
+		if s.SecretArgs[name], err = convert("secrets."+name, "secret="+sealedSecretName(name), s.SecretArgs[name]); err != nil {
 			return s, err
 		}
 	}

@@ -96,7 +96,7 @@ func (s *State) PausedSince(row Container, at int64) bool {
 func (s *State) StandbySource(key string) (node string, err error) {
 	sv, v, declared := s.BackupOwner(key)
 	if !declared {
-		return "", fmt.Errorf("%w: volume %s has no backup: add backup to it in the spec of its service", ErrVolumeConflict, key)
+		return "", fmt.Errorf("%w: volume %s has no backup: add backup to it in the spec of its service; in a Compose file, under x-orch of the volume or of the directory's mount", ErrVolumeConflict, key)
 	}
 	if v.Backup.Method() == StandbyDump {
 		return s.dumpSource(sv, key)

@@ -98,6 +98,8 @@ type SpecSource struct {
 	Compose      bool // it is a Docker Compose file
 	// DataFrom is the user's choice for PutService.DataFrom.
 	DataFrom string
+	// DefaultBackup is the backup of the volumes that the client adds under generated names.
+	DefaultBackup *Backup
 }
 
 // VolumeKey returns NAME for replica 0, which stands for the whole volume, and otherwise
