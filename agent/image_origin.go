@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/engine"
 	"orch/agent/registry"
 	"orch/fsm"
 )
@@ -20,18 +21,17 @@ const actsRepository = registry.DockerHub + "/library/acts"
 // knownAsPulled reports whether the state shows that the spec's local image is not a new local
 // build: either the cluster got the same image from a registry, or the service got a later one under
 // that name. Without the second rule a tag left over from a 'docker pull' would roll a service back.
-func (s *imageService) knownAsPulled(ctx context.Context, v *fsm.State, spec fsm.Spec, id string) bool {
-	if _, kept := v.Image(id); kept {
-		return true
+func (s *imageService) knownAsPulled(ctx context.Context, v *fsm.State, spec fsm.Spec, local engine.Image) (bool, error) {
+	// An image without a platform is one whose pull skipped layers.
+	if _, kept := v.Image(local.ID); kept || local.Platform == "" {
+		return true, nil
 	}
 	since := fromRegistrySince(v, spec)
 	if since.IsZero() {
-		return false
+		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
 	tagged, err := s.docker.LastTagged(ctx, spec.Image)
-	return err != nil || tagged.Before(since) // in doubt, keep following the registry
+	return tagged.Before(since), err
 }
 
 // fromRegistrySince returns when a service got the digest that it now has, or the zero time if it

@@ -11,22 +11,23 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/engine"
+	"orch/agent/images"
 	"orch/agent/registry"
 	"orch/fsm"
 )
 
 // Timeouts for the queries to the engine and the registry when a spec is applied.
 const (
-	// imageTimeout is short because a healthy engine responds within milliseconds.
-	imageTimeout = time.Second
+	// imageTimeout is how long an engine may take to respond to a ping before it counts as down.
+	imageTimeout = 3 * time.Second
 	// resolveTimeout is below orchctl's own timeout, so that the user sees the error.
-	resolveTimeout = 4 * time.Second
+	resolveTimeout = 8 * time.Second
 )
 
 var digestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// Image resolves a spec's image name to an ID, a fingerprint and a digest. If the engine does not
-// respond, the result is empty and the spec can still be applied.
+// Image resolves a spec's image name to an ID, a fingerprint and a digest. If the engine is down,
+// the result has what the state knows, and the spec can still be applied.
 func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) (resolved api.ResolvedImage, err error) {
 	if s.docker == nil {
 		return resolved, nil
@@ -36,13 +37,13 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 	if err != nil && v.AtLevel() >= 5 {
 		return resolved, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, imageTimeout)
-	local, err := s.docker.Image(timeoutCtx, spec.Image)
-	cancel()
-	if err != nil {
-		s.log.Warn("failed to inspect the image; a rebuild under the same tag will not be detected", "image", spec.Image, "reason", err)
-		return resolved, nil
+	local, engineUp, err := s.inspectLocal(ctx, spec.Image)
+	_, pushed := v.PushedImage(spec.Image)
+	needsEngine := v.AtLevel() < 5 || cmp.Or(name.Digest, digest) == "" && (!pushed || spec.Pull == fsm.PullAlways)
+	if err != nil && needsEngine {
+		return s.lookupFailed(v, spec, engineUp, err)
 	}
+	err = nil
 	resolved.ID, resolved.Fingerprint = local.ID, local.Fingerprint
 	switch {
 	case v.AtLevel() < 4:
@@ -57,15 +58,19 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 	digest = cmp.Or(name.Digest, digest)
 	containerd := s.docker.UsesContainerdStore()
 	if digest == "" {
-		// An image without a platform is one whose pull skipped layers.
-		if containerd && local.ID != "" && (local.Platform == "" || s.knownAsPulled(ctx, v, spec, local.ID)) {
-			local.Digest = local.ID
+		if containerd && local.ID != "" {
+			pulled, err := s.knownAsPulled(ctx, v, spec, local)
+			if err != nil {
+				return s.lookupFailed(v, spec, true, err)
+			}
+			if pulled {
+				local.Digest = local.ID
+			}
 		}
 		own, note, ok := s.clusterImage(v, spec.Image, local)
-		_, pushed := v.PushedImage(spec.Image)
 		switch {
 		case !ok || spec.Pull == fsm.PullAlways:
-			digest, resolved.Note, err = s.resolveDigest(ctx, v, spec, name, local.Digest)
+			digest, err = s.resolveDigest(ctx, v, spec, name, local.Digest, &resolved)
 		case !containerd || pushed || own.ID == "" || !s.useRegistries || spec.Pull == fsm.PullNever:
 			return api.ResolvedImage{Image: own, Note: note}, nil
 		default:
@@ -85,23 +90,51 @@ func (s *imageService) Image(ctx context.Context, spec fsm.Spec, digest string) 
 	return resolved, err
 }
 
+// inspectLocal looks up an image in this node's engine. The ping tells an engine that is down,
+// which must not hold up an apply, from one that is slow and is worth waiting for.
+func (s *imageService) inspectLocal(ctx context.Context, name string) (local engine.Image, engineUp bool, err error) {
+	pingCtx, cancel := context.WithTimeout(ctx, imageTimeout)
+	defer cancel()
+	if err := s.docker.Ping(pingCtx); err != nil {
+		return local, false, err
+	}
+	local, err = s.docker.Image(ctx, name)
+	return local, true, err
+}
+
+// lookupFailed is the result of Image if the engine did not describe the image. A service that
+// already uses the name would keep its old image, which is accepted only if the engine is down.
+func (s *imageService) lookupFailed(v *fsm.State, spec fsm.Spec, engineUp bool, err error) (api.ResolvedImage, error) {
+	s.log.Warn("failed to inspect the image", "image", spec.Image, "reason", err)
+	note := fmt.Sprintf("the container engine of %s did not describe image %s: %v", s.node, spec.Image, err)
+	if engineUp && usesImageName(v, spec) {
+		return api.ResolvedImage{}, fmt.Errorf("%w: %s; apply again, or through another node with --addr", api.ErrBadRequest, note)
+	}
+	return api.ResolvedImage{Note: note, Unchecked: usesImageName(v, spec)}, nil
+}
+
+// usesImageName reports whether the spec's service already exists with the same image name.
+func usesImageName(v *fsm.State, spec fsm.Spec) bool {
+	sv, ok := v.Service(spec.Name)
+	return ok && !sv.Removing && sv.Spec.Image == spec.Image
+}
+
 // ImageVolumes returns the VOLUMEs of an image for a plan: from this node's engine if it has the
 // image, otherwise from the registry that has just resolved its name.
 func (s *imageService) ImageVolumes(ctx context.Context, name string, image api.ResolvedImage) ([]string, error) {
 	if s.docker == nil || image.Image == (fsm.Image{}) {
 		return nil, nil
 	}
-	localIDs := []string{image.ID}
-	if kept, err := s.store.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); err == nil {
-		localIDs = append(localIDs, kept.ID)
-	}
-	for _, id := range localIDs {
-		if id == "" {
-			continue
-		}
-		if paths, err := s.docker.ImageVolumes(ctx, id); !errors.Is(err, engine.ErrNoImage) {
+	if image.ID != "" {
+		if paths, err := s.docker.ImageVolumes(ctx, image.ID); !errors.Is(err, engine.ErrNoImage) {
 			return paths, err
 		}
+	}
+	switch kept, err := s.store.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); {
+	case err == nil:
+		return s.docker.ImageVolumes(ctx, kept.ID)
+	case !errors.Is(err, images.ErrImageNotFound) && image.Digest == "":
+		return nil, err
 	}
 	if image.Digest == "" || !s.useRegistries || image.Note != "" { // a note means that the registry did not respond
 		return nil, nil
@@ -133,9 +166,10 @@ func (s *imageService) clusterImage(v *fsm.State, name string, local engine.Imag
 }
 
 // resolveDigest resolves a name at its registry, according to the spec's pull policy. If the
-// registry does not respond, the name keeps its previous digest. Rejected credentials are an error,
-// because otherwise a deployment would succeed with the old image.
-func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, localDigest string) (digest, note string, err error) {
+// registry does not respond, the name keeps its previous digest, and result says so. Rejected
+// credentials are an error, because otherwise a deployment would succeed with the old image.
+func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, localDigest string,
+	result *api.ResolvedImage) (digest string, err error) {
 	known := localDigest
 	for _, sv := range v.Services {
 		if r := sv.Newest(); r.Spec.Image == spec.Image && r.Digest != "" {
@@ -144,12 +178,12 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 	}
 	switch {
 	case spec.Pull == fsm.PullNever: // identified by content, so no registry is queried later either
-		return "", "", nil
+		return "", nil
 	case !s.useRegistries && spec.Pull != fsm.PullAlways:
-		return known, "", nil
+		return known, nil
 	}
 	if !s.useRegistries {
-		return "", "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)",
+		return "", fmt.Errorf("%w: 'pull: always' needs registry %s, but %s contacts no registry (--registries=off)",
 			api.ErrBadRequest, name.Registry, s.node)
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
@@ -164,15 +198,18 @@ func (s *imageService) resolveDigest(ctx context.Context, v *fsm.State, spec fsm
 	refused := unreadable || errors.Is(err, registry.ErrUnauthorized) || errors.Is(err, registry.ErrDenied)
 	switch {
 	case err == nil:
-		return digest, "", nil
+		return digest, nil
 	case spec.Pull == fsm.PullAlways:
-		return "", "", fmt.Errorf("%w: %w; or set 'pull: missing' to continue with the image that the cluster has", api.ErrBadRequest, err)
+		return "", fmt.Errorf("%w: %w; or set 'pull: missing' to continue with the image that the cluster has", api.ErrBadRequest, err)
 	// For an image that is new to the cluster, a refusal may only mean that the registry does not
 	// have it. Unless a password was rejected, the plan goes on and offers a push.
 	case refused && known != "", authenticated && errors.Is(err, registry.ErrUnauthorized):
-		return "", "", fmt.Errorf("%w: %w %s: %w", api.ErrBadRequest, api.ErrRegistryAccess, spec.Image, err)
+		return "", fmt.Errorf("%w: %w %s: %w", api.ErrBadRequest, api.ErrRegistryAccess, spec.Image, err)
 	case known != "":
-		return known, fmt.Sprintf("%v; %s keeps its previous digest", err, spec.Image), nil
+		result.Note = fmt.Sprintf("%v; %s keeps its previous digest", err, spec.Image)
+		result.Unchecked, result.RegistryDown = usesImageName(v, spec), ctx.Err() == nil
+		return known, nil
 	}
-	return "", err.Error(), nil
+	result.Note = err.Error()
+	return "", nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"net/http"
 	"path"
 	"slices"
 	"strings"
@@ -13,17 +14,17 @@ import (
 )
 
 // imageVolumesTimeout is how long a plan waits for an image's configuration.
-const imageVolumesTimeout = 4 * time.Second
+const imageVolumesTimeout = 10 * time.Second
 
 // planImage resolves the spec's image, and adds a warning to its note for each VOLUME that is not
 // backed by a volume of the spec. It also returns Plan.ImageVolumes.
-func (s *Server) planImage(ctx context.Context, spec fsm.Spec) (image ResolvedImage, unused []string, err error) {
-	image, err = s.backend.ImageResolver.Image(ctx, spec, "")
+func (s *Server) planImage(r *http.Request, spec fsm.Spec) (image ResolvedImage, unused []string, err error) {
+	image, err = s.resolveImage(r, spec)
 	reader, ok := s.backend.ImageResolver.(imageVolumeReader)
 	if err != nil || !ok {
 		return image, nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, imageVolumesTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), imageVolumesTimeout)
 	defer cancel()
 	paths, err := readImageVolumes(ctx, reader, spec.Image, image)
 	notes := imageVolumeWarnings(spec, paths)

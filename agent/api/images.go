@@ -24,6 +24,9 @@ type ResolvedImage struct {
 	Note string
 	// Missing is set if neither this node nor a registry is known to have the image.
 	Missing bool
+	// Unchecked is set if the service keeps its image because the look-up failed. RegistryDown is
+	// set if the cause is an error from the registry, and not a timeout or the engine.
+	Unchecked, RegistryDown bool
 }
 
 // ImageDetails describes an image as stored on one node.

@@ -32,6 +32,9 @@ type Plan struct {
 	Note   string `json:"note,omitempty"`
 	// Missing is set if neither this node nor a registry is known to have the image.
 	Missing bool `json:"missing,omitempty"`
+	// ImageUnchecked is set if the tag may have moved unnoticed; see ResolvedImage.
+	ImageUnchecked bool `json:"image_unchecked,omitempty"`
+	RegistryDown   bool `json:"registry_down,omitempty"`
 	// Volumes are all volumes of the spec.
 	Volumes []PlanVolume `json:"volumes,omitempty"`
 	// ImageVolumes are the image's VOLUMEs that the spec does not store, and in which the service

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -53,7 +52,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	var image ResolvedImage
 	var imageVolumes []string
 	if err == nil {
-		image, imageVolumes, err = s.planImage(r.Context(), spec)
+		image, imageVolumes, err = s.planImage(r, spec)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -69,6 +68,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	p.Digest, p.Missing, p.ImageVolumes = image.Digest, image.Missing, imageVolumes
+	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
 	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)),
 		maxErrorsNote(spec, p), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note = strings.Join(notes, "; ")
@@ -88,7 +88,10 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		err = s.checkDependencies(r, spec)
 	}
 	if err == nil {
-		image, err = s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
+		image, err = s.resolveImage(r, spec)
+	}
+	if sv, _ := s.view().Service(spec.Name); err == nil && image.Unchecked && !image.RegistryDown && hasImage(sv, spec.Image) && len(Diff(sv.Spec, spec)) == 0 {
+		err = fmt.Errorf("%w: the spec is unchanged, and the node could not check for a new image: %s", ErrBadRequest, image.Note)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -102,35 +105,17 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	s.proposeAndReply(w, r, c)
 }
 
+// resolveImage resolves the image of a plan or an apply. An empty result keeps the service's image.
+func (s *Server) resolveImage(r *http.Request, spec fsm.Spec) (ResolvedImage, error) {
+	if sv, _ := s.view().Service(spec.Name); r.URL.Query().Get("keep_image") == "1" && !sv.Removing && hasImage(sv, spec.Image) {
+		return ResolvedImage{}, nil
+	}
+	return s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
+}
+
 // ErrRegistryAccess means that a tag could not be resolved because the credentials for its registry
 // were rejected or could not be read.
 var ErrRegistryAccess = errors.New("no access to image")
-
-func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
-	var body struct {
-		Why string `json:"why"`
-	}
-	sv, err := s.lookupService(r)
-	if err == nil {
-		err = readJSON(w, r, &body)
-	}
-	if err == nil && sv.Stopped {
-		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBadRequest, sv.Name)
-	}
-	var image ResolvedImage
-	if err == nil {
-		image, err = s.backend.ImageResolver.Image(r.Context(), sv.Spec, "")
-	}
-	if errors.Is(err, ErrRegistryAccess) { // a restart promises no new image, so it keeps the current one
-		s.log.Warn("restarting with the current image", "service", sv.Name, "reason", err)
-		image, err = ResolvedImage{}, nil
-	}
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	s.proposeAndReply(w, r, fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, By: s.callerName(r), Why: body.Why})
-}
 
 func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
 	sv, ok := s.view().Service(r.PathValue("name"))

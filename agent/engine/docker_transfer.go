@@ -13,6 +13,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/registry"
+	"golang.org/x/sync/errgroup"
 )
 
 // Resolve returns the multi-platform digest of an image name. It queries the registry through the
@@ -244,10 +245,16 @@ func (d *Docker) listImages(ctx context.Context) ([]image.Summary, error) {
 	return list, nil
 }
 
+// maxParallelInspects lets a slow engine with many images finish Stack in time.
+const maxParallelInspects = 8
+
 // Stack returns how many of an image's layers, from the bottom, the engine already has in this
 // order. An archive may omit those. It returns 0 for the containerd image store, which loads only
 // complete archives.
 func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
+	if len(layers) == 0 {
+		return 0, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	list, err := d.listImages(ctx)
@@ -257,20 +264,21 @@ func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
 	if d.UsesContainerdStore() {
 		return 0, nil
 	}
-	longest := 0
-	for _, i := range list {
-		found, err := d.api().ImageInspect(ctx, i.ID)
-		if errdefs.IsNotFound(err) {
-			continue // removed in the meantime
-		}
-		if err != nil {
-			return 0, fmt.Errorf("inspect image %s: %w", i.ID, classify(err))
-		}
-		n := 0
-		for n < min(len(layers), len(found.RootFS.Layers)) && layers[n] == found.RootFS.Layers[n] {
-			n++
-		}
-		longest = max(longest, n)
+	shared := make([]int, len(list))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxParallelInspects)
+	for i, summary := range list {
+		g.Go(func() error {
+			found, err := d.api().ImageInspect(ctx, summary.ID)
+			if err != nil && !errdefs.IsNotFound(err) { // it may have been removed in the meantime
+				return fmt.Errorf("inspect image %s: %w", summary.ID, classify(err))
+			}
+			for n := 0; n < min(len(layers), len(found.RootFS.Layers)) && layers[n] == found.RootFS.Layers[n]; n++ {
+				shared[i]++
+			}
+			return nil
+		})
 	}
-	return longest, nil
+	err = g.Wait()
+	return slices.Max(append(shared, 0)), err
 }

@@ -147,9 +147,7 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 // and returns the plans. Whatever the cluster would refuse is found before anything is built.
 func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, specs []fsm.Spec, o *applyFlags) ([]applyResult, error) {
 	plan := func() ([]applyResult, error) {
-		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // prompts and builds do not count
-		defer cancel()
-		return planSpecs(ctx, c, specs, api.ApplyOptions{Restart: o.force, Why: o.why})
+		return a.planSpecs(cmd.Context(), c, specs, api.ApplyOptions{Restart: o.force, Why: o.why})
 	}
 	if o.prune {
 		if _, err := commonProject(specs); err != nil {
@@ -207,10 +205,13 @@ func suggestFileFlag(_ *cobra.Command, args []string) error {
 	return nil
 }
 
-func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOptions) ([]applyResult, error) {
+// planSpecs gives each request its own timeout, because a node may wait for its engine in each.
+func (a *app) planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOptions) ([]applyResult, error) {
 	plans := make([]applyResult, len(specs))
 	for i, s := range specs {
-		p, err := c.Plan(ctx, s, o)
+		planCtx, cancel := context.WithTimeout(ctx, a.timeout)
+		p, err := c.Plan(planCtx, s, o)
+		cancel()
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
 			err = fmt.Errorf("%w; if another service in this file gives it up, apply that service on its own first", err)
 		}
@@ -220,6 +221,8 @@ func planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.Apply
 		plans[i].Plan = p
 	}
 	if len(specs) > 1 || len(specs) == 1 && len(specs[0].DependsOn) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, a.timeout)
+		defer cancel()
 		return plans, c.CheckTogether(ctx, specs)
 	}
 	return plans, nil
@@ -275,6 +278,9 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 		}
 	}
 	err = errors.Join(err, a.startLateServices(cmd.Context(), c, plans))
+	if err == nil {
+		err = uncheckedImagesError(plans)
+	}
 	if json {
 		return errors.Join(a.print(plans, nil), err)
 	}

@@ -86,7 +86,7 @@ func (d *devCluster) deployActs(cmd *cobra.Command, n int, acts fsm.Spec) error 
 	quiet.stdout = io.Discard
 	specs := []fsm.Spec{acts}
 	return d.withNode(cmd.Context(), n, func(ctx context.Context, c *api.Client) error {
-		plans, err := planSpecs(ctx, c, specs, api.ApplyOptions{})
+		plans, err := quiet.planSpecs(ctx, c, specs, api.ApplyOptions{})
 		if err != nil {
 			return err
 		}

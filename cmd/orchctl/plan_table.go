@@ -18,6 +18,8 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 	case p.Idle():
 		if result.Build != "" {
 			fmt.Fprintf(w, "service %s: image %s would be built, and rolled out if it has changed (revision %d)\n", p.Service, result.Build, p.Base)
+		} else if p.ImageUnchecked {
+			fmt.Fprintf(w, "service %s: the spec is unchanged, but the node could not check for a new image (revision %d)\n", p.Service, p.Base)
 		} else {
 			fmt.Fprintf(w, "service %s: nothing changes (revision %d)\n", p.Service, p.Base)
 		}
@@ -51,6 +53,9 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 	}
 	if p.Note != "" {
 		fmt.Fprintf(w, "  note:\t%s\n", p.Note)
+	}
+	if p.ImageUnchecked {
+		fmt.Fprintf(w, "  warning:\tthe node could not check for a new image, so the service keeps the one that it has\n")
 	}
 	printVolumePlan(w, p)
 	printBeforePlan(w, p.Before)

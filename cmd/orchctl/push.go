@@ -247,9 +247,7 @@ func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, p
 	if !uploaded {
 		return plans, nil
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-	defer cancel()
-	return planSpecs(ctx, c, specs, api.ApplyOptions{Restart: force})
+	return a.planSpecs(cmd.Context(), c, specs, api.ApplyOptions{Restart: force})
 }
 
 // dockerHost returns the engine address that the docker command would use. An empty address means

@@ -80,9 +80,15 @@ func (p *preview) planRestart(_ context.Context, s state) error {
 			p.warn(stopFirstWarning)
 		}
 	}
-	p.effect("If the image's tag now points to another image, that one is used.")
+	p.effect("The service keeps its image, even if the tag now points to another.")
 	p.Title, p.args = "Restart "+sv.Name, []string{"restart", sv.Name}
-	p.send = func(ctx context.Context, c *api.Client) error { return c.Restart(ctx, sv.Name, "restart by hand") }
+	p.send = func(ctx context.Context, c *api.Client) error {
+		r, err := c.RestartService(ctx, sv.Name, "restart by hand")
+		if r.Note != "" {
+			p.accepted += " Note: " + r.Note + "."
+		}
+		return err
+	}
 	p.accepted = fmt.Sprintf("Service %s is restarting.", sv.Name)
 	return nil
 }

@@ -1,0 +1,67 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"orch/fsm"
+)
+
+// movedTagTimeout is how long a restart waits to learn whether the tag has moved.
+const movedTagTimeout = 4 * time.Second
+
+// Restarted is the response to a restart.
+type Restarted struct {
+	// Note says that the image's tag has moved, or that this could not be checked.
+	Note string `json:"note,omitempty"`
+}
+
+// restart replaces the containers of a service with new ones of the same image.
+func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
+	var body struct {
+		Why string `json:"why"`
+	}
+	sv, err := s.lookupService(r)
+	if err == nil {
+		err = readJSON(w, r, &body)
+	}
+	if err == nil && sv.Stopped {
+		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBadRequest, sv.Name)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	// A command without an image keeps that of the newest revision.
+	c := fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), By: s.callerName(r), Why: body.Why}
+	lookupCtx, cancel := context.WithTimeout(r.Context(), movedTagTimeout)
+	defer cancel()
+	var result Restarted
+	switch now, err := s.backend.ImageResolver.Image(lookupCtx, sv.Spec, ""); {
+	case err != nil || now.Unchecked:
+		result.Note = fmt.Sprintf("could not check whether the tag %s has moved; the service keeps its image", sv.Spec.Image)
+	case !hasImage(sv, sv.Spec.Image): // it was missing at the apply, and may have been pushed since
+		c.ImageID, c.Fingerprint, c.Digest = now.ID, now.Fingerprint, now.Digest
+	case sv.Newest().Retagged(sv.Spec, now.Image):
+		result.Note = fmt.Sprintf("the tag %s has moved to another image; the service keeps its image, and 'orchctl apply' deploys the new one", sv.Spec.Image)
+	}
+	reply(w, result, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
+		_, err := s.backend.Proposer.Propose(ctx, c)
+		return err
+	}))
+}
+
+// hasImage reports whether a service's newest revision has resolved that image name.
+func hasImage(sv fsm.Service, name string) bool {
+	r := sv.Newest()
+	return r.Spec.Image == name && (r.ImageKey() != "" || r.ImageID != "")
+}
+
+// RestartService is Restart with the node's response.
+func (c *Client) RestartService(ctx context.Context, service, why string) (r Restarted, err error) {
+	return r, c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/restart", map[string]string{"why": why}, &r)
+}
