@@ -145,10 +145,13 @@ func (s *State) CheckRoutes(spec Spec) error {
 		if len(spec.Ports) > 0 {
 			hint += ", or set 'routes: []' to serve it only on its published ports"
 		}
-		if sv, _ := s.Service(owner); len(sv.Spec.Ports) > 0 {
+		sv, _ := s.Service(owner)
+		if len(sv.Spec.Hosts) == 0 {
 			hint += fmt.Sprintf("; to free the route, apply %s with 'routes: []', which keeps its published ports", owner)
+		} else if len(sv.Spec.Ports) > 0 {
+			hint += fmt.Sprintf("; to free the route, apply %s with 'routes: []' and no 'hosts', which keeps its published ports", owner)
 		}
-		if spec.Project != "" {
+		if spec.Project != "" || sv.Spec.Project != "" {
 			hint += composeKeyHint
 		}
 		return fmt.Errorf("%w: route %s belongs to %s; %s", ErrRouteTaken, r, s.describeService(owner), hint)

@@ -23,6 +23,8 @@ type applyResult struct {
 	// Build is the image that a dry run would build and push. The plan does not know whether that
 	// changes the image.
 	Build string `json:"build,omitempty"`
+	// UnaskedPort80 is set for a new service that gets port 80 although its file does not ask for it.
+	UnaskedPort80 bool `json:"unasked_port_80,omitempty"`
 
 	createdStopped bool // the service is, or may be, waiting for startLateServices
 }
@@ -102,6 +104,12 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 		if err == nil && o.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
 			// The services that were adopted at the prompt are running, which changes their conversion.
 			if parsed, err = a.parseForCluster(cmd, in, true); err == nil {
+				specs, err = a.nameSpecs(cmd, c, parsed, &o.clash, false)
+			}
+		}
+		if err == nil && a.declinesPort80(cmd, parsed, o) {
+			in.DeclinePort80 = true
+			if parsed, err = a.parseForCluster(cmd, in, o.clash.adopt); err == nil {
 				specs, err = a.nameSpecs(cmd, c, parsed, &o.clash, false)
 			}
 		}
@@ -191,6 +199,10 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 		return nil, err
 	}
 	describeBuilds(plans, specs, builds, parsed.builds)
+	for i, spec := range specs {
+		plans[i].UnaskedPort80 = parsed.unaskedPort80 != "" && servesPort80(spec)
+		noteUnreadDatabaseImage(&plans[i].Plan, spec)
+	}
 	if o.prune {
 		return appendDeletions(cmd.Context(), a.timeout, c, specs, parsed.skipped, plans)
 	}
@@ -205,13 +217,10 @@ func suggestFileFlag(_ *cobra.Command, args []string) error {
 	return nil
 }
 
-// planSpecs gives each request its own timeout, because a node may wait for its engine in each.
 func (a *app) planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o api.ApplyOptions) ([]applyResult, error) {
 	plans := make([]applyResult, len(specs))
 	for i, s := range specs {
-		planCtx, cancel := context.WithTimeout(ctx, a.timeout)
-		p, err := c.Plan(planCtx, s, o)
-		cancel()
+		p, err := a.planInFile(ctx, c, specs, i, o)
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
 			err = fmt.Errorf("%w; if another service in this file gives it up, apply that service on its own first", err)
 		}

@@ -147,6 +147,21 @@ func (a *app) addImageVolumes(cmd *cobra.Command, iv imageVolumes, file specFile
 	return planAgain()
 }
 
+// noteUnreadDatabaseImage warns of a new database without a volume. Its VOLUME would have been
+// reported or kept if the image could be read.
+func noteUnreadDatabaseImage(p *api.Plan, spec fsm.Spec) {
+	holdsData := func(target string) bool {
+		return !strings.Contains(target, "initdb") && !strings.HasPrefix(target, "/etc/")
+	}
+	if p.Base != 0 || p.ImageVolumes != nil || spec.RunOnce || !compose.IsStatefulImage(spec.Image) || slices.ContainsFunc(spec.Tmpfs, holdsData) ||
+		slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return holdsData(v.Target) }) ||
+		slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return holdsData(m.Target) }) {
+		return
+	}
+	p.Note = strings.TrimSuffix(fmt.Sprintf("the service has no volume, and %s could not be read to find its VOLUME, so its data is lost when it moves to another node: "+
+		"to keep it, mount a named volume at its data directory; %s", spec.Image, p.Note), "; ")
+}
+
 // nameImageVolume returns the name in the cluster for a generated name, with the choices that
 // nameSpecs offers if another project has it.
 func (a *app) nameImageVolume(cmd *cobra.Command, owners api.Owners, generated, project string, o *applyFlags) (string, error) {

@@ -48,6 +48,9 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 	if result.Build != "" {
 		fmt.Fprintf(w, "  image:\t%s would be built and pushed\n", result.Build)
 	}
+	if result.UnaskedPort80 {
+		fmt.Fprintln(w, "  port 80:\topened on every node, although the file does not ask for it; to keep it closed, set x-orch: {routes: []}")
+	}
 	if p.Digest != "" {
 		fmt.Fprintf(w, "  image:\t%s\n", p.Digest)
 	}

@@ -28,6 +28,8 @@ type specFile struct {
 	binds      compose.Binds
 
 	builds []compose.Build
+	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
+	unaskedPort80 string
 }
 
 // ownsVolume reports whether a volume belongs to the file's project alone.
@@ -120,7 +122,8 @@ func (a *app) parseSpecFiles(ctx context.Context, in compose.Input, readCluster 
 	for i := range p.Specs {
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
-	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds}, nil
+	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
+		unaskedPort80: p.UnaskedPort80}, nil
 }
 
 // parseNativeFiles returns the services of all files, or the faults of all files.

@@ -59,7 +59,7 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 			dir.name), at...)
 	case running:
 	case !dir.content.occupied:
-		cr.addNote("a missing or empty directory becomes a volume of the project; 'orchctl volume ls' lists it", at...)
+		cr.addNote("a missing or empty directory becomes a volume of the project, so files that you put there later are not sent. "+toCopy, at...)
 	case reason == "":
 		cr.addNote(fmt.Sprintf("%s becomes a volume because containers may keep data in it, so later local changes are not sent. %s", dir.name, toCopy), at...)
 	default:

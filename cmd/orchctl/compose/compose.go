@@ -31,6 +31,8 @@ type Project struct {
 	Skipped []string
 	// Chosen describes how each service is exposed, in the order of Specs.
 	Chosen []string
+	// UnaskedPort80 is the new service that gets port 80 although the file does not ask for it, if any.
+	UnaskedPort80 string
 	// Notes lists the ignored settings, with file and line. Notes with the same text are one entry.
 	Notes []string
 	// OwnVolumes names the volumes that belong to the project, which are those without name: or
@@ -63,6 +65,8 @@ type Input struct {
 	ProjectName string
 	// Build builds images that could be pulled, too. NoBuild builds none, so sources may be absent.
 	Build, NoBuild bool
+	// DeclinePort80 gives port 80 to no new service that does not ask for it.
+	DeclinePort80 bool
 
 	workingDir string // set by FindFiles; its .env file is read as well
 }
@@ -98,8 +102,9 @@ type converter struct {
 	anonymous      []AnonymousVolume
 	binds          bindPlan
 
-	network networkPlan
-	secrets []string // see secretValues
+	network       networkPlan
+	unaskedPort80 string
+	secrets       []string // see secretValues
 
 	input     Input
 	variables variables
@@ -142,12 +147,16 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, exposure)
 		}
 	}
-	out.Anonymous = r.anonymous
+	out.Anonymous, out.UnaskedPort80 = r.anonymous, r.unaskedPort80
 	out.Binds = r.binds.Binds
 	out.Builds = r.builds
 	r.checkProjectKeys()
 	if len(out.Specs) == 0 && len(r.errs) == 0 {
-		r.addError("all services belong to inactive profiles: select one with --profile or COMPOSE_PROFILES", "services")
+		text := "all services belong to inactive profiles: select one with --profile or COMPOSE_PROFILES"
+		if len(skipped) == 0 {
+			text = "the file has no services. Even --prune does not remove the whole project: use 'orchctl service rm SERVICE'"
+		}
+		r.addError(text, "services")
 	}
 	if len(r.errs) > 0 {
 		r.dropErrors(loadErrors, r.faultyLines)
@@ -195,6 +204,11 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 			visit(other)
 		}
 		out = append(out, s)
+	}
+	for _, n := range cr.network {
+		if servesRoot(n.running) && !n.root && (!n.routed() || n.declares("hosts")) { // it frees port 80 before another takes it
+			visit(n.Name)
+		}
 	}
 	for _, name := range names {
 		visit(name)

@@ -91,6 +91,9 @@ func (cr *converter) planNetworking() {
 		cr.chooseMainPort(n)
 	}
 	cr.assignPublicPorts()
+	for _, n := range cr.network {
+		cr.notePlainTCP(n)
+	}
 }
 
 // refuseIfNew reports a setting that the cluster cannot honor. Earlier releases ignored it, so for

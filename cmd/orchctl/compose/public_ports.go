@@ -77,50 +77,6 @@ func (n *serviceNetwork) canDoWithout(m *portMapping) bool {
 	return n.routed() && m.target == n.port || n.earlier && (!onlyWayIn || n.routed() || n.declares("public_port"))
 }
 
-// assignRoot gives the route / to the service that asks for port 80, or else to the one web service.
-func (a portAssigner) assignRoot() {
-	var fixed, chance []*serviceNetwork
-	for _, n := range a.network {
-		routes, _ := n.extension["routes"].([]any)
-		switch {
-		case n.protocol == fsm.TCP || n.extension["private"] == true || n.declinesRoutes():
-		case n.routed():
-			if !n.declares("hosts") && (len(routes) == 0 || slices.Contains(routes, "/")) {
-				a.claim(httpPort, n, n.at("x-orch", "routes"))
-			}
-		case n.declares("private"):
-			n.root = a.claim(httpPort, n, n.at("x-orch", "private"))
-		case n.main == nil || n.main.loopback:
-		case slices.ContainsFunc(n.mappings, func(m *portMapping) bool { return m.asksFor(httpPort) }):
-			n.root = a.claim(httpPort, n, n.main.at)
-		case n.main.fixed():
-			fixed = append(fixed, n)
-		default:
-			chance = append(chance, n)
-		}
-	}
-	if _, asked := a.claims[httpPort]; asked {
-		return
-	}
-	all := slices.Concat(fixed, chance)
-	if i := slices.IndexFunc(all, func(n *serviceNetwork) bool { return servesRoot(n.running) }); i >= 0 {
-		all[i].root = true
-		return
-	}
-	switch owner := a.cluster.RootOwner; {
-	case len(fixed) != 1 && len(all) != 1:
-	case owner != "" && !slices.ContainsFunc(a.network, func(n *serviceNetwork) bool { return servesRoot(n.running) }):
-		a.addNote(fmt.Sprintf("not served on port 80 as well, because the cluster's service %s has it; to share that port, set x-orch: {hosts: [NAME]}", owner),
-			all[0].main.at...)
-	default:
-		all[0].root = true
-	}
-}
-
-func servesRoot(s fsm.Spec) bool {
-	return s.Public() && len(s.Hosts) == 0 && slices.Contains(s.Routes, "/")
-}
-
 // claim gives a port to n, or reports the service of this file that has it.
 func (a portAssigner) claim(port int, n *serviceNetwork, at []string) bool {
 	other, taken := a.claims[port]

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -27,6 +28,31 @@ var statefulImages = imageList(strings.Fields(`
 	couchdb couchbase couchbase/server rethinkdb arangodb surrealdb ravendb dynamodb-local cassandra scylla aerospike aerospike-server
 	neo4j memgraph clickhouse clickhouse-server influxdb questdb victoria-metrics eventstore
 	elasticsearch elasticsearch-oss opensearch solr meilisearch typesense manticore qdrant weaviate milvus chroma minio`))
+
+// IsStatefulImage reports whether an image is a well-known database, cache or broker.
+func IsStatefulImage(image string) bool { return statefulImages.has(image) }
+
+// adminImages show or control what visitors must not see, often without a password.
+var adminImages = imageList(strings.Fields(`
+	pma mongo-express mongoexpress mongoku mongoclient mongo-gui pgweb pghero whodb dbgate cloudbeaver sqlpad sqlite-web sqlitebrowser
+	chartdb tabix ch-ui postgres-meta supabase/studio prisma-studio redis-commander redisinsight redis-insight redis-ui p3x-redis-ui
+	kafka-ui kafdrop akhq kowl kafka-manager cmak redpandadata/console cp-enterprise-control-center zoonavigator
+	kibana opensearch-dashboards cerebro elasticvue elasticsearch-head dejavu chronograf attu flower rq-dashboard bull-board asynqmon temporalio/ui
+
+	mailhog mailpit maildev mailcatcher smtp4dev inbucket mailslurper mailcrab papercut greenmail mailtrap fake-smtp-server
+
+	portainer portainer-ce portainer-ee dozzle dockge yacht visualizer docker-registry-ui cadvisor netdata glances
+	prometheus alertmanager pushgateway node-exporter grafana jaeger jaegertracing/all-in-one zipkin seq aspire-dashboard vault
+	webgrind xhgui buggregator/server swagger-ui swagger-editor wiremock localstack ngrok
+	jupyter jupyterlab base-notebook minimal-notebook scipy-notebook datascience-notebook pyspark-notebook tensorflow-notebook
+	code-server openvscode-server rstudio ttyd wetty`))
+
+// adminNameRE matches names such as adminer, pgadmin4, phpmyadmin and shop-admin.
+var adminNameRE = regexp.MustCompile(`admin(er\w*|\d*)\b`)
+
+// applicationPorts are those of well-known web applications, such as Ghost and n8n, that are proxied
+// as plain TCP. Another protocol would replace the containers of running services.
+var applicationPorts = []int{1337, 1880, 2283, 2342, 2368, 5055, 5601, 5678, 7860, 7878, 9000, 9090, 9696, 32400}
 
 // wellKnownImagePorts are the ports of images that are often used without specifying a port. A new
 // entry would change the container_port of running services, and so replace their containers.

@@ -1,0 +1,120 @@
+package compose
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm"
+)
+
+// assignRoot gives the route / to the service that asks for port 80, or that already has it.
+// Otherwise a new service may get it.
+func (a portAssigner) assignRoot() {
+	var candidates []*serviceNetwork
+	for _, n := range a.network {
+		routes, _ := n.extension["routes"].([]any)
+		switch {
+		case n.protocol == fsm.TCP || n.extension["private"] == true || n.declinesRoutes():
+		case n.routed():
+			if !n.declares("hosts") && (len(routes) == 0 || slices.Contains(routes, "/")) {
+				a.claim(httpPort, n, n.at("x-orch", "routes"))
+			}
+		case n.declares("private"):
+			n.root = a.claim(httpPort, n, n.at("x-orch", "private"))
+		case n.main == nil || n.main.loopback:
+		case slices.ContainsFunc(n.mappings, func(m *portMapping) bool { return m.asksFor(httpPort) }):
+			n.root = a.claim(httpPort, n, n.main.at)
+		default:
+			candidates = append(candidates, n)
+		}
+	}
+	claim, asked := a.claims[httpPort]
+	holder := slices.IndexFunc(candidates, func(n *serviceNetwork) bool { return servesRoot(n.running) })
+	switch {
+	case asked && holder >= 0 && !servesRoot(claim.service.running):
+		a.addError(fmt.Sprintf("port 80 belongs to the running service %s: to free it, set x-orch: {routes: []} on %[1]s, which keeps its other ports",
+			candidates[holder].Name), claim.at...)
+	case asked:
+	case holder >= 0:
+		a.keepRoot(candidates[holder])
+	case len(candidates) == 1:
+		a.offerRoot(candidates[0])
+	}
+}
+
+// keepRoot leaves port 80 to its service, with a note if the user is likely to want it closed.
+func (a portAssigner) keepRoot(n *serviceNetwork) {
+	n.root = true
+	portChanged := !n.earlier && n.main.fixed() && !n.runsOn(n.main.first)
+	if portChanged || n.isAdminTool() {
+		a.addNote("the service also keeps port 80, which the file does not ask for; to close it, set x-orch: {routes: []}", n.main.at...)
+	}
+}
+
+// offerRoot gives port 80 to a new service if it is plainly the file's site.
+func (a portAssigner) offerRoot(n *serviceNetwork) {
+	hasRival := slices.ContainsFunc(a.network, func(o *serviceNetwork) bool { return o != n && o.isWebService() })
+	switch owner := a.cluster.RootOwner; {
+	case n.running.Name != "" || hasRival || n.isAdminTool() || statefulImages.has(n.Image):
+	case owner != "" && !slices.ContainsFunc(a.network, func(n *serviceNetwork) bool { return servesRoot(n.running) }):
+		a.addNote(fmt.Sprintf("not served on port 80 as well, because the cluster's service %s has it; to share that port, set x-orch: {hosts: [NAME]}", owner),
+			n.main.at...)
+	case !a.input.DeclinePort80:
+		n.root, a.unaskedPort80 = true, n.name
+	}
+}
+
+func servesRoot(s fsm.Spec) bool {
+	return s.Public() && len(s.Hosts) == 0 && slices.Contains(s.Routes, "/")
+}
+
+// isWebService reports whether a browser is meant to reach a service, on any address.
+func (n *serviceNetwork) isWebService() bool {
+	if n.extension["private"] == true {
+		return false
+	}
+	return n.routed() || n.main != nil && n.protocol != fsm.TCP || slices.ContainsFunc(n.mappings, n.looksLikeWeb)
+}
+
+// looksLikeWeb reports whether a port probably serves a site, even if it is proxied as plain TCP.
+func (n *serviceNetwork) looksLikeWeb(m *portMapping) bool {
+	ownURL := slices.ContainsFunc(n.references.addressesOf(append(n.hostNames(), "localhost", "127.0.0.1")...), func(a address) bool {
+		return strings.HasPrefix(a.scheme, "http") && a.port != 0 && (a.port == m.target || a.port == m.first)
+	})
+	return !statefulImages.has(n.Image) && (ownURL || slices.Contains(slices.Concat(usualHTTPPorts, tlsPorts, applicationPorts), m.target))
+}
+
+// webDebuggerRE matches the settings that turn on Werkzeug's debugger, which runs a visitor's code.
+var webDebuggerRE = regexp.MustCompile(`(?i)\bflask_debug=(1|true|on|yes)\b|\bflask_env=development\b|\bflask\b.* --debug(ger)?\b|` +
+	`\brunserver_plus\b|\bwerkzeug_debug_pin=`)
+
+// isAdminTool reports whether a service is for the operator or the developer, and not for visitors.
+func (n *serviceNetwork) isAdminTool() bool {
+	named := func(name string) bool { return adminImages.has(name) || adminNameRE.MatchString(imageBaseName(name)) }
+	settings := slices.Concat(n.Entrypoint, n.Command)
+	for name, value := range n.Environment {
+		if value != nil {
+			settings = append(settings, name+"="+*value)
+		}
+	}
+	return named(n.Image) || named(strings.ToLower(strings.ReplaceAll(n.Name, "_", "-"))) || webDebuggerRE.MatchString(strings.Join(settings, " ")) ||
+		slices.ContainsFunc(n.Volumes, func(v types.ServiceVolumeConfig) bool { return strings.HasSuffix(v.Source, "/docker.sock") })
+}
+
+// notePlainTCP tells the user of a published main port that may be HTTP, but is not proxied as such.
+func (cr *converter) notePlainTCP(n *serviceNetwork) {
+	m := n.main
+	if m == nil || m.public == 0 || m.loopback || n.protocol != fsm.TCP || n.declares("protocol") || n.hasTLSSettings() {
+		return
+	}
+	knownProtocol := tcpPorts[n.port] || slices.Contains(slices.Concat(grpcPorts, debugPorts), n.port) ||
+		statefulImages.has(n.Image) || slices.Contains(tcpImages, imageBaseName(n.Image))
+	if !knownProtocol && (n.running.Name == "" || n.looksLikeWeb(m)) {
+		cr.addNote("proxied as plain TCP, so the program sees a node's address for every client and gets no X-Forwarded-For; "+
+			"if it serves HTTP, set x-orch: {protocol: http}", m.at...)
+	}
+}
