@@ -150,6 +150,8 @@ type ApplyOptions struct {
 	Shadowed bool
 	// KeepProject refuses to replace a service of another project.
 	KeepProject bool
+	// KeepImage keeps the image of a service that already has this image name, even if the tag has moved.
+	KeepImage bool
 }
 
 func (o ApplyOptions) query() url.Values {
@@ -168,6 +170,9 @@ func (o ApplyOptions) query() url.Values {
 	}
 	if o.KeepProject {
 		v.Set("keep_project", "1")
+	}
+	if o.KeepImage {
+		v.Set("keep_image", "1")
 	}
 	if o.Digest != "" {
 		v.Set("digest", o.Digest)
