@@ -84,7 +84,8 @@ func backupNotes(v *fsm.State) (notes []string) {
 			notes = append(notes, fmt.Sprintf(format, append([]any{nameVolumes(volumes)}, args...)...))
 		}
 	}
-	note(unprotected, "no backup of %s: add 'backup' to a volume whose data must survive its node")
+	note(unprotected, "no backup of %s: add 'backup: {}' to a volume whose data must survive its node; "+
+		"in a Compose file, add 'x-orch: {backup: {}}' at the top level for all volumes, or to one volume or directory mount")
 	note(sameDisk, "the standby copy of %s is on the same disk as the data; it moves to another node's disk when there is one")
 	note(unpruned, "expired backups of %s are not being deleted: %s", pruneReason)
 	if v.BackupRepository == nil {

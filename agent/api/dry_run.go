@@ -65,7 +65,8 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	v := s.view()
+	before := s.view()
+	v := before
 	for _, item := range list {
 		var err error
 		if v, err = item.applyTo(v); err != nil {
@@ -76,7 +77,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	writeJSON(w, http.StatusOK, struct{}{})
+	writeJSON(w, http.StatusOK, checkResult{before.BackupLosses(stateWithout(v, r.URL.Query()["remove"]))})
 }
 
 func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
@@ -105,6 +106,10 @@ func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 // CheckTogether returns the error that a conflict between specs would cause if they were applied in
 // order. It returns nil if the node is too old to check.
 func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
+	return c.check(ctx, specs, nil, nil)
+}
+
+func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Values, result any) error {
 	list := make([]checkedSpec, len(specs))
 	for i, spec := range specs {
 		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
@@ -114,7 +119,7 @@ func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
 		encodeSource(query, spec)
 		list[i] = checkedSpec{spec, query.Encode()}
 	}
-	if err := c.call(ctx, http.MethodPost, "/v1/check", list, nil); !errors.Is(err, ErrNoRoute) {
+	if err := c.call(ctx, http.MethodPost, "/v1/check?"+parameters.Encode(), list, result); !errors.Is(err, ErrNoRoute) {
 		return err
 	}
 	return nil

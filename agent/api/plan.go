@@ -37,6 +37,8 @@ type Plan struct {
 	RegistryDown   bool `json:"registry_down,omitempty"`
 	// Volumes are all volumes of the spec.
 	Volumes []PlanVolume `json:"volumes,omitempty"`
+	// BackupLosses say which backups end or are deleted, also of volumes that the spec no longer has.
+	BackupLosses []string `json:"backup_losses,omitempty"`
 	// ImageVolumes are the image's VOLUMEs that the spec does not store, and in which the service
 	// has no data yet. It is nil if the image's VOLUMEs are unknown.
 	ImageVolumes []string `json:"image_volumes,omitzero"`
@@ -79,6 +81,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
 	after := stateWithSpec(v, spec)
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
+	p.BackupLosses = v.BackupLosses(after)
 	p.Before = planBefore(v, spec, image, restart)
 	p.Memory = memoryWarning(v, after, spec)
 	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)

@@ -7,22 +7,30 @@ import (
 	"orch/fsm"
 )
 
-func TestRollbackWarnsWhenItEndsBackups(t *testing.T) {
-	n, c := startLeader(t)
-	if _, err := n.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: n.View().Applied}); err != nil {
-		t.Fatal(err)
-	}
-	for _, backup := range []*fsm.Backup{nil, {}, {Quiesce: fsm.QuiesceStop}} {
-		spec := fsm.Spec{Name: "db", Image: "db:1", Private: true, Scale: fsm.Scale{Max: 1},
-			Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster, Backup: backup}}}
-		if err := c.Apply(t.Context(), spec.WithDefaults(), ApplyOptions{}); err != nil {
+func TestRollbackSaysWhatHappensToBackups(t *testing.T) {
+	const kept = "volume data keeps its current backup settings"
+	for level, want := range map[int][2]string{
+		fsm.ProjectLevel - 1: {"keep of volume data goes from 50 to 1", "backups of volume data end, and its standby copy is deleted"},
+		fsm.ProjectLevel:     {kept, kept},
+	} {
+		n, c := startLeader(t)
+		if _, err := n.ProposeHere(t.Context(), fsm.SetLevel{Level: level, Seen: n.View().Applied}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if r, err := c.RollBack(t.Context(), "db", 2, ""); err != nil || r.Warning != "" {
-		t.Errorf("rollback to a revision with backup = %+v, %v; want no warning", r, err)
-	}
-	if r, err := c.RollBack(t.Context(), "db", 1, ""); err != nil || !strings.Contains(r.Warning, "revision 1 has no backup for data") {
-		t.Errorf("rollback to a revision without backup = %+v, %v; want a warning that names the volume", r, err)
+		for _, backup := range []*fsm.Backup{nil, {Keep: "1"}, {Keep: "50"}} {
+			spec := fsm.Spec{Name: "db", Image: "db:1", Private: true, Scale: fsm.Scale{Max: 1},
+				Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster, Backup: backup}}}
+			if err := c.Apply(t.Context(), spec.WithDefaults(), ApplyOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if p, err := c.PlanRollback(t.Context(), "db", 2); err != nil || (len(p.Changes) == 0) != (level == fsm.ProjectLevel) {
+			t.Errorf("level %d: plan = %+v, %v; want a change only below level 18", level, p, err)
+		}
+		for i, to := range []uint64{2, 1} {
+			if r, err := c.RollBack(t.Context(), "db", to, ""); err != nil || !strings.HasPrefix(r.Warning, want[i]) {
+				t.Errorf("level %d: rollback to %d = %+v, %v; want the warning %q", level, to, r, err, want[i])
+			}
+		}
 	}
 }

@@ -21,7 +21,7 @@ type RollbackPlan struct {
 }
 
 // describeRollback resolves the target of a rollback; 0 selects the previous good revision.
-func describeRollback(sv fsm.Service, to uint64) (RolledBack, error) {
+func describeRollback(v *fsm.State, sv fsm.Service, to uint64) (RolledBack, error) {
 	if to == 0 {
 		target, ok := sv.RollbackTarget()
 		if !ok {
@@ -30,7 +30,11 @@ func describeRollback(sv fsm.Service, to uint64) (RolledBack, error) {
 		}
 		to = target.Number
 	}
-	warnings := slices.DeleteFunc([]string{accessRollbackWarning(sv, to), rollbackWarning(sv, to)}, func(s string) bool { return s == "" })
+	warnings := slices.DeleteFunc([]string{accessRollbackWarning(sv, to)}, func(s string) bool { return s == "" })
+	if i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == to }); i >= 0 {
+		after, _, _ := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: to})
+		warnings = append(warnings, backupRollbackWarnings(v, after, sv.Revisions[i].Spec)...)
+	}
 	return RolledBack{Service: sv.Name, Left: sv.Newest().Number, To: to, Warning: strings.Join(warnings, "; ")}, nil
 }
 
@@ -39,7 +43,7 @@ func (s *Server) planRollback(w http.ResponseWriter, r *http.Request) {
 	to, queryErr := queryInt(r, "to")
 	var plan RollbackPlan
 	if err = errors.Join(err, queryErr); err == nil {
-		plan.RolledBack, err = describeRollback(sv, uint64(to))
+		plan.RolledBack, err = describeRollback(s.view(), sv, uint64(to))
 	}
 	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == plan.To })
 	if err == nil && (i < 0 || plan.To == plan.Left) {
@@ -50,7 +54,7 @@ func (s *Server) planRollback(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	target := sv.Revisions[i]
-	plan.Changes = Diff(sv.Spec, target.Spec)
+	plan.Changes = Diff(sv.Spec, s.view().WithCurrentBackups(target.Spec))
 	plan.StopsFirst = target.Build != sv.Newest().Build && s.view().StopsFirst(target.Spec)
 	writeJSON(w, http.StatusOK, plan)
 }

@@ -35,7 +35,11 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	if err := s.checkProject(r, spec); err != nil {
 		return spec, err
 	}
-	return s.backend.Keys.Seal(spec)
+	spec, err := s.backend.Keys.Seal(spec)
+	if restored { // after sealing, so that equal secrets compare equal
+		spec = v.WithCurrentBackups(spec)
+	}
+	return spec, err
 }
 
 func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
@@ -135,7 +139,7 @@ type RolledBack struct {
 	Service string `json:"service"`
 	Left    uint64 `json:"left"`
 	To      uint64 `json:"to"`
-	// Warning says which volumes the rollback leaves without a backup, and which access rules it undoes.
+	// Warning says what the rollback means for backups, and which access rules it undoes.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -153,7 +157,7 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	result, err := describeRollback(sv, body.To)
+	result, err := describeRollback(s.view(), sv, body.To)
 	if err != nil {
 		writeError(w, err)
 		return

@@ -2,7 +2,7 @@ package api
 
 import (
 	"fmt"
-	"slices"
+	"reflect"
 	"strings"
 	"time"
 
@@ -73,7 +73,9 @@ func FormatAge(age time.Duration) string {
 func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 	if x.Backup == nil {
 		_, _, had := before.BackupOwner(x.Name)
-		if _, _, has := after.BackupOwner(x.Name); had && !has {
+		if _, _, has := after.BackupOwner(x.Name); had && !has && after.ScopeOf(x) == fsm.ScopeNode {
+			return "no longer made"
+		} else if had && !has {
 			return "no longer made; the standby copy is deleted"
 		}
 		return ""
@@ -95,26 +97,21 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 	if x.IfLost == fsm.IfLostRestore {
 		parts = append(parts, fmt.Sprintf("if its node is lost for %s, the last copy replaces it and newer writes are lost", FormatAge(x.RestoreDelay())))
 	}
+	if _, was, _ := before.BackupOwner(x.Name); before.AtLevel() < fsm.ProjectLevel && len(before.VolumeUsers(x.Name)) > 0 && !reflect.DeepEqual(was.Backup, x.Backup) {
+		parts = append(parts, "until 'orchctl upgrade --finish', a rollback undoes this, also an automatic one")
+	}
 	return strings.Join(parts, "; ")
 }
 
-// rollbackWarning names the volumes whose backup a rollback removes. Unlike an apply, a rollback has
-// no plan that would show it.
-func rollbackWarning(sv fsm.Service, to uint64) string {
-	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == to })
-	if i < 0 {
-		return ""
-	}
-	var names []string
+// backupRollbackWarnings says which protection volumes lose by a rollback to target, and which keep
+// other backup settings than target has.
+func backupRollbackWarnings(before, after *fsm.State, target fsm.Spec) []string {
+	warnings := before.BackupLosses(after)
+	sv, _ := after.Service(target.Name)
 	for _, x := range sv.Spec.Volumes {
-		keepsBackup := func(old fsm.Volume) bool { return old.Name == x.Name && old.Backup != nil }
-		if x.Backup != nil && !slices.ContainsFunc(sv.Revisions[i].Spec.Volumes, keepsBackup) {
-			names = append(names, x.Name)
+		if earlier, _ := target.Volume(x.Name); !reflect.DeepEqual(x.Backup, earlier.Backup) {
+			warnings = append(warnings, fmt.Sprintf("volume %s keeps its current backup settings, which only 'orchctl apply' changes", x.Name))
 		}
 	}
-	if len(names) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("revision %d has no backup for %s: no standby copy or backup is made until you apply a spec that has it",
-		to, strings.Join(names, ", "))
+	return warnings
 }
