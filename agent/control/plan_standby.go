@@ -20,6 +20,9 @@ const (
 	// maxCopiesPerNode limits the copies that a node sends at once. With two, a long first copy does
 	// not hold up all others.
 	maxCopiesPerNode = 2
+	// takeoverGrace is how long a standby copy outlives its backup key. The services of a file are
+	// applied one by one, and the key may be moving to another.
+	takeoverGrace = 10 * time.Second
 )
 
 // standbyLoop starts the standby copies that are due and drives each to completion.
@@ -40,7 +43,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 			advanced[b.Run.ID] = true
 			sending[b.Run.From]++
 			plan = append(plan, advanceStandby(v, b.Run, now)...)
-		case b.Run.ID == 0 && b.Standby.ID != 0 && !slices.Contains(keys, b.Key) && isStandbyUnwanted(v, b):
+		case b.Run.ID == 0 && b.Standby.ID != 0 && !slices.Contains(keys, b.Key) && isStandbyUnwanted(v, b, now):
 			plan = append(plan, Action{fsm.DropStandby{Key: b.Key, ID: b.Standby.ID}, "the volume no longer has a backup"})
 		}
 	}
@@ -52,7 +55,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 		group, _ := v.StandbyGroup(key)
-		if slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member) }) {
+		if slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member) }) || awaitsRollout(v, key, now) {
 			continue
 		}
 		to := standbyTarget(v, group, from, now)
@@ -68,14 +71,18 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 
 // isStandbyUnwanted reports whether a service goes on using a volume without the backup that the
 // copy was made for. While the volume's data cannot be reached, the copy may be all that is left.
-func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord) bool {
+func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
 	name, _, _ := fsm.ParseVolumeKey(b.Key)
 	if _, _, declared := v.BackupOwner(b.Key); declared { // a dump has replaced copies of the replicas, or the reverse
 		successor, _ := v.BackupRecord(v.BackupKey(fsm.VolumeKey(name, 1)))
 		return successor.Standby.ID > b.Standby.ID
 	}
 	for _, sv := range v.Services {
-		if x, _ := sv.Spec.Volume(name); x.Backup != nil { // it is being removed, and its backup outlives it
+		x, mounts := sv.Spec.Volume(name)
+		if x.Backup != nil { // it is being removed, and its backup outlives it
+			return false
+		}
+		if mounts && now-sv.Newest().At < takeoverGrace.Milliseconds() {
 			return false
 		}
 	}
@@ -98,6 +105,27 @@ func canBeginStandby(v *fsm.State, key string) bool {
 		return row.Desired == fsm.Running && row.Observed != fsm.Stopped && !row.Proven && !row.Status && row.Failures == 0 &&
 			!specOf(v, row).RunOnce
 	})
+}
+
+// awaitsRollout reports whether a scheduled copy has to wait, because stopping its containers would
+// restart the timers that decide a rolling update. It waits no longer than those timers run.
+func awaitsRollout(v *fsm.State, key string, now int64) bool {
+	group, method := v.StandbyGroup(key)
+	if b, _ := v.BackupRecord(key); b.Requested || method != fsm.QuiesceStop {
+		return false
+	}
+	for _, member := range group {
+		for _, user := range v.VolumeRows(member) {
+			sv, _ := v.Service(user.Service)
+			newest, limit := sv.Newest(), time.Duration(sv.Spec.Rollout.HealthyWithin)+sv.Spec.SteadyFor()
+			if newest.Outcome != fsm.Good && slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
+				return row.Build == newest.Build && now-row.Began <= limit.Milliseconds()
+			}) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func specOf(v *fsm.State, row fsm.Container) fsm.Spec {
