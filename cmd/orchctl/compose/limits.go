@@ -64,7 +64,7 @@ func (p Project) Limits() string {
 }
 
 // convertScaleAndLimits converts the number of replicas, the resource limits and the rolling
-// update's parallelism.
+// update's order and parallelism.
 func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	deploy := types.DeployConfig{}
 	if s.Deploy != nil {
@@ -96,6 +96,7 @@ func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	}
 	named.CPUs = math.Round(named.CPUs*1000) / 1000
 	d.set(line("deploy", "resources", "limits"), named, "resources")
+	cr.convertUpdateOrder(s, d)
 	if u := deploy.UpdateConfig; u != nil && u.Parallelism != nil && *u.Parallelism > 0 {
 		d.set(line("deploy", "update_config", "parallelism"), *u.Parallelism, "rollout", "parallel")
 	}

@@ -71,6 +71,7 @@ func (d specDraft) applyExtension(extension *yaml.Node) {
 			existing.Content = append(existing.Content, value.Content[j], value.Content[j+1])
 		}
 	}
+	d.removeStartFirst()
 	// A variable is in either env or secret_env, and x-orch decides which.
 	for _, pair := range [][2]string{{"env", "secret_env"}, {"secret_env", "env"}} {
 		declared, other := mappingValue(extension, pair[0]), mappingValue(d.root, pair[1])
