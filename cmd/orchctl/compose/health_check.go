@@ -25,7 +25,8 @@ const (
 	// within these bounds.
 	minIgnoreAfter = time.Minute
 	maxIgnoreAfter = 5 * time.Minute
-	// healthSilence replaces the default of health.silence, which would be responseTimeout.
+	// healthSilence replaces the default of health.silence, which would be responseTimeout. The leader
+	// recognizes a guessed check by this value; see guessedCheckDelay in agent/control.
 	healthSilence = 5 * time.Minute
 )
 
@@ -72,8 +73,11 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 	if portCheck != nil && portCheck.Value != fsm.HealthNone {
 		d.set(line, portCheck.Value, "health", "fallback")
 	}
-	if !awaited {
+	switch {
+	case !awaited:
 		d.set(line, min(max(unhealthyAfter, minIgnoreAfter), maxIgnoreAfter).String(), "health", "ignore_after")
+	case !cr.mustBeHealthy(s.Name): // this ends the wait with required: false when Compose would
+		d.set(line, max(unhealthyAfter, time.Second).String(), "health", "ignore_after")
 	}
 }
 

@@ -71,6 +71,21 @@ func (cr *converter) isAwaited(name, condition string) bool {
 	return false
 }
 
+// hasOptionalDependencies reports whether the cluster supports required: false.
+func (cr *converter) hasOptionalDependencies() bool {
+	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.ProjectLevel
+}
+
+// mustBeHealthy reports whether another service never starts unless this one is healthy.
+func (cr *converter) mustBeHealthy(name string) bool {
+	for _, other := range cr.project.Services {
+		if d := other.DependsOn[name]; d.Condition == types.ServiceConditionHealthy && (d.Required || !cr.hasOptionalDependencies()) {
+			return true
+		}
+	}
+	return false
+}
+
 // dropPortsOfRunOnce removes the ports of the services that run once, before any port is assigned.
 // Such services often get them from a YAML anchor that they share with a server.
 func (cr *converter) dropPortsOfRunOnce() {
@@ -157,8 +172,12 @@ func (cr *converter) convertDependencies(s types.ServiceConfig, d specDraft) {
 			cr.addNoteOnce("services are applied in this order, but do not wait for each other; apply the file again after "+finishUpgrade, at[:3]...)
 			continue
 		}
-		if !dependency.Required && condition != fsm.ConditionStarted {
-			cr.addNote("the service waits for this dependency even if that fails", append(at, "required")...)
+		switch {
+		case dependency.Required:
+		case cr.hasOptionalDependencies():
+			condition += fsm.OptionalSuffix
+		default:
+			cr.addNote("the service waits for this dependency even if that fails: "+applyAfterUpgrade, append(at, "required")...)
 		}
 		d.set(cr.lines.lineOf(at...), condition, "depends_on", cr.serviceName(name))
 	}

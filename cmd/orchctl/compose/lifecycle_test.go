@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"orch/fsm"
 )
@@ -40,6 +41,9 @@ func TestRestartAndDependsOn(t *testing.T) {
 		{services: "depends_on: [b]}\n  b: {image: x}", cluster: earlier, want: `false "" map[b:started]`},
 		{services: "links: [b], depends_on: {c: {condition: service_healthy}}}\n  b: {image: x}\n  c: {image: x}",
 			want: `false "on-failure" map[b:started c:healthy]`},
+		{services: "depends_on: {b: {condition: service_healthy, required: false}}}\n  b: {image: x}", want: `map[b:healthy:optional]`},
+		{services: "depends_on: {b: {condition: service_healthy, required: false}}}\n  b: {image: x}", cluster: Cluster{Level: 17},
+			want: `map[b:healthy]`, note: "apply this file again after"},
 		{services: "depends_on: {b: {condition: service_completed_successfully, required: false}}}\n  b: {image: x, profiles: [extra]}",
 			want: `false "on-failure" map[]`, note: "profiles"},
 	} {
@@ -52,6 +56,17 @@ func TestRestartAndDependsOn(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) || !strings.Contains(notes, c.note) || c.note == "" && notes != "" {
 			t.Errorf("%sgot %s with notes %q, want %s with note %q", content, got, notes, c.want, c.note)
+		}
+	}
+}
+
+func TestOptionalWaitEndsWhenDockerWouldReportUnhealthy(t *testing.T) {
+	for required, want := range map[string]time.Duration{"false": 7 * time.Second, "true": 0} {
+		p := mustConvertServices(t, Cluster{}, "db: {image: x, healthcheck: {test: check, start_period: 1s, interval: 2s, retries: 3}}",
+			"a: {image: x, depends_on: {db: {condition: service_healthy, required: false}}}",
+			"b: {image: x, depends_on: {db: {condition: service_healthy, required: "+required+"}}}")
+		if got := time.Duration(findSpec(t, p, "db").Health.IgnoreAfter); got != want {
+			t.Errorf("required: %s: ignore_after = %s, want %s", required, got, want)
 		}
 	}
 }
