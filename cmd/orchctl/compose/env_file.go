@@ -29,7 +29,7 @@ func (cr *converter) resolveEnvironment() {
 		s.Environment = values.ToMappingWithEquals().OverrideBy(s.Environment)
 		for variable, value := range s.Environment {
 			if passed, ok := projectEnv[variable]; ok && value != nil && *value == passed && v.isFromFile(variable) {
-				v.fromFiles[passed] = true
+				v.pass(name, passed)
 			}
 		}
 		cr.project.Services[name] = s
@@ -83,7 +83,7 @@ func (cr *converter) readServiceEnvFile(s types.ServiceConfig, i int, values typ
 	isProjectFile := slices.ContainsFunc(v.files, func(file string) bool { return samePath(file, envFile.Path) })
 	for name, value := range values {
 		if value != before[name] && (isProjectFile || containsAny(value, used)) {
-			v.fromFiles[value] = true
+			v.pass(s.Name, value)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
+	"gopkg.in/yaml.v3"
 
 	"orch/agent/specfile"
 )
@@ -20,6 +21,9 @@ type variables struct {
 	// fromFiles has the strings of the project that were made from the values in those files.
 	fromFiles map[string]bool
 	missing   map[string]bool // required variables that were reported
+	// lookedUp has the values from those files that were interpolated, by variable. passed has those that
+	// a service gets without interpolation, by service.
+	lookedUp, passed map[string][]string
 }
 
 // fromEnvFile reports whether a string of the project was interpolated with a variable from .env
@@ -29,9 +33,49 @@ func (cr *converter) fromEnvFile(value string) bool {
 	return value != "" && cr.variables.fromFiles[value]
 }
 
+// envFileValues returns the values from .env that one service uses.
+func (cr *converter) envFileValues(service string) []string {
+	values, seen := slices.Clone(cr.variables.passed[service]), map[*yaml.Node]bool{}
+	var visit func(n *yaml.Node)
+	visit = func(n *yaml.Node) {
+		if n = resolveAlias(n); seen[n] {
+			return
+		}
+		seen[n] = true
+		for _, m := range variableRE.FindAllStringSubmatch(n.Value, -1) {
+			values = append(values, cr.variables.lookedUp[m[1]]...)
+		}
+		for _, c := range n.Content {
+			visit(c)
+		}
+	}
+	// If the service's definition is not found, these are all services.
+	definitions, _ := cr.lines.find([]string{"services", service})
+	for _, d := range definitions {
+		for _, n := range append(cr.lines.extendedServices(d.value), d.value) {
+			visit(n)
+		}
+	}
+	slices.Sort(values)
+	return slices.Compact(values)
+}
+
+// madeFrom is fromEnvFile for one service, given its envFileValues.
+func (cr *converter) madeFrom(value string, envFileValues []string) bool {
+	return cr.fromEnvFile(value) && containsAny(value, envFileValues)
+}
+
+// pass records a value from a file that a service gets without interpolation.
+func (v variables) pass(service, value string) {
+	if value != "" {
+		v.fromFiles[value], v.passed[service] = true, append(v.passed[service], value)
+	}
+}
+
 // readVariables reads the variables for a project in dir.
 func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
-	v = variables{all: types.Mapping{}, process: in.Env, files: in.EnvFiles, fromFiles: map[string]bool{}, missing: map[string]bool{}}
+	v = variables{all: types.Mapping{}, process: in.Env, files: in.EnvFiles, fromFiles: map[string]bool{}, missing: map[string]bool{},
+		lookedUp: map[string][]string{}, passed: map[string][]string{}}
 	if len(v.files) == 0 {
 		v.files = splitList(in.Env["COMPOSE_ENV_FILES"], ",")
 	}
@@ -68,6 +112,9 @@ func (v variables) trackLookups(lookup func(string) (string, bool), used *[]stri
 		value, ok := lookup(name)
 		if value != "" && v.isFromFile(name) {
 			*used = append(*used, value)
+			if !slices.Contains(v.lookedUp[name], value) {
+				v.lookedUp[name] = append(v.lookedUp[name], value)
+			}
 		}
 		return value, ok
 	}

@@ -35,6 +35,7 @@ func isSecretName(name string) bool {
 
 func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 	running, _ := cr.runningSpec(s.Name)
+	own := cr.envFileValues(s.Name)
 	for _, name := range slices.Sorted(maps.Keys(s.Environment)) {
 		at := []string{"services", s.Name, "environment", name}
 		if s.Environment[name] == nil {
@@ -44,8 +45,8 @@ func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 		value, key := *s.Environment[name], "env"
 		_, wasSealed := running.SecretEnv[name]
 		previous, wasClear := running.Env[name]
-		switch secret := isSecretName(name) || cr.holdsSecret(value); {
-		case secret && wasClear && previous == value && cr.keepsEarlierDefaults(s.Name):
+		switch secret := isSecretName(name) || cr.madeFrom(value, own) || cr.containsPassword(value); {
+		case secret && wasClear && previous == value && (cr.keepsEarlierDefaults(s.Name) || !isSecretName(name)):
 			cr.addNoteOnce(staysUnsealed, at...)
 		case secret || wasSealed:
 			key = "secret_env"
@@ -58,13 +59,15 @@ func (cr *converter) convertEnvironment(s types.ServiceConfig, d specDraft) {
 func (cr *converter) sealExtensionEnv(s types.ServiceConfig, d specDraft) {
 	running, _ := cr.runningSpec(s.Name)
 	declared, _ := extensionOf(s)["env"].(map[string]any)
+	own := cr.envFileValues(s.Name)
 	for _, name := range slices.Sorted(maps.Keys(declared)) {
 		value, _ := declared[name].(string)
 		at := []string{"services", s.Name, "x-orch", "env", name}
+		_, wasSealed := running.SecretEnv[name]
 		switch sealed := mappingValue(d.root, "secret_env"); {
-		case value == "" || !cr.fromEnvFile(value):
+		case !cr.madeFrom(value, own) && !(wasSealed && cr.fromEnvFile(value)):
 		case sealed != nil && (sealed.Kind != yaml.MappingNode || mappingValue(sealed, name) != nil): // reported as an error
-		case running.Env[name] == value && cr.keepsEarlierDefaults(s.Name):
+		case running.Env[name] == value:
 			cr.addNoteOnce(staysUnsealed, at...)
 		default:
 			removeMappingKey(mappingValue(d.root, "env"), name)
@@ -73,9 +76,9 @@ func (cr *converter) sealExtensionEnv(s types.ServiceConfig, d specDraft) {
 	}
 }
 
-// holdsSecret reports whether a value is secret, whatever the name of its variable.
-func (cr *converter) holdsSecret(value string) bool {
-	return value != "" && (cr.fromEnvFile(value) || embeddedPasswordRE.MatchString(value) || len(findValues(value, cr.secretValues())) > 0)
+// containsPassword reports whether a value is secret, whatever the name of its variable.
+func (cr *converter) containsPassword(value string) bool {
+	return embeddedPasswordRE.MatchString(value) || len(findValues(value, cr.secretValues())) > 0
 }
 
 // maxValuelessNames limits the names in the note on variables without a value.

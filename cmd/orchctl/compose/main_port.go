@@ -22,6 +22,7 @@ func (cr *converter) chooseMainPort(n *serviceNetwork) {
 	if n.earlier {
 		cr.chooseEarlierProtocol(n)
 	} else {
+		n.keepRunningPort()
 		n.chooseProtocol()
 	}
 	if protocol, given := n.extension["protocol"].(string); given {

@@ -114,8 +114,8 @@ func findValues(text string, values []string) (spans []span) {
 	return spans
 }
 
-// findSecrets returns the secrets in each argument of a command.
-func (cr *converter) findSecrets(command []string) [][]span {
+// findSecrets returns the secrets in each argument of a command, given the envFileValues of its service.
+func (cr *converter) findSecrets(command, envFileValues []string) [][]span {
 	values := slices.Clone(cr.secretValues())
 	for _, re := range passwordOptionREs {
 		values = append(values, capturedValues(re, strings.Join(command, " "))...)
@@ -129,8 +129,8 @@ func (cr *converter) findSecrets(command []string) [][]span {
 		if m := passwordAssignmentRE.FindStringSubmatchIndex(arg); m != nil && !shellVariableRE.MatchString(arg[m[2]:]) {
 			spans[i] = append(spans[i], span{m[2], m[3]})
 		}
-		if cr.fromEnvFile(arg) {
-			spans[i] = append(spans[i], cr.findEnvFileValues(arg)...)
+		if cr.madeFrom(arg, envFileValues) {
+			spans[i] = append(spans[i], findEnvFileValues(arg, envFileValues)...)
 		}
 	}
 	return spans
@@ -138,12 +138,9 @@ func (cr *converter) findSecrets(command []string) [][]span {
 
 // findEnvFileValues returns the parts of an argument that came from .env, or all of it if they
 // cannot be told from the rest.
-func (cr *converter) findEnvFileValues(arg string) (spans []span) {
+func findEnvFileValues(arg string, values []string) (spans []span) {
 	whole := []span{{0, len(arg)}}
-	for name, value := range cr.variables.all {
-		if value == "" || !cr.variables.isFromFile(name) {
-			continue
-		}
+	for _, value := range values {
 		found := findValues(arg, []string{value})
 		if len(found) < strings.Count(arg, value) && !settingRE.MatchString(value) {
 			return whole
@@ -172,7 +169,8 @@ func (d specDraft) commands(running fsm.Spec) []draftCommand {
 	}
 	jobs := mappingValue(d.root, "jobs")
 	for i := 0; jobs != nil && jobs.Kind == yaml.MappingNode && i < len(jobs.Content); i += 2 {
-		commands = append(commands, draftCommand{[]string{"jobs", jobs.Content[i].Value, "command"}, "x-orch", nil})
+		name := jobs.Content[i].Value
+		commands = append(commands, draftCommand{[]string{"jobs", name, "command"}, "x-orch", running.Jobs[name].Command})
 	}
 	commands = append(commands, draftCommand{[]string{"ready", "command"}, "x-orch", nil},
 		draftCommand{[]string{"rollout", "check", "command"}, "x-orch", nil})
@@ -191,15 +189,15 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 	running, _ := cr.runningSpec(s.Name)
 	var commands [][]*yaml.Node
 	var secrets [][][]span
-	sealing := false
+	sealing, own := false, cr.envFileValues(s.Name)
 	for _, c := range d.commands(running) {
 		nodes, command := d.stringList(c.path...)
-		spans := cr.findSecrets(command)
+		spans := cr.findSecrets(command, own)
+		if keepRunningSpans(spans, command, c.running) {
+			cr.addNoteOnce(staysUnsealed, "services", s.Name, c.key)
+		}
 		switch {
 		case len(slices.Concat(spans...)) == 0:
-		case slices.Equal(command, c.running) && cr.keepsEarlierDefaults(s.Name):
-			cr.addNoteOnce(staysUnsealed, "services", s.Name, c.key)
-			clear(spans)
 		case !cr.upgraded():
 			cr.addNote("its secrets are stored unencrypted, because the cluster has not finished its upgrade: "+
 				"change them and "+applyAfterUpgrade, "services", s.Name, c.key)
@@ -252,14 +250,9 @@ func (d specDraft) sealSpans(arg *yaml.Node, spans []span) {
 		}
 		spans = slices.DeleteFunc(spans, func(s span) bool { return s.start < reference.end && reference.start < s.end })
 	}
-	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.start, b.start) })
 	var out strings.Builder
 	done := 0
-	for i := 0; i < len(spans); {
-		merged := spans[i]
-		for ; i < len(spans) && spans[i].start <= merged.end; i++ {
-			merged.end = max(merged.end, spans[i].end)
-		}
+	for _, merged := range mergeSpans(spans) {
 		name := generatedSecretPrefix + strconv.Itoa(len(secrets.Content)/2+1)
 		d.setNew(arg.Line, text[merged.start:merged.end], "secrets", name)
 		out.WriteString(text[done:merged.start] + "${secret:" + name + "}")
@@ -268,4 +261,17 @@ func (d specDraft) sealSpans(arg *yaml.Node, spans []span) {
 	if len(spans) > 0 {
 		arg.SetString(out.String() + text[done:])
 	}
+}
+
+// mergeSpans sorts spans, and returns them with those that touch or overlap joined.
+func mergeSpans(spans []span) (merged []span) {
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.start, b.start) })
+	for _, s := range spans {
+		if last := len(merged) - 1; last >= 0 && s.start <= merged[last].end {
+			merged[last].end = max(merged[last].end, s.end)
+		} else {
+			merged = append(merged, s)
+		}
+	}
+	return merged
 }

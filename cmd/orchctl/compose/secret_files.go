@@ -35,19 +35,22 @@ func (cr *converter) isSecretConfig(c types.FileObjectConfig) bool {
 	if c.File != "" {
 		return cr.isEnvFile(c.File) || keyFileRE.MatchString(filepath.Base(c.File))
 	}
-	return c.Environment != "" || cr.holdsSecret(c.Content)
+	return c.Environment != "" || cr.fromEnvFile(c.Content) || cr.containsPassword(c.Content)
 }
 
-// sealFiles seals the files in m.toSeal, unless that would replace or refuse a service with the
-// earlier defaults.
+// sealFiles seals the files in m.toSeal, unless that would replace or refuse a running service. Its
+// sealed files stay so.
 func (cr *converter) sealFiles(s types.ServiceConfig, m *serviceMounts) {
 	running, _ := cr.runningSpec(s.Name)
-	earlier := cr.keepsEarlierDefaults(s.Name)
 	for i, f := range m.files {
 		at, listed := m.toSeal[f.Target]
 		switch {
-		case !listed || f.Secret:
-		case earlier && slices.ContainsFunc(running.Files, func(r fsm.File) bool { return r.Target == f.Target && r.Content == f.Content && !r.Secret }):
+		case f.Secret:
+		case !listed && slices.ContainsFunc(running.Files, func(r fsm.File) bool { return r.Target == f.Target && r.Secret }):
+			m.files[i].Secret = true
+			m.files[i].Secret = fsm.FilesFit(m.files)
+		case !listed:
+		case slices.ContainsFunc(running.Files, func(r fsm.File) bool { return r.Target == f.Target && r.Content == f.Content && !r.Secret }):
 			cr.addNoteOnce(staysUnsealed, at...)
 		default:
 			if m.files[i].Secret = true; !cr.upgraded() && !fsm.FilesFit(m.files) {
@@ -78,7 +81,7 @@ func (cr *converter) noteUnsealedFiles(dir *plannedDir, at []string) {
 	}
 }
 
-// labelHoldsSecret is stricter than holdsSecret, because labels often take host names from .env.
+// labelHoldsSecret ignores most values from .env, because labels often take host names from .env.
 func (cr *converter) labelHoldsSecret(value string) bool {
 	secrets := slices.Clone(cr.secretValues())
 	for name, v := range cr.variables.all {
