@@ -70,7 +70,7 @@ func (e *execService) Exec(ctx context.Context, req api.ExecRequest, streams api
 	}()
 	session := engine.Session{
 		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out,
-		Err: streams.Err,
+		Err: streams.Err, User: req.User,
 	}
 	if !req.Own {
 		name := worker.Name(e.identity.ClusterID(), row)

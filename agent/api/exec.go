@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ type ExecRequest struct {
 	Service  string   `json:"service"`
 	Number   int      `json:"number,omitempty"` // 0 selects any healthy container
 	Command  []string `json:"command"`
+	User     string   `json:"user,omitempty"` // USER[:GROUP]; empty for the container's
 	Terminal bool     `json:"terminal,omitempty"`
 	Input    bool     `json:"input,omitempty"` // the client will send standard input
 	Size     ExecSize `json:"size,omitzero"`
@@ -58,10 +60,13 @@ type ExecStreams struct {
 // execMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
 type execMessage struct {
 	Order *ExecRequest `json:"order,omitempty"` // first message from the client
-	Size  *ExecSize    `json:"size,omitempty"`
-	End   bool         `json:"end,omitempty"`   // end of input
-	Code  *int         `json:"code,omitempty"`  // last message: the exit code
-	Error *Error       `json:"error,omitempty"` // last message: the command could not be run
+	// OrderAs replaces Order if it names a user. An older node then rejects the request, instead of
+	// running the command as the container's user.
+	OrderAs *ExecRequest `json:"order_as,omitempty"`
+	Size    *ExecSize    `json:"size,omitempty"`
+	End     bool         `json:"end,omitempty"`   // end of input
+	Code    *int         `json:"code,omitempty"`  // last message: the exit code
+	Error   *Error       `json:"error,omitempty"` // last message: the command could not be run
 }
 
 const (
@@ -92,7 +97,12 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	var first execMessage
-	if kind, b, err := c.Read(ctx); err != nil || kind != websocket.MessageText || json.Unmarshal(b, &first) != nil || first.Order == nil {
+	if kind, b, err := c.Read(ctx); err == nil && kind == websocket.MessageText && json.Unmarshal(b, &first) == nil {
+		first.Order = cmp.Or(first.Order, first.OrderAs)
+	} else {
+		first.Order = nil
+	}
+	if first.Order == nil {
 		c.Close(websocket.StatusPolicyViolation, "the first message must be the request, as JSON")
 		return
 	}
@@ -113,7 +123,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 		feed.CloseWithError(errInputTruncated)
 	}()
 	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program",
-		first.Order.program())
+		first.Order.program(), "user", first.Order.User)
 	code, err := s.backend.Executor.Exec(ctx, *first.Order, streams)
 	last := execMessage{Code: &code}
 	if err != nil {
@@ -228,7 +238,11 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	conn.SetReadLimit(maxExecMessage)
 	out := &execWriter{ctx: ctx, c: conn}
 	o.Input = streams.In != nil
-	if err := out.sendMessage(execMessage{Order: &o}); err != nil {
+	first := execMessage{Order: &o}
+	if o.User != "" {
+		first = execMessage{OrderAs: &o}
+	}
+	if err := out.sendMessage(first); err != nil {
 		return 0, err
 	}
 	if streams.In != nil {
@@ -255,6 +269,9 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		kind, b, err := conn.Read(ctx)
 		if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInputUnreadable) {
 			return 0, cause
+		}
+		if o.User != "" && websocket.CloseStatus(err) == websocket.StatusPolicyViolation {
+			return 0, badRequestf("cannot run as %s: the orchd at %s is too old for -u; upgrade it, or omit -u", o.User, c.name)
 		}
 		if err != nil {
 			return 0, fmt.Errorf("%w from %s: the connection to the command was lost: %w", ErrUnreachable, c.name, err)

@@ -22,7 +22,7 @@ func (d *Docker) Attach(ctx context.Context, id string, s Session) (code int, er
 }
 
 func (s *Session) execOptions() container.ExecOptions {
-	o := container.ExecOptions{Cmd: s.Command, Tty: s.Terminal, AttachStdin: s.In != nil, AttachStdout: true, AttachStderr: true}
+	o := container.ExecOptions{Cmd: s.Command, User: s.User, Tty: s.Terminal, AttachStdin: s.In != nil, AttachStdout: true, AttachStderr: true}
 	if s.Terminal && s.Size != (Size{}) {
 		o.ConsoleSize = &[2]uint{s.Size.Height, s.Size.Width}
 	}

@@ -32,6 +32,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 		return 0, false, err
 	}
 	cli := d.api()
+	s.Out = &startFailureWriter{session: s}
 	created, err := d.createExec(ctx, id, s.execOptions())
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
@@ -48,7 +49,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	}
 	if err != nil && ctx.Err() == nil {
 		if errors.Is(err, errStreamFailed) {
-			err = errors.Join(err, d.killExec(cli, id, created.ID))
+			err = errors.Join(err, d.killExec(cli, id, created.ID, s.User))
 		}
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, classify(err))
 	}
@@ -56,7 +57,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	if exited || err != nil && ctx.Err() == nil {
 		return code, false, err
 	}
-	if err := d.killExec(cli, id, created.ID); err != nil {
+	if err := d.killExec(cli, id, created.ID, s.User); err != nil {
 		return 0, true, fmt.Errorf("kill a command in %.12s: %w", id, err)
 	}
 	return 128 + int(syscall.SIGKILL), true, nil

@@ -31,13 +31,13 @@ const (
 
 // runningExec is a command in a container. It leads a process group.
 type runningExec struct {
-	cli            *client.Client
-	container      string
-	pid, pidInside int
+	cli             *client.Client
+	container, user string
+	pid, pidInside  int
 }
 
 // killExec kills a command. The engine has no API for that, but it reports the command's host PID.
-func (d *Docker) killExec(cli *client.Client, id, exec string) error {
+func (d *Docker) killExec(cli *client.Client, id, exec, user string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), killExecTimeout)
 	defer cancel()
 	i, err := cli.ContainerExecInspect(ctx, exec)
@@ -55,7 +55,7 @@ func (d *Docker) killExec(cli *client.Client, id, exec string) error {
 	if err != nil {
 		return err
 	}
-	e := runningExec{cli, id, i.Pid, inside}
+	e := runningExec{cli, id, user, i.Pid, inside}
 	if c, err := cli.ContainerInspect(ctx, id); err == nil && c.HostConfig != nil && c.HostConfig.Init != nil && *c.HostConfig.Init {
 		return e.signalGroup(ctx, syscall.SIGKILL)
 	}
@@ -77,7 +77,7 @@ func (e runningExec) signalGroup(ctx context.Context, sig syscall.Signal) error 
 		return nil
 	}
 	created, err := e.cli.ContainerExecCreate(ctx, e.container,
-		container.ExecOptions{Cmd: []string{"sh", "-c", fmt.Sprintf("kill -%d -%d", sig, e.pidInside)}})
+		container.ExecOptions{User: e.user, Cmd: []string{"sh", "-c", fmt.Sprintf("kill -%d -%d", sig, e.pidInside)}})
 	if err == nil {
 		err = e.cli.ContainerExecStart(ctx, created.ID, container.ExecStartOptions{Detach: true})
 	}

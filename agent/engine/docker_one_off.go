@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/containerd/errdefs"
@@ -52,7 +53,8 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 		case <-failed:
 		}
 		if errdefs.IsInvalidArgument(err) && !errors.Is(err, errNoInit) { // the program is missing or not executable
-			fmt.Fprintln(s.Attach.Err, err)
+			program := append(slices.Concat(s.Entrypoint, s.Command), "")[0]
+			fmt.Fprint(s.Attach.Err, cmp.Or(s.Attach.explainStartFailure(program, err.Error()), err.Error()), s.Attach.lineEnd())
 			return exitCodeNotStarted, nil
 		}
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)

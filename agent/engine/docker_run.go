@@ -204,6 +204,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 		cfg.ExposedPorts = nil
 	}
 	if s.Attach != nil {
+		cfg.User = cmp.Or(s.Attach.User, s.User) // only here, so that volumes and files still belong to the service's user
 		cfg.Tty, cfg.OpenStdin, cfg.StdinOnce = s.Attach.Terminal, s.Attach.In != nil, s.Attach.In != nil
 		if cfg.Tty && s.Attach.Size != (Size{}) {
 			host.ConsoleSize = [2]uint{s.Attach.Size.Height, s.Attach.Size.Width}

@@ -31,6 +31,9 @@ func (p *Process) Attach(ctx context.Context, id string, s Session) (code int, e
 	if s.Terminal {
 		return 0, errNoTerminal
 	}
+	if s.User != "" {
+		return 0, errors.New("the process engine cannot run a command as another user: omit -u, or use the Docker Engine")
+	}
 	code, _, err = p.runExec(ctx, id, s)
 	return code, err
 }

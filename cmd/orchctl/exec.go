@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"orch/agent/api"
@@ -22,7 +24,8 @@ func (a *app) execCommand() *cobra.Command {
 	return a.withExec(&cobra.Command{
 		Use: "exec SERVICE[/NUMBER] -- COMMAND [ARGUMENT…]", Short: "Run a command in a running container",
 		Long: `Run a command in a running container, on any node. Without NUMBER, the first healthy
-container is used. orchctl exits with the command's exit code.`,
+container is used. The command gets standard input only with -i or -T. orchctl exits with
+the command's exit code.`,
 		Example: "  orchctl exec web -- ls /data\n  orchctl exec -it web/2 -- sh\n  orchctl exec -i db -- psql < dump.sql",
 	}, false)
 }
@@ -42,10 +45,15 @@ stops the command.`,
 
 // withExec adds the flags and implementation shared by exec and run.
 func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
-	var input, tty bool
+	var input, tty, noTTY bool
+	var user string
 	cmd.Args = cobra.MinimumNArgs(2)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		o := api.ExecRequest{Service: args[0], Command: args[1:], Terminal: tty, Own: oneOff}
+		if tty && noTTY {
+			return errors.New("-t and -T contradict each other: use -it for a terminal, or -T for piped input")
+		}
+		input = input || noTTY
+		o := api.ExecRequest{Service: args[0], Command: args[1:], User: user, Terminal: tty, Own: oneOff}
 		if name, number, ok := strings.Cut(args[0], "/"); ok {
 			n, err := strconv.Atoi(number)
 			if err != nil || n < 1 {
@@ -76,6 +84,9 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 		if err != nil && cmd.Context().Err() != nil {
 			return fmt.Errorf("interrupted before %s had finished", o.Command[0])
 		}
+		if err == nil && !input && hasUnreadInput(cmd.InOrStdin()) { // checked last, so that the producer has had time to write
+			fmt.Fprintf(a.stderr, "warning: %s did not get standard input: add -i to pass it on, or </dev/null to silence this\n", o.Command[0])
+		}
 		if err == nil && code != 0 {
 			return exitError{code, fmt.Errorf("%s exited with code %d", o.Command[0], code)}
 		}
@@ -84,7 +95,42 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	f := cmd.Flags()
 	f.BoolVarP(&input, "stdin", "i", false, "Keep stdin open")
 	f.BoolVarP(&tty, "tty", "t", false, "Allocate a pseudo-TTY")
+	f.BoolVarP(&noTTY, "no-tty", "T", false, "Pass stdin on without a pseudo-TTY, like -i")
+	f.StringVarP(&user, "user", "u", "", "Run as this `USER[:GROUP]`, by name or ID")
+	if oneOff {
+		f.Bool("rm", false, "Accepted for scripts; the container is always removed")
+	}
+	for _, name := range []string{"no-tty", "user", "rm"} {
+		if flag := f.Lookup(name); flag != nil {
+			flag.Value = flagBeforeCommand{flag.Value, f}
+		}
+	}
 	return cmd
+}
+
+// flagBeforeCommand refuses a flag that follows the program, as in "exec db mysql -u root", where it
+// is meant for that program.
+type flagBeforeCommand struct {
+	pflag.Value
+	flags *pflag.FlagSet
+}
+
+func (f flagBeforeCommand) Set(value string) error {
+	if f.flags.NArg() > 1 {
+		return fmt.Errorf("it follows the command: put -- before %s, and orchctl's flags before that", f.flags.Arg(1))
+	}
+	return f.Value.Set(value)
+}
+
+// hasUnreadInput reports whether stdin is a pipe or file with data in it. It reads nothing, because
+// a loop in a script may own that data.
+func hasUnreadInput(stdin io.Reader) bool {
+	f, ok := stdin.(*os.File)
+	if !ok || isTerminal(f) {
+		return false
+	}
+	n, err := unix.IoctlGetInt(int(f.Fd()), getUnreadBytes)
+	return err == nil && n != 0
 }
 
 // interruptWait is how long to wait at the end of the input for a signal that may have caused it.

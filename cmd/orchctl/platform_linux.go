@@ -11,6 +11,8 @@ import (
 
 const getTermios, setTermios = unix.TCGETS, unix.TCSETS
 
+const getUnreadBytes = unix.TIOCINQ // FIONREAD
+
 // browserCommand returns the command that opens the dashboard, or nil if there is no desktop.
 func browserCommand(server *ui.Server) *exec.Cmd {
 	if os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") == "" {

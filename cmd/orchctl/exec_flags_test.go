@@ -1,0 +1,66 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// runWithStdinFile is runCLI with a file as standard input.
+func runWithStdinFile(ctx context.Context, stdin *os.File, args string) string {
+	var out bytes.Buffer
+	root := (&app{stdout: &out, stderr: &out}).rootCommand()
+	root.SetArgs(strings.Fields(args))
+	root.SetIn(stdin)
+	err := root.ExecuteContext(ctx)
+	return fmt.Sprint(&out, " ", err)
+}
+
+func pipeWithInput(t *testing.T, text string) *os.File {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { r.Close() })
+	io.WriteString(w, text)
+	w.Close()
+	return r
+}
+
+func TestExecWarnsOfInputThatItDrops(t *testing.T) {
+	serveActs(t)
+	path := filepath.Join(t.TempDir(), "dump.sql")
+	os.WriteFile(path, []byte("SQL\n"), 0o600)
+	file, _ := os.Open(path)
+	defer file.Close()
+	null, _ := os.Open(os.DevNull)
+	defer null.Close()
+	for stdin, want := range map[*os.File]string{pipeWithInput(t, "SQL\n"): "SQL\n", file: "SQL\n", pipeWithInput(t, ""): "", null: ""} {
+		out := runWithStdinFile(t.Context(), stdin, "exec acts -- psql")
+		left, err := io.ReadAll(stdin)
+		if strings.Contains(out, "warning: psql did not get standard input") != (want != "") || string(left) != want || err != nil {
+			t.Errorf("%s with %q: printed %q and left %q, %v; want a warning only about input, and nothing read", stdin.Name(), want, out, left, err)
+		}
+	}
+}
+
+func TestExecTakesComposeFlags(t *testing.T) {
+	serveActs(t)
+	for args, want := range map[string]string{
+		"exec -T acts psql":              `["psql" "SQL\n"]`,
+		"run --rm -T acts -- psql":       `one-off: acts/0 ["psql" "SQL\n"]`,
+		"exec acts -Tu 70 -- id -u":      `["id" "-u" "SQL\n"]`,
+		"exec -itT acts -- sh":           "contradict",
+		"exec acts mysql -u root":        "put -- before mysql",
+		"run acts docker run --rm hello": "put -- before docker",
+	} {
+		if out := runWithStdinFile(t.Context(), pipeWithInput(t, "SQL\n"), args); !strings.Contains(out, want) || strings.Contains(out, "warning") {
+			t.Errorf("orchctl %s printed %s, want %s", args, out, want)
+		}
+	}
+}
