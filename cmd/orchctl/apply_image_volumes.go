@@ -64,7 +64,7 @@ func (a *app) keepImageVolumes(ctx context.Context, c *api.Client, specs []fsm.S
 				return iv, fmt.Errorf("service %s: %w", spec.Name, err)
 			}
 		}
-		s.keep(func(v fsm.Volume) bool { return v == imageVolume(v.Name, v.Target) })
+		s.keep(func(v fsm.Volume) bool { v.Backup = nil; return v == imageVolume(v.Name, v.Target) })
 		iv.services = append(iv.services, s)
 	}
 	return iv, nil
@@ -85,6 +85,7 @@ func (s imageVolumeService) keep(wanted func(fsm.Volume) bool) (kept bool) {
 
 // add appends a volume. The added ones are sorted, so that the next apply makes the same spec.
 func (s imageVolumeService) add(v fsm.Volume, generatedName string) {
+	v.Backup = s.spec.Source.DefaultBackup
 	s.spec.Volumes = append(slices.Clone(s.spec.Volumes), v)
 	slices.SortFunc(s.spec.Volumes[s.fileCount:], func(a, b fsm.Volume) int { return strings.Compare(a.Target, b.Target) })
 	if v.Name != generatedName {

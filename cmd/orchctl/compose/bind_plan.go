@@ -188,8 +188,15 @@ func (cr *converter) chosenKind(v types.ServiceVolumeConfig, at []string) string
 	extension := v.Extensions["x-orch"]
 	keys, _ := extension.(map[string]any)
 	as, _ := keys["as"].(string)
-	if extension != nil && (len(keys) != 1 || as != asVolume && as != asCopy) {
-		cr.addError(fmt.Sprintf("expected {as: volume} or {as: copy}, got %v", extension), append(at, "x-orch")...)
+	valid := 0
+	if _, given := keys["backup"]; given { // see declareMountBackup
+		valid++
+	}
+	if as == asVolume || as == asCopy {
+		valid++
+	}
+	if extension != nil && (valid == 0 || len(keys) != valid) {
+		cr.addError(fmt.Sprintf("expected {as: volume} or {as: copy}, or {backup: {}}, got %v", extension), append(at, "x-orch")...)
 		return ""
 	}
 	return as

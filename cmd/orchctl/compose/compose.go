@@ -97,10 +97,13 @@ type converter struct {
 	notes   specfile.Error
 	noted   map[string]bool // file-wide notes that were already added
 
-	volumes        map[string]fsm.Volume // top-level volumes, by their key in the file
-	backupServices map[string]string     // by top-level volume; see chooseBackupService
-	anonymous      []AnonymousVolume
-	binds          bindPlan
+	volumes   map[string]fsm.Volume // top-level volumes, by their key in the file
+	anonymous []AnonymousVolume
+	binds     bindPlan
+
+	backups           map[string]*declaredBackup // by the volume's name in specs
+	defaultBackup     *fsm.Backup
+	defaultBackupUsed bool
 
 	network       networkPlan
 	unaskedPort80 string
@@ -231,6 +234,7 @@ func (cr *converter) skippedServices() (names []string) {
 // checkProjectKeys notes the top-level settings that are ignored.
 func (cr *converter) checkProjectKeys() {
 	cr.noteSkippedProfiles()
+	cr.noteIgnoredBackups()
 	if len(cr.project.Jobs)+len(cr.project.DisabledJobs) > 0 {
 		cr.addNote("ignored: to run a command on a schedule, set jobs in the x-orch of a service", "jobs")
 	}

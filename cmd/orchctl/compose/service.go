@@ -24,7 +24,6 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertRuntime(s, d, at)
 	cr.convertEnvironment(s, d)
 	cr.convertMounts(s, d)
-	cr.convertBackups(s, d)
 	cr.convertScaleAndLimits(s, d)
 	exposure = cr.convertNetworking(s, d)
 	cr.convertHealthCheck(s, d)
@@ -32,6 +31,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	cr.convertLifecycle(s, d)
 	fitStartTimeout(s, d)
 	d.applyExtension(extension)
+	cr.convertBackups(s, d)
 	cr.sealExtensionEnv(s, d)
 	cr.sealArguments(s, d)
 	spec, fileErr := specfile.ParseDocument(cr.file, d.root)
@@ -39,7 +39,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	if len(cr.errs) > before {
 		return spec, "", false
 	}
-	spec.Source.Compose = true
+	spec.Source.Compose, spec.Source.DefaultBackup = true, cr.generatedVolumeBackup(spec)
 	cr.anonymousVolumes(s, spec, extension)
 	if spec.RunOnce {
 		exposure = "runs once"
@@ -72,6 +72,10 @@ func (cr *converter) readExtension(s types.ServiceConfig) *yaml.Node {
 	}
 	if n.Kind != yaml.MappingNode {
 		return newSpecDraft(0).root
+	}
+	if mappingValue(&n, "backup") != nil {
+		cr.addError("a service has no backup of its own: "+backupPlaces, "services", s.Name, "x-orch", "backup")
+		removeMappingKey(&n, "backup")
 	}
 	cr.assignLines(&n, "services", s.Name, "x-orch")
 	return &n

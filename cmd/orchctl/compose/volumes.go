@@ -39,7 +39,8 @@ var volumeKeys = map[string][]string{
 // replace mounted directories.
 func (cr *converter) readVolumes() (owned []string) {
 	var shared []string
-	cr.volumes, cr.backupServices = map[string]fsm.Volume{}, map[string]string{}
+	cr.volumes, cr.backups = map[string]fsm.Volume{}, map[string]*declaredBackup{}
+	cr.readDefaultBackup()
 	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
 		declared := cr.project.Volumes[key]
 		// The parser prefixes the project name, which changes if the directory is renamed.
@@ -55,10 +56,12 @@ func (cr *converter) readVolumes() (owned []string) {
 		}
 		options := cr.volumeOptions(key, declared.Extensions["x-orch"])
 		cr.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
-		cr.backupServices[key] = cr.chooseBackupService(key)
+		cr.declareVolumeBackup(key, name)
 	}
 	owned = slices.DeleteFunc(owned, func(name string) bool { return slices.Contains(shared, name) })
-	return append(owned, cr.planBinds()...)
+	owned = append(owned, cr.planBinds()...)
+	cr.declareMountBackups()
+	return owned
 }
 
 // volumeName returns the name in the cluster for a Docker volume's name.
@@ -90,7 +93,7 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 		value, allowed := fmt.Sprint(keys[key]), volumeKeys[key]
 		switch {
 		case key == "backup" && keys[key] == nil:
-			cr.addError("has no value: write 'backup: {}' for the defaults, or remove it", "volumes", volume, "x-orch", key)
+			cr.addError(emptyBackup, "volumes", volume, "x-orch", key)
 		case slices.Contains(backupKeys, key): // see convertBackups
 		case allowed == nil:
 			cr.addError("unknown key; a volume takes scope, backup, if_lost and restore_after", "volumes", volume, "x-orch", key)
@@ -155,6 +158,7 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 			cr.addNote(AnonymousLost, at...)
 			continue
 		}
+		volume.Backup = spec.Source.DefaultBackup
 		cr.anonymous = append(cr.anonymous, AnonymousVolume{Service: spec.Name, Volume: volume, At: cr.place(at...)})
 	}
 }
