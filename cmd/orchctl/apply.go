@@ -123,6 +123,9 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 		if err != nil {
 			return err
 		}
+		if err := a.planBackupsTogether(cmd.Context(), c, specs, plans); err != nil {
+			return err
+		}
 		imports, err := a.offerImports(cmd, c, parsed.binds.Imports, specs, plans, o.dry)
 		if err != nil {
 			return err
@@ -255,6 +258,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 			}
 		}
 	}
+	a.printBackupLosses(plans)
 	var err error
 	if prepare != nil {
 		err = prepare()
@@ -301,5 +305,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 
 // changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []applyResult) bool {
-	return slices.ContainsFunc(plans, func(p applyResult) bool { return p.Base != 0 && !p.Idle() || p.pausesAnotherService() })
+	return slices.ContainsFunc(plans, func(p applyResult) bool {
+		return p.Base != 0 && !p.Idle() || p.pausesAnotherService() || len(p.BackupLosses) > 0
+	})
 }
