@@ -57,6 +57,8 @@ type Plan struct {
 	StaleAliases []PlanStaleAlias `json:"stale_aliases,omitempty"`
 	// AccessWarnings say where or when allow, basic_auth and rate_limit would not protect the service.
 	AccessWarnings []string `json:"access_warnings,omitempty"`
+	// PlacementWarnings say why containers would not run, or not on a node with the required labels.
+	PlacementWarnings []string `json:"placement_warnings,omitempty"`
 }
 
 // Idle reports whether there is nothing to do.

@@ -75,7 +75,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
 	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)),
 		maxErrorsNote(spec, p), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
-	p.Note = strings.Join(notes, "; ")
+	p.Note, p.PlacementWarnings = strings.Join(notes, "; "), s.placementWarnings(r.Context(), v, spec)
 	writeJSON(w, http.StatusOK, p)
 }
 
@@ -131,7 +131,7 @@ func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
 
 func (s *Server) history(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.lookupService(r)
-	reply(w, History(s.view(), sv), err)
+	reply(w, s.historyWithPlacement(s.view(), sv), err)
 }
 
 // RolledBack is the response to a rollback.

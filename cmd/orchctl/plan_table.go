@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 )
 
 // planTable prints the plan of one service. With brief, the containers of a new service are only
@@ -28,6 +29,9 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 		}
 		if p.Note != "" {
 			fmt.Fprintf(w, "  note: %s\n", p.Note)
+		}
+		for _, warning := range p.PlacementWarnings {
+			fmt.Fprintf(w, "  warning: %s\n", warning)
 		}
 		for _, v := range p.Volumes {
 			if v.Warning {
@@ -63,7 +67,7 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 	printVolumePlan(w, p)
 	printBeforePlan(w, p.Before)
 	printEffectsOnOthers(w, p)
-	for _, warning := range p.AccessWarnings {
+	for _, warning := range slices.Concat(p.PlacementWarnings, p.AccessWarnings) {
 		fmt.Fprintf(w, "  warning:\t%s\n", warning)
 	}
 	if p.Base == 0 && brief {
