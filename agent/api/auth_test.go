@@ -228,7 +228,7 @@ func TestRefusalNamesTheRole(t *testing.T) {
 	identify := func(*http.Request) Identity { return Identity{Name: "ann", Role: fsm.RoleRead} }
 	w := httptest.NewRecorder()
 	NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes().ServeHTTP(w, httptest.NewRequest("DELETE", "/v1/services/acts", nil))
-	for _, want := range []string{"ann has the role read", "requires deploy", "orchctl grant ann --role deploy"} {
+	for _, want := range []string{"ann has the role read, but this requires deploy", "orchctl grant ann --role deploy"} {
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("no %q in %s", want, w.Body)
 		}

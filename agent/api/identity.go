@@ -56,19 +56,20 @@ func (s *Server) authorize(a accessRule, next http.HandlerFunc) http.Handler {
 	})
 }
 
-// denialMessage explains which permission is missing and how to get it.
+// denialMessage explains which permission is missing and how to get it. Users do not know the
+// routes that orchctl calls, so only the messages for other callers name them.
 func denialMessage(caller Identity, a accessRule, r *http.Request) string {
 	what := r.Method + " " + r.URL.Path
 	switch {
 	case caller.Name == "":
-		return fmt.Sprintf("%s requires authentication: run orchctl on a cluster node to use its socket, or log in with a bundle from 'orchctl grant'", what)
+		return "this requires authentication: run orchctl on a cluster node to use its socket, or log in with a bundle from 'orchctl grant'"
 	case a.minRole == "":
 		return fmt.Sprintf("%s may not call %s: it is reserved for nodes", caller.Name, what)
 	case caller.Role == "":
 		return fmt.Sprintf("%s may not call %s: it requires a user with the role %s", caller.Name, what, a.minRole)
 	}
-	return fmt.Sprintf("%s has the role %s, but %s requires %s: ask an admin to run 'orchctl grant %s --role %s'",
-		caller.Name, caller.Role, what, a.minRole, caller.Name, a.minRole)
+	return fmt.Sprintf("%s has the role %s, but this requires %s: ask an admin to run 'orchctl grant %s --role %s'",
+		caller.Name, caller.Role, a.minRole, caller.Name, a.minRole)
 }
 
 // callerName returns the caller's name for the history.

@@ -23,18 +23,23 @@ func TestApplyWaitWaitsForRolloutInProgress(t *testing.T) {
 	wantRejected(t, "apply -f two.yaml --yes --wait 20ms", "revision 2 was not rolled out within --wait")
 	wantOutput(t, "apply -f two.yaml --dry-run --wait 20ms", "nothing changes")
 
-	// A rollout that ended before the command is not its result, whatever the outcome.
+	// Nor that a failed one has.
 	if _, err := l.ProposeHere(t.Context(), fsm.EndRollout{Service: "acts", Revision: 2, Outcome: fsm.Failed, Reason: "exit code 1"}); err != nil {
 		t.Fatal(err)
 	}
-	wantOutput(t, "apply -f two.yaml --wait 30s", "nothing changes")
+	wantRejected(t, "apply -f two.yaml --wait 30s", "revision 2 failed: exit code 1")
+	wantOutput(t, "apply -f two.yaml", "nothing changes")
 }
 
 func TestWaitReportsOutcomeOfRolloutInProgress(t *testing.T) {
 	for outcome, wantError := range map[fsm.Outcome]string{fsm.Good: "", fsm.Failed: "revision 2 failed: exit code 1"} {
 		t.Run(string(outcome), func(t *testing.T) {
 			var polls atomic.Int32
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/v1/overview" {
+					json.NewEncoder(w).Encode(api.Overview{})
+					return
+				}
 				revision := api.RevisionInfo{Revision: 2, Outcome: fsm.Rolling}
 				if polls.Add(1) > 1 {
 					revision.Outcome, revision.Reason = outcome, "exit code 1"
@@ -48,7 +53,7 @@ func TestWaitReportsOutcomeOfRolloutInProgress(t *testing.T) {
 			cmd.SetContext(t.Context())
 			unchanged := []applyResult{{Plan: api.Plan{Service: "acts", Revision: 2}}}
 
-			err := (&app{stdout: io.Discard}).waitForRollouts(cmd, client, unchanged, time.Minute)
+			err := (&app{stdout: io.Discard, stderr: io.Discard, timeout: time.Minute}).waitForRollouts(cmd, client, unchanged, time.Minute)
 			if polls.Load() != 2 || (err != nil) != (wantError != "") || err != nil && !strings.Contains(err.Error(), wantError) {
 				t.Errorf("after %d polls: error = %v, want 2 polls and %q", polls.Load(), err, wantError)
 			}

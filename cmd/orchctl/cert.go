@@ -60,13 +60,23 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if args[0] == "off" {
-					if err := c.DisableACME(ctx); err != nil {
+					unchanged, err := runChange(ctx, c, "acme", "", func() error { return c.DisableACME(ctx) })
+					if err != nil {
 						return err
 					}
-					return a.printResult(map[string]string{"acme": "off"},
+					return a.printState(unchanged, map[string]string{"acme": "off"},
 						"ACME is disabled; existing certificates stay valid until they expire")
 				}
-				i, err := c.SetACME(ctx, account)
+				var i api.ACMEInfo
+				var unchanged bool
+				set := func() (err error) {
+					unchanged, err = runChange(ctx, c, "acme", "", func() (err error) {
+						i, err = c.SetACME(ctx, account)
+						return err
+					})
+					return err
+				}
+				err := set()
 				if err == nil && !agree {
 					if _, file := cmd.InOrStdin().(*os.File); file && !stdinIsTerminal(cmd) && i.Terms != "" {
 						return fmt.Errorf("nothing was done: pass --agree to accept the server's terms of service, %s", i.Terms)
@@ -75,12 +85,12 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 						return err
 					}
 					account.Agree = true
-					i, err = c.SetACME(ctx, account)
+					err = set()
 				}
 				if err != nil {
 					return err
 				}
-				return a.printResult(i, "%s will issue a certificate for every host of a service; see 'orchctl cert list'", i.Directory)
+				return a.printState(unchanged, i, "%s will issue a certificate for every host of a service; see 'orchctl cert list'", i.Directory)
 			})
 		},
 	}

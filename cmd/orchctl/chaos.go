@@ -76,7 +76,7 @@ node or container failed. Otherwise it is 1.`,
 	f.DurationVar(&opts.pause, "pause", 5*time.Second, "How long to freeze the container")
 	f.DurationVar(&opts.within, "within", time.Minute, "Maximum time to wait for recovery")
 	f.IntVar(&opts.rate, "rate", 20, "Requests per second across all nodes (0 to send none)")
-	f.BoolVar(&opts.yes, "yes", false, "Do not prompt for confirmation")
+	f.BoolVarP(&opts.yes, "yes", "y", false, "Do not prompt for confirmation")
 	return cmd
 }
 

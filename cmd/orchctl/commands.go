@@ -11,6 +11,8 @@ import (
 
 // addCommands adds every command to root, in the groups that `orchctl help` shows.
 func (a *app) addCommands(root *cobra.Command) {
+	// Scripts may pass --yes to any command. One that prompts defines the flag itself, which hides this one.
+	root.PersistentFlags().BoolP("yes", "y", false, "Accepted for scripts by every command, even one that never prompts")
 	addGroup := func(title string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
 		for _, cmd := range commands {

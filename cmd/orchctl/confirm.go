@@ -42,8 +42,3 @@ func (a *app) confirm(cmd *cobra.Command, yes bool, question string) error {
 	}
 	return errors.New("nothing was done")
 }
-
-// addIgnoredYesFlag lets scripts pass --yes to a command that changes a service but never prompts.
-func addIgnoredYesFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolP("yes", "y", false, "Accepted for scripts; this command never prompts")
-}

@@ -195,6 +195,9 @@ func (a *app) contextCommand() *cobra.Command {
 		Use: "context [NAME]", Short: "List the clusters that you are logged in to, or switch to one", Args: cobra.MaximumNArgs(1),
 		Example: "  orchctl context\n  orchctl context bob.1f3a90\n  orchctl context bob.1f3a90 --remove",
 		RunE: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 && remove {
+				return errors.New("--remove needs the name of a context: run 'orchctl context' to list them")
+			}
 			if len(args) == 0 {
 				return a.listContexts()
 			}
@@ -204,6 +207,9 @@ func (a *app) contextCommand() *cobra.Command {
 			dir, err := contextsDir()
 			if err != nil {
 				return err
+			}
+			if current, err := currentContext(); !remove && err == nil && current == args[0] {
+				return a.printState(true, map[string]string{"context": current}, "%s is the current context", current)
 			}
 			if !remove {
 				if err := atomicfile.WriteFile(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {

@@ -86,11 +86,15 @@ func (a *app) undrainCommand() *cobra.Command {
 		Use: "undrain NODE", Short: "Allow containers on a drained node again", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.UndrainNode(ctx, args[0]); err != nil {
+				unchanged, err := runChange(ctx, c, "node-undrained", args[0], func() error { return c.UndrainNode(ctx, args[0]) })
+				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"undrained": args[0]},
-					"node %s accepts containers again; they move back one at a time", args[0])
+				message := "node %s accepts containers again; they move back one at a time"
+				if unchanged {
+					message = "node %s is not drained"
+				}
+				return a.printState(unchanged, map[string]string{"undrained": args[0]}, message, args[0])
 			})
 		},
 	}
@@ -103,8 +107,11 @@ func (a *app) leaveCommand() *cobra.Command {
 		Example: "  orchctl leave",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				self, _ := c.Report(ctx) // if the node is unreachable, Leave reports why
-				if abandon && self.Node != "" {
+				self, err := c.Report(ctx)
+				if err != nil {
+					return err
+				}
+				if abandon {
 					if err := c.DrainNodeAbandoningData(ctx, self.Node, defaultDrainDeadline); err != nil {
 						return err
 					}

@@ -27,6 +27,9 @@ but another cluster needs the plain values.`,
 					if err != nil {
 						return err
 					}
+					if s.ClusterID == "" { // an empty output would pass for a cluster without services
+						return api.ErrNotMember
+					}
 					services = serviceNames(s)
 				}
 				for i, name := range services {

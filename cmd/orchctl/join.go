@@ -138,11 +138,15 @@ func (a *app) tokenCommand() *cobra.Command {
 	var ttl time.Duration
 	var uses int
 	print := func(t api.JoinToken) error {
+		problem := tokenProblem(t.Uses, t.Expires)
+		if quiet && problem != "" {
+			return fmt.Errorf("the token is no longer valid: %s; create a new one with 'orchctl token rotate'", problem)
+		}
 		if quiet {
 			_, err := fmt.Fprintln(a.stdout, t.Token)
 			return err
 		}
-		if problem := tokenProblem(t.Uses, t.Expires); problem != "" {
+		if problem != "" {
 			return a.printResult(t, "The token is no longer valid: %s. Create a new one with 'orchctl token rotate'.", problem)
 		}
 		return a.printResult(t, "To add a node, start orchd on it and run:\n\n  %s\n\n%s", joinCommandLine(t), tokenLimits(t))

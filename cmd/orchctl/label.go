@@ -30,10 +30,15 @@ containers of every service are first spread across the values of the zone label
 				}
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.LabelNode(ctx, args[0], l); err != nil {
+				unchanged, err := runChange(ctx, c, "node-labelled", args[0], func() error { return c.LabelNode(ctx, args[0], l) })
+				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"labelled": args[0]}, "updated the labels of node %s; see 'orchctl node ls'", args[0])
+				message := "updated the labels of node %s; see 'orchctl node ls'"
+				if unchanged {
+					message = "the labels of node %s are as requested"
+				}
+				return a.printState(unchanged, map[string]string{"labelled": args[0]}, message, args[0])
 			})
 		},
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,7 +15,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/logline"
-	"orch/fsm"
 )
 
 func (a *app) logsCommand() *cobra.Command {
@@ -45,22 +45,7 @@ func (a *app) logsCommand() *cobra.Command {
 			defer c.Close()
 			q.Service = args[0]
 			if previous {
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-				defer cancel()
-				crashLogs, err := c.CrashLogs(ctx, q)
-				if err != nil {
-					return err
-				}
-				if len(crashLogs) == 0 { // a deleted service may still have some
-					if _, err := c.History(ctx, q.Service); errors.Is(err, fsm.ErrNoSuchService) {
-						return err
-					}
-				}
-				if a.output != "json" {
-					printCrashLogs(a.stdout, q, crashLogs)
-					return nil
-				}
-				return a.print(crashLogs, nil)
+				return a.showCrashLogs(cmd.Context(), c, q)
 			}
 			if since > 0 {
 				q.Since = time.Now().Add(-since)
@@ -72,7 +57,10 @@ func (a *app) logsCommand() *cobra.Command {
 				enc.SetEscapeHTML(false)
 				out = &lineWriter{each: func(line []byte) error { return enc.Encode(logline.Parse(string(line))) }}
 			}
-			return c.Logs(cmd.Context(), q, out)
+			if q.Follow {
+				return c.Logs(cmd.Context(), q, out)
+			}
+			return copyCompleteLogs(cmd.Context(), c, q, out)
 		},
 	}
 	cmd.Flags().BoolVarP(&q.Follow, "follow", "f", false, "Follow log output, including containers that start later")
@@ -81,6 +69,57 @@ func (a *app) logsCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&previous, "previous", false, "Show the last output and exit reason of crashed containers")
 	cmd.Flags().DurationVar(&since, "since", 0, "Only show logs newer than this duration, such as 10m")
 	return cmd
+}
+
+// copyCompleteLogs copies logs to out, and returns an error if a container's log could not be read.
+// Nodes of every release report that in the stream, where each container's line starts with its name.
+func copyCompleteLogs(ctx context.Context, c *api.Client, q api.LogQuery, out io.Writer) error {
+	var failures []error
+	err := c.Logs(ctx, q, &lineWriter{each: func(line []byte) error {
+		if reason, ok := strings.CutPrefix(string(line), "orchd: log stream of "+q.Service+" failed: "); ok {
+			failures = append(failures, fmt.Errorf("the logs are incomplete: %s", reason))
+			return nil
+		}
+		_, err := fmt.Fprintf(out, "%s\n", line)
+		return err
+	}})
+	return errors.Join(append(failures, err, context.Cause(ctx))...)
+}
+
+// showCrashLogs prints the last output of crashed containers. It fails if a node did not respond, or
+// if the query names something that has no crash log and does not exist.
+func (a *app) showCrashLogs(ctx context.Context, c *api.Client, q api.LogQuery) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	crashLogs, err := c.CrashLogs(ctx, q)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(crashLogs, func(l api.CrashLog) bool { return l.Number != 0 }) { // a deleted service may still have some
+		if err := checkContainerExists(ctx, c, q); err != nil {
+			return err
+		}
+	}
+	if a.output == "json" {
+		err = a.print(crashLogs, nil)
+	} else {
+		printCrashLogs(a.stdout, q, crashLogs)
+	}
+	if i := slices.IndexFunc(crashLogs, func(l api.CrashLog) bool { return l.Number == 0 }); i >= 0 {
+		return fmt.Errorf("the crash logs are incomplete: node %s did not send its own", crashLogs[i].Node)
+	}
+	return err
+}
+
+func checkContainerExists(ctx context.Context, c *api.Client, q api.LogQuery) error {
+	if _, err := c.History(ctx, q.Service); err != nil || q.Number == 0 {
+		return err
+	}
+	rows, err := c.PSAll(ctx)
+	if err == nil && !slices.ContainsFunc(rows, func(row api.Row) bool { return row.Service == q.Service && row.Number == q.Number }) {
+		err = fmt.Errorf("service %s has no container %d, and no crash log of one: see 'orchctl ps %[1]s'", q.Service, q.Number)
+	}
+	return err
 }
 
 // printCrashLogs prints the last output of each crashed container, followed by its exit reason.

@@ -49,7 +49,7 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "Do not prompt for confirmation")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	return cmd
 }
 

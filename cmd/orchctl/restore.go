@@ -88,7 +88,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "Do not prompt for confirmation")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().StringVar(&keyFile, "cluster-key", "", "Path to the original cluster's cluster.key, to decrypt secrets (- for stdin)")
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "Let volumes start empty if no node has their data")
 	return cmd

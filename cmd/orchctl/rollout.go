@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 
 func (a *app) rollbackCommand() *cobra.Command {
 	var to uint64
+	var wait time.Duration
 	var why string
 	cmd := &cobra.Command{
 		Use: "rollback SERVICE", Short: "Roll a service back to an earlier revision", Args: cobra.ExactArgs(1),
@@ -31,37 +34,63 @@ has finished.`,
 				if r.Warning != "" {
 					fmt.Fprintln(a.stderr, "warning:", r.Warning)
 				}
-				return a.printResult(r, "rolling back service %s from revision %d to revision %d; see the result with 'orchctl history %s'",
-					r.Service, r.Left, r.To, r.Service)
+				err = a.printResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, historyAdvice(r.Service, wait))
+				if err != nil || wait == 0 {
+					return err
+				}
+				return a.waitForRevisions(cmd.Context(), c, []*rolloutWatch{{service: r.Service, revision: r.Left + 1}}, wait)
 			})
 		},
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "Revision to roll back to (default: the latest good one that differs)")
 	cmd.Flags().StringVar(&why, "why", "by hand", "Reason to record in the history")
-	addIgnoredYesFlag(cmd)
+	addWaitFlag(cmd, &wait, 0, "the rollback has finished")
 	return cmd
 }
 
+// historyAdvice says where to find the result of a rollout, unless the command waits for it.
+func historyAdvice(service string, wait time.Duration) string {
+	if wait != 0 {
+		return ""
+	}
+	return fmt.Sprintf("; see the result with 'orchctl history %s'", service)
+}
+
 func (a *app) restartCommand() *cobra.Command {
+	var wait time.Duration
 	var why string
 	cmd := &cobra.Command{
 		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1),
 		Long: `Restart a service's containers with a rolling update. A service that runs once, or has
 completed, runs again.`,
-		Example: "  orchctl restart acts",
+		Example: "  orchctl restart acts\n  orchctl restart acts --wait 5m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.Restart(ctx, args[0], why); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"restarted": args[0]},
-					"restarting the containers of %s one at a time; see the result with 'orchctl history %s'", args[0], args[0])
+				err := a.printResult(map[string]string{"restarted": args[0]},
+					"restarting the containers of %s one at a time%s", args[0], historyAdvice(args[0], wait))
+				if err != nil || wait == 0 {
+					return err
+				}
+				return a.waitForRestart(ctx, cmd, c, args[0], wait)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&why, "why", "restart by hand", "Reason to record in the history")
-	addIgnoredYesFlag(cmd)
+	addWaitFlag(cmd, &wait, 0, "all containers have been replaced")
 	return cmd
+}
+
+// waitForRestart waits for the revision that a restart has just created.
+func (a *app) waitForRestart(ctx context.Context, cmd *cobra.Command, c *api.Client, service string, limit time.Duration) error {
+	list, err := c.History(ctx, service)
+	i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.From == 0 }) // it may have been rolled back already
+	if err != nil || i < 0 {
+		return errors.Join(fmt.Errorf("the result of the restart is unknown: see 'orchctl history %s'", service), err)
+	}
+	return a.waitForRevisions(cmd.Context(), c, []*rolloutWatch{{service: service, revision: list[i].Revision}}, limit)
 }
 
 func (a *app) historyCommand() *cobra.Command {

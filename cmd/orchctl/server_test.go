@@ -122,8 +122,11 @@ func (l *fakeLeader) Status(context.Context) api.Status {
 	s.ClusterID, s.Leader, s.CommitIndex, s.Services = v.ClusterID, l.name, v.Applied, api.Services(v, v.Stamp)
 	return s
 }
-func (l *fakeLeader) Report() api.Report { return api.Report{Node: "n1", Version: "v9"} }
-func (l *fakeLeader) Ready() error       { return nil }
+
+func (l *fakeLeader) Report() api.Report {
+	return api.Report{Node: "n1", Version: "v9", AppliedIndex: l.View().Applied}
+}
+func (l *fakeLeader) Ready() error { return nil }
 
 func (l *fakeLeader) Logs(_ context.Context, q api.LogQuery, w io.Writer) error {
 	_, err := fmt.Fprintf(w, "%s/1 | tail %d\n", q.Service, q.Tail)

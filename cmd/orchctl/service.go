@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,25 +15,37 @@ import (
 func (a *app) deleteCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "delete SERVICE", Short: "Drain and remove a service, keeping its volumes", Args: cobra.ExactArgs(1),
+		Use: "delete SERVICE…", Short: "Drain and remove services, keeping their volumes", Args: cobra.MinimumNArgs(1),
 		SuggestFor: []string{"rm"},
-		Long: `Drain and remove a service, keeping its volumes.
+		Long: `Drain and remove services, keeping their volumes. If one cannot be removed, the others still
+are, and the command fails.
 
 On a terminal, the command asks for confirmation unless you pass --yes. Without a terminal,
 such as in a script, it does not ask.`,
-		Example: "  orchctl delete acts\n  orchctl delete acts --yes",
+		Example: "  orchctl delete acts\n  orchctl delete web db --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if stdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
-				if err := a.confirm(cmd, yes, fmt.Sprintf("Remove service %s and all its containers?", args[0])); err != nil {
+				question := fmt.Sprintf("Remove service %s and all its containers?", args[0])
+				if len(args) > 1 {
+					question = fmt.Sprintf("Remove services %s and all their containers?", strings.Join(args, ", "))
+				}
+				if err := a.confirm(cmd, yes, question); err != nil {
 					return err
 				}
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.Delete(ctx, args[0]); err != nil {
-					return err
+				var errs []error
+				for _, name := range args {
+					unchanged, err := runChange(ctx, c, "service-removing", name, func() error { return c.Delete(ctx, name) })
+					if err == nil {
+						err = a.printState(unchanged, map[string]string{"deleted": name},
+							"service %s is draining; it will be removed when its last request has finished", name)
+					} else if len(args) > 1 {
+						err = fmt.Errorf("service %s: %w", name, err)
+					}
+					errs = append(errs, err)
 				}
-				return a.printResult(map[string]string{"deleted": args[0]},
-					"service %s is draining; it will be removed when its last request has finished", args[0])
+				return errors.Join(errs...)
 			})
 		},
 	}
@@ -54,14 +68,19 @@ func (a *app) scaleCommand() *cobra.Command {
 				count = n
 			}
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.Scale(ctx, args[0], count); err != nil {
+				kind := "scale-by-hand"
+				if count == 0 {
+					kind = "scale-auto"
+				}
+				unchanged, err := runChange(ctx, c, kind, args[0], func() error { return c.Scale(ctx, args[0], count) })
+				if err != nil {
 					return err
 				}
 				result := map[string]string{"service": args[0], "scale": args[1]}
 				if count == 0 {
-					return a.printResult(result, "service %s is autoscaled", args[0])
+					return a.printState(unchanged, result, "service %s is autoscaled", args[0])
 				}
-				return a.printResult(result, "service %s is set to %s", args[0], plural(count, "replica"))
+				return a.printState(unchanged, result, "service %s is set to %s", args[0], plural(count, "replica"))
 			})
 		},
 	}

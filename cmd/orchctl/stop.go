@@ -1,10 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,20 +24,25 @@ until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.StopService(ctx, name); err != nil {
+				unchanged, err := runChange(ctx, c, "service-stopped", name, func() error { return c.StopService(ctx, name) })
+				if err != nil {
 					return err
 				}
 				if wait == 0 {
-					return a.printResult(map[string]string{"stopping": name}, "service %s is stopping; watch it with 'orchctl ps %[1]s'",
+					return a.printState(unchanged, map[string]string{"stopping": name}, "service %s is stopping or stopped; watch it with 'orchctl ps %[1]s'",
 						name)
 				}
-				stopped := func(rows []api.Row) (bool, error) {
-					return !slices.ContainsFunc(rows, func(row api.Row) bool { return row.Port != 0 }), nil // finished ones have no port
-				}
-				if err := a.waitForContainers(cmd, c, name, wait, stopped); err != nil {
+				err = poll(cmd.Context(), a, c, wait, readOverview, func(o api.Overview) (string, error) {
+					s := watchService(o, name)
+					if i := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Port != 0 }); i >= 0 { // finished ones have no port
+						return describeRow(s.rows[i]), s.checkIntent(true)
+					}
+					return "", s.checkIntent(true)
+				})
+				if err != nil {
 					return fmt.Errorf("service %s has not stopped: %w", name, err)
 				}
-				return a.printResult(map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again",
+				return a.printState(unchanged, map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again",
 					name)
 			})
 		},
@@ -53,38 +59,24 @@ func (a *app) startCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.StartService(ctx, name); err != nil {
+				unchanged, err := runChange(ctx, c, "service-started", name, func() error { return c.StartService(ctx, name) })
+				if err != nil {
 					return err
 				}
 				if wait == 0 {
-					return a.printResult(map[string]string{"starting": name}, "service %s is starting; watch it with 'orchctl ps %[1]s'",
+					return a.printState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'",
 						name)
 				}
-				status, _ := c.Status(ctx) // best effort: if the wait times out, it gives the same advice
-				for _, p := range status.Pending {
-					// This matches the text of a pending action in agent/control, so that text must not change.
-					if p.What == "start "+name {
-						fmt.Fprintln(a.stderr, "waiting:", p.Reason)
-					}
-				}
-				result := "service %s is running"
-				started := func(rows []api.Row) (bool, error) {
-					if slices.ContainsFunc(rows, func(row api.Row) bool { return row.Status && row.Phase == fsm.Running }) {
-						return true, nil
-					}
-					if len(rows) == 0 || slices.ContainsFunc(rows, func(row api.Row) bool { return row.Port != 0 || row.Phase == fsm.Pending }) {
-						return false, nil
-					}
-					if i := slices.IndexFunc(rows, func(row api.Row) bool { return row.Phase == api.PhaseFailed }); i >= 0 {
-						return false, fmt.Errorf("it has failed: %s", rows[i].Reason)
-					}
-					result = "service %s has completed; 'orchctl restart %[1]s' runs it again"
-					return true, nil
-				}
-				if err := a.waitForContainers(cmd, c, name, wait, started); err != nil {
+				watch := startWatch{generations: map[int]uint64{}}
+				err = poll(cmd.Context(), a, c, wait, readOverview, func(o api.Overview) (string, error) { return watch.check(watchService(o, name)) })
+				if err != nil {
 					return fmt.Errorf("service %s has no healthy container: %w", name, err)
 				}
-				return a.printResult(map[string]string{"started": name}, result, name)
+				result := "service %s is running"
+				if watch.completed {
+					result = "service %s has completed; 'orchctl restart %[1]s' runs it again"
+				}
+				return a.printState(unchanged, map[string]string{"started": name}, result, name)
 			})
 		},
 	}
@@ -92,19 +84,48 @@ func (a *app) startCommand() *cobra.Command {
 	return cmd
 }
 
-// waitForContainers waits until done returns true or an error for the containers of a service.
-func (a *app) waitForContainers(cmd *cobra.Command, c *api.Client, service string, limit time.Duration, done func([]api.Row) (bool, error)) error {
-	return poll(cmd.Context(), a, c, limit, (*api.Client).PSAll, func(rows []api.Row) (string, error) {
-		rows = slices.DeleteFunc(rows, func(row api.Row) bool { return row.Service != service })
-		switch ok, err := done(rows); {
-		case ok || err != nil:
-			return "", err
-		case len(rows) == 0:
-			return "no container is scheduled; run 'orchctl status' to see why", nil
-		case rows[0].Node == "":
-			return rows[0].Reason, nil
+// maxStartRestarts is how often a container may be restarted before start gives up. With the
+// backoff, that leaves a service about half a minute for a database that starts with it.
+const maxStartRestarts = 6
+
+// startWatch follows a service that was started.
+type startWatch struct {
+	generations map[int]uint64 // the first one that was seen of each container
+	completed   bool
+}
+
+// check returns what is pending until one container is healthy or all have completed, or why that
+// is not to be expected.
+func (w *startWatch) check(s watchedService) (pending string, err error) {
+	if err := s.checkIntent(false); err != nil {
+		return "", err
+	}
+	scheduled, crashing := 0, 0
+	for _, row := range s.rows {
+		if row.Status && row.Phase == fsm.Running {
+			return "", nil
 		}
-		row := rows[0]
-		return strings.TrimSuffix(fmt.Sprintf("%s/%d on %s is %s: %s", service, row.Number, row.Node, row.Phase, row.Reason), ": "), nil
-	})
+		if row.Port == 0 {
+			continue
+		}
+		w.generations[row.Number] = min(row.Generation, cmp.Or(w.generations[row.Number], row.Generation))
+		if scheduled++; row.Generation-w.generations[row.Number] >= maxStartRestarts {
+			crashing++
+		}
+	}
+	failed := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Phase == api.PhaseFailed })
+	impaired := s.cluster.Status.Impaired
+	blocked := slices.IndexFunc(impaired, func(i api.Impairment) bool { return i.What == "dependency" && i.Subject == s.name })
+	switch {
+	case scheduled > 0 && crashing == scheduled:
+		return "", fmt.Errorf("it keeps crashing, and is still being restarted (%s); see 'orchctl logs %s --previous'", s.progress(), s.name)
+	case scheduled == 0 && blocked >= 0:
+		return "", errors.New(impaired[blocked].Reason)
+	case scheduled > 0 || len(s.rows) == 0 || slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Phase == fsm.Pending }):
+		return s.progress(), nil
+	case failed >= 0:
+		return "", fmt.Errorf("it has failed: %s", s.rows[failed].Reason)
+	}
+	w.completed = true
+	return "", nil
 }

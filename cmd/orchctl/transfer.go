@@ -30,6 +30,9 @@ func (a *app) transferCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if s.Leader == before.Leader && s.Term == before.Term {
+					return a.printState(true, map[string]string{"leader": s.Leader}, "%s is the leader", s.Leader)
+				}
 				return a.printResult(map[string]string{"leader": s.Leader}, "leadership transferred; the leader is now %s", s.Leader)
 			})
 		},

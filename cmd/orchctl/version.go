@@ -13,12 +13,17 @@ func (a *app) versionCommand() *cobra.Command {
 		Use: "version", Short: "Show the version of orchctl and of the connected node", Args: cobra.NoArgs, Example: "  orchctl version",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := map[string]string{"orchctl": buildVersion()}
-			if c, err := a.client(cmd.Context()); err == nil {
+			c, err := a.client(cmd.Context())
+			chosen := a.addr != "" || a.context != "" // otherwise there need not be a node
+			if err != nil && chosen {
+				return err
+			}
+			if err == nil {
 				defer c.Close()
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 				defer cancel()
 				r, err := c.Report(ctx)
-				if err != nil && a.addr != "" {
+				if err != nil && chosen {
 					return err
 				}
 				if err == nil {

@@ -106,7 +106,9 @@ func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPl
 
 func (a *app) waitUntilImported(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
 	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
-		switch v, _ := findVolume(list, plan.Volume); {
+		switch v, listed := findVolume(list, plan.Volume); {
+		case !listed && plan.Epoch > 0:
+			return "", errRemovedMeanwhile
 		case v.Epoch <= plan.Epoch:
 			return "the node does not list it yet", nil
 		case v.Status == api.VolumeMissing:

@@ -11,11 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
-	"orch/fsm"
 )
-
-// progressInterval is the minimum time between two progress lines in the same phase of a move.
-const progressInterval = 2 * time.Second
 
 // moveResult is what `volume move` prints as JSON.
 type moveResult struct {
@@ -155,19 +151,11 @@ func (m moveWatch) check(list []api.VolumeInfo) (pending string, err error) {
 func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wait time.Duration) error {
 	name, to := watch.plan.Volume.Name, watch.plan.To
 	last := watch.plan.Volume
-	var shown string
-	var shownPhase fsm.MovePhase
-	var shownAt time.Time
 	if wait == 0 { // nothing is copied, so the move is already complete
 		wait = a.timeout
 	}
 	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		last, _ = findVolume(list, name)
-		due := last.Move.Phase != shownPhase || time.Since(shownAt) >= progressInterval
-		if last.Move.To == to && last.Message != shown && due {
-			fmt.Fprintln(a.stderr, last.Message)
-			shown, shownPhase, shownAt = last.Message, last.Move.Phase, time.Now()
-		}
 		return watch.check(list)
 	})
 	switch result := (moveResult{watch.plan, true}); {
@@ -176,6 +164,7 @@ func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wa
 	case last.Status == api.VolumeNotCreated:
 		return a.printResult(result, "volume %s has no data, and will be created on %s when a container needs it", name, to)
 	default:
-		return a.printResult(result, "volume %s is ready on %s", name, to)
+		unchanged := !watch.plan.Copies && !watch.abandoned && slices.Contains(watch.plan.Volume.Nodes(), to)
+		return a.printState(unchanged, result, "volume %s is ready on %s", name, to)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -13,7 +14,36 @@ import (
 )
 
 // pollInterval is short, because a script often has a service stopped while it waits.
-const pollInterval = 100 * time.Millisecond
+// It grows to maxPollInterval during a long wait.
+const (
+	pollInterval    = 100 * time.Millisecond
+	maxPollInterval = 500 * time.Millisecond
+)
+
+// A wait reports what is pending after progressInterval, and then whenever that changes, but not more
+// often. It repeats the same text after progressRepeat, because CI systems end a silent job.
+const (
+	progressInterval = 2 * time.Second
+	progressRepeat   = 30 * time.Second
+)
+
+// waitProgress prints what a command is waiting for.
+type waitProgress struct {
+	out     io.Writer
+	shown   string
+	shownAt time.Time
+}
+
+func (a *app) newProgress() *waitProgress { return &waitProgress{out: a.stderr, shownAt: time.Now()} }
+
+func (p *waitProgress) show(pending string) {
+	if since := time.Since(p.shownAt); pending != p.shown && since >= progressInterval || since >= progressRepeat {
+		fmt.Fprintln(p.out, "waiting:", pending)
+		p.shown, p.shownAt = pending, time.Now()
+	}
+}
+
+var errWaitTimedOut = errors.New("timed out")
 
 func addWaitFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
 	cmd.Flags().DurationVar(wait, "wait", defaultWait, "How long to wait until "+until+" (0 to return immediately)")
@@ -25,8 +55,9 @@ func addWaitFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Durat
 	}
 }
 
-// poll calls fetch until check returns an error or reports nothing pending. If the node stops
-// responding, it retries, through another node of the context if there is one.
+// poll calls fetch until check returns an error or reports nothing pending, and shows what is
+// pending on stderr. If the node stops responding, it retries, through another node of the context if
+// there is one.
 func poll[T any](parent context.Context, a *app, c *api.Client, limit time.Duration,
 	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
 	return pollUntil(parent, a, c, time.Now().Add(limit), limit, fetch, check)
@@ -39,6 +70,7 @@ func pollUntil[T any](parent context.Context, a *app, c *api.Client, deadline ti
 	defer cancel()
 	defer func() { c.Close() }()
 	pending, responding := "the node has not responded", true
+	progress, start := a.newProgress(), time.Now()
 	for {
 		attempt, cancelAttempt := context.WithTimeout(ctx, a.timeout)
 		value, err := fetch(c, attempt)
@@ -49,6 +81,7 @@ func pollUntil[T any](parent context.Context, a *app, c *api.Client, deadline ti
 			if pending, err = check(value); err != nil || pending == "" {
 				return err
 			}
+			progress.show(pending)
 		case errors.As(err, &refusal) && !errors.Is(err, api.ErrNotMember):
 			return err
 		case ctx.Err() == nil:
@@ -59,12 +92,12 @@ func pollUntil[T any](parent context.Context, a *app, c *api.Client, deadline ti
 		}
 		responding = err == nil
 		select {
-		case <-time.After(pollInterval):
+		case <-time.After(min(pollInterval+time.Since(start)/20, maxPollInterval)):
 		case <-ctx.Done():
 			if parent.Err() != nil {
 				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
 			}
-			return fmt.Errorf("timed out after --wait %s; the operation continues in the cluster (%s)", limit, pending)
+			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)", errWaitTimedOut, limit, pending)
 		}
 	}
 }
@@ -95,42 +128,4 @@ func findVolume(list []api.VolumeInfo, name string) (api.VolumeInfo, bool) {
 		return api.VolumeInfo{}, false
 	}
 	return list[i], true
-}
-
-// failedRunLines is how much of the output of a failed run is shown.
-const failedRunLines = 20
-
-// rolloutWatch follows the dependencies and the run of one revision, for apply --wait.
-type rolloutWatch struct {
-	app     *app
-	client  *api.Client
-	service string
-	waiting string // what was last reported
-}
-
-// check reports what the revision waits for. It returns an error if the revision cannot succeed
-// unless the user acts, even if that was already so before this command.
-func (w *rolloutWatch) check(ctx context.Context, r api.RevisionInfo) error {
-	switch {
-	case r.Blocked:
-		return fmt.Errorf("service %s: revision %d is %s", w.service, r.Revision, r.Waiting)
-	case r.RunFailed:
-		ctx, cancel := context.WithTimeout(ctx, w.app.timeout)
-		defer cancel()
-		_ = w.client.Logs(ctx, api.LogQuery{Service: w.service, Tail: failedRunLines}, w.app.stderr) // the error names the command
-		return fmt.Errorf("service %s: %s; see 'orchctl logs %[1]s', then apply a fix or run 'orchctl restart %[1]s'",
-			w.service, r.Reason)
-	case r.Waiting != "" && r.Waiting != w.waiting:
-		fmt.Fprintf(w.app.stderr, "service %s: %s\n", w.service, r.Waiting)
-	}
-	w.waiting = r.Waiting
-	return nil
-}
-
-// rolloutSuccess describes a revision that has become good.
-func rolloutSuccess(r api.RevisionInfo) string {
-	if r.Completed {
-		return fmt.Sprintf("revision %d has completed", r.Revision)
-	}
-	return fmt.Sprintf("the rollout of revision %d finished", r.Revision)
 }

@@ -3,8 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -24,6 +24,8 @@ const (
 type wireGuardStatus struct {
 	Mode     fsm.WireGuardMode `json:"mode"`
 	Problems []string          `json:"problems,omitempty"`
+
+	unchanged bool // the command has found this mode
 }
 
 func (s wireGuardStatus) String() string {
@@ -47,15 +49,16 @@ func (a *app) wireGuardCommand() *cobra.Command {
 					if err != nil {
 						return err
 					}
-					return a.print(s, func(w io.Writer) { fmt.Fprintln(w, s) })
+					return a.printState(s.unchanged, s, "%s", s)
 				})
 			},
 		}
 	}
 	return parentCommand("wireguard", "Encrypt requests between nodes (on, off, status)",
-		subcommand("on", "Turn the tunnel on, and wait until every node uses it", turnWireGuardOn),
+		subcommand("on", "Turn the tunnel on, and wait until every node uses it", a.turnWireGuardOn),
 		subcommand("off", "Send requests between nodes unencrypted", func(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
-			return wireGuardStatus{Mode: fsm.WireGuardOff}, c.SetWireGuard(ctx, fsm.WireGuardOff)
+			unchanged, err := runChange(ctx, c, "wireguard-off", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOff) })
+			return wireGuardStatus{Mode: fsm.WireGuardOff, unchanged: unchanged}, err
 		}),
 		subcommand("status", "Show whether the tunnel is on, and its problems", readWireGuardStatus))
 }
@@ -71,12 +74,13 @@ func readWireGuardStatus(ctx context.Context, c *api.Client) (wireGuardStatus, e
 	return s, err
 }
 
-func turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
+func (a *app) turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
 	last := wireGuardStatus{Mode: fsm.WireGuardStarting}
-	if err := c.SetWireGuard(ctx, fsm.WireGuardOn); err != nil {
+	unchanged, err := runChange(ctx, c, "wireguard-starting", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOn) })
+	if err != nil {
 		return last, err
 	}
-	for {
+	for progress := a.newProgress(); ; progress.show(last.String()) {
 		select {
 		case <-ctx.Done():
 			return last, fmt.Errorf("stopped waiting, but the nodes keep trying. %s", last)
@@ -84,7 +88,10 @@ func turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStatus, error
 		}
 		switch s, err := readWireGuardStatus(ctx, c); {
 		case err == nil && s.Mode == fsm.WireGuardOn && len(s.Problems) == 0:
+			s.unchanged = unchanged
 			return s, nil
+		case err == nil && s.Mode == fsm.WireGuardOff:
+			return s, errors.New("another command has turned WireGuard off again")
 		case err == nil:
 			last = s
 		case len(last.Problems) == 0:

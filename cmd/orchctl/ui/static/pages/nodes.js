@@ -52,7 +52,7 @@ export const nodesPage = (cluster) => [
   pageHeader('Nodes', describeQuorum(cluster.status)),
   h('div.node-cards', {}, cluster.status.nodes.map((node) =>
     h('div', { key: node.id }, card([link('nodes', node.id), badges(node)], drainButton(node), nodeSummary(cluster, node))))),
-  detail(prose("To add a node, run 'orchctl token' and use the join command that it prints.")),
+  detail(prose("To add a node, run 'orchctl token show' and use the join command that it prints.")),
   h('h2', {}, 'All nodes together'),
   historySection({}, ['cores', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.cluster),
 ];
