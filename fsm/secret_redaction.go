@@ -1,8 +1,9 @@
 package fsm
 
 import (
+	"encoding/hex"
 	"encoding/json"
-	"net/url"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -31,7 +32,8 @@ var (
 			`(?:` + quotedValuePattern + `|([^\s;&"']+))`),
 	}
 	// variableRE captures the value in a line of an env file.
-	variableRE = regexp.MustCompile(`^(?:export\s+)?[\w.-]+\s*=\s*(?:` + quotedValuePattern + `|(.*?)(?:\s+#|$))`)
+	variableRE      = regexp.MustCompile(`^(?:export\s+)?[\w.-]+\s*=\s*(?:` + quotedValuePattern + `|(.*?)(?:\s+#|$))`)
+	percentEscapeRE = regexp.MustCompile(`%[[:xdigit:]]{2}`)
 	// shortWordRE matches the values that are likely to be part of other words.
 	shortWordRE = regexp.MustCompile(`^[a-z]{1,7}$`)
 )
@@ -95,17 +97,33 @@ func (forms secretForms) addValue(value string) {
 func (forms secretForms) addParts(re *regexp.Regexp, line string) {
 	for _, groups := range re.FindAllStringSubmatch(line, -1) {
 		part := strings.Join(groups[1:], "") // only one group matches
-		forms.addEncodings(part)
-		for _, decode := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape, removeBackslashes} {
-			if decoded, err := decode(part); err == nil && decoded != part {
-				forms.addEncodings(decoded)
-			}
+		withoutBackslashes := strings.NewReplacer(`\\`, `\`, `\`, "").Replace(part)
+		decodings := []string{part, withoutBackslashes, percentDecode(part), percentDecode(strings.ReplaceAll(part, "+", " "))}
+		for _, decoded := range slices.Compact(decodings) {
+			forms.addEncodings(decoded)
 		}
 	}
 }
 
-func removeBackslashes(quoted string) (string, error) {
-	return strings.NewReplacer(`\\`, `\`, `\`, "").Replace(quoted), nil
+// percentDecode accepts a stray %, as many database drivers do.
+func percentDecode(text string) string {
+	return percentEscapeRE.ReplaceAllStringFunc(text, func(escape string) string {
+		b, _ := hex.DecodeString(escape[1:]) // the pattern has only hex digits
+		return string(b)
+	})
+}
+
+// percentEncode escapes all but the unreserved characters of RFC 3986 and those in keep.
+func percentEncode(text, keep string) string {
+	var out []byte
+	for _, b := range []byte(text) {
+		if 'a' <= b|0x20 && b|0x20 <= 'z' || strings.IndexByte("0123456789-._~", b) >= 0 || strings.IndexByte(keep, b) >= 0 {
+			out = append(out, b)
+		} else {
+			out = fmt.Appendf(out, "%%%02X", b)
+		}
+	}
+	return string(out)
 }
 
 // addEncodings adds a value as shells, loggers and URLs write it.
@@ -118,7 +136,8 @@ func (forms secretForms) addEncodings(value string) {
 	inJSON, _ := json.Marshal(value) // cannot fail for a string
 	for _, form := range []string{
 		value, strings.Join(strings.Fields(value), " "), inGo[1 : len(inGo)-1], string(inJSON[1 : len(inJSON)-1]),
-		url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(url.QueryEscape(value), "+", "%20"),
+		percentEncode(value, ""), strings.ReplaceAll(percentEncode(value, " "), " ", "+"),
+		percentEncode(value, "/"), percentEncode(value, "!*'()"), percentEncode(value, "$&+,;="), // Python, JavaScript, Go
 	} {
 		forms[form] = true
 	}
