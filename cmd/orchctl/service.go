@@ -18,12 +18,15 @@ func (a *app) deleteCommand() *cobra.Command {
 		Use: "delete SERVICE…", Short: "Drain and remove services, keeping their volumes", Args: cobra.MinimumNArgs(1),
 		SuggestFor: []string{"rm"},
 		Long: `Drain and remove services, keeping their volumes. If one cannot be removed, the others still
-are, and the command fails.
+are, and the command fails. No new backups of their volumes are made, and none is deleted.
 
 On a terminal, the command asks for confirmation unless you pass --yes. Without a terminal,
 such as in a script, it does not ask.`,
 		Example: "  orchctl delete acts\n  orchctl delete web db --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := a.withClient(cmd, func(ctx context.Context, c *api.Client) error { return a.warnOfLostBackups(ctx, c, args...) }); err != nil {
+				return err
+			}
 			if stdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
 				question := fmt.Sprintf("Remove service %s and all its containers?", args[0])
 				if len(args) > 1 {
