@@ -32,7 +32,10 @@ var (
 	ErrPassword = errors.New("the password does not open the repository")
 	// ErrLocked means that another restic has a conflicting lock.
 	ErrLocked = errors.New("the repository is locked")
+	// ErrFull means that the repository's disk or quota has no room for a write.
+	ErrFull = errors.New("the repository is full")
 
+	errUnreadable = errors.New("a snapshot cannot be read")
 	errIncomplete = errors.New("some files could not be read")
 	errRetries    = errors.New("the request keeps failing")
 )
@@ -95,7 +98,10 @@ func Installed(ctx context.Context) (v Version, err error) {
 type invocation struct {
 	args   []string
 	dir    string
+	stdin  string
 	stdout io.Writer
+	// stderr, unless nil, also gets the error output.
+	stderr io.Writer
 	// maxRetries, unless 0, ends restic when it announces that many retries.
 	maxRetries int
 }
@@ -118,13 +124,16 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stderr := &tailBuffer{changed: func(text []byte) {
-		if in.maxRetries > 0 && bytes.Count(text, []byte("returned error, retrying")) >= in.maxRetries {
+		if in.maxRetries > 0 && countRetries(string(text)) >= in.maxRetries {
 			cancel(errRetries)
 		}
 	}}
 	cmd := exec.CommandContext(ctx, program, in.args...)
 	cmd.Env = r.environment(cmd.Environ(), filepath.Join(stateDir, "cache"))
-	cmd.Dir, cmd.Stdout, cmd.Stderr = in.dir, in.stdout, stderr
+	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = in.dir, strings.NewReader(in.stdin), in.stdout, stderr
+	if in.stderr != nil {
+		cmd.Stderr = io.MultiWriter(stderr, in.stderr)
+	}
 	// Before 0.17, only SIGINT makes restic remove its lock.
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
 	// An orphan would go on reading a directory that is written to again, and store the mixture. The
@@ -149,10 +158,22 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 		return fmt.Errorf("restic %s: %w: %s", in.args[0], context.Cause(ctx), stderr.reason())
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic %s: %w", in.args[0], context.Cause(ctx))
+	case err != nil && r.fullReason(string(stderr.text)) != "":
+		return fmt.Errorf("%w (%s)", ErrFull, r.fullReason(string(stderr.text)))
 	case err != nil:
 		return failure(in.args[0], cmd.ProcessState, stderr)
 	}
 	return nil
+}
+
+// countRetries leaves out the second look that restic 0.15 and 0.16 take at a damaged file.
+func countRetries(stderr string) (n int) {
+	for line := range strings.Lines(stderr) {
+		if strings.Contains(line, "returned error, retrying") && !damage.MatchString(line) {
+			n++
+		}
+	}
+	return n
 }
 
 // environment keeps settings such as HTTPS_PROXY, but none that selects another repository or identity.
@@ -189,6 +210,8 @@ func failure(command string, state *os.ProcessState, stderr *tailBuffer) error {
 	case code == codeIncomplete && command == "backup":
 		first, _, _ := strings.Cut(text, "\n")
 		return fmt.Errorf("restic backup: %w: %.300s", errIncomplete, first)
+	case command == "backup" && strings.Contains(text, "Error loading snapshot"):
+		return fmt.Errorf("restic backup: %w: %s", errUnreadable, stderr.reason())
 	case code < 0 || stderr.reason() == "":
 		return fmt.Errorf("restic %s: %s", command, state)
 	}

@@ -46,9 +46,14 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 	}
 	var out tailBuffer
 	// A backup of "." would lack the owner and mode of the top directory.
-	err = r.runLocking(ctx, invocation{dir: filepath.Dir(dir), stdout: &out, args: []string{
+	in := invocation{dir: filepath.Dir(dir), stdout: &out, args: []string{
 		"backup", "--json", "--quiet", "--cleanup-cache", "--host", snapshotHost, "--tag", s.tags(), "--time", s.At.UTC().Format(time.DateTime), "--", s.Key,
-	}})
+	}}
+	// restic reads all snapshots to find the previous one. Without that, it reads every file instead.
+	if err = r.runLocking(ctx, in); errors.Is(err, errUnreadable) {
+		in.args = slices.Insert(in.args, 1, "--force")
+		err = r.runLocking(ctx, in)
+	}
 	r.removeOwnStaleLocks(ctx)
 	for line := range bytes.Lines(out.text) {
 		var summary struct {
@@ -61,7 +66,7 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 	switch {
 	case errors.Is(err, errIncomplete) && id != "": // restic has stored the other files
 		if forgetErr := r.Forget(ctx, []string{id}); forgetErr != nil {
-			return "", fmt.Errorf("do not restore the incomplete snapshot %s: %w; %w", id, err, forgetErr)
+			return "", errors.Join(fmt.Errorf("do not restore the incomplete snapshot %s: %w; %w", id, err, forgetErr), r.markIncomplete(ctx, s.Key, id))
 		}
 		return "", err
 	case err != nil:
@@ -97,14 +102,34 @@ func Expired(list []Snapshot, storedID string, policy func([]time.Time) []int) (
 	return ids
 }
 
-// Forget deletes snapshots. Their data stay until Prune.
+// Forget deletes snapshots, and checks that they are gone. Their data stay until Prune.
 func (r Repository) Forget(ctx context.Context, ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
 	for chunk := range slices.Chunk(ids, maxForget) {
-		if err := r.runLocking(ctx, invocation{args: append([]string{"forget", "--quiet"}, chunk...)}); err != nil {
+		err := r.runLocking(ctx, invocation{args: append([]string{"forget", "--quiet"}, chunk...)})
+		if errors.Is(err, ErrFull) && r.Location.IsDirectory() {
+			err = r.removeSnapshotFiles(chunk)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return nil
+	// Before 0.19, restic exits with 0 even if it could not delete them.
+	left, err := r.snapshotIDs(ctx, ids)
+	if len(left) > 0 {
+		return fmt.Errorf("restic forget did not delete snapshot %.8s; allow deleting files under snapshots/ in the repository", left[0])
+	}
+	return err
+}
+
+// snapshotIDs returns the full IDs of the snapshots, readable or not, that start with one of prefixes.
+func (r Repository) snapshotIDs(ctx context.Context, prefixes []string) ([]string, error) {
+	text, err := r.query(ctx, "list", "snapshots", "--no-lock", "--quiet")
+	return slices.DeleteFunc(strings.Fields(string(text)), func(id string) bool {
+		return !slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
+	}), err
 }
 
 // Prune deletes the data that no snapshot uses. No backup can be made meanwhile.

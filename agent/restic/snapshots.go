@@ -91,11 +91,8 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 // List returns the backups of every volume that has had that key, in any cluster, newest first. It
 // works while the repository is locked.
 func (r Repository) List(ctx context.Context, key string) ([]Snapshot, error) {
-	text, err := r.query(ctx, "snapshots", "--json", "--no-lock", "--tag", "volume="+key)
-	if err != nil {
-		return nil, err
-	}
-	return parseSnapshots(text, key)
+	inventory, err := r.Inventory(ctx, key)
+	return inventory.Backups, err
 }
 
 // Select returns the backup of a List whose ID starts with id. An empty id selects the newest, but
