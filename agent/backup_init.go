@@ -40,7 +40,7 @@ type backupService struct {
 
 func (nv *nodeVolumes) backupAccess() api.BackupAccess {
 	s := &backupService{nv, semaphore.NewWeighted(maxRepositoryQueries), semaphore.NewWeighted(1)}
-	return api.BackupAccess{Prepare: s.prepareOnLeader, PrepareHere: s.prepareRepository, CheckNodes: s.checkNodes, CheckHere: s.checkHere, List: s.list}
+	return api.BackupAccess{Prepare: s.prepareOnLeader, PrepareHere: s.prepareRepository, CheckNodes: s.checkNodes, CheckHere: s.checkHere, Inventory: s.inventory}
 }
 
 func (s *backupService) prepareOnLeader(ctx context.Context, request api.BackupInitRequest) (api.PreparedRepository, error) {
@@ -73,17 +73,22 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 	if err != nil {
 		return p, err
 	}
+	mustExist := v.BackupRepository != nil && !request.Replace
+	if request.NoCreate && !mustExist { // before the checks, which create the directory
+		if _, err := openWithAny(ctx, &repository, passwords); errors.Is(err, restic.ErrNoRepository) {
+			return api.PreparedRepository{Repository: fsm.BackupRepository{Location: repository.Location.Address}, Missing: true}, nil
+		}
+	}
 	if err := s.checkBeforeInit(ctx, repository.Location); err != nil {
 		return p, err
 	}
 	id, err := openWithAny(ctx, &repository, passwords)
-	mustExist := v.BackupRepository != nil && !request.Replace
 	switch {
 	case errors.Is(err, restic.ErrPassword) && request.Password == "":
 		return p, fmt.Errorf("%s already has a repository: pass its password with --password-file", repository.Location.Address)
 	case err != nil && !errors.Is(err, restic.ErrNoRepository):
 		return p, fmt.Errorf("open %s: %w", repository.Location.Address, err)
-	case err != nil && mustExist:
+	case err != nil && (mustExist || request.NoCreate):
 		return p, fmt.Errorf("%s no longer has a repository: check what is mounted there, or pass --replace to create a new one", repository.Location.Address)
 	case err == nil && mustExist && id != p.Replaces.ID:
 		return p, fmt.Errorf("%s now has another repository: pass --replace to use it", repository.Location.Address)
@@ -288,19 +293,22 @@ func (s *backupService) checkAccess(ctx context.Context, check api.RepositoryChe
 	return s.checkRepositoryID(ctx, repository, check.Repository.ID)
 }
 
-func (s *backupService) list(ctx context.Context, key string) ([]api.BackupInfo, error) {
+func (s *backupService) inventory(ctx context.Context, key string) (list []api.BackupInfo, warning string, err error) {
 	if err := s.queries.Acquire(ctx, 1); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer s.queries.Release(1)
-	snapshots, err := s.listBackups(ctx, key)
+	inventory, err := s.backupInventory(ctx, key)
+	if inventory.Damage != nil {
+		warning = "a backup may be missing from the list: " + inventory.Damage.Error()
+	}
 	v := s.views.Committed()
-	list := []api.BackupInfo{}
-	for _, b := range snapshots {
+	list = []api.BackupInfo{}
+	for _, b := range inventory.Backups {
 		list = append(list, api.BackupInfo{ID: b.ID[:restic.ShortID], Time: b.At, Size: b.Bytes, Dump: b.Dump, Cluster: b.Cluster,
 			Current: isCurrentBackup(v, b)})
 	}
-	return list, err
+	return list, warning, err
 }
 
 // isCurrentBackup is false for a backup of another cluster's volume, or of a removed one.

@@ -64,18 +64,23 @@ func (nv *nodeVolumes) explainRestic(err error) error {
 
 // listBackups returns the backups that any cluster has stored under a key, newest first.
 func (nv *nodeVolumes) listBackups(ctx context.Context, key string) ([]restic.Snapshot, error) {
+	inventory, err := nv.backupInventory(ctx, key)
+	return inventory.Backups, err
+}
+
+func (nv *nodeVolumes) backupInventory(ctx context.Context, key string) (restic.Inventory, error) {
 	repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
 	if err != nil {
-		return nil, err
+		return restic.Inventory{}, err
 	}
 	return nv.listIn(ctx, repository, key)
 }
 
-func (nv *nodeVolumes) listIn(ctx context.Context, repository restic.Repository, key string) ([]restic.Snapshot, error) {
+func (nv *nodeVolumes) listIn(ctx context.Context, repository restic.Repository, key string) (restic.Inventory, error) {
 	ctx, cancel := withRepositoryTimeout(ctx)
 	defer cancel()
-	list, err := repository.List(ctx, key)
-	return list, nv.explainRestic(err)
+	inventory, err := repository.Inventory(ctx, key)
+	return inventory, nv.explainRestic(err)
 }
 
 // fetchBackup restores the backup that restic.Select chooses for id. dir must be missing or empty,
@@ -85,11 +90,11 @@ func (nv *nodeVolumes) fetchBackup(ctx context.Context, key, id, dir string) (re
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
-	list, err := nv.listIn(ctx, repository, key)
+	inventory, err := nv.listIn(ctx, repository, key)
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
-	snapshot, err := restic.Select(list, id)
+	snapshot, err := restic.Select(inventory.Backups, id)
 	if err != nil {
 		return restic.Snapshot{}, err
 	}

@@ -60,8 +60,8 @@ func backupNotes(v *fsm.State) (notes []string) {
 	if v.AtLevel() < fsm.BackupLevel {
 		return nil
 	}
-	var unprotected, sameDisk, unpruned []string
-	var pruneReason string
+	var unprotected, sameDisk, unpruned, inexact []string
+	var pruneReason, warning string
 	for _, r := range v.Volumes {
 		_, _, declared := v.BackupOwner(r.Key)
 		b, _ := v.BackupRecord(v.BackupKey(r.Key))
@@ -78,6 +78,9 @@ func backupNotes(v *fsm.State) (notes []string) {
 		if declared && b.History.PruneFailure.Count > 0 {
 			unpruned, pruneReason = append(unpruned, b.Key), b.History.PruneFailure.Reason
 		}
+		if declared && b.History.Newest.Warning != "" {
+			inexact, warning = append(inexact, b.Key), b.History.Newest.Warning
+		}
 	}
 	note := func(volumes []string, format string, args ...any) {
 		if len(volumes) > 0 {
@@ -88,6 +91,7 @@ func backupNotes(v *fsm.State) (notes []string) {
 		"in a Compose file, add 'x-orch: {backup: {}}' at the top level for all volumes, or to one volume or directory mount")
 	note(sameDisk, "the standby copy of %s is on the same disk as the data; it moves to another node's disk when there is one")
 	note(unpruned, "expired backups of %s are not being deleted: %s", pruneReason)
+	note(inexact, "a restore of %s from the repository would differ: %s", warning)
 	if v.BackupRepository == nil {
 		note(v.BackupKeys(), "only the last copy of %s is kept, on the nodes: run 'orchctl backup init' to keep backups elsewhere")
 	}

@@ -26,11 +26,6 @@ const (
 	// first backup ends too.
 	firstUploadGrace = 15 * time.Minute
 	maxUploadGrace   = 2 * time.Hour
-	// pruneInterval is the least time between two prunes by one node. A prune reads the metadata of
-	// all backups, and none can be made meanwhile.
-	pruneInterval = time.Hour
-	// pruneTimeout bounds the deletion of a volume's expired backups and of their data.
-	pruneTimeout = time.Hour
 )
 
 var (
@@ -54,6 +49,8 @@ type backupUploader struct {
 type upload struct {
 	repository fsm.BackupRepository
 	cancel     context.CancelCauseFunc // nil once it has ended
+	// began is the ID of the last good copy when the attempt began.
+	began uint64
 	// held is the ID of the copy that restic reads, and supersededAt when a newer one was first seen.
 	held         uint64
 	supersededAt time.Time
@@ -70,7 +67,7 @@ func (nv *nodeVolumes) storeBackups(ctx context.Context) error {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		for _, key := range u.plan(v, time.Now()) {
-			u.start(ctx, key, *v.BackupRepository)
+			u.start(ctx, v, key)
 		}
 		return nil
 	})
@@ -90,7 +87,7 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (keys []string) {
 			if cause != nil {
 				up.cancel(cause)
 			}
-		case cause == errUploadObsolete: // new credentials are tried at once
+		case cause == errUploadObsolete || hasRequestedCopy(v, key, up.began): // neither new credentials nor a user waits for the retry
 			delete(u.uploads, key)
 		}
 	}
@@ -105,6 +102,16 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (keys []string) {
 		keys = append(keys, b.Key)
 	}
 	return keys
+}
+
+// hasRequestedCopy reports whether a user has asked for a backup since the copy with that ID began,
+// and the standby copy for it is complete.
+func hasRequestedCopy(v *fsm.State, key string, since uint64) bool {
+	record, _ := v.BackupRecord(key)
+	// BackupRecord.Requested lasts only until the copy begins, which this node may never see.
+	return record.Standby.ID > since && slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
+		return e.Index > since && e.Index < record.Standby.ID && e.Kind == "backup-requested" && e.Reason == key
+	})
 }
 
 // interruption returns why the upload must end, or nil.
@@ -128,14 +135,17 @@ func doubled(first time.Duration, n int, limit time.Duration) time.Duration {
 }
 
 // start must be called with mu held.
-func (u *backupUploader) start(ctx context.Context, key string, repository fsm.BackupRepository) {
-	up := cmp.Or(u.uploads[key], &upload{})
+func (u *backupUploader) start(ctx context.Context, v *fsm.State, key string) {
+	up, repository := cmp.Or(u.uploads[key], &upload{}), *v.BackupRepository
+	record, _ := v.BackupRecord(key)
+	up.began = record.Standby.ID
 	uploading, cancel := context.WithCancelCause(ctx)
 	up.repository, up.cancel, u.uploads[key] = repository, cancel, up
 	u.running.Go(func() {
 		defer cancel(nil)
 		err := u.backUp(uploading, key, repository, up)
-		if err != nil && ctx.Err() == nil && context.Cause(uploading) != errUploadObsolete {
+		// A user who waits for a newer copy would take this failure for that of the attempt that follows.
+		if err != nil && ctx.Err() == nil && context.Cause(uploading) != errUploadObsolete && !hasRequestedCopy(u.views.Committed(), key, up.began) {
 			u.log.Warn("failed to store a backup; retrying", "volume", key, "reason", err)
 			record, _ := u.views.Committed().BackupRecord(key)
 			// If the report is lost, the next attempt makes another.
@@ -166,15 +176,12 @@ func (u *backupUploader) backUp(ctx context.Context, key string, sealed fsm.Back
 	if err := u.checkRepositoryID(ctx, repository, sealed.ID); err != nil {
 		return err
 	}
-	snapshot, at, err := u.storeCopy(ctx, repository, key, up)
+	snapshot, stored, err := u.storeOrFreeSpace(ctx, repository, key, up)
 	if err != nil {
 		return err
 	}
 	u.log.Info("stored a backup", "volume", key, "id", snapshot.ID)
-	err = u.reportStored(ctx, fsm.ReportBackup{
-		Key: key, Node: u.store.Node, Repository: sealed.ID, Series: snapshot.Series,
-		Stored: fsm.StoredBackup{ID: snapshot.ID, Copy: snapshot.Copy, At: at},
-	})
+	err = u.reportStored(ctx, fsm.ReportBackup{Key: key, Node: u.store.Node, Repository: sealed.ID, Series: snapshot.Series, Stored: stored})
 	if err != nil {
 		return err
 	}
@@ -191,29 +198,11 @@ func (u *backupUploader) backUp(ctx context.Context, key string, sealed fsm.Back
 	return nil
 }
 
-// applyRetention runs deleteExpired, and records its result in the state.
-func (u *backupUploader) applyRetention(ctx context.Context, repository restic.Repository, repositoryID, key, newestID string) (ok bool) {
-	err := u.deleteExpired(ctx, repository, key, newestID)
-	if ctx.Err() != nil {
-		return false
-	}
-	record, _ := u.views.Committed().BackupRecord(key)
-	report := fsm.ReportPrune{Key: key, Node: u.store.Node, Repository: repositoryID}
-	if err != nil {
-		u.log.Warn("failed to delete expired backups; retrying after the next backup", "volume", key, "reason", err)
-		report.Error, report.Failures = err.Error(), record.History.PruneFailure.Count+1
-	}
-	if err != nil || record.History.PruneFailure.Count > 0 {
-		_ = u.propose(ctx, report) // if it is lost, the next backup makes another
-	}
-	return err == nil
-}
-
-// storeCopy returns the new snapshot, and the time (ms) of its data.
-func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Repository, key string, up *upload) (restic.Snapshot, int64, error) {
+// storeCopy returns the new snapshot, and what the state is to record of it.
+func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Repository, key string, up *upload) (restic.Snapshot, fsm.StoredBackup, error) {
 	dir, standby, release, err := u.holdStandby(key)
 	if err != nil {
-		return restic.Snapshot{}, 0, err
+		return restic.Snapshot{}, fsm.StoredBackup{}, err
 	}
 	defer release()
 	setHeld := func(id uint64) {
@@ -229,8 +218,17 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 		Key: key, Cluster: v.ClusterID, Series: cmp.Or(record.History.Series, standby.ID), Copy: standby.ID,
 		At: time.UnixMilli(standby.At), Bytes: standby.Bytes, Dump: standby.Dump,
 	}
-	s.ID, err = repository.Backup(ctx, dir, s)
-	return s, standby.At, err
+	if s.ID, err = repository.Backup(ctx, dir, s); err != nil {
+		return s, fsm.StoredBackup{}, err
+	}
+	stored := fsm.StoredBackup{ID: s.ID, Copy: s.Copy, At: standby.At}
+	if warning := restic.RestoreWarning(ctx, dir); warning != "" {
+		u.log.Warn("a backup has files that restic does not restore as they are", "volume", key, "reason", warning)
+		if v.AtLevel() >= fsm.ProjectLevel {
+			stored.Warning = fsm.ShortenReason(warning, 0)
+		}
+	}
+	return s, stored, nil
 }
 
 // reportStored returns when this node's state has the report. It waits for a leader, because
@@ -249,41 +247,6 @@ func (u *backupUploader) reportStored(ctx context.Context, report fsm.ReportBack
 			return context.Cause(ctx)
 		}
 	}
-}
-
-// deleteExpired applies `keep` to a volume's backups, up to the one with newestID.
-func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Repository, key, newestID string) error {
-	_, volume, declared := u.views.Committed().BackupOwner(key)
-	if !declared || newestID == "" {
-		return nil
-	}
-	ctx, cancel := context.WithTimeoutCause(ctx, pruneTimeout, errRepositoryTimeout)
-	defer cancel()
-	list, err := u.listIn(ctx, repository, key)
-	if err != nil {
-		return err
-	}
-	expired := restic.Expired(list, newestID, volume.Backup.Keep.Expired)
-	if err := repository.Forget(ctx, expired); err != nil {
-		return err
-	}
-	u.mu.Lock()
-	u.hasGarbage = u.hasGarbage || len(expired) > 0
-	previous := u.prunedAt
-	due := u.hasGarbage && time.Since(previous) >= pruneInterval
-	if due {
-		u.hasGarbage, u.prunedAt = false, time.Now()
-	}
-	u.mu.Unlock()
-	if !due {
-		return nil
-	}
-	if err = repository.Prune(ctx); err != nil {
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		u.hasGarbage, u.prunedAt = true, previous
-	}
-	return err
 }
 
 // checkRepositoryID opens a repository, and checks that it is the one with that ID.

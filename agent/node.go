@@ -158,7 +158,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, keyring: m.Keyring, auth: m.Auth,
 		clock: m.Clock, gossip: m.Gossip, firewall: n.firewall, discovery: n.discovery, https: n.https, worker: n.worker,
 		proxy: n.proxy, predecessor: n.predecessor, images: n.images.store, backups: n.backups, failover: n.failover,
-		redirect: n.redirect, leases: n.leases, tunnel: n.tunnel,
+		redirect: n.redirect, leases: n.leases, tunnel: n.tunnel, restores: &n.volumes.restoreProgress,
 	}
 	n.notifications = newNotifyService(n)
 }

@@ -47,6 +47,7 @@ type statusReporter struct {
 
 	redirect *portRedirect
 	leases   *leaseRenewer
+	restores *restoreProgress
 
 	serving  atomic.Bool // the public port is open
 	stopping atomic.Bool

@@ -38,7 +38,8 @@ func (sr *statusReporter) nodeImpairments(v *fsm.State) []api.Impairment {
 
 // reportedImpairments returns the impairments of this node that every node's status shows.
 func (sr *statusReporter) reportedImpairments() []api.Impairment {
-	return slices.Concat(sr.impairedDNSFailover(), impairedPublishedPorts(sr.discovery), sr.redirect.impairments(), sr.leases.impairments())
+	return slices.Concat(sr.impairedDNSFailover(), impairedPublishedPorts(sr.discovery), sr.redirect.impairments(), sr.leases.impairments(),
+		sr.restores.impairments(sr.views.View()))
 }
 
 // deadNodes reports the nodes that were declared dead.

@@ -41,7 +41,8 @@ type nodeVolumes struct {
 	commands backupCommands
 	log      *slog.Logger
 
-	lastRounds lastRounds
+	lastRounds      lastRounds
+	restoreProgress restoreProgress
 
 	clusterKey func() []byte
 }

@@ -43,6 +43,7 @@ func (nv *nodeVolumes) receiveRestores(ctx context.Context) error {
 				restoreCtx, cancel := context.WithCancel(ctx)
 				active[r.ID] = cancel
 				receivers.Go(func() { nv.receiveRestore(restoreCtx, r) })
+				receivers.Go(func() { nv.restoreProgress.watch(restoreCtx, r.ID, nv.store.Staging(r.Incoming())) })
 			}
 		}
 		select {
@@ -185,13 +186,13 @@ func (nv *nodeVolumes) writeDump(ctx context.Context, from fsm.RestoreSource, w 
 
 // findBackup returns the backup of a key with that ID, or the newest one for an empty ID.
 func (nv *nodeVolumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreSource, error) {
-	list, err := nv.listBackups(ctx, key)
+	inventory, err := nv.backupInventory(ctx, key)
 	if err != nil {
 		return fsm.RestoreSource{}, err
 	}
-	s, err := restic.Select(list, id)
+	s, err := restic.Select(inventory.Backups, id)
 	if errors.Is(err, restic.ErrNoBackup) {
-		err = fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+		err = errors.Join(fmt.Errorf("%w: %w", api.ErrBadRequest, err), inventory.Damage)
 	}
 	return fsm.RestoreSource{Key: key, Backup: s.ID, At: s.At.UnixMilli(), Dump: s.Dump}, err
 }

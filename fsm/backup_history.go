@@ -20,6 +20,8 @@ type StoredBackup struct {
 	ID   string `json:"id"`   // restic's snapshot ID
 	Copy uint64 `json:"copy"` // the StandbyCopy.ID
 	At   int64  `json:"at"`   // the StandbyCopy.At
+	// Warning names the files that restic does not restore as they are.
+	Warning string `json:"warning,omitempty" level:"18"`
 }
 
 // ReportBackup is a node's report that it has stored a standby copy, or has failed to.
@@ -55,6 +57,7 @@ func (r ReportBackup) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: a stored backup needs an ID and a series", ErrOutOfRange)
 	case r.Stored.Copy > old.Newest.Copy:
 		h := &d.editBackup(r.Key).History
+		r.Stored.Warning = truncate(r.Stored.Warning)
 		h.Newest, h.Series, h.Failure = r.Stored, r.Series, BackupFailure{}
 		if _, v, declared := d.BackupOwner(r.Key); declared && d.AtLevel() >= ProjectLevel {
 			h.Keep = d.currentRetention(v.Name)

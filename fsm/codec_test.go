@@ -205,6 +205,8 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 		"snapshot-level-17": level17Snapshot(),
 	}
 	snapshots["snapshot-level-18-retention"] = &State{Level: 18, Applied: 9, Backups: []BackupRecord{{Key: "db", History: BackupHistory{Keep: "14"}}}}
+	snapshots["snapshot-level-18-backup-warning"] = &State{Level: 18, Applied: 9,
+		Backups: []BackupRecord{{Key: "db", History: BackupHistory{Newest: StoredBackup{ID: "6ac9d16e", Copy: 7, Warning: "sparse files"}}}}}
 	maps.Copy(snapshots, level12Snapshots())
 	set := map[string]bool{}
 	for _, s := range snapshots {

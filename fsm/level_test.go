@@ -124,6 +124,8 @@ func TestRequiredLevel(t *testing.T) {
 			"171-report-wireguard": {17, "node"},
 
 			"05-put-service-level-18-suspend": {18, "spec.jobs.report.suspend"},
+
+			"111-report-backup-level-18-warning": {18, "stored.warning"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

@@ -214,6 +214,9 @@ func samples() map[string]Command {
 
 		"05-put-service-level-18-suspend": PutService{Spec: suspendedJobSpec()},
 
+		"111-report-backup-level-18-warning": ReportBackup{Key: "db", Node: "n2", Repository: "5fe1", Series: 40,
+			Stored: StoredBackup{ID: "6ac9d16e", Copy: 43, Warning: "sparse files"}},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }

@@ -39,6 +39,8 @@ type VolumeBackups struct {
 	Repository string       `json:"repository,omitempty"`
 	Error      string       `json:"error,omitempty"`
 	Backups    []BackupInfo `json:"backups"` // newest first
+	// Warning is why a backup may be missing from the list.
+	Warning string `json:"warning,omitempty"`
 }
 
 // RepositoryStatus is the state of the backup repository.
@@ -63,6 +65,8 @@ type RepositoryVolume struct {
 	// Error is why the last backup failed, and PruneError why expired ones were not deleted.
 	Error      string `json:"error,omitempty"`
 	PruneError string `json:"prune_error,omitempty"`
+	// Warning names the files of the newest backup that restic does not restore as they are.
+	Warning string `json:"warning,omitempty"`
 }
 
 func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
@@ -79,7 +83,8 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 	for _, key := range v.BackupKeys() {
 		b, _ := v.BackupRecord(key)
 		h := b.History
-		volume := RepositoryVolume{Name: key, Newest: h.Newest.ID, Pending: b.Standby.ID > h.Newest.Copy, Error: h.Failure.Reason, PruneError: h.PruneFailure.Reason}
+		volume := RepositoryVolume{Name: key, Newest: h.Newest.ID, Pending: b.Standby.ID > h.Newest.Copy, Error: h.Failure.Reason, PruneError: h.PruneFailure.Reason,
+			Warning: h.Newest.Warning}
 		if h.Newest.ID != "" {
 			volume.Time = time.UnixMilli(h.Newest.At).UTC()
 		}
@@ -108,7 +113,13 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 	list := VolumeBackups{Volume: key, Cluster: v.ClusterID, Standby: standbyListing(v, key), Backups: []BackupInfo{}}
 	if v.BackupRepository != nil {
 		list.Repository = v.BackupRepository.Location
-		if backups, err := s.backupAccess.List(r.Context(), key); err != nil {
+		var backups []BackupInfo
+		if s.backupAccess.Inventory != nil {
+			backups, list.Warning, err = s.backupAccess.Inventory(r.Context(), key)
+		} else {
+			backups, err = s.backupAccess.List(r.Context(), key)
+		}
+		if err != nil {
 			list.Error = userMessage(err)
 		} else {
 			list.Backups = backups

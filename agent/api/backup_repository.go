@@ -23,6 +23,8 @@ type BackupInitRequest struct {
 	InstanceRole    bool   `json:"instance_role,omitempty"`
 	// Replace allows a repository other than the current one.
 	Replace bool `json:"replace,omitempty"`
+	// NoCreate changes nothing if the location has no repository; the result is then Missing.
+	NoCreate bool `json:"no_create,omitempty"`
 }
 
 // BackupInitResult describes the repository after a BackupInitRequest.
@@ -30,6 +32,7 @@ type BackupInitResult struct {
 	// Repository is the location as restic takes it.
 	Repository string `json:"repository"`
 	Created    bool   `json:"created"`
+	Missing    bool   `json:"missing,omitempty"`
 	// Password is the generated password. Each result has it, until ConfirmBackupPassword.
 	Password string   `json:"password,omitempty"`
 	Notes    []string `json:"notes,omitempty"`
@@ -40,6 +43,7 @@ type PreparedRepository struct {
 	Repository fsm.BackupRepository `json:"repository"`
 	Replaces   fsm.BackupRepository `json:"replaces"`
 	Created    bool                 `json:"created"`
+	Missing    bool                 `json:"missing,omitempty"`
 	Password   string               `json:"password,omitempty"`
 	Notes      []string             `json:"notes,omitempty"`
 }
@@ -68,6 +72,8 @@ type BackupAccess struct {
 	CheckHere  func(context.Context, RepositoryCheck) RepositoryNode
 	// List returns the backups of a key, newest first.
 	List func(ctx context.Context, key string) ([]BackupInfo, error)
+	// Inventory, if set, is used instead of List. It also says why a backup may be missing.
+	Inventory func(ctx context.Context, key string) (list []BackupInfo, warning string, err error)
 }
 
 // WithBackupAccess gives the backup routes their node.
@@ -139,13 +145,13 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		p, err = s.backupAccess.Prepare(r.Context(), request)
 	}
-	if err == nil {
+	if err == nil && !p.Missing {
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
 			_, err := s.backend.Proposer.Propose(ctx, fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)})
 			return err
 		})
 	}
-	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Password: p.Password, Notes: p.Notes}, err)
+	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Missing: p.Missing, Password: p.Password, Notes: p.Notes}, err)
 }
 
 func (s *Server) confirmBackupPassword(w http.ResponseWriter, r *http.Request) {

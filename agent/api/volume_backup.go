@@ -30,6 +30,8 @@ type BackupProgress struct {
 	SameDisk bool `json:"same_disk,omitempty"`
 	// Backup is the ID of the new backup in the repository, once it is stored.
 	Backup string `json:"backup,omitempty"`
+	// Warning names the files of that backup that restic does not restore as they are.
+	Warning string `json:"warning,omitempty"`
 	// Pending says what is going on, and Error what has failed. Both are empty after a success.
 	Pending string `json:"pending,omitempty"`
 	Error   string `json:"error,omitempty"`
@@ -108,14 +110,17 @@ func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
 		r, _ := v.Volume(key)
 		p.Copy, p.SameDisk = b.Standby, v.SameLocation(b.Standby.Node, r.Node)
 	}
-	switch _, obstacle := v.StandbySource(key); {
+	standby, _ := v.Node(p.Copy.Node)
+	switch obstacle := standbyObstacle(v, key); {
 	case p.Copy.ID != 0 && v.BackupRepository == nil:
 	case p.Copy.ID != 0 && b.History.Newest.Copy > after:
-		p.Backup = b.History.Newest.ID
+		p.Backup, p.Warning = b.History.Newest.ID, b.History.Newest.Warning
 	case p.Copy.ID != 0 && b.History.Failure.At > p.Copy.At:
 		p.Error = fmt.Sprintf("the standby copy on %s is good, but was not stored in the repository: %s", p.Copy.Node, b.History.Failure.Reason)
 	case p.Copy.ID != 0 && p.Copy.Missing:
 		p.Error = "the standby copy has disappeared from " + p.Copy.Node
+	case p.Copy.ID != 0 && standby.Status == fsm.NodeDead:
+		p.Error = fmt.Sprintf("node %s went down before it stored the standby copy in the repository; run the command again", p.Copy.Node)
 	case p.Copy.ID != 0:
 		p.Pending = p.Copy.Node + " is storing the copy in the repository"
 	case b.FailedID > after:
@@ -130,6 +135,17 @@ func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
 		p.Pending = "waiting for a node to copy to, or for other copies to finish"
 	}
 	return p
+}
+
+// standbyObstacle returns why a key cannot be copied, or a volume that is copied together with it.
+func standbyObstacle(v *fsm.State, key string) error {
+	group, _ := v.StandbyGroup(key)
+	for _, member := range append([]string{key}, group...) {
+		if _, err := v.StandbySource(member); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func describeStandbyRun(run fsm.StandbyRun) string {
