@@ -23,13 +23,16 @@ const (
 	maxCredentialsFile = 64 << 10
 )
 
+var errRepositoryMissing = errors.New("the location has no repository")
+
 const backupInitHelp = `Set the restic repository in which the cluster stores the backups of volumes, and create it if need be.
 
 REPOSITORY is s3://BUCKET/PREFIX?region=REGION&endpoint=URL, where only BUCKET is required, or a
 directory that every node has mounted at the same path. Every node needs restic 0.14 or newer.
 
 The password is generated, and printed once. Keep it outside the cluster: without it nobody can
-read the backups. To use an existing repository, as in a new cluster, pass --password-file.
+read the backups. To use an existing repository, as in a new cluster, pass --password-file. In a
+terminal, the command then asks before it creates a repository, because the location may be mistyped.
 
 A bucket's credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from
 --credentials-file, and stored encrypted. The command is safe to repeat; repeat it with new
@@ -50,6 +53,7 @@ func (a *app) withRepositoryClient(cmd *cobra.Command, f func(context.Context, *
 func (a *app) backupInitCommand() *cobra.Command {
 	var request api.BackupInitRequest
 	var passwordFile, credentialsFile string
+	var yes bool
 	cmd := &cobra.Command{
 		Use: "init REPOSITORY", Short: "Set the backup repository, and create it if need be", Long: backupInitHelp, Args: cobra.ExactArgs(1),
 		Example: `  orchctl backup init 's3://my-backups/orch?region=eu-west-1' --credentials-file keys.env
@@ -60,7 +64,24 @@ func (a *app) backupInitCommand() *cobra.Command {
 			if err := a.readBackupSecrets(&request, cmd.InOrStdin(), passwordFile, credentialsFile); err != nil {
 				return err
 			}
-			return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error { return a.initBackups(ctx, c, request) })
+			run := func() error {
+				return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error { return a.initBackups(ctx, c, request) })
+			}
+			request.NoCreate = passwordFile != "" && !yes && stdinIsTerminal(cmd)
+			var question string
+			switch err := run(); {
+			case errors.Is(err, errRepositoryMissing):
+				question = fmt.Sprintf("%s has no repository; if you expected backups there, the location is wrong. Create an empty one?", args[0])
+			case err != nil && strings.Contains(err.Error(), `unknown field "no_create"`): // an earlier orchd has no code for this
+				question = fmt.Sprintf("This release of orchd cannot check first. If %s has no repository, create an empty one?", args[0])
+			default:
+				return err
+			}
+			if err := a.confirm(cmd, false, question); err != nil {
+				return err
+			}
+			request.NoCreate = false
+			return run()
 		},
 	}
 	f := cmd.Flags()
@@ -68,6 +89,7 @@ func (a *app) backupInitCommand() *cobra.Command {
 	f.StringVar(&credentialsFile, "credentials-file", "", "File that sets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (- for stdin)")
 	f.BoolVar(&request.InstanceRole, "instance-role", false, "Let each node use the IAM role of its EC2 instance")
 	f.BoolVar(&request.Replace, "replace", false, "Replace the cluster's repository with this one; no backup is copied or deleted")
+	f.BoolVarP(&yes, "yes", "y", false, "With --password-file, do not prompt before creating a repository")
 	cmd.MarkFlagsMutuallyExclusive("credentials-file", "instance-role")
 	return cmd
 }
@@ -128,6 +150,9 @@ func (a *app) initBackups(ctx context.Context, c *api.Client, request api.Backup
 	result, err := c.InitBackups(ctx, request)
 	if err != nil {
 		return err
+	}
+	if result.Missing {
+		return errRepositoryMissing
 	}
 	var text strings.Builder
 	if result.Created {

@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/docker/go-units"
@@ -18,7 +20,10 @@ const noRepositoryHint = "the cluster has no backup repository; run 'orchctl bac
 func (a *app) backupStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the backup repository, and each volume's newest backup", Args: cobra.NoArgs,
-		Long:    "Show the backup repository, whether each node can open it now, and each volume's newest backup.",
+		Long: `Show the backup repository, whether each node can open it now, and each volume's newest backup.
+
+The command fails if a node that is up cannot open the repository, if a volume's last standby copy,
+backup, verification or pruning has failed, or if one is overdue.`,
 		Example: "  orchctl backup status\n  orchctl backup status -o json | jq '.nodes[], .volumes[] | select(.error)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -26,10 +31,74 @@ func (a *app) backupStatusCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.print(status, func(w io.Writer) { repositoryTables(w, status) })
+				volumes, err := c.Volumes(ctx, false)
+				if err != nil {
+					return err
+				}
+				addStageErrors(status.Volumes, volumes)
+				if err := a.print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
+					return err
+				}
+				for _, v := range status.Volumes {
+					a.warnOfBackup(v.Name, v.Warning)
+				}
+				return repositoryError(status)
 			})
 		},
 	}
+}
+
+// warnOfBackup prints a warning about a volume's backups, unless it is empty.
+func (a *app) warnOfBackup(volume, warning string) {
+	if warning != "" {
+		fmt.Fprintf(a.stderr, "warning: volume %s: %s\n", volume, warning)
+	}
+}
+
+// addStageErrors gives each volume that has no error of the repository that of its first stage that
+// has failed or is overdue. Without a new standby copy there is no new backup either.
+func addStageErrors(list []api.RepositoryVolume, volumes []api.VolumeInfo) {
+	for i, v := range list {
+		at := slices.IndexFunc(volumes, func(info api.VolumeInfo) bool { return info.Recorded && info.Matches(v.Name) })
+		if at < 0 {
+			continue
+		}
+		p := volumes[at].Protection
+		list[i].Error = cmp.Or(v.Error, stageError("standby copy", p.Copy), stageError("backup", p.Backup), stageError("verification", p.Verification))
+	}
+}
+
+func stageError(name string, stage *api.BackupStageInfo) string {
+	switch {
+	case stage != nil && stage.Failure != "":
+		return name + ": " + stage.Failure
+	case stage != nil && stage.Overdue:
+		return "the " + name + " is overdue; see 'orchctl status'"
+	}
+	return ""
+}
+
+// repositoryError returns the first error of a status. It repeats the text, because the output may be
+// JSON, or discarded by cron.
+func repositoryError(status api.RepositoryStatus) error {
+	var problems []string
+	for _, n := range status.Nodes {
+		if n.Error != "" {
+			problems = append(problems, fmt.Sprintf("node %s cannot use the repository: %s", n.Node, n.Error))
+		}
+	}
+	for _, v := range status.Volumes {
+		if reason := cmp.Or(v.Error, v.PruneError); reason != "" {
+			problems = append(problems, fmt.Sprintf("volume %s: %s", v.Name, reason))
+		}
+	}
+	switch len(problems) {
+	case 0:
+		return nil
+	case 1:
+		return errors.New(problems[0])
+	}
+	return fmt.Errorf("%s, among them: %s", plural(len(problems), "error"), problems[0])
 }
 
 func repositoryTables(w io.Writer, status api.RepositoryStatus) {
@@ -86,6 +155,7 @@ need not exist.`,
 				if err := a.print(list, func(w io.Writer) { backupTable(w, list) }); err != nil {
 					return err
 				}
+				a.warnOfBackup(list.Volume, list.Warning)
 				switch {
 				case list.Error != "":
 					return fmt.Errorf("cannot list the backups in %s: %s", list.Repository, list.Error)

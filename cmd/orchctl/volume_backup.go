@@ -47,7 +47,6 @@ scope replica means all its replicas. Ctrl-C only stops the waiting.`,
 
 func (a *app) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, wait time.Duration) error {
 	result := backupResult{BackupRequest: req, Done: true}
-	shown, shownAt := "", time.Now()
 	fetch := func(c *api.Client, ctx context.Context) ([]api.BackupProgress, error) {
 		return c.BackupProgress(ctx, name, req.After)
 	}
@@ -65,14 +64,13 @@ func (a *app) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req 
 				pending = prefix + p.Pending
 			}
 		}
-		if pending != "" && pending != shown && time.Since(shownAt) >= progressInterval {
-			fmt.Fprintln(a.stderr, pending)
-			shown, shownAt = pending, time.Now()
-		}
 		return pending, nil
 	})
 	if err != nil {
 		return fmt.Errorf("back up volume %s: %w", name, err)
+	}
+	for _, p := range result.Results {
+		a.warnOfBackup(p.Name, p.Warning)
 	}
 	return a.print(result, func(w io.Writer) {
 		for _, p := range result.Results {

@@ -18,6 +18,9 @@ import (
 // restoreRequestTimeout is added to --timeout, because planning a restore may read the repository.
 const restoreRequestTimeout = 90 * time.Second
 
+// stallCheckInterval is the time between two looks at the status during a restore.
+const stallCheckInterval = time.Minute
+
 // restoreResult is what `volume restore` prints as JSON.
 type restoreResult struct {
 	api.RestorePlan
@@ -83,6 +86,7 @@ func (a *app) restoreVolume(cmd *cobra.Command, c *api.Client, name string, req 
 		return err
 	}
 	a.describeRestore(shown)
+	a.warnOfNewerDamage(cmd.Context(), c, req.From, shown.Volumes[0].From)
 	target := cmp.Or(req.As, name)
 	if err := a.confirm(cmd, yes || len(shown.Replaces)+len(shown.Pauses) == 0, fmt.Sprintf("Replace the data of %s?", target)); err != nil {
 		return err
@@ -100,6 +104,18 @@ func (a *app) restoreVolume(cmd *cobra.Command, c *api.Client, name string, req 
 		return fmt.Errorf("restore volume %s: %w", target, err)
 	}
 	return a.printResult(restoreResult{plan, true}, "volume %s was restored and is ready on %s", target, plan.Node)
+}
+
+// warnOfNewerDamage warns if the cluster chose the newest backup although a snapshot cannot be read,
+// which may be a newer one.
+func (a *app) warnOfNewerDamage(ctx context.Context, c *api.Client, requested string, chosen fsm.RestoreSource) {
+	if requested != "" || chosen.Backup == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.timeout+restoreRequestTimeout)
+	defer cancel()
+	list, _ := c.VolumeBackups(ctx, chosen.Key) // the restore itself reports an unreachable repository
+	a.warnOfBackup(chosen.Key, list.Warning)
 }
 
 func describeSource(from fsm.RestoreSource, now int64) string {
@@ -131,8 +147,7 @@ func (a *app) describeRestore(plan api.RestorePlan) {
 // waitForVolumeRestore waits until a restore has ended, and its node has put the data in place.
 func (a *app) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan api.RestorePlan, wait time.Duration) error {
 	deadline := time.Now().Add(wait)
-	var shown string
-	err := pollUntil(cmd.Context(), a, c, deadline, wait, (*api.Client).Restores, func(list []fsm.VolumeRestore) (string, error) {
+	err := pollUntil(cmd.Context(), a, c, deadline, wait, a.restoresWithStalls(plan), func(list []fsm.VolumeRestore) (string, error) {
 		i := slices.IndexFunc(list, func(r fsm.VolumeRestore) bool { return r.Request == plan.Request })
 		switch {
 		case i < 0:
@@ -141,29 +156,57 @@ func (a *app) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan api.R
 			return "", errors.New(list[i].Reason + "; no data were replaced")
 		case list[i].Phase == fsm.RestoreDone:
 			return "", nil
-		case list[i].Progress() != shown:
-			shown = list[i].Progress()
-			fmt.Fprintln(a.stderr, shown)
 		}
-		return shown, nil
+		return list[i].Progress(), nil
 	})
 	if err != nil {
 		return err
 	}
 	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
+	listed := map[string]bool{}
 	return pollUntil(cmd.Context(), a, c, deadline, wait, fetch, func(list []api.VolumeInfo) (string, error) {
-		for _, restored := range plan.Volumes {
-			switch v, _ := findVolume(list, restored.Key); {
-			case v.Epoch <= restored.Epoch:
-				return "the node does not list the restored volume yet", nil
-			case v.Status == api.VolumeMissing:
-				return "", fmt.Errorf("%s could not put the data in place: see the log of its orchd", v.Node)
-			case v.Status != api.VolumeReady && v.Status != api.VolumeMoving:
-				return v.Message, nil
+		return checkRestored(plan, list, listed)
+	})
+}
+
+// checkRestored returns what the volumes of a finished restore wait for. listed has the keys that an
+// earlier list had.
+func checkRestored(plan api.RestorePlan, list []api.VolumeInfo, listed map[string]bool) (pending string, err error) {
+	for _, restored := range plan.Volumes {
+		v, _ := findVolume(list, restored.Key)
+		switch {
+		case !v.Recorded && listed[restored.Key]:
+			return "", fmt.Errorf("%s was removed meanwhile", restored.Key)
+		case v.Epoch <= restored.Epoch:
+			pending = "the node does not list the restored volume yet"
+		case v.Status == api.VolumeMissing:
+			return "", fmt.Errorf("%s could not put the data in place: see the log of its orchd", v.Node)
+		case v.Status == api.VolumeNodeDown:
+			return "", fmt.Errorf("%s has the restored data, and went down: start it, or restore again with --node", v.Node)
+		case v.Status != api.VolumeReady && v.Status != api.VolumeMoving:
+			pending = v.Message
+		}
+		listed[restored.Key] = v.Recorded
+	}
+	return pending, nil
+}
+
+// restoresWithStalls returns a fetch for poll, which also prints it when status reports the restore as stalled.
+func (a *app) restoresWithStalls(plan api.RestorePlan) func(*api.Client, context.Context) ([]fsm.VolumeRestore, error) {
+	checkedAt := time.Now()
+	return func(c *api.Client, ctx context.Context) ([]fsm.VolumeRestore, error) {
+		list, err := c.Restores(ctx)
+		if err == nil && time.Since(checkedAt) >= stallCheckInterval {
+			checkedAt = time.Now()
+			status, _ := c.Status(ctx) // the next check tries again
+			for _, i := range status.Impaired {
+				if i.What == "restore" && slices.Contains(strings.Split(i.Subject, ", "), plan.Volumes[0].Key) {
+					fmt.Fprintf(a.stderr, "warning: %s; %s\n", i.Reason, i.Meaning)
+				}
 			}
 		}
-		return "", nil
-	})
+		return list, err
+	}
 }
 
 func (a *app) cancelVolumeRestore(ctx context.Context, c *api.Client, name string) error {
@@ -192,6 +235,7 @@ func (a *app) writeDump(ctx context.Context, c *api.Client, name, from string) e
 	for _, warning := range plan.Warnings {
 		fmt.Fprintln(a.stderr, "warning:", warning)
 	}
+	a.warnOfNewerDamage(ctx, c, from, source)
 	out := &countingWriter{w: a.stdout}
 	err = c.DownloadDump(ctx, name, cmp.Or(source.Backup, api.FromStandby), out)
 	if err != nil && out.written > 0 {

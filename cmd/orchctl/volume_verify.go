@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +56,7 @@ standby copy is tested. This also happens once a day by itself.`,
 	return cmd
 }
 
-// checkVerifications returns what is still pending, or else the failures. Only a verification that
+// checkVerifications returns the failures, or else what is still pending. Only a verification that
 // began after the request counts.
 func checkVerifications(requested, list []api.VerificationInfo) (pending string, err error) {
 	for _, request := range requested {
@@ -64,16 +65,16 @@ func checkVerifications(requested, list []api.VerificationInfo) (pending string,
 		case i < 0:
 			return "", fmt.Errorf("%s was removed meanwhile", request.Volume)
 		case list[i].Ended <= request.Index && list[i].Node != "":
-			return fmt.Sprintf("%s is being verified on %s", request.Volume, list[i].Node), nil
+			pending = fmt.Sprintf("%s is being verified on %s", request.Volume, list[i].Node)
 		case list[i].Ended <= request.Index:
-			return fmt.Sprintf("the verification of %s has not started; 'orchctl status' shows why", request.Volume), nil
+			pending = cmp.Or(pending, fmt.Sprintf("the verification of %s has not started; 'orchctl status' shows why", request.Volume))
 		case list[i].Failure != "" && len(requested) == 1:
 			err = errors.New(list[i].Failure)
 		case list[i].Failure != "":
 			err = errors.Join(err, fmt.Errorf("%s: %s", request.Volume, list[i].Failure))
 		}
 	}
-	return "", err
+	return pending, err
 }
 
 // protectionColumns returns the cells COPY, BACKUP and VERIFIED of `volume ls`, each ending in a tab.

@@ -28,6 +28,13 @@ func TestOnlyAVerificationAfterTheRequestCounts(t *testing.T) {
 	}
 }
 
+func TestAFailedVerificationEndsTheWaitForOtherReplicas(t *testing.T) {
+	requested := []api.VerificationInfo{{Volume: "db.1", Index: 10}, {Volume: "db.2", Index: 10}}
+	if _, err := checkVerifications(requested, []api.VerificationInfo{{Volume: "db.1"}, {Volume: "db.2", Ended: 13, Failure: "corrupt"}}); err == nil {
+		t.Error("the wait goes on after db.2 has failed")
+	}
+}
+
 func TestVolumeTableShowsAgesOnlyWithABackup(t *testing.T) {
 	list := []api.VolumeInfo{{Name: "cache", Message: "ready"}}
 	var narrow, wide strings.Builder
