@@ -214,7 +214,7 @@ func sameSpec(ctx context.Context, c *api.Client, current, s fsm.Spec) (bool, er
 	if reflect.DeepEqual(current, s) || !s.HasSecrets() {
 		return reflect.DeepEqual(current, s), nil
 	}
-	p, err := c.Plan(ctx, s, api.ApplyOptions{Shadowed: true})
+	p, err := c.Plan(ctx, s, api.ApplyOptions{Shadowed: true, KeepImage: true})
 	return p.Idle(), err
 }
 
@@ -259,7 +259,7 @@ func restoreService(ctx context.Context, c *api.Client, s, old fsm.Service) erro
 			return err
 		}
 	}
-	if err := c.Apply(ctx, s.Spec, api.ApplyOptions{Shadowed: true, Stopped: s.Stopped}); err != nil {
+	if err := c.Apply(ctx, s.Spec, api.ApplyOptions{Shadowed: true, KeepImage: true, Stopped: s.Stopped}); err != nil {
 		return err
 	}
 	if err := c.Scale(ctx, s.Name, s.Manual); err != nil || s.Stopped || !old.Stopped {

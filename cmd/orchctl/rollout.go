@@ -62,14 +62,20 @@ func (a *app) restartCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1),
 		Long: `Restart a service's containers with a rolling update. A service that runs once, or has
-completed, runs again.`,
+completed, runs again.
+
+The service keeps its image, even if the tag now points to another. 'orchctl apply' deploys that one.`,
 		Example: "  orchctl restart acts\n  orchctl restart acts --wait 5m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.Restart(ctx, args[0], why); err != nil {
+				r, err := c.RestartService(ctx, args[0], why)
+				if err != nil {
 					return err
 				}
-				err := a.printResult(map[string]string{"restarted": args[0]},
+				if r.Note != "" {
+					fmt.Fprintln(a.stderr, "note:", r.Note)
+				}
+				err = a.printResult(map[string]string{"restarted": args[0]},
 					"restarting the containers of %s one at a time%s", args[0], historyAdvice(args[0], wait))
 				if err != nil || wait == 0 {
 					return err
