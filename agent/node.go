@@ -178,7 +178,8 @@ func (n *Node) newAPIServer() *api.Server {
 	backend := api.Backend{
 		State: m.Views, Proposer: m.Proposer, Upgrader: m.Proposer,
 		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer,
-		Status: n.status, Logs: n.logs, Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
+		Status: n.status, Logs: redactingLogs{n.logs, n.member.Keyring.Unseal},
+		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.leases,

@@ -271,7 +271,7 @@ func (c *Client) CrashLogs(ctx context.Context, q LogQuery) (logs []CrashLog, er
 
 func (q LogQuery) encode() string {
 	v := url.Values{"service": {q.Service}, "number": {strconv.Itoa(q.Number)}, "tail": {strconv.Itoa(q.Tail)}}
-	for name, on := range map[string]bool{"follow": q.Follow, "local": q.Local, "times": q.Times, "before": q.Before} {
+	for name, on := range map[string]bool{"follow": q.Follow, "local": q.Local, "times": q.Times, "before": q.Before, "redact": q.Redact} {
 		if on {
 			v.Set(name, "1")
 		}

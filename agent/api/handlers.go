@@ -111,7 +111,7 @@ func checkLogSource(v *fsm.State, q LogQuery) error {
 func logQuery(r *http.Request) (LogQuery, error) {
 	set := func(name string) bool { return r.URL.Query().Get(name) == "1" }
 	q := LogQuery{Service: r.URL.Query().Get("service"), Follow: set("follow"), Local: set("local"), Times: set("times"),
-		Before: set("before")}
+		Before: set("before"), Redact: set("redact")}
 	var errs [3]error
 	var since int
 	q.Number, errs[0] = queryInt(r, "number")

@@ -28,6 +28,7 @@ type LogQuery struct {
 	Since   time.Time
 	Times   bool // prefix each line with its timestamp
 	Before  bool // only the last before command
+	Redact  bool // only the last lines, without secrets and escape sequences, as in a reason
 }
 
 // CrashLog is the last output of a dead container, and how it exited.

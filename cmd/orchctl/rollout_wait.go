@@ -118,7 +118,9 @@ func (a *app) checkRollout(ctx context.Context, c *api.Client, w *rolloutWatch, 
 	case r.RunFailed:
 		ctx, cancel := context.WithTimeout(ctx, a.timeout)
 		defer cancel()
-		_ = c.Logs(ctx, api.LogQuery{Service: w.service, Tail: failedRunLines}, a.stderr) // the error names the command
+		var output strings.Builder
+		_ = c.Logs(ctx, api.LogQuery{Service: w.service, Tail: failedRunLines, Redact: true}, &output) // the error names the command
+		fmt.Fprint(a.stderr, fsm.PlainText(output.String()))                                           // an older node ignores Redact
 		return "", fmt.Errorf("%s; see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[2]s'", r.Reason, w.service)
 	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
 		w.rolling = true

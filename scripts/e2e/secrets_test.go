@@ -49,6 +49,11 @@ func TestSecretArgumentsReachOnlyTheContainer(t *testing.T) {
 
 	c.runScript("exec", ": > /tmp/sick")
 	shown += apply("name: other\nservices: {broken: {image: IMAGE, entrypoint: ['/${FROM_FILE}']}}\n")
+	// The output of a failed run goes into the log of a CI job.
+	migration, err := c.WriteSpec("migration", "name: migration\nimage: "+c.image+"\nrun_once: true\nsecret_env: {PW: migrate-pw}\n"+
+		`entrypoint: [/bin/sh, -c, 'printf "\033[2Jdenied $PW\n"; exit 1']`)
+	c.must(err)
+	c.expectRejected("migration/1 | denied (secret)", "apply", "--yes", "--wait", "50s", "-f", migration)
 	c.awaitOutput("checked (secret)", "events")
 	c.awaitOutput("/(secret)", "events")
 	for _, command := range []string{"get", "ps", "status", "events"} {
