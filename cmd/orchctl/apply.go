@@ -205,6 +205,7 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 	for i, spec := range specs {
 		plans[i].UnaskedPort80 = parsed.unaskedPort80 != "" && servesPort80(spec)
 		noteUnreadDatabaseImage(&plans[i].Plan, spec)
+		noteStopFirst(&plans[i].Plan, spec)
 	}
 	if o.prune {
 		return appendDeletions(cmd.Context(), a.timeout, c, specs, parsed.skipped, plans)

@@ -1,0 +1,22 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestPlanShowsStopFirstOfStatefulImages(t *testing.T) {
+	serveImageVolumes(t, fsm.NewestLevel)
+	for keys, want := range map[string]bool{
+		"image: 'redis:7'": true,
+		"image: 'redis:7', x-orch: {rollout: {order: start-first}}": false,
+		"image: unknown": false,
+	} {
+		writeTestFile(t, "compose.yaml", "services: {queue: {"+keys+"}}\n")
+		if out := mustRun(t, "apply", "--dry-run"); strings.Contains(out, "replaced stop-first") != want {
+			t.Errorf("%s: want stop-first in the plan: %t\n%s", keys, want, out)
+		}
+	}
+}
