@@ -23,7 +23,8 @@ const restoreHelp = `Restore the services in a snapshot: their specs and manuall
 
 Containers start as for a new service, with new numbers and ports. The old cluster's nodes,
 users, turns, request counts and events are not restored. Services that are not in the snapshot
-are left alone, and a stopped service stays stopped. It is safe to repeat a restore.
+are left alone, and a stopped service stays stopped. Volumes keep their current backup settings,
+once the cluster has finished its upgrade. It is safe to repeat a restore.
 
 A snapshot does not contain volume data. A volume of scope cluster or replica that had data does
 not start empty: its services wait until a node has its directory, or until you import it.
@@ -58,7 +59,8 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				if v, err = decryptSecrets(v, current.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
-				v = withEffectiveScale(v)
+				saved := withEffectiveScale(v)
+				v = withCurrentSettings(saved, current)
 				plan, err := restorePlan(ctx, c, v, current)
 				if err != nil {
 					return err
@@ -71,6 +73,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				if err := a.printRestorePlan(m, current.ClusterID, plan, volumes); err != nil {
 					return err
 				}
+				a.warnOfBackupChanges(saved, v, current, plan)
 				a.warnOfTakeovers(v, current)
 				a.warnOfMissingTargets(v, current)
 				if len(skipped) > 0 && !yes {
@@ -262,8 +265,5 @@ func restoreService(ctx context.Context, c *api.Client, s, old fsm.Service) erro
 	if err := c.Apply(ctx, s.Spec, api.ApplyOptions{Shadowed: true, KeepImage: true, Stopped: s.Stopped}); err != nil {
 		return err
 	}
-	if err := c.Scale(ctx, s.Name, s.Manual); err != nil || s.Stopped || !old.Stopped {
-		return err
-	}
-	return c.StartService(ctx, s.Name)
+	return c.Scale(ctx, s.Name, s.Manual)
 }

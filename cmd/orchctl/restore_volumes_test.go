@@ -64,11 +64,11 @@ func TestRestoredStoppedServiceNeverRuns(t *testing.T) {
 	}
 	c.proposeHook.Store(&hook)
 	wantOutput(t, "snapshot restore --yes "+stopped, "add (stopped)", "1 service restored")
+	wantOutput(t, "snapshot restore --yes "+running, "(stopped)", "0 services restored")
 	c.proposeHook.Store(nil)
-	for _, file := range []string{running, stopped} {
-		wantOutput(t, "snapshot restore --yes "+file, "1 service restored")
-		if sv, _ := c.View().Service("web"); sv.Stopped != (file == stopped) {
-			t.Errorf("after %s, stopped = %t", filepath.Base(file), sv.Stopped)
-		}
+	c.commit(fsm.StopService{Service: "web"})
+	wantOutput(t, "snapshot restore --yes "+stopped, "1 service restored")
+	if sv, _ := c.View().Service("web"); !sv.Stopped {
+		t.Error("web runs, want it stopped as in the snapshot")
 	}
 }
