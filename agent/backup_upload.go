@@ -218,6 +218,7 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 		Key: key, Cluster: v.ClusterID, Series: cmp.Or(record.History.Series, standby.ID), Copy: standby.ID,
 		At: time.UnixMilli(standby.At), Bytes: standby.Bytes, Dump: standby.Dump,
 	}
+	s.Project, s.NameInFile = volumeOrigin(v, key)
 	if s.ID, err = repository.Backup(ctx, dir, s); err != nil {
 		return s, fsm.StoredBackup{}, err
 	}
@@ -229,6 +230,22 @@ func (u *backupUploader) storeCopy(ctx context.Context, repository restic.Reposi
 		}
 	}
 	return s, stored, nil
+}
+
+// volumeOrigin returns the project of a volume and the name that the project's file gives it, if it
+// has a project.
+func volumeOrigin(v *fsm.State, key string) (project, nameInFile string) {
+	name, _, _ := fsm.ParseVolumeKey(key)
+	i := slices.IndexFunc(v.Volumes, func(r fsm.VolumeRecord) bool { return r.Name() == name && r.Project != "" })
+	if i < 0 {
+		return "", ""
+	}
+	for plain, separated := range v.SeparatedNames(v.Volumes[i].Project).Volumes {
+		if separated == name {
+			return v.Volumes[i].Project, plain
+		}
+	}
+	return v.Volumes[i].Project, name
 }
 
 // reportStored returns when this node's state has the report. It waits for a leader, because

@@ -33,6 +33,9 @@ type Snapshot struct {
 	Bytes int64
 	// Dump is true if the directory holds the output of a dump command.
 	Dump bool
+	// Project and NameInFile say whose volume it is, for a reader who has only the repository. They
+	// are empty for a volume without a project, and in the backups of earlier releases.
+	Project, NameInFile string
 }
 
 // SameVolume reports whether both are backups of one volume, and not merely of one name.
@@ -45,6 +48,9 @@ func (s Snapshot) tags() string {
 	tags := fmt.Sprintf("volume=%s,cluster=%s,series=%d,copy=%d,bytes=%d", s.Key, s.Cluster, s.Series, s.Copy, s.Bytes)
 	if s.Dump {
 		tags += ",dump"
+	}
+	if s.Project != "" {
+		tags += fmt.Sprintf(",project=%s,name=%s", s.Project, s.NameInFile)
 	}
 	return tags
 }
@@ -74,6 +80,10 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 				s.Copy, _ = strconv.ParseUint(value, 10, 64)
 			case "bytes":
 				s.Bytes, _ = strconv.ParseInt(value, 10, 64)
+			case "project":
+				s.Project = value
+			case "name":
+				s.NameInFile = value
 			case "dump":
 				s.Dump = true
 			}
