@@ -36,12 +36,8 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err := d.ensureImage(ctx, acts.Image); err != nil {
 		return err
 	}
-	for n := 1; n <= d.nodes; n++ {
-		if d.pids[n] == 0 {
-			if err := d.startNode(n, acts.Image); err != nil {
-				return err
-			}
-		}
+	if err := d.startNodes(ctx, acts.Image); err != nil {
+		return err
 	}
 	first, err := d.formCluster(ctx, acts.Image)
 	if err != nil {
@@ -64,6 +60,28 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 		}
 	}
 	return d.printSummary(ctx, first, time.Since(start))
+}
+
+// startNodes starts the nodes that are not running.
+func (d *devCluster) startNodes(ctx context.Context, image string) error {
+	var members []int
+	for n := 1; n <= d.nodes; n++ {
+		if d.pids[n] != 0 {
+			continue
+		}
+		if d.isMember(n) {
+			members = append(members, n)
+		}
+		if err := d.startNode(n, image); err != nil {
+			return err
+		}
+	}
+	for _, n := range members {
+		if err := d.restartIfRemoved(ctx, n, image); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // createAndLockDir creates the cluster's directory if necessary and locks it.

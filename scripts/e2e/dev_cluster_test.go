@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // devCluster is a development cluster, managed by an up and a down command, in a clone or from an
@@ -158,8 +159,26 @@ func TestUpAndDown(t *testing.T) {
 				t.Errorf("after the loss of the last node: n1 was %d, is %d; the last was %d, is %d", first, dev.pid(1), last,
 					dev.pid(nodes))
 			}
+			if nodes == 3 {
+				dev.checkRemovedNodeRejoins()
+			}
 			dev.stopAndCheck(engine)
 		})
+	}
+}
+
+// checkRemovedNodeRejoins removes n3 while it is down, which it learns only when up starts it.
+func (c *devCluster) checkRemovedNodeRejoins() {
+	c.t.Helper()
+	if err := syscall.Kill(c.pid(3), syscall.SIGKILL); err != nil {
+		c.t.Fatal(err)
+	}
+	testutil.WaitFor(c.t, "n3 is removed", func() bool {
+		_, err := c.run([]string{"bin/orchctl", "--addr", "run/node1/orchd.sock", "node", "rm", "n3"})
+		return err == nil
+	})
+	if out := c.start(); len(c.urls) != 3 || !strings.Contains(out, "Node n3 was removed") {
+		c.t.Errorf("want three nodes, and a note that n3 rejoins:\n%s", out)
 	}
 }
 
