@@ -20,6 +20,7 @@ import (
 const (
 	firstRelease  = "5c3e340"
 	secondRelease = "d53ce8a"
+	thirdRelease  = "dff53afc"
 )
 
 // buildReleaseMu ensures that each release is built only once.
@@ -28,9 +29,14 @@ var buildReleaseMu sync.Mutex
 // buildRelease builds the orchd of an earlier release.
 func buildRelease(t *testing.T, ctx context.Context, commit string) string {
 	t.Helper()
+	return buildReleasedProgram(t, ctx, commit, "orchd")
+}
+
+func buildReleasedProgram(t *testing.T, ctx context.Context, commit, program string) string {
+	t.Helper()
 	buildReleaseMu.Lock()
 	defer buildReleaseMu.Unlock()
-	binary := filepath.Join(binaries.Dir, commit, "orchd")
+	binary := filepath.Join(binaries.Dir, commit, program)
 	if _, err := os.Stat(binary); err == nil {
 		return binary
 	}
@@ -39,7 +45,7 @@ func buildRelease(t *testing.T, ctx context.Context, commit string) string {
 	if out, err := exec.CommandContext(ctx, "git", "-C", "../..", "archive", "-o", sources, commit).CombinedOutput(); err != nil {
 		t.Skipf("this checkout does not have the release %s (git fetch --unshallow): %v: %s", commit, err, out)
 	}
-	for _, args := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", binary, "./cmd/orchd"}} {
+	for _, args := range [][]string{{"tar", "-xf", sources}, {"go", "build", "-o", binary, "./cmd/" + program}} {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir, cmd.Env = dir, testutil.StaticBuildEnv()
 		if out, err := cmd.CombinedOutput(); err != nil {
