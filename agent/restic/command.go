@@ -153,13 +153,13 @@ func (r Repository) run(ctx context.Context, in invocation) error {
 	if err = cmd.Wait(); err == nil {
 		forget()
 	}
-	switch {
+	switch full := r.fullReason(string(stderr.text)); {
+	case err != nil && full != "" && (ctx.Err() == nil || context.Cause(ctx) == errRetries):
+		return fmt.Errorf("%w (%s)", ErrFull, full)
 	case ctx.Err() != nil && stderr.reason() != "": // such as the request that restic was retrying
 		return fmt.Errorf("restic %s: %w: %s", in.args[0], context.Cause(ctx), stderr.reason())
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic %s: %w", in.args[0], context.Cause(ctx))
-	case err != nil && r.fullReason(string(stderr.text)) != "":
-		return fmt.Errorf("%w (%s)", ErrFull, r.fullReason(string(stderr.text)))
 	case err != nil:
 		return failure(in.args[0], cmd.ProcessState, stderr)
 	}

@@ -109,6 +109,20 @@ func TestForgetFailsIfTheSnapshotStays(t *testing.T) {
 	}
 }
 
+func TestForgetGivesUpOnAFileThatCannotBeDeleted(t *testing.T) {
+	t.Parallel()
+	r := newRepository(t)
+	s := backUp(t, r, newVolume(t), sample)
+	path := snapshotFile(t, r, s.ID)
+	if err := unix.Mount(path, path, "", unix.MS_BIND, ""); err != nil {
+		t.Skip("needs root")
+	}
+	defer unix.Unmount(path, unix.MNT_DETACH)
+	if err := r.Forget(t.Context(), []string{s.ID}); !errors.Is(err, errRetries) || countLocks(r) != 0 {
+		t.Errorf("Forget = %v with %d locks left, want errRetries and none", err, countLocks(r))
+	}
+}
+
 func TestMarkedSnapshotIsNoBackup(t *testing.T) {
 	t.Parallel()
 	r, volume := newRepository(t), newVolume(t)

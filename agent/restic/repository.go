@@ -108,7 +108,8 @@ func (r Repository) Forget(ctx context.Context, ids []string) error {
 		return nil
 	}
 	for chunk := range slices.Chunk(ids, maxForget) {
-		err := r.runLocking(ctx, invocation{args: append([]string{"forget", "--quiet"}, chunk...)})
+		// While restic retries, its lock blocks every backup.
+		err := r.runLocking(ctx, invocation{args: append([]string{"forget", "--quiet"}, chunk...), maxRetries: maxQueryRetries})
 		if errors.Is(err, ErrFull) && r.Location.IsDirectory() {
 			err = r.removeSnapshotFiles(chunk)
 		}
