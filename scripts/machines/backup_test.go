@@ -26,7 +26,7 @@ orchctl volume restore store --from $id --as restored --node `+m.Instance+` --wa
 	s.runOn(m, "orchctl volume rm restored --yes")
 
 	s.runOn(m, `password=$(aws s3 --region us-east-1 --endpoint-url $AWS_ENDPOINT_URL_S3 cp s3://lab-notices/backup.password -)
-{ journalctl; orchctl events; orchctl backup status -o json; orchctl volume ls -o json; } >/tmp/shown
+{ journalctl; orchctl events; orchctl backup status -o json 2>&1 || true; orchctl volume ls -o json; } >/tmp/shown
 if grep -rlF -e a-secret-of-the-lab -e "$password" /tmp/shown /var/lib/orchd; then exit 1; fi
 if grep 'systemd did not start the watchdog' /tmp/shown; then exit 1; fi`)
 }
