@@ -147,7 +147,11 @@ func (s *logService) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Contai
 		out := lines.prefixed(fmt.Sprintf("%s/%d | ", row.Service, row.Number))
 		defer out.flush()
 		options := worker.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}
-		return s.worker.Logs(ctx, row.Service, row.Number, options, out)
+		err := s.worker.Logs(ctx, row.Service, row.Number, options, out)
+		if errors.Is(err, worker.ErrNoContainer) && !q.Follow { // no output is missing, so the query has not failed
+			_, err = fmt.Fprintln(lines.prefixed("orchd: "), err)
+		}
+		return err
 	}
 	read := func(ctx context.Context, q api.LogQuery, w io.Writer) error {
 		c, err := s.peers.Client(row.Node)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -120,6 +119,7 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 			return err
 		}
 		plans, err := a.preparePlans(cmd, c, parsed, specs, o)
+		parsed.report.print(a.stderr, err == nil && !o.dry && allIdle(plans))
 		if err != nil {
 			return err
 		}
@@ -248,15 +248,8 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 	o api.ApplyOptions, waits bool) error {
 	json := a.output == "json"
 	if !json {
-		for _, p := range plans {
-			if p.Dropped {
-				fmt.Fprintf(a.stdout, "service %s is no longer in the file: it will be drained and removed; its volumes are kept\n",
-					p.Service)
-				continue
-			}
-			if err := a.print(nil, func(w io.Writer) { planTable(w, p, len(plans) > 1) }); err != nil {
-				return err
-			}
+		if err := a.printPlans(plans); err != nil {
+			return err
 		}
 	}
 	a.printBackupLosses(plans)

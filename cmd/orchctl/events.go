@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -28,7 +29,11 @@ func (a *app) eventsCommand() *cobra.Command {
 			if a.output == "table" {
 				out = &lineWriter{each: func(line []byte) error { return printEvent(a.stdout, line) }}
 			}
-			return c.Events(cmd.Context(), follow, since, out)
+			err = c.Events(cmd.Context(), follow, since, out)
+			if err == nil && follow && cmd.Context().Err() == nil {
+				return errors.New("the node has ended the stream, probably because orchd is stopping: run the command again")
+			}
+			return err
 		},
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Follow new events")

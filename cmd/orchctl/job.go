@@ -149,6 +149,8 @@ func (a *app) waitForRun(cmd *cobra.Command, c *api.Client, service, job, reques
 			return "", err
 		case i < 0 && j.Stopped:
 			return "", errors.New("its service was stopped; the run starts when the service does")
+		case i < 0 && j.Request != request:
+			return "", errors.New("the request is gone, because the job was removed or later runs have replaced its result")
 		case i < 0:
 			return "it has not started; 'orchctl status' shows why", nil
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -78,6 +79,10 @@ func copyCompleteLogs(ctx context.Context, c *api.Client, q api.LogQuery, out io
 	err := c.Logs(ctx, q, &lineWriter{each: func(line []byte) error {
 		if reason, ok := strings.CutPrefix(string(line), "orchd: log stream of "+q.Service+" failed: "); ok {
 			failures = append(failures, fmt.Errorf("the logs are incomplete: %s", reason))
+			return nil
+		}
+		if len(failures) > 0 && !bytes.Contains(line, []byte(" | ")) { // each further failure has a line
+			failures = append(failures, errors.New(string(line)))
 			return nil
 		}
 		_, err := fmt.Fprintf(out, "%s\n", line)

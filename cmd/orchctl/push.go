@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -161,8 +162,11 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit time.Duration) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for {
+	for progress := a.newProgress(); ; {
 		list, err := c.Images(ctx, false)
+		if errors.As(err, new(*api.Error)) {
+			return 0, err
+		}
 		i := slices.IndexFunc(list, func(i api.ImageInfo) bool { return i.Key == key })
 		var missing []string
 		has, failed := 0, 0
@@ -187,6 +191,7 @@ func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit
 					plural(has, "node"), strings.Join(missing, "; "))
 			}
 		}
+		progress.show(cmp.Or(strings.Join(missing, "; "), "the node has not listed the image"))
 		select {
 		case <-time.After(rolloutPollInterval / 5):
 		case <-ctx.Done():

@@ -28,6 +28,8 @@ type rolloutWatch struct {
 	revision uint64
 	// earlier is set if an earlier command has created the revision.
 	earlier bool
+	// revived is set for a service that was being deleted. It may be kept without a new revision.
+	revived bool
 	history []api.RevisionInfo // newest first; nil if the service is gone
 	rolling bool               // it was seen in progress
 	waiting string             // the dependencies that were last reported
@@ -42,11 +44,8 @@ func (a *app) waitForRollouts(cmd *cobra.Command, c *api.Client, plans []applyRe
 		if p.Dropped || p.Stopped || p.Revision == 0 {
 			continue
 		}
-		w := &rolloutWatch{service: p.Service, revision: p.Revision, earlier: !p.Applied}
-		if p.Base != 0 && len(p.Changes) == 0 && !forced {
-			w.revision = p.Base // a service that was being deleted is kept without a new revision
-		}
-		watches = append(watches, w)
+		watches = append(watches, &rolloutWatch{service: p.Service, revision: p.Revision, earlier: !p.Applied,
+			revived: p.Applied && p.Base != 0 && len(p.Changes) == 0 && !forced})
 	}
 	return a.waitForRevisions(cmd.Context(), c, watches, limit)
 }
@@ -99,6 +98,9 @@ func (a *app) waitForRevisions(ctx context.Context, c *api.Client, watches []*ro
 func (a *app) checkRollout(ctx context.Context, c *api.Client, w *rolloutWatch, s watchedService) (pending string, err error) {
 	if err := s.checkIntent(false); err != nil || len(w.history) == 0 {
 		return "", fmt.Errorf("revision %d was not rolled out: %w", w.revision, cmp.Or(err, errRemovedMeanwhile))
+	}
+	if w.revived {
+		w.revision = min(w.revision, w.history[0].Revision)
 	}
 	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.revision })
 	if i < 0 && w.history[0].Revision > w.revision {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,7 +58,9 @@ func (s watchedService) checkIntent(wantStopped bool) error {
 // progress describes what keeps a service from being healthy and up to date.
 func (s watchedService) progress() string {
 	if i := slices.IndexFunc(s.rows, func(row api.Row) bool { return !row.Status && row.Phase != api.PhaseCompleted }); i >= 0 {
-		return describeRow(s.rows[i])
+		row := s.rows[i]
+		row.Reason = cmp.Or(row.Reason, "not healthy yet")
+		return describeRow(row)
 	}
 	for _, p := range s.cluster.Status.Pending {
 		// These are the texts of pending actions in agent/control.

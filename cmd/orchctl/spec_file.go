@@ -28,6 +28,8 @@ type specFile struct {
 	binds      compose.Binds
 
 	builds []compose.Build
+	// report is held back until the plans show whether anything changes. It is empty if it was printed.
+	report composeReport
 	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
 	unaskedPort80 string
 }
@@ -90,39 +92,34 @@ func (f *fileFlags) read(cmd *cobra.Command) (compose.Input, error) {
 }
 
 // parseSpecFiles parses native spec files, or merges Compose files. For Compose files it prints to
-// stderr how each service is exposed and which settings are ignored.
+// stderr how each service is exposed and which settings are ignored, unless all of them are running.
 func (a *app) parseSpecFiles(ctx context.Context, in compose.Input, readCluster func([]fsm.Spec) compose.Cluster) (specFile, error) {
 	if isCompose, err := in.IsCompose(); err != nil {
 		return specFile{}, err
 	} else if !isCompose {
 		return parseNativeFiles(in.Files)
 	}
-	p, err := compose.ReadFiles(ctx, in, readCluster)
+	running := 0
+	p, err := compose.ReadFiles(ctx, in, func(specs []fsm.Spec) compose.Cluster {
+		cluster := readCluster(specs)
+		running = len(cluster.Running)
+		return cluster
+	})
 	if override := in.UnreadOverrideFile(); override != "" {
 		fmt.Fprintf(a.stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
 	}
 	if err != nil {
 		return specFile{}, err
 	}
-	names := make([]string, len(in.Files))
-	for i, f := range in.Files {
-		names[i] = f.Name
+	report := newComposeReport(&p, in.Files)
+	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt
+		report.print(a.stderr, false)
+		report = composeReport{}
 	}
-	fmt.Fprintf(a.stderr, "Compose project %s, read from %s:\n", p.Name, strings.Join(names, " and "))
-	for _, line := range p.Chosen {
-		fmt.Fprintln(a.stderr, "  "+line)
-	}
-	if limits := p.Limits(); limits != "" {
-		fmt.Fprintln(a.stderr, limits)
-	}
-	for _, line := range p.Notes {
-		fmt.Fprintln(a.stderr, line)
-	}
-	fmt.Fprintln(a.stderr)
 	for i := range p.Specs {
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
-	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
+	return specFile{specs: p.Specs, report: report, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
 		unaskedPort80: p.UnaskedPort80}, nil
 }
 

@@ -85,7 +85,7 @@ func (a *app) startCommand() *cobra.Command {
 }
 
 // maxStartRestarts is how often a container may be restarted before start gives up. With the
-// backoff, that leaves a service about half a minute for a database that starts with it.
+// backoff, that leaves a service most of a minute for a database that starts with it.
 const maxStartRestarts = 6
 
 // startWatch follows a service that was started.

@@ -38,7 +38,7 @@ After that, nodes with the previous release can no longer take part.`,
 						return err
 					}
 					if u.Level == s.Upgrade.Level {
-						return a.printState(true, u, "the cluster is at state level %d, the highest that its nodes support", u.Level)
+						return a.printState(true, u, "the upgrade finished earlier, and the cluster is at state level %d", u.Level)
 					}
 					return a.printResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
 				}

@@ -34,7 +34,12 @@ type waitProgress struct {
 	shownAt time.Time
 }
 
-func (a *app) newProgress() *waitProgress { return &waitProgress{out: a.stderr, shownAt: time.Now()} }
+func (a *app) newProgress() *waitProgress {
+	if a.output == "json" && !isTerminal(a.stderr) { // a script may parse both streams together
+		return &waitProgress{out: io.Discard}
+	}
+	return &waitProgress{out: a.stderr, shownAt: time.Now()}
+}
 
 func (p *waitProgress) show(pending string) {
 	if since := time.Since(p.shownAt); pending != p.shown && since >= progressInterval || since >= progressRepeat {

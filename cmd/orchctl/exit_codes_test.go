@@ -1,0 +1,325 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// exitCase has the arguments with which a command is tested for one rule: exit code 0 means that
+// what the command claims is true now.
+type exitCase struct {
+	// args are valid. The command must fail if the node answers every request with an error.
+	args string
+	// local is set if the command fails before it asks a node, because args are invalid.
+	local bool
+	// unknown name something that the cluster of serveShop does not have. The command must fail.
+	unknown []string
+	// repeats is set if the command with args can be repeated, and must then say that nothing changed.
+	// The first time follows the command in after.
+	repeats bool
+	after   string
+}
+
+// exitCases has every command. Those of aliasedCommands are listed under their top-level names.
+var exitCases = map[string]exitCase{
+	"apply":    {args: "-f web.yaml", unknown: []string{"-f none.yaml"}},
+	"ls":       {},
+	"get":      {unknown: []string{"none", "db none", "db --revision 9"}},
+	"scale":    {args: "web 2", unknown: []string{"none 2"}, repeats: true},
+	"history":  {args: "db", unknown: []string{"none"}},
+	"rollback": {args: "db", unknown: []string{"none", "db --to 9"}},
+	"restart":  {args: "db", unknown: []string{"none", "none --wait 1m"}},
+	"stop":     {args: "web", unknown: []string{"none"}, repeats: true},
+	"start":    {args: "web --wait 0", unknown: []string{"none"}, repeats: true, after: "stop web"},
+	"delete":   {args: "db", unknown: []string{"none", "web none"}, repeats: true},
+	"ps":       {unknown: []string{"none"}},
+	"logs":     {args: "db", unknown: []string{"none", "none --previous", "db --number 9", "db --number 9 --previous"}},
+	"exec":     {args: "db -- true"},
+	"run":      {args: "db -- true"},
+
+	"setup":            {args: "root@127.0.0.1 --addr ./none.sock", local: true},
+	"init":             {},
+	"status":           {},
+	"ui":               {args: "--port -1", local: true},
+	"stats":            {},
+	"events":           {},
+	"notify add":       {args: "http://127.0.0.1:1/hook"},
+	"notify ls":        {},
+	"notify rm":        {args: "ops", unknown: []string{"none"}},
+	"notify test":      {unknown: []string{"none"}},
+	"wireguard on":     {},
+	"wireguard off":    {repeats: true, after: "wireguard on --timeout 400ms"},
+	"wireguard status": {},
+	"upgrade":          {args: "--finish"},
+	"transfer":         {args: "n2", repeats: true},
+
+	"nodes":   {},
+	"join":    {args: "127.0.0.1:1 --token orch1-x"},
+	"leave":   {args: "--abandon-data"},
+	"drain":   {args: "n2", unknown: []string{"n9"}},
+	"undrain": {args: "n2", unknown: []string{"n9"}, repeats: true, after: "drain n2"},
+	"label":   {args: "n1 disk=ssd old-", unknown: []string{"n9 disk=ssd"}, repeats: true},
+	"remove":  {args: "n3", unknown: []string{"n9"}},
+
+	"job ls":   {unknown: []string{"none"}},
+	"job run":  {args: "db/report", unknown: []string{"none/report", "db/none"}},
+	"job logs": {args: "db/report", unknown: []string{"none/report", "db/none"}},
+
+	"volume ls":      {},
+	"volume move":    {args: "data n2", unknown: []string{"none n2", "data n9"}},
+	"volume rm":      {args: "data", unknown: []string{"none"}},
+	"volume export":  {args: "data", unknown: []string{"none"}},
+	"volume import":  {args: "data"},
+	"volume backup":  {args: "data", unknown: []string{"none"}},
+	"volume backups": {args: "data"},
+	"volume restore": {args: "data", unknown: []string{"none"}},
+	"volume verify":  {args: "data", unknown: []string{"none"}},
+
+	"images":          {},
+	"images prune":    {},
+	"push":            {args: "app:1", local: true},
+	"registry login":  {args: "registry.invalid -u ci --password-file web.yaml"},
+	"registry list":   {},
+	"registry logout": {args: "registry.invalid", unknown: []string{"registry.invalid"}},
+
+	"login":         {args: "web.yaml", local: true},
+	"context":       {args: "--remove", local: true, unknown: []string{"none", "none --remove"}},
+	"grant":         {args: "bob --role read"},
+	"revoke":        {args: "bob"},
+	"token show":    {args: "-q"},
+	"token rotate":  {},
+	"trust":         {},
+	"ca rotate":     {},
+	"gossip rotate": {},
+	"cert auto":     {args: "off"},
+	"cert list":     {},
+	"cert put":      {args: "web.yaml"},
+	"cert order":    {args: "shop.invalid"},
+	"cert rm":       {args: "shop.invalid", unknown: []string{"shop.invalid"}},
+
+	"backup init":      {args: "/none/backups"},
+	"backup status":    {},
+	"snapshot save":    {args: "new.snap"},
+	"snapshot inspect": {args: "web.yaml", local: true},
+	"snapshot restore": {args: "shop.snap", unknown: []string{"none.snap"}},
+	"recover":          {},
+
+	"dev up":   {args: "--dir web.yaml/dev --nodes 0", local: true},
+	"dev down": {args: "--dir web.yaml/dev extra", local: true},
+	"chaos":    {args: "crash"},
+	"version":  {},
+	"man":      {args: "web.yaml/pages", local: true},
+}
+
+// serveShop serves three nodes, a service db with a container and a volume on n2, and a service web
+// without containers.
+func serveShop(t *testing.T) *volumeCluster {
+	t.Helper()
+	c := newVolumeCluster(t)
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none.sock"))
+	c.deploy("db", fsm.ScopeCluster, "data")
+	c.start("db", 1, "n2")
+	writeTestFile(t, "web.yaml", "name: web\nimage: web:1\n")
+	mustRun(t, "apply", "-f", "web.yaml")
+	mustRun(t, "snapshot", "save", "shop.snap")
+	return c
+}
+
+// interceptRequests puts a proxy between orchctl and n1. It passes on the requests for which
+// intercept returns false.
+func interceptRequests(t *testing.T, intercept func(http.ResponseWriter, *http.Request) bool) {
+	t.Helper()
+	listener, err := net.Listen("unix", "proxy.sock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := &httputil.ReverseProxy{
+		Rewrite:  func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host },
+		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
+		Transport: &http.Transport{DisableKeepAlives: true,
+			DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }},
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !intercept(w, r) {
+			proxy.ServeHTTP(w, r)
+		}
+	})}
+	go server.Serve(listener)
+	t.Cleanup(func() { server.Close() })
+	t.Setenv("ORCH_ADDR", "./proxy.sock")
+}
+
+// respondAt returns an interceptor that answers one path with a fixed body.
+func respondAt(path, body string) func(http.ResponseWriter, *http.Request) bool {
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == path {
+			io.WriteString(w, body)
+		}
+		return r.URL.Path == path
+	}
+}
+
+func respondWithTimeout(w http.ResponseWriter, _ *http.Request) bool {
+	w.WriteHeader(http.StatusGatewayTimeout)
+	io.WriteString(w, `{"error":{"code":"timeout","message":"the node gave up"}}`)
+	return true
+}
+
+// leafCommands returns the commands that do more than print the help of their subcommands.
+func leafCommands(parent *cobra.Command) (out []*cobra.Command) {
+	for _, cmd := range parent.Commands() {
+		if _, listed := exitCases[commandName(cmd)]; listed || !cmd.HasSubCommands() {
+			out = append(out, cmd)
+		}
+		out = append(out, leafCommands(cmd)...)
+	}
+	return out
+}
+
+func commandName(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "orchctl ") }
+
+// forEachCommand calls f in a subtest for each command, and fails if one has no exitCase.
+func forEachCommand(t *testing.T, f func(t *testing.T, name string, c exitCase)) {
+	for _, cmd := range leafCommands((&app{}).rootCommand()) {
+		name := commandName(cmd)
+		c, listed := exitCases[name]
+		if !listed {
+			c, listed = exitCases[aliasedCommands[name]]
+		}
+		if !listed {
+			t.Errorf("command %q has no entry in exitCases", name)
+			continue
+		}
+		t.Run(name, func(t *testing.T) { f(t, name, c) })
+	}
+}
+
+func TestEveryCommandAcceptsYes(t *testing.T) {
+	for _, flag := range []string{"--yes", "-y"} {
+		for _, cmd := range leafCommands((&app{}).rootCommand()) {
+			if err := cmd.ParseFlags([]string{flag}); err != nil {
+				t.Errorf("%s %s: %v", cmd.CommandPath(), flag, err)
+			}
+		}
+	}
+}
+
+func TestEveryCommandFailsIfTheNodeDoes(t *testing.T) {
+	serveShop(t)
+	interceptRequests(t, respondWithTimeout)
+	forEachCommand(t, func(t *testing.T, name string, c exitCase) {
+		out, err := runCLI(t, strings.Fields(name+" --yes "+c.args)...)
+		if err == nil || !c.local && !strings.Contains(err.Error(), "the node gave up") {
+			t.Errorf("error = %v, want that of the node; output:\n%s", err, out)
+		}
+	})
+}
+
+func TestEveryCommandFailsForUnknownNames(t *testing.T) {
+	serveShop(t)
+	forEachCommand(t, func(t *testing.T, name string, c exitCase) {
+		for _, args := range c.unknown {
+			if out, err := runCLI(t, strings.Fields(name+" --yes "+args)...); err == nil {
+				t.Errorf("%s succeeded:\n%s", args, out)
+			}
+		}
+	})
+}
+
+func TestRepeatedCommandsSayThatNothingChanged(t *testing.T) {
+	forEachCommand(t, func(t *testing.T, name string, c exitCase) {
+		if !c.repeats {
+			return
+		}
+		serveShop(t)
+		if c.after != "" {
+			runCLI(t, strings.Fields(c.after)...) // it need not finish
+		}
+		args := strings.Fields(name + " " + c.args)
+		if out := mustRun(t, args...); strings.Contains(out, "nothing changed") {
+			t.Errorf("first output = %q, want a change", out)
+		}
+		if out := mustRun(t, args...); !strings.HasPrefix(out, "nothing changed: ") || strings.Count(out, "\n") != 1 {
+			t.Errorf("second output = %q, want one line that says that nothing changed", out)
+		}
+		var result map[string]any
+		if out := mustRun(t, append(args, "-o", "json")...); json.Unmarshal([]byte(out), &result) != nil || result["unchanged"] != true || len(result) < 2 {
+			t.Errorf("JSON = %s, want the usual keys and unchanged", out)
+		}
+	})
+}
+
+func TestFailedLookUpIsNotNothingToDo(t *testing.T) {
+	for _, path := range []string{"/v1/events", "/v1/node/report"} {
+		t.Run(path, func(t *testing.T) {
+			serveShop(t)
+			interceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+				return r.URL.Path == path && respondWithTimeout(w, r)
+			})
+			if out := mustRun(t, "scale", "web", "2"); strings.Contains(out, "nothing changed") {
+				t.Errorf("output = %q, want a change", out)
+			}
+		})
+	}
+}
+
+func TestResponsesThatAreNoSuccess(t *testing.T) {
+	expired, _ := json.Marshal(api.JoinToken{Token: "orch1-old", Uses: 1, Expires: time.Unix(1e9, 0)})
+	for _, c := range []struct{ command, path, body, want string }{
+		{"token show -q", "/v1/token", string(expired), "it expired"},
+		{"logs db", "/v1/logs", "db/1 | a\norchd: log stream of db failed: db/2 on n3: no response\n", "incomplete: db/2 on n3"},
+		{"logs db -o json", "/v1/logs", "orchd: log stream of db failed: db/2 on n3: gone\ndb/3 on n3: gone\n", "gone db/3 on n3"},
+		{"logs db --previous", "/v1/last-words", `[{"service":"db","node":"n3","how":"unknown"}]`, "incomplete: node n3"},
+		{"logs none --previous", "/v1/last-words", `[{"service":"none","node":"n3","how":"unknown"}]`, "no such service"},
+		{"events -f", "/v1/events", "", "has ended the stream"},
+		{"get", "/v1/status", "{}", "not in a cluster"},
+		{"version --addr= --context none", "", "", `context "none" not found`},
+	} {
+		t.Run(c.command, func(t *testing.T) {
+			serveShop(t)
+			interceptRequests(t, respondAt(c.path, c.body))
+			if c.path == "" {
+				t.Setenv("ORCH_ADDR", "")
+			}
+			wantRejected(t, c.command, c.want)
+		})
+	}
+}
+
+func TestContainerCannotFailTheLogsCommand(t *testing.T) {
+	serveShop(t)
+	const line = "db/1 | orchd: log stream of db failed: no"
+	interceptRequests(t, respondAt("/v1/logs", line+"\n"))
+	wantOutput(t, "logs db", line)
+}
+
+func TestServiceRemoveTakesSeveralNames(t *testing.T) {
+	c := serveShop(t)
+	out, err := runCLI(t, "service", "rm", "web", "none", "db")
+	wantError(t, err, "service none: no such service")
+	wantText(t, out, "service web is draining", "service db is draining")
+	if slices.ContainsFunc(c.View().Services, func(s fsm.Service) bool { return !s.Removing }) {
+		t.Errorf("services = %+v, want all removed", c.View().Services)
+	}
+}
+
+func TestMoveToTheSameNodeChangesNothing(t *testing.T) {
+	serveShop(t)
+	wantOutput(t, "volume move data n2", "nothing changed: volume data is ready on n2")
+}
