@@ -1,10 +1,13 @@
 package agent
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"orch/agent/api"
 	"orch/fsm"
 )
 
@@ -54,6 +57,26 @@ func TestServiceWithoutHealthyContainerIsImpaired(t *testing.T) {
 		}
 		if problems := observeProblems(v, nil, now).Problems; c.want != "" && len(problems) != 2 { // n1 has not responded
 			t.Errorf("%s: problems to notify of = %+v, want one for web and one for n1", name, problems)
+		}
+	}
+}
+
+func TestEveryViewSaysWhyAServiceHasNoNode(t *testing.T) {
+	n := startCluster(t, "n1")[0]
+	spec := fsm.Spec{Name: "web", Image: "web:1", Nodes: map[string]string{"disk": "sdd"}}.WithDefaults()
+	if err := n.Apply(t.Context(), spec, api.ApplyOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	plan, planErr := n.Plan(t.Context(), spec, api.ApplyOptions{})
+	rows, rowsErr := n.PSAll(t.Context())
+	history, historyErr := n.History(t.Context(), "web")
+	overview, overviewErr := n.Overview(t.Context())
+	if err := errors.Join(planErr, rowsErr, historyErr, overviewErr); err != nil {
+		t.Fatal(err)
+	}
+	for name, view := range map[string]any{"plan": plan, "ps": rows, "history": history, "dashboard": overview.Containers, "status": overview.Status} {
+		if got := fmt.Sprintf("%+v", view); !strings.Contains(got, "no node has disk=sdd") {
+			t.Errorf("%s = %s, want the missing label", name, got)
 		}
 	}
 }
