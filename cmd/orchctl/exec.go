@@ -100,7 +100,8 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 	if oneOff {
 		f.Bool("rm", false, "Accepted for scripts; the container is always removed")
 	}
-	for _, name := range []string{"no-tty", "user", "rm"} {
+	f.BoolP("yes", "y", false, "Accepted for scripts; this command never prompts")
+	for _, name := range []string{"no-tty", "user", "rm", "yes"} {
 		if flag := f.Lookup(name); flag != nil {
 			flag.Value = flagBeforeCommand{flag.Value, f}
 		}

@@ -57,6 +57,8 @@ func TestExecTakesComposeFlags(t *testing.T) {
 		"exec acts -Tu 70 -- id -u":      `["id" "-u" "SQL\n"]`,
 		"exec -itT acts -- sh":           "contradict",
 		"exec acts mysql -u root":        "put -- before mysql",
+		"exec acts apt install -y curl":  "put -- before apt",
+		"exec --yes -T acts psql":        `["psql" "SQL\n"]`,
 		"run acts docker run --rm hello": "put -- before docker",
 	} {
 		if out := runWithStdinFile(t.Context(), pipeWithInput(t, "SQL\n"), args); !strings.Contains(out, want) || strings.Contains(out, "warning") {
