@@ -28,6 +28,8 @@ func (s *State) BackupLosses(after *State) (losses []string) {
 		}
 		if keep := s.currentRetention(name); now.Backup.Keep.keepsLess(keep) {
 			add("keep of volume %s goes from %s to %s, so its backups beyond that are deleted", name, keep, cmp.Or(now.Backup.Keep, defaultRetention))
+		} else if keep == "" && s.AtLevel() >= ProjectLevel && s.hasStoredBackup(name) { // an earlier release did not record its keep
+			add("volume %s has earlier backups, and those beyond keep %s are deleted", name, cmp.Or(now.Backup.Keep, defaultRetention))
 		}
 		if had && was.Backup.Method() != StandbyDump && now.Backup.Method() == StandbyDump {
 			add("the standby copy of volume %s is deleted after the first dump, which you have to load yourself to restore it", name)
@@ -37,6 +39,10 @@ func (s *State) BackupLosses(after *State) (losses []string) {
 		}
 	}
 	return losses
+}
+
+func (s *State) hasStoredBackup(volume string) bool {
+	return slices.ContainsFunc(s.Backups, func(b BackupRecord) bool { return keyCovers(volume, b.Key) && b.History.Newest.ID != "" })
 }
 
 // standbyOutcome says what the leader does with the standby copy of a volume that has no backup.

@@ -118,6 +118,10 @@ func TestRestoredSpecKeepsTheRetentionOfARemovedService(t *testing.T) {
 	if losses := s.BackupLosses(putAll(t, s, earlier)); len(losses) != 1 || !strings.Contains(losses[0], "from 50 to 1") {
 		t.Errorf("applying it loses %q, want the lower keep", losses)
 	}
+	s.Backups[0].History.Keep = "" // as after a backup below ProjectLevel
+	if losses := s.BackupLosses(putAll(t, s, earlier)); len(losses) != 1 || !strings.Contains(losses[0], "beyond keep 1 are deleted") {
+		t.Errorf("without the earlier keep, applying it loses %q, want a warning", losses)
+	}
 }
 
 func TestSpecWithCurrentBackupsIsValid(t *testing.T) {

@@ -71,6 +71,8 @@ type BackupAccess struct {
 	CheckNodes func(context.Context, RepositoryCheck) []RepositoryNode
 	CheckHere  func(context.Context, RepositoryCheck) RepositoryNode
 	// List returns the backups of a key, newest first.
+	//
+	// Deprecated: Use Inventory.
 	List func(ctx context.Context, key string) ([]BackupInfo, error)
 	// Inventory, if set, is used instead of List. It also says why a backup may be missing.
 	Inventory func(ctx context.Context, key string) (list []BackupInfo, warning string, err error)

@@ -26,13 +26,14 @@ func (r Repository) fullReason(stderr string) string {
 }
 
 // removeSnapshotFiles does what `restic forget` does, on a disk that has no room for its lock.
-func (r Repository) removeSnapshotFiles(ids []string) error {
+func (r Repository) removeSnapshotFiles(ctx context.Context, ids []string) error {
+	ids, err := r.snapshotIDs(ctx, ids) // they may be short
 	for _, id := range ids {
 		if err := os.Remove(filepath.Join(r.Location.Address, "snapshots", id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	return nil
+	return err
 }
 
 // CheckSnapshot reads a snapshot and its directories from the repository itself, not from the cache.

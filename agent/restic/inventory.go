@@ -55,6 +55,9 @@ func (r Repository) Inventory(ctx context.Context, key string) (inventory Invent
 	if len(damaged) > 0 {
 		inventory.Damage = r.damageError(damaged)
 	}
+	if inventory.Damage != nil { // a marker may belong to the snapshot that cannot be read
+		inventory.Leftovers = nil
+	}
 	return inventory, err
 }
 

@@ -139,6 +139,27 @@ func TestMarkedSnapshotIsNoBackup(t *testing.T) {
 	}
 }
 
+func TestMarkerOutlivesAnUnreadableSnapshot(t *testing.T) {
+	t.Parallel()
+	r := newRepository(t)
+	incomplete := backUp(t, r, newVolume(t), sample)
+	must(t, r.markIncomplete(t.Context(), "db", incomplete.ID))
+	path := snapshotFile(t, r, incomplete.ID)
+	must(t, errors.Join(os.Chmod(path, 0o600), os.Truncate(path, 50)))
+	if inventory, err := r.Inventory(t.Context(), "db"); err != nil || inventory.Damage == nil || len(inventory.Leftovers) > 0 {
+		t.Errorf("inventory = %+v, %v; want the damage, and nothing to delete", inventory, err)
+	}
+}
+
+func TestSnapshotFileIsRemovedByItsShortID(t *testing.T) {
+	t.Parallel()
+	r, volume := newRepository(t), newVolume(t)
+	kept, expired := snapshotFile(t, r, backUp(t, r, volume, nthCopy(0)).ID), snapshotFile(t, r, backUp(t, r, volume, nthCopy(1)).ID)
+	if err := r.removeSnapshotFiles(t.Context(), []string{filepath.Base(expired)[:ShortID]}); err != nil || exists(expired) || !exists(kept) {
+		t.Errorf("error = %v; want only %s removed", err, expired)
+	}
+}
+
 func TestOnlyTheRepositoryCountsAsFull(t *testing.T) {
 	directory, bucket := Repository{Location: Location{Address: "/mnt/r"}}, Repository{Location: Location{Address: "s3:https://s3.example.com/b"}}
 	for _, c := range []struct {

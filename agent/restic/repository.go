@@ -111,7 +111,7 @@ func (r Repository) Forget(ctx context.Context, ids []string) error {
 		// While restic retries, its lock blocks every backup.
 		err := r.runLocking(ctx, invocation{args: append([]string{"forget", "--quiet"}, chunk...), maxRetries: maxQueryRetries})
 		if errors.Is(err, ErrFull) && r.Location.IsDirectory() {
-			err = r.removeSnapshotFiles(chunk)
+			err = r.removeSnapshotFiles(ctx, chunk)
 		}
 		if err != nil {
 			return err
