@@ -32,7 +32,7 @@ const (
 // while when they reload.
 func failsGuessedCheck(row fsm.Container, sv fsm.Service, o probeState) bool {
 	return o.WasHealthy && !o.TimedOut && isFromCompose(sv.Spec) && time.Duration(sv.Spec.Health.Silence) == guessedCheckDelay &&
-		(sv.SpecOf(row).HealthType() == fsm.HealthTCP || strings.HasPrefix(o.Reason, fallbackMark))
+		(sv.SpecOf(row).HealthType() == fsm.HealthTCP && sv.Spec.Health.Failures == 1 || strings.HasPrefix(o.Reason, fallbackMark))
 }
 
 // hasClosedPort reports whether a row is out of rotation because of planClosedPort.

@@ -90,8 +90,9 @@ func TestWrittenChecksAndExitsReplaceAtOnce(t *testing.T) {
 		change func(*fsm.Spec)
 		fail   func(*fakeCluster, fsm.Container)
 	}{
-		"check in x-orch": {func(s *fsm.Spec) { s.Health.Silence = 0 }, closePort},
-		"spec file":       {func(s *fsm.Spec) { s.ReadOnly = nil }, closePort},
+		"check in x-orch":    {func(s *fsm.Spec) { s.Health.Silence = 0 }, closePort},
+		"failures in x-orch": {func(s *fsm.Spec) { s.Health.Failures = 2 }, closePort},
+		"spec file":          {func(s *fsm.Spec) { s.ReadOnly = nil }, closePort},
 		"healthcheck": {func(s *fsm.Spec) { s.Health.Type, s.Health.Fallback = fsm.HealthImage, fsm.HealthTCP },
 			func(c *fakeCluster, _ fsm.Container) {
 				setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1}, nil })
