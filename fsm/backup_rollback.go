@@ -74,16 +74,22 @@ func (s Spec) withoutBackups() Spec {
 	for i := range s.Volumes {
 		s.Volumes[i].Backup = nil
 	}
-	maps.DeleteFunc(s.SecretArgs, func(name, _ string) bool { return all.namesSecret(name) && !s.namesSecret(name) })
+	namedBefore, namedNow := all.secretReferences(), s.secretReferences()
+	maps.DeleteFunc(s.SecretArgs, func(name, _ string) bool { return namedBefore[name] && !namedNow[name] })
 	if len(s.SecretArgs) == 0 {
 		s.SecretArgs = nil
 	}
 	return s
 }
 
-func (s Spec) namesSecret(name string) bool {
+// secretReferences returns the names of the secrets that any key of s refers to.
+func (s Spec) secretReferences() map[string]bool {
 	text, _ := json.Marshal(s) // every spec in the state was read from JSON
-	return strings.Contains(string(text), "${secret:"+name+"}")
+	names := map[string]bool{}
+	for _, match := range secretReferenceRE.FindAllSubmatch(text, -1) {
+		names[string(match[1])] = true
+	}
+	return names
 }
 
 // adoptSecrets copies the secrets that a command of source names, and returns the command for s. If
@@ -99,7 +105,7 @@ func (s *Spec) adoptSecrets(source Spec, command []string, adopted map[string]bo
 				return reference
 			}
 			name = sealedSecretName(name)
-			for n := 2; s.SecretArgs[name] != value && (adopted[name] || s.namesSecret(name)); n++ {
+			for n := 2; s.SecretArgs[name] != value && (adopted[name] || s.secretReferences()[name]); n++ {
 				name = sealedSecretName(name) + "@" + strconv.Itoa(n)
 			}
 			s.SecretArgs, adopted[name] = mergeNames(s.SecretArgs, map[string]string{name: value}), true

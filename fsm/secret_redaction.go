@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -41,11 +42,13 @@ var (
 // RedactSecrets returns a container's output, or an error that may repeat its command, as PlainText
 // with "(secret)" in place of the secrets of all revisions. Call it before shortening the text.
 func (sv Service) RedactSecrets(text string, unseal func(Spec) (Spec, error)) string {
-	forms := secretForms{}
+	forms, last := secretForms{}, Spec{}
 	for _, r := range sv.Revisions {
-		if text == "" || !r.Spec.HasSecrets() {
+		secrets := Spec{SecretArgs: r.Spec.SecretArgs, SecretEnv: r.Spec.SecretEnv, Files: r.Spec.Files}
+		if text == "" || !r.Spec.HasSecrets() || reflect.DeepEqual(secrets, last) { // most revisions keep them
 			continue
 		}
+		last = secrets
 		if s, err := unseal(r.Spec); err == nil { // otherwise no container got its secrets
 			forms.addSpec(s)
 		}

@@ -25,7 +25,9 @@ func cleanValue(v reflect.Value, field string) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			cleanValue(v.Field(i), v.Type().Field(i).Name)
+			if f := v.Type().Field(i); f.IsExported() || f.Anonymous {
+				cleanValue(v.Field(i), f.Name)
+			}
 		}
 	case reflect.String:
 		if plain := fsm.PlainText(v.String()); plain != v.String() && v.CanSet() && reasonFieldRE.MatchString(field) {
