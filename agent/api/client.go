@@ -148,6 +148,8 @@ type ApplyOptions struct {
 	// Shadowed is set for a restore. It accepts routes that belong to another service, which keeps
 	// them.
 	Shadowed bool
+	// RoutesFreed lets a plan assume that other services have given up the spec's routes.
+	RoutesFreed bool
 	// KeepProject refuses to replace a service of another project.
 	KeepProject bool
 	// KeepImage keeps the image of a service that already has this image name, even if the tag has moved.
@@ -167,6 +169,9 @@ func (o ApplyOptions) query() url.Values {
 	}
 	if o.Shadowed {
 		v.Set("shadowed", "1")
+	}
+	if o.RoutesFreed {
+		v.Set("routes_freed", "1")
 	}
 	if o.KeepProject {
 		v.Set("keep_project", "1")

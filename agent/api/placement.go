@@ -22,15 +22,6 @@ func unplacedRows(status StatusReporter, v *fsm.State) map[string]fsm.Container 
 	return nil
 }
 
-// historyWithPlacement is History in which the newest revision also waits for a node.
-func (s *Server) historyWithPlacement(v *fsm.State, sv fsm.Service) []RevisionInfo {
-	list := History(v, sv)
-	if len(list) > 0 && list[0].Outcome == fsm.Rolling && list[0].Waiting == "" {
-		list[0].Waiting = unplacedRows(s.backend.Status, v)[sv.Name].Reason
-	}
-	return list
-}
-
 // placementWarnings says why containers of a spec would not run, or not where it asks for.
 func (s *Server) placementWarnings(ctx context.Context, v *fsm.State, spec fsm.Spec) (out []string) {
 	if row, ok := unplacedRows(s.backend.Status, stateWithSpec(v, spec))[spec.Name]; ok {

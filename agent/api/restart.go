@@ -16,6 +16,8 @@ const movedTagTimeout = 4 * time.Second
 
 // Restarted is the response to a restart.
 type Restarted struct {
+	// Revision is the one that the restart has created. An older node leaves it out.
+	Revision uint64 `json:"revision,omitempty"`
 	// Note says that the image's tag has moved, or that this could not be checked.
 	Note string `json:"note,omitempty"`
 }
@@ -40,7 +42,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	c := fsm.PutService{Spec: sv.Spec, Base: sv.Newest().Number, Restart: rand.Text(), By: s.callerName(r), Why: body.Why}
 	lookupCtx, cancel := context.WithTimeout(r.Context(), movedTagTimeout)
 	defer cancel()
-	var result Restarted
+	result := Restarted{Revision: c.Base + 1}
 	switch now, err := s.backend.ImageResolver.Image(lookupCtx, sv.Spec, ""); {
 	case err != nil || now.Unchecked:
 		result.Note = fmt.Sprintf("could not check whether the tag %s has moved; the service keeps its image", sv.Spec.Image)

@@ -47,7 +47,8 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.backend.Upgrader.Understood(r.Context(), fsm.PutService{Spec: spec})
 	}
-	if err == nil && r.URL.Query().Get("shadowed") != "1" {
+	routesFreed := r.URL.Query().Get("routes_freed") == "1"
+	if err == nil && r.URL.Query().Get("shadowed") != "1" && !routesFreed {
 		err = s.view().CheckRoutes(spec)
 	}
 	if err == nil {
@@ -66,6 +67,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	p := PlanOf(v, spec, image.Image, r.URL.Query().Get("restart") == "1")
 	if !p.Idle() {
 		c := s.putCommand(r, spec, image.Image, p.Base)
+		c.Shadowed = c.Shadowed || routesFreed
 		if err := s.dryRun(r.Context(), v, c); err != nil {
 			writeError(w, err)
 			return
@@ -131,7 +133,7 @@ func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
 
 func (s *Server) history(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.lookupService(r)
-	reply(w, s.historyWithPlacement(s.view(), sv), err)
+	reply(w, History(s.view(), sv), err)
 }
 
 // RolledBack is the response to a rollback.

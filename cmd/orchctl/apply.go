@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -297,9 +298,19 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 	return err
 }
 
+// onlyRelaxesDependencies reports whether a plan does no more than an unchanged Compose file with
+// required: false does at fsm.ProjectLevel. A script must be able to apply such a file as before.
+func onlyRelaxesDependencies(p api.Plan) bool {
+	return len(p.Changes) > 0 && !slices.ContainsFunc(p.Rows, func(r api.PlanRow) bool { return r.Action != "keep" && r.Action != "place" }) &&
+		!slices.ContainsFunc(p.Changes, func(c api.Change) bool {
+			nowOptional := strings.HasPrefix(c.Key, "depends_on.") && strings.Replace(c.To, fsm.OptionalSuffix, "", 1) == c.From
+			return !nowOptional && (c.Key != "health.ignore_after" || c.From != "")
+		})
+}
+
 // changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []applyResult) bool {
 	return slices.ContainsFunc(plans, func(p applyResult) bool {
-		return p.Base != 0 && !p.Idle() || p.pausesAnotherService() || len(p.BackupLosses) > 0
+		return p.Base != 0 && !p.Idle() && !onlyRelaxesDependencies(p.Plan) || p.pausesAnotherService() || len(p.BackupLosses) > 0
 	})
 }

@@ -34,7 +34,7 @@ func (a *app) planInFile(ctx context.Context, c *api.Client, specs []fsm.Spec, i
 	defer cancel()
 	p, err := c.Plan(ctx, specs[i], o)
 	if errors.Is(err, fsm.ErrRouteTaken) && i > 0 && servesPort80(specs[i]) && c.CheckTogether(ctx, specs) == nil {
-		o.Shadowed = true
+		o.RoutesFreed = true
 		return c.Plan(ctx, specs[i], o)
 	}
 	return p, err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -68,6 +69,15 @@ func TestAdviceFreesPort80(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestPlanThatMovesPort80ShowsChangesOfBackups(t *testing.T) {
+	serveImageVolumes(t, fsm.NewestLevel)
+	const file = "services:\n  web: {image: plain, %s}\n  site: {image: plain, volumes: ['data:/data'], %s}\nvolumes: {data: {x-orch: {backup: {every: %s}}}}\n"
+	writeTestFile(t, "compose.yaml", fmt.Sprintf(file, "ports: ['80:80']", "expose: [80]", "1h"))
+	mustRun(t, "apply")
+	writeTestFile(t, "compose.yaml", fmt.Sprintf(file, "expose: [80], x-orch: {routes: []}", "ports: ['80:80']", "7h"))
+	wantOutput(t, "apply --dry-run", "7h")
 }
 
 func TestUnreadDatabaseImageWithoutVolumeIsNoted(t *testing.T) {

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"orch/fsm"
 )
 
 func TestUnchangedApplyPrintsOnlyWarnings(t *testing.T) {
@@ -24,4 +26,20 @@ func TestUnchangedApplyPrintsOnlyWarnings(t *testing.T) {
 
 	writeTestFile(t, "compose.yaml", strings.Replace(file, "app:1", "app:2", 1))
 	wantOutput(t, "apply --yes", "Compose project shop", "service a: revision 1 becomes 2", "service c: nothing changes")
+}
+
+func TestUnchangedFileNeedsNoConfirmationAfterTheUpgrade(t *testing.T) {
+	l := serveImageVolumes(t, fsm.ProjectLevel-1)
+	const file = `services:
+  cache: {image: plain, expose: [80], healthcheck: {test: [CMD, check], retries: 3}}
+  web: {image: plain, depends_on: {cache: {condition: service_healthy, required: false}}}
+`
+	writeTestFile(t, "compose.yaml", file)
+	mustRun(t, "apply")
+	setLevelTo(t, l, fsm.ProjectLevel)
+	wantOutput(t, "apply", "healthy:optional", "service web applied")
+	writeTestFile(t, "compose.yaml", strings.Replace(file, "service_healthy", "service_started", 1))
+	if _, err := runCLI(t, "apply"); err == nil {
+		t.Error("another condition was applied without confirmation")
+	}
 }

@@ -11,7 +11,7 @@ import (
 func uncheckedImagesError(plans []applyResult) (err error) {
 	for _, p := range plans {
 		if p.ImageUnchecked && !p.RegistryDown && len(p.Changes) == 0 {
-			err = errors.Join(err, fmt.Errorf("service %s: could not check for a new image, so it keeps the one that it has: apply again, or through another node with --addr",
+			err = errors.Join(err, fmt.Errorf("service %s: could not check for a new image, so it keeps the one that it has: apply again or through another node, or set 'pull: never' if the nodes cannot reach its registry",
 				p.Service))
 		}
 	}

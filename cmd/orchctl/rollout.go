@@ -80,7 +80,7 @@ The service keeps its image, even if the tag now points to another. 'orchctl app
 				if err != nil || wait == 0 {
 					return err
 				}
-				return a.waitForRestart(ctx, cmd, c, args[0], wait)
+				return a.waitForRestart(ctx, cmd, c, args[0], r.Revision, wait)
 			})
 		},
 	}
@@ -90,13 +90,16 @@ The service keeps its image, even if the tag now points to another. 'orchctl app
 }
 
 // waitForRestart waits for the revision that a restart has just created.
-func (a *app) waitForRestart(ctx context.Context, cmd *cobra.Command, c *api.Client, service string, limit time.Duration) error {
-	list, err := c.History(ctx, service)
-	i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.From == 0 }) // it may have been rolled back already
-	if err != nil || i < 0 {
-		return errors.Join(fmt.Errorf("the result of the restart is unknown: see 'orchctl history %s'", service), err)
+func (a *app) waitForRestart(ctx context.Context, cmd *cobra.Command, c *api.Client, service string, revision uint64, limit time.Duration) error {
+	if revision == 0 { // an older node does not name it
+		list, err := c.History(ctx, service)
+		i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.From == 0 }) // it may have been rolled back already
+		if err != nil || i < 0 {
+			return errors.Join(fmt.Errorf("the result of the restart is unknown: see 'orchctl history %s'", service), err)
+		}
+		revision = list[i].Revision
 	}
-	return a.waitForRevisions(cmd.Context(), c, []*rolloutWatch{{service: service, revision: list[i].Revision}}, limit)
+	return a.waitForRevisions(cmd.Context(), c, []*rolloutWatch{{service: service, revision: revision}}, limit)
 }
 
 func (a *app) historyCommand() *cobra.Command {
