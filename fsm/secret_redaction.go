@@ -24,11 +24,12 @@ const quotedValuePattern = `"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'`
 var (
 	// secretPartREs capture the parts of a secret that a program may print on their own.
 	secretPartREs = []*regexp.Regexp{
-		regexp.MustCompile(`://[^/\s:]*:([^/\s]+)@`),                     // the password of a URL
-		regexp.MustCompile(`://[^/\s:]*:([^@\s]+)@`),                     // the same, with an unescaped slash
-		regexp.MustCompile(`://([^/\s:@]{16,}):?@`),                      // a token in place of the user
-		regexp.MustCompile(`^[\w.-]+:([^/].*)@`),                         // user:password@tcp(host)
-		regexp.MustCompile(`(?i)(?:password|pwd)\s*=\s*\{?([^;]*?)\}?;`), // ADO.NET and ODBC allow spaces
+		regexp.MustCompile(`://[^/\s:]*:([^/\s]+)@`),                             // the password of a URL
+		regexp.MustCompile(`://[^/\s:]*:([^@\s]+)@`),                             // the same, with an unescaped slash
+		regexp.MustCompile(`://([^/\s:@]{16,}):?@`),                              // a token in place of the user
+		regexp.MustCompile(`(?i)\b(?:bearer|basic|token|bot) +([\w.~+/=-]{8,})`), // the value of Authorization
+		regexp.MustCompile(`^[\w.-]+:([^/].*)@`),                                 // user:password@tcp(host)
+		regexp.MustCompile(`(?i)(?:password|pwd)\s*=\s*\{?([^;]*?)\}?;`),         // ADO.NET and ODBC allow spaces
 		regexp.MustCompile(`(?i)(?:pass(?:word|wd|phrase)?|pwd|secret|token|key|auth|sig(?:nature)?)["']?\s*[=:]\s*` +
 			`(?:` + quotedValuePattern + `|([^\s;&"']+))`),
 	}

@@ -35,6 +35,7 @@ func TestSecretsAreRedactedInEveryForm(t *testing.T) {
 		{"amqp://u:p@ss-1@mq/a", "p@ss-1", "(secret)"},
 		{"amqp://u:pa/ss-1@mq/a", "pa/ss-1", "(secret)"},
 		{"https://ghp_0123456789abcdef@git.test/a", "bad token ghp_0123456789abcdef", "bad token (secret)"},
+		{"Bearer Zq2.bearer-tok", "invalid token Zq2.bearer-tok", "invalid token (secret)"},
 		{"root:hunter2@tcp(db:3306)/shop", "root, hunter2", "root, (secret)"},
 		{"host=db password=hunter2 user=shop", "shop/hunter2", "shop/(secret)"},
 		{`host=db password = 'it\'s me'`, "got it's me", "got (secret)"},
