@@ -123,15 +123,27 @@ func (f flagBeforeCommand) Set(value string) error {
 	return f.Value.Set(value)
 }
 
-// hasUnreadInput reports whether stdin is a pipe or file with data in it. It reads nothing, because
-// a loop in a script may own that data.
+// hasUnreadInput reports whether stdin is a pipe or file with data in it, or a pipeline that may still
+// get some. It reads nothing, because a loop in a script may own that data.
 func hasUnreadInput(stdin io.Reader) bool {
 	f, ok := stdin.(*os.File)
 	if !ok || isTerminal(f) {
 		return false
 	}
 	n, err := unix.IoctlGetInt(int(f.Fd()), getUnreadBytes)
-	return err == nil && n != 0
+	return err == nil && n != 0 || isOpenPipeline(f)
+}
+
+// isOpenPipeline reports whether f is a pipe that still has a writer, and that the shell has made for
+// this command. CI jobs and ssh sessions pass their own empty pipe on to every command.
+func isOpenPipeline(f *os.File) bool {
+	own, err := f.Stat()
+	inherited, parentErr := os.Stat(fmt.Sprintf("/proc/%d/fd/0", os.Getppid()))
+	if err != nil || parentErr != nil || own.Mode()&os.ModeNamedPipe == 0 || os.SameFile(own, inherited) {
+		return false
+	}
+	ready, err := unix.Poll([]unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLIN}}, 0) // a closed pipe is ready
+	return err == nil && ready == 0
 }
 
 // interruptWait is how long to wait at the end of the input for a signal that may have caused it.

@@ -49,6 +49,22 @@ func TestExecWarnsOfInputThatItDrops(t *testing.T) {
 	}
 }
 
+func TestExecWarnsOfAProducerThatHasNotWrittenYet(t *testing.T) {
+	if _, err := os.Stat(fmt.Sprintf("/proc/%d/fd/0", os.Getppid())); err != nil {
+		t.Skip("needs the standard input of the parent process:", err)
+	}
+	serveActs(t)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	if out := runWithStdinFile(t.Context(), r, "exec acts -- psql"); !strings.Contains(out, "warning: psql did not get standard input") {
+		t.Errorf("output = %q, want a warning", out)
+	}
+}
+
 func TestExecTakesComposeFlags(t *testing.T) {
 	serveActs(t)
 	for args, want := range map[string]string{
