@@ -24,7 +24,7 @@ func (a *app) declinesPort80(cmd *cobra.Command, file specFile, o *applyFlags) b
 		return false
 	}
 	return a.confirm(cmd, false, fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? Otherwise only the file's ports are published.",
-		file.unaskedPort80)) != nil
+		file.unaskedPort80)) != nil && cmd.Context().Err() == nil
 }
 
 // planInFile plans the i-th service of a file. It may take port 80 from an earlier one that gives

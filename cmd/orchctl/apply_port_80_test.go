@@ -77,7 +77,7 @@ func TestPlanThatMovesPort80ShowsChangesOfBackups(t *testing.T) {
 	writeTestFile(t, "compose.yaml", fmt.Sprintf(file, "ports: ['80:80']", "expose: [80]", "1h"))
 	mustRun(t, "apply")
 	writeTestFile(t, "compose.yaml", fmt.Sprintf(file, "expose: [80], x-orch: {routes: []}", "ports: ['80:80']", "7h"))
-	wantOutput(t, "apply --dry-run", "7h")
+	wantOutput(t, "apply --dry-run", "volumes.data.backup.every:", "7h")
 }
 
 func TestUnreadDatabaseImageWithoutVolumeIsNoted(t *testing.T) {

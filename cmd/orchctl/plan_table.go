@@ -2,9 +2,14 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+
+	"orch/agent/api"
+	"orch/fsm"
 )
 
 // planTable prints the plan of one service. With brief, the containers of a new service are only
@@ -42,7 +47,7 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 	default:
 		fmt.Fprintf(w, "service %s: revision %d becomes %d\n", p.Service, p.Base, p.Revision)
 	}
-	for _, c := range p.Changes {
+	for _, c := range splitVolumeChanges(p.Changes) {
 		none := "(none)"
 		if c.Key == "hosts" {
 			none = "(any host)"
@@ -85,4 +90,45 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 		}
 		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, displayAction(r.Action), r.Reason)
 	}
+}
+
+// splitVolumeChanges replaces the change of the whole list of volumes with one for each key, such as
+// volumes.data.backup.keep, if the list still has the same volumes.
+func splitVolumeChanges(changes []api.Change) []api.Change {
+	at := slices.IndexFunc(changes, func(c api.Change) bool { return c.Key == "volumes" })
+	var from, to []fsm.Volume
+	if at < 0 || json.Unmarshal([]byte(changes[at].From), &from) != nil || json.Unmarshal([]byte(changes[at].To), &to) != nil ||
+		!slices.EqualFunc(from, to, func(a, b fsm.Volume) bool { return a.Name == b.Name }) {
+		return changes
+	}
+	var split []api.Change
+	for i := range from {
+		before, after := volumeKeys(from[i]), volumeKeys(to[i])
+		all := maps.Clone(before)
+		maps.Copy(all, after)
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			if before[key] != after[key] {
+				split = append(split, api.Change{Key: "volumes." + from[i].Name + "." + key, From: before[key], To: after[key]})
+			}
+		}
+	}
+	return slices.Concat(changes[:at], split, changes[at+1:])
+}
+
+// volumeKeys maps the keys of a volume, such as backup.keep, to their values.
+func volumeKeys(v fsm.Volume) map[string]string {
+	keys := map[string]string{}
+	add := func(prefix string, object any) {
+		var values map[string]any
+		text, _ := json.Marshal(object) // it was read from JSON
+		_ = json.Unmarshal(text, &values)
+		for key, value := range values {
+			keys[prefix+key] = fmt.Sprint(value)
+		}
+	}
+	if add("", v); v.Backup != nil {
+		keys["backup"] = "on"
+		add("backup.", v.Backup)
+	}
+	return keys
 }

@@ -45,7 +45,7 @@ var adminImages = imageList(strings.Fields(`
 	prometheus alertmanager pushgateway node-exporter grafana jaeger jaegertracing/all-in-one zipkin seq aspire-dashboard vault
 	webgrind xhgui buggregator/server swagger-ui swagger-editor wiremock localstack ngrok
 	jupyter jupyterlab base-notebook minimal-notebook scipy-notebook datascience-notebook pyspark-notebook tensorflow-notebook
-	code-server openvscode-server rstudio ttyd wetty`))
+	code-server openvscode-server rstudio ttyd wetty filebrowser`))
 
 // adminNameRE matches names such as adminer, pgadmin4, phpmyadmin and shop-admin.
 var adminNameRE = regexp.MustCompile(`admin(er\w*|\d*)\b`)
