@@ -76,9 +76,17 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	p.Digest, p.Missing, p.ImageVolumes = image.Digest, image.Missing, imageVolumes
 	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
 	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)),
-		maxErrorsNote(spec, p), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
+		maxErrorsNote(spec, p), failedRevisionNote(v, p), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
 	p.Note, p.PlacementWarnings = strings.Join(notes, "; "), s.placementWarnings(r.Context(), v, spec)
 	writeJSON(w, http.StatusOK, p)
+}
+
+// failedRevisionNote keeps a repeated apply of a failed revision from looking like a success.
+func failedRevisionNote(v *fsm.State, p Plan) string {
+	if sv, _ := v.Service(p.Service); !p.Idle() || sv.Newest().Outcome != fsm.Failed {
+		return ""
+	}
+	return fmt.Sprintf("revision %d has failed: see 'orchctl history %s', then apply a fix or run 'orchctl restart %[2]s'", p.Base, p.Service)
 }
 
 // apply creates or updates a service. The base parameter is the revision that the plan was based

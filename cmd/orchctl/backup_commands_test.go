@@ -21,7 +21,7 @@ func TestBackupStatusFailsWithAnyCurrentError(t *testing.T) {
 		{volume: `,"warning":"sparse files"`},
 		{node: `,"error":"the repository is missing"`, wantErr: "node n1 cannot use the repository: the repository is missing"},
 		{volume: `,"error":"the repository is full"`, wantErr: "volume db: the repository is full"},
-		{volume: `,"prune_error":"locked"`, wantErr: "volume db: locked"},
+		{volume: `,"prune_error":"locked"`, wantErr: "'orchctl volume backup db'): locked"},
 		{protection: `"copy":{"failure":"not enough free space"}`, wantErr: "volume db: standby copy: not enough free space"},
 		{protection: `"backup":{"overdue":true}`, wantErr: "the backup is overdue"},
 		{protection: `"verification":{"failure":"corrupt"}`, wantErr: "verification: corrupt"},

@@ -88,8 +88,10 @@ func repositoryError(status api.RepositoryStatus) error {
 		}
 	}
 	for _, v := range status.Volumes {
-		if reason := cmp.Or(v.Error, v.PruneError); reason != "" {
-			problems = append(problems, fmt.Sprintf("volume %s: %s", v.Name, reason))
+		if v.Error != "" {
+			problems = append(problems, fmt.Sprintf("volume %s: %s", v.Name, v.Error))
+		} else if v.PruneError != "" {
+			problems = append(problems, fmt.Sprintf("volume %s (checked again after its next backup, or 'orchctl volume backup %[1]s'): %s", v.Name, v.PruneError))
 		}
 	}
 	switch len(problems) {

@@ -90,7 +90,7 @@ func (a *app) undrainCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				message := "node %s accepts containers again; they move back one at a time"
+				message := "node %s accepts containers again; those that can be rebalanced move back one at a time"
 				if unchanged {
 					message = "node %s is not drained"
 				}

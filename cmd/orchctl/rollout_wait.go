@@ -86,6 +86,10 @@ func (a *app) waitForRevisions(ctx context.Context, c *api.Client, watches []*ro
 		}
 		return strings.Join(pending, ""), nil
 	})
+	if errors.Is(err, errWaitTimedOut) && len(watches[0].history) > 0 && watches[0].history[0].Outcome == fsm.Good && watches[0].earlier {
+		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
+			watches[0].service, limit, pending[0])
+	}
 	if errors.Is(err, errWaitTimedOut) {
 		return fmt.Errorf("service %s: revision %d was not rolled out within --wait %s (%s); the rolling update continues, and 'orchctl status' shows its progress",
 			watches[0].service, watches[0].revision, limit, pending[0])

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +58,9 @@ func (s watchedService) checkIntent(wantStopped bool) error {
 func (s watchedService) progress() string {
 	if i := slices.IndexFunc(s.rows, func(row api.Row) bool { return !row.Status && row.Phase != api.PhaseCompleted }); i >= 0 {
 		row := s.rows[i]
-		row.Reason = cmp.Or(row.Reason, "not healthy yet")
+		if row.Reason == "" || row.Node != "" && row.Reason == s.status.ScaleReason { // a new container has the reason for its placement
+			row.Reason = "not healthy yet"
+		}
 		return describeRow(row)
 	}
 	for _, p := range s.cluster.Status.Pending {

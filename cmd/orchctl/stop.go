@@ -68,7 +68,7 @@ func (a *app) startCommand() *cobra.Command {
 					return a.printState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'",
 						name)
 				}
-				watch := startWatch{generations: map[int]uint64{}}
+				watch := newStartWatch()
 				err = poll(cmd.Context(), a, c, wait, readOverview, func(o api.Overview) (string, error) { return watch.check(watchService(o, name)) })
 				if err != nil {
 					return fmt.Errorf("service %s has no healthy container: %w", name, err)
@@ -81,7 +81,7 @@ func (a *app) startCommand() *cobra.Command {
 			})
 		},
 	}
-	addWaitFlag(cmd, &wait, 5*time.Minute, "one container is healthy")
+	addWaitFlag(cmd, &wait, 5*time.Minute, "one container has stayed healthy for "+startSteady.String())
 	return cmd
 }
 
@@ -89,10 +89,24 @@ func (a *app) startCommand() *cobra.Command {
 // backoff, that leaves a service most of a minute for a database that starts with it.
 const maxStartRestarts = 6
 
+// startSteady is how long a container must stay healthy before start succeeds. One without a health
+// check is healthy as soon as it runs, even if it is about to exit.
+const startSteady = 2 * time.Second
+
 // startWatch follows a service that was started.
 type startWatch struct {
-	generations map[int]uint64 // the first one that was seen of each container
-	completed   bool
+	generations  map[int]uint64 // the first one that was seen of each container
+	healthySince map[rowGeneration]time.Time
+	completed    bool
+}
+
+type rowGeneration struct {
+	number     int
+	generation uint64
+}
+
+func newStartWatch() *startWatch {
+	return &startWatch{generations: map[int]uint64{}, healthySince: map[rowGeneration]time.Time{}}
 }
 
 // check returns what is pending until one container is healthy or all have completed, or why that
@@ -103,8 +117,12 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 	}
 	scheduled, crashing := 0, 0
 	for _, row := range s.rows {
-		if row.Status && row.Phase == fsm.Running {
-			return "", nil
+		if key := (rowGeneration{row.Number, row.Generation}); row.Status && row.Phase == fsm.Running {
+			w.healthySince[key] = cmp.Or(w.healthySince[key], time.Now())
+			if time.Since(w.healthySince[key]) >= startSteady {
+				return "", nil
+			}
+			pending = fmt.Sprintf("%s/%d must stay healthy for %s", s.name, row.Number, startSteady)
 		}
 		if row.Port == 0 {
 			continue
@@ -118,6 +136,8 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 	impaired := s.cluster.Status.Impaired
 	blocked := slices.IndexFunc(impaired, func(i api.Impairment) bool { return i.What == "dependency" && i.Subject == s.name })
 	switch {
+	case pending != "":
+		return pending, nil
 	case scheduled > 0 && crashing == scheduled:
 		return "", fmt.Errorf("it keeps crashing, and is still being restarted (%s); see 'orchctl logs %s --previous'", s.progress(), s.name)
 	case scheduled == 0 && blocked >= 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool {

@@ -120,8 +120,37 @@ func TestRepeatedApplyWait(t *testing.T) {
 	}
 }
 
+func TestRepeatedApplySaysWhatIsWrong(t *testing.T) {
+	l := serveImageVolumes(t, fsm.NewestLevel)
+	writeTestFile(t, "web.yaml", "name: web\nimage: plain\n")
+	mustRun(t, "apply", "-f", "web.yaml")
+	end := func(outcome fsm.Outcome) {
+		if _, err := l.ProposeHere(t.Context(), fsm.EndRollout{Service: "web", Revision: 1, Outcome: outcome}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	end(fsm.Failed)
+	wantOutput(t, "apply -f web.yaml", "nothing changes", "revision 1 has failed")
+	end(fsm.Good)
+	if out := mustRun(t, "apply", "-f", "web.yaml"); strings.Contains(out, "failed") {
+		t.Errorf("output = %q after the revision has recovered", out)
+	}
+}
+
+func TestProgressNamesAnObstacleButNotTheAutoscaler(t *testing.T) {
+	for _, c := range []struct{ node, reason, want string }{
+		{"", "no node has disk=sdd", "web/1 is pending: no node has disk=sdd"},
+		{"n1", "0 requests in 2m0s", "web/1 on n1 is pending: not healthy yet"},
+	} {
+		row := api.Row{Service: "web", Number: 1, Node: c.node, Phase: fsm.Pending, Reason: c.reason}
+		if got := (watchedService{status: api.ServiceStatus{ScaleReason: c.reason}, rows: []api.Row{row}}).progress(); got != c.want {
+			t.Errorf("progress = %q, want %q", got, c.want)
+		}
+	}
+}
+
 func TestStartGivesUpOnACrashLoop(t *testing.T) {
-	watch := startWatch{generations: map[int]uint64{}}
+	watch := newStartWatch()
 	for restarts := range uint64(maxStartRestarts + 1) {
 		row := api.Row{Service: "web", Number: 1, Node: "n1", Port: 8000, Generation: 40 + restarts, Phase: fsm.Pending, Reason: "exit code 1"}
 		pending, err := watch.check(watchedService{name: "web", rows: []api.Row{row}})
@@ -131,6 +160,19 @@ func TestStartGivesUpOnACrashLoop(t *testing.T) {
 			t.Errorf("after %d restarts: pending = %q, error = %v; want the container's reason", restarts, pending, err)
 		}
 	}
+}
+
+func TestStartDoesNotTrustAContainerThatHasJustBegunToRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		watch := newStartWatch()
+		for i, generation := range []uint64{1, 2, 3, 3} {
+			rows := []api.Row{{Service: "web", Number: 1, Port: 8000, Generation: generation, Phase: fsm.Running, Status: true}}
+			if pending, err := watch.check(watchedService{name: "web", rows: rows}); err != nil || (pending == "") != (i == 3) {
+				t.Errorf("check %d: pending = %q, %v; want success only once a generation has lasted", i, pending, err)
+			}
+			time.Sleep(startSteady)
+		}
+	})
 }
 
 func TestStartFailsIfADependencyIsBlocked(t *testing.T) {

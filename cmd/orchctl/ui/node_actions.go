@@ -75,7 +75,7 @@ func (p *preview) describeDrainedVolume(v api.VolumeInfo) {
 func (p *preview) planUndrain(_ context.Context, s state) error {
 	id := p.request.Node
 	p.Title, p.args = "Undrain "+id, []string{"node", "undrain", id}
-	p.effect("Node %s accepts containers again. They move back one at a time.", id)
+	p.effect("Node %s accepts containers again. Those that can be rebalanced move back one at a time.", id)
 	p.send = func(ctx context.Context, c *api.Client) error { return c.UndrainNode(ctx, id) }
 	p.accepted = fmt.Sprintf("Node %s accepts containers again.", id)
 	return s.checkNodeExists(id)
