@@ -11,6 +11,9 @@ import (
 // missingProgramRE matches the runtime's error for a program that it cannot start.
 var missingProgramRE = regexp.MustCompile(`OCI runtime \w+ failed: .*exec: (".*?"): (?:stat .*?: )?([^:\r\n]+)(?:: unknown)?\s*$`)
 
+// missingAccountsRE matches the error of Docker 26 for a name in an image without /etc/passwd or /etc/group.
+var missingAccountsRE = regexp.MustCompile(`^open /\S+/etc/(passwd|group): no such file or directory\s*$`)
+
 // explainStartFailure rewords Docker's error for a program or user that the container lacks. It
 // returns "" for any other text.
 func (s *Session) explainStartFailure(program, text string) string {
@@ -22,6 +25,9 @@ func (s *Session) explainStartFailure(program, text string) string {
 	}
 	if m := missingAccount.FindStringSubmatch(text); m != nil && s.User != "" && strings.Contains(text, "no matching entries in") {
 		return fmt.Sprintf("cannot run as %s: the container has no %s %s; use one that exists, or a numeric ID", s.User, m[1], m[2])
+	}
+	if m := missingAccountsRE.FindStringSubmatch(text); m != nil && s.User != "" {
+		return fmt.Sprintf("cannot run as %s: the container has no user %[1]s, because it has no /etc/%s; use a numeric ID", s.User, m[1])
 	}
 	return ""
 }
@@ -36,7 +42,7 @@ type startFailureWriter struct {
 func (w *startFailureWriter) Write(b []byte) (int, error) {
 	if !w.started {
 		w.started = true
-		if text := string(b); strings.HasPrefix(text, "OCI runtime exec failed: ") || strings.HasPrefix(text, "unable to find ") {
+		if text := string(b); strings.HasPrefix(text, "OCI runtime exec failed: ") || strings.HasPrefix(text, "unable to find ") || strings.HasPrefix(text, "open /") {
 			if reason := w.session.explainStartFailure(w.session.Command[0], text); reason != "" {
 				_, err := io.WriteString(w.session.Err, reason+w.session.lineEnd())
 				return len(b), err
