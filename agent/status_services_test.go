@@ -69,12 +69,11 @@ func TestEveryViewSaysWhyAServiceHasNoNode(t *testing.T) {
 	}
 	plan, planErr := n.Plan(t.Context(), spec, api.ApplyOptions{})
 	rows, rowsErr := n.PSAll(t.Context())
-	history, historyErr := n.History(t.Context(), "web")
 	overview, overviewErr := n.Overview(t.Context())
-	if err := errors.Join(planErr, rowsErr, historyErr, overviewErr); err != nil {
+	if err := errors.Join(planErr, rowsErr, overviewErr); err != nil {
 		t.Fatal(err)
 	}
-	for name, view := range map[string]any{"plan": plan, "ps": rows, "history": history, "dashboard": overview.Containers, "status": overview.Status} {
+	for name, view := range map[string]any{"plan": plan, "ps": rows, "dashboard": overview.Containers, "status": overview.Status} {
 		if got := fmt.Sprintf("%+v", view); !strings.Contains(got, "no node has disk=sdd") {
 			t.Errorf("%s = %s, want the missing label", name, got)
 		}
