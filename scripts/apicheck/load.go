@@ -82,7 +82,8 @@ func listPackages(root string) (paths []string, err error) {
 		if err != nil {
 			return err
 		}
-		if relative == "scripts" || relative == "run" || relative == "dist" || entry.Name() == "testdata" || entry.Name()[0] == '.' {
+		name := entry.Name()
+		if relative == "scripts" || relative == "run" || relative == "dist" || name == "internal" || name == "testdata" || name[0] == '.' {
 			return filepath.SkipDir
 		}
 		pkg, err := build.ImportDir(dir, 0)

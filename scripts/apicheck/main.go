@@ -2,7 +2,7 @@
 // compares the exported API of the working tree with that of each released commit, and fails
 // on every incompatible change that allowed.txt does not list.
 //
-// Packages below scripts/ and the values of constants are not part of the API.
+// Packages below scripts/ or internal/, and the values of constants, are not part of the API.
 // Run it from the top of the repository: make check-api.
 package main
 

@@ -47,6 +47,7 @@ func newRepository(t *testing.T) string {
 	writeFile(t, root, "store/store.go", releasedStore)
 	writeFile(t, root, "other/other.go", "package other\n"+itemType+"func Find(name string) *Item { return nil }\n")
 	writeFile(t, root, "scripts/tool/tool.go", "package tool\nfunc Run() {}\n")
+	writeFile(t, root, "store/internal/cache/cache.go", "package cache\nfunc Clear() {}\n")
 	for _, args := range [][]string{
 		{"add", "."},
 		{"-c", "user.name=test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false", "commit", "-m", "release"},
@@ -57,6 +58,7 @@ func newRepository(t *testing.T) string {
 	}
 	writeFile(t, root, "store/store.go", currentStore)
 	writeFile(t, root, "scripts/tool/tool.go", "package tool\n")
+	writeFile(t, root, "store/internal/cache/cache.go", "package cache\n")
 	return root
 }
 

@@ -26,9 +26,19 @@ var (
 	testLibraries   = []string{"scripts/memnet", "scripts/testutil"}
 )
 
-// agentTiers are the packages below agent/ that combine others, lowest first. Each may import those
-// before it and the leaf packages, which are all the others and import only fsm.
+// agentTiers are the public packages below agent/ that combine others, lowest first. Each may import
+// those before it and the leaf packages, which are all the other public ones and import only fsm.
 var agentTiers = []string{"agent/datadir", "agent/auth", "agent/cluster"}
+
+// agentInternal holds the node's features. Each may import every package below agent/, except for
+// lowInternal, which the public packages import.
+const agentInternal = "agent/internal"
+
+// lowInternal maps the internal packages that lie below the public ones to what they may import.
+var lowInternal = map[string][]string{
+	"agent/internal/backoff": nil,
+	"agent/internal/plan":    {"fsm"},
+}
 
 // extraImports are the exceptions for leaf packages.
 var extraImports = map[string][]string{
@@ -37,7 +47,7 @@ var extraImports = map[string][]string{
 }
 
 // component returns the part of the tree whose packages may import each other freely: a library, a
-// directory in agent/ or cmd/, or another top-level directory.
+// directory in agent/internal/, agent/ or cmd/, or another top-level directory.
 func component(dir string) string {
 	for _, library := range slices.Concat(sharedLibraries, testLibraries) {
 		if isUnder(dir, library) {
@@ -45,6 +55,9 @@ func component(dir string) string {
 		}
 	}
 	parts := strings.Split(dir, "/")
+	if len(parts) > 2 && isUnder(dir, agentInternal) {
+		return agentInternal + "/" + parts[2]
+	}
 	if len(parts) > 1 && (parts[0] == "agent" || parts[0] == "cmd") {
 		return parts[0] + "/" + parts[1]
 	}
@@ -56,6 +69,8 @@ func mayImport(from, to string) bool {
 	underAny := func(dirs ...string) bool {
 		return slices.ContainsFunc(dirs, func(dir string) bool { return isUnder(to, dir) })
 	}
+	lowImports, fromLow := lowInternal[from]
+	_, toLow := lowInternal[to]
 	switch tier := slices.Index(agentTiers, from); {
 	case from == to:
 		return true
@@ -63,6 +78,12 @@ func mayImport(from, to string) bool {
 		return false
 	case slices.Contains(sharedLibraries, to):
 		return true
+	case fromLow:
+		return slices.Contains(lowImports, to)
+	case isUnder(from, agentInternal):
+		return to == "fsm" || to == "proxy" || strings.HasPrefix(to, "agent/")
+	case isUnder(to, agentInternal):
+		return from == "agent" || toLow && isUnder(from, "agent")
 	case tier >= 0:
 		return to == "fsm" || strings.HasPrefix(to, "agent/") && slices.Index(agentTiers, to) < tier
 	case strings.HasPrefix(from, "agent/"):
@@ -138,7 +159,7 @@ func checkLibraries(t *sourceTree) (found []finding) {
 }
 
 func checkPackageNames(t *sourceTree) (found []finding) {
-	vague := []string{"util", "utils", "common", "types", "internal", "pkg", "helper", "helpers", "misc", "shared"}
+	vague := []string{"util", "utils", "common", "types", "pkg", "helper", "helpers", "misc", "shared"}
 	seen := map[string]bool{}
 	for _, f := range t.goFiles {
 		if seen[f.dir] {
@@ -146,7 +167,7 @@ func checkPackageNames(t *sourceTree) (found []finding) {
 		}
 		seen[f.dir] = true
 		name := strings.TrimSuffix(f.ast.Name.Name, "_test")
-		if slices.Contains(vague, name) || slices.ContainsFunc(strings.Split(f.dir, "/"), func(s string) bool { return slices.Contains(vague, s) }) {
+		if name == "internal" || slices.Contains(vague, name) || slices.ContainsFunc(strings.Split(f.dir, "/"), func(s string) bool { return slices.Contains(vague, s) }) {
 			found = append(found, f.findingAt(f.ast.Name,
 				"the name of %s is too vague; name it for its job, or move the code next to its first user", f.dir))
 		}

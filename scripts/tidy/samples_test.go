@@ -43,6 +43,26 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"agent/whole/deprecated.go": "package whole\n\nimport _ \"orch/agent/pki\"\n",
 			"agent/a.go":                "package agent\n\nimport _ \"orch/agent/whole\"\n",
 		}, []string{"agent/a.go:3", "agent/api/a.go:4", "agent/auth/a.go:4", "agent/auth/a.go:5", "agent/cluster/a.go:5"}},
+		{"layers", map[string]string{
+			"agent/internal/storage/a.go":    "package storage\n\nimport _ \"orch/agent/cluster\"\nimport _ \"orch/agent/internal/logs\"\nimport _ \"orch/proxy\"\nimport _ \"orch/agent\"\n",
+			"agent/internal/plan/a.go":       "package plan\n\nimport _ \"orch/fsm\"\nimport _ \"orch/agent/engine\"\n",
+			"agent/worker/a.go":              "package worker\n\nimport _ \"orch/agent/internal/backoff\"\nimport _ \"orch/agent/internal/logs\"\n",
+			"agent/cluster/a.go":             "package cluster\n\nimport _ \"orch/agent/internal/logs\"\n",
+			"agent/a.go":                     "package agent\n\nimport _ \"orch/agent/internal/logs\"\n",
+			"cmd/orchctl/internal/dev/a.go":  "package dev\n\nimport _ \"orch/cmd/orchctl/compose\"\nimport _ \"orch/agent/api\"\n",
+			"proxy/internal/cache/a_test.go": "package cache\n\nimport _ \"orch/fsm\"\n",
+		}, []string{"agent/cluster/a.go:3", "agent/internal/plan/a.go:4", "agent/internal/storage/a.go:6", "agent/worker/a.go:4", "proxy/internal/cache/a_test.go:3"}},
+		{"private by default", map[string]string{
+			"agent/api/a.go":                "package api\n",
+			"agent/audit/a.go":              "package audit\n",
+			"agent/internal/audit/a.go":     "package audit\n",
+			"cmd/orchctl/internal/dev/a.go": "package dev\n",
+			"cmd/orchctl/table/a.go":        "package table\n",
+			"cmd/x/main.go":                 "package main\n",
+			"deploy/aws/a_test.go":          "package aws\n",
+			"fsm/internal/codec/a.go":       "package codec\n",
+			"scripts/memnet/a.go":           "package memnet\n",
+		}, []string{"agent/audit:0", "cmd/orchctl/table:0", "fsm/internal/codec:0"}},
 		{"no sleeps in tests", map[string]string{
 			"fsm/a_test.go": timeTest + "<-time.After(1)\nselect {\ncase <-done:\ncase <-time.After(1):\n}\nselect {\ncase <-time.After(1):\n}\n}\n",
 			"fsm/b_test.go": virtualTimeTest + "<-time.After(1)\n}\n",
@@ -66,7 +86,10 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"agent/consensus/a.go":    "package consensus\n\nimport _ \"github.com/hashicorp/raft\"\n",
 			"agent/control/a_test.go": "package control\n\nimport _ \"github.com/hashicorp/raft\"\n",
 		}, []string{"agent/control/a.go:3", "agent/control/b.go:3"}},
-		{"package names", map[string]string{"agent/util/a.go": "package strs\n", "acts/b/b.go": "package common\n"}, []string{"acts/b/b.go:1", "agent/util/a.go:1"}},
+		{"package names", map[string]string{
+			"agent/util/a.go": "package strs\n", "acts/b/b.go": "package common\n", "agent/internal/a.go": "package internal\n",
+			"agent/internal/logs/a.go": "package logs\n",
+		}, []string{"acts/b/b.go:1", "agent/internal/a.go:1", "agent/util/a.go:1"}},
 		{"package comments", map[string]string{
 			"fsm/a.go":      "package fsm\n",
 			"fsm/b.go":      "package fsm\n",

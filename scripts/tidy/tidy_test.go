@@ -37,6 +37,7 @@ func rules() []rule {
 	return []rule{
 		{"top level", checkTopLevel},
 		{"layers", checkImports},
+		{"private by default", checkPrivateByDefault},
 		{"one package per library", checkLibraries},
 		{"package names", checkPackageNames},
 		{"package comments", checkPackageComments},

@@ -1,0 +1,43 @@
+package tidy
+
+import (
+	"slices"
+	"strings"
+)
+
+// publicPackages were released, so their import paths and exported names are permanent. The list
+// does not grow.
+var publicPackages = []string{
+	"acts", "acts/contract", "acts/gps", "acts/scaled", "agent", "agent/acme", "agent/api", "agent/atomicfile", "agent/auth",
+	"agent/autojoin", "agent/aws", "agent/aws/objects", "agent/backup", "agent/beside", "agent/bundles", "agent/cluster",
+	"agent/consensus", "agent/control", "agent/datadir", "agent/discovery", "agent/dns", "agent/engine", "agent/failover",
+	"agent/firewall", "agent/gather", "agent/handover", "agent/images", "agent/inside", "agent/membership", "agent/notify",
+	"agent/pki", "agent/registry", "agent/restic", "agent/signpost", "agent/specfile", "agent/stats", "agent/systemd",
+	"agent/volumecopy", "agent/volumes", "agent/watchdog", "agent/whole", "agent/wireguard", "agent/worker", "cmd/manual",
+	"cmd/orchctl/compose", "cmd/orchctl/logline", "cmd/orchctl/setup", "cmd/orchctl/ui", "fsm", "proxy",
+}
+
+// internalParents are the top-level directories that may contain internal packages. The state
+// machine stays one package.
+var internalParents = []string{"agent", "cmd", "proxy", "acts"}
+
+// checkPrivateByDefault rejects a new package that other modules could import.
+func checkPrivateByDefault(t *sourceTree) (found []finding) {
+	seen := map[string]bool{}
+	for _, f := range t.goFiles {
+		if f.test || seen[f.dir] {
+			continue
+		}
+		seen[f.dir] = true
+		parts := strings.Split(f.dir, "/")
+		switch {
+		case slices.Contains(parts, "internal"):
+			if !slices.Contains(internalParents, parts[0]) {
+				found = append(found, finding{f.dir, 0, "internal packages belong below one of " + strings.Join(internalParents, ", ")})
+			}
+		case f.ast.Name.Name != "main" && parts[0] != "scripts" && !slices.Contains(publicPackages, f.dir):
+			found = append(found, finding{f.dir, 0, "a public package can never be changed or removed; move it below internal/"})
+		}
+	}
+	return found
+}
