@@ -83,8 +83,13 @@ func TestLongNamesHoldDecodeBudget(t *testing.T) {
 // TestUnusedBodyIsNotAwaited checks that a long body on GET or DELETE does not delay the response,
 // and that the connection is then closed. A short body keeps the connection open.
 func TestUnusedBodyIsNotAwaited(t *testing.T) {
+	t.Run("the response does not wait for the idle timeout", func(t *testing.T) { testUnusedBody(t, time.Hour, false) })
+	t.Run("the connection is closed by the idle timeout", func(t *testing.T) { testUnusedBody(t, 2*time.Second, true) })
+}
+
+func testUnusedBody(t *testing.T, idleTimeout time.Duration, awaitClose bool) {
 	s := newTestService(t, Config{Data: t.TempDir()})
-	s.bodyIdleTimeout = 2 * time.Second
+	s.bodyIdleTimeout = idleTimeout
 	url := startServer(t, s).URL
 	for name, x := range map[string]struct {
 		fields, body string
@@ -113,6 +118,9 @@ func TestUnusedBodyIsNotAwaited(t *testing.T) {
 					}
 					if !x.closes {
 						continue // send another request on the connection
+					}
+					if !awaitClose {
+						return
 					}
 					if _, err := from.ReadByte(); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 						t.Errorf("the connection is still open: %v", err)

@@ -2,7 +2,6 @@ package api
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"orch/fsm"
@@ -27,9 +26,7 @@ func TestFilesAreNotShownInADiff(t *testing.T) {
 	a := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter2"}, {Target: "/b"}}}
 	b := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter3"}, {Target: "/c", Content: "hunter4"}}}
 	want := []Change{{"files./a", "(old value)", "(new value)"}, {"files./b", "(old value)", ""}, {"files./c", "", "(new value)"}}
-	for i, c := range Diff(a, b) {
-		if i >= len(want) || c.Key != want[i].Key || strings.Contains(c.From+c.To, "hunter") {
-			t.Errorf("change = %+v, want the expected key without content", c)
-		}
+	if got := Diff(a, b); !slices.Equal(got, want) {
+		t.Errorf("changes = %v, want %v", got, want)
 	}
 }

@@ -229,11 +229,16 @@ func TestEngineOutageIsReportedForPendingRows(t *testing.T) {
 		h.advance(soon)
 		h.engine.setDown(true)
 		h.place(2, "n1", 8001)
+		running, pending := h.row(1), h.row(2)
 		h.advance(4 * time.Second)
-		h.wantRow(2, fsm.Pending, "")
+		if r := h.row(2); r.Index != pending.Index {
+			t.Fatalf("after a brief outage, acts/2 is %s (%q), want no report", r.Observed, r.Reason)
+		}
 		h.advance(10 * time.Second)
 		h.wantRow(2, fsm.Pending, fsm.ReasonNoEngine)
-		h.wantRow(1, fsm.Running, "")
+		if r := h.row(1); r.Index != running.Index {
+			t.Errorf("acts/1 is %s (%q), want no report for a row that has started", r.Observed, r.Reason)
+		}
 		reportedAt := h.row(2).Index
 		h.advance(time.Minute)
 		if h.row(2).Index != reportedAt {
