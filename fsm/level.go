@@ -18,7 +18,8 @@ import (
 //   - the effect of an existing command may change only from a new level on.
 
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
-// predates levels.
+// predates levels. A release adds at most one level: until it is released, everything new goes into
+// this one (docs/develop.md, 'Change the replicated state').
 const NewestLevel = 18
 
 // ComposeLevel introduced what Compose files need, such as published ports, aliases, services that

@@ -119,6 +119,14 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"fsm/a.go":      "package fsm\n\nimport (\n\t\"math/rand/v2\"\n\t\"net/http\"\n\t\"os\"\n\t\"time\"\n)\n\nvar now = time.Now\n\nvar d time.Duration\n\nfunc a() { go a() }\n",
 			"fsm/a_test.go": "package fsm\n\nimport _ \"os\"\n",
 		}, []string{"fsm/a.go:10", "fsm/a.go:14", "fsm/a.go:4", "fsm/a.go:5", "fsm/a.go:6"}},
+		{"one level per release", map[string]string{
+			"fsm/level.go": "package fsm\n\nconst NewestLevel = 5\n",
+			"CHANGELOG.md": "## Unreleased (level 4)\n## Second release (commit b, 2026-02-01, levels 2 to 3)\n",
+		}, []string{"fsm/level.go:0"}},
+		{"one level per release", map[string]string{
+			"fsm/level.go": "package fsm\n\nconst NewestLevel = 1\n",
+			"CHANGELOG.md": "## First release\n",
+		}, []string{"CHANGELOG.md:0"}},
 		{"gofmt", map[string]string{"fsm/a.go": "package fsm\n\nvar  a = 1\n"}, []string{"fsm/a.go:3"}},
 		{"small files", map[string]string{"fsm/a.go": "package fsm\n" + strings.Repeat("//\n", maxLines), "fsm/b.go": "package fsm\n" + strings.Repeat("//\n", maxLines-1)}, []string{fmt.Sprintf("fsm/a.go:%d", maxLines+1)}},
 		{"no leftovers", map[string]string{"docs/a.md": "well\n" + "TO" + "DO: more\nXXXXXX\n" + strings.Repeat("<", 7) + " HEAD\n", "go.sum": "X" + "XX\n"}, []string{"docs/a.md:2", "docs/a.md:4"}},

@@ -47,6 +47,7 @@ func rules() []rule {
 		{"no replace", checkNoReplace},
 		{"one caller of raft.Apply", checkSingleRaftApply},
 		{"pure state", checkPureFSM},
+		{"one level per release", checkOneLevelPerRelease},
 		{"no sleeps in tests", checkTestSleeps},
 		{"no speed in assertions", checkTestTimeLimits},
 		{"retired words", checkRetiredWords},
