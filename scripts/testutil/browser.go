@@ -19,6 +19,7 @@ const browserVariable = "ORCH_TEST_BROWSER"
 // in CI.
 func Browser(t testing.TB) (program, env string) {
 	t.Helper()
+	SlowTier(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

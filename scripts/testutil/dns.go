@@ -63,6 +63,7 @@ other 60 CNAME ns
 // is skipped, or fails in CI.
 func NewDNS(t testing.TB, records ...string) *DNS {
 	t.Helper()
+	SlowTier(t)
 	if _, err := exec.LookPath("knotd"); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)

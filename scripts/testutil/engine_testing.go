@@ -15,6 +15,7 @@ const engineStartLimit = 10 * time.Minute
 // or mmdebstrap the test is skipped, or fails if CI=true.
 func EngineForTest(t testing.TB, kind EngineKind) *Engine {
 	t.Helper()
+	SlowTier(t)
 	unavailable := t.Skipf
 	if os.Getenv("CI") == "true" {
 		unavailable = t.Fatalf

@@ -24,6 +24,7 @@ type Postgres struct {
 // is not installed, the test is skipped, or fails in CI.
 func NewPostgres(t testing.TB) *Postgres {
 	t.Helper()
+	SlowTier(t)
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
 		if os.Getenv("CI") == "true" {

@@ -28,6 +28,7 @@ const (
 // from `restic init` spends half a second of CPU time on the password.
 func ResticRepository(t testing.TB, dir string) string {
 	t.Helper()
+	SlowTier(t)
 	if _, err := exec.LookPath("restic"); err != nil {
 		t.Skip("needs restic: apt install restic")
 	}
