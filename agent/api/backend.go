@@ -40,7 +40,15 @@ type Backend struct {
 	Bundles BundleStore
 	Mounts  MountLister
 
-	Leases LeaseReporter // may be nil
+	// The remaining fields may be nil. Pointers keep Backend comparable, as it was released.
+	Leases     LeaseReporter
+	Volumes    *VolumeAccess
+	VolumePeer VolumePeer
+	Backups    *BackupAccess
+	Restores   *RestoreAccess
+	PortRelay  *PortRelay
+	Stats      *StatsSource
+	Notifier   Notifier
 }
 
 // StateReader gives access to the replicated state.

@@ -78,7 +78,7 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 	status := RepositoryStatus{Nodes: []RepositoryNode{}, Volumes: []RepositoryVolume{}}
 	if repository := v.BackupRepository; repository != nil {
 		status.Repository, status.Region, status.PasswordPending = repository.Location, repository.Region, repository.PasswordPending
-		status.Nodes = s.backupAccess.CheckNodes(r.Context(), RepositoryCheck{Repository: *repository})
+		status.Nodes = s.backend.Backups.CheckNodes(r.Context(), RepositoryCheck{Repository: *repository})
 	}
 	for _, key := range v.BackupKeys() {
 		b, _ := v.BackupRecord(key)
@@ -114,10 +114,10 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 	if v.BackupRepository != nil {
 		list.Repository = v.BackupRepository.Location
 		var backups []BackupInfo
-		if s.backupAccess.Inventory != nil {
-			backups, list.Warning, err = s.backupAccess.Inventory(r.Context(), key)
+		if s.backend.Backups.Inventory != nil {
+			backups, list.Warning, err = s.backend.Backups.Inventory(r.Context(), key)
 		} else {
-			backups, err = s.backupAccess.List(r.Context(), key)
+			backups, err = s.backend.Backups.List(r.Context(), key)
 		}
 		if err != nil {
 			list.Error = userMessage(err)

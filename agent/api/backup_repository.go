@@ -78,9 +78,6 @@ type BackupAccess struct {
 	Inventory func(ctx context.Context, key string) (list []BackupInfo, warning string, err error)
 }
 
-// WithBackupAccess gives the backup routes their node.
-func WithBackupAccess(a BackupAccess) Option { return func(s *Server) { s.backupAccess = a } }
-
 func (s *Server) backupRepositoryRoutes(anyRole, admin, nodesOnly func(string, http.HandlerFunc)) {
 	admin("POST /v1/backup/init", s.initBackups)
 	admin("POST /v1/backup/confirm-password", s.confirmBackupPassword)
@@ -92,7 +89,7 @@ func (s *Server) backupRepositoryRoutes(anyRole, admin, nodesOnly func(string, h
 			writeError(w, err)
 			return
 		}
-		prepared, err := s.backupAccess.PrepareHere(r.Context(), request)
+		prepared, err := s.backend.Backups.PrepareHere(r.Context(), request)
 		reply(w, prepared, err)
 	})
 	nodesOnly("POST /v1/node/backup-check", func(w http.ResponseWriter, r *http.Request) {
@@ -101,7 +98,7 @@ func (s *Server) backupRepositoryRoutes(anyRole, admin, nodesOnly func(string, h
 			writeError(w, err)
 			return
 		}
-		writeJSON(w, http.StatusOK, s.backupAccess.CheckHere(r.Context(), check))
+		writeJSON(w, http.StatusOK, s.backend.Backups.CheckHere(r.Context(), check))
 	})
 }
 
@@ -145,7 +142,7 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request) {
 	}
 	var p PreparedRepository
 	if err == nil {
-		p, err = s.backupAccess.Prepare(r.Context(), request)
+		p, err = s.backend.Backups.Prepare(r.Context(), request)
 	}
 	if err == nil && !p.Missing {
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {

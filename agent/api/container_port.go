@@ -41,17 +41,14 @@ const (
 	codePortClosed = "port_closed"
 )
 
-// WithPortRelay serves the route through which other nodes reach this node's containers.
-func WithPortRelay(relay PortRelay) Option { return func(s *Server) { s.portRelay = relay } }
-
 func (s *Server) relayToContainer(w http.ResponseWriter, r *http.Request) {
 	to, err := parseContainerPort(r)
-	if err == nil && s.portRelay == nil {
+	if err == nil && (s.backend.PortRelay == nil || *s.backend.PortRelay == nil) {
 		err = fsm.ErrNoSuchRow
 	}
 	hijacked := false
 	if err == nil {
-		err = s.portRelay(r.Context(), to, func() (PortStream, error) {
+		err = (*s.backend.PortRelay)(r.Context(), to, func() (PortStream, error) {
 			hijacked = true
 			return upgradeToPortStream(w)
 		})

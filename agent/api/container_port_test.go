@@ -13,7 +13,7 @@ import (
 )
 
 func TestDialContainer(t *testing.T) {
-	s := &Server{portRelay: func(_ context.Context, to ContainerPort, accept func() (PortStream, error)) error {
+	relay := PortRelay(func(_ context.Context, to ContainerPort, accept func() (PortStream, error)) error {
 		if to.Port == 1 {
 			return ErrPortClosed
 		}
@@ -29,7 +29,8 @@ func TestDialContainer(t *testing.T) {
 		stream.CloseWrite()
 		_, err = io.Copy(io.Discard, stream)
 		return err
-	}}
+	})
+	s := &Server{backend: Backend{PortRelay: &relay}}
 	dial := func(h http.HandlerFunc, to ContainerPort) (PortStream, error) {
 		server := httptest.NewServer(h)
 		t.Cleanup(server.Close)

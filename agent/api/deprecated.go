@@ -57,6 +57,27 @@ func NewServer(node Node, log *slog.Logger, options ...Option) *Server {
 	}, log, options...)
 }
 
+// Deprecated: Set [Backend.Volumes].
+func WithVolumeAccess(a VolumeAccess) Option { return func(s *Server) { s.backend.Volumes = &a } }
+
+// Deprecated: Set [Backend.VolumePeer].
+func WithVolumePeer(p VolumePeer) Option { return func(s *Server) { s.backend.VolumePeer = p } }
+
+// Deprecated: Set [Backend.Backups].
+func WithBackupAccess(a BackupAccess) Option { return func(s *Server) { s.backend.Backups = &a } }
+
+// Deprecated: Set [Backend.Restores].
+func WithRestoreAccess(a RestoreAccess) Option { return func(s *Server) { s.backend.Restores = &a } }
+
+// Deprecated: Set [Backend.PortRelay].
+func WithPortRelay(relay PortRelay) Option { return func(s *Server) { s.backend.PortRelay = &relay } }
+
+// Deprecated: Set [Backend.Stats].
+func WithStats(source StatsSource) Option { return func(s *Server) { s.backend.Stats = &source } }
+
+// Deprecated: Set [Backend.Notifier].
+func WithNotifier(n Notifier) Option { return func(s *Server) { s.backend.Notifier = n } }
+
 // nodeLogs adapts a Node to LogReader.
 type nodeLogs struct{ Self }
 

@@ -66,15 +66,12 @@ type Notifier interface {
 	NodeProblems() NodeProblems
 }
 
-// WithNotifier enables the routes for notifications.
-func WithNotifier(n Notifier) Option { return func(s *Server) { s.notifier = n } }
-
 // EventReason returns the reason of an event of v as users see it.
 func EventReason(v *fsm.State, e fsm.Event) string { return displayEventReason(v, e) }
 
 func (s *Server) notifyRoutes(admin, nodesOnly func(string, http.HandlerFunc)) {
 	enabled := func(h http.HandlerFunc) http.HandlerFunc {
-		if s.notifier == nil {
+		if s.backend.Notifier == nil {
 			return http.NotFound
 		}
 		return h
@@ -84,7 +81,7 @@ func (s *Server) notifyRoutes(admin, nodesOnly func(string, http.HandlerFunc)) {
 	admin("DELETE /v1/notify/{name}", enabled(s.removeNotifyTarget))
 	admin("POST /v1/notify/{name}/test", enabled(s.testNotifyTarget))
 	nodesOnly("GET /v1/node/problems", enabled(func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, s.notifier.NodeProblems())
+		writeJSON(w, http.StatusOK, s.backend.Notifier.NodeProblems())
 	}))
 }
 
@@ -110,7 +107,7 @@ func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.backend.Proposer.CatchUp(r.Context())
-	c, secret, err := s.notifier.PrepareTarget(s.view(), request)
+	c, secret, err := s.backend.Notifier.PrepareTarget(s.view(), request)
 	if c.By = s.callerName(r); err == nil {
 		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
 			_, err := s.backend.Proposer.Propose(ctx, c)
@@ -143,7 +140,7 @@ func (s *Server) testNotifyTarget(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	result := s.notifier.TestTarget(r.Context(), t)
+	result := s.backend.Notifier.TestTarget(r.Context(), t)
 	if result.Error == "" && t.Failure.Count > 0 {
 		if err := s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
 			_, err := s.backend.Proposer.Propose(ctx, fsm.ReportDelivery{Name: t.Name, Created: t.Created, By: s.callerName(r)})

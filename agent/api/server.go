@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -63,25 +64,12 @@ type Server struct {
 	log      *slog.Logger
 	identify Identify
 	http     *http.Server
-	// volumePeer is nil if the node does not take part in volume moves.
-	volumePeer VolumePeer
-	// volumeAccess is zero in a server without a volume directory.
-	volumeAccess VolumeAccess
-	// backupAccess is zero in a server that runs no restic.
-	backupAccess BackupAccess
-	// restoreAccess is zero in such a server too.
-	restoreAccess RestoreAccess
-	// portRelay is nil in a server without a proxy.
-	portRelay PortRelay
-	// stats is nil in a server that records no figures.
-	stats *statsCollector
-	// notifier is nil in a server that sends no notifications.
-	notifier Notifier
+	stats    *statsCollector // nil without Backend.Stats
 	// connContext is passed to http.Server.
 	connContext func(context.Context, net.Conn) context.Context
 }
 
-// Option configures a Server.
+// Option configures how a Server treats connections. What routes need belongs in Backend.
 type Option func(*Server)
 
 // New returns a server for a backend. Run starts it.
@@ -89,6 +77,11 @@ func New(backend Backend, log *slog.Logger, options ...Option) *Server {
 	s := &Server{backend: backend, log: log, identify: identifyAnonymous}
 	for _, o := range options {
 		o(s)
+	}
+	b := &s.backend
+	b.Volumes, b.Backups, b.Restores = cmp.Or(b.Volumes, &VolumeAccess{}), cmp.Or(b.Backups, &BackupAccess{}), cmp.Or(b.Restores, &RestoreAccess{})
+	if b.Stats != nil {
+		s.stats = &statsCollector{StatsSource: *b.Stats, timedOut: map[string]time.Time{}}
 	}
 	s.http = &http.Server{
 		Handler:           rejectBrowsers(s.routes()),

@@ -34,11 +34,6 @@ type StatsSource struct {
 	Peer  func(id string) (*Client, error)
 }
 
-// WithStats enables the routes for figures.
-func WithStats(source StatsSource) Option {
-	return func(s *Server) { s.stats = &statsCollector{StatsSource: source, timedOut: map[string]time.Time{}} }
-}
-
 func (s *Server) statsRoutes(anyRole, nodesOnly func(string, http.HandlerFunc)) {
 	handle := func(f func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {

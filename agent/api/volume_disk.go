@@ -37,9 +37,6 @@ type VolumeAccess struct {
 	OneOffs func(key string) uint64
 }
 
-// WithVolumeAccess lets the server measure, export and import volumes.
-func WithVolumeAccess(a VolumeAccess) Option { return func(s *Server) { s.volumeAccess = a } }
-
 // volumeDisk is the volume directory of this node or of another.
 type volumeDisk interface {
 	measure(ctx context.Context, keys []string) (map[string]int64, error)
@@ -49,10 +46,10 @@ type volumeDisk interface {
 }
 
 func (s *Server) diskOf(node string) volumeDisk {
-	if node == s.volumeAccess.Node {
+	if node == s.backend.Volumes.Node {
 		return s.localDisk()
 	}
-	return remoteDisk{node, s.volumeAccess.Peer}
+	return remoteDisk{node, s.backend.Volumes.Peer}
 }
 
 type localDisk struct {
@@ -62,14 +59,14 @@ type localDisk struct {
 }
 
 func (s *Server) localDisk() localDisk {
-	return localDisk{s.volumeAccess, s.backend.State, s.backend.Proposer}
+	return localDisk{*s.backend.Volumes, s.backend.State, s.backend.Proposer}
 }
 
 // diskRoutes serve localDisk to the remoteDisk of other nodes.
 func (s *Server) diskRoutes(nodesOnly func(string, http.HandlerFunc)) {
 	route := func(pattern string, h func(http.ResponseWriter, *http.Request, localDisk)) {
 		nodesOnly(pattern, func(w http.ResponseWriter, r *http.Request) {
-			if s.volumeAccess.Store == nil {
+			if s.backend.Volumes.Store == nil {
 				writeError(w, errNoVolumeAccess)
 				return
 			}

@@ -47,7 +47,7 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 	v, err := s.volumeView(r.Context(), key, options.Node)
 	var plan ImportPlan
 	if err == nil {
-		plan, err = planImport(v, key, s.volumeAccess.Node, options)
+		plan, err = planImport(v, key, s.backend.Volumes.Node, options)
 	}
 	if err != nil || query.Get("dry") == "1" {
 		reply(w, plan, err)

@@ -27,9 +27,6 @@ type VolumePeer interface {
 	OpenCopy(ctx context.Context, target string, c CopyRequest) (func(context.Context, io.ReadWriteCloser), error)
 }
 
-// WithVolumePeer serves the routes that nodes use to move volumes.
-func WithVolumePeer(p VolumePeer) Option { return func(s *Server) { s.volumePeer = p } }
-
 // copyProtocol is the protocol that a copy connection is upgraded to.
 const copyProtocol = "orch-volume-copy"
 
@@ -38,11 +35,11 @@ type nonceReply struct {
 }
 
 func (s *Server) volumePeerRoutes(nodesOnly func(string, http.HandlerFunc)) {
-	if s.volumePeer == nil {
+	if s.backend.VolumePeer == nil {
 		return
 	}
 	nodesOnly("GET /v1/node/volume-nonce", func(w http.ResponseWriter, r *http.Request) {
-		nonce, err := s.volumePeer.ReadNonce(s.identify(r).Node)
+		nonce, err := s.backend.VolumePeer.ReadNonce(s.identify(r).Node)
 		reply(w, nonceReply{nonce}, err)
 	})
 	nodesOnly("GET /v1/node/volume-copy", s.sendVolume)
@@ -53,7 +50,7 @@ func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 	move, err := queryInt(r, "move")
 	var send func(context.Context, io.ReadWriteCloser)
 	if err == nil {
-		send, err = s.volumePeer.OpenCopy(r.Context(), s.identify(r).Node,
+		send, err = s.backend.VolumePeer.OpenCopy(r.Context(), s.identify(r).Node,
 			CopyRequest{q.Get("key"), uint64(move), q.Get("final") == "1", q.Get("arch")})
 	}
 	var conn net.Conn

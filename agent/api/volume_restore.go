@@ -25,9 +25,6 @@ type RestoreAccess struct {
 	WriteDump     func(ctx context.Context, from fsm.RestoreSource, w io.Writer) error
 }
 
-// WithRestoreAccess lets the server restore volumes.
-func WithRestoreAccess(a RestoreAccess) Option { return func(s *Server) { s.restoreAccess = a } }
-
 // FromStandby in RestoreRequest.From selects the standby copy.
 const FromStandby = "standby"
 
@@ -80,7 +77,7 @@ func (s *Server) restoreView(ctx context.Context, key, node string) (*fsm.State,
 	case v.AtLevel() < fsm.BackupLevel:
 		return nil, fmt.Errorf("%w: restores need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
 			fsm.ErrLevel, fsm.BackupLevel, v.AtLevel())
-	case s.restoreAccess.Now == nil:
+	case s.backend.Restores.Now == nil:
 		return nil, errNoVolumeAccess
 	}
 	return v, nil
@@ -106,7 +103,7 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 		return RestorePlan{}, err
 	}
 	plan, err := planRestore(s.view(), from, req) // the repository may have been slow
-	plan.Now, plan.Warnings = s.restoreAccess.Now(), slices.Concat([]string{}, warnings, plan.Warnings)
+	plan.Now, plan.Warnings = s.backend.Restores.Now(), slices.Concat([]string{}, warnings, plan.Warnings)
 	if err != nil || req.Dry {
 		return plan, err
 	}
@@ -154,10 +151,10 @@ func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) {
 	case !from.Dump:
 		writeError(w, fmt.Errorf("%w: %s holds files, not a dump: restore it with --as NEW, then run 'orchctl volume export NEW'", ErrBadRequest, from.Describe()))
 	case r.URL.Query().Get("dry") == "1":
-		writeJSON(w, http.StatusOK, RestorePlan{Volumes: []fsm.RestoredVolume{{Key: key, From: from}}, Now: s.restoreAccess.Now(), Warnings: warnings})
+		writeJSON(w, http.StatusOK, RestorePlan{Volumes: []fsm.RestoredVolume{{Key: key, From: from}}, Now: s.backend.Restores.Now(), Warnings: warnings})
 	default:
 		s.log.Info("sending dump", "by", s.callerName(r), "volume", key, "from", from.Describe())
-		s.sendStream(w, r, key, "application/octet-stream", func(w io.Writer) error { return s.restoreAccess.WriteDump(r.Context(), from, w) })
+		s.sendStream(w, r, key, "application/octet-stream", func(w io.Writer) error { return s.backend.Restores.WriteDump(r.Context(), from, w) })
 	}
 }
 
@@ -171,7 +168,7 @@ func (s *Server) sendStandbyArchive(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error { return s.restoreAccess.ExportStandby(r.Context(), key, uint64(id), w) })
+	s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error { return s.backend.Restores.ExportStandby(r.Context(), key, uint64(id), w) })
 }
 
 // RestoreVolume begins a restore, which continues in the cluster; Restores shows its outcome.

@@ -30,7 +30,7 @@ func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string)
 		err = fmt.Errorf("%w: %s, and the cluster has no backup repository; if there is one from an earlier cluster, run 'orchctl backup init REPOSITORY'",
 			fsm.ErrVolumeConflict, unreadable)
 	default:
-		from, err = s.restoreAccess.FindBackup(ctx, v.BackupKey(key), id)
+		from, err = s.backend.Restores.FindBackup(ctx, v.BackupKey(key), id)
 	}
 	if _, volume, _ := v.BackupOwner(key); err != nil && (volume.Backup == nil || len(volume.Backup.Dump) == 0) {
 		if replicated := checkNotReplicated(v, key); replicated != nil {
@@ -48,7 +48,7 @@ func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string)
 func (s *Server) checkNoForeignBackups(ctx context.Context, v *fsm.State, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, foreignBackupsTimeout)
 	defer cancel()
-	if v.BackupRepository == nil || !s.restoreAccess.HasForeignBackups(ctx, key) {
+	if v.BackupRepository == nil || !s.backend.Restores.HasForeignBackups(ctx, key) {
 		return nil
 	}
 	return fmt.Errorf("%w: the repository has backups of %s from another cluster or a removed volume: run 'orchctl volume backups %[2]s' and choose one with --from ID, or choose this volume's copy with --from %s",

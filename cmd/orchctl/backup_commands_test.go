@@ -61,8 +61,10 @@ func TestBackupInitAsksBeforeCreatingForAGivenPassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := make(chan error)
+	backend := l.backend()
+	backend.Backups = &access
 	go func() {
-		done <- api.New(l.backend(), slog.New(slog.DiscardHandler), api.WithIdentify(identifyAsAdmin), api.WithBackupAccess(access)).Run(t.Context(), socket)
+		done <- api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(identifyAsAdmin)).Run(t.Context(), socket)
 	}()
 	t.Cleanup(func() { <-done })
 	t.Setenv("ORCH_ADDR", "./backups.sock")

@@ -65,8 +65,9 @@ func newVolumeCluster(t *testing.T) *volumeCluster {
 			t.Fatal(err)
 		}
 		backend := c.backend()
-		backend.Proposer = c
-		server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(adminOrNode), api.WithVolumeAccess(c.access(id, peers)))
+		access := c.access(id, peers)
+		backend.Proposer, backend.Volumes = c, &access
+		server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(adminOrNode))
 		running.Go(func() { server.Run(ctx, socket) })
 	}
 	changes, unsubscribe := c.Subscribe()
