@@ -49,9 +49,9 @@ const (
 	maxNonceRetries = 10
 )
 
-// backoff is the wait before the n-th retry of a request; 0 gives up. pacedTransport adds
+// retryDelay is the wait before the n-th retry of a request; 0 gives up. pacedTransport adds
 // what is left of a Retry-After.
-func backoff(n int, _ *http.Request, r *http.Response) time.Duration {
+func retryDelay(n int, _ *http.Request, r *http.Response) time.Duration {
 	switch {
 	case r != nil && r.StatusCode == http.StatusBadRequest && n <= maxNonceRetries: // badNonce is the only 400 that is retried
 		return 50 * time.Millisecond
@@ -81,7 +81,7 @@ func (s Server) newClient() (c *acme.Client, done func(*error), err error) {
 	}
 	return &acme.Client{
 		Key: s.Key, DirectoryURL: s.Directory, UserAgent: s.Agent, HTTPClient: &http.Client{Transport: paced, Timeout: responseTimeout},
-		RetryBackoff: backoff,
+		RetryBackoff: retryDelay,
 	}, done, nil
 }
 

@@ -1,12 +1,12 @@
 package acme
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 	"sync"
 	"time"
+
+	"orch/agent/internal/backoff"
 )
 
 const (
@@ -23,14 +23,8 @@ func retryAfter(r *http.Response, now time.Time) time.Duration {
 	if r == nil || r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusServiceUnavailable {
 		return 0
 	}
-	value := r.Header.Get("Retry-After")
-	if seconds, err := strconv.ParseUint(value, 10, 64); err == nil || errors.Is(err, strconv.ErrRange) {
-		return time.Duration(min(seconds, uint64(maxRetryAfter/time.Second))) * time.Second
-	}
-	if at, err := http.ParseTime(value); err == nil {
-		return min(max(at.Sub(now), 0), maxRetryAfter)
-	}
-	return 0
+	delay, _ := backoff.ParseRetryAfter(r.Header.Get("Retry-After"), now, maxRetryAfter)
+	return delay
 }
 
 // pacedTransport sends no request before the server's last Retry-After has passed. It sits below

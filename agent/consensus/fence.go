@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"orch/agent/internal/backoff"
 )
 
 // Delays between retries of a failed write. Space is freed by an operator or by log rotation, so
@@ -57,7 +59,7 @@ func (f *fence) guard(operation string, write func() error) error {
 	})
 	f.mu.Unlock()
 	defer f.lower(w)
-	for wait := minRetryDelay; ; wait = min(2*wait, maxRetryDelay) {
+	for retries := 0; ; retries++ {
 		err := write()
 		if err == nil {
 			return nil
@@ -66,7 +68,7 @@ func (f *fence) guard(operation string, write func() error) error {
 		select {
 		case <-f.sealed:
 			return fmt.Errorf("%s: %w", operation, err)
-		case <-time.After(wait):
+		case <-time.After(backoff.Doubled(minRetryDelay, retries, maxRetryDelay)):
 		}
 	}
 }

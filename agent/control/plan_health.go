@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -27,10 +28,7 @@ func restartDelay(failures int, jitter float64) time.Duration {
 	if failures <= 0 {
 		return 0
 	}
-	d := maxRestartDelay
-	if failures < 7 {
-		d = min(maxRestartDelay, minRestartDelay<<(failures-1))
-	}
+	d := backoff.Doubled(minRestartDelay, failures-1, maxRestartDelay)
 	return d - time.Duration(float64(d)*restartJitter*jitter)
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -75,7 +76,7 @@ func moveRetryAt(r fsm.VolumeRecord) int64 {
 	if r.Failure.Count == 0 {
 		return 0
 	}
-	return r.Failure.At + min(minMoveRetry<<min(r.Failure.Count-1, 12), maxMoveRetry).Milliseconds()
+	return r.Failure.At + backoff.Doubled(minMoveRetry, r.Failure.Count-1, maxMoveRetry).Milliseconds()
 }
 
 func checkCopyable(v *fsm.State, r fsm.VolumeRecord) error {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -107,7 +108,7 @@ func nextAutomaticRestore(v *fsm.State, r fsm.VolumeRecord) (a automaticRestore,
 	}
 	a.due = loss.Since + a.delay.Milliseconds()
 	if last.Phase == fsm.RestoreFailed {
-		a.due = max(a.due, last.Since+min(minRestoreRetry<<min(last.Failures-1, 12), maxRestoreRetry).Milliseconds())
+		a.due = max(a.due, last.Since+backoff.Doubled(minRestoreRetry, last.Failures-1, maxRestoreRetry).Milliseconds())
 	}
 	return a, true
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -143,7 +144,7 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	case b.Requested:
 		return 0
 	case b.CopyFailure.Count > 0:
-		return b.CopyFailure.At + min(minStandbyRetry<<min(b.CopyFailure.Count-1, 20), every).Milliseconds()
+		return b.CopyFailure.At + backoff.Doubled(minStandbyRetry, b.CopyFailure.Count-1, every).Milliseconds()
 	case last.Node != to || last.Missing || last.Dump != (volume.Backup.Method() == fsm.StandbyDump) || !last.Dump && last.Epoch != r.Epoch:
 		return last.At
 	}

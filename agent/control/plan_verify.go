@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -84,8 +85,7 @@ func verificationDue(sv fsm.Service, state fsm.Verification, now int64) bool {
 	case sv.Newest().At > failure.At && sv.Newest().Outcome == fsm.Good: // it may have fixed the command
 		return true
 	}
-	const maxDoublings = 10 // more than enough to reach the limit
-	return now-failure.At >= min(minVerifyRetry<<min(failure.Count-1, maxDoublings), maxVerifyRetry).Milliseconds()
+	return now-failure.At >= backoff.Doubled(minVerifyRetry, failure.Count-1, maxVerifyRetry).Milliseconds()
 }
 
 // placeVerification returns the command that begins a verification, or else what it has to wait for.

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/internal/backoff"
+
 	"golang.org/x/sync/errgroup"
 )
 
@@ -58,12 +60,12 @@ func (c *Control) lead(ctx context.Context) {
 	c.metrics.leading.Set(1)
 	defer c.metrics.leading.Set(0)
 	log := c.cfg.Logger
-	for retryDelay := minTermRetry; ; retryDelay = min(2*retryDelay, maxTermRetry) {
+	for retries := 0; ; retries++ {
 		log.Info("became leader")
 		startedAt := time.Now()
 		err := c.runTerm(ctx)
 		if time.Since(startedAt) > maxTermRetry {
-			retryDelay = minTermRetry // the term was stable for a while
+			retries = 0 // the term was stable for a while
 		}
 		if ctx.Err() != nil {
 			log.Info("no longer leader", "reason", context.Cause(ctx))
@@ -80,7 +82,7 @@ func (c *Control) lead(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(retryDelay):
+		case <-time.After(backoff.Doubled(minTermRetry, retries, maxTermRetry)):
 		}
 	}
 }

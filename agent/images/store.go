@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -340,7 +341,7 @@ func (s *Store) runTask(ctx context.Context, image fsm.KeptImage, t *imageTask) 
 		}
 		t.failures++
 		t.failed, t.status = t.failed || t.failures >= failureThreshold, err.Error()
-		t.nextAttempt = time.Now().Add(min(minRetryDelay<<min(t.failures-1, 10), maxRetryDelay))
+		t.nextAttempt = time.Now().Add(backoff.Doubled(minRetryDelay, t.failures-1, maxRetryDelay))
 		if l := (RetryLaterError{}); errors.As(err, &l) {
 			t.failed, t.nextAttempt = true, l.At
 		}

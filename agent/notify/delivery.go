@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -82,7 +83,7 @@ func planReport(t fsm.NotifyTarget, waiting []fsm.Notice, count int, err error, 
 
 // nextFailure adds a failed attempt. jitter is between 0 and 1.
 func nextFailure(old fsm.DeliveryFailure, format fsm.NotifyFormat, err error, now int64, jitter float64) fsm.DeliveryFailure {
-	delay := min(minRetryDelay<<min(old.Count, 16), maxRetryDelay)
+	delay := backoff.Doubled(minRetryDelay, old.Count, maxRetryDelay)
 	if format == fsm.NotifyHeartbeat { // a longer pause would look like the loss of the cluster
 		delay = min(delay, heartbeatInterval)
 	}

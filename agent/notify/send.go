@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"strconv"
 	"syscall"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -65,7 +65,8 @@ func (n *Notifier) send(ctx context.Context, sealed fsm.NotifyTarget, m message)
 	}
 	defer response.Body.Close()
 	if response.StatusCode/100 != 2 {
-		return statusError{response.StatusCode, parseRetryAfter(response.Header.Get("Retry-After"), time.Now())}
+		delay, _ := backoff.ParseRetryAfter(response.Header.Get("Retry-After"), time.Now(), maxRetryAfter)
+		return statusError{response.StatusCode, delay}
 	}
 	return nil
 }
@@ -88,15 +89,4 @@ func withoutAddress(err error) error {
 		return fmt.Errorf("it did not respond within %s", sendTimeout)
 	}
 	return errors.New("the connection ended without a valid HTTP response")
-}
-
-// parseRetryAfter reads seconds, which may have a fraction, or a date. Anything else gives 0.
-func parseRetryAfter(value string, now time.Time) time.Duration {
-	if seconds, err := strconv.ParseFloat(value, 64); err == nil && seconds > 0 {
-		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
-	}
-	if at, err := http.ParseTime(value); err == nil {
-		return min(max(at.Sub(now), 0), maxRetryAfter)
-	}
-	return 0
 }

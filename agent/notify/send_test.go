@@ -129,17 +129,6 @@ func FuzzMessageFitsEveryFormat(f *testing.F) {
 	})
 }
 
-func FuzzRetryAfterIsBounded(f *testing.F) {
-	for _, seed := range []string{"1.5", "-1", "NaN", "Inf", "1e300", "Fri, 31 Dec 9999 23:59:59 GMT"} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, value string) {
-		if got := parseRetryAfter(value, time.Unix(1e9, 0)); got < 0 || got > maxRetryAfter {
-			t.Errorf("delay = %s, want at most %s", got, maxRetryAfter)
-		}
-	})
-}
-
 func TestTargetPortMustBeInRange(t *testing.T) {
 	for port, valid := range map[string]bool{"": true, ":65535": true, ":0": false, ":65536": false} {
 		if _, err := NewTarget(fsm.Notifications{}, "", "http://127.0.0.1"+port+"/hook", ""); (err == nil) != valid {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/backoff"
+
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
@@ -85,12 +87,8 @@ func (rdr *retryDelayRecorder) RoundTrip(r *http.Request) (*http.Response, error
 // retryDelay returns the delay from Retry-After (RFC 9110, 10.2.3). Without that header, it uses
 // the window of RateLimit-Limit, such as "100;w=21600", if RateLimit-Remaining is zero.
 func retryDelay(h http.Header, now time.Time) time.Duration {
-	after := h.Get("Retry-After")
-	if s, err := strconv.Atoi(after); err == nil {
-		return time.Duration(max(0, s)) * time.Second
-	}
-	if at, err := http.ParseTime(after); err == nil {
-		return max(0, at.Sub(now))
+	if delay, ok := backoff.ParseRetryAfter(h.Get("Retry-After"), now, maxRateLimitWait); ok {
+		return delay
 	}
 	left, _, _ := strings.Cut(h.Get("RateLimit-Remaining"), ";")
 	_, window, _ := strings.Cut(h.Get("RateLimit-Limit"), ";w=")

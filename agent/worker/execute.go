@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -85,7 +86,7 @@ func (w *Worker) recordOutcome(k rowKey, state *rowState, a rowAction, err, caus
 	case cause != nil: // superseded, or the node is shutting down
 	default:
 		state.failures++
-		state.notBefore = time.Now().Add(backoff(state.failures))
+		state.notBefore = time.Now().Add(retryDelay(state.failures))
 		if state.failures == 1 {
 			w.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number,
 				"action", string(a.verb), "reason", w.redactSecrets(k.service, err.Error()))
@@ -167,7 +168,7 @@ func (w *Worker) canStartWhenPortFree(row fsm.Container, a rowAction) bool {
 
 // recordLocalRestart records a restart without a leader and doubles the delay before the next one.
 func (w *Worker) recordLocalRestart(state *rowState, row fsm.Container, observed *fsm.Observe) {
-	state.localRestartAt = time.Now().Add(min(minLocalRestartDelay<<min(state.localRestarts, 10), maxLocalRestartDelay))
+	state.localRestartAt = time.Now().Add(backoff.Doubled(minLocalRestartDelay, state.localRestarts, maxLocalRestartDelay))
 	state.localRestarts++
 	if w.cfg.Moved != nil && observed.Phase == fsm.Running {
 		w.cfg.Moved(row, observed.LocalAddr)

@@ -158,7 +158,7 @@ func (w *Worker) reportTaskEnd(ctx context.Context, k taskKey, end fsm.Command) 
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
 			w.log.Debug("failed to report result of "+k.describe(), "service", k.service, "reason", err)
 		}
-		sleep(ctx, backoff(n))
+		sleep(ctx, retryDelay(n))
 	}
 }
 
@@ -171,7 +171,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 		if n == 1 {
 			w.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", w.redactSecrets(k.service, err.Error()))
 		}
-		sleep(ctx, backoff(n))
+		sleep(ctx, retryDelay(n))
 	}
 }
 

@@ -28,6 +28,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"orch/agent/internal/backoff"
 	"orch/fsm"
 )
 
@@ -220,7 +221,7 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 		if n == 1 && ctx.Err() == nil {
 			w.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
 		}
-		if !sleep(ctx, backoff(n)) {
+		if !sleep(ctx, retryDelay(n)) {
 			return false
 		}
 	}
@@ -238,7 +239,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 		if err != nil {
 			failures++
 			w.reportEngineDown(ctx)
-			sleep(ctx, backoff(failures))
+			sleep(ctx, retryDelay(failures))
 			continue
 		}
 		failures, last = 0, time.Now()
@@ -263,7 +264,7 @@ func (w *Worker) watchEvents(ctx context.Context) {
 			w.gate.recordEvent(e)
 			w.wake()
 		}
-		sleep(ctx, backoff(n))
+		sleep(ctx, retryDelay(n))
 		w.wake()
 	}
 }
@@ -275,9 +276,9 @@ func (w *Worker) wake() {
 	}
 }
 
-// backoff returns the jittered wait after the nth consecutive failure, counting from 1.
-func backoff(n int) time.Duration {
-	d := min(minRetryDelay<<min(n-1, 8), maxRetryDelay)
+// retryDelay returns the jittered wait after the nth consecutive failure, counting from 1.
+func retryDelay(n int) time.Duration {
+	d := backoff.Doubled(minRetryDelay, n-1, maxRetryDelay)
 	return d/2 + rand.N(d/2+1)
 }
 
