@@ -28,6 +28,10 @@ const itemType = `type Item struct{ Name string }
 func (Item) Size() int { return 0 }
 `
 
+const shelfType = `type Shelf struct{ Items []Item }
+func (*Shelf) First() Item { return Item{} }
+`
+
 func writeFile(t *testing.T, root, name, text string) {
 	t.Helper()
 	path := filepath.Join(root, name)
@@ -45,7 +49,7 @@ func newRepository(t *testing.T) string {
 	}
 	writeFile(t, root, "go.mod", "module orch\n\ngo 1.26\n")
 	writeFile(t, root, "store/store.go", releasedStore)
-	writeFile(t, root, "other/other.go", "package other\n"+itemType+"func Find(name string) *Item { return nil }\n")
+	writeFile(t, root, "other/other.go", "package other\n"+itemType+shelfType+"func Find(name string) *Item { return nil }\n")
 	writeFile(t, root, "scripts/tool/tool.go", "package tool\nfunc Run() {}\n")
 	writeFile(t, root, "store/internal/cache/cache.go", "package cache\nfunc Clear() {}\n")
 	for _, args := range [][]string{
@@ -92,13 +96,15 @@ func TestMovedTypesAreCompared(t *testing.T) {
 import "orch/moved"
 type Item = moved.Item
 func Find(key string) *moved.Item { return nil }
-`
+` + shelfType
 	for _, c := range []struct{ name, old, new, wantError string }{
 		{name: "only moved"},
 		{name: "added field", old: "Name string", new: "Name, Owner string"},
 		{name: "removed field", old: "Name string", new: "name string", wantError: "./other.Item: moved, and lost field Name"},
 		{name: "not comparable", old: "Name string", new: "Name string; tags []string", wantError: "lost comparability"},
 		{name: "changed method", old: "Size() int", new: "Size() int64", wantError: "lost method Size"},
+		{name: "changed field that mentions it", old: "[]Item", new: "[]*Item", wantError: "./other.Shelf.Items: changed"},
+		{name: "changed method that mentions it", old: "First()", new: "First(int)", wantError: "./other.(*Shelf).First: changed"},
 		{name: "changed function", old: "key string", new: "key int", wantError: "./other.Find: changed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

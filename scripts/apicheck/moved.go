@@ -16,7 +16,7 @@ import (
 var (
 	qualifiedName = regexp.MustCompile(`\b` + modulePath + `/[\w/]+\.\w+`)
 	changedType   = regexp.MustCompile(`: changed from (.+) to (.+)$`)
-	changedObject = regexp.MustCompile(`^\./([\w/]+)\.(\w+): changed from `)
+	changedObject = regexp.MustCompile(`^\./([\w/]+)\.(?:\(\*)?(\w+)\)?(?:\.(\w+))?: changed from `) // package, name, member
 )
 
 // aliases maps the qualified name of each alias in a module to that of its type.
@@ -45,7 +45,11 @@ func (a aliases) recheck(message string, released, current *apidiff.Module) []st
 		return []string{message}
 	}
 	old, now := lookUp(released, match[1], match[2]), lookUp(current, match[1], match[2])
-	if fmt.Sprintf("%T", old) != fmt.Sprintf("%T", now) || a.describe(old.Type()) != a.describe(now.Type()) {
+	if member := match[3]; member != "" && old != nil && now != nil {
+		old, _, _ = types.LookupFieldOrMethod(old.Type(), true, nil, member)
+		now, _, _ = types.LookupFieldOrMethod(now.Type(), true, nil, member)
+	}
+	if old == nil || now == nil || fmt.Sprintf("%T", old) != fmt.Sprintf("%T", now) || a.describe(old.Type()) != a.describe(now.Type()) {
 		return []string{message}
 	}
 	if _, isType := old.(*types.TypeName); !isType {
