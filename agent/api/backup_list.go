@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -98,7 +99,7 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 	key := r.PathValue("key")
 	v, err := s.repositoryView(r.Context())
 	if err == nil {
-		err = checkVolumeName(key)
+		err = plan.CheckVolumeName(key)
 	}
 	if err != nil {
 		writeError(w, err)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -42,8 +43,7 @@ func stateAfterPut(v *fsm.State, c fsm.PutCertificate) (*fsm.State, error) {
 	if stored, _ := v.Certificate(c.Names...); stored.Pair.Key == c.Pair.Key {
 		return v, nil
 	}
-	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
-	return next, err
+	return plan.Try(v, c)
 }
 
 // checkServed returns an error if an older certificate is still served for a name that c lists.

@@ -132,79 +132,9 @@ func (c *Client) Status(ctx context.Context) (s Status, err error) {
 	return s, c.call(ctx, http.MethodGet, "/v1/status", nil, &s)
 }
 
-// Apply creates or updates a service.
-func (c *Client) Apply(ctx context.Context, s fsm.Spec, o ApplyOptions) error {
-	_, err := c.sendSpec(ctx, "/v1/services", s, o, nil)
-	return err
-}
-
-// ApplyOptions control how a spec is applied.
-type ApplyOptions struct {
-	Base    uint64 // revision that the plan was based on; 0 accepts any
-	Restart bool   // replace every container, even if nothing has changed
-	Why     string
-	Digest  string // the image digest from the plan
-	Stopped bool   // create a new service in the stopped state
-	// Shadowed is set for a restore. It accepts routes that belong to another service, which keeps
-	// them.
-	Shadowed bool
-	// RoutesFreed lets a plan assume that other services have given up the spec's routes.
-	RoutesFreed bool
-	// KeepProject refuses to replace a service of another project.
-	KeepProject bool
-	// KeepImage keeps the image of a service that already has this image name, even if the tag has moved.
-	KeepImage bool
-}
-
-func (o ApplyOptions) query() url.Values {
-	v := url.Values{}
-	if o.Base != 0 {
-		v.Set("base", strconv.FormatUint(o.Base, 10))
-	}
-	if o.Stopped {
-		v.Set("stopped", "1")
-	}
-	if o.Restart {
-		v.Set("restart", "1")
-	}
-	if o.Shadowed {
-		v.Set("shadowed", "1")
-	}
-	if o.RoutesFreed {
-		v.Set("routes_freed", "1")
-	}
-	if o.KeepProject {
-		v.Set("keep_project", "1")
-	}
-	if o.KeepImage {
-		v.Set("keep_image", "1")
-	}
-	if o.Digest != "" {
-		v.Set("digest", o.Digest)
-	}
-	if o.Why != "" {
-		v.Set("why", o.Why)
-	}
-	return v
-}
-
-// Plan returns what applying a spec would do.
-func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (p Plan, err error) {
-	notes, err := c.sendSpec(ctx, "/v1/plan", s, o, &p)
-	for _, note := range notes {
-		p.Note = strings.TrimPrefix(p.Note+"; "+note, "; ")
-	}
-	return p, err
-}
-
 // History returns the revisions of a service, newest first.
 func (c *Client) History(ctx context.Context, service string) (list []RevisionInfo, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/services/"+url.PathEscape(service)+"/revisions", nil, &list)
-}
-
-// RollBack rolls a service back to a revision; 0 selects the previous good one.
-func (c *Client) RollBack(ctx context.Context, service string, to uint64, why string) (r RolledBack, err error) {
-	return r, c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/rollback", map[string]any{"to": to, "why": why}, &r)
 }
 
 // Restart replaces every container of a service with a rolling update.

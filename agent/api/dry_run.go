@@ -4,11 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 
+	"orch/agent/internal/plan"
 	"orch/agent/specfile"
 	"orch/fsm"
 )
@@ -47,7 +47,7 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 	if err := s.backend.Upgrader.Understood(ctx, c); err != nil {
 		return err
 	}
-	_, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
+	_, err := plan.Try(v, c)
 	return err
 }
 
@@ -77,7 +77,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	writeJSON(w, http.StatusOK, checkResult{before.BackupLosses(stateWithout(v, r.URL.Query()["remove"]))})
+	writeJSON(w, http.StatusOK, checkResult{before.BackupLosses(plan.StateWithout(v, r.URL.Query()["remove"]))})
 }
 
 func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
@@ -90,37 +90,13 @@ func (c checkedSpec) applyTo(v *fsm.State) (*fsm.State, error) {
 	if err := specfile.Validate(spec); err != nil {
 		return nil, err
 	}
-	if err := v.CheckDependencies(spec); err != nil {
-		return nil, err
-	}
 	if v.AtLevel() < fsm.VolumeLevel {
 		spec = withoutScopes(spec, v.AtLevel()) // as the client will send it
 	}
-	if len(spec.Volumes) > 0 {
-		spec = resolveScopes(v, spec)
-	}
-	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.PutService{Spec: spec, DataFrom: spec.Source.DataFrom})
-	return next, err
+	return plan.TrySpec(v, spec)
 }
 
-// CheckTogether returns the error that a conflict between specs would cause if they were applied in
-// order. It returns nil if the node is too old to check.
-func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
-	return c.check(ctx, specs, nil, nil)
-}
-
-func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Values, result any) error {
-	list := make([]checkedSpec, len(specs))
-	for i, spec := range specs {
-		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
-		spec.SecretArgs, spec.BasicAuth = nil, nil
-		spec.Rollout.MaxErrors = "" // an older node does not know the key
-		query := url.Values{}
-		encodeSource(query, spec)
-		list[i] = checkedSpec{spec, query.Encode()}
-	}
-	if err := c.call(ctx, http.MethodPost, "/v1/check?"+parameters.Encode(), list, result); !errors.Is(err, ErrNoRoute) {
-		return err
-	}
-	return nil
+// checkResult is the response to POST /v1/check.
+type checkResult struct {
+	BackupLosses []string `json:"backup_losses,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -23,7 +24,7 @@ var (
 	// ErrMember means that this node has already joined a cluster.
 	ErrMember = errors.New("this node is already in a cluster")
 	// ErrBadRequest means that the request is invalid.
-	ErrBadRequest = errors.New("bad request")
+	ErrBadRequest = plan.ErrBadRequest
 	// ErrTooLarge means that the request body exceeds the limit.
 	ErrTooLarge = errors.New("body too large")
 	// ErrUnreachable means that a required node does not respond.

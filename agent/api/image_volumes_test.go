@@ -9,21 +9,6 @@ import (
 	"orch/fsm"
 )
 
-func TestStoresPath(t *testing.T) {
-	spec := fsm.Spec{
-		Volumes: []fsm.Volume{{Name: "db", Target: "/var/db"}}, Tmpfs: []string{"/run", "/var/db/cache"},
-		Mounts: []fsm.Mount{{Source: "/srv/media", Target: "/media"}},
-	}
-	for target, want := range map[string]bool{
-		"/var/db": true, "/var/db/a/b": true, "/run": true, "/tmp": true, "/media": true,
-		"/var": false, "/var/db2": false, "/run/app": false, "/media/index": false, "/var/db/cache/a": false,
-	} {
-		if got := storesPath(spec, target); got != want {
-			t.Errorf("storesPath(%s) = %v, want %v", target, got, want)
-		}
-	}
-}
-
 type nodeWithImageVolumes struct {
 	*fakeNode
 	paths []string

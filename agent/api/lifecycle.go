@@ -144,18 +144,6 @@ func progressOf(v *fsm.State, sv fsm.Service, r fsm.Revision) (p RevisionProgres
 	return p
 }
 
-// planRuns adds to a plan what happens to the finished containers of a service.
-func planRuns(sv fsm.Service, spec fsm.Spec, renew bool, rows []PlanRow) []PlanRow {
-	for _, f := range sv.FinishedContainers() {
-		row := PlanRow{Number: f.Number, Node: f.Node, Action: "keep", Reason: "it has finished, and does not run again"}
-		if renew || !spec.MayComplete() {
-			row = PlanRow{Number: f.Number, Action: "place", Reason: "runs again, with " + spec.Image}
-		}
-		rows = append(rows, row)
-	}
-	return rows
-}
-
 // checkDependencies refuses a spec that would wait forever. A snapshot is restored as it is.
 func (s *Server) checkDependencies(r *http.Request, spec fsm.Spec) error {
 	if r.URL.Query().Get("shadowed") == "1" {

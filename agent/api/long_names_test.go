@@ -2,17 +2,11 @@ package api
 
 import (
 	"fmt"
-	"orch/agent/specfile"
 	"strings"
 	"testing"
-)
 
-func TestLongServiceNamesGetDistinctVolumeSuggestions(t *testing.T) {
-	a, b := unusedVolumeName("customer-portal-database-eu", nil), unusedVolumeName("customer-portal-database-us", nil)
-	if a == b || len(a) > 31 {
-		t.Errorf("suggestions = %q and %q, want two of at most 31 characters", a, b)
-	}
-}
+	"orch/agent/specfile"
+)
 
 func TestSpecWithTooManyVariablesIsRefused(t *testing.T) {
 	var file strings.Builder

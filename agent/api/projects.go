@@ -2,11 +2,8 @@ package api
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
 	"orch/fsm"
 )
@@ -74,57 +71,4 @@ func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
 // Owners returns which project each name belongs to.
 func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
 	return o, c.call(ctx, http.MethodGet, "/v1/owners", nil, &o)
-}
-
-// checkProject refuses a spec that would take over another project's service or volume. A client
-// that does not send keep_project may still move a service between projects.
-func (s *Server) checkProject(r *http.Request, spec fsm.Spec) error {
-	v, query := s.view(), r.URL.Query()
-	if query.Get("shadowed") == "1" { // a snapshot is restored as it is
-		return nil
-	}
-	if owner := otherOwner(v, spec); owner != "" && query.Get("keep_project") == "1" {
-		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt",
-			fsm.ErrProjectConflict, spec.Name, owner)
-	}
-	return checkPlainNames(v, spec)
-}
-
-// otherOwner returns the project that a spec would take its service from, or "".
-func otherOwner(v *fsm.State, spec fsm.Spec) string {
-	if old, ok := v.Service(spec.Name); ok && !old.Removing && old.Spec.Project != spec.Project {
-		return old.Spec.Project
-	}
-	return ""
-}
-
-// checkPlainNames refuses a name that the spec's project has been separated from. An older orchctl
-// sends those, and would replace the other project's service or mount its data.
-func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
-	names := v.SeparatedNames(spec.Project)
-	isPlain := func(names map[string]string, name string) bool {
-		return names[name] != "" && !slices.Contains(slices.Collect(maps.Values(names)), name)
-	}
-	refuse := func(kind, plain, name string) error {
-		return fmt.Errorf("%w: %s %s of project %s is called %s in this cluster: use that name, or apply the project's file with the current orchctl",
-			fsm.ErrProjectConflict, kind, plain, spec.Project, name)
-	}
-	if isPlain(names.Services, spec.Name) {
-		return refuse("service", spec.Name, names.Services[spec.Name])
-	}
-	old, _ := v.Service(spec.Name)
-	for _, volume := range spec.Volumes {
-		if _, had := old.Spec.Volume(volume.Name); !had && isPlain(names.Volumes, volume.Name) {
-			return refuse("volume", volume.Name, names.Volumes[volume.Name])
-		}
-	}
-	return nil
-}
-
-// warnOfTakeover adds to a plan's note that the plan takes a service from another project.
-func warnOfTakeover(v *fsm.State, spec fsm.Spec, note string) string {
-	if owner := otherOwner(v, spec); owner != "" {
-		return strings.TrimSuffix(fmt.Sprintf("this replaces service %s of project %s; %s", spec.Name, owner, note), "; ")
-	}
-	return note
 }

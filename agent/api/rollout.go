@@ -1,13 +1,11 @@
 package api
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 
+	"orch/agent/internal/plan"
 	"orch/agent/specfile"
 	"orch/fsm"
 )
@@ -25,17 +23,11 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	}
 	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
 	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
-	if err := v.CheckRedirects(spec); err != nil && !restored { // a snapshot is restored as it is
+	spec, err := plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
+	if err != nil {
 		return spec, err
 	}
-	spec = resolveDefaults(v, spec, restored)
-	if len(spec.Volumes) > 0 {
-		spec = resolveScopes(v, spec)
-	}
-	if err := s.checkProject(r, spec); err != nil {
-		return spec, err
-	}
-	spec, err := s.backend.Keys.Seal(spec)
+	spec, err = s.backend.Keys.Seal(spec)
 	if restored { // after sealing, so that equal secrets compare equal
 		spec = v.WithCurrentBackups(spec)
 	}
@@ -75,18 +67,8 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	}
 	p.Digest, p.Missing, p.ImageVolumes = image.Digest, image.Missing, imageVolumes
 	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
-	notes := slices.DeleteFunc(append(slices.Concat(sharedVolumeWarnings(s.view(), spec), droppedVolumeNotes(s.view(), spec)),
-		maxErrorsNote(spec, p), failedRevisionNote(v, p), warnOfTakeover(s.view(), spec, image.Note)), func(s string) bool { return s == "" })
-	p.Note, p.PlacementWarnings = strings.Join(notes, "; "), s.placementWarnings(r.Context(), v, spec)
+	p.Note, p.PlacementWarnings = plan.Notes(v, spec, p, image.Note), s.placementWarnings(r.Context(), v, spec)
 	writeJSON(w, http.StatusOK, p)
-}
-
-// failedRevisionNote keeps a repeated apply of a failed revision from looking like a success.
-func failedRevisionNote(v *fsm.State, p Plan) string {
-	if sv, _ := v.Service(p.Service); !p.Idle() || sv.Newest().Outcome != fsm.Failed {
-		return ""
-	}
-	return fmt.Sprintf("revision %d has failed: see 'orchctl history %s', then apply a fix or run 'orchctl restart %[2]s'", p.Base, p.Service)
 }
 
 // apply creates or updates a service. The base parameter is the revision that the plan was based
@@ -142,46 +124,6 @@ func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
 func (s *Server) history(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.lookupService(r)
 	reply(w, History(s.view(), sv), err)
-}
-
-// RolledBack is the response to a rollback.
-type RolledBack struct {
-	Service string `json:"service"`
-	Left    uint64 `json:"left"`
-	To      uint64 `json:"to"`
-	// Warning says what the rollback means for backups, and which access rules it undoes.
-	Warning string `json:"warning,omitempty"`
-}
-
-// rollBack rolls a service back to the given revision, or to the previous good one.
-func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
-	var body struct {
-		To  uint64 `json:"to"`
-		Why string `json:"why"`
-	}
-	sv, err := s.lookupService(r)
-	if err == nil {
-		err = readJSON(w, r, &body)
-	}
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	result, err := describeRollback(s.view(), sv, body.To)
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why}
-	reply(w, result, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, c)
-		if maybeApplied && errors.Is(err, fsm.ErrStale) {
-			if now, ok := s.view().Service(sv.Name); ok && now.Newest().From == c.To {
-				return nil // the previous attempt succeeded
-			}
-		}
-		return err
-	}))
 }
 
 // getSpec serves the spec of a service as it was applied. Sealed values stay sealed.

@@ -21,44 +21,6 @@ func markGood(t *testing.T, n *fakeNode) {
 	}
 }
 
-func planActions(p Plan) string {
-	var out []string
-	for _, r := range p.Rows {
-		out = append(out, fmt.Sprintf("%d:%s", r.Number, r.Action))
-	}
-	return strings.Join(out, " ")
-}
-
-func TestPlanOf(t *testing.T) {
-	n, _ := startLeader(t)
-	base := fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
-	with := func(f func(*fsm.Spec)) fsm.Spec {
-		s := base
-		f(&s)
-		return s
-	}
-	for name, c := range map[string]struct {
-		spec    fsm.Spec
-		restart bool
-		idle    bool
-		changes []Change
-		rows    string
-	}{
-		"the same":      {base, false, true, []Change{}, "1:keep"},
-		"restart":       {base, true, false, []Change{}, "2:stand-in 1:renew"},
-		"another image": {with(func(s *fsm.Spec) { s.Image = "acts:2" }), false, false, []Change{{"image", "acts:1", "acts:2"}}, "2:stand-in 1:renew"},
-		"routes":        {with(func(s *fsm.Spec) { s.Routes = []string{"/a"} }), false, false, []Change{{"routes", `["/"]`, `["/a"]`}}, "1:keep"},
-		"scale":         {with(func(s *fsm.Spec) { s.Scale.Max = 20 }), false, false, []Change{{"scale.max", "10", "20"}}, "1:keep"},
-		"a secret":      {with(func(s *fsm.Spec) { s.Env = map[string]string{"KEY": "hunter2"} }), false, false, []Change{{"env.KEY", "", "(new value)"}}, "2:stand-in 1:renew"},
-		"a new service": {with(func(s *fsm.Spec) { s.Name, s.Scale.Min = "web", 2 }), false, false, []Change{}, "1:place 2:place"},
-	} {
-		p := PlanOf(n.View(), c.spec, fsm.Image{}, c.restart)
-		if p.Idle() != c.idle || !slices.Equal(p.Changes, c.changes) || planActions(p) != c.rows {
-			t.Errorf("%s: %+v, rows %s", name, p, planActions(p))
-		}
-	}
-}
-
 // The warning appears once, because two projects may use one name for different volumes.
 func TestPlanWarnsOfSharedVolume(t *testing.T) {
 	_, c := startLeader(t)
@@ -100,7 +62,7 @@ func TestPlanOfRebuiltImage(t *testing.T) {
 	}
 	n.image = "sha256:fedcba9876543210"
 	p, err := c.Plan(t.Context(), spec, ApplyOptions{})
-	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{"image (built again)", "0123456789ab", "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
+	if err != nil || p.Revision != 3 || !slices.Equal(p.Changes, []Change{{Key: "image (built again)", From: "0123456789ab", To: "fedcba987654"}}) || planActions(p) != "2:stand-in 1:renew" {
 		t.Errorf("plan for a rebuilt image = %+v, %v", p, err)
 	}
 	if err := c.Apply(t.Context(), spec, ApplyOptions{Base: p.Base}); err != nil {
@@ -108,17 +70,6 @@ func TestPlanOfRebuiltImage(t *testing.T) {
 	}
 	if sv, _ := n.View().Service("acts"); sv.Newest().Build != 3 || sv.Newest().ImageID != n.image {
 		t.Errorf("applied: %+v", sv.Newest())
-	}
-}
-
-// Environment values are hidden when they are added, changed or removed.
-func TestDiffHidesValues(t *testing.T) {
-	a := fsm.Spec{Env: map[string]string{"GONE": "hunter1", "OTHER": "hunter2", "SAME": "hunter3"}}
-	b := fsm.Spec{Env: map[string]string{"OTHER": "hunter4", "SAME": "hunter3", "NEW": "hunter5"}}
-	got := Diff(a, b)
-	want := []Change{{"env.GONE", "(old value)", ""}, {"env.NEW", "", "(new value)"}, {"env.OTHER", "(old value)", "(new value)"}}
-	if !slices.Equal(got, want) || strings.Contains(fmt.Sprint(got), "hunter") {
-		t.Errorf("changes = %+v, want the values hidden", got)
 	}
 }
 
@@ -143,7 +94,7 @@ func TestRolloutOverTheAPI(t *testing.T) {
 	}
 	list, err := c.History(ctx, "acts")
 	if err != nil || len(list) != 3 || list[0].Build != 3 || list[0].Why != "built again" || list[0].Outcome != fsm.Rolling ||
-		list[1].By != "root on n1" || list[1].Why != "release 2" || !slices.Equal(list[1].Changes, []Change{{"image", "acts:1", "acts:2"}}) {
+		list[1].By != "root on n1" || list[1].Why != "release 2" || !slices.Equal(list[1].Changes, []Change{{Key: "image", From: "acts:1", To: "acts:2"}}) {
 		t.Fatalf("history %+v, %v", list, err)
 	}
 	markGood(t, n)
@@ -198,4 +149,45 @@ func TestDrainOverTheAPI(t *testing.T) {
 	if x, _ := n.View().Node("n1"); x.Leaving() {
 		t.Errorf("undrained: %+v", x)
 	}
+}
+
+func TestApplyRefusesAnInvalidAllowEntry(t *testing.T) {
+	_, c := startLeader(t)
+	err := c.Apply(t.Context(), fsm.Spec{Name: "web", Image: "web:1", Allow: []string{"office"}}, ApplyOptions{})
+	if err == nil || !strings.Contains(err.Error(), "allow[0]: expected an IP address") {
+		t.Errorf("error = %v, want a fault of allow[0]", err)
+	}
+}
+
+func TestClashesWithinAFileAreFound(t *testing.T) {
+	n, c := startLeader(t)
+	if _, err := n.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
+		t.Fatal(err)
+	}
+	aliased := privateSpec("two")
+	aliased.Aliases = []string{"one"}
+	for want, second := range map[string]fsm.Spec{
+		"service two: port 8080 belongs to service one":     privateSpec("two", 8080),
+		"service two: alias one is the name of service one": aliased,
+	} {
+		if err := c.CheckTogether(t.Context(), []fsm.Spec{privateSpec("one", 8080), second}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("error = %v, want %q", err, want)
+		}
+	}
+}
+
+func privateSpec(name string, ports ...int) fsm.Spec {
+	spec := fsm.Spec{Name: name, Image: "x", Private: true}.WithDefaults()
+	for _, p := range ports {
+		spec.Ports = append(spec.Ports, fsm.PublishedPort{Public: p, Container: 80})
+	}
+	return spec
+}
+
+func planActions(p Plan) string {
+	var out []string
+	for _, r := range p.Rows {
+		out = append(out, fmt.Sprintf("%d:%s", r.Number, r.Action))
+	}
+	return strings.Join(out, " ")
 }

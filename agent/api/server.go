@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -278,7 +279,7 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", ErrBadRequest, name))
 		return
 	}
-	if err := checkSingleWriter(v, sv, body.Count); err != nil {
+	if err := plan.CheckSingleWriter(v, sv, body.Count); err != nil {
 		writeError(w, err)
 		return
 	}

@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -28,7 +28,7 @@ func (s *Server) exportVolume(w http.ResponseWriter, r *http.Request) {
 	key, node := r.PathValue("key"), r.URL.Query().Get("node")
 	v, err := s.volumeView(r.Context(), key, node)
 	if err == nil {
-		node, err = exportSource(v, key, node)
+		node, err = plan.ExportSource(v, key, node)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -36,35 +36,6 @@ func (s *Server) exportVolume(w http.ResponseWriter, r *http.Request) {
 	}
 	s.log.Info("exporting volume", "by", s.callerName(r), "volume", key, "from", node)
 	s.sendExport(w, r, s.diskOf(node), key)
-}
-
-// exportSource returns the node to read a key from. node is the user's choice, or empty.
-func exportSource(v *fsm.State, key, node string) (string, error) {
-	if err := checkNotReplicated(v, key); err != nil {
-		return "", err
-	}
-	var locations []string
-	for _, info := range volumeList(v) {
-		if info.Name != key || info.Node == "" || info.Status == VolumeRemoving || node != "" && !v.SameLocation(info.Node, node) {
-			continue
-		}
-		locations = append(locations, info.Node)
-		if info.Recorded {
-			break
-		}
-	}
-	switch {
-	case len(locations) == 0 && node != "":
-		return "", fmt.Errorf("%w: node %s has no directory %q", fsm.ErrNoSuchVolume, node, key)
-	case len(locations) == 0:
-		return "", fmt.Errorf("%w: no node has a directory %q", fsm.ErrNoSuchVolume, key)
-	case len(locations) > 1:
-		return "", fmt.Errorf("%w: volume %s has a directory on each of %s: choose one with --node",
-			fsm.ErrVolumeAmbiguous, key, strings.Join(locations, ", "))
-	case liveNodeAt(v, locations[0]) == "":
-		return "", fmt.Errorf("%w: volume %s is on %s: start that node", fsm.ErrNodeDown, key, locations[0])
-	}
-	return liveNodeAt(v, locations[0]), nil
 }
 
 func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeDisk, key string) {
@@ -102,7 +73,7 @@ func (s *Server) sendStream(w http.ResponseWriter, r *http.Request, key, content
 // export writes a local directory as a tar. It withholds the end until it knows that nothing wrote
 // to the directory in the meantime. With live, it only checks that the directory was not replaced.
 func (d localDisk) export(ctx context.Context, key string, live bool, w io.Writer) error {
-	if err := checkVolumeName(key); err != nil {
+	if err := plan.CheckVolumeName(key); err != nil {
 		return err
 	}
 	d.proposer.CatchUp(ctx)

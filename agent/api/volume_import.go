@@ -12,24 +12,9 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
-
-// ImportOptions control where an archive is imported.
-type ImportOptions struct {
-	Node    string // empty for the volume's node
-	Replace bool   // existing data may be replaced
-}
-
-// ImportPlan describes what an import does.
-type ImportPlan struct {
-	Volume string `json:"volume"`
-	Node   string `json:"node"`
-	// Replaces is set if the volume has data. Epoch is that of the existing data; the imported data
-	// gets a higher one.
-	Replaces bool   `json:"replaces"`
-	Epoch    uint64 `json:"epoch"`
-}
 
 // importCommitTimeout is much longer than an election, because a failure wastes the whole upload.
 const importCommitTimeout = 30 * time.Second
@@ -45,29 +30,29 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	key, options := r.PathValue("key"), ImportOptions{Node: query.Get("node"), Replace: query.Get("replace") == "1"}
 	v, err := s.volumeView(r.Context(), key, options.Node)
-	var plan ImportPlan
+	var p ImportPlan
 	if err == nil {
-		plan, err = planImport(v, key, s.backend.Volumes.Node, options)
+		p, err = plan.Import(v, key, s.backend.Volumes.Node, options)
 	}
 	if err != nil || query.Get("dry") == "1" {
-		reply(w, plan, err)
+		reply(w, p, err)
 		return
 	}
-	c := fsm.ImportVolume{Key: key, Node: plan.Node, Epoch: plan.Epoch, Incoming: "import-" + rand.Text(), By: s.callerName(r)}
+	c := fsm.ImportVolume{Key: key, Node: p.Node, Epoch: p.Epoch, Incoming: "import-" + rand.Text(), By: s.callerName(r)}
 	if err := s.diskOf(c.Node).stage(r.Context(), c.Incoming, key, body); err != nil {
 		s.discardImport(r.Context(), c)
 		writeError(w, err)
 		return
 	}
-	options.Node = plan.Node
-	reply(w, plan, s.commitImport(r.Context(), c, options))
+	options.Node = p.Node
+	reply(w, p, s.commitImport(r.Context(), c, options))
 }
 
 // commitImport proposes a staged import. It keeps the staged copy unless the command is known to
 // have failed, since a committed one has no other data; the node's sweep deletes it otherwise.
 func (s *Server) commitImport(ctx context.Context, c fsm.ImportVolume, options ImportOptions) error {
 	// The upload may have taken long enough for the volume to get data.
-	if _, err := planImport(s.view(), c.Key, c.Node, options); err != nil {
+	if _, err := plan.Import(s.view(), c.Key, c.Node, options); err != nil {
 		s.discardImport(ctx, c)
 		return err
 	}
@@ -100,68 +85,6 @@ func (s *Server) discardImport(ctx context.Context, c fsm.ImportVolume) {
 	}
 }
 
-// planImport returns what an import would do, or why it is refused. self is the node that handles
-// the request.
-func planImport(v *fsm.State, key, self string, options ImportOptions) (ImportPlan, error) {
-	if err := v.VolumeImportable(key); err != nil {
-		return ImportPlan{}, err
-	}
-	record, _ := v.Volume(key)
-	plan := ImportPlan{
-		Volume: key, Node: options.Node, Epoch: record.Epoch,
-		Replaces: len(v.DataLocations(key)) > 0 || record.Node != "" && record.State != fsm.VolumeNew && !record.Missing,
-	}
-	var err error
-	if plan.Node == "" {
-		plan.Node, err = chooseImportNode(v, key, self)
-	} else {
-		err = checkImportNode(v, key, plan.Node)
-	}
-	if err == nil && plan.Replaces && !options.Replace {
-		err = fmt.Errorf("%w: volume %s has data, which the import would replace: add --yes to confirm", fsm.ErrVolumeConflict, key)
-	}
-	return plan, err
-}
-
-func chooseImportNode(v *fsm.State, key, self string) (string, error) {
-	if record, _ := v.Volume(key); record.Node != "" {
-		if node := liveNodeAt(v, record.Node); node != "" {
-			return node, nil
-		}
-		return "", fmt.Errorf("%w: volume %s is on %s: start that node, or import to another one with --node", fsm.ErrNodeDown, key, record.Node)
-	}
-	candidates := append(v.DataLocations(key), self)
-	for _, n := range v.Nodes {
-		candidates = append(candidates, n.ID)
-	}
-	for _, node := range candidates {
-		if checkImportNode(v, key, node) == nil {
-			return node, nil
-		}
-	}
-	return "", checkImportNode(v, key, self)
-}
-
-// checkImportNode refuses a node on which the volume's users could not run.
-func checkImportNode(v *fsm.State, key, node string) error {
-	n, _ := v.Node(node)
-	record, _ := v.Volume(key)
-	if v.SameLocation(record.Node, node) && liveNodeAt(v, node) == node {
-		return nil
-	}
-	if n.Status != fsm.NodeAlive || n.Leaving() {
-		return fmt.Errorf("%w: %s is down, drained or leaving", fsm.ErrNodeDown, node)
-	}
-	for _, other := range v.VolumeGroup(key) {
-		if other.Key != key && !other.Missing && liveNodeAt(v, other.Node) != "" && !v.SameLocation(other.Node, node) {
-			return fmt.Errorf("%w: volume %s is mounted together with %s, which is on %s: import it there, or run 'orchctl volume move %[3]s %[5]s' first",
-				fsm.ErrVolumeConflict, key, other.Key, other.Node, node)
-		}
-	}
-	name, _, _ := fsm.ParseVolumeKey(key)
-	return checkLabels(v, name, node)
-}
-
 func checkImportName(incoming string) error {
 	if !importName.MatchString(incoming) {
 		return fmt.Errorf("%w: %.80q is not the name of a staged import", ErrBadRequest, incoming)
@@ -171,7 +94,7 @@ func checkImportName(incoming string) error {
 
 // stage unpacks an archive next to the volumes and syncs it to disk.
 func (d localDisk) stage(ctx context.Context, incoming, key string, archive io.Reader) error {
-	if err := errors.Join(checkImportName(incoming), checkVolumeName(key)); err != nil {
+	if err := errors.Join(checkImportName(incoming), plan.CheckVolumeName(key)); err != nil {
 		return err
 	}
 	checkUnused := func() error {

@@ -9,7 +9,9 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -37,25 +39,6 @@ type RestoreRequest struct {
 	Dry  bool   `json:"dry,omitempty"`  // only check and plan
 	// Confirmed, if set, makes the request fail unless it does what that plan said.
 	Confirmed *RestorePlan `json:"confirmed,omitempty"`
-}
-
-// RestorePlan describes what a restore does.
-type RestorePlan struct {
-	Request string               `json:"request,omitempty"` // identifies the restore once it has begun
-	Node    string               `json:"node"`
-	Volumes []fsm.RestoredVolume `json:"volumes"`
-	Now     int64                `json:"now"` // cluster time (ms), for the age of the data
-	// Replaces are the volumes that have data now.
-	Replaces []VolumeInfo `json:"replaces"`
-	// Pauses are the services that have a container on these volumes.
-	Pauses   []string `json:"pauses"`
-	Warnings []string `json:"warnings"`
-}
-
-// sameEffect compares what a user has to agree to.
-func (p RestorePlan) sameEffect(other RestorePlan) bool {
-	return p.Node == other.Node && slices.Equal(p.Volumes, other.Volumes) &&
-		slices.EqualFunc(p.Replaces, other.Replaces, func(a, b VolumeInfo) bool { return a.Name == b.Name && a.NodeDown == b.NodeDown })
 }
 
 func (s *Server) restoreRoutes(anyRole, admin, nodesOnly func(string, http.HandlerFunc)) {
@@ -89,8 +72,8 @@ func (s *Server) restoreVolume(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	plan, err := s.beginRestore(r.Context(), r.PathValue("key"), req, s.callerName(r))
-	reply(w, plan, err)
+	p, err := s.beginRestore(r.Context(), r.PathValue("key"), req, s.callerName(r))
+	reply(w, p, err)
 }
 
 func (s *Server) beginRestore(ctx context.Context, key string, req RestoreRequest, by string) (RestorePlan, error) {
@@ -102,17 +85,17 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 	if err != nil {
 		return RestorePlan{}, err
 	}
-	plan, err := planRestore(s.view(), from, req) // the repository may have been slow
-	plan.Now, plan.Warnings = s.backend.Restores.Now(), slices.Concat([]string{}, warnings, plan.Warnings)
+	p, err := plan.Restore(s.view(), from, req.As, req.Node) // the repository may have been slow
+	p.Now, p.Warnings = s.backend.Restores.Now(), slices.Concat([]string{}, warnings, p.Warnings)
 	if err != nil || req.Dry {
-		return plan, err
+		return p, err
 	}
-	if req.Confirmed != nil && !plan.sameEffect(*req.Confirmed) {
-		return plan, fmt.Errorf("%w: volume %s, its node or its copies have changed since the plan was shown, so nothing was done: run the command again", fsm.ErrStale, key)
+	if req.Confirmed != nil && !plan.SameEffect(p, *req.Confirmed) {
+		return p, fmt.Errorf("%w: volume %s, its node or its copies have changed since the plan was shown, so nothing was done: run the command again", fsm.ErrStale, key)
 	}
-	plan.Request = rand.Text()
-	return plan, s.commit(ctx, true, func(ctx context.Context, _ bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, fsm.BeginRestore{Request: plan.Request, Node: plan.Node, Volumes: plan.Volumes, By: by})
+	p.Request = rand.Text()
+	return p, s.commit(ctx, true, func(ctx context.Context, _ bool) error {
+		_, err := s.backend.Proposer.Propose(ctx, fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by})
 		return err
 	})
 }
@@ -172,9 +155,9 @@ func (s *Server) sendStandbyArchive(w http.ResponseWriter, r *http.Request) {
 }
 
 // RestoreVolume begins a restore, which continues in the cluster; Restores shows its outcome.
-func (c *Client) RestoreVolume(ctx context.Context, name string, req RestoreRequest) (plan RestorePlan, err error) {
-	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/restore", nil), req, &plan)
-	return plan, err
+func (c *Client) RestoreVolume(ctx context.Context, name string, req RestoreRequest) (p RestorePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/restore", nil), req, &p)
+	return p, err
 }
 
 // CancelRestore ends the restore of a volume, which keeps its data.
@@ -190,9 +173,9 @@ func (c *Client) Restores(ctx context.Context) (list []fsm.VolumeRestore, err er
 }
 
 // PlanDump says which dump DownloadDump would write. from is that of RestoreRequest.
-func (c *Client) PlanDump(ctx context.Context, name, from string) (plan RestorePlan, err error) {
-	err = c.volumeCall(ctx, http.MethodGet, volumePath(name, "/dump", url.Values{"from": {from}, "dry": {"1"}}), nil, &plan)
-	return plan, err
+func (c *Client) PlanDump(ctx context.Context, name, from string) (p RestorePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodGet, volumePath(name, "/dump", url.Values{"from": {from}, "dry": {"1"}}), nil, &p)
+	return p, err
 }
 
 // DownloadDump writes the saved output of a volume's backup.dump to w. After an error, what was
@@ -204,4 +187,50 @@ func (c *Client) DownloadDump(ctx context.Context, name, from string, w io.Write
 // ExportStandby writes the node's standby copy with that ID to w as a tar archive.
 func (c *Client) ExportStandby(ctx context.Context, key string, id uint64, w io.Writer) error {
 	return c.download(ctx, "/v1/node/standby-archive?"+url.Values{"key": {key}, "copy": {strconv.FormatUint(id, 10)}}.Encode(), w)
+}
+
+// foreignBackupsTimeout keeps an unreachable repository from delaying a restore of the standby copy.
+const foreignBackupsTimeout = 10 * time.Second
+
+// chooseSource returns the data that a RestoreRequest.From means, and what the user should know.
+func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string) (from fsm.RestoreSource, warnings []string, err error) {
+	standby, readable := v.StandbyOf(v.BackupKey(key))
+	unreadable := fmt.Sprintf("volume %s has no standby copy", key)
+	if standby.Copy != 0 {
+		unreadable = standby.Describe() + " is missing, or that node is down"
+	}
+	switch {
+	case readable && id == FromStandby:
+		return standby, nil, nil
+	case readable && id == "":
+		return standby, nil, s.checkNoForeignBackups(ctx, v, standby.Key)
+	case id == FromStandby:
+		err = fmt.Errorf("%w: %s", fsm.ErrVolumeConflict, unreadable)
+	case id == "" && v.BackupRepository == nil:
+		err = fmt.Errorf("%w: %s, and the cluster has no backup repository; if there is one from an earlier cluster, run 'orchctl backup init REPOSITORY'",
+			fsm.ErrVolumeConflict, unreadable)
+	default:
+		from, err = s.backend.Restores.FindBackup(ctx, v.BackupKey(key), id)
+	}
+	if _, volume, _ := v.BackupOwner(key); err != nil && (volume.Backup == nil || len(volume.Backup.Dump) == 0) {
+		if replicated := plan.CheckNotReplicated(v, key); replicated != nil {
+			err = replicated
+		}
+	}
+	if id == "" && standby.Copy != 0 {
+		warnings = append(warnings, unreadable)
+	}
+	return from, warnings, err
+}
+
+// checkNoForeignBackups refuses to choose the standby copy of a volume that has the name of an earlier
+// one. It may be a copy of the empty volume that the first apply created.
+func (s *Server) checkNoForeignBackups(ctx context.Context, v *fsm.State, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, foreignBackupsTimeout)
+	defer cancel()
+	if v.BackupRepository == nil || !s.backend.Restores.HasForeignBackups(ctx, key) {
+		return nil
+	}
+	return fmt.Errorf("%w: the repository has backups of %s from another cluster or a removed volume: run 'orchctl volume backups %[2]s' and choose one with --from ID, or choose this volume's copy with --from %s",
+		fsm.ErrVolumeConflict, key, FromStandby)
 }

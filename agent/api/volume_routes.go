@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -38,17 +39,10 @@ func requireVolumeLevel(v *fsm.State) error {
 	return nil
 }
 
-func checkVolumeName(key string) error {
-	if _, _, ok := fsm.ParseVolumeKey(key); !ok {
-		return fmt.Errorf("%w: invalid volume name %.80q: expected a name such as db-data, or db-data.2 for a replica", ErrBadRequest, key)
-	}
-	return nil
-}
-
 // volumeView returns the current state for a request about a key, and about a node unless that is
 // empty. It catches up first, because the user's previous command may have gone to another node.
 func (s *Server) volumeView(ctx context.Context, key, node string) (*fsm.State, error) {
-	if err := checkVolumeName(key); err != nil {
+	if err := plan.CheckVolumeName(key); err != nil {
 		return nil, err
 	}
 	s.backend.Proposer.CatchUp(ctx)
@@ -93,7 +87,7 @@ func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	list := slices.DeleteFunc(volumeList(v), func(i VolumeInfo) bool {
+	list := slices.DeleteFunc(plan.VolumeList(v), func(i VolumeInfo) bool {
 		return !i.Matches(c.Key) || c.Node != "" && !v.SameLocation(i.Node, c.Node)
 	})
 	if r.URL.Query().Get("dry") == "1" {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -26,7 +27,7 @@ type VerificationInfo struct {
 
 // verifications returns the entries for the volume that a request names, or for all its replicas.
 func verifications(v *fsm.State, name string) ([]VerificationInfo, error) {
-	if err := checkVolumeName(name); err != nil {
+	if err := plan.CheckVolumeName(name); err != nil {
 		return nil, err
 	}
 	matches := func(key string) bool { return key == name || strings.HasPrefix(key, name+".") }

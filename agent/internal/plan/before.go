@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"fmt"
@@ -22,7 +22,7 @@ func planBefore(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *Pla
 	if restart {
 		c.Restart = "plan"
 	}
-	after, _, _ := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
+	after, _ := Try(v, c)
 	old, _ := v.Service(spec.Name)
 	sv, _ := after.Service(spec.Name)
 	var p PlanBefore

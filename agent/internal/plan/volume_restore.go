@@ -1,65 +1,37 @@
-package api
+package plan
 
 import (
-	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"orch/fsm"
 )
 
-// foreignBackupsTimeout keeps an unreachable repository from delaying a restore of the standby copy.
-const foreignBackupsTimeout = 10 * time.Second
-
-// chooseSource returns the data that a RestoreRequest.From means, and what the user should know.
-func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string) (from fsm.RestoreSource, warnings []string, err error) {
-	standby, readable := v.StandbyOf(v.BackupKey(key))
-	unreadable := fmt.Sprintf("volume %s has no standby copy", key)
-	if standby.Copy != 0 {
-		unreadable = standby.Describe() + " is missing, or that node is down"
-	}
-	switch {
-	case readable && id == FromStandby:
-		return standby, nil, nil
-	case readable && id == "":
-		return standby, nil, s.checkNoForeignBackups(ctx, v, standby.Key)
-	case id == FromStandby:
-		err = fmt.Errorf("%w: %s", fsm.ErrVolumeConflict, unreadable)
-	case id == "" && v.BackupRepository == nil:
-		err = fmt.Errorf("%w: %s, and the cluster has no backup repository; if there is one from an earlier cluster, run 'orchctl backup init REPOSITORY'",
-			fsm.ErrVolumeConflict, unreadable)
-	default:
-		from, err = s.backend.Restores.FindBackup(ctx, v.BackupKey(key), id)
-	}
-	if _, volume, _ := v.BackupOwner(key); err != nil && (volume.Backup == nil || len(volume.Backup.Dump) == 0) {
-		if replicated := checkNotReplicated(v, key); replicated != nil {
-			err = replicated
-		}
-	}
-	if id == "" && standby.Copy != 0 {
-		warnings = append(warnings, unreadable)
-	}
-	return from, warnings, err
+// RestorePlan describes what a restore does.
+type RestorePlan struct {
+	Request string               `json:"request,omitempty"` // identifies the restore once it has begun
+	Node    string               `json:"node"`
+	Volumes []fsm.RestoredVolume `json:"volumes"`
+	Now     int64                `json:"now"` // cluster time (ms), for the age of the data
+	// Replaces are the volumes that have data now.
+	Replaces []VolumeInfo `json:"replaces"`
+	// Pauses are the services that have a container on these volumes.
+	Pauses   []string `json:"pauses"`
+	Warnings []string `json:"warnings"`
 }
 
-// checkNoForeignBackups refuses to choose the standby copy of a volume that has the name of an earlier
-// one. It may be a copy of the empty volume that the first apply created.
-func (s *Server) checkNoForeignBackups(ctx context.Context, v *fsm.State, key string) error {
-	ctx, cancel := context.WithTimeout(ctx, foreignBackupsTimeout)
-	defer cancel()
-	if v.BackupRepository == nil || !s.backend.Restores.HasForeignBackups(ctx, key) {
-		return nil
-	}
-	return fmt.Errorf("%w: the repository has backups of %s from another cluster or a removed volume: run 'orchctl volume backups %[2]s' and choose one with --from ID, or choose this volume's copy with --from %s",
-		fsm.ErrVolumeConflict, key, FromStandby)
+// SameEffect compares what a user has to agree to.
+func SameEffect(p, other RestorePlan) bool {
+	return p.Node == other.Node && slices.Equal(p.Volumes, other.Volumes) &&
+		slices.EqualFunc(p.Replaces, other.Replaces, func(a, b VolumeInfo) bool { return a.Name == b.Name && a.NodeDown == b.NodeDown })
 }
 
-// planRestore returns what a restore from a source would do, or why it is refused.
-func planRestore(v *fsm.State, from fsm.RestoreSource, req RestoreRequest) (RestorePlan, error) {
-	plan := RestorePlan{Node: req.Node, Replaces: []VolumeInfo{}, Pauses: []string{}}
+// Restore returns what a restore from a source would do, or why it is refused. as names a new
+// volume to restore to. Without a node, one is chosen.
+func Restore(v *fsm.State, from fsm.RestoreSource, as, node string) (RestorePlan, error) {
+	plan := RestorePlan{Node: node, Replaces: []VolumeInfo{}, Pauses: []string{}}
 	var err error
-	if plan.Volumes, err = restoredVolumes(v, from, req.As); err != nil {
+	if plan.Volumes, err = restoredVolumes(v, from, as); err != nil {
 		return plan, err
 	}
 	if plan.Node == "" {
@@ -70,7 +42,7 @@ func planRestore(v *fsm.State, from fsm.RestoreSource, req RestoreRequest) (Rest
 	if err != nil {
 		return plan, err
 	}
-	if _, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.BeginRestore{Request: "plan", Node: plan.Node, Volumes: plan.Volumes}); err != nil {
+	if _, err := Try(v, fsm.BeginRestore{Request: "plan", Node: plan.Node, Volumes: plan.Volumes}); err != nil {
 		return plan, err
 	}
 	for _, volume := range plan.Volumes {
@@ -92,7 +64,7 @@ func planRestore(v *fsm.State, from fsm.RestoreSource, req RestoreRequest) (Rest
 // that were frozen with it, because containers expect them to agree.
 func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes []fsm.RestoredVolume, err error) {
 	if as != "" {
-		if err := checkVolumeName(as); err != nil {
+		if err := CheckVolumeName(as); err != nil {
 			return nil, err
 		}
 		record, _ := v.Volume(as)

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"strings"
@@ -33,7 +33,7 @@ func TestPlanWarnsWhenAContainerFitsNowhere(t *testing.T) {
 		"Compose's default limit":       {fsm.Resources{MemoryMiB: 1024, Pids: 1024}, 1, small, ""},
 	} {
 		spec := fsm.Spec{Name: "web", Image: "web", Resources: c.resources, Nodes: c.nodes, Scale: fsm.Scale{Min: c.containers}}.WithDefaults()
-		if got := PlanOf(v, spec, fsm.Image{}, false).Memory; !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := Service(v, spec, fsm.Image{}, false, parseAllow).Memory; !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: warning = %q, want %q", name, got, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"fmt"
@@ -8,65 +8,6 @@ import (
 
 	"orch/fsm"
 )
-
-// VolumeProtection is the status of the standby copy, the backups and their verification. A stage
-// that does not apply is nil. The replicas of a volume with a dump all have the same.
-type VolumeProtection struct {
-	Copy         *BackupStageInfo `json:"copy,omitempty"`
-	Backup       *BackupStageInfo `json:"backup,omitempty"`
-	Verification *BackupStageInfo `json:"verification,omitempty"`
-}
-
-// BackupStageInfo is the status of one stage of VolumeProtection.
-type BackupStageInfo struct {
-	// AgeSeconds is the age of the data in the last good copy or backup, or the time since a
-	// verification passed. It is null if there is none.
-	AgeSeconds *int64 `json:"age_seconds"`
-	// Node has the standby copy.
-	Node    string `json:"node,omitempty"`
-	Overdue bool   `json:"overdue"`
-	// Failure is why the last attempt failed. A success clears it.
-	Failure string `json:"failure,omitempty"`
-}
-
-// addProtection fills in the status of the volumes that have a backup, at cluster time now.
-func addProtection(v *fsm.State, list []VolumeInfo, now int64) {
-	for i := range list {
-		if !list[i].Recorded {
-			continue
-		}
-		key := v.BackupKey(list[i].Name)
-		for _, stage := range v.BackupStages(key, now) {
-			info := &BackupStageInfo{Overdue: stage.Overdue, Failure: stage.Failure.Reason}
-			if stage.Last != 0 {
-				info.AgeSeconds = new(max(0, now-stage.Last) / 1000)
-			}
-			switch p := &list[i].Protection; stage.Name {
-			case fsm.StageCopy:
-				r, _ := v.BackupRecord(key)
-				p.Copy, info.Node = info, r.Standby.Node
-			case fsm.StageBackup:
-				p.Backup = info
-			case fsm.StageVerification:
-				p.Verification = info
-			}
-		}
-	}
-}
-
-// FormatAge rounds an age down to one unit, as in 45s, 90m, 30h or 3d.
-func FormatAge(age time.Duration) string {
-	const day = 24 * time.Hour
-	switch {
-	case age < 2*time.Minute:
-		return fmt.Sprintf("%ds", max(0, age)/time.Second)
-	case age < 2*time.Hour:
-		return fmt.Sprintf("%dm", age/time.Minute)
-	case age < 2*day:
-		return fmt.Sprintf("%dh", age/time.Hour)
-	}
-	return fmt.Sprintf("%dd", age/day)
-}
 
 // backupPlan says what a volume's backup will do, or that an update removes it; before and after are
 // the states without and with the spec.
@@ -114,4 +55,18 @@ func backupRollbackWarnings(before, after *fsm.State, target fsm.Spec) []string 
 		}
 	}
 	return warnings
+}
+
+// FormatAge rounds an age down to one unit, as in 45s, 90m, 30h or 3d.
+func FormatAge(age time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case age < 2*time.Minute:
+		return fmt.Sprintf("%ds", max(0, age)/time.Second)
+	case age < 2*time.Hour:
+		return fmt.Sprintf("%dm", age/time.Minute)
+	case age < 2*day:
+		return fmt.Sprintf("%dh", age/time.Hour)
+	}
+	return fmt.Sprintf("%dd", age/day)
 }

@@ -1,7 +1,6 @@
-package api
+package plan
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,13 +8,6 @@ import (
 
 	"orch/fsm"
 )
-
-// Change is a spec key whose value changes. Environment values are never shown.
-type Change struct {
-	Key  string `json:"key"`
-	From string `json:"from"` // empty if the key is added
-	To   string `json:"to"`   // empty if the key is removed
-}
 
 // Plan describes what applying a spec would do.
 type Plan struct {
@@ -32,7 +24,7 @@ type Plan struct {
 	Note   string `json:"note,omitempty"`
 	// Missing is set if neither this node nor a registry is known to have the image.
 	Missing bool `json:"missing,omitempty"`
-	// ImageUnchecked is set if the tag may have moved unnoticed; see ResolvedImage.
+	// ImageUnchecked is set if the tag may have moved unnoticed; see api.ResolvedImage.
 	ImageUnchecked bool `json:"image_unchecked,omitempty"`
 	RegistryDown   bool `json:"registry_down,omitempty"`
 	// Volumes are all volumes of the spec.
@@ -75,13 +67,13 @@ type PlanRow struct {
 	Reason string `json:"reason"`
 }
 
-// PlanOf returns what applying spec to v would do, given the resolved image. With restart, every
+// Service returns what applying spec to v would do, given the resolved image. With restart, every
 // container is replaced even if nothing has changed.
-func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
+func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse AllowParser) Plan {
 	sv, exists := v.Service(spec.Name)
 	base := sv.Newest().Number
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
-	after := stateWithSpec(v, spec)
+	after := StateWithSpec(v, spec)
 	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
 	p.BackupLosses = v.BackupLosses(after)
 	p.Before = planBefore(v, spec, image, restart)
@@ -105,7 +97,7 @@ func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
 	}
 	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
 	p.planRows(v, after, spec, renew)
-	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.Before != nil && p.Before.Runs)...)
+	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.Before != nil && p.Before.Runs, parse)...)
 	return p
 }
 
@@ -156,133 +148,37 @@ func pauses(spec fsm.Spec, replaced, rows int) bool {
 	return replaced > 0 && replaced == rows && min(rows, spec.Scale.Max) <= spec.Rollout.Parallel
 }
 
-// retagChange describes an image tag that now points to a different image.
-func retagChange(r fsm.Revision, now fsm.Image) Change {
-	if now.Digest != "" {
-		return Change{"image (moved)", shortImageID(r.Digest), shortImageID(now.Digest)}
+// planRuns adds to a plan what happens to the finished containers of a service.
+func planRuns(sv fsm.Service, spec fsm.Spec, renew bool, rows []PlanRow) []PlanRow {
+	for _, f := range sv.FinishedContainers() {
+		row := PlanRow{Number: f.Number, Node: f.Node, Action: "keep", Reason: "it has finished, and does not run again"}
+		if renew || !spec.MayComplete() {
+			row = PlanRow{Number: f.Number, Action: "place", Reason: "runs again, with " + spec.Image}
+		}
+		rows = append(rows, row)
 	}
-	return Change{"image (built again)", shortImageID(r.ImageID), shortImageID(now.ID)}
+	return rows
 }
 
-// shortImageID abbreviates an image ID as Docker does.
-func shortImageID(id string) string {
-	id = strings.TrimPrefix(id, "sha256:")
-	return id[:min(12, len(id))]
+// Notes returns the Note of a plan for spec. imageNote is what resolving the image has found.
+func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNote string) string {
+	notes := slices.Concat(sharedVolumeWarnings(v, spec), droppedVolumeNotes(v, spec),
+		[]string{maxErrorsNote(spec, p), failedRevisionNote(v, p), takeoverNote(v, spec), imageNote})
+	return strings.Join(slices.DeleteFunc(notes, func(s string) bool { return s == "" }), "; ")
 }
 
-// Diff lists the keys that differ between two specs, sorted. Environment values and file contents
-// are redacted, because they may be secret.
-func Diff(a, b fsm.Spec) []Change {
-	before, after := flattenSpec(a), flattenSpec(b)
-	out := []Change{}
-	for k, from := range before {
-		if to, ok := after[k]; !ok || to != from {
-			out = append(out, Change{k, from, to})
-		}
-	}
-	for k, to := range after {
-		if _, ok := before[k]; !ok {
-			out = append(out, Change{k, "", to})
-		}
-	}
-	for i := range out {
-		if c := &out[i]; strings.HasPrefix(c.Key, "env.") || strings.HasPrefix(c.Key, "secret_env.") || strings.HasPrefix(c.Key, "files.") ||
-			strings.HasPrefix(c.Key, "secrets.") || strings.HasPrefix(c.Key, "basic_auth.") {
-			c.From, c.To = redactValue(c.From, "old value"), redactValue(c.To, "new value")
-			if c.From == "" {
-				c.To = "(new value)"
-			}
-		}
-	}
-	slices.SortFunc(out, func(x, y Change) int { return strings.Compare(x.Key, y.Key) })
-	return out
-}
-
-func redactValue(value, label string) string {
-	if value == "" {
+// maxErrorsNote warns if a plan leaves no old container to compare the new version with.
+func maxErrorsNote(spec fsm.Spec, p Plan) string {
+	if spec.Rollout.MaxErrors == "" || !p.Pause {
 		return ""
 	}
-	return "(" + label + ")"
+	return "rollout.max_errors cannot be checked, because the old version stops before the new one starts"
 }
 
-// flattenSpec maps keys such as scale.min to their JSON values. Files are keyed by their paths.
-func flattenSpec(s fsm.Spec) map[string]string {
-	out := map[string]string{}
-	for _, f := range s.Files {
-		out["files."+f.Target] = fmt.Sprintf("%+v", f)
+// failedRevisionNote keeps a repeated apply of a failed revision from looking like a success.
+func failedRevisionNote(v *fsm.State, p Plan) string {
+	if sv, _ := v.Service(p.Service); !p.Idle() || sv.Newest().Outcome != fsm.Failed {
+		return ""
 	}
-	for _, b := range s.Bundles {
-		out["files."+b.Target] = fmt.Sprintf("%+v", b)
-	}
-	s.Files, s.Bundles = nil, nil
-	b, err := json.Marshal(s)
-	var top map[string]json.RawMessage
-	if err == nil {
-		err = json.Unmarshal(b, &top)
-	}
-	if err != nil {
-		return out // unreachable for a spec that was read from JSON or YAML
-	}
-	flattenJSON(out, "", top)
-	for key, value := range out {
-		if value == fmt.Sprint(fsm.Unlimited) && (key == "max_body" || strings.HasPrefix(key, "resources.")) {
-			out[key] = "unlimited"
-		}
-	}
-	return out
-}
-
-func flattenJSON(out map[string]string, path string, m map[string]json.RawMessage) {
-	for k, raw := range m {
-		var nested map[string]json.RawMessage
-		if json.Unmarshal(raw, &nested) == nil {
-			flattenJSON(out, path+k+".", nested)
-			continue
-		}
-		out[path+k] = unescapeHTML.Replace(strings.Trim(string(raw), `"`))
-	}
-}
-
-// unescapeHTML undoes the escapes that json.Marshal adds for HTML, which hide the operators of a
-// shell command. The first pair skips an escaped backslash.
-var unescapeHTML = strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&")
-
-// RevisionInfo is a revision as `history` shows it.
-type RevisionInfo struct {
-	Revision uint64      `json:"revision"`
-	Build    uint64      `json:"build"`
-	Image    string      `json:"image"`
-	At       time.Time   `json:"at"`
-	By       string      `json:"by"`
-	Why      string      `json:"why"`
-	From     uint64      `json:"from"` // the revision it rolls back to, or 0
-	Outcome  fsm.Outcome `json:"outcome"`
-	Reason   string      `json:"reason"`
-	Changes  []Change    `json:"changes"` // compared with the previous revision
-	// Lost is set if no node has its image anymore.
-	Lost bool `json:"lost,omitempty"`
-
-	Responses RolloutResponses `json:"responses,omitzero"`
-
-	RevisionProgress
-}
-
-// History returns the revisions of a service, newest first.
-func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
-	out := make([]RevisionInfo, 0, len(sv.Revisions))
-	for i, r := range sv.Revisions {
-		info := RevisionInfo{
-			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: displayWhy(r),
-			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{}, Responses: responsesOf(r),
-		}
-		info.RevisionProgress = progressOf(v, sv, r)
-		image, kept := v.Image(r.ImageKey())
-		info.Lost = kept && len(image.Copies) > 0 && !slices.ContainsFunc(image.Copies, func(c fsm.ImageCopy) bool { return c.Has })
-		if i > 0 {
-			info.Changes = Diff(sv.Revisions[i-1].Spec, r.Spec)
-		}
-		out = append(out, info)
-	}
-	slices.Reverse(out)
-	return out
+	return fmt.Sprintf("revision %d has failed: see 'orchctl history %s', then apply a fix or run 'orchctl restart %[2]s'", p.Base, p.Service)
 }

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"fmt"
@@ -20,12 +20,6 @@ type PlanVolume struct {
 	Warning bool   `json:"warning,omitempty"`
 	// Backup says what its backup does, or that it ends.
 	Backup string `json:"backup,omitempty"`
-}
-
-// stateWithSpec returns the state after applying spec, or v if the spec is refused.
-func stateWithSpec(v *fsm.State, spec fsm.Spec) *fsm.State {
-	next, _, _ := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom})
-	return next
 }
 
 // planVolumes describes the volumes of a spec; before and after are the states without and with it.
@@ -176,4 +170,15 @@ func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
 		remedy += fmt.Sprintf(" and --data-from one of %s", strings.Join(nodes, ", "))
 	}
 	return fmt.Sprintf("%s. %s; for a cache, scope: node", risk, remedy)
+}
+
+// CheckSingleWriter refuses to scale a service above one container if it has a single-writer
+// volume.
+func CheckSingleWriter(v *fsm.State, sv fsm.Service, count int) error {
+	volume, single := v.SingleWriter(sv.Spec)
+	if !single || count <= 1 {
+		return nil
+	}
+	return fmt.Errorf("%w: %d containers of %s would write to the one directory of volume %s, which corrupts most databases. To run %[2]d anyway, set scale.max: %[2]d (Compose: deploy.replicas) and "+
+		"give the volume a scope: cluster (they share the directory), scope: node (each node has its own), or a new name and scope: replica (each container has its own)", fsm.ErrOutOfRange, count, sv.Name, volume)
 }

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"fmt"
@@ -7,9 +7,11 @@ import (
 	"strconv"
 	"strings"
 
-	"orch/agent/specfile"
 	"orch/fsm"
 )
+
+// AllowParser returns the allow list of a spec as prefixes. The syntax belongs to package specfile.
+type AllowParser func(fsm.Spec) []netip.Prefix
 
 // bypassWarnings names the published ports on which basic_auth and rate_limit do not apply. They are
 // not refused, because such a port often carries another protocol, such as SSH.
@@ -38,12 +40,12 @@ func bypassWarnings(spec fsm.Spec) []string {
 
 // failedUpdateWarnings says which access rules of spec an automatic rollback would undo.
 // startsContainers means that applying spec replaces containers or runs its before command.
-func failedUpdateWarnings(sv fsm.Service, spec fsm.Spec, startsContainers bool) []string {
+func failedUpdateWarnings(sv fsm.Service, spec fsm.Spec, startsContainers bool, parse AllowParser) []string {
 	target := sv.Newest()
 	if good, ok := sv.LastGood(); ok && target.Outcome != fsm.Good {
 		target = good
 	}
-	loosened := loosenedAccess(spec, target.Spec)
+	loosened := loosenedAccess(spec, target.Spec, parse)
 	if loosened == "" || !startsContainers && target.Build == sv.Newest().Build {
 		return nil
 	}
@@ -52,12 +54,12 @@ func failedUpdateWarnings(sv fsm.Service, spec fsm.Spec, startsContainers bool) 
 }
 
 // accessRollbackWarning says which access rules a rollback undoes, or returns "".
-func accessRollbackWarning(sv fsm.Service, to uint64) string {
+func accessRollbackWarning(sv fsm.Service, to uint64, parse AllowParser) string {
 	for _, r := range sv.Revisions {
 		if r.Number != to {
 			continue
 		}
-		if loosened := loosenedAccess(sv.Spec, r.Spec); loosened != "" {
+		if loosened := loosenedAccess(sv.Spec, r.Spec, parse); loosened != "" {
 			return fmt.Sprintf("revision %d %s: apply a spec with the access rules that you want", to, loosened)
 		}
 	}
@@ -65,12 +67,12 @@ func accessRollbackWarning(sv fsm.Service, to uint64) string {
 }
 
 // loosenedAccess describes how target admits clients that current rejects, or returns "".
-func loosenedAccess(current, target fsm.Spec) string {
+func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
 	if !target.Public() && target.PublicPort == 0 && len(target.Ports) == 0 {
 		return ""
 	}
 	var changes []string
-	allowed := specfile.AllowedPrefixes(current)
+	allowed := parse(current)
 	isNew := func(p netip.Prefix) bool {
 		return !slices.ContainsFunc(allowed, func(a netip.Prefix) bool { return a.Bits() <= p.Bits() && a.Contains(p.Addr()) })
 	}
@@ -78,7 +80,7 @@ func loosenedAccess(current, target fsm.Spec) string {
 	case len(allowed) == 0:
 	case len(target.Allow) == 0:
 		changes = append(changes, "serves every address (no allow)")
-	case slices.ContainsFunc(specfile.AllowedPrefixes(target), isNew):
+	case slices.ContainsFunc(parse(target), isNew):
 		changes = append(changes, "allows other addresses")
 	}
 	var users []string

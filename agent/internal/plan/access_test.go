@@ -1,6 +1,7 @@
-package api
+package plan
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -18,7 +19,7 @@ func TestDiffHidesPasswordHashes(t *testing.T) {
 func TestPlanWarnsOfPortsThatBypassAccessRules(t *testing.T) {
 	spec := fsm.Spec{Name: "git", Image: "git", RateLimit: &fsm.RateLimit{Requests: 1}, BasicAuth: map[string]string{"bob": "1"},
 		Ports: []fsm.PublishedPort{{Public: 81, Container: 8000}, {Public: 2222, Container: 22}, {Public: 82, Container: 82, Address: fsm.LoopbackAddress}}}
-	got := PlanOf(&fsm.State{}, spec.WithDefaults(), fsm.Image{}, false).AccessWarnings
+	got := Service(&fsm.State{}, spec.WithDefaults(), fsm.Image{}, false, parseAllow).AccessWarnings
 	if len(got) != 1 || !strings.HasPrefix(got[0], "port 2222 is forwarded as plain TCP, without basic_auth and rate_limit") {
 		t.Errorf("warnings = %q, want one about port 2222", got)
 	}
@@ -30,17 +31,9 @@ func TestPlanWarnsIfAFailedUpdateWouldUndoAccessRules(t *testing.T) {
 	for image, want := range map[string]int{"web:1": 0, "web:2": 1} {
 		spec := open
 		spec.Image, spec.Allow = image, []string{"10.0.0.0/8"}
-		if got := PlanOf(v, spec, fsm.Image{}, false).AccessWarnings; len(got) != want {
+		if got := Service(v, spec, fsm.Image{}, false, parseAllow).AccessWarnings; len(got) != want {
 			t.Errorf("%s: warnings = %q, want %d", image, got, want)
 		}
-	}
-}
-
-func TestApplyRefusesAnInvalidAllowEntry(t *testing.T) {
-	_, c := startLeader(t)
-	err := c.Apply(t.Context(), fsm.Spec{Name: "web", Image: "web:1", Allow: []string{"office"}}, ApplyOptions{})
-	if err == nil || !strings.Contains(err.Error(), "allow[0]: expected an IP address") {
-		t.Errorf("error = %v, want a fault of allow[0]", err)
 	}
 }
 
@@ -57,8 +50,19 @@ func TestLoosenedAccess(t *testing.T) {
 		{fsm.Spec{Allow: []string{"10.0.0.0/8"}, BasicAuth: current.BasicAuth}, "allows other addresses"},
 		{fsm.Spec{Allow: current.Allow, BasicAuth: map[string]string{"ann": "1", "bob": "3", "eve": "4"}}, "accepts the earlier password of bob, eve"},
 	} {
-		if got := loosenedAccess(current, c.target); got != c.want {
+		if got := loosenedAccess(current, c.target, parseAllow); got != c.want {
 			t.Errorf("case %d: got %q, want %q", i, got, c.want)
 		}
 	}
+}
+
+// parseAllow is an AllowParser for IPv4.
+func parseAllow(s fsm.Spec) (prefixes []netip.Prefix) {
+	for _, entry := range s.Allow {
+		if !strings.Contains(entry, "/") {
+			entry += "/32"
+		}
+		prefixes = append(prefixes, netip.MustParsePrefix(entry))
+	}
+	return prefixes
 }

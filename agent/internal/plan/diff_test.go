@@ -1,7 +1,9 @@
-package api
+package plan
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"orch/fsm"
@@ -28,5 +30,16 @@ func TestFilesAreNotShownInADiff(t *testing.T) {
 	want := []Change{{"files./a", "(old value)", "(new value)"}, {"files./b", "(old value)", ""}, {"files./c", "", "(new value)"}}
 	if got := Diff(a, b); !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
+	}
+}
+
+// Environment values are hidden when they are added, changed or removed.
+func TestDiffHidesValues(t *testing.T) {
+	a := fsm.Spec{Env: map[string]string{"GONE": "hunter1", "OTHER": "hunter2", "SAME": "hunter3"}}
+	b := fsm.Spec{Env: map[string]string{"OTHER": "hunter4", "SAME": "hunter3", "NEW": "hunter5"}}
+	got := Diff(a, b)
+	want := []Change{{"env.GONE", "(old value)", ""}, {"env.NEW", "", "(new value)"}, {"env.OTHER", "(old value)", "(new value)"}}
+	if !slices.Equal(got, want) || strings.Contains(fmt.Sprint(got), "hunter") {
+		t.Errorf("changes = %+v, want the values hidden", got)
 	}
 }

@@ -1,10 +1,35 @@
-package api
+package plan
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"orch/fsm"
 )
+
+// PlacementWarnings says why containers of a spec would not run, or not where it asks for. unplaced
+// has the first container of each service that no node can take once the spec is applied.
+func PlacementWarnings(v *fsm.State, spec fsm.Spec, unplaced map[string]fsm.Container) []string {
+	if row, ok := unplaced[spec.Name]; ok {
+		return []string{fmt.Sprintf("%s/%d cannot be placed: %s", spec.Name, row.Number, row.Reason)}
+	}
+	if labels := v.MissingLabels(spec); labels != "" {
+		return []string{fmt.Sprintf("no node has %s: containers run only where they or their volumes already are", labels)}
+	}
+	return nil
+}
+
+// MountWarnings names the mounts of a spec that no node allows. allowed has the sources by node.
+func MountWarnings(spec fsm.Spec, allowed map[string][]string) (out []string) {
+	sources := slices.Concat(slices.Collect(maps.Values(allowed))...)
+	for _, m := range spec.Mounts {
+		if !slices.Contains(sources, m.Source) {
+			out = append(out, fmt.Sprintf("no node that responds allows mounting %s: start orchd with '--allow-mount %[1]s' on the nodes that have it", m.Source))
+		}
+	}
+	return out
+}
 
 // memoryWarning returns a warning if the containers of a spec do not fit on the nodes, and
 // otherwise "". Only explicit limits count. after is the state with the spec applied.

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"fmt"
@@ -40,6 +40,7 @@ func restorableState(t *testing.T, then ...func(*fsm.State) fsm.Command) *fsm.St
 }
 
 func TestPlanRestore(t *testing.T) {
+	type request struct{ As, Node string }
 	up := restorableState(t)
 	lost := restorableState(t, func(v *fsm.State) fsm.Command {
 		return fsm.SetNodeStatus{ID: "n1", Seen: v.Applied, Status: fsm.NodeDead}
@@ -62,25 +63,25 @@ func TestPlanRestore(t *testing.T) {
 	for name, c := range map[string]struct {
 		v    *fsm.State
 		from fsm.RestoreSource
-		req  RestoreRequest
+		req  request
 		want string
 	}{
-		"standby copy":       {up, standby, RestoreRequest{}, "[data logs] on n1 replaces 2: cache is mounted together with data"},
-		"backup":             {up, backup, RestoreRequest{}, "[data] on n1 replaces 1"},
-		"lost owner":         {lost, standby, RestoreRequest{}, "[data logs] on n3 replaces 2: n1 is down. If it is only cut off"},
-		"lost companion":     {lost, standby, RestoreRequest{Node: "n2"}, "'orchctl volume move cache n2 --abandon-data'"},
-		"new name":           {up, standby, RestoreRequest{As: "old"}, "[old] on n3 replaces 0"},
-		"dump under a name":  {up, dump, RestoreRequest{As: "sql"}, "[sql] on n1 replaces 0"},
-		"dump over the data": {up, dump, RestoreRequest{}, "--stdout"},
-		"name is taken":      {up, standby, RestoreRequest{As: "logs"}, "that volume exists"},
-		"name is a path":     {up, standby, RestoreRequest{As: "../x"}, "invalid volume name"},
-		"name is a replica":  {up, standby, RestoreRequest{As: "logs.2"}, "different scope"},
-		"splits the volumes": {up, standby, RestoreRequest{Node: "n2"}, "restore it there"},
-		"node is down":       {lost, standby, RestoreRequest{Node: "n1"}, "n1 is down, drained or leaving"},
-		"a replica is out":   {replicaOut, fsm.RestoreSource{Key: "wal.1", Backup: "4f1c"}, RestoreRequest{}, "stops etcd/1 and replaces its data while etcd/2 is not healthy"},
-		"during a move":      {moving, standby, RestoreRequest{}, "is moving to n2"},
+		"standby copy":       {up, standby, request{}, "[data logs] on n1 replaces 2: cache is mounted together with data"},
+		"backup":             {up, backup, request{}, "[data] on n1 replaces 1"},
+		"lost owner":         {lost, standby, request{}, "[data logs] on n3 replaces 2: n1 is down. If it is only cut off"},
+		"lost companion":     {lost, standby, request{Node: "n2"}, "'orchctl volume move cache n2 --abandon-data'"},
+		"new name":           {up, standby, request{As: "old"}, "[old] on n3 replaces 0"},
+		"dump under a name":  {up, dump, request{As: "sql"}, "[sql] on n1 replaces 0"},
+		"dump over the data": {up, dump, request{}, "--stdout"},
+		"name is taken":      {up, standby, request{As: "logs"}, "that volume exists"},
+		"name is a path":     {up, standby, request{As: "../x"}, "invalid volume name"},
+		"name is a replica":  {up, standby, request{As: "logs.2"}, "different scope"},
+		"splits the volumes": {up, standby, request{Node: "n2"}, "restore it there"},
+		"node is down":       {lost, standby, request{Node: "n1"}, "n1 is down, drained or leaving"},
+		"a replica is out":   {replicaOut, fsm.RestoreSource{Key: "wal.1", Backup: "4f1c"}, request{}, "stops etcd/1 and replaces its data while etcd/2 is not healthy"},
+		"during a move":      {moving, standby, request{}, "is moving to n2"},
 	} {
-		plan, err := planRestore(c.v, c.from, c.req)
+		plan, err := Restore(c.v, c.from, c.req.As, c.req.Node)
 		got := fmt.Sprintf("%s on %s replaces %d: %s", fsm.VolumeRestore{Volumes: plan.Volumes}.Keys(), plan.Node, len(plan.Replaces), strings.Join(plan.Warnings, "; "))
 		if err != nil {
 			got = err.Error()

@@ -1,0 +1,108 @@
+package plan
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// Change is a spec key whose value changes. Environment values are never shown.
+type Change struct {
+	Key  string `json:"key"`
+	From string `json:"from"` // empty if the key is added
+	To   string `json:"to"`   // empty if the key is removed
+}
+
+// retagChange describes an image tag that now points to a different image.
+func retagChange(r fsm.Revision, now fsm.Image) Change {
+	if now.Digest != "" {
+		return Change{"image (moved)", shortImageID(r.Digest), shortImageID(now.Digest)}
+	}
+	return Change{"image (built again)", shortImageID(r.ImageID), shortImageID(now.ID)}
+}
+
+// shortImageID abbreviates an image ID as Docker does.
+func shortImageID(id string) string {
+	id = strings.TrimPrefix(id, "sha256:")
+	return id[:min(12, len(id))]
+}
+
+// Diff lists the keys that differ between two specs, sorted. Environment values and file contents
+// are redacted, because they may be secret.
+func Diff(a, b fsm.Spec) []Change {
+	before, after := flattenSpec(a), flattenSpec(b)
+	out := []Change{}
+	for k, from := range before {
+		if to, ok := after[k]; !ok || to != from {
+			out = append(out, Change{k, from, to})
+		}
+	}
+	for k, to := range after {
+		if _, ok := before[k]; !ok {
+			out = append(out, Change{k, "", to})
+		}
+	}
+	for i := range out {
+		if c := &out[i]; strings.HasPrefix(c.Key, "env.") || strings.HasPrefix(c.Key, "secret_env.") || strings.HasPrefix(c.Key, "files.") ||
+			strings.HasPrefix(c.Key, "secrets.") || strings.HasPrefix(c.Key, "basic_auth.") {
+			c.From, c.To = redactValue(c.From, "old value"), redactValue(c.To, "new value")
+			if c.From == "" {
+				c.To = "(new value)"
+			}
+		}
+	}
+	slices.SortFunc(out, func(x, y Change) int { return strings.Compare(x.Key, y.Key) })
+	return out
+}
+
+func redactValue(value, label string) string {
+	if value == "" {
+		return ""
+	}
+	return "(" + label + ")"
+}
+
+// flattenSpec maps keys such as scale.min to their JSON values. Files are keyed by their paths.
+func flattenSpec(s fsm.Spec) map[string]string {
+	out := map[string]string{}
+	for _, f := range s.Files {
+		out["files."+f.Target] = fmt.Sprintf("%+v", f)
+	}
+	for _, b := range s.Bundles {
+		out["files."+b.Target] = fmt.Sprintf("%+v", b)
+	}
+	s.Files, s.Bundles = nil, nil
+	b, err := json.Marshal(s)
+	var top map[string]json.RawMessage
+	if err == nil {
+		err = json.Unmarshal(b, &top)
+	}
+	if err != nil {
+		return out // unreachable for a spec that was read from JSON or YAML
+	}
+	flattenJSON(out, "", top)
+	for key, value := range out {
+		if value == fmt.Sprint(fsm.Unlimited) && (key == "max_body" || strings.HasPrefix(key, "resources.")) {
+			out[key] = "unlimited"
+		}
+	}
+	return out
+}
+
+func flattenJSON(out map[string]string, path string, m map[string]json.RawMessage) {
+	for k, raw := range m {
+		var nested map[string]json.RawMessage
+		if json.Unmarshal(raw, &nested) == nil {
+			flattenJSON(out, path+k+".", nested)
+			continue
+		}
+		out[path+k] = unescapeHTML.Replace(strings.Trim(string(raw), `"`))
+	}
+}
+
+// unescapeHTML undoes the escapes that json.Marshal adds for HTML, which hide the operators of a
+// shell command. The first pair skips an escaped backslash.
+var unescapeHTML = strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&")

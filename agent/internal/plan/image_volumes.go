@@ -1,0 +1,77 @@
+package plan
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"path"
+	"slices"
+
+	"orch/fsm"
+)
+
+// ImageVolumeWarnings names the VOLUMEs among paths that the spec does not store.
+func ImageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
+	var names []string
+	for _, v := range spec.Volumes {
+		names = append(names, v.Name)
+	}
+	for _, target := range paths {
+		if StoresPath(spec, target) {
+			continue
+		}
+		name := unusedVolumeName(spec.Name, names)
+		names = append(names, name)
+		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own data there and loses it when it is scaled down or moves to another node, "+
+			"which orch may do by itself to balance the nodes: "+
+			"to keep it, add 'volumes: [{name: %s, target: %s}]' (Compose: '%s:%s')", target, name, target, name, target))
+	}
+	return warnings
+}
+
+// ImageVolumeTakeovers describes what happens to the data of each VOLUME that an update puts into a
+// volume.
+func ImageVolumeTakeovers(v *fsm.State, spec fsm.Spec, inUse []string) (notes []string) {
+	for _, target := range inUse {
+		if !StoresPath(spec, target) {
+			continue
+		}
+		i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return path.Clean(x.Target) == target })
+		if i >= 0 && len(spec.Before) == 0 && len(v.Rows(spec.Name)) == 1 && len(v.DirectoriesOf(spec.Volumes[i].Name)) == 0 && StateWithSpec(v, spec).StopsFirst(spec) {
+			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s",
+				spec.Volumes[i].Name, target))
+			continue
+		}
+		notes = append(notes, fmt.Sprintf("existing data in the image's VOLUME %s may not be migrated: it stays in .image-volumes in each node's volume directory. "+
+			"It is migrated if the service has one container, no 'before', and a new volume with exactly that target", target))
+	}
+	return notes
+}
+
+// StoresPath reports whether the spec says where a VOLUME is stored: something is mounted exactly
+// there, or the nearest mount above it is a volume. The engine follows the same rule.
+func StoresPath(spec fsm.Spec, target string) bool {
+	for dir := target; dir != "/"; dir = path.Dir(dir) {
+		switch {
+		case slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return path.Clean(v.Target) == dir }):
+			return true
+		case slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == dir }):
+			return dir == target
+		case dir == "/tmp", slices.Contains(spec.Tmpfs, dir), slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return m.Target == dir }):
+			return dir == target
+		}
+	}
+	return false
+}
+
+// unusedVolumeName suggests a volume name that is not taken and is within the limit of 31
+// characters.
+func unusedVolumeName(service string, taken []string) string {
+	if len(service) > 23 { // services that differ only in their suffix must not get the same volume
+		service = fmt.Sprintf("%.16s-%.3x", service, sha256.Sum256([]byte(service)))
+	}
+	name := service + "-data"
+	for n := 2; slices.Contains(taken, name); n++ {
+		name = fmt.Sprintf("%s-data%d", service, n)
+	}
+	return name
+}

@@ -1,0 +1,43 @@
+// Package plan decides which spec is stored for a request, and describes what an apply, a rollback,
+// or a move, import, export or restore of a volume would do. Its functions are pure: they read their
+// arguments and a view of the state, and use no clock, disk or network.
+//
+// The types are the API's JSON and package api has aliases for them, so their fields are permanent.
+package plan
+
+import (
+	"errors"
+
+	"orch/fsm"
+)
+
+// ErrBadRequest means that the request is invalid.
+var ErrBadRequest = errors.New("bad request")
+
+// Try returns the state after a command, or v and the reason why the command is refused.
+func Try(v *fsm.State, c fsm.Command) (*fsm.State, error) {
+	next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, c)
+	return next, err
+}
+
+// StateWithSpec returns the state after applying spec, or v if the spec is refused.
+func StateWithSpec(v *fsm.State, spec fsm.Spec) *fsm.State {
+	next, _ := Try(v, fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom})
+	return next
+}
+
+// TrySpec returns the state after applying one of several specs, or its conflict with the earlier ones.
+func TrySpec(v *fsm.State, spec fsm.Spec) (*fsm.State, error) {
+	if err := v.CheckDependencies(spec); err != nil {
+		return nil, err
+	}
+	return Try(v, fsm.PutService{Spec: resolveScopes(v, spec), DataFrom: spec.Source.DataFrom})
+}
+
+// StateWithout returns the state after removing services.
+func StateWithout(v *fsm.State, services []string) *fsm.State {
+	for _, name := range services {
+		v, _ = Try(v, fsm.RemoveService{Name: name}) // an unknown one loses nothing
+	}
+	return v
+}

@@ -1,0 +1,56 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"orch/fsm"
+)
+
+// checkProject refuses a spec that would take over another project's service or volume.
+func checkProject(v *fsm.State, spec fsm.Spec, keepProject bool) error {
+	if owner := otherOwner(v, spec); owner != "" && keepProject {
+		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt",
+			fsm.ErrProjectConflict, spec.Name, owner)
+	}
+	return checkPlainNames(v, spec)
+}
+
+func takeoverNote(v *fsm.State, spec fsm.Spec) string {
+	if owner := otherOwner(v, spec); owner != "" {
+		return fmt.Sprintf("this replaces service %s of project %s", spec.Name, owner)
+	}
+	return ""
+}
+
+// otherOwner returns the project that a spec would take its service from, or "".
+func otherOwner(v *fsm.State, spec fsm.Spec) string {
+	if old, ok := v.Service(spec.Name); ok && !old.Removing && old.Spec.Project != spec.Project {
+		return old.Spec.Project
+	}
+	return ""
+}
+
+// checkPlainNames refuses a name that the spec's project has been separated from. An older orchctl
+// sends those, and would replace the other project's service or mount its data.
+func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
+	names := v.SeparatedNames(spec.Project)
+	isPlain := func(names map[string]string, name string) bool {
+		return names[name] != "" && !slices.Contains(slices.Collect(maps.Values(names)), name)
+	}
+	refuse := func(kind, plain, name string) error {
+		return fmt.Errorf("%w: %s %s of project %s is called %s in this cluster: use that name, or apply the project's file with the current orchctl",
+			fsm.ErrProjectConflict, kind, plain, spec.Project, name)
+	}
+	if isPlain(names.Services, spec.Name) {
+		return refuse("service", spec.Name, names.Services[spec.Name])
+	}
+	old, _ := v.Service(spec.Name)
+	for _, volume := range spec.Volumes {
+		if _, had := old.Spec.Volume(volume.Name); !had && isPlain(names.Volumes, volume.Name) {
+			return refuse("volume", volume.Name, names.Volumes[volume.Name])
+		}
+	}
+	return nil
+}

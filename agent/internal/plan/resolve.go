@@ -1,0 +1,124 @@
+package plan
+
+import (
+	"slices"
+
+	"orch/fsm"
+)
+
+// ResolveOptions say how a spec is applied.
+type ResolveOptions struct {
+	Restored bool // it comes from a snapshot, and is restored as it is
+	// KeepProject refuses to replace a service of another project. Older clients do not set it.
+	KeepProject bool
+}
+
+// Resolve returns the spec to store for a valid, normalized one, or why it is refused.
+func Resolve(v *fsm.State, spec fsm.Spec, o ResolveOptions) (fsm.Spec, error) {
+	if err := v.CheckRedirects(spec); err != nil && !o.Restored {
+		return spec, err
+	}
+	spec = resolveScopes(v, resolveDefaults(v, spec, o.Restored))
+	if o.Restored {
+		return spec, nil
+	}
+	return spec, checkProject(v, spec, o.KeepProject)
+}
+
+// resolveDefaults decides which release's defaults a spec gets. A new service gets those of this
+// release, and an existing one keeps its own, so that an unchanged file causes no update. A service
+// from a snapshot is restored as it was.
+func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
+	switch old, exists := v.Service(spec.Name); {
+	case exists && !old.Removing:
+		spec.DefaultsLevel = old.Spec.DefaultsLevel
+	case restored:
+	case v.AtLevel() >= fsm.ComposeLevel:
+		spec.DefaultsLevel = fsm.ComposeLevel
+	case v.AtLevel() >= fsm.ContainerOptionsLevel:
+		spec.DefaultsLevel = fsm.ContainerOptionsLevel
+	default:
+		spec.DefaultsLevel = 0
+	}
+	switch {
+	case spec.DefaultsLevel == 0 && !spec.HasInit():
+		spec.Init = nil // init: false is already its default
+	case spec.Source.Compose && spec.Init == nil:
+		spec.Init = new(false)
+	}
+	return spec
+}
+
+// resolveScopes assigns a scope to volumes that have none. A file that says nothing about scaling
+// means one directory and one container. A service that already has data on several nodes keeps its
+// behavior.
+func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
+	if len(spec.Volumes) == 0 {
+		return spec
+	}
+	old, exists := v.Service(spec.Name)
+	if v.AtLevel() < fsm.VolumeLevel {
+		if spec.Source.DefaultScale && slices.ContainsFunc(spec.Volumes, lacksScope) && (!exists || old.Spec.Scale.Max == 1) {
+			spec.Scale.Max = 1
+		}
+		return spec
+	}
+	spec.Volumes = slices.Clone(spec.Volumes)
+	keepsMeaning := slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return lacksScope(x) && usedPerNode(v, spec, x.Name) }) &&
+		len(v.VolumesOf(spec, 0)) == 0
+	for i, x := range spec.Volumes {
+		was, had := old.Spec.Volume(x.Name)
+		switch inherited := declaredByOthers(v, spec.Name, x.Name); {
+		case !lacksScope(x):
+		case inherited == fsm.ScopeReplica, inherited == fsm.ScopeNode && x.IfLost == "":
+			spec.Volumes[i].Scope = inherited
+		case keepsMeaning || usedPerNode(v, spec, x.Name):
+		case spec.Source.Compose && had && was.Scope == "" && old.Spec.Scale.Max == spec.Scale.Max:
+			// Reapplying a deployed file must not change it.
+		case spec.Source.Compose || spec.Source.DefaultScale:
+			spec.Volumes[i].Scope = fsm.ScopeCluster
+			if spec.Source.Compose && spec.Scale.Max > 1 {
+				spec.Rollout.Order = fsm.StopFirst
+			}
+		}
+	}
+	if spec.Source.DefaultScale {
+		spec.Scale.Max = DefaultMax(spec)
+	}
+	return spec
+}
+
+// DefaultMax returns the default scale.max of a spec, to distinguish it from a value that a caller
+// has set since.
+func DefaultMax(spec fsm.Spec) int {
+	spec.Scale.Max = 0
+	return spec.WithDefaults().Scale.Max
+}
+
+func lacksScope(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.IfLostBegin }
+
+// declaredByOthers returns the scope that another service gives a volume, or "".
+func declaredByOthers(v *fsm.State, service, volume string) string {
+	for _, sv := range v.Services {
+		if x, _ := sv.Spec.Volume(volume); sv.Name != service && !sv.Removing && x.Scope != "" {
+			return x.Scope
+		}
+	}
+	return ""
+}
+
+// usedPerNode reports whether a volume is in use as a directory on each node: it has data on
+// several nodes, or another service relies on that.
+func usedPerNode(v *fsm.State, spec fsm.Spec, volume string) bool {
+	if _, recorded := v.Volume(volume); recorded {
+		return false
+	}
+	users := v.VolumeUsers(volume)
+	for _, name := range users {
+		sv, _ := v.Service(name)
+		if x, _ := sv.Spec.Volume(volume); name != spec.Name && (x.Scope == fsm.ScopeNode || x.IfLost == fsm.IfLostBegin && !x.BeginsEmpty() || v.Scales(sv)) {
+			return true
+		}
+	}
+	return len(v.DataLocations(volume)) > 1 && (len(users) > 0 || spec.Scale.Max > 1 && spec.Source.Compose)
+}
