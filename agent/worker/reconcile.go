@@ -50,6 +50,9 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 	w.markFrozen(list, listed)
 	w.markLeaseStops(list)
 	w.addHints(ctx, list)
+	if !w.Ready() || w.cfg.Alone != nil && w.cfg.Alone() {
+		w.reportAddresses(list, busy)
+	}
 	snap := w.takeSnapshot(list)
 	snap.stopping, snap.causes = stopping, w.witness.causes(list, snap.now)
 	w.metrics.recordPass(len(list))

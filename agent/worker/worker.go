@@ -92,6 +92,9 @@ type Config struct {
 	// containers itself, on the same port, and calls Moved with their new address. Both may be nil.
 	Alone func() bool
 	Moved func(row fsm.Container, addr string)
+	// RoutedView returns the state by which this node routes requests. If it is not nil, the worker
+	// calls Moved repeatedly while it cannot correct that state, with "" for a stopped container.
+	RoutedView func() *fsm.State
 	// Spare creates a container with the given name for a later Run of s. It is nil for engines
 	// that do not benefit from this.
 	Spare func(ctx context.Context, name string, s Spec) error
@@ -213,6 +216,11 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 			return false
 		}
 	}
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { w.watchAddresses(watchCtx) })
+	defer watching.Wait()
+	defer stopWatching()
 	for n := 1; ; n++ {
 		err := w.cfg.CaughtUp(ctx)
 		if err == nil {

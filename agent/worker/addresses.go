@@ -1,0 +1,41 @@
+package worker
+
+import "context"
+
+// The engine gives the address of a stopped container to the next one that starts. While the worker
+// cannot write to the state, the state may therefore name an address at which another container
+// responds.
+
+// reportAddresses tells the proxy where this node's containers are according to a listing. It skips
+// the rows that were busy during the listing.
+func (w *Worker) reportAddresses(list []Container, busy map[rowKey]bool) {
+	if w.cfg.RoutedView == nil {
+		return
+	}
+	present := groupByRow(list)
+	for _, row := range w.cfg.RoutedView().RowsOn(w.cfg.Node) {
+		k := rowKey{row.Service, row.Number}
+		if row.LocalAddr == "" || busy[k] {
+			continue
+		}
+		switch current, _, _ := (planInput{row: &row, present: present[k]}).splitContainers(); {
+		case current == nil || !current.alive():
+			w.cfg.Moved(row, "")
+		case current.State == stateRunning:
+			w.cfg.Moved(row, current.Addr)
+		}
+	}
+}
+
+// watchAddresses reports the addresses at each interval until ctx is done. It takes the place of the
+// passes while the node serves from its saved state.
+func (w *Worker) watchAddresses(ctx context.Context) {
+	for w.cfg.RoutedView != nil {
+		if list, err := w.listContainers(ctx); err == nil {
+			w.reportAddresses(list, nil)
+		}
+		if !sleep(ctx, w.cfg.Interval) {
+			return
+		}
+	}
+}
