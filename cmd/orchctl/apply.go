@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -98,7 +99,7 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 	if err != nil {
 		return err
 	}
-	return a.withClient(cmd, func(_ context.Context, c *api.Client) error {
+	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
 		adoptedByFlag := o.clash.adopt
 		specs, err := a.nameSpecs(cmd, c, parsed, &o.clash, !o.yes && !o.dry)
 		if err == nil && o.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
@@ -120,7 +121,7 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 			return err
 		}
 		plans, err := a.preparePlans(cmd, c, parsed, specs, o)
-		parsed.report.print(a.stderr, err == nil && !o.dry && allIdle(plans))
+		parsed.report.print(a.Stderr, err == nil && !o.dry && allIdle(plans))
 		if err != nil {
 			return err
 		}
@@ -132,7 +133,7 @@ func (a *app) runApply(cmd *cobra.Command, o *applyFlags) error {
 			return err
 		}
 		prepare := func() error {
-			if err := a.confirm(cmd, o.yes || !changesRunningService(plans), "Apply these changes?"); err != nil {
+			if err := a.Confirm(cmd, o.yes || !changesRunningService(plans), "Apply these changes?"); err != nil {
 				return err
 			}
 			if err := uploadBundles(cmd.Context(), c, parsed.binds.Bundles, specs); err != nil {
@@ -209,7 +210,7 @@ func (a *app) preparePlans(cmd *cobra.Command, c *api.Client, parsed specFile, s
 		noteStopFirst(&plans[i].Plan, spec)
 	}
 	if o.prune {
-		return appendDeletions(cmd.Context(), a.timeout, c, specs, parsed.skipped, plans)
+		return appendDeletions(cmd.Context(), a.Timeout, c, specs, parsed.skipped, plans)
 	}
 	return plans, nil
 }
@@ -235,7 +236,7 @@ func (a *app) planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o 
 		plans[i].Plan = p
 	}
 	if len(specs) > 1 || len(specs) == 1 && len(specs[0].DependsOn) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, a.timeout)
+		ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 		defer cancel()
 		return plans, c.CheckTogether(ctx, specs)
 	}
@@ -247,7 +248,7 @@ func (a *app) planSpecs(ctx context.Context, c *api.Client, specs []fsm.Spec, o 
 // for the rollouts, it omits the advice on watching them.
 func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, plans []applyResult, prepare func() error,
 	o api.ApplyOptions, waits bool) error {
-	json := a.output == "json"
+	json := a.Output == "json"
 	if !json {
 		if err := a.printPlans(plans); err != nil {
 			return err
@@ -262,7 +263,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 		if err != nil || prepare == nil || plans[i].Idle() {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 		name, done := plans[i].Service, "service %[1]s applied; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'\n"
 		if waits || len(plans) > 1 {
 			done = "service %s applied\n"
@@ -282,7 +283,7 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 		cancel()
 		plans[i].Applied = err == nil
 		if err == nil && !json {
-			fmt.Fprintf(a.stdout, done, name)
+			fmt.Fprintf(a.Stdout, done, name)
 		}
 	}
 	err = errors.Join(err, a.startLateServices(cmd.Context(), c, plans))
@@ -290,10 +291,10 @@ func (a *app) applyPlans(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, pl
 		err = uncheckedImagesError(plans)
 	}
 	if json {
-		return errors.Join(a.print(plans, nil), err)
+		return errors.Join(a.Print(plans, nil), err)
 	}
 	if err == nil && !waits && len(plans) > 1 && slices.ContainsFunc(plans, func(p applyResult) bool { return p.Applied }) {
-		fmt.Fprintln(a.stdout, "watch with 'orchctl ps' and 'orchctl status', and see each result with 'orchctl history SERVICE'")
+		fmt.Fprintln(a.Stdout, "watch with 'orchctl ps' and 'orchctl status', and see each result with 'orchctl history SERVICE'")
 	}
 	return err
 }
@@ -313,4 +314,19 @@ func changesRunningService(plans []applyResult) bool {
 	return slices.ContainsFunc(plans, func(p applyResult) bool {
 		return p.Base != 0 && !p.Idle() && !onlyRelaxesDependencies(p.Plan) || p.pausesAnotherService() || len(p.BackupLosses) > 0
 	})
+}
+
+// applyQuietly applies a spec like 'orchctl apply --yes', but prints no plan.
+func (a *app) applyQuietly(cmd *cobra.Command, c *api.Client, spec fsm.Spec) error {
+	quiet := *a
+	quiet.Stdout = io.Discard
+	specs := []fsm.Spec{spec}
+	plans, err := quiet.planSpecs(cmd.Context(), c, specs, api.ApplyOptions{})
+	if err != nil {
+		return err
+	}
+	if plans, err = quiet.pushMissing(cmd, c, specs, plans, true, false); err != nil {
+		return err
+	}
+	return quiet.applyPlans(cmd, c, specs, plans, func() error { return nil }, api.ApplyOptions{}, false)
 }

@@ -21,7 +21,7 @@ func (a *app) checkEarlierVolumes(ctx context.Context, c *api.Client, copies []c
 	if len(copies) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	owners, err := readOwners(ctx, c)
 	if err != nil {
@@ -68,7 +68,7 @@ func (a *app) checkHostPaths(ctx context.Context, c *api.Client, paths []compose
 	if len(paths) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	allowed, err := c.AllowedMounts(ctx, false)
 	if err != nil {
@@ -82,7 +82,7 @@ func (a *app) checkHostPaths(ctx context.Context, c *api.Client, paths []compose
 			refusals = append(refusals, fmt.Errorf("%s: no node allows mounting %s: start orchd with '--allow-mount %[2]s' on the nodes that have it, or %s",
 				p.At, p.Mount.Source, hostPathAlternative(p.Mount)))
 		case len(nodes) > 1 && p.Mount.Writable:
-			fmt.Fprintf(a.stderr, "%s: each of %s has its own %s, and its data does not move with a container: for data, use a volume\n",
+			fmt.Fprintf(a.Stderr, "%s: each of %s has its own %s, and its data does not move with a container: for data, use a volume\n",
 				p.At, strings.Join(nodes, ", "), p.Mount.Source)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -43,7 +44,7 @@ func (a *app) keepImageVolumes(ctx context.Context, c *api.Client, specs []fsm.S
 	if len(specs) == 0 || !specs[0].Source.Compose {
 		return iv, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	if iv.owners, err = readOwners(ctx, c); err != nil || iv.owners.Level < fsm.ComposeLevel {
 		return iv, err
@@ -139,7 +140,7 @@ func (a *app) addImageVolumes(cmd *cobra.Command, iv imageVolumes, file specFile
 			if slices.ContainsFunc(file.builds, func(b compose.Build) bool { return buildMakes(b, s.spec.Image) }) {
 				note += "; as under Compose, a new build does not update the files in it"
 			}
-			fmt.Fprintln(a.stderr, note)
+			fmt.Fprintln(a.Stderr, note)
 		}
 	}
 	if !changed {
@@ -173,7 +174,7 @@ func (a *app) nameImageVolume(cmd *cobra.Command, owners api.Owners, generated, 
 	}
 	if o.clash == (clashFlags{}) {
 		question := describeClashes(r.namedSpecs, owners)
-		if o.yes || o.dry || !stdinIsTerminal(cmd) {
+		if o.yes || o.dry || !cli.StdinIsTerminal(cmd) {
 			return "", fmt.Errorf("%sno service was changed: choose with --separate or --adopt", question)
 		}
 		var err error
@@ -182,7 +183,7 @@ func (a *app) nameImageVolume(cmd *cobra.Command, owners api.Owners, generated, 
 		}
 	}
 	if clash := r.clashes[0]; o.clash.adopt {
-		fmt.Fprintf(a.stderr, "adopting volume %s from %s\n", clash.nameInCluster, clash.ownerText())
+		fmt.Fprintf(a.Stderr, "adopting volume %s from %s\n", clash.nameInCluster, clash.ownerText())
 		return clash.nameInCluster, nil
 	}
 	return name, nil

@@ -17,6 +17,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -63,7 +64,7 @@ func (a *app) offerImports(cmd *cobra.Command, c *api.Client, dirs []compose.Loc
 }
 
 func (a *app) listVolumes(ctx context.Context, c *api.Client) ([]api.VolumeInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	return c.Volumes(ctx, false)
 }
@@ -93,7 +94,7 @@ func (a *app) importDirectories(cmd *cobra.Command, c *api.Client, dirs []compos
 			return fmt.Errorf("%s: import %s into volume %s: %w", dir.At, dir.Name, dir.Volume, err)
 		}
 		nodes[dir.Volume] = node
-		fmt.Fprintf(a.stderr, "imported %s into volume %s on %s\n", dir.Name, dir.Volume, node)
+		fmt.Fprintf(a.Stderr, "imported %s into volume %s on %s\n", dir.Name, dir.Volume, node)
 	}
 	return nil
 }
@@ -109,7 +110,7 @@ func (a *app) pendingImports(dirs []compose.LocalDirectory, specs []fsm.Spec, ex
 		case i < 0:
 			pending = append(pending, dir)
 		case len(existing[i].Users) == 0:
-			fmt.Fprintf(a.stderr, "%s: volume %s already exists, so %s is not imported; 'orchctl volume import' replaces its data\n",
+			fmt.Fprintf(a.Stderr, "%s: volume %s already exists, so %s is not imported; 'orchctl volume import' replaces its data\n",
 				dir.At, dir.Volume, dir.Name)
 		}
 	}
@@ -131,14 +132,14 @@ func (a *app) chooseImport(cmd *cobra.Command, dirs []compose.LocalDirectory, dr
 	case isSet(startEmptyFlag):
 		return false, nil
 	case dry:
-		fmt.Fprintf(a.stderr, "%s%s\n", &list, choices)
+		fmt.Fprintf(a.Stderr, "%s%s\n", &list, choices)
 		return false, nil
 	case isSet(importDataFlag):
 		return true, nil
-	case isSet("yes") || !stdinIsTerminal(cmd):
+	case isSet("yes") || !cli.StdinIsTerminal(cmd):
 		return false, fmt.Errorf("%sno service was changed: %s", &list, choices)
 	}
-	fmt.Fprintf(a.stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
+	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
 	var answer string
 	fmt.Fscanln(cmd.InOrStdin(), &answer) // no answer cancels
 	if answer = strings.ToLower(answer); answer != "import" && answer != "empty" {
@@ -170,7 +171,7 @@ func nodeOfGroup(specs []fsm.Spec, volume string, nodes map[string]string) strin
 // importDirectory imports a directory into a new volume, and returns the volume's node.
 func (a *app) importDirectory(cmd *cobra.Command, c *api.Client, dir compose.LocalDirectory, node string) (string, error) {
 	options := api.ImportOptions{Node: node}
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
 	if _, err := c.ImportVolume(ctx, dir.Volume, options, nil); err != nil {
 		return "", err

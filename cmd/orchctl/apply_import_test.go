@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -35,7 +36,7 @@ func TestImportOfDirectoriesNeedsAChoice(t *testing.T) {
 		if err := cmd.ParseFlags([]string{c.flag}); err != nil {
 			t.Fatal(err)
 		}
-		wanted, err := (&app{stderr: io.Discard}).chooseImport(cmd, []compose.LocalDirectory{{Name: "./data"}}, c.dry)
+		wanted, err := (&app{Session: cli.Session{Stderr: io.Discard}}).chooseImport(cmd, []compose.LocalDirectory{{Name: "./data"}}, c.dry)
 		if wanted != c.wanted || (err != nil) != c.refused {
 			t.Errorf("%+v: import = %v, error = %v", c, wanted, err)
 		}
@@ -49,7 +50,7 @@ func TestDirectoriesAreImportedOnceAndBesideTheirGroup(t *testing.T) {
 	}
 	var stderr strings.Builder
 	dirs := []compose.LocalDirectory{{Volume: "new"}, {Volume: "old"}, {Volume: "unmounted"}}
-	pending := (&app{stderr: &stderr}).pendingImports(dirs, specs, []api.VolumeInfo{{Name: "new"}, {Name: "old"}})
+	pending := (&app{Session: cli.Session{Stderr: &stderr}}).pendingImports(dirs, specs, []api.VolumeInfo{{Name: "new"}, {Name: "old"}})
 	if len(pending) != 1 || pending[0].Volume != "shop-new" || !strings.Contains(stderr.String(), "volume old already exists") {
 		t.Errorf("pending = %+v and %q, want shop-new and a note on old", pending, &stderr)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // explanatoryNote matches the notes that only describe how a Compose file is converted. All others
@@ -73,12 +74,12 @@ func (a *app) printPlans(plans []applyResult) error {
 		}
 		if merge && strings.Count(text.String(), "\n") == 1 && p.Build == "" && !p.ImageUnchecked {
 			merged = append(merged, p.Service)
-		} else if err := a.printResult(nil, "%s", strings.TrimSuffix(text.String(), "\n")); err != nil {
+		} else if err := a.PrintResult(nil, "%s", strings.TrimSuffix(text.String(), "\n")); err != nil {
 			return err
 		}
 	}
 	if len(merged) == 0 {
 		return nil
 	}
-	return a.printResult(nil, "nothing changes in %s: %s", plural(len(merged), "service"), strings.Join(merged, ", "))
+	return a.PrintResult(nil, "nothing changes in %s: %s", cli.Plural(len(merged), "service"), strings.Join(merged, ", "))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -53,7 +54,7 @@ func TestWaitReportsOutcomeOfRolloutInProgress(t *testing.T) {
 			cmd.SetContext(t.Context())
 			unchanged := []applyResult{{Plan: api.Plan{Service: "acts", Revision: 2}}}
 
-			err := (&app{stdout: io.Discard, stderr: io.Discard, timeout: time.Minute}).waitForRollouts(cmd, client, unchanged, time.Minute)
+			err := (&app{Session: cli.Session{Stdout: io.Discard, Stderr: io.Discard, Timeout: time.Minute}}).waitForRollouts(cmd, client, unchanged, time.Minute)
 			if polls.Load() != 2 || (err != nil) != (wantError != "") || err != nil && !strings.Contains(err.Error(), wantError) {
 				t.Errorf("after %d polls: error = %v, want 2 polls and %q", polls.Load(), err, wantError)
 			}

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/restic"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 const (
@@ -45,9 +46,9 @@ func (a *app) backupCommand() *cobra.Command {
 // withRepositoryClient is withClient for requests that make the nodes run restic.
 func (a *app) withRepositoryClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {
 	if !cmd.Flags().Changed("timeout") {
-		a.timeout = repositoryWait
+		a.Timeout = repositoryWait
 	}
-	return a.withClient(cmd, f)
+	return a.WithClient(cmd, f)
 }
 
 func (a *app) backupInitCommand() *cobra.Command {
@@ -67,7 +68,7 @@ func (a *app) backupInitCommand() *cobra.Command {
 			run := func() error {
 				return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error { return a.initBackups(ctx, c, request) })
 			}
-			request.NoCreate = passwordFile != "" && !yes && stdinIsTerminal(cmd)
+			request.NoCreate = passwordFile != "" && !yes && cli.StdinIsTerminal(cmd)
 			var question string
 			switch err := run(); {
 			case errors.Is(err, errRepositoryMissing):
@@ -77,7 +78,7 @@ func (a *app) backupInitCommand() *cobra.Command {
 			default:
 				return err
 			}
-			if err := a.confirm(cmd, false, question); err != nil {
+			if err := a.Confirm(cmd, false, question); err != nil {
 				return err
 			}
 			request.NoCreate = false
@@ -103,7 +104,7 @@ func (a *app) readBackupSecrets(request *api.BackupInitRequest, stdin io.Reader,
 		return errors.New("only one of --password-file and --credentials-file can read stdin")
 	}
 	if passwordFile != "" {
-		if request.Password, err = promptSecret(passwordFile, stdin, a.stderr, "Password"); err != nil {
+		if request.Password, err = promptSecret(passwordFile, stdin, a.Stderr, "Password"); err != nil {
 			return fmt.Errorf("--password-file: %w", err)
 		}
 		if request.Password == "" {
@@ -165,22 +166,22 @@ func (a *app) initBackups(ctx context.Context, c *api.Client, request api.Backup
 		text.WriteString("it has the same password as the previous repository\n")
 	}
 	// The password counts as printed only if the write succeeded.
-	if a.output == "json" {
-		err = a.print(result, nil)
+	if a.Output == "json" {
+		err = a.Print(result, nil)
 	} else {
-		_, err = io.WriteString(a.stdout, text.String())
+		_, err = io.WriteString(a.Stdout, text.String())
 	}
 	if err != nil {
 		return err
 	}
 	for _, note := range result.Notes {
-		fmt.Fprintln(a.stderr, "warning:", note)
+		fmt.Fprintln(a.Stderr, "warning:", note)
 	}
 	if result.Password == "" {
 		return nil
 	}
 	if err := c.ConfirmBackupPassword(ctx); err != nil {
-		fmt.Fprintln(a.stderr, "warning: repeating this command may print the password again:", err)
+		fmt.Fprintln(a.Stderr, "warning: repeating this command may print the password again:", err)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 const noRepositoryHint = "the cluster has no backup repository; run 'orchctl backup init REPOSITORY'"
@@ -36,7 +37,7 @@ backup, verification or pruning has failed, or if one is overdue.`,
 					return err
 				}
 				addStageErrors(status.Volumes, volumes)
-				if err := a.print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
+				if err := a.Print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
 					return err
 				}
 				for _, v := range status.Volumes {
@@ -51,7 +52,7 @@ backup, verification or pruning has failed, or if one is overdue.`,
 // warnOfBackup prints a warning about a volume's backups, unless it is empty.
 func (a *app) warnOfBackup(volume, warning string) {
 	if warning != "" {
-		fmt.Fprintf(a.stderr, "warning: volume %s: %s\n", volume, warning)
+		fmt.Fprintf(a.Stderr, "warning: volume %s: %s\n", volume, warning)
 	}
 }
 
@@ -100,7 +101,7 @@ func repositoryError(status api.RepositoryStatus) error {
 	case 1:
 		return errors.New(problems[0])
 	}
-	return fmt.Errorf("%s, among them: %s", plural(len(problems), "error"), problems[0])
+	return fmt.Errorf("%s, among them: %s", cli.Plural(len(problems), "error"), problems[0])
 }
 
 func repositoryTables(w io.Writer, status api.RepositoryStatus) {
@@ -154,7 +155,7 @@ need not exist.`,
 				if err != nil {
 					return err
 				}
-				if err := a.print(list, func(w io.Writer) { backupTable(w, list) }); err != nil {
+				if err := a.Print(list, func(w io.Writer) { backupTable(w, list) }); err != nil {
 					return err
 				}
 				a.warnOfBackup(list.Volume, list.Warning)
@@ -162,9 +163,9 @@ need not exist.`,
 				case list.Error != "":
 					return fmt.Errorf("cannot list the backups in %s: %s", list.Repository, list.Error)
 				case list.Repository == "":
-					fmt.Fprintln(a.stderr, noRepositoryHint)
+					fmt.Fprintln(a.Stderr, noRepositoryHint)
 				case len(list.Backups) == 0:
-					fmt.Fprintf(a.stderr, "%s has no backup of %s; a replica's volume needs its number, as in db.2\n", list.Repository, list.Volume)
+					fmt.Fprintf(a.Stderr, "%s has no backup of %s; a replica's volume needs its number, as in db.2\n", list.Repository, list.Volume)
 				}
 				return nil
 			})

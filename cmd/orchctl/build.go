@@ -60,7 +60,7 @@ func (a *app) chooseBuilds(ctx context.Context, c *api.Client, all []compose.Bui
 // canPull reports whether a spec's image comes from a registry. As in Compose, an image of that name
 // in the local engine decides first: one that was built there is built again.
 func (a *app) canPull(ctx context.Context, c *api.Client, spec fsm.Spec) bool {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	if d, local, err := openLocalImage(ctx, spec.Image); err == nil {
 		defer d.Close()
@@ -111,9 +111,9 @@ func (a *app) buildAndPush(ctx context.Context, c *api.Client, builds imageBuild
 	if err != nil {
 		return err
 	}
-	progress := a.stdout
-	if a.output == "json" {
-		progress = a.stderr
+	progress := a.Stdout
+	if a.Output == "json" {
+		progress = a.Stderr
 	}
 	for _, b := range mergeEqualBuilds(builds) {
 		fmt.Fprintf(progress, "building image %s\n", b.Image)
@@ -121,7 +121,7 @@ func (a *app) buildAndPush(ctx context.Context, c *api.Client, builds imageBuild
 		if err == nil {
 			d.Close()
 		}
-		if err := builder.build(ctx, b, fresh || err != nil, progress, a.stderr); err != nil {
+		if err := builder.build(ctx, b, fresh || err != nil, progress, a.Stderr); err != nil {
 			return fmt.Errorf("%s: %w; nothing was changed in the cluster", b.At, err)
 		}
 	}
@@ -143,7 +143,7 @@ func (a *app) buildAndPush(ctx context.Context, c *api.Client, builds imageBuild
 // nodePlatform returns the platform of the nodes, or "" if they are too old to report it. A push
 // then still refuses an image of another platform.
 func (a *app) nodePlatform(ctx context.Context, c *api.Client) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	platform, err := c.ImagePlatform(ctx)
 	if errors.Is(err, api.ErrNoRoute) {

@@ -27,7 +27,7 @@ Run 'orchctl trust' to see the progress.
 The current context gets a certificate from the new CA before this command returns. All
 other bundles stop working as soon as the new CA signs. Replace them with 'orchctl grant',
 which you can run as soon as this command has returned.`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.withClient(cmd, a.rotateCA) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.WithClient(cmd, a.rotateCA) },
 	})
 	return cmd
 }
@@ -52,7 +52,7 @@ func (a *app) rotateCA(ctx context.Context, c *api.Client) error {
 	if !r.Begun {
 		return fmt.Errorf("a CA rotation is already in progress: run 'orchctl trust' to see what it is waiting for.%s", renewed)
 	}
-	return a.printResult(map[string]bool{"rotating": true}, "CA rotation started. Run 'orchctl trust' to see its progress.%s%s",
+	return a.PrintResult(map[string]bool{"rotating": true}, "CA rotation started. Run 'orchctl trust' to see its progress.%s%s",
 		renewed, newBundlesAdvice(before.People, own))
 }
 

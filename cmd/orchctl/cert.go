@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) certCommand() *cobra.Command {
@@ -58,7 +59,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 					return fmt.Errorf("--ca: %w", err)
 				}
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if args[0] == "off" {
 					unchanged, err := runChange(ctx, c, "acme", "", func() error { return c.DisableACME(ctx) })
 					if err != nil {
@@ -78,10 +79,10 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 				}
 				err := set()
 				if err == nil && !agree {
-					if _, file := cmd.InOrStdin().(*os.File); file && !stdinIsTerminal(cmd) && i.Terms != "" {
+					if _, file := cmd.InOrStdin().(*os.File); file && !cli.StdinIsTerminal(cmd) && i.Terms != "" {
 						return fmt.Errorf("nothing was done: pass --agree to accept the server's terms of service, %s", i.Terms)
 					}
-					if err := a.confirm(cmd, i.Terms == "", fmt.Sprintf("Do you agree to the server's terms of service, %s?", i.Terms)); err != nil {
+					if err := a.Confirm(cmd, i.Terms == "", fmt.Sprintf("Do you agree to the server's terms of service, %s?", i.Terms)); err != nil {
 						return err
 					}
 					account.Agree = true
@@ -142,12 +143,12 @@ func (a *app) certListCommand() *cobra.Command {
 		Use: "list", Aliases: []string{"ls"}, Short: "List certificates, their expiry, and hosts without one", Args: cobra.NoArgs,
 		Example: "  orchctl cert list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Certificates(ctx)
 				if err != nil {
 					return err
 				}
-				return a.print(list, func(w io.Writer) { certTable(w, list) })
+				return a.Print(list, func(w io.Writer) { certTable(w, list) })
 			})
 		},
 	}
@@ -208,7 +209,7 @@ replace a certificate that lists the name itself.`,
 				}
 				files = append(files, b)
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				i, err := c.PutCertificate(ctx, files...)
 				if err != nil {
 					return err
@@ -217,7 +218,7 @@ replace a certificate that lists the name itself.`,
 				if len(i.Overridden) > 0 {
 					except = ", except that " + describeOverrides(i)
 				}
-				return a.printResult(i, "every node serves the certificate for %s until %s%s",
+				return a.PrintResult(i, "every node serves the certificate for %s until %s%s",
 					strings.Join(i.Names, ", "), formatTime(i.Until), except)
 			})
 		},
@@ -229,11 +230,11 @@ func (a *app) certOrderCommand() *cobra.Command {
 		Use: "order NAME", Short: "Order a certificate with a new key now, even for a name that no service uses", Args: cobra.ExactArgs(1),
 		Example: "  orchctl cert order www.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.OrderCertificate(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"ordered": args[0]},
+				return a.PrintResult(map[string]string{"ordered": args[0]},
 					"certificate ordered; run 'orchctl cert list' to see the result")
 			})
 		},
@@ -245,12 +246,12 @@ func (a *app) certRemoveCommand() *cobra.Command {
 		Use: "rm NAME…", Short: "Remove the certificate and key for a name", Args: cobra.MinimumNArgs(1),
 		Example: "  orchctl cert rm shop.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				i, err := c.RemoveCertificate(ctx, args...)
 				if err != nil {
 					return err
 				}
-				return a.printResult(i, "removed the certificate for %s", strings.Join(i.Names, ", "))
+				return a.PrintResult(i, "removed the certificate for %s", strings.Join(i.Names, ", "))
 			})
 		},
 	}

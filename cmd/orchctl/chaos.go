@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // Limits of the chaos command.
@@ -129,7 +130,7 @@ func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) err
 	for _, f := range opts.faults {
 		o := opts.requestFor(f)
 		o.Try = true
-		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 		t, err := c.Chaos(ctx, o)
 		cancel()
 		if err != nil {
@@ -139,7 +140,7 @@ func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) err
 		o.Try, o.Service, o.Number = false, t.Service, t.Number
 		requests = append(requests, o)
 	}
-	if err := a.confirm(cmd, opts.yes, "These faults will be injected:\n"+strings.Join(plan, "\n")+"\nContinue?"); err != nil {
+	if err := a.Confirm(cmd, opts.yes, "These faults will be injected:\n"+strings.Join(plan, "\n")+"\nContinue?"); err != nil {
 		return err
 	}
 	var results []chaosResult
@@ -153,7 +154,7 @@ func (a *app) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOptions) err
 		}
 		results = append(results, result)
 	}
-	if err := a.print(results, func(w io.Writer) { chaosTable(w, results) }); err != nil {
+	if err := a.Print(results, func(w io.Writer) { chaosTable(w, results) }); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(results, func(c chaosResult) bool { return c.Broken != "" }) {
@@ -233,7 +234,7 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 	case w.healthy.IsZero():
 		result.Broken = fmt.Sprintf("not recovered within %s: see 'orchctl status'", opts.within)
 	case unexpected > 0:
-		result.Broken = plural(unexpected, "request") + " failed outside the faulted node or container"
+		result.Broken = cli.Plural(unexpected, "request") + " failed outside the faulted node or container"
 	}
 	return result, nil
 }
@@ -280,7 +281,7 @@ func chaosTable(w io.Writer, results []chaosResult) {
 	}
 	for _, c := range results {
 		for _, cause := range slices.Sorted(maps.Keys(c.Causes)) {
-			fmt.Fprintf(w, "%s: %s failed %s\n", c.Fault, plural(c.Causes[cause], "request"), describeCause(cause))
+			fmt.Fprintf(w, "%s: %s failed %s\n", c.Fault, cli.Plural(c.Causes[cause], "request"), describeCause(cause))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -39,7 +40,7 @@ func newRecoveryWatcher(ctx context.Context, c *api.Client, t api.ChaosTarget, i
 	if err != nil {
 		return nil, err
 	}
-	w.knownProblems = statusProblems(s)
+	w.knownProblems = cli.StatusProblems(s)
 	w.term = r.LastTerm
 	if t.From != "" {
 		w.term++ // the leadership transfer before the fault takes one term
@@ -112,7 +113,7 @@ func (w *recoveryWatcher) checkLeader(ctx context.Context) (recovered bool, err 
 	rejoined := slices.ContainsFunc(s.Nodes, func(n api.NodeInfo) bool {
 		return n.ID == w.target.Node && n.Status == fsm.NodeAlive && n.Level > 0
 	})
-	return rejoined && !slices.ContainsFunc(statusProblems(s), w.isNewProblem) && w.isServing(ctx, w.target.Node), nil
+	return rejoined && !slices.ContainsFunc(cli.StatusProblems(s), w.isNewProblem) && w.isServing(ctx, w.target.Node), nil
 }
 
 // isNewProblem reports whether a problem appeared after the fault was injected.

@@ -1,12 +1,13 @@
 package main
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"orch/cmd/manual"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/dev"
 )
 
 // addCommands adds every command to root, in the groups that `orchctl help` shows.
@@ -23,11 +24,11 @@ func (a *app) addCommands(root *cobra.Command) {
 		}
 	}
 	// These complete the first argument with the name of a service or a node.
-	service := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, serviceNames) }
+	service := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, cli.ServiceNames) }
 	node := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, nodeNames) }
 
 	addGroup("Services", a.applyCommand(), a.listServicesCommand(), a.serviceCommand(), service(a.getCommand()),
-		a.withCompletion(a.scaleCommand(), serviceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
+		a.withCompletion(a.scaleCommand(), cli.ServiceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
 		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()))
 	addGroup("Cluster", a.setupCommand(), a.initCommand(),
@@ -42,7 +43,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(),
 		a.tokenCommand(), a.trustCommand(), a.caCommand(), a.gossipCommand(), a.certCommand())
 	addGroup("Backup and recovery", a.backupCommand(), a.snapshotCommand(), a.recoverCommand())
-	addGroup("Development", a.devCommand(), a.chaosCommand())
+	addGroup("Development", dev.Command(&a.Session, a.applyQuietly), a.chaosCommand())
 
 	const other = "Other commands"
 	addGroup(other, a.versionCommand(), manual.Command("1"))
@@ -63,7 +64,7 @@ func (a *app) nodeCommand() *cobra.Command {
 func (a *app) serviceCommand() *cobra.Command {
 	return parentCommand("service", "Manage services (ls, rm)",
 		asSubcommand(a.listServicesCommand(), "service", "ls", "list"),
-		asSubcommand(a.withCompletion(a.deleteCommand(), serviceNames), "service", "rm", "remove", "delete"))
+		asSubcommand(a.withCompletion(a.deleteCommand(), cli.ServiceNames), "service", "rm", "remove", "delete"))
 }
 
 // parentCommand returns a command that only holds subcommands.
@@ -91,19 +92,11 @@ func sameAs(subcommand string, cmd *cobra.Command) *cobra.Command {
 // addUsageToArgErrors makes cmd and its subcommands show their usage line if the arguments are wrong.
 func addUsageToArgErrors(cmd *cobra.Command) {
 	if validate := cmd.Args; validate != nil {
-		cmd.Args = func(cmd *cobra.Command, args []string) error { return withUsage(cmd, validate(cmd, args)) }
+		cmd.Args = func(cmd *cobra.Command, args []string) error { return cli.WithUsage(cmd, validate(cmd, args)) }
 	}
 	for _, sub := range cmd.Commands() {
 		addUsageToArgErrors(sub)
 	}
-}
-
-// withUsage appends the usage line of cmd to err. It returns nil if err is nil.
-func withUsage(cmd *cobra.Command, err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%w\nUsage: %s", err, cmd.UseLine())
 }
 
 // rejectUnknownSubcommands makes a command that only groups others fail on an unknown one. By

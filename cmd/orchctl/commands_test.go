@@ -126,11 +126,3 @@ func TestTokenProblemNamesTheCause(t *testing.T) {
 		}
 	}
 }
-
-func TestPlural(t *testing.T) {
-	for n, want := range []string{"0 nodes", "1 node", "2 nodes"} {
-		if got := plural(n, "node"); got != want {
-			t.Errorf("plural(%d) = %q, want %q", n, got, want)
-		}
-	}
-}

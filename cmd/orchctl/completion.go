@@ -84,13 +84,6 @@ func (a *app) volumeNames(ctx context.Context, prefix string) (names []string, _
 	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
 }
 
-func serviceNames(s api.Status) (out []string) {
-	for _, v := range s.Services {
-		out = append(out, v.Name)
-	}
-	return out
-}
-
 func nodeNames(s api.Status) (out []string) {
 	for _, n := range s.Nodes {
 		out = append(out, n.ID)

@@ -17,7 +17,7 @@ import (
 func (a *app) parseForCluster(cmd *cobra.Command, in compose.Input, adopt bool) (specFile, error) {
 	var clusterErr error
 	parsed, err := a.parseSpecFiles(cmd.Context(), in, func(services []fsm.Spec) (cluster compose.Cluster) {
-		clusterErr = a.withClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
+		clusterErr = a.WithClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
 			cluster, err = readComposeCluster(ctx, c, services, adopt)
 			return err
 		})

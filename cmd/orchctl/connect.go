@@ -8,18 +8,15 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"orch/agent/api"
 	"orch/agent/pki"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/setup"
 )
-
-// defaultSocket is where an installed orchd listens.
-const defaultSocket = "/run/orchd/orchd.sock"
 
 // client chooses the node to connect to and the credentials to use.
 func (a *app) client(ctx context.Context) (*api.Client, error) {
@@ -46,49 +43,13 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 	case a.context != "":
 		return a.clientForContext(ctx, a.context)
 	}
-	if c, _ := findLocalNode(ctx); c != nil {
+	if c, _ := cli.FindLocalNode(ctx); c != nil {
 		return c, nil
 	}
 	if name, err := currentContext(); err == nil && name != "" {
 		return a.clientForContext(ctx, name)
 	}
 	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, install a cluster with 'orchctl setup USER@HOST', or log in to a remote cluster with 'orchctl login BUNDLE'")
-}
-
-// findLocalNode returns a client for the first local socket that responds, and its path. If none
-// responds in time, it falls back to the first that timed out, because a node on a busy machine is
-// slow. Otherwise it returns nil.
-func findLocalNode(ctx context.Context) (*api.Client, string) {
-	paths := []string{defaultSocket}
-	for _, dir := range devDirs() {
-		found, _ := filepath.Glob(filepath.Join(dir, "node*", "orchd.sock")) // sorted
-		paths = append(paths, found...)
-	}
-	slow := ""
-	for _, path := range paths {
-		if _, err := os.Stat(path); err != nil {
-			continue
-		}
-		c := api.NewClient(path, nil)
-		err := checkHealth(ctx, c)
-		if err == nil {
-			return c, path
-		}
-		c.Close()
-		if slow == "" && errors.Is(err, context.DeadlineExceeded) {
-			slow = path
-		}
-	}
-	if slow != "" {
-		return api.NewClient(slow, nil), slow
-	}
-	return nil, ""
-}
-
-func checkHealth(ctx context.Context, c *api.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	return c.Healthy(ctx)
 }
 
 // clientForContext returns a client for the first node of the context's cluster that responds.
@@ -132,7 +93,7 @@ const sshIdleTimeout = 30 * time.Second
 
 func (b *bundle) checkHealth(ctx context.Context, c *api.Client) error {
 	if len(b.SSH) == 0 {
-		return checkHealth(ctx, c)
+		return cli.CheckHealth(ctx, c)
 	}
 	ctx, cancel := context.WithTimeout(ctx, setup.DialTimeout)
 	defer cancel()
@@ -205,4 +166,17 @@ func (b *bundle) client(addr string) (*api.Client, error) {
 		b.dropOldCAs(creds, c.ConnectionState().PeerCertificates[0])
 		return c, nil
 	}}), nil
+}
+
+// reconnect replaces c with a client of a node that responds, unless the user chose the node.
+func (a *app) reconnect(ctx context.Context, c *api.Client) *api.Client {
+	if a.addr != "" || a.activeBundle == nil {
+		return c
+	}
+	other, err := a.clientForContext(ctx, a.activeBundle.context)
+	if err != nil {
+		return c
+	}
+	c.Close()
+	return other
 }

@@ -170,7 +170,7 @@ func (a *app) loginCommand() *cobra.Command {
 			if err := b.saveAsCurrent(); err != nil {
 				return fmt.Errorf("store the context: %w", err)
 			}
-			return a.printResult(map[string]string{"context": name, "cluster_id": b.ClusterID},
+			return a.PrintResult(map[string]string{"context": name, "cluster_id": b.ClusterID},
 				"Logged in to cluster %s as %s with role %s, valid until %s.\nThe current context is now %s. The bundle has been stored, so delete the file.",
 				b.ClusterID, b.Name, b.Role, b.Until.Local().Format(time.DateTime), name)
 		},
@@ -215,7 +215,7 @@ func (a *app) contextCommand() *cobra.Command {
 				if err := atomicfile.WriteFile(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"context": args[0]}, "switched to context %s", args[0])
+				return a.PrintResult(map[string]string{"context": args[0]}, "switched to context %s", args[0])
 			}
 			if err := os.Remove(filepath.Join(dir, args[0]+".json")); err != nil {
 				return err
@@ -225,7 +225,7 @@ func (a *app) contextCommand() *cobra.Command {
 					return err
 				}
 			}
-			return a.printResult(map[string]string{"removed": args[0]},
+			return a.PrintResult(map[string]string{"removed": args[0]},
 				"removed context %s from this machine; use 'orchctl revoke' to revoke its access everywhere", args[0])
 		},
 	}
@@ -256,7 +256,7 @@ func (a *app) listContexts() error {
 		}
 		list = append(list, contextInfo{name, b.ClusterID, b.Name, b.Role, b.Until, name == current})
 	}
-	return a.print(list, func(w io.Writer) {
+	return a.Print(list, func(w io.Writer) {
 		fmt.Fprintln(w, "CONTEXT\tCLUSTER\tUSER\tROLE\tEXPIRES\tCURRENT")
 		for _, c := range list {
 			mark := ""

@@ -32,7 +32,7 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 			if deadline < time.Millisecond {
 				return fmt.Errorf("--deadline %s: expected a duration of at least 1ms, such as 10m", deadline)
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				drain := c.DrainNode
 				if abandon {
 					drain = c.DrainNodeAbandoningData
@@ -42,7 +42,7 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 				}
 				result := map[string]any{"draining": args[0], "deadline_ms": deadline.Milliseconds()}
 				notes := drainNotes(ctx, c, args[0], result)
-				return a.printResult(result,
+				return a.PrintResult(result,
 					"node %s is draining: its containers move one at a time; any left after %s move at once; watch with 'orchctl ps', cancel with 'orchctl node undrain %s'%s",
 					args[0], formatDuration(deadline), args[0], notes)
 			})
@@ -85,7 +85,7 @@ func (a *app) undrainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain NODE", Short: "Allow containers on a drained node again", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := runChange(ctx, c, "node-undrained", args[0], func() error { return c.UndrainNode(ctx, args[0]) })
 				if err != nil {
 					return err
@@ -106,7 +106,7 @@ func (a *app) leaveCommand() *cobra.Command {
 		Use: "leave", Short: "Move this node's containers and volumes away, then leave the cluster", Args: cobra.NoArgs,
 		Example: "  orchctl leave",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				self, err := c.Report(ctx)
 				if err != nil {
 					return err
@@ -121,7 +121,7 @@ func (a *app) leaveCommand() *cobra.Command {
 				}
 				result := map[string]any{"leaving": true}
 				notes := drainNotes(ctx, c, self.Node, result)
-				return a.printResult(result,
+				return a.PrintResult(result,
 					"this node is draining and will leave the cluster; 'orchctl node ls' on another node shows it as left when it is done%s",
 					notes)
 			})

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -25,9 +26,9 @@ func (a *app) eventsCommand() *cobra.Command {
 				return err
 			}
 			defer c.Close()
-			out := a.stdout
-			if a.output == "table" {
-				out = &lineWriter{each: func(line []byte) error { return printEvent(a.stdout, line) }}
+			out := a.Stdout
+			if a.Output == "table" {
+				out = &lineWriter{each: func(line []byte) error { return printEvent(a.Stdout, line) }}
 			}
 			err = c.Events(cmd.Context(), follow, since, out)
 			if err == nil && follow && cmd.Context().Err() == nil {
@@ -55,7 +56,7 @@ func printEvent(w io.Writer, line []byte) error {
 	if e.By != "" {
 		reason = strings.TrimLeft(reason+" (by "+e.By+")", " ")
 	}
-	text := fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), displayName(e.Kind), subject, e.Node, reason)
+	text := fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), cli.DisplayName(e.Kind), subject, e.Node, reason)
 	_, err := fmt.Fprintln(w, strings.TrimRight(text, " "))
 	return err
 }

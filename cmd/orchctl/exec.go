@@ -18,6 +18,7 @@ import (
 	"golang.org/x/term"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) execCommand() *cobra.Command {
@@ -66,12 +67,12 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 			return err
 		}
 		defer c.Close()
-		streams := api.ExecStreams{Out: a.stdout, Err: a.stderr}
+		streams := api.ExecStreams{Out: a.Stdout, Err: a.Stderr}
 		if input {
 			streams.In = interruptibleInput{cmd.Context(), cmd.InOrStdin()}
 		}
 		if tty {
-			if !input || !stdinIsTerminal(cmd) {
+			if !input || !cli.StdinIsTerminal(cmd) {
 				return errors.New("-t requires -i and a terminal: use -it from a terminal, or omit -t")
 			}
 			restore, err := attachTerminal(cmd.Context(), &o, &streams)
@@ -85,7 +86,7 @@ func (a *app) withExec(cmd *cobra.Command, oneOff bool) *cobra.Command {
 			return fmt.Errorf("interrupted before %s had finished", o.Command[0])
 		}
 		if err == nil && !input && hasUnreadInput(cmd.InOrStdin()) { // checked last, so that the producer has had time to write
-			fmt.Fprintf(a.stderr, "warning: %s did not get standard input: add -i to pass it on, or </dev/null to silence this\n", o.Command[0])
+			fmt.Fprintf(a.Stderr, "warning: %s did not get standard input: add -i to pass it on, or </dev/null to silence this\n", o.Command[0])
 		}
 		if err == nil && code != 0 {
 			return exitError{code, fmt.Errorf("%s exited with code %d", o.Command[0], code)}
@@ -127,7 +128,7 @@ func (f flagBeforeCommand) Set(value string) error {
 // get some. It reads nothing, because a loop in a script may own that data.
 func hasUnreadInput(stdin io.Reader) bool {
 	f, ok := stdin.(*os.File)
-	if !ok || isTerminal(f) {
+	if !ok || cli.IsTerminal(f) {
 		return false
 	}
 	n, err := unix.IoctlGetInt(int(f.Fd()), getUnreadBytes)

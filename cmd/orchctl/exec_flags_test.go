@@ -9,12 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // runWithStdinFile is runCLI with a file as standard input.
 func runWithStdinFile(ctx context.Context, stdin *os.File, args string) string {
 	var out bytes.Buffer
-	root := (&app{stdout: &out, stderr: &out}).rootCommand()
+	root := (&app{Session: cli.Session{Stdout: &out, Stderr: &out}}).rootCommand()
 	root.SetArgs(strings.Fields(args))
 	root.SetIn(stdin)
 	err := root.ExecuteContext(ctx)

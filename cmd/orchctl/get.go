@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/specfile"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) getCommand() *cobra.Command {
@@ -21,7 +22,7 @@ are printed. Default values are omitted. Secrets stay encrypted: this cluster ca
 but another cluster needs the plain values.`,
 		Example: "  orchctl get acts > acts.yaml\n  orchctl get acts --revision 3 | orchctl apply -f -",
 		RunE: func(cmd *cobra.Command, services []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if len(services) == 0 {
 					s, err := c.Status(ctx)
 					if err != nil {
@@ -30,15 +31,15 @@ but another cluster needs the plain values.`,
 					if s.ClusterID == "" { // an empty output would pass for a cluster without services
 						return api.ErrNotMember
 					}
-					services = serviceNames(s)
+					services = cli.ServiceNames(s)
 				}
 				for i, name := range services {
 					spec, err := c.Spec(ctx, name, revision)
 					if err != nil {
 						return err
 					}
-					if a.output == "json" {
-						if err := json.NewEncoder(a.stdout).Encode(spec); err != nil {
+					if a.Output == "json" {
+						if err := json.NewEncoder(a.Stdout).Encode(spec); err != nil {
 							return err
 						}
 						continue
@@ -48,9 +49,9 @@ but another cluster needs the plain values.`,
 						return err
 					}
 					if i > 0 {
-						fmt.Fprintln(a.stdout, "---")
+						fmt.Fprintln(a.Stdout, "---")
 					}
-					if _, err := a.stdout.Write(text); err != nil {
+					if _, err := a.Stdout.Write(text); err != nil {
 						return err
 					}
 				}

@@ -43,7 +43,7 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 			if err != nil {
 				return err
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				g, err := c.Grant(ctx, api.GrantRequest{Name: args[0], Role: fsm.Role(role), Request: request, TTLMS: ttl.Milliseconds()})
 				if err != nil {
 					return err
@@ -58,13 +58,13 @@ bundle. The bundle contains a private key, so treat it like a password.`,
 					return err
 				}
 				if out == "-" {
-					_, err := a.stdout.Write(append(content, '\n'))
+					_, err := a.Stdout.Write(append(content, '\n'))
 					return err
 				}
 				if err := atomicfile.WriteFile(out, append(content, '\n')); err != nil {
 					return fmt.Errorf("--out %q: %w", out, err)
 				}
-				return a.printResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out},
+				return a.PrintResult(map[string]string{"name": g.Name, "role": string(g.Role), "file": out},
 					"Granted %s the role %s until %s. The bundle is in %s: give it to %s, who logs in with 'orchctl login %s'.",
 					g.Name, g.Role, g.Until.Local().Format(time.DateTime), out, g.Name, filepath.Base(out))
 			})

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -71,11 +72,11 @@ func TestSlowLocalNodeIsSelected(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if c, found := findLocalNode(t.Context()); c == nil || !strings.HasSuffix(found, path) {
+	if c, found := cli.FindLocalNode(t.Context()); c == nil || !strings.HasSuffix(found, path) {
 		t.Errorf("found %q, want %s", found, path)
 	}
 	l.Close()
-	if c, found := findLocalNode(t.Context()); c != nil {
+	if c, found := cli.FindLocalNode(t.Context()); c != nil {
 		t.Errorf("found %s, want no node", found)
 	}
 }

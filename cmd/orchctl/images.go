@@ -19,12 +19,12 @@ func (a *app) imagesCommand() *cobra.Command {
 		Use: "images", Short: "List images with their sizes, revisions and nodes", Args: cobra.NoArgs,
 		Example: "  orchctl images\n  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Images(ctx, true)
 				if err != nil {
 					return err
 				}
-				return a.print(list, func(w io.Writer) { imagesTable(w, list) })
+				return a.Print(list, func(w io.Writer) { imagesTable(w, list) })
 			})
 		},
 	}
@@ -69,7 +69,7 @@ func (a *app) imagesPruneCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune", Short: "Remove unused pushed images", Args: cobra.NoArgs, Example: "  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.PruneImages(ctx, dry)
 				if err != nil {
 					return err
@@ -78,7 +78,7 @@ func (a *app) imagesPruneCommand() *cobra.Command {
 				if dry {
 					outcome = "would be removed"
 				}
-				return a.print(list, func(w io.Writer) {
+				return a.Print(list, func(w io.Writer) {
 					for _, i := range list {
 						fmt.Fprintf(w, "%s\t%s\n", i.Name, outcome)
 					}
@@ -99,11 +99,11 @@ func (a *app) registryCommand() *cobra.Command {
 		Use: "logout HOST", Short: "Remove the credentials for a registry", Args: cobra.ExactArgs(1),
 		Example: "  orchctl registry logout registry.example",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.RemoveRegistry(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"forgotten": args[0]},
+				return a.PrintResult(map[string]string{"forgotten": args[0]},
 					"removed the credentials for %s; images that were already pulled are kept", args[0])
 			})
 		},
@@ -125,18 +125,18 @@ For Amazon ECR it uses the machine's IAM role.`,
 			if user == "" {
 				return errors.New("--user is required, for example -u deploy")
 			}
-			password, err := promptSecret(file, cmd.InOrStdin(), a.stderr, "Password")
+			password, err := promptSecret(file, cmd.InOrStdin(), a.Stderr, "Password")
 			if err != nil {
 				return fmt.Errorf("--password-file: %w", err)
 			}
 			if password == "" {
 				return errors.New("the password is empty: pass it on stdin or with --password-file")
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.PutRegistry(ctx, args[0], user, password); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"registry": args[0], "user": user}, "all nodes now log in to %s as %s",
+				return a.PrintResult(map[string]string{"registry": args[0], "user": user}, "all nodes now log in to %s as %s",
 					args[0], user)
 			})
 		},
@@ -151,12 +151,12 @@ func (a *app) registryListCommand() *cobra.Command {
 		Use: "list", Aliases: []string{"ls"}, Short: "List the registries with stored credentials", Args: cobra.NoArgs,
 		Example: "  orchctl registry list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Registries(ctx)
 				if err != nil {
 					return err
 				}
-				return a.print(list, func(w io.Writer) {
+				return a.Print(list, func(w io.Writer) {
 					fmt.Fprintln(w, "REGISTRY\tUSER\tSINCE\tBY")
 					for _, r := range list {
 						fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Host, r.User, r.Since.Local().Format(time.DateTime), r.By)

@@ -13,13 +13,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/logline"
 	"orch/fsm"
 )
 
 func (a *app) jobCommand() *cobra.Command {
 	return parentCommand("job", "Manage scheduled jobs (ls, run, logs)",
-		a.withCompletion(a.listJobsCommand(), serviceNames), a.runJobCommand(), a.jobLogsCommand())
+		a.withCompletion(a.listJobsCommand(), cli.ServiceNames), a.runJobCommand(), a.jobLogsCommand())
 }
 
 func (a *app) listJobsCommand() *cobra.Command {
@@ -28,12 +29,12 @@ func (a *app) listJobsCommand() *cobra.Command {
 		Long:    "List jobs with their next and last runs. Times are shown in each job's time zone.",
 		Example: "  orchctl job ls\n  orchctl job ls shop -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				jobs, err := c.Jobs(ctx, strings.Join(args, ""))
 				if err != nil {
 					return err
 				}
-				return a.print(jobs, func(w io.Writer) { jobTable(w, jobs) })
+				return a.Print(jobs, func(w io.Writer) { jobTable(w, jobs) })
 			})
 		},
 	}
@@ -115,13 +116,13 @@ only if the run succeeds. A job that is already running is not started again.`,
 			if err != nil {
 				return err
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				request, err := c.RunJob(ctx, service, job)
 				if err != nil {
 					return err
 				}
 				if wait == 0 {
-					return a.printResult(request, "a run of job %s is requested; watch it with 'orchctl job logs -f %[1]s'", args[0])
+					return a.PrintResult(request, "a run of job %s is requested; watch it with 'orchctl job logs -f %[1]s'", args[0])
 				}
 				run, err := a.waitForRun(cmd, c, service, job, request.Request, wait)
 				if err != nil {
@@ -130,7 +131,7 @@ only if the run succeeds. A job that is already running is not started again.`,
 				if run.Status != fsm.JobSucceeded {
 					return fmt.Errorf("job %s: %s; see 'orchctl job logs %[1]s'", args[0], describeRun(run))
 				}
-				return a.printResult(run, "job %s succeeded on %s in %s", args[0], run.Node, runDuration(run))
+				return a.PrintResult(run, "job %s succeeded on %s in %s", args[0], run.Node, runDuration(run))
 			})
 		},
 	}
@@ -181,7 +182,7 @@ func (a *app) jobLogsCommand() *cobra.Command {
 				return err
 			}
 			if len(j.Runs) == 0 {
-				fmt.Fprintf(a.stderr, "job %s has not run yet\n", args[0])
+				fmt.Fprintf(a.Stderr, "job %s has not run yet\n", args[0])
 			}
 			var errs []error
 			for _, run := range j.Runs {
@@ -200,7 +201,7 @@ func (a *app) jobLogsCommand() *cobra.Command {
 // fetchJob returns the job of a query. To follow a requested run, it waits until that is assigned.
 func (a *app) fetchJob(ctx context.Context, c *api.Client, q api.JobLogQuery) (api.JobInfo, error) {
 	for {
-		attempt, cancel := context.WithTimeout(ctx, a.timeout)
+		attempt, cancel := context.WithTimeout(ctx, a.Timeout)
 		jobs, err := c.Jobs(attempt, q.Service)
 		cancel()
 		if err != nil {
@@ -225,15 +226,15 @@ type jobLogLine struct {
 }
 
 func (a *app) printRunOutput(ctx context.Context, c *api.Client, q api.JobLogQuery, j api.JobInfo, run api.JobRunInfo) error {
-	q.Run, q.Follow, q.Times = run.ID, q.Follow && run.Status.Active(), a.output == "json"
+	q.Run, q.Follow, q.Times = run.ID, q.Follow && run.Status.Active(), a.Output == "json"
 	if !q.Follow {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, a.timeout)
+		ctx, cancel = context.WithTimeout(ctx, a.Timeout)
 		defer cancel()
 	}
-	out := a.stdout
+	out := a.Stdout
 	if q.Times {
-		enc := json.NewEncoder(a.stdout)
+		enc := json.NewEncoder(a.Stdout)
 		enc.SetEscapeHTML(false)
 		out = &lineWriter{each: func(line []byte) error {
 			at, text := logline.CutTimestamp(string(line))

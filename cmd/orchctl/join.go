@@ -13,18 +13,19 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) initCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "init", Short: "Create a new cluster on this node", Args: cobra.NoArgs, Example: "  orchctl init",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				adm, err := c.Init(ctx)
 				if err != nil {
 					return err
 				}
-				return a.printResult(adm, "Created cluster %s. To add a node, start orchd on it and run:\n\n  %s\n\n%s",
+				return a.PrintResult(adm, "Created cluster %s. To add a node, start orchd on it and run:\n\n  %s\n\n%s",
 					adm.ClusterID, joinCommandLine(adm.Token), tokenLimits(adm.Token))
 			})
 		},
@@ -35,7 +36,7 @@ func joinCommandLine(t api.JoinToken) string { return "orchctl join " + t.Addr +
 
 func tokenLimits(t api.JoinToken) string {
 	return fmt.Sprintf("Keep the token secret. It admits %s until %s; 'orchctl token rotate' creates a new one.",
-		plural(t.Uses, "node"), formatTime(t.Expires))
+		cli.Plural(t.Uses, "node"), formatTime(t.Expires))
 }
 
 // tokenProblem returns why a join token admits no more nodes, or "" if it is valid.
@@ -67,19 +68,19 @@ to resume it.`,
 				return errors.New("--token and --token-file cannot be used together")
 			}
 			if token == "" {
-				text, err := promptToken(file, cmd.InOrStdin(), a.stderr)
+				text, err := promptToken(file, cmd.InOrStdin(), a.Stderr)
 				if err != nil {
 					return err
 				}
 				token = text
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				adm, err := c.Join(ctx, args[0], token)
 				if err != nil {
 					return err
 				}
-				return a.printResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl node ls'.",
-					adm.ClusterID, plural(len(adm.Nodes), "node"))
+				return a.PrintResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl node ls'.",
+					adm.ClusterID, cli.Plural(len(adm.Nodes), "node"))
 			})
 		},
 	}
@@ -104,7 +105,7 @@ func promptSecret(file string, stdin io.Reader, stderr io.Writer, label string) 
 		file = "-"
 	}
 	if in, ok := stdin.(*os.File); ok && file == "-" {
-		if old, err := unix.IoctlGetTermios(int(in.Fd()), getTermios); err == nil {
+		if old, err := unix.IoctlGetTermios(int(in.Fd()), cli.GetTermios); err == nil {
 			return readHiddenLine(in, *old, stderr, label)
 		}
 	}
@@ -120,10 +121,10 @@ func readHiddenLine(in *os.File, old unix.Termios, stderr io.Writer, label strin
 	fmt.Fprintf(stderr, "%s (input is hidden): ", label)
 	quiet := old
 	quiet.Lflag &^= unix.ECHO
-	if err := unix.IoctlSetTermios(int(in.Fd()), setTermios, &quiet); err != nil {
+	if err := unix.IoctlSetTermios(int(in.Fd()), cli.SetTermios, &quiet); err != nil {
 		return "", err
 	}
-	defer unix.IoctlSetTermios(int(in.Fd()), setTermios, &old)
+	defer unix.IoctlSetTermios(int(in.Fd()), cli.SetTermios, &old)
 	defer fmt.Fprintln(stderr)
 	b := make([]byte, maxTokenSize)
 	n, err := in.Read(b) // a terminal returns one line per read
@@ -143,19 +144,19 @@ func (a *app) tokenCommand() *cobra.Command {
 			return fmt.Errorf("the token is no longer valid: %s; create a new one with 'orchctl token rotate'", problem)
 		}
 		if quiet {
-			_, err := fmt.Fprintln(a.stdout, t.Token)
+			_, err := fmt.Fprintln(a.Stdout, t.Token)
 			return err
 		}
 		if problem != "" {
-			return a.printResult(t, "The token is no longer valid: %s. Create a new one with 'orchctl token rotate'.", problem)
+			return a.PrintResult(t, "The token is no longer valid: %s. Create a new one with 'orchctl token rotate'.", problem)
 		}
-		return a.printResult(t, "To add a node, start orchd on it and run:\n\n  %s\n\n%s", joinCommandLine(t), tokenLimits(t))
+		return a.PrintResult(t, "To add a node, start orchd on it and run:\n\n  %s\n\n%s", joinCommandLine(t), tokenLimits(t))
 	}
 	show := &cobra.Command{
 		Use: "show", Short: "Show the join token and the command to add a node", Args: cobra.NoArgs,
 		Example: "  orchctl token show\n  orchctl token show -q > token",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.JoinToken(ctx)
 				if err != nil {
 					return err
@@ -168,7 +169,7 @@ func (a *app) tokenCommand() *cobra.Command {
 		Use: "rotate", Short: "Create a new join token and invalidate the old one", Args: cobra.NoArgs,
 		Example: "  orchctl token rotate\n  orchctl token rotate --ttl 1h --uses 1",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.NewJoinToken(ctx, ttl, uses)
 				if err != nil {
 					return err

@@ -29,7 +29,7 @@ containers of every service are first spread across the values of the zone label
 					return fmt.Errorf("invalid label %q: use %s=VALUE to set it, or %s- to remove it", arg, arg, arg)
 				}
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := runChange(ctx, c, "node-labelled", args[0], func() error { return c.LabelNode(ctx, args[0], l) })
 				if err != nil {
 					return err

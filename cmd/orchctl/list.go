@@ -1,18 +1,17 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -33,7 +32,7 @@ func (a *app) psCommand() *cobra.Command {
   REASON       why it is in this state; "not ready" if its readiness check keeps traffic away`,
 		Example: "  orchctl ps\n  orchctl ps acts\n  orchctl ps -o json | jq '.[].addr'",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				rows, err := c.PSAll(ctx)
 				if err == nil && len(args) > 0 {
 					rows, err = serviceRows(ctx, c, rows, args[0])
@@ -42,8 +41,8 @@ func (a *app) psCommand() *cobra.Command {
 					return err
 				}
 				images, _ := c.Images(ctx, false) // older nodes do not have this route
-				return a.print(rows, func(w io.Writer) {
-					psTable(w, rows)
+				return a.Print(rows, func(w io.Writer) {
+					cli.ContainerTable(w, rows)
 					printMissingImages(w, images)
 				})
 			})
@@ -58,32 +57,10 @@ func serviceRows(ctx context.Context, c *api.Client, rows []api.Row, service str
 		return rows, nil
 	}
 	s, err := c.Status(ctx)
-	if err == nil && !slices.Contains(serviceNames(s), service) {
+	if err == nil && !slices.Contains(cli.ServiceNames(s), service) {
 		err = fmt.Errorf("%w: %q; run 'orchctl ls' to list services", fsm.ErrNoSuchService, service)
 	}
 	return rows, err
-}
-
-func psTable(w io.Writer, rows []api.Row) {
-	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tSTATUS\tTURN\tGENERATION\tPHASE\tIMAGE\tREASON")
-	for _, r := range rows {
-		status := "False"
-		switch {
-		case r.Degraded:
-			status = "Degraded"
-		case r.Status:
-			status = "True"
-		}
-		port := strconv.Itoa(r.Port)
-		if r.Port == 0 { // it has finished, or waits for a dependency
-			port, status = "-", "-"
-		}
-		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n",
-			r.Service, r.Number, cmp.Or(r.Node, "-"), port, status, r.Turn, r.Generation, r.Phase, r.Image, r.Reason)
-	}
-	if len(rows) == 0 {
-		fmt.Fprintln(w, "(no containers: run a service with 'orchctl apply -f FILE', or start a stopped one with 'orchctl start SERVICE')")
-	}
 }
 
 // printMissingImages lists the images that containers may be waiting for.
@@ -112,7 +89,7 @@ func (a *app) listServicesCommand() *cobra.Command {
   REASON     why it has this number of replicas`,
 		Example: "  orchctl ls\n  orchctl ls -o json | jq '.[].name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				s, err := c.Status(ctx)
 				if err != nil {
 					return err
@@ -121,7 +98,7 @@ func (a *app) listServicesCommand() *cobra.Command {
 					return fmt.Errorf("%w; create one with 'orchctl init', or join one with 'orchctl join ADDR'", api.ErrNotMember)
 				}
 				services := append([]api.ServiceStatus{}, s.Services...) // [] rather than null in JSON
-				return a.print(services, func(w io.Writer) {
+				return a.Print(services, func(w io.Writer) {
 					servicesTable(w, services)
 					if len(services) == 0 {
 						fmt.Fprintln(w, "(no services: create one with 'orchctl apply -f FILE')")
@@ -136,12 +113,12 @@ func (a *app) nodesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "nodes", Short: "List nodes", Args: cobra.NoArgs, Example: "  orchctl nodes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				nodes, err := c.Nodes(ctx)
 				if err != nil {
 					return err
 				}
-				return a.print(nodes, func(w io.Writer) { nodesTable(w, nodes) })
+				return a.Print(nodes, func(w io.Writer) { nodesTable(w, nodes) })
 			})
 		},
 	}

@@ -51,10 +51,10 @@ func (a *app) logsCommand() *cobra.Command {
 			if since > 0 {
 				q.Since = time.Now().Add(-since)
 			}
-			out := a.stdout
-			if a.output == "json" {
+			out := a.Stdout
+			if a.Output == "json" {
 				q.Times = true
-				enc := json.NewEncoder(a.stdout)
+				enc := json.NewEncoder(a.Stdout)
 				enc.SetEscapeHTML(false)
 				out = &lineWriter{each: func(line []byte) error { return enc.Encode(logline.Parse(string(line))) }}
 			}
@@ -94,7 +94,7 @@ func copyCompleteLogs(ctx context.Context, c *api.Client, q api.LogQuery, out io
 // showCrashLogs prints the last output of crashed containers. It fails if a node did not respond, or
 // if the query names something that has no crash log and does not exist.
 func (a *app) showCrashLogs(ctx context.Context, c *api.Client, q api.LogQuery) error {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	crashLogs, err := c.CrashLogs(ctx, q)
 	if err != nil {
@@ -105,10 +105,10 @@ func (a *app) showCrashLogs(ctx context.Context, c *api.Client, q api.LogQuery) 
 			return err
 		}
 	}
-	if a.output == "json" {
-		err = a.print(crashLogs, nil)
+	if a.Output == "json" {
+		err = a.Print(crashLogs, nil)
 	} else {
-		printCrashLogs(a.stdout, q, crashLogs)
+		printCrashLogs(a.Stdout, q, crashLogs)
 	}
 	if i := slices.IndexFunc(crashLogs, func(l api.CrashLog) bool { return l.Number == 0 }); i >= 0 {
 		return fmt.Errorf("the crash logs are incomplete: node %s did not send its own", crashLogs[i].Node)

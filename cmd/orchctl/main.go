@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // version is set at build time (-ldflags -X).
@@ -49,19 +49,16 @@ type exitError struct {
 	error
 }
 
-// app holds the global flags and the streams that all commands share.
+// app is the session of a command, and the choice of its node.
 type app struct {
+	cli.Session
 	addr         string
 	context      string
-	output       string
-	timeout      time.Duration
-	stdout       io.Writer
-	stderr       io.Writer
 	activeBundle *bundle // the context in use; nil when connected through a socket
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	a := &app{stdout: stdout, stderr: stderr}
+	a := &app{Session: cli.Session{Stdout: stdout, Stderr: stderr}}
 	root := a.rootCommand()
 	root.SetArgs(args)
 	root.SetOut(stdout)
@@ -70,6 +67,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 }
 
 func (a *app) rootCommand() *cobra.Command {
+	a.Connect, a.Reconnect = a.client, a.reconnect
 	root := &cobra.Command{
 		Use:   "orchctl",
 		Short: "Manage an orch cluster",
@@ -81,34 +79,22 @@ started by 'orchctl dev up', and the current context (from 'orchctl login'). Con
 HOST:PORT address requires the certificate of a context.`,
 		Version: buildVersion(), SilenceUsage: true, SilenceErrors: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if a.output == "yaml" && cmd.Name() == "get" {
-				a.output = "table" // the default output of get is YAML
+			if a.Output == "yaml" && cmd.Name() == "get" {
+				a.Output = "table" // the default output of get is YAML
 			}
-			if a.output != "table" && a.output != "json" {
-				return fmt.Errorf("--output %q: expected table or json", a.output)
+			if a.Output != "table" && a.Output != "json" {
+				return fmt.Errorf("--output %q: expected table or json", a.Output)
 			}
-			return withUsage(cmd, cmd.ValidateRequiredFlags())
+			return cli.WithUsage(cmd, cmd.ValidateRequiredFlags())
 		},
 	}
-	root.SetFlagErrorFunc(withUsage)
+	root.SetFlagErrorFunc(cli.WithUsage)
 	f := root.PersistentFlags()
 	f.StringVar(&a.addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
 	f.StringVar(&a.context, "context", "", "Context to use (see 'orchctl context')")
-	f.StringVarP(&a.output, "output", "o", "table", "Output format: table or json")
-	f.DurationVar(&a.timeout, "timeout", 30*time.Second, "Timeout for each request, except streams")
+	f.StringVarP(&a.Output, "output", "o", "table", "Output format: table or json")
+	f.DurationVar(&a.Timeout, "timeout", 30*time.Second, "Timeout for each request, except streams")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	a.addCommands(root)
 	return root
-}
-
-// withClient calls f with a client and a context that expires after --timeout.
-func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {
-	c, err := a.client(cmd.Context())
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
-	defer cancel()
-	return f(ctx, c)
 }

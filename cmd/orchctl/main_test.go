@@ -97,3 +97,18 @@ func TestInvalidArgumentsAreRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestDevClusterIsFoundFromAnyDirectory(t *testing.T) {
+	state, err := os.MkdirTemp("", "dev") // socket paths are limited in length
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(state)
+	t.Chdir(state)
+	t.Setenv("XDG_STATE_HOME", state)
+	t.Setenv("ORCH_ADDR", "")
+	serveFixedResponses(t, filepath.Join(state, "orch-dev/node2/orchd.sock"), map[string]string{"/-/healthy": "{}", "/v1/ps": psResponse})
+	if out, err := runCLI(t, "ps"); err != nil || !strings.Contains(out, "acts/3") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

@@ -45,12 +45,12 @@ func (a *app) notifyAddCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				added, err := c.AddNotifyTarget(ctx, api.NotifyRequest{URL: address, Name: name, Format: fsm.NotifyFormat(format)})
 				if err != nil {
 					return err
 				}
-				return a.print(added, func(w io.Writer) {
+				return a.Print(added, func(w io.Writer) {
 					fmt.Fprintf(w, "added target %s with format %s; try it with 'orchctl notify test %[1]s'\n", added.Name, added.Format)
 					if added.SigningSecret != "" {
 						fmt.Fprintf(w, "signing secret, shown only now: %s\n", added.SigningSecret)
@@ -72,7 +72,7 @@ func (a *app) readNotifyURL(args []string, file string, stdin io.Reader) (string
 	case len(args) == 1 && args[0] != "-":
 		return args[0], nil
 	}
-	address, err := promptSecret(file, stdin, a.stderr, "URL")
+	address, err := promptSecret(file, stdin, a.Stderr, "URL")
 	if err != nil {
 		return "", fmt.Errorf("read the URL: %w", err)
 	}
@@ -90,12 +90,12 @@ func (a *app) notifyListCommand() *cobra.Command {
 		Use: "ls", Aliases: []string{"list"}, Short: "List the notification targets and their delivery status", Args: cobra.NoArgs,
 		Example: "  orchctl notify ls",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.NotifyTargets(ctx)
 				if err != nil {
 					return err
 				}
-				return a.print(list, func(w io.Writer) { notifyTable(w, list) })
+				return a.Print(list, func(w io.Writer) { notifyTable(w, list) })
 			})
 		},
 	}
@@ -120,11 +120,11 @@ func (a *app) notifyRemoveCommand() *cobra.Command {
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a notification target", Args: cobra.ExactArgs(1),
 		Example: "  orchctl notify rm slack",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.RemoveNotifyTarget(ctx, args[0]); err != nil {
 					return err
 				}
-				return a.printResult(map[string]string{"removed": args[0]}, "removed target %s", args[0])
+				return a.PrintResult(map[string]string{"removed": args[0]}, "removed target %s", args[0])
 			})
 		},
 	}
@@ -136,9 +136,9 @@ func (a *app) notifyTestCommand() *cobra.Command {
 		Example: "  orchctl notify test\n  orchctl notify test slack",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if !cmd.Flags().Changed("timeout") {
-				a.timeout = notifyTestWait
+				a.Timeout = notifyTestWait
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if len(names) == 0 {
 					list, err := c.NotifyTargets(ctx)
 					if err != nil {
@@ -167,7 +167,7 @@ func (a *app) testNotifyTargets(ctx context.Context, c *api.Client, names []stri
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	err := a.print(results, func(w io.Writer) {
+	err := a.Print(results, func(w io.Writer) {
 		for _, r := range results {
 			if r.Error == "" {
 				fmt.Fprintf(w, "%s\tdelivered from %s\n", r.Name, r.Node)
@@ -186,7 +186,7 @@ func (a *app) testNotifyTargets(ctx context.Context, c *api.Client, names []stri
 func (a *app) warnOfMissingTargets(from, to *fsm.State) {
 	for _, t := range from.Notifications.Targets {
 		if _, exists := to.Notifications.Target(t.Name); !exists {
-			fmt.Fprintf(a.stderr, "warning: notification target %s is not restored: add it again with 'orchctl notify add'\n", t.Name)
+			fmt.Fprintf(a.Stderr, "warning: notification target %s is not restored: add it again with 'orchctl notify add'\n", t.Name)
 		}
 	}
 }

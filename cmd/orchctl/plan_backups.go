@@ -28,7 +28,7 @@ func (a *app) planBackupsTogether(ctx context.Context, c *api.Client, specs []fs
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	losses, err := c.BackupLosses(ctx, specs, removed)
 	plans[first].BackupLosses = losses
@@ -39,7 +39,7 @@ func (a *app) planBackupsTogether(ctx context.Context, c *api.Client, specs []fs
 func (a *app) warnOfLostBackups(ctx context.Context, c *api.Client, services ...string) error {
 	losses, err := c.BackupLosses(ctx, nil, services)
 	for _, loss := range losses {
-		fmt.Fprintln(a.stderr, "warning:", loss)
+		fmt.Fprintln(a.Stderr, "warning:", loss)
 	}
 	return err
 }
@@ -48,8 +48,8 @@ func (a *app) warnOfLostBackups(ctx context.Context, c *api.Client, services ...
 func (a *app) printBackupLosses(plans []applyResult) {
 	for _, p := range plans {
 		for _, loss := range p.BackupLosses {
-			if a.output != "json" {
-				fmt.Fprintln(a.stdout, "warning:", loss)
+			if a.Output != "json" {
+				fmt.Fprintln(a.Stdout, "warning:", loss)
 			}
 		}
 	}

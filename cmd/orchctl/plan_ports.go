@@ -59,7 +59,7 @@ func (a *app) startLateServices(ctx context.Context, c *api.Client, plans []appl
 		if !p.createdStopped {
 			continue
 		}
-		startCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.timeout)
+		startCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.Timeout)
 		if err := c.StartService(startCtx, p.Service); err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
 			errs = append(errs, fmt.Errorf("service %s was not started: %w; run 'orchctl start %[1]s'", p.Service, err))
 		}

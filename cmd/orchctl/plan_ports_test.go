@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -84,7 +85,7 @@ func TestWaitIncludesContainersThatHoldPublishedPorts(t *testing.T) {
 	}))
 	defer server.Close()
 	specs := []fsm.Spec{{Name: "web", Ports: []fsm.PublishedPort{{Public: 8080, Container: 80}}}}
-	err := (&app{timeout: time.Minute}).waitForPublishedPorts(t.Context(), api.NewClient(server.Listener.Addr().String(), nil), specs,
+	err := (&app{Session: cli.Session{Timeout: time.Minute}}).waitForPublishedPorts(t.Context(), api.NewClient(server.Listener.Addr().String(), nil), specs,
 		time.Now().Add(time.Minute), time.Minute)
 	if err != nil || polls.Load() != 2 {
 		t.Errorf("error = %v after %d polls, want success once the container has left port 8080", err, polls.Load())

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -18,7 +19,7 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 	p := result.Plan
 	switch {
 	case p.Base == 0 && brief:
-		fmt.Fprintf(w, "service %s is new: %s\n", p.Service, plural(len(p.Rows), "container"))
+		fmt.Fprintf(w, "service %s is new: %s\n", p.Service, cli.Plural(len(p.Rows), "container"))
 	case p.Base == 0:
 		fmt.Fprintf(w, "service %s is new\n", p.Service)
 	case p.Idle():
@@ -52,7 +53,7 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 		if c.Key == "hosts" {
 			none = "(any host)"
 		}
-		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", displayName(c.Key), cmp.Or(c.From, none), cmp.Or(c.To, none))
+		fmt.Fprintf(w, "  %s:\t%s\t->\t%s\n", cli.DisplayName(c.Key), cmp.Or(c.From, none), cmp.Or(c.To, none))
 	}
 	if result.Build != "" {
 		fmt.Fprintf(w, "  image:\t%s would be built and pushed\n", result.Build)
@@ -88,7 +89,7 @@ func planTable(w io.Writer, result applyResult, brief bool) {
 		if r.Port == 0 {
 			port = "-"
 		}
-		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, displayAction(r.Action), r.Reason)
+		fmt.Fprintf(w, "%s/%d\t%s\t%s\t%s\t%s\n", p.Service, r.Number, node, port, cli.DisplayAction(r.Action), r.Reason)
 	}
 }
 

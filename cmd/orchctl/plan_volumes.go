@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -48,17 +49,17 @@ func printVolumePlan(w io.Writer, p api.Plan) {
 func (a *app) chooseVolumeData(cmd *cobra.Command, specs []fsm.Spec, dataFrom string) error {
 	for i := range specs {
 		specs[i].Source.DataFrom = dataFrom
-		if dataFrom != "" || len(specs[i].Volumes) == 0 || !stdinIsTerminal(cmd) {
+		if dataFrom != "" || len(specs[i].Volumes) == 0 || !cli.StdinIsTerminal(cmd) {
 			continue
 		}
-		err := a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+		err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 			_, err := c.Plan(ctx, specs[i], api.ApplyOptions{})
 			return err
 		})
 		if !errors.Is(err, fsm.ErrVolumeAmbiguous) {
 			continue
 		}
-		fmt.Fprintf(a.stderr, "service %s: %v\nKeep the data of which node? ", specs[i].Name, err)
+		fmt.Fprintf(a.Stderr, "service %s: %v\nKeep the data of which node? ", specs[i].Name, err)
 		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 		if specs[i].Source.DataFrom = strings.TrimSpace(line); specs[i].Source.DataFrom == "" {
 			return errors.New("nothing was done")

@@ -9,8 +9,6 @@ import (
 	"orch/cmd/orchctl/ui"
 )
 
-const getTermios, setTermios = unix.TCGETS, unix.TCSETS
-
 const getUnreadBytes = unix.TIOCINQ // FIONREAD
 
 // browserCommand returns the command that opens the dashboard, or nil if there is no desktop.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -26,7 +27,7 @@ func (f *clashFlags) register(cmd *cobra.Command) {
 // nameSpecs returns the specs of a file with their names in the cluster. If a name clashes and no
 // flag resolves it, it prompts if mayAsk is set, and stores the user's decision in choice.
 func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice *clashFlags, mayPrompt bool) ([]fsm.Spec, error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
 	owners, err := readOwners(ctx, c)
 	if err != nil {
@@ -35,7 +36,7 @@ func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice
 	named := resolveNames(file, owners, choice.adopt)
 	if len(named.clashes) > 0 && !choice.separate && !choice.adopt {
 		question := describeClashes(named, owners)
-		if !mayPrompt || !stdinIsTerminal(cmd) {
+		if !mayPrompt || !cli.StdinIsTerminal(cmd) {
 			return nil, fmt.Errorf("%snothing was done: choose with --separate or --adopt", question)
 		}
 		if *choice, err = a.promptForClashChoice(cmd, question); err != nil {
@@ -55,7 +56,7 @@ func (a *app) nameSpecs(cmd *cobra.Command, c *api.Client, file specFile, choice
 		}
 	}
 	for _, line := range slices.Concat(named.notes, describeNames(file, named, owners, choice.adopt)) {
-		fmt.Fprintln(a.stderr, line)
+		fmt.Fprintln(a.Stderr, line)
 	}
 	return named.specs, nil
 }
@@ -72,7 +73,7 @@ func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
 		return owners, err
 	}
 	var state fsm.State
-	for _, name := range serviceNames(status) {
+	for _, name := range cli.ServiceNames(status) {
 		spec, err := c.Spec(ctx, name, 0)
 		switch {
 		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
@@ -88,7 +89,7 @@ func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
 }
 
 func (a *app) promptForClashChoice(cmd *cobra.Command, question string) (clashFlags, error) {
-	fmt.Fprintf(a.stderr, "%sType separate or adopt; anything else cancels: ", question)
+	fmt.Fprintf(a.Stderr, "%sType separate or adopt; anything else cancels: ", question)
 	var answer string
 	_, err := fmt.Fscanln(cmd.InOrStdin(), &answer)
 	answer = strings.TrimPrefix(answer, "--") // the question names the choices by their flags
@@ -200,7 +201,7 @@ func (a *app) warnOfTakeovers(snapshot, cluster *fsm.State) {
 	owners := api.OwnersOf(cluster).Services
 	for _, sv := range snapshot.Services {
 		if owner := owners[sv.Name]; owner != "" && owner != sv.Spec.Project && !sv.Removing {
-			fmt.Fprintf(a.stderr, "warning: this replaces service %s of project %s\n", sv.Name, owner)
+			fmt.Fprintf(a.Stderr, "warning: this replaces service %s of project %s\n", sv.Name, owner)
 		}
 	}
 }

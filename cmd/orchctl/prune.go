@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -32,7 +33,7 @@ func planDeletions(ctx context.Context, c *api.Client, project string, inFile []
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range serviceNames(s) {
+	for _, name := range cli.ServiceNames(s) {
 		if slices.Contains(inFile, name) {
 			continue
 		}

@@ -18,6 +18,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/engine"
 	"orch/agent/images"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -52,8 +53,8 @@ read from the Docker Engine selected by $DOCKER_HOST, $DOCKER_CONTEXT or 'docker
 			if err != nil {
 				return err
 			}
-			return a.printResult(sent, "%s is on %s after %s; uploaded %s",
-				args[0], plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
+			return a.PrintResult(sent, "%s is on %s after %s; uploaded %s",
+				args[0], cli.Plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
 		},
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "How long to wait until every node has the image")
@@ -110,7 +111,7 @@ func (a *app) uploadImage(ctx context.Context, c *api.Client, name string) (push
 		if err == nil || errors.As(err, &apiErr) || ctx.Err() != nil || attempt == maxPushAttempts {
 			return out, err
 		}
-		fmt.Fprintf(a.stderr, "%v; resuming the upload\n", err)
+		fmt.Fprintf(a.Stderr, "%v; resuming the upload\n", err)
 		select {
 		case <-time.After(pushRetryDelay):
 		case <-ctx.Done():
@@ -146,7 +147,7 @@ func (a *app) sendLayers(ctx context.Context, c *api.Client, d *engine.Docker, i
 			return err
 		}
 		done++
-		bar := &progressBar{out: a.stderr, show: isTerminal(a.stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from,
+		bar := &progressBar{out: a.Stderr, show: cli.IsTerminal(a.Stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from,
 			total: size}
 		defer bar.clear()
 		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, bar)); err != nil {
@@ -188,7 +189,7 @@ func (a *app) waitForImage(ctx context.Context, c *api.Client, key string, limit
 			}
 			if failed > 0 && failed == len(missing) {
 				return has, fmt.Errorf("image is on %s; the other transfers failed and will be retried (see 'orchctl images'): %s",
-					plural(has, "node"), strings.Join(missing, "; "))
+					cli.Plural(has, "node"), strings.Join(missing, "; "))
 			}
 		}
 		progress.show(cmp.Or(strings.Join(missing, "; "), "the node has not listed the image"))
@@ -238,10 +239,10 @@ func (a *app) pushMissing(cmd *cobra.Command, c *api.Client, specs []fsm.Spec, p
 			continue // not available locally either; the plan explains what to do
 		}
 		d.Close()
-		if !yes && !stdinIsTerminal(cmd) {
+		if !yes && !cli.StdinIsTerminal(cmd) {
 			continue
 		}
-		if err := a.confirm(cmd, yes, fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
+		if err := a.Confirm(cmd, yes, fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
 			return nil, err
 		}
 		if _, err := a.uploadImage(cmd.Context(), c, specs[i].Image); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) recoverCommand() *cobra.Command {
@@ -23,7 +24,7 @@ unreachable nodes are excluded. Containers keep serving throughout.
 If the lost nodes can be restarted, do that instead, because it loses no data.`,
 		Example: "  orchctl recover          # show the plan\n  orchctl recover --yes    # recover",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				p, err := c.Recovery(ctx)
 				if err != nil {
 					return err
@@ -31,19 +32,19 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 				if p.Refused != "" {
 					return fmt.Errorf("node %s (term %d, index %d): %s", p.Node, p.Holds.Term, p.Holds.Index, p.Refused)
 				}
-				if a.output == "table" || !yes {
-					if err := a.print(p, func(w io.Writer) { recoveryTable(w, p) }); err != nil {
+				if a.Output == "table" || !yes {
+					if err := a.Print(p, func(w io.Writer) { recoveryTable(w, p) }); err != nil {
 						return err
 					}
 				}
-				if err := a.confirm(cmd, yes, "Recover the cluster from this node?"); err != nil {
+				if err := a.Confirm(cmd, yes, "Recover the cluster from this node?"); err != nil {
 					return err
 				}
 				p, err = c.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
 				if err != nil {
 					return err
 				}
-				return a.printResult(p,
+				return a.PrintResult(p,
 					"\nRecovered cluster %s with node %s as the leader. Add nodes until there are three again. To get the join command, run:\n\n  orchctl token rotate",
 					p.ClusterID, p.Node)
 			})
@@ -57,7 +58,7 @@ func recoveryTable(w io.Writer, p api.Recovery) {
 	fmt.Fprintf(w, "Cluster\t%s (no leader)\nThis node\t%s\n", p.ClusterID, p.Node)
 	fmt.Fprintf(w, "Local log\tends at term %d, index %d (index %d is known to be committed)\n",
 		p.Holds.Term, p.Holds.Index, p.Holds.Applied)
-	fmt.Fprintf(w, "Local state\t%s, %s\n\n", plural(p.Services, "service"), plural(p.Rows, "container"))
+	fmt.Fprintf(w, "Local state\t%s, %s\n\n", cli.Plural(p.Services, "service"), cli.Plural(p.Rows, "container"))
 	fmt.Fprintln(w, "NODE\tRAFT ADDR\tVOTER\tREACHABLE\tLAST LOG ENTRY\tACTION")
 	fmt.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tbecome the leader\n", p.Node, p.Holds.Term, p.Holds.Index)
 	for _, m := range p.Members {

@@ -24,12 +24,12 @@ running, pass --force, then run 'orchctl ca rotate' and 'orchctl token rotate'. 
 is rotated automatically.`,
 		Example: "  orchctl remove n3\n  orchctl remove n3 --force",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				o, err := c.RemoveNode(ctx, args[0], force)
 				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed},
+				return a.PrintResult(map[string]any{"removed": args[0], "unconfirmed": o.Unconfirmed},
 					"removed node %s; 'orchctl node ls' lists the remaining nodes%s%s",
 					args[0], describeUnconfirmed(o), lostVolumeWarnings(ctx, c))
 			})

@@ -16,6 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/backup"
 	"orch/agent/pki"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -47,7 +48,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var archive bytes.Buffer
 				if err := c.Archive(ctx, false, &archive); err != nil {
 					return err
@@ -77,12 +78,12 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				a.warnOfTakeovers(v, current)
 				a.warnOfMissingTargets(v, current)
 				if len(skipped) > 0 && !yes {
-					fmt.Fprintln(a.stderr, "warning:", missingBundlesError(skipped))
+					fmt.Fprintln(a.Stderr, "warning:", missingBundlesError(skipped))
 				}
-				if err := a.confirm(cmd, yes, "Restore these services?"); err != nil {
+				if err := a.Confirm(cmd, yes, "Restore these services?"); err != nil {
 					return err
 				}
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout) // restart the timeout after the prompt
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // restart the timeout after the prompt
 				defer cancel()
 				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
@@ -98,14 +99,14 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 }
 
 func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep, volumes volumeRestore) error {
-	if a.output == "json" {
-		volumes.describe(a.stderr)
+	if a.Output == "json" {
+		volumes.describe(a.Stderr)
 	}
-	return a.print(plan, func(w io.Writer) {
+	return a.Print(plan, func(w io.Writer) {
 		fmt.Fprintf(w, "Restoring the snapshot of cluster %s, taken at %s, into cluster %s:\n\nSERVICE\tACTION\tIMAGE\n",
 			m.ClusterID, m.TakenAt.Local().Format(time.DateTime), cluster)
 		for _, p := range plan {
-			p.Do = displayAction(p.Do)
+			p.Do = cli.DisplayAction(p.Do)
 			if p.Stopped {
 				p.Do += " (stopped)"
 			}
@@ -234,10 +235,10 @@ func (a *app) restoreServices(ctx context.Context, c *api.Client, from, to *fsm.
 		}
 		done++
 	}
-	if a.output == "json" {
+	if a.Output == "json" {
 		return nil // the plan has already been printed
 	}
-	return a.printResult(nil, "\n%s restored; watch with 'orchctl ps'", plural(done, "service"))
+	return a.PrintResult(nil, "\n%s restored; watch with 'orchctl ps'", cli.Plural(done, "service"))
 }
 
 // withEffectiveScale sets the scale to one container for each service that a shared volume limits

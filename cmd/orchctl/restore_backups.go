@@ -31,13 +31,13 @@ func (a *app) warnOfBackupChanges(snapshot, restored, cluster *fsm.State, plan [
 		s, _ := restored.Service(step.Service)
 		for i, v := range s.Spec.Volumes {
 			if !reflect.DeepEqual(v.Backup, saved.Spec.Volumes[i].Backup) {
-				fmt.Fprintf(a.stderr, "note: volume %s keeps its current backup settings, which only 'orchctl apply' changes\n", v.Name)
+				fmt.Fprintf(a.Stderr, "note: volume %s keeps its current backup settings, which only 'orchctl apply' changes\n", v.Name)
 			}
 		}
 		// If this is refused, so is the restore, which reports why.
 		after, _, _ = fsm.Apply(after, after.Applied+1, after.Term, after.Stamp, fsm.PutService{Spec: s.Spec, Shadowed: true})
 	}
 	for _, loss := range cluster.BackupLosses(after) {
-		fmt.Fprintln(a.stderr, "warning:", loss)
+		fmt.Fprintln(a.Stderr, "warning:", loss)
 	}
 }

@@ -26,15 +26,15 @@ during the rollback. A service that runs once runs that revision again, unless n
 has finished.`,
 		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				r, err := c.RollBack(ctx, args[0], to, why)
 				if err != nil {
 					return err
 				}
 				if r.Warning != "" {
-					fmt.Fprintln(a.stderr, "warning:", r.Warning)
+					fmt.Fprintln(a.Stderr, "warning:", r.Warning)
 				}
-				err = a.printResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, historyAdvice(r.Service, wait))
+				err = a.PrintResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, historyAdvice(r.Service, wait))
 				if err != nil || wait == 0 {
 					return err
 				}
@@ -67,15 +67,15 @@ completed, runs again.
 The service keeps its image, even if the tag now points to another. 'orchctl apply' deploys that one.`,
 		Example: "  orchctl restart acts\n  orchctl restart acts --wait 5m",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				r, err := c.RestartService(ctx, args[0], why)
 				if err != nil {
 					return err
 				}
 				if r.Note != "" {
-					fmt.Fprintln(a.stderr, "note:", r.Note)
+					fmt.Fprintln(a.Stderr, "note:", r.Note)
 				}
-				err = a.printResult(map[string]string{"restarted": args[0]},
+				err = a.PrintResult(map[string]string{"restarted": args[0]},
 					"restarting the containers of %s one at a time%s", args[0], historyAdvice(args[0], wait))
 				if err != nil || wait == 0 {
 					return err
@@ -107,12 +107,12 @@ func (a *app) historyCommand() *cobra.Command {
 		Use: "history SERVICE", Short: "List a service's revisions and their outcomes", Args: cobra.ExactArgs(1),
 		Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.History(ctx, args[0])
 				if err != nil {
 					return err
 				}
-				return a.print(list, func(w io.Writer) {
+				return a.Print(list, func(w io.Writer) {
 					fmt.Fprintln(w, "REVISION\tAT\tIMAGE\tOUTCOME\tBY\tWHY\tREASON")
 					for i, r := range list {
 						// An automatic rollback repeats the next line's reason, which would widen every line.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -82,7 +83,7 @@ func (a *app) waitForRevisions(ctx context.Context, c *api.Client, watches []*ro
 			}
 		}
 		if watches = unfinished; len(pending) > 1 {
-			return fmt.Sprintf("%s (and %s)", pending[0], plural(len(pending)-1, "other service")), nil
+			return fmt.Sprintf("%s (and %s)", pending[0], cli.Plural(len(pending)-1, "other service")), nil
 		}
 		return strings.Join(pending, ""), nil
 	})
@@ -114,7 +115,7 @@ func (a *app) checkRollout(ctx context.Context, c *api.Client, w *rolloutWatch, 
 	}
 	r := w.history[i]
 	if r.Waiting != "" && r.Waiting != w.waiting && !r.Blocked {
-		fmt.Fprintf(a.stderr, "service %s: %s\n", w.service, r.Waiting)
+		fmt.Fprintf(a.Stderr, "service %s: %s\n", w.service, r.Waiting)
 	}
 	w.waiting = r.Waiting
 	down := s.status.Desired > 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Status })
@@ -122,11 +123,11 @@ func (a *app) checkRollout(ctx context.Context, c *api.Client, w *rolloutWatch, 
 	case r.Blocked:
 		return "", fmt.Errorf("revision %d is %s", r.Revision, r.Waiting)
 	case r.RunFailed:
-		ctx, cancel := context.WithTimeout(ctx, a.timeout)
+		ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 		defer cancel()
 		var output strings.Builder
 		_ = c.Logs(ctx, api.LogQuery{Service: w.service, Tail: failedRunLines, Redact: true}, &output) // the error names the command
-		fmt.Fprint(a.stderr, fsm.PlainText(output.String()))                                           // an older node ignores Redact
+		fmt.Fprint(a.Stderr, fsm.PlainText(output.String()))                                           // an older node ignores Redact
 		return "", fmt.Errorf("%s; see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[2]s'", r.Reason, w.service)
 	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
 		w.rolling = true
@@ -148,8 +149,8 @@ func (w *rolloutWatch) recovers(s watchedService) bool {
 
 // reportOutcome prints how a rollout has ended, or returns why it has not succeeded.
 func (a *app) reportOutcome(service string, r api.RevisionInfo) error {
-	out := a.stdout
-	if a.output == "json" {
+	out := a.Stdout
+	if a.Output == "json" {
 		out = io.Discard
 	}
 	printResponses(out, service, r.Responses)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) deleteCommand() *cobra.Command {
@@ -24,19 +25,19 @@ On a terminal, the command asks for confirmation unless you pass --yes. Without 
 such as in a script, it does not ask.`,
 		Example: "  orchctl delete acts\n  orchctl delete web db --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.withClient(cmd, func(ctx context.Context, c *api.Client) error { return a.warnOfLostBackups(ctx, c, args...) }); err != nil {
+			if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) error { return a.warnOfLostBackups(ctx, c, args...) }); err != nil {
 				return err
 			}
-			if stdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
+			if cli.StdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
 				question := fmt.Sprintf("Remove service %s and all its containers?", args[0])
 				if len(args) > 1 {
 					question = fmt.Sprintf("Remove services %s and all their containers?", strings.Join(args, ", "))
 				}
-				if err := a.confirm(cmd, yes, question); err != nil {
+				if err := a.Confirm(cmd, yes, question); err != nil {
 					return err
 				}
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var errs []error
 				for _, name := range args {
 					unchanged, err := runChange(ctx, c, "service-removing", name, func() error { return c.Delete(ctx, name) })
@@ -70,7 +71,7 @@ func (a *app) scaleCommand() *cobra.Command {
 				}
 				count = n
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				kind := "scale-by-hand"
 				if count == 0 {
 					kind = "scale-auto"
@@ -83,7 +84,7 @@ func (a *app) scaleCommand() *cobra.Command {
 				if count == 0 {
 					return a.printState(unchanged, result, "service %s is autoscaled", args[0])
 				}
-				return a.printState(unchanged, result, "service %s is set to %s", args[0], plural(count, "replica"))
+				return a.printState(unchanged, result, "service %s is set to %s", args[0], cli.Plural(count, "replica"))
 			})
 		},
 	}

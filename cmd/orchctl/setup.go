@@ -16,11 +16,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/pki"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/setup"
 )
 
 func (a *app) setupCommand() *cobra.Command {
-	cfg := setup.Config{Progress: a.stderr, Login: a.loginThroughSSH}
+	cfg := setup.Config{Progress: a.Stderr, Login: a.loginThroughSSH}
 	cmd := &cobra.Command{
 		Use: "setup USER@HOST…", Short: "Install, extend or upgrade a cluster over ssh", Args: cobra.MinimumNArgs(1),
 		Long: `Install, extend or upgrade a cluster over ssh, and log in to it.
@@ -57,7 +58,7 @@ password. Later commands also connect through ssh, so no other port has to be op
 func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	b := a.activeBundle
 	text := fmt.Sprintf("\nCluster %s is healthy and has %s. You are logged in with context %s until %s.\n",
-		b.ClusterID, plural(len(c.Status.Nodes), "node"), b.context, b.Until.Local().Format(time.DateOnly))
+		b.ClusterID, cli.Plural(len(c.Status.Nodes), "node"), b.context, b.Until.Local().Format(time.DateOnly))
 	switch {
 	case c.WireGuard:
 		text += "Requests between nodes are encrypted with WireGuard.\n"
@@ -70,7 +71,7 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	if exe, err := os.Executable(); err == nil {
 		text += aliasHint(exe)
 	}
-	local, _ := findLocalNode(ctx)
+	local, _ := cli.FindLocalNode(ctx)
 	if local != nil {
 		local.Close()
 	}
@@ -83,14 +84,14 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	text += `  orchctl apply                   # run the Compose file in the current directory
   orchctl cert auto letsencrypt   # turn on HTTPS, once your DNS names point to the machines
   orchctl ui                      # open the dashboard`
-	return a.printResult(map[string]any{"cluster_id": b.ClusterID, "context": b.context, "nodes": c.Status.Nodes, "wireguard": c.WireGuard},
+	return a.PrintResult(map[string]any{"cluster_id": b.ClusterID, "context": b.context, "nodes": c.Status.Nodes, "wireguard": c.WireGuard},
 		"%s", text)
 }
 
 // aliasHint returns a line that makes the name orchctl run exe, or "" if it does so already. In a
 // clone, orchctl is not in PATH, and the next command runs in another directory.
 func aliasHint(exe string) string {
-	if found, err := exec.LookPath("orchctl"); err == nil && sameFile(found, exe) {
+	if found, err := exec.LookPath("orchctl"); err == nil && cli.SameFile(found, exe) {
 		return ""
 	}
 	if !plainPath.MatchString(exe) {
@@ -142,7 +143,7 @@ func (a *app) useContext(ctx context.Context, b *bundle) error {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	_, err = c.Nodes(ctx)
 	return err

@@ -30,7 +30,7 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 		Use: "save FILE", Short: "Save the state of the running cluster to a file", Args: cobra.ExactArgs(1),
 		Example: "  orchctl snapshot save monday.snap",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var b bytes.Buffer
 				if err := c.Archive(ctx, stale, &b); err != nil {
 					return err
@@ -42,7 +42,7 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 				if err := writeNewFile(args[0], b.Bytes()); err != nil {
 					return err
 				}
-				return a.printResult(m, "%s: cluster %s, term %d, index %d, %d bytes; view it with 'orchctl snapshot inspect %s'",
+				return a.PrintResult(m, "%s: cluster %s, term %d, index %d, %d bytes; view it with 'orchctl snapshot inspect %s'",
 					args[0], m.ClusterID, m.Term, m.Index, b.Len(), args[0])
 			})
 		},
@@ -130,7 +130,7 @@ func (a *app) snapshotInspectCommand() *cobra.Command {
 				return err
 			}
 			c := summarizeSnapshot(m, v)
-			return a.print(c, func(w io.Writer) {
+			return a.Print(c, func(w io.Writer) {
 				fmt.Fprintf(w, "Cluster\t%s\n", m.ClusterID)
 				fmt.Fprintf(w, "Created\t%s on node %s (%s)\n", m.TakenAt.Local().Format(time.DateTime), m.Node, m.Version)
 				fmt.Fprintf(w, "Log position\tterm %d, index %d\n", m.Term, m.Index)

@@ -14,6 +14,7 @@ import (
 
 	"orch/agent/specfile"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -77,7 +78,7 @@ func (f *fileFlags) read(cmd *cobra.Command) (compose.Input, error) {
 	}
 	if len(f.files) == 0 {
 		if err := in.FindFiles(); errors.Is(err, compose.ErrNoFile) {
-			return in, withUsage(cmd, fmt.Errorf("%w: name a file with -f", err))
+			return in, cli.WithUsage(cmd, fmt.Errorf("%w: name a file with -f", err))
 		} else if err != nil {
 			return in, err
 		}
@@ -106,14 +107,14 @@ func (a *app) parseSpecFiles(ctx context.Context, in compose.Input, readCluster 
 		return cluster
 	})
 	if override := in.UnreadOverrideFile(); override != "" {
-		fmt.Fprintf(a.stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
+		fmt.Fprintf(a.Stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
 	}
 	if err != nil {
 		return specFile{}, err
 	}
 	report := newComposeReport(&p, in.Files)
 	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt
-		report.print(a.stderr, false)
+		report.print(a.Stderr, false)
 		report = composeReport{}
 	}
 	for i := range p.Specs {

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/pki"
 	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -111,7 +112,7 @@ func checkDocExamples(t *testing.T, page []byte, atLeast int) {
 			continue
 		}
 		shown++
-		a := app{stderr: io.Discard}
+		a := app{Session: cli.Session{Stderr: io.Discard}}
 		// The sources that an example builds are not here.
 		in := compose.Input{Files: []compose.File{{Name: "example.yaml", Content: []byte(strings.ReplaceAll(text, "\n    ", "\n")[4:])}}, NoBuild: true}
 		if _, err := a.parseSpecFiles(t.Context(), in, func([]fsm.Spec) compose.Cluster { return compose.Cluster{} }); err != nil {

@@ -69,7 +69,7 @@ A dash means that nothing was measured. With --follow, JSON output has one objec
 
 // fetchStats chooses a node each time, so that --follow continues when one is lost.
 func (a *app) fetchStats(cmd *cobra.Command, q api.StatsQuery) (s api.Stats, err error) {
-	err = a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+	err = a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 		s, err = c.Stats(ctx, q)
 		return err
 	})
@@ -80,7 +80,7 @@ func (a *app) fetchStats(cmd *cobra.Command, q api.StatsQuery) (s api.Stats, err
 // only if a node refuses the query.
 func (a *app) followStats(cmd *cobra.Command, q api.StatsQuery) error {
 	separator := "\n"
-	if f, ok := a.stdout.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+	if f, ok := a.Stdout.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		separator = clearScreen
 	}
 	tick := time.NewTicker(statsRefreshInterval)
@@ -95,10 +95,10 @@ func (a *app) followStats(cmd *cobra.Command, q api.StatsQuery) error {
 			return err
 		case err != nil:
 			_, err = fmt.Fprintf(cmd.ErrOrStderr(), "retrying: %v\n", err)
-		case a.output == "json":
-			err = json.NewEncoder(a.stdout).Encode(s)
+		case a.Output == "json":
+			err = json.NewEncoder(a.Stdout).Encode(s)
 		default:
-			fmt.Fprint(a.stdout, separator)
+			fmt.Fprint(a.Stdout, separator)
 			err = a.printStats(s, q)
 		}
 		if err != nil {
@@ -114,7 +114,7 @@ func (a *app) followStats(cmd *cobra.Command, q api.StatsQuery) error {
 
 func (a *app) printStats(s api.Stats, q api.StatsQuery) error {
 	const traffic = "REQUESTS\tREQ/S\t5XX\tP50\tP95\tP99"
-	return a.print(s, func(w io.Writer) {
+	return a.Print(s, func(w io.Writer) {
 		fmt.Fprintln(w, "SERVICE\tHEALTHY\t"+traffic+"\tCPU\tMEMORY")
 		for _, sv := range s.Services {
 			fmt.Fprintf(w, "%s\t%d/%d\t%s\t%s\n", sv.Name, sv.Replicas.Healthy, sv.Replicas.Desired, trafficCells(sv.Traffic), usageCells(sv.Usage))

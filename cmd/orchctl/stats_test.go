@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/scripts/testutil"
 )
 
@@ -31,7 +32,7 @@ func TestStatsTables(t *testing.T) {
 		"web": {"web 1/2 90 1.5 3 0.8ms 101ms >4.3s 0.25 3.0MiB", "web/1 n2 2.0 - -"},
 	} {
 		var out strings.Builder
-		err := (&app{stdout: &out}).printStats(s, api.StatsQuery{Service: service, Window: time.Minute})
+		err := (&app{Session: cli.Session{Stdout: &out}}).printStats(s, api.StatsQuery{Service: service, Window: time.Minute})
 		for _, want := range lines {
 			if err != nil || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
 				t.Errorf("got %v and\n%s\nwant %q", err, &out, want)

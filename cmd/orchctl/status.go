@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -28,7 +29,7 @@ With --check, print only the problems, one per line. The exit code is 0 if there
 		Example: "  orchctl status\n  orchctl status --check || echo 'the cluster needs attention'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var s api.Status
-			err := a.withClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
+			err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
 				s, err = c.Status(ctx)
 				return err
 			})
@@ -38,15 +39,15 @@ With --check, print only the problems, one per line. The exit code is 0 if there
 			case err != nil:
 				return err
 			case !check:
-				return a.print(s, func(w io.Writer) { statusTable(w, s) })
+				return a.Print(s, func(w io.Writer) { statusTable(w, s) })
 			}
-			problems := statusProblems(s)
-			err = a.print(s, func(w io.Writer) {
+			problems := cli.StatusProblems(s)
+			err = a.Print(s, func(w io.Writer) {
 				for _, f := range problems {
 					fmt.Fprintln(w, f)
 				}
 				if len(problems) == 0 {
-					fmt.Fprintf(w, "healthy: %s, %s\n", plural(len(s.Nodes), "node"), plural(len(s.Services), "service"))
+					fmt.Fprintf(w, "healthy: %s, %s\n", cli.Plural(len(s.Nodes), "node"), cli.Plural(len(s.Services), "service"))
 				}
 			})
 			if err == nil && len(problems) > 0 {
@@ -64,27 +65,6 @@ const (
 	exitImpaired    = 1
 	exitUnreachable = 2
 )
-
-// statusProblems returns one line for each problem in s.
-func statusProblems(s api.Status) (out []string) {
-	if s.ClusterID == "" {
-		return []string{"this node is not in a cluster"}
-	}
-	for _, i := range s.Impaired {
-		switch i.What {
-		case "restarted", "slow disk": // these are already resolved, or do not affect service
-		case api.ServiceDownImpairment: // the next loop reports it
-		default:
-			out = append(out, displayName(i.What)+": "+i.Reason)
-		}
-	}
-	for _, v := range s.Services {
-		if v.Healthy < v.Desired {
-			out = append(out, fmt.Sprintf("service %s: %d of %d containers are healthy", v.Name, v.Healthy, v.Desired))
-		}
-	}
-	return out
-}
 
 func statusTable(w io.Writer, s api.Status) {
 	leader := s.Leader
@@ -108,7 +88,7 @@ func statusTable(w io.Writer, s api.Status) {
 		if !i.Since.IsZero() {
 			since = " since " + i.Since.Local().Format(time.DateTime)
 		}
-		fmt.Fprintf(w, "IMPAIRED\t%s%s: %s\n\t%s\n", displayName(i.What), since, i.Reason, i.Meaning)
+		fmt.Fprintf(w, "IMPAIRED\t%s%s: %s\n\t%s\n", cli.DisplayName(i.What), since, i.Reason, i.Meaning)
 	}
 	for _, note := range s.Notes {
 		fmt.Fprintf(w, "NOTE\t%s\n", note)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -44,7 +45,7 @@ func TestStatusCheck(t *testing.T) {
 func TestServiceThatIsDownIsOneProblem(t *testing.T) {
 	s := api.Status{ClusterID: "c1", Services: []api.ServiceStatus{{Name: "web", Desired: 1}},
 		Impaired: []api.Impairment{{What: api.ServiceDownImpairment, Subject: "web"}}}
-	if got := statusProblems(s); len(got) != 1 {
+	if got := cli.StatusProblems(s); len(got) != 1 {
 		t.Errorf("problems = %q, want one", got)
 	}
 }

@@ -24,7 +24,7 @@ until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.`,
 		Example: "  orchctl stop db\n  orchctl stop db --wait 0",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := runChange(ctx, c, "service-stopped", name, func() error { return c.StopService(ctx, name) })
 				if err != nil {
 					return err
@@ -59,7 +59,7 @@ func (a *app) startCommand() *cobra.Command {
 		Example: "  orchctl start db\n  orchctl start db --wait 20m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := runChange(ctx, c, "service-started", name, func() error { return c.StartService(ctx, name) })
 				if err != nil {
 					return err

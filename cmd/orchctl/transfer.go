@@ -18,7 +18,7 @@ func (a *app) transferCommand() *cobra.Command {
 			if len(args) == 1 {
 				to = args[0]
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				before, err := c.Status(ctx)
 				if err != nil {
 					return err
@@ -33,7 +33,7 @@ func (a *app) transferCommand() *cobra.Command {
 				if s.Leader == before.Leader && s.Term == before.Term {
 					return a.printState(true, map[string]string{"leader": s.Leader}, "%s is the leader", s.Leader)
 				}
-				return a.printResult(map[string]string{"leader": s.Leader}, "leadership transferred; the leader is now %s", s.Leader)
+				return a.PrintResult(map[string]string{"leader": s.Leader}, "leadership transferred; the leader is now %s", s.Leader)
 			})
 		},
 	}

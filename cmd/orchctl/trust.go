@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) gossipCommand() *cobra.Command {
@@ -15,11 +16,11 @@ func (a *app) gossipCommand() *cobra.Command {
 	cmd.AddCommand(&cobra.Command{
 		Use: "rotate", Short: "Rotate the gossip key now (it also rotates monthly)", Args: cobra.NoArgs, Example: "  orchctl gossip rotate",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.RotateGossip(ctx); err != nil {
 					return err
 				}
-				return a.printResult(map[string]bool{"rotating": true},
+				return a.PrintResult(map[string]bool{"rotating": true},
 					"Gossip key rotation started. Run 'orchctl trust' to see its progress.")
 			})
 		},
@@ -31,12 +32,12 @@ func (a *app) revokeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke NAME", Short: "Revoke a user's access", Args: cobra.ExactArgs(1), Example: "  orchctl revoke bob",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				o, err := c.Revoke(ctx, args[0])
 				if err != nil {
 					return err
 				}
-				return a.printResult(map[string]any{"revoked": args[0], "unconfirmed": o.Unconfirmed}, "revoked access for %s%s",
+				return a.PrintResult(map[string]any{"revoked": args[0], "unconfirmed": o.Unconfirmed}, "revoked access for %s%s",
 					args[0], describeUnconfirmed(o))
 			})
 		},
@@ -55,12 +56,12 @@ func (a *app) trustCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "trust", Short: "Show the CA, certificates, join token and users", Args: cobra.NoArgs, Example: "  orchctl trust",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				t, err := c.Trust(ctx)
 				if err != nil {
 					return err
 				}
-				return a.print(t, func(w io.Writer) { trustTable(w, t) })
+				return a.Print(t, func(w io.Writer) { trustTable(w, t) })
 			})
 		},
 	}
@@ -86,7 +87,7 @@ func trustTable(w io.Writer, t api.Trust) {
 	if problem := tokenProblem(t.Token.Uses, t.Token.Expires); problem != "" {
 		fmt.Fprintf(w, "Join token\tno longer valid: %s\n", problem)
 	} else {
-		fmt.Fprintf(w, "Join token\tadmits %s until %s\n", plural(t.Token.Uses, "node"), formatTime(t.Token.Expires))
+		fmt.Fprintf(w, "Join token\tadmits %s until %s\n", cli.Plural(t.Token.Uses, "node"), formatTime(t.Token.Expires))
 	}
 	if t.Pending != "" {
 		fmt.Fprintf(w, "Pending\t%s\n", t.Pending)

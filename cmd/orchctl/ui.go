@@ -47,11 +47,11 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 			server := ui.New(cfg, listener)
 			printLink := func() {
 				link := server.NewLink()
-				a.printResult(map[string]string{"url": link}, "Dashboard: %s", link)
+				a.PrintResult(map[string]string{"url": link}, "Dashboard: %s", link)
 			}
 			return server.Run(ctx, func() {
 				printLink()
-				fmt.Fprintln(a.stderr, "The link works once. Press Enter for a new link, or Ctrl-C to stop.")
+				fmt.Fprintln(a.Stderr, "The link works once. Press Enter for a new link, or Ctrl-C to stop.")
 				if !noOpen {
 					go a.openBrowser(server)
 				}
@@ -71,7 +71,7 @@ func (a *app) uiConfig(ctx context.Context) (ui.Config, error) {
 		return ui.Config{}, err
 	}
 	c.Close()
-	cfg := ui.Config{Timeout: a.timeout, Addrs: []string{c.Addr()}, Context: a.context, ByAddr: a.addr != ""}
+	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()}, Context: a.context, ByAddr: a.addr != ""}
 	if b := a.activeBundle; b != nil {
 		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.client, true
 		cfg.User, cfg.Role, cfg.Expires = b.Name, b.Role, b.Until
@@ -103,7 +103,7 @@ func (a *app) openBrowser(server *ui.Server) {
 	}
 	opener.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not close the browser
 	if err := opener.Run(); err != nil {
-		fmt.Fprintf(a.stderr, "Cannot start a browser (%v): open the link yourself.\n", err)
+		fmt.Fprintf(a.Stderr, "Cannot start a browser (%v): open the link yourself.\n", err)
 	}
 }
 

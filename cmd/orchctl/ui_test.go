@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func TestUIPrintsNewLinkOnEnter(t *testing.T) {
 	serveFakeLeader(t)
 	r, w := io.Pipe()
-	root := (&app{stdout: w, stderr: io.Discard}).rootCommand()
+	root := (&app{Session: cli.Session{Stdout: w, Stderr: io.Discard}}).rootCommand()
 	root.SetArgs([]string{"ui", "--no-open", "-o", "json"})
 	root.SetIn(strings.NewReader("\n"))
 	ctx, interrupt := context.WithCancel(t.Context())

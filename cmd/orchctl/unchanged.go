@@ -31,11 +31,11 @@ func runChange(ctx context.Context, c *api.Client, kind, subject string, change 
 	return err == nil && after.AppliedIndex > before.AppliedIndex, nil
 }
 
-// printState is printResult for a message that describes a state. With unchanged, it adds that the
+// printState is PrintResult for a message that describes a state. With unchanged, it adds that the
 // command found that state.
 func (a *app) printState(unchanged bool, v any, format string, args ...any) error {
 	if !unchanged {
-		return a.printResult(v, format, args...)
+		return a.PrintResult(v, format, args...)
 	}
 	object := map[string]json.RawMessage{"unchanged": json.RawMessage("true")}
 	data, err := json.Marshal(v)
@@ -45,5 +45,5 @@ func (a *app) printState(unchanged bool, v any, format string, args ...any) erro
 	if err != nil {
 		return err
 	}
-	return a.printResult(object, "nothing changed: "+format, args...)
+	return a.PrintResult(object, "nothing changed: "+format, args...)
 }

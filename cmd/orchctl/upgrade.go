@@ -22,7 +22,7 @@ still be downgraded. When every node runs the new release, --finish enables its 
 After that, nodes with the previous release can no longer take part.`,
 		Example: "  orchctl upgrade\n  orchctl upgrade --finish",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				s, err := c.Status(ctx)
 				switch {
 				case err != nil:
@@ -40,9 +40,9 @@ After that, nodes with the previous release can no longer take part.`,
 					if u.Level == s.Upgrade.Level {
 						return a.printState(true, u, "the upgrade finished earlier, and the cluster is at state level %d", u.Level)
 					}
-					return a.printResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
+					return a.PrintResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
 				}
-				return a.print(struct {
+				return a.Print(struct {
 					api.Upgrade
 					Nodes []api.NodeInfo `json:"nodes"`
 				}{s.Upgrade, s.Nodes}, func(w io.Writer) { upgradeTable(w, s) })

@@ -20,7 +20,7 @@ func (a *app) versionCommand() *cobra.Command {
 			}
 			if err == nil {
 				defer c.Close()
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 				defer cancel()
 				r, err := c.Report(ctx)
 				if err != nil && chosen {
@@ -30,7 +30,7 @@ func (a *app) versionCommand() *cobra.Command {
 					v["orchd"], v["node"] = r.Version, r.Node
 				}
 			}
-			return a.print(v, func(w io.Writer) {
+			return a.Print(v, func(w io.Writer) {
 				fmt.Fprintf(w, "orchctl %s\n", v["orchctl"])
 				if v["node"] != "" {
 					fmt.Fprintf(w, "orchd %s (node %s)\n", v["orchd"], v["node"])

@@ -40,12 +40,12 @@ If a volume has a backup, COPY and BACKUP show the age of the data in its last s
 newest backup, and VERIFIED shows when a verification last passed.`,
 		Example: "  orchctl volume ls\n  orchctl volume ls -o json | jq '.[] | select(.status != \"ready\")'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				list, err := c.Volumes(ctx, true)
 				if err != nil {
 					return err
 				}
-				return a.print(list, func(w io.Writer) { volumeTable(w, list) })
+				return a.Print(list, func(w io.Writer) { volumeTable(w, list) })
 			})
 		},
 	}
@@ -96,13 +96,13 @@ This cannot be undone. With --node, only that node's directory is deleted, if it
 		Example: "  orchctl volume rm db-data\n  orchctl volume rm db-data.3 --yes\n  orchctl volume rm cache --node n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if !yes {
 					if err := a.confirmRemoval(ctx, cmd, c, name, node); err != nil {
 						return err
 					}
 				}
-				ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+				ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 				defer cancel()
 				removed, err := c.RemoveVolume(ctx, name, node, false)
 				if err != nil {
@@ -125,16 +125,16 @@ func (a *app) confirmRemoval(ctx context.Context, cmd *cobra.Command, c *api.Cli
 	}
 	for _, v := range list {
 		if v.Node != "" {
-			fmt.Fprintf(a.stderr, "This deletes volume %s on %s, size %s.\n", v.Name, strings.Join(v.Nodes(), ", "), volumeSize(v))
+			fmt.Fprintf(a.Stderr, "This deletes volume %s on %s, size %s.\n", v.Name, strings.Join(v.Nodes(), ", "), volumeSize(v))
 		}
 	}
-	return a.confirm(cmd, false, fmt.Sprintf("Delete %s and its data? This cannot be undone.", name))
+	return a.Confirm(cmd, false, fmt.Sprintf("Delete %s and its data? This cannot be undone.", name))
 }
 
 // waitForRemoval waits until the directories of removed are gone from the nodes that are up.
 func (a *app) waitForRemoval(cmd *cobra.Command, c *api.Client, name string, removed []api.VolumeInfo, wait time.Duration) error {
 	if wait == 0 {
-		return a.printResult(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
+		return a.PrintResult(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
 	}
 	var left []api.VolumeInfo
 	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
@@ -155,7 +155,7 @@ func (a *app) waitForRemoval(cmd *cobra.Command, c *api.Client, name string, rem
 		return fmt.Errorf("volume %s has not been removed yet: %w", name, err)
 	}
 	result := volumeRemoval{name, nodesOf(left)}
-	return a.print(result, func(w io.Writer) {
+	return a.Print(result, func(w io.Writer) {
 		fmt.Fprintf(w, "volume %s was removed\n", name)
 		for _, node := range result.Pending {
 			fmt.Fprintf(w, "node %s is down and will delete its directory when it is back\n", node)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) volumeExportCommand() *cobra.Command {
@@ -22,14 +23,14 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 		Example: "  orchctl stop db && orchctl volume export db-data > db-data.tar; orchctl start db\n  orchctl volume export cache --node n2 --live | tar -t",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			if isTerminal(a.stdout) {
+			if cli.IsTerminal(a.Stdout) {
 				return fmt.Errorf("standard output is a terminal: redirect it, as in 'orchctl volume export %s > %[1]s.tar'", name)
 			}
 			if live {
-				fmt.Fprintln(a.stderr, "warning: with --live, files may change while they are read, so the copy may be inconsistent")
+				fmt.Fprintln(a.Stderr, "warning: with --live, files may change while they are read, so the copy may be inconsistent")
 			}
-			return a.withClient(cmd, func(_ context.Context, c *api.Client) error {
-				out := &countingWriter{w: a.stdout}
+			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+				out := &countingWriter{w: a.Stdout}
 				err := c.ExportVolume(cmd.Context(), name, node, live, out)
 				if err != nil && out.written > 0 {
 					return fmt.Errorf("the archive is incomplete, do not use it: %w", err)
@@ -66,11 +67,11 @@ content is kept for a day. --timeout does not apply to the upload.`,
 		Example: "  orchctl volume import db-data < db-data.tar\n  tar -C /srv/uploads -c . | orchctl volume import uploads --node n2 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			if stdinIsTerminal(cmd) {
+			if cli.StdinIsTerminal(cmd) {
 				return fmt.Errorf("standard input is a terminal: redirect a tar archive to it, as in 'orchctl volume import %s < %[1]s.tar'",
 					name)
 			}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if _, err := c.ImportVolume(ctx, name, options, nil); err != nil {
 					return err
 				}
@@ -93,15 +94,15 @@ content is kept for a day. --timeout does not apply to the upload.`,
 
 func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
 	if wait == 0 {
-		return a.printResult(plan, "volume %s was uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
+		return a.PrintResult(plan, "volume %s was uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
 	}
 	if err := a.waitUntilImported(cmd, c, plan, wait); err != nil {
 		return err
 	}
 	if plan.Epoch == 0 {
-		return a.printResult(plan, "the new volume %s was imported and is ready on %s", plan.Volume, plan.Node)
+		return a.PrintResult(plan, "the new volume %s was imported and is ready on %s", plan.Volume, plan.Node)
 	}
-	return a.printResult(plan, "volume %s was imported and is ready on %s", plan.Volume, plan.Node)
+	return a.PrintResult(plan, "volume %s was imported and is ready on %s", plan.Volume, plan.Node)
 }
 
 func (a *app) waitUntilImported(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {

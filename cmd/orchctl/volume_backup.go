@@ -29,13 +29,13 @@ repository if the cluster has one. The command fails if either step does. The na
 scope replica means all its replicas. Ctrl-C only stops the waiting.`,
 		Example: "  orchctl volume backup db-data\n  orchctl volume backup etcd-data.2 --wait 0",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				req, err := c.BackUpVolume(ctx, args[0])
 				if err != nil {
 					return err
 				}
 				if wait == 0 {
-					return a.printResult(backupResult{BackupRequest: req}, "a backup of volume %s was requested; watch it with 'orchctl volume ls'", args[0])
+					return a.PrintResult(backupResult{BackupRequest: req}, "a backup of volume %s was requested; watch it with 'orchctl volume ls'", args[0])
 				}
 				return a.waitForBackup(cmd, c, args[0], req, wait)
 			})
@@ -72,7 +72,7 @@ func (a *app) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req 
 	for _, p := range result.Results {
 		a.warnOfBackup(p.Name, p.Warning)
 	}
-	return a.print(result, func(w io.Writer) {
+	return a.Print(result, func(w io.Writer) {
 		for _, p := range result.Results {
 			describeNewBackup(w, p)
 		}

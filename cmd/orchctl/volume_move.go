@@ -34,7 +34,7 @@ directories.`,
 		Example: "  orchctl volume move db-data n2\n  orchctl volume move etcd-data.2 n4 --wait 0\n  orchctl volume move db-data n3 --abandon-data",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, req := args[0], api.MoveRequest{To: args[1]}
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if abandon {
 					return a.abandonVolume(ctx, cmd, c, name, req, yes, wait)
 				}
@@ -44,7 +44,7 @@ directories.`,
 				}
 				a.describeMove(plan)
 				if wait == 0 && plan.Copies {
-					return a.printResult(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'",
+					return a.PrintResult(moveResult{plan, false}, "volume %s is moving to %s; watch it with 'orchctl volume ls'",
 						name, plan.To)
 				}
 				return a.waitForMove(cmd, c, moveWatch{plan: plan, names: append([]string{name}, plan.Along...)}, wait)
@@ -58,18 +58,18 @@ directories.`,
 }
 
 func (a *app) describeMove(plan api.MovePlan) {
-	if !plan.Copies || a.output == "json" {
+	if !plan.Copies || a.Output == "json" {
 		return
 	}
-	fmt.Fprintf(a.stdout, "moving volume %s from %s to %s\n", plan.Volume.Name, plan.Volume.Node, plan.To)
+	fmt.Fprintf(a.Stdout, "moving volume %s from %s to %s\n", plan.Volume.Name, plan.Volume.Node, plan.To)
 	if len(plan.Along) > 0 {
-		fmt.Fprintf(a.stdout, "volumes that move with it: %s\n", strings.Join(plan.Along, ", "))
+		fmt.Fprintf(a.Stdout, "volumes that move with it: %s\n", strings.Join(plan.Along, ", "))
 	}
 	if len(plan.Pauses) > 0 {
-		fmt.Fprintf(a.stdout, "services that pause for the last part of the copy: %s\n", strings.Join(plan.Pauses, ", "))
+		fmt.Fprintf(a.Stdout, "services that pause for the last part of the copy: %s\n", strings.Join(plan.Pauses, ", "))
 	}
 	if plan.TargetHasData {
-		fmt.Fprintf(a.stdout, "%s has an unused directory of that name, which is set aside\n", plan.To)
+		fmt.Fprintf(a.Stdout, "%s has an unused directory of that name, which is set aside\n", plan.To)
 	}
 }
 
@@ -79,17 +79,17 @@ func (a *app) abandonVolume(ctx context.Context, cmd *cobra.Command, c *api.Clie
 		return err
 	}
 	a.describeAbandon(plan)
-	if err := a.confirm(cmd, yes, fmt.Sprintf("Abandon the data of %s?", name)); err != nil {
+	if err := a.Confirm(cmd, yes, fmt.Sprintf("Abandon the data of %s?", name)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 	defer cancel()
 	req.Epoch = &plan.Volume.Epoch
 	if plan, err = c.AbandonVolume(ctx, name, req); err != nil {
 		return err
 	}
 	if wait == 0 {
-		return a.printResult(moveResult{plan, false}, "volume %s belongs to %s now; watch it with 'orchctl volume ls'", name, plan.To)
+		return a.PrintResult(moveResult{plan, false}, "volume %s belongs to %s now; watch it with 'orchctl volume ls'", name, plan.To)
 	}
 	return a.waitForMove(cmd, c, moveWatch{plan: plan, names: []string{name}, abandoned: true}, wait)
 }
@@ -98,23 +98,23 @@ func (a *app) describeAbandon(plan api.MovePlan) {
 	v := plan.Volume
 	switch {
 	case v.Node == "":
-		fmt.Fprintf(a.stderr, "This discards all data of %s that is not on %s (%s).\n", v.Name, plan.To, v.Message)
+		fmt.Fprintf(a.Stderr, "This discards all data of %s that is not on %s (%s).\n", v.Name, plan.To, v.Message)
 	case v.Status == api.VolumeReady:
-		fmt.Fprintf(a.stderr, "This discards the data of %s on %s, although it is intact. Without --abandon-data it would be moved.\n",
+		fmt.Fprintf(a.Stderr, "This discards the data of %s on %s, although it is intact. Without --abandon-data it would be moved.\n",
 			v.Name, v.Node)
 	default:
-		fmt.Fprintf(a.stderr, "This discards the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
+		fmt.Fprintf(a.Stderr, "This discards the data of %s on %s (%s).\n", v.Name, v.Node, v.Message)
 	}
 	if plan.TargetHasData {
-		fmt.Fprintf(a.stderr, "%s has a directory of that name: the volume will use its content.\n", plan.To)
+		fmt.Fprintf(a.Stderr, "%s has a directory of that name: the volume will use its content.\n", plan.To)
 	} else {
-		fmt.Fprintf(a.stderr, "%s has no data under that name: the volume starts empty.\n", plan.To)
+		fmt.Fprintf(a.Stderr, "%s has no data under that name: the volume starts empty.\n", plan.To)
 	}
 	if len(plan.Pauses) > 0 {
-		fmt.Fprintf(a.stderr, "Affected services: %s.\n", strings.Join(plan.Pauses, ", "))
+		fmt.Fprintf(a.Stderr, "Affected services: %s.\n", strings.Join(plan.Pauses, ", "))
 	}
 	if len(plan.Along) > 0 {
-		fmt.Fprintf(a.stderr, "Its services wait until these volumes are on %s too: %s.\n", plan.To, strings.Join(plan.Along, ", "))
+		fmt.Fprintf(a.Stderr, "Its services wait until these volumes are on %s too: %s.\n", plan.To, strings.Join(plan.Along, ", "))
 	}
 }
 
@@ -152,7 +152,7 @@ func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wa
 	name, to := watch.plan.Volume.Name, watch.plan.To
 	last := watch.plan.Volume
 	if wait == 0 { // nothing is copied, so the move is already complete
-		wait = a.timeout
+		wait = a.Timeout
 	}
 	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
 		last, _ = findVolume(list, name)
@@ -162,7 +162,7 @@ func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wa
 	case err != nil:
 		return fmt.Errorf("move volume %s to %s: %w", name, to, err)
 	case last.Status == api.VolumeNotCreated:
-		return a.printResult(result, "volume %s has no data, and will be created on %s when a container needs it", name, to)
+		return a.PrintResult(result, "volume %s has no data, and will be created on %s when a container needs it", name, to)
 	default:
 		unchanged := !watch.plan.Copies && !watch.abandoned && slices.Contains(watch.plan.Volume.Nodes(), to)
 		return a.printState(unchanged, result, "volume %s is ready on %s", name, to)

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -45,7 +46,7 @@ The volume does not have to exist: a new cluster can restore from the repository
   orchctl volume restore uploads --from 4f1c09ab --as uploads-tuesday
   orchctl volume restore db --stdout | orchctl exec -i db -- psql`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				switch {
 				case cancel:
 					return a.cancelVolumeRestore(ctx, c, args[0])
@@ -75,7 +76,7 @@ func (a *app) restoreVolume(cmd *cobra.Command, c *api.Client, name string, req 
 		return errors.New("--as and --from must not be empty: give a value, or omit the flag")
 	}
 	send := func(req api.RestoreRequest) (api.RestorePlan, error) {
-		ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout+restoreRequestTimeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout+restoreRequestTimeout)
 		defer cancel()
 		return c.RestoreVolume(ctx, name, req)
 	}
@@ -88,7 +89,7 @@ func (a *app) restoreVolume(cmd *cobra.Command, c *api.Client, name string, req 
 	a.describeRestore(shown)
 	a.warnOfNewerDamage(cmd.Context(), c, req.From, shown.Volumes[0].From)
 	target := cmp.Or(req.As, name)
-	if err := a.confirm(cmd, yes || len(shown.Replaces)+len(shown.Pauses) == 0, fmt.Sprintf("Replace the data of %s?", target)); err != nil {
+	if err := a.Confirm(cmd, yes || len(shown.Replaces)+len(shown.Pauses) == 0, fmt.Sprintf("Replace the data of %s?", target)); err != nil {
 		return err
 	}
 	// Naming the source keeps a backup that is stored meanwhile from changing the plan.
@@ -98,12 +99,12 @@ func (a *app) restoreVolume(cmd *cobra.Command, c *api.Client, name string, req 
 		return err
 	}
 	if wait == 0 {
-		return a.printResult(restoreResult{plan, false}, "volume %s is being restored on %s; watch it with 'orchctl status'", target, plan.Node)
+		return a.PrintResult(restoreResult{plan, false}, "volume %s is being restored on %s; watch it with 'orchctl status'", target, plan.Node)
 	}
 	if err := a.waitForVolumeRestore(cmd, c, plan, wait); err != nil {
 		return fmt.Errorf("restore volume %s: %w", target, err)
 	}
-	return a.printResult(restoreResult{plan, true}, "volume %s was restored and is ready on %s", target, plan.Node)
+	return a.PrintResult(restoreResult{plan, true}, "volume %s was restored and is ready on %s", target, plan.Node)
 }
 
 // warnOfNewerDamage warns if the cluster chose the newest backup although a snapshot cannot be read,
@@ -112,7 +113,7 @@ func (a *app) warnOfNewerDamage(ctx context.Context, c *api.Client, requested st
 	if requested != "" || chosen.Backup == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeout+restoreRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout+restoreRequestTimeout)
 	defer cancel()
 	list, _ := c.VolumeBackups(ctx, chosen.Key) // the restore itself reports an unreachable repository
 	a.warnOfBackup(chosen.Key, list.Warning)
@@ -124,9 +125,9 @@ func describeSource(from fsm.RestoreSource, now int64) string {
 
 func (a *app) describeRestore(plan api.RestorePlan) {
 	for _, v := range plan.Volumes {
-		fmt.Fprintf(a.stderr, "This restores volume %s on %s from %s.\n", v.Key, plan.Node, describeSource(v.From, plan.Now))
+		fmt.Fprintf(a.Stderr, "This restores volume %s on %s from %s.\n", v.Key, plan.Node, describeSource(v.From, plan.Now))
 		if v.From.Dump {
-			fmt.Fprintf(a.stderr, "That is a dump: the volume will have the one file %q.\n", fsm.DumpFile)
+			fmt.Fprintf(a.Stderr, "That is a dump: the volume will have the one file %q.\n", fsm.DumpFile)
 		}
 	}
 	for _, v := range plan.Replaces {
@@ -134,13 +135,13 @@ func (a *app) describeRestore(plan api.RestorePlan) {
 		if v.NodeDown {
 			kept = "until you delete them"
 		}
-		fmt.Fprintf(a.stderr, "It replaces the data of %s on %s. They are kept %s, in .previous in that node's volume directory.\n", v.Name, v.Node, kept)
+		fmt.Fprintf(a.Stderr, "It replaces the data of %s on %s. They are kept %s, in .previous in that node's volume directory.\n", v.Name, v.Node, kept)
 	}
 	if len(plan.Pauses) > 0 {
-		fmt.Fprintf(a.stderr, "Services that restart: %s.\n", strings.Join(plan.Pauses, ", "))
+		fmt.Fprintf(a.Stderr, "Services that restart: %s.\n", strings.Join(plan.Pauses, ", "))
 	}
 	for _, warning := range plan.Warnings {
-		fmt.Fprintln(a.stderr, "warning:", warning)
+		fmt.Fprintln(a.Stderr, "warning:", warning)
 	}
 }
 
@@ -201,7 +202,7 @@ func (a *app) restoresWithStalls(plan api.RestorePlan) func(*api.Client, context
 			status, _ := c.Status(ctx) // the next check tries again
 			for _, i := range status.Impaired {
 				if i.What == "restore" && slices.Contains(strings.Split(i.Subject, ", "), plan.Volumes[0].Key) {
-					fmt.Fprintf(a.stderr, "warning: %s; %s\n", i.Reason, i.Meaning)
+					fmt.Fprintf(a.Stderr, "warning: %s; %s\n", i.Reason, i.Meaning)
 				}
 			}
 		}
@@ -215,28 +216,28 @@ func (a *app) cancelVolumeRestore(ctx context.Context, c *api.Client, name strin
 		return err
 	}
 	if cancelled.Automatic {
-		fmt.Fprintln(a.stderr, "warning: the leader will try again, unless you remove if_lost: restore from the spec")
+		fmt.Fprintln(a.Stderr, "warning: the leader will try again, unless you remove if_lost: restore from the spec")
 	}
-	return a.printResult(cancelled, "the restore of %s was cancelled; no data were replaced", strings.Join(cancelled.Keys(), ", "))
+	return a.PrintResult(cancelled, "the restore of %s was cancelled; no data were replaced", strings.Join(cancelled.Keys(), ", "))
 }
 
 func (a *app) writeDump(ctx context.Context, c *api.Client, name, from string) error {
-	if isTerminal(a.stdout) {
+	if cli.IsTerminal(a.Stdout) {
 		return fmt.Errorf("standard output is a terminal: redirect it, as in 'orchctl volume restore %s --stdout > %[1]s.dump'", name)
 	}
-	planning, cancel := context.WithTimeout(ctx, a.timeout+restoreRequestTimeout)
+	planning, cancel := context.WithTimeout(ctx, a.Timeout+restoreRequestTimeout)
 	defer cancel()
 	plan, err := c.PlanDump(planning, name, from)
 	if err != nil {
 		return err
 	}
 	source := plan.Volumes[0].From
-	fmt.Fprintf(a.stderr, "Writing the dump in %s.\n", describeSource(source, plan.Now))
+	fmt.Fprintf(a.Stderr, "Writing the dump in %s.\n", describeSource(source, plan.Now))
 	for _, warning := range plan.Warnings {
-		fmt.Fprintln(a.stderr, "warning:", warning)
+		fmt.Fprintln(a.Stderr, "warning:", warning)
 	}
 	a.warnOfNewerDamage(ctx, c, from, source)
-	out := &countingWriter{w: a.stdout}
+	out := &countingWriter{w: a.Stdout}
 	err = c.DownloadDump(ctx, name, cmp.Or(source.Backup, api.FromStandby), out)
 	if err != nil && out.written > 0 {
 		return fmt.Errorf("the dump is incomplete, do not use it: %w", err)

@@ -31,13 +31,13 @@ standby copy is tested. This also happens once a day by itself.`,
 		Example: "  orchctl volume verify db-data\n  orchctl volume verify db-data --wait 0",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				requested, err := c.VerifyVolume(ctx, name)
 				if err != nil {
 					return err
 				}
 				if wait == 0 {
-					return a.printResult(verifyResult{name, false}, "volume %s will be verified; watch it with 'orchctl volume ls'", name)
+					return a.PrintResult(verifyResult{name, false}, "volume %s will be verified; watch it with 'orchctl volume ls'", name)
 				}
 				fetch := func(c *api.Client, ctx context.Context) ([]api.VerificationInfo, error) {
 					return c.Verifications(ctx, name)
@@ -48,7 +48,7 @@ standby copy is tested. This also happens once a day by itself.`,
 				if err != nil {
 					return fmt.Errorf("verify volume %s: %w", name, err)
 				}
-				return a.printResult(verifyResult{name, true}, "volume %s passed its verification", name)
+				return a.PrintResult(verifyResult{name, true}, "volume %s passed its verification", name)
 			})
 		},
 	}

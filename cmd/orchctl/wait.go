@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // pollInterval is short, because a script often has a service stopped while it waits.
@@ -35,10 +36,10 @@ type waitProgress struct {
 }
 
 func (a *app) newProgress() *waitProgress {
-	if a.output == "json" && !isTerminal(a.stderr) { // a script may parse both streams together
+	if a.Output == "json" && !cli.IsTerminal(a.Stderr) { // a script may parse both streams together
 		return &waitProgress{out: io.Discard}
 	}
-	return &waitProgress{out: a.stderr, shownAt: time.Now()}
+	return &waitProgress{out: a.Stderr, shownAt: time.Now()}
 }
 
 func (p *waitProgress) show(pending string) {
@@ -77,7 +78,7 @@ func pollUntil[T any](parent context.Context, a *app, c *api.Client, deadline ti
 	pending, responding := "the node has not responded", true
 	progress, start := a.newProgress(), time.Now()
 	for {
-		attempt, cancelAttempt := context.WithTimeout(ctx, a.timeout)
+		attempt, cancelAttempt := context.WithTimeout(ctx, a.Timeout)
 		value, err := fetch(c, attempt)
 		cancelAttempt()
 		var refusal *api.Error
@@ -91,9 +92,9 @@ func pollUntil[T any](parent context.Context, a *app, c *api.Client, deadline ti
 			return err
 		case ctx.Err() == nil:
 			if pending = err.Error(); responding {
-				fmt.Fprintln(a.stderr, "still waiting:", pending)
+				fmt.Fprintln(a.Stderr, "still waiting:", pending)
 			}
-			c = a.reconnect(ctx, c)
+			c = a.Reconnect(ctx, c)
 		}
 		responding = err == nil
 		select {
@@ -105,19 +106,6 @@ func pollUntil[T any](parent context.Context, a *app, c *api.Client, deadline ti
 			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)", errWaitTimedOut, limit, pending)
 		}
 	}
-}
-
-// reconnect replaces c with a client of a node that responds, unless the user chose the node.
-func (a *app) reconnect(ctx context.Context, c *api.Client) *api.Client {
-	if a.addr != "" || a.activeBundle == nil {
-		return c
-	}
-	other, err := a.clientForContext(ctx, a.activeBundle.context)
-	if err != nil {
-		return c
-	}
-	c.Close()
-	return other
 }
 
 // waitForVolumes polls the list of volumes until check reports nothing pending.

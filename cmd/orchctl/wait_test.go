@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -113,7 +114,7 @@ func TestRepeatedApplyWait(t *testing.T) {
 		}
 		var out bytes.Buffer
 		watch := &rolloutWatch{service: "web", revision: 2, earlier: true, history: tt.history}
-		pending, err := (&app{stdout: &out, stderr: &out}).checkRollout(t.Context(), api.NewClient(t.TempDir()+"/none.sock", nil), watch, s)
+		pending, err := (&app{Session: cli.Session{Stdout: &out, Stderr: &out}}).checkRollout(t.Context(), api.NewClient(t.TempDir()+"/none.sock", nil), watch, s)
 		if (err != nil) != (tt.want == "error") || (pending != "") != (tt.want == "pending") {
 			t.Errorf("%s: pending = %q, error = %v; want %s", name, pending, err, tt.want)
 		}
@@ -187,7 +188,7 @@ func TestPollShowsProgress(t *testing.T) {
 		var out bytes.Buffer
 		start := time.Now()
 		fetch := func(*api.Client, context.Context) (time.Duration, error) { return time.Since(start), nil }
-		a := &app{stderr: &out, timeout: time.Minute}
+		a := &app{Session: cli.Session{Stderr: &out, Timeout: time.Minute}}
 		err := poll(t.Context(), a, api.NewClient("./none.sock", nil), 50*time.Second, fetch, func(elapsed time.Duration) (string, error) {
 			if elapsed < 10*time.Second {
 				return "pulling", nil
@@ -198,7 +199,7 @@ func TestPollShowsProgress(t *testing.T) {
 			t.Errorf("error = %v, output = %q; want a timeout and %q", err, &out, want)
 		}
 		out.Reset()
-		a.output = "json"
+		a.Output = "json"
 		poll(t.Context(), a, api.NewClient("./none.sock", nil), time.Minute, fetch, func(time.Duration) (string, error) { return "pulling", nil })
 		if out.Len() > 0 {
 			t.Errorf("output with -o json = %q, want none", &out)

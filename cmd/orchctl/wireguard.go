@@ -42,9 +42,9 @@ func (a *app) wireGuardCommand() *cobra.Command {
 			Use: use, Short: short, Args: cobra.NoArgs, Example: "  orchctl wireguard " + use,
 			RunE: func(cmd *cobra.Command, _ []string) error {
 				if use == "on" && !cmd.Flags().Changed("timeout") {
-					a.timeout = wireGuardWait
+					a.Timeout = wireGuardWait
 				}
-				return a.withClient(cmd, func(ctx context.Context, c *api.Client) error {
+				return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 					s, err := run(ctx, c)
 					if err != nil {
 						return err

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"orch/agent/api"
 	"orch/fsm"
 )
 
@@ -46,7 +47,7 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err := d.waitForSharedVolumes(ctx, first); err != nil {
 		return err
 	}
-	err = d.deployActs(cmd, first, acts)
+	err = d.withNode(ctx, first, func(_ context.Context, c *api.Client) error { return d.deploy(cmd, c, acts) })
 	if errors.Is(err, fsm.ErrRouteTaken) { // the user has deployed their own service
 		d.printNote("acts was not deployed: " + err.Error())
 		d.routesTaken, err = true, nil
@@ -129,8 +130,8 @@ func (d *devCluster) prepare(ctx context.Context, opts devOptions) error {
 
 // printNote tells the user about something that they may not expect.
 func (d *devCluster) printNote(line string) {
-	if d.output != "json" {
-		fmt.Fprintln(d.stdout, line)
+	if d.Output != "json" {
+		fmt.Fprintln(d.Stdout, line)
 	}
 }
 

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // devNode is a node of a development cluster in the JSON output.
@@ -49,14 +50,14 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 		nodes[i] = devNode{fmt.Sprintf("n%d", i+1), d.url(i + 1), socket, d.pids[i+1]}
 		urls += " " + nodes[i].URL
 	}
-	if d.output == "json" {
-		return d.print(nodes, nil)
+	if d.Output == "json" {
+		return d.Print(nodes, nil)
 	}
-	fmt.Fprintf(d.stdout, "Cluster is up: first responses after %.1f s.\n\n", elapsed.Seconds())
-	if err := d.print(nil, func(w io.Writer) { psTable(w, rows) }); err != nil {
+	fmt.Fprintf(d.Stdout, "Cluster is up: first responses after %.1f s.\n\n", elapsed.Seconds())
+	if err := d.Print(nil, func(w io.Writer) { cli.ContainerTable(w, rows) }); err != nil {
 		return err
 	}
-	fmt.Fprintf(d.stdout,
+	fmt.Fprintf(d.Stdout,
 		"\nThe service is available at%s\nIt stores its data in SQLite, which only works on a single machine.\n\nTry next:\n", urls)
 	url := strings.TrimSuffix(d.url(1), "/")
 	if !d.isDefaultCluster(ctx) { // use the last node, which survives the suggestions below
@@ -81,7 +82,7 @@ func (d *devCluster) printSuggestion(command, description string) {
 	if len(command) > column {
 		command += "\n  " + strings.Repeat(" ", column)
 	}
-	fmt.Fprintf(d.stdout, "  %-*s %s\n", column, command, description)
+	fmt.Fprintf(d.Stdout, "  %-*s %s\n", column, command, description)
 }
 
 // isDefaultCluster reports whether orchctl connects to this cluster by default.
@@ -89,10 +90,18 @@ func (d *devCluster) isDefaultCluster(ctx context.Context) bool {
 	if os.Getenv("ORCH_ADDR") != "" || os.Getenv("ORCH_CONTEXT") != "" {
 		return false
 	}
-	c, socket := findLocalNode(ctx)
+	c, socket := cli.FindLocalNode(ctx)
 	if c == nil {
 		return false
 	}
 	c.Close()
-	return sameFile(filepath.Dir(filepath.Dir(socket)), d.dir)
+	return cli.SameFile(filepath.Dir(filepath.Dir(socket)), d.dir)
+}
+
+// displayPath makes a relative path recognizable in a sentence: ./run instead of run.
+func displayPath(path string) string {
+	if filepath.IsLocal(path) && !strings.HasPrefix(path, ".") {
+		return "./" + path
+	}
+	return path
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import "cmp"
 
@@ -30,12 +30,12 @@ var displayNames = map[string]string{
 	"names": "service discovery",
 }
 
-// displayName returns the text for an event kind, an impairment or the key of a change.
-func displayName(value string) string { return cmp.Or(displayNames[value], value) }
+// DisplayName returns the text for an event kind, an impairment or the key of a change.
+func DisplayName(value string) string { return cmp.Or(displayNames[value], value) }
 
 // displayActions is like displayNames, for the actions in the plans of apply and snapshot restore.
 // It is separate because these words could also be the key of a change.
 var displayActions = map[string]string{"place": "create", "renew": "replace", "nothing": "unchanged"}
 
-// displayAction returns the text for an action in a plan.
-func displayAction(action string) string { return cmp.Or(displayActions[action], action) }
+// DisplayAction returns the text for an action in a plan.
+func DisplayAction(action string) string { return cmp.Or(displayActions[action], action) }

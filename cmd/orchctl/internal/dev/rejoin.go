@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"context"
@@ -54,7 +54,7 @@ func (d *devCluster) isExcluded(ctx context.Context, n int) (excluded bool, err 
 // restartIfRemoved starts node n once more if it was removed while it was down. Such a node finds
 // that out after its start, sets its data aside and exits.
 func (d *devCluster) restartIfRemoved(ctx context.Context, n int, image string) error {
-	err := retryFor(ctx, d.timeout, func() (err error) {
+	err := retryFor(ctx, d.Timeout, func() (err error) {
 		if d.isRunning(n) {
 			_, err = d.isExcluded(ctx, n)
 		}
@@ -89,7 +89,7 @@ func (d *devCluster) resetExcludedNode(ctx context.Context, n, first int, image 
 	if err := d.startNode(n, image); err != nil {
 		return err
 	}
-	err = retryFor(ctx, d.timeout, func() error {
+	err = retryFor(ctx, d.Timeout, func() error {
 		if d.isRunning(n) {
 			return fmt.Errorf("node n%d did not leave the old cluster: see %s", n, d.logPath(n))
 		}

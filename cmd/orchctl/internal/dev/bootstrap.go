@@ -1,19 +1,16 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/api"
-	"orch/fsm"
 )
 
 // formCluster joins all nodes into one cluster and returns its first member. New nodes join
@@ -78,21 +75,4 @@ func (d *devCluster) formCluster(ctx context.Context, image string) (first int, 
 		})
 	}
 	return first, joining.Wait()
-}
-
-// deployActs applies acts like 'orchctl apply --yes', but prints nothing.
-func (d *devCluster) deployActs(cmd *cobra.Command, n int, acts fsm.Spec) error {
-	quiet := *d.app
-	quiet.stdout = io.Discard
-	specs := []fsm.Spec{acts}
-	return d.withNode(cmd.Context(), n, func(ctx context.Context, c *api.Client) error {
-		plans, err := quiet.planSpecs(ctx, c, specs, api.ApplyOptions{})
-		if err != nil {
-			return err
-		}
-		if plans, err = quiet.pushMissing(cmd, c, specs, plans, true, false); err != nil {
-			return err
-		}
-		return quiet.applyPlans(cmd, c, specs, plans, func() error { return nil }, api.ApplyOptions{}, false)
-	})
 }

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"cmp"
@@ -12,10 +12,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"orch/agent/api"
 	"orch/agent/atomicfile"
 	"orch/agent/pki"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
 )
 
 // Values of orchd's --engine flag.
@@ -38,7 +42,8 @@ const maxDevNodes = 9
 
 // devCluster is a development cluster: orchd processes on this machine, and their directory.
 type devCluster struct {
-	*app
+	*cli.Session
+	deploy func(*cobra.Command, *api.Client, fsm.Spec) error
 	devLayout
 	nodes       int
 	engine      string

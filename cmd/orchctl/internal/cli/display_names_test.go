@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"maps"
@@ -8,7 +8,7 @@ import (
 )
 
 func TestDashboardUsesTheSameDisplayNames(t *testing.T) {
-	const path = "ui/static/display_names.js"
+	const path = "../../ui/static/display_names.js"
 	script, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"bytes"
@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
 // withNode calls f with a client for node n.
 func (d *devCluster) withNode(ctx context.Context, n int, f func(context.Context, *api.Client) error) error {
-	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
 	defer cancel()
 	c := api.NewClient(d.socketPath(n), nil)
 	defer c.Close()
@@ -29,7 +30,7 @@ func (d *devCluster) withNode(ctx context.Context, n int, f func(context.Context
 // waitForAPI waits until a node's API responds. If the node exits, the end of its log is printed.
 func (d *devCluster) waitForAPI(ctx context.Context, n int) error {
 	return d.waitForNode(ctx, n, fmt.Sprintf("node n%d is not responding", n), "did not start",
-		func() error { return d.withNode(ctx, n, checkHealth) })
+		func() error { return d.withNode(ctx, n, cli.CheckHealth) })
 }
 
 var errProcessExited = errors.New("the process exited")
@@ -37,7 +38,7 @@ var errProcessExited = errors.New("the process exited")
 // waitForNode retries f until it succeeds, the timeout elapses or the node exits.
 func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exitMessage string, f func() error) error {
 	var exitErr error
-	err := retryFor(ctx, d.timeout, func() error {
+	err := retryFor(ctx, d.Timeout, func() error {
 		err := f()
 		if err != nil && !d.isRunning(n) {
 			exitErr = errProcessExited
@@ -94,7 +95,7 @@ func (d *devCluster) printLogTail(n int) {
 		return
 	}
 	lines := bytes.SplitAfter(log, []byte("\n"))
-	d.stderr.Write(bytes.Join(lines[max(0, len(lines)-6):], nil)) // five lines: the last element is empty
+	d.Stderr.Write(bytes.Join(lines[max(0, len(lines)-6):], nil)) // five lines: the last element is empty
 }
 
 // waitUntilServing waits until a node responds with 200 on its public port.
@@ -133,10 +134,10 @@ func (d *devCluster) printDiagnostics(ctx context.Context, n int) {
 			return err
 		}
 		rows, err := c.PS(ctx)
-		diagnostics := &app{stdout: d.stderr}
-		diagnostics.print(nil, func(w io.Writer) { psTable(w, rows) })
-		for _, problem := range statusProblems(s) {
-			fmt.Fprintln(d.stderr, problem)
+		diagnostics := &cli.Session{Stdout: d.Stderr}
+		diagnostics.Print(nil, func(w io.Writer) { cli.ContainerTable(w, rows) })
+		for _, problem := range cli.StatusProblems(s) {
+			fmt.Fprintln(d.Stderr, problem)
 		}
 		return err
 	})

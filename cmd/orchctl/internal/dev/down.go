@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"context"
@@ -24,7 +24,7 @@ func (d *devCluster) down(ctx context.Context) error {
 		return err
 	}
 	if lock == nil {
-		return d.printResult(map[string]bool{"removed": false}, "There is no cluster in %s.", displayPath(d.dir))
+		return d.PrintResult(map[string]bool{"removed": false}, "There is no cluster in %s.", displayPath(d.dir))
 	}
 	defer lock.Close()
 	for n := 1; n <= d.nodes; n++ {
@@ -48,7 +48,7 @@ func (d *devCluster) down(ctx context.Context) error {
 	if err := removeContainerFiles(ctx, d.dir); err != nil {
 		return withRetryAdvice(err)
 	}
-	return d.printResult(map[string]bool{"removed": true}, "Stopped and removed the cluster in %s.", displayPath(d.dir))
+	return d.PrintResult(map[string]bool{"removed": true}, "Stopped and removed the cluster in %s.", displayPath(d.dir))
 }
 
 // purgeContainers removes a node's containers, including those from its earlier clusters.

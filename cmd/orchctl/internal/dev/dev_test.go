@@ -1,10 +1,12 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"errors"
+	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // createLayout creates a directory with the given files, and returns it and the path of its
@@ -82,7 +86,7 @@ func TestDevLeavesUnrelatedDirectoryAlone(t *testing.T) {
 	if err := os.WriteFile(userFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d := &devCluster{app: &app{stdout: t.Output(), output: "table"}, devLayout: devLayout{dir: dir}}
+	d := &devCluster{Session: &cli.Session{Stdout: t.Output(), Output: "table"}, devLayout: devLayout{dir: dir}}
 	if err := d.down(t.Context()); err == nil || !strings.Contains(err.Error(), "--dir") {
 		t.Errorf("down: %v", err)
 	}
@@ -140,29 +144,6 @@ func TestDevAvoidsAddressesInUse(t *testing.T) {
 	}
 }
 
-func TestDevClusterIsFoundFromAnyDirectory(t *testing.T) {
-	state, err := os.MkdirTemp("", "dev") // socket paths are limited in length
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(state)
-	t.Chdir(state)
-	t.Setenv("XDG_STATE_HOME", state)
-	t.Setenv("ORCH_ADDR", "")
-	serveFixedResponses(t, filepath.Join(state, "orch-dev/node2/orchd.sock"), map[string]string{"/-/healthy": "{}", "/v1/ps": psResponse})
-	if out, err := runCLI(t, "ps"); err != nil || !strings.Contains(out, "acts/3") {
-		t.Errorf("%v\n%s", err, out)
-	}
-	d := &devCluster{app: &app{timeout: time.Second}, devLayout: devLayout{dir: filepath.Join(state, "orch-dev")}}
-	if !d.isDefaultCluster(t.Context()) {
-		t.Error("isDefaultCluster = false, want true")
-	}
-	t.Setenv("ORCH_ADDR", "127.0.0.1:1")
-	if d.isDefaultCluster(t.Context()) {
-		t.Error("isDefaultCluster = true with $ORCH_ADDR set, want false")
-	}
-}
-
 // A process counts as running from its start, even before /proc shows its arguments. A zombie does
 // not.
 func TestIsStartingCoversProcessStartup(t *testing.T) {
@@ -190,5 +171,34 @@ func TestIsStartingCoversProcessStartup(t *testing.T) {
 			t.Error(err)
 		}
 		cmd.Wait()
+	}
+}
+
+func TestDevClusterIsTheDefaultUnlessANodeIsChosen(t *testing.T) {
+	state, err := os.MkdirTemp("", "dev") // socket paths are limited in length
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(state)
+	t.Chdir(state)
+	t.Setenv("XDG_STATE_HOME", state)
+	t.Setenv("ORCH_ADDR", "")
+	node := filepath.Join(state, "orch-dev/node2")
+	if err := os.MkdirAll(node, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	l, err := net.Listen("unix", filepath.Join(node, "orchd.sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
+	d := &devCluster{devLayout: devLayout{dir: filepath.Join(state, "orch-dev")}}
+	if !d.isDefaultCluster(t.Context()) {
+		t.Error("isDefaultCluster = false, want true")
+	}
+	t.Setenv("ORCH_ADDR", "127.0.0.1:1")
+	if d.isDefaultCluster(t.Context()) {
+		t.Error("isDefaultCluster = true with $ORCH_ADDR set, want false")
 	}
 }

@@ -1,15 +1,22 @@
 //go:build linux
 
-package main
+// Package dev implements 'orchctl dev': a cluster of orchd processes on this machine that runs the
+// sample application. It deletes only a directory that it has marked as its own.
+package dev
 
 import (
 	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
 )
 
-func (a *app) devCommand() *cobra.Command {
+// Command returns 'orchctl dev'.
+func Command(s *cli.Session, deploy func(*cobra.Command, *api.Client, fsm.Spec) error) *cobra.Command {
 	var dir string
 	var opts devOptions
 	// withCluster locates the development cluster and calls f with it.
@@ -22,7 +29,7 @@ func (a *app) devCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return f(&devCluster{app: a, devLayout: layout})
+		return f(&devCluster{Session: s, deploy: deploy, devLayout: layout})
 	}
 	up := &cobra.Command{
 		Use: "up", Short: "Start a local cluster with the sample application", Args: cobra.NoArgs,

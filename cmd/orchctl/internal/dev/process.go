@@ -1,6 +1,6 @@
 //go:build linux
 
-package main
+package dev
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/handover"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // startNode starts a node's daemon, which keeps running after orchctl exits.
@@ -57,7 +58,7 @@ func (d *devCluster) findProcesses() {
 	for _, proc := range all {
 		dir := processDataDir(proc)
 		for n := 1; dir != "" && n <= maxDevNodes; n++ {
-			if sameFile(dir, d.dataDir(n)) {
+			if cli.SameFile(dir, d.dataDir(n)) {
 				d.pids[n], _ = strconv.Atoi(filepath.Base(proc))
 			}
 		}
@@ -67,7 +68,7 @@ func (d *devCluster) findProcesses() {
 // isRunning reports whether a node's daemon is running.
 func (d *devCluster) isRunning(n int) bool {
 	proc := "/proc/" + strconv.Itoa(d.pids[n])
-	return d.pids[n] != 0 && (sameFile(processDataDir(proc), d.dataDir(n)) || d.started[n] && isStarting(proc))
+	return d.pids[n] != 0 && (cli.SameFile(processDataDir(proc), d.dataDir(n)) || d.started[n] && isStarting(proc))
 }
 
 // isStarting reports whether a process is alive but has no command line in /proc yet, as happens

@@ -1,4 +1,6 @@
-package main
+//go:build linux
+
+package dev
 
 import (
 	"errors"
@@ -7,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"orch/cmd/orchctl/internal/cli"
 )
 
 // devLayout holds the paths that a development cluster needs, and the commands to show to the user.
@@ -32,7 +36,7 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 		clone = false
 		layout.build = filepath.Join(top, "lib", "orch", "acts")
 		layout.acts, layout.spec = filepath.Join(layout.build, "bin", "acts"), filepath.Join(layout.build, "acts.yaml")
-		if layout.dir, err = devDir(); err != nil && dir == "" {
+		if layout.dir, err = cli.DevDir(); err != nil && dir == "" {
 			return layout, err
 		}
 	}
@@ -46,8 +50,8 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 	if err != nil {
 		return layout, err
 	}
-	atTop := clone && sameFile(cwd, top)
-	if found, err := exec.LookPath("orchctl"); err == nil && sameFile(found, exe) {
+	atTop := clone && cli.SameFile(cwd, top)
+	if found, err := exec.LookPath("orchctl"); err == nil && cli.SameFile(found, exe) {
 		layout.ctl = "orchctl"
 	} else if atTop {
 		layout.ctl = filepath.Join("bin", filepath.Base(exe))
@@ -61,36 +65,4 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 		layout.dir, layout.upCommand, layout.downCommand = "run", "make up", "make down"
 	}
 	return layout, nil
-}
-
-// devDir returns the default directory of this user's development cluster for an installed orchctl.
-func devDir() (string, error) {
-	if state := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(state) { // the XDG specification says to ignore relative paths
-		return filepath.Join(state, "orch-dev"), nil
-	}
-	home, err := os.UserHomeDir()
-	if err != nil {
-		return "", fmt.Errorf("cannot find your home directory: %w: choose a directory for the cluster with --dir", err)
-	}
-	return filepath.Join(home, ".local", "state", "orch-dev"), nil
-}
-
-// devDirs returns the directories that may hold a development cluster: that of a clone in the
-// current directory, and that of an installed orchctl.
-func devDirs() []string {
-	dirs := []string{"run"}
-	if dir, err := devDir(); err == nil {
-		dirs = append(dirs, dir)
-	}
-	return dirs
-}
-
-// sameFile reports whether two paths refer to the same file.
-func sameFile(a, b string) bool {
-	x, err := os.Stat(a)
-	if err != nil {
-		return false
-	}
-	y, err := os.Stat(b)
-	return err == nil && os.SameFile(x, y)
 }

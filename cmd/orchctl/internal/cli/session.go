@@ -1,0 +1,45 @@
+// Package cli holds what the commands of orchctl have in common: the session, output as a table or
+// as JSON, prompts, and the search for a node on this machine.
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+)
+
+// Session holds the streams, the global flags and the connection that all commands share.
+type Session struct {
+	Stdout, Stderr io.Writer
+	Output         string        // table or json
+	Timeout        time.Duration // for each request
+	// Connect returns a client for the node that the flags and the environment select.
+	Connect func(context.Context) (*api.Client, error)
+	// Reconnect replaces a client whose node has stopped responding, or returns it if there is no other.
+	Reconnect func(context.Context, *api.Client) *api.Client
+}
+
+// WithClient calls f with a client and a context that expires after --timeout.
+func (s *Session) WithClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {
+	c, err := s.Connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(cmd.Context(), s.Timeout)
+	defer cancel()
+	return f(ctx, c)
+}
+
+// WithUsage appends the usage line of cmd to err. It returns nil if err is nil.
+func WithUsage(cmd *cobra.Command, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w\nUsage: %s", err, cmd.UseLine())
+}
