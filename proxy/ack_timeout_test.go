@@ -89,6 +89,7 @@ func TestSendStalled(t *testing.T) {
 
 // TestAckTimeoutIgnoresSlowReader distinguishes an unreachable host from a row that does not read.
 func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
+	testutil.SlowTier(t)
 	const childEnv = "ORCH_TEST_NETWORK"
 	if os.Getenv(childEnv) == "" { // run in a separate network namespace, because the test drops packets
 		if _, err := exec.LookPath("iptables"); err != nil || os.Geteuid() != 0 {

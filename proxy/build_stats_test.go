@@ -7,7 +7,7 @@ import (
 )
 
 func TestBuildResponsesCountEveryAttempt(t *testing.T) {
-	onBothPaths(t, func(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
 		var rows []Row
 		for i, status := range []int{http.StatusNotFound, http.StatusInternalServerError, 0} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -23,7 +23,7 @@ func TestBuildResponsesCountEveryAttempt(t *testing.T) {
 		}
 		table := actsTable(1, rows...)
 		table.Services[0].CountBuilds = true
-		p := startProxy(t, "n1", &turnCounter{}, table)
+		p := via.startProxy(t, "n1", &turnCounter{}, table)
 		seen, builds := map[int]uint64{}, map[uint64]BuildResponses{}
 		for len(builds) < 3 && seen[404]+seen[500] < 1000 {
 			resp, _ := doRequest(t, "GET", p.url+"/work", "")

@@ -18,7 +18,7 @@ import (
 // TestCrashFailsNoGET crashes a row under load. It must leave the rotation without any GET failing.
 func TestCrashFailsNoGET(t *testing.T) { onBothPaths(t, testCrashFailsNoGET) }
 
-func testCrashFailsNoGET(t *testing.T) {
+func testCrashFailsNoGET(t *testing.T, via requestPath) {
 	var crashed [3]atomic.Bool
 	var after [3]atomic.Int64
 	var list []Row
@@ -33,7 +33,7 @@ func testCrashFailsNoGET(t *testing.T) {
 			}
 		}))
 	}
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
@@ -81,9 +81,9 @@ func testCrashFailsNoGET(t *testing.T) {
 // timeout.
 func TestSlowHealthCheckIsNotACrash(t *testing.T) { onBothPaths(t, testSlowHealthCheckIsNotACrash) }
 
-func testSlowHealthCheckIsNotACrash(t *testing.T) {
+func testSlowHealthCheckIsNotACrash(t *testing.T, via requestPath) {
 	for limit, blamed := range map[time.Duration]int{0: 1, testTimeout: 0} {
-		p := startProxy(t, "n1", &turnCounter{}, Table{})
+		p := via.startProxy(t, "n1", &turnCounter{}, Table{})
 		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/health" {
 				awaitSweep(t, p.Proxy, 2*defaultHealthTimeout)
@@ -108,7 +108,7 @@ func TestNoCrashDetectionWithoutHealthCheck(t *testing.T) {
 	onBothPaths(t, testNoCrashDetectionWithoutHealthCheck)
 }
 
-func testNoCrashDetectionWithoutHealthCheck(t *testing.T) {
+func testNoCrashDetectionWithoutHealthCheck(t *testing.T, via requestPath) {
 	noHealthCheck := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	noHealthCheck.Unasked = true
 	noDefaultPath := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
@@ -120,7 +120,7 @@ func testNoCrashDetectionWithoutHealthCheck(t *testing.T) {
 	})
 	noDefaultPath.HealthPath = defaultHealthPath
 	for _, row := range []Row{noHealthCheck, noDefaultPath} {
-		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row, startBackend(t, 2, nil)))
+		p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, row, startBackend(t, 2, nil)))
 		if resp, _ := doRequest(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError ||
 			p.suspected.count() > 0 {
 			t.Errorf("%+v: %s, suspected %v", row, resp.Status, p.suspected.rows)

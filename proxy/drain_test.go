@@ -101,10 +101,10 @@ func (f *fakeLeader) replace(i int) {
 // request may fail. It runs 1,000 cycles under the race detector, which is five times slower.
 func TestDrainUnderLoad(t *testing.T) { onBothPaths(t, testDrainUnderLoad) }
 
-func testDrainUnderLoad(t *testing.T) {
+func testDrainUnderLoad(t *testing.T, via requestPath) {
 	cycles := 10_000
 	switch {
-	case useNetHTTP:
+	case via.netHTTP:
 		cycles = 200
 	case raceDetector:
 		cycles = 1000
@@ -116,7 +116,7 @@ func testDrainUnderLoad(t *testing.T) {
 			stop()
 		}
 	}()
-	f.p = startProxy(t, "n1", &turnCounter{}, actsTable(0, slices.Clone(f.rows)...))
+	f.p = via.startProxy(t, "n1", &turnCounter{}, actsTable(0, slices.Clone(f.rows)...))
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	var failed atomic.Int64

@@ -20,14 +20,14 @@ import (
 // the next request.
 func TestEarlyResponse(t *testing.T) { onBothPaths(t, testEarlyResponse) }
 
-func testEarlyResponse(t *testing.T) {
+func testEarlyResponse(t *testing.T, via requestPath) {
 	for name, c := range map[string]struct{ framing, rest string }{
 		"a length": {"Content-Length: 43\r\n", "GET /hidden HTTP/1.1\r\nHost: h\r\n\r\n"},
 		"chunks":   {"Transfer-Encoding: chunked\r\n", "GET /hidden HTTP/1.1\r\nHost: h\r\n\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var conns atomic.Int64
-			p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+			p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 				if conns.Add(1) == 1 {
 					w.readHeader()
 					w.send("HTTP/1.1 413 Too Large\r\nContent-Length: 2\r\n\r\nno")
@@ -111,7 +111,7 @@ func TestTruncatedResponseIsDetectable(t *testing.T) {
 	onBothPaths(t, testTruncatedResponseIsDetectable)
 }
 
-func testTruncatedResponseIsDetectable(t *testing.T) {
+func testTruncatedResponseIsDetectable(t *testing.T, via requestPath) {
 	part := strings.Repeat("x", 100_000)
 	for name, c := range map[string]struct{ version, head, part string }{
 		"by length":           {"1.1", "Content-Length: 1000000\r\n", part},
@@ -128,11 +128,11 @@ func testTruncatedResponseIsDetectable(t *testing.T) {
 				continue // a clean close is the normal end of such a response
 			}
 			t.Run(fmt.Sprintf("%s, reset %t", name, reset), func(t *testing.T) {
-				if useNetHTTP && c.version == "1.0" && !strings.Contains(c.head, "Length") {
+				if via.netHTTP && c.version == "1.0" && !strings.Contains(c.head, "Length") {
 					t.Skip("net/http cannot reset a connection, and HTTP/1.0 has no other way to signal truncation")
 				}
 				arrived := make(chan struct{})
-				p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+				p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 					w.readHeader()
 					w.send("HTTP/1.1 200 OK\r\n" + c.head + "\r\n" + c.part)
 					<-arrived
@@ -161,7 +161,7 @@ func testTruncatedResponseIsDetectable(t *testing.T) {
 // TestRowHalfCloses checks that a connection that the row closes after its response is not reused.
 func TestRowHalfCloses(t *testing.T) { onBothPaths(t, testRowHalfCloses) }
 
-func testRowHalfCloses(t *testing.T) {
+func testRowHalfCloses(t *testing.T, via requestPath) {
 	for name, resp := range map[string]string{
 		"Connection: close": "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
 		"body until close":  "HTTP/1.1 200 OK\r\n\r\nok",
@@ -169,7 +169,7 @@ func testRowHalfCloses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			closed := make(chan struct{}, 3)
-			p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+			p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 				w.readHeader()
 				w.expect("hello")
 				w.send(resp)
@@ -193,7 +193,7 @@ func TestClientDisconnectClosesUpstream(t *testing.T) {
 	onBothPaths(t, testClientDisconnectClosesUpstream)
 }
 
-func testClientDisconnectClosesUpstream(t *testing.T) {
+func testClientDisconnectClosesUpstream(t *testing.T, via requestPath) {
 	for name, c := range map[string]struct {
 		request string
 		row     func(w *scriptedConn, leave func())
@@ -238,7 +238,7 @@ func testClientDisconnectClosesUpstream(t *testing.T) {
 				close(ended)
 			}))
 			registry := prometheus.NewRegistry()
-			p := startWithConfig(t, Config{GoneAfter: 100 * time.Millisecond, Registry: registry}, table)
+			p := via.startWithConfig(t, Config{GoneAfter: 100 * time.Millisecond, Registry: registry}, table)
 			w := dialProxy(t, p)
 			w.send(c.request)
 			await(t, left, "the request")

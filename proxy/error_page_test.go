@@ -57,7 +57,7 @@ func TestBrowserGetsWaitingPageAfterCrash(t *testing.T) {
 	onBothPaths(t, testBrowserGetsWaitingPageAfterCrash)
 }
 
-func testBrowserGetsWaitingPageAfterCrash(t *testing.T) {
+func testBrowserGetsWaitingPageAfterCrash(t *testing.T, via requestPath) {
 	const own = `{"error":"from the container"}`
 	for _, c := range []struct {
 		name, accept string
@@ -76,7 +76,7 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T) {
 		})
 		table := actsTable(1, only)
 		table.Services[0].HealthTimeout = testTimeout
-		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: useNetHTTP}, &turnCounter{}, table)
+		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: via.netHTTP}, &turnCounter{}, table)
 		r, err := http.NewRequestWithContext(t.Context(), "GET", p.url+"/", nil)
 		if err != nil {
 			t.Fatal(err)

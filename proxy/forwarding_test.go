@@ -37,14 +37,14 @@ func rawStatusLine(t *testing.T, p *testProxy, request string) string {
 // TestInternalPathsAreBlocked covers every spelling that a service might read as an internal path.
 func TestInternalPathsAreBlocked(t *testing.T) { onBothPaths(t, testInternalPathsAreBlocked) }
 
-func testInternalPathsAreBlocked(t *testing.T) {
+func testInternalPathsAreBlocked(t *testing.T, via requestPath) {
 	var reached atomic.Int64
 	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
 			reached.Add(1)
 		}
 	})
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	for _, target := range []string{
 		"/api/v1/_crash", "/api/v1/%5Fcrash", "/api/v1/%5fcrash", "/api/v1/%255Fcrash", "//api/v1/_crash", "/api//v1/_crash", "/./api/v1/_crash",
 		"/x/../api/v1/_crash", "/api/x/../v1/_crash", "/api/v1;a=b/_crash", "/API/V1/_CRASH", "/api/v1/_crash/", "/api/v1/_crash?x", "/api/v1/./_crash",
@@ -69,13 +69,13 @@ func testInternalPathsAreBlocked(t *testing.T) {
 
 func TestAmbiguousFramingIsRejected(t *testing.T) { onBothPaths(t, testAmbiguousFramingIsRejected) }
 
-func testAmbiguousFramingIsRejected(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 1)...))
+func testAmbiguousFramingIsRejected(t *testing.T, via requestPath) {
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 1)...))
 	for name, c := range map[string]struct{ request, want string }{
 		"both lengths":           {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", " 4"},
 		"two lengths":            {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nContent-Length: 4\r\n\r\nabcd", " 400 "},
 		"a signed length":        {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: +3\r\n\r\nabc", " 400 "},
-		"an odd encoding":        {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", map[bool]string{false: " 400 ", true: " 501 "}[useNetHTTP]},
+		"an odd encoding":        {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", map[bool]string{false: " 400 ", true: " 501 "}[via.netHTTP]},
 		"no host":                {"GET / HTTP/1.1\r\n\r\n", " 400 "},
 		"space before the colon": {"GET / HTTP/1.1\r\nHost : h\r\n\r\n", " 400 "},
 		"connection drops":       {"GET / HTTP/1.1\r\nHost: h\r\nConnection: close, content-length\r\n\r\n", " 400 "},
@@ -85,7 +85,7 @@ func testAmbiguousFramingIsRejected(t *testing.T) {
 	} {
 		got := rawStatusLine(t, p, c.request)
 		if name == "both lengths" { // net/http ignores the length and uses the chunks, as RFC 9112, 6.3 allows
-			if !(useNetHTTP && strings.Contains(got, " 200 ")) && !strings.Contains(got, c.want) {
+			if !(via.netHTTP && strings.Contains(got, " 200 ")) && !strings.Contains(got, c.want) {
 				t.Errorf("%s: %s", name, got)
 			}
 			continue
@@ -99,8 +99,8 @@ func testAmbiguousFramingIsRejected(t *testing.T) {
 // TestBadBodyIsTheClientsFault checks that the client gets a 400 and no row is suspected.
 func TestBadBodyIsTheClientsFault(t *testing.T) { onBothPaths(t, testBadBodyIsTheClientsFault) }
 
-func testBadBodyIsTheClientsFault(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{},
+func testBadBodyIsTheClientsFault(t *testing.T, via requestPath) {
+	p := via.startProxy(t, "n1", &turnCounter{},
 		actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
 	got := rawStatusLine(t, p, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nZZ\r\n")
 	if !strings.Contains(got, " 400 ") {
@@ -115,11 +115,11 @@ func TestAddressChangeKeepsInFlightCount(t *testing.T) {
 	onBothPaths(t, testAddressChangeKeepsInFlightCount)
 }
 
-func testAddressChangeKeepsInFlightCount(t *testing.T) {
+func testAddressChangeKeepsInFlightCount(t *testing.T, via requestPath) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	old := startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })
 	next := startBackend(t, 1, nil)
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, old))
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, old))
 	done := make(chan error, 1)
 	go func() {
 		resp, err := testClient.Get(p.url + "/")
@@ -144,10 +144,10 @@ func testAddressChangeKeepsInFlightCount(t *testing.T) {
 // untrusted client are replaced.
 func TestHeaders(t *testing.T) { onBothPaths(t, testHeaders) }
 
-func testHeaders(t *testing.T) {
+func testHeaders(t *testing.T, via requestPath) {
 	seen := make(chan http.Header, 1)
 	hosts := make(chan string, 1)
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		seen <- r.Header.Clone()
 		hosts <- r.Host
 		w.Header().Set("Connection", "X-Hop")
@@ -197,12 +197,12 @@ func testHeaders(t *testing.T) {
 // segments.
 func TestLongestPrefixWins(t *testing.T) { onBothPaths(t, testLongestPrefixWins) }
 
-func testLongestPrefixWins(t *testing.T) {
+func testLongestPrefixWins(t *testing.T, via requestPath) {
 	table := actsTable(1, startBackend(t, 1, nil))
 	users := table.Services[0]
 	users.Name, users.Routes, users.Rows = "users", []string{"/api/v1/users"}, []Row{startBackend(t, 2, nil)}
 	table.Services = append(table.Services, users)
-	p := startProxy(t, "n1", &turnCounter{}, table)
+	p := via.startProxy(t, "n1", &turnCounter{}, table)
 	for path, want := range map[string]string{"/": "1", "/api/v1/users": "2", "/api/v1/users/x": "2", "/api/v1/usersx": "1"} {
 		if _, got := doRequest(t, "GET", p.url+path, ""); got != want {
 			t.Errorf("%s went to %s, want %s", path, got, want)
@@ -213,8 +213,8 @@ func testLongestPrefixWins(t *testing.T) {
 // TestStreamsBothWays checks that data arrives in both directions before either body ends.
 func TestStreamsBothWays(t *testing.T) { onBothPaths(t, testStreamsBothWays) }
 
-func testStreamsBothWays(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func testStreamsBothWays(t *testing.T, via requestPath) {
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).EnableFullDuplex()
 		lines := bufio.NewScanner(r.Body)
 		for lines.Scan() {
@@ -248,8 +248,8 @@ func testStreamsBothWays(t *testing.T) {
 
 func TestWebSocket(t *testing.T) { onBothPaths(t, testWebSocket) }
 
-func testWebSocket(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func testWebSocket(t *testing.T, via requestPath) {
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
 		if err != nil {
 			return
@@ -283,7 +283,7 @@ func testWebSocket(t *testing.T) {
 // turns again in the same generation.
 func TestRowReturnsToRotation(t *testing.T) { onBothPaths(t, testRowReturnsToRotation) }
 
-func testRowReturnsToRotation(t *testing.T) {
+func testRowReturnsToRotation(t *testing.T, via requestPath) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
@@ -291,7 +291,7 @@ func testRowReturnsToRotation(t *testing.T) {
 			<-release
 		}
 	})
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	done := make(chan error, 1)
 	go func() {
 		resp, err := testClient.Get(p.url + "/slow")
@@ -315,9 +315,9 @@ func testRowReturnsToRotation(t *testing.T) {
 // TestRunDrains checks that shutdown completes in-flight requests and stops accepting.
 func TestRunDrains(t *testing.T) { onBothPaths(t, testRunDrains) }
 
-func testRunDrains(t *testing.T) {
+func testRunDrains(t *testing.T, via requestPath) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	p := startProxy(t, "n1", &turnCounter{},
+	p := via.startProxy(t, "n1", &turnCounter{},
 		actsTable(1, startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
 	done := make(chan error, 1)
 	go func() {

@@ -29,8 +29,8 @@ func randomBytes(n int) []byte {
 // TestLargeBodies checks both directions, with fixed-length and chunked framing.
 func TestLargeBodies(t *testing.T) { onBothPaths(t, testLargeBodies) }
 
-func testLargeBodies(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func testLargeBodies(t *testing.T, via requestPath) {
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		if err != nil {
 			w.WriteHeader(http.StatusBadRequest)

@@ -61,14 +61,14 @@ func TestConnectionsAreBounded(t *testing.T) {
 // TestInFlightRequestsAreBounded checks MaxInFlight and MaxQueue. A request beyond both gets a 503.
 func TestInFlightRequestsAreBounded(t *testing.T) { onBothPaths(t, testInFlightRequestsAreBounded) }
 
-func testInFlightRequestsAreBounded(t *testing.T) {
+func testInFlightRequestsAreBounded(t *testing.T, via requestPath) {
 	entered, release := make(chan struct{}, 16), make(chan struct{})
 	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
 		<-release
 	})
 	registry := prometheus.NewRegistry()
-	p := startWithConfig(t, Config{MaxInFlight: 2, MaxQueue: 1, Hold: testTimeout, Registry: registry}, untimedTable(row))
+	p := via.startWithConfig(t, Config{MaxInFlight: 2, MaxQueue: 1, Hold: testTimeout, Registry: registry}, untimedTable(row))
 	var wg sync.WaitGroup
 	responses := make(chan int, 16)
 	send := func() {

@@ -8,14 +8,14 @@ import (
 )
 
 func TestLocationGetsStrippedPrefixBack(t *testing.T) {
-	onBothPaths(t, func(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
 		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Location", r.URL.Query().Get("to"))
 			w.WriteHeader(http.StatusFound)
 		}))
 		table.Services[0].StripPrefix, table.Services[0].Routes = true, []string{"/shop", "shared/shop"}
 		table.Services = append(table.Services, Service{Name: "site", Routes: []string{"/login", "shared/"}})
-		p := startProxy(t, "n1", &turnCounter{}, table)
+		p := via.startProxy(t, "n1", &turnCounter{}, table)
 		for _, c := range []struct{ from, location, want string }{
 			{"h/shop/dir", "/dir/", "/shop/dir/"},
 			{"h/s%68op/a", "/b?next=/shop/#top", "/s%68op/b?next=/shop/#top"},
@@ -48,12 +48,12 @@ func TestLocationGetsStrippedPrefixBack(t *testing.T) {
 }
 
 func TestServiceVaryIsAppended(t *testing.T) {
-	onBothPaths(t, func(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
 		row := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Vary", "Cookie") })
 		for value, want := range map[string]string{"Origin": "Cookie, Origin", "": ""} {
 			table := actsTable(1, row)
 			table.Services[0].Headers = []Header{{"vary", value}}
-			resp, _ := getAsBrowser(t, startProxy(t, "n1", &turnCounter{}, table).url, "h")
+			resp, _ := getAsBrowser(t, via.startProxy(t, "n1", &turnCounter{}, table).url, "h")
 			if got := strings.Join(resp.Header.Values("Vary"), ", "); got != want {
 				t.Errorf("with Vary %q in the spec: Vary = %q, want %q", value, got, want)
 			}

@@ -48,7 +48,7 @@ func awaitMetrics(t *testing.T, r *prometheus.Registry, want ...string) {
 
 func TestMetricsTrackRequests(t *testing.T) { onBothPaths(t, testMetricsTrackRequests) }
 
-func testMetricsTrackRequests(t *testing.T) {
+func testMetricsTrackRequests(t *testing.T, via requestPath) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	slow := startBackend(t, 2, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/held" {
@@ -59,7 +59,7 @@ func testMetricsTrackRequests(t *testing.T) {
 	dead := startBackend(t, 1, nil)
 	dead.Addr = testutil.FreeAddr(t)
 	registry := prometheus.NewRegistry()
-	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
+	p := via.startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
 	for range 4 { // the first turn goes to row 1, which is down and is then ejected
 		if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 			t.Fatalf("unexpected response %s %s", resp.Status, body)
@@ -96,7 +96,7 @@ func testMetricsTrackRequests(t *testing.T) {
 			t.Errorf("%s is 0:\n%s", series, text)
 		}
 	}
-	if !useNetHTTP {
+	if !via.netHTTP {
 		awaitMetrics(t, registry, `orch_proxy_connections_total 1`, `orch_proxy_connections 1`)
 	}
 }

@@ -53,7 +53,7 @@ func TestEjectedRowServesWhenOthersAreFull(t *testing.T) {
 	onBothPaths(t, testEjectedRowServesWhenOthersAreFull)
 }
 
-func testEjectedRowServesWhenOthersAreFull(t *testing.T) {
+func testEjectedRowServesWhenOthersAreFull(t *testing.T, via requestPath) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	busy := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
@@ -61,7 +61,7 @@ func testEjectedRowServesWhenOthersAreFull(t *testing.T) {
 			<-release
 		}
 	})
-	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: 100 * time.Millisecond}, untimedTable(busy, startBackend(t, 2, nil)))
+	p := via.startWithConfig(t, Config{MaxInFlight: 1, Hold: 100 * time.Millisecond}, untimedTable(busy, startBackend(t, 2, nil)))
 	held := make(chan struct{})
 	p.ejectFor(2, time.Minute)
 	go func() {

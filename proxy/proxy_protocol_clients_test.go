@@ -14,6 +14,7 @@ import (
 // skipUnlessInstalled needs a program that has the name of its Debian package.
 func skipUnlessInstalled(t *testing.T, program string) {
 	t.Helper()
+	testutil.SlowTier(t)
 	if _, err := exec.LookPath(program); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)

@@ -99,22 +99,13 @@ func (r *suspectRecorder) count() int {
 	return len(r.rows)
 }
 
-// useNetHTTP makes the proxies of the current test use the net/http path.
-var useNetHTTP bool
+// requestPath starts proxies that serve HTTP/1 natively or, if netHTTP is set, with net/http.
+type requestPath struct{ netHTTP bool }
 
 // onBothPaths runs a test on the native path and on the net/http path.
-func onBothPaths(t *testing.T, test func(*testing.T)) {
-	for _, on := range []bool{false, true} {
-		name := "native"
-		if on {
-			name = "nethttp"
-		}
-		t.Run(name, func(t *testing.T) {
-			useNetHTTP = on
-			defer func() { useNetHTTP = false }()
-			test(t)
-		})
-	}
+func onBothPaths(t *testing.T, test func(*testing.T, requestPath)) {
+	t.Run("native", func(t *testing.T) { test(t, requestPath{}) })
+	t.Run("nethttp", func(t *testing.T) { test(t, requestPath{netHTTP: true}) })
 }
 
 // testProxy is a running proxy in front of in-process backends.
@@ -127,7 +118,12 @@ type testProxy struct {
 
 func startProxy(t testing.TB, name string, source *turnCounter, table Table) *testProxy {
 	t.Helper()
-	return startProxyWith(t, Config{Node: name, Hold: 200 * time.Millisecond, NetHTTP: useNetHTTP}, source, table)
+	return requestPath{}.startProxy(t, name, source, table)
+}
+
+func (via requestPath) startProxy(t testing.TB, name string, source *turnCounter, table Table) *testProxy {
+	t.Helper()
+	return startProxyWith(t, Config{Node: name, Hold: 200 * time.Millisecond, NetHTTP: via.netHTTP}, source, table)
 }
 
 // startProxyWith runs a proxy after applying the before functions to it.
@@ -214,11 +210,11 @@ func doRequest(t *testing.T, method, url, body string) (*http.Response, string) 
 // TestRoundRobinOrder checks the exact order of rows for one client on one node.
 func TestRoundRobinOrder(t *testing.T) { onBothPaths(t, testRoundRobinOrder) }
 
-func testRoundRobinOrder(t *testing.T) {
+func testRoundRobinOrder(t *testing.T, via requestPath) {
 	for _, mode := range []string{"leased", "exact"} {
 		table := actsTable(1, startBackends(t, 3)...)
 		table.Services[0].Mode = mode
-		p := startProxy(t, "n1", &turnCounter{}, table)
+		p := via.startProxy(t, "n1", &turnCounter{}, table)
 		var got string
 		for range 12 {
 			resp, body := doRequest(t, "GET", p.url+"/api/v1/x", "")
@@ -237,7 +233,7 @@ func testRoundRobinOrder(t *testing.T) {
 // turns and 1 for exact turns, and that every request is counted once.
 func TestLoadIsEvenAcrossThreeNodes(t *testing.T) { onBothPaths(t, testLoadIsEvenAcrossThreeNodes) }
 
-func testLoadIsEvenAcrossThreeNodes(t *testing.T) {
+func testLoadIsEvenAcrossThreeNodes(t *testing.T, via requestPath) {
 	for mode, slack := range map[string]int{"leased": 7, "exact": 1} {
 		t.Run(mode, func(t *testing.T) {
 			table := actsTable(1, startBackends(t, 5)...)
@@ -249,7 +245,7 @@ func testLoadIsEvenAcrossThreeNodes(t *testing.T) {
 			var nodes []*testProxy
 			var wg sync.WaitGroup
 			for i := range 3 {
-				p := startProxy(t, fmt.Sprintf("n%d", i+1), source, table)
+				p := via.startProxy(t, fmt.Sprintf("n%d", i+1), source, table)
 				nodes = append(nodes, p)
 				var left atomic.Int64
 				left.Store(total / 3)
@@ -284,9 +280,9 @@ func testLoadIsEvenAcrossThreeNodes(t *testing.T) {
 // and that their count is not lost.
 func TestLocalTurnsWithoutQuorum(t *testing.T) { onBothPaths(t, testLocalTurnsWithoutQuorum) }
 
-func testLocalTurnsWithoutQuorum(t *testing.T) {
+func testLocalTurnsWithoutQuorum(t *testing.T, via requestPath) {
 	source := &turnCounter{}
-	p := startProxy(t, "n1", source, actsTable(1, startBackends(t, 3)...))
+	p := via.startProxy(t, "n1", source, actsTable(1, startBackends(t, 3)...))
 	doRequest(t, "GET", p.url+"/api/v1/x", "")
 	source.failing.Store(true)
 	var last string
@@ -318,7 +314,7 @@ func testLocalTurnsWithoutQuorum(t *testing.T) {
 // TestRetries checks which failures are retried on another row.
 func TestRetries(t *testing.T) { onBothPaths(t, testRetries) }
 
-func testRetries(t *testing.T) {
+func testRetries(t *testing.T, via requestPath) {
 	closed := func(number int) Row {
 		return Row{Number: number, Generation: 1, Addr: testutil.FreeAddr(t), Direct: true}
 	}
@@ -382,10 +378,10 @@ func testRetries(t *testing.T) {
 		{"GET, application error with a health host", "GET", "", withHealthHost, 500, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, c.first(1), startBackend(t, 2, nil)))
+			p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, c.first(1), startBackend(t, 2, nil)))
 			resp, body := doRequest(t, c.method, p.url+"/api/v1/x", c.body)
 			want := c.want
-			if c.name == "PUT with a body, cut off" && !useNetHTTP {
+			if c.name == "PUT with a body, cut off" && !via.netHTTP {
 				want = 200 // the body is still buffered, and PUT is idempotent
 			}
 			if resp.StatusCode != want {
@@ -403,9 +399,9 @@ func testRetries(t *testing.T) {
 
 func TestLastRowIsTriedAfterFailure(t *testing.T) { onBothPaths(t, testLastRowIsTriedAfterFailure) }
 
-func testLastRowIsTriedAfterFailure(t *testing.T) {
+func testLastRowIsTriedAfterFailure(t *testing.T, via requestPath) {
 	var broken atomic.Bool
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		if broken.Load() {
 			w.WriteHeader(500)
 		}
@@ -422,14 +418,14 @@ func testLastRowIsTriedAfterFailure(t *testing.T) {
 // none appears.
 func TestRequestWaitsForRow(t *testing.T) { onBothPaths(t, testRequestWaitsForRow) }
 
-func testRequestWaitsForRow(t *testing.T) {
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1))
+func testRequestWaitsForRow(t *testing.T, via requestPath) {
+	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1))
 	resp, body := doRequest(t, "GET", p.url+"/", "")
 	if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, `"code":503`) {
 		t.Errorf("response = %s %q, want 503 with Retry-After", resp.Status, body)
 	}
 	source := &turnCounter{}
-	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout, NetHTTP: useNetHTTP}, source, untimedTable())
+	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout, NetHTTP: via.netHTTP}, source, untimedTable())
 	conn := dialProxy(t, p)
 	conn.send("GET /api/x HTTP/1.1\r\nHost: h\r\n\r\n")
 	testutil.WaitFor(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })

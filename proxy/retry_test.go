@@ -41,7 +41,7 @@ func TestPoisonRequestKillsAtMostTwoRows(t *testing.T) {
 	onBothPaths(t, testPoisonRequestKillsAtMostTwoRows)
 }
 
-func testPoisonRequestKillsAtMostTwoRows(t *testing.T) {
+func testPoisonRequestKillsAtMostTwoRows(t *testing.T, via requestPath) {
 	for method, wantKilled := range map[string]int64{"GET": 2, "PUT": 2, "POST": 1} {
 		for _, warm := range []bool{false, true} {
 			var died atomic.Int64
@@ -49,7 +49,7 @@ func testPoisonRequestKillsAtMostTwoRows(t *testing.T) {
 			for i := range 5 {
 				rows = append(rows, killableRow(t, i+1, &died))
 			}
-			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, rows...))
+			p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, rows...))
 			for range rows {
 				if warm { // gives each row an idle connection
 					doRequest(t, "GET", p.url+"/", "")
@@ -84,10 +84,10 @@ func TestRetryPrefersOtherNodes(t *testing.T) {
 // TestRetriesHaveABudget checks that a delivered request is not resent once the budget is spent.
 func TestRetriesHaveABudget(t *testing.T) { onBothPaths(t, testRetriesHaveABudget) }
 
-func testRetriesHaveABudget(t *testing.T) {
+func testRetriesHaveABudget(t *testing.T, via requestPath) {
 	var died atomic.Int64
 	registry := prometheus.NewRegistry()
-	p := startWithConfig(t, Config{Registry: registry}, untimedTable(killableRow(t, 1, &died), killableRow(t, 2, &died)))
+	p := via.startWithConfig(t, Config{Registry: registry}, untimedTable(killableRow(t, 1, &died), killableRow(t, 2, &died)))
 	p.retryBudget.tokens.Store(-1 << 40)
 	if resp, _ := doRequest(t, "GET", p.url+"/die", ""); resp.StatusCode != 502 || died.Load() != 1 {
 		t.Errorf("status = %s with %d rows killed, want 502 with 1", resp.Status, died.Load())
@@ -127,13 +127,13 @@ func TestExpiringIdleConnectionsAreNotReused(t *testing.T) {
 	onBothPaths(t, testExpiringIdleConnectionsAreNotReused)
 }
 
-func testExpiringIdleConnectionsAreNotReused(t *testing.T) {
+func testExpiringIdleConnectionsAreNotReused(t *testing.T, via requestPath) {
 	for method, fields := range map[string]string{"POST": "", "GET": "Keep-Alive: max=5, timeout=1\r\n"} {
-		if method == "GET" && useNetHTTP {
+		if method == "GET" && via.netHTTP {
 			continue // net/http retries this on its own
 		}
 		conns := make(chan struct{}, 9)
-		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			conns <- struct{}{}
 			w.readHeader()
 			w.send("HTTP/1.1 200 OK\r\n" + fields + "Content-Length: 0\r\n\r\n")

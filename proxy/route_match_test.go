@@ -59,9 +59,9 @@ func hostRoutingTable(row func(number int) Row) Table {
 // works for any host.
 func TestHostRouting(t *testing.T) { onBothPaths(t, testHostRouting) }
 
-func testHostRouting(t *testing.T) {
+func testHostRouting(t *testing.T, via requestPath) {
 	row := func(n int) Row { return startBackend(t, n, nil) }
-	p := startProxy(t, "n1", &turnCounter{}, hostRoutingTable(row))
+	p := via.startProxy(t, "n1", &turnCounter{}, hostRoutingTable(row))
 	for _, v := range hostRoutingCases {
 		for _, target := range []string{v.path, "http://" + v.host + v.path} {
 			if code, got := getRawTarget(t, p, target, v.host); got != v.want && fmt.Sprint(code) != v.want {

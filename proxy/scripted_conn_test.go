@@ -117,7 +117,12 @@ func scriptedRowOn(t *testing.T, l net.Listener, number int, serve func(*scripte
 // startWithConfig runs a proxy with the given configuration.
 func startWithConfig(t *testing.T, cfg Config, table Table) *testProxy {
 	t.Helper()
-	cfg.Node, cfg.NetHTTP = "n1", useNetHTTP
+	return requestPath{}.startWithConfig(t, cfg, table)
+}
+
+func (via requestPath) startWithConfig(t *testing.T, cfg Config, table Table) *testProxy {
+	t.Helper()
+	cfg.Node, cfg.NetHTTP = "n1", via.netHTTP
 	return startProxyWith(t, cfg, &turnCounter{}, table)
 }
 

@@ -38,14 +38,14 @@ func TestServiceHeadersOverrideContainer(t *testing.T) {
 	onBothPaths(t, testServiceHeadersOverrideContainer)
 }
 
-func testServiceHeadersOverrideContainer(t *testing.T) {
+func testServiceHeadersOverrideContainer(t *testing.T, via requestPath) {
 	table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("x-frame-options", "SAMEORIGIN")
 		w.Header().Set("X-Powered-By", "magic")
 		w.Header().Set("X-Kept", "yes")
 	}))
 	table.Services[0].Headers = []Header{{"X-Frame-Options", "DENY"}, {"X-Powered-By", ""}, {"Referrer-Policy", "no-referrer"}}
-	resp, _ := getAsBrowser(t, startProxy(t, "n1", &turnCounter{}, table).url, "h")
+	resp, _ := getAsBrowser(t, via.startProxy(t, "n1", &turnCounter{}, table).url, "h")
 	for name, want := range map[string]string{
 		"X-Frame-Options": "DENY", "X-Powered-By": "", "Referrer-Policy": "no-referrer", "X-Kept": "yes",
 	} {
@@ -58,13 +58,13 @@ func testServiceHeadersOverrideContainer(t *testing.T) {
 // TestServiceRedirects checks that the rest of the path and the query are preserved.
 func TestServiceRedirects(t *testing.T) { onBothPaths(t, testServiceRedirects) }
 
-func testServiceRedirects(t *testing.T) {
+func testServiceRedirects(t *testing.T, via requestPath) {
 	table := actsTable(1, startBackends(t, 1)...)
 	table.Services[0].Redirects = []Redirect{
 		{"/old", "/new"}, {"/old/blog", "https://blog.example"}, {"/home", "/"}, {"/docs", "/manual/"},
 		{"/über", "/about"}, {"www.shop.example", "https://shop.example/"},
 	}
-	p := startProxy(t, "n1", &turnCounter{}, table)
+	p := via.startProxy(t, "n1", &turnCounter{}, table)
 	for from, want := range map[string]string{
 		"h/old": "/new", "h/old/": "/new/", "h/old/a%20b?q=1": "/new/a%20b?q=1", "h/older": "", "h/old/blog/7": "https://blog.example/7", "h/%C3%BCber/x": "/about/x",
 		"h/docs": "/manual/", "h/docs?q": "/manual/?q", "h/docs/a": "/manual/a",
@@ -82,10 +82,10 @@ func testServiceRedirects(t *testing.T) {
 // TestCustomErrorPage checks that browsers get the service's page while no row is available.
 func TestCustomErrorPage(t *testing.T) { onBothPaths(t, testCustomErrorPage) }
 
-func testCustomErrorPage(t *testing.T) {
+func testCustomErrorPage(t *testing.T, via requestPath) {
 	table := actsTable(1)
 	table.Services[0].Page = "<h1>Back at noon</h1>"
-	p := startProxy(t, "n1", &turnCounter{}, table)
+	p := via.startProxy(t, "n1", &turnCounter{}, table)
 	if resp, body := getAsBrowser(t, p.url, "h"); resp.StatusCode != 503 || body != table.Services[0].Page {
 		t.Errorf("browser: response = %d %q, want 503 with the page", resp.StatusCode, body)
 	}

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"orch/scripts/testutil"
 )
 
 // smuggled is a request hidden in what might be read as a body. No backend may ever see it as a
@@ -137,6 +139,7 @@ func TestSmugglingPastNetHTTP(t *testing.T) {
 
 // TestSmugglingPastNginx uses a different HTTP implementation as the backend.
 func TestSmugglingPastNginx(t *testing.T) {
+	testutil.SlowTier(t)
 	binary, err := exec.LookPath("nginx")
 	if err != nil {
 		if os.Getenv("CI") == "true" {

@@ -13,7 +13,7 @@ const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 // TestExpectContinue checks that the client gets 100 Continue only when the row sends it.
 func TestExpectContinue(t *testing.T) { onBothPaths(t, testExpectContinue) }
 
-func testExpectContinue(t *testing.T) {
+func testExpectContinue(t *testing.T, via requestPath) {
 	const post = "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct {
 		row    func(*scriptedConn)
@@ -51,7 +51,7 @@ func testExpectContinue(t *testing.T) {
 					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("no")
-				w.expectClose()
+				w.expectClose(via)
 			},
 		},
 		"the row responds without reading the body": {
@@ -66,7 +66,7 @@ func testExpectContinue(t *testing.T) {
 					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("ok")
-				w.expectClose()
+				w.expectClose(via)
 			},
 		},
 		"the row never sends 100": {
@@ -78,7 +78,7 @@ func testExpectContinue(t *testing.T) {
 			func(w *scriptedConn) {
 				w.send("hello") // as a client does after its own timeout
 				header := w.readHeader()
-				if useNetHTTP && strings.HasPrefix(header, "HTTP/1.1 100 ") { // net/http's own timeout expired first
+				if via.netHTTP && strings.HasPrefix(header, "HTTP/1.1 100 ") { // net/http's own timeout expired first
 					header = w.readHeader()
 				}
 				if !strings.HasPrefix(header, "HTTP/1.1 200 ") {
@@ -89,7 +89,7 @@ func testExpectContinue(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := dialProxy(t, startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, c.row))))
+			w := dialProxy(t, via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, c.row))))
 			w.send(post)
 			c.client(w)
 		})
@@ -98,9 +98,9 @@ func testExpectContinue(t *testing.T) {
 
 // expectClose checks that the proxy closes a connection with an unread body. net/http only does so
 // once the body has arrived or the client has disconnected.
-func (c *scriptedConn) expectClose() {
+func (c *scriptedConn) expectClose(via requestPath) {
 	c.t.Helper()
-	if !useNetHTTP {
+	if !via.netHTTP {
 		c.expectEOF()
 	}
 }
@@ -109,13 +109,13 @@ func (c *scriptedConn) expectClose() {
 // for HTTP/1.0, which does not support it.
 func TestEarlyHints(t *testing.T) { onBothPaths(t, testEarlyHints) }
 
-func testEarlyHints(t *testing.T) {
+func testEarlyHints(t *testing.T, via requestPath) {
 	for _, version := range []string{"1.1", "1.0"} {
 		seen := make(chan struct{})
-		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			w.readHeader()
 			w.send("HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n")
-			if version == "1.1" || useNetHTTP {
+			if version == "1.1" || via.netHTTP {
 				await(t, seen, "the hint")
 			}
 			w.send(okResponse)
@@ -123,7 +123,7 @@ func testEarlyHints(t *testing.T) {
 		w := dialProxy(t, p)
 		w.send("GET / HTTP/" + version + "\r\nHost: h\r\nConnection: close\r\n\r\n")
 		header := w.readHeader()
-		if version == "1.1" || useNetHTTP {
+		if version == "1.1" || via.netHTTP {
 			if !strings.HasPrefix(header, "HTTP/"+version+" 103 ") || !strings.Contains(header, "\r\nLink: </a.css>\r\n") {
 				t.Errorf("unexpected first response %q", header)
 			}
@@ -140,10 +140,10 @@ func testEarlyHints(t *testing.T) {
 // TestEventsAreNotBuffered checks that each event reaches the client before the row sends the next.
 func TestEventsAreNotBuffered(t *testing.T) { onBothPaths(t, testEventsAreNotBuffered) }
 
-func testEventsAreNotBuffered(t *testing.T) {
+func testEventsAreNotBuffered(t *testing.T, via requestPath) {
 	for _, framing := range []string{"Transfer-Encoding: chunked\r\n", ""} {
 		seen := make(chan int)
-		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			w.readHeader()
 			w.send("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n" + framing + "\r\n")
 			for i := range 5 {
@@ -180,9 +180,9 @@ func testEventsAreNotBuffered(t *testing.T) {
 // TestUploadIsNotBuffered checks that each chunk reaches the row before the client sends the next.
 func TestUploadIsNotBuffered(t *testing.T) { onBothPaths(t, testUploadIsNotBuffered) }
 
-func testUploadIsNotBuffered(t *testing.T) {
+func testUploadIsNotBuffered(t *testing.T, via requestPath) {
 	arrived := make(chan int)
-	p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+	p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 		w.readHeader()
 		for i := range 5 {
 			w.expect(fmt.Sprintf("6\r\nhello%d\r\n", i))
@@ -210,14 +210,14 @@ func testUploadIsNotBuffered(t *testing.T) {
 // header, body or idle timeouts.
 func TestLongPoll(t *testing.T) { onBothPaths(t, testLongPoll) }
 
-func testLongPoll(t *testing.T) {
+func testLongPoll(t *testing.T, via requestPath) {
 	const short = 200 * time.Millisecond
 	limits := Config{HeadTimeout: short, IdleTimeout: short, BodyTimeout: short, Hold: short, DialTimeout: testTimeout}
 	for _, request := range []string{
 		"GET / HTTP/1.1\r\nHost: h\r\n\r\n",
 		"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n",
 	} {
-		p := startWithConfig(t, limits, Table{})
+		p := via.startWithConfig(t, limits, Table{})
 		p.SetTable(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			w.readHeader()
 			if strings.HasPrefix(request, "POST") {
@@ -234,7 +234,7 @@ func testLongPoll(t *testing.T) {
 		w.expect("ok")
 		table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) { io.Copy(io.Discard, w.in) }))
 		table.Services[0].Timeout = short
-		w = dialProxy(t, startWithConfig(t, limits, table))
+		w = dialProxy(t, via.startWithConfig(t, limits, table))
 		w.send(request)
 		if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 504 ") {
 			t.Errorf("%.4s with a timeout: header = %q, want 504", request, header)

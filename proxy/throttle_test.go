@@ -79,14 +79,14 @@ type overloadedProxy struct {
 }
 
 // startThrottled returns once a backlog has caused the row to be throttled.
-func startThrottled(t *testing.T, timeout time.Duration) *overloadedProxy {
-	s := startBacklogged(t, 50*time.Millisecond)
+func startThrottled(t *testing.T, via requestPath, timeout time.Duration) *overloadedProxy {
+	s := startBacklogged(t, via, 50*time.Millisecond)
 	testutil.WaitFor(t, "the row is throttled", func() bool { return s.service().rows[0].capacity() < backlogThreshold })
 	s.change(func(sv *Service) { sv.Timeout = timeout })
 	return s
 }
 
-func startBacklogged(t *testing.T, healthTimeout time.Duration) *overloadedProxy {
+func startBacklogged(t *testing.T, via requestPath, healthTimeout time.Duration) *overloadedProxy {
 	freed := make(chan struct{})
 	s := &overloadedProxy{unblock: sync.OnceFunc(func() { close(freed) })}
 	s.table = untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
@@ -96,7 +96,7 @@ func startBacklogged(t *testing.T, healthTimeout time.Duration) *overloadedProxy
 		<-freed
 	}))
 	s.table.Services[0].HealthTimeout = healthTimeout
-	s.testProxy = startWithConfig(t, Config{Hold: 10 * time.Millisecond}, s.table)
+	s.testProxy = via.startWithConfig(t, Config{Hold: 10 * time.Millisecond}, s.table)
 	t.Cleanup(s.unblock)
 	for range backlogThreshold {
 		s.send(t)
@@ -134,9 +134,9 @@ func wantStatus(t *testing.T, c net.Conn, want int) {
 }
 
 func TestThrottledRowGetsNoMoreRequests(t *testing.T) {
-	onBothPaths(t, func(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
 		const timeout = 200 * time.Millisecond
-		s := startThrottled(t, timeout)
+		s := startThrottled(t, via, timeout)
 		start := time.Now()
 		wantStatus(t, s.send(t), http.StatusServiceUnavailable)
 		if took := time.Since(start); took < timeout || s.entered.Load() != backlogThreshold {
@@ -147,7 +147,7 @@ func TestThrottledRowGetsNoMoreRequests(t *testing.T) {
 }
 
 func TestThrottleHoldsOnlyConnectedClients(t *testing.T) {
-	s := startThrottled(t, 0)
+	s := startThrottled(t, requestPath{}, 0)
 	stays, leaves := s.send(t), s.send(t)
 	leaves.(*net.TCPConn).CloseWrite()
 	wantStatus(t, leaves, http.StatusServiceUnavailable)
@@ -156,7 +156,7 @@ func TestThrottleHoldsOnlyConnectedClients(t *testing.T) {
 }
 
 func TestNewRowStartsSlowlyWhileThrottled(t *testing.T) {
-	s := startThrottled(t, 0)
+	s := startThrottled(t, requestPath{}, 0)
 	s.change(func(sv *Service) { sv.Rows = append(sv.Rows, startBackend(t, 2, nil)) })
 	if capacity := s.service().rows[1].capacity(); capacity != minCapacity {
 		t.Errorf("capacity = %d, want %d", capacity, minCapacity)
@@ -167,7 +167,7 @@ func TestNewRowStartsSlowlyWhileThrottled(t *testing.T) {
 }
 
 func TestBacklogIsCappedDuringProbe(t *testing.T) {
-	s := startBacklogged(t, time.Hour)
+	s := startBacklogged(t, requestPath{}, time.Hour)
 	var more []net.Conn
 	for range 2 * backlogThreshold {
 		more = append(more, s.send(t))

@@ -10,8 +10,8 @@ import (
 // TestResponseTrailers checks that trailers are forwarded to a client that sent TE: trailers.
 func TestResponseTrailers(t *testing.T) { onBothPaths(t, testResponseTrailers) }
 
-func testResponseTrailers(t *testing.T) {
-	p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+func testResponseTrailers(t *testing.T, via requestPath) {
+	p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 		for w.readHeader() != "" {
 			w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n2\r\nok\r\n0\r\nX-Sum: 1\r\n\r\n")
 		}
@@ -31,7 +31,7 @@ func testResponseTrailers(t *testing.T) {
 		if err != nil || string(body) != "ok" {
 			t.Errorf("unexpected data %q, %v", body, err)
 		}
-		if got := resp.Trailer.Get("X-Sum"); wantsTrailers && got != "1" || !wantsTrailers && !useNetHTTP && got != "" {
+		if got := resp.Trailer.Get("X-Sum"); wantsTrailers && got != "1" || !wantsTrailers && !via.netHTTP && got != "" {
 			t.Errorf("TE: trailers %t: trailer = %q", wantsTrailers, got)
 		}
 	}
@@ -54,9 +54,9 @@ func TestForbiddenTrailersAreDropped(t *testing.T) {
 // TestRequestTrailers checks that trailers reach the row after the body.
 func TestRequestTrailers(t *testing.T) { onBothPaths(t, testRequestTrailers) }
 
-func testRequestTrailers(t *testing.T) {
+func testRequestTrailers(t *testing.T, via requestPath) {
 	seen := make(chan http.Header, 1)
-	p := startWithConfig(t, Config{}, untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	p := via.startWithConfig(t, Config{}, untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		seen <- r.Trailer
 	})))
@@ -74,9 +74,9 @@ func testRequestTrailers(t *testing.T) {
 // close.
 func TestChunksToHTTP10(t *testing.T) { onBothPaths(t, testChunksToHTTP10) }
 
-func testChunksToHTTP10(t *testing.T) {
+func testChunksToHTTP10(t *testing.T, via requestPath) {
 	for _, keep := range []string{"", "Connection: keep-alive\r\n"} {
-		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			for w.readHeader() != "" {
 				w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n5\r\nhello\r\n6\r\n world\r\n0\r\nX-Sum: 1\r\n\r\n")
 			}

@@ -81,8 +81,8 @@ func TestConnectionsToUnreadyContainerAreClosed(t *testing.T) {
 }
 
 func TestUpgradedConnectionToUnreadyContainerIsClosed(t *testing.T) {
-	onBothPaths(t, func(t *testing.T) {
-		p := startWithConfig(t, Config{}, withReadiness(untimedTable(switchingBackend(t)), 0))
+	onBothPaths(t, func(t *testing.T, via requestPath) {
+		p := via.startWithConfig(t, Config{}, withReadiness(untimedTable(switchingBackend(t)), 0))
 		conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
 		if err != nil {
 			t.Fatal(err)

@@ -29,8 +29,8 @@ func switchingBackend(t *testing.T) Row {
 }
 
 func TestUpgradeToOtherProtocols(t *testing.T) {
-	onBothPaths(t, func(t *testing.T) {
-		p := startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
+	onBothPaths(t, func(t *testing.T, via requestPath) {
+		p := via.startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
 		for _, c := range []struct{ request, protocol, status string }{
 			{"POST /ts2021", "tailscale-control-protocol", "101"},
 			{"GET /derp", "DERP", "101"},

@@ -13,9 +13,9 @@ func TestOnlyAPIRequestsCountForScaling(t *testing.T) {
 	onBothPaths(t, testOnlyAPIRequestsCountForScaling)
 }
 
-func testOnlyAPIRequestsCountForScaling(t *testing.T) {
+func testOnlyAPIRequestsCountForScaling(t *testing.T, via requestPath) {
 	source := &turnCounter{}
-	p := startProxy(t, "n1", source, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := via.startProxy(t, "n1", source, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
 			w.WriteHeader(http.StatusTeapot)
 		}
@@ -46,10 +46,10 @@ func TestLoadIsReportedOnce(t *testing.T) {
 // TestCountAllIncludesPages checks that excluded paths still do not count.
 func TestCountAllIncludesPages(t *testing.T) { onBothPaths(t, testCountAllIncludesPages) }
 
-func testCountAllIncludesPages(t *testing.T) {
+func testCountAllIncludesPages(t *testing.T, via requestPath) {
 	source, table := &turnCounter{}, actsTable(1, startBackends(t, 1)...)
 	table.Services[0].CountAll, table.Services[0].Uncounted = true, []string{"/ping"}
-	p := startProxy(t, "n1", source, table)
+	p := via.startProxy(t, "n1", source, table)
 	for _, path := range []string{"/", "/page", "/api/v1/acts", "/ping", "/-/alive"} {
 		doRequest(t, "GET", p.url+path, "")
 	}

@@ -14,10 +14,10 @@ import (
 
 func TestQueuedRequestUsesNewRow(t *testing.T) { onBothPaths(t, testQueuedRequestUsesNewRow) }
 
-func testQueuedRequestUsesNewRow(t *testing.T) {
+func testQueuedRequestUsesNewRow(t *testing.T, via requestPath) {
 	entered, release := make(chan struct{}, 1), make(chan struct{})
 	busy := startBackend(t, 1, func(http.ResponseWriter, *http.Request) { entered <- struct{}{}; <-release })
-	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(busy))
+	p := via.startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(busy))
 	codes := make(chan int, 2)
 	send := func() {
 		resp, err := testClient.Get(p.url + "/")

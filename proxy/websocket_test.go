@@ -49,9 +49,9 @@ func webSocketEchoRow(t *testing.T, closed chan<- error) Row {
 // TestWebSocketSession uses a real client and server. It covers text, binary, ping, and a close
 // from either side with its code and reason.
 func TestWebSocketSession(t *testing.T) {
-	onBothPaths(t, func(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
 		closed := make(chan error, 1)
-		p := startWithConfig(t, Config{}, untimedTable(webSocketEchoRow(t, closed)))
+		p := via.startWithConfig(t, Config{}, untimedTable(webSocketEchoRow(t, closed)))
 		runWebSocketSession(t, strings.Replace(p.url, "http", "ws", 1), closed)
 	})
 	t.Run("tls", func(t *testing.T) {
@@ -117,10 +117,10 @@ func runWebSocketSession(t *testing.T, url string, closed <-chan error) {
 // gets no other requests.
 func TestWebSocketHoldsItsRow(t *testing.T) { onBothPaths(t, testWebSocketHoldsItsRow) }
 
-func testWebSocketHoldsItsRow(t *testing.T) {
+func testWebSocketHoldsItsRow(t *testing.T, via requestPath) {
 	closed := make(chan error, 1)
 	row := webSocketEchoRow(t, closed)
-	p := startWithConfig(t, Config{}, untimedTable(row))
+	p := via.startWithConfig(t, Config{}, untimedTable(row))
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, _, err := websocket.Dial(ctx, strings.Replace(p.url, "http", "ws", 1)+"/ws", nil)
