@@ -6,9 +6,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 func TestAlertRulesPassPromtool(t *testing.T) {
+	testutil.SlowTier(t)
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("needs promtool: apt install prometheus")
 	}

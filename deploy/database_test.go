@@ -5,11 +5,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // TestDatabaseScript runs the database script against Debian's PostgreSQL, with its own network,
 // processes, /etc and data directories. Only systemctl, apt-get and orchctl are faked.
 func TestDatabaseScript(t *testing.T) {
+	testutil.SlowTier(t)
 	servers, err := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if err != nil || len(servers) == 0 || os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" && os.Getuid() == 0 {

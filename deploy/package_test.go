@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"gopkg.in/yaml.v3"
+
+	"orch/scripts/testutil"
 )
 
 // fakePackages imitate how the real packages depend on and conflict with each other.
@@ -104,6 +106,7 @@ func simulateInstall(t *testing.T, installed []string) []string {
 }
 
 func TestInstallingTheDebRemovesNoPackage(t *testing.T) {
+	testutil.SlowTier(t)
 	if _, err := exec.LookPath("apt-get"); err != nil {
 		t.Skip("needs apt-get")
 	}

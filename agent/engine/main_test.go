@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,6 +28,7 @@ type testService struct {
 var service testService
 
 func TestMain(m *testing.M) {
+	flag.Parse() // for testing.Short
 	clean, err := buildTestService()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "engine test:", err)
@@ -44,7 +46,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// buildTestService builds the executable and the image. clean removes both.
+// buildTestService builds the executable and, except in the fast tier, the image. clean removes both.
 func buildTestService() (clean func(), err error) {
 	clean = func() {}
 	dir, err := os.MkdirTemp("", "engine-test")
@@ -64,6 +66,9 @@ func buildTestService() (clean func(), err error) {
 	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return clean, fmt.Errorf("build the test service: %w\n%s", err, out)
+	}
+	if testing.Short() {
+		return clean, nil
 	}
 	if exec.Command("docker", "version").Run() != nil {
 		if os.Getenv("CI") == "true" {
@@ -99,6 +104,7 @@ func buildTestService() (clean func(), err error) {
 // dockerCLI runs the docker command, as an operator would.
 func dockerCLI(t *testing.T, args ...string) string {
 	t.Helper()
+	testutil.SlowTier(t)
 	out, err := exec.CommandContext(context.WithoutCancel(t.Context()), "docker", args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -110,6 +116,7 @@ func dockerCLI(t *testing.T, args ...string) string {
 // TestMain fails instead.
 func newTestDocker(t *testing.T) *Docker {
 	t.Helper()
+	testutil.SlowTier(t)
 	if service.image == "" {
 		t.Skip("no Docker Engine here")
 	}

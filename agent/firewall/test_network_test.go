@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 // Addresses in a testNetwork. They are not visible outside its namespaces.
@@ -61,6 +63,7 @@ COMMIT
 // newTestNetwork skips the test if namespaces cannot be created, except in CI.
 func newTestNetwork(t *testing.T) *testNetwork {
 	t.Helper()
+	testutil.SlowTier(t)
 	network := &testNetwork{t: t, hosts: map[string]string{}}
 	need := func(err error) {
 		if err == nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 const echoPort = 8000
@@ -45,6 +46,7 @@ func (m *machine) run(f func() error) error {
 }
 
 func newMachine(t testing.TB, v *fsm.State, addr string) *machine {
+	testutil.SlowTier(t)
 	id, dir := fmt.Sprint("n", len(v.Nodes)+1), t.TempDir()
 	m := &machine{name: InterfaceName(v.ClusterID, id), calls: make(chan func())}
 	m.Tunnel = New(Config{Node: id, Dir: dir, BindAddr: netip.MustParseAddr(addr), View: func() *fsm.State { return v }})

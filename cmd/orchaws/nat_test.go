@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/aws"
+	"orch/scripts/testutil"
 )
 
 // natNetwork sets up the test's network namespace as an instance in a VPC, with one container. The
@@ -66,6 +67,7 @@ func serveClientAddress(t *testing.T, namespace, address string) {
 }
 
 func TestContainersLeaveFromThePrimaryAddress(t *testing.T) {
+	testutil.SlowTier(t)
 	const inNamespace = "ORCH_TEST_NETWORK"
 	if os.Getenv(inNamespace) == "" {
 		if _, err := exec.LookPath("iptables"); err != nil || os.Geteuid() != 0 {

@@ -59,6 +59,7 @@ func ACMEAt(t *testing.T, ip string, port int, lifetime time.Duration, addresses
 
 func startACME(t *testing.T, ip string, port int, lifetime time.Duration, addresses func(name string) []net.IP, hmacKeys map[string]string) ACMEServer {
 	t.Helper()
+	SlowTier(t)
 	dir := t.TempDir()
 	if err := buildTool(t.Context(), pebblePackage, dir); err != nil {
 		if os.Getenv("CI") == "true" {

@@ -34,6 +34,7 @@ func BuildS3(ctx context.Context, into string) error { return buildTool(ctx, gat
 // that holds the bucket. If the server cannot be built, the test is skipped, or fails in CI.
 func S3(t *testing.T) (url, dir string) {
 	t.Helper()
+	SlowTier(t)
 	bin := t.TempDir()
 	if err := BuildS3(t.Context(), bin); err != nil {
 		if os.Getenv("CI") == "true" {
