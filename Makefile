@@ -92,7 +92,7 @@ test: build lint check-api test-packages test-smoke ## Run the fast tier; uses D
 
 test-all: test test-slow ## Run the fast tier, then the slow tier
 
-test-slow: build check-macos test-e2e ## Run the slow tier
+test-slow: build test-programs check-macos test-e2e ## Run the slow tier
 	@if [ "$$CI" = true ] || { [ "$$(id -u)" = 0 ] && command -v docker && command -v mmdebstrap && command -v docker-registry; } >/dev/null; then \
 		$(MAKE) --no-print-directory test-containerd; \
 	else echo 'Skipped test-containerd: it needs root, Docker, mmdebstrap and docker-registry.'; fi
@@ -112,17 +112,24 @@ check-api: ## Compare the exported Go API with that of the releases
 	$(GO) run ./scripts/apicheck
 
 # The slowest packages come first, so that they start first.
-RACE_PACKAGES = ./proxy ./agent $$(go list $(GO_DIRS:%=./%/...) | grep -vE '/scripts/(e2e|machines|tidy)$$')
+PACKAGES = ./proxy ./acts $$(go list $(GO_DIRS:%=./%/...) | grep -vE '/scripts/(e2e|machines|tidy)$$')
+PARALLEL := -p 4 -parallel 4 -timeout 20m
+
+# A test that calls testutil.SlowTier or testutil.WithoutRace may skip itself, and then records here
+# which run it belongs to. $(call deferred,RUN) gives the arguments of go test for that run.
+DEFERRED := $(CURDIR)/bin/deferred-tests
+deferred = -run "^($$(find '$(DEFERRED)/$(1)' -type f -printf '%f\n' | sort -u | paste -sd '|'))$$" \
+	$$(go list -f '{{.Dir}}' $(GO_DIRS:%=./%/...) | while read -r dir; do \
+		find "$(DEFERRED)/$(1)$$dir" -maxdepth 1 -type f 2>/dev/null | grep -q . && echo "$$dir"; done)
 
 # Property tests use a fixed seed, so that they cannot fail at random on an unrelated change.
-# `make fuzz` tries new cases. The second and third commands cover what the race detector would
-# distort (allocations, heavy load) or cannot see (web pages, child processes).
-test-packages: export RAPID_SEED ?= 1
-test-packages: ## Run the tests of every package
+# `make fuzz` tries new cases.
+test-packages test-programs: export RAPID_SEED ?= 1
+test-packages test-programs: export ORCH_DEFERRED_TESTS = $(DEFERRED)
+test-packages: ## Run the tests of every package that need no outside program
 	$(GO_TEST) ./scripts/tidy
-	$(GO_TEST) -run 'Million|AllocatesNothing|DrainUnderLoad|WakeTogether' ./agent/consensus ./proxy
-	$(GO_TEST) -parallel 4 -skip 'Postgres|LongTexts' ./acts
-	$(GO_TEST_RACE) -p 3 -parallel 4 -timeout 20m $(RACE_PACKAGES)
+	$(GO_TEST_RACE) $(PARALLEL) -short $(PACKAGES)
+	$(GO_TEST) $(PARALLEL) -short $(call deferred,fast)
 
 # End-to-end tests build the binaries themselves, which the test cache cannot see, and limit their
 # own parallelism.
@@ -136,7 +143,11 @@ test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling a
 	$(GO_TEST_E2E) -timeout 20m -run '^($(SMOKE_TESTS))$$' ./scripts/e2e
 
 ##@ Parts of the slow tier
-.PHONY: check-macos test-e2e test-containerd test-machines test-installed
+.PHONY: test-programs check-macos test-e2e test-containerd test-machines test-installed
+
+test-programs: test-packages ## Run the tests that test-packages skips: Docker, Chromium, PostgreSQL, restic, namespaces
+	$(GO_TEST_RACE) $(PARALLEL) $(call deferred,slow-race)
+	$(GO_TEST) $(PARALLEL) $(call deferred,slow)
 
 check-macos: ## Compile orchctl for macOS
 	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/orchctl

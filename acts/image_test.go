@@ -11,6 +11,8 @@ import (
 	"math"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // orientedJPEG returns a JPEG with EXIF orientation o. As stored, its top-left quarter is red and
@@ -85,7 +87,7 @@ func encodePNG(b *bytes.Buffer, m image.Image) error { return png.Encode(b, m) }
 // TestPixelBombsAreNotDecoded checks that images that would need too much memory are rejected by
 // their header.
 func TestPixelBombsAreNotDecoded(t *testing.T) {
-	skipUnderRace(t)
+	testutil.WithoutRace(t)
 	toGIF := func(b *bytes.Buffer, m image.Image) error { return gif.Encode(b, m, nil) }
 	for name, data := range map[string][]byte{
 		"gif":              blankImage(t, 12000, 12000, toGIF),
@@ -104,7 +106,7 @@ func TestPixelBombsAreNotDecoded(t *testing.T) {
 // TestLargePhotosHaveThumbnails uses 48 megapixels without chroma subsampling, whose pixels and
 // coefficients would take 700 MB.
 func TestLargePhotosHaveThumbnails(t *testing.T) {
-	skipUnderRace(t)
+	testutil.WithoutRace(t)
 	const w, h = 8000, 6000
 	huffmanTable := func(class byte) string {
 		return "\xff\xc4\x00\x14" + string(class) + "\x01" + strings.Repeat("\x00", 16)

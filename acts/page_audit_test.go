@@ -8,6 +8,8 @@ import (
 
 	"github.com/chromedp/cdproto/accessibility"
 	"github.com/chromedp/chromedp"
+
+	"orch/scripts/testutil"
 )
 
 // auditScript inspects the open dialog, or else the whole page, and returns its accessibility
@@ -133,7 +135,7 @@ func (bt *browserTab) findUnnamedElements() (faults []string) {
 // TestPageAccessibility audits each state of the page, on a phone and a desktop, in light and dark
 // mode.
 func TestPageAccessibility(t *testing.T) {
-	skipUnderRace(t)
+	testutil.WithoutRace(t)
 	t.Parallel()
 	file := jpegFile(t)
 	for _, c := range []struct {

@@ -28,7 +28,7 @@ import (
 // is skipped, or fails in CI.
 func startBrowser(t *testing.T) context.Context {
 	t.Helper()
-	skipUnderRace(t)
+	testutil.WithoutRace(t)
 	t.Parallel()
 	program, env := testutil.Browser(t)
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.Env(env),

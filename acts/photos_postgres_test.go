@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/pressly/goose/v3"
+
+	"orch/scripts/testutil"
 )
 
 // testPhotoLifecycle stores photos of all sizes, reads them whole and in ranges, deletes some with
@@ -141,9 +143,12 @@ func (s *postgresServer) testCancelledUpload(t *testing.T) {
 	}
 }
 
-// testSlowReaders checks that each slow reader of a photo in the database holds little memory and
-// no connection.
-func (s *postgresServer) testSlowReaders(t *testing.T) {
+// Each slow reader of a photo in the database holds little memory and no connection.
+func TestSlowReadersOfPhotosInDatabase(t *testing.T) {
+	testutil.WithoutRace(t)
+	t.Parallel()
+	s := &postgresServer{testutil.NewPostgres(t)}
+	s.waitReady(t)
 	const clients, limitKiB = 900, 256 << 10
 	p := startProcess(t, actsBinary(t), []string{
 		fmt.Sprintf("GOMEMLIMIT=%d", 256<<20*6/10), "ACTS_DATABASE=" + s.dsn(),

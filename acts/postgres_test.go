@@ -151,7 +151,6 @@ func TestPostgres(t *testing.T) {
 	})
 	t.Run("photos", func(t *testing.T) { s.wipe(t); s.testPhotosInDatabase(t) })
 	t.Run("cancelled upload", func(t *testing.T) { s.wipe(t); s.testCancelledUpload(t) })
-	t.Run("slow readers", func(t *testing.T) { s.wipe(t); s.testSlowReaders(t) })
 	t.Run("blob store", func(t *testing.T) { s.wipe(t); s.testBlobStore(t) })
 	t.Run("unresponsive server", func(t *testing.T) { s.testUnresponsiveServer(t) })
 	t.Run("paused writes", s.testPausedWrites)

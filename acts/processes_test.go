@@ -30,21 +30,12 @@ var buildBinary = sync.OnceValues(func() (string, error) {
 // actsBinary returns the path of the acts binary.
 func actsBinary(t testing.TB) string {
 	t.Helper()
-	skipUnderRace(t)
+	testutil.WithoutRace(t)
 	path, err := buildBinary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
-}
-
-// skipUnderRace skips tests that exercise another process, such as acts or a browser. The race
-// detector cannot see into those, and would only slow the test down.
-func skipUnderRace(t testing.TB) {
-	t.Helper()
-	if raceDetector {
-		t.Skip("runs without the race detector")
-	}
 }
 
 // actsProcess is a running acts binary.

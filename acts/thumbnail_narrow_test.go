@@ -8,12 +8,14 @@ import (
 	"image/gif"
 	"image/jpeg"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // TestThumbnailsOfNarrowPhotos covers photos that are narrow as stored or after rotation. They are
 // served unchanged, and no thumbnail exceeds its photo or the memory limit.
 func TestThumbnailsOfNarrowPhotos(t *testing.T) {
-	skipUnderRace(t)
+	testutil.WithoutRace(t)
 	grey := func(w, h, o int) []byte {
 		var b bytes.Buffer
 		if err := jpeg.Encode(&b, image.NewGray(image.Rect(0, 0, w, h)), nil); err != nil {

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"orch/scripts/testutil"
 )
 
 // fixedResponseRow sends the same response to every request, without allocating.
@@ -70,9 +72,7 @@ func requestRepeater(t testing.TB, p *testProxy, request string) (roundTrip func
 // TestRequestAllocatesNothing measures the whole request path in steady state. The only allocations
 // left are the refiller's: one lease per 50 ms, regardless of the request rate.
 func TestRequestAllocatesNothing(t *testing.T) {
-	if raceDetector {
-		t.Skip("the race detector allocates")
-	}
+	testutil.WithoutRace(t) // the race detector allocates
 	for name, request := range map[string]string{
 		"GET":        "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n",
 		"small POST": "POST /api/v1/acts HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\nContent-Length: 4\r\n\r\n\r\n\r\n",
@@ -103,9 +103,7 @@ func allocsPerRun(runs int, f func()) float64 {
 
 // TestPickAllocatesNothing includes the case in which the first choice is draining.
 func TestPickAllocatesNothing(t *testing.T) {
-	if raceDetector {
-		t.Skip("the race detector allocates")
-	}
+	testutil.WithoutRace(t) // the race detector allocates
 	s := newThreeRowService()
 	s.rows[1].drain()
 	if n := allocsPerRun(100_000, func() {

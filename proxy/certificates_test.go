@@ -164,9 +164,7 @@ func TestRedirectModes(t *testing.T) {
 // TestPlainHTTPAllocatesNothing checks that certificates for other names cost an HTTP request
 // nothing.
 func TestPlainHTTPAllocatesNothing(t *testing.T) {
-	if raceDetector {
-		t.Skip("the race detector allocates")
-	}
+	testutil.WithoutRace(t) // the race detector allocates
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.tlsEndpoint.Store(&tlsEndpoint{port: 443})
 	store := newCertStore(&TLSMaterial{

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"orch/scripts/testutil"
 )
 
 // fakeLeader changes rows as the leader would. It stops a row only after the proxy has a table in
@@ -97,18 +99,19 @@ func (f *fakeLeader) replace(i int) {
 	f.publish()
 }
 
-// TestDrainUnderLoad adds, removes, drains and replaces rows 10,000 times under load, and no
-// request may fail. It runs 1,000 cycles under the race detector, which is five times slower.
-func TestDrainUnderLoad(t *testing.T) { onBothPaths(t, testDrainUnderLoad) }
+// TestDrainUnderLoad adds, removes, drains and replaces rows under load, and no request may fail.
+func TestDrainUnderLoad(t *testing.T) {
+	t.Run("native", func(t *testing.T) { testDrainUnderLoad(t, requestPath{}, 1000) })
+	t.Run("nethttp", func(t *testing.T) { testDrainUnderLoad(t, requestPath{netHTTP: true}, 200) })
+}
 
-func testDrainUnderLoad(t *testing.T, via requestPath) {
-	cycles := 10_000
-	switch {
-	case via.netHTTP:
-		cycles = 200
-	case raceDetector:
-		cycles = 1000
-	}
+func TestDrainUnderLongLoad(t *testing.T) {
+	testutil.SlowTier(t)
+	testutil.WithoutRace(t)
+	testDrainUnderLoad(t, requestPath{}, 10_000)
+}
+
+func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
 	f := &fakeLeader{t: t, stops: map[string]func(){}, sent: &atomic.Int64{}, next: 2}
 	f.rows = []Row{f.launch(1, 1), f.launch(2, 1)}
 	defer func() {

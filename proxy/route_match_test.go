@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/scripts/testutil"
 )
 
 // tableWithRoutes returns a table with one service per list of routes. Service i has one row with
@@ -204,9 +206,7 @@ func routingOf(t Table) *routingTable {
 
 // TestMatchAllocatesNothing covers tables with and without hosts.
 func TestMatchAllocatesNothing(t *testing.T) {
-	if raceDetector {
-		t.Skip("the race detector allocates")
-	}
+	testutil.WithoutRace(t) // the race detector allocates
 	for name, a := range matchBenchCases {
 		r := routingOf(a.table)
 		if n := allocsPerRun(100_000, func() {

@@ -154,8 +154,8 @@ func TestByteByByteHeaderAllocatesNothing(t *testing.T) {
 		t.Fatalf("unexpected response header %q", header)
 	}
 	runtime.ReadMemStats(&after)
-	// Under the race detector, sync.Pool drops a quarter of what is put into it.
-	if spent := after.TotalAlloc - before.TotalAlloc; spent > slow<<10 && !raceDetector {
+	testutil.WithoutRace(t) // with it, sync.Pool drops a quarter of what is put into it
+	if spent := after.TotalAlloc - before.TotalAlloc; spent > slow<<10 {
 		t.Errorf("allocated %d bytes for %d bytes of input", spent, slow)
 	}
 }

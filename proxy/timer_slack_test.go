@@ -9,12 +9,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 // TestTuneSetsTimerSlackOfAllThreads covers both existing and new threads.
 func TestTuneSetsTimerSlackOfAllThreads(t *testing.T) {
+	testutil.WithoutRace(t) // which needs cgo
 	if _, _, err := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0); errors.Is(err, syscall.ENOTSUP) {
-		t.Skip("not supported with cgo, which the race detector needs")
+		t.Skip("not supported with cgo")
 	}
 	Tune()
 	var started, done sync.WaitGroup

@@ -1,5 +1,3 @@
-//go:build !race
-
 package consensus
 
 import (
@@ -61,6 +59,8 @@ func dirSize(t *testing.T, dir string) (n int64) {
 // The test uses the real clock, because the retained log depends on the command rate. It is too
 // slow for the race detector.
 func TestAMillionCommandsStayBounded(t *testing.T) {
+	testutil.SlowTier(t)
+	testutil.WithoutRace(t)
 	const (
 		commands     = 1_000_000
 		workers      = 256

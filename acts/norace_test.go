@@ -1,5 +1,0 @@
-//go:build !race
-
-package acts
-
-const raceDetector = false

@@ -1,0 +1,70 @@
+package testutil
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// deferredVariable names the directory in which the Makefile finds the tests that a run left to a
+// later one. Each is an empty file: RUN/PACKAGE DIRECTORY/TEST.
+const deferredVariable = "ORCH_DEFERRED_TESTS"
+
+// packageDir is read before any test changes the working directory.
+var packageDir, packageDirErr = os.Getwd()
+
+// SlowTier says that a test starts an outside program, such as Docker, restic or iptables, or is the
+// long version of another test. A test or a helper calls it before it looks for the program. With
+// -short, the test is skipped and left to `make test-programs`.
+func SlowTier(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		deferTest(t, true, raceDetector(), "belongs to the slow tier")
+	}
+}
+
+// WithoutRace says that the race detector would distort a test, or only slow it down because the
+// work happens in another process. With -race, the test is skipped and left to a run without it.
+func WithoutRace(t testing.TB) {
+	t.Helper()
+	if raceDetector() {
+		deferTest(t, !testing.Short(), false, "runs without the race detector")
+	}
+}
+
+func raceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+// deferTest skips a test and records it for another run. For a subtest, it records the whole test.
+func deferTest(t testing.TB, slow, race bool, reason string) {
+	t.Helper()
+	if dir := os.Getenv(deferredVariable); dir != "" {
+		run := "fast"
+		if slow {
+			run = "slow"
+		}
+		if race {
+			run += "-race"
+		}
+		name, _, _ := strings.Cut(t.Name(), "/")
+		if err := errors.Join(packageDirErr, createRecord(filepath.Join(dir, run, packageDir, name))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Skip(reason)
+}
+
+// createRecord creates an empty file unless it exists. The test cache watches the files of this
+// module that a test calls Stat on, so a cached result is used only while its records are there.
+func createRecord(path string) error {
+	if _, err := os.Stat(path); err == nil {
+		return nil
+	}
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644))
+}
