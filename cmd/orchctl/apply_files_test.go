@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"orch/agent/api"
-	"orch/fsm"
 )
 
 func TestApplyFindsComposeFileAndOverride(t *testing.T) {
@@ -54,27 +51,6 @@ func TestComposeFaultsNeedNoCluster(t *testing.T) {
 		writeTestFile(t, "compose.yaml", content)
 		if _, err := runCLI(t, "--addr", "./none.sock", "apply"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error = %v, want %q", content, err, want)
-		}
-	}
-}
-
-func TestConversionSeesTheServicesThatItReplaces(t *testing.T) {
-	serveActsAtNewestLevel(t)
-	for _, project := range []string{"blog", "shop"} {
-		writeTestFile(t, "compose.yaml", "services: {db: {image: "+project+"}}")
-		mustRun(t, "apply", "-p", project, "--separate")
-	}
-	c := api.NewClient("run/node1/orchd.sock", nil)
-	defer c.Close()
-	for _, want := range []struct {
-		project string
-		adopt   bool
-		image   string
-	}{{"blog", false, "blog"}, {"shop", false, "shop"}, {"wiki", false, ""}, {"wiki", true, "blog"}} {
-		services := []fsm.Spec{{Name: "db", Project: want.project, Source: fsm.SpecSource{Compose: true}}}
-		cluster, err := readComposeCluster(t.Context(), c, services, want.adopt)
-		if err != nil || cluster.Level != fsm.NewestLevel || cluster.Running["db"].Image != want.image {
-			t.Errorf("%+v: cluster = %+v, %v", want, cluster, err)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/cmd/manual"
+	"orch/cmd/orchctl/internal/apply"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/dev"
 )
@@ -27,7 +28,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	service := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, cli.ServiceNames) }
 	node := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, nodeNames) }
 
-	addGroup("Services", a.applyCommand(), a.listServicesCommand(), a.serviceCommand(), service(a.getCommand()),
+	addGroup("Services", apply.Command(&a.Session), a.listServicesCommand(), a.serviceCommand(), service(a.getCommand()),
 		a.withCompletion(a.scaleCommand(), cli.ServiceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
 		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()))
@@ -43,7 +44,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(),
 		a.tokenCommand(), a.trustCommand(), a.caCommand(), a.gossipCommand(), a.certCommand())
 	addGroup("Backup and recovery", a.backupCommand(), a.snapshotCommand(), a.recoverCommand())
-	addGroup("Development", dev.Command(&a.Session, a.applyQuietly), a.chaosCommand())
+	addGroup("Development", dev.Command(&a.Session), a.chaosCommand())
 
 	const other = "Other commands"
 	addGroup(other, a.versionCommand(), manual.Command("1"))

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/logline"
 	"orch/fsm"
@@ -135,14 +136,14 @@ only if the run succeeds. A job that is already running is not started again.`,
 			})
 		},
 	}
-	addWaitFlag(cmd, &wait, time.Hour, "the run has ended")
+	await.AddFlag(cmd, &wait, time.Hour, "the run has ended")
 	return cmd
 }
 
 // waitForRun waits until the run for a request has ended.
 func (a *app) waitForRun(cmd *cobra.Command, c *api.Client, service, job, request string, limit time.Duration) (run api.JobRunInfo, err error) {
 	fetch := func(c *api.Client, ctx context.Context) ([]api.JobInfo, error) { return c.Jobs(ctx, service) }
-	err = poll(cmd.Context(), a, c, limit, fetch, func(jobs []api.JobInfo) (string, error) {
+	err = await.Poll(cmd.Context(), &a.Session, c, limit, fetch, func(jobs []api.JobInfo) (string, error) {
 		j, err := findJob(jobs, service, job)
 		i := slices.IndexFunc(j.Runs, func(r api.JobRunInfo) bool { return r.Request == request })
 		switch {
@@ -211,7 +212,7 @@ func (a *app) fetchJob(ctx context.Context, c *api.Client, q api.JobLogQuery) (a
 			return j, err
 		}
 		select {
-		case <-time.After(pollInterval):
+		case <-time.After(await.PollInterval):
 		case <-ctx.Done():
 			return api.JobInfo{}, context.Cause(ctx)
 		}

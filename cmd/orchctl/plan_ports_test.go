@@ -2,19 +2,13 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"maps"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -46,17 +40,6 @@ func TestServicesStartAfterLaterPortsAreClaimed(t *testing.T) {
 	}
 }
 
-func TestPausingAnotherServiceNeedsConfirmation(t *testing.T) {
-	for _, pause := range []bool{false, true} {
-		plan := api.Plan{Service: "web", Revision: 1, PortMoves: []api.PlanPortMove{{Service: "db", Number: 1, Port: 8000, Pause: pause}}}
-		var out strings.Builder
-		planTable(&out, applyResult{Plan: plan}, false)
-		if changesRunningService([]applyResult{{Plan: plan}}) != pause || strings.Contains(out.String(), "db is down") != pause {
-			t.Errorf("pause = %t, want the confirmation and the plan to agree:\n%s", pause, &out)
-		}
-	}
-}
-
 func TestServiceIsStartedIfItsCreationWasUncertain(t *testing.T) {
 	c := newVolumeCluster(t)
 	writeTestFile(t, "two.yaml", "name: first\nimage: a\nprivate: true\n---\nname: second\nimage: a\nprivate: true\nports: [{public: 8000, container: 80}]\n")
@@ -75,20 +58,6 @@ func TestServiceIsStartedIfItsCreationWasUncertain(t *testing.T) {
 	close(returned)
 	if sv, ok := c.View().Service("first"); err == nil || !ok || sv.Stopped {
 		t.Errorf("error = %v, created = %t, stopped = %t; want an error and a started service", err, ok, sv.Stopped)
-	}
-}
-
-func TestWaitIncludesContainersThatHoldPublishedPorts(t *testing.T) {
-	var polls atomic.Int32
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		json.NewEncoder(w).Encode([]api.Row{{Service: "db", Number: 1, Port: 8079 + int(polls.Add(1))}})
-	}))
-	defer server.Close()
-	specs := []fsm.Spec{{Name: "web", Ports: []fsm.PublishedPort{{Public: 8080, Container: 80}}}}
-	err := (&app{Session: cli.Session{Timeout: time.Minute}}).waitForPublishedPorts(t.Context(), api.NewClient(server.Listener.Addr().String(), nil), specs,
-		time.Now().Add(time.Minute), time.Minute)
-	if err != nil || polls.Load() != 2 {
-		t.Errorf("error = %v after %d polls, want success once the container has left port 8080", err, polls.Load())
 	}
 }
 

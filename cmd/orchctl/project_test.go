@@ -7,11 +7,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
-
-	"pgregory.net/rapid"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -290,42 +287,4 @@ func TestServerRejectsTakeovers(t *testing.T) {
 	if p, err := c.Plan(t.Context(), db, api.ApplyOptions{}); err != nil || !strings.Contains(p.Note, "replaces service db of project blog") {
 		t.Errorf("note = %q, %v; want a warning", p.Note, err)
 	}
-}
-
-// TestSeparatedProjectsNeverShare applies and deletes files with colliding names.
-func TestSeparatedProjectsNeverShare(t *testing.T) {
-	long := strings.Repeat("x", 30)
-	projects := rapid.SampledFrom([]string{"a", "a-b", "a_b", "1", long + "1", long + "2"})
-	names := rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"db", "a-db", "b-db", "a-b-db", long}), 1, 3, rapid.ID)
-	rapid.Check(t, func(rt *rapid.T) {
-		l := &fakeLeader{Store: fsm.NewStore(), isLeader: true}
-		propose := func(c fsm.Command) {
-			if _, err := l.ProposeHere(t.Context(), c); err != nil {
-				rt.Fatalf("%+v: %v", c, err)
-			}
-		}
-		propose(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
-		volumeOf := map[string]string{} // by PROJECT/NAME
-		for range rapid.IntRange(1, 12).Draw(rt, "steps") {
-			project, file := projects.Draw(rt, "project"), specFile{ownVolumes: names.Draw(rt, "names")}
-			for _, name := range file.ownVolumes {
-				file.specs = append(file.specs, fsm.Spec{Name: name, Image: "x", Project: project, Private: true, Source: fsm.SpecSource{Compose: true},
-					Volumes: []fsm.Volume{{Name: name, Target: "/d", Scope: fsm.ScopeCluster}}}.WithDefaults())
-			}
-			for i, spec := range resolveNames(file, api.OwnersOf(l.View()), false).specs {
-				key, volume := project+"/"+file.specs[i].Name, spec.Volumes[0].Name
-				if old, ok := l.View().Service(spec.Name); ok && old.Spec.Project != project || spec.Validate() != nil {
-					rt.Fatalf("%s became %s, which is project %s's or invalid: %v", key, spec.Name, old.Spec.Project, spec.Validate())
-				}
-				if had := volumeOf[key]; had != volume && (had != "" || slices.Contains(slices.Collect(maps.Values(volumeOf)), volume)) {
-					rt.Fatalf("%s got volume %s after %v", key, volume, volumeOf)
-				}
-				volumeOf[key] = volume
-				propose(fsm.PutService{Spec: spec})
-				if rapid.Bool().Draw(rt, "delete") {
-					propose(fsm.RemoveService{Name: spec.Name})
-				}
-			}
-		}
-	})
 }

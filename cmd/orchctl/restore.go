@@ -268,3 +268,13 @@ func restoreService(ctx context.Context, c *api.Client, s, old fsm.Service) erro
 	}
 	return c.Scale(ctx, s.Name, s.Manual)
 }
+
+// warnOfTakeovers warns about services that restoring a snapshot takes over from another project.
+func (a *app) warnOfTakeovers(snapshot, cluster *fsm.State) {
+	owners := api.OwnersOf(cluster).Services
+	for _, sv := range snapshot.Services {
+		if owner := owners[sv.Name]; owner != "" && owner != sv.Spec.Project && !sv.Removing {
+			fmt.Fprintf(a.Stderr, "warning: this replaces service %s of project %s\n", sv.Name, owner)
+		}
+	}
+}

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) rollbackCommand() *cobra.Command {
@@ -38,13 +40,13 @@ has finished.`,
 				if err != nil || wait == 0 {
 					return err
 				}
-				return a.waitForRevisions(cmd.Context(), c, []*rolloutWatch{{service: r.Service, revision: r.Left + 1}}, wait)
+				return await.Revisions(cmd.Context(), &a.Session, c, []*await.Rollout{{Service: r.Service, Revision: r.Left + 1}}, wait)
 			})
 		},
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "Revision to roll back to (default: the latest good one that differs)")
 	cmd.Flags().StringVar(&why, "why", "by hand", "Reason to record in the history")
-	addWaitFlag(cmd, &wait, 0, "the rollback has finished")
+	await.AddFlag(cmd, &wait, 0, "the rollback has finished")
 	return cmd
 }
 
@@ -85,7 +87,7 @@ The service keeps its image, even if the tag now points to another. 'orchctl app
 		},
 	}
 	cmd.Flags().StringVar(&why, "why", "restart by hand", "Reason to record in the history")
-	addWaitFlag(cmd, &wait, 0, "all containers have been replaced")
+	await.AddFlag(cmd, &wait, 0, "all containers have been replaced")
 	return cmd
 }
 
@@ -99,7 +101,7 @@ func (a *app) waitForRestart(ctx context.Context, cmd *cobra.Command, c *api.Cli
 		}
 		revision = list[i].Revision
 	}
-	return a.waitForRevisions(cmd.Context(), c, []*rolloutWatch{{service: service, revision: revision}}, limit)
+	return await.Revisions(cmd.Context(), &a.Session, c, []*await.Rollout{{Service: service, Revision: revision}}, limit)
 }
 
 func (a *app) historyCommand() *cobra.Command {
@@ -129,5 +131,16 @@ func (a *app) historyCommand() *cobra.Command {
 				})
 			})
 		},
+	}
+}
+
+// responsesTable prints the responses of the revisions that have any, below the history.
+func responsesTable(w io.Writer, list []api.RevisionInfo) {
+	list = slices.DeleteFunc(slices.Clone(list), func(r api.RevisionInfo) bool { return r.Responses.New.Requests == 0 })
+	if len(list) > 0 {
+		fmt.Fprintln(w, "\nROLLOUT\tNEW VERSION\tOLD VERSION, IN THE SAME SECONDS")
+	}
+	for _, r := range list {
+		fmt.Fprintf(w, "revision %d\t%s\t%s\n", r.Revision, cli.DescribeResponses(r.Responses.New), cli.DescribeResponses(r.Responses.Old))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/cmd/orchctl/internal/apply"
 	"orch/fsm"
 )
 
@@ -65,7 +66,7 @@ func TestApplyNeedsConfirmationForChanges(t *testing.T) {
 		t.Errorf("again:\n%s", out)
 	}
 	out = mustRun(t, "apply", "-f", "two.yaml", "--force", "--yes", "-o", "json")
-	var plans []applyResult
+	var plans []apply.Result
 	if err := json.Unmarshal([]byte(out), &plans); err != nil || len(plans) != 1 || !plans[0].Applied || plans[0].Revision != 3 {
 		t.Errorf("with --force: %v\n%s", err, out)
 	}

@@ -89,3 +89,12 @@ func (a *app) scaleCommand() *cobra.Command {
 		},
 	}
 }
+
+// warnOfLostBackups prints which backups end when services are removed.
+func (a *app) warnOfLostBackups(ctx context.Context, c *api.Client, services ...string) error {
+	losses, err := c.BackupLosses(ctx, nil, services)
+	for _, loss := range losses {
+		fmt.Fprintln(a.Stderr, "warning:", loss)
+	}
+	return err
+}

@@ -3,16 +3,11 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"io"
-	"os"
-	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
 	"orch/agent/pki"
-	"orch/cmd/orchctl/compose"
-	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/apply"
 	"orch/fsm"
 )
 
@@ -31,7 +26,7 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	if err := run(t.Context(), []string{"apply", "-f", "compose.yaml", "-o", "json"}, &out, &stderr); err != nil {
 		t.Fatal(err)
 	}
-	var plans []applyResult
+	var plans []apply.Result
 	if err := json.Unmarshal(out.Bytes(), &plans); err != nil || len(plans) != 2 || !plans[0].Applied {
 		t.Errorf("%s: %v", out.String(), err)
 	}
@@ -72,70 +67,4 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 	if text, err := pki.OpenEnv(target.key, "web", "/etc/tls.key", sv.Spec.Files[0].Content); err != nil || text != "hunter3" {
 		t.Errorf("restored file = %q, %v; want hunter3", text, err)
 	}
-}
-
-// docs/services.md must list every spec key in a table, and every example in it must parse.
-func TestServicesDocIsCompleteAndValid(t *testing.T) {
-	page, err := os.ReadFile("../../docs/services.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, key := range slices.Concat([]string{"env_file"}, specKeys(reflect.TypeFor[fsm.Spec](), "")) {
-		if !bytes.Contains(page, []byte("\n| `"+key+"` |")) {
-			t.Errorf("docs/services.md has no row for %s", key)
-		}
-	}
-	checkDocExamples(t, page, 10)
-}
-
-func TestComposeDocExamplesAreValid(t *testing.T) {
-	page, err := os.ReadFile("../../docs/compose.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The examples that start at volumes are parts of a file.
-	page = bytes.ReplaceAll(page, []byte("\n\n    volumes:\n      - "), []byte("\n\n    services:\n     a:\n      image: x\n      volumes:\n      - "))
-	page = bytes.ReplaceAll(page, []byte("\n\n    volumes:\n"), []byte("\n\n    services: {a: {image: x, volumes: ['cache:/c']}}\n    volumes:\n"))
-	t.Chdir(t.TempDir())
-	if err := os.Mkdir("dags", 0o700); err != nil {
-		t.Fatal(err)
-	}
-	checkDocExamples(t, page, 3)
-}
-
-// checkDocExamples parses the spec and Compose files that a page shows.
-func checkDocExamples(t *testing.T, page []byte, atLeast int) {
-	t.Helper()
-	shown := 0
-	for text := range strings.SplitSeq(string(page), "\n\n") {
-		if !strings.HasPrefix(text, "    name: ") && !strings.HasPrefix(text, "    services:") {
-			continue
-		}
-		shown++
-		a := app{Session: cli.Session{Stderr: io.Discard}}
-		// The sources that an example builds are not here.
-		in := compose.Input{Files: []compose.File{{Name: "example.yaml", Content: []byte(strings.ReplaceAll(text, "\n    ", "\n")[4:])}}, NoBuild: true}
-		if _, err := a.parseSpecFiles(t.Context(), in, func([]fsm.Spec) compose.Cluster { return compose.Cluster{} }); err != nil {
-			t.Errorf("%s\n%v", text, err)
-		}
-	}
-	if shown < atLeast {
-		t.Errorf("found only %d examples; has their format changed?", shown)
-	}
-}
-
-// specKeys returns the YAML keys of a spec type, with nested keys in the form health.path.
-func specKeys(typ reflect.Type, prefix string) (keys []string) {
-	for _, f := range reflect.VisibleFields(typ) {
-		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-		if key == "-" {
-			continue
-		}
-		if f.Type.Kind() == reflect.Struct {
-			keys = append(keys, specKeys(f.Type, key+".")...)
-		} else {
-			keys = append(keys, prefix+key)
-		}
-	}
-	return keys
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 )
 
 func (a *app) volumeCommand() *cobra.Command {
@@ -114,7 +115,7 @@ This cannot be undone. With --node, only that node's directory is deleted, if it
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().StringVar(&node, "node", "", "Delete only this node's directory")
-	addWaitFlag(cmd, &wait, time.Minute, "all live nodes have deleted the volume")
+	await.AddFlag(cmd, &wait, time.Minute, "all live nodes have deleted the volume")
 	return cmd
 }
 
@@ -137,7 +138,7 @@ func (a *app) waitForRemoval(cmd *cobra.Command, c *api.Client, name string, rem
 		return a.PrintResult(volumeRemoval{name, nodesOf(removed)}, "volume %s is being removed; watch it with 'orchctl volume ls'", name)
 	}
 	var left []api.VolumeInfo
-	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
+	err := await.Volumes(cmd.Context(), &a.Session, c, wait, func(list []api.VolumeInfo) (string, error) {
 		left = slices.DeleteFunc(list, func(v api.VolumeInfo) bool {
 			return !slices.ContainsFunc(removed, func(old api.VolumeInfo) bool {
 				// An unchanged entry comes from a node that has not applied the removal yet.

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 )
 
@@ -88,7 +89,7 @@ content is kept for a day. --timeout does not apply to the upload.`,
 	}
 	cmd.Flags().StringVar(&options.Node, "node", "", "Import to this node instead of the volume's current node")
 	cmd.Flags().BoolVarP(&options.Replace, "yes", "y", false, "Replace the volume's existing data")
-	addWaitFlag(cmd, &wait, time.Minute, "the volume is ready, after the upload")
+	await.AddFlag(cmd, &wait, time.Minute, "the volume is ready, after the upload")
 	return cmd
 }
 
@@ -96,31 +97,11 @@ func (a *app) waitForImport(cmd *cobra.Command, c *api.Client, plan api.ImportPl
 	if wait == 0 {
 		return a.PrintResult(plan, "volume %s was uploaded to %s; 'orchctl volume ls' shows when it is ready", plan.Volume, plan.Node)
 	}
-	if err := a.waitUntilImported(cmd, c, plan, wait); err != nil {
+	if err := await.Imported(cmd.Context(), &a.Session, c, plan, wait); err != nil {
 		return err
 	}
 	if plan.Epoch == 0 {
 		return a.PrintResult(plan, "the new volume %s was imported and is ready on %s", plan.Volume, plan.Node)
 	}
 	return a.PrintResult(plan, "volume %s was imported and is ready on %s", plan.Volume, plan.Node)
-}
-
-func (a *app) waitUntilImported(cmd *cobra.Command, c *api.Client, plan api.ImportPlan, wait time.Duration) error {
-	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
-		switch v, listed := findVolume(list, plan.Volume); {
-		case !listed && plan.Epoch > 0:
-			return "", errRemovedMeanwhile
-		case v.Epoch <= plan.Epoch:
-			return "the node does not list it yet", nil
-		case v.Status == api.VolumeMissing:
-			return "", fmt.Errorf("%s could not put the data in place: see the log of its orchd", v.Node)
-		case v.Status != api.VolumeReady:
-			return v.Message, nil
-		}
-		return "", nil
-	})
-	if err != nil {
-		return fmt.Errorf("volume %s was uploaded, but is not ready: %w", plan.Volume, err)
-	}
-	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 )
 
 // backupResult is what `volume backup` prints as JSON.
@@ -41,7 +42,7 @@ scope replica means all its replicas. Ctrl-C only stops the waiting.`,
 			})
 		},
 	}
-	addWaitFlag(cmd, &wait, 6*time.Hour, "the copy and the backup are complete")
+	await.AddFlag(cmd, &wait, 6*time.Hour, "the copy and the backup are complete")
 	return cmd
 }
 
@@ -50,7 +51,7 @@ func (a *app) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req 
 	fetch := func(c *api.Client, ctx context.Context) ([]api.BackupProgress, error) {
 		return c.BackupProgress(ctx, name, req.After)
 	}
-	err := poll(cmd.Context(), a, c, wait, fetch, func(list []api.BackupProgress) (pending string, err error) {
+	err := await.Poll(cmd.Context(), &a.Session, c, wait, fetch, func(list []api.BackupProgress) (pending string, err error) {
 		result.Results = list
 		for _, p := range list {
 			prefix := ""

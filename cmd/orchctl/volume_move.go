@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 )
 
 // moveResult is what `volume move` prints as JSON.
@@ -53,7 +54,7 @@ directories.`,
 	}
 	cmd.Flags().BoolVar(&abandon, "abandon-data", false, "Discard the volume's data and use whatever NODE has")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt before abandoning data")
-	addWaitFlag(cmd, &wait, 6*time.Hour, "the volume is ready on NODE")
+	await.AddFlag(cmd, &wait, 6*time.Hour, "the volume is ready on NODE")
 	return cmd
 }
 
@@ -128,7 +129,7 @@ type moveWatch struct {
 // check returns what is still pending, or why the move has failed.
 func (m moveWatch) check(list []api.VolumeInfo) (pending string, err error) {
 	for _, name := range m.names {
-		v, ok := findVolume(list, name)
+		v, ok := await.FindVolume(list, name)
 		arrived := slices.Contains(v.Nodes(), m.plan.To) && (v.Epoch > m.plan.After || !m.abandoned)
 		switch {
 		case !ok:
@@ -154,8 +155,8 @@ func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wa
 	if wait == 0 { // nothing is copied, so the move is already complete
 		wait = a.Timeout
 	}
-	err := a.waitForVolumes(cmd, c, wait, func(list []api.VolumeInfo) (string, error) {
-		last, _ = findVolume(list, name)
+	err := await.Volumes(cmd.Context(), &a.Session, c, wait, func(list []api.VolumeInfo) (string, error) {
+		last, _ = await.FindVolume(list, name)
 		return watch.check(list)
 	})
 	switch result := (moveResult{watch.plan, true}); {

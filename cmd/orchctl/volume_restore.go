@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
@@ -63,7 +64,7 @@ The volume does not have to exist: a new cluster can restore from the repository
 	cmd.Flags().BoolVar(&stdout, "stdout", false, "Write the saved output of backup.dump to standard output")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "Cancel the restore that is in progress")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt before replacing data")
-	addWaitFlag(cmd, &wait, 6*time.Hour, "the restored volume is ready")
+	await.AddFlag(cmd, &wait, 6*time.Hour, "the restored volume is ready")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "stdout", "as")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "stdout", "node")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "from")
@@ -148,7 +149,7 @@ func (a *app) describeRestore(plan api.RestorePlan) {
 // waitForVolumeRestore waits until a restore has ended, and its node has put the data in place.
 func (a *app) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan api.RestorePlan, wait time.Duration) error {
 	deadline := time.Now().Add(wait)
-	err := pollUntil(cmd.Context(), a, c, deadline, wait, a.restoresWithStalls(plan), func(list []fsm.VolumeRestore) (string, error) {
+	err := await.PollUntil(cmd.Context(), &a.Session, c, deadline, wait, a.restoresWithStalls(plan), func(list []fsm.VolumeRestore) (string, error) {
 		i := slices.IndexFunc(list, func(r fsm.VolumeRestore) bool { return r.Request == plan.Request })
 		switch {
 		case i < 0:
@@ -165,7 +166,7 @@ func (a *app) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan api.R
 	}
 	fetch := func(c *api.Client, ctx context.Context) ([]api.VolumeInfo, error) { return c.Volumes(ctx, false) }
 	listed := map[string]bool{}
-	return pollUntil(cmd.Context(), a, c, deadline, wait, fetch, func(list []api.VolumeInfo) (string, error) {
+	return await.PollUntil(cmd.Context(), &a.Session, c, deadline, wait, fetch, func(list []api.VolumeInfo) (string, error) {
 		return checkRestored(plan, list, listed)
 	})
 }
@@ -174,7 +175,7 @@ func (a *app) waitForVolumeRestore(cmd *cobra.Command, c *api.Client, plan api.R
 // earlier list had.
 func checkRestored(plan api.RestorePlan, list []api.VolumeInfo, listed map[string]bool) (pending string, err error) {
 	for _, restored := range plan.Volumes {
-		v, _ := findVolume(list, restored.Key)
+		v, _ := await.FindVolume(list, restored.Key)
 		switch {
 		case !v.Recorded && listed[restored.Key]:
 			return "", fmt.Errorf("%s was removed meanwhile", restored.Key)

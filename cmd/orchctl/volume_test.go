@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/fsm"
 )
 
@@ -41,10 +42,10 @@ func TestVolumeListShowsAllScopesAndStatuses(t *testing.T) {
 	if err := json.Unmarshal([]byte(mustRun(t, "volume", "ls", "-o", "json")), &list); err != nil {
 		t.Fatal(err)
 	}
-	if data, _ := findVolume(list, "data"); data.Size == nil || *data.Size < 1<<20 || data.Status != api.VolumeReady {
+	if data, _ := await.FindVolume(list, "data"); data.Size == nil || *data.Size < 1<<20 || data.Status != api.VolumeReady {
 		t.Errorf("data = %+v, want it ready with at least 1 MiB", data)
 	}
-	if down, _ := findVolume(list, "log.2"); down.Size != nil || !down.NodeDown {
+	if down, _ := await.FindVolume(list, "log.2"); down.Size != nil || !down.NodeDown {
 		t.Errorf("log.2 = %+v, want its node down and no size", down)
 	}
 }

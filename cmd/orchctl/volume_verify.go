@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/fsm"
 )
 
@@ -42,7 +43,7 @@ standby copy is tested. This also happens once a day by itself.`,
 				fetch := func(c *api.Client, ctx context.Context) ([]api.VerificationInfo, error) {
 					return c.Verifications(ctx, name)
 				}
-				err = poll(cmd.Context(), a, c, wait, fetch, func(list []api.VerificationInfo) (string, error) {
+				err = await.Poll(cmd.Context(), &a.Session, c, wait, fetch, func(list []api.VerificationInfo) (string, error) {
 					return checkVerifications(requested, list)
 				})
 				if err != nil {
@@ -52,7 +53,7 @@ standby copy is tested. This also happens once a day by itself.`,
 			})
 		},
 	}
-	addWaitFlag(cmd, &wait, fsm.VerifyTimeout, "the verification has ended")
+	await.AddFlag(cmd, &wait, fsm.VerifyTimeout, "the verification has ended")
 	return cmd
 }
 

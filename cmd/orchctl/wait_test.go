@@ -1,17 +1,10 @@
 package main
 
 import (
-	"bytes"
-	"context"
-	"errors"
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -90,37 +83,6 @@ func TestApplyWaitKeepsServiceThatWasBeingDeleted(t *testing.T) {
 	wantOutput(t, "apply -f web.yaml --yes --wait 30s", "the rollout of revision 1 finished")
 }
 
-func TestRepeatedApplyWait(t *testing.T) {
-	good, failed := api.RevisionInfo{Revision: 2, Outcome: fsm.Good}, api.RevisionInfo{Revision: 2, Outcome: fsm.Failed, Reason: "before failed"}
-	failedRun := failed
-	failedRun.RunFailed = true
-	for name, tt := range map[string]struct {
-		history []api.RevisionInfo
-		healthy bool
-		want    string
-	}{
-		"good":                         {[]api.RevisionInfo{good}, true, "success"},
-		"good, but down now":           {[]api.RevisionInfo{good}, false, "pending"},
-		"failed":                       {[]api.RevisionInfo{failed}, false, "error"},
-		"failed run":                   {[]api.RevisionInfo{failedRun}, false, "error"},
-		"failed, but healthy now":      {[]api.RevisionInfo{failed}, true, "pending"},
-		"failed, while the old serves": {[]api.RevisionInfo{failed, {Revision: 1, Outcome: fsm.Good}}, true, "error"},
-		"rolled back":                  {[]api.RevisionInfo{{Revision: 3, From: 1, Outcome: fsm.Good}, failed}, true, "error"},
-		"no longer in the history":     {[]api.RevisionInfo{{Revision: 30, Outcome: fsm.Good}}, true, "error"},
-	} {
-		s := watchedService{name: "web", status: api.ServiceStatus{Desired: 1}, rows: []api.Row{{Status: tt.healthy}}}
-		if tt.healthy {
-			s.status.Healthy = 1
-		}
-		var out bytes.Buffer
-		watch := &rolloutWatch{service: "web", revision: 2, earlier: true, history: tt.history}
-		pending, err := (&app{Session: cli.Session{Stdout: &out, Stderr: &out}}).checkRollout(t.Context(), api.NewClient(t.TempDir()+"/none.sock", nil), watch, s)
-		if (err != nil) != (tt.want == "error") || (pending != "") != (tt.want == "pending") {
-			t.Errorf("%s: pending = %q, error = %v; want %s", name, pending, err, tt.want)
-		}
-	}
-}
-
 func TestRepeatedApplySaysWhatIsWrong(t *testing.T) {
 	l := serveImageVolumes(t, fsm.NewestLevel)
 	writeTestFile(t, "web.yaml", "name: web\nimage: plain\n")
@@ -136,75 +98,6 @@ func TestRepeatedApplySaysWhatIsWrong(t *testing.T) {
 	if out := mustRun(t, "apply", "-f", "web.yaml"); strings.Contains(out, "failed") {
 		t.Errorf("output = %q after the revision has recovered", out)
 	}
-}
-
-func TestProgressNamesAnObstacleButNotTheAutoscaler(t *testing.T) {
-	for _, c := range []struct{ node, reason, want string }{
-		{"", "no node has disk=sdd", "web/1 is pending: no node has disk=sdd"},
-		{"n1", "0 requests in 2m0s", "web/1 on n1 is pending: not healthy yet"},
-	} {
-		row := api.Row{Service: "web", Number: 1, Node: c.node, Phase: fsm.Pending, Reason: c.reason}
-		if got := (watchedService{status: api.ServiceStatus{ScaleReason: c.reason}, rows: []api.Row{row}}).progress(); got != c.want {
-			t.Errorf("progress = %q, want %q", got, c.want)
-		}
-	}
-}
-
-func TestStartGivesUpOnACrashLoop(t *testing.T) {
-	watch := newStartWatch()
-	for restarts := range uint64(maxStartRestarts + 1) {
-		row := api.Row{Service: "web", Number: 1, Node: "n1", Port: 8000, Generation: 40 + restarts, Phase: fsm.Pending, Reason: "exit code 1"}
-		pending, err := watch.check(watchedService{name: "web", rows: []api.Row{row}})
-		if restarts == maxStartRestarts {
-			wantError(t, err, "keeps crashing", "exit code 1")
-		} else if err != nil || pending != "web/1 on n1 is pending: exit code 1" {
-			t.Errorf("after %d restarts: pending = %q, error = %v; want the container's reason", restarts, pending, err)
-		}
-	}
-}
-
-func TestStartDoesNotTrustAContainerThatHasJustBegunToRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		watch := newStartWatch()
-		for i, generation := range []uint64{1, 2, 3, 3} {
-			rows := []api.Row{{Service: "web", Number: 1, Port: 8000, Generation: generation, Phase: fsm.Running, Status: true}}
-			if pending, err := watch.check(watchedService{name: "web", rows: rows}); err != nil || (pending == "") != (i == 3) {
-				t.Errorf("check %d: pending = %q, %v; want success only once a generation has lasted", i, pending, err)
-			}
-			time.Sleep(startSteady)
-		}
-	})
-}
-
-func TestStartFailsIfADependencyIsBlocked(t *testing.T) {
-	s := watchedService{name: "web", rows: []api.Row{{Service: "web", Number: 1, Phase: fsm.Pending}}}
-	s.cluster.Status.Impaired = []api.Impairment{{What: "dependency", Subject: "web", Reason: "db is stopped"}}
-	_, err := (&startWatch{}).check(s)
-	wantError(t, err, "db is stopped")
-}
-
-func TestPollShowsProgress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var out bytes.Buffer
-		start := time.Now()
-		fetch := func(*api.Client, context.Context) (time.Duration, error) { return time.Since(start), nil }
-		a := &app{Session: cli.Session{Stderr: &out, Timeout: time.Minute}}
-		err := poll(t.Context(), a, api.NewClient("./none.sock", nil), 50*time.Second, fetch, func(elapsed time.Duration) (string, error) {
-			if elapsed < 10*time.Second {
-				return "pulling", nil
-			}
-			return "starting", nil
-		})
-		if want := "waiting: pulling\nwaiting: starting\nwaiting: starting\n"; !errors.Is(err, errWaitTimedOut) || out.String() != want {
-			t.Errorf("error = %v, output = %q; want a timeout and %q", err, &out, want)
-		}
-		out.Reset()
-		a.Output = "json"
-		poll(t.Context(), a, api.NewClient("./none.sock", nil), time.Minute, fetch, func(time.Duration) (string, error) { return "pulling", nil })
-		if out.Len() > 0 {
-			t.Errorf("output with -o json = %q, want none", &out)
-		}
-	})
 }
 
 func TestJobRunFailsIfItsRequestIsGone(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/fsm"
 )
 
@@ -80,7 +81,7 @@ func (a *app) turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStat
 	if err != nil {
 		return last, err
 	}
-	for progress := a.newProgress(); ; progress.show(last.String()) {
+	for progress := await.NewProgress(&a.Session); ; progress.Show(last.String()) {
 		select {
 		case <-ctx.Done():
 			return last, fmt.Errorf("stopped waiting, but the nodes keep trying. %s", last)

@@ -60,3 +60,9 @@ func ServiceNames(s api.Status) (out []string) {
 	}
 	return out
 }
+
+// DescribeResponses summarizes the responses of one version during a rollout.
+func DescribeResponses(v api.VersionResponses) string {
+	share := 100 * float64(v.Failures) / float64(max(1, v.Requests))
+	return fmt.Sprintf("%d of %d failed (%.1f%%), mean latency %.1f ms", v.Failures, v.Requests, share, v.LatencyMS)
+}

@@ -12,14 +12,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"orch/agent/api"
 	"orch/agent/atomicfile"
 	"orch/agent/pki"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/fsm"
 )
 
 // Values of orchd's --engine flag.
@@ -43,7 +40,6 @@ const maxDevNodes = 9
 // devCluster is a development cluster: orchd processes on this machine, and their directory.
 type devCluster struct {
 	*cli.Session
-	deploy func(*cobra.Command, *api.Client, fsm.Spec) error
 	devLayout
 	nodes       int
 	engine      string

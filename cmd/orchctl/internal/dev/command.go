@@ -10,13 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/fsm"
 )
 
 // Command returns 'orchctl dev'.
-func Command(s *cli.Session, deploy func(*cobra.Command, *api.Client, fsm.Spec) error) *cobra.Command {
+func Command(s *cli.Session) *cobra.Command {
 	var dir string
 	var opts devOptions
 	// withCluster locates the development cluster and calls f with it.
@@ -29,7 +27,7 @@ func Command(s *cli.Session, deploy func(*cobra.Command, *api.Client, fsm.Spec) 
 		if err != nil {
 			return err
 		}
-		return f(&devCluster{Session: s, deploy: deploy, devLayout: layout})
+		return f(&devCluster{Session: s, devLayout: layout})
 	}
 	up := &cobra.Command{
 		Use: "up", Short: "Start a local cluster with the sample application", Args: cobra.NoArgs,

@@ -9,7 +9,7 @@ import (
 )
 
 // Command returns a command that explains that a development cluster needs Linux.
-func Command(*cli.Session, any) *cobra.Command {
+func Command(*cli.Session) *cobra.Command {
 	return &cobra.Command{
 		Use: "dev", Short: "Run a local development cluster (needs Linux)", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/apply"
 	"orch/fsm"
 )
 
@@ -47,7 +48,7 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 	if err := d.waitForSharedVolumes(ctx, first); err != nil {
 		return err
 	}
-	err = d.withNode(ctx, first, func(_ context.Context, c *api.Client) error { return d.deploy(cmd, c, acts) })
+	err = d.withNode(ctx, first, func(_ context.Context, c *api.Client) error { return apply.Quietly(cmd, *d.Session, c, acts) })
 	if errors.Is(err, fsm.ErrRouteTaken) { // the user has deployed their own service
 		d.printNote("acts was not deployed: " + err.Error())
 		d.routesTaken, err = true, nil

@@ -1,0 +1,153 @@
+package apply
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// apply uploads the local files and data, and then carries out the plans until one fails.
+func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports []compose.LocalDirectory) error {
+	err := uploadBundles(a.cmd.Context(), a.client, file.binds.Bundles, specs)
+	if err == nil {
+		err = a.importDirectories(imports, specs)
+	}
+	for _, i := range deletionsFirst(plans) {
+		if err == nil && !plans[i].Idle() {
+			err = a.applyPlan(specs, plans, i)
+		}
+	}
+	return errors.Join(err, a.startLateServices(plans))
+}
+
+// applyPlan carries out the i-th plan, and records the result in it.
+func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error) {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	p, done := &plans[i], "service %[1]s applied; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'\n"
+	if a.waits() || len(plans) > 1 {
+		done = "service %s applied\n"
+	}
+	if p.Dropped {
+		done = "service %s is draining\n"
+		err = a.client.Delete(ctx, p.Service)
+	} else {
+		o := api.ApplyOptions{Restart: a.force, Why: a.why, KeepProject: !a.clash.adopt,
+			Base: p.Base, Digest: p.Digest, Stopped: startsLate(specs, plans, i)}
+		err = a.client.Apply(ctx, specs[i], o)
+		p.createdStopped = o.Stopped && mayHaveSucceeded(err)
+	}
+	if err != nil {
+		return fmt.Errorf("service %s: %w", p.Service, err)
+	}
+	p.Applied = true
+	if a.Output != "json" {
+		fmt.Fprintf(a.Stdout, done, p.Service)
+	}
+	return nil
+}
+
+// uploadBundles uploads the archives that the specs refer to and the cluster lacks.
+func uploadBundles(ctx context.Context, c *api.Client, archives map[string][]byte, specs []fsm.Spec) error {
+	done := map[string]bool{}
+	for _, spec := range specs {
+		for _, b := range spec.Bundles {
+			if archives[b.Digest] == nil || done[b.Digest] {
+				continue
+			}
+			found, err := c.ReplicateBundle(ctx, b.Digest)
+			if err == nil && !found {
+				err = c.PutBundle(ctx, b.Digest, bytes.NewReader(archives[b.Digest]))
+			}
+			if err != nil {
+				return fmt.Errorf("service %s: upload the content of %s: %w", spec.Name, b.Target, err)
+			}
+			done[b.Digest] = true
+		}
+	}
+	return nil
+}
+
+// deletionsFirst returns the indexes of plans in the order in which they are carried out. Deletions
+// come first: the leader waits for a deleted service's containers before it starts another user
+// of its volume, so a renamed database never has two servers.
+func deletionsFirst(plans []Result) []int {
+	var deletions, others []int
+	for i, p := range plans {
+		if p.Dropped {
+			deletions = append(deletions, i)
+		} else {
+			others = append(others, i)
+		}
+	}
+	return append(deletions, others...)
+}
+
+// startsLate reports whether the i-th service of a file is new and must not start before a later
+// one has been applied. Its containers could otherwise get a port that the later one publishes, or
+// lack that one's aliases in /etc/hosts. Such a service is created stopped.
+func startsLate(specs []fsm.Spec, plans []Result, i int) bool {
+	for later := i + 1; later < len(specs) && plans[i].Base == 0; later++ {
+		if !plans[later].Idle() && (len(specs[later].Aliases) > 0 || specs[later].PublishesContainerPort()) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveSucceeded reports whether a request may have taken effect, given its error.
+func mayHaveSucceeded(err error) bool {
+	var refusal *api.Error
+	return !errors.As(err, &refusal) || errors.Is(err, api.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// startLateServices starts the services that were created stopped, even if the command has failed
+// or was interrupted since.
+func (a *applier) startLateServices(plans []Result) error {
+	var errs []error
+	for _, p := range plans {
+		if !p.createdStopped {
+			continue
+		}
+		startCtx, cancel := context.WithTimeout(context.WithoutCancel(a.cmd.Context()), a.Timeout)
+		if err := a.client.StartService(startCtx, p.Service); err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
+			errs = append(errs, fmt.Errorf("service %s was not started: %w; run 'orchctl start %[1]s'", p.Service, err))
+		}
+		cancel()
+	}
+	return errors.Join(errs...)
+}
+
+// printOutcome prints the plans as JSON, even after the error err, or else advice on watching the
+// rollouts. It returns the error of the command so far.
+func (a *applier) printOutcome(plans []Result, err error) error {
+	if err == nil {
+		err = uncheckedImagesError(plans)
+	}
+	if a.Output == "json" {
+		return errors.Join(a.Print(plans, nil), err)
+	}
+	if err == nil && !a.waits() && len(plans) > 1 && slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }) {
+		fmt.Fprintln(a.Stdout, "watch with 'orchctl ps' and 'orchctl status', and see each result with 'orchctl history SERVICE'")
+	}
+	return err
+}
+
+// uncheckedImagesError returns an error for each service whose only possible change is a new image,
+// if the look-up did not finish. Success would claim that the service runs what its tag points to.
+// The exception is a registry that is down, for which 'pull: missing' allows the cluster's image.
+func uncheckedImagesError(plans []Result) (err error) {
+	for _, p := range plans {
+		if p.ImageUnchecked && !p.RegistryDown && len(p.Changes) == 0 {
+			err = errors.Join(err, fmt.Errorf("service %s: could not check for a new image, so it keeps the one that it has: apply again or through another node, or set 'pull: never' if the nodes cannot reach its registry",
+				p.Service))
+		}
+	}
+	return err
+}

@@ -1,0 +1,84 @@
+package apply
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/cmd/orchctl/internal/cli"
+)
+
+const applyHelp = `Create or update the services in spec files or Docker Compose files.
+
+Without -f, apply reads what 'docker compose up' reads: the files in $COMPOSE_FILE, or else the
+nearest compose.yaml or docker-compose.yml and its override file. Several Compose files are
+merged in the order of -f. Of several spec files, all services are applied.
+
+The command first shows the plan for each container. New services are created immediately.
+Changes to running services need confirmation or --yes.
+
+Changes are applied as a rolling update: a container of the new revision is healthy before an
+old one is drained and replaced. A revision that does not become healthy is rolled back
+automatically. A service whose volume allows only one writer is stopped first, and the plan
+shows when that causes downtime.
+
+A Compose file is recognized by its services: key. Unsupported settings are reported with their
+line numbers. Use x-orch: in a Compose service to set orch spec keys.
+
+A service with build: is built by the docker command and pushed to the nodes. It is updated only
+if the image has changed. If it also has image:, that image is pulled if possible, unless it was
+built here before. A dry run builds nothing.
+
+If another project has a service or volume of the same name, apply asks whether to separate
+the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
+
+// applyFlags are the flags of apply.
+type applyFlags struct {
+	source                 fileFlags
+	clash                  clashFlags
+	why, dataFrom          string
+	yes, force, dry, prune bool
+	importData, startEmpty bool
+	waitLimit              time.Duration
+}
+
+// Command returns 'orchctl apply'.
+func Command(session *cli.Session) *cobra.Command {
+	var o applyFlags
+	cmd := &cobra.Command{
+		Use: "apply [-f FILE]...", Short: "Create or update services from a spec or Compose file", Args: suggestFileFlag,
+		SuggestFor: []string{"deploy", "up", "create", "update"},
+		Long:       applyHelp,
+		Example: `  orchctl apply
+  orchctl apply -f compose.yaml -f compose.prod.yaml --env-file prod.env
+  orchctl apply -f deploy/acts.yaml --yes --why 'release 7'
+  orchctl apply -f - < acts.yaml`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return (&applier{Session: session, applyFlags: o, cmd: cmd}).run()
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVarP(&o.yes, "yes", "y", false, "Do not prompt for confirmation")
+	f.BoolVar(&o.dry, "dry-run", false, "Show the plan without applying it")
+	f.BoolVar(&o.force, "force", false, "Replace all containers even if nothing changed, such as after rebuilding an image with the same tag")
+	f.BoolVar(&o.prune, "prune", false, "Remove the project's services that are no longer in the file")
+	f.DurationVar(&o.waitLimit, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
+	f.StringVar(&o.why, "why", "", "Reason to record in the history")
+	f.StringVar(&o.dataFrom, "data-from", "",
+		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
+	o.source.register(cmd)
+	o.clash.register(cmd)
+	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
+	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their mounted directories have data")
+	cmd.MarkFlagsMutuallyExclusive("import-data", "start-empty")
+	return cmd
+}
+
+// suggestFileFlag rejects arguments, which are probably a file name without -f.
+func suggestFileFlag(_ *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return fmt.Errorf("unexpected argument %q: to apply a file, run 'orchctl apply -f %[1]s'", args[0])
+	}
+	return nil
+}

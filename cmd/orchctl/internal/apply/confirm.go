@@ -1,0 +1,48 @@
+package apply
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// confirm shows the plans, and asks for confirmation if a running service changes. As JSON, the plans
+// are printed only with their outcome.
+func (a *applier) confirm(plans []Result) error {
+	if a.Output != "json" {
+		if err := a.printPlans(plans); err != nil {
+			return err
+		}
+		for _, p := range plans { // below all plans, where they are seen at the prompt
+			for _, loss := range p.BackupLosses {
+				fmt.Fprintln(a.Stdout, "warning:", loss)
+			}
+		}
+	}
+	return a.Confirm(a.cmd, a.dry || a.yes || !changesRunningService(plans), "Apply these changes?")
+}
+
+// changesRunningService reports whether any plan changes an existing service.
+func changesRunningService(plans []Result) bool {
+	return slices.ContainsFunc(plans, func(p Result) bool {
+		return p.Base != 0 && !p.Idle() && !onlyRelaxesDependencies(p.Plan) || p.pausesAnotherService() || len(p.BackupLosses) > 0
+	})
+}
+
+// onlyRelaxesDependencies reports whether a plan does no more than an unchanged Compose file with
+// required: false does at fsm.ProjectLevel. A script must be able to apply such a file as before.
+func onlyRelaxesDependencies(p api.Plan) bool {
+	return len(p.Changes) > 0 && !slices.ContainsFunc(p.Rows, func(r api.PlanRow) bool { return r.Action != "keep" && r.Action != "place" }) &&
+		!slices.ContainsFunc(p.Changes, func(c api.Change) bool {
+			nowOptional := strings.HasPrefix(c.Key, "depends_on.") && strings.Replace(c.To, fsm.OptionalSuffix, "", 1) == c.From
+			return !nowOptional && (c.Key != "health.ignore_after" || c.From != "")
+		})
+}
+
+// pausesAnotherService reports whether a plan takes a port from a service that is down meanwhile.
+func (r Result) pausesAnotherService() bool {
+	return slices.ContainsFunc(r.PortMoves, func(m api.PlanPortMove) bool { return m.Pause })
+}

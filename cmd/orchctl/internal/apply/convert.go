@@ -1,0 +1,168 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"orch/agent/api"
+	"orch/agent/specfile"
+	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
+)
+
+// specFile holds the services of a file, under the names that the file gives them.
+type specFile struct {
+	specs []fsm.Spec
+	// skipped names the services that a Compose file has but does not start.
+	skipped []string
+	// Only a Compose file has volumes that belong to its project, or that have no name.
+	ownVolumes []string
+	anonymous  []compose.AnonymousVolume
+	binds      compose.Binds
+
+	builds []compose.Build
+	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
+	unaskedPort80 string
+}
+
+// ownsVolume reports whether a volume belongs to the file's project alone.
+func (f specFile) ownsVolume(name string) bool {
+	return slices.Contains(f.ownVolumes, name) ||
+		slices.ContainsFunc(f.anonymous, func(a compose.AnonymousVolume) bool { return a.Volume.Name == name })
+}
+
+// convert returns what the files contain, and their specs with the names that they have in the cluster,
+// dependencies first. It connects only after it has found the files free of faults.
+func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, err error) {
+	if file, err = a.parseForCluster(in); err != nil {
+		return file, nil, err
+	}
+	if a.client, err = a.Connect(a.cmd.Context()); err != nil {
+		return file, nil, err
+	}
+	convertAgain := func() {
+		if file, err = a.parseForCluster(in); err == nil {
+			specs, err = a.nameSpecs(file, false)
+		}
+	}
+	adoptedByFlag := a.clash.adopt
+	specs, err = a.nameSpecs(file, !a.yes && !a.dry)
+	if err == nil && a.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
+		convertAgain() // the services that were adopted at the prompt are running, which changes their conversion
+	}
+	if err == nil && a.declinesPort80(file) {
+		in.DeclinePort80 = true
+		convertAgain()
+	}
+	if err == nil {
+		specs, err = orderByDependencies(specs)
+	}
+	return file, specs, err
+}
+
+// declinesPort80 asks in a terminal whether a new service may have port 80, which its file does not
+// ask for. Scripts go on, as they always have.
+func (a *applier) declinesPort80(file specFile) bool {
+	if file.unaskedPort80 == "" || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd) {
+		return false
+	}
+	return a.Confirm(a.cmd, false, fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? Otherwise only the file's ports are published.",
+		file.unaskedPort80)) != nil && a.cmd.Context().Err() == nil
+}
+
+// parseForCluster parses files for the cluster that they are applied to. Faults of the files are
+// reported even if the cluster cannot be reached.
+func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
+	var clusterErr error
+	parsed, err := a.parseSpecFiles(in, func(services []fsm.Spec) (cluster compose.Cluster) {
+		clusterErr = a.WithClient(a.cmd, func(ctx context.Context, c *api.Client) (err error) {
+			cluster, err = readComposeCluster(ctx, c, services, a.clash.adopt)
+			return err
+		})
+		return cluster
+	})
+	if err != nil {
+		return parsed, err
+	}
+	return parsed, clusterErr
+}
+
+// readComposeCluster returns the cluster's level, and the specs that applying the given services
+// would replace. A service of another project is only replaced by adopting it.
+func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec, adopt bool) (compose.Cluster, error) {
+	owners, err := readOwners(ctx, c)
+	if err != nil {
+		return compose.Cluster{}, err
+	}
+	// Older nodes do not report a level, and 0 would mean the newest.
+	cluster := compose.Cluster{Level: max(owners.Level, 1), Running: map[string]fsm.Spec{},
+		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS}
+	for i, named := range resolveNames(specFile{specs: services}, owners, adopt).specs {
+		if _, exists := owners.Services[named.Name]; !exists {
+			continue
+		}
+		spec, err := c.Spec(ctx, named.Name, 0)
+		switch {
+		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
+		case err != nil:
+			return compose.Cluster{}, fmt.Errorf("service %s: %w", named.Name, err)
+		default:
+			spec.DefaultsLevel = owners.DefaultsLevels[named.Name]
+			cluster.Running[services[i].Name] = spec
+		}
+	}
+	return cluster, nil
+}
+
+// parseSpecFiles parses native spec files, or merges Compose files. For Compose files it prints to
+// stderr how each service is exposed and which settings are ignored, unless all of them are running.
+func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) compose.Cluster) (specFile, error) {
+	ctx := a.cmd.Context()
+	if isCompose, err := in.IsCompose(); err != nil {
+		return specFile{}, err
+	} else if !isCompose {
+		return parseNativeFiles(in.Files)
+	}
+	running := 0
+	p, err := compose.ReadFiles(ctx, in, func(specs []fsm.Spec) compose.Cluster {
+		cluster := readCluster(specs)
+		running = len(cluster.Running)
+		return cluster
+	})
+	if override := in.UnreadOverrideFile(); override != "" {
+		fmt.Fprintf(a.Stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
+	}
+	if err != nil {
+		return specFile{}, err
+	}
+	a.report = newComposeReport(&p, in.Files)
+	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt
+		a.printReport(false)
+	}
+	for i := range p.Specs {
+		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
+	}
+	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
+		unaskedPort80: p.UnaskedPort80}, nil
+}
+
+// parseNativeFiles returns the services of all files, or the faults of all files.
+func parseNativeFiles(files []compose.File) (all specFile, err error) {
+	definedIn := map[string]string{}
+	for _, f := range files {
+		specs, fileErr := specfile.Parse(f.Name, f.Content)
+		err = errors.Join(err, fileErr)
+		for _, spec := range specs {
+			if first, ok := definedIn[spec.Name]; ok {
+				err = errors.Join(err, fmt.Errorf("%s: service %s is also defined in %s: only Compose files are merged", f.Name, spec.Name, first))
+			}
+			definedIn[spec.Name] = f.Name
+		}
+		all.specs = append(all.specs, specs...)
+	}
+	return all, err
+}

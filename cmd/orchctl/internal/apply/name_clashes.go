@@ -1,0 +1,197 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
+)
+
+// clashFlags select how apply resolves names that belong to another project.
+type clashFlags struct{ separate, adopt bool }
+
+func (f *clashFlags) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.separate, "separate", false, "Rename a service or volume to PROJECT-NAME if another project uses its name")
+	cmd.Flags().BoolVar(&f.adopt, "adopt", false, "Take over another project's services and volumes that have the names in this file")
+	cmd.MarkFlagsMutuallyExclusive("separate", "adopt")
+}
+
+// nameSpecs returns the specs of a file with their names in the cluster. If a name clashes and no
+// flag resolves it, it prompts if mayPrompt is set, and stores the user's decision as that flag.
+func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	owners, err := readOwners(ctx, a.client)
+	if err != nil {
+		return nil, err
+	}
+	named := resolveNames(file, owners, a.clash.adopt)
+	if len(named.clashes) > 0 && !a.clash.separate && !a.clash.adopt {
+		question := describeClashes(named, owners)
+		if !mayPrompt || !cli.StdinIsTerminal(a.cmd) {
+			return nil, fmt.Errorf("%snothing was done: choose with --separate or --adopt", question)
+		}
+		if a.clash, err = a.promptForClashChoice(question); err != nil {
+			return nil, err
+		}
+		named = resolveNames(file, owners, a.clash.adopt)
+	}
+	if a.clash.separate {
+		if err := checkSeparable(named, owners); err != nil {
+			return nil, err
+		}
+	}
+	for i, spec := range named.specs {
+		if first := slices.IndexFunc(named.specs, func(s fsm.Spec) bool { return s.Name == spec.Name }); first < i {
+			return nil, fmt.Errorf("services %s and %s would both be called %s in the cluster: rename one of them",
+				file.specs[first].Name, file.specs[i].Name, spec.Name)
+		}
+	}
+	for _, line := range slices.Concat(named.notes, describeNames(file, named, owners, a.clash.adopt)) {
+		fmt.Fprintln(a.Stderr, line)
+	}
+	return named.specs, nil
+}
+
+// readOwners returns the project that owns each name. Older nodes do not have that route, so the
+// result is then derived from their specs.
+func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
+	owners, err := c.Owners(ctx)
+	if !errors.Is(err, api.ErrNoRoute) {
+		return owners, err
+	}
+	status, err := c.Status(ctx)
+	if err != nil {
+		return owners, err
+	}
+	var state fsm.State
+	for _, name := range cli.ServiceNames(status) {
+		spec, err := c.Spec(ctx, name, 0)
+		switch {
+		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
+		case errors.Is(err, api.ErrNoRoute): // a release without projects
+			return api.Owners{}, nil
+		case err != nil:
+			return owners, fmt.Errorf("service %s: %w", name, err)
+		default:
+			state.Services = append(state.Services, fsm.Service{Name: name, Spec: spec})
+		}
+	}
+	return api.OwnersOf(&state), nil
+}
+
+func (a *applier) promptForClashChoice(question string) (clashFlags, error) {
+	fmt.Fprintf(a.Stderr, "%sType separate or adopt; anything else cancels: ", question)
+	var answer string
+	_, err := fmt.Fscanln(a.cmd.InOrStdin(), &answer)
+	answer = strings.TrimPrefix(answer, "--") // the question names the choices by their flags
+	choice := clashFlags{separate: strings.EqualFold(answer, "separate"), adopt: strings.EqualFold(answer, "adopt")}
+	if err != nil || choice == (clashFlags{}) {
+		return choice, errors.New("nothing was done")
+	}
+	return choice, nil
+}
+
+func (c nameClash) ownerText() string {
+	if c.project != "" && slices.Contains(c.owners, c.project) {
+		return "a separated " + c.kind + " of this project"
+	}
+	projects := slices.DeleteFunc(slices.Clone(c.owners), func(p string) bool { return p == "" })
+	if len(projects) == 0 {
+		return "an application without a project"
+	}
+	return "project " + strings.Join(projects, " and project ")
+}
+
+// describeClashes lists the clashes and what each choice would do.
+func describeClashes(named namedSpecs, owners api.Owners) string {
+	var text strings.Builder
+	var separate []string
+	separatedBefore := map[string]bool{}
+	text.WriteString("this file uses names that are taken:\n")
+	for _, c := range named.clashes {
+		fmt.Fprintf(&text, "  %s %s belongs to %s\n", c.kind, c.nameInCluster, c.ownerText())
+		separate = append(separate, c.kind+" "+c.separatedName)
+		for project, names := range owners.Separated {
+			if namesOfKind(names, c.kind)[c.nameInFile] != "" && project != c.project {
+				separatedBefore[project] = true
+			}
+		}
+	}
+	if err := checkSeparable(named, owners); err != nil {
+		fmt.Fprintf(&text, "--separate (a different application): %v\n", err)
+	} else {
+		fmt.Fprintf(&text, "--separate (a different application): creates %s. Its containers keep using the names in the file\n",
+			strings.Join(separate, ", "))
+	}
+	text.WriteString("--adopt (the same application under a new name): replaces those services and uses the data in those volumes\n")
+	for _, project := range slices.Sorted(maps.Keys(separatedBefore)) {
+		fmt.Fprintf(&text,
+			"if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n",
+			project)
+	}
+	return text.String()
+}
+
+// checkSeparable returns an error if the clashes cannot be resolved by separating.
+func checkSeparable(named namedSpecs, owners api.Owners) error {
+	for _, c := range named.clashes {
+		switch {
+		case c.project == "":
+			return fmt.Errorf("service %s has no project to be named after: add 'project: NAME' to it, or rename it", c.nameInFile)
+		case owners.Level < fsm.VolumeLevel:
+			return fmt.Errorf("separating projects requires state level %d: run 'orchctl upgrade' to see what is missing and 'orchctl upgrade --finish' to raise the level, or rename %s %s in the file",
+				fsm.VolumeLevel, c.kind, c.nameInFile)
+		}
+		// Volumes in native spec files keep their names, so two databases would share one
+		// directory.
+		for _, spec := range named.specs {
+			for _, v := range spec.Volumes {
+				if c.kind == kindService && spec.Name == c.separatedName && !spec.Source.Compose && slices.Contains(owners.Mounts[c.nameInCluster], v.Name) {
+					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file",
+						c.nameInCluster, c.separatedName, v.Name)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// describeNames lists what is adopted, and which names differ from those in the file.
+func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt bool) (lines []string) {
+	add := func(format string, args ...any) {
+		if line := fmt.Sprintf(format, args...); !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+	}
+	for i, spec := range named.specs {
+		if nameInFile := file.specs[i].Name; nameInFile != spec.Name {
+			add("service %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Name)
+		}
+		for _, nameInFile := range slices.Sorted(maps.Keys(spec.Separated.Volumes)) {
+			add("volume %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Separated.Volumes[nameInFile])
+		}
+	}
+	for _, c := range named.clashes {
+		if adopt {
+			add("adopting %s %s from %s", c.kind, c.nameInCluster, c.ownerText())
+			continue
+		}
+		for _, other := range slices.Sorted(maps.Keys(owners.Services)) {
+			inFile := slices.ContainsFunc(named.specs, func(s fsm.Spec) bool { return s.Name == other })
+			if c.kind == kindService && owners.Services[other] == c.project && !inFile {
+				add("service %s is not in this file: for it, %s means the other project's service until it is applied again",
+					other, c.nameInFile)
+			}
+		}
+	}
+	return lines
+}

@@ -1,0 +1,65 @@
+package apply
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// addNotes adds to the plans what follows from the file rather than from the cluster.
+func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuilds) {
+	describeBuilds(plans, specs, unbuilt, file.builds)
+	for i, spec := range specs {
+		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
+		noteUnreadDatabaseImage(&plans[i].Plan, spec)
+		noteStopFirst(&plans[i].Plan, spec)
+	}
+}
+
+// describeBuilds adds to the plans that were computed before the builds what they cannot know.
+func describeBuilds(plans []Result, specs []fsm.Spec, chosen imageBuilds, all []compose.Build) {
+	for i, spec := range specs {
+		p := &plans[i]
+		if chosen.makes(spec.Image) {
+			if p.Build = spec.Image; p.Missing { // the note ends with the advice to push it
+				p.Missing, p.Note = false, p.Note[:max(0, strings.LastIndex(p.Note, "; "))]
+			}
+			continue
+		}
+		if j := slices.IndexFunc(all, func(b compose.Build) bool { return buildMakes(b, spec.Image) }); j >= 0 && p.Missing && all[j].NoSource != "" {
+			p.Note += "; it cannot be built, because " + all[j].NoSource
+		}
+	}
+}
+
+// noteUnreadDatabaseImage warns of a new database without a volume. Its VOLUME would have been
+// reported or kept if the image could be read.
+func noteUnreadDatabaseImage(p *api.Plan, spec fsm.Spec) {
+	holdsData := func(target string) bool {
+		return !strings.Contains(target, "initdb") && !strings.HasPrefix(target, "/etc/")
+	}
+	if p.Base != 0 || p.ImageVolumes != nil || spec.RunOnce || !compose.IsStatefulImage(spec.Image) || slices.ContainsFunc(spec.Tmpfs, holdsData) ||
+		slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return holdsData(v.Target) }) ||
+		slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return holdsData(m.Target) }) {
+		return
+	}
+	p.Note = strings.TrimSuffix(fmt.Sprintf("the service has no volume, and %s could not be read to find its VOLUME, so its data is lost when it moves to another node: "+
+		"to keep it, mount a named volume at its data directory; %s", spec.Image, p.Note), "; ")
+}
+
+// noteStopFirst says that a new service is replaced stop-first because of its image. The plan of an
+// update shows that for each container.
+func noteStopFirst(p *api.Plan, spec fsm.Spec) {
+	if p.Base != 0 || !spec.Source.Compose || spec.RunOnce || spec.Rollout.Order != fsm.StopFirst || !compose.IsStatefulImage(spec.Image) {
+		return
+	}
+	note := "replaced stop-first, with a short pause, because its image keeps data"
+	if len(spec.Volumes) == 0 { // a volume usually requires that order anyway
+		note += " (to undo that, set x-orch: {rollout: {order: start-first}})"
+	}
+	p.Note = strings.TrimSuffix(note+"; "+p.Note, "; ")
+}

@@ -1,0 +1,208 @@
+package apply
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+)
+
+// The kinds of names that can clash.
+const (
+	kindService = "service"
+	kindVolume  = "volume"
+)
+
+// nameClash is a name in a file that belongs to another project.
+type nameClash struct {
+	kind          string
+	nameInFile    string   // in the file
+	nameInCluster string   // in the cluster; differs from plain if it was separated before
+	project       string   // of the file
+	owners        []string // "" means a service without a project
+	separatedName string   // the name that separating gives it
+}
+
+// namedSpecs are the specs of a file with the names that they have in the cluster.
+type namedSpecs struct {
+	specs   []fsm.Spec
+	clashes []nameClash
+	notes   []string
+}
+
+// nameResolver gives the services and volumes of one file their names in the cluster.
+type nameResolver struct {
+	namedSpecs
+	file     specFile
+	owners   api.Owners
+	adopt    bool
+	services map[string]map[string]string // separated services, by project
+	volumes  map[string]string            // the project's own volumes seen so far
+	inFile   map[string]bool              // names that are not available for separating
+}
+
+// resolveNames finds the name clashes of a file and resolves them all by adopting or by separating.
+func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
+	r := nameResolver{file: file, owners: owners, adopt: adopt,
+		services: map[string]map[string]string{}, volumes: map[string]string{}, inFile: map[string]bool{}}
+	for _, spec := range file.specs {
+		known := owners.Separated[spec.Project].With(fsm.Separated{Services: r.services[spec.Project]}).With(spec.Separated)
+		r.services[spec.Project] = map[string]string{}
+		maps.Copy(r.services[spec.Project], known.Services)
+		r.inFile[kindService+spec.Name] = true
+		for _, v := range spec.Volumes {
+			r.inFile[kindVolume+v.Name] = true
+		}
+	}
+	for _, spec := range file.specs {
+		nameInFile := spec.Name
+		spec.Name = r.serviceName(spec)
+		spec.Volumes = slices.Concat(spec.Volumes, r.anonymousVolumes(nameInFile, spec))
+		r.specs = append(r.specs, r.renameVolumes(spec))
+	}
+	for i, spec := range r.specs {
+		r.specs[i].Separated = spec.Separated.With(fsm.Separated{Services: r.services[spec.Project]})
+		r.specs[i].DependsOn = renameDependencies(spec.DependsOn, r.services[spec.Project])
+	}
+	return r.namedSpecs
+}
+
+func (r *nameResolver) serviceName(spec fsm.Spec) string {
+	separated := r.services[spec.Project]
+	nameInFile, name := spec.Name, cmp.Or(separated[spec.Name], spec.Name)
+	// The output of 'orchctl get' already has the cluster's names.
+	for _, key := range slices.Sorted(maps.Keys(spec.Separated.Services)) {
+		if spec.Separated.Services[key] == spec.Name {
+			nameInFile, name = key, spec.Name
+		}
+	}
+	owners := r.ownersOf(kindService, name)
+	// A native spec file may add 'project:' to a service that had none.
+	addsProject := !spec.Source.Compose && slices.Equal(owners, []string{""})
+	reserved := spec.Source.Compose && name == nameInFile && hasValue(separated, name)
+	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || addsProject) {
+		return name
+	}
+	resolved := r.resolveClash(nameClash{kind: kindService, nameInFile: nameInFile, nameInCluster: name, project: spec.Project,
+		owners: owners})
+	if resolved != name {
+		separated[nameInFile] = resolved
+	}
+	return resolved
+}
+
+// renameVolumes gives the project's own volumes in a spec their names in the cluster.
+func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
+	for i, v := range spec.Volumes {
+		if !r.file.ownsVolume(v.Name) {
+			continue
+		}
+		if r.volumes[v.Name] == "" {
+			r.volumes[v.Name] = r.volumeName(v.Name, spec.Project)
+		}
+		if name := r.volumes[v.Name]; name != v.Name {
+			spec.Volumes[i].Name = name
+			spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{v.Name: name}})
+		}
+	}
+	return spec
+}
+
+func (r *nameResolver) volumeName(nameInFile, project string) string {
+	separated := r.owners.Separated[project].Volumes
+	name := cmp.Or(separated[nameInFile], nameInFile)
+	owners := r.ownersOf(kindVolume, name)
+	reserved := name == nameInFile && hasValue(separated, name) // for another volume of this project
+	if !reserved && (len(owners) == 0 || slices.Contains(owners, project)) {
+		return name
+	}
+	return r.resolveClash(nameClash{kind: kindVolume, nameInFile: nameInFile, nameInCluster: name, project: project, owners: owners})
+}
+
+// anonymousVolumes returns the anonymous volumes that a service keeps: those that it already has,
+// or all of them if it is new. Below fsm.VolumeLevel, a new volume would hide the image's files at
+// its path.
+func (r *nameResolver) anonymousVolumes(nameInFile string, spec fsm.Spec) (kept []fsm.Volume) {
+	_, deployed := r.owners.Services[spec.Name]
+	for _, a := range r.file.anonymous {
+		name := cmp.Or(r.owners.Separated[spec.Project].Volumes[a.Volume.Name], a.Volume.Name)
+		switch {
+		case a.Service != nameInFile:
+		case deployed && slices.Contains(r.owners.Mounts[spec.Name], name):
+			kept = append(kept, a.Volume)
+		case !deployed && r.owners.Level >= fsm.VolumeLevel:
+			kept = append(kept, a.Volume)
+			r.notes = append(r.notes, fmt.Sprintf("%s: kept as a volume, so a new image does not update %s; remove the line if there is no data to keep", a.At, a.Volume.Target))
+		default:
+			r.notes = append(r.notes, a.At+": "+compose.AnonymousLost)
+		}
+	}
+	return kept
+}
+
+// ownersOf returns the projects that own a name. A separated name stays reserved for its project
+// even if nothing uses it.
+func (r *nameResolver) ownersOf(kind, name string) (owners []string) {
+	if project, ok := r.owners.Services[name]; ok && kind == kindService {
+		return []string{project}
+	}
+	if projects := r.owners.Volumes[name]; len(projects) > 0 && kind == kindVolume {
+		return projects
+	}
+	for _, project := range slices.Sorted(maps.Keys(r.owners.Separated)) {
+		if hasValue(namesOfKind(r.owners.Separated[project], kind), name) {
+			owners = append(owners, project)
+		}
+	}
+	return owners
+}
+
+func hasValue(names map[string]string, name string) bool {
+	return slices.Contains(slices.Collect(maps.Values(names)), name)
+}
+
+func namesOfKind(s fsm.Separated, kind string) map[string]string {
+	if kind == kindService {
+		return s.Services
+	}
+	return s.Volumes
+}
+
+// resolveClash records a clash and returns the name to use.
+func (r *nameResolver) resolveClash(c nameClash) string {
+	for attempt := 0; c.separatedName == ""; attempt++ {
+		if name := separatedName(c.project, c.nameInFile, attempt); !r.inFile[c.kind+name] && len(r.ownersOf(c.kind, name)) == 0 {
+			c.separatedName, r.inFile[c.kind+name] = name, true
+		}
+	}
+	r.clashes = append(r.clashes, c)
+	if r.adopt {
+		return c.nameInCluster
+	}
+	return c.separatedName
+}
+
+// maxNameLength is the maximum length of a service or volume name.
+const maxNameLength = 31
+
+// separatedName returns PROJECT-NAME. If that is too long, and from the second attempt on, the name
+// is shortened and ends with a hash.
+func separatedName(project, nameInFile string, attempt int) string {
+	prefix := strings.ReplaceAll(project, "_", "-")
+	if prefix == "" || prefix[0] < 'a' { // a name begins with a letter
+		prefix = "p" + prefix
+	}
+	if name := prefix + "-" + nameInFile; len(name) <= maxNameLength && attempt == 0 {
+		return name
+	}
+	hash := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%d", project, nameInFile, attempt))
+	const readable = maxNameLength - len("-123456")
+	name := fmt.Sprintf("%.*s-%s", max(8, readable-len(nameInFile)-1), prefix, nameInFile)
+	return fmt.Sprintf("%.*s-%.3x", readable, name, hash)
+}

@@ -1,0 +1,44 @@
+package apply
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
+)
+
+// planDeletions returns the plans for the services that --prune deletes. Like Compose's
+// --remove-orphans, it keeps the skipped services, which are still in the file.
+func (a *applier) planDeletions(specs []fsm.Spec, skipped []string) (plans []Result, err error) {
+	var inFile []string
+	for _, s := range specs {
+		inFile = append(inFile, s.Name)
+	}
+	for _, name := range skipped { // every spec has the separated names of its whole project
+		inFile = append(inFile, cmp.Or(specs[0].Separated.Services[name], name))
+	}
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	status, err := a.client.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range cli.ServiceNames(status) {
+		if slices.Contains(inFile, name) {
+			continue
+		}
+		spec, err := a.client.Spec(ctx, name, 0)
+		switch {
+		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
+		case err != nil:
+			return nil, fmt.Errorf("service %s: %w", name, err)
+		case spec.Project == specs[0].Project:
+			plans = append(plans, Result{Plan: api.Plan{Service: name, Changes: []api.Change{}, Rows: []api.PlanRow{}, Base: 1}, Dropped: true})
+		}
+	}
+	return plans, nil
+}

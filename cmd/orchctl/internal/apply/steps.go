@@ -1,0 +1,82 @@
+// Package apply implements 'orchctl apply', which turns spec files and Compose files into running
+// services. Start reading at applier.run. No service or volume changes before the confirmation.
+package apply
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
+)
+
+// applier is one run of the command.
+type applier struct {
+	*cli.Session
+	applyFlags
+	cmd    *cobra.Command
+	client *api.Client // set by convert
+	// report is held back until the plans show whether anything changes.
+	report composeReport
+}
+
+// run carries out the steps that docs/compose.md describes. Each is in the file of its name.
+func (a *applier) run() error {
+	input, err := a.load()
+	if err != nil {
+		return err
+	}
+	defer a.disconnect()
+	file, specs, err := a.convert(input)
+	if err != nil {
+		return err
+	}
+	defer a.printReport(false) // if a step fails before plan has printed it
+	volumes, err := a.check(file, specs)
+	if err != nil {
+		return err
+	}
+	draft, err := a.build(file, specs)
+	if err != nil {
+		return err
+	}
+	plans, imports, err := a.plan(file, specs, volumes, draft)
+	if err != nil {
+		return err
+	}
+	if err = a.confirm(plans); err == nil && !a.dry {
+		err = a.apply(file, specs, plans, imports)
+	}
+	if err = a.printOutcome(plans, err); err != nil || !a.waits() {
+		return err
+	}
+	return a.wait(specs, plans)
+}
+
+// Quietly applies a complete spec without a prompt and without output on stdout. It replaces a service
+// of that name in any project.
+func Quietly(cmd *cobra.Command, session cli.Session, c *api.Client, spec fsm.Spec) error {
+	session.Stdout = io.Discard
+	a := &applier{Session: &session, applyFlags: applyFlags{yes: true, clash: clashFlags{adopt: true}}, cmd: cmd, client: c}
+	specs := []fsm.Spec{spec}
+	draft, err := a.build(specFile{}, specs)
+	if err != nil {
+		return err
+	}
+	return a.printOutcome(draft.plans, a.apply(specFile{}, specs, draft.plans, nil))
+}
+
+// requestContext returns a context that expires after --timeout. Each request gets its own, so that
+// builds and prompts do not count.
+func (a *applier) requestContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(a.cmd.Context(), a.Timeout)
+}
+
+func (a *applier) disconnect() {
+	if a.client != nil {
+		a.client.Close()
+	}
+}

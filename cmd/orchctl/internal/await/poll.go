@@ -1,0 +1,113 @@
+// Package await polls the cluster until an operation has finished, and shows what is pending
+// meanwhile. A wait that ends early leaves the operation running.
+package await
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+)
+
+// PollInterval is short, because a script often has a service stopped while it waits.
+// It grows to maxPollInterval during a long wait.
+const (
+	PollInterval    = 100 * time.Millisecond
+	maxPollInterval = 500 * time.Millisecond
+)
+
+// A wait reports what is pending after progressInterval, and then whenever that changes, but not more
+// often. It repeats the same text after progressRepeat, because CI systems end a silent job.
+const (
+	progressInterval = 2 * time.Second
+	progressRepeat   = 30 * time.Second
+)
+
+// Progress prints what a command is waiting for.
+type Progress struct {
+	out     io.Writer
+	shown   string
+	shownAt time.Time
+}
+
+// NewProgress returns a progress report that writes to stderr.
+func NewProgress(session *cli.Session) *Progress {
+	if session.Output == "json" && !cli.IsTerminal(session.Stderr) { // a script may parse both streams together
+		return &Progress{out: io.Discard}
+	}
+	return &Progress{out: session.Stderr, shownAt: time.Now()}
+}
+
+// Show prints what is pending, unless it is too early for another line.
+func (p *Progress) Show(pending string) {
+	if since := time.Since(p.shownAt); pending != p.shown && since >= progressInterval || since >= progressRepeat {
+		fmt.Fprintln(p.out, "waiting:", pending)
+		p.shown, p.shownAt = pending, time.Now()
+	}
+}
+
+var errWaitTimedOut = errors.New("timed out")
+
+// AddFlag adds --wait to a command. Its help ends with until.
+func AddFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
+	cmd.Flags().DurationVar(wait, "wait", defaultWait, "How long to wait until "+until+" (0 to return immediately)")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if *wait < 0 {
+			return fmt.Errorf("--wait %s: expected a duration such as 10m, or 0", *wait)
+		}
+		return nil
+	}
+}
+
+// Poll calls fetch until check returns an error or reports nothing pending, and shows what is
+// pending on stderr. If the node stops responding, it retries, through another node of the context if
+// there is one.
+func Poll[T any](parent context.Context, session *cli.Session, c *api.Client, limit time.Duration,
+	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
+	return PollUntil(parent, session, c, time.Now().Add(limit), limit, fetch, check)
+}
+
+// PollUntil is Poll for a command that has already used a part of its limit.
+func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Client, deadline time.Time, limit time.Duration,
+	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
+	ctx, cancel := context.WithDeadline(parent, deadline)
+	defer cancel()
+	defer func() { c.Close() }()
+	pending, responding := "the node has not responded", true
+	progress, start := NewProgress(session), time.Now()
+	for {
+		attempt, cancelAttempt := context.WithTimeout(ctx, session.Timeout)
+		value, err := fetch(c, attempt)
+		cancelAttempt()
+		var refusal *api.Error
+		switch {
+		case err == nil:
+			if pending, err = check(value); err != nil || pending == "" {
+				return err
+			}
+			progress.Show(pending)
+		case errors.As(err, &refusal) && !errors.Is(err, api.ErrNotMember):
+			return err
+		case ctx.Err() == nil:
+			if pending = err.Error(); responding {
+				fmt.Fprintln(session.Stderr, "still waiting:", pending)
+			}
+			c = session.Reconnect(ctx, c)
+		}
+		responding = err == nil
+		select {
+		case <-time.After(min(PollInterval+time.Since(start)/20, maxPollInterval)):
+		case <-ctx.Done():
+			if parent.Err() != nil {
+				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
+			}
+			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)", errWaitTimedOut, limit, pending)
+		}
+	}
+}
