@@ -1,72 +1,57 @@
 package api
 
 import (
-	"context"
 	"errors"
-	"net/http"
-	"net/url"
 	"reflect"
 	"regexp"
 	"slices"
 
-	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
 // This file has what the client does for older nodes, and for clusters that have not finished an
 // upgrade, so that the same file works before and after it.
 
-// sendSpec posts a spec, and returns notes on what it had to omit. A Compose file that an earlier
-// release accepted keeps working during an upgrade, and so do the specs that orch ships.
-func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (notes []string, err error) {
-	noScopes, err := c.postSpec(ctx, path, spec, o, out)
-	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBadRequest) // an older node does not know the key
-	if refused && spec.Rollout.MaxErrors != "" {
-		if status, statusErr := c.Status(ctx); statusErr == nil && status.Upgrade.Level < fsm.TrafficLevel {
-			spec.Rollout.MaxErrors = ""
-			notes, err = c.sendSpec(ctx, path, spec, o, out)
-			return append(notes, maxErrorsIgnored), err
-		}
-	}
-	if plain := withoutOptions(spec); refused && spec.Source.Compose && !fsm.SameContainers(spec, plain) {
-		if status, statusErr := c.Status(ctx); statusErr == nil && status.Upgrade.Level < fsm.ContainerOptionsLevel {
-			notes = append(notes, optionsIgnored)
-			noScopes, err = c.postSpec(ctx, path, plain, o, out)
-		}
-	}
-	if noScopes {
-		notes = append(notes, scopesIgnored)
-	}
-	return notes, err
+// fallback is a spec without some keys, and the plan's notes on them.
+type fallback struct {
+	spec  fsm.Spec
+	notes []string
 }
 
-// postSpec sends a spec. If the cluster is too old for its scopes, it sends the spec again without
-// them and sets downgraded.
-func (c *Client) postSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (downgraded bool, err error) {
-	post := func(spec fsm.Spec) error {
-		q := o.query()
-		encodeSource(q, spec)
-		return c.call(ctx, http.MethodPost, path+"?"+q.Encode(), spec, out)
+// fallbacksFor returns what to send, in turn, to a cluster at a level that has refused spec. Each
+// omits more than the one before. A Compose file that an earlier release accepted keeps working, and
+// so do the specs that orch ships.
+func fallbacksFor(spec fsm.Spec, level int) (list []fallback) {
+	var notes []string
+	if level < fsm.VolumeLevel && (spec.HasScope(fsm.ScopeCluster) || spec.HasScope(fsm.ScopeNode)) {
+		spec, notes = withoutScopes(spec, level), []string{"scope is ignored because the cluster has not finished its upgrade: each node has its own directory. " + applyAgain}
+		list = append(list, fallback{spec, notes})
 	}
-	err = post(spec)
-	refused := errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBadRequest) // an older node does not know the key
-	if !refused || !spec.HasScope(fsm.ScopeCluster) && !spec.HasScope(fsm.ScopeNode) {
-		return false, err
+	if level < fsm.TrafficLevel && spec.Rollout.MaxErrors != "" {
+		spec.Rollout.MaxErrors, notes = "", append(notes, "rollout.max_errors is ignored because the cluster has not finished its upgrade. "+applyAgain)
+		list = append(list, fallback{spec, notes})
 	}
-	status, statusErr := c.Status(ctx)
-	if statusErr != nil || status.Upgrade.Level >= fsm.VolumeLevel {
-		return false, err
+	if level < fsm.ContainerOptionsLevel && spec.Source.Compose && hasOptions(spec) {
+		list = append(list, fallback{withoutOptions(spec), append([]string{optionsIgnored}, notes...)})
 	}
-	return true, post(withoutScopes(spec, status.Upgrade.Level))
+	return list
 }
 
-// maxErrorsIgnored is the plan's note on a spec that was sent without rollout.max_errors.
-const maxErrorsIgnored = "rollout.max_errors is ignored because the cluster has not finished its upgrade. " +
-	"Apply this file again after 'orchctl upgrade --finish'"
+const (
+	applyAgain     = "Apply this file again after 'orchctl upgrade --finish'"
+	optionsIgnored = "hostname, init, shm_size, ulimits and file modes are ignored because the cluster has not finished its upgrade. " + applyAgain
+)
 
-// optionsIgnored is the plan's note on a spec that went through withoutOptions.
-const optionsIgnored = "hostname, init, shm_size, ulimits and file modes are ignored because the cluster has not finished its upgrade. " +
-	"Apply this file again after 'orchctl upgrade --finish'"
+// mayBeTooNew reports whether err can mean that a spec has a key which the cluster lacks. An older
+// node does not know the key at all.
+func mayBeTooNew(err error) bool {
+	return errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBadRequest)
+}
+
+func hasOptions(spec fsm.Spec) bool {
+	return spec.Hostname != "" || spec.Init != nil || spec.ShmSize != "" || len(spec.Ulimits) > 0 ||
+		slices.ContainsFunc(spec.Files, func(f fsm.File) bool { return f.Mode != "" })
+}
 
 // withoutOptions removes the keys of a Compose file that earlier releases ignored.
 func withoutOptions(spec fsm.Spec) fsm.Spec {
@@ -80,10 +65,6 @@ func withoutOptions(spec fsm.Spec) fsm.Spec {
 // ifLostLevel is the level that introduced if_lost. Below it, no container waits for its volume.
 const ifLostLevel = 4
 
-// scopesIgnored is the plan's note on a spec that went through withoutScopes.
-const scopesIgnored = "scope is ignored because the cluster has not finished its upgrade: each node has its own directory. " +
-	"Apply this file again after 'orchctl upgrade --finish'"
-
 // withoutScopes returns the closest spec that a cluster below fsm.VolumeLevel accepts.
 func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 	spec.Volumes = slices.Clone(spec.Volumes)
@@ -96,41 +77,6 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 		}
 	}
 	return spec
-}
-
-// check posts specs to be checked together. An older node lacks the route, and finds nothing.
-func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Values, result any) error {
-	list := make([]checkedSpec, len(specs))
-	for i, spec := range specs {
-		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
-		spec.SecretArgs, spec.BasicAuth = nil, nil
-		spec.Rollout.MaxErrors = "" // an older node does not know the key
-		query := url.Values{}
-		encodeSource(query, spec)
-		list[i] = checkedSpec{spec, query.Encode()}
-	}
-	if err := c.call(ctx, http.MethodPost, "/v1/check?"+parameters.Encode(), list, result); !errors.Is(err, ErrNoRoute) {
-		return err
-	}
-	return nil
-}
-
-// encodeSource puts the source of a spec into the query, which an older node ignores. It would reject
-// a new key in the body.
-func encodeSource(q url.Values, spec fsm.Spec) {
-	if spec.Source.DefaultScale && spec.Scale.Max == plan.DefaultMax(spec) {
-		q.Set("default_scale", "1")
-	}
-	if spec.Source.Compose {
-		q.Set("compose", "1")
-	}
-	if spec.Source.DataFrom != "" {
-		q.Set("data_from", spec.Source.DataFrom)
-	}
-}
-
-func decodeSource(q url.Values) fsm.SpecSource {
-	return fsm.SpecSource{DefaultScale: q.Get("default_scale") == "1", Compose: q.Get("compose") == "1", DataFrom: q.Get("data_from")}
 }
 
 // reasonFieldRE matches the names of the fields that may quote a container. Others, such as the
