@@ -109,8 +109,7 @@ func (s *Server) repositoryView(ctx context.Context) (*fsm.State, error) {
 	case v.ClusterID == "":
 		return nil, ErrNotMember
 	case v.AtLevel() < fsm.BackupLevel:
-		return nil, fmt.Errorf("%w: backups need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
-			fsm.ErrLevel, fsm.BackupLevel, v.AtLevel())
+		return nil, levelError(v, "backups", fsm.BackupLevel)
 	default:
 		return v, nil
 	}
@@ -145,10 +144,7 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request) {
 		p, err = s.backend.Backups.Prepare(r.Context(), request)
 	}
 	if err == nil && !p.Missing {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.backend.Proposer.Propose(ctx, fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)})
-			return err
-		})
+		err = s.commitCommand(r.Context(), true, fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)})
 	}
 	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Missing: p.Missing, Password: p.Password, Notes: p.Notes}, err)
 }

@@ -160,7 +160,7 @@ func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {
 	}
 	c.By = s.callerName(r)
 	if err == nil {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.backend.Proposer.Propose(ctx, c); return err })
+		err = s.commitCommand(r.Context(), true, c)
 	}
 	var v *fsm.State
 	if err == nil {
@@ -200,10 +200,7 @@ func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, fsm.RemoveCertificate{Names: names, By: s.callerName(r)})
-		return err
-	})
+	err = s.commitCommand(r.Context(), true, fsm.RemoveCertificate{Names: names, By: s.callerName(r)})
 	reply(w, CertificateInfo{Names: names, State: "none"}, err)
 }
 
@@ -260,7 +257,7 @@ func (s *Server) setACME(w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil && body.Agree {
 		c.By, terms = s.callerName(r), ""
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error { _, err := s.backend.Proposer.Propose(ctx, c); return err })
+		err = s.commitCommand(r.Context(), true, c)
 	}
 	reply(w, ACMEInfo{Directory: c.ACME.Directory, Mail: c.ACME.Mail, Terms: terms, By: c.By}, err)
 }

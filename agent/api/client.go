@@ -54,13 +54,27 @@ func (c *Client) open(ctx context.Context, method, path string, body []byte) (io
 
 // send streams body, which may have any length, and returns the response body.
 func (c *Client) send(ctx context.Context, method, path string, body io.Reader) (io.ReadCloser, error) {
+	header := http.Header{}
+	if hopCount(ctx) > 0 {
+		header.Set(forwardedHeader, "1")
+	}
+	resp, err := c.request(ctx, method, path, header, body)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, decodeError(resp.StatusCode, readErrorBody(resp))
+	}
+	return resp.Body, nil
+}
+
+// request returns the node's response, whatever its status.
+func (c *Client) request(ctx context.Context, method, path string, header http.Header, body io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
 		return nil, fmt.Errorf("request to %s: %w", c.name, err)
 	}
-	if hopCount(ctx) > 0 {
-		req.Header.Set(forwardedHeader, "1")
-	}
+	req.Header = header
 	resp, err := c.http.Do(req)
 	switch {
 	case errors.Is(err, context.Canceled):
@@ -68,12 +82,14 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	case err != nil:
 		return nil, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	}
-	if resp.StatusCode != http.StatusOK {
-		defer resp.Body.Close()
-		b, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
-		return nil, decodeError(resp.StatusCode, b)
-	}
-	return resp.Body, nil
+	return resp, nil
+}
+
+// readErrorBody returns as much of a body as can be read, and closes it.
+func readErrorBody(resp *http.Response) []byte {
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+	return body
 }
 
 func (c *Client) call(ctx context.Context, method, path string, in, out any) error {
@@ -135,11 +151,6 @@ func (c *Client) Status(ctx context.Context) (s Status, err error) {
 // History returns the revisions of a service, newest first.
 func (c *Client) History(ctx context.Context, service string) (list []RevisionInfo, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/services/"+url.PathEscape(service)+"/revisions", nil, &list)
-}
-
-// Restart replaces every container of a service with a rolling update.
-func (c *Client) Restart(ctx context.Context, service, why string) error {
-	return c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/restart", map[string]string{"why": why}, nil)
 }
 
 // DrainNode moves all containers off a node.

@@ -35,23 +35,11 @@ func (o ApplyOptions) query() url.Values {
 	if o.Base != 0 {
 		v.Set("base", strconv.FormatUint(o.Base, 10))
 	}
-	if o.Stopped {
-		v.Set("stopped", "1")
-	}
-	if o.Restart {
-		v.Set("restart", "1")
-	}
-	if o.Shadowed {
-		v.Set("shadowed", "1")
-	}
-	if o.RoutesFreed {
-		v.Set("routes_freed", "1")
-	}
-	if o.KeepProject {
-		v.Set("keep_project", "1")
-	}
-	if o.KeepImage {
-		v.Set("keep_image", "1")
+	for name, on := range map[string]bool{"stopped": o.Stopped, "restart": o.Restart, "shadowed": o.Shadowed,
+		"routes_freed": o.RoutesFreed, "keep_project": o.KeepProject, "keep_image": o.KeepImage} {
+		if on {
+			v.Set(name, "1")
+		}
 	}
 	if o.Digest != "" {
 		v.Set("digest", o.Digest)

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"time"
 
 	"orch/fsm"
 )
@@ -82,10 +81,7 @@ func upgradeToPortStream(w http.ResponseWriter) (PortStream, error) {
 	if !ok {
 		return nil, errors.Join(errors.New("the connection does not support half-close"), conn.Close())
 	}
-	if err = conn.SetDeadline(time.Time{}); err == nil {
-		_, err = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+portProtocol+"\r\n\r\n")
-	}
-	if err != nil {
+	if err := switchProtocols(conn, portProtocol); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return stream, nil
@@ -97,24 +93,9 @@ func (c *Client) DialContainer(ctx context.Context, to ContainerPort) (PortStrea
 		"service": {to.Service}, "number": {strconv.Itoa(to.Number)},
 		"generation": {strconv.FormatUint(to.Generation, 10)}, "port": {strconv.Itoa(to.Port)},
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+"/v1/node/container-port?"+q.Encode(), nil)
-	if err != nil {
-		return nil, fmt.Errorf("request to %s: %w", c.name, err)
-	}
-	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", portProtocol)
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("%w from %s: %w", ErrUnreachable, c.name, err)
-	}
-	if stream, ok := resp.Body.(PortStream); ok && resp.StatusCode == http.StatusSwitchingProtocols {
-		return stream, nil
-	}
-	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
-	err = decodeError(resp.StatusCode, body)
+	stream, err := openStream[PortStream](ctx, c, "/v1/node/container-port?"+q.Encode(), portProtocol)
 	if remote := (*Error)(nil); errors.As(err, &remote) && remote.Code == codePortClosed {
 		return nil, ErrPortClosed
 	}
-	return nil, err
+	return stream, err
 }

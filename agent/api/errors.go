@@ -137,6 +137,12 @@ func badRequestf(format string, args ...any) error {
 	return &Error{"bad_request", fmt.Sprintf(format, args...)}
 }
 
+// levelError refuses a feature, named in the plural, that needs a higher state level.
+func levelError(v *fsm.State, feature string, level int) error {
+	return fmt.Errorf("%w: %s need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
+		fsm.ErrLevel, feature, level, v.AtLevel())
+}
+
 // toAPIError converts err to an error response and its HTTP status.
 func toAPIError(err error) (e *Error, status int) {
 	e, status, hint := &Error{"internal", userMessage(err)}, http.StatusInternalServerError, "see the orchd log on this node for details"

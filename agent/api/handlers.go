@@ -210,11 +210,7 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	result, err := s.backend.Prober.Probe(r.Context(), ref)
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	writeJSON(w, http.StatusOK, result)
+	reply(w, result, err)
 }
 
 func (s *Server) suspect(w http.ResponseWriter, r *http.Request) {

@@ -250,10 +250,7 @@ func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	for _, i := range unused {
-		if err := s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.backend.Proposer.Propose(ctx, fsm.DropImage{Key: i.Key, By: s.callerName(r)})
-			return err
-		}); err != nil {
+		if err := s.commitCommand(r.Context(), true, fsm.DropImage{Key: i.Key, By: s.callerName(r)}); err != nil {
 			writeError(w, err)
 			return
 		}

@@ -125,10 +125,7 @@ func (s *Server) runJob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := fsm.RequestJob{Service: sv.Name, Job: r.PathValue("job"), ID: strings.ToLower(rand.Text()), By: s.callerName(r)}
-	reply(w, JobRequest{c.ID}, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, c)
-		return err
-	}))
+	reply(w, JobRequest{c.ID}, s.commitCommand(r.Context(), true, c))
 }
 
 func (s *Server) jobLogs(w http.ResponseWriter, r *http.Request) {

@@ -109,10 +109,7 @@ func (s *Server) addNotifyTarget(w http.ResponseWriter, r *http.Request) {
 	s.backend.Proposer.CatchUp(r.Context())
 	c, secret, err := s.backend.Notifier.PrepareTarget(s.view(), request)
 	if c.By = s.callerName(r); err == nil {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.backend.Proposer.Propose(ctx, c)
-			return err
-		})
+		err = s.commitCommand(r.Context(), true, c)
 	}
 	reply(w, AddedNotifyTarget{Name: c.Name, Format: c.Format, SigningSecret: secret}, err)
 }
@@ -142,10 +139,7 @@ func (s *Server) testNotifyTarget(w http.ResponseWriter, r *http.Request) {
 	}
 	result := s.backend.Notifier.TestTarget(r.Context(), t)
 	if result.Error == "" && t.Failure.Count > 0 {
-		if err := s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.backend.Proposer.Propose(ctx, fsm.ReportDelivery{Name: t.Name, Created: t.Created, By: s.callerName(r)})
-			return err
-		}); err != nil {
+		if err := s.commitCommand(r.Context(), true, fsm.ReportDelivery{Name: t.Name, Created: t.Created, By: s.callerName(r)}); err != nil {
 			s.log.Warn("failed to record that a notification target works again", "target", t.Name, "reason", err)
 		}
 	}

@@ -51,10 +51,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	case sv.Newest().Retagged(sv.Spec, now.Image):
 		result.Note = fmt.Sprintf("the tag %s has moved to another image; the service keeps its image, and 'orchctl apply' deploys the new one", sv.Spec.Image)
 	}
-	reply(w, result, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, c)
-		return err
-	}))
+	reply(w, result, s.commitCommand(r.Context(), true, c))
 }
 
 // hasImage reports whether a service's newest revision has resolved that image name.
@@ -66,4 +63,10 @@ func hasImage(sv fsm.Service, name string) bool {
 // RestartService is Restart with the node's response.
 func (c *Client) RestartService(ctx context.Context, service, why string) (r Restarted, err error) {
 	return r, c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/restart", map[string]string{"why": why}, &r)
+}
+
+// Restart replaces every container of a service with a rolling update.
+func (c *Client) Restart(ctx context.Context, service, why string) error {
+	_, err := c.RestartService(ctx, service, why)
+	return err
 }

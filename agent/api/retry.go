@@ -59,6 +59,25 @@ func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Con
 	return err
 }
 
+// commitCommand commits one command. Set repeat if proposing it twice is safe.
+func (s *Server) commitCommand(ctx context.Context, repeat bool, c fsm.Command) error {
+	return s.commit(ctx, repeat, func(ctx context.Context, _ bool) error {
+		_, err := s.backend.Proposer.Propose(ctx, c)
+		return err
+	})
+}
+
+// commitRemoval commits a command that fails with errGone once it has been applied.
+func (s *Server) commitRemoval(ctx context.Context, c fsm.Command, errGone error) error {
+	return s.commit(ctx, true, func(ctx context.Context, maybeApplied bool) error {
+		_, err := s.backend.Proposer.Propose(ctx, c)
+		if maybeApplied && errors.Is(err, errGone) {
+			return nil // the previous attempt succeeded
+		}
+		return err
+	})
+}
+
 // retryIfStale calls decide, which builds a command from this node's state, and calls it again if
 // that state was out of date. The user did not supply the state, so a stale error would be useless
 // to them.
@@ -86,21 +105,12 @@ func (s *Server) commitWithFreshState(ctx context.Context, f func(context.Contex
 
 // proposeAndReply commits an idempotent command through the leader and writes the response.
 func (s *Server) proposeAndReply(w http.ResponseWriter, r *http.Request, c fsm.Command) {
-	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, c)
-		return err
-	}))
+	reply(w, struct{}{}, s.commitCommand(r.Context(), true, c))
 }
 
 func (s *Server) removeService(w http.ResponseWriter, r *http.Request) {
 	c := fsm.RemoveService{Name: r.PathValue("name"), By: s.callerName(r)}
-	reply(w, struct{}{}, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, c)
-		if maybeApplied && errors.Is(err, fsm.ErrNoSuchService) {
-			return nil // the previous attempt succeeded
-		}
-		return err
-	}))
+	reply(w, struct{}{}, s.commitRemoval(r.Context(), c, fsm.ErrNoSuchService))
 }
 
 // forwardedHeader marks a request that a node makes while handling another one.

@@ -45,8 +45,7 @@ func (s *Server) volumeBackupRoutes(anyRole, deploy func(string, http.HandlerFun
 // backupKeysOf returns the keys that are copied for a volume's name or a replica's key.
 func backupKeysOf(v *fsm.State, name string) ([]string, error) {
 	if v.AtLevel() < fsm.BackupLevel {
-		return nil, fmt.Errorf("%w: backups need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
-			fsm.ErrLevel, fsm.BackupLevel, v.AtLevel())
+		return nil, levelError(v, "backups", fsm.BackupLevel)
 	}
 	var keys []string
 	for _, r := range v.Volumes {
@@ -77,10 +76,7 @@ func (s *Server) requestBackup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	for i := 0; err == nil && i < len(keys); i++ {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.backend.Proposer.Propose(ctx, fsm.RequestStandby{Key: keys[i], By: s.callerName(r)})
-			return err
-		})
+		err = s.commitCommand(r.Context(), true, fsm.RequestStandby{Key: keys[i], By: s.callerName(r)})
 	}
 	reply(w, BackupRequest{keys, v.Applied}, err)
 }

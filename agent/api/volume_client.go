@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -82,22 +81,11 @@ func queryFlag(on bool) string {
 
 // volumeRequest is like send, for routes that older releases lack. It gives access to trailers.
 func (c *Client) volumeRequest(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
-	if err != nil {
-		return nil, fmt.Errorf("request to %s: %w", c.name, err)
+	resp, err := c.request(ctx, method, path, http.Header{"Te": {"trailers"}}, body)
+	if err != nil || resp.StatusCode == http.StatusOK {
+		return resp, err
 	}
-	req.Header.Set("TE", "trailers")
-	resp, err := c.http.Do(req)
-	switch {
-	case errors.Is(err, context.Canceled):
-		return nil, fmt.Errorf("request to %s: %w", c.name, err)
-	case err != nil:
-		return nil, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
-	case resp.StatusCode == http.StatusOK:
-		return resp, nil
-	}
-	defer resp.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
+	text := readErrorBody(resp)
 	if resp.StatusCode == http.StatusNotFound && !json.Valid(text) {
 		return nil, fmt.Errorf("the orchd at %s is too old for volume commands, stop and start: install this release on every node, then run 'orchctl upgrade --finish'", c.name)
 	}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 
@@ -41,9 +40,6 @@ func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, abandon bool
 		}
 		// A repeated move is recognized, but would start again if the first had failed in the
 		// meantime.
-		return s.commit(r.Context(), !abandon, func(ctx context.Context, _ bool) error {
-			_, err := s.backend.Proposer.Propose(ctx, c)
-			return err
-		})
+		return s.commitCommand(r.Context(), !abandon, c)
 	}))
 }

@@ -2,13 +2,11 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
 	"strconv"
-	"time"
 )
 
 // CopyRequest asks the owner of a volume for one round of a move or a standby copy.
@@ -63,10 +61,7 @@ func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	if conn.SetDeadline(time.Time{}) != nil {
-		return
-	}
-	if _, err := io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+copyProtocol+"\r\n\r\n"); err == nil {
+	if switchProtocols(conn, copyProtocol) == nil {
 		send(r.Context(), conn)
 	}
 }
@@ -84,20 +79,5 @@ func (c *Client) OpenCopy(ctx context.Context, round CopyRequest) (io.ReadWriteC
 	if round.Final {
 		q.Set("final", "1")
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+"/v1/node/volume-copy?"+q.Encode(), nil)
-	if err != nil {
-		return nil, fmt.Errorf("request to %s: %w", c.name, err)
-	}
-	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", copyProtocol)
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("%w from %s: %w", ErrUnreachable, c.name, err)
-	}
-	if stream, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
-		return stream, nil
-	}
-	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
-	return nil, decodeError(resp.StatusCode, body)
+	return openStream[io.ReadWriteCloser](ctx, c, "/v1/node/volume-copy?"+q.Encode(), copyProtocol)
 }

@@ -58,8 +58,7 @@ func (s *Server) restoreView(ctx context.Context, key, node string) (*fsm.State,
 	case err != nil:
 		return nil, err
 	case v.AtLevel() < fsm.BackupLevel:
-		return nil, fmt.Errorf("%w: restores need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
-			fsm.ErrLevel, fsm.BackupLevel, v.AtLevel())
+		return nil, levelError(v, "restores", fsm.BackupLevel)
 	case s.backend.Restores.Now == nil:
 		return nil, errNoVolumeAccess
 	}
@@ -94,10 +93,7 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 		return p, fmt.Errorf("%w: volume %s, its node or its copies have changed since the plan was shown, so nothing was done: run the command again", fsm.ErrStale, key)
 	}
 	p.Request = rand.Text()
-	return p, s.commit(ctx, true, func(ctx context.Context, _ bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by})
-		return err
-	})
+	return p, s.commitCommand(ctx, true, fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by})
 }
 
 // cancelRestore responds with the restore that it has ended.
@@ -113,10 +109,7 @@ func (s *Server) cancelRestore(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: volume %s is not being restored; for a restore with --as, give the new name", fsm.ErrVolumeConflict, key))
 		return
 	}
-	reply(w, restore, s.commit(r.Context(), false, func(ctx context.Context, _ bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, fsm.AbortRestore{ID: restore.ID, Reason: "it was cancelled", By: s.callerName(r)})
-		return err
-	}))
+	reply(w, restore, s.commitCommand(r.Context(), false, fsm.AbortRestore{ID: restore.ID, Reason: "it was cancelled", By: s.callerName(r)}))
 }
 
 // sendDump streams the output of backup.dump. With dry=1 it responds with the plan that names it.

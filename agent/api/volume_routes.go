@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -33,8 +32,7 @@ func requireVolumeLevel(v *fsm.State) error {
 	case v.ClusterID == "":
 		return ErrNotMember
 	case v.AtLevel() < fsm.VolumeLevel:
-		return fmt.Errorf("%w: volume commands, stop and start need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
-			fsm.ErrLevel, fsm.VolumeLevel, v.AtLevel())
+		return levelError(v, "volume commands, stop and start", fsm.VolumeLevel)
 	}
 	return nil
 }
@@ -95,11 +93,5 @@ func (s *Server) removeVolume(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusOK, list)
 		return
 	}
-	reply(w, list, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, c)
-		if maybeApplied && errors.Is(err, fsm.ErrNoSuchVolume) {
-			return nil // the previous attempt succeeded
-		}
-		return err
-	}))
+	reply(w, list, s.commitRemoval(r.Context(), c, fsm.ErrNoSuchVolume))
 }

@@ -68,10 +68,7 @@ func (s *Server) verifyVolume(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	for i := 0; i < len(list) && err == nil; i++ {
-		err = s.commit(r.Context(), true, func(ctx context.Context, _ bool) error {
-			_, err := s.backend.Proposer.Propose(ctx, fsm.RequestVerification{Key: list[i].Volume, By: s.callerName(r)})
-			return err
-		})
+		err = s.commitCommand(r.Context(), true, fsm.RequestVerification{Key: list[i].Volume, By: s.callerName(r)})
 	}
 	reply(w, list, err)
 }
