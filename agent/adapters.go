@@ -13,6 +13,7 @@ import (
 	"orch/agent/consensus"
 	"orch/agent/control"
 	"orch/agent/engine"
+	"orch/agent/internal/exec"
 	"orch/agent/volumes"
 	"orch/agent/worker"
 	"orch/fsm"
@@ -72,7 +73,7 @@ func newDocker(c Config) (containerEngine, error) {
 type workerEngineAdapter struct{ containerEngine }
 
 func (e workerEngineAdapter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	c, err := e.containerEngine.Run(ctx, engineSpec(s))
+	c, err := e.containerEngine.Run(ctx, exec.EngineSpec(s))
 	return workerContainer(c), err
 }
 
@@ -99,32 +100,8 @@ func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec
 		return nil
 	}
 	return func(ctx context.Context, name string, s worker.Spec) error {
-		return docker.CreateSpare(ctx, name, engineSpec(s))
+		return docker.CreateSpare(ctx, name, exec.EngineSpec(s))
 	}
-}
-
-func engineSpec(s worker.Spec) engine.Spec {
-	spec := engine.Spec{
-		Name: s.Name, Image: s.Image, ImageID: s.ImageID, Labels: s.Labels, Env: s.Env, Entrypoint: s.Entrypoint, Command: s.Command,
-		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable, Capabilities: s.Capabilities,
-		HostIP: s.HostIP, HostPort: s.HostPort, ContainerPort: s.ContainerPort, Unpublished: s.Unpublished,
-		MemoryBytes: s.MemoryBytes, NanoCPUs: s.NanoCPUs, PidsLimit: s.PidsLimit,
-		DNS: s.DNS, Search: s.Search, Hosts: s.Hosts, User: s.User, LogMaxSize: s.LogMaxSize, LogMaxFiles: s.LogMaxFiles,
-		WaitForSlot: s.WaitForSlot, StartWhenPortFree: s.StartWhenPortFree,
-		Hostname: s.Hostname, Init: s.Init, InitOptional: s.InitOptional, ShmBytes: s.ShmBytes, Ulimits: map[string]engine.Ulimit{},
-		SwapBytes: s.SwapBytes, TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
-		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.Groups, Sysctls: s.Sysctls, NoNetwork: s.NoNetwork,
-	}
-	for name, limit := range s.Ulimits {
-		spec.Ulimits[name] = engine.Ulimit(limit)
-	}
-	for _, f := range s.OwnedFiles {
-		spec.OwnedFiles = append(spec.OwnedFiles, engine.OwnedFile(f))
-	}
-	for _, m := range s.Mounts {
-		spec.Mounts = append(spec.Mounts, engine.Mount(m))
-	}
-	return spec
 }
 
 func workerContainer(c engine.Container) worker.Container { return worker.Container(c) }
@@ -155,28 +132,6 @@ func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]strin
 		}
 	}()
 	return out
-}
-
-// healthCommandRunner returns a function that runs health check commands in this node's containers.
-// Without a command, it runs the image's HEALTHCHECK.
-func healthCommandRunner(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container, []string) (control.ExecResult, error) {
-	return func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
-		name := worker.Name(clusterID(), row)
-		if docker, ok := eng.(*engine.Docker); ok && len(command) == 0 {
-			var err error
-			if command, err = docker.HealthCommand(ctx, name); err != nil {
-				return control.ExecResult{}, err
-			}
-		}
-		if len(command) == 0 {
-			return control.ExecResult{}, control.ErrNoHealthCommand
-		}
-		result, err := eng.Exec(ctx, name, command)
-		if err != nil && !errors.Is(err, engine.ErrUnavailable) && !errors.Is(err, engine.ErrNotFound) {
-			result, err = engine.ExecResult{Code: 1, Output: err.Error()}, nil // the container is paused or exiting
-		}
-		return control.ExecResult(result), err
-	}
 }
 
 func classifyEngineError(err error) worker.Cause {
@@ -211,4 +166,15 @@ type leaderOnlyProposer struct{ *cluster.Proposer }
 
 func (l leaderOnlyProposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return l.ProposeHere(ctx, c)
+}
+
+// workerPauser adapts an engine to worker.Pauser.
+type workerPauser struct{ containerEngine }
+
+func (e workerPauser) VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) (found []worker.VolumeUser, err error) {
+	users, err := e.containerEngine.VolumeUsers(ctx, labels, dirs)
+	for _, user := range users {
+		found = append(found, worker.VolumeUser(user))
+	}
+	return found, err
 }

@@ -1,6 +1,12 @@
 package agent
 
-import "net"
+import (
+	"net"
+	"net/netip"
+
+	"orch/agent/dns"
+	"orch/agent/internal/network"
+)
 
 // addrAuto makes a node detect its own address.
 const addrAuto = "auto"
@@ -26,5 +32,49 @@ func (c Config) validateAdvertiseAddr(report func(flag, value, want string)) {
 	ip := net.ParseIP(c.AdvertiseAddr)
 	if c.AdvertiseAddr != "" && (!ip.IsGlobalUnicast() || (ip.To4() == nil) != (net.ParseIP(c.Addr).To4() == nil)) {
 		report("advertise-addr", c.AdvertiseAddr, "expected the IP address that NAT maps to --addr, of the same IP version")
+	}
+}
+
+// validateDNSFailover checks the flags for DNS failover.
+func (c Config) validateDNSFailover(report func(flag, value, want string)) {
+	for _, a := range c.PublicAddrs {
+		if ip, err := netip.ParseAddr(a); err != nil || ip.IsUnspecified() {
+			report("public-addr", a, "expected an IP address at which clients reach this node")
+		}
+	}
+	given := c.DNSName != "" || c.DNSServer != "" || c.DNSKey != ""
+	for _, f := range []struct{ flag, value, want string }{
+		{"dns-name", c.DNSName, "expected the cluster's public name, for example acts.example.com"},
+		{"dns-server", c.DNSServer, "expected the DNS server that accepts updates for --dns-name, as IP or IP:PORT"},
+		{"dns-key", c.DNSKey, "expected the file with the key that signs the updates"},
+	} {
+		if given && f.value == "" {
+			report(f.flag, f.value, f.want)
+		}
+	}
+	if c.DNSName != "" {
+		if _, err := dns.New(c.DNSName, c.DNSServer, c.DNSKey); err != nil {
+			report("dns-name", c.DNSName, "expected a name like acts.example.com")
+		}
+	}
+}
+
+// clientAddrs returns the addresses at which clients reach this node.
+func (c Config) clientAddrs() []string {
+	if len(c.PublicAddrs) > 0 {
+		return c.PublicAddrs
+	}
+	if c.AdvertiseAddr != "" {
+		return []string{c.AdvertiseAddr}
+	}
+	return []string{c.Addr}
+}
+
+func (c Config) networkConfig() network.Config {
+	return network.Config{
+		NodeID: c.NodeID, Addr: c.Addr, DataDir: c.DataDir, ProxyAddr: c.ProxyAddr, TLSAddr: c.Requests.TLSAddr,
+		APIAddr: c.APIAddr, RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, MetricsAddr: c.MetricsAddr,
+		Docker: c.Engine == "docker", HasTLSFiles: c.Requests.TLSCert != "", FirewallOff: c.Firewall == firewallOff,
+		AllowMetadata: c.AllowMetadata, Logger: c.Logger.With("node", c.NodeID),
 	}
 }

@@ -7,17 +7,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"orch/agent/api"
 	"orch/agent/restic"
-	"orch/agent/volumes"
-	"orch/fsm"
 	"orch/scripts/testutil"
 )
 
@@ -85,55 +81,6 @@ func TestFullRepositoryLosesOnlyExpiredBackups(t *testing.T) {
 	node.wantRestored(node.restoreVolume(api.RestoreRequest{From: newest, As: "old"}))
 }
 
-func TestExpiryCountsFromTheNewestGoodBackup(t *testing.T) {
-	backup := func(id string, series, copyID uint64) restic.Snapshot {
-		return restic.Snapshot{ID: id, Key: "db", Cluster: "c1", Series: series, Copy: copyID, At: time.Unix(int64(copyID), 0)}
-	}
-	all := []restic.Snapshot{backup("unreported", 1, 5), backup("twin", 1, 4), backup("d", 1, 4), backup("c", 1, 3), backup("foreign", 9, 3), backup("b", 1, 2), backup("a", 1, 1)}
-	for name, c := range map[string]struct {
-		list      []restic.Snapshot
-		restoring string
-		want      []string
-	}{
-		"all are readable":      {list: all, want: []string{"twin", "b", "a"}},
-		"the newest is damaged": {list: slices.Delete(slices.Clone(all), 2, 3), want: []string{"a"}},
-		"none is known as good": {list: all[:2]},
-		"one is being restored": {list: all, restoring: "b", want: []string{"twin", "a"}},
-	} {
-		v := &fsm.State{
-			ClusterID: "c1",
-			Services:  []fsm.Service{{Name: "db", Spec: fsm.Spec{Volumes: []fsm.Volume{{Name: "db", Backup: &fsm.Backup{Keep: "2"}}}}}},
-			Backups:   []fsm.BackupRecord{{Key: "db", History: fsm.BackupHistory{Series: 1, Newest: fsm.StoredBackup{ID: "d", Copy: 4}}}},
-			Restores:  []fsm.VolumeRestore{{ID: 1, Phase: fsm.RestoreStaging, Volumes: []fsm.RestoredVolume{{Key: "old", From: fsm.RestoreSource{Backup: c.restoring}}}}},
-		}
-		if got := expiredBackups(v, "db", restic.Inventory{Backups: c.list}, newestGoodBackup(v, "db", c.list)); !slices.Equal(got, c.want) {
-			t.Errorf("%s: expired = %v, want %v", name, got, c.want)
-		}
-	}
-}
-
-func TestOnlyARequestedCopyEndsTheRetryDelay(t *testing.T) {
-	repository, now := fsm.BackupRepository{ID: "r1"}, time.Unix(1e9, 0)
-	for name, c := range map[string]struct {
-		copyID, requestedAt uint64
-		requested           string
-		starts              bool
-	}{
-		"a scheduled copy":            {copyID: 20, requestedAt: 5, requested: "db"},
-		"a request without its copy":  {copyID: 20, requestedAt: 21, requested: "db"},
-		"a request of another volume": {copyID: 20, requestedAt: 15, requested: "web"},
-		"a requested copy":            {copyID: 20, requestedAt: 15, requested: "db", starts: true},
-	} {
-		v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{{Key: "db", Standby: fsm.StandbyCopy{ID: c.copyID, Node: "n1"}}},
-			Events: []fsm.Event{{Index: c.requestedAt, Kind: "backup-requested", Reason: c.requested}}}
-		u := &backupUploader{nodeVolumes: &nodeVolumes{store: volumes.Store{Node: "n1"}},
-			uploads: map[string]*upload{"db": {repository: repository, began: 10, retryAt: now.Add(maxUploadRetry)}}}
-		if keys := u.plan(v, now); (len(keys) > 0) != c.starts {
-			t.Errorf("%s: starts %v, want a start: %t", name, keys, c.starts)
-		}
-	}
-}
-
 func TestDamageAndChangedFilesAreReported(t *testing.T) {
 	t.Parallel()
 	request, node := existingRepository(t), startCluster(t, "n1")[0]
@@ -167,32 +114,5 @@ func TestDamageAndChangedFilesAreReported(t *testing.T) {
 			err = fmt.Errorf("volumes = %+v", status.Volumes)
 		}
 		return err
-	})
-}
-
-func TestRestoreIsImpairedWhileItWritesNothing(t *testing.T) {
-	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
-		var progress restoreProgress
-		go progress.watch(t.Context(), 7, dir)
-		v := &fsm.State{Restores: []fsm.VolumeRestore{{ID: 7, Node: "n1", Phase: fsm.RestoreStaging, Volumes: []fsm.RestoredVolume{{Key: "db"}}}}}
-		expect := func(after time.Duration, want int) {
-			t.Helper()
-			<-time.NewTimer(after).C
-			if got := progress.impairments(v); len(got) != want {
-				t.Fatalf("impairments = %+v, want %d", got, want)
-			}
-		}
-		expect(restoreStallTimeout-time.Second, 0)
-		expect(2*time.Second, 1)
-		for before := newestChange(t.Context(), dir); newestChange(t.Context(), dir) == before; { // file times are coarse
-			if err := os.WriteFile(filepath.Join(dir, "file"), []byte("x"), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		expect(restoreCheckInterval, 0)
-		expect(restoreStallTimeout, 1)
-		v.Restores[0].Phase = fsm.RestoreFailed
-		expect(0, 0)
 	})
 }

@@ -15,43 +15,9 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/restic"
-	"orch/agent/volumes"
 	"orch/fsm"
 	"orch/scripts/testutil"
 )
-
-func TestUploadsYieldToStandbyCopies(t *testing.T) {
-	repository := fsm.BackupRepository{ID: "r1"}
-	record := func(key, node string, copyID, stored uint64) fsm.BackupRecord {
-		return fsm.BackupRecord{
-			Key: key, Standby: fsm.StandbyCopy{ID: copyID, Node: node}, History: fsm.BackupHistory{Newest: fsm.StoredBackup{Copy: stored, At: int64(stored)}},
-		}
-	}
-	v := &fsm.State{BackupRepository: &repository, Backups: []fsm.BackupRecord{
-		record("a", "n1", 9, 8), record("b", "n1", 9, 2), record("c", "n1", 9, 0), record("elsewhere", "n2", 9, 0), record("stored", "n1", 1, 1),
-	}}
-	u := &backupUploader{nodeVolumes: &nodeVolumes{store: volumes.Store{Node: "n1"}}, uploads: map[string]*upload{}}
-	var cause error
-	start := time.Unix(1e9, 0)
-	expect := func(after time.Duration, wantCause error, want ...string) {
-		t.Helper()
-		if got := u.plan(v, start.Add(after)); !slices.Equal(got, want) || cause != wantCause {
-			t.Fatalf("after %s: starts %v and interrupts with %v, want %v and %v", after, got, cause, want, wantCause)
-		}
-	}
-	expect(0, nil, "c", "b")
-
-	u.uploads["c"] = &upload{repository: repository, held: 9, interruptions: 1, cancel: func(err error) { cause = err }}
-	u.uploads["b"] = &upload{repository: repository, retryAt: start.Add(100 * time.Hour)}
-	expect(10*time.Hour, nil, "a") // no standby copy waits for it
-	v.Backups[2].Standby.ID = 10
-	expect(11*time.Hour, nil, "a")
-	expect(11*time.Hour+firstUploadGrace, nil, "a")
-	expect(11*time.Hour+2*firstUploadGrace, errUploadTooSlow, "a")
-
-	v.BackupRepository = &fsm.BackupRepository{ID: "r1", Credentials: "new"}
-	expect(12*time.Hour, errUploadObsolete, "b")
-}
 
 // addBackedUpVolume adds the volume db with one file, and a stopped service that keeps two backups.
 func (tn *testNode) addBackedUpVolume() {
@@ -156,7 +122,7 @@ func TestBackupsAreStoredPrunedAndFoundByAnotherCluster(t *testing.T) {
 		backups = node.waitForBackups(2, backups[0].ID)
 	}
 	status, err := node.RepositoryStatus(t.Context())
-	if err != nil || nodeFailures(status.Nodes) != nil || len(status.Nodes) != 2 || status.Volumes[0].Newest != backups[0].ID || backups[1].ID == oldest[0].ID {
+	if err != nil || slices.ContainsFunc(status.Nodes, func(n api.RepositoryNode) bool { return n.Error != "" }) || len(status.Nodes) != 2 || status.Volumes[0].Newest != backups[0].ID || backups[1].ID == oldest[0].ID {
 		t.Fatalf("status = %+v, %v; want two good nodes, and the newest of %+v", status, err, backups)
 	}
 	for _, n := range nodes {

@@ -3,7 +3,8 @@
 // them in reverse.
 //
 // Run returns only when everything that it started has stopped. Containers keep running after that.
-// The package makes no decisions: package control plans changes, and package proxy routes requests.
+// The package makes no decisions: package control plans changes, package proxy routes requests, and
+// the features that combine components are the packages in internal/.
 package agent
 
 import (
@@ -33,6 +34,14 @@ const (
 	PortRaft    = 7481
 	PortGossip  = 7482
 	PortMetrics = 7483
+)
+
+// The values of --firewall and --registries.
+const (
+	firewallAuto   = "auto"
+	firewallOff    = "off"
+	registriesAuto = "auto"
+	registriesOff  = "off"
 )
 
 // Protocol is the version of the node-to-node protocol.
@@ -143,7 +152,7 @@ func (c Config) localProxyAddr() string {
 	return c.ProxyAddr
 }
 
-// publicAddrs returns the addresses that the proxy listens on.
+// PublicAddrs returns the addresses that the proxy listens on.
 func (c Config) publicAddrs() []string { return []string{c.ProxyAddr, c.Requests.TLSAddr} }
 
 var nodeRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)

@@ -1,9 +1,12 @@
 package agent
 
 import (
+	"log/slog"
 	"os"
 	"strings"
 	"testing"
+
+	"orch/agent/internal/network"
 )
 
 func TestValidateNamesEveryInvalidFlag(t *testing.T) {
@@ -55,5 +58,18 @@ func TestDirectoriesBecomeAbsolute(t *testing.T) {
 	}
 	if c := (Config{}).Complete(); c.DataDir != "" {
 		t.Errorf("an empty DataDir became %q", c.DataDir)
+	}
+}
+
+func TestNetworkGetsTheDefaultPortsAndBlocksMetadata(t *testing.T) {
+	c := Default()
+	c.NodeID, c.Addr, c.ProxyAddr, c.Logger = "n1", "10.0.0.2", ":8080", slog.New(slog.DiscardHandler)
+	got := c.Complete().networkConfig()
+	want := network.Config{
+		NodeID: "n1", Addr: "10.0.0.2", DataDir: c.DataDir, ProxyAddr: ":8080", TLSAddr: ":443", APIAddr: "10.0.0.2:7480",
+		RaftAddr: "10.0.0.2:7481", GossipAddr: "10.0.0.2:7482", MetricsAddr: "127.0.0.1:7483", Docker: true, Logger: got.Logger,
+	}
+	if got != want {
+		t.Errorf("network configuration = %+v, want %+v", got, want)
 	}
 }

@@ -20,18 +20,7 @@ var ErrFolder = datadir.ErrUnusable
 // missing or the engine does not respond.
 //
 // Deprecated: Use the API, whose plan also returns the fingerprint and the digest.
-func (n *Node) ImageID(ctx context.Context, image string) string {
-	if n.images.docker == nil {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(ctx, imageTimeout)
-	defer cancel()
-	local, err := n.images.docker.Image(ctx, image)
-	if err != nil {
-		n.log.Warn("cannot look up the image ID", "image", image, "reason", err)
-	}
-	return local.ID
-}
+func (n *Node) ImageID(ctx context.Context, image string) string { return n.images.LocalID(ctx, image) }
 
 // The methods below made Node an api.Node. The server now takes each component separately.
 

@@ -12,7 +12,7 @@ import (
 	"orch/agent/handover"
 )
 
-// handOver starts a new run that takes over from the current one, and waits until that has exited.
+// HandOver starts a new run that takes over from the current one, and waits until that has exited.
 func (tn *testNode) handOver() {
 	tn.t.Helper()
 	ended := tn.wait

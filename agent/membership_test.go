@@ -20,6 +20,7 @@ import (
 	"orch/agent/auth"
 	"orch/agent/cluster"
 	"orch/agent/datadir"
+	"orch/agent/internal/fixture"
 	"orch/fsm"
 )
 
@@ -133,7 +134,7 @@ func joinWithAPIAddr(t *testing.T, id, apiAddr, via, token string) error {
 // openMember opens the Raft log of a node that runs nothing else.
 func openMember(t *testing.T, id, apiAddr string) *cluster.Member {
 	t.Helper()
-	ip, dir := nextLoopback(), openDir(t, filepath.Join(t.TempDir(), "data"))
+	ip, dir := nextLoopback(), fixture.OpenDir(t, filepath.Join(t.TempDir(), "data"))
 	member, err := cluster.Load(t.Context(), dir, cluster.Config{
 		NodeID: id, DataDir: dir.Path, Addr: ip, APIAddr: apiAddr, RaftAddr: ip + ":7481", Profile: "lan",
 		Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"net/netip"
 	"path/filepath"
 	"time"
 
@@ -13,11 +14,22 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/control"
 	"orch/agent/datadir"
-	"orch/agent/discovery"
 	"orch/agent/failover"
 	"orch/agent/handover"
+	"orch/agent/internal/certificates"
+	"orch/agent/internal/chaos"
+	"orch/agent/internal/exec"
+	"orch/agent/internal/imageservice"
+	"orch/agent/internal/logs"
+	"orch/agent/internal/mounts"
+	"orch/agent/internal/network"
+	"orch/agent/internal/probes"
+	"orch/agent/internal/routing"
+	"orch/agent/internal/sampling"
+	"orch/agent/internal/snapshots"
+	"orch/agent/internal/status"
+	"orch/agent/internal/storage"
 	"orch/agent/watchdog"
-	"orch/agent/wireguard"
 	"orch/agent/worker"
 	"orch/fsm"
 	"orch/proxy"
@@ -39,39 +51,35 @@ type Node struct {
 	// Containers.
 	control  *control.Control
 	worker   *worker.Worker
-	images   *imageService
-	volumes  *nodeVolumes
-	mounts   *mountService
-	restarts *localRestarts
+	images   *imageservice.Service
+	volumes  *storage.Volumes
+	mounts   *mounts.Service
+	restarts *routing.LocalRestarts
 	watchdog *watchdog.Client
-	leases   *leaseRenewer
-	firewall *firewallSync
-	tunnel   *wireguard.Tunnel
+	network  *network.Network
 
 	// Requests.
 	proxy        *proxy.Proxy
-	turns        *turnSource
-	https        *httpsListener
-	certificates *certificateService
-	suspects     *suspectReporter
-	sampler      *loadSampler
-	stats        *nodeStats
-	responses    *responseReporter
-	discovery    *discovery.Discovery // nil with the process engine
-	failover     *failover.Updater    // nil without --dns-name
-
-	redirect *portRedirect // makes undeclared ports reachable
+	turns        *routing.TurnSource
+	routes       *routing.Updater
+	https        *certificates.Listener
+	certificates *certificates.Service
+	suspects     *probes.SuspectReporter
+	sampler      *sampling.LoadSampler
+	stats        *sampling.Stats
+	responses    *sampling.ResponseReporter
+	failover     *failover.Updater // nil without --dns-name
 
 	// The API.
-	status    *statusReporter
-	logs      *logService
-	exec      *execService
-	probes    *probeService
-	faults    *faultInjector
-	snapshots *snapshotService
+	status    *status.Reporter
+	logs      *logs.Service
+	exec      *exec.Service
+	probes    *probes.Service
+	faults    *chaos.Injector
+	snapshots *snapshots.Service
 	backups   *backup.Schedule // nil without --snapshot-to
 
-	notifications *notifyService
+	notifications *status.Notifications
 
 	// The process.
 	systemd     *systemdNotifier
@@ -88,107 +96,112 @@ func (n *Node) wire(eng containerEngine) {
 }
 
 func (n *Node) wireContainers(eng containerEngine) {
-	cfg, m := n.cfg, n.member
-	n.images = newImageService(n, eng)
-	n.certificates = newCertificateService(n)
-	n.restarts = newLocalRestarts(m.Views.Store.Poke)
-	n.firewall = &firewallSync{cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.discovery.Block(), log: n.log}
-	n.firewall.publishedPorts = n.openPublishedPorts
-	n.tunnel = newTunnel(n)
+	cfg, m, workerEngine := n.cfg, n.member, workerEngineAdapter{eng}
+	n.images = imageservice.New(n.ctx, imageservice.Config{
+		DataDir: cfg.DataDir, UseRegistries: cfg.Registries != registriesOff, Member: m, Engine: eng,
+		Settled: func() bool { return n.worker.Ready() }, Logger: n.log,
+	})
+	n.certificates = &certificates.Service{Version: cfg.Version, State: m.Views.Committed, ClusterKey: m.Auth.ClusterKey, Logger: n.log}
+	n.restarts = routing.NewLocalRestarts(m.Views.Store.Poke)
+	n.volumes = storage.New(storage.Config{
+		Dir: cfg.VolumeDir, Member: m, Engine: eng, Watchdog: n.watchdog, RemoveAll: workerEngine.RemoveAll, Logger: n.log,
+	})
+	n.mounts = mounts.New(m.Views, m.Peers, cfg.DataDir, cfg.AllowMounts, n.log)
+	n.worker = worker.New(worker.Config{
+		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.network.ContainerDNS, Allowed: cfg.AllowMounts,
+		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
+		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
+		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.Store.ID, Spare: spareCreator(eng),
+		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.Record,
+		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
+		Pauser: workerPauser{eng}, Watchdog: n.volumes.Leases,
+	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
+	n.volumes.Worker = n.worker
+	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker}
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
 		DialAddr: func(v *fsm.State, row fsm.Container) string {
-			addr, _ := dialAddr(v, row, cfg.NodeID)
+			addr, _ := routing.DialAddr(v, row, cfg.NodeID)
 			return addr
 		},
-		Dial: control.DialWith(n.tunnel.Dial), Unseal: m.Keyring.Unseal,
-		Exec: withSecrets(n.unlessFrozen(healthCommandRunner(eng, m.Identity.ClusterID)), m.Views.Store.View, m.Keyring.Unseal),
+		Dial: control.DialWith(n.network.Tunnel.Dial), Unseal: m.Keyring.Unseal, Exec: n.exec.HealthCommandRunner(m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
-	n.volumes = newNodeVolumes(n)
-	n.mounts = newMountService(n)
-	n.leases = newLeaseRenewer(n, eng)
-	n.worker = worker.New(worker.Config{
-		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.containerDNS, Allowed: cfg.AllowMounts,
-		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
-		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
-		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.store.ID, Spare: spareCreator(eng),
-		Classify: classifyEngineError, PrepareVolumes: n.volumes.prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.record,
-		ExtractBundle: n.mounts.store.Extract, HasData: n.volumes.store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
-		Pauser: workerPauser{eng}, Watchdog: workerWatchdog{n.leases},
-	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngineAdapter{eng})
-	n.volumes.worker = n.worker
-	n.volumes.commands = backupCommands{engine: eng, clusterID: m.Identity.ClusterID, unseal: m.Keyring.Unseal}
 }
 
 func (n *Node) wireRequests(eng containerEngine) {
 	cfg, m := n.cfg, n.member
-	n.probes = &probeService{views: m.Views, control: n.control}
-	n.suspects = newSuspectReporter(n.probes, m.Peers, n.log)
-	n.turns = newTurnSource(cfg.NodeID, time.Now(), m.Proposer.Propose, m.Views.View)
+	n.probes = &probes.Service{Views: m.Views, Control: n.control}
+	n.suspects = probes.NewSuspectReporter(n.probes, m.Peers, n.log)
+	n.turns = routing.NewTurnSource(cfg.NodeID, time.Now(), m.Proposer.Propose, m.Views.View)
 	proxyConfig := cfg.Requests.proxyConfig()
 	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
-	proxyConfig.Nodes = &containerDialer{peers: m.Peers, log: n.log}
-	proxyConfig.Dial = n.tunnel.Dial
-	if n.discovery != nil {
-		proxyConfig.IsLocalPeer = n.discovery.Allows
+	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
+	proxyConfig.Dial = n.network.Tunnel.Dial
+	if n.network.Discovery != nil {
+		proxyConfig.IsLocalPeer = n.network.Discovery.Allows
 	}
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
-	n.redirect = newPortRedirect(n)
-	n.https = &httpsListener{cfg: cfg, views: m.Views, proxy: n.proxy, log: n.log}
-	n.failover = newDNSFailover(cfg, m.Views, m.Peers, n.log)
-	n.responses = newResponseReporter(n)
-	n.stats = newNodeStats(n, eng)
-	n.sampler = &loadSampler{
-		self: cfg.NodeID, clusterID: m.Identity.ClusterID, views: m.Views, proxy: n.proxy, predecessor: n.predecessor, engine: eng,
-		log: n.log,
+	n.network.SetProxy(n.proxy)
+	n.routes = &routing.Updater{
+		Views: m.Views, Proxy: n.proxy, Predecessor: n.predecessor, Discovery: n.network.Discovery, Restarts: n.restarts,
+		ClusterKey: m.Auth.ClusterKey, Certificates: n.certificates.ProxyCertificates, Logger: n.log,
+	}
+	n.https = &certificates.Listener{Addr: cfg.Requests.clusterTLSAddr(), Sockets: cfg.Sockets, Views: m.Views, Proxy: n.proxy, Logger: n.log}
+	n.failover = network.NewDNSFailover(cfg.DNSName, cfg.DNSServer, cfg.DNSKey, m.Views, m.Peers, n.log)
+	n.responses = sampling.NewResponseReporter(m, n.proxy, n.log)
+	n.stats = sampling.NewStats(sampling.StatsConfig{
+		DataDir: cfg.DataDir, Member: m, Proxy: n.proxy, Worker: n.worker, OpenUsage: eng.OpenUsage, Logger: n.log,
+	})
+	n.sampler = &sampling.LoadSampler{
+		Self: cfg.NodeID, ClusterID: m.Identity.ClusterID, Views: m.Views, Proxy: n.proxy, Predecessor: n.predecessor, Engine: eng,
+		Logger: n.log,
 	}
 }
 
 func (n *Node) wireAPI(eng containerEngine) {
 	cfg, m := n.cfg, n.member
-	n.snapshots = &snapshotService{cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers}
-	n.backups = newBackupSchedule(n.snapshots, n.log)
-	n.logs = &logService{self: cfg.NodeID, views: m.Views, peers: m.Peers, worker: n.worker}
-	n.exec = &execService{self: cfg.NodeID, identity: m.Identity, views: m.Views, peers: m.Peers, engine: eng, worker: n.worker}
-	n.faults = &faultInjector{
-		self: cfg.NodeID, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, engine: eng, log: n.log,
+	n.snapshots = &snapshots.Service{Version: cfg.Version, Identity: m.Identity, Views: m.Views, Peers: m.Peers}
+	n.backups = n.snapshots.NewSchedule(backup.Config{
+		To: cfg.SnapshotTo, Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Logger: n.log, Registry: cfg.Registry,
+	})
+	n.logs = &logs.Service{Self: cfg.NodeID, Views: m.Views, Peers: m.Peers, Worker: n.worker}
+	n.faults = &chaos.Injector{
+		Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Quorum: m.Quorum, Engine: eng, Logger: n.log,
 	}
-	n.status = &statusReporter{
-		cfg: cfg, identity: m.Identity, views: m.Views, peers: m.Peers, quorum: m.Quorum, keyring: m.Keyring, auth: m.Auth,
-		clock: m.Clock, gossip: m.Gossip, firewall: n.firewall, discovery: n.discovery, https: n.https, worker: n.worker,
-		proxy: n.proxy, predecessor: n.predecessor, images: n.images.store, backups: n.backups, failover: n.failover,
-		redirect: n.redirect, leases: n.leases, tunnel: n.tunnel, restores: &n.volumes.restoreProgress,
+	n.status = &status.Reporter{
+		Self: cfg.NodeID, Version: cfg.Version, PublicAddrs: cfg.clientAddrs(), DNSName: cfg.DNSName,
+		Identity: m.Identity, Views: m.Views, Peers: m.Peers, Quorum: m.Quorum, Keyring: m.Keyring, Auth: m.Auth,
+		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, HTTPS: n.https, Worker: n.worker,
+		Proxy: n.proxy, Predecessor: n.predecessor, Images: n.images.Store, Backups: n.backups, Failover: n.failover,
 	}
-	n.notifications = newNotifyService(n)
+	n.notifications = status.NewNotifications(m, n.status, cfg.DataDir, n.log)
 }
 
 func (n *Node) wireProcess() {
 	n.systemd = &systemdNotifier{cfg: n.cfg, identity: n.member.Identity, ready: n.status.Ready, log: n.log}
 	n.successor = handover.NewSuccessor(n.ctx, handover.Config{
 		Proxy: n.proxy, Predecessor: n.predecessor, Sockets: n.cfg.Sockets, Listeners: n.systemd.publicListeners,
-		StopNode: n.stop, LongestDrain: n.longestDrain, Unreported: n.turns.unreportedCounts, Logger: n.log,
+		StopNode: n.stop, LongestDrain: n.longestDrain, Unreported: n.turns.UnreportedCounts, Logger: n.log,
 	})
 	n.systemd.successor = n.successor
 }
 
 // newAPIServer returns the API server, with each group of routes connected to its component.
 func (n *Node) newAPIServer() *api.Server {
-	m := n.member
+	m, relay := n.member, routing.PortRelay(n.proxy)
 	backend := api.Backend{
 		State: m.Views, Proposer: m.Proposer, Upgrader: m.Proposer,
 		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer,
-		Status: n.status, Logs: redactingLogs{n.logs, n.member.Keyring.Unseal},
+		Status: n.status, Logs: logs.Redacting{Service: n.logs, Unseal: m.Keyring.Unseal},
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
-		Bundles: n.mounts, Mounts: n.mounts, Leases: n.leases,
+		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
+		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
+		PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications,
 	}
-	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser),
-		api.WithVolumePeer(n.volumes), api.WithVolumeAccess(n.volumeAccess()), api.WithRestoreAccess(n.restoreAccess()),
-		api.WithPortRelay(portRelay(n.proxy)), api.WithStats(n.stats.source),
-		api.WithNotifier(n.notifications),
-		api.WithBackupAccess(n.volumes.backupAccess()))
+	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))
 }
 
 // longestDrain returns how long open connections get to finish after a handover.
@@ -198,4 +211,23 @@ func (n *Node) longestDrain() time.Duration {
 		longest = max(longest, time.Duration(s.Spec.Drain))
 	}
 	return longest
+}
+
+// containerProxyAddr returns the address at which local containers reach the proxy. They cannot
+// reach a loopback address.
+func (n *Node) containerProxyAddr() string {
+	own := n.cfg.localProxyAddr()
+	if a, err := netip.ParseAddrPort(own); err == nil && a.Addr().IsLoopback() && n.network.Discovery.ProxyAddress() != "" {
+		return n.network.Discovery.ProxyAddress()
+	}
+	return own
+}
+
+// runDiscovery serves DNS and the services' listeners. During a handover both processes do so, on
+// the same addresses.
+func (n *Node) runDiscovery(ctx context.Context) error {
+	if n.network.Discovery == nil {
+		return nil
+	}
+	return n.successor.RunUntilReplaced(ctx, func(servingCtx context.Context) error { return n.network.Discovery.Run(servingCtx, ctx) })
 }

@@ -14,8 +14,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/api"
-	"orch/agent/datadir"
-	"orch/fsm"
 	"orch/scripts/testutil"
 )
 
@@ -172,27 +170,4 @@ func (tn *testNode) waitForNode(id string, cond func(api.NodeInfo) bool) {
 		}
 		return err
 	})
-}
-
-func applyCommand(t *testing.T, s *fsm.Store, index uint64, c fsm.Command) any {
-	t.Helper()
-	data, err := fsm.Encode(int64(index)*1000, c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	result := s.Apply(index, 1, data)
-	if err, ok := result.(error); ok {
-		t.Fatalf("%T: %v", c, err)
-	}
-	return result
-}
-
-func openDir(t *testing.T, dir string) *datadir.Dir {
-	t.Helper()
-	f, err := datadir.Open(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { f.Close() })
-	return f
 }

@@ -215,3 +215,12 @@ func (c *ProxyConfig) listen(httpAddr string, open func(addr string) (net.Listen
 	}
 	return []net.Listener{l, secure}, nil
 }
+
+// clusterTLSAddr returns where the cluster's certificates are served, or "" if TLS is off or
+// --tls-cert has opened the port already.
+func (c *ProxyConfig) clusterTLSAddr() string {
+	if c.TLSCert != "" || c.TLSAddr == tlsOff {
+		return ""
+	}
+	return c.TLSAddr
+}

@@ -88,3 +88,18 @@ func TestProxyProtocolFromAllowsSpacesAndRejectsHostBits(t *testing.T) {
 		t.Errorf("error = %v, want %q", err, want)
 	}
 }
+
+func TestClusterCertificatesAreServedUnlessTLSIsOffOrHasFiles(t *testing.T) {
+	for _, c := range []struct {
+		config ProxyConfig
+		want   string
+	}{
+		{Default().Complete().Requests, "127.0.0.1:443"},
+		{ProxyConfig{TLSAddr: tlsOff}, ""},
+		{ProxyConfig{TLSAddr: ":443", TLSCert: "cert.pem"}, ""},
+	} {
+		if got := c.config.clusterTLSAddr(); got != c.want {
+			t.Errorf("%+v: address = %q, want %q", c.config, got, c.want)
+		}
+	}
+}

@@ -8,13 +8,10 @@ import (
 	"path/filepath"
 
 	"orch/agent/datadir"
+	"orch/agent/internal/imageservice"
+	"orch/agent/internal/network"
 	"orch/agent/wireguard"
-)
-
-// The container labels that the worker sets.
-const (
-	labelCluster = "orch.cluster"
-	labelNode    = "orch.node"
+	"orch/agent/worker"
 )
 
 // CheckEngine returns an error if the container engine does not respond.
@@ -58,7 +55,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 		return id.NodeID, 0, err
 	}
 	defer e.Close()
-	list, err := e.List(ctx, map[string]string{labelCluster: id.ClusterID, labelNode: id.NodeID})
+	list, err := e.List(ctx, map[string]string{worker.LabelCluster: id.ClusterID, worker.LabelNode: id.NodeID})
 	if err != nil {
 		return id.NodeID, 0, err
 	}
@@ -70,10 +67,10 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if err := (workerEngineAdapter{e}).RemoveAll(ctx, filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
-	if err := removeImages(ctx, e, id.ClusterID); err != nil {
+	if err := imageservice.RemoveAll(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
-	if err := removeServiceAddresses(ctx, dir.Path); err != nil {
+	if err := network.RemoveServiceAddresses(ctx, dir.Path); err != nil {
 		return id.NodeID, len(list), err
 	}
 	if err := wireguard.Remove(dir.Path, id.ClusterID, id.NodeID); err != nil {
@@ -92,9 +89,9 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			cfg.Addr = self.Addr
 		}
 	}
-	fw, err := newFirewall(cfg, id.ClusterID, netip.Prefix{}, nil)
+	fw, err := network.NewFirewall(cfg.networkConfig(), id.ClusterID, netip.Prefix{}, nil)
 	if err == nil {
-		err = removeRules(ctx, fw)
+		err = network.RemoveRules(ctx, fw)
 	}
 	return id.NodeID, len(list), err
 }

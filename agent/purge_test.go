@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/agent/datadir"
+	"orch/agent/internal/fixture"
+	"orch/agent/internal/network"
 	"orch/fsm"
 )
 
@@ -25,12 +27,12 @@ func purgeConfig(t *testing.T, addr string) Config {
 	cfg := Default()
 	cfg.NodeID, cfg.DataDir, cfg.Engine = "", filepath.Join(t.TempDir(), "data"), "process"
 	cfg.ProcessImages = map[string]string{"acts": "/bin/true"}
-	dir := openDir(t, cfg.DataDir)
+	dir := fixture.OpenDir(t, cfg.DataDir)
 	defer dir.Close()
 	err := dir.SaveIdentity(datadir.Identity{ClusterID: "c", NodeID: "n1"})
 	if addr != "" {
 		store := fsm.NewStore()
-		applyCommand(t, store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: addr, RaftAddr: "r", APIAddr: "a"}})
+		fixture.Apply(t, store, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: addr, RaftAddr: "r", APIAddr: "a"}})
 		err = errors.Join(err, dir.SaveView(store.View()))
 	}
 	if err != nil {
@@ -51,11 +53,11 @@ func TestPurgeChecksTheDataDirectory(t *testing.T) {
 		t.Errorf("as another node: %v", err)
 	}
 	cfg.NodeID = ""
-	locked := openDir(t, cfg.DataDir)
+	locked := fixture.OpenDir(t, cfg.DataDir)
 	for cluster, rejoined := range map[string]bool{"c": true, "another": false} {
 		setAside := cfg
 		setAside.DataDir = filepath.Join(cfg.DataDir, "left-"+cluster)
-		f := openDir(t, setAside.DataDir)
+		f := fixture.OpenDir(t, setAside.DataDir)
 		err := f.SaveIdentity(datadir.Identity{ClusterID: cluster, NodeID: "n1"})
 		f.Close()
 		if err != nil {
@@ -143,7 +145,7 @@ func TestPurgeRemovesFirewallRules(t *testing.T) {
 
 // installRules creates a node's rules as the daemon does, and leaves them in place.
 func installRules(ctx context.Context, cfg Config, cluster string) error {
-	fw, err := newFirewall(cfg, cluster, netip.Prefix{}, nil)
+	fw, err := network.NewFirewall(cfg.networkConfig(), cluster, netip.Prefix{}, nil)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/datadir"
 	"orch/agent/handover"
+	"orch/agent/internal/imageservice"
+	"orch/agent/internal/network"
 	"orch/agent/wireguard"
 )
 
@@ -60,8 +62,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err := n.member.OpenLog(); err != nil {
 		return err
 	}
-	n.discovery = openDiscovery(n)
-	defer n.discovery.Close()
+	n.network = network.Open(cfg.networkConfig(), n.member)
+	defer n.network.Discovery.Close()
 	n.wire(eng)
 	if err := n.member.Recoverer.FinishInterrupted(); err != nil {
 		return errors.Join(err, n.member.Views.Raft.Close(context.Background()))
@@ -97,14 +99,14 @@ func (n *Node) clusterConfig() cluster.Config {
 // has left, and sets its data aside.
 func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	clusterID := n.member.Identity.ClusterID()
-	n.firewall.remove()
+	n.network.Firewall.Remove()
 	if err := wireguard.Remove(dir.Path, clusterID, n.cfg.NodeID); err != nil {
 		n.log.Warn("failed to remove the WireGuard tunnel", "reason", err)
 	}
-	if err := removeServiceAddresses(context.WithoutCancel(n.ctx), n.cfg.DataDir); err != nil {
+	if err := network.RemoveServiceAddresses(context.WithoutCancel(n.ctx), n.cfg.DataDir); err != nil {
 		n.log.Warn("failed to remove the service addresses", "reason", err)
 	}
-	if err := removeImages(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
+	if err := imageservice.RemoveAll(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)
 	}
 	backupDir, err := dir.SetAside(clusterID)

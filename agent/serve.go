@@ -13,6 +13,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/auth"
 	"orch/agent/handover"
+	"orch/agent/internal/status"
 )
 
 // nodeListeners are opened at startup. The proxy's is opened when there is something to serve.
@@ -83,25 +84,25 @@ func (n *Node) serveRequests(ctx context.Context) error {
 	case <-n.worker.Reconciled():
 	case <-noCluster:
 	case <-timeout:
-		n.log.Warn("serving from the saved state, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.notReadyReason())
+		n.log.Warn("serving from the saved state, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.NotReadyReason())
 	}
 	public, err := n.cfg.Requests.listen(n.cfg.ProxyAddr, n.systemd.listenPublic)
 	if err != nil {
 		return err
 	}
-	n.status.serving.Store(true)
+	n.status.Serving.Store(true)
 	n.log.Info("serving requests", "addr", n.cfg.ProxyAddr, "tls", len(public) > 1)
 	n.predecessor.StopAccepting()
 	return n.proxy.Run(ctx, public...)
 }
 
 func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
-	status := statusMetrics{func() api.Status { return n.status.Status(ctx) }, n.member.Views.View, n.member.Clock.Now}
-	if err := n.cfg.Registry.Register(status); err != nil {
+	metrics := status.Metrics{Status: func() api.Status { return n.status.Status(ctx) }, View: n.member.Views.View, Now: n.member.Clock.Now}
+	if err := n.cfg.Registry.Register(metrics); err != nil {
 		l.Close()
 		return fmt.Errorf("register metrics: %w", err)
 	}
-	defer n.cfg.Registry.Unregister(status)
+	defer n.cfg.Registry.Unregister(metrics)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.cfg.Registry, promhttp.HandlerOpts{}))
 	mux.Handle("GET /", api.DashboardHandler(n.member.Views, n.status))

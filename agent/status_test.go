@@ -2,12 +2,14 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 // A dead node is not reported as a gossip problem, and the status shows how many more voters may
@@ -38,5 +40,24 @@ func TestLeaderReportsTheClusterTime(t *testing.T) {
 	r, err := startCluster(t, "n1")[0].Committed(t.Context())
 	if err != nil || r.AppliedIndex == 0 || time.Since(time.UnixMilli(r.Now)).Abs() > time.Minute {
 		t.Errorf("report = %+v, %v; want an index and the current time", r, err)
+	}
+}
+
+func TestEveryViewSaysWhyAServiceHasNoNode(t *testing.T) {
+	n := startCluster(t, "n1")[0]
+	spec := fsm.Spec{Name: "web", Image: "web:1", Nodes: map[string]string{"disk": "sdd"}}.WithDefaults()
+	if err := n.Apply(t.Context(), spec, api.ApplyOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	plan, planErr := n.Plan(t.Context(), spec, api.ApplyOptions{})
+	rows, rowsErr := n.PSAll(t.Context())
+	overview, overviewErr := n.Overview(t.Context())
+	if err := errors.Join(planErr, rowsErr, overviewErr); err != nil {
+		t.Fatal(err)
+	}
+	for name, view := range map[string]any{"plan": plan, "ps": rows, "dashboard": overview.Containers, "status": overview.Status} {
+		if got := fmt.Sprintf("%+v", view); !strings.Contains(got, "no node has disk=sdd") {
+			t.Errorf("%s = %s, want the missing label", name, got)
+		}
 	}
 }

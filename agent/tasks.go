@@ -24,16 +24,16 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 		{"saved view", func(ctx context.Context) error { return m.Identity.Dir.PersistViews(ctx, m.Views, n.log) }},
 		{"fatal errors", m.WatchFatalErrors},
 		{"gossip", m.Gossip.Run},
-		{"suspects", n.suspects.run},
-		{"routing table", n.updateRouting},
+		{"suspects", n.suspects.Run},
+		{"routing table", n.routes.Run},
 		{"recovery epoch", m.Recoverer.WatchEpoch},
 		{"registration", m.Register},
 		{"memory report", m.ReportMemory},
 		{"state relay", m.RelayState},
-		{"firewall", n.firewall.run},
-		{"wireguard", n.runTunnel},
-		{"images", n.images.store.Run},
-		{"bundles", n.mounts.store.Run},
+		{"firewall", n.network.Firewall.Run},
+		{"wireguard", n.network.RunTunnel},
+		{"images", n.images.Store.Run},
+		{"bundles", n.mounts.Store.Run},
 		{"key sync", func(ctx context.Context) error { return m.Auth.Run(ctx, m.Views.Subscribe, m.Gossip.SetKeys) }},
 	}
 	if n.backups != nil {
@@ -52,20 +52,20 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"control", func(ctx context.Context) error { return n.control.Run(ctx, n.member.Views.Raft.Leadership()) }},
 		{"worker", n.worker.Run},
 		{"watchdog", n.watchdog.Run},
-		{"volume leases", n.leases.run},
-		{"volumes", n.volumes.run},
-		{"in-flight sampling", n.sampler.sampleInFlight},
-		{"cpu sampling", n.sampler.sampleCPU},
-		{"stats", n.stats.recorder.Run},
-		{"resource sampling", n.stats.resources.Run},
-		{"response sampling", n.responses.sample},
-		{"response reports", n.responses.report},
+		{"volume leases", n.volumes.Leases.Run},
+		{"volumes", n.volumes.Run},
+		{"in-flight sampling", n.sampler.SampleInFlight},
+		{"cpu sampling", n.sampler.SampleCPU},
+		{"stats", n.stats.Recorder.Run},
+		{"resource sampling", n.stats.Resources.Run},
+		{"response sampling", n.responses.Sample},
+		{"response reports", n.responses.Report},
 		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},
 		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},
-		{"https", func(ctx context.Context) error { return n.https.run(ctx, n.systemd.listenPublic) }},
+		{"https", func(ctx context.Context) error { return n.https.Run(ctx, n.systemd.listenPublic) }},
 		{"service discovery", n.runDiscovery},
-		{"port redirect", n.redirect.run},
-		{"notifications", n.notifications.notifier.Run},
+		{"port redirect", n.network.Redirect.Run},
+		{"notifications", n.notifications.Notifier.Run},
 		{"leave", n.member.Leaver.WaitUntilRemoved},
 		{"step down", n.stepDownOnStop},
 	}
@@ -88,7 +88,7 @@ func (n *Node) runTasks(l nodeListeners) error {
 
 	err := work.Wait()
 	if n.successor.TookOver() {
-		n.turns.handOver()
+		n.turns.HandOver()
 	}
 	stopSupport()
 	err = errors.Join(err, support.Wait())
@@ -113,7 +113,7 @@ func startTasks(ctx context.Context, tasks []task) (*errgroup.Group, context.Con
 // stepDownOnStop transfers leadership when the node stops, while the support tasks still run.
 func (n *Node) stepDownOnStop(ctx context.Context) error {
 	<-ctx.Done()
-	n.status.stopping.Store(true)
+	n.status.Stopping.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
 	n.member.TransferLeadership(ctx)

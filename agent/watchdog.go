@@ -3,19 +3,14 @@ package agent
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
-	"orch/agent/control"
 	"orch/agent/engine"
 	"orch/agent/watchdog"
-	"orch/agent/worker"
-	"orch/fsm"
 )
 
 // watchdogSuffix names the watchdog's directory after the admin socket, which is usually in /run.
@@ -102,26 +97,6 @@ func (open watchdogEngine) Signal(ctx context.Context, id string, s watchdog.Sig
 	return eng.Crash(ctx, id)
 }
 
-// workerPauser adapts an engine to worker.Pauser.
-type workerPauser struct{ containerEngine }
-
-func (e workerPauser) VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) (found []worker.VolumeUser, err error) {
-	users, err := e.containerEngine.VolumeUsers(ctx, labels, dirs)
-	for _, user := range users {
-		found = append(found, worker.VolumeUser(user))
-	}
-	return found, err
-}
-
-// workerWatchdog implements worker.Watchdog.
-type workerWatchdog struct{ *leaseRenewer }
-
-func (w workerWatchdog) WatchFreeze(ctx context.Context, labels map[string]string, dirs, ids []string, deadline time.Time) (func(bool), error) {
-	return w.watchdog.WatchFreeze(ctx, watchdog.Users{Labels: labels, Dirs: dirs}, ids, deadline)
-}
-
-func (w workerWatchdog) StopReason(id string) string { return w.watchdog.StopReason(id) }
-
 // prepareWorker returns when the worker may begin: the node has the newest state, and the containers
 // that an earlier orchd left paused are running.
 func (n *Node) prepareWorker(ctx context.Context) error {
@@ -129,23 +104,4 @@ func (n *Node) prepareWorker(ctx context.Context) error {
 		return err
 	}
 	return n.member.Peers.WaitCaughtUp(ctx)
-}
-
-// checkRunner runs the command of a health or readiness check in a container.
-type checkRunner = func(context.Context, fsm.Container, []string) (control.ExecResult, error)
-
-// unlessFrozen makes a check wait for a freeze to end. A failure that overlaps with a freeze becomes
-// an error, which says nothing about the container.
-func (n *Node) unlessFrozen(run checkRunner) checkRunner {
-	return func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
-		name, began := worker.Name(n.member.Identity.ClusterID(), row), time.Now()
-		if err := n.worker.AwaitThaw(ctx, name); err != nil {
-			return control.ExecResult{}, err
-		}
-		result, err := run(ctx, row, command)
-		if (result.Code != 0 || result.Late) && n.worker.FrozenSince(name, began) {
-			return control.ExecResult{}, fmt.Errorf("container %s was paused for a copy of its volumes", name)
-		}
-		return result, err
-	}
 }

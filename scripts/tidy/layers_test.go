@@ -112,6 +112,8 @@ func checkImports(t *sourceTree) (found []finding) {
 			switch {
 			case t.isForwardingPackage(dir) && f.dir != dir:
 				found = append(found, f.findingAt(at, "%s is deprecated; import the package that replaces it", dir))
+			case dir == agentInternal+"/fixture" && !f.test:
+				found = append(found, f.findingAt(at, "only tests may import %s", dir))
 			case !mayImport(from, to) && !(f.test && slices.Contains(testLibraries, to)):
 				found = append(found, f.findingAt(at,
 					"%s may not import %s; declare the interface that you need, and let a higher tier pass it in", from, dir))

@@ -1,6 +1,7 @@
 package tidy
 
 import (
+	"path"
 	"slices"
 	"strings"
 )
@@ -37,6 +38,22 @@ func checkPrivateByDefault(t *sourceTree) (found []finding) {
 			}
 		case f.ast.Name.Name != "main" && parts[0] != "scripts" && !slices.Contains(publicPackages, f.dir):
 			found = append(found, finding{f.dir, 0, "a public package can never be changed or removed; move it below internal/"})
+		}
+	}
+	return found
+}
+
+// agentTopFiles configure a node and wire its components.
+var agentTopFiles = []string{
+	"adapters.go", "address.go", "config.go", "deprecated.go", "node.go", "proxy_config.go", "purge.go", "reset.go", "run.go",
+	"serve.go", "systemd.go", "tasks.go", "watchdog.go",
+}
+
+// checkOnlyWiringInAgent rejects a further production file at the top of agent/.
+func checkOnlyWiringInAgent(t *sourceTree) (found []finding) {
+	for _, f := range t.goFiles {
+		if f.dir == "agent" && !f.test && !slices.Contains(agentTopFiles, path.Base(f.path)) {
+			found = append(found, finding{f.path, 0, "agent/ has only configuration and wiring; put the feature in a package below " + agentInternal})
 		}
 	}
 	return found

@@ -63,6 +63,14 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"fsm/internal/codec/a.go":       "package codec\n",
 			"scripts/memnet/a.go":           "package memnet\n",
 		}, []string{"agent/audit:0", "cmd/orchctl/table:0", "fsm/internal/codec:0"}},
+		{"only wiring in agent", map[string]string{
+			"agent/node.go": "package agent\n", "agent/audit.go": "package agent\n", "agent/audit_test.go": "package agent\n",
+			"agent/internal/audit/audit.go": "package audit\n",
+		}, []string{"agent/audit.go:0"}},
+		{"layers", map[string]string{
+			"agent/internal/logs/a.go":      "package logs\n\nimport _ \"orch/agent/internal/fixture\"\n",
+			"agent/internal/logs/a_test.go": "package logs\n\nimport _ \"orch/agent/internal/fixture\"\n",
+		}, []string{"agent/internal/logs/a.go:3"}},
 		{"no sleeps in tests", map[string]string{
 			"fsm/a_test.go": timeTest + "<-time.After(1)\nselect {\ncase <-done:\ncase <-time.After(1):\n}\nselect {\ncase <-time.After(1):\n}\n}\n",
 			"fsm/b_test.go": virtualTimeTest + "<-time.After(1)\n}\n",

@@ -38,6 +38,7 @@ func rules() []rule {
 		{"top level", checkTopLevel},
 		{"layers", checkImports},
 		{"private by default", checkPrivateByDefault},
+		{"only wiring in agent", checkOnlyWiringInAgent},
 		{"one package per library", checkLibraries},
 		{"package names", checkPackageNames},
 		{"package comments", checkPackageComments},

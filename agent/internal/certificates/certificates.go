@@ -1,0 +1,228 @@
+// Package certificates gets and serves the TLS certificates of the public port. Their private keys
+// are encrypted before they enter the state.
+package certificates
+
+import (
+	"context"
+	"crypto"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/mail"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/acme"
+	"orch/agent/api"
+	"orch/agent/control"
+	"orch/agent/pki"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// Service manages the TLS certificates of the public port. It encrypts and decrypts
+// their private keys and talks to the ACME server.
+type Service struct {
+	Version    string
+	State      func() *fsm.State
+	ClusterKey func() []byte
+	Logger     *slog.Logger
+
+	// The last result of ProxyCertificates, the records that it was built from, and the decrypted
+	// certificates by their encrypted key.
+	served    *proxy.TLSMaterial
+	rows      []fsm.Certificate
+	decrypted map[string]proxy.Certificate
+}
+
+// ProxyCertificates returns the proxy's TLS configuration for a state. It returns the same pointer
+// until the certificates change. It is not safe for concurrent use.
+func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
+	if next := v.Certificates; len(next) == len(c.rows) && (len(next) == 0 || &next[0] == &c.rows[0]) {
+		return c.served
+	}
+	decrypted := map[string]proxy.Certificate{}
+	material := &proxy.TLSMaterial{Answers: map[string]string{}}
+	add := func(x fsm.Certificate) {
+		if x.Pair.Key == "" {
+			return
+		}
+		served, ok := c.decrypted[x.Pair.Key]
+		if !ok {
+			pair, err := c.decryptPair(x)
+			if err != nil {
+				c.Logger.Warn("failed to load a TLS certificate", "names", x.Names, "reason", err)
+				return
+			}
+			served = proxy.Certificate{Names: x.Names, Own: x.Own, Certificate: pair}
+		}
+		served.Priority = x.Priority
+		decrypted[x.Pair.Key] = served
+		material.Certificates = append(material.Certificates, served)
+	}
+	for _, x := range v.Certificates {
+		if x.Token != "" {
+			material.Answers[x.Token] = x.Answer
+		}
+		add(x)
+		add(fsm.Certificate{Names: x.Names, Pair: x.Fallback})
+	}
+	c.rows, c.decrypted, c.served = v.Certificates, decrypted, material
+	if len(v.Certificates) == 0 {
+		c.served = nil
+	}
+	return c.served
+}
+
+func certificatePurpose(names []string) string { return "certificate " + strings.Join(names, ",") }
+func accountPurpose(directory string) string   { return "acme " + directory }
+
+func (c *Service) decryptPair(x fsm.Certificate) (out tls.Certificate, err error) {
+	chain, err := x509.ParseCertificates(x.Pair.Chain)
+	if err != nil || len(chain) == 0 {
+		return out, fmt.Errorf("corrupt certificate: %w", err)
+	}
+	out.Leaf = chain[0]
+	for _, link := range chain {
+		out.Certificate = append(out.Certificate, link.Raw)
+	}
+	out.PrivateKey, err = c.decryptKey(certificatePurpose(x.Names), x.Pair.Key)
+	return out, err
+}
+
+func (c *Service) decryptKey(purpose, sealed string) (crypto.Signer, error) {
+	der, err := pki.OpenText(c.ClusterKey(), purpose, sealed)
+	if err != nil {
+		return nil, err
+	}
+	k, err := x509.ParsePKCS8PrivateKey([]byte(der))
+	if s, ok := k.(crypto.Signer); ok {
+		return s, nil
+	}
+	return nil, fmt.Errorf("%s: unusable private key: %w", purpose, err)
+}
+
+func (c *Service) encryptKey(purpose string, k crypto.Signer) (string, error) {
+	if c.ClusterKey() == nil {
+		return "", fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(k)
+	if err != nil {
+		return "", err
+	}
+	return pki.SealText(c.ClusterKey(), purpose, string(der))
+}
+
+// encryptPair converts a certificate chain and its key to the form that the state stores.
+func (c *Service) encryptPair(names []string, chain []*x509.Certificate, k crypto.Signer) (p fsm.KeyPair, err error) {
+	leaf := chain[0]
+	p = fsm.KeyPair{Issuer: leaf.Issuer.CommonName, From: leaf.NotBefore.UnixMilli(), Until: leaf.NotAfter.UnixMilli()}
+	if p.Issuer == "" {
+		p.Issuer = leaf.Issuer.String()
+	}
+	for _, link := range chain {
+		p.Chain = append(p.Chain, link.Raw...)
+	}
+	p.Key, err = c.encryptKey(certificatePurpose(names), k)
+	return p, err
+}
+
+// Pair parses an uploaded certificate and key, and returns the command that stores them.
+func (c *Service) Pair(files [][]byte) (fsm.PutCertificate, error) {
+	pair, err := pki.ReadPair(time.Now(), files...)
+	if err != nil {
+		return fsm.PutCertificate{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+	}
+	var names []string
+	for _, name := range pair.Chain[0].DNSNames {
+		if name = fsm.NormalHost(name); fsm.ValidHost(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if len(names) == 0 {
+		return fsm.PutCertificate{}, fmt.Errorf("%w: the certificate is for %q, but no service can have such a host name",
+			api.ErrBadRequest, pair.Chain[0].DNSNames)
+	}
+	p, err := c.encryptPair(names, pair.Chain, pair.Key)
+	return fsm.PutCertificate{Names: names, Pair: p}, err
+}
+
+// acmeServer returns a client for the ACME server of an account.
+func (c *Service) acmeServer(a fsm.ACME, k crypto.Signer) acme.Server {
+	return acme.Server{Directory: a.Directory, Roots: a.Roots, Key: k, Agent: "orchd/" + c.Version}
+}
+
+// Account registers an ACME account, or returns the terms of service if they have not been
+// accepted. An existing account keeps its key.
+func (c *Service) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetACME, terms string, err error) {
+	bad := func(err error) (fsm.SetACME, string, error) {
+		return set, "", fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+	}
+	set.ACME = fsm.ACME{Mail: a.Mail}
+	if set.ACME.Directory, err = acme.DirectoryURL(a.Server); err != nil {
+		return bad(err)
+	}
+	if _, err := mail.ParseAddress(a.Mail); a.Mail != "" && err != nil {
+		return bad(fmt.Errorf("--mail %q: expected an address like name@example.com", a.Mail))
+	}
+	if len(a.Roots) > 0 {
+		if set.ACME.Roots, err = pki.ReadRoots(a.Roots); err != nil {
+			return bad(fmt.Errorf("--ca: %w", err))
+		}
+	}
+	binding, err := acme.ParseBinding(a.EABKeyID, a.EABHMACKey)
+	if err != nil {
+		return bad(err)
+	}
+	k, err := acme.NewKey()
+	if old := c.State().ACME; old.Directory == set.ACME.Directory {
+		set.ACME.Key = old.Key
+		k, err = c.decryptKey(accountPurpose(old.Directory), old.Key)
+	} else if err == nil {
+		set.ACME.Key, err = c.encryptKey(accountPurpose(set.ACME.Directory), k)
+	}
+	if err != nil {
+		return set, "", err
+	}
+	s := c.acmeServer(set.ACME, k)
+	s.Binding = binding // used once, and never stored
+	if !a.Agree {
+		terms, err = s.Terms(ctx)
+	} else {
+		err = s.Register(ctx, a.Mail)
+	}
+	if err != nil {
+		return bad(fmt.Errorf("%s: %w", set.ACME.Directory, err))
+	}
+	return set, terms, nil
+}
+
+// Issue implements control.Issuer.
+func (c *Service) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (p fsm.KeyPair, wait time.Duration, err error) {
+	k, err := c.decryptKey(accountPurpose(a.Directory), a.Key)
+	if err != nil {
+		return p, 0, err
+	}
+	issued, err := c.acmeServer(a, k).Obtain(ctx, name, present)
+	if l := (*acme.RateLimitError)(nil); errors.As(err, &l) {
+		wait = l.Wait
+	}
+	if err != nil {
+		return p, wait, err
+	}
+	var chain []*x509.Certificate
+	for _, der := range issued.Chain {
+		link, err := x509.ParseCertificate(der)
+		if err != nil {
+			return p, 0, fmt.Errorf("the ACME server returned an invalid certificate: %w", err)
+		}
+		chain = append(chain, link)
+	}
+	p, err = c.encryptPair([]string{name}, chain, issued.Key)
+	return p, 0, err
+}

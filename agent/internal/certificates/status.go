@@ -1,0 +1,59 @@
+package certificates
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// Impairments reports the names that have no certificate, or soon will have none.
+func Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
+	ordered := v.ACMENames(now.UnixMilli())
+	for _, c := range v.Certificates {
+		name, pair := strings.Join(c.Names, ", "), c.ACMEPair()
+		until := time.UnixMilli(pair.Until)
+		wanted, hasACME := len(c.Names) == 1 && slices.Contains(ordered, name), v.ACME.Directory != ""
+		switch {
+		case wanted && !hasACME && pair.Until > 0 && now.UnixMilli() > pair.ExpiringAt():
+			out = append(out, api.Impairment{What: "https", Subject: name,
+				Reason: fmt.Sprintf("the certificate for %s expires at %s, and no ACME server is configured to renew it",
+					name, until.Format(time.DateTime)),
+				Since:   time.UnixMilli(pair.ExpiringAt()),
+				Meaning: "enable ACME with 'orchctl cert auto letsencrypt', or upload your own certificate with 'orchctl cert put'"})
+		case wanted && hasACME && c.Reason != "":
+			what := "no certificate for " + name
+			if until.After(now) {
+				what = fmt.Sprintf("the certificate for %s expires at %s and could not be renewed", name, until.Format(time.DateTime))
+			} else if c.Own {
+				what = "no replacement for your own certificate for " + name
+			}
+			out = append(out, api.Impairment{What: "https", Subject: name, Reason: what + ": " + c.Reason, Since: time.UnixMilli(c.TriedAt),
+				Meaning: fmt.Sprintf("the order is retried at %s; %s must resolve to these nodes, and port 80 must be publicly reachable. To retry now, run 'orchctl cert order %s'",
+					time.UnixMilli(v.ACME.NextOrder(c)).Format(time.DateTime), name, c.Names[0])})
+		}
+		if c.Own && now.UnixMilli() > c.Pair.ExpiringAt() && !hasReplacement(v, c, now.UnixMilli()) {
+			out = append(out, api.Impairment{What: "https", Subject: name + "/own",
+				Reason:  fmt.Sprintf("your own certificate for %s expires at %s", name, time.UnixMilli(c.Pair.Until).Format(time.DateTime)),
+				Since:   time.UnixMilli(c.Pair.ExpiringAt()),
+				Meaning: "upload a new one with 'orchctl cert put', or remove it with 'orchctl cert rm' so that the ACME server, if one is configured, issues one"})
+		}
+	}
+	return out
+}
+
+// hasReplacement reports whether each name of an expiring own certificate has another
+// certificate that is not about to expire.
+func hasReplacement(v *fsm.State, own fsm.Certificate, now int64) bool {
+	for _, name := range own.Names {
+		if !slices.ContainsFunc(v.Certificates, func(c fsm.Certificate) bool {
+			return c.Covers(name) && (now < c.Pair.ExpiringAt() || now < c.Fallback.ExpiringAt())
+		}) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,151 @@
+// Package exec runs commands in containers: those of users, and those of health checks. A command
+// waits while its container is paused for a copy.
+package exec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/datadir"
+	"orch/agent/engine"
+	"orch/agent/worker"
+	"orch/fsm"
+)
+
+// Service runs users' commands in containers.
+type Service struct {
+	Self     string
+	Identity *datadir.IdentityStore
+	Views    *cluster.Views
+	Peers    *cluster.Peers
+	Engine   Engine
+	Worker   *worker.Worker
+
+	OneOffs OneOffCounter
+}
+
+// Engine runs commands in containers.
+type Engine interface {
+	Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error)
+	Attach(ctx context.Context, id string, s engine.Session) (int, error)
+	RunOnce(ctx context.Context, s engine.Spec) (int, error)
+}
+
+// Exec runs a command in a container, or in a one-off container with the same spec. It forwards the
+// request to the container's node, which has the image and the data.
+func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {
+	if err := req.Check(); err != nil {
+		return 0, err
+	}
+	v := e.Views.Committed()
+	sv, _ := v.Service(req.Service)
+	row, err := execTarget(v, req)
+	if req.Own && sv.Stopped && errors.Is(err, fsm.ErrNoSuchRow) {
+		row, err = stoppedRow(v, sv, req.Number, e.Self)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if row.Node != e.Self {
+		if req.Local {
+			return 0, fmt.Errorf("%w: %s/%d has just moved from %s to %s", fsm.ErrStale, row.Service, row.Number, e.Self, row.Node)
+		}
+		c, err := e.Peers.Client(row.Node)
+		if err != nil {
+			return 0, err
+		}
+		req.Number, req.Local = row.Number, true
+		return c.Exec(ctx, req, streams)
+	}
+	resized := make(chan engine.Size)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		for {
+			select {
+			case size := <-streams.Resized:
+				select {
+				case resized <- engine.Size(size):
+				case <-ctx.Done():
+				}
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	session := engine.Session{
+		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out,
+		Err: streams.Err, User: req.User,
+	}
+	if !req.Own {
+		name := worker.Name(e.Identity.ClusterID(), row)
+		if err := e.Worker.AwaitThaw(ctx, name); err != nil {
+			return 0, err
+		}
+		return e.Engine.Attach(ctx, name, session)
+	}
+	e.OneOffs.count(sv.SpecOf(row))
+	defer e.OneOffs.count(sv.SpecOf(row))
+	return e.Worker.RunOneOff(ctx, row, req.Command, func(s worker.Spec) (int, error) {
+		spec := EngineSpec(s)
+		spec.Attach = &session
+		return e.Engine.RunOnce(ctx, spec)
+	})
+}
+
+// execTarget returns the requested row, or the first healthy one. A one-off container may also be
+// modelled on a row that is not running.
+func execTarget(v *fsm.State, req api.ExecRequest) (fsm.Container, error) {
+	if _, ok := v.Service(req.Service); !ok {
+		return fsm.Container{}, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, req.Service)
+	}
+	for _, serving := range []bool{true, false} {
+		for _, row := range v.Rows(req.Service) {
+			if (row.Observed == fsm.Running || req.Own && !serving) &&
+				(row.Number == req.Number || req.Number == 0 && (row.Status || !serving)) {
+				return row, nil
+			}
+		}
+	}
+	if req.Number == 0 {
+		return fsm.Container{}, fmt.Errorf("%w: %s has no running container", fsm.ErrNoSuchRow, req.Service)
+	}
+	return fsm.Container{}, fmt.Errorf("%w: %s/%d is not running", fsm.ErrNoSuchRow, req.Service, req.Number)
+}
+
+// stoppedRow returns the row that a stopped service would have, as the template for a one-off
+// container. It chooses a node that has the volumes, and otherwise prefers self.
+func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Container, error) {
+	row := fsm.Container{Service: sv.Name, Number: max(number, 1), Build: sv.Newest().Build}
+	var owners, withData []string
+	for _, volume := range sv.Spec.Volumes {
+		key := volume.Key(row.Number)
+		record, recorded := v.Volume(key)
+		switch {
+		case !recorded && volume.Scope != fsm.ScopeReplica:
+			withData = append(withData, v.DataLocations(key)...)
+		case record.Node == "":
+			return row, fmt.Errorf("%w: %s is on no node yet: start %s once, or see 'orchctl volume ls'",
+				fsm.ErrVolumeConflict, key, sv.Name)
+		default:
+			owners = append(owners, record.Node)
+		}
+	}
+	candidates := append(slices.Concat(owners, withData), self)
+	for _, n := range v.Nodes {
+		candidates = append(candidates, n.ID)
+	}
+	for _, id := range candidates {
+		n, member := v.Node(id)
+		hasVolumes := !slices.ContainsFunc(owners, func(owner string) bool { return !v.SameLocation(owner, id) })
+		if member && hasVolumes && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && (len(owners) > 0 || sv.Spec.MatchesNode(n)) {
+			row.Node = id
+			return row, nil
+		}
+	}
+	return row, fmt.Errorf("%w: no node that is up has the volumes and labels of %s: see 'orchctl volume ls'", fsm.ErrNodeDown, sv.Name)
+}

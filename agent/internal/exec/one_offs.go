@@ -1,0 +1,33 @@
+package exec
+
+import (
+	"sync"
+
+	"orch/fsm"
+)
+
+// OneOffCounter counts the starts and ends of one-off containers by volume name. The state does
+// not show them, and one may start and end within an export.
+type OneOffCounter struct {
+	mu     sync.Mutex
+	counts map[string]uint64
+}
+
+func (o *OneOffCounter) count(spec fsm.Spec) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.counts == nil {
+		o.counts = map[string]uint64{}
+	}
+	for _, v := range spec.Volumes {
+		o.counts[v.Name]++
+	}
+}
+
+// Changes returns the number of starts and ends for the volume with that key.
+func (o *OneOffCounter) Changes(key string) uint64 {
+	name, _, _ := fsm.ParseVolumeKey(key)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.counts[name]
+}

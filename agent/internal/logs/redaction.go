@@ -1,0 +1,33 @@
+package logs
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"strings"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// maxRedactedLines limits each container's share of a redacted log, which is held in memory.
+const maxRedactedLines = 100
+
+// Redacting adds LogQuery.Redact to a Service.
+type Redacting struct {
+	*Service
+	Unseal func(fsm.Spec) (fsm.Spec, error)
+}
+
+// Logs hides the service's secrets if q.Redact is set.
+func (r Redacting) Logs(ctx context.Context, q api.LogQuery, w io.Writer) error {
+	if !q.Redact {
+		return r.Service.Logs(ctx, q, w)
+	}
+	sv, _ := r.Views.Committed().Service(q.Service)
+	q.Redact, q.Follow, q.Tail = false, false, min(cmp.Or(q.Tail, maxRedactedLines), maxRedactedLines)
+	var text strings.Builder
+	err := r.Service.Logs(ctx, q, &text)
+	_, writeErr := io.WriteString(w, sv.RedactSecrets(text.String(), r.Unseal))
+	return cmp.Or(err, writeErr)
+}

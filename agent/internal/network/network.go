@@ -1,0 +1,75 @@
+// Package network decides who reaches this node's containers, and under which names: service
+// discovery, published ports, the firewall, the WireGuard tunnel and DNS failover.
+package network
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+
+	"orch/agent/cluster"
+	"orch/agent/discovery"
+	"orch/agent/wireguard"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// Config holds the orchd flags that concern the network.
+type Config struct {
+	NodeID, Addr, DataDir                                          string
+	ProxyAddr, TLSAddr, APIAddr, RaftAddr, GossipAddr, MetricsAddr string
+
+	Docker        bool // false with the process engine
+	HasTLSFiles   bool // --tls-cert is set
+	FirewallOff   bool
+	AllowMetadata bool
+	Logger        *slog.Logger
+}
+
+// Network is how the containers of this node are reached, and how they reach others.
+type Network struct {
+	Discovery *discovery.Discovery // nil with the process engine
+	Firewall  *firewallSync
+	Redirect  *portRedirect // makes undeclared ports reachable
+	Tunnel    *wireguard.Tunnel
+
+	cfg    Config
+	member *cluster.Member
+	views  *cluster.Views
+	proxy  *proxy.Proxy
+}
+
+// Open reserves the service addresses. The caller must call SetProxy before it runs any part,
+// and close Discovery at the end.
+func Open(cfg Config, m *cluster.Member) *Network {
+	n := &Network{cfg: cfg, member: m, views: m.Views}
+	n.Discovery, n.Tunnel = openDiscovery(n), newTunnel(n)
+	n.Firewall = &firewallSync{
+		cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.Discovery.Block(), publishedPorts: n.openPublishedPorts, log: cfg.Logger,
+	}
+	return n
+}
+
+// SetProxy sets the proxy that serves the service addresses and the published ports.
+func (n *Network) SetProxy(p *proxy.Proxy) {
+	n.proxy = p
+	n.Redirect = newPortRedirect(n)
+}
+
+func newTunnel(n *Network) *wireguard.Tunnel {
+	bind, _ := netip.ParseAddr(n.cfg.Addr) // checked by Validate
+	return wireguard.New(wireguard.Config{
+		Node: n.cfg.NodeID, BindAddr: bind.Unmap(), Dir: n.cfg.DataDir, View: n.views.View, Logger: n.cfg.Logger,
+		Propose: func(ctx context.Context, c fsm.Command) error {
+			_, err := n.member.Proposer.Propose(ctx, c)
+			return err
+		},
+	})
+}
+
+// RunTunnel keeps the WireGuard tunnel in step with the state.
+func (n *Network) RunTunnel(ctx context.Context) error {
+	changed, unsubscribe := n.views.Subscribe()
+	defer unsubscribe()
+	return n.Tunnel.Run(ctx, changed)
+}

@@ -1,0 +1,95 @@
+// Package probes carries health checks between nodes: the leader's requests to check a container, and
+// the proxy's hints that one has failed.
+package probes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/control"
+	"orch/fsm"
+)
+
+// SuspectReporter notifies the leader, in the background, of rows that failed a request.
+type SuspectReporter struct {
+	*Service
+	peers *cluster.Peers
+	log   *slog.Logger
+	queue chan api.RowRef
+}
+
+// maxSuspects bounds the queue. The leader's own health checks find what is dropped.
+const maxSuspects = 64
+
+// NewSuspectReporter starts nothing.
+func NewSuspectReporter(p *Service, peers *cluster.Peers, log *slog.Logger) *SuspectReporter {
+	return &SuspectReporter{p, peers, log, make(chan api.RowRef, maxSuspects)}
+}
+
+// Suspect implements proxy.Suspects.
+func (s *SuspectReporter) Suspect(service string, number int, generation uint64, reason string) {
+	select {
+	case s.queue <- api.RowRef{Service: service, Number: number, Generation: generation}:
+		reason, _, _ = strings.Cut(reason, ` "`) // net/http quotes a malformed response, which may have a secret
+		s.log.Debug("container suspected", "service", service, "number", number, "reason", reason)
+	default:
+	}
+}
+
+// suspectTimeout bounds one notification. After a second the leader's health check has run anyway.
+const suspectTimeout = time.Second
+
+// Run sends the notifications until ctx is done.
+func (s *SuspectReporter) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case ref := <-s.queue:
+			if s.Views.IsLeader() {
+				s.Service.Suspect(ref)
+				continue
+			}
+			if leader, err := s.peers.LeaderClient(); err == nil {
+				ctx, cancel := context.WithTimeout(ctx, suspectTimeout)
+				leader.Suspect(ctx, ref) // only a hint, so errors are ignored
+				cancel()
+			}
+		}
+	}
+}
+
+// Service handles the health check requests of other nodes.
+type Service struct {
+	Views   *cluster.Views
+	Control *control.Control
+}
+
+// Suspect makes the leader check a row now.
+func (p *Service) Suspect(r api.RowRef) { p.Control.Suspect(r.Service, r.Number, r.Generation) }
+
+// Probe checks the health of a container on this node.
+func (p *Service) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, error) {
+	row, ok := p.Views.Committed().Container(r.Service, r.Number)
+	if !ok || row.Generation != r.Generation || row.Node != p.Views.Self {
+		return api.ProbeResult{}, fmt.Errorf("%w: %s/%d generation %d on node %s",
+			fsm.ErrNoSuchRow, r.Service, r.Number, r.Generation, p.Views.Self)
+	}
+	var err error
+	if r.Check == "" {
+		err = p.Control.Probe(ctx, row)
+	} else {
+		err = p.Control.RunCheck(ctx, row, control.Check(r.Check))
+	}
+	var unhealthy *control.Unhealthy
+	if errors.As(err, &unhealthy) {
+		return api.ProbeResult{Reason: unhealthy.Reason, Silent: unhealthy.Silent}, nil
+	}
+	return api.ProbeResult{Healthy: err == nil}, err
+}

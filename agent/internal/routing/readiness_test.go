@@ -1,0 +1,40 @@
+package routing
+
+import (
+	"strings"
+	"testing"
+
+	"orch/agent/api"
+	"orch/agent/internal/fixture"
+	"orch/fsm"
+)
+
+func TestOnlyReadyContainersAreRouted(t *testing.T) {
+	store := fixture.NewStore(t)
+	apply := func(c fsm.Command) { fixture.Apply(t, store, store.View().Applied+1, c) }
+	setUnready := func(number int) {
+		row, _ := store.View().Container("acts", number)
+		apply(fsm.SetReadiness{Row: row.Row(), Reason: "GET /primary returned 503"})
+	}
+	sv, _ := store.View().Service("acts")
+	sv.Spec.Ready = &fsm.Probe{Path: "/primary"}
+	apply(fsm.PutService{Spec: sv.Spec})
+
+	setUnready(1)
+	v := store.View()
+	got := Table(v, "n1", NewLocalRestarts(func() {})).Services[0]
+	if got.Rows[0].Number != 2 || !got.Readiness || !got.Targets[0].Unready || got.Targets[1].Unready {
+		t.Errorf("service = %+v, want only container 2 to get traffic", got)
+	}
+	if r := api.Rows(v)[0]; !r.Status || *r.Ready || r.Turn != 0 || r.Reason != "not ready: GET /primary returned 503" {
+		t.Errorf("ps shows %+v, want it healthy and not ready", r)
+	}
+	if healthy, impaired := api.Services(v, 0)[0].Healthy, api.ReadinessImpairments(v); healthy != 2 || len(impaired) > 0 {
+		t.Errorf("status shows %d healthy and %+v, want 2 and no impairment", healthy, impaired)
+	}
+
+	setUnready(2)
+	if impaired := api.ReadinessImpairments(store.View()); len(impaired) != 1 || !strings.Contains(impaired[0].Reason, "no container of acts is ready") {
+		t.Errorf("impairments = %+v, want that no container is ready", impaired)
+	}
+}

@@ -1,0 +1,61 @@
+package routing
+
+import (
+	"log/slog"
+	"maps"
+	"reflect"
+	"strings"
+	"testing"
+
+	"orch/agent/pki"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+func servicesWithSecrets(r *routingSecrets, clusterKey []byte, specs ...fsm.Spec) []proxy.Service {
+	v := &fsm.State{}
+	for _, s := range specs {
+		v.Services = append(v.Services, fsm.Service{Name: s.Name, Spec: s})
+	}
+	t := Table(v, "n1", NewLocalRestarts(func() {}))
+	r.addTo(&t, v, clusterKey)
+	return t.Services
+}
+
+func TestHashesThatCannotBeUnsealedKeepTheServiceClosed(t *testing.T) {
+	var log strings.Builder
+	key, r := pki.NewSealKey(), &routingSecrets{log: slog.New(slog.NewTextHandler(&log, nil))}
+	for i, c := range []struct {
+		nodeKey    []byte
+		hash, want string
+	}{{nil, "one", invalidHash}, {nil, "one", invalidHash}, {key, "one", "one"}, {key, "two", "two"}, {pki.NewSealKey(), "two", invalidHash}} {
+		sealed, err := pki.SealEnv(key, "web", "basic_auth=bob", c.hash) // stored values depend on this name
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := servicesWithSecrets(r, c.nodeKey, fsm.Spec{Name: "web", BasicAuth: map[string]string{"bob": sealed}})[0]
+		if !maps.Equal(got.BasicAuth, map[string]string{"bob": c.want}) || got.StickyKeys != nil {
+			t.Errorf("table %d: users = %q, sticky keys = %x; want bob with %q and no keys", i, got.BasicAuth, got.StickyKeys, c.want)
+		}
+	}
+	if n := strings.Count(log.String(), "\n"); n != 2 {
+		t.Errorf("%d lines were logged, want one for each wrong key:\n%s", n, &log)
+	}
+}
+
+func TestStickyKeysDependOnlyOnClusterAndService(t *testing.T) {
+	keysOf := func(clusterKey []byte, service, image string) [][]byte {
+		return servicesWithSecrets(&routingSecrets{}, clusterKey, fsm.Spec{Name: service, Image: image, Sticky: true})[0].StickyKeys
+	}
+	key := pki.NewSealKey()
+	first := keysOf(key, "a", "a:1")
+	if got := keysOf(key, "a", "a:2"); len(got) != 1 || !reflect.DeepEqual(got, first) {
+		t.Errorf("keys after an update = %x, want %x", got, first)
+	}
+	if reflect.DeepEqual(keysOf(key, "b", "a:1"), first) || reflect.DeepEqual(keysOf(pki.NewSealKey(), "a", "a:1"), first) {
+		t.Error("another service or cluster has the same key")
+	}
+	if got := keysOf(nil, "a", "a:1"); got != nil {
+		t.Errorf("keys without a cluster key = %x, want none", got)
+	}
+}

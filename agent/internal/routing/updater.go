@@ -1,0 +1,69 @@
+package routing
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+
+	"orch/agent/cluster"
+	"orch/agent/discovery"
+	"orch/agent/handover"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// Updater keeps the proxy's routing table in step with the state.
+type Updater struct {
+	Views        *cluster.Views
+	Proxy        *proxy.Proxy
+	Predecessor  *handover.Predecessor // may be nil
+	Discovery    *discovery.Discovery  // may be nil
+	Restarts     *LocalRestarts
+	ClusterKey   func() []byte
+	Certificates func(*fsm.State) *proxy.TLSMaterial
+	Logger       *slog.Logger
+}
+
+// Run passes each new routing table to the proxy and to the predecessor's, until ctx is
+// done.
+func (u *Updater) Run(ctx context.Context) error {
+	changed, unsubscribe := u.Views.Subscribe()
+	defer unsubscribe()
+	secrets := routingSecrets{log: u.Logger}
+	for {
+		v := u.Views.View()
+		next := Table(v, u.Views.Self, u.Restarts)
+		secrets.addTo(&next, v, u.ClusterKey())
+		next.Away, next.Names = u.Views.Unavailable(), u.Certificates(v)
+		for i, s := range v.Services {
+			next.Services[i].Inside = u.Discovery.Address(s.Inside)
+			next.Services[i].Replicas = u.replicaTargets(v, s)
+		}
+		u.Proxy.SetTable(next)
+		u.Predecessor.SetTable(next)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+// replicaTargets returns where the addresses of a service's replicas lead.
+func (u *Updater) replicaTargets(v *fsm.State, sv fsm.Service) (out []proxy.Replica) {
+	for i, address := range sv.ReplicaAddresses {
+		r := proxy.Replica{Target: proxy.Target{Number: i + 1}, Inside: u.Discovery.Address(address)}
+		if row, ok := v.Container(sv.Name, r.Number); ok {
+			node, _ := v.Node(row.Node)
+			r.Node, r.Lost = row.Node, row.Node != u.Views.Self && (node.Status == fsm.NodeDead || node.Status == fsm.NodeLeft)
+			if row.Observed == fsm.Running && node.Status != fsm.NodeLeft {
+				r.Generation = row.Generation
+			}
+			if a, err := netip.ParseAddrPort(u.Restarts.localAddr(row)); err == nil && row.Node == u.Views.Self {
+				r.IP = a.Addr()
+			}
+		}
+		out = append(out, r)
+	}
+	return out
+}

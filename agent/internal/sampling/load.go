@@ -1,0 +1,132 @@
+// Package sampling measures what this node's containers do, for autoscaling, for the comparison of
+// versions in a rolling update, and for statistics.
+package sampling
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"orch/agent/cluster"
+	"orch/agent/engine"
+	"orch/agent/handover"
+	"orch/agent/worker"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+const (
+	// inFlightSampleInterval is how often in-flight requests are counted. Most samples miss a short
+	// request, but the sum is right on average.
+	inFlightSampleInterval = 100 * time.Millisecond
+	// cpuSampleInterval is how often the engine is queried for the containers' CPU time.
+	cpuSampleInterval = time.Second
+	// cpuSampleTimeout bounds one such query.
+	cpuSampleTimeout = 5 * time.Second
+)
+
+// LoadSampler measures concurrency and CPU use for services that autoscale on them. The proxy
+// reports the results.
+type LoadSampler struct {
+	Self        string
+	ClusterID   func() string
+	Views       *cluster.Views
+	Proxy       *proxy.Proxy
+	Predecessor *handover.Predecessor
+	Engine      interface {
+		CPUTime(ctx context.Context, id string) (time.Duration, error)
+	}
+	Logger *slog.Logger
+}
+
+// SampleInFlight adds up the time that requests are in flight.
+func (l *LoadSampler) SampleInFlight(ctx context.Context) error {
+	return l.sampleWhileNeeded(ctx, inFlightSampleInterval, func(s fsm.Scale) bool { return s.InFlight > 0 }, func(services map[string]bool, span time.Duration) {
+		_, rows := l.Predecessor.MergeLoads(0, l.Proxy.InFlight())
+		sum := map[string]int{}
+		for _, r := range rows {
+			if services[r.Service] {
+				sum[r.Service] += r.InFlight
+			}
+		}
+		for service, n := range sum {
+			l.Proxy.AddLoad(service, uint64(time.Duration(n)*span/time.Millisecond), 0)
+		}
+	})
+}
+
+// SampleCPU adds up the CPU time of this node's containers.
+func (l *LoadSampler) SampleCPU(ctx context.Context) error {
+	used := map[string]time.Duration{} // by container name
+	failing := false
+	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services map[string]bool, _ time.Duration) {
+		current := map[string]time.Duration{}
+		var errs error
+		for _, row := range l.Views.Committed().RowsOn(l.Self) {
+			if !services[row.Service] || row.Observed != fsm.Running {
+				continue
+			}
+			name := worker.Name(l.ClusterID(), row)
+			timeoutCtx, cancel := context.WithTimeout(ctx, cpuSampleTimeout)
+			sum, err := l.Engine.CPUTime(timeoutCtx, name)
+			cancel()
+			if err != nil {
+				if !errors.Is(err, engine.ErrNotFound) { // it has just exited
+					errs = errors.Join(errs, err)
+				}
+				continue
+			}
+			current[name] = sum
+			if before, known := used[name]; known && sum > before {
+				l.Proxy.AddLoad(row.Service, 0, uint64((sum-before)/time.Millisecond))
+				current[name] = before + (sum - before).Truncate(time.Millisecond)
+			}
+		}
+		used = current
+		switch {
+		case ctx.Err() != nil:
+		case errs != nil && !failing:
+			l.Logger.Warn("failed to read container CPU usage; autoscaling ignores it", "reason", errs)
+		case errs == nil && failing:
+			l.Logger.Info("container CPU usage is available again")
+		}
+		failing = errs != nil
+	})
+}
+
+// sampleWhileNeeded calls f at each interval while a service autoscales on this metric, and sleeps
+// otherwise. span is the time since the last call, or 0 after a sleep.
+func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services map[string]bool, span time.Duration)) error {
+	changed, unsubscribe := l.Views.Store.Subscribe()
+	defer unsubscribe()
+	var last time.Time
+	for {
+		services := map[string]bool{}
+		for _, sv := range l.Views.Committed().Services {
+			if wants(sv.Spec.Scale) {
+				services[sv.Name] = true
+			}
+		}
+		if len(services) == 0 {
+			last = time.Time{}
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-changed:
+			}
+			continue
+		}
+		now, span := time.Now(), time.Duration(0)
+		if !last.IsZero() {
+			span = now.Sub(last)
+		}
+		last = now
+		f(services, span)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(interval):
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package sampling
+
+import (
+	"slices"
+	"time"
+
+	"orch/fsm"
+	"orch/proxy"
+)
+
+type rolloutKey struct {
+	service  string
+	revision uint64
+}
+
+// responseWindow holds the responses that both versions of a service gave in the same short time.
+type responseWindow struct {
+	rolloutKey
+	updated, old []proxy.BuildResponses
+}
+
+// windowStart holds a service's rows and the proxy's cumulative counts when a window began.
+type windowStart struct {
+	at     time.Time
+	rows   []fsm.Container
+	counts []proxy.BuildResponses
+}
+
+// windowUntil returns the responses between s and counts. The build of a superseded rollout may be
+// just as bad as the new one, so it counts as the old version only if no good build is serving.
+func (s windowStart) windowUntil(sv fsm.Service, counts []proxy.BuildResponses) responseWindow {
+	w := responseWindow{rolloutKey: rolloutKey{sv.Name, sv.Newest().Number}}
+	hasGood := slices.ContainsFunc(s.rows, func(c fsm.Container) bool { return c.Status && sv.BuildWasGood(c.Build) })
+	for _, c := range counts {
+		if c.Service != sv.Name {
+			continue
+		}
+		switch c = s.increaseOf(c); {
+		case c.Requests == 0:
+		case c.Build == sv.Newest().Build:
+			w.updated = append(w.updated, c)
+		case !hasGood || sv.BuildWasGood(c.Build):
+			w.old = append(w.old, c)
+		}
+	}
+	return w
+}
+
+// increaseOf returns what c has gained since s, or nothing if the proxy has reset it in between.
+func (s windowStart) increaseOf(c proxy.BuildResponses) proxy.BuildResponses {
+	for _, was := range s.counts {
+		if was.Service != c.Service || was.Build != c.Build || was.Node != c.Node {
+			continue
+		}
+		if c.Failures < was.Failures || c.Requests-c.Failures < was.Requests-was.Failures || c.Latency < was.Latency {
+			return proxy.BuildResponses{}
+		}
+		c.Requests, c.Failures, c.Latency = c.Requests-was.Requests, c.Failures-was.Failures, c.Latency-was.Latency
+	}
+	return c
+}
+
+// isSparse reports whether a lack of traffic explains that a version has not responded yet.
+func (w responseWindow) isSparse() bool {
+	updated, old := sumResponses(w.updated, nil).Requests, sumResponses(w.old, nil).Requests
+	return min(updated, old) == 0 && updated+old < sparseRequests
+}
+
+func sumResponses(counts []proxy.BuildResponses, exceptNodes map[string]bool) (sum fsm.ResponseCounts) {
+	for _, c := range counts {
+		if !exceptNodes[c.Node] {
+			sum.Requests += int64(c.Requests)
+			sum.Failures += int64(c.Failures)
+			sum.LatencyUS += c.Latency.Microseconds()
+		}
+	}
+	return sum
+}

@@ -1,0 +1,134 @@
+package status
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/cluster"
+	"orch/agent/datadir"
+	"orch/agent/notify"
+	"orch/agent/pki"
+	"orch/fsm"
+)
+
+// nodeProblemsTimeout bounds the query for the other nodes' problems.
+const nodeProblemsTimeout = 2 * time.Second
+
+// Notifications connects the notifier to the cluster and to the API.
+type Notifications struct {
+	self     string
+	member   *cluster.Member
+	status   *Reporter
+	Notifier *notify.Notifier
+}
+
+// NewNotifications starts nothing.
+func NewNotifications(m *cluster.Member, status *Reporter, dataDir string, log *slog.Logger) *Notifications {
+	s := &Notifications{self: m.Views.Self, member: m, status: status}
+	s.Notifier = notify.New(notify.Config{
+		Node: s.self, Now: m.Clock.Now, Propose: m.Proposer.Propose, Peers: s.peers, EventReason: api.EventReason, Unseal: s.unseal,
+		Leader: func() (string, bool) { return m.Views.Leader(), !m.Identity.Excluded.Load() },
+		Observe: func(ctx context.Context, v *fsm.State) notify.Observation {
+			nodes := s.queryOtherNodes(ctx, v)
+			nodes[s.self] = s.NodeProblems()
+			return observeProblems(m.Views.View(), nodes, m.Clock.Now())
+		},
+		OutageFile: filepath.Join(dataDir, datadir.OutageFile), Logger: log,
+	}, m.Views)
+	return s
+}
+
+// mapSecrets applies pki.SealText or pki.OpenText to the secrets of a target.
+func (s *Notifications) mapSecrets(t fsm.NotifyTarget, f func(key []byte, purpose, text string) (string, error)) (_ fsm.NotifyTarget, err error) {
+	key := s.member.Auth.ClusterKey()
+	if t.URL, err = f(key, "notify url "+t.Name, t.URL); err == nil && t.SigningSecret != "" {
+		t.SigningSecret, err = f(key, "notify secret "+t.Name, t.SigningSecret)
+	}
+	return t, err
+}
+
+func (s *Notifications) unseal(t fsm.NotifyTarget) (fsm.NotifyTarget, error) {
+	return s.mapSecrets(t, pki.OpenText)
+}
+
+// PrepareTarget implements api.Notifier.
+func (s *Notifications) PrepareTarget(v *fsm.State, r api.NotifyRequest) (c fsm.AddNotifyTarget, signingSecret string, err error) {
+	plain, err := notify.NewTarget(v.Notifications, r.Name, r.URL, r.Format)
+	switch {
+	case err != nil:
+		return c, "", fmt.Errorf("%w: %w", api.ErrBadRequest, err)
+	case v.ClusterID == "":
+		return c, "", fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", api.ErrNotMember)
+	case v.AtLevel() < fsm.NotifyLevel:
+		return c, "", fmt.Errorf("%w: notifications need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
+			fsm.ErrLevel, fsm.NotifyLevel, v.AtLevel())
+	}
+	for _, t := range v.Notifications.Targets {
+		if other, err := s.unseal(t); err == nil && other.URL == plain.URL {
+			return c, "", fmt.Errorf("%w: notification target %s has this URL: to change it, first run 'orchctl notify rm %[2]s'", fsm.ErrExists, t.Name)
+		}
+	}
+	t, err := s.mapSecrets(plain, pki.SealText)
+	if err != nil {
+		return c, "", fmt.Errorf("encrypt the URL: %w", err)
+	}
+	return fsm.AddNotifyTarget{Name: t.Name, Format: t.Format, URL: t.URL, SigningSecret: t.SigningSecret}, plain.SigningSecret, nil
+}
+
+// TestTarget implements api.Notifier.
+func (s *Notifications) TestTarget(ctx context.Context, t fsm.NotifyTarget) api.NotifyTestResult {
+	result := api.NotifyTestResult{Name: t.Name, Node: s.self}
+	if err := s.Notifier.SendTest(ctx, t); err != nil {
+		result.Error = err.Error()
+	}
+	return result
+}
+
+// NodeProblems implements api.Notifier.
+func (s *Notifications) NodeProblems() api.NodeProblems {
+	leader := s.member.Views.Leader()
+	return api.NodeProblems{
+		Impaired: slices.Concat(s.status.raftImpairments(leader, nil, nil), s.status.nodeImpairments(s.member.Views.View()),
+			s.status.tunnelImpairments(),
+			s.status.reportedImpairments()),
+		Node: s.self, HasLeader: leader != "", Outage: api.Outage(s.Notifier.Outage()),
+	}
+}
+
+// queryOtherNodes omits the nodes that do not respond in time.
+func (s *Notifications) queryOtherNodes(ctx context.Context, v *fsm.State) map[string]api.NodeProblems {
+	ctx, cancel := context.WithTimeout(ctx, nodeProblemsTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	out := map[string]api.NodeProblems{}
+	for _, o := range v.Nodes {
+		if o.ID == s.self || o.Status == fsm.NodeLeft {
+			continue
+		}
+		wg.Go(func() {
+			// Another node may have taken the address of a dead one.
+			if p, err := s.member.Peers.ClientAt(o.APIAddr).NodeProblems(ctx); err == nil && p.Node == o.ID {
+				mu.Lock()
+				defer mu.Unlock()
+				out[o.ID] = p
+			}
+		})
+	}
+	wg.Wait()
+	return out
+}
+
+func (s *Notifications) peers(ctx context.Context, v *fsm.State) map[string]notify.Peer {
+	out := map[string]notify.Peer{}
+	for id, p := range s.queryOtherNodes(ctx, v) {
+		out[id] = notify.Peer{HasLeader: p.HasLeader, Outage: notify.Outage(p.Outage)}
+	}
+	return out
+}

@@ -1,0 +1,105 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/notify"
+	"orch/fsm"
+)
+
+// observeProblems lists what 'orchctl status --check' reports on any node, and failing backups.
+// nodes has the nodes that responded.
+func observeProblems(v *fsm.State, nodes map[string]api.NodeProblems, now int64) (seen notify.Observation) {
+	for _, i := range clusterImpairments(v, now) {
+		seen.Problems = append(seen.Problems, problemOf(i))
+	}
+	seen.Problems = slices.Concat(seen.Problems, unhealthyServices(v, now), failingBackups(v, now))
+	for _, o := range v.Nodes {
+		report, responded := nodes[o.ID]
+		if !responded && o.Status != fsm.NodeLeft {
+			seen.Unreachable = append(seen.Unreachable, o.ID)
+			// A dead node has the same key, and comes first.
+			seen.Problems = append(seen.Problems, notify.Problem{
+				Key: "node:" + o.ID, Summary: "node: " + o.ID + " does not respond to the leader",
+				Advice: "its own problems are unknown; check that orchd runs there, and that the other nodes can reach " + o.APIAddr,
+			})
+		}
+		seen.Problems = append(seen.Problems, problemsOfNode(v, o.ID, report.Impaired)...)
+	}
+	return seen
+}
+
+func problemOf(i api.Impairment) notify.Problem {
+	p := notify.Problem{Key: i.What, Summary: i.What + ": " + i.Reason, Advice: i.Meaning}
+	if i.Subject != "" {
+		p.Key += ":" + i.Subject
+	}
+	return p
+}
+
+func problemsOfNode(v *fsm.State, node string, impaired []api.Impairment) (out []notify.Problem) {
+	for _, i := range impaired {
+		p := problemOf(i)
+		switch i.What {
+		case "restarted", "slow disk": // these are already resolved, or do not affect service
+			continue
+		case "CA": // every node reports the same
+			out = append(out, p)
+			continue
+		case "gossip":
+			p.Expected = slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool { return o.Status == fsm.NodeDead })
+		}
+		p.Key, p.Node, p.Summary = p.Key+"@"+node, node, fmt.Sprintf("%s on %s: %s", i.What, node, i.Reason)
+		out = append(out, p)
+	}
+	return out
+}
+
+// unhealthyServices lists the services with too few healthy containers.
+func unhealthyServices(v *fsm.State, now int64) (out []notify.Problem) {
+	for i, s := range api.Services(v, now) {
+		sv := v.Services[i]
+		if s.Healthy >= s.Desired || sv.Stopped || sv.Removing || sv.Spec.RunOnce {
+			continue
+		}
+		out = append(out, notify.Problem{
+			Key: "containers:" + s.Name, Summary: fmt.Sprintf("service %s: %d of %d containers are healthy", s.Name, s.Healthy, s.Desired),
+			Advice: fmt.Sprintf("see 'orchctl ps %s' and 'orchctl logs %[1]s'", s.Name),
+			// An update may replace one container after another for many minutes.
+			Expected: sv.Newest().Outcome == fsm.Rolling && sv.Newest().Number > 1 && s.Healthy > 0 && s.Healthy == s.Desired-1,
+		})
+	}
+	return out
+}
+
+// failingBackups lists the stages whose last attempt failed, even if they are not overdue yet.
+func failingBackups(v *fsm.State, now int64) (out []notify.Problem) {
+	for _, key := range v.BackupKeys() {
+		for _, stage := range v.BackupStages(key, now) {
+			if stage.Failure.Count > 0 {
+				p := notify.FailedBackup(key, stage.Name, key+": "+stage.Failure.Reason)
+				p.Expected = stage.Name == fsm.StageCopy && !stage.Overdue && notify.CopyInterrupted(stage.Failure.Reason)
+				out = append(out, p)
+			}
+		}
+	}
+	return out
+}
+
+// impairedNotifyTargets reports the targets whose last attempts failed. A single failure is usually
+// a rate limit.
+func impairedNotifyTargets(v *fsm.State) (out []api.Impairment) {
+	for _, t := range v.Notifications.Targets {
+		if t.Failure.Count > 1 {
+			out = append(out, api.Impairment{
+				What: "notification", Subject: t.Name, Since: time.UnixMilli(t.Failure.Since),
+				Reason:  fmt.Sprintf("cannot deliver to target %s: %s", t.Name, t.Failure.Reason),
+				Meaning: fmt.Sprintf("messages are retried for a day; fix the target and run 'orchctl notify test %s', or remove it with 'orchctl notify rm %[1]s'", t.Name),
+			})
+		}
+	}
+	return out
+}

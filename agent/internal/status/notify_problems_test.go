@@ -1,0 +1,52 @@
+package status
+
+import (
+	"slices"
+	"testing"
+
+	"orch/agent/api"
+	"orch/agent/engine"
+	"orch/agent/internal/fixture"
+	"orch/agent/internal/storage"
+	"orch/fsm"
+)
+
+func TestObservedProblemsHaveDistinctKeys(t *testing.T) {
+	v := fixture.StateWithBackup(fsm.BackupRecord{Key: "a", CopyFailure: fsm.BackupFailure{Count: 3, Reason: "no space"}})
+	v.Nodes = append(v.Nodes, fsm.Node{ID: "n2", Status: fsm.NodeDead}, fsm.Node{ID: "n3", Status: fsm.NodeAlive}, fsm.Node{ID: "n4", Status: fsm.NodeLeft})
+	v.Services[0].Decision.Desired = 1
+	v.Services = append(v.Services, fsm.Service{Name: "stopped", Stopped: true, Spec: fsm.Spec{Private: true}, Decision: fsm.Decision{Desired: 1}})
+	v.Volumes[1].Missing, v.Volumes[2].Missing = true, true
+	v.Notifications.Targets = []fsm.NotifyTarget{{Name: "chat"}, {Name: "ops", Failure: fsm.DeliveryFailure{Count: 2}}}
+	seen := observeProblems(v, map[string]api.NodeProblems{
+		"n1": {Impaired: []api.Impairment{{What: "disk"}, {What: "restarted"}, {What: "gossip"}, {What: "CA"}}},
+	}, 2)
+
+	var keys []string
+	for _, p := range seen.Problems {
+		if !p.Expected {
+			keys = append(keys, p.Key)
+		}
+		if p.Key == "disk@n1" && p.Node != "n1" {
+			t.Errorf("problem = %+v, want it to belong to n1", p)
+		}
+	}
+	slices.Sort(keys)
+	want := []string{"CA", "backup:a/copy", "containers:db", "disk@n1", "node:n2", "node:n3", "notification:ops", "volume:b", "volume:c"}
+	if keys = slices.Compact(keys); !slices.Equal(keys, want) {
+		t.Errorf("keys = %q, want %q", keys, want)
+	}
+	if !slices.Equal(seen.Unreachable, []string{"n2", "n3"}) {
+		t.Errorf("unreachable = %q, want n2 and n3", seen.Unreachable)
+	}
+}
+
+func TestInterruptedCopyIsExpectedUntilOverdue(t *testing.T) {
+	for count, want := range map[int]bool{1: true, 3: false} {
+		failure := fsm.BackupFailure{Count: count, Reason: storage.FreezeFailure(engine.ErrNotFound).Error()}
+		got := failingBackups(fixture.StateWithBackup(fsm.BackupRecord{Key: "a", CopyFailure: failure}), 2)
+		if len(got) != 1 || got[0].Expected != want {
+			t.Errorf("problems after %d interruptions = %+v, want one with Expected = %v", count, got, want)
+		}
+	}
+}

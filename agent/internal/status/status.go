@@ -1,0 +1,208 @@
+// Package status collects the health of this node and of the cluster, and reports it to the API, as
+// metrics and as notifications.
+package status
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/auth"
+	"orch/agent/backup"
+	"orch/agent/cluster"
+	"orch/agent/control"
+	"orch/agent/datadir"
+	"orch/agent/failover"
+	"orch/agent/handover"
+	"orch/agent/images"
+	"orch/agent/internal/certificates"
+	"orch/agent/internal/network"
+	"orch/agent/internal/storage"
+	"orch/agent/worker"
+	"orch/fsm"
+	"orch/proxy"
+)
+
+// Reporter reports the health of this node and of the cluster.
+type Reporter struct {
+	Self, Version string
+	PublicAddrs   []string // at which clients reach this node
+	DNSName       string
+
+	Identity    *datadir.IdentityStore
+	Views       *cluster.Views
+	Peers       *cluster.Peers
+	Quorum      *cluster.Quorum
+	Keyring     *cluster.Keyring
+	Auth        *auth.Manager
+	Clock       *cluster.Clock
+	Gossip      *cluster.Gossip
+	Network     *network.Network
+	Volumes     *storage.Volumes
+	HTTPS       *certificates.Listener
+	Worker      *worker.Worker
+	Proxy       *proxy.Proxy
+	Predecessor *handover.Predecessor
+	Images      *images.Store
+	Backups     *backup.Schedule  // nil without --snapshot-to
+	Failover    *failover.Updater // nil without --dns-name
+
+	Serving  atomic.Bool // the public port is open
+	Stopping atomic.Bool
+}
+
+// Ready returns an error if this node should get no requests. Once it is ready, losing the leader,
+// the quorum or its disk does not change that: it serves as well as any other node would.
+func (sr *Reporter) Ready() error {
+	switch {
+	case sr.Identity.ClusterID() == "":
+		return errors.New("not in a cluster yet: run 'orchctl init' or 'orchctl join ADDR'")
+	case sr.Identity.Excluded.Load():
+		return errors.New("the cluster continues without this node: 'orchctl status' shows what to do")
+	case sr.Stopping.Load():
+		return errors.New("stopping")
+	case !sr.Worker.Ready():
+		return errors.New(sr.NotReadyReason())
+	case !sr.Serving.Load():
+		return errors.New("the public port is not open yet")
+	}
+	return nil
+}
+
+// NotReadyReason explains what a node that has not reconciled is waiting for.
+func (sr *Reporter) NotReadyReason() string {
+	if reason, _ := sr.Worker.Impaired(); reason != "" {
+		return "not reconciled yet: the container engine does not respond: " + reason
+	}
+	if id, _ := sr.Views.Raft.Leader(); id == "" {
+		return "not caught up yet: no leader is known"
+	}
+	return "catching up with the cluster"
+}
+
+// Report returns what other nodes need to know about this one.
+func (sr *Reporter) Report() api.Report {
+	r := api.Report{
+		Node: sr.Self, AppliedIndex: sr.Views.Store.View().Applied, Fenced: sr.Views.Raft.Fenced(), Version: sr.Version,
+		Level: fsm.NewestLevel, Now: sr.Clock.Now(), InFlight: []api.Load{},
+	}
+	r.LastTerm, r.LastIndex = sr.Views.Raft.LastEntry()
+	since := sr.Views.Raft.LeaderlessSince()
+	r.NoLeader = !since.IsZero() && time.Since(since) >= cluster.RelayAfter // longer than an election
+	if since.IsZero() {
+		r.Leader, _ = sr.Views.Raft.Leader()
+	}
+	r.TrustIndex, _, _ = sr.Auth.SyncStatus()
+	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
+	r.WireGuard = sr.tunnelImpairments()
+	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
+	r.ServingIndex = index
+	for _, l := range loads {
+		r.InFlight = append(r.InFlight, api.Load{Service: l.Service, Number: l.Number, Generation: l.Generation, InFlight: l.InFlight})
+	}
+	return r
+}
+
+// Status returns the cluster status as this node sees it.
+func (sr *Reporter) Status(ctx context.Context) api.Status {
+	v, raft := sr.Views.View(), sr.Views.Raft.Status()
+	now, leader, reports := sr.Clock.Now(), sr.Views.Leader(), sr.Peers.Reports(ctx, v)
+	voters, unhealthy, _ := sr.Quorum.UnhealthyVoters(v, reports) // only for display, so an error is left out
+	services, down := describeServices(v, now)
+	s := api.Status{
+		ClusterID: sr.Identity.ClusterID(), Leader: leader, Term: raft.Term, CommitIndex: raft.Commit, Quorum: leader != "",
+		TurnMode: sr.turnMode(), Services: services, Nodes: sr.nodeInfos(v, leader, reports),
+		Votes:   cluster.CountVotes(voters, unhealthy),
+		Pending: sr.pendingActions(ctx, v, now, leader != "", unhealthy), Impaired: []api.Impairment{}, Upgrade: api.UpgradeOf(v, reports),
+	}
+	s.Impaired = append(s.Impaired, sr.raftImpairments(leader, voters, unhealthy)...)
+	s.Impaired = append(s.Impaired, clusterImpairments(v, now)...)
+	s.Impaired = append(s.Impaired, down...)
+	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
+	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
+	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
+	s.Notes = slices.Concat(storage.VolumeNotes(v), network.ReplicaNameNotes(v), control.ReplicaNotes(v), control.MemoryNotes(v),
+		storage.BackupNotes(v), sr.Network.Redirect.Notes())
+	return s
+}
+
+// pendingActions lists the automatic actions that are coming. Without a leader they have no due
+// time.
+func (sr *Reporter) pendingActions(ctx context.Context, v *fsm.State, now int64, hasLeader bool, unhealthy map[string]string) []api.Pending {
+	list := append(control.Upcoming(v, now, unhealthy), pendingJobs(v)...)
+	list = append(list, storage.PendingVerifications(v)...)
+	if _, waits, _ := sr.Keyring.RotationProgress(ctx).Plan(v); waits != "" {
+		list = append(list, control.Pending{What: "rotate keys", Reason: waits})
+	}
+	if sr.Backups != nil {
+		if what, in, ok := sr.Backups.Next(); ok {
+			list = append(list, control.Pending{What: what, Reason: "it is scheduled", DueMS: in.Milliseconds()})
+		}
+	}
+	if !hasLeader {
+		list = control.MarkLeaderless(list)
+	}
+	out := make([]api.Pending, len(list))
+	for i, p := range list {
+		out[i] = api.Pending{What: p.What, Reason: p.Reason, DueInMS: p.DueMS}
+	}
+	return out
+}
+
+// turnMode returns "leased" or "exact", as the services request, or "local" if the proxy takes any
+// service's turns without the cluster.
+func (sr *Reporter) turnMode() string {
+	mode := "leased"
+	for _, m := range sr.Proxy.Status() {
+		if string(m.Source) != mode {
+			mode = string(m.Source)
+		}
+		if mode == "local" {
+			break
+		}
+	}
+	return mode
+}
+
+// nodeInfos lists the nodes with their Raft roles and applied indexes. The index of an unreachable
+// node is 0.
+func (sr *Reporter) nodeInfos(v *fsm.State, leader string, reports map[string]api.Report) []api.NodeInfo {
+	role := map[string]string{}
+	if members, err := sr.Views.Raft.Members(); err == nil {
+		for _, m := range members {
+			role[m.ID] = "nonvoter"
+			if m.Voter {
+				role[m.ID] = "voter"
+			}
+		}
+	}
+	if leader != "" {
+		role[leader] = "leader"
+	}
+	out := make([]api.NodeInfo, len(v.Nodes))
+	for i, o := range v.Nodes {
+		out[i] = api.NodeInfo{
+			ID: o.ID, Addr: o.Addr, ProxyAddr: o.ProxyAddr, Role: role[o.ID], Status: displayStatus(o), Version: o.Version,
+			AppliedIndex: reports[o.ID].AppliedIndex, Level: reports[o.ID].SupportedLevel(), Labels: o.LabelSet(),
+		}
+		out[i].SharesVolumes, out[i].MemoryMiB = o.SharedWith(), o.MemoryMiB
+		if o.Leaving() {
+			out[i].Data, out[i].Blocked = control.DrainedData(v, o.ID), control.DrainObstacles(v, o.ID, sr.Clock.Now())
+		}
+		if out[i].Role == "" {
+			out[i].Role = "nonvoter"
+		}
+	}
+	return out
+}
+
+// displayStatus returns the status that 'orchctl nodes' shows: a drained node appears as draining.
+func displayStatus(n fsm.Node) fsm.NodeStatus {
+	if n.Status == fsm.NodeAlive && n.Leaving() {
+		return fsm.NodeDraining
+	}
+	return n.Status
+}

@@ -1,0 +1,102 @@
+package storage
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/pki"
+	"orch/agent/restic"
+	"orch/fsm"
+)
+
+const (
+	// resticDir is the directory, next to the volumes, for what each node's restic keeps.
+	resticDir = ".restic"
+	// repositoryTimeout bounds a restic command that transfers no data of a volume. restic itself
+	// retries an unreachable server for up to a quarter of an hour.
+	repositoryTimeout = time.Minute
+
+	backupPasswordPurpose    = "backup password"
+	backupCredentialsPurpose = "backup credentials"
+)
+
+var (
+	errNoRepository      = fmt.Errorf("%w: the cluster has no backup repository: run 'orchctl backup init REPOSITORY'", api.ErrBadRequest)
+	errRepositoryTimeout = errors.New("the repository did not respond in time")
+)
+
+func withRepositoryTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, repositoryTimeout, errRepositoryTimeout)
+}
+
+// repositoryAt returns this node's access to a location, without secrets.
+func (nv *Volumes) repositoryAt(l restic.Location) restic.Repository {
+	return restic.Repository{Location: l, StateDir: filepath.Join(nv.Store.Dir, resticDir, nv.Store.Node), HelperSocket: restic.DefaultHelperSocket}
+}
+
+func (nv *Volumes) unsealRepository(sealed *fsm.BackupRepository) (r restic.Repository, err error) {
+	if sealed == nil {
+		return r, errNoRepository
+	}
+	r = nv.repositoryAt(restic.Location{Address: sealed.Location, Region: sealed.Region})
+	if r.Password, err = pki.OpenText(nv.clusterKey(), backupPasswordPurpose, sealed.Password); err != nil || sealed.Credentials == "" {
+		return r, err
+	}
+	credentials, err := pki.OpenText(nv.clusterKey(), backupCredentialsPurpose, sealed.Credentials)
+	if err != nil {
+		return r, err
+	}
+	return r, json.Unmarshal([]byte(credentials), &r.Credentials)
+}
+
+// explainRestic adds what to do about an error of restic on this node.
+func (nv *Volumes) explainRestic(err error) error {
+	if errors.Is(err, restic.ErrNotInstalled) {
+		return fmt.Errorf("%w; run 'apt install restic' or 'dnf install restic' on node %s", err, nv.Store.Node)
+	}
+	return err
+}
+
+// listBackups returns the backups that any cluster has stored under a key, newest first.
+func (nv *Volumes) listBackups(ctx context.Context, key string) ([]restic.Snapshot, error) {
+	inventory, err := nv.backupInventory(ctx, key)
+	return inventory.Backups, err
+}
+
+func (nv *Volumes) backupInventory(ctx context.Context, key string) (restic.Inventory, error) {
+	repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
+	if err != nil {
+		return restic.Inventory{}, err
+	}
+	return nv.listIn(ctx, repository, key)
+}
+
+func (nv *Volumes) listIn(ctx context.Context, repository restic.Repository, key string) (restic.Inventory, error) {
+	ctx, cancel := withRepositoryTimeout(ctx)
+	defer cancel()
+	inventory, err := repository.Inventory(ctx, key)
+	return inventory, nv.explainRestic(err)
+}
+
+// fetchBackup restores the backup that restic.Select chooses for id. dir must be missing or empty,
+// and becomes the volume's top directory.
+func (nv *Volumes) fetchBackup(ctx context.Context, key, id, dir string) (restic.Snapshot, error) {
+	repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
+	if err != nil {
+		return restic.Snapshot{}, err
+	}
+	inventory, err := nv.listIn(ctx, repository, key)
+	if err != nil {
+		return restic.Snapshot{}, err
+	}
+	snapshot, err := restic.Select(inventory.Backups, id)
+	if err != nil {
+		return restic.Snapshot{}, err
+	}
+	return snapshot, repository.Restore(ctx, snapshot, dir, nv.Store.Reserve())
+}

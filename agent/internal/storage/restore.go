@@ -1,0 +1,191 @@
+package storage
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/restic"
+	"orch/fsm"
+)
+
+// A target tries maxStageAttempts times to reach the standby copy of a restore, stageRetry apart.
+const (
+	maxStageAttempts = 10
+	stageRetry       = 3 * time.Second
+)
+
+// receiveRestores runs the target's side of each restore to this node, until the restore or ctx ends.
+func (nv *Volumes) receiveRestores(ctx context.Context) error {
+	return runReceivers(ctx, nv.views, nv.receiveRestore, func(v *fsm.State) map[uint64]fsm.VolumeRestore {
+		restores := map[uint64]fsm.VolumeRestore{}
+		for _, r := range v.Restores {
+			if r.Active() && r.Node == nv.Store.Node {
+				restores[r.ID] = r
+			}
+		}
+		return restores
+	})
+}
+
+// receiveRestore stages the volumes of a restore and finishes it, or aborts it with the reason.
+func (nv *Volumes) receiveRestore(ctx context.Context, r fsm.VolumeRestore) {
+	var watcher sync.WaitGroup
+	defer watcher.Wait() // until the state shows that the restore has ended
+	watcher.Go(func() { nv.restoreProgress.watch(ctx, r.ID, nv.Store.Staging(r.Incoming())) })
+	err := nv.stageAndFinish(ctx, r)
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	nv.log.Warn("volume restore failed; the volume keeps its data", "volumes", r.Keys(), "reason", err)
+	_ = nv.proposeUntilDecided(ctx, fsm.AbortRestore{ID: r.ID, Node: nv.Store.Node, Reason: fsm.ShortenReason(err.Error(), 0)})
+}
+
+func (nv *Volumes) stageAndFinish(ctx context.Context, r fsm.VolumeRestore) error {
+	if r.Phase == fsm.RestoreStaging {
+		if err := nv.stageWithRetries(ctx, r); err != nil {
+			return err
+		}
+		if err := nv.proposeUntilDecided(ctx, fsm.ReportRestore{ID: r.ID, Node: nv.Store.Node}); err != nil {
+			return err
+		}
+	}
+	err := nv.views.WaitFor(ctx, func(v *fsm.State) bool {
+		now, _ := v.ActiveRestore(r.ID)
+		return v.RestoreIdle(now)
+	})
+	if err != nil {
+		return err
+	}
+	for _, key := range r.Keys() { // an earlier process may have staged them, on a disk that is gone
+		if _, err := os.Stat(nv.Store.Staged(r.Incoming(), key)); err != nil {
+			return fmt.Errorf("the restored data of %s have disappeared: %w", key, err)
+		}
+	}
+	return nv.proposeUntilDecided(ctx, fsm.FinishRestore{ID: r.ID, Node: nv.Store.Node})
+}
+
+// stageWithRetries tries again while the node with the standby copy does not respond, or stops
+// in the middle. It may be restarting, and the volume's containers are still running.
+func (nv *Volumes) stageWithRetries(ctx context.Context, r fsm.VolumeRestore) error {
+	for attempt := 1; ; attempt++ {
+		err := nv.stageRestore(ctx, r)
+		cutOff := errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
+		if !cutOff && !errors.Is(err, api.ErrUnreachable) || attempt == maxStageAttempts {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(stageRetry):
+		}
+	}
+}
+
+// stageRestore writes the new directories, after it has deleted what an interrupted attempt left.
+func (nv *Volumes) stageRestore(ctx context.Context, r fsm.VolumeRestore) error {
+	if err := os.RemoveAll(nv.Store.Staging(r.Incoming())); err != nil {
+		return err
+	}
+	if err := nv.Store.Stage(r.Incoming()); err != nil {
+		return err
+	}
+	for _, volume := range r.Volumes {
+		if err := nv.fetchSource(ctx, volume.From, nv.Store.Staged(r.Incoming(), volume.Key)); err != nil {
+			return err
+		}
+	}
+	return nv.Store.Sync(r.Incoming())
+}
+
+// fetchSource fills the new directory dir from a backup, or from the standby copy on any node.
+func (nv *Volumes) fetchSource(ctx context.Context, from fsm.RestoreSource, dir string) error {
+	if from.Backup != "" {
+		_, err := nv.fetchBackup(ctx, from.Key, from.Backup, dir)
+		return err
+	}
+	return nv.unpack(ctx, dir, func(ctx context.Context, w io.Writer) error {
+		if from.Node == nv.Store.Node {
+			return nv.exportStandby(ctx, from.Key, from.Copy, w)
+		}
+		peer, err := nv.peers.Client(from.Node)
+		if err == nil {
+			err = peer.ExportStandby(ctx, from.Key, from.Copy, w)
+		}
+		if err != nil {
+			return fmt.Errorf("node %s: %w", from.Node, err)
+		}
+		return nil
+	})
+}
+
+// exportStandby writes this node's standby copy with that ID as a tar archive.
+func (nv *Volumes) exportStandby(ctx context.Context, key string, id uint64, w io.Writer) error {
+	// The caller may have seen the copy before this node has. If it never does, holdStandby says so.
+	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
+	defer cancel()
+	_ = nv.views.WaitFor(wait, func(v *fsm.State) bool {
+		b, _ := v.BackupRecord(key)
+		return b.Standby.ID >= id
+	})
+	dir, c, release, err := nv.holdStandby(key)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if c.ID != id {
+		return fmt.Errorf("%w: a newer standby copy of %s has replaced that one", fsm.ErrVolumeConflict, key)
+	}
+	_, err = nv.copier.Export(ctx, w, dir)
+	return err
+}
+
+// writeDump writes the output of backup.dump that a source holds. It fetches all of it first, so that
+// a damaged backup or a lost node does not feed half a dump to a database.
+func (nv *Volumes) writeDump(ctx context.Context, from fsm.RestoreSource, w io.Writer) error {
+	incoming := "dump-" + rand.Text()
+	if err := nv.Store.Stage(incoming); err != nil {
+		return err
+	}
+	defer os.RemoveAll(nv.Store.Staging(incoming)) // otherwise the sweep deletes it after a day
+	dir := nv.Store.Staged(incoming, from.Key)
+	if err := nv.fetchSource(ctx, from, dir); err != nil {
+		return err
+	}
+	dump, err := os.OpenInRoot(dir, fsm.DumpFile)
+	if err != nil {
+		return err
+	}
+	defer dump.Close()
+	_, err = io.Copy(w, dump)
+	return err
+}
+
+// findBackup returns the backup of a key with that ID, or the newest one for an empty ID.
+func (nv *Volumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreSource, error) {
+	inventory, err := nv.backupInventory(ctx, key)
+	if err != nil {
+		return fsm.RestoreSource{}, err
+	}
+	s, err := restic.Select(inventory.Backups, id)
+	if errors.Is(err, restic.ErrNoBackup) {
+		err = errors.Join(fmt.Errorf("%w: %w", api.ErrBadRequest, err), inventory.Damage)
+	}
+	return fsm.RestoreSource{Key: key, Backup: s.ID, At: s.At.UnixMilli(), Dump: s.Dump}, err
+}
+
+// hasForeignBackups reports whether a key is known to have backups of another cluster or of a removed
+// volume.
+func (nv *Volumes) hasForeignBackups(ctx context.Context, key string) bool {
+	list, _ := nv.listBackups(ctx, key) // the standby copy can be restored without the repository
+	v := nv.views.Committed()
+	return slices.ContainsFunc(list, func(s restic.Snapshot) bool { return !isCurrentBackup(v, s) })
+}

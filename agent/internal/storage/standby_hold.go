@@ -1,0 +1,46 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"orch/fsm"
+)
+
+// holdStandby returns this node's last good copy of a volume. The directory, whose name is the key,
+// is neither written to nor deleted until release is called.
+func (nv *Volumes) holdStandby(key string) (dir string, c fsm.StandbyCopy, release func(), err error) {
+	for {
+		v := nv.views.Committed()
+		b, _ := v.BackupRecord(key)
+		if b.Standby.Node != nv.Store.Node {
+			return "", c, nil, fmt.Errorf("%w: node %s has no standby copy of %s", fsm.ErrVolumeConflict, nv.Store.Node, key)
+		}
+		slot, err := nv.Store.ReadStandby(v.ClusterID, key, b.Standby)
+		if err == nil {
+			return slot.Dir(), b.Standby, slot.Release, nil
+		}
+		if now, _ := nv.views.Committed().BackupRecord(key); now.Standby.ID == b.Standby.ID {
+			return "", c, nil, fmt.Errorf("standby copy of %s on %s: %w", key, nv.Store.Node, err)
+		}
+	}
+}
+
+// observeStandbys reports the last good copies that have disappeared from this node, or are back.
+func (nv *Volumes) observeStandbys(ctx context.Context, v *fsm.State) error {
+	var errs []error
+	for _, b := range v.Backups {
+		if b.Standby.Node != nv.Store.Node {
+			continue
+		}
+		has, err := nv.Store.HasStandby(v.ClusterID, b.Key, b.Standby)
+		if err == nil && has == b.Standby.Missing {
+			err = nv.propose(ctx, fsm.ObserveStandby{Key: b.Key, ID: b.Standby.ID, Node: nv.Store.Node, Missing: !has})
+		}
+		if !errors.Is(err, fsm.ErrStale) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
