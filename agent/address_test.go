@@ -8,10 +8,13 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testutil"
 )
 
 // The first address may belong to a container engine's bridge.
 func TestAddrAutoUsesTheDefaultRoute(t *testing.T) {
+	testutil.SlowTier(t)
 	if os.Getuid() != 0 {
 		t.Skip("a network namespace needs root")
 	}

@@ -34,6 +34,7 @@ func (tn *testNode) backUpNow() api.BackupProgress {
 }
 
 func TestFullRepositoryLosesOnlyExpiredBackups(t *testing.T) {
+	testutil.SlowTier(t)
 	t.Parallel()
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"); err != nil {

@@ -18,6 +18,7 @@ import (
 	"orch/agent/internal/fixture"
 	"orch/agent/internal/network"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // purgeConfig returns the configuration of 'orchd purge --data-dir DIR --engine process'. DIR
@@ -96,6 +97,7 @@ func TestPurgeReportsUnreadableFirewall(t *testing.T) {
 
 // Purge is not given the address that the daemon created the rules for.
 func TestPurgeRemovesFirewallRules(t *testing.T) {
+	testutil.SlowTier(t)
 	need := func(err error) {
 		if err == nil {
 			return

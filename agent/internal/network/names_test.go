@@ -10,10 +10,12 @@ import (
 
 	"orch/agent/discovery"
 	"orch/fsm"
+	"orch/scripts/testutil"
 )
 
 // twoProjectNames returns the names on a node that runs the projects blog and shop.
 func twoProjectNames(t *testing.T) nodeNames {
+	testutil.SlowTier(t)
 	if os.Geteuid() != 0 {
 		t.Skip("adding service addresses requires root")
 	}
