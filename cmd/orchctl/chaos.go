@@ -64,12 +64,7 @@ node or container failed. Otherwise it is 1.`,
 			if err := opts.parseArgs(args); err != nil {
 				return err
 			}
-			c, err := a.client(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			return a.runChaos(cmd, c, opts)
+			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error { return a.runChaos(cmd, c, opts) })
 		},
 	}
 	f := cmd.Flags()

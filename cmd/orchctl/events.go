@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,20 +22,17 @@ func (a *app) eventsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "events", Short: "Show the last 1,000 cluster events", Args: cobra.NoArgs, Example: "  orchctl events -f",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := a.client(cmd.Context())
-			if err != nil {
+			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+				out := a.Stdout
+				if a.Output == "table" {
+					out = &lineWriter{each: func(line []byte) error { return printEvent(a.Stdout, line) }}
+				}
+				err := c.Events(cmd.Context(), follow, since, out)
+				if err == nil && follow && cmd.Context().Err() == nil {
+					return errors.New("the node has ended the stream, probably because orchd is stopping: run the command again")
+				}
 				return err
-			}
-			defer c.Close()
-			out := a.Stdout
-			if a.Output == "table" {
-				out = &lineWriter{each: func(line []byte) error { return printEvent(a.Stdout, line) }}
-			}
-			err = c.Events(cmd.Context(), follow, since, out)
-			if err == nil && follow && cmd.Context().Err() == nil {
-				return errors.New("the node has ended the stream, probably because orchd is stopping: run the command again")
-			}
-			return err
+			})
 		},
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "Follow new events")

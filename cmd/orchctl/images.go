@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,12 +58,7 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 	}
 }
 
-func reasonOrUnknown(reason string) string {
-	if reason == "" {
-		return "no reason reported"
-	}
-	return reason
-}
+func reasonOrUnknown(reason string) string { return cmp.Or(reason, "no reason reported") }
 
 func (a *app) imagesPruneCommand() *cobra.Command {
 	var dry bool

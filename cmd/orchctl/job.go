@@ -173,25 +173,22 @@ func (a *app) jobLogsCommand() *cobra.Command {
 			if q.Service, q.Job, err = parseJobName(args[0]); err != nil {
 				return err
 			}
-			c, err := a.client(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			j, err := a.fetchJob(cmd.Context(), c, q)
-			if err != nil {
-				return err
-			}
-			if len(j.Runs) == 0 {
-				fmt.Fprintf(a.Stderr, "job %s has not run yet\n", args[0])
-			}
-			var errs []error
-			for _, run := range j.Runs {
-				if err := a.printRunOutput(cmd.Context(), c, q, j, run); err != nil {
-					errs = append(errs, fmt.Errorf("output of the run of %s on %s: %w", formatJobTime(j, run.Started), run.Node, err))
+			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+				j, err := a.fetchJob(cmd.Context(), c, q)
+				if err != nil {
+					return err
 				}
-			}
-			return errors.Join(errs...)
+				if len(j.Runs) == 0 {
+					fmt.Fprintf(a.Stderr, "job %s has not run yet\n", args[0])
+				}
+				var errs []error
+				for _, run := range j.Runs {
+					if err := a.printRunOutput(cmd.Context(), c, q, j, run); err != nil {
+						errs = append(errs, fmt.Errorf("output of the run of %s on %s: %w", formatJobTime(j, run.Started), run.Node, err))
+					}
+				}
+				return errors.Join(errs...)
+			})
 		},
 	}
 	cmd.Flags().BoolVarP(&q.Follow, "follow", "f", false, "Follow the output of the current run until it ends")

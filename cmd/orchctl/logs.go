@@ -39,29 +39,26 @@ func (a *app) logsCommand() *cobra.Command {
 			if previous && (q.Follow || since > 0) {
 				return errors.New("--previous shows exited containers and cannot be combined with -f or --since")
 			}
-			c, err := a.client(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			q.Service = args[0]
-			if previous {
-				return a.showCrashLogs(cmd.Context(), c, q)
-			}
-			if since > 0 {
-				q.Since = time.Now().Add(-since)
-			}
-			out := a.Stdout
-			if a.Output == "json" {
-				q.Times = true
-				enc := json.NewEncoder(a.Stdout)
-				enc.SetEscapeHTML(false)
-				out = &lineWriter{each: func(line []byte) error { return enc.Encode(logline.Parse(string(line))) }}
-			}
-			if q.Follow {
-				return c.Logs(cmd.Context(), q, out)
-			}
-			return copyCompleteLogs(cmd.Context(), c, q, out)
+			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+				q.Service = args[0]
+				if previous {
+					return a.showCrashLogs(cmd.Context(), c, q)
+				}
+				if since > 0 {
+					q.Since = time.Now().Add(-since)
+				}
+				out := a.Stdout
+				if a.Output == "json" {
+					q.Times = true
+					enc := json.NewEncoder(a.Stdout)
+					enc.SetEscapeHTML(false)
+					out = &lineWriter{each: func(line []byte) error { return enc.Encode(logline.Parse(string(line))) }}
+				}
+				if q.Follow {
+					return c.Logs(cmd.Context(), q, out)
+				}
+				return copyCompleteLogs(cmd.Context(), c, q, out)
+			})
 		},
 	}
 	cmd.Flags().BoolVarP(&q.Follow, "follow", "f", false, "Follow log output, including containers that start later")

@@ -2,16 +2,12 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"strings"
 	"time"
 )
 
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
+func orDash(s string) string { return cmp.Or(s, "-") }
 
 func formatTime(t time.Time) string {
 	if t.IsZero() {

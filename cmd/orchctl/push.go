@@ -30,22 +30,19 @@ nodes copy them from each other. An interrupted upload resumes where it stopped.
 read from the Docker Engine selected by $DOCKER_HOST, $DOCKER_CONTEXT or 'docker context use'.`,
 		Example: "  docker build -t shop:7 . && orchctl push shop:7\n  DOCKER_HOST=unix:///run/user/1000/docker.sock orchctl push shop:7",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := a.client(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			start := time.Now()
-			sent, err := docker.Push(cmd.Context(), &a.Session, c, args[0])
-			if err != nil {
-				return err
-			}
-			nodes, err := a.waitForImage(cmd.Context(), c, sent.Key, wait)
-			if err != nil {
-				return err
-			}
-			return a.PrintResult(sent, "%s is on %s after %s; uploaded %s",
-				args[0], cli.Plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
+			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+				start := time.Now()
+				sent, err := docker.Push(cmd.Context(), &a.Session, c, args[0])
+				if err != nil {
+					return err
+				}
+				nodes, err := a.waitForImage(cmd.Context(), c, sent.Key, wait)
+				if err != nil {
+					return err
+				}
+				return a.PrintResult(sent, "%s is on %s after %s; uploaded %s",
+					args[0], cli.Plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
+			})
 		},
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "How long to wait until every node has the image")

@@ -121,14 +121,13 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 // parseSpecFiles parses native spec files, or merges Compose files. For Compose files it prints to
 // stderr how each service is exposed and which settings are ignored, unless all of them are running.
 func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) compose.Cluster) (specFile, error) {
-	ctx := a.cmd.Context()
 	if isCompose, err := in.IsCompose(); err != nil {
 		return specFile{}, err
 	} else if !isCompose {
 		return parseNativeFiles(in.Files)
 	}
 	running := 0
-	p, err := compose.ReadFiles(ctx, in, func(specs []fsm.Spec) compose.Cluster {
+	p, err := compose.ReadFiles(a.cmd.Context(), in, func(specs []fsm.Spec) compose.Cluster {
 		cluster := readCluster(specs)
 		running = len(cluster.Running)
 		return cluster

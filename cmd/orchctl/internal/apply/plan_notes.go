@@ -15,8 +15,10 @@ func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuil
 	describeBuilds(plans, specs, unbuilt, file.builds)
 	for i, spec := range specs {
 		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
-		noteUnreadDatabaseImage(&plans[i].Plan, spec)
-		noteStopFirst(&plans[i].Plan, spec)
+		if p := &plans[i].Plan; p.Base == 0 && !spec.RunOnce && compose.IsStatefulImage(spec.Image) { // a new database
+			noteUnreadDatabaseImage(p, spec)
+			noteStopFirst(p, spec)
+		}
 	}
 }
 
@@ -42,7 +44,7 @@ func noteUnreadDatabaseImage(p *api.Plan, spec fsm.Spec) {
 	holdsData := func(target string) bool {
 		return !strings.Contains(target, "initdb") && !strings.HasPrefix(target, "/etc/")
 	}
-	if p.Base != 0 || p.ImageVolumes != nil || spec.RunOnce || !compose.IsStatefulImage(spec.Image) || slices.ContainsFunc(spec.Tmpfs, holdsData) ||
+	if p.ImageVolumes != nil || slices.ContainsFunc(spec.Tmpfs, holdsData) ||
 		slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return holdsData(v.Target) }) ||
 		slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return holdsData(m.Target) }) {
 		return
@@ -54,7 +56,7 @@ func noteUnreadDatabaseImage(p *api.Plan, spec fsm.Spec) {
 // noteStopFirst says that a new service is replaced stop-first because of its image. The plan of an
 // update shows that for each container.
 func noteStopFirst(p *api.Plan, spec fsm.Spec) {
-	if p.Base != 0 || !spec.Source.Compose || spec.RunOnce || spec.Rollout.Order != fsm.StopFirst || !compose.IsStatefulImage(spec.Image) {
+	if !spec.Source.Compose || spec.Rollout.Order != fsm.StopFirst {
 		return
 	}
 	note := "replaced stop-first, with a short pause, because its image keeps data"

@@ -110,10 +110,7 @@ func planTable(w io.Writer, result Result, brief bool) {
 	fmt.Fprintln(w) // the blank line ends the column layout of the changes
 	fmt.Fprintln(w, "CONTAINER\tNODE\tPORT\tACTION\tREASON")
 	for _, r := range p.Rows {
-		node, port := r.Node, fmt.Sprint(r.Port)
-		if node == "" {
-			node = "-"
-		}
+		node, port := cmp.Or(r.Node, "-"), fmt.Sprint(r.Port)
 		if r.Port == 0 {
 			port = "-"
 		}

@@ -24,7 +24,7 @@ const (
 	pushRetryDelay  = time.Second
 )
 
-// PushResult is the JSON output of push.
+// PushResult is the JSON output of 'orchctl push'.
 type PushResult struct {
 	Image string `json:"image"`
 	Key   string `json:"key"`
