@@ -2,6 +2,7 @@ package acts
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"html"
@@ -46,9 +47,7 @@ func previewHead(a act, origin string) string {
 	}
 	title := "A good deed, seen by " + truncateText(a.Username, previewTitleLength)
 	text := truncateText(strings.Join(strings.Fields(a.Caption), " "), previewTextLength)
-	if text == "" {
-		text = title
-	}
+	text = cmp.Or(text, title)
 	address := fmt.Sprintf("%s/acts/%d", origin, a.ID)
 	var b strings.Builder
 	fmt.Fprintf(&b, "<title>%s · SelfieLessActs</title>\n", html.EscapeString(truncateText(text, previewTitleLength)))

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -36,9 +37,7 @@ func (n LabelNode) apply(d *draft) (any, error) {
 	for _, k := range n.Drop {
 		delete(labels, k)
 	}
-	for k, v := range n.Set {
-		labels[k] = v
-	}
+	maps.Copy(labels, n.Set)
 	if len(labels) > MaxLabels {
 		return nil, fmt.Errorf("%w: too many labels (%d) on node %s; the limit is %d", ErrOutOfRange, len(labels), n.ID, MaxLabels)
 	}

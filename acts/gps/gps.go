@@ -101,10 +101,5 @@ func section(b []byte, offset, length uint64) []byte {
 }
 
 func hasPrefix(b []byte, prefixes ...string) bool {
-	for _, p := range prefixes {
-		if len(b) >= len(p) && string(b[:len(p)]) == p {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(prefixes, func(p string) bool { return len(b) >= len(p) && string(b[:len(p)]) == p })
 }

@@ -29,12 +29,10 @@ func explainError(err error) error {
 	if err == nil {
 		return nil
 	}
-	var unknown x509.UnknownAuthorityError
-	if errors.As(err, &unknown) {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return fmt.Errorf("%w: pass the server's CA certificate with --ca", err)
 	}
-	var authErr *acme.AuthorizationError
-	if errors.As(err, &authErr) {
+	if authErr, ok := errors.AsType[*acme.AuthorizationError](err); ok {
 		var reasons []string
 		for _, e := range authErr.Errors {
 			reasons = append(reasons, problemDetail(e))
@@ -44,8 +42,7 @@ func explainError(err error) error {
 		}
 		return errors.New("the server failed to validate " + authErr.Identifier + " and gave no reason")
 	}
-	var orderErr *acme.OrderError
-	if errors.As(err, &orderErr) && orderErr.Problem != nil {
+	if orderErr, ok := errors.AsType[*acme.OrderError](err); ok && orderErr.Problem != nil {
 		return errors.New(problemDetail(orderErr.Problem))
 	}
 	var problem *acme.Error

@@ -14,6 +14,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -157,12 +158,7 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 }
 
 func (c *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
-	for _, p := range record.Nodes {
-		if c.cloud.Answers(ctx, p.Addr, record.Token) == nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(record.Nodes, func(p Peer) bool { return c.cloud.Answers(ctx, p.Addr, record.Token) == nil })
 }
 
 func (c *Controller) execute(ctx context.Context, next action, obs observation) (more bool, err error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"orch/agent/api"
@@ -123,12 +124,7 @@ func (l *Leaver) queryPeers(ctx context.Context, expected bool) peerVerdict {
 
 // hasNodeWithStatus reports whether the list has the node with a matching status.
 func hasNodeWithStatus(nodes []api.NodeInfo, id string, matches func(fsm.NodeStatus) bool) bool {
-	for _, x := range nodes {
-		if x.ID == id && matches(x.Status) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(nodes, func(x api.NodeInfo) bool { return x.ID == id && matches(x.Status) })
 }
 
 // Leave starts moving this node's containers away. When they are gone, the node leaves the cluster

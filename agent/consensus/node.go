@@ -12,6 +12,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,12 +94,8 @@ type Node struct {
 // Open verifies the data directory, restores the state and starts Raft. If the directory is damaged
 // or in use, Open leaves it untouched and returns ErrCorrupt or ErrInUse with the name of the file.
 func Open(cfg Config, m StateMachine) (_ *Node, err error) {
-	if cfg.StallLimit == 0 {
-		cfg.StallLimit = cfg.Timings.Stall
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.StallLimit = cmp.Or(cfg.StallLimit, cfg.Timings.Stall)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.ID == "" || cfg.Dir == "" || cfg.StallLimit <= 0 || cfg.Timings.RPC <= 0 {
 		return nil, errors.New("open raft: ID, Dir and Timings are required; get Timings from Profile")
 	}

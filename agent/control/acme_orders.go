@@ -144,10 +144,5 @@ func (o *acmeOrders) waitForChallenge(ctx context.Context) {
 
 // allServing reports whether every live node serves from a state at least as new as v.
 func allServing(v *fsm.State, reports map[string]Report) bool {
-	for _, n := range v.Nodes {
-		if !isDown(n.Status) && reports[n.ID].Serving < v.Changed {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return !isDown(n.Status) && reports[n.ID].Serving < v.Changed })
 }

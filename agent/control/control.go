@@ -13,6 +13,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -158,9 +159,7 @@ func New(cfg Config, views Views, prop Proposer, members Members, peers Peers, v
 	if cfg.Unseal == nil {
 		cfg.Unseal = func(s fsm.Spec) (fsm.Spec, error) { return s, nil }
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Control{
 		cfg: cfg, views: views, proposer: prop, members: members, peers: peers, voters: voters,
 		prober: newProber(cfg.Dial), metrics: newMetrics(cfg.Registry), suspects: make(chan rowKey, maxSuspects),

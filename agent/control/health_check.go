@@ -121,8 +121,7 @@ func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.
 	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout(sv.Spec)+margin)
 	defer cancel()
 	err := c.peers.ProbeFrom(ctx, row.Node, row)
-	var unhealthy *Unhealthy
-	if errors.As(err, &unhealthy) {
+	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok {
 		return &Unhealthy{Reason: unhealthy.Reason, Silent: unhealthy.Silent, responded: !unhealthy.Silent}
 	}
 	if err != nil {

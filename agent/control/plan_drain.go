@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,12 +21,9 @@ func (t *leaderTerm) drainLoop(ctx context.Context) error {
 }
 
 func anyRowStopping(v *fsm.State) bool {
-	for _, row := range v.Containers {
-		if row.Desired != fsm.Running && !(row.Paused && row.Observed == fsm.Stopped) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(v.Containers, func(row fsm.Container) bool {
+		return row.Desired != fsm.Running && !(row.Paused && row.Observed == fsm.Stopped)
+	})
 }
 
 // collectReports concurrently queries every node that may still be serving.

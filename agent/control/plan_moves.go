@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -24,13 +23,6 @@ const (
 	copyStallTimeout  = 15 * time.Minute
 	finalStallTimeout = 2 * time.Minute
 )
-
-// volumesLoop moves volumes off drained nodes and drives each move to completion.
-func (t *leaderTerm) volumesLoop(ctx context.Context) error {
-	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		return t.cfg.Interval, t.proposeAll(ctx, planMoves(t.views.View(), t.cfg.Now()))
-	})
-}
 
 // planMoves advances the moves in progress and starts those that are due. A node is the source of
 // at most one move at a time.

@@ -166,10 +166,7 @@ func withRowReason(what string, row fsm.Container) string {
 }
 
 func reasonOrDefault(reason string) string {
-	if reason == "" {
-		return "no reason reported by its node"
-	}
-	return reason
+	return cmp.Or(reason, "no reason reported by its node")
 }
 
 // upcomingRollout describes the progress of a rollout and when it will be rolled back. A service's

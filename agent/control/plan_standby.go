@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -25,13 +24,6 @@ const (
 	// applied one by one, and the key may be moving to another.
 	takeoverGrace = 10 * time.Second
 )
-
-// standbyLoop starts the standby copies that are due and drives each to completion.
-func (t *leaderTerm) standbyLoop(ctx context.Context) error {
-	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		return t.cfg.Interval, t.proposeAll(ctx, planStandby(t.views.View(), t.cfg.Now()))
-	})
-}
 
 // planStandby advances the copies in progress, and starts the one that has been due longest. The
 // next pass, which follows at once, starts the next.

@@ -2,20 +2,12 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"orch/fsm"
 )
-
-// tasksLoop runs the before commands of rollouts.
-func (t *leaderTerm) tasksLoop(ctx context.Context) error {
-	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		return t.cfg.Interval, t.proposeAll(ctx, planTasks(t.views.View(), t.cfg.Now()))
-	})
-}
 
 // planTasks starts the before command of each revision that needs it as soon as some node has the
 // image, and restarts it if its node is lost. This includes a failed revision that was not rolled

@@ -2,7 +2,6 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -18,13 +17,6 @@ const (
 	// verifyReportMargin is the time that a node has to report a timeout itself.
 	verifyReportMargin = 5 * time.Minute
 )
-
-// verifyLoop assigns the verifications of backups to nodes.
-func (t *leaderTerm) verifyLoop(ctx context.Context) error {
-	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		return t.cfg.Interval, t.proposeAll(ctx, planVerifications(t.views.View(), t.cfg.Now()))
-	})
-}
 
 // planVerifications returns at most one action for each volume. A node runs one verification at a
 // time, because each needs the disk space of a volume and the memory of its service.
@@ -117,27 +109,17 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 	// Only a node that never had the data proves that the repository is enough to get them back.
 	begin.Node = slices.MinFunc(candidates, func(a, b fsm.Node) int {
 		return cmp.Or(
-			falseFirst(a.Leaving(), b.Leaving()),
-			falseFirst(a.ID == owner.Node, b.ID == owner.Node),
-			falseFirst(!revision.Spec.MatchesNode(a), !revision.Spec.MatchesNode(b)),
-			falseFirst(a.ID == r.Standby.Node, b.ID == r.Standby.Node),
-			falseFirst(busy[a.ID], busy[b.ID]),
+			compareBool(a.Leaving(), b.Leaving()),
+			compareBool(a.ID == owner.Node, b.ID == owner.Node),
+			compareBool(!revision.Spec.MatchesNode(a), !revision.Spec.MatchesNode(b)),
+			compareBool(a.ID == r.Standby.Node, b.ID == r.Standby.Node),
+			compareBool(busy[a.ID], busy[b.ID]),
 		)
 	}).ID
 	if busy[begin.Node] {
 		return begin, fmt.Sprintf("%s is verifying another volume", begin.Node)
 	}
 	return begin, ""
-}
-
-func falseFirst(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case b:
-		return -1
-	}
-	return 1
 }
 
 // VerificationObstacle returns what keeps the next verification of a volume from starting, or "".

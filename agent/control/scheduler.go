@@ -155,10 +155,7 @@ func (sr *scheduler) allocatePort(base int) int {
 
 // targetNode returns the node that a row is on, or the one that it is moving to.
 func targetNode(c fsm.Container) string {
-	if c.NextNode != "" {
-		return c.NextNode
-	}
-	return c.Node
+	return cmp.Or(c.NextNode, c.Node)
 }
 
 // firstPort is the start of the container port range, which ends at fsm.MaxPort.

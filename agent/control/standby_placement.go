@@ -55,7 +55,7 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 		}
 	}
 	return slices.MinFunc(candidates, func(x, y fsm.Node) int {
-		return cmp.Or(slices.CompareFunc(drawbacks(x), drawbacks(y), falseFirst), cmp.Compare(copies[x.ID], copies[y.ID]), cmp.Compare(x.ID, y.ID))
+		return cmp.Or(slices.CompareFunc(drawbacks(x), drawbacks(y), compareBool), cmp.Compare(copies[x.ID], copies[y.ID]), cmp.Compare(x.ID, y.ID))
 	}).ID
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/agent/internal/backoff"
+	"orch/fsm"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -110,12 +111,12 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"scale", t.scaleLoop},
 		{"rows", t.rowsLoop},
 		{"drain", t.drainLoop},
-		{"tasks", t.tasksLoop},
+		{"tasks", t.planLoop(planTasks)},
 		{"jobs", t.jobsLoop},
-		{"volumes", t.volumesLoop},
+		{"volumes", t.planLoop(planMoves)},
 		{"restores", t.restoresLoop},
-		{"verify", t.verifyLoop},
-		{"standby", t.standbyLoop},
+		{"verify", t.planLoop(planVerifications)},
+		{"standby", t.planLoop(planStandby)},
 		{"nodes", newNodeReconciler(t).run},
 		{"keys", t.keysLoop},
 		{"certificates", t.certificatesLoop},
@@ -189,3 +190,12 @@ func (t *leaderTerm) runPasses(ctx context.Context, kick func() <-chan struct{},
 }
 
 func noKick() <-chan struct{} { return nil }
+
+// planLoop returns a loop that proposes the actions of a plan at each pass.
+func (t *leaderTerm) planLoop(plan func(v *fsm.State, now int64) []Action) func(context.Context) error {
+	return func(ctx context.Context) error {
+		return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
+			return t.cfg.Interval, t.proposeAll(ctx, plan(t.views.View(), t.cfg.Now()))
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -22,9 +23,7 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 	if !ok {
 		return "", false
 	}
-	if owner == "" {
-		owner = s.near
-	}
+	owner = cmp.Or(owner, s.near)
 	service := s.spec.Name
 	full := func(at nodeService) bool { return !s.standIn && sr.isFullFor(at, s.number) }
 	node, ok := sr.chooseNode(func(at nodeService) bool {

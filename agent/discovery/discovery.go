@@ -11,6 +11,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,9 +84,7 @@ type Discovery struct {
 // Open acquires an address block for this node. If that fails, service discovery is disabled and
 // State reports why.
 func Open(cfg Config) *Discovery {
-	if cfg.Bridge == "" {
-		cfg.Bridge = "docker0"
-	}
+	cfg.Bridge = cmp.Or(cfg.Bridge, "docker0")
 	d := &Discovery{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge}, faults: map[string]string{}}
 	b, err := acquireBlock(cfg.Folder)
 	if err != nil {

@@ -3,6 +3,7 @@ package discovery
 import (
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -33,12 +34,7 @@ func (l *localPeers) contains(a netip.Addr) bool {
 	if time.Since(l.refreshedAt) > peerRefreshInterval {
 		l.refreshedAt, l.ranges = time.Now(), localPrefixes(l.bridge)
 	}
-	for _, p := range l.ranges {
-		if p.Contains(a) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.ranges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // localPrefixes returns this host's addresses and the bridge's network.

@@ -1,11 +1,14 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 )
@@ -56,9 +59,7 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 	if !filepath.IsAbs(cfg.Dir) {
 		return nil, fmt.Errorf("process directory %q must be an absolute path", cfg.Dir)
 	}
-	if cfg.ListenEnv == "" {
-		cfg.ListenEnv = DefaultListenEnv
-	}
+	cfg.ListenEnv = cmp.Or(cfg.ListenEnv, DefaultListenEnv)
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create process directory: %w", err)
 	}
@@ -157,11 +158,7 @@ func (p *Process) List(_ context.Context, labels map[string]string) ([]Container
 func (p *Process) allChildren() []*childProcess {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := make([]*childProcess, 0, len(p.children))
-	for _, c := range p.children {
-		out = append(out, c)
-	}
-	return out
+	return slices.Collect(maps.Values(p.children))
 }
 
 // inspectChild returns the current state of a container.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -41,9 +42,7 @@ func (s Spec) withDefaults() Spec {
 	if s.PidsLimit <= 0 {
 		s.PidsLimit = DefaultPids
 	}
-	if s.LogMaxSize == "" {
-		s.LogMaxSize = DefaultLogSize
-	}
+	s.LogMaxSize = cmp.Or(s.LogMaxSize, DefaultLogSize)
 	if s.LogMaxFiles <= 0 {
 		s.LogMaxFiles = DefaultLogFiles
 	}

@@ -13,6 +13,7 @@
 package firewall
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -100,18 +101,14 @@ func New(cfg Config) (*Firewall, error) {
 	if cfg.Ports == (Ports{}) {
 		cfg.Ports = Ports{8000, 8999}
 	}
-	if cfg.Bridge == "" {
-		cfg.Bridge = "docker0"
-	}
+	cfg.Bridge = cmp.Or(cfg.Bridge, "docker0")
 	if cfg.Containers == nil {
 		cfg.Containers = func() []netip.Addr { return nil }
 	}
 	if cfg.Published == nil {
 		cfg.Published = func() []uint16 { return nil }
 	}
-	if cfg.Interval == 0 {
-		cfg.Interval = defaultInterval
-	}
+	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
 	cfg.Address = cfg.Address.Unmap().WithZone("")
 	switch {
 	case cfg.Cluster == "" || cfg.Node == "":

@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,12 +57,8 @@ const (
 
 // NewRedirect returns a Redirect. It does not change any rules.
 func NewRedirect(cfg RedirectConfig) *Redirect {
-	if cfg.Bridge == "" {
-		cfg.Bridge = "docker0"
-	}
-	if cfg.Interval == 0 {
-		cfg.Interval = redirectInterval
-	}
+	cfg.Bridge = cmp.Or(cfg.Bridge, "docker0")
+	cfg.Interval = cmp.Or(cfg.Interval, redirectInterval)
 	r := &Redirect{cfg: cfg}
 	r.nat, r.mangle = redirectChains(cfg.Block)
 	return r

@@ -95,9 +95,7 @@ func New(cfg Config) (*List, error) {
 	case cfg.Timings.ProbeInterval <= 0 || cfg.Timings.Rejoin <= 0:
 		return nil, errors.New("gossip requires Timings; get them from Profile")
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.network == nil {
 		cfg.network = hostNetwork{}
 	}

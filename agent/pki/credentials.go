@@ -262,8 +262,7 @@ func verifyPinnedChain(chain []*x509.Certificate, ca [32]byte, now time.Time) er
 		_, err := chain[0].Verify(x509.VerifyOptions{
 			Roots: pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		})
-		var invalid x509.CertificateInvalidError
-		if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
+		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 			return fmt.Errorf("%w: this host's clock says %s, but the remote node's certificate is valid from %s to %s: set the clock ('timedatectl set-ntp true') and try again",
 				ErrUntrusted, now.UTC().Format(time.RFC3339), chain[0].NotBefore.Format(time.RFC3339), chain[0].NotAfter.Format(time.RFC3339))
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -59,12 +60,7 @@ func (k *Keychain) CheckRateLimit(ctx context.Context, image string, err error) 
 
 func isRateLimitMessage(text string) bool {
 	text = strings.ToLower(text)
-	for _, phrase := range rateLimitPhrases {
-		if strings.Contains(text, phrase) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(rateLimitPhrases, func(phrase string) bool { return strings.Contains(text, phrase) })
 }
 
 // Resolve implements authn.Keychain, with the same credentials as AuthHeader.

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -97,15 +98,7 @@ func groupByRow(list []Container) map[rowKey][]Container {
 }
 
 func sortedKeys[A, B any](a map[rowKey]A, b map[rowKey]B) []rowKey {
-	var keys []rowKey
-	for k := range a {
-		keys = append(keys, k)
-	}
-	for k := range b {
-		if _, inBoth := a[k]; !inBoth {
-			keys = append(keys, k)
-		}
-	}
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.SortFunc(keys, compareKeys)
-	return keys
+	return slices.Compact(keys)
 }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -114,9 +115,7 @@ func planStop(in planInput) rowAction {
 		a.stop = []Container{*current}
 	}
 	reason := in.state.exitReason
-	if reason == "" {
-		reason = "stopped as requested"
-	}
+	reason = cmp.Or(reason, "stopped as requested")
 	if in.row.Observed != fsm.Stopped {
 		a.report = in.observation(fsm.Stopped, reason)
 	}

@@ -19,6 +19,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -158,9 +159,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 	if cfg.StopOrphansAfter <= 0 {
 		cfg.StopOrphansAfter = DefaultStopOrphansAfter
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	w := &Worker{
 		cfg: cfg, views: views, proposer: propose, engine: engine,
 		log:    cfg.Logger.With("node", cfg.Node),
@@ -292,12 +291,10 @@ func retryDelay(n int) time.Duration {
 
 // sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -49,12 +50,8 @@ func (s *settings) loadAndValidate(explicit bool) error {
 	if err := d.Decode(&file); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("--config %s: %w", s.File, err)
 	}
-	if s.Notices == "" {
-		s.Notices = file.Notices
-	}
-	if s.Snapshots == "" {
-		s.Snapshots = file.Snapshots
-	}
+	s.Notices = cmp.Or(s.Notices, file.Notices)
+	s.Snapshots = cmp.Or(s.Snapshots, file.Snapshots)
 	if s.Acts == "" {
 		executable, err := os.Executable()
 		if err != nil {

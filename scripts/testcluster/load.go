@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 	"sync"
@@ -105,9 +106,7 @@ func (l *Load) Shares() map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	out := make(map[string]int, len(l.shares))
-	for k, v := range l.shares {
-		out[k] = v
-	}
+	maps.Copy(out, l.shares)
 	return out
 }
 
