@@ -13,14 +13,12 @@ import (
 	"orch/agent/consensus"
 	"orch/agent/control"
 	"orch/agent/engine"
-	"orch/agent/internal/exec"
 	"orch/agent/volumes"
 	"orch/agent/worker"
 	"orch/fsm"
 )
 
-// The engine, worker, control and consensus packages do not import each other. This file converts
-// between their types.
+// This file adapts the engines and consensus to what the worker and control packages need.
 
 // containerEngine is the interface that the Docker and process engines share.
 type containerEngine interface {
@@ -69,13 +67,8 @@ func newDocker(c Config) (containerEngine, error) {
 	return docker, nil
 }
 
-// workerEngineAdapter adapts an engine to worker.Engine.
+// workerEngineAdapter adds the worker's optional methods, which only Docker implements.
 type workerEngineAdapter struct{ containerEngine }
-
-func (e workerEngineAdapter) Run(ctx context.Context, s worker.Spec) (worker.Container, error) {
-	c, err := e.containerEngine.Run(ctx, exec.EngineSpec(s))
-	return workerContainer(c), err
-}
 
 // RemoveAll removes a directory that containers have written to, even without root.
 func (e workerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
@@ -99,39 +92,7 @@ func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec
 	if !ok {
 		return nil
 	}
-	return func(ctx context.Context, name string, s worker.Spec) error {
-		return docker.CreateSpare(ctx, name, exec.EngineSpec(s))
-	}
-}
-
-func workerContainer(c engine.Container) worker.Container { return worker.Container(c) }
-
-func (e workerEngineAdapter) List(ctx context.Context, labels map[string]string) ([]worker.Container, error) {
-	list, err := e.containerEngine.List(ctx, labels)
-	out := make([]worker.Container, len(list))
-	for i, c := range list {
-		out[i] = workerContainer(c)
-	}
-	return out, err
-}
-
-func (e workerEngineAdapter) Logs(ctx context.Context, id string, o worker.Output, w io.Writer) error {
-	return e.containerEngine.Logs(ctx, id, engine.Output(o), w)
-}
-
-func (e workerEngineAdapter) Events(ctx context.Context, labels map[string]string) <-chan worker.Event {
-	out := make(chan worker.Event)
-	events := e.containerEngine.Events(ctx, labels)
-	go func() { // exits when events is closed, which happens when ctx is done
-		defer close(out)
-		for e := range events {
-			select {
-			case out <- worker.Event(e):
-			case <-ctx.Done():
-			}
-		}
-	}()
-	return out
+	return docker.CreateSpare
 }
 
 func classifyEngineError(err error) worker.Cause {
@@ -166,15 +127,4 @@ type leaderOnlyProposer struct{ *cluster.Proposer }
 
 func (l leaderOnlyProposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return l.ProposeHere(ctx, c)
-}
-
-// workerPauser adapts an engine to worker.Pauser.
-type workerPauser struct{ containerEngine }
-
-func (e workerPauser) VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) (found []worker.VolumeUser, err error) {
-	users, err := e.containerEngine.VolumeUsers(ctx, labels, dirs)
-	for _, user := range users {
-		found = append(found, worker.VolumeUser(user))
-	}
-	return found, err
 }

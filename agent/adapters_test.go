@@ -38,7 +38,7 @@ func TestEveryWorkerSpecFieldReachesTheEngine(t *testing.T) {
 	want, got := reflect.ValueOf(s), reflect.ValueOf(e.spec)
 	for i := range want.NumField() {
 		name := want.Type().Field(i).Name
-		if name == "Room" || name == "Heir" { // deprecated copies of WaitForSlot and StartWhenPortFree
+		if name == "Room" || name == "Heir" || name == "Talks" || name == "Attach" { // deprecated, or not the worker's
 			continue
 		}
 		if want.Field(i).IsZero() || got.FieldByName(name).IsZero() {

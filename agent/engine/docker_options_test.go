@@ -21,7 +21,7 @@ func TestContainerOptions(t *testing.T) {
 	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	withShell(t, &s)
-	s.Hostname, s.Init, s.ShmBytes, s.Ulimits = "db-1", true, 3<<20, map[string]Ulimit{"cpu": {500, 600}}
+	s.Hostname, s.Init, s.ShmBytes, s.Ulimits = "db-1", true, 3<<20, map[string]Ulimit{"cpu": {Soft: 500, Hard: 600}}
 	probe := []string{"sh", "-c", `echo $(uname -n) $(cat /proc/1/comm) $(ulimit -St) $(ulimit -Ht) $(df -k --output=size /dev/shm | tail -1)`}
 	const want = "db-1 docker-init 500 600 3072"
 	if got, err := d.Exec(t.Context(), b.run(t, s).ID, probe); err != nil || got.Output != want {

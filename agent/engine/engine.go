@@ -11,6 +11,8 @@ import (
 	"errors"
 	"io/fs"
 	"time"
+
+	"orch/fsm"
 )
 
 // Errors returned by engines. Check for them with errors.Is.
@@ -97,7 +99,7 @@ type Spec struct {
 }
 
 // Ulimit is a per-process resource limit. -1 means unlimited.
-type Ulimit struct{ Soft, Hard int64 }
+type Ulimit = fsm.Ulimit
 
 // OwnedFile is the source of a mount that is assigned to the container's user, with the given mode.
 type OwnedFile struct {

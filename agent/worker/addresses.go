@@ -19,7 +19,7 @@ func (w *Worker) reportAddresses(list []Container, busy map[rowKey]bool) {
 			continue
 		}
 		switch current, _, _ := (planInput{row: &row, present: present[k]}).splitContainers(); {
-		case current == nil || !current.alive():
+		case current == nil || !isAlive(*current):
 			w.cfg.Moved(row, "")
 		case current.State == stateRunning:
 			w.cfg.Moved(row, current.Addr)

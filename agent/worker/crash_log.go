@@ -53,7 +53,7 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 		return nil
 	}
 	crashed := &crashedContainer{container: c,
-		died: c.hasExited() && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
+		died: hasExited(c) && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
 	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation,
 		Node: w.cfg.Node, Ended: crashed.killed}
 	if !crashed.died {

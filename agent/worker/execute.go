@@ -162,7 +162,7 @@ func (w *Worker) canCreateConcurrently(row *fsm.Container, a rowAction) bool {
 // a process. Two containers must never write to the same volume.
 func (w *Worker) canStartWhenPortFree(row fsm.Container, a rowAction) bool {
 	return len(a.stop) == 0 && !slices.ContainsFunc(a.kill, func(c Container) bool {
-		return !c.hasExited() && (c.HostIP != w.cfg.HostIP || c.HostPort != row.Port)
+		return !hasExited(c) && (c.HostIP != w.cfg.HostIP || c.HostPort != row.Port)
 	})
 }
 

@@ -78,7 +78,7 @@ func (w *Worker) markDying(list []Container, now time.Time) {
 	for i := range list {
 		c := &list[i]
 		exit, hasEvent := w.exits[c.ID]
-		if !hasEvent || !c.alive() {
+		if !hasEvent || !isAlive(*c) {
 			continue
 		}
 		if exit.at.IsZero() {

@@ -26,12 +26,6 @@ const (
 	pauseRetry    = 100 * time.Millisecond
 )
 
-// VolumeUser is a container that has a process and mounts a volume.
-type VolumeUser struct {
-	ID, Name string
-	Paused   bool
-}
-
 // Pauser is the part of an engine that FreezeVolumes needs.
 type Pauser interface {
 	// VolumeUsers returns the containers that have all the labels and mount one of dirs.

@@ -54,7 +54,7 @@ func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
 	defer cancel()
 	adopter, canAdopt := w.engine.(volumeAdopter)
 	for _, c := range present {
-		if canAdopt && c.AnonymousVolumes && c.hasExited() {
+		if canAdopt && c.AnonymousVolumes && hasExited(c) {
 			if err := adopter.AdoptVolumes(ctx, c.ID); err != nil {
 				return err
 			}

@@ -28,7 +28,7 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		}
 		return 0, err
 	}
-	spec.setOneOffCommand(w.taskLabels(revision.Spec, id), command)
+	setOneOffCommand(&spec, w.taskLabels(revision.Spec, id), command)
 	ended, err := w.admitStart(ctx, spec.Name, revision.Spec, replica)
 	if err != nil {
 		return 0, err

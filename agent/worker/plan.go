@@ -68,7 +68,7 @@ func planOrphans(in planInput) rowAction {
 	due := in.state.orphanSince.Add(in.orphanDelay)
 	for _, c := range in.present {
 		switch {
-		case !c.alive():
+		case !isAlive(c):
 			a.sweep = append(a.sweep, c)
 		case in.neededPorts[c.HostPort]:
 			a.kill = append(a.kill, c)
@@ -92,7 +92,7 @@ func (in planInput) splitContainers() (current *Container, live, exited []Contai
 		switch {
 		case current == nil && versionOf(c) == versionOfRow(in.row):
 			current = &c
-		case c.alive() || c.State == stateRemoving:
+		case isAlive(c) || c.State == stateRemoving:
 			live = append(live, c)
 		default:
 			exited = append(exited, c)
@@ -109,7 +109,7 @@ func planStop(in planInput) rowAction {
 	a := rowAction{verb: verbStop, reason: "stop requested", kill: live, sweep: exited}
 	switch {
 	case current == nil:
-	case current.State == statePaused || !current.alive():
+	case current.State == statePaused || !isAlive(*current):
 		a.kill = append(a.kill, *current)
 	default:
 		a.stop = []Container{*current}
@@ -137,12 +137,12 @@ func planRow(in planInput) rowAction {
 		a.recheckAt = in.now.Add(dieEventWait)
 	case in.hasCompleted(current) && r.Observed != fsm.Stopped:
 		a.verb, a.report = verbReport, in.completion()
-	case current.hasExited() && in.restartsLocally():
+	case hasExited(*current) && in.restartsLocally():
 		a.kill = append(a.kill, *current)
 		a = a.asLocalRestart(in)
-	case current.hasExited() && r.Observed != fsm.Stopped:
+	case hasExited(*current) && r.Observed != fsm.Stopped:
 		a.verb, a.report = verbReport, in.observation(fsm.Stopped, in.failureReason(*current))
-	case current.hasExited():
+	case hasExited(*current):
 		// Already reported. It is kept for its logs until the next generation.
 	case r.Observed == fsm.Stopped || state.exitReason != "":
 		a.kill = append(a.kill, *current)
@@ -236,7 +236,7 @@ func beforeRunning(p fsm.Phase) bool { return p == fsm.Pending || p == fsm.Start
 
 // hasExited reports whether the container's process has exited, even if its resources are not free
 // yet.
-func (c Container) hasExited() bool { return !c.alive() || c.State == stateDying }
+func hasExited(c Container) bool { return !isAlive(c) || c.State == stateDying }
 
 // exitReason describes in one line how a container exited.
 func exitReason(c Container) string {

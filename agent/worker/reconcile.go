@@ -149,7 +149,7 @@ func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 	for other, list := range s.present {
 		_, hasRow := s.rows[other]
 		for _, c := range list {
-			if other != k && c.alive() && (c.HostPort == row.Port || exclusive && !hasRow) {
+			if other != k && isAlive(c) && (c.HostPort == row.Port || exclusive && !hasRow) {
 				return true
 			}
 		}
@@ -204,7 +204,7 @@ func (w *Worker) logAdopted(k rowKey, state *rowState, row *fsm.Container, snap 
 		return
 	}
 	for _, c := range snap.present[k] {
-		if c.alive() {
+		if isAlive(c) {
 			state.adopted = true
 			w.log.Info("container adopted", "service", k.service, "number", k.number, "generation", row.Generation, "phase", row.Observed)
 		}
@@ -213,7 +213,7 @@ func (w *Worker) logAdopted(k rowKey, state *rowState, row *fsm.Container, snap 
 
 // trackOrphans records since when a container has had no row, and logs each change.
 func (w *Worker) trackOrphans(k rowKey, state *rowState, row *fsm.Container, snap passSnapshot) {
-	orphans := row == nil && slices.ContainsFunc(snap.present[k], Container.alive)
+	orphans := row == nil && slices.ContainsFunc(snap.present[k], isAlive)
 	switch {
 	case orphans && state.orphanSince.IsZero():
 		state.orphanSince = snap.now

@@ -40,12 +40,12 @@ type spareDue struct {
 	tried bool
 }
 
-func (c Container) isSpare() bool { return strings.HasSuffix(c.Name, spareSuffix) }
+func isSpare(c Container) bool { return strings.HasSuffix(c.Name, spareSuffix) }
 
 // withoutSpares splits a listing into spares and other containers.
 func withoutSpares(list []Container) (others, spares []Container) {
 	for _, c := range list {
-		if c.isSpare() {
+		if isSpare(c) {
 			spares = append(spares, c)
 		} else {
 			others = append(others, c)

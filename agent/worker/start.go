@@ -23,7 +23,7 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
 	}
 	if err == nil {
-		spec.setSlot(waitForSlot, whenPortFree)
+		setSlot(&spec, waitForSlot, whenPortFree)
 		c, err = w.runContainer(ctx, row, spec)
 		started()
 	}
@@ -40,7 +40,7 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		if c.Exposes != "" {
 			observed.Reason = fsm.ReasonExposedPort + c.Exposes
 		}
-		if !c.alive() {
+		if !isAlive(c) {
 			observed.Phase, observed.LocalAddr, observed.Reason = fsm.Stopped, "", exitReason(c)
 		}
 		return observed, nil

@@ -255,7 +255,7 @@ func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
 	}
 	if err == nil {
-		spec.setOneOffCommand(w.taskLabels(revision.Spec, k.label()), command)
+		setOneOffCommand(&spec, w.taskLabels(revision.Spec, k.label()), command)
 		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
 		err = run(spec)
 		started()
@@ -306,7 +306,7 @@ func (w *Worker) removeTask(ctx context.Context, k taskKey) error {
 // they are no longer wanted.
 func (w *Worker) stoppingTasks(list []Container) (keys []taskKey) {
 	for _, c := range list {
-		if k, isTask := taskKeyOf(c); isTask && c.alive() {
+		if k, isTask := taskKeyOf(c); isTask && isAlive(c) {
 			if _, _, wanted := w.taskState(k); !wanted {
 				keys = append(keys, k)
 			}
@@ -336,7 +336,7 @@ func (w *Worker) taskLabels(s fsm.Spec, id string) map[string]string {
 }
 
 // setOneOffCommand makes the container run another command, without a published port.
-func (s *Spec) setOneOffCommand(labels map[string]string, command []string) {
+func setOneOffCommand(s *Spec, labels map[string]string, command []string) {
 	s.Labels, s.Entrypoint, s.Command, s.Unpublished = labels, command[:1], command[1:], true
 }
 

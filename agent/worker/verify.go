@@ -50,7 +50,7 @@ func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revisi
 	}
 	row.Service = verifyService
 	spec.Name = Name(w.cfg.ClusterID(), row)
-	spec.setOneOffCommand(w.taskLabels(fsm.Spec{Name: verifyService, Labels: s.Labels}, ""), s.ExpandSecrets(command))
+	setOneOffCommand(&spec, w.taskLabels(fsm.Spec{Name: verifyService, Labels: s.Labels}, ""), s.ExpandSecrets(command))
 	spec.NoNetwork, spec.DNS, spec.Search, spec.Hosts = true, nil, nil, nil
 	if spec.Hostname != "" { // some databases do not start unless it resolves
 		spec.Hosts = []string{spec.Hostname + ":127.0.0.1"}

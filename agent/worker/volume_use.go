@@ -20,7 +20,7 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 	}
 	v := w.views.View()
 	for _, c := range list {
-		if !c.alive() || c.Labels[LabelService] == verifyService {
+		if !isAlive(c) || c.Labels[LabelService] == verifyService {
 			continue
 		}
 		// The mounts of a deleted service's container are unknown.

@@ -44,6 +44,7 @@ var lowInternal = map[string][]string{
 var extraImports = map[string][]string{
 	"agent/api":      {"agent/specfile", "agent/stats"},
 	"agent/handover": {"agent/systemd", "proxy"},
+	"agent/worker":   {"agent/engine"},
 }
 
 // component returns the part of the tree whose packages may import each other freely: a library, a

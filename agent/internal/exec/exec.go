@@ -90,8 +90,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	}
 	e.OneOffs.count(sv.SpecOf(row))
 	defer e.OneOffs.count(sv.SpecOf(row))
-	return e.Worker.RunOneOff(ctx, row, req.Command, func(s worker.Spec) (int, error) {
-		spec := EngineSpec(s)
+	return e.Worker.RunOneOff(ctx, row, req.Command, func(spec worker.Spec) (int, error) {
 		spec.Attach = &session
 		return e.Engine.RunOnce(ctx, spec)
 	})
