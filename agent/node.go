@@ -114,7 +114,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.Store.ID, Spare: spareCreator(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
-		Pauser: eng, Watchdog: n.volumes.Leases,
+		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
 	n.volumes.Worker = n.worker
 	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker}

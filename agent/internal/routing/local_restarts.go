@@ -7,7 +7,8 @@ import (
 )
 
 // Without a leader, a node restarts its own dead containers, and their new addresses cannot be
-// written to the state. The local proxy finds them here.
+// written to the state. Nor can the exit of one that stays stopped, whose address may go to any other
+// container. The local proxy finds the actual addresses here.
 
 // LocalRestarts holds the addresses of containers that were restarted without a leader.
 type LocalRestarts struct {
@@ -33,8 +34,11 @@ func NewLocalRestarts(notify func()) *LocalRestarts {
 	return &LocalRestarts{notify: notify, addrs: map[rowKey]restartedAddr{}}
 }
 
-// Record implements worker.Config.Moved.
+// Record implements worker.Config.Moved. An empty address leaves only the published port.
 func (r *LocalRestarts) Record(row fsm.Container, addr string) {
+	if r.localAddr(row) == addr {
+		return // notify wakes the worker, which would report the address again
+	}
 	r.mu.Lock()
 	r.addrs[rowKey{row.Service, row.Number}] = restartedAddr{row.Created, row.Generation, row.LocalAddr, addr}
 	r.mu.Unlock()

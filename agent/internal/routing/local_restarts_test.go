@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"slices"
 	"testing"
 
 	"orch/agent/internal/fixture"
@@ -36,5 +37,28 @@ func TestProxyFindsLocallyRestartedContainer(t *testing.T) {
 		if got := m.localAddr(next); got != next.LocalAddr {
 			t.Errorf("%+v is dialed at %s", next, got)
 		}
+	}
+}
+
+// The bridge address of a stopped container may belong to another one by now.
+func TestProxyDoesNotDialAddressOfStoppedContainer(t *testing.T) {
+	v := *fixture.NewStore(t).View()
+	v.Containers = slices.Clone(v.Containers)
+	v.Containers[0].LocalAddr = "172.17.0.5:8000"
+	row := v.Containers[0]
+	notified := 0
+	m := NewLocalRestarts(func() { notified++ })
+	m.Record(row, row.LocalAddr)
+	m.Record(row, "")
+	m.Record(row, "")
+	if notified != 1 {
+		t.Errorf("notified %d times, want once for the one change", notified)
+	}
+	sv := Table(&v, row.Node, m).Services[0]
+	if got, want := sv.Rows[0].Addr, Table(&v, "another", m).Services[0].Rows[0].Addr; got != want {
+		t.Errorf("dialed at %s, want the published port %s", got, want)
+	}
+	if ip := sv.Targets[0].IP; ip.IsValid() {
+		t.Errorf("other ports are dialed at %s, want no address", ip)
 	}
 }
