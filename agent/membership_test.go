@@ -68,7 +68,7 @@ func TestReadyOnlyWhenCaughtUp(t *testing.T) {
 		return nil
 	})
 	for _, p := range s.Pending {
-		if p.DueInMS != 0 || !strings.Contains(p.Reason, "waits for a leader") {
+		if p.DueInMS != 0 || !strings.Contains(p.Reason, "waiting for a leader") {
 			t.Errorf("without a leader: %+v", p)
 		}
 	}
