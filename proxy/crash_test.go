@@ -41,7 +41,7 @@ func testCrashFailsNoGET(t *testing.T, via requestPath) {
 	for range 16 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				resp, err := testClient.Get(p.url + "/api/v1/photos")
+				resp, err := testClient(t).Get(p.url + "/api/v1/photos")
 				if err != nil {
 					failed.Add(1)
 					continue
@@ -55,7 +55,7 @@ func testCrashFailsNoGET(t *testing.T, via requestPath) {
 			}
 		})
 	}
-	t.Cleanup(testClient.CloseIdleConnections)
+	t.Cleanup(testClient(t).CloseIdleConnections)
 	awaitCount(t, &sent, 200)
 	if resp, body := doRequest(t, "POST", p.url+"/crash", ""); resp.StatusCode != http.StatusOK {
 		t.Fatalf("unexpected response %s %s", resp.Status, body)

@@ -128,7 +128,7 @@ func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
 	for range 8 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				resp, err := testClient.Post(f.p.url+"/api/v1/x", "text/plain", strings.NewReader("body"))
+				resp, err := testClient(t).Post(f.p.url+"/api/v1/x", "text/plain", strings.NewReader("body"))
 				if err != nil || resp.StatusCode != 200 {
 					failed.Add(1)
 				}
@@ -140,7 +140,7 @@ func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
 			}
 		})
 	}
-	t.Cleanup(testClient.CloseIdleConnections)
+	t.Cleanup(testClient(t).CloseIdleConnections)
 	for i := range cycles {
 		switch k := i % len(f.rows); i % 5 {
 		case 0:

@@ -37,7 +37,7 @@ func TestBrowsersGetHTMLErrorPage(t *testing.T) {
 			if c.accept != "" {
 				r.Header.Set("Accept", c.accept)
 			}
-			a, err := testClient.Do(r)
+			a, err := testClient(t).Do(r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -82,7 +82,7 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T, via requestPath) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Accept", c.accept)
-		resp, err := testClient.Do(r)
+		resp, err := testClient(t).Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -122,7 +122,7 @@ func testAddressChangeKeepsInFlightCount(t *testing.T, via requestPath) {
 	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, old))
 	done := make(chan error, 1)
 	go func() {
-		resp, err := testClient.Get(p.url + "/")
+		resp, err := testClient(t).Get(p.url + "/")
 		if err == nil {
 			resp.Body.Close()
 		}
@@ -137,7 +137,7 @@ func testAddressChangeKeepsInFlightCount(t *testing.T, via requestPath) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	testClient.CloseIdleConnections()
+	testClient(t).CloseIdleConnections()
 }
 
 // TestHeaders checks that hop-by-hop headers are removed, and that forwarding headers from an
@@ -163,12 +163,12 @@ func testHeaders(t *testing.T, via requestPath) {
 		"HTTP2-Settings": "AAMAAABkAAQAAP__", "X-Real-IP": "6.6.6.6", "X-Forwarded-Port": "443", "X_Forwarded_For": "6.6.6.6", "X-Original-URL": "/api/v1/_crash", "Proxy": "http://evil/", "X-Orch-Node": "n9"} {
 		req.Header.Set(k, v)
 	}
-	resp, err := testClient.Do(req)
+	resp, err := testClient(t).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	t.Cleanup(testClient.CloseIdleConnections)
+	t.Cleanup(testClient(t).CloseIdleConnections)
 	h := <-seen
 	if host := <-hosts; host != "acts.example" || h.Get("X-Forwarded-Host") != "acts.example" {
 		t.Errorf("host %q, forwarded %q", host, h.Get("X-Forwarded-Host"))
@@ -228,12 +228,12 @@ func testStreamsBothWays(t *testing.T, via requestPath) {
 		t.Fatal(err)
 	}
 	go io.WriteString(w, "one\n")
-	resp, err := testClient.Do(req)
+	resp, err := testClient(t).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	t.Cleanup(testClient.CloseIdleConnections)
+	t.Cleanup(testClient(t).CloseIdleConnections)
 	responses := bufio.NewReader(resp.Body)
 	for i, msg := range []string{"one", "two", "three"} {
 		if i > 0 {
@@ -294,7 +294,7 @@ func testRowReturnsToRotation(t *testing.T, via requestPath) {
 	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	done := make(chan error, 1)
 	go func() {
-		resp, err := testClient.Get(p.url + "/slow")
+		resp, err := testClient(t).Get(p.url + "/slow")
 		if err == nil {
 			resp.Body.Close()
 		}
@@ -321,7 +321,7 @@ func testRunDrains(t *testing.T, via requestPath) {
 		actsTable(1, startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
 	done := make(chan error, 1)
 	go func() {
-		resp, err := testClient.Get(p.url + "/")
+		resp, err := testClient(t).Get(p.url + "/")
 		if err == nil {
 			resp.Body.Close()
 		}
@@ -346,7 +346,7 @@ func testRunDrains(t *testing.T, via requestPath) {
 		t.Errorf("the request in flight: %v", err)
 	}
 	<-stopped
-	testClient.CloseIdleConnections()
+	testClient(t).CloseIdleConnections()
 }
 
 // newThreeRowService returns a service with three rows and a practically unlimited lease.

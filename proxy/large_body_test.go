@@ -48,7 +48,7 @@ func testLargeBodies(t *testing.T, via requestPath) {
 			if chunked {
 				r = io.MultiReader(r)
 			}
-			resp, err := testClient.Post(p.url+"/x", "text/plain", r)
+			resp, err := testClient(t).Post(p.url+"/x", "text/plain", r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -59,7 +59,7 @@ func testLargeBodies(t *testing.T, via requestPath) {
 			}
 		}
 	}
-	testClient.CloseIdleConnections()
+	testClient(t).CloseIdleConnections()
 }
 
 // TestSlowReaderIsNotIdle uses a client that reads steadily, but so slowly that the kernel accepts

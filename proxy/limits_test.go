@@ -73,7 +73,7 @@ func testInFlightRequestsAreBounded(t *testing.T, via requestPath) {
 	responses := make(chan int, 16)
 	send := func() {
 		wg.Go(func() {
-			resp, err := testClient.Get(p.url + "/")
+			resp, err := testClient(t).Get(p.url + "/")
 			if err != nil {
 				responses <- 0
 				return

@@ -71,7 +71,7 @@ func testMetricsTrackRequests(t *testing.T, via requestPath) {
 	held := make(chan struct{})
 	go func() {
 		defer close(held)
-		if resp, err := testClient.Get(p.url + "/held"); err == nil {
+		if resp, err := testClient(t).Get(p.url + "/held"); err == nil {
 			resp.Body.Close()
 		}
 	}()

@@ -102,10 +102,14 @@ func (r *suspectRecorder) count() int {
 // requestPath starts proxies that serve HTTP/1 natively or, if netHTTP is set, with net/http.
 type requestPath struct{ netHTTP bool }
 
-// onBothPaths runs a test on the native path and on the net/http path.
+// onBothPaths runs a test on the native path and on the net/http path, at the same time.
 func onBothPaths(t *testing.T, test func(*testing.T, requestPath)) {
-	t.Run("native", func(t *testing.T) { test(t, requestPath{}) })
-	t.Run("nethttp", func(t *testing.T) { test(t, requestPath{netHTTP: true}) })
+	for name, via := range map[string]requestPath{"native": {}, "nethttp": {netHTTP: true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, via)
+		})
+	}
 }
 
 // testProxy is a running proxy in front of in-process backends.
@@ -186,7 +190,17 @@ func actsTable(index uint64, rows ...Row) Table {
 	}}}
 }
 
-var testClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second}
+var testClients sync.Map // by test
+
+// testClient returns the test's own client. With a shared one, closing its idle connections can fail
+// the request of another test.
+func testClient(t testing.TB) *http.Client {
+	c, found := testClients.LoadOrStore(t, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second})
+	if !found {
+		t.Cleanup(c.(*http.Client).CloseIdleConnections)
+	}
+	return c.(*http.Client)
+}
 
 func doRequest(t *testing.T, method, url, body string) (*http.Response, string) {
 	t.Helper()
@@ -194,7 +208,7 @@ func doRequest(t *testing.T, method, url, body string) (*http.Response, string) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp, err := testClient.Do(req)
+	resp, err := testClient(t).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +217,7 @@ func doRequest(t *testing.T, method, url, body string) (*http.Response, string) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(testClient.CloseIdleConnections)
+	t.Cleanup(testClient(t).CloseIdleConnections)
 	return resp, string(b)
 }
 

@@ -99,7 +99,7 @@ func sendAmbiguousRequests(t *testing.T, p *testProxy, respondsEarly bool) {
 			responses[1][1] < "400" && !(early && responses[1][1] == "200") {
 			t.Errorf("%d: %.90q: responses %v, %v: %.300q", i, s, responses, err, got)
 		}
-		resp, err := testClient.Get(p.url + "/after")
+		resp, err := testClient(t).Get(p.url + "/after")
 		if err != nil {
 			t.Fatalf("%d: a valid request failed: %v", i, err)
 		}
@@ -192,7 +192,7 @@ http {
 	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, Row{
 		Number: 1, Generation: 1, Node: "n1", Addr: addr, Direct: true,
 	})), true)
-	testClient.CloseIdleConnections()
+	testClient(t).CloseIdleConnections()
 	stop()
 	log, err := os.ReadFile(filepath.Join(dir, "access.log"))
 	if err != nil {

@@ -20,7 +20,7 @@ func testQueuedRequestUsesNewRow(t *testing.T, via requestPath) {
 	p := via.startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(busy))
 	codes := make(chan int, 2)
 	send := func() {
-		resp, err := testClient.Get(p.url + "/")
+		resp, err := testClient(t).Get(p.url + "/")
 		if err != nil {
 			codes <- 0
 			return
@@ -28,7 +28,7 @@ func testQueuedRequestUsesNewRow(t *testing.T, via requestPath) {
 		resp.Body.Close()
 		codes <- resp.StatusCode
 	}
-	defer testClient.CloseIdleConnections()
+	defer testClient(t).CloseIdleConnections()
 	go send()
 	await(t, entered, "the first request")
 	go send()
@@ -57,7 +57,7 @@ func TestQueueServesAllWaiters(t *testing.T) {
 	for range 16 {
 		clients.Go(func() {
 			for range 200 {
-				resp, err := testClient.Get(p.url + "/")
+				resp, err := testClient(t).Get(p.url + "/")
 				if err != nil {
 					t.Error(err)
 					return
@@ -70,7 +70,7 @@ func TestQueueServesAllWaiters(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	testClient.CloseIdleConnections()
+	testClient(t).CloseIdleConnections()
 	if maxConcurrent.Load() != 1 {
 		t.Errorf("%d concurrent requests, want 1", maxConcurrent.Load())
 	}
