@@ -120,11 +120,16 @@ func TestFailedOrdersBackOff(t *testing.T) {
 		c, i := newFakeCluster(t, "a"), &fakeIssuer{approve: func(context.Context, string) error { return errors.New("connection refused") }}
 		c.mustPropose(setACMEServer)
 		c.putSite("shop.example")
-		stop := c.leadWithIssuer("a", i)
+		lead := func() (stop func()) {
+			ctl := c.newControl("a")
+			ctl.cfg.Issuer, ctl.cfg.Interval = i, 20*time.Second // fewer passes of the other loops in two days
+			return runControl(t, ctl, true)
+		}
+		stop := lead()
 		for range 20 { // the backoff must survive leader changes
 			time.Sleep(13 * time.Minute)
 			stop()
-			stop = c.leadWithIssuer("a", i)
+			stop = lead()
 		}
 		time.Sleep(48 * time.Hour)
 		stop()
