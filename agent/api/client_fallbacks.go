@@ -1,16 +1,43 @@
 package api
 
 import (
+	"context"
 	"errors"
+	"net/http"
+	"net/url"
 	"reflect"
 	"regexp"
 	"slices"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
 // This file has what the client does for older nodes, and for clusters that have not finished an
 // upgrade, so that the same file works before and after it.
+
+// sendSpec posts a spec. If the cluster is too old for it, it posts the fallbacks, and returns notes
+// on what they omit.
+func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (notes []string, err error) {
+	post := func(spec fsm.Spec) error {
+		q := o.query()
+		encodeSource(q, spec)
+		return c.call(ctx, http.MethodPost, path+"?"+q.Encode(), spec, out)
+	}
+	if err = post(spec); !mayBeTooNew(err) || len(fallbacksFor(spec, 0)) == 0 {
+		return nil, err
+	}
+	status, statusErr := c.Status(ctx)
+	if statusErr != nil {
+		return nil, err
+	}
+	for _, f := range fallbacksFor(spec, status.Upgrade.Level) {
+		if notes, err = f.notes, post(f.spec); !mayBeTooNew(err) {
+			break
+		}
+	}
+	return notes, err
+}
 
 // fallback is a spec without some keys, and the plan's notes on them.
 type fallback struct {
@@ -77,6 +104,41 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 		}
 	}
 	return spec
+}
+
+// check posts specs to be checked together. An older node lacks the route, and finds nothing.
+func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Values, result any) error {
+	list := make([]checkedSpec, len(specs))
+	for i, spec := range specs {
+		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
+		spec.SecretArgs, spec.BasicAuth = nil, nil
+		spec.Rollout.MaxErrors = "" // an older node does not know the key
+		query := url.Values{}
+		encodeSource(query, spec)
+		list[i] = checkedSpec{spec, query.Encode()}
+	}
+	if err := c.call(ctx, http.MethodPost, "/v1/check?"+parameters.Encode(), list, result); !errors.Is(err, ErrNoRoute) {
+		return err
+	}
+	return nil
+}
+
+// encodeSource puts the source of a spec into the query, which an older node ignores. It would reject
+// a new key in the body.
+func encodeSource(q url.Values, spec fsm.Spec) {
+	if spec.Source.DefaultScale && spec.Scale.Max == plan.DefaultMax(spec) {
+		q.Set("default_scale", "1")
+	}
+	if spec.Source.Compose {
+		q.Set("compose", "1")
+	}
+	if spec.Source.DataFrom != "" {
+		q.Set("data_from", spec.Source.DataFrom)
+	}
+}
+
+func decodeSource(q url.Values) fsm.SpecSource {
+	return fsm.SpecSource{DefaultScale: q.Get("default_scale") == "1", Compose: q.Get("compose") == "1", DataFrom: q.Get("data_from")}
 }
 
 // reasonFieldRE matches the names of the fields that may quote a container. Others, such as the
