@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"orch/scripts/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -49,6 +51,7 @@ func (node *testNode) listServices() []Service {
 // address block, and shutdown also stops serving.
 func startNode(t *testing.T, dataDir string, services ...Service) (node *testNode, releaseBlock, shutdown func()) {
 	t.Helper()
+	testutil.SlowTier(t)
 	if os.Geteuid() != 0 {
 		t.Skip("adding service addresses requires root")
 	}

@@ -93,8 +93,9 @@ type Config struct {
 	// containers itself, on the same port, and calls Moved with their new address. Both may be nil.
 	Alone func() bool
 	Moved func(row fsm.Container, addr string)
-	// RoutedView returns the state by which this node routes requests. If it is not nil, the worker
-	// calls Moved repeatedly while it cannot correct that state, with "" for a stopped container.
+	// RoutedView returns the state by which this node routes requests. It may be nil, and otherwise
+	// needs Moved: while the worker cannot correct that state, it calls Moved repeatedly, with "" for
+	// a stopped container.
 	RoutedView func() *fsm.State
 	// Spare creates a container with the given name for a later Run of s. It is nil for engines
 	// that do not benefit from this.

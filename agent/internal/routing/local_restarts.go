@@ -10,7 +10,7 @@ import (
 // written to the state. Nor can the exit of one that stays stopped, whose address may go to any other
 // container. The local proxy finds the actual addresses here.
 
-// LocalRestarts holds the addresses of containers that were restarted without a leader.
+// LocalRestarts holds the addresses of containers that were restarted, or have stopped, without a leader.
 type LocalRestarts struct {
 	notify func()
 
