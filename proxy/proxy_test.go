@@ -190,37 +190,6 @@ func actsTable(index uint64, rows ...Row) Table {
 	}}}
 }
 
-var testClients sync.Map // by test
-
-// testClient returns the test's own client. With a shared one, closing its idle connections can fail
-// the request of another test.
-func testClient(t testing.TB) *http.Client {
-	c, found := testClients.LoadOrStore(t, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second})
-	if !found {
-		t.Cleanup(c.(*http.Client).CloseIdleConnections)
-	}
-	return c.(*http.Client)
-}
-
-func doRequest(t *testing.T, method, url, body string) (*http.Response, string) {
-	t.Helper()
-	req, err := http.NewRequest(method, url, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := testClient(t).Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(testClient(t).CloseIdleConnections)
-	return resp, string(b)
-}
-
 // TestRoundRobinOrder checks the exact order of rows for one client on one node.
 func TestRoundRobinOrder(t *testing.T) { onBothPaths(t, testRoundRobinOrder) }
 
