@@ -28,7 +28,7 @@ func (p PutService) apply(d *draft) (any, error) {
 		d.assignAddresses()
 		d.syncImages()
 		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(Spec{}, s.Spec))
-		d.declareVolumes(p.Spec, p.DataFrom)
+		d.declareVolumes(p.Spec, p.DataFrom, nil)
 		d.recordSeparated(p.Spec)
 		return nil, nil
 	}
@@ -52,6 +52,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := d.checkRestoredPorts(old, p.Spec); err != nil {
 		return nil, err
 	}
+	added := d.volumesAddedWhileStopped(old, p.Spec)
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
 	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || p.Stopped && s.Removing
@@ -62,7 +63,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	d.syncImages()
 	d.addEvent("service-changed", s.Name, 0, "",
 		fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
-	d.declareVolumes(p.Spec, p.DataFrom)
+	d.declareVolumes(p.Spec, p.DataFrom, added)
 	d.recordSeparated(p.Spec)
 	return nil, nil
 }

@@ -161,8 +161,23 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 	return earlier
 }
 
-// declareVolumes updates the volume records for a spec that has passed VolumeConflict.
-func (d *draft) declareVolumes(spec Spec, dataFrom string) {
+// volumesAddedWhileStopped returns the volumes of spec that no container has mounted yet, if old is
+// stopped. Once spec is stored, they would seem to have data on the nodes where old ran.
+func (s *State) volumesAddedWhileStopped(old Service, spec Spec) (names []string) {
+	if s.AtLevel() < ProjectLevel || len(old.LastNodes) == 0 {
+		return nil
+	}
+	for _, v := range spec.Volumes {
+		if len(s.rowLocations(v.Name)) == 0 {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+// declareVolumes updates the volume records for a spec that has passed VolumeConflict. added is the
+// result of volumesAddedWhileStopped.
+func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
 	if d.AtLevel() < VolumeLevel {
 		return
 	}
@@ -176,6 +191,8 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string) {
 		case !recorded && (v.Scope == ScopeCluster || spec.impliesCluster(v)) && d.anyAt(d.DataLocations(v.Name), dataFrom):
 			d.setOwner(d.addVolume(v.Name, spec.Project, VolumeNew), dataFrom, VolumeExpected)
 			d.addEvent("volume-adopted", spec.Name, 0, dataFrom, v.Name+": its directory on this node was chosen")
+		case !recorded && slices.Contains(added, v.Name) && d.isClusterVolume(v.Name):
+			d.addVolume(v.Name, spec.Project, VolumeNew)
 		}
 		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) {
 			d.setProject(v.Name, spec.Project)

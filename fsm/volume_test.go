@@ -178,3 +178,44 @@ func TestBeforeCommandOfARemovedNodeDoesNotBlockAnImport(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// stopOnlyContainer stops the service of the only container, and removes that container.
+func stopOnlyContainer(t *testing.T, s *State) *State {
+	t.Helper()
+	row := s.Containers[0]
+	s = mustApply(t, s, StopService{Service: row.Service, Stopped: true})
+	s = mustApply(t, s, Drain{Row: row.Row(), Reason: "stopped"})
+	s = mustApply(t, s, Stop{Row: s.Containers[0].Row()})
+	s = mustApply(t, s, Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: Stopped})
+	if len(s.Containers) > 0 {
+		s = mustApply(t, s, Forget{Row: s.Containers[0].Row()})
+	}
+	return s
+}
+
+func TestVolumeAddedToAStoppedServiceIsNew(t *testing.T) {
+	stopped := func(level int) *State {
+		s := runOn(t, mustApply(t, threeNodes(t, level), withVolume("db", 1, Volume{Scope: ScopeCluster})), "db", "n2")
+		return stopOnlyContainer(t, reportData(t, reportData(t, reportData(t, s, "n1"), "n2", "data"), "n3"))
+	}
+	change := withVolume("db", 1, Volume{Scope: ScopeCluster})
+	change.Spec.Volumes = append(change.Spec.Volumes, Volume{Name: "wal", Target: "/wal", Scope: ScopeCluster})
+
+	s := mustApply(t, stopped(ProjectLevel), change)
+	if r, _ := s.Volume("wal"); !s.Claimable(r) {
+		t.Errorf("record = %+v, want a new volume without an owner", r)
+	}
+	if r, _ := mustApply(t, reportData(t, stopped(ProjectLevel), "n3", "wal"), change).Volume("wal"); r.Node != "n3" || r.State != VolumeExpected {
+		t.Errorf("record = %+v, want the existing directory on n3", r)
+	}
+	if r, _ := mustApply(t, stopped(ProjectLevel-1), change).Volume("wal"); r.Node != "n2" || r.State != VolumeExpected {
+		t.Errorf("record = %+v, want it expected on n2, as a released level has it", r)
+	}
+}
+
+func TestStoppedServiceKeepsTheDataOfAVolumeThatGetsAScope(t *testing.T) {
+	s := runOn(t, mustApply(t, threeNodes(t, ProjectLevel), withVolume("db", 3, Volume{})), "db", "n2")
+	if r, _ := mustApply(t, stopOnlyContainer(t, s), withVolume("db", 1, Volume{Scope: ScopeCluster})).Volume("data"); r.Node != "n2" || r.State != VolumeExpected {
+		t.Errorf("record = %+v, want it expected on n2", r)
+	}
+}

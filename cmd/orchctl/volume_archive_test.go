@@ -183,7 +183,6 @@ func TestStagedImportIsDeletedOnlyAfterADefiniteFailure(t *testing.T) {
 func TestImportUsesNodeOfRelatedVolumes(t *testing.T) {
 	c := stoppedDatabase(t)
 	c.deploy("db", fsm.ScopeCluster, "data", "wal")
-	c.syncNodes() // until n2 has reported, wal may have data there
 	archive := c.export("data")
 	_, err := c.withInput(archive, "volume import wal --node n3")
 	wantError(t, err, "together with data, which is on n2")
