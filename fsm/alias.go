@@ -15,6 +15,9 @@ const (
 
 var aliasRE = regexp.MustCompile(`^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$`)
 
+// ValidAlias reports whether a name has the form of a service's name or alias.
+func ValidAlias(name string) bool { return aliasRE.MatchString(name) }
+
 func (s Spec) checkAliases(check func(ok bool, key string, value any, want string)) {
 	check(len(s.Aliases) <= maxAliases, "aliases", len(s.Aliases), fmt.Sprintf("at most %d entries", maxAliases))
 	for i, alias := range s.Aliases {
@@ -57,8 +60,8 @@ func (s Spec) ResolvesOtherProjectsByDNS() bool {
 //  1. the names of the project's own services;
 //  2. the project's aliases;
 //  3. the names of other projects' services;
-//  4. an alias that only one service of another project has, unless it has a dot and might hide a
-//     public name.
+//  4. an alias that only one service of another open project has, unless it has a dot and might
+//     hide a public name.
 func (s *State) AliasOwner(from Spec, name string) string {
 	named, isService := s.Service(name)
 	if _, separated := from.Separated.Services[name]; separated || isService && !named.Removing && named.Spec.Project == from.Project {
@@ -70,7 +73,9 @@ func (s *State) AliasOwner(from Spec, name string) string {
 		switch sv := &s.Services[i]; {
 		case sv.Removing || !slices.Contains(sv.Spec.Aliases, name):
 		case sv.Spec.Project != from.Project:
-			foreign = append(foreign, sv.Name)
+			if !s.IsIsolated(sv.Spec.Project) {
+				foreign = append(foreign, sv.Name)
+			}
 		case own == nil || sv.createdAt() < own.createdAt(): // a restore can leave two with the same alias
 			own = sv
 		}

@@ -64,6 +64,9 @@ func (d *draft) addEvent(kind, service string, number int, node, reason string) 
 func (d *draft) appendEvent(e Event) {
 	d.Changed = d.index
 	e.Index, e.At, e.By = d.index, d.Stamp, d.by
+	if sv, ok := d.Service(e.Service); ok && d.AtLevel() >= ProjectLevel {
+		e.Project = sv.Spec.Project
+	}
 	old := d.Events
 	if len(old) >= MaxEvents {
 		old = old[len(old)-MaxEvents+1:]
@@ -126,10 +129,10 @@ func (d *draft) removeServiceIfEmpty(name string) {
 	}
 	d.TurnFloor = max(d.TurnFloor, d.Services[i].Turn)
 	d.reserveAddress(d.Services[i])
+	d.addEvent("service-removed", name, 0, "", "its last container has stopped")
 	d.Services = slices.Delete(slices.Clone(d.Services), i, i+1)
 	d.Leases = slices.DeleteFunc(slices.Clone(d.Leases), func(l Lease) bool { return l.Service == name })
 	d.syncImages()
-	d.addEvent("service-removed", name, 0, "", "its last container has stopped")
 }
 
 func (c InitCluster) apply(d *draft) (any, error) {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -100,15 +101,16 @@ func (b RollBack) apply(d *draft) (any, error) {
 			ErrOutOfRange, b.To, b.Service, b.Left, b.Service)
 	}
 	to, was := s.Revisions[i], s.Spec
+	spec := d.WithCurrentBackups(d.withCurrentScopes(was, d.withoutTakenRoutes(*s, d.withCurrentProject(was, to.Spec))))
 	if b.Failed {
 		s.Revisions = slices.Clone(s.Revisions)
 		last := &s.Revisions[len(s.Revisions)-1]
 		last.Outcome, last.Reason, last.Ended = Failed, truncate(b.Reason), d.Stamp
-	} else if err := d.checkRollbackUnambiguous(b.Service, to); err != nil {
+	} else if err := cmp.Or(d.checkRollbackUnambiguous(b.Service, to), d.checkRollbackShares(spec, b.To)); err != nil {
 		return nil, err
 	}
 	s.Index = d.index
-	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: d.WithCurrentBackups(d.withCurrentScopes(was, d.withoutTakenRoutes(*s, to.Spec))), ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(b.By), Why: truncate(b.Reason), From: b.To})
+	d.addRevision(s, Revision{Number: newest.Number + 1, Build: to.Build, BeforeFrom: to.BeforeFrom, Spec: spec, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest, By: truncate(b.By), Why: truncate(b.Reason), From: b.To})
 	d.assignReplicaAddresses()
 	d.syncImages()
 	d.trackVolumes()

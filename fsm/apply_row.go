@@ -154,7 +154,7 @@ func (d *draft) startGeneration(r *Container, node, reason string) {
 	r.Node, r.Desired, r.Observed, r.LocalAddr = node, Running, Pending, ""
 	r.PortTaken, r.RetryAt, r.Reason, r.Since = false, 0, truncate(reason), d.Stamp
 	r.DrainDeadline, r.NextNode, r.Silent = 0, "", 0
-	r.Ready, r.Checked, r.UnreadyReason = false, false, ""
+	r.Ready, r.Checked, r.UnreadyReason, r.OnDefaultNetwork = false, false, "", false
 	r.Port, r.NextPort = cmp.Or(r.NextPort, r.Port), 0
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -13,10 +14,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 	i, ok := findService(d.Services, p.Spec.Name)
 	if !ok {
-		if err := d.CheckRoutes(p.Spec); err != nil && !p.Shadowed {
-			return nil, err
-		}
-		if err := d.VolumeConflict(p.Spec, p.DataFrom); err != nil {
+		if err := d.CheckConflicts(p); err != nil {
 			return nil, err
 		}
 		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped}
@@ -30,7 +28,7 @@ func (p PutService) apply(d *draft) (any, error) {
 		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(Spec{}, s.Spec))
 		d.declareVolumes(p.Spec, p.DataFrom, nil)
 		d.recordSeparated(p.Spec)
-		return nil, nil
+		return nil, d.recordProject(Spec{}, p.Spec)
 	}
 	old := d.Services[i]
 	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
@@ -43,10 +41,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	if newest := old.Newest().Number; p.Base != 0 && p.Base != newest {
 		return nil, fmt.Errorf("%w: service %s is at revision %d, but the change is based on revision %d", ErrStale, old.Name, newest, p.Base)
 	}
-	if err := d.CheckRoutes(p.Spec); err != nil && !p.Shadowed {
-		return nil, err
-	}
-	if err := d.VolumeConflict(p.Spec, p.DataFrom); err != nil {
+	if err := d.CheckConflicts(p); err != nil {
 		return nil, err
 	}
 	if err := d.checkRestoredPorts(old, p.Spec); err != nil {
@@ -65,7 +60,15 @@ func (p PutService) apply(d *draft) (any, error) {
 		fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
 	d.declareVolumes(p.Spec, p.DataFrom, added)
 	d.recordSeparated(p.Spec)
-	return nil, nil
+	return nil, d.recordProject(old.Spec, p.Spec)
+}
+
+// CheckConflicts returns why the routes, names or volumes of other services refuse a command, or nil.
+func (s *State) CheckConflicts(p PutService) error {
+	if err := s.CheckRoutes(p.Spec); err != nil && !p.Shadowed {
+		return err
+	}
+	return cmp.Or(s.checkOwnership(p), s.VolumeConflict(p.Spec, p.DataFrom))
 }
 
 func (r RemoveService) apply(d *draft) (any, error) {

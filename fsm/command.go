@@ -131,6 +131,11 @@ const (
 	// WireGuard uses 170 to 179.
 	KindSetWireGuard    Kind = 170
 	KindReportWireGuard Kind = 171
+
+	// Projects use 180 to 189.
+	KindPutProject    Kind = 180
+	KindRemoveProject Kind = 181
+	KindDefineNames   Kind = 182
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -258,6 +263,10 @@ var formats = [256]commandFormat{
 
 	KindSetWireGuard:    formatOf[SetWireGuard](1),
 	KindReportWireGuard: formatOf[ReportWireGuard](1),
+
+	KindPutProject:    formatOf[PutProject](1),
+	KindRemoveProject: formatOf[RemoveProject](1),
+	KindDefineNames:   formatOf[DefineNames](1),
 }
 
 // Command is one change of the state.

@@ -58,6 +58,13 @@ type PutService struct {
 	// Stopped creates the service in the stopped state, for a restore. It does not stop an existing
 	// one.
 	Stopped bool `json:"stopped,omitempty" level:"11"`
+	// KeepProject refuses to replace a service of another open project, and to mount one of
+	// OwnVolumes if another project has it.
+	KeepProject bool `json:"keep_project,omitempty" level:"18"`
+	// OwnVolumes are the volumes of Spec that its file does not mean to share.
+	OwnVolumes []string `json:"own_volumes,omitempty" level:"18"`
+	// Share allows the State.SharedUses that involve an isolated project.
+	Share bool `json:"share,omitempty" level:"18"`
 }
 
 // RemoveService starts deleting a service. The service is removed with its last container.

@@ -11,7 +11,7 @@ func (s Spec) containerConfig() Spec {
 	s.Turn, s.Uncounted, s.ExposeInternal, s.DebugHeaders, s.StripPrefix = "", nil, false, false, false
 	s.MaxBody, s.Timeout, s.Drain, s.Grace = 0, 0, 0, 0
 	s.Private, s.PublicPort, s.Nodes, s.Project = false, 0, nil, ""
-	s.Ports, s.Aliases = nil, nil
+	s.Ports, s.Aliases, s.SharedWith = nil, nil, nil
 	s.Headers, s.Redirect, s.Page, s.Before = nil, nil, "", nil
 	s.Jobs, s.SecretArgs = nil, s.secretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
 	s.BeforeTimeout, s.Separated.Volumes = 0, nil

@@ -34,8 +34,8 @@ const BackupLevel = 14
 // are judged by their responses.
 const TrafficLevel = 15
 
-// ProjectLevel introduced what several applications in one cluster need, such as backup settings
-// that a rollback keeps.
+// ProjectLevel introduced what several applications in one cluster need, such as the records
+// of projects, their isolation, and backup settings that a rollback keeps.
 const ProjectLevel = 18
 
 // ErrLevel means that a command uses a feature that not every node supports yet.
@@ -74,6 +74,9 @@ func (l SetLevel) apply(d *draft) (any, error) {
 		for i := range d.Nodes {
 			d.Nodes[i].VolumesUnknown = true
 		}
+	}
+	if d.AtLevel() < ProjectLevel && l.Level >= ProjectLevel {
+		d.addExistingProjects()
 	}
 	d.Level = l.Level
 	d.Services = slices.Clone(d.Services)

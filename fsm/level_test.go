@@ -126,6 +126,11 @@ func TestRequiredLevel(t *testing.T) {
 			"05-put-service-level-18-suspend": {18, "spec.jobs.report.suspend"},
 
 			"111-report-backup-level-18-warning": {18, "stored.warning"},
+
+			"05-put-service-level-18-share": {18, "spec.shared_with"},
+			"180-put-project":               {18, "name"},
+			"181-remove-project":            {18, "name"},
+			"182-define-names":              {18, "project"},
 		}[name]
 		if level != want.level || key != want.key {
 			t.Errorf("%s needs level %d for %q, want %+v", name, level, key, want)

@@ -4,98 +4,151 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"strconv"
+	"strings"
 )
 
-// ErrProjectConflict means that a spec would take a service or a volume from another project.
-var ErrProjectConflict = errors.New("project conflict")
+// The errors of projects.
+var (
+	// ErrProjectConflict means that a spec would take a service, a volume or a host from another
+	// project.
+	ErrProjectConflict = errors.New("project conflict")
+	ErrNoSuchProject   = errors.New("no such project")
+)
 
-// Separated lists the services and volumes of a project whose names in the cluster differ from
-// those in the project's file, because another project had the name first. The keys are the names
-// in the file, and the values those in the cluster.
-type Separated struct {
-	Services map[string]string `json:"services,omitempty" yaml:"services,omitempty"`
-	Volumes  map[string]string `json:"volumes,omitempty" yaml:"volumes,omitempty"`
+const (
+	// MaxProjects limits the records of projects. It equals the limit of services.
+	MaxProjects = MaxServiceAddress
+	// maxProjectEntries limits each list in the settings of a project, and shared_with.
+	maxProjectEntries = 100
+)
+
+// Project is one copy of one application. Its record outlives its services, until it is removed.
+type Project struct {
+	Name string `json:"name"`
+	// Isolated projects call other projects, and are called by them, only as MayCall allows.
+	Isolated bool            `json:"isolated,omitempty"`
+	Settings ProjectSettings `json:"settings,omitzero"`
+	// Index is the last index that changed Isolated or Settings.
+	Index uint64 `json:"index"`
+
+	// Names are the service names and aliases that its file defines, oldest first. In its
+	// containers they never lead to another project.
+	Names []string `json:"names,omitempty"`
+	// Upgraded is the time (ms) at which the cluster reached ProjectLevel, if the project is older.
+	Upgraded int64 `json:"upgraded,omitempty"`
+	// OutsideNames are names of its file that led to another project at that time, and still do.
+	OutsideNames []string `json:"outside_names,omitempty"`
+	// KeptVolumes are the volumes that it had when it was isolated. They keep their names.
+	KeptVolumes []string `json:"kept_volumes,omitempty"`
 }
 
-// IsZero reports whether nothing is separated. It makes empty maps encode like absent ones.
-func (s Separated) IsZero() bool { return len(s.Services)+len(s.Volumes) == 0 }
-
-// With returns the union of both, preferring the names of other. It modifies neither.
-func (s Separated) With(other Separated) Separated {
-	return Separated{mergeNames(s.Services, other.Services), mergeNames(s.Volumes, other.Volumes)}
+// ProjectSettings are what users set for a project.
+type ProjectSettings struct {
+	// Hosts and Ports are the only ones that users who are scoped to the project may use.
+	Hosts []string `json:"hosts,omitempty"`
+	Ports []int    `json:"ports,omitempty"`
+	// CallAll lets its containers call the services of every project.
+	CallAll bool `json:"call_all,omitempty"`
 }
 
-func mergeNames(a, b map[string]string) map[string]string {
-	if len(a)+len(b) == 0 {
-		return nil
-	}
-	merged := map[string]string{}
-	maps.Copy(merged, a)
-	maps.Copy(merged, b)
-	return merged
+// IsZero reports whether nothing is set. It makes empty lists encode like absent ones.
+func (s ProjectSettings) IsZero() bool { return s.Equal(ProjectSettings{}) }
+
+// Equal reports whether both have the same settings.
+func (s ProjectSettings) Equal(other ProjectSettings) bool {
+	return slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll
 }
 
-// SeparatedProject records the separated names of a project. It outlives the project's services,
-// so that a file that is applied after a delete finds its volumes again.
-type SeparatedProject struct {
-	Project string    `json:"project"`
-	Names   Separated `json:"names"`
+// AllowsHost reports whether a host, which may be a wildcard, is one of Hosts or below one.
+func (s ProjectSettings) AllowsHost(host string) bool {
+	return slices.ContainsFunc(s.Hosts, func(pattern string) bool { return hostCovers(NormalHost(pattern), NormalHost(host)) })
 }
 
-// maxSeparatedProjects is the number of records above which those of projects without a service or
-// a volume are dropped.
-const maxSeparatedProjects = 256
-
-// SeparatedNames returns the separated names of a project.
-func (s *State) SeparatedNames(project string) Separated {
-	if i, ok := findSeparated(s.Separated, project); ok {
-		return s.Separated[i].Names
-	}
-	return Separated{}
+// hostCovers reports whether every request for host also matches pattern. Both are normalized.
+func hostCovers(pattern, host string) bool {
+	suffix, wildcard := strings.CutPrefix(pattern, "*")
+	return pattern == host || wildcard && strings.HasSuffix(host, suffix)
 }
 
-func findSeparated(s []SeparatedProject, project string) (int, bool) {
-	return slices.BinarySearchFunc(s, project, func(p SeparatedProject, project string) int { return cmp.Compare(p.Project, project) })
-}
+const expectedProjectName = "a name of lower-case letters, digits, dashes and underscores, such as shop"
 
-// recordSeparated adds the separated names of a spec to those of its project.
-func (d *draft) recordSeparated(spec Spec) {
-	if spec.Separated.IsZero() || d.AtLevel() < VolumeLevel {
-		return
-	}
-	if len(d.Separated) >= maxSeparatedProjects {
-		d.Separated = filter(d.Separated, d.projectInUse)
-	}
-	d.Separated, d.Changed = slices.Clone(d.Separated), d.index
-	i, ok := findSeparated(d.Separated, spec.Project)
-	if !ok {
-		d.Separated = slices.Insert(d.Separated, i, SeparatedProject{Project: spec.Project})
-	}
-	d.Separated[i].Names = d.Separated[i].Names.With(spec.Separated)
-}
-
-func (s *State) projectInUse(p SeparatedProject) bool {
-	for _, name := range p.Names.Volumes {
-		if len(s.DirectoriesOf(name)) > 0 {
-			return true
+// ValidateProject returns the faults of a project's name and settings, or nil.
+func ValidateProject(name string, s ProjectSettings) error {
+	var errs []error
+	check := func(ok bool, key string, value any, want string) {
+		if !ok {
+			errs = append(errs, fmt.Errorf("%s", Fault{key, fmt.Sprint(value), want}))
 		}
 	}
-	return slices.ContainsFunc(s.Services, func(sv Service) bool { return sv.Spec.Project == p.Project }) ||
-		slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Project == p.Project })
+	check(projectRE.MatchString(name), "project", fmt.Sprintf("%.80q", name), expectedProjectName)
+	check(len(s.Hosts) <= maxProjectEntries, "hosts", len(s.Hosts), fmt.Sprintf("at most %d entries", maxProjectEntries))
+	check(len(s.Ports) <= maxProjectEntries, "ports", len(s.Ports), fmt.Sprintf("at most %d entries", maxProjectEntries))
+	for _, host := range s.Hosts[:min(len(s.Hosts), maxProjectEntries)] {
+		check(ValidHost(host), "host", fmt.Sprintf("%.80q", host), "a name such as shop.example.com, or *.example.com for all its subdomains")
+	}
+	for _, port := range s.Ports[:min(len(s.Ports), maxProjectEntries)] {
+		check(port >= 1 && port <= 65535, "port", port, "1 to 65535")
+	}
+	return errors.Join(errs...)
 }
 
-// checkSeparated validates the separated names of a spec.
-func (s Spec) checkSeparated(check func(ok bool, key string, value any, want string)) {
-	check(s.Separated.IsZero() || s.Project != "", "project", "", "separated names require a project: set project, or remove separated")
-	checkNames := func(key string, names map[string]string) {
-		for _, plain := range sortedKeys(names) {
-			check(nameRE.MatchString(plain) && nameRE.MatchString(names[plain]) && plain != names[plain], key+"."+plain,
-				fmt.Sprintf("%q", names[plain]),
-				"a name in the file mapped to a different name in the cluster, such as db: shop-db")
+func (s Spec) checkSharedWith(check func(ok bool, key string, value any, want string)) {
+	check(len(s.SharedWith) <= maxProjectEntries, "shared_with", len(s.SharedWith), fmt.Sprintf("at most %d entries", maxProjectEntries))
+	for i, project := range s.SharedWith[:min(len(s.SharedWith), maxProjectEntries)] {
+		check(projectRE.MatchString(project), fmt.Sprintf("shared_with[%d]", i), strconv.Quote(project),
+			"the exact name of a project, such as shop-staging")
+	}
+}
+
+func findProject(s []Project, name string) (int, bool) {
+	return slices.BinarySearchFunc(s, name, func(p Project, name string) int { return cmp.Compare(p.Name, name) })
+}
+
+// Project returns the record of a project. There are none below ProjectLevel.
+func (s *State) Project(name string) (Project, bool) {
+	if i, ok := findProject(s.Projects, name); ok {
+		return s.Projects[i], true
+	}
+	return Project{}, false
+}
+
+// IsIsolated reports whether a project exists and is isolated.
+func (s *State) IsIsolated(project string) bool {
+	i, ok := findProject(s.Projects, project)
+	return ok && s.Projects[i].Isolated
+}
+
+// HasIsolatedProject reports whether any project is isolated.
+func (s *State) HasIsolatedProject() bool {
+	return slices.ContainsFunc(s.Projects, func(p Project) bool { return p.Isolated })
+}
+
+// MayCall reports whether a container of the project caller may call a service. The empty project
+// stands for containers that have none.
+func (s *State) MayCall(caller string, callee *Spec) bool {
+	if caller == "" || caller == callee.Project {
+		return true
+	}
+	from, _ := s.Project(caller)
+	return from.Settings.CallAll || !from.Isolated && !s.IsIsolated(callee.Project) || slices.Contains(callee.SharedWith, caller)
+}
+
+// ProjectServices returns the services of a project, including those that are being deleted.
+func (s *State) ProjectServices(project string) []Service {
+	return filter(s.Services, func(sv Service) bool { return sv.Spec.Project == project })
+}
+
+// checkProjects checks that the records are sorted and bounded.
+func checkProjects(s *State) error {
+	if len(s.Projects) > MaxProjects {
+		return fmt.Errorf("too many projects: %d", len(s.Projects))
+	}
+	for i := 1; i < len(s.Projects); i++ {
+		if s.Projects[i-1].Name >= s.Projects[i].Name {
+			return fmt.Errorf("project %q is not after %q", s.Projects[i].Name, s.Projects[i-1].Name)
 		}
 	}
-	checkNames("separated.services", s.Separated.Services)
-	checkNames("separated.volumes", s.Separated.Volumes)
+	return nil
 }

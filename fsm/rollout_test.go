@@ -219,7 +219,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 
 // A change to any field of a spec replaces the containers, unless the field is listed here.
 func TestSameContainers(t *testing.T) {
-	inPlace := []string{"Ready", "Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
+	inPlace := []string{"Ready", "Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "SharedWith", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	inPlace = append(inPlace, "Compress", "Sticky", "Allow", "BasicAuth", "RateLimit")
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv

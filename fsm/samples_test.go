@@ -217,6 +217,13 @@ func samples() map[string]Command {
 		"111-report-backup-level-18-warning": ReportBackup{Key: "db", Node: "n2", Repository: "5fe1", Series: 40,
 			Stored: StoredBackup{ID: "6ac9d16e", Copy: 43, Warning: "sparse files"}},
 
+		"05-put-service-level-18-share": PutService{Spec: Spec{Name: "db", Image: "db:1", Project: "shop", SharedWith: []string{"reports"}},
+			KeepProject: true, OwnVolumes: []string{"data"}, Share: true},
+		"180-put-project": PutProject{Name: "shop", Isolated: true, Base: 7, By: "alice",
+			Settings: ProjectSettings{Hosts: []string{"*.shop.example"}, Ports: []int{5432}, CallAll: true}},
+		"181-remove-project": RemoveProject{Name: "shop", By: "alice"},
+		"182-define-names":   DefineNames{Project: "shop", Names: []string{"cache"}, Complete: true, By: "alice"},
+
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
 }

@@ -101,3 +101,16 @@ func level17Snapshot() *State {
 		{Node: "n1", NodeKey: "5fe1", Number: 1, PublicKey: wireGuardReport(1, true).PublicKey, BindAddr: "10.0.0.1", Ready: true},
 	}}}
 }
+
+func projectSnapshot() *State {
+	spec := samples()["05-put-service-level-18-share"].(PutService).Spec
+	return &State{
+		Level: 18, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
+		Services: []Service{{Name: "db", Spec: spec, Revisions: []Revision{{Number: 1, Build: 1, Spec: spec}}}},
+		Containers: []Container{{Service: "db", Number: 1, Generation: 1, Node: "n1", Port: 8000, Desired: Running, Observed: Running, Build: 1,
+			OnDefaultNetwork: true}},
+		Events: []Event{{Index: 9, Kind: "project-isolated", Project: "shop"}},
+		Projects: []Project{{Name: "shop", Isolated: true, Settings: samples()["180-put-project"].(PutProject).Settings, Index: 9,
+			Names: []string{"db"}, Upgraded: 1_700_000_000_000, OutsideNames: []string{"cache"}, KeptVolumes: []string{"data"}}},
+	}
+}

@@ -94,6 +94,8 @@ type Spec struct {
 	// Separated lists the project's separated services, which this service's containers reach by
 	// their plain names, and this service's separated volumes. orchctl apply sets it.
 	Separated Separated `json:"separated,omitzero" yaml:"separated,omitempty" level:"11"`
+	// SharedWith lists the other projects that may call the service; see State.MayCall.
+	SharedWith []string `json:"shared_with,omitempty" yaml:"shared_with,omitempty" level:"18"`
 	// Nodes lists the labels that a node must have to run its containers.
 	Nodes  map[string]string `json:"nodes,omitempty" yaml:"nodes,omitempty" level:"8"`
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`

@@ -115,6 +115,8 @@ type State struct {
 	Notifications Notifications `json:"notifications,omitzero" level:"16"`
 
 	WireGuard WireGuard `json:"wireguard,omitzero" level:"17"`
+
+	Projects []Project `json:"projects,omitempty" level:"18"` // by Name
 }
 
 // Service is a spec together with the service's cluster-wide state.
@@ -290,6 +292,9 @@ type Container struct {
 	Checked bool `json:"checked,omitempty" level:"14"`
 	// CheckedUntil is the time (ms) at which Checked was last cleared.
 	CheckedUntil int64 `json:"checked_until,omitempty" level:"14"`
+
+	// OnDefaultNetwork is true if this generation began before its project was isolated.
+	OnDefaultNetwork bool `json:"on_default_network,omitempty" level:"18"`
 }
 
 // Node is a member of the cluster. Its key is ID.
@@ -346,6 +351,8 @@ type Event struct {
 	By      string `json:"by,omitempty"` // who requested it; empty for the cluster itself
 	// ID deduplicates repeated notes; see Note.
 	ID string `json:"id,omitempty"`
+	// Project is the project that it concerns, or that its service had at the time.
+	Project string `json:"project,omitempty" level:"18"`
 }
 
 // Limits of the state.

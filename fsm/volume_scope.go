@@ -194,7 +194,7 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
 		case !recorded && slices.Contains(added, v.Name) && d.isClusterVolume(v.Name):
 			d.addVolume(v.Name, spec.Project, VolumeNew)
 		}
-		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) {
+		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) && !d.sharedWithIsolation(v.Name, spec.Project) {
 			d.setProject(v.Name, spec.Project)
 		}
 	}
@@ -206,6 +206,13 @@ func (d *draft) onlyProject(volume, project string) bool {
 		_, uses := sv.Spec.Volume(volume)
 		return uses && sv.Spec.Project != project
 	})
+}
+
+// sharedWithIsolation reports whether a project only has the use of another project's volume, which
+// therefore stays with its owner.
+func (d *draft) sharedWithIsolation(volume, project string) bool {
+	owner, _ := d.VolumeOwner(volume)
+	return owner != "" && owner != project && (d.IsIsolated(owner) || d.IsIsolated(project))
 }
 
 func (d *draft) setProject(volume, project string) {

@@ -25,6 +25,10 @@ type ApplyOptions struct {
 	KeepProject bool
 	// KeepImage keeps the image of a service that already has this image name, even if the tag has moved.
 	KeepImage bool
+	// Share allows the use of another project's host or volume if either project is isolated.
+	Share bool
+	// OwnVolumes lists, separated by commas, the volumes that must not belong to another project.
+	OwnVolumes string
 }
 
 func (o ApplyOptions) query() url.Values {
@@ -33,10 +37,13 @@ func (o ApplyOptions) query() url.Values {
 		v.Set("base", strconv.FormatUint(o.Base, 10))
 	}
 	for name, on := range map[string]bool{"stopped": o.Stopped, "restart": o.Restart, "shadowed": o.Shadowed,
-		"routes_freed": o.RoutesFreed, "keep_project": o.KeepProject, "keep_image": o.KeepImage} {
+		"routes_freed": o.RoutesFreed, "keep_project": o.KeepProject, "keep_image": o.KeepImage, "share": o.Share} {
 		if on {
 			v.Set(name, "1")
 		}
+	}
+	if o.OwnVolumes != "" {
+		v["own_volume"] = strings.Split(o.OwnVolumes, ",")
 	}
 	if o.Digest != "" {
 		v.Set("digest", o.Digest)

@@ -26,6 +26,9 @@ func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, bas
 	if level >= fsm.VolumeLevel {
 		c.DataFrom = spec.Source.DataFrom
 	}
+	if level >= fsm.ProjectLevel {
+		c.KeepProject, c.OwnVolumes, c.Share = query.Get("keep_project") == "1", query["own_volume"], query.Get("share") == "1"
+	}
 	return c
 }
 

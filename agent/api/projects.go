@@ -1,74 +1,221 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 
 	"orch/fsm"
 )
 
-// Owners maps each name in the cluster to the project that owns it. The empty project stands for
-// services that have none.
-type Owners struct {
-	Level int `json:"level"`
-	// Services has the project of each service that is not being deleted.
-	Services map[string]string `json:"services"`
-	// Volumes has the projects that use each volume, or that used it last.
-	Volumes map[string][]string `json:"volumes"`
-	// Mounts has the volumes of each service.
-	Mounts map[string][]string `json:"mounts"`
-	// Separated has the separated names of each project that has any.
-	Separated map[string]fsm.Separated `json:"separated"`
-
-	// DefaultsLevels has each service's fsm.Spec.DefaultsLevel, which is left out when a spec is served.
-	DefaultsLevels map[string]int `json:"defaults_levels,omitempty"`
-	// Root is the service that serves all hosts and paths on port 80.
-	Root string `json:"root,omitempty"`
-	// Ports has the service of each published port.
-	Ports map[int]string `json:"ports,omitempty"`
-	// HTTPS is set if the nodes use port 443 themselves.
-	HTTPS bool `json:"https,omitempty"`
+// ProjectInfo describes a project. Below fsm.ProjectLevel it is derived from the services.
+type ProjectInfo struct {
+	Name     string `json:"name"`
+	Isolated bool   `json:"isolated"`
+	fsm.ProjectSettings
+	Services []ProjectService `json:"services"`
+	Volumes  []ProjectVolume  `json:"volumes"`
+	// OutsideNames are names of its file that have led to another project since before the upgrade.
+	OutsideNames []string `json:"outside_names,omitempty"`
 }
 
-// OwnersOf lists the owners of the names in a state.
-func OwnersOf(v *fsm.State) Owners {
-	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
-		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{},
-		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
-	addVolume := func(name, project string) {
-		if !slices.Contains(o.Volumes[name], project) {
-			o.Volumes[name] = append(o.Volumes[name], project)
-		}
+// ProjectService is a service of a project.
+type ProjectService struct {
+	Name       string   `json:"name"`
+	NameInFile string   `json:"name_in_file"`
+	Aliases    []string `json:"aliases,omitempty"`
+	DependsOn  []string `json:"depends_on,omitempty"` // names in the cluster
+	SharedWith []string `json:"shared_with,omitempty"`
+	Removing   bool     `json:"removing,omitempty"`
+	// Unmoved counts its containers that have yet to join the network of an isolated project.
+	Unmoved int `json:"unmoved,omitempty"`
+	// StopsFirst is set if it is down while a container is replaced.
+	StopsFirst bool `json:"stops_first,omitempty"`
+}
+
+// ProjectVolume is a volume that belongs to a project.
+type ProjectVolume struct {
+	Name       string `json:"name"`
+	NameInFile string `json:"name_in_file"`
+}
+
+// projectsOf lists the projects of a state by name.
+func projectsOf(v *fsm.State) []ProjectInfo {
+	names := map[string]bool{}
+	for _, p := range v.Projects {
+		names[p.Name] = true
 	}
 	for _, sv := range v.Services {
-		if !sv.Removing {
-			o.Services[sv.Name], o.DefaultsLevels[sv.Name] = sv.Spec.Project, sv.Spec.DefaultsLevel
-		}
-		for _, volume := range sv.Spec.Volumes {
-			addVolume(volume.Name, sv.Spec.Project)
-			o.Mounts[sv.Name] = append(o.Mounts[sv.Name], volume.Name)
-		}
+		names[sv.Spec.Project] = true
 	}
-	for _, r := range v.Volumes {
-		// Data imported under a new name belongs to the first project that uses the name.
-		imported := r.Incoming != "" && r.Replaces == 0
-		if r.Project != "" || !imported && len(o.Volumes[r.Name()]) == 0 {
-			addVolume(r.Name(), r.Project)
-		}
+	delete(names, "")
+	out := []ProjectInfo{}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		out = append(out, projectInfo(v, name))
 	}
-	for _, p := range v.Separated {
-		o.Separated[p.Project] = p.Names
-	}
-	return o
+	return out
 }
 
-func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
-	s.backend.Proposer.CatchUp(r.Context()) // another project may have been applied a moment ago, through any node
-	writeJSON(w, http.StatusOK, OwnersOf(s.view()))
+func projectInfo(v *fsm.State, name string) ProjectInfo {
+	p, _ := v.Project(name)
+	info := ProjectInfo{Name: name, Isolated: p.Isolated, ProjectSettings: p.Settings, OutsideNames: p.OutsideNames,
+		Services: []ProjectService{}, Volumes: []ProjectVolume{}}
+	for _, sv := range v.ProjectServices(name) {
+		rows := v.Rows(sv.Name)
+		s := ProjectService{Name: sv.Name, NameInFile: sv.Spec.NameInFile(), Aliases: sv.Spec.Aliases, SharedWith: sv.Spec.SharedWith,
+			DependsOn: slices.Sorted(maps.Keys(sv.Spec.DependsOn)), Removing: sv.Removing, StopsFirst: v.StopsFirst(sv.Spec)}
+		s.Unmoved = len(slices.DeleteFunc(slices.Clone(rows), func(row fsm.Container) bool { return !row.OnDefaultNetwork }))
+		info.Services = append(info.Services, s)
+	}
+	inFile := map[string]string{}
+	for plain, separated := range v.SeparatedNames(name).Volumes {
+		inFile[separated] = plain
+	}
+	for _, volume := range v.ProjectVolumes(name) {
+		info.Volumes = append(info.Volumes, ProjectVolume{volume, cmp.Or(inFile[volume], volume)})
+	}
+	return info
 }
 
-// Owners returns which project each name belongs to.
-func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
-	return o, c.call(ctx, http.MethodGet, "/v1/owners", nil, &o)
+// NewProject is the body of a request that creates an isolated project.
+type NewProject struct {
+	Name string `json:"name"`
+	fsm.ProjectSettings
+}
+
+// ProjectChange changes the settings of a project. A nil field keeps its value.
+type ProjectChange struct {
+	Hosts   *[]string `json:"hosts,omitempty"`
+	Ports   *[]int    `json:"ports,omitempty"`
+	CallAll *bool     `json:"call_all,omitempty"`
+}
+
+// ProjectNames are the service names and aliases that a project's file defines; see fsm.DefineNames.
+type ProjectNames struct {
+	Names    []string `json:"names"`
+	Complete bool     `json:"complete,omitempty"`
+}
+
+func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
+	anyRole("GET /v1/projects", func(w http.ResponseWriter, r *http.Request) {
+		writeJSON(w, http.StatusOK, projectsOf(s.view()))
+	})
+	atLevel := func(next http.HandlerFunc) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			s.backend.Proposer.CatchUp(r.Context())
+			if v := s.view(); v.AtLevel() < fsm.ProjectLevel {
+				writeError(w, levelError(v, "the records of projects", fsm.ProjectLevel))
+				return
+			}
+			next(w, r)
+		}
+	}
+	deploy("POST /v1/projects", atLevel(s.createProject))
+	deploy("POST /v1/projects/{name}", atLevel(s.setProject))
+	deploy("POST /v1/projects/{name}/isolate", atLevel(func(w http.ResponseWriter, r *http.Request) {
+		reply(w, struct{}{}, s.changeProject(r, func(c *fsm.PutProject) { c.Isolated = true }))
+	}))
+	deploy("POST /v1/projects/{name}/names", atLevel(s.defineNames))
+	deploy("DELETE /v1/projects/{name}", atLevel(s.removeProject))
+}
+
+func validateProject(name string, settings fsm.ProjectSettings) error {
+	if err := fsm.ValidateProject(name, settings); err != nil {
+		return fmt.Errorf("%w: %w", ErrBadRequest, err)
+	}
+	return nil
+}
+
+func (s *Server) createProject(w http.ResponseWriter, r *http.Request) {
+	var p NewProject
+	err := readJSON(w, r, &p)
+	if err == nil {
+		err = validateProject(p.Name, p.ProjectSettings)
+	}
+	if err == nil {
+		err = s.commitCommand(r.Context(), true, fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.ProjectSettings, By: s.callerName(r)})
+	}
+	reply(w, struct{}{}, err)
+}
+
+func (s *Server) setProject(w http.ResponseWriter, r *http.Request) {
+	var change ProjectChange
+	err := readJSON(w, r, &change)
+	if err == nil {
+		err = s.changeProject(r, func(c *fsm.PutProject) {
+			to := &c.Settings
+			to.Hosts, to.Ports, to.CallAll = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports), *cmp.Or(change.CallAll, &to.CallAll)
+		})
+	}
+	reply(w, struct{}{}, err)
+}
+
+// changeProject commits an edit of the project in the request's path.
+func (s *Server) changeProject(r *http.Request, edit func(*fsm.PutProject)) error {
+	return s.retryIfStale(r.Context(), func() error {
+		p, ok := s.view().Project(r.PathValue("name"))
+		if !ok {
+			return fmt.Errorf("%w: %q", fsm.ErrNoSuchProject, r.PathValue("name"))
+		}
+		c := fsm.PutProject{Name: p.Name, Isolated: p.Isolated, Settings: p.Settings, Base: p.Index, By: s.callerName(r)}
+		edit(&c)
+		if err := validateProject(c.Name, c.Settings); err != nil {
+			return err
+		}
+		return s.commitCommand(r.Context(), true, c)
+	})
+}
+
+func (s *Server) defineNames(w http.ResponseWriter, r *http.Request) {
+	var body ProjectNames
+	name := r.PathValue("name")
+	err := cmp.Or(readJSON(w, r, &body), validateProject(name, fsm.ProjectSettings{}))
+	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {
+		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
+	}
+	if err == nil {
+		err = s.commitCommand(r.Context(), true, fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, By: s.callerName(r)})
+	}
+	reply(w, projectInfo(s.view(), name), err)
+}
+
+func (s *Server) removeProject(w http.ResponseWriter, r *http.Request) {
+	c := fsm.RemoveProject{Name: r.PathValue("name"), By: s.callerName(r)}
+	reply(w, struct{}{}, s.commitRemoval(r.Context(), c, fsm.ErrNoSuchProject))
+}
+
+func projectPath(name string) string { return "/v1/projects/" + url.PathEscape(name) }
+
+// Projects lists the projects.
+func (c *Client) Projects(ctx context.Context) (list []ProjectInfo, err error) {
+	return list, c.call(ctx, http.MethodGet, "/v1/projects", nil, &list)
+}
+
+// CreateProject creates an isolated project. It succeeds if an equal one exists.
+func (c *Client) CreateProject(ctx context.Context, p NewProject) error {
+	return c.call(ctx, http.MethodPost, "/v1/projects", p, nil)
+}
+
+// SetProject changes the settings of a project.
+func (c *Client) SetProject(ctx context.Context, name string, change ProjectChange) error {
+	return c.call(ctx, http.MethodPost, projectPath(name), change, nil)
+}
+
+// IsolateProject isolates a project. The leader then replaces its containers.
+func (c *Client) IsolateProject(ctx context.Context, name string) error {
+	return c.call(ctx, http.MethodPost, projectPath(name)+"/isolate", nil, nil)
+}
+
+// DefineNames records the names that a project's file defines, and returns the project.
+func (c *Client) DefineNames(ctx context.Context, project string, names ProjectNames) (p ProjectInfo, err error) {
+	return p, c.call(ctx, http.MethodPost, projectPath(project)+"/names", names, &p)
+}
+
+// RemoveProject removes a project that has no services or volumes.
+func (c *Client) RemoveProject(ctx context.Context, name string) error {
+	return c.call(ctx, http.MethodDelete, projectPath(name), nil, nil)
 }

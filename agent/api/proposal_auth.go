@@ -22,6 +22,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 	fsm.KindSetWireGuard: fsm.RoleAdmin,
+	fsm.KindPutProject:   fsm.RoleDeploy, fsm.KindRemoveProject: fsm.RoleDeploy, fsm.KindDefineNames: fsm.RoleDeploy,
 }
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only

@@ -223,6 +223,7 @@ func (s *Server) routes() http.Handler {
 	s.imageRoutes(anyRole, deploy, nodesOnly)
 	restrictTo(accessRule{fsm.RoleDeploy, true})("GET /v1/allowed-mounts", s.allowedMounts)
 	s.bundleRoutes(deploy, nodesOnly)
+	s.projectRoutes(anyRole, deploy)
 	s.jobRoutes(anyRole, deploy)
 	s.statsRoutes(anyRole, nodesOnly)
 	s.notifyRoutes(admin, nodesOnly)

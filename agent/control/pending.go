@@ -34,6 +34,7 @@ func Upcoming(v *fsm.State, now int64, unable map[string]string) []Pending {
 	}
 	sched := newScheduler(v)
 	out = append(out, upcomingPortChanges(sched)...)
+	out = append(out, upcomingNetworkChanges(v)...)
 	for _, sv := range v.Services {
 		if p, ok := upcomingScaleDown(sv, now); ok {
 			out = append(out, p)

@@ -158,6 +158,9 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 	next := placementRequest{spec: s.service.Spec, number: row.Number}
 	owner, ok := p.volumeOwner(next.spec, next.number)
 	reason = fmt.Sprintf("revision %d", s.service.Newest().Number)
+	if mustChangeNetwork(v, s.service, row) {
+		reason = "moving to the network of project " + s.service.Spec.Project
+	}
 	switch {
 	case !ok:
 		return "", "", false

@@ -9,12 +9,17 @@ import (
 // A service may publish a port that a row has. The row's node cannot listen there until the row has
 // moved to another port, which it does whenever it gets a new container.
 
-// mustChangePort reports whether a row is replaced only to free its port. A container that is still
-// starting is left alone, because it may be initializing its data. One of an older build gets
-// another port during the rollout.
+// mustChangePort reports whether a row is replaced only to free its port.
 func mustChangePort(v *fsm.State, sv fsm.Service, row fsm.Container, portOwners map[int]string) bool {
+	return portOwners[row.Port] != "" && mayRenewUnchanged(v, sv, row)
+}
+
+// mayRenewUnchanged reports whether a row may get a new container of the same build. One that is still
+// starting is left alone, because it may be initializing its data. One of an older build is replaced
+// during the rollout.
+func mayRenewUnchanged(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return !sv.Spec.RunOnce && row.Status && !isDown(n.Status) && row.Build == sv.Newest().Build && portOwners[row.Port] != ""
+	return !sv.Spec.RunOnce && row.Status && !isDown(n.Status) && row.Build == sv.Newest().Build
 }
 
 // portForRenewal returns the port on which a row restarts on node, or 0 if it keeps its port, and
@@ -25,7 +30,7 @@ func (sr *scheduler) portForRenewal(sv fsm.Service, row fsm.Container, node, rea
 		return 0, reason, true
 	}
 	port = sr.allocatePort(sv.Spec.PortBase)
-	if node != row.Node || row.Build != sv.Newest().Build || hasStaleVolume(sr.view, row) {
+	if node != row.Node || row.Build != sv.Newest().Build || hasStaleVolume(sr.view, row) || row.OnDefaultNetwork {
 		return port, reason, true
 	}
 	return port, fmt.Sprintf("moving to port %d, because service %s publishes port %d", port, owner, row.Port), port != 0

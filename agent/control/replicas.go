@@ -126,7 +126,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 			return false
 		}
 		return row.Build != newest && s.pull.waitReason == "" || hasStaleVolume(v, row) || moves.rebalance.matches(row) ||
-			mustChangePort(v, sv, row, moves.portOwners) || mustMove(v, sv, row, now) && !s.isBlocked(row)
+			mustChangePort(v, sv, row, moves.portOwners) || mustChangeNetwork(v, sv, row) || mustMove(v, sv, row, now) && !s.isBlocked(row)
 	}
 	for _, row := range rows {
 		s.proven = s.proven || row.Build == newest && row.Desired == fsm.Running && isSteady(sv, row, now)

@@ -54,3 +54,17 @@ func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
 	}
 	return nil
 }
+
+// resolveSeparated returns the separated services to store in a spec. In an isolated project they
+// never change, because that would replace the containers; see fsm.State.WithProjectNames.
+func resolveSeparated(v *fsm.State, spec fsm.Spec) map[string]string {
+	switch old, exists := v.Service(spec.Name); {
+	case !v.IsIsolated(spec.Project):
+		return spec.Separated.Services
+	case exists && old.Spec.Project == spec.Project:
+		return old.Spec.Separated.Services
+	case spec.NameInFile() != spec.Name:
+		return map[string]string{spec.NameInFile(): spec.Name}
+	}
+	return nil
+}

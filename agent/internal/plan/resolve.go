@@ -22,6 +22,7 @@ func Resolve(v *fsm.State, spec fsm.Spec, o ResolveOptions) (fsm.Spec, error) {
 	if o.Restored {
 		return spec, nil
 	}
+	spec.Separated.Services = resolveSeparated(v, spec)
 	return spec, checkProject(v, spec, o.KeepProject)
 }
 

@@ -2,11 +2,9 @@ package apply
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
@@ -163,10 +161,6 @@ func (r *nameResolver) ownersOf(kind, name string) (owners []string) {
 	return owners
 }
 
-func hasValue(names map[string]string, name string) bool {
-	return slices.Contains(slices.Collect(maps.Values(names)), name)
-}
-
 func namesOfKind(s fsm.Separated, kind string) map[string]string {
 	if kind == kindService {
 		return s.Services
@@ -177,7 +171,7 @@ func namesOfKind(s fsm.Separated, kind string) map[string]string {
 // resolveClash records a clash and returns the name to use.
 func (r *nameResolver) resolveClash(c nameClash) string {
 	for attempt := 0; c.separatedName == ""; attempt++ {
-		if name := separatedName(c.project, c.nameInFile, attempt); !r.inFile[c.kind+name] && len(r.ownersOf(c.kind, name)) == 0 {
+		if name := fsm.SeparatedName(c.project, c.nameInFile, attempt); !r.inFile[c.kind+name] && len(r.ownersOf(c.kind, name)) == 0 {
 			c.separatedName, r.inFile[c.kind+name] = name, true
 		}
 	}
@@ -188,21 +182,6 @@ func (r *nameResolver) resolveClash(c nameClash) string {
 	return c.separatedName
 }
 
-// maxNameLength is the maximum length of a service or volume name.
-const maxNameLength = 31
-
-// separatedName returns PROJECT-NAME. If that is too long, and from the second attempt on, the name
-// is shortened and ends with a hash.
-func separatedName(project, nameInFile string, attempt int) string {
-	prefix := strings.ReplaceAll(project, "_", "-")
-	if prefix == "" || prefix[0] < 'a' { // a name begins with a letter
-		prefix = "p" + prefix
-	}
-	if name := prefix + "-" + nameInFile; len(name) <= maxNameLength && attempt == 0 {
-		return name
-	}
-	hash := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%d", project, nameInFile, attempt))
-	const readable = maxNameLength - len("-123456")
-	name := fmt.Sprintf("%.*s-%s", max(8, readable-len(nameInFile)-1), prefix, nameInFile)
-	return fmt.Sprintf("%.*s-%.3x", readable, name, hash)
+func hasValue(names map[string]string, name string) bool {
+	return slices.Contains(slices.Collect(maps.Values(names)), name)
 }

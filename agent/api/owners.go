@@ -1,0 +1,74 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"orch/fsm"
+)
+
+// Owners maps each name in the cluster to the project that owns it. The empty project stands for
+// services that have none.
+type Owners struct {
+	Level int `json:"level"`
+	// Services has the project of each service that is not being deleted.
+	Services map[string]string `json:"services"`
+	// Volumes has the projects that use each volume, or that used it last.
+	Volumes map[string][]string `json:"volumes"`
+	// Mounts has the volumes of each service.
+	Mounts map[string][]string `json:"mounts"`
+	// Separated has the separated names of each project that has any.
+	Separated map[string]fsm.Separated `json:"separated"`
+
+	// DefaultsLevels has each service's fsm.Spec.DefaultsLevel, which is left out when a spec is served.
+	DefaultsLevels map[string]int `json:"defaults_levels,omitempty"`
+	// Root is the service that serves all hosts and paths on port 80.
+	Root string `json:"root,omitempty"`
+	// Ports has the service of each published port.
+	Ports map[int]string `json:"ports,omitempty"`
+	// HTTPS is set if the nodes use port 443 themselves.
+	HTTPS bool `json:"https,omitempty"`
+}
+
+// OwnersOf lists the owners of the names in a state.
+func OwnersOf(v *fsm.State) Owners {
+	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
+		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{},
+		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
+	addVolume := func(name, project string) {
+		if !slices.Contains(o.Volumes[name], project) {
+			o.Volumes[name] = append(o.Volumes[name], project)
+		}
+	}
+	for _, sv := range v.Services {
+		if !sv.Removing {
+			o.Services[sv.Name], o.DefaultsLevels[sv.Name] = sv.Spec.Project, sv.Spec.DefaultsLevel
+		}
+		for _, volume := range sv.Spec.Volumes {
+			addVolume(volume.Name, sv.Spec.Project)
+			o.Mounts[sv.Name] = append(o.Mounts[sv.Name], volume.Name)
+		}
+	}
+	for _, r := range v.Volumes {
+		// Data imported under a new name belongs to the first project that uses the name.
+		imported := r.Incoming != "" && r.Replaces == 0
+		if r.Project != "" || !imported && len(o.Volumes[r.Name()]) == 0 {
+			addVolume(r.Name(), r.Project)
+		}
+	}
+	for _, p := range v.Separated {
+		o.Separated[p.Project] = p.Names
+	}
+	return o
+}
+
+func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
+	s.backend.Proposer.CatchUp(r.Context()) // another project may have been applied a moment ago, through any node
+	writeJSON(w, http.StatusOK, OwnersOf(s.view()))
+}
+
+// Owners returns which project each name belongs to.
+func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
+	return o, c.call(ctx, http.MethodGet, "/v1/owners", nil, &o)
+}

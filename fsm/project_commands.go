@@ -1,0 +1,169 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// PutProject creates a project, changes its settings, or isolates it. An isolated project never
+// becomes open again.
+type PutProject struct {
+	Name     string          `json:"name" level:"18"`
+	Isolated bool            `json:"isolated,omitempty"`
+	Settings ProjectSettings `json:"settings,omitzero"`
+	// Base is the Project.Index that the change is based on, or 0 to create the project.
+	Base uint64 `json:"base,omitempty"`
+	By   string `json:"by,omitempty"`
+}
+
+// RemoveProject removes the record of a project that has no services or volumes, and every
+// reference to it.
+type RemoveProject struct {
+	Name string `json:"name" level:"18"`
+	By   string `json:"by,omitempty"`
+}
+
+// Kind implements Command.
+func (PutProject) Kind() Kind    { return KindPutProject }
+func (RemoveProject) Kind() Kind { return KindRemoveProject }
+
+func (p PutProject) author() string    { return p.By }
+func (r RemoveProject) author() string { return r.By }
+
+func (p PutProject) apply(d *draft) (any, error) {
+	old, exists := d.Project(p.Name)
+	switch {
+	case p.Name == "":
+		return nil, fmt.Errorf("%w: a project needs a name", ErrOutOfRange)
+	case exists && old.Isolated == p.Isolated && old.Settings.Equal(p.Settings):
+		return nil, nil
+	case exists && p.Base == 0:
+		return nil, fmt.Errorf("%w: project %s exists: change it with 'orchctl project set %[2]s', or isolate it with 'orchctl project isolate %[2]s'",
+			ErrExists, p.Name)
+	case !exists && p.Base != 0:
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, p.Name)
+	case old.Index != p.Base || old.Isolated && !p.Isolated:
+		return nil, fmt.Errorf("%w: project %s", ErrStale, p.Name)
+	}
+	record, err := d.editProject(p.Name)
+	if err != nil {
+		return nil, err
+	}
+	record.Settings, record.Index = p.Settings, d.index
+	kind := "project-changed"
+	if p.Isolated && !old.Isolated {
+		kind = "project-isolated"
+		d.isolate(record)
+	}
+	if !exists {
+		kind = "project-created"
+	}
+	d.addProjectEvent(kind, p.Name)
+	return nil, nil
+}
+
+// isolate marks the project's containers, which the leader then replaces one after another.
+func (d *draft) isolate(p *Project) {
+	p.KeptVolumes = d.ProjectVolumes(p.Name)
+	p.Isolated, p.OutsideNames = true, nil
+	d.Containers = slices.Clone(d.Containers)
+	for i := range d.Containers {
+		if sv, _ := d.Service(d.Containers[i].Service); sv.Spec.Project == p.Name {
+			d.Containers[i].OnDefaultNetwork = true
+		}
+	}
+}
+
+// editProject returns the writable record of a project, and adds an open one if there is none.
+func (d *draft) editProject(name string) (*Project, error) {
+	if _, ok := d.Project(name); !ok && len(d.Projects) >= MaxProjects {
+		// Scripts that apply one project for each branch never remove the records.
+		d.Projects = filter(d.Projects, func(p Project) bool { return p.Isolated || !p.Settings.IsZero() || d.checkProjectEmpty(p.Name) != nil })
+		if len(d.Projects) >= MaxProjects {
+			return nil, fmt.Errorf("%w: the limit of %d projects is reached: remove one with 'orchctl project rm NAME'", ErrOutOfRange, MaxProjects)
+		}
+	}
+	d.Projects, d.Changed = slices.Clone(d.Projects), d.index
+	i, ok := findProject(d.Projects, name)
+	if !ok {
+		d.Projects = slices.Insert(d.Projects, i, Project{Name: name, Index: d.index})
+	}
+	return &d.Projects[i], nil
+}
+
+// addExistingProjects creates the records when the cluster reaches ProjectLevel.
+func (d *draft) addExistingProjects() {
+	add := func(project string, names []string) {
+		if project == "" {
+			return
+		}
+		if p, err := d.editProject(project); err == nil { // beyond the limit, the next apply adds it
+			p.Upgraded = d.Stamp
+			p.define(names)
+		}
+	}
+	for _, sv := range d.Services {
+		add(sv.Spec.Project, sv.Spec.OwnNames())
+	}
+	for _, r := range d.Volumes {
+		add(r.Project, nil)
+	}
+}
+
+func (d *draft) addProjectEvent(kind, project string) {
+	d.appendEvent(Event{Kind: kind, Project: project, Reason: project})
+}
+
+func (r RemoveProject) apply(d *draft) (any, error) {
+	if _, ok := d.Project(r.Name); !ok {
+		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, r.Name)
+	}
+	if err := d.checkProjectEmpty(r.Name); err != nil {
+		return nil, err
+	}
+	d.dropProjectRecord(r.Name)
+	d.Separated = filter(d.Separated, func(p SeparatedProject) bool { return p.Project != r.Name })
+	d.dropFromSharedWith(r.Name)
+	d.addProjectEvent("project-removed", r.Name)
+	return nil, nil
+}
+
+func (d *draft) dropProjectRecord(name string) {
+	d.Projects = filter(d.Projects, func(p Project) bool { return p.Name != name })
+}
+
+// checkProjectEmpty returns an error that lists what a project still has, or nil.
+func (s *State) checkProjectEmpty(project string) error {
+	var services []string
+	for _, sv := range s.ProjectServices(project) {
+		services = append(services, sv.Name)
+	}
+	if len(services) > 0 {
+		return fmt.Errorf("%w: project %s still has the services %s: remove them with 'orchctl down -p %[2]s'",
+			ErrProjectConflict, project, strings.Join(services, ", "))
+	}
+	if volumes := s.ProjectVolumes(project); len(volumes) > 0 {
+		return fmt.Errorf("%w: project %s still has the volumes %s: delete them and their data with 'orchctl volume rm NAME'",
+			ErrProjectConflict, project, strings.Join(volumes, ", "))
+	}
+	return nil
+}
+
+// dropFromSharedWith edits every revision, so that no rollback opens a service to a later project
+// of the same name.
+func (d *draft) dropFromSharedWith(project string) {
+	d.Services = slices.Clone(d.Services)
+	for i := range d.Services {
+		s := &d.Services[i]
+		if !slices.ContainsFunc(s.Revisions, func(r Revision) bool { return slices.Contains(r.Spec.SharedWith, project) }) {
+			continue
+		}
+		s.Revisions = slices.Clone(s.Revisions)
+		for n := range s.Revisions {
+			spec := &s.Revisions[n].Spec
+			spec.SharedWith = filter(spec.SharedWith, func(other string) bool { return other != project })
+		}
+		s.Spec, s.Index = s.Newest().Spec, d.index
+	}
+}

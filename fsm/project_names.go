@@ -1,0 +1,135 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// MaxProjectNames limits Project.Names. Beyond it, the oldest are dropped.
+const MaxProjectNames = 512
+
+// DefineNames records the names that a project's file defines, including those of services that it
+// does not start. It adds an open project if there is no record.
+type DefineNames struct {
+	Project string   `json:"project" level:"18"`
+	Names   []string `json:"names,omitempty"`
+	// Complete means that the file is the whole project, which gives up the names that it lacks.
+	Complete bool   `json:"complete,omitempty"`
+	By       string `json:"by,omitempty"`
+}
+
+// Kind implements Command.
+func (DefineNames) Kind() Kind { return KindDefineNames }
+
+func (n DefineNames) author() string { return n.By }
+
+func (n DefineNames) apply(d *draft) (any, error) {
+	if n.Project == "" || len(n.Names) > MaxProjectNames {
+		return nil, fmt.Errorf("%w: expected a project and at most %d names, got %d", ErrOutOfRange, MaxProjectNames, len(n.Names))
+	}
+	p, err := d.editProject(n.Project)
+	if err != nil {
+		return nil, err
+	}
+	if n.Complete {
+		inFile := func(name string) bool { return slices.Contains(n.Names, name) || d.hasOwnName(p.Name, name) }
+		p.Names, p.OutsideNames = filter(p.Names, inFile), filter(p.OutsideNames, inFile)
+	}
+	for _, name := range n.Names {
+		switch {
+		case slices.Contains(p.Names, name):
+		case !d.ledOutsideAtUpgrade(*p, name) || len(p.OutsideNames) >= MaxProjectNames:
+			p.define([]string{name})
+		case !slices.Contains(p.OutsideNames, name):
+			p.OutsideNames = append(slices.Clip(p.OutsideNames), name)
+		}
+	}
+	return nil, nil
+}
+
+// define adds names that must not lead outside the project.
+func (p *Project) define(names []string) {
+	for _, name := range names {
+		if !slices.Contains(p.Names, name) {
+			p.Names = append(slices.Clip(p.Names[max(0, len(p.Names)+1-MaxProjectNames):]), name)
+		}
+	}
+	p.OutsideNames = filter(p.OutsideNames, func(name string) bool { return !slices.Contains(names, name) })
+}
+
+func (s *State) hasOwnName(project, name string) bool {
+	return slices.ContainsFunc(s.Services, func(sv Service) bool {
+		return sv.Spec.Project == project && slices.Contains(sv.Spec.OwnNames(), name)
+	})
+}
+
+// ledOutsideAtUpgrade reports whether containers may have relied on a name of another project since
+// before the upgrade, which must not cut that connection.
+func (s *State) ledOutsideAtUpgrade(p Project, name string) bool {
+	sv, ok := s.serviceNamed(Spec{Project: p.Name, Separated: s.SeparatedNames(p.Name)}, name)
+	return ok && !p.Isolated && p.Upgraded != 0 && sv.Spec.Project != p.Name && sv.createdAt() <= p.Upgraded
+}
+
+// recordProject updates the records for a spec that has passed checkOwnership. old is the spec that
+// it replaces.
+func (d *draft) recordProject(old, spec Spec) error {
+	if d.AtLevel() < ProjectLevel {
+		return nil
+	}
+	former, adopted := d.Project(old.Project)
+	adopted = adopted && old.Project != spec.Project
+	if adopted { // its other services go on using these names
+		p, _ := d.editProject(former.Name) // it exists
+		p.Names = filter(p.Names, func(name string) bool { return !slices.Contains(old.OwnNames(), name) })
+	}
+	if spec.Project == "" {
+		return nil
+	}
+	p, err := d.editProject(spec.Project)
+	if err != nil {
+		return err
+	}
+	p.define(spec.OwnNames())
+	if adopted && len(d.ProjectServices(former.Name)) == 0 {
+		if p.Settings.IsZero() {
+			p.Settings, p.Index = former.Settings, d.index
+		}
+		p.Upgraded = max(p.Upgraded, former.Upgraded)
+		if d.checkProjectEmpty(former.Name) == nil {
+			d.dropProjectRecord(former.Name)
+		}
+	}
+	return nil
+}
+
+// WithProjectNames returns a spec with the separated names that apply in its containers. Specs of an
+// isolated project do not list them, so that a new service does not replace the others' containers.
+func (s *State) WithProjectNames(spec Spec) Spec {
+	if s.IsIsolated(spec.Project) {
+		spec.Separated.Services = s.SeparatedNames(spec.Project).Services
+	}
+	return spec
+}
+
+// NameStaysInside reports whether a name must not lead from a project's containers to another
+// project, because the project's own file defines it.
+func (s *State) NameStaysInside(project, name string) bool {
+	p, _ := s.Project(project)
+	short, _, _ := strings.Cut(name, ".")
+	if service, _, isReplica := parseReplicaName(short); isReplica && slices.Contains(p.Names, service) {
+		_, isService := s.Service(name)
+		return !isService || slices.Contains(p.Names, name)
+	}
+	return slices.Contains(p.Names, name)
+}
+
+// NameInFile returns the name that a service has in its project's file.
+func (s Spec) NameInFile() string {
+	for _, plain := range sortedKeys(s.Separated.Services) {
+		if s.Separated.Services[plain] == s.Name {
+			return plain
+		}
+	}
+	return s.Name
+}

@@ -1,0 +1,260 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// SharedUse is a host or a volume that a spec begins to use although another project has it.
+type SharedUse struct {
+	Kind string `json:"kind"` // "route" or "volume"
+	Name string `json:"name"`
+	// Project is the other project, or "" for services that have none.
+	Project string `json:"project"`
+	// NeedsShare is set if either project is isolated; see PutService.Share.
+	NeedsShare bool `json:"needs_share,omitempty"`
+}
+
+func (u SharedUse) String() string {
+	if u.Kind == "route" {
+		return fmt.Sprintf("route %s is on a host that %s serves", u.Name, describeProject(u.Project))
+	}
+	return fmt.Sprintf("volume %s belongs to %s", u.Name, describeProject(u.Project))
+}
+
+func describeProject(project string) string {
+	if project == "" {
+		return "an application without a project"
+	}
+	return "project " + project
+}
+
+// SharedUses lists what a spec would begin to share with other projects.
+func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
+	add := func(kind, name, project string) {
+		use := SharedUse{kind, name, project, s.IsIsolated(project) || s.IsIsolated(spec.Project)}
+		if !slices.Contains(uses, use) {
+			uses = append(uses, use)
+		}
+	}
+	old, _ := s.Service(spec.Name)
+	had := old.Spec.routes()
+	for _, r := range spec.routes() {
+		if old.Name == "" || old.Removing || !slices.Contains(had, r) {
+			for _, project := range s.otherHostUsers(spec, r.Host) {
+				add("route", r.String(), project)
+			}
+		}
+	}
+	for _, v := range spec.Volumes {
+		_, mounted := old.Spec.Volume(v.Name)
+		if owners := s.VolumeProjects(v.Name); !mounted && !slices.Contains(owners, spec.Project) {
+			for _, project := range owners {
+				add("volume", v.Name, project)
+			}
+		}
+	}
+	return uses
+}
+
+// otherHostUsers returns the other projects that serve some requests for a host. A service without
+// hosts only gets what no host claims, so it shares only with its like.
+func (s *State) otherHostUsers(spec Spec, host string) (projects []string) {
+	for i := range s.Services {
+		other := &s.Services[i]
+		if other.Name == spec.Name || other.Removing || other.Spec.Project == spec.Project || !other.Spec.Public() {
+			continue
+		}
+		if slices.ContainsFunc(other.Spec.Names(), func(theirs string) bool {
+			return hostCovers(NormalHost(theirs), host) || hostCovers(host, NormalHost(theirs))
+		}) {
+			projects = append(projects, other.Spec.Project)
+		}
+	}
+	return projects
+}
+
+// VolumeProjects returns the projects that mount a volume, or else the one that had it last or has
+// reserved its name. The empty project stands for services that have none.
+func (s *State) VolumeProjects(name string) (projects []string) {
+	add := func(project string) {
+		if !slices.Contains(projects, project) {
+			projects = append(projects, project)
+		}
+	}
+	for i := range s.Services {
+		if _, mounts := s.Services[i].Spec.Volume(name); mounts {
+			add(s.Services[i].Spec.Project)
+		}
+	}
+	if owner, ok := s.VolumeOwner(name); ok && (owner != "" || len(projects) == 0) {
+		add(owner)
+	}
+	return projects
+}
+
+// VolumeOwner returns the project that a volume belongs to, whichever others mount it. ok is false
+// for an unknown volume, and for data that was imported under a new name and not mounted yet.
+func (s *State) VolumeOwner(name string) (project string, ok bool) {
+	for _, p := range s.Separated {
+		if s.IsIsolated(p.Project) && hasValue(p.Names.Volumes, name) {
+			return p.Project, true
+		}
+	}
+	for _, p := range s.Projects {
+		if slices.Contains(p.KeptVolumes, name) {
+			return p.Name, true
+		}
+	}
+	for _, r := range s.Volumes {
+		if imported := r.Incoming != "" && r.Replaces == 0; r.Name() == name && (r.Project != "" || !imported) {
+			return r.Project, true
+		}
+	}
+	for _, sv := range s.ByAge() { // a directory on each node has no record
+		if _, mounts := sv.Spec.Volume(name); mounts {
+			return sv.Spec.Project, true
+		}
+	}
+	return "", false
+}
+
+// ProjectVolumes returns the sorted names of the volumes that belong to a project, and that are
+// mounted or have data.
+func (s *State) ProjectVolumes(project string) []string {
+	var names []string
+	for _, sv := range s.ProjectServices(project) {
+		for _, v := range sv.Spec.Volumes {
+			names = append(names, v.Name)
+		}
+	}
+	for _, r := range s.Volumes {
+		if r.Project == project {
+			names = append(names, r.Name())
+		}
+	}
+	record, _ := s.Project(project)
+	reserved := slices.Clone(record.KeptVolumes)
+	for _, name := range s.SeparatedNames(project).Volumes {
+		reserved = append(reserved, name)
+	}
+	names = append(names, filter(reserved, func(name string) bool { return len(s.DataLocations(name)) > 0 })...)
+	slices.Sort(names)
+	return filter(slices.Compact(names), func(name string) bool { owner, ok := s.VolumeOwner(name); return ok && owner == project })
+}
+
+// checkOwnership refuses a command that would take something from another project.
+func (s *State) checkOwnership(p PutService) error {
+	if s.AtLevel() < ProjectLevel {
+		return nil
+	}
+	if err := s.checkServiceOwner(p); err != nil || p.Shadowed {
+		return err
+	}
+	if err := s.checkIsolatedNames(p); err != nil {
+		return err
+	}
+	for _, use := range s.SharedUses(p.Spec) {
+		switch own := use.Kind == "volume" && slices.Contains(p.OwnVolumes, use.Name); {
+		case own && use.NeedsShare:
+			return fmt.Errorf("%w: %s: give the volume another name in the file", ErrProjectConflict, use)
+		case own && p.KeepProject:
+			return fmt.Errorf("%w: %s: apply the file again, with --separate or --adopt", ErrProjectConflict, use)
+		case use.NeedsShare && !p.Share:
+			return fmt.Errorf("%w: %s, and isolated projects share nothing by accident: use another, or allow it with 'orchctl apply --share' as an unscoped user",
+				ErrProjectConflict, use)
+		}
+	}
+	return nil
+}
+
+func (s *State) checkServiceOwner(p PutService) error {
+	spec := p.Spec
+	old, exists := s.Service(spec.Name)
+	owner, taken := old.Spec.Project, exists
+	for _, other := range s.Separated { // a name stays reserved, because containers have its address
+		if !taken && s.IsIsolated(other.Project) && hasValue(other.Names.Services, spec.Name) {
+			owner, taken = other.Project, true
+		}
+	}
+	switch {
+	case !taken || owner == spec.Project:
+	case s.IsIsolated(owner) || s.IsIsolated(spec.Project):
+		return fmt.Errorf("%w: the name %s belongs to %s, and services cannot move from or into an isolated project: rename the service in the file",
+			ErrProjectConflict, spec.Name, describeProject(owner))
+	case p.KeepProject && owner != "" && !old.Removing:
+		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt", ErrProjectConflict, spec.Name, owner)
+	}
+	return nil
+}
+
+// checkIsolatedNames requires that what is new in an isolated project is called PROJECT-NAME.
+func (s *State) checkIsolatedNames(p PutService) error {
+	spec := p.Spec
+	if !s.IsIsolated(spec.Project) {
+		return nil
+	}
+	refuse := func(kind, name, nameInFile, advice string) error {
+		return fmt.Errorf("%w: project %s is isolated, so its %s %s must be called %s: %s",
+			ErrProjectConflict, spec.Project, kind, name, SeparatedName(spec.Project, nameInFile, 0), advice)
+	}
+	const applyAgain = "apply the project's file again, with the current orchctl"
+	known := s.SeparatedNames(spec.Project)
+	for _, names := range []struct {
+		kind       string
+		now, known map[string]string
+	}{{"service", spec.Separated.Services, known.Services}, {"volume", spec.Separated.Volumes, known.Volumes}} {
+		for _, plain := range sortedKeys(names.now) {
+			if name := names.now[plain]; name != names.known[plain] && name != SeparatedName(spec.Project, plain, 0) {
+				return refuse(names.kind, name, plain, applyAgain)
+			}
+		}
+	}
+	old, exists := s.Service(spec.Name)
+	if !exists && spec.NameInFile() == spec.Name {
+		return refuse("service", spec.Name, spec.Name, applyAgain)
+	}
+	for _, v := range spec.Volumes {
+		_, mounted := old.Spec.Volume(v.Name)
+		if !mounted && !p.Share && !hasValue(spec.Separated.Volumes, v.Name) && len(s.VolumeProjects(v.Name)) == 0 {
+			return refuse("volume", v.Name, v.Name, "if it is not an external volume, "+applyAgain+"; otherwise allow it with 'orchctl apply --share' as an unscoped user")
+		}
+	}
+	return s.checkNewNamesFree(spec)
+}
+
+// checkNewNamesFree refuses a spec of an isolated project that would reserve another project's name.
+func (s *State) checkNewNamesFree(spec Spec) error {
+	for _, plain := range sortedKeys(spec.Separated.Services) {
+		if err := s.checkServiceOwner(PutService{Spec: Spec{Name: spec.Separated.Services[plain], Project: spec.Project}}); err != nil {
+			return err
+		}
+	}
+	for _, plain := range sortedKeys(spec.Separated.Volumes) {
+		name := spec.Separated.Volumes[plain]
+		if owner, taken := s.VolumeOwner(name); taken && owner != spec.Project && s.SeparatedNames(spec.Project).Volumes[plain] != name {
+			return fmt.Errorf("%w: volume %s would be called %s, which belongs to %s: give the volume another name in the file",
+				ErrProjectConflict, plain, name, describeProject(owner))
+		}
+	}
+	return nil
+}
+
+// withCurrentProject returns the spec of a rollback, which does not undo an adoption.
+func (s *State) withCurrentProject(current, target Spec) Spec {
+	if s.AtLevel() >= ProjectLevel {
+		target.Project = current.Project
+	}
+	return target
+}
+
+// checkRollbackShares refuses a rollback that would use what another project has taken since.
+func (s *State) checkRollbackShares(target Spec, to uint64) error {
+	for _, use := range s.SharedUses(target) {
+		if use.NeedsShare {
+			return fmt.Errorf("%w: cannot roll back to revision %d, because its %s: 'orchctl get %s --revision %[2]d' prints the file to apply",
+				ErrProjectConflict, to, use, target.Name)
+		}
+	}
+	return nil
+}
