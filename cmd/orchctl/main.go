@@ -92,6 +92,9 @@ HOST:PORT address requires the certificate of a context.`,
 	f := root.PersistentFlags()
 	f.StringVar(&a.addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
 	f.StringVar(&a.context, "context", "", "Context to use (see 'orchctl context')")
+	f.VarP(a.ProjectFlag(), "project", "p", "Project whose names to use, or '' for the cluster's names (default $ORCH_PROJECT)")
+	f.Var(a.ProjectFlag(), "project-name", "Same as --project")
+	f.Lookup("project-name").Hidden = true
 	f.StringVarP(&a.Output, "output", "o", "table", "Output format: table or json")
 	f.DurationVar(&a.Timeout, "timeout", 30*time.Second, "Timeout for each request, except streams")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))

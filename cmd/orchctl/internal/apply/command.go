@@ -68,6 +68,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
 	o.source.register(cmd)
+	f.Var(session.ProjectFlag(), "project-name", "Project of a Compose file, instead of its name: or its directory's name (same as -p)")
 	o.clash.register(cmd)
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
 	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their mounted directories have data")

@@ -21,14 +21,13 @@ type fileFlags struct {
 }
 
 // composeOnlyFlags have no meaning for native spec files.
-var composeOnlyFlags = []string{"env-file", "profile", "project-name", "build", "no-build"}
+var composeOnlyFlags = []string{"env-file", "profile", "project", "project-name", "build", "no-build"}
 
 func (f *fileFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&f.files, "file", "f", nil, "Spec or Compose file (- for stdin); may be repeated")
 	flags.StringArrayVar(&f.input.EnvFiles, "env-file", nil, "Read a Compose file's variables from this file instead of .env; may be repeated")
 	flags.StringSliceVar(&f.input.Profiles, "profile", nil, "Include the Compose services of this profile; may be repeated")
-	flags.StringVarP(&f.input.ProjectName, "project-name", "p", "", "Project of a Compose file, instead of its name: or its directory's name")
 	flags.BoolVar(&f.input.Build, "build", false, "Build every image that has build:, even if it could be pulled")
 	flags.BoolVar(&f.input.NoBuild, "no-build", false, "Build no image; use those that the cluster or a registry has")
 	cmd.MarkFlagsMutuallyExclusive("build", "no-build")
@@ -37,6 +36,7 @@ func (f *fileFlags) register(cmd *cobra.Command) {
 // load reads the files of --file, or else those that Compose would find.
 func (a *applier) load() (compose.Input, error) {
 	in := a.source.input
+	in.ProjectName, _ = a.ExplicitProject()
 	in.Env = map[string]string{}
 	for _, e := range os.Environ() {
 		name, value, _ := strings.Cut(e, "=")

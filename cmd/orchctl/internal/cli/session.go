@@ -22,6 +22,8 @@ type Session struct {
 	Connect func(context.Context) (*api.Client, error)
 	// Reconnect replaces a client whose node has stopped responding, or returns it if there is no other.
 	Reconnect func(context.Context, *api.Client) *api.Client
+
+	project projectFlag
 }
 
 // WithClient calls f with a client and a context that expires after --timeout.
