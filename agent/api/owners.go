@@ -20,6 +20,8 @@ type Owners struct {
 	Mounts map[string][]string `json:"mounts"`
 	// Separated has the separated names of each project that has any.
 	Separated map[string]fsm.Separated `json:"separated"`
+	// Isolated has the isolated projects, each with its fsm.Project.KeptVolumes.
+	Isolated map[string][]string `json:"isolated,omitempty"`
 
 	// DefaultsLevels has each service's fsm.Spec.DefaultsLevel, which is left out when a spec is served.
 	DefaultsLevels map[string]int `json:"defaults_levels,omitempty"`
@@ -34,7 +36,7 @@ type Owners struct {
 // OwnersOf lists the owners of the names in a state.
 func OwnersOf(v *fsm.State) Owners {
 	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
-		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{},
+		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{},
 		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
@@ -59,6 +61,11 @@ func OwnersOf(v *fsm.State) Owners {
 	}
 	for _, p := range v.Separated {
 		o.Separated[p.Project] = p.Names
+	}
+	for _, p := range v.Projects {
+		if p.Isolated {
+			o.Isolated[p.Name] = append([]string{}, p.KeptVolumes...)
+		}
 	}
 	return o
 }

@@ -31,7 +31,9 @@ func TrySpec(v *fsm.State, spec fsm.Spec) (*fsm.State, error) {
 	if err := v.CheckDependencies(spec); err != nil {
 		return nil, err
 	}
-	return Try(v, fsm.PutService{Spec: resolveScopes(v, spec), DataFrom: spec.Source.DataFrom})
+	spec.Separated.Services = resolveSeparated(v, spec)
+	// The plan of each spec has checked what it may share.
+	return Try(v, fsm.PutService{Spec: resolveScopes(v, spec), DataFrom: spec.Source.DataFrom, Share: true})
 }
 
 // StateWithout returns the state after removing services.

@@ -38,6 +38,8 @@ type Project struct {
 	// OwnVolumes names the volumes that belong to the project, which are those without name: or
 	// external.
 	OwnVolumes []string
+	// ExternalVolumes names the external volumes. All others belong to a project that is isolated.
+	ExternalVolumes []string
 	// Anonymous are the volumes without a name that the caller may add to the specs.
 	Anonymous []AnonymousVolume
 	// Binds is what has to be uploaded, imported or checked before the specs are applied.
@@ -144,6 +146,7 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	r.omitServicesWithoutReplicas()
 	r.dropPortsOfRunOnce()
 	out := Project{Name: r.project.Name, Skipped: skipped, OwnVolumes: r.readVolumes()}
+	out.ExternalVolumes = r.externalVolumes()
 	r.planNetworking()
 	for _, s := range r.servicesInOrder() {
 		if spec, exposure, ok := r.convertService(s); ok {

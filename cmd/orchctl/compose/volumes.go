@@ -64,6 +64,15 @@ func (cr *converter) readVolumes() (owned []string) {
 	return owned
 }
 
+func (cr *converter) externalVolumes() (names []string) {
+	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
+		if cr.project.Volumes[key].External {
+			names = append(names, cr.volumes[key].Name)
+		}
+	}
+	return names
+}
+
 // volumeName returns the name in the cluster for a Docker volume's name.
 func volumeName(name string) string {
 	plain := strings.Trim(strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name)), "-")

@@ -38,8 +38,8 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 		done = "service %s is draining\n"
 		err = a.client.Delete(ctx, p.Service)
 	} else {
-		o := api.ApplyOptions{Restart: a.force, Why: a.why, KeepProject: !a.clash.adopt,
-			Base: p.Base, Digest: p.Digest, Stopped: startsLate(specs, plans, i)}
+		o := a.options(specs, i)
+		o.Base, o.Digest, o.Stopped = p.Base, p.Digest, startsLate(specs, plans, i)
 		err = a.client.Apply(ctx, specs[i], o)
 		p.createdStopped = o.Stopped && mayHaveSucceeded(err)
 	}

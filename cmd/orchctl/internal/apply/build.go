@@ -67,7 +67,7 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 		case needed[b.Image]:
 		case user < 0:
 			continue
-		case b.Optional && (a.source.input.NoBuild || b.NoSource != "" || a.canPull(specs[user])):
+		case b.Optional && (a.source.input.NoBuild || b.NoSource != "" || a.canPull(specs[user], a.options(specs, user))):
 			continue
 		}
 		for i := range specs {
@@ -87,7 +87,7 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 
 // canPull reports whether a spec's image comes from a registry. As in Compose, an image of that name
 // in the local engine decides first: one that was built there is built again.
-func (a *applier) canPull(spec fsm.Spec) bool {
+func (a *applier) canPull(spec fsm.Spec, o api.ApplyOptions) bool {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	if d, local, err := docker.OpenImage(ctx, spec.Image); err == nil {
@@ -97,7 +97,7 @@ func (a *applier) canPull(spec fsm.Spec) bool {
 			return local.Digest != ""
 		}
 	}
-	plan, err := a.client.Plan(ctx, spec, api.ApplyOptions{})
+	plan, err := a.client.Plan(ctx, spec, o)
 	if err != nil {
 		// An error such as a rejected password must not replace a published image with a local
 		// build. The plan that follows reports it.

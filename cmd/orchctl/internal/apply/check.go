@@ -122,7 +122,7 @@ func (a *applier) chooseVolumeData(specs []fsm.Spec) error {
 			continue
 		}
 		err := a.WithClient(a.cmd, func(ctx context.Context, c *api.Client) error {
-			_, err := c.Plan(ctx, specs[i], api.ApplyOptions{})
+			_, err := c.Plan(ctx, specs[i], a.options(specs, i))
 			return err
 		})
 		if !errors.Is(err, fsm.ErrVolumeAmbiguous) {

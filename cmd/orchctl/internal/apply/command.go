@@ -30,8 +30,9 @@ A service with build: is built by the docker command and pushed to the nodes. It
 if the image has changed. If it also has image:, that image is pulled if possible, unless it was
 built here before. A dry run builds nothing.
 
-If another project has a service or volume of the same name, apply asks whether to separate
-the two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
+In an isolated project, new services and volumes are called PROJECT-NAME. In an open one, if
+another project has a service or volume of the same name, apply asks whether to separate the
+two or to adopt it. Scripts choose with --separate or --adopt; --yes is not enough.`
 
 // applyFlags are the flags of apply.
 type applyFlags struct {
@@ -40,6 +41,7 @@ type applyFlags struct {
 	why, dataFrom          string
 	yes, force, dry, prune bool
 	importData, startEmpty bool
+	share                  bool
 	waitLimit              time.Duration
 }
 
@@ -68,8 +70,9 @@ func Command(session *cli.Session) *cobra.Command {
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
 	o.source.register(cmd)
-	f.Var(session.ProjectFlag(), "project-name", "Project of a Compose file, instead of its name: or its directory's name (same as -p)")
+	f.Var(session.ProjectFlag(), "project-name", "Project of the services, instead of a Compose file's name: or directory (same as -p)")
 	o.clash.register(cmd)
+	f.BoolVar(&o.share, "share", false, "Allow using a host or a volume of another project, even if either project is isolated")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
 	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their mounted directories have data")
 	cmd.MarkFlagsMutuallyExclusive("import-data", "start-empty")

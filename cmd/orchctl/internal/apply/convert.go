@@ -19,10 +19,14 @@ type specFile struct {
 	specs []fsm.Spec
 	// skipped names the services that a Compose file has but does not start.
 	skipped []string
-	// Only a Compose file has volumes that belong to its project, or that have no name.
-	ownVolumes []string
-	anonymous  []compose.AnonymousVolume
-	binds      compose.Binds
+	// Only a Compose file says which volumes belong to its project, or has volumes without a name.
+	ownVolumes      []string
+	externalVolumes []string
+	anonymous       []compose.AnonymousVolume
+	binds           compose.Binds
+
+	// projectGiven is set if the project of native specs comes from the command line.
+	projectGiven bool
 
 	builds []compose.Build
 	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
@@ -124,7 +128,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 	if isCompose, err := in.IsCompose(); err != nil {
 		return specFile{}, err
 	} else if !isCompose {
-		return parseNativeFiles(in.Files)
+		return parseNativeFiles(in.Files, in.ProjectName)
 	}
 	running := 0
 	p, err := compose.ReadFiles(a.cmd.Context(), in, func(specs []fsm.Spec) compose.Cluster {
@@ -146,16 +150,26 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
 	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
-		unaskedPort80: p.UnaskedPort80}, nil
+		externalVolumes: p.ExternalVolumes, unaskedPort80: p.UnaskedPort80}, nil
 }
 
-// parseNativeFiles returns the services of all files, or the faults of all files.
-func parseNativeFiles(files []compose.File) (all specFile, err error) {
+// parseNativeFiles returns the services of all files, or the faults of all files. Unless project is
+// empty, they belong to it.
+func parseNativeFiles(files []compose.File, project string) (all specFile, err error) {
+	if project != "" {
+		err = fsm.ValidateProject(project, fsm.ProjectSettings{})
+	}
 	definedIn := map[string]string{}
 	for _, f := range files {
 		specs, fileErr := specfile.Parse(f.Name, f.Content)
 		err = errors.Join(err, fileErr)
-		for _, spec := range specs {
+		for i, spec := range specs {
+			if project != "" && spec.Project == "" {
+				specs[i].Project, all.projectGiven = project, true
+			} else if project != "" && spec.Project != project {
+				err = errors.Join(err, fmt.Errorf("%s: service %s has 'project: %s', but the command is for project %s: remove that line, or apply with '-p %[3]s'",
+					f.Name, spec.Name, spec.Project, project))
+			}
 			if first, ok := definedIn[spec.Name]; ok {
 				err = errors.Join(err, fmt.Errorf("%s: service %s is also defined in %s: only Compose files are merged", f.Name, spec.Name, first))
 			}

@@ -51,12 +51,7 @@ func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error
 		if spec.Scale.Max > 1 || deployed && iv.owners.DefaultsLevels[spec.Name] < fsm.ComposeLevel {
 			continue
 		}
-		s := imageVolumeService{index: i, spec: &specs[i], nameInFile: spec.Name, fileCount: len(spec.Volumes)}
-		for nameInFile, name := range spec.Separated.Services {
-			if name == spec.Name {
-				s.nameInFile = nameInFile
-			}
-		}
+		s := imageVolumeService{index: i, spec: &specs[i], nameInFile: spec.NameInFile(), fileCount: len(spec.Volumes)}
 		if len(iv.owners.Mounts[spec.Name]) > 0 && deployed {
 			if s.running, err = a.client.Spec(ctx, spec.Name, 0); err != nil && !errors.Is(err, fsm.ErrNoSuchService) {
 				return iv, fmt.Errorf("service %s: %w", spec.Name, err)
@@ -131,6 +126,7 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []fsm.Sp
 				return nil, err
 			}
 			s.add(imageVolume(name, target), generated)
+			a.ownVolumes = append(a.ownVolumes, name)
 			changed = true
 			note := fmt.Sprintf("service %s: the image's VOLUME %s is kept in volume %s", s.spec.Name, target, name)
 			if slices.ContainsFunc(file.builds, func(b compose.Build) bool { return buildMakes(b, s.spec.Image) }) {
@@ -151,8 +147,9 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 	r := nameResolver{owners: owners, inFile: map[string]bool{}}
 	name := r.volumeName(generated, project)
 	if len(r.clashes) == 0 {
-		return name, nil
+		return name, r.err
 	}
+	r.adoptErr = r.checkAdoptable()
 	if a.clash == (clashFlags{}) {
 		question := describeClashes(r.namedSpecs, owners)
 		if a.yes || a.dry || !cli.StdinIsTerminal(a.cmd) {
@@ -164,6 +161,9 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 		}
 	}
 	if clash := r.clashes[0]; a.clash.adopt {
+		if r.adoptErr != nil {
+			return "", r.adoptErr
+		}
 		fmt.Fprintf(a.Stderr, "adopting volume %s from %s\n", clash.nameInCluster, clash.ownerText())
 		return clash.nameInCluster, nil
 	}

@@ -34,6 +34,9 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 		return nil, err
 	}
 	named := resolveNames(file, owners, a.clash.adopt)
+	if named.err != nil {
+		return nil, named.err
+	}
 	if len(named.clashes) > 0 && !a.clash.separate && !a.clash.adopt {
 		question := describeClashes(named, owners)
 		if !mayPrompt || !cli.StdinIsTerminal(a.cmd) {
@@ -43,6 +46,9 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 			return nil, err
 		}
 		named = resolveNames(file, owners, a.clash.adopt)
+	}
+	if a.clash.adopt && named.adoptErr != nil {
+		return nil, named.adoptErr
 	}
 	if a.clash.separate {
 		if err := checkSeparable(named, owners); err != nil {
@@ -58,7 +64,24 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 	for _, line := range slices.Concat(named.notes, describeNames(file, named, owners, a.clash.adopt)) {
 		fmt.Fprintln(a.Stderr, line)
 	}
+	a.ownVolumes = named.own
 	return named.specs, nil
+}
+
+// options returns what the plan and the apply of the i-th spec have in common. With them, the cluster
+// refuses a name that another project has taken since nameSpecs.
+func (a *applier) options(specs []fsm.Spec, i int) api.ApplyOptions {
+	var own []string
+	for _, v := range specs[i].Volumes {
+		sharedInFile := slices.ContainsFunc(specs, func(other fsm.Spec) bool {
+			_, mounts := other.Volume(v.Name)
+			return mounts && other.Project != specs[i].Project
+		})
+		if slices.Contains(a.ownVolumes, v.Name) && !sharedInFile {
+			own = append(own, v.Name)
+		}
+	}
+	return api.ApplyOptions{Restart: a.force, Why: a.why, KeepProject: !a.clash.adopt, OwnVolumes: strings.Join(own, ","), Share: a.share}
 }
 
 // readOwners returns the project that owns each name. Older nodes do not have that route, so the
@@ -132,7 +155,11 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 		fmt.Fprintf(&text, "--separate (a different application): creates %s. Its containers keep using the names in the file\n",
 			strings.Join(separate, ", "))
 	}
-	text.WriteString("--adopt (the same application under a new name): replaces those services and uses the data in those volumes\n")
+	if named.adoptErr != nil {
+		fmt.Fprintf(&text, "--adopt (the same application under a new name): %v\n", named.adoptErr)
+	} else {
+		text.WriteString("--adopt (the same application under a new name): replaces those services and uses the data in those volumes\n")
+	}
 	for _, project := range slices.Sorted(maps.Keys(separatedBefore)) {
 		fmt.Fprintf(&text,
 			"if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n",
@@ -156,8 +183,8 @@ func checkSeparable(named namedSpecs, owners api.Owners) error {
 		for _, spec := range named.specs {
 			for _, v := range spec.Volumes {
 				if c.kind == kindService && spec.Name == c.separatedName && !spec.Source.Compose && slices.Contains(owners.Mounts[c.nameInCluster], v.Name) {
-					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file",
-						c.nameInCluster, c.separatedName, v.Name)
+					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file, or isolate the project with 'orchctl project create %s'",
+						c.nameInCluster, c.separatedName, v.Name, c.project)
 				}
 			}
 		}
@@ -173,11 +200,15 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 		}
 	}
 	for i, spec := range named.specs {
-		if nameInFile := file.specs[i].Name; nameInFile != spec.Name {
+		_, isolated := owners.Isolated[spec.Project]
+		known := owners.Separated[spec.Project] // all names of an isolated project differ, so only new ones are listed
+		if nameInFile := file.specs[i].Name; nameInFile != spec.Name && (!isolated || known.Services[nameInFile] == "") {
 			add("service %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Name)
 		}
 		for _, nameInFile := range slices.Sorted(maps.Keys(spec.Separated.Volumes)) {
-			add("volume %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Separated.Volumes[nameInFile])
+			if !isolated || known.Volumes[nameInFile] == "" {
+				add("volume %s of project %s is called %s in the cluster", nameInFile, spec.Project, spec.Separated.Volumes[nameInFile])
+			}
 		}
 	}
 	for _, c := range named.clashes {

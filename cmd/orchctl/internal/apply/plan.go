@@ -76,7 +76,7 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 func (a *applier) planInFile(specs []fsm.Spec, i int) (api.Plan, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	o := api.ApplyOptions{Restart: a.force, Why: a.why}
+	o := a.options(specs, i)
 	p, err := a.client.Plan(ctx, specs[i], o)
 	if errors.Is(err, fsm.ErrRouteTaken) && i > 0 && servesPort80(specs[i]) && a.client.CheckTogether(ctx, specs) == nil {
 		o.RoutesFreed = true

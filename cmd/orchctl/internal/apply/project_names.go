@@ -32,6 +32,10 @@ type namedSpecs struct {
 	specs   []fsm.Spec
 	clashes []nameClash
 	notes   []string
+	// own has the volumes, by their names in the cluster, that their projects do not mean to share.
+	own []string
+	// err has the names that an isolated project cannot get, and adoptErr why adopting is refused.
+	err, adoptErr error
 }
 
 // nameResolver gives the services and volumes of one file their names in the cluster.
@@ -41,7 +45,7 @@ type nameResolver struct {
 	owners   api.Owners
 	adopt    bool
 	services map[string]map[string]string // separated services, by project
-	volumes  map[string]string            // the project's own volumes seen so far
+	volumes  map[string]string            // the own volumes seen so far; see renameVolumes
 	inFile   map[string]bool              // names that are not available for separating
 }
 
@@ -68,10 +72,14 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 		r.specs[i].Separated = spec.Separated.With(fsm.Separated{Services: r.services[spec.Project]})
 		r.specs[i].DependsOn = renameDependencies(spec.DependsOn, r.services[spec.Project])
 	}
+	r.adoptErr = r.checkAdoptable()
 	return r.namedSpecs
 }
 
 func (r *nameResolver) serviceName(spec fsm.Spec) string {
+	if r.isIsolated(spec.Project) {
+		return r.isolatedServiceName(spec)
+	}
 	separated := r.services[spec.Project]
 	nameInFile, name := spec.Name, cmp.Or(separated[spec.Name], spec.Name)
 	// The output of 'orchctl get' already has the cluster's names.
@@ -81,8 +89,8 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 		}
 	}
 	owners := r.ownersOf(kindService, name)
-	// A native spec file may add 'project:' to a service that had none.
-	addsProject := !spec.Source.Compose && slices.Equal(owners, []string{""})
+	// A native spec file may add 'project:' to a service that had none. With -p, it is a copy.
+	addsProject := !spec.Source.Compose && !r.file.projectGiven && slices.Equal(owners, []string{""})
 	reserved := spec.Source.Compose && name == nameInFile && hasValue(separated, name)
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || addsProject) {
 		return name
@@ -98,13 +106,18 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 // renameVolumes gives the project's own volumes in a spec their names in the cluster.
 func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 	for i, v := range spec.Volumes {
-		if !r.file.ownsVolume(v.Name) {
+		key, own := v.Name, r.file.ownsVolume(v.Name) // open projects in one file share its volumes
+		if r.isIsolated(spec.Project) {
+			key, own = spec.Project+"/"+v.Name, !r.keepsVolumeName(spec, v.Name)
+		}
+		if !own {
 			continue
 		}
-		if r.volumes[v.Name] == "" {
-			r.volumes[v.Name] = r.volumeName(v.Name, spec.Project)
+		if r.volumes[key] == "" {
+			r.volumes[key] = r.volumeName(v.Name, spec.Project)
+			r.own = append(r.own, r.volumes[key])
 		}
-		if name := r.volumes[v.Name]; name != v.Name {
+		if name := r.volumes[key]; name != v.Name {
 			spec.Volumes[i].Name = name
 			spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{v.Name: name}})
 		}
@@ -113,6 +126,9 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 }
 
 func (r *nameResolver) volumeName(nameInFile, project string) string {
+	if r.isIsolated(project) {
+		return r.isolatedVolumeName(nameInFile, project)
+	}
 	separated := r.owners.Separated[project].Volumes
 	name := cmp.Or(separated[nameInFile], nameInFile)
 	owners := r.ownersOf(kindVolume, name)
@@ -155,6 +171,11 @@ func (r *nameResolver) ownersOf(kind, name string) (owners []string) {
 	}
 	for _, project := range slices.Sorted(maps.Keys(r.owners.Separated)) {
 		if hasValue(namesOfKind(r.owners.Separated[project], kind), name) {
+			owners = append(owners, project)
+		}
+	}
+	for _, project := range slices.Sorted(maps.Keys(r.owners.Isolated)) {
+		if kind == kindVolume && slices.Contains(r.owners.Isolated[project], name) && !slices.Contains(owners, project) {
 			owners = append(owners, project)
 		}
 	}

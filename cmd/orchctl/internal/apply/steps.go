@@ -21,6 +21,8 @@ type applier struct {
 	client *api.Client // set by convert
 	// report is held back until the plans show whether anything changes.
 	report composeReport
+	// ownVolumes are the volumes, by their names in the cluster, that no other project may have.
+	ownVolumes []string
 }
 
 // run carries out the steps that docs/compose.md describes. Each is in the file of its name.
