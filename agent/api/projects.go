@@ -21,6 +21,8 @@ type ProjectInfo struct {
 	Volumes  []ProjectVolume  `json:"volumes"`
 	// OutsideNames are names of its file that have led to another project since before the upgrade.
 	OutsideNames []string `json:"outside_names,omitempty"`
+	// Scoped is set if the caller is a scoped user, who is shown only their own projects.
+	Scoped bool `json:"scoped,omitempty"`
 }
 
 // ProjectService is a service of a project.
