@@ -45,7 +45,12 @@ type KeptImage struct {
 	// Pushed lists the names that it was pushed as, sorted. Each name refers to one image.
 	Pushed []string    `json:"pushed,omitempty"`
 	Copies []ImageCopy `json:"copies,omitempty"` // by Node
+	// ProjectNames lists the names that isolated projects have pushed it as, oldest first.
+	ProjectNames []ProjectImageName `json:"project_names,omitempty" level:"18"`
 }
+
+// IsPushed reports whether the image has a pushed name, in the whole cluster or in a project.
+func (i KeptImage) IsPushed() bool { return len(i.Pushed)+len(i.ProjectNames) > 0 }
 
 // ImageCopy is a node's report about an image.
 type ImageCopy struct {
@@ -80,7 +85,7 @@ func (s *State) Image(key string) (KeptImage, bool) {
 	return s.Images[i], true
 }
 
-// PushedImage returns the image that was pushed as name.
+// PushedImage returns the image that was pushed as name for the whole cluster.
 func (s *State) PushedImage(name string) (KeptImage, bool) {
 	for _, i := range s.Images {
 		if slices.Contains(i.Pushed, name) {
@@ -110,7 +115,7 @@ func (s *State) WantedImages() (keys []string) {
 		}
 	}
 	for _, i := range s.Images {
-		if len(i.Pushed) > 0 {
+		if i.IsPushed() {
 			keys = append(keys, i.Key)
 		}
 	}
@@ -139,6 +144,8 @@ func (d *draft) syncImages() {
 			i.Name = name
 		case len(i.Pushed) > 0:
 			i.Name = i.Pushed[0]
+		case len(i.ProjectNames) > 0:
+			i.Name = i.ProjectNames[0].Name
 		default:
 			continue
 		}
@@ -158,6 +165,8 @@ type KeepImage struct {
 	Key  string `json:"key" level:"5"`
 	Name string `json:"name"`
 	By   string `json:"by,omitempty"`
+	// Project is the isolated project in which Name has that meaning, or "" for the whole cluster.
+	Project string `json:"project,omitempty" level:"18"`
 }
 
 // Kind implements Command.
@@ -168,6 +177,9 @@ func (k KeepImage) author() string { return k.By }
 func (k KeepImage) apply(d *draft) (any, error) {
 	if k.Key == "" || k.Name == "" || len(k.Key) > MaxReason || len(k.Name) > MaxReason {
 		return nil, fmt.Errorf("%w: an image needs a key and a name of at most %d bytes", ErrOutOfRange, MaxReason)
+	}
+	if k.Project != "" {
+		return nil, d.keepProjectImage(k)
 	}
 	if old, ok := d.PushedImage(k.Name); ok && old.Key == k.Key {
 		return nil, nil
@@ -200,12 +212,12 @@ func (di DropImage) author() string { return di.By }
 
 func (di DropImage) apply(d *draft) (any, error) {
 	i, ok := findImage(d.Images, di.Key)
-	if !ok || len(d.Images[i].Pushed) == 0 {
+	if !ok || !d.Images[i].IsPushed() {
 		return nil, nil
 	}
 	name := d.Images[i].Name
 	d.Images = slices.Clone(d.Images)
-	d.Images[i].Pushed = nil
+	d.Images[i].Pushed, d.Images[i].ProjectNames = nil, nil
 	d.syncImages()
 	d.addEvent("image-dropped", "", 0, "", name)
 	return nil, nil

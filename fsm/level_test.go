@@ -129,6 +129,7 @@ func TestRequiredLevel(t *testing.T) {
 
 			"05-put-service-level-18-share": {18, "spec.shared_with"},
 			"180-put-project":               {18, "name"},
+			"40-keep-image-level-18":        {18, "project"},
 			"181-remove-project":            {18, "name"},
 			"182-define-names":              {18, "project"},
 		}[name]

@@ -125,6 +125,8 @@ func (r RemoveProject) apply(d *draft) (any, error) {
 	d.dropProjectRecord(r.Name)
 	d.Separated = filter(d.Separated, func(p SeparatedProject) bool { return p.Project != r.Name })
 	d.dropFromSharedWith(r.Name)
+	d.dropImageNames(func(n ProjectImageName) bool { return n.Project == r.Name })
+	d.syncImages()
 	d.addProjectEvent("project-removed", r.Name)
 	return nil, nil
 }

@@ -109,6 +109,7 @@ func projectSnapshot() *State {
 		Services: []Service{{Name: "db", Spec: spec, Revisions: []Revision{{Number: 1, Build: 1, Spec: spec}}}},
 		Containers: []Container{{Service: "db", Number: 1, Generation: 1, Node: "n1", Port: 8000, Desired: Running, Observed: Running, Build: 1,
 			OnDefaultNetwork: true}},
+		Images: []KeptImage{{Key: "1:a0b1", Name: "app:latest", ProjectNames: []ProjectImageName{{"shop", "app:latest"}}}},
 		Events: []Event{{Index: 9, Kind: "project-isolated", Project: "shop"}},
 		Projects: []Project{{Name: "shop", Isolated: true, Settings: samples()["180-put-project"].(PutProject).Settings, Index: 9,
 			Names: []string{"db"}, Upgraded: 1_700_000_000_000, OutsideNames: []string{"cache"}, KeptVolumes: []string{"data"}}},

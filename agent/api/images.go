@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -54,6 +55,8 @@ type ImageOffer struct {
 	Platform string          `json:"platform"`
 	Size     int64           `json:"size"`
 	Config   json.RawMessage `json:"config,omitempty"`
+	// Project is the isolated project that gets the name. Without it, the whole cluster does.
+	Project string `json:"project,omitempty"`
 }
 
 // ImageUploadPlan says which parts of an image have to be uploaded.
@@ -71,6 +74,10 @@ type ImageInfo struct {
 	Size     int64       `json:"size"`     // bytes; 0 if not requested, or if this node does not have the image
 	Services []string    `json:"services"` // the revisions that use it, such as "acts 3"
 	Nodes    []ImageCopy `json:"nodes"`
+	// ProjectNames are the names that isolated projects have pushed it as.
+	ProjectNames []fsm.ProjectImageName `json:"project_names,omitempty"`
+	// Projects are those that have pushed it or have a revision that uses it, sorted.
+	Projects []string `json:"projects,omitempty"`
 }
 
 // ImageCopy is the status of an image on one node.
@@ -85,15 +92,22 @@ type ImageCopy struct {
 func Images(v *fsm.State) []ImageInfo {
 	out, wanted := []ImageInfo{}, v.WantedImages()
 	for _, i := range v.Images {
-		info := ImageInfo{Name: i.Name, Key: i.Key, Pushed: len(i.Pushed) > 0, Wanted: slices.Contains(wanted, i.Key), Services: []string{},
-			Nodes: []ImageCopy{}}
+		info := ImageInfo{Name: i.Name, Key: i.Key, Pushed: i.IsPushed(), Wanted: slices.Contains(wanted, i.Key), Services: []string{},
+			Nodes: []ImageCopy{}, ProjectNames: i.ProjectNames}
+		projects := map[string]bool{}
+		for _, n := range i.ProjectNames {
+			projects[n.Project] = true
+		}
 		for _, sv := range v.Services {
 			for _, r := range sv.Revisions {
 				if r.ImageKey() == i.Key {
 					info.Services = append(info.Services, fmt.Sprintf("%s %d", sv.Name, r.Number))
+					projects[sv.Spec.Project] = true
 				}
 			}
 		}
+		delete(projects, "")
+		info.Projects = slices.Sorted(maps.Keys(projects))
 		for _, n := range v.Nodes {
 			if n.Status != fsm.NodeLeft {
 				c := i.On(n.ID)
@@ -185,7 +199,11 @@ func (s *Server) offerImage(w http.ResponseWriter, r *http.Request) {
 	var o ImageOffer
 	err := readJSON(w, r, &o)
 	if err == nil {
-		err = s.backend.Upgrader.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name})
+		err = s.backend.Upgrader.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name, Project: o.Project})
+	}
+	if err == nil && o.Project != "" { // before the upload
+		s.backend.Proposer.CatchUp(r.Context())
+		err = s.view().CheckImageProject(o.Project)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -239,7 +257,7 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	s.proposeAndReply(w, r, fsm.KeepImage{Key: o.Key, Name: o.Name, By: s.callerName(r)})
+	s.proposeAndReply(w, r, fsm.KeepImage{Key: o.Key, Name: o.Name, Project: o.Project, By: s.callerName(r)})
 }
 
 // pruneImages removes the pushed images that no revision uses. With dry=1 it only lists them.

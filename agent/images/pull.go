@@ -59,8 +59,9 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 		if found.ID == "" || !isRegistryDigest(image.Key) && found.Fingerprint != image.Key {
 			continue
 		}
-		// The containerd store deletes an image when the next build takes its only tag.
-		if name != localName && (isRegistryDigest(image.Key) || s.usesContainerdStore()) {
+		// The containerd store deletes an image when the next build takes its only tag. A project's
+		// image loses its tag to the next project's build.
+		if name != localName && (isRegistryDigest(image.Key) || s.usesContainerdStore() || len(image.ProjectNames) > 0) {
 			err = s.engine.Tag(ctx, found.ID, localName)
 		}
 		return found, err
@@ -89,8 +90,9 @@ func (s *Store) ensureImage(ctx context.Context, image fsm.KeptImage, report fun
 	}
 	start := time.Now()
 	from, err := s.fetchImage(ctx, image, report)
-	if errors.Is(err, errPlatformMismatch) { // fall back to an image of the same name that was built on this node
-		if localBuild, oerr := s.engine.Image(ctx, image.Name); oerr == nil && localBuild.ID != "" {
+	if errors.Is(err, errPlatformMismatch) && len(image.ProjectNames) == 0 { // fall back to an image of the same name that was built on this node
+		localBuild, oerr := s.engine.Image(ctx, image.Name)
+		if oerr == nil && localBuild.ID != "" && !s.views.View().IsForeignImage(fsm.Spec{Image: image.Name}, localBuild.Fingerprint) {
 			return localBuild, "", nil
 		}
 	}

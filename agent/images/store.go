@@ -360,7 +360,7 @@ func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err 
 	for {
 		image, kept := s.views.View().Image(r.ImageKey())
 		if !kept {
-			return r.ImageID, "", nil // the image was unknown when the revision was applied
+			return s.unresolvedID(ctx, r)
 		}
 		s.mu.Lock()
 		t := s.ensureTask(image)
@@ -384,6 +384,19 @@ func (s *Store) ID(ctx context.Context, r fsm.Revision) (id, reason string, err 
 		case <-changed:
 		}
 	}
+}
+
+// unresolvedID is ID for an image that was unknown when the revision was applied. The engine then
+// looks up its name, which must not lead to an image that another project has pushed.
+func (s *Store) unresolvedID(ctx context.Context, r fsm.Revision) (id, reason string, err error) {
+	if v := s.views.View(); r.ImageID == "" && v.HasIsolatedProject() {
+		found, err := s.engine.Image(ctx, r.Spec.Image)
+		if err == nil && v.IsForeignImage(r.Spec, found.Fingerprint) {
+			reason = fmt.Sprintf("image %s on %s belongs to another project: run 'orchctl push %[1]s' for this one, and apply again", r.Spec.Image, s.cfg.Node)
+		}
+		return "", reason, err
+	}
+	return r.ImageID, "", nil
 }
 
 // markRemoved schedules a new fetch of an image that was removed outside orch.

@@ -25,6 +25,7 @@ type Offer struct {
 	// Platform is the platform that it was built for. Size is its total size in bytes.
 	Platform string
 	Size     int64
+	Project  string // the isolated project that gets the name, if any
 }
 
 var (
@@ -203,6 +204,9 @@ func (s *Store) FinishUpload(ctx context.Context, o Offer, config []byte) error 
 		return err
 	}
 	kept := fsm.KeptImage{Key: o.Key, Name: o.Name}
+	if o.Project != "" {
+		kept.ProjectNames = []fsm.ProjectImageName{{Project: o.Project, Name: o.Name}}
+	}
 	found, err := s.findLocal(ctx, kept)
 	if err != nil || found.ID != "" {
 		return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,8 +38,17 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 	if err != nil && v.AtLevel() >= 5 {
 		return resolved, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
+	if key, byKey := strings.CutPrefix(spec.Image, fsm.ImageKeyPrefix); byKey && v.AtLevel() >= fsm.ProjectLevel {
+		return imageByKey(v, key)
+	}
 	local, engineUp, err := s.inspectLocal(ctx, spec.Image)
+	if v.IsForeignImage(spec, local.Fingerprint) {
+		local = engine.Image{}
+	}
 	_, pushed := v.PushedImage(spec.Image)
+	if _, own := v.ProjectImage(spec.Project, spec.Image); own {
+		pushed = true
+	}
 	needsEngine := v.AtLevel() < 5 || cmp.Or(name.Digest, digest) == "" && (!pushed || spec.Pull == fsm.PullAlways)
 	if err != nil && needsEngine {
 		return s.lookupFailed(v, spec, engineUp, err)
@@ -67,7 +77,7 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 				local.Digest = local.ID
 			}
 		}
-		own, note, ok := s.clusterImage(v, spec.Image, local)
+		own, note, ok := s.clusterImage(v, spec, local)
 		switch {
 		case !ok || spec.Pull == fsm.PullAlways:
 			digest, err = s.resolveDigest(ctx, v, spec, name, local.Digest, &resolved)
@@ -144,8 +154,11 @@ func (s *Service) ImageVolumes(ctx context.Context, name string, image api.Resol
 
 // clusterImage returns the image if it belongs to the cluster: it was pushed, or built or loaded on
 // a node. No registry is queried for such a name.
-func (s *Service) clusterImage(v *fsm.State, name string, local engine.Image) (i fsm.Image, note string, ok bool) {
-	builtLocally := local.ID != "" && local.Digest == ""
+func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) (i fsm.Image, note string, ok bool) {
+	name, builtLocally := spec.Image, local.ID != "" && local.Digest == ""
+	if own, ok := v.ProjectImage(spec.Project, name); ok {
+		return fsm.Image{Fingerprint: own.Key}, "", true
+	}
 	if pushed, ok := v.PushedImage(name); ok {
 		if builtLocally && local.Fingerprint != pushed.Key {
 			note = fmt.Sprintf("using the image that was pushed as %s, not the one that %s has under that name: run 'orchctl push %s' there to change that",
@@ -157,12 +170,37 @@ func (s *Service) clusterImage(v *fsm.State, name string, local engine.Image) (i
 	if local.ID != "" {
 		return fsm.Image{ID: local.ID, Fingerprint: local.Fingerprint}, "", builtLocally
 	}
-	for _, sv := range v.Services {
+	services := slices.DeleteFunc(slices.Clone(v.Services), func(sv fsm.Service) bool { return v.IsIsolated(sv.Spec.Project) })
+	if v.IsIsolated(spec.Project) {
+		services = append(v.ProjectServices(spec.Project), services...)
+	}
+	for _, sv := range services {
 		if r := sv.Newest(); r.Spec.Image == name && r.Digest == "" && r.Fingerprint != "" {
 			return fsm.Image{ID: r.ImageID, Fingerprint: r.Fingerprint}, "", true
 		}
 	}
 	return i, "", false
+}
+
+// minKeyDigits is as many digits of a key as 'orchctl images' shows.
+const minKeyDigits = 12
+
+// imageByKey resolves the first digits of a key, whichever project has pushed the image.
+func imageByKey(v *fsm.State, digits string) (api.ResolvedImage, error) {
+	matches := slices.DeleteFunc(slices.Clone(v.Images), func(i fsm.KeptImage) bool {
+		_, all, _ := strings.Cut(i.Key, ":")
+		return len(digits) < minKeyDigits || !strings.HasPrefix(all, digits)
+	})
+	switch {
+	case len(matches) != 1:
+		return api.ResolvedImage{}, fmt.Errorf("%w: image %s%s: expected the key of one image, at least %d digits, as 'orchctl images' lists them",
+			api.ErrBadRequest, fsm.ImageKeyPrefix, digits, minKeyDigits)
+	case digestRE.MatchString(matches[0].Key): // nodes pull it by its name
+		name, _, _ := strings.Cut(matches[0].Name, "@")
+		return api.ResolvedImage{}, fmt.Errorf("%w: image %s%s comes from a registry: write 'image: %s@%s'",
+			api.ErrBadRequest, fsm.ImageKeyPrefix, digits, name, matches[0].Key)
+	}
+	return api.ResolvedImage{Image: fsm.Image{Fingerprint: matches[0].Key}}, nil
 }
 
 // resolveDigest resolves a name at its registry, according to the spec's pull policy. If the

@@ -271,7 +271,7 @@ func (s *Service) Machine(ctx context.Context, layers []string) (api.NodeImageIn
 }
 
 func toImageOffer(o api.ImageOffer) images.Offer {
-	return images.Offer{Name: o.Name, Key: o.Key, Layers: o.Layers, Platform: o.Platform, Size: o.Size}
+	return images.Offer{Name: o.Name, Key: o.Key, Layers: o.Layers, Platform: o.Platform, Size: o.Size, Project: o.Project}
 }
 
 // OfferImage starts a push, and returns what has to be uploaded.
