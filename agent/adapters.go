@@ -13,6 +13,7 @@ import (
 	"orch/agent/consensus"
 	"orch/agent/control"
 	"orch/agent/engine"
+	"orch/agent/internal/network"
 	"orch/agent/volumes"
 	"orch/agent/worker"
 	"orch/fsm"
@@ -93,6 +94,14 @@ func spareCreator(eng containerEngine) func(context.Context, string, worker.Spec
 		return nil
 	}
 	return docker.CreateSpare
+}
+
+// removeProjectNetworks does nothing for processes, which use the host's network.
+func removeProjectNetworks(ctx context.Context, eng containerEngine, cluster, node string) error {
+	if docker, ok := eng.(*engine.Docker); ok {
+		return network.RemoveProjectNetworks(ctx, docker, cluster, node)
+	}
+	return nil
 }
 
 func classifyEngineError(err error) worker.Cause {

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"orch/agent/dns"
+	"orch/agent/engine"
 	"orch/agent/internal/network"
 )
 
@@ -70,11 +71,13 @@ func (c Config) clientAddrs() []string {
 	return []string{c.Addr}
 }
 
-func (c Config) networkConfig() network.Config {
+func (c Config) networkConfig(eng containerEngine) network.Config {
+	docker, _ := eng.(*engine.Docker)
+	pools, _ := network.ParseSubnetPools(c.ProjectSubnets) // checked by Validate
 	return network.Config{
 		NodeID: c.NodeID, Addr: c.Addr, DataDir: c.DataDir, ProxyAddr: c.ProxyAddr, TLSAddr: c.Requests.TLSAddr,
 		APIAddr: c.APIAddr, RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, MetricsAddr: c.MetricsAddr,
-		Docker: c.Engine == "docker", HasTLSFiles: c.Requests.TLSCert != "", FirewallOff: c.Firewall == firewallOff,
+		Engine: docker, SubnetPools: pools, HasTLSFiles: c.Requests.TLSCert != "", FirewallOff: c.Firewall == firewallOff,
 		AllowMetadata: c.AllowMetadata, Logger: c.Logger.With("node", c.NodeID),
 	}
 }

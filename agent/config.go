@@ -23,6 +23,7 @@ import (
 
 	"orch/agent/backup"
 	"orch/agent/cluster"
+	"orch/agent/internal/network"
 	"orch/agent/systemd"
 )
 
@@ -62,17 +63,18 @@ type Config struct {
 	Engine      string // engine: docker or process
 	// ProcessImages maps an image to the executable that the process engine
 	// runs for it (process-image IMAGE=PATH).
-	ProcessImages map[string]string
-	Firewall      string        // firewall: auto or off
-	AllowMetadata bool          // allow-metadata
-	AllowMounts   []string      // allow-mount: paths that specs may name under mounts
-	Registries    string        // registries: auto or off
-	SocketGroup   string        // socket-group: group that may also use the socket; empty for none
-	Profile       string        // profile: lan, cloud or wan
-	Version       string        // version of this binary, reported to the other nodes
-	SnapshotTo    string        // snapshot-to: directory or s3:// URL for scheduled snapshots; empty for none
-	SnapshotEvery time.Duration // snapshot-every
-	SnapshotKeep  int           // snapshot-keep: files
+	ProcessImages  map[string]string
+	Firewall       string        // firewall: auto or off
+	AllowMetadata  bool          // allow-metadata
+	ProjectSubnets string        // project-subnets
+	AllowMounts    []string      // allow-mount: paths that specs may name under mounts
+	Registries     string        // registries: auto or off
+	SocketGroup    string        // socket-group: group that may also use the socket; empty for none
+	Profile        string        // profile: lan, cloud or wan
+	Version        string        // version of this binary, reported to the other nodes
+	SnapshotTo     string        // snapshot-to: directory or s3:// URL for scheduled snapshots; empty for none
+	SnapshotEvery  time.Duration // snapshot-every
+	SnapshotKeep   int           // snapshot-keep: files
 
 	AdvertiseAddr string // advertise-addr: IP address that 1:1 NAT maps to Addr; empty for none
 
@@ -168,6 +170,9 @@ func (c Config) Validate() error {
 	}
 	if c.DataDir == "" {
 		report("data-dir", c.DataDir, "expected a directory that only this node uses")
+	}
+	if _, err := network.ParseSubnetPools(c.ProjectSubnets); err != nil {
+		report("project-subnets", c.ProjectSubnets, err.Error())
 	}
 	if c.Addr == addrAuto {
 		report("addr", c.Addr, "no default route to detect the address from: give the IP address at which the other nodes reach this machine")

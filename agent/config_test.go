@@ -64,7 +64,7 @@ func TestDirectoriesBecomeAbsolute(t *testing.T) {
 func TestNetworkGetsTheDefaultPortsAndBlocksMetadata(t *testing.T) {
 	c := Default()
 	c.NodeID, c.Addr, c.ProxyAddr, c.Logger = "n1", "10.0.0.2", ":8080", slog.New(slog.DiscardHandler)
-	got := c.Complete().networkConfig()
+	got := c.Complete().networkConfig(nil)
 	want := network.Config{
 		NodeID: "n1", Addr: "10.0.0.2", DataDir: c.DataDir, ProxyAddr: ":8080", TLSAddr: ":443", APIAddr: "10.0.0.2:7480",
 		RaftAddr: "10.0.0.2:7481", GossipAddr: "10.0.0.2:7482", MetricsAddr: "127.0.0.1:7483", Docker: true, Logger: got.Logger,

@@ -109,7 +109,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.mounts = mounts.New(m.Views, m.Peers, cfg.DataDir, cfg.AllowMounts, n.log)
 	n.worker = worker.New(worker.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.network.ContainerDNS, Allowed: cfg.AllowMounts,
-		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
+		JoinNetwork: n.network.JoinNetwork,
+		ClusterID:   m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.Store.ID, Spare: spareCreator(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.Record,
@@ -139,7 +140,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
 	proxyConfig.Dial = n.network.Tunnel.Dial
 	if n.network.Discovery != nil {
-		proxyConfig.IsLocalPeer = n.network.Discovery.Allows
+		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall
 	}
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
 	n.network.SetProxy(n.proxy)
@@ -199,7 +200,7 @@ func (n *Node) newAPIServer() *api.Server {
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
-		PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications,
+		PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network,
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))
 }

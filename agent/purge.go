@@ -27,8 +27,8 @@ func CheckEngine(ctx context.Context, cfg Config) error {
 	return e.Ping(ctx)
 }
 
-// Purge kills and removes all containers of the node that owns the data directory, and its firewall
-// rules. It returns the node's ID, or "" if the directory belongs to none, and the number of
+// Purge kills and removes all containers of the node that owns the data directory, and its networks
+// and firewall rules. It returns the node's ID, or "" if the directory belongs to none, and the number of
 // containers. It fails while the node's daemon runs, which would restart them, and if cfg.NodeID is
 // set to another node.
 func Purge(ctx context.Context, cfg Config) (node string, removed int, err error) {
@@ -67,6 +67,9 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if err := (workerEngineAdapter{e}).RemoveAll(ctx, filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
+	if err := removeProjectNetworks(ctx, e, id.ClusterID, id.NodeID); err != nil {
+		return id.NodeID, len(list), err
+	}
 	if err := imageservice.RemoveAll(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
@@ -89,7 +92,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 			cfg.Addr = self.Addr
 		}
 	}
-	fw, err := network.NewFirewall(cfg.networkConfig(), id.ClusterID, netip.Prefix{}, nil)
+	fw, err := network.NewFirewall(cfg.networkConfig(e), id.ClusterID, netip.Prefix{}, nil)
 	if err == nil {
 		err = network.RemoveRules(ctx, fw)
 	}

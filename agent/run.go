@@ -62,7 +62,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err := n.member.OpenLog(); err != nil {
 		return err
 	}
-	n.network = network.Open(cfg.networkConfig(), n.member)
+	n.network = network.Open(cfg.networkConfig(eng), n.member)
 	defer n.network.Discovery.Close()
 	n.wire(eng)
 	if err := n.member.Recoverer.FinishInterrupted(); err != nil {
@@ -105,6 +105,9 @@ func (n *Node) cleanUpAfterLeave(dir *datadir.Dir, eng containerEngine) error {
 	}
 	if err := network.RemoveServiceAddresses(context.WithoutCancel(n.ctx), n.cfg.DataDir); err != nil {
 		n.log.Warn("failed to remove the service addresses", "reason", err)
+	}
+	if err := removeProjectNetworks(context.WithoutCancel(n.ctx), eng, clusterID, n.cfg.NodeID); err != nil {
+		n.log.Warn("failed to remove the networks of projects", "reason", err)
 	}
 	if err := imageservice.RemoveAll(context.WithoutCancel(n.ctx), eng, clusterID); err != nil {
 		n.log.Warn("failed to remove the cluster's images", "reason", err)

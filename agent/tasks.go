@@ -65,6 +65,8 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"https", func(ctx context.Context) error { return n.https.Run(ctx, n.systemd.listenPublic) }},
 		{"service discovery", n.runDiscovery},
 		{"port redirect", n.network.Redirect.Run},
+		{"project networks", n.network.RunProjectNetworks},
+		{"forbidden calls", n.network.RunCalls},
 		{"notifications", n.notifications.Notifier.Run},
 		{"leave", n.member.Leaver.WaitUntilRemoved},
 		{"step down", n.stepDownOnStop},

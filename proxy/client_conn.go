@@ -60,9 +60,13 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	defer c.recoverConn()
 	r := p.routing.Load()
 	to := r.destinationOf(conn, listener)
-	if !p.mayReach(peerIP, to) {
+	closed, admitted := p.admit(conn, peerIP, to)
+	if !admitted {
 		c.resetConn()
 		return
+	}
+	if closed != nil {
+		defer closed()
 	}
 	c.listenerService, c.peer.inside = to.service, to.inside.IsValid()
 	if c.allowsProxyHeader(peerIP, to) {

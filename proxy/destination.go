@@ -61,11 +61,26 @@ func (r *routingTable) destinationOf(conn net.Conn, listener destination) destin
 	return listener
 }
 
-// mayReach keeps other hosts away from service discovery addresses, which lead to private services
+// admit keeps other hosts away from service discovery addresses, which lead to private services
 // and skip the access rules. Without firewall rules, a host on the same link can reach them through
-// any listener on all addresses.
-func (p *Proxy) mayReach(peer netip.Addr, to destination) bool {
-	return !to.inside.IsValid() || p.cfg.IsLocalPeer == nil || p.cfg.IsLocalPeer(peer)
+// any listener on all addresses. closed may be nil; see Config.AdmitCall.
+func (p *Proxy) admit(conn net.Conn, peer netip.Addr, to destination) (closed func(), ok bool) {
+	switch {
+	case !to.inside.IsValid():
+		return nil, true
+	case p.cfg.IsLocalPeer != nil && !p.cfg.IsLocalPeer(peer):
+		return nil, false
+	case p.cfg.AdmitCall == nil:
+		return nil, true
+	}
+	if secure, isTLS := conn.(*tlsConn); isTLS {
+		conn = secure.tracked.Conn
+	}
+	tcp, isTCP := conn.(*net.TCPConn)
+	if !isTCP {
+		return nil, false
+	}
+	return p.cfg.AdmitCall(tcp, peer, to.service)
 }
 
 // insideDestination returns where a port of a service discovery address leads.

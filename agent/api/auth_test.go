@@ -57,6 +57,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"POST /v1/wireguard": admin,
 		"GET /v1/projects":   anyRole, "POST /v1/projects": deploy, "POST /v1/projects/NAME": deploy, "DELETE /v1/projects/NAME": deploy,
 		"POST /v1/projects/NAME/isolate": deploy, "POST /v1/projects/NAME/names": deploy,
+		"GET /v1/projects/NAME/isolate": deploy, "GET /v1/calls": anyRole, "GET /v1/node/calls": nodes,
 		"POST /v1/registries": deploy, "DELETE /v1/registries/a.example": deploy,
 		"POST /v1/services/none/stop": deploy, "POST /v1/services/none/start": deploy, "GET /v1/volumes": anyRole, "POST /v1/volumes/data/move": deploy, "GET /v1/volumes/data/export": deploy,
 		"POST /v1/volumes/data/verify": deploy, "GET /v1/volumes/data/verify": anyRole,

@@ -49,6 +49,7 @@ type Backend struct {
 	PortRelay  *PortRelay
 	Stats      *StatsSource
 	Notifier   Notifier
+	Calls      CallReporter
 }
 
 // StateReader gives access to the replicated state.

@@ -118,6 +118,7 @@ func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
 	}
 	deploy("POST /v1/projects", atLevel(s.createProject))
 	deploy("POST /v1/projects/{name}", atLevel(s.setProject))
+	deploy("GET /v1/projects/{name}/isolate", atLevel(s.planIsolation))
 	deploy("POST /v1/projects/{name}/isolate", atLevel(func(w http.ResponseWriter, r *http.Request) {
 		reply(w, struct{}{}, s.changeProject(r, func(c *fsm.PutProject) { c.Isolated = true }))
 	}))

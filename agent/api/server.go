@@ -224,6 +224,8 @@ func (s *Server) routes() http.Handler {
 	restrictTo(accessRule{fsm.RoleDeploy, true})("GET /v1/allowed-mounts", s.allowedMounts)
 	s.bundleRoutes(deploy, nodesOnly)
 	s.projectRoutes(anyRole, deploy)
+	anyRole("GET /v1/calls", s.calls)
+	nodesOnly("GET /v1/node/calls", s.nodeCalls)
 	s.jobRoutes(anyRole, deploy)
 	s.statsRoutes(anyRole, nodesOnly)
 	s.notifyRoutes(admin, nodesOnly)

@@ -66,6 +66,8 @@ type Config struct {
 	ServeRedirected func(ctx context.Context, l net.Listener) error
 	// Redirects reports whether ports without a listener lead to RedirectAddress. It may be nil.
 	Redirects func() bool
+	// OnProjectNetwork reports whether an address is on another bridge of this node. It may be nil.
+	OnProjectNetwork func(netip.Addr) bool
 }
 
 // Discovery runs service discovery on one node.
@@ -85,7 +87,7 @@ type Discovery struct {
 // State reports why.
 func Open(cfg Config) *Discovery {
 	cfg.Bridge = cmp.Or(cfg.Bridge, "docker0")
-	d := &Discovery{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge}, faults: map[string]string{}}
+	d := &Discovery{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge, onProjectNetwork: cfg.OnProjectNetwork}, faults: map[string]string{}}
 	b, err := acquireBlock(cfg.Folder)
 	if err != nil {
 		d.setFault("", err)

@@ -8,13 +8,14 @@ import (
 	"time"
 )
 
-// localPeers is the set of allowed clients: this host and the containers on its bridge. Without
+// localPeers is the set of allowed clients: this host and the containers on its bridges. Without
 // this filter, other hosts on the same link could reach the service addresses by adding a route.
 type localPeers struct {
 	bridge string
 	// block has this node's service addresses. A process on this host that connects to one of them
 	// gets it as its source address.
-	block netip.Prefix
+	block            netip.Prefix
+	onProjectNetwork func(netip.Addr) bool // may be nil
 
 	mu          sync.Mutex
 	refreshedAt time.Time
@@ -26,7 +27,7 @@ const peerRefreshInterval = 2 * time.Second
 
 func (l *localPeers) contains(a netip.Addr) bool {
 	a = a.Unmap()
-	if a.IsLoopback() || l.block.Contains(a) {
+	if a.IsLoopback() || l.block.Contains(a) || l.onProjectNetwork != nil && l.onProjectNetwork(a) {
 		return true
 	}
 	l.mu.Lock()

@@ -20,6 +20,8 @@ type Docker struct {
 	names  nameLocks
 	spares spareSet
 
+	addresses addressCache
+
 	execLocks nameLocks // keeps new commands out of a container that is being paused
 	ownExecs  sync.Map  // the IDs of the commands in progress
 

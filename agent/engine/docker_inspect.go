@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -52,7 +54,13 @@ func (d *Docker) Inspect(ctx context.Context, id string) (Container, error) {
 // published port works. It bypasses Docker's userland proxy, which accepts connections before the
 // container listens and halves the throughput.
 func (d *Docker) bridgeAddr(nets map[string]*network.EndpointSettings, port string) string {
-	if e := nets[network.NetworkBridge]; e != nil && e.IPAddress != "" && !d.isRootless() {
+	e := nets[network.NetworkBridge]
+	for _, name := range slices.Sorted(maps.Keys(nets)) {
+		if e == nil && strings.HasPrefix(name, NetworkPrefix) {
+			e = nets[name]
+		}
+	}
+	if e != nil && e.IPAddress != "" && !d.isRootless() {
 		return net.JoinHostPort(e.IPAddress, port)
 	}
 	return ""

@@ -181,6 +181,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	if s.Unpublished {
 		host.PortBindings = nil
 	}
+	host.NetworkMode = container.NetworkMode(s.Network)
 	if s.NoNetwork {
 		host.NetworkMode = "none"
 	}
@@ -214,6 +215,8 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 }
 
 func (d *Docker) start(ctx context.Context, id string) error {
+	d.addresses.starts.Add(1)
+	defer d.addresses.starts.Add(1)
 	if err := d.api().ContainerStart(ctx, id, container.StartOptions{}); err != nil {
 		return fmt.Errorf("start: %w", classifyStart(err))
 	}

@@ -82,7 +82,8 @@ type Spec struct {
 	TTY, StdinOpen bool
 	Groups         []string // supplementary groups
 	Sysctls        map[string]string
-	NoNetwork      bool // only a loopback interface; needs Unpublished
+	NoNetwork      bool   // only a loopback interface; needs Unpublished
+	Network        string // ID of the network to join instead of the default bridge
 
 	// Talks is used if Attach is nil.
 	//

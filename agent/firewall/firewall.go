@@ -1,8 +1,8 @@
 // Package firewall restricts the published ports of containers to the nodes of the cluster and the
 // local host, and blocks containers from reaching addresses such as a cloud's metadata service. It
 // owns one iptables chain (ip6tables for an IPv6 address), named after the cluster and the node,
-// and the jumps to that chain. Redirect owns two more, which make every port of a service address
-// reachable.
+// and the jumps to that chain. Redirect owns three more, which make every port of a service address
+// reachable, and isolate projects.
 //
 // The rules of the chain are replaced atomically, so no packet ever sees a partial set. They are
 // restored within one interval if another program flushes them. Like the containers, they outlive
@@ -45,12 +45,19 @@ type Config struct {
 	// reach it.
 	Inside netip.Prefix
 	// Bridge is the network interface of this host's containers. Traffic from it is allowed, as is
-	// traffic from containers on other nodes. The default is docker0.
+	// traffic from containers on other nodes. The default is docker0. The rules also cover the
+	// interfaces whose names begin with it; see ProjectBridge.
 	Bridge string
+	// Isolates reports whether any project is isolated. It may be nil.
+	Isolates func() bool
 	// Interval is the time between full checks of the rules. The default is 2 s.
 	Interval time.Duration
 	Logger   *slog.Logger
 }
+
+const defaultBridge = "docker0"
+
+var defaultPorts = Ports{8000, 8999}
 
 // Ports is an inclusive port range.
 type Ports struct{ First, Last uint16 }
@@ -99,9 +106,9 @@ type appliedChain struct {
 // New validates the configuration. It does not change any rules.
 func New(cfg Config) (*Firewall, error) {
 	if cfg.Ports == (Ports{}) {
-		cfg.Ports = Ports{8000, 8999}
+		cfg.Ports = defaultPorts
 	}
-	cfg.Bridge = cmp.Or(cfg.Bridge, "docker0")
+	cfg.Bridge = cmp.Or(cfg.Bridge, defaultBridge)
 	if cfg.Containers == nil {
 		cfg.Containers = func() []netip.Addr { return nil }
 	}

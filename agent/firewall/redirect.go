@@ -1,15 +1,16 @@
 package firewall
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,6 +27,9 @@ type RedirectConfig struct {
 	Prepare func(ctx context.Context, from, to netip.AddrPort) bool
 	// Unready returns the addresses that have a listener, but perhaps no container behind it.
 	Unready func() []netip.AddrPort
+	// Isolation returns the limits on calls between projects, or nil if there are none. It may be nil.
+	// Prepare also gets the attempts that they may forbid.
+	Isolation func() *Isolation
 	// Bridge is the network interface of this host's containers. The default is docker0.
 	Bridge string
 	// Interval is the time between full checks of the rules. The default is 5 s.
@@ -35,11 +39,13 @@ type RedirectConfig struct {
 
 // Redirect sends the TCP connections of this host's containers to one listener if they are for a
 // service address and port without a listener of its own. It owns a chain in the nat table, and one
-// in the mangle table that holds each SYN until Prepare has returned. The chains are named after
-// the block, so the next node that gets the block takes them over.
+// in the mangle table that holds each SYN until Prepare has returned. While a project is isolated, a
+// third refuses connections that bypass the listeners. The chains are named after the block, so the
+// next node that gets the block takes them over.
 type Redirect struct {
-	cfg         RedirectConfig
-	nat, mangle preroutingChain
+	cfg                 RedirectConfig
+	nat, mangle, direct preroutingChain
+	isolating           atomic.Bool // the last check had an Isolation
 
 	mu    sync.Mutex
 	state State
@@ -57,34 +63,43 @@ const (
 
 // NewRedirect returns a Redirect. It does not change any rules.
 func NewRedirect(cfg RedirectConfig) *Redirect {
-	cfg.Bridge = cmp.Or(cfg.Bridge, "docker0")
+	cfg.Bridge = cmp.Or(cfg.Bridge, defaultBridge)
 	cfg.Interval = cmp.Or(cfg.Interval, redirectInterval)
 	r := &Redirect{cfg: cfg}
-	r.nat, r.mangle = redirectChains(cfg.Block)
+	if cfg.Isolation == nil {
+		r.cfg.Isolation = func() *Isolation { return nil }
+	}
+	r.nat, r.mangle, r.direct = redirectChains(cfg.Block)
 	return r
 }
 
-func redirectChains(block netip.Prefix) (nat, mangle preroutingChain) {
+func redirectChains(block netip.Prefix) (nat, mangle, direct preroutingChain) {
 	name := "ORCHD-" + block.Addr().String()
-	return preroutingChain{table: "nat", name: name}, preroutingChain{table: "mangle", name: name}
+	return preroutingChain{table: "nat", name: name}, preroutingChain{table: "mangle", name: name}, preroutingChain{table: "nat", name: name + "-ISO"}
 }
 
 // Run maintains the rules until ctx is done, and leaves them in place for the node's next process.
-// changed signals that the result of Unready may have changed.
+// changed signals that the result of Unready or Isolation may have changed.
 func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 	tick := time.NewTicker(r.cfg.Interval)
 	defer tick.Stop()
 	queue := &synQueue{number: r.queueNumber(), prepare: r.cfg.Prepare}
 	defer queue.close()
-	warned := false
+	warned, hasDirect := false, true // an earlier process may have left that chain
 	for {
-		unready := r.cfg.Unready()
+		unready, iso := r.cfg.Unready(), r.cfg.Isolation()
 		natErr := r.nat.ensure(ctx, r.natRules())
-		queueErr := errors.Join(queue.open(ctx), r.mangle.ensure(ctx, r.mangleRules(unready)))
+		if iso != nil {
+			natErr, hasDirect = errors.Join(r.direct.ensure(ctx, r.directRules(iso)), natErr), true
+		} else if hasDirect {
+			hasDirect = r.direct.remove(ctx) != nil
+		}
+		queueErr := errors.Join(queue.open(ctx), r.mangle.ensure(ctx, r.mangleRules(unready, iso)))
 		if ctx.Err() != nil { // an interrupted check has no result
 			return
 		}
 		r.recordResult(natErr)
+		r.isolating.Store(iso != nil)
 		if natErr == nil && queueErr != nil && !warned {
 			r.cfg.Logger.Warn("closed ports of services will accept connections and then reset them", "reason", queueErr)
 		}
@@ -96,11 +111,15 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 			case <-tick.C:
 				due = true
 			case <-changed: // fires far more often than the rules change
-				due = natErr == nil && queueErr == nil && !slices.Equal(unready, r.cfg.Unready())
+				due = natErr == nil && (queueErr == nil && !slices.Equal(unready, r.cfg.Unready()) || !reflect.DeepEqual(iso, r.cfg.Isolation()))
 			}
 		}
 	}
 }
+
+// Isolating reports whether the rules of an Isolation have been set, or State says why not. It is safe
+// for concurrent use.
+func (r *Redirect) Isolating() bool { return r.isolating.Load() }
 
 // State reports why connections are not redirected. It is safe for concurrent use.
 func (r *Redirect) State() State {
@@ -130,7 +149,7 @@ func (r *Redirect) queueNumber() uint16 { return 0x7000 + uint16(r.cfg.Block.Add
 func (r *Redirect) scopeRules() []string {
 	return []string{
 		fmt.Sprintf("! -d %s -j RETURN", r.cfg.Block),
-		fmt.Sprintf("! -i %s -j RETURN", r.cfg.Bridge),
+		fmt.Sprintf("! -i %s -j RETURN", allBridges(r.cfg.Bridge)),
 		fmt.Sprintf("-d %s -j RETURN", r.cfg.Listener.Addr()),
 	}
 }
@@ -151,9 +170,10 @@ func (r *Redirect) natRules() []string {
 		[]string{fmt.Sprintf("-p tcp -j DNAT --to-destination %s", r.cfg.Listener)})
 }
 
-func (r *Redirect) mangleRules(unready []netip.AddrPort) []string {
+func (r *Redirect) mangleRules(unready []netip.AddrPort, iso *Isolation) []string {
 	queue := fmt.Sprintf("-j NFQUEUE --queue-num %d --queue-bypass", r.queueNumber())
 	out := append(r.scopeRules(), "-p tcp ! --syn -j RETURN")
+	out = append(out, r.serviceRules(iso, queue)...)
 	for _, a := range unready {
 		out = append(out, fmt.Sprintf("-d %s -p tcp --dport %d %s", a.Addr(), a.Port(), queue))
 	}
@@ -163,81 +183,9 @@ func (r *Redirect) mangleRules(unready []netip.AddrPort) []string {
 // RemoveRedirect deletes the rules of a block. If they cannot be listed, as without iptables or
 // root, it assumes that there are none.
 func RemoveRedirect(ctx context.Context, block netip.Prefix) error {
-	nat, mangle := redirectChains(block)
-	if err := errors.Join(nat.remove(ctx), mangle.remove(ctx)); err != nil {
+	nat, mangle, direct := redirectChains(block)
+	if err := errors.Join(nat.remove(ctx), mangle.remove(ctx), direct.remove(ctx)); err != nil {
 		return fmt.Errorf("remove the firewall rules of the service addresses: %w", err)
 	}
 	return nil
-}
-
-const chainPrerouting = "PREROUTING"
-
-// preroutingChain is an IPv4 chain that the PREROUTING chain of its table jumps to.
-type preroutingChain struct {
-	table, name string
-
-	applied     appliedChain
-	lastListing listingCache
-}
-
-// ensure sets the chain's rules and the jump to it, unless they are in place.
-func (c *preroutingChain) ensure(ctx context.Context, rules []string) error {
-	unchanged, generation := c.lastListing.unchanged()
-	applied := slices.Equal(c.applied.rules, rules)
-	if unchanged && applied {
-		return nil
-	}
-	t, err := c.list(ctx)
-	if err != nil {
-		return err
-	}
-	hasJump := t.reaches(chainPrerouting, c.name) && t.countJumps(chainPrerouting, c.name) == 1
-	if applied && hasJump && slices.Equal(c.applied.listed, t[c.name]) {
-		c.lastListing.generation = generation
-		return nil
-	}
-	script := ":" + c.name + " - [0:0]\n"
-	for _, rule := range rules {
-		script += "-A " + c.name + " " + rule + "\n"
-	}
-	if !hasJump {
-		script += c.deleteJumps(t) + "-I " + chainPrerouting + " 1 -j " + c.name + "\n"
-	}
-	c.applied = appliedChain{}
-	if err := c.restore(ctx, script); err != nil {
-		return err
-	}
-	if t, err = c.list(ctx); err == nil && len(t[c.name]) == len(rules) { // otherwise the next check applies them again
-		c.applied = appliedChain{rules: rules, listed: t[c.name]}
-	}
-	return err
-}
-
-func (c *preroutingChain) remove(ctx context.Context) error {
-	t, err := c.list(ctx)
-	if _, exists := t[c.name]; err != nil || !exists {
-		return ctx.Err()
-	}
-	return c.restore(ctx, c.deleteJumps(t)+"-F "+c.name+"\n-X "+c.name+"\n")
-}
-
-func (c *preroutingChain) deleteJumps(t filterTable) (script string) {
-	for range t.countJumps(chainPrerouting, c.name) {
-		script += "-D " + chainPrerouting + " -j " + c.name + "\n"
-	}
-	return script
-}
-
-func (c *preroutingChain) list(ctx context.Context) (filterTable, error) {
-	out, err := runIptables(ctx, "", "iptables-save", "-t", c.table)
-	c.lastListing = listingCache{nftables: usesNftables(out)}
-	if err != nil {
-		return nil, err
-	}
-	return parseTable(bytes.NewReader(out))
-}
-
-func (c *preroutingChain) restore(ctx context.Context, script string) error {
-	_, err := runIptables(ctx, "*"+c.table+"\n"+script+"COMMIT\n", "iptables-restore", "-w", lockWaitSeconds, "--noflush")
-	return err
 }

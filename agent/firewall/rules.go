@@ -26,17 +26,19 @@ const (
 // published port and is dropped.
 func (f *Firewall) rules(peers, containers []netip.Addr) []string {
 	var out []string
+	bridges := allBridges(f.cfg.Bridge)
 	for _, a := range sameFamily(f.cfg.Shut, f.cfg.Address) {
-		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp ! --dport 53 -j DROP", f.cfg.Bridge, a))
+		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp ! --dport 53 -j DROP", bridges, a))
 	}
 	if f.cfg.Inside.IsValid() && f.cfg.Address.Is4() {
-		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", f.cfg.Bridge, f.cfg.Inside),
+		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", bridges, f.cfg.Inside),
 			fmt.Sprintf("-d %s ! -i lo -j DROP", f.cfg.Inside))
 	}
+	out = append(out, f.secondAddressRules()...)
 	for _, p := range peers {
 		out = append(out, fmt.Sprintf("-s %s -j RETURN", p))
 	}
-	out = append(out, fmt.Sprintf("-i %s -j RETURN", f.cfg.Bridge))
+	out = append(out, fmt.Sprintf("-i %s -j RETURN", bridges))
 	for _, port := range f.cfg.Open {
 		if f.cfg.Ports.contains(port) {
 			out = append(out,

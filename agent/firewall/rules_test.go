@@ -73,10 +73,10 @@ func TestSameFamilyFiltersAndSorts(t *testing.T) {
 func TestRulesInOrder(t *testing.T) {
 	f := testFirewall(t, func(c *Config) { c.Open, c.Shut = []uint16{80, 8080}, parseAddrs("169.254.169.254", "fd00:ec2::254") })
 	want := []string{
-		"-i docker0 -d 169.254.169.254 -p tcp ! --dport 53 -j DROP",
+		"-i docker0+ -d 169.254.169.254 -p tcp ! --dport 53 -j DROP",
 		"-s 10.0.0.2 -j RETURN",
 		"-s 10.0.0.3 -j RETURN",
-		"-i docker0 -j RETURN",
+		"-i docker0+ -j RETURN",
 		"-p tcp -m conntrack --ctorigdst 10.0.0.1 --ctorigdstport 8080 --ctdir ORIGINAL -j RETURN",
 		"-d 172.17.0.2 -p tcp -m conntrack --ctorigdst 172.17.0.2 --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP",
 		"-p tcp -m conntrack --ctorigdst 10.0.0.1 --ctorigdstport 8000:8999 --ctdir ORIGINAL -m addrtype ! --src-type LOCAL -j DROP",

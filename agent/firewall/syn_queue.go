@@ -67,7 +67,7 @@ func (q *synQueue) open(ctx context.Context) error {
 	}
 	err = queue.RegisterWithErrorFunc(readCtx, func(a nfqueue.Attribute) int {
 		if a.PacketID != nil && a.Payload != nil {
-			q.handle(ctx, queue, *a.PacketID, *a.Payload)
+			q.handle(ctx, queue, *a.PacketID, *a.Payload, a.Mark != nil && *a.Mark == refusedMark)
 		}
 		return 0
 	}, func(err error) int {
@@ -94,7 +94,8 @@ func (q *synQueue) close() {
 }
 
 // handle gives one packet its verdict, without blocking. If that fails, the client repeats its SYN.
-func (q *synQueue) handle(ctx context.Context, queue *nfqueue.Nfqueue, id uint32, packet []byte) {
+// A packet is marked as refused already if rules that may lag behind the state have not allowed it.
+func (q *synQueue) handle(ctx context.Context, queue *nfqueue.Nfqueue, id uint32, packet []byte, marked bool) {
 	attempt, ok := parseSYN(packet)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -111,6 +112,8 @@ func (q *synQueue) handle(ctx context.Context, queue *nfqueue.Nfqueue, id uint32
 		var options []nfqueue.VerdictOption
 		if !q.prepare(ctx, attempt.from, attempt.to) {
 			options = append(options, nfqueue.WithMark(refusedMark))
+		} else if marked {
+			options = append(options, nfqueue.WithMark(0))
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()

@@ -91,7 +91,9 @@ func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 	if err := w.writeFiles(&spec, revision.Spec.Files); err != nil {
 		return spec, err
 	}
-	err = w.copyBundles(ctx, &spec, revision.Spec.Bundles)
+	if err = w.copyBundles(ctx, &spec, revision.Spec.Bundles); err == nil && w.cfg.JoinNetwork != nil {
+		err = w.cfg.JoinNetwork(ctx, row.Service, &spec)
+	}
 	return spec, err
 }
 

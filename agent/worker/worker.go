@@ -65,9 +65,12 @@ type Config struct {
 	// nil, the engine's defaults apply.
 	Names func() (servers, search, hosts []string)
 	// NamesFor is like Names for the containers of one spec, and takes precedence over it.
-	NamesFor  func(fsm.Spec) (servers, search, hosts []string)
-	VolumeDir string // absolute; each volume is a subdirectory
-	FilesDir  string // absolute; each container's files are in a subdirectory
+	NamesFor func(fsm.Spec) (servers, search, hosts []string)
+	// JoinNetwork chooses the network for a container of a service, and may wait until it is ready. It
+	// may be nil.
+	JoinNetwork func(ctx context.Context, service string, container *Spec) error
+	VolumeDir   string // absolute; each volume is a subdirectory
+	FilesDir    string // absolute; each container's files are in a subdirectory
 	// PrepareVolumes returns an error if the container with this spec and number must not mount its
 	// volumes here. Errors that Classify reports as Unavailable are retried. It may be nil.
 	PrepareVolumes func(spec fsm.Spec, number int) error

@@ -28,6 +28,8 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 		"IMAGE=PATH: executable that the process engine runs for an image (repeatable)")
 	f.BoolVar(&cfg.AllowMetadata, "allow-metadata", false,
 		"Allow containers to reach the cloud metadata service (169.254.169.254), and thus to assume the machine's role")
+	f.StringVar(&cfg.ProjectSubnets, "project-subnets", "",
+		"IPv4 ranges, separated by commas, from which each isolated project gets a /24 (default 172.16.0.0/16,10.216.0.0/14)")
 	f.StringSliceVar(&cfg.AllowMounts, "allow-mount", nil, "Host directory or file that services may list under mounts (repeatable)")
 	f.StringVar(&cfg.Registries, "registries", cfg.Registries,
 		"Registry access: auto to resolve and pull images, or off to never contact a registry")

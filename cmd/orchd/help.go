@@ -21,7 +21,7 @@ var flagGroups = []struct {
 }{
 	{"Node", []string{"node-id", "data-dir", "volume-dir", "profile", "socket", "socket-group"}},
 	{"Network", []string{"addr", "advertise-addr", "proxy-addr", "api-addr", "raft-addr", "gossip-addr", "metrics-addr", "firewall"}},
-	{"Container", []string{"engine", "process-image", "registries", "allow-mount", "allow-metadata"}},
+	{"Container", []string{"engine", "process-image", "registries", "allow-mount", "allow-metadata", "project-subnets"}},
 	{"HTTPS and forwarding", []string{"tls-addr", "tls-cert", "tls-key", "redirect-http", "trusted-proxies", "proxy-protocol-from"}},
 	{"Proxy limit",
 		[]string{"max-connections", "max-in-flight", "max-queue", "max-head", "max-fields", "max-target", "min-body-rate", "min-body-after"}},

@@ -17,7 +17,7 @@ import (
 // openDiscovery sets up service discovery for the containers on this machine. It returns nil for
 // the process engine, whose processes use the machine's resolver.
 func openDiscovery(n *Network) *discovery.Discovery {
-	if !n.cfg.Docker {
+	if n.cfg.Engine == nil {
 		return nil
 	}
 	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
@@ -35,7 +35,7 @@ func openDiscovery(n *Network) *discovery.Discovery {
 		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 			find := func(client netip.Addr, name string) (netip.Addr, bool) {
-				return nodeNames{d, n.views.View(), n.cfg.NodeID}.resolve(server, client, name)
+				return n.resolve(server, client, name)
 			}
 			s := dns.Server{Zone: discovery.Zone, FindFor: find, May: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
 			return s.Serve(ctx, packets, stream)
@@ -49,7 +49,8 @@ func openDiscovery(n *Network) *discovery.Discovery {
 		ServeRedirected: func(ctx context.Context, l net.Listener) error {
 			return n.proxy.AddListener(ctx, proxy.RedirectListener{Listener: l})
 		},
-		Redirects: func() bool { return n.Redirect.works() },
+		Redirects:        func() bool { return n.Redirect.works() },
+		OnProjectNetwork: func(a netip.Addr) bool { _, ok := n.projects.projectAt(a); return ok },
 	})
 	return d
 }

@@ -44,7 +44,7 @@ func (f *firewallSync) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg.Published = f.publishedPorts
+	cfg.Published, cfg.Isolates = f.publishedPorts, func() bool { return f.views.View().HasIsolatedProject() }
 	fw, err := firewall.New(cfg)
 	if err != nil {
 		return err

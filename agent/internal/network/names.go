@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -19,7 +20,19 @@ func (n *Network) ContainerDNS(spec fsm.Spec) (servers, search, hosts []string) 
 	}
 	names := nodeNames{n.Discovery, n.views.View(), n.cfg.NodeID}
 	servers, search = dns.HostResolvConf(names.resolver(spec)).ForContainer(discovery.Zone)
-	return servers, search, append(names.replicaHosts(spec), names.hosts(spec)...)
+	return servers, search, names.allHosts(spec)
+}
+
+// resolve answers a query to the DNS server at an address, and records a name that isolation refuses.
+func (n *Network) resolve(server, client netip.Addr, name string) (netip.Addr, bool) {
+	names := nodeNames{n.Discovery, n.views.View(), n.cfg.NodeID}
+	project, _ := n.projects.projectAt(client)
+	addr, found, refusedBy := names.resolveIn(project, server, client, name)
+	if refusedBy != "" {
+		from, _ := names.clientSpec(server, client)
+		n.calls.log.refuse(caller{from.Name, cmp.Or(project, from.Project)}, refusedBy)
+	}
+	return addr, found
 }
 
 // hasOwnResolver reports whether a service's containers get a DNS server of their own, which tells
@@ -42,6 +55,26 @@ func (nn nodeNames) resolver(spec fsm.Spec) netip.Addr {
 		return a
 	}
 	return nn.discovery.Resolver(spec.Name, spec.Separated.Services)
+}
+
+// allHosts returns a container's /etc/hosts. Whether it may call another project can change, so such
+// names are left to DNS if either project is isolated.
+func (nn nodeNames) allHosts(spec fsm.Spec) []string {
+	if sv, _ := nn.view.Service(spec.Name); nn.view.IsIsolated(sv.Spec.Project) {
+		spec.Project = sv.Spec.Project // an old revision may be from before an adoption
+	}
+	spec = nn.view.WithProjectNames(spec)
+	return slices.DeleteFunc(append(nn.replicaHosts(spec), nn.hosts(spec)...), func(entry string) bool {
+		name, address, _ := strings.Cut(entry, ":")
+		addr, _ := netip.ParseAddr(address)
+		to := serviceAt(nn.view, nn.discovery.Address, addr)
+		if to == nil || to.Spec.Project == spec.Project {
+			return false
+		}
+		isolated := nn.view.IsIsolated(spec.Project) || nn.view.IsIsolated(to.Spec.Project)
+		return isolated && nn.discovery.ServesDNS() || !nn.view.MayCall(spec.Project, &to.Spec) ||
+			nn.view.NameStaysInside(spec.Project, strings.TrimSuffix(name, "."+discovery.Zone))
+	})
 }
 
 // hosts returns the entries for a container's /etc/hosts: the services and its project's aliases.
@@ -86,19 +119,41 @@ func (nn nodeNames) omittedHosts(spec fsm.Spec, overrides map[string]string) map
 	return omitted
 }
 
-// resolve returns the address that a client of the DNS server at the given address gets for a name.
+// resolveIn returns the address that a client of the DNS server at the given address gets for a name.
+// project is that of the client's network, if it has its own. refusedBy is the service that the name
+// would lead to if the client's project could call it.
+//
 // If a container's host name is a name of its service, all those names lead to the container itself,
 // so that it can bind to them.
-func (nn nodeNames) resolve(server, client netip.Addr, name string) (netip.Addr, bool) {
+func (nn nodeNames) resolveIn(project string, server, client netip.Addr, name string) (addr netip.Addr, found bool, refusedBy string) {
 	from, ownResolver := nn.clientSpec(server, client)
-	if ownResolver && from.HostnameIsOwnName() && slices.Contains(from.OwnNames(), name) && client.Is4() {
-		return client, true
+	if project != "" && from.Project != project { // it has asked another project's server
+		from, server = fsm.Spec{Project: project}, nn.discovery.DNSAddress()
 	}
+	if ownResolver && from.HostnameIsOwnName() && slices.Contains(from.OwnNames(), name) && client.Is4() {
+		return client, true, ""
+	}
+	addr, found = nn.find(nn.view.WithProjectNames(from), server, name)
+	switch to := serviceAt(nn.view, nn.discovery.Address, addr); {
+	case !found || to == nil || to.Spec.Project == from.Project:
+	case nn.view.NameStaysInside(from.Project, name):
+		return netip.Addr{}, false, ""
+	case !nn.view.MayCall(from.Project, &to.Spec):
+		return netip.Addr{}, false, to.Name
+	}
+	return addr, found, ""
+}
+
+// find returns the address that a name has in a container of the spec from, in whichever project.
+func (nn nodeNames) find(from fsm.Spec, server netip.Addr, name string) (netip.Addr, bool) {
 	if number := nn.view.ReplicaAddress(from, name); number != 0 {
 		return nn.discovery.Address(number), true
 	}
 	if owner := nn.view.AliasOwner(from, name); owner != "" {
 		return nn.discovery.Find(owner)
+	}
+	if separated, ok := from.Separated.Services[name]; ok && nn.view.IsIsolated(from.Project) {
+		return nn.discovery.Find(separated)
 	}
 	return nn.discovery.FindAt(server, name)
 }

@@ -1,5 +1,5 @@
 // Package network decides who reaches this node's containers, and under which names: service
-// discovery, published ports, the firewall, the WireGuard tunnel and DNS failover.
+// discovery, the isolation of projects, published ports, the firewall, the WireGuard tunnel and DNS failover.
 package network
 
 import (
@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/cluster"
 	"orch/agent/discovery"
+	"orch/agent/engine"
 	"orch/agent/wireguard"
 	"orch/fsm"
 	"orch/proxy"
@@ -19,8 +20,9 @@ type Config struct {
 	NodeID, Addr, DataDir                                          string
 	ProxyAddr, TLSAddr, APIAddr, RaftAddr, GossipAddr, MetricsAddr string
 
-	Docker        bool // false with the process engine
-	HasTLSFiles   bool // --tls-cert is set
+	Engine        *engine.Docker // nil with the process engine
+	SubnetPools   []netip.Prefix // for the networks of projects; nil selects the default
+	HasTLSFiles   bool           // --tls-cert is set
 	FirewallOff   bool
 	AllowMetadata bool
 	Logger        *slog.Logger
@@ -37,12 +39,16 @@ type Network struct {
 	member *cluster.Member
 	views  *cluster.Views
 	proxy  *proxy.Proxy
+
+	projects *projectNetworks
+	calls    *callGuard
 }
 
 // Open reserves the service addresses. The caller must call SetProxy before it runs any part,
 // and close Discovery at the end.
 func Open(cfg Config, m *cluster.Member) *Network {
 	n := &Network{cfg: cfg, member: m, views: m.Views}
+	n.projects, n.calls = openProjectNetworks(n), &callGuard{Network: n, log: newCallLog()}
 	n.Discovery, n.Tunnel = openDiscovery(n), newTunnel(n)
 	n.Firewall = &firewallSync{
 		cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.Discovery.Block(), publishedPorts: n.openPublishedPorts, log: cfg.Logger,

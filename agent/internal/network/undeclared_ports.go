@@ -2,9 +2,11 @@ package network
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
+	"time"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
@@ -15,7 +17,7 @@ import (
 )
 
 // portRedirect maintains the firewall rules that lead the undeclared ports of the service addresses
-// to the proxy. Its methods accept a nil receiver, for a node without service addresses.
+// to the proxy, and those that isolate projects. Its methods accept a nil receiver, for a node without service addresses.
 type portRedirect struct {
 	block    netip.Prefix
 	rules    *firewall.Redirect // nil with --firewall off
@@ -32,8 +34,9 @@ func newPortRedirect(n *Network) *portRedirect {
 	r := &portRedirect{block: d.Block(), identity: n.member.Identity, views: views, log: n.cfg.Logger}
 	if !n.cfg.FirewallOff {
 		r.rules = firewall.NewRedirect(firewall.RedirectConfig{
-			Block: d.Block(), Listener: d.RedirectAddress(), Covered: n.cfg.wildcardProxyPort(), Prepare: n.proxy.Prepare, Logger: n.cfg.Logger,
-			Unready: func() []netip.AddrPort { return unreadyAddrs(views.View(), d.Address) },
+			Block: d.Block(), Listener: d.RedirectAddress(), Covered: n.cfg.wildcardProxyPort(), Prepare: n.prepareCall, Logger: n.cfg.Logger,
+			Isolation: n.isolation,
+			Unready:   func() []netip.AddrPort { return unreadyAddrs(views.View(), d.Address) },
 		})
 	}
 	return r
@@ -77,6 +80,22 @@ func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []neti
 	return out
 }
 
+// isolationPollInterval is the time between checks of a wait that lasts for one run of iptables.
+const isolationPollInterval = 10 * time.Millisecond
+
+// waitForIsolation returns once the rules that isolate projects are set, or have failed. They are
+// missing after a reboot, and when the first project has just been isolated.
+func (r *portRedirect) waitForIsolation(ctx context.Context) error {
+	for r != nil && r.rules != nil && !r.rules.Isolating() && r.views.View().HasIsolatedProject() {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the firewall rules that isolate projects: %w", ctx.Err())
+		case <-time.After(isolationPollInterval):
+		}
+	}
+	return nil
+}
+
 func (r *portRedirect) works() bool {
 	return r != nil && r.rules != nil && r.rules.State().Reason == ""
 }
@@ -87,6 +106,12 @@ func (r *portRedirect) Impairments() []api.Impairment {
 		return nil
 	}
 	s := r.rules.State()
+	if s.Reason != "" && r.views.View().HasIsolatedProject() {
+		return []api.Impairment{{
+			What: "isolation", Reason: "the NAT rules that isolate projects cannot be set: " + s.Reason, Since: s.Since,
+			Meaning: openHostPorts + ", and only the declared port of each service; orchd needs root, iptables and the kernel modules xt_socket and xt_multiport",
+		}}
+	}
 	if s.Reason == "" || !hasCooperatingServices(r.views.View()) {
 		return nil
 	}

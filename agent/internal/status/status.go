@@ -125,7 +125,7 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
 	s.Notes = slices.Concat(storage.VolumeNotes(v), network.ReplicaNameNotes(v), control.ReplicaNotes(v), control.MemoryNotes(v),
-		storage.BackupNotes(v), sr.Network.Redirect.Notes())
+		storage.BackupNotes(v), sr.Network.Redirect.Notes(), sr.Network.IsolationNotes())
 	return s
 }
 

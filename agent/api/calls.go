@@ -1,0 +1,162 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/internal/plan"
+	"orch/fsm"
+)
+
+// Call says that the containers of one service have called another by name, or have tried to.
+type Call struct {
+	Caller        string    `json:"caller"` // empty if only its project is known
+	CallerProject string    `json:"caller_project,omitempty"`
+	Callee        string    `json:"callee"`
+	CalleeProject string    `json:"callee_project,omitempty"`
+	Last          time.Time `json:"last,omitzero"` // when a connection was last open
+	LastRefused   time.Time `json:"last_refused,omitzero"`
+	Open          int       `json:"open,omitempty"` // connections
+	// Allow is the line in the callee's spec that would allow the call. It is empty if it is allowed.
+	Allow string `json:"allow,omitempty"`
+}
+
+// Calls is what the nodes remember of the calls between services.
+type Calls struct {
+	Calls []Call `json:"calls"`
+	// Since has, for each node, the time since which it knows all calls of its containers.
+	Since map[string]time.Time `json:"since"`
+	// Missing are the nodes that did not respond.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// CallReporter lists the calls between services.
+type CallReporter interface {
+	// Calls returns those of this node's containers, and unless local is set those of all nodes.
+	Calls(ctx context.Context, local bool) Calls
+}
+
+// IsolationPlan is what isolating a project does.
+type IsolationPlan struct {
+	// Project is as it would be afterwards.
+	Project ProjectInfo `json:"project"`
+	// Unchanged is set if it is isolated already.
+	Unchanged bool `json:"unchanged,omitempty"`
+	// Cut has the known calls that are allowed now and would be refused.
+	Cut Calls `json:"cut"`
+	// Public has the hosts and published ports that stay open to everybody, by service.
+	Public   map[string][]string `json:"public"`
+	Warnings []string            `json:"warnings,omitempty"`
+}
+
+// judgeCalls merges the nodes' lists, and says which calls a state refuses. It leaves out deleted callees.
+func judgeCalls(v *fsm.State, all Calls) Calls {
+	byPair := func(a, b Call) int {
+		return cmp.Or(cmp.Compare(a.CallerProject, b.CallerProject), cmp.Compare(a.Caller, b.Caller), cmp.Compare(a.Callee, b.Callee))
+	}
+	calls := slices.Clone(all.Calls)
+	for i, c := range calls {
+		if sv, ok := v.Service(c.Caller); ok && !v.IsIsolated(c.CallerProject) { // it may have been adopted
+			calls[i].CallerProject = sv.Spec.Project
+		}
+	}
+	slices.SortFunc(calls, byPair)
+	all.Calls = []Call{}
+	for _, c := range calls {
+		callee, exists := v.Service(c.Callee)
+		if n := len(all.Calls); n > 0 && byPair(all.Calls[n-1], c) == 0 {
+			merged := &all.Calls[n-1]
+			merged.Last, merged.LastRefused, merged.Open = later(merged.Last, c.Last), later(merged.LastRefused, c.LastRefused), merged.Open+c.Open
+		} else if exists {
+			c.CalleeProject, c.Allow = callee.Spec.Project, ""
+			if !v.MayCall(c.CallerProject, &callee.Spec) {
+				c.Allow = "shared_with: [" + strings.Join(append(slices.Clone(callee.Spec.SharedWith), c.CallerProject), ", ") + "]"
+			}
+			all.Calls = append(all.Calls, c)
+		}
+	}
+	return all
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+func (s *Server) listCalls(r *http.Request, local bool) Calls {
+	if s.backend.Calls == nil {
+		return Calls{}
+	}
+	return s.backend.Calls.Calls(r.Context(), local)
+}
+
+func (s *Server) calls(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, judgeCalls(s.view(), s.listCalls(r, false)))
+}
+
+func (s *Server) nodeCalls(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, s.listCalls(r, true))
+}
+
+func (s *Server) planIsolation(w http.ResponseWriter, r *http.Request) {
+	v := s.view()
+	p, ok := v.Project(r.PathValue("name"))
+	if !ok {
+		writeError(w, fmt.Errorf("%w: %q", fsm.ErrNoSuchProject, r.PathValue("name")))
+		return
+	}
+	after, err := plan.Try(v, fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.Settings, Base: p.Index})
+	reply(w, isolationPlan(v, after, p, s.listCalls(r, false)), err)
+}
+
+func isolationPlan(before, after *fsm.State, p fsm.Project, calls Calls) IsolationPlan {
+	out := IsolationPlan{Project: projectInfo(after, p.Name), Unchanged: p.Isolated, Cut: judgeCalls(after, calls), Public: map[string][]string{}}
+	for _, c := range out.Cut.Calls {
+		if sv, _ := after.Service(c.Callee); !p.Isolated && c.CalleeProject == p.Name && c.CallerProject != p.Name && len(sv.Spec.Aliases) > 0 {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("%s must call %s by that name: its aliases (%s) will resolve only within the project",
+				cmp.Or(c.Caller, c.CallerProject), c.Callee, strings.Join(sv.Spec.Aliases, ", ")))
+		}
+	}
+	out.Cut.Calls = slices.DeleteFunc(out.Cut.Calls, func(c Call) bool {
+		callee, _ := before.Service(c.Callee)
+		return c.Allow == "" || !before.MayCall(c.CallerProject, &callee.Spec)
+	})
+	for _, name := range p.OutsideNames {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the name %s will no longer lead to another project, because this project's file defines it", name))
+	}
+	for _, sv := range after.ProjectServices(p.Name) {
+		for _, host := range sv.Spec.Names() {
+			if sv.Spec.Public() {
+				out.Public[sv.Name] = append(out.Public[sv.Name], cmp.Or(host, "any host")+" "+strings.Join(sv.Spec.Routes, " "))
+			}
+		}
+		for _, port := range after.PublishedPorts(sv) {
+			if port.Address == "" { // containers cannot reach a port on loopback
+				out.Public[sv.Name] = append(out.Public[sv.Name], fmt.Sprintf("port %d", port.Public))
+			}
+		}
+	}
+	return out
+}
+
+// Calls lists which service has called which.
+func (c *Client) Calls(ctx context.Context) (calls Calls, err error) {
+	return calls, c.call(ctx, http.MethodGet, "/v1/calls", nil, &calls)
+}
+
+// NodeCalls returns the calls of one node's containers, as it has recorded them.
+func (c *Client) NodeCalls(ctx context.Context) (calls Calls, err error) {
+	return calls, c.call(ctx, http.MethodGet, "/v1/node/calls", nil, &calls)
+}
+
+// PlanIsolation returns what IsolateProject would do.
+func (c *Client) PlanIsolation(ctx context.Context, name string) (p IsolationPlan, err error) {
+	return p, c.call(ctx, http.MethodGet, projectPath(name)+"/isolate", nil, &p)
+}

@@ -1,0 +1,144 @@
+package firewall
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// ProjectBridge returns the name for the interface of an isolated project's network, whose subnet is
+// a /24. It begins with the default bridge's name, so every rule for that one covers it too.
+func ProjectBridge(subnet netip.Prefix) string {
+	a := subnet.Addr().As4()
+	return fmt.Sprintf("%s-%x", defaultBridge, a[:3])
+}
+
+// allBridges matches a default bridge and those of the projects.
+func allBridges(bridge string) string { return bridge + "+" }
+
+// projectBridges matches only those of the projects.
+func projectBridges(bridge string) string { return bridge + "-+" }
+
+// Isolation says what containers may reach while some project is isolated. The containers of an
+// isolated project reach only what its Caller lists, so a network without one reaches nothing.
+type Isolation struct {
+	Callers []Caller
+	// DefaultSubnets are those of the default bridge.
+	DefaultSubnets []netip.Prefix
+	// Nodes are the addresses on which containers are published, and Open the ports of that range
+	// that are public.
+	Nodes []netip.Addr
+	Open  []uint16
+	// Isolated has the services of all isolated projects.
+	Isolated Callees
+}
+
+// Caller is the network of an isolated project, or one container on the default bridge.
+type Caller struct {
+	Bridge  string // empty for the default bridge
+	Subnet  netip.Prefix
+	All     bool // it may call every service
+	Allowed Callees
+}
+
+// Callees are the addresses of services, and the host ports of their containers.
+type Callees struct {
+	Addrs []netip.Addr
+	Ports []uint16
+}
+
+// match selects a caller's packets. An interface cannot be forged, as a source address can.
+func (c Caller) match() string {
+	if c.Bridge != "" {
+		return "-i " + c.Bridge
+	}
+	return "-s " + c.Subnet.String()
+}
+
+// serviceRules are the mangle rules for SYNs to service addresses. A SYN from an isolated project
+// is refused even while nothing reads the queue. The default bridge has containers of many
+// projects, which only Prepare can tell apart.
+func (r *Redirect) serviceRules(iso *Isolation, queue string) []string {
+	if iso == nil {
+		return nil
+	}
+	out := []string{fmt.Sprintf("-i %s -p tcp -j MARK --set-mark %#x", projectBridges(r.cfg.Bridge), refusedMark)}
+	for _, c := range iso.Callers {
+		switch {
+		case c.Bridge == "":
+		case c.All:
+			out = append(out, c.match()+" -j MARK --set-mark 0")
+		default:
+			for _, a := range c.Allowed.Addrs {
+				out = append(out, fmt.Sprintf("%s -d %s -j MARK --set-mark 0", c.match(), a))
+			}
+		}
+	}
+	out = append(out, fmt.Sprintf("-p tcp -m mark --mark %#x %s", refusedMark, queue))
+	for _, a := range iso.Isolated.Addrs {
+		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp %s", r.cfg.Bridge, a, queue))
+	}
+	return out
+}
+
+// directRules are the nat rules for connections that would bypass the proxy: to a container's bridge
+// address or host port. Docker drops packets between networks too, but silently.
+func (r *Redirect) directRules(iso *Isolation) []string {
+	if iso == nil {
+		return nil
+	}
+	refuse := fmt.Sprintf("-j DNAT --to-destination %s:%d", r.cfg.Listener.Addr(), refusedPort)
+	refuseForwarded := "-p tcp -m addrtype ! --dst-type LOCAL " + refuse // a gateway is this host
+	projects := projectBridges(r.cfg.Bridge)
+	out := []string{fmt.Sprintf("-d %s -j RETURN", r.cfg.Block), fmt.Sprintf("! -i %s -j RETURN", allBridges(r.cfg.Bridge))}
+	for _, subnet := range iso.DefaultSubnets {
+		out = append(out, fmt.Sprintf("-i %s -d %s %s", projects, subnet, refuseForwarded))
+	}
+	for _, c := range iso.Callers {
+		if c.Bridge != "" {
+			out = append(out, fmt.Sprintf("! -i %s -d %s %s", c.Bridge, c.Subnet, refuseForwarded))
+		}
+	}
+	out = append(out, portRules("", iso.Open, "-j RETURN")...)
+	for _, c := range iso.Callers {
+		if c.All {
+			out = append(out, c.match()+" -j RETURN")
+		} else {
+			out = append(out, portRules(c.match()+" ", c.Allowed.Ports, "-j RETURN")...)
+		}
+	}
+	for _, node := range sameFamily(iso.Nodes, r.cfg.Block.Addr()) {
+		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp --dport %d:%d %s", projects, node, defaultPorts.First, defaultPorts.Last, refuse))
+		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.Isolated.Ports, refuse)...)
+	}
+	return out
+}
+
+// maxPortsPerRule is the limit of the multiport match.
+const maxPortsPerRule = 15
+
+func portRules(match string, ports []uint16, target string) (out []string) {
+	for chunk := range slices.Chunk(ports, maxPortsPerRule) {
+		list := make([]string, len(chunk))
+		for i, port := range chunk {
+			list[i] = strconv.Itoa(int(port))
+		}
+		out = append(out, fmt.Sprintf("%s-p tcp -m multiport --dports %s %s", match, strings.Join(list, ","), target))
+	}
+	return out
+}
+
+// secondAddressRules refuse the container ports on a further address that is translated to the
+// node's, as on AWS. The callers' nodes do not know that address.
+func (f *Firewall) secondAddressRules() (out []string) {
+	if f.cfg.Isolates == nil || !f.cfg.Isolates() {
+		return nil
+	}
+	match := fmt.Sprintf("-d %s ", f.cfg.Address)
+	translated := fmt.Sprintf("-m conntrack ! --ctorigdst %s --ctdir ORIGINAL", f.cfg.Address)
+	public := slices.DeleteFunc(slices.Concat(f.cfg.Open, f.cfg.Published()), func(port uint16) bool { return !f.cfg.Ports.contains(port) })
+	return append(portRules(match, public, translated+" -j RETURN"),
+		fmt.Sprintf("%s-p tcp --dport %d:%d %s -j REJECT --reject-with tcp-reset", match, f.cfg.Ports.First, f.cfg.Ports.Last, translated))
+}

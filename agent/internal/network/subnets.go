@@ -1,0 +1,84 @@
+package network
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+)
+
+const (
+	// subnetBits gives a project 253 addresses on each node.
+	subnetBits = 24
+	// siteBits is the size that the network around a node is assumed to have. The routes of a
+	// machine in a VPC show only its own subnet.
+	siteBits = 16
+	// Shorter routes are a default route, which VPN clients split in halves.
+	minRouteBits = 8
+)
+
+// defaultSubnetPools begin with the one part of 172.16.0.0/12 that Docker's pools leave out, because
+// applications are often configured to trust a proxy in that range.
+var defaultSubnetPools = []netip.Prefix{netip.MustParsePrefix("172.16.0.0/16"), netip.MustParsePrefix("10.216.0.0/14")}
+
+// ParseSubnetPools parses the value of --project-subnets. The empty text gives nil.
+func ParseSubnetPools(text string) (pools []netip.Prefix, err error) {
+	for field := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == ' ' }) {
+		p, err := netip.ParsePrefix(field)
+		if err != nil || !p.Addr().Is4() || p.Bits() < minRouteBits || p.Bits() > subnetBits {
+			return nil, fmt.Errorf("expected IPv4 ranges of /%d to /%d, separated by commas, such as 10.216.0.0/16", minRouteBits, subnetBits)
+		}
+		pools = append(pools, p.Masked())
+	}
+	return pools, nil
+}
+
+// freeSubnet returns a subnet that hides nothing that this machine can reach.
+func (pn *projectNetworks) freeSubnet(ctx context.Context) (netip.Prefix, error) {
+	networks, err := pn.cfg.Engine.Networks(ctx, nil)
+	if err != nil {
+		return netip.Prefix{}, err
+	}
+	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
+	if err != nil {
+		return netip.Prefix{}, fmt.Errorf("list the routes: %w", err)
+	}
+	var used []netip.Prefix
+	for _, network := range networks {
+		used = append(used, network.Subnet)
+	}
+	for _, route := range routes {
+		if p, err := netip.ParsePrefix(route.Dst.String()); err == nil && p.Bits() >= minRouteBits {
+			used = append(used, p)
+		}
+	}
+	pools, margin := pn.cfg.SubnetPools, subnetBits
+	if len(pools) == 0 {
+		pools, margin = defaultSubnetPools, siteBits
+	}
+	for _, node := range pn.Firewall.peerAddrs() {
+		site, _ := node.Prefix(margin)
+		used = append(used, site)
+	}
+	subnet, ok := firstFreeSubnet(pools, used)
+	if !ok {
+		return subnet, fmt.Errorf("no subnet of %s is free for the project's network: start orchd with another --project-subnets", pools)
+	}
+	return subnet, nil
+}
+
+func firstFreeSubnet(pools, used []netip.Prefix) (netip.Prefix, bool) {
+	for _, pool := range pools {
+		first := pool.Addr().As4()
+		for i := range 1 << (subnetBits - pool.Bits()) {
+			subnet := netip.PrefixFrom(netip.AddrFrom4([4]byte{first[0], first[1] + byte(i>>8), first[2] + byte(i)}), subnetBits)
+			if !slices.ContainsFunc(used, subnet.Overlaps) {
+				return subnet, true
+			}
+		}
+	}
+	return netip.Prefix{}, false
+}

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+func (a *app) projectCommand() *cobra.Command {
+	return parentCommand("project", "Manage projects (ls, create, set, isolate, rm)",
+		a.listProjectsCommand(), a.createProjectCommand(), a.setProjectCommand(), a.isolateProjectCommand(), a.removeProjectCommand())
+}
+
+func (a *app) listProjectsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List projects", Args: cobra.NoArgs, Example: "  orchctl project ls",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				list, err := c.Projects(ctx)
+				if err != nil {
+					return err
+				}
+				return a.Print(list, func(w io.Writer) { projectsTable(w, list) })
+			})
+		},
+	}
+}
+
+func projectsTable(w io.Writer, list []api.ProjectInfo) {
+	fmt.Fprintln(w, "PROJECT\tMODE\tSERVICES\tVOLUMES\tHOSTS\tPORTS")
+	for _, p := range list {
+		mode := "open"
+		if p.Isolated {
+			mode = "isolated"
+		}
+		if len(unmovedServices(p)) > 0 {
+			mode = "isolating"
+		}
+		if p.CallAll {
+			mode += ", calls all"
+		}
+		ports := make([]string, len(p.Ports))
+		for i, port := range p.Ports {
+			ports[i] = strconv.Itoa(port)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n", p.Name, mode, len(p.Services), len(p.Volumes),
+			orDash(strings.Join(p.Hosts, ",")), orDash(strings.Join(ports, ",")))
+	}
+	if len(list) == 0 {
+		fmt.Fprintln(w, "(no projects: create one with 'orchctl project create NAME')")
+	}
+}
+
+// projectFlags are the settings that create and set take.
+type projectFlags struct {
+	hosts, ports []string
+	callAll      bool
+}
+
+func (f *projectFlags) register(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&f.hosts, "host", nil, "Host that scoped users may serve, such as staging.example.com or *.example.com; may be repeated")
+	cmd.Flags().StringSliceVar(&f.ports, "port", nil, "Port that scoped users may publish; may be repeated")
+	cmd.Flags().BoolVar(&f.callAll, "call-all", false, "Let the project call the services of every project, for monitoring")
+}
+
+func (f *projectFlags) settings() (fsm.ProjectSettings, error) {
+	s := fsm.ProjectSettings{Hosts: []string{}, Ports: []int{}, CallAll: f.callAll}
+	for _, host := range f.hosts {
+		s.Hosts = append(s.Hosts, fsm.NormalHost(strings.TrimSpace(host)))
+	}
+	for _, text := range f.ports {
+		port, err := strconv.Atoi(strings.TrimSpace(text))
+		if err != nil {
+			return s, fmt.Errorf("--port %q: expected a number from 1 to 65535", text)
+		}
+		s.Ports = append(s.Ports, port)
+	}
+	slices.Sort(s.Hosts)
+	slices.Sort(s.Ports)
+	s.Hosts, s.Ports = slices.Compact(s.Hosts), slices.Compact(s.Ports)
+	return s, nil
+}
+
+func (a *app) createProjectCommand() *cobra.Command {
+	var flags projectFlags
+	cmd := &cobra.Command{
+		Use: "create NAME", Short: "Create an isolated project", Args: cobra.ExactArgs(1),
+		Long: `Create an isolated project. Its services and volumes are called PROJECT-NAME in the cluster. Its
+containers call only its own services and those that name it in shared_with, and other projects
+cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
+		Example: "  orchctl project create shop-staging --host staging.example.com",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			settings, err := flags.settings()
+			if err != nil {
+				return err
+			}
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				unchanged, err := runChange(ctx, c, "project-", "", func() error {
+					return c.CreateProject(ctx, api.NewProject{Name: args[0], ProjectSettings: settings})
+				})
+				if err != nil {
+					return err
+				}
+				return a.printState(unchanged, map[string]string{"created": args[0]},
+					"project %s exists and is isolated; deploy to it with 'orchctl apply -p %[1]s'", args[0])
+			})
+		},
+	}
+	flags.register(cmd)
+	return cmd
+}
+
+func (a *app) setProjectCommand() *cobra.Command {
+	var flags projectFlags
+	cmd := &cobra.Command{
+		Use: "set NAME", Short: "Change the settings of a project", Args: cobra.ExactArgs(1),
+		Long: `Change the settings of a project. Each flag replaces its whole list, and '' empties it. Services
+that are running keep their hosts and ports.`,
+		Example: "  orchctl project set shop-staging --host staging.example.com --port 5433\n  orchctl project set monitoring --call-all=false",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			settings, err := flags.settings()
+			if err != nil {
+				return err
+			}
+			var change api.ProjectChange
+			if cmd.Flags().Changed("host") {
+				change.Hosts = &settings.Hosts
+			}
+			if cmd.Flags().Changed("port") {
+				change.Ports = &settings.Ports
+			}
+			if cmd.Flags().Changed("call-all") {
+				change.CallAll = &settings.CallAll
+			}
+			if change == (api.ProjectChange{}) {
+				return fmt.Errorf("nothing to set for project %s: pass --host, --port or --call-all", args[0])
+			}
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				unchanged, err := runChange(ctx, c, "project-", "", func() error { return c.SetProject(ctx, args[0], change) })
+				if err != nil {
+					return err
+				}
+				return a.printState(unchanged, map[string]string{"set": args[0]}, "project %s has these settings", args[0])
+			})
+		},
+	}
+	flags.register(cmd)
+	return cmd
+}
+
+func (a *app) removeProjectCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a project that has no services or volumes", Args: cobra.ExactArgs(1),
+		Long: `Remove a project that has no services or volumes; see 'orchctl down'. The project is also dropped
+from shared_with and from the grants of users. A user who had no other project is revoked.`,
+		Example: "  orchctl down -p shop-staging --volumes\n  orchctl project rm shop-staging",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				if err := c.RemoveProject(ctx, args[0]); err != nil {
+					return err
+				}
+				return a.PrintResult(map[string]string{"removed": args[0]}, "project %s is removed", args[0])
+			})
+		},
+	}
+}
