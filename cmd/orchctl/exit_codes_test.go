@@ -52,6 +52,13 @@ var exitCases = map[string]exitCase{
 	"exec":     {args: "db -- true"},
 	"run":      {args: "db -- true"},
 
+	"project ls":      {},
+	"project create":  {args: "staging", repeats: true},
+	"project set":     {args: "staging --call-all", unknown: []string{"none --call-all"}, repeats: true, after: "project create staging"},
+	"project isolate": {args: "staging", unknown: []string{"none", "none --dry-run"}, repeats: true, after: "project create staging"},
+	"project rm":      {args: "staging", unknown: []string{"none"}},
+	"calls":           {},
+
 	"setup":            {args: "root@127.0.0.1 --addr ./none.sock", local: true},
 	"init":             {},
 	"status":           {},
