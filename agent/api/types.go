@@ -144,6 +144,8 @@ type Event struct {
 	Node    string    `json:"node"`
 	Reason  string    `json:"reason"`
 	By      string    `json:"by,omitempty"` // who requested it; empty for the cluster itself
+	// Project is the project that it concerns, or that its service had at the time.
+	Project string `json:"project,omitempty"`
 }
 
 // Report is the state that a node reports about itself to the leader.
@@ -278,6 +280,6 @@ func rolloutOf(s fsm.Service) *Rollout {
 func toEvent(v *fsm.State, e fsm.Event) Event {
 	return Event{
 		Index: e.Index, At: time.UnixMilli(e.At).UTC(), Kind: e.Kind, Service: e.Service, Number: e.Number, Node: e.Node,
-		Reason: displayEventReason(v, e), By: e.By,
+		Reason: displayEventReason(v, e), By: e.By, Project: e.Project,
 	}
 }
