@@ -31,7 +31,7 @@ func TestPostgresCommandRefuses(t *testing.T) {
 		{"no command", "", "", "Usage:"},
 		{"unknown flag", "start --replicas 5", "", "--replicas 5: expected --image IMAGE"},
 		{"no cluster", "start", "ls) exit 1 ;;", "cannot list the services"},
-		{"another db", "start", "ls) echo db ;; get) echo 'name: db' ;;", "the service db exists, but this command did not create it"},
+		{"another db", "start", `ls) echo '[{"name":"db"}]' ;; get) echo '{"name":"db"}' ;;`, "the service db exists, but this command did not create it"},
 		{"a dead node", "start", `nodes) echo '[{"status":"alive"},{"status":"dead"},{"status":"alive"}]' ;;`, "needs three nodes, but 2 are alive"},
 		{"a failed build", "start", alive, "docker failed"},
 		{"another image", "start --image postgres:17", alive, "cannot use the image postgres:17"},
@@ -40,7 +40,7 @@ func TestPostgresCommandRefuses(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			out, err := runWithPrograms(t, map[string]string{
-				"orchctl": "case $1 in " + c.orchctl + " apply) echo applied ;; esac",
+				"orchctl": `[ "$1:$2" = -p: ] || echo applied; case $3 in ` + c.orchctl + " apply) echo applied ;; esac",
 				"docker":  "echo docker failed >&2; exit 1",
 			}, "postgres/postgres", strings.Fields(c.args)...)
 			if err == nil || !strings.Contains(out, c.want) || strings.Contains(out, "applied") {
