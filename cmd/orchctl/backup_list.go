@@ -36,6 +36,7 @@ backup, verification or pruning has failed, or if one is overdue.`,
 				if err != nil {
 					return err
 				}
+				status.Volumes = slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool { return a.project.HidesVolume(v.Name) })
 				addStageErrors(status.Volumes, volumes)
 				if err := a.Print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
 					return err

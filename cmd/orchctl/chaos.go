@@ -64,6 +64,9 @@ node or container failed. Otherwise it is 1.`,
 			if err := opts.parseArgs(args); err != nil {
 				return err
 			}
+			if a.project.Strict && opts.service == "" && !slices.Equal(opts.faults, []api.Fault{api.LeaderKilled}) {
+				return fmt.Errorf("name a service of project %s with --service, or pass -p '' to let the cluster choose any", a.project.Name)
+			}
 			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error { return a.runChaos(cmd, c, opts) })
 		},
 	}

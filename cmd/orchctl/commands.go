@@ -31,7 +31,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Services", apply.Command(&a.Session), a.listServicesCommand(), a.serviceCommand(), service(a.getCommand()),
 		a.withCompletion(a.scaleCommand(), cli.ServiceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
 		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
-	addGroup("Projects", a.projectCommand(), a.callsCommand())
+	addGroup("Projects", a.projectCommand(), a.callsCommand(), a.downCommand())
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()))
 	addGroup("Cluster", a.setupCommand(), a.initCommand(),
 		a.statusCommand(), a.uiCommand(), service(a.statsCommand()), a.eventsCommand(), a.notifyCommand(), a.wireGuardCommand(),

@@ -20,6 +20,10 @@ import (
 
 // client chooses the node to connect to and the credentials to use.
 func (a *app) client(ctx context.Context) (*api.Client, error) {
+	if c := a.spare; c != nil || a.connectErr != nil {
+		a.spare = nil
+		return c, a.connectErr
+	}
 	if a.addr == "" {
 		a.addr = os.Getenv("ORCH_ADDR")
 	}

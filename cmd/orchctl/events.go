@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -23,10 +22,7 @@ func (a *app) eventsCommand() *cobra.Command {
 		Use: "events", Short: "Show the last 1,000 cluster events", Args: cobra.NoArgs, Example: "  orchctl events -f",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
-				out := a.Stdout
-				if a.Output == "table" {
-					out = &lineWriter{each: func(line []byte) error { return printEvent(a.Stdout, line) }}
-				}
+				out := &lineWriter{each: a.printEvent}
 				err := c.Events(cmd.Context(), follow, since, out)
 				if err == nil && follow && cmd.Context().Err() == nil {
 					return errors.New("the node has ended the stream, probably because orchd is stopping: run the command again")
@@ -40,11 +36,18 @@ func (a *app) eventsCommand() *cobra.Command {
 	return cmd
 }
 
-// printEvent formats a JSON event as a line of text.
-func printEvent(w io.Writer, line []byte) error {
+// printEvent prints a JSON event in the output format, unless it is outside the chosen project.
+func (a *app) printEvent(line []byte) error {
 	var e api.Event
 	if err := json.Unmarshal(line, &e); err != nil {
 		return fmt.Errorf("event %q: %w", line, err)
+	}
+	if a.project.HidesEvent(e) {
+		return nil
+	}
+	if a.Output == "json" {
+		_, err := fmt.Fprintf(a.Stdout, "%s\n", line)
+		return err
 	}
 	subject := e.Service
 	if e.Number > 0 {
@@ -55,6 +58,6 @@ func printEvent(w io.Writer, line []byte) error {
 		reason = strings.TrimLeft(reason+" (by "+e.By+")", " ")
 	}
 	text := fmt.Sprintf("%s  %-16s %-10s %-6s %s", e.At.Local().Format("15:04:05.000"), cli.DisplayName(e.Kind), subject, e.Node, reason)
-	_, err := fmt.Fprintln(w, strings.TrimRight(text, " "))
+	_, err := fmt.Fprintln(a.Stdout, strings.TrimRight(text, " "))
 	return err
 }

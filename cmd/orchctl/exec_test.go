@@ -54,8 +54,10 @@ func TestInterruptedExecDoesNotBlameTheNode(t *testing.T) {
 	serveActs(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
-	err := run(ctx, []string{"exec", "acts", "--", "psql"}, io.Discard, io.Discard)
-	if want := "interrupted before psql had finished"; err == nil || err.Error() != want {
-		t.Errorf("error = %v, want %q", err, want)
+	// Without -p '', the interrupt comes while the project is looked up.
+	for flag, want := range map[string]string{"--project=": "interrupted before psql had finished", "-y": "interrupted; nothing was done"} {
+		if err := run(ctx, []string{"exec", flag, "acts", "--", "psql"}, io.Discard, io.Discard); err == nil || err.Error() != want {
+			t.Errorf("error = %v, want %q", err, want)
+		}
 	}
 }

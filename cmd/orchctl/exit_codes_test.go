@@ -47,6 +47,7 @@ var exitCases = map[string]exitCase{
 	"stop":     {args: "web", unknown: []string{"none"}, repeats: true},
 	"start":    {args: "web --wait 0", unknown: []string{"none"}, repeats: true, after: "stop web"},
 	"delete":   {args: "db", unknown: []string{"none", "web none"}, repeats: true},
+	"down":     {args: "-p shop", unknown: []string{"", "-p none"}},
 	"ps":       {unknown: []string{"none"}},
 	"logs":     {args: "db", unknown: []string{"none", "none --previous", "db --number 9", "db --number 9 --previous"}},
 	"exec":     {args: "db -- true"},

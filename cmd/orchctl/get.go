@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -31,7 +32,7 @@ but another cluster needs the plain values.`,
 					if s.ClusterID == "" { // an empty output would pass for a cluster without services
 						return api.ErrNotMember
 					}
-					services = cli.ServiceNames(s)
+					services = slices.DeleteFunc(cli.ServiceNames(s), a.project.HidesService)
 				}
 				for i, name := range services {
 					spec, err := c.Spec(ctx, name, revision)

@@ -35,6 +35,7 @@ func (a *app) listJobsCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				jobs = slices.DeleteFunc(jobs, func(j api.JobInfo) bool { return a.project.HidesService(j.Service) })
 				return a.Print(jobs, func(w io.Writer) { jobTable(w, jobs) })
 			})
 		},

@@ -40,7 +40,13 @@ func (a *app) psCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				rows = slices.DeleteFunc(rows, func(r api.Row) bool { return a.project.HidesService(r.Service) })
 				images, _ := c.Images(ctx, false) // older nodes do not have this route
+				if a.project.Strict {
+					images = slices.DeleteFunc(images, func(i api.ImageInfo) bool {
+						return !slices.ContainsFunc(i.Services, func(revision string) bool { return a.project.HasService(strings.Fields(revision)[0]) })
+					})
+				}
 				return a.Print(rows, func(w io.Writer) {
 					cli.ContainerTable(w, rows)
 					printMissingImages(w, images)
@@ -98,6 +104,7 @@ func (a *app) listServicesCommand() *cobra.Command {
 					return fmt.Errorf("%w; create one with 'orchctl init', or join one with 'orchctl join ADDR'", api.ErrNotMember)
 				}
 				services := append([]api.ServiceStatus{}, s.Services...) // [] rather than null in JSON
+				services = slices.DeleteFunc(services, func(v api.ServiceStatus) bool { return a.project.HidesService(v.Name) })
 				return a.Print(services, func(w io.Writer) {
 					servicesTable(w, services)
 					if len(services) == 0 {

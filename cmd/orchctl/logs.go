@@ -10,9 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/logline"
@@ -23,15 +25,16 @@ func (a *app) logsCommand() *cobra.Command {
 	var previous bool
 	var since time.Duration
 	cmd := &cobra.Command{
-		Use: "logs SERVICE", Short: "Show a service's logs from all nodes", Args: cobra.ExactArgs(1),
-		Example: "  orchctl logs acts -f --number 2\n  orchctl logs acts --since 10m\n  orchctl logs acts --previous    # why did it die?",
+		Use: "logs [SERVICE…]", Short: "Show the logs of services or a project, from all nodes",
+		Example: "  orchctl logs acts -f --number 2\n  orchctl logs acts --since 10m\n  orchctl logs acts --previous    # why did it die?\n  orchctl logs -f -p shop-staging",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if service, number, ok := strings.Cut(args[0], "/"); ok {
-				if _, err := strconv.Atoi(number); err != nil {
-					number = "N"
+			for _, arg := range args {
+				if service, number, ok := strings.Cut(arg, "/"); ok {
+					if _, err := strconv.Atoi(number); err != nil {
+						number = "N"
+					}
+					return fmt.Errorf("invalid service name %q: for the logs of one container, run 'orchctl logs %s --number %s'", arg, service, number)
 				}
-				return fmt.Errorf("invalid service name %q: for the logs of one container, run 'orchctl logs %s --number %s'",
-					args[0], service, number)
 			}
 			if since < 0 {
 				return fmt.Errorf("--since %s: expected a positive duration, such as 10m", since)
@@ -39,25 +42,23 @@ func (a *app) logsCommand() *cobra.Command {
 			if previous && (q.Follow || since > 0) {
 				return errors.New("--previous shows exited containers and cannot be combined with -f or --since")
 			}
-			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
-				q.Service = args[0]
-				if previous {
+			stages, err := a.stagesOf(cmd, args, "")
+			if err != nil {
+				return err
+			}
+			if since > 0 {
+				q.Since = time.Now().Add(-since)
+			}
+			if q.Times = a.Output == "json" && !previous; q.Follow {
+				return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+					return a.followLogs(cmd.Context(), c, q, slices.Concat(stages...))
+				})
+			}
+			return a.forEachService(cmd, slices.Concat(stages...), func(_ context.Context, c *api.Client, name string) error {
+				if q.Service = name; previous {
 					return a.showCrashLogs(cmd.Context(), c, q)
 				}
-				if since > 0 {
-					q.Since = time.Now().Add(-since)
-				}
-				out := a.Stdout
-				if a.Output == "json" {
-					q.Times = true
-					enc := json.NewEncoder(a.Stdout)
-					enc.SetEscapeHTML(false)
-					out = &lineWriter{each: func(line []byte) error { return enc.Encode(logline.Parse(string(line))) }}
-				}
-				if q.Follow {
-					return c.Logs(cmd.Context(), q, out)
-				}
-				return copyCompleteLogs(cmd.Context(), c, q, out)
+				return copyCompleteLogs(cmd.Context(), c, q, &lineWriter{each: a.printLogLine})
 			})
 		},
 	}
@@ -67,6 +68,34 @@ func (a *app) logsCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&previous, "previous", false, "Show the last output and exit reason of crashed containers")
 	cmd.Flags().DurationVar(&since, "since", 0, "Only show logs newer than this duration, such as 10m")
 	return cmd
+}
+
+func (a *app) printLogLine(line []byte) error {
+	if a.Output == "json" {
+		enc := json.NewEncoder(a.Stdout)
+		enc.SetEscapeHTML(false)
+		return enc.Encode(logline.Parse(string(line)))
+	}
+	_, err := fmt.Fprintf(a.Stdout, "%s\n", line)
+	return err
+}
+
+// followLogs interleaves the lines of the services until all streams have ended, or one has failed.
+func (a *app) followLogs(ctx context.Context, c *api.Client, q api.LogQuery, services []string) error {
+	var mu sync.Mutex
+	streams, ctx := errgroup.WithContext(ctx)
+	for _, name := range services {
+		query := q
+		query.Service = name
+		streams.Go(func() error {
+			return c.Logs(ctx, query, &lineWriter{each: func(line []byte) error {
+				mu.Lock()
+				defer mu.Unlock()
+				return a.printLogLine(line)
+			}})
+		})
+	}
+	return streams.Wait()
 }
 
 // copyCompleteLogs copies logs to out, and returns an error if a container's log could not be read.

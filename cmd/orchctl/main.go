@@ -15,7 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
 )
 
 // version is set at build time (-ldflags -X).
@@ -55,6 +57,12 @@ type app struct {
 	addr         string
 	context      string
 	activeBundle *bundle // the context in use; nil when connected through a socket
+
+	// These are set by applyProjectRules.
+	project    selection.Project
+	chosenWith *api.Client // the client that has looked up the project
+	spare      *api.Client // that client, until the command takes it
+	connectErr error       // why the project is unknown; the command then gets no client
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -76,7 +84,10 @@ func (a *app) rootCommand() *cobra.Command {
 orchctl connects to the first of: --addr, $ORCH_ADDR, the context in --context or $ORCH_CONTEXT,
 /run/orchd/orchd.sock, run/node*/orchd.sock in the current directory (from 'make up'), a node
 started by 'orchctl dev up', and the current context (from 'orchctl login'). Connecting to a
-HOST:PORT address requires the certificate of a context.`,
+HOST:PORT address requires the certificate of a context.
+
+Services and volumes have the names of a project's file. The project is the first of: -p,
+$ORCH_PROJECT, a scoped user's only project, and the Compose file that apply would read here.`,
 		Version: buildVersion(), SilenceUsage: true, SilenceErrors: true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if a.Output == "yaml" && cmd.Name() == "get" {
@@ -99,5 +110,6 @@ HOST:PORT address requires the certificate of a context.`,
 	f.DurationVar(&a.Timeout, "timeout", 30*time.Second, "Timeout for each request, except streams")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	a.addCommands(root)
+	a.applyProjectRules(root)
 	return root
 }

@@ -12,6 +12,7 @@ func TestReasonsArePrintedWithoutEscapes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	socket := filepath.Join("run", "old.sock")
 	serveFixedResponses(t, socket, map[string]string{
+		"/v1/projects":               "[]",
 		"/v1/ps":                     `[{"service": "esc", "number": 1, "reason": ` + reason + `}]`,
 		"/v1/status":                 `{"cluster_id": "c", "leader": "n1", "impaired": [{"what": "job", "reason": ` + reason + `}]}`,
 		"/v1/events":                 `{"kind": "died", "reason": ` + reason + "}\n",

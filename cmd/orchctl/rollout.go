@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,27 +22,20 @@ func (a *app) rollbackCommand() *cobra.Command {
 	var wait time.Duration
 	var why string
 	cmd := &cobra.Command{
-		Use: "rollback SERVICE", Short: "Roll a service back to an earlier revision", Args: cobra.ExactArgs(1),
+		Use: "rollback SERVICE…", Short: "Roll services back to an earlier revision", Args: cobra.MinimumNArgs(1),
 		Long: `Roll a service back with a rolling update, to the revision in --to or else to the latest good
 revision that differs from the current one. A service whose volume has one writer is unavailable
 during the rollback. A service that runs once runs that revision again, unless no later one
-has finished.`,
-		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3",
+has finished.
+
+If one of several services cannot be rolled back, none is. The command names the project's other
+services that still run an image that it leaves.`,
+		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3\n  orchctl rollback web worker",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				r, err := c.RollBack(ctx, args[0], to, why)
-				if err != nil {
-					return err
-				}
-				if r.Warning != "" {
-					fmt.Fprintln(a.Stderr, "warning:", r.Warning)
-				}
-				err = a.PrintResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, historyAdvice(r.Service, wait))
-				if err != nil || wait == 0 {
-					return err
-				}
-				return await.Revisions(cmd.Context(), &a.Session, c, []*await.Rollout{{Service: r.Service, Revision: r.Left + 1}}, wait)
-			})
+			if len(args) > 1 && to != 0 {
+				return fmt.Errorf("--to %d takes one service, because each has its own revisions", to)
+			}
+			return a.rollBack(cmd, args, to, why, wait)
 		},
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "Revision to roll back to (default: the latest good one that differs)")
@@ -50,58 +44,94 @@ has finished.`,
 	return cmd
 }
 
+func (a *app) rollBack(cmd *cobra.Command, services []string, to uint64, why string, wait time.Duration) error {
+	if len(services) > 1 {
+		if err := a.forEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+			if _, err := c.PlanRollback(ctx, name, to); !errors.Is(err, api.ErrNoRoute) {
+				return err
+			}
+			return nil
+		}); err != nil {
+			return fmt.Errorf("nothing was done: %w", err)
+		}
+	}
+	var rollouts []*await.Rollout
+	err := a.forEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+		r, err := c.RollBack(ctx, name, to, why)
+		if err != nil {
+			return err
+		}
+		if r.Warning != "" {
+			fmt.Fprintln(a.Stderr, "warning:", r.Warning)
+		}
+		rollouts = append(rollouts, &await.Rollout{Service: r.Service, Revision: r.Left + 1})
+		err = a.PrintResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, historyAdvice(r.Service, wait))
+		switch image, others, lookupErr := servicesOnLeftImage(ctx, c, r, services); {
+		case len(others) > 0:
+			fmt.Fprintf(a.Stderr, "note: %s leaves the image %s, which its project still runs in %s; to roll that back too, run 'orchctl rollback %s'\n",
+				r.Service, image, strings.Join(others, ", "), strings.Join(others, " "))
+		case lookupErr != nil && !errors.Is(lookupErr, api.ErrNoRoute):
+			fmt.Fprintf(a.Stderr, "warning: could not check which other services run the image of %s: %v\n", r.Service, lookupErr)
+		}
+		return err
+	})
+	return errors.Join(err, a.waitForRollouts(cmd, rollouts, wait))
+}
+
+// servicesOnLeftImage returns the image that a rollback leaves, and the services of the same project
+// that run it, apart from those in except.
+func servicesOnLeftImage(ctx context.Context, c *api.Client, r api.RolledBack, except []string) (image string, others []string, err error) {
+	o, err := c.Overview(ctx)
+	project := o.Services[r.Service].Project
+	if err != nil || project == "" {
+		return "", nil, err
+	}
+	history, historyErr := c.History(ctx, r.Service)
+	images, err := c.Images(ctx, false)
+	if err = cmp.Or(historyErr, err); err != nil {
+		return "", nil, err
+	}
+	// Each build of a tag has its own key. An image that was never looked up only has its name.
+	identify := func(service string, revision uint64, name string) string {
+		if i := slices.IndexFunc(images, func(i api.ImageInfo) bool {
+			return slices.Contains(i.Services, fmt.Sprintf("%s %d", service, revision))
+		}); i >= 0 {
+			return images[i].Key
+		}
+		return name
+	}
+	names := map[uint64]string{}
+	for _, revision := range history {
+		names[revision.Revision] = revision.Image
+	}
+	left := identify(r.Service, r.Left, names[r.Left])
+	if left == identify(r.Service, r.To, names[r.To]) {
+		return "", nil, nil
+	}
+	for name, s := range o.Services {
+		if s.Project == project && !s.Removing && !slices.Contains(except, name) && identify(name, s.Revision, s.Image) == left {
+			others = append(others, name)
+		}
+	}
+	slices.Sort(others)
+	return names[r.Left], others, nil
+}
+
+func (a *app) waitForRollouts(cmd *cobra.Command, rollouts []*await.Rollout, wait time.Duration) error {
+	if wait == 0 || len(rollouts) == 0 {
+		return nil
+	}
+	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+		return await.Revisions(cmd.Context(), &a.Session, c, rollouts, wait)
+	})
+}
+
 // historyAdvice says where to find the result of a rollout, unless the command waits for it.
 func historyAdvice(service string, wait time.Duration) string {
 	if wait != 0 {
 		return ""
 	}
 	return fmt.Sprintf("; see the result with 'orchctl history %s'", service)
-}
-
-func (a *app) restartCommand() *cobra.Command {
-	var wait time.Duration
-	var why string
-	cmd := &cobra.Command{
-		Use: "restart SERVICE", Short: "Restart a service's containers with a rolling update", Args: cobra.ExactArgs(1),
-		Long: `Restart a service's containers with a rolling update. A service that runs once, or has
-completed, runs again.
-
-The service keeps its image, even if the tag now points to another. 'orchctl apply' deploys that one.`,
-		Example: "  orchctl restart acts\n  orchctl restart acts --wait 5m",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				r, err := c.RestartService(ctx, args[0], why)
-				if err != nil {
-					return err
-				}
-				if r.Note != "" {
-					fmt.Fprintln(a.Stderr, "note:", r.Note)
-				}
-				err = a.PrintResult(map[string]string{"restarted": args[0]},
-					"restarting the containers of %s one at a time%s", args[0], historyAdvice(args[0], wait))
-				if err != nil || wait == 0 {
-					return err
-				}
-				return a.waitForRestart(ctx, cmd, c, args[0], r.Revision, wait)
-			})
-		},
-	}
-	cmd.Flags().StringVar(&why, "why", "restart by hand", "Reason to record in the history")
-	await.AddFlag(cmd, &wait, 0, "all containers have been replaced")
-	return cmd
-}
-
-// waitForRestart waits for the revision that a restart has just created.
-func (a *app) waitForRestart(ctx context.Context, cmd *cobra.Command, c *api.Client, service string, revision uint64, limit time.Duration) error {
-	if revision == 0 { // an older node does not name it
-		list, err := c.History(ctx, service)
-		i := slices.IndexFunc(list, func(r api.RevisionInfo) bool { return r.From == 0 }) // it may have been rolled back already
-		if err != nil || i < 0 {
-			return errors.Join(fmt.Errorf("the result of the restart is unknown: see 'orchctl history %s'", service), err)
-		}
-		revision = list[i].Revision
-	}
-	return await.Revisions(cmd.Context(), &a.Session, c, []*await.Rollout{{Service: service, Revision: revision}}, limit)
 }
 
 func (a *app) historyCommand() *cobra.Command {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/docker/go-units"
@@ -73,6 +74,8 @@ func (a *app) fetchStats(cmd *cobra.Command, q api.StatsQuery) (s api.Stats, err
 		s, err = c.Stats(ctx, q)
 		return err
 	})
+	s.Services = slices.DeleteFunc(s.Services, func(v api.ServiceStats) bool { return a.project.HidesService(v.Name) })
+	s.Containers = slices.DeleteFunc(s.Containers, func(c api.ContainerStats) bool { return a.project.HidesService(c.Service) })
 	return s, err
 }
 

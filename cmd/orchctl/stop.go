@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,61 +17,104 @@ import (
 func (a *app) stopCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "stop SERVICE", Short: "Stop a service, keeping its spec and data", Args: cobra.ExactArgs(1),
+		Use: "stop [SERVICE…]", Short: "Stop services or a project, keeping specs and data",
 		Long: `Stop all containers of a service, keeping its spec and data. The service stays stopped
-until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.`,
-		Example: "  orchctl stop db\n  orchctl stop db --wait 0",
+until 'orchctl start', even after 'orchctl apply'. 'orchctl run' still works.
+
+Without SERVICE, the whole project is stopped, each service before those that it depends on.`,
+		Example: "  orchctl stop db\n  orchctl stop db --wait 0\n  orchctl stop -p shop-staging",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name := args[0]
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := runChange(ctx, c, "service-stopped", name, func() error { return c.StopService(ctx, name) })
-				if err != nil {
-					return err
-				}
-				if wait == 0 {
-					return a.printState(unchanged, map[string]string{"stopping": name}, "service %s is stopping or stopped; watch it with 'orchctl ps %[1]s'",
-						name)
-				}
-				if err := await.Stopped(cmd.Context(), &a.Session, c, name, wait); err != nil {
-					return fmt.Errorf("service %s has not stopped: %w", name, err)
-				}
-				return a.printState(unchanged, map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again",
-					name)
-			})
+			stages, err := a.stagesOf(cmd, args, "Stop")
+			if err != nil {
+				return err
+			}
+			slices.Reverse(stages)
+			return untilFailure(stages, "stopped", func(services []string) error { return a.stopServices(cmd, services, wait) })
 		},
 	}
 	await.AddFlag(cmd, &wait, 5*time.Minute, "all containers have stopped")
 	return cmd
 }
 
+// untilFailure calls f for each stage. After an error, it names the services that it has left alone.
+func untilFailure(stages [][]string, done string, f func(services []string) error) error {
+	for i, services := range stages {
+		if err := f(services); err != nil && i+1 < len(stages) {
+			return fmt.Errorf("%w\nnot %s: %s", err, done, strings.Join(slices.Concat(stages[i+1:]...), ", "))
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeServices requests a change of all services before it waits for any with finish, because they
+// may need each other without saying so. kind is that of runChange.
+func (a *app) changeServices(cmd *cobra.Command, services []string, kind string, change func(*api.Client, context.Context, string) error,
+	finish func(c *api.Client, name string, unchanged bool) error) error {
+	var requested []string
+	unchanged := map[string]bool{}
+	err := a.forEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) (err error) {
+		if unchanged[name], err = runChange(ctx, c, kind, name, func() error { return change(c, ctx, name) }); err == nil {
+			requested = append(requested, name)
+		}
+		return err
+	})
+	if len(requested) == 0 {
+		return err
+	}
+	return errors.Join(err, a.forEachService(cmd, requested, func(_ context.Context, c *api.Client, name string) error {
+		return finish(c, name, unchanged[name])
+	}))
+}
+
+func (a *app) stopServices(cmd *cobra.Command, services []string, wait time.Duration) error {
+	return a.changeServices(cmd, services, "service-stopped", (*api.Client).StopService, func(c *api.Client, name string, unchanged bool) error {
+		if wait == 0 {
+			return a.printState(unchanged, map[string]string{"stopping": name}, "service %s is stopping or stopped; watch it with 'orchctl ps %[1]s'", name)
+		}
+		if err := await.Stopped(cmd.Context(), &a.Session, c, name, wait); err != nil {
+			return fmt.Errorf("service %s has not stopped: %w", name, err)
+		}
+		return a.printState(unchanged, map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
+	})
+}
+
 func (a *app) startCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use: "start SERVICE", Short: "Start a stopped service", Args: cobra.ExactArgs(1),
-		Example: "  orchctl start db\n  orchctl start db --wait 20m",
+		Use: "start [SERVICE…]", Short: "Start stopped services or a project",
+		Long: `Start stopped services. Without SERVICE, the whole project is started, each service after those
+that it depends on. A service that has completed does not run again.`,
+		Example: "  orchctl start db\n  orchctl start db --wait 20m\n  orchctl start -p shop-staging",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			name := args[0]
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := runChange(ctx, c, "service-started", name, func() error { return c.StartService(ctx, name) })
-				if err != nil {
-					return err
+			stages, err := a.stagesOf(cmd, args, "")
+			for _, services := range stages { // after a failure, depends_on holds back those that need the service
+				if cmd.Context().Err() != nil {
+					return errors.Join(err, errors.New("interrupted before all services were started"))
 				}
-				if wait == 0 {
-					return a.printState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'",
-						name)
-				}
-				completed, err := await.Started(cmd.Context(), &a.Session, c, name, wait)
-				if err != nil {
-					return fmt.Errorf("service %s has no healthy container: %w", name, err)
-				}
-				result := "service %s is running"
-				if completed {
-					result = "service %s has completed; 'orchctl restart %[1]s' runs it again"
-				}
-				return a.printState(unchanged, map[string]string{"started": name}, result, name)
-			})
+				err = errors.Join(err, a.startServices(cmd, services, wait))
+			}
+			return err
 		},
 	}
 	await.AddFlag(cmd, &wait, 5*time.Minute, "one container has stayed healthy for "+await.StartSteady.String())
 	return cmd
+}
+
+func (a *app) startServices(cmd *cobra.Command, services []string, wait time.Duration) error {
+	return a.changeServices(cmd, services, "service-started", (*api.Client).StartService, func(c *api.Client, name string, unchanged bool) error {
+		if wait == 0 {
+			return a.printState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'", name)
+		}
+		completed, err := await.Started(cmd.Context(), &a.Session, c, name, wait)
+		if err != nil {
+			return fmt.Errorf("service %s has no healthy container: %w", name, err)
+		}
+		result := "service %s is running"
+		if completed {
+			result = "service %s has completed; 'orchctl restart %[1]s' runs it again"
+		}
+		return a.printState(unchanged, map[string]string{"started": name}, result, name)
+	})
 }

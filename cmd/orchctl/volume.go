@@ -46,6 +46,7 @@ newest backup, and VERIFIED shows when a verification last passed.`,
 				if err != nil {
 					return err
 				}
+				list = slices.DeleteFunc(list, func(v api.VolumeInfo) bool { return v.Project != a.project.Name && a.project.HidesVolume(v.Name) })
 				return a.Print(list, func(w io.Writer) { volumeTable(w, list) })
 			})
 		},

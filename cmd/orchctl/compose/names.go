@@ -25,6 +25,10 @@ func (cr *converter) serviceName(nameInFile string) string {
 	if name, given := extensionOf(cr.project.Services[nameInFile])["name"].(string); given {
 		return name
 	}
+	return defaultServiceName(nameInFile)
+}
+
+func defaultServiceName(nameInFile string) string {
 	name := notInServiceNameRE.ReplaceAllString(strings.ToLower(nameInFile), "-")
 	if name == "" || name[0] < 'a' {
 		name = "s-" + name

@@ -1,0 +1,157 @@
+package compose
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+	"gopkg.in/yaml.v3"
+)
+
+// Outline has the names that a Compose project defines, under all its profiles.
+type Outline struct {
+	File    string
+	Project string
+	// Services maps each service's name and aliases, in lower case, to the name of its spec.
+	Services map[string]string
+	// Volumes maps each volume's key, and its name in specs, to that name.
+	Volumes  map[string]string
+	External map[string]bool // by the name in specs
+	// Fault is set if the files could not be read. Project is then a guess, and names are missing.
+	Fault error
+}
+
+// projectKeyRE finds the project's name in a file that has a syntax error.
+var projectKeyRE = regexp.MustCompile(`(?m)^name:[ \t]*["']?([^\s"']+)`)
+
+// ReadOutline reads only the names from the given files, or else from those that FindFiles finds.
+// It returns the zero value if there is no Compose file.
+func ReadOutline(files []string, env map[string]string) Outline {
+	in := Input{Env: env}
+	var fault error
+	if len(files) == 0 {
+		if fault = in.FindFiles(); fault != nil && len(in.Files) == 0 { // a fault in .env says nothing about the files
+			files = findDefaultFiles()
+		}
+	}
+	for _, name := range files {
+		content, err := readTextFile(name)
+		in.Files, fault = append(in.Files, File{name, content}), cmp.Or(fault, err)
+	}
+	if len(in.Files) == 0 && !errors.Is(fault, ErrNoFile) && env["COMPOSE_FILE"] != "" {
+		in.Files = []File{{Name: env["COMPOSE_FILE"]}}
+	}
+	if isCompose, err := in.IsCompose(); len(in.Files) == 0 || !isCompose && err == nil && fault == nil {
+		return Outline{}
+	}
+	cr := &converter{file: in.Files[0].Name, input: in, faultyLines: map[int]bool{}}
+	captureWarnings(func() {
+		cr.variables, cr.errs = readVariables(in, filepath.Dir(cr.file))
+		cr.readSources()
+	})
+	o := Outline{File: cr.file, Services: map[string]string{}, Volumes: map[string]string{}, External: map[string]bool{}, Fault: fault}
+	if len(cr.errs) > 0 {
+		o.Fault = cr.reportErrors()
+	}
+	cr.outlineProject(&o)
+	cr.outlineServices(&o)
+	cr.outlineVolumes(&o)
+	return o
+}
+
+// nodesAt returns the value that each file gives to a path.
+func (cr *converter) nodesAt(at ...string) (nodes []*yaml.Node) {
+	if found, depth := cr.lines.find(at); depth == len(at) {
+		for _, c := range found {
+			nodes = append(nodes, resolveAlias(c.value))
+		}
+	}
+	return nodes
+}
+
+// textAt returns the interpolated value that the last file gives to a path, or "".
+func (cr *converter) textAt(at ...string) (text string) {
+	for _, n := range cr.nodesAt(at...) {
+		text = cr.variables.expand(n.Value)
+	}
+	return text
+}
+
+// keysAt returns the keys of the mappings at a path.
+func (cr *converter) keysAt(at ...string) (keys []string) {
+	for _, n := range cr.nodesAt(at...) {
+		for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+			keys = append(keys, n.Content[i].Value)
+		}
+	}
+	return keys
+}
+
+func (cr *converter) outlineProject(o *Outline) {
+	var name string
+	for _, s := range cr.lines.sources[:len(cr.input.Files)] { // an included file does not name the project
+		if m := projectKeyRE.FindSubmatch(s.content); m != nil && s.documents == nil {
+			name = string(m[1])
+		}
+		for _, document := range s.documents {
+			if n := cr.lines.child(document, "name"); n != nil {
+				name = n.Value
+			}
+		}
+	}
+	if name = cmp.Or(cr.variables.all["COMPOSE_PROJECT_NAME"], cr.variables.expand(name)); strings.Contains(name, "$") {
+		o.Fault = cmp.Or(o.Fault, fmt.Errorf("%s: the project's name %s needs a variable that is not set", cr.file, name))
+		return
+	}
+	dir, _ := filepath.Abs(filepath.Dir(cr.file))
+	o.Project = cmp.Or(loader.NormalizeProjectName(name), projectName(dir))
+}
+
+func (cr *converter) outlineServices(o *Outline) {
+	services, projects := cr.lines.serviceNames(), map[string]bool{}
+	specName := func(service string) string {
+		return cmp.Or(cr.textAt("services", service, "x-orch", "name"), defaultServiceName(service))
+	}
+	for _, service := range services {
+		aliases := []string{cr.textAt("services", service, "container_name"), cr.textAt("services", service, "hostname")}
+		for _, network := range cr.keysAt("services", service, "networks") {
+			for _, list := range cr.nodesAt("services", service, "networks", network, "aliases") {
+				for _, alias := range listItems(list) {
+					aliases = append(aliases, cr.variables.expand(alias.Value))
+				}
+			}
+		}
+		for _, alias := range aliases {
+			o.Services[strings.ToLower(alias)] = specName(service)
+		}
+		projects[cmp.Or(cr.textAt("services", service, "x-orch", "project"), o.Project)] = true
+	}
+	for _, service := range services { // these take precedence over aliases
+		o.Services[strings.ToLower(service)], o.Services[specName(service)] = specName(service), specName(service)
+	}
+	delete(o.Services, "")
+	for project := range projects {
+		if len(projects) == 1 {
+			o.Project = project
+		}
+	}
+}
+
+func (cr *converter) outlineVolumes(o *Outline) {
+	for _, key := range cr.keysAt("volumes") {
+		name := cmp.Or(cr.textAt("volumes", key, "name"), cr.textAt("volumes", key, "external", "name"), key)
+		if name == o.Project+"_"+key {
+			name = key
+		}
+		name = volumeName(name)
+		o.Volumes[key], o.Volumes[name] = name, name
+		// Any value but false counts, so that a missing variable keeps the volume.
+		if cr.nodesAt("volumes", key, "external") != nil && !strings.EqualFold(cr.textAt("volumes", key, "external"), "false") {
+			o.External[name] = true
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package selection
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// Target is what a name that the user typed means.
+type Target struct {
+	Name string // in the cluster
+	// Inside is set if the chosen project has decided the name.
+	Inside bool
+	// Warning is set if the user may have meant something else.
+	Warning string
+	// InCopy is set if the name leads to what looks like another copy of the chosen project.
+	InCopy bool
+}
+
+// Service returns the service that a name means.
+func (p Project) Service(name string) (Target, error) {
+	own := p.ownService(name)
+	owner, _ := p.find(func(other api.ProjectInfo) bool { return hasService(other, name) })
+	defined := p.File.Services[strings.ToLower(name)] != "" || p.File.Fault != nil
+	isAlias := slices.Contains(own.Aliases, strings.ToLower(name)) && p.File.Services[own.NameInFile] != ""
+	switch {
+	case own.Name != "" && (p.Strict || defined || isAlias || own.Name == name):
+		return p.inside(own.Name), nil
+	case p.Strict && owner.Name != "":
+		return Target{}, fmt.Errorf("service %s belongs to project %s, not to %s (%s): to use it, pass -p %[2]s", name, owner.Name, p.Name, p.Origin)
+	case p.Strict:
+		return Target{}, fmt.Errorf("%w: %q in project %s (%s); run 'orchctl ls -p %[3]s' to list its services", fsm.ErrNoSuchService, name, p.Name, p.Origin)
+	case defined || own.Name != "":
+		return p.outside("service", name, own.Name, owner)
+	}
+	return Target{Name: name}, nil
+}
+
+// ownService finds a service by its name in the file, else by its name in the cluster, else by an alias.
+func (p Project) ownService(name string) api.ProjectService {
+	name = strings.ToLower(name)
+	for _, matches := range []func(api.ProjectService) bool{
+		func(s api.ProjectService) bool { return s.NameInFile == name && !s.Removing },
+		func(s api.ProjectService) bool { return s.NameInFile == name || s.Name == name },
+		func(s api.ProjectService) bool { return slices.Contains(s.Aliases, name) },
+		func(s api.ProjectService) bool { return s.NameInFile == p.File.Services[name] },
+	} {
+		if i := slices.IndexFunc(p.Services, matches); i >= 0 {
+			return p.Services[i]
+		}
+	}
+	return api.ProjectService{}
+}
+
+// Volume returns the volume that a name means.
+func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target, error) {
+	inFile := cmp.Or(p.File.Volumes[name], strings.ReplaceAll(name, "_", "-"))
+	var own string
+	for _, v := range p.Volumes {
+		if v.NameInFile == inFile || own == "" && v.Name == name {
+			own = v.Name
+		}
+	}
+	owner, _ := p.find(func(other api.ProjectInfo) bool { return hasVolume(other, name) })
+	defined := p.File.Volumes[name] != "" || p.File.Fault != nil
+	switch {
+	case own != "" && (p.Strict || defined || own == name):
+		return p.inside(own), nil
+	case p.Strict:
+		return p.absentVolume(ctx, c, inFile)
+	case !p.File.External[inFile] && (own != "" || defined && (owner.Name != "" || p.Isolated)):
+		return p.outside("volume", name, own, owner)
+	}
+	return Target{Name: name}, nil
+}
+
+// absentVolume names a volume that the project does not have, which can still be imported or have backups.
+func (p Project) absentVolume(ctx context.Context, c *api.Client, name string) (Target, error) {
+	if p.Isolated && !strings.HasPrefix(name, fsm.SeparatedName(p.Name, "", 0)) {
+		name = fsm.SeparatedName(p.Name, name, 0)
+	}
+	if owner, taken := p.find(func(other api.ProjectInfo) bool { return hasVolume(other, name) }); taken {
+		return Target{}, fmt.Errorf("volume %s belongs to project %s, not to %s (%s): to use it, pass -p %[2]s", name, owner.Name, p.Name, p.Origin)
+	}
+	list, err := c.Volumes(ctx, false)
+	if slices.ContainsFunc(list, func(v api.VolumeInfo) bool { return v.Matches(name) && (!p.Isolated || len(v.Users) > 0) }) {
+		err = fmt.Errorf("volume %s does not belong to project %s (%s): to use it, pass -p ''", name, p.Name, p.Origin)
+	}
+	return p.inside(name), err
+}
+
+func (p Project) inside(name string) Target {
+	t := Target{Name: name, Inside: true}
+	if !p.Strict && p.File.Fault != nil {
+		t.Warning = fmt.Sprintf("%s; using %s of project %s", p.describeFault(), name, p.Name)
+	}
+	return t
+}
+
+func (p Project) describeFault() string {
+	first, _, _ := strings.Cut(p.File.Fault.Error(), "\n")
+	return fmt.Sprintf("cannot read the Compose file (%s)", first)
+}
+
+// outside handles a name that looks like one of the directory's project, but has its meaning in the
+// cluster. own is the project's service or volume of that name, if the file no longer defines it.
+func (p Project) outside(kind, name, own string, owner api.ProjectInfo) (Target, error) {
+	reason := fmt.Sprintf("project %s (%s) has no %s %s", p.Name, p.Origin, kind, name)
+	switch {
+	case own != "":
+		reason = fmt.Sprintf("%s does not define %s, which is called %s in project %s", p.File.File, name, own, p.Name)
+	case p.File.Fault != nil:
+		reason = p.describeFault()
+	case !p.Exists && owner.Name == "":
+		return Target{Name: name}, nil
+	}
+	meaning := fmt.Sprintf("the cluster's %s %s", kind, name)
+	if owner.Name != "" {
+		meaning = fmt.Sprintf("%s %s of project %s", kind, name, owner.Name)
+	}
+	if p.Isolated {
+		return Target{}, fmt.Errorf("%s, and project %s is isolated: if you mean %s, pass -p %s", reason, p.Name, meaning, cmp.Or(owner.Name, "''"))
+	}
+	inCopy := slices.ContainsFunc(owner.Services, func(s api.ProjectService) bool { return p.ownService(s.NameInFile).Name != "" })
+	return Target{Name: name, InCopy: inCopy, Warning: fmt.Sprintf("%s; using %s (choose the project with -p)", reason, meaning)}, nil
+}
+
+// Complete returns what to offer for a service or a volume, given the names in the cluster.
+func (p Project) Complete(inCluster []string, volumes bool) (names []string) {
+	if !p.Strict {
+		names = inCluster
+	}
+	for _, s := range p.Services {
+		if !volumes && (p.Strict || p.File.Services[s.NameInFile] != "") {
+			names = append(names, s.NameInFile)
+		}
+	}
+	for _, v := range p.Volumes {
+		if volumes && (p.Strict || p.File.Volumes[v.NameInFile] != "") {
+			names = append(names, v.NameInFile)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
