@@ -154,6 +154,9 @@ func (a *app) translateNames(cmd *cobra.Command, rule projectRule, args []string
 	}
 	if rule.whole && len(args) == 0 {
 		inside, err = true, cli.WithUsage(cmd, a.project.Require())
+		if err == nil && rule.changes {
+			err = a.project.ReadDependencies(ctx, a.chosenWith)
+		}
 	}
 	if err == nil && inside && rule.changes && !quiet {
 		fmt.Fprintf(a.Stderr, "project %s (%s)\n", a.project.Name, a.project.Origin)

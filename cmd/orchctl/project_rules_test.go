@@ -169,7 +169,7 @@ func TestFailedLookupOfProjectsStopsTheCommand(t *testing.T) {
 }
 
 func TestOlderNodeKnowsTheNamesOfTheFile(t *testing.T) {
-	serveTwoCopies(t, false)
+	c := serveTwoCopies(t, false)
 	reader := make(chan struct{})
 	interceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
 		select {
@@ -187,6 +187,10 @@ func TestOlderNodeKnowsTheNamesOfTheFile(t *testing.T) {
 	})
 	wantExecIn(t, "pg", "staging-db", "project staging .*")
 	wantExecIn(t, "cache", "cache", "warning: .*of project live.*")
+	mustRun(t, "stop", "-p", "staging")
+	if got := eventOrder(c, "service-stopped"); got != "staging-web staging-db" {
+		t.Errorf("stopped %s, want web before db", got)
+	}
 	close(reader)
 	wantOutput(t, "logs db", "staging-db/1")
 }
@@ -194,12 +198,8 @@ func TestOlderNodeKnowsTheNamesOfTheFile(t *testing.T) {
 func TestListsAreFilteredByAnExplicitProject(t *testing.T) {
 	serveTwoCopies(t, false)
 	ofLive := regexp.MustCompile(`(^|[^-\w])(cache|db-data)`)
-	for _, list := range []string{"ls", "ls -o json", "get", "events", "events -o json", "volume ls", "logs", "__complete logs ''"} {
-		command, rest, _ := strings.Cut(list, " ''")
-		if strings.HasPrefix(list, "__") {
-			rest = " ''"
-		}
-		out, _, err := runWithStreams(t, command+" -p staging"+rest)
+	for _, list := range []string{"ls", "ls -o json", "get", "events", "events -o json", "volume ls", "logs", "logs -f"} {
+		out, _, err := runWithStreams(t, list+" -p staging")
 		if out = strings.ReplaceAll(out, "db-data: staging", ""); err != nil || ofLive.MatchString(out) || !strings.Contains(out, "db") {
 			t.Errorf("%s -p staging: %v; want only that project:\n%s", list, err, out)
 		}

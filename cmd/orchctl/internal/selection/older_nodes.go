@@ -3,6 +3,7 @@ package selection
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -39,6 +40,18 @@ func projectsOfOlderNode(ctx context.Context, c *api.Client) (list []api.Project
 		}
 	}
 	return slices.DeleteFunc(list, func(p api.ProjectInfo) bool { return p.Name == "" }), err
+}
+
+// ReadDependencies completes what Stages needs, if the node is an older one.
+func (p *Project) ReadDependencies(ctx context.Context, c *api.Client) error {
+	for i := 0; p.olderNode && i < len(p.Services); i++ {
+		spec, err := c.Spec(ctx, p.Services[i].Name, 0)
+		if err != nil {
+			return fmt.Errorf("service %s: %w", p.Services[i].Name, err)
+		}
+		p.Services[i].DependsOn = slices.Collect(maps.Keys(spec.DependsOn))
+	}
+	return nil
 }
 
 func nameInFile(separated map[string]string, name string) string {

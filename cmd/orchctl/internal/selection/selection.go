@@ -30,7 +30,8 @@ type Project struct {
 	// File has the names of its Compose file, if that is at hand.
 	File compose.Outline
 
-	all []api.ProjectInfo
+	all       []api.ProjectInfo
+	olderNode bool
 }
 
 // Choose returns the project of --project or $ORCH_PROJECT, else a scoped user's only project, else
@@ -47,6 +48,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client, files []st
 	var err error
 	if p.all, err = c.Projects(ctx); errors.Is(err, api.ErrNoRoute) {
 		if err = nil; given || p.File.File != "" {
+			p.olderNode = true
 			p.all, err = projectsOfOlderNode(ctx, c)
 		}
 	}
