@@ -21,6 +21,7 @@ import (
 )
 
 const restoreHelp = `Restore the services in a snapshot: their specs and manually set replica counts.
+Their projects are restored first, with their isolation and settings.
 
 Containers start as for a new service, with new numbers and ports. The old cluster's nodes,
 users, turns, request counts and events are not restored. Services that are not in the snapshot
@@ -60,6 +61,10 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				if v, err = decryptSecrets(v, current.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
+				projects, err := planProjectRestore(v, current)
+				if err != nil {
+					return err
+				}
 				saved := withEffectiveScale(v)
 				v = withCurrentSettings(saved, current)
 				plan, err := restorePlan(ctx, c, v, current)
@@ -71,7 +76,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 					return err
 				}
 				volumes := planVolumeRestore(v, current, abandon)
-				if err := a.printRestorePlan(m, current.ClusterID, plan, volumes); err != nil {
+				if err := a.printRestorePlan(m, current.ClusterID, plan, projects, volumes); err != nil {
 					return err
 				}
 				a.warnOfBackupChanges(saved, v, current, plan)
@@ -85,6 +90,9 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				}
 				ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // restart the timeout after the prompt
 				defer cancel()
+				if err := projects.restore(ctx, c); err != nil {
+					return err
+				}
 				if err := volumes.registerExpected(ctx, c); err != nil {
 					return err
 				}
@@ -98,8 +106,9 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep, volumes volumeRestore) error {
+func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep, projects projectRestore, volumes volumeRestore) error {
 	if a.Output == "json" {
+		projects.describe(a.Stderr)
 		volumes.describe(a.Stderr)
 	}
 	return a.Print(plan, func(w io.Writer) {
@@ -112,6 +121,7 @@ func (a *app) printRestorePlan(m backup.Meta, cluster string, plan []restoreStep
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\n", p.Service, p.Do, p.Image)
 		}
+		projects.describe(w)
 		volumes.describe(w)
 	})
 }

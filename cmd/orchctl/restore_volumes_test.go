@@ -57,7 +57,7 @@ func TestRestoredStoppedServiceNeverRuns(t *testing.T) {
 	c := newVolumeCluster(t)
 	hook := func(command fsm.Command) error {
 		_, err := c.ProposeHere(t.Context(), command)
-		if sv, _ := c.View().Service("web"); !sv.Stopped {
+		if sv, exists := c.View().Service("web"); exists && !sv.Stopped {
 			t.Errorf("web may run after %T", command)
 		}
 		return err
