@@ -96,7 +96,10 @@ func (d *draft) recordProject(old, spec Spec) error {
 			p.Settings, p.Index = former.Settings, d.index
 		}
 		p.Upgraded = max(p.Upgraded, former.Upgraded)
-		if d.checkProjectEmpty(former.Name) == nil {
+		p.define(former.Names)
+		// Only 'project rm' removes a name from shared_with, so that no later project inherits it.
+		isShared := slices.ContainsFunc(d.Services, func(sv Service) bool { return slices.Contains(sv.Spec.SharedWith, former.Name) })
+		if d.checkProjectEmpty(former.Name) == nil && !isShared {
 			d.dropProjectRecord(former.Name)
 		}
 	}

@@ -117,7 +117,7 @@ func (s *State) ShadowedPorts() (out []ShadowedPort) {
 // checkPublishedPorts returns an error if spec publishes a port that it cannot have.
 func (s *State) checkPublishedPorts(spec Spec) error {
 	for _, p := range spec.publishedPorts() {
-		if err := s.checkPortClaim(spec.Name, p.Public); err != nil {
+		if err := s.checkPortClaim(spec, p.Public); err != nil {
 			return err
 		}
 	}
@@ -126,11 +126,11 @@ func (s *State) checkPublishedPorts(spec Spec) error {
 
 // checkPortClaim returns an error if a port belongs to another service or to the nodes. A service
 // keeps a port that it has, whatever has been configured since.
-func (s *State) checkPortClaim(service string, port int) error {
+func (s *State) checkPortClaim(spec Spec, port int) error {
 	switch owner := s.PortOwner(port); {
-	case owner != "" && owner != service:
-		return s.portTakenError(port, owner)
-	case owner == service || s.AtLevel() < ComposeLevel:
+	case owner != "" && owner != spec.Name:
+		return fmt.Errorf("%w%s", s.portTakenError(port, owner), s.copyHint(spec, owner, "${PORT} in place of the published port", "PORT"))
+	case owner == spec.Name || s.AtLevel() < ComposeLevel:
 		return nil
 	case port == httpsPort && s.ServesHTTPS():
 		return fmt.Errorf("%w: cannot publish port %d: the nodes serve HTTPS there, with the cluster's certificates; "+
@@ -196,7 +196,7 @@ func (s *State) checkRestoredPorts(old Service, spec Spec) error {
 // withoutTakenPorts returns the spec of a rollback without the ports that have been taken since. The
 // container port behind such a port stays published where it is now.
 func (s *State) withoutTakenPorts(current, target Spec) Spec {
-	taken := func(port int) bool { return port != 0 && s.checkPortClaim(target.Name, port) != nil }
+	taken := func(port int) bool { return port != 0 && s.checkPortClaim(target, port) != nil }
 	if taken(target.PublicPort) {
 		target.PublicPort = current.PublicPort
 	}

@@ -154,6 +154,7 @@ func (s *State) CheckRoutes(spec Spec) error {
 		if spec.Project != "" || sv.Spec.Project != "" {
 			hint += composeKeyHint
 		}
+		hint += s.copyHint(spec, owner, "x-orch: {hosts: [\"${HOST}\"]}", "HOST")
 		return fmt.Errorf("%w: route %s belongs to %s; %s", ErrRouteTaken, r, s.describeService(owner), hint)
 	}
 	return nil
@@ -161,6 +162,15 @@ func (s *State) CheckRoutes(spec Spec) error {
 
 // composeKeyHint follows advice that names keys of a spec.
 const composeKeyHint = " (in a Compose file, under x-orch)"
+
+// copyHint shows how two projects of one Compose file get different values of a setting.
+func (s *State) copyHint(spec Spec, owner, setting, variable string) string {
+	if sv, _ := s.Service(owner); !spec.Source.Compose || sv.Spec.Project == "" || sv.Spec.Project == spec.Project {
+		return ""
+	}
+	return fmt.Sprintf("\nIf project %s is a copy of that one, write %s, set %s in a file for each, and apply with '--env-file %[1]s.env'",
+		spec.Project, setting, variable)
+}
 
 // describeService names a service and its project in an error.
 func (s *State) describeService(name string) string {

@@ -261,8 +261,13 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
 }
 
 // pruneImages removes the pushed images that no revision uses. With dry=1 it only lists them.
+// With project, it keeps those that anybody else has pushed.
 func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
-	unused := slices.DeleteFunc(Images(s.view()), func(i ImageInfo) bool { return len(i.Services) > 0 })
+	v, project := s.view(), r.URL.Query().Get("project")
+	unused := slices.DeleteFunc(Images(v), func(i ImageInfo) bool {
+		kept, _ := v.Image(i.Key)
+		return len(i.Services) > 0 || project != "" && (len(kept.Pushed) > 0 || !slices.Equal(i.Projects, []string{project}))
+	})
 	if r.URL.Query().Get("dry") == "1" {
 		writeJSON(w, http.StatusOK, unused)
 		return
@@ -287,11 +292,20 @@ func (c *Client) Images(ctx context.Context, sizes bool) (list []ImageInfo, err 
 
 // PruneImages removes the images that no revision uses. With dry it only lists them.
 func (c *Client) PruneImages(ctx context.Context, dry bool) (list []ImageInfo, err error) {
-	path := "/v1/images/prune"
+	return c.PruneProjectImages(ctx, "", dry)
+}
+
+// PruneProjectImages is PruneImages for the images that only one project has pushed. A node without
+// the route of Projects ignores the project.
+func (c *Client) PruneProjectImages(ctx context.Context, project string, dry bool) (list []ImageInfo, err error) {
+	q := url.Values{}
 	if dry {
-		path += "?dry=1"
+		q.Set("dry", "1")
 	}
-	return list, c.call(ctx, http.MethodPost, path, nil, &list)
+	if project != "" {
+		q.Set("project", project)
+	}
+	return list, c.call(ctx, http.MethodPost, strings.TrimSuffix("/v1/images/prune?"+q.Encode(), "?"), nil, &list)
 }
 
 // OfferImage returns which parts of an image have to be uploaded.

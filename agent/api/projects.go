@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 
+	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -180,10 +181,20 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request) {
 	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {
 		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
 	}
-	if err == nil {
-		err = s.commitCommand(r.Context(), true, fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, By: s.callerName(r)})
+	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, By: s.callerName(r)}
+	if err == nil && !hasNames(s.view(), c) {
+		err = s.commitCommand(r.Context(), true, c)
 	}
 	reply(w, projectInfo(s.view(), name), err)
+}
+
+// hasNames reports whether a command would change nothing. Applying an unchanged file then writes
+// nothing to the log.
+func hasNames(v *fsm.State, c fsm.DefineNames) bool {
+	next, err := plan.Try(v, c)
+	before, exists := v.Project(c.Project)
+	after, _ := next.Project(c.Project)
+	return err == nil && exists && slices.Equal(before.Names, after.Names) && slices.Equal(before.OutsideNames, after.OutsideNames)
 }
 
 func (s *Server) removeProject(w http.ResponseWriter, r *http.Request) {

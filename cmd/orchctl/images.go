@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/selection"
 )
 
 func (a *app) imagesCommand() *cobra.Command {
@@ -21,10 +23,15 @@ func (a *app) imagesCommand() *cobra.Command {
 		Example: "  orchctl images\n  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				project, err := a.imageProject(ctx, c)
+				if err != nil {
+					return err
+				}
 				list, err := c.Images(ctx, true)
 				if err != nil {
 					return err
 				}
+				list = slices.DeleteFunc(list, func(i api.ImageInfo) bool { return project != "" && !slices.Contains(i.Projects, project) })
 				return a.Print(list, func(w io.Writer) { imagesTable(w, list) })
 			})
 		},
@@ -33,8 +40,26 @@ func (a *app) imagesCommand() *cobra.Command {
 	return cmd
 }
 
+// imageProject returns the project whose images a command is limited to, or "". As in other lists,
+// the directory does not count.
+func (a *app) imageProject(ctx context.Context, c *api.Client) (string, error) {
+	if name, _ := a.ExplicitProject(); name == "" {
+		return "", nil // the node limits a scoped user
+	}
+	if _, err := c.Projects(ctx); err != nil { // an older node would ignore the project
+		return "", err
+	}
+	project, err := selection.Choose(ctx, &a.Session, c, nil)
+	return project.Name, err
+}
+
 func imagesTable(w io.Writer, list []api.ImageInfo) {
-	fmt.Fprintln(w, "IMAGE\tKEY\tSIZE\tREVISIONS\tNODES")
+	hasProjects := slices.ContainsFunc(list, func(i api.ImageInfo) bool { return len(i.ProjectNames) > 0 })
+	fmt.Fprint(w, "IMAGE\tKEY\tSIZE\tREVISIONS\tNODES")
+	if hasProjects {
+		fmt.Fprint(w, "\tPUSHED FOR")
+	}
+	fmt.Fprintln(w)
 	for _, i := range list {
 		size := "-"
 		if i.Size > 0 {
@@ -54,7 +79,16 @@ func imagesTable(w io.Writer, list []api.ImageInfo) {
 		if revisions == "" {
 			revisions = "-"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", i.Name, digits[:min(12, len(digits))], size, revisions, strings.Join(nodes, ", "))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s", i.Name, digits[:min(12, len(digits))], size, revisions, strings.Join(nodes, ", "))
+		if hasProjects {
+			var projects []string
+			for _, n := range i.ProjectNames {
+				projects = append(projects, n.Project)
+			}
+			slices.Sort(projects)
+			fmt.Fprintf(w, "\t%s", cmp.Or(strings.Join(slices.Compact(projects), ", "), "-"))
+		}
+		fmt.Fprintln(w)
 	}
 }
 
@@ -66,7 +100,11 @@ func (a *app) imagesPruneCommand() *cobra.Command {
 		Use: "prune", Short: "Remove unused pushed images", Args: cobra.NoArgs, Example: "  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				list, err := c.PruneImages(ctx, dry)
+				project, err := a.imageProject(ctx, c)
+				if err != nil {
+					return err
+				}
+				list, err := c.PruneProjectImages(ctx, project, dry)
 				if err != nil {
 					return err
 				}

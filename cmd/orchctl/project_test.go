@@ -149,7 +149,7 @@ func TestAdoptKeepsNames(t *testing.T) {
 func TestClashAtAPrompt(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
 	user := openPseudoTerminal(t)
-	if _, err := user.WriteString("y\n\nseparate\n"); err != nil {
+	if _, err := user.WriteString("n\ny\nn\n\nn\nseparate\n"); err != nil {
 		t.Fatal(err)
 	}
 	wantRejectedWithoutChange(t, l, "apply -f shop.yaml --yes", "--separate or --adopt")

@@ -16,6 +16,7 @@ import (
 	"orch/cmd/orchctl/internal/await"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/internal/docker"
+	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
 
@@ -27,12 +28,25 @@ func (a *app) pushCommand() *cobra.Command {
 
 Only the layers that some node lacks are uploaded. They are compressed and sent once, and the
 nodes copy them from each other. An interrupted upload resumes where it stopped. The image is
-read from the Docker Engine selected by $DOCKER_HOST, $DOCKER_CONTEXT or 'docker context use'.`,
+read from the Docker Engine selected by $DOCKER_HOST, $DOCKER_CONTEXT or 'docker context use'.
+
+If the command's project is isolated, the name means this image only in that project. Otherwise
+it does so in the whole cluster.`,
 		Example: "  docker build -t shop:7 . && orchctl push shop:7\n  DOCKER_HOST=unix:///run/user/1000/docker.sock orchctl push shop:7",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
-				start := time.Now()
-				sent, err := docker.Push(cmd.Context(), &a.Session, c, args[0])
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				project, err := selection.Choose(ctx, &a.Session, c, nil)
+				if err != nil {
+					return err
+				}
+				start, as, pushed := time.Now(), fsm.ProjectImageName{Name: args[0]}, args[0]
+				if project.Isolated {
+					fmt.Fprintf(a.Stderr, "project %s (%s)\n", project.Name, project.Origin)
+					as.Project, pushed = project.Name, fmt.Sprintf("%s of project %s", args[0], project.Name)
+				} else if project.Strict {
+					fmt.Fprintf(a.Stderr, "project %s is open, so %s gets this image in the whole cluster\n", project.Name, args[0])
+				}
+				sent, err := docker.Push(cmd.Context(), &a.Session, c, args[0], as)
 				if err != nil {
 					return err
 				}
@@ -41,7 +55,7 @@ read from the Docker Engine selected by $DOCKER_HOST, $DOCKER_CONTEXT or 'docker
 					return err
 				}
 				return a.PrintResult(sent, "%s is on %s after %s; uploaded %s",
-					args[0], cli.Plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
+					pushed, cli.Plural(nodes, "node"), time.Since(start).Round(100*time.Millisecond), units.HumanSize(float64(sent.Sent)))
 			})
 		},
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"orch/fsm"
 )
@@ -22,6 +23,18 @@ func takeoverNote(v *fsm.State, spec fsm.Spec) string {
 		return fmt.Sprintf("this replaces service %s of project %s", spec.Name, owner)
 	}
 	return ""
+}
+
+// sharedWithNote names the entries of shared_with that are no project, and so may be misspelled.
+func sharedWithNote(v *fsm.State, spec fsm.Spec) string {
+	unknown := slices.DeleteFunc(slices.Clone(spec.SharedWith), func(name string) bool {
+		_, exists := v.Project(name)
+		return exists || name == spec.Project
+	})
+	if len(unknown) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("shared_with: there is no project %s, and one that gets that name later may call this service", strings.Join(unknown, " or "))
 }
 
 // otherOwner returns the project that a spec would take its service from, or "".

@@ -31,6 +31,8 @@ type Plan struct {
 	Volumes []PlanVolume `json:"volumes,omitempty"`
 	// BackupLosses say which backups end or are deleted, also of volumes that the spec no longer has.
 	BackupLosses []string `json:"backup_losses,omitempty"`
+	// SharedUses are the hosts and volumes of other projects that the service begins to use.
+	SharedUses []fsm.SharedUse `json:"shared_uses,omitempty"`
 	// ImageVolumes are the image's VOLUMEs that the spec does not store, and in which the service
 	// has no data yet. It is nil if the image's VOLUMEs are unknown.
 	ImageVolumes []string `json:"image_volumes,omitzero"`
@@ -80,6 +82,9 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	p.Memory = memoryWarning(v, after, spec)
 	p.PortMoves, p.StaleAliases = planPortMoves(v, after, spec), planStaleAliases(v, spec)
 	p.AccessWarnings = bypassWarnings(spec)
+	if v.AtLevel() >= fsm.ProjectLevel {
+		p.SharedUses = v.SharedUses(spec)
+	}
 	if !exists {
 		p.Revision = 1
 		for n := 1; n <= spec.Scale.Min; n++ {
@@ -163,7 +168,7 @@ func planRuns(sv fsm.Service, spec fsm.Spec, renew bool, rows []PlanRow) []PlanR
 // Notes returns the Note of a plan for spec. imageNote is what resolving the image has found.
 func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNote string) string {
 	notes := slices.Concat(sharedVolumeWarnings(v, spec), droppedVolumeNotes(v, spec),
-		[]string{maxErrorsNote(spec, p), failedRevisionNote(v, p), takeoverNote(v, spec), imageNote})
+		[]string{maxErrorsNote(spec, p), failedRevisionNote(v, p), takeoverNote(v, spec), sharedWithNote(v, spec), imageNote})
 	return strings.Join(slices.DeleteFunc(notes, func(s string) bool { return s == "" }), "; ")
 }
 

@@ -44,6 +44,11 @@ func (cr *converter) upgraded() bool {
 	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.ComposeLevel
 }
 
+// hasProjects reports whether the cluster can isolate projects.
+func (cr *converter) hasProjects() bool {
+	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.ProjectLevel
+}
+
 // runningSpec returns the current spec of the service that has this name in the file.
 func (cr *converter) runningSpec(nameInFile string) (fsm.Spec, bool) {
 	spec, ok := cr.cluster.Running[cr.serviceName(nameInFile)]

@@ -29,6 +29,8 @@ type Project struct {
 	// Skipped names the services that are in the file but not in Specs, because their profiles are
 	// not active or they have no replicas.
 	Skipped []string
+	// SkippedNames has the names and aliases that the file gives those services, by project.
+	SkippedNames map[string][]string
 	// Chosen describes how each service is exposed, in the order of Specs.
 	Chosen []string
 	// UnaskedPort80 is the new service that gets port 80 although the file does not ask for it, if any.
@@ -142,10 +144,10 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Sp
 	}
 	r.setCluster(readCluster)
 	loadErrors := len(r.errs)
-	skipped := r.skippedServices()
+	skipped, skippedNames := r.skippedServices()
 	r.omitServicesWithoutReplicas()
 	r.dropPortsOfRunOnce()
-	out := Project{Name: r.project.Name, Skipped: skipped, OwnVolumes: r.readVolumes()}
+	out := Project{Name: r.project.Name, Skipped: skipped, SkippedNames: skippedNames, OwnVolumes: r.readVolumes()}
 	out.ExternalVolumes = r.externalVolumes()
 	r.planNetworking()
 	for _, s := range r.servicesInOrder() {
@@ -222,16 +224,22 @@ func (cr *converter) servicesInOrder() (out []types.ServiceConfig) {
 	return out
 }
 
-// skippedServices returns the spec names of the services of which Compose starts no container.
-func (cr *converter) skippedServices() (names []string) {
-	for name, s := range cr.project.AllServices() {
+// skippedServices returns the spec names of the services of which Compose starts no container, and
+// all their host names by project.
+func (cr *converter) skippedServices() (names []string, hostNames map[string][]string) {
+	hostNames = map[string][]string{}
+	all := cr.project.AllServices()
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		s := all[name]
 		if _, active := cr.project.Services[name]; !active || s.GetScale() == 0 {
 			given, _ := extensionOf(s)["name"].(string)
-			names = append(names, cmp.Or(given, cr.serviceName(name)))
+			project, _ := extensionOf(s)["project"].(string)
+			name, project = cmp.Or(given, cr.serviceName(name)), cmp.Or(project, cr.project.Name)
+			names, hostNames[project] = append(names, name), append(hostNames[project], declaredNames(s, name)...)
 		}
 	}
 	slices.Sort(names)
-	return names
+	return names, hostNames
 }
 
 // checkProjectKeys notes the top-level settings that are ignored.

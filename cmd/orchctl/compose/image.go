@@ -58,3 +58,9 @@ func builtImageName(project, service string) string {
 	simple := notAlphanumericRE.ReplaceAllString(strings.ToLower(name), "-")
 	return strings.TrimLeft(fmt.Sprintf("%.*s-%.4x", maxBuiltImageName-len("-12345678"), simple, sha256.Sum256([]byte(name))), "-")
 }
+
+// ProjectImageName returns the name that an isolated project's build of an image has on the machine
+// that builds it.
+func ProjectImageName(project, image string) string {
+	return "orch-build/" + builtImageName(project, "/"+image) // the slash makes the name end with a hash
+}

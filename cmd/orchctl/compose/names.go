@@ -115,6 +115,28 @@ func (cr *converter) collectNames(n *serviceNetwork, claim func(name string, c n
 	}
 }
 
+// declaredNames returns the valid host names that a service's own settings give it.
+func declaredNames(s types.ServiceConfig, specName string) []string {
+	names := []string{specName, s.Name, s.ContainerName, s.Hostname}
+	if s.Hostname != "" && s.DomainName != "" {
+		names = append(names, s.Hostname+"."+s.DomainName)
+	}
+	for _, settings := range s.Networks {
+		if settings != nil {
+			names = append(names, settings.Aliases...)
+		}
+	}
+	aliases, _ := extensionOf(s)["aliases"].([]any)
+	for _, alias := range aliases {
+		names = append(names, fmt.Sprint(alias))
+	}
+	for i := range names {
+		names[i] = strings.ToLower(names[i])
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !validSpec(fsm.Spec{Aliases: []string{name}}) })
+}
+
 // maxCheckedReplicas limits the search for the container names that Compose generates.
 const maxCheckedReplicas = 16
 

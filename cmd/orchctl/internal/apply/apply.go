@@ -14,7 +14,20 @@ import (
 
 // apply uploads the local files and data, and then carries out the plans until one fails.
 func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports []compose.LocalDirectory) error {
-	err := uploadBundles(a.cmd.Context(), a.client, file.binds.Bundles, specs)
+	var err error
+	if len(a.projects.toIsolate) > 0 {
+		if err = a.createProjects(); err == nil {
+			_, err = a.planSpecs(specs) // so far, the cluster has checked them as those of an open project
+		}
+	}
+	// While services move into a project, their names must still lead to the former one.
+	adopts := len(a.projects.adoptedFrom) > 0
+	if err == nil && !adopts {
+		err = a.defineNames(file, specs)
+	}
+	if err == nil {
+		err = uploadBundles(a.cmd.Context(), a.client, file.binds.Bundles, specs)
+	}
 	if err == nil {
 		err = a.importDirectories(imports, specs)
 	}
@@ -22,6 +35,9 @@ func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports
 		if err == nil && !plans[i].Idle() {
 			err = a.applyPlan(specs, plans, i)
 		}
+	}
+	if err == nil && adopts {
+		err = a.defineNames(file, specs)
 	}
 	return errors.Join(err, a.startLateServices(plans))
 }

@@ -90,7 +90,7 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 func (a *applier) canPull(spec fsm.Spec, o api.ApplyOptions) bool {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	if d, local, err := docker.OpenImage(ctx, spec.Image); err == nil {
+	if d, local, err := docker.OpenImage(ctx, a.localImage(spec)); err == nil {
 		defer d.Close()
 		// The containerd image store does not tell built images from pulled ones.
 		if spec.Pull != fsm.PullAlways && !d.UsesContainerdStore() {
@@ -128,19 +128,22 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 	if a.Output == "json" {
 		progress = a.Stderr
 	}
-	for _, b := range mergeEqualBuilds(builds) {
-		fmt.Fprintf(progress, "building image %s\n", b.Image)
+	merged := mergeEqualBuilds(builds)
+	for i := range merged {
+		fmt.Fprintf(progress, "building image %s\n", merged[i].Image)
+		b := a.withLocalNames(merged, i, specs)
 		if err := builder.Build(ctx, b, a.source.input.Build || !docker.HasImage(ctx, b.Image), progress, a.Stderr); err != nil {
 			return fmt.Errorf("%s: %w; nothing was changed in the cluster", b.At, err)
 		}
 	}
 	pushed := map[string]bool{}
 	for _, spec := range specs {
-		if pushed[spec.Image] || !builds.makes(spec.Image) {
+		local := a.localImage(spec)
+		if pushed[local] || !builds.makes(spec.Image) {
 			continue
 		}
-		pushed[spec.Image] = true
-		result, err := docker.Push(ctx, a.Session, a.client, spec.Image)
+		pushed[local] = true
+		result, err := a.push(local, spec)
 		if err != nil {
 			return fmt.Errorf("push %s: %w", spec.Image, err)
 		}
@@ -184,7 +187,7 @@ func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error
 		if err := a.Confirm(a.cmd, a.yes, fmt.Sprintf("Image %s is not in the cluster, but the local Docker Engine has it. Push it?", specs[i].Image)); err != nil {
 			return nil, err
 		}
-		if _, err := docker.Push(a.cmd.Context(), a.Session, a.client, specs[i].Image); err != nil {
+		if _, err := a.push(specs[i].Image, specs[i]); err != nil {
 			return nil, fmt.Errorf("push %s: %w", specs[i].Image, err)
 		}
 		uploaded = true

@@ -12,7 +12,7 @@ import (
 // are warnings, and may be why an edit of the file changes nothing.
 var explanatoryNote = regexp.MustCompile(`its files are copied as they are now|each container gets its own copy|read-only in the container|` +
 	`becomes a volume because|sent as read-only files|the volume starts empty unless|is restarted without limit|restarted only after a failure|` +
-	`networks do not isolate|'orchctl logs' shows container output|the nodes terminate TLS|the registry is only checked`)
+	`networks do not isolate|an external network connects no projects|'orchctl logs' shows container output|the nodes terminate TLS|the registry is only checked`)
 
 // composeReport says how a Compose file was converted.
 type composeReport struct {

@@ -6,11 +6,13 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
-// confirm shows the plans, and asks for confirmation if a running service changes. As JSON, the plans
-// are printed only with their outcome.
+// confirm shows the plans, and asks for confirmation if a running service changes. In a terminal,
+// it also asks before anything is shared with another project. As JSON, the plans are printed only
+// with their outcome.
 func (a *applier) confirm(plans []Result) error {
 	if a.Output != "json" {
 		if err := a.printPlans(plans); err != nil {
@@ -20,9 +22,13 @@ func (a *applier) confirm(plans []Result) error {
 			for _, loss := range p.BackupLosses {
 				fmt.Fprintln(a.Stdout, "warning:", loss)
 			}
+			for _, use := range p.SharedUses {
+				fmt.Fprintf(a.Stdout, "warning: service %s shares with another project: %s\n", p.Service, use)
+			}
 		}
 	}
-	return a.Confirm(a.cmd, a.dry || a.yes || !changesRunningService(plans), "Apply these changes?")
+	shares := !a.share && cli.StdinIsTerminal(a.cmd) && slices.ContainsFunc(plans, func(p Result) bool { return len(p.SharedUses) > 0 })
+	return a.Confirm(a.cmd, a.dry || a.yes || !changesRunningService(plans) && !shares, "Apply these changes?")
 }
 
 // changesRunningService reports whether any plan changes an existing service.

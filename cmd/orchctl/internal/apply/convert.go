@@ -19,6 +19,8 @@ type specFile struct {
 	specs []fsm.Spec
 	// skipped names the services that a Compose file has but does not start.
 	skipped []string
+	// skippedNames has their names and aliases, by project.
+	skippedNames map[string][]string
 	// Only a Compose file says which volumes belong to its project, or has volumes without a name.
 	ownVolumes      []string
 	externalVolumes []string
@@ -39,6 +41,10 @@ func (f specFile) ownsVolume(name string) bool {
 		slices.ContainsFunc(f.anonymous, func(a compose.AnonymousVolume) bool { return a.Volume.Name == name })
 }
 
+// mayAddProject reports whether a spec may give its project to a running service that has none.
+// With -p, the spec is a copy of that service.
+func (f specFile) mayAddProject(spec fsm.Spec) bool { return !spec.Source.Compose && !f.projectGiven }
+
 // convert returns what the files contain, and their specs with the names that they have in the cluster,
 // dependencies first. It connects only after it has found the files free of faults.
 func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, err error) {
@@ -46,6 +52,9 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 		return file, nil, err
 	}
 	if a.client, err = a.Connect(a.cmd.Context()); err != nil {
+		return file, nil, err
+	}
+	if err = a.offerIsolation(file); err != nil {
 		return file, nil, err
 	}
 	convertAgain := func() {
@@ -84,7 +93,9 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 	var clusterErr error
 	parsed, err := a.parseSpecFiles(in, func(services []fsm.Spec) (cluster compose.Cluster) {
 		clusterErr = a.WithClient(a.cmd, func(ctx context.Context, c *api.Client) (err error) {
-			cluster, err = readComposeCluster(ctx, c, services, a.clash.adopt)
+			if err = a.readProjects(ctx, c); err == nil && len(services) > 0 {
+				cluster, err = readComposeCluster(ctx, c, services, a.clash.adopt)
+			}
 			return err
 		})
 		return cluster
@@ -124,11 +135,16 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 
 // parseSpecFiles parses native spec files, or merges Compose files. For Compose files it prints to
 // stderr how each service is exposed and which settings are ignored, unless all of them are running.
+// A scoped user's project is only known after readCluster, so the files are then parsed again.
 func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) compose.Cluster) (specFile, error) {
 	if isCompose, err := in.IsCompose(); err != nil {
 		return specFile{}, err
 	} else if !isCompose {
-		return parseNativeFiles(in.Files, in.ProjectName)
+		if file, err := parseNativeFiles(in.Files, in.ProjectName); err != nil {
+			return file, err
+		}
+		readCluster(nil)
+		return parseNativeFiles(in.Files, cmp.Or(a.scopedProject(), in.ProjectName))
 	}
 	running := 0
 	p, err := compose.ReadFiles(a.cmd.Context(), in, func(specs []fsm.Spec) compose.Cluster {
@@ -136,6 +152,10 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		running = len(cluster.Running)
 		return cluster
 	})
+	if project := a.scopedProject(); project != "" && project != in.ProjectName {
+		in.ProjectName = project
+		return a.parseSpecFiles(in, readCluster)
+	}
 	if override := in.UnreadOverrideFile(); override != "" {
 		fmt.Fprintf(a.Stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
 	}
@@ -150,7 +170,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		p.Specs[i].Project = cmp.Or(p.Specs[i].Project, p.Name)
 	}
 	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
-		externalVolumes: p.ExternalVolumes, unaskedPort80: p.UnaskedPort80}, nil
+		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80}, nil
 }
 
 // parseNativeFiles returns the services of all files, or the faults of all files. Unless project is

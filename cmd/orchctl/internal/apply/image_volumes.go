@@ -43,7 +43,7 @@ func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error
 	}
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	if iv.owners, err = readOwners(ctx, a.client); err != nil || iv.owners.Level < fsm.ComposeLevel {
+	if iv.owners, err = a.readOwners(ctx); err != nil || iv.owners.Level < fsm.ComposeLevel {
 		return iv, err
 	}
 	for i, spec := range specs {
@@ -165,6 +165,7 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 			return "", r.adoptErr
 		}
 		fmt.Fprintf(a.Stderr, "adopting volume %s from %s\n", clash.nameInCluster, clash.ownerText())
+		a.projects.adoptedFrom = append(a.projects.adoptedFrom, clash.owners...)
 		return clash.nameInCluster, nil
 	}
 	return name, nil

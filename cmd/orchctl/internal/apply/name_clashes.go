@@ -29,7 +29,7 @@ func (f *clashFlags) register(cmd *cobra.Command) {
 func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	owners, err := readOwners(ctx, a.client)
+	owners, err := a.readOwners(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +64,23 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 	for _, line := range slices.Concat(named.notes, describeNames(file, named, owners, a.clash.adopt)) {
 		fmt.Fprintln(a.Stderr, line)
 	}
-	a.ownVolumes = named.own
+	a.ownVolumes, a.projects.adoptedFrom = named.own, named.formerOwners(owners, a.clash.adopt)
 	return named.specs, nil
+}
+
+// formerOwners returns the projects that the specs take services or volumes from.
+func (n namedSpecs) formerOwners(owners api.Owners, adopt bool) (projects []string) {
+	for _, spec := range n.specs {
+		if owner, exists := owners.Services[spec.Name]; exists && owner != spec.Project {
+			projects = append(projects, owner)
+		}
+	}
+	for _, c := range n.clashes {
+		if adopt {
+			projects = append(projects, c.owners...)
+		}
+	}
+	return projects
 }
 
 // options returns what the plan and the apply of the i-th spec have in common. With them, the cluster

@@ -29,6 +29,9 @@ type Result struct {
 // returns the local directories to import.
 func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, draft draftPlans) ([]Result, []compose.LocalDirectory, error) {
 	plans, err := a.addImageVolumes(volumes, file, specs, draft.plans)
+	if err == nil {
+		err = a.checkSharedUses(specs, plans)
+	}
 	if err == nil && !a.dry && a.source.input.NoBuild {
 		err = checkUnbuiltImages(plans, specs, file.builds)
 	}

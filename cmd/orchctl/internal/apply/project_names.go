@@ -89,8 +89,8 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 		}
 	}
 	owners := r.ownersOf(kindService, name)
-	// A native spec file may add 'project:' to a service that had none. With -p, it is a copy.
-	addsProject := !spec.Source.Compose && !r.file.projectGiven && slices.Equal(owners, []string{""})
+	// A native spec file may add 'project:' to a service that had none.
+	addsProject := r.file.mayAddProject(spec) && slices.Equal(owners, []string{""})
 	reserved := spec.Source.Compose && name == nameInFile && hasValue(separated, name)
 	if !reserved && (len(owners) == 0 || slices.Contains(owners, spec.Project) || addsProject) {
 		return name

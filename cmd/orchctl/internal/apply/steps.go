@@ -23,6 +23,7 @@ type applier struct {
 	report composeReport
 	// ownVolumes are the volumes, by their names in the cluster, that no other project may have.
 	ownVolumes []string
+	projects   projectState
 }
 
 // run carries out the steps that docs/compose.md describes. Each is in the file of its name.

@@ -16,6 +16,7 @@ import (
 	"orch/agent/engine"
 	"orch/agent/images"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
 )
 
 // An interrupted push is attempted up to maxPushAttempts times, pushRetryDelay apart.
@@ -29,6 +30,8 @@ type PushResult struct {
 	Image string `json:"image"`
 	Key   string `json:"key"`
 	Sent  int64  `json:"sent"` // bytes of uncompressed layers
+	// Project is the isolated project that has the name, if any.
+	Project string `json:"project,omitempty"`
 }
 
 // OpenImage connects to the local Docker Engine and looks up an image in it.
@@ -58,15 +61,16 @@ func HasImage(ctx context.Context, name string) bool {
 	return err == nil
 }
 
-// Push uploads the parts of an image that the cluster lacks.
-func Push(ctx context.Context, session *cli.Session, c *api.Client, name string) (PushResult, error) {
-	d, image, err := OpenImage(ctx, name)
+// Push uploads the parts of an image that the cluster lacks. It gets a name in the whole cluster, or
+// in an isolated project.
+func Push(ctx context.Context, session *cli.Session, c *api.Client, local string, as fsm.ProjectImageName) (PushResult, error) {
+	d, image, err := OpenImage(ctx, local)
 	if err != nil {
 		return PushResult{}, err
 	}
 	defer d.Close()
-	o := api.ImageOffer{Name: name, Key: image.Fingerprint, Layers: image.Layers, Platform: image.Platform, Size: image.Size}
-	out := PushResult{Image: name, Key: o.Key}
+	o := api.ImageOffer{Name: as.Name, Project: as.Project, Key: image.Fingerprint, Layers: image.Layers, Platform: image.Platform, Size: image.Size}
+	out := PushResult{Image: as.Name, Project: as.Project, Key: o.Key}
 	for attempt := 1; ; attempt++ {
 		plan, err := c.OfferImage(ctx, o)
 		if err == nil && !plan.Has {

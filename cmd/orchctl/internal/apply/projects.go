@@ -1,0 +1,172 @@
+package apply
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
+)
+
+// projectState is what one apply knows about projects.
+type projectState struct {
+	list []api.ProjectInfo // those that the user can see; nil until they are read
+	// recorded is set if the cluster keeps records of projects.
+	recorded bool
+	// toIsolate are the new projects that the user wants isolated, until createProjects has run.
+	toIsolate []string
+	// adoptedFrom are the projects whose services or volumes the file takes over.
+	adoptedFrom []string
+}
+
+// readProjects reads the projects, unless that has been done. Older nodes have none.
+func (a *applier) readProjects(ctx context.Context, c *api.Client) error {
+	if a.projects.list != nil {
+		return nil
+	}
+	list, err := c.Projects(ctx)
+	if err != nil && !errors.Is(err, api.ErrNoRoute) {
+		return err
+	}
+	a.projects.list = append([]api.ProjectInfo{}, list...)
+	return nil
+}
+
+// scopedProject returns a scoped user's only project, which stands in for -p, or "".
+func (a *applier) scopedProject() string {
+	if _, given := a.ExplicitProject(); given || len(a.projects.list) != 1 || !a.projects.list[0].Scoped {
+		return ""
+	}
+	return a.projects.list[0].Name
+}
+
+func (a *applier) isIsolated(project string) bool {
+	return slices.Contains(a.projects.toIsolate, project) ||
+		slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project && p.Isolated })
+}
+
+// readOwners returns the owners of names as they will be after createProjects.
+func (a *applier) readOwners(ctx context.Context) (api.Owners, error) {
+	owners, err := readOwners(ctx, a.client)
+	for _, project := range a.projects.toIsolate {
+		if owners.Isolated == nil {
+			owners.Isolated = map[string][]string{}
+		}
+		owners.Isolated[project] = nil
+	}
+	return owners, err
+}
+
+func projectsOf(specs []fsm.Spec) (projects []string) {
+	for _, spec := range specs {
+		if spec.Project != "" && !slices.Contains(projects, spec.Project) {
+			projects = append(projects, spec.Project)
+		}
+	}
+	return projects
+}
+
+// offerIsolation asks whether to isolate each new project, if the cluster already has another.
+func (a *applier) offerIsolation(file specFile) error {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	owners, err := readOwners(ctx, a.client)
+	a.projects.recorded = owners.Level >= fsm.ProjectLevel
+	if others := a.projects.list; err != nil || !a.projects.recorded || a.clash.adopt || len(others) == 0 || others[0].Scoped {
+		return err
+	}
+	for _, project := range projectsOf(file.specs) {
+		// Isolating it would copy the services that only get a project, without their data.
+		isRunning := slices.ContainsFunc(file.specs, func(s fsm.Spec) bool {
+			owner, exists := owners.Services[s.Name]
+			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
+		})
+		switch {
+		case slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
+		case isRunning || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd):
+			fmt.Fprintf(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it: to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later\n", project)
+		default:
+			if err := a.promptForIsolation(project); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (a *applier) promptForIsolation(project string) error {
+	fmt.Fprintf(a.Stderr, `Project %s is new, and the cluster has other projects. An isolated project gets its own services and volumes,
+called %s, and neither calls other projects nor is called by them. If this is a renamed project, answer no.
+Isolate project %[1]s? [Y/n] `, project, fsm.SeparatedName(project, "NAME", 0))
+	line, err := bufio.NewReader(a.cmd.InOrStdin()).ReadString('\n')
+	switch answer := strings.ToLower(strings.TrimSpace(line)); {
+	case err != nil || !slices.Contains([]string{"", "y", "yes", "n", "no"}, answer):
+		return errors.New("nothing was done")
+	case !strings.HasPrefix(answer, "n"):
+		a.projects.toIsolate = append(a.projects.toIsolate, project)
+	}
+	return nil
+}
+
+// createProjects creates the projects that the user wants isolated. That is put off until the
+// confirmation, unless an image is pushed, which needs its project.
+func (a *applier) createProjects() error {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	for _, project := range a.projects.toIsolate {
+		if err := a.client.CreateProject(ctx, api.NewProject{Name: project}); err != nil {
+			return fmt.Errorf("create project %s: %w", project, err)
+		}
+		a.projects.list = append(a.projects.list, api.ProjectInfo{Name: project, Isolated: true})
+		fmt.Fprintf(a.Stderr, "created the isolated project %s\n", project)
+	}
+	a.projects.toIsolate = nil
+	return nil
+}
+
+// defineNames tells the cluster which names the file defines, so that none of them leads to another
+// project while its service does not run.
+func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
+	if !a.projects.recorded {
+		return nil
+	}
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	for _, project := range projectsOf(specs) {
+		names := slices.Clone(file.skippedNames[project])
+		for _, spec := range specs {
+			if spec.Project == project {
+				names = append(names, spec.OwnNames()...)
+			}
+		}
+		fits := min(len(names), fsm.MaxProjectNames) // a service that is applied defines its names anyway
+		p, err := a.client.DefineNames(ctx, project, api.ProjectNames{Names: names[:fits], Complete: a.prune && fits == len(names)})
+		if err != nil {
+			return fmt.Errorf("record the names of project %s: %w", project, err)
+		}
+		if len(p.OutsideNames) > 0 {
+			fmt.Fprintf(a.Stderr, "warning: in project %s, these names of its file still lead to another project, as they did before the upgrade: %s; 'orchctl project isolate %[1]s' ends that\n",
+				project, strings.Join(p.OutsideNames, ", "))
+		}
+	}
+	return nil
+}
+
+// checkSharedUses leaves out of the plans what is adopted rather than shared. It also applies the
+// rule of isolated projects to those that the cluster does not have yet.
+func (a *applier) checkSharedUses(specs []fsm.Spec, plans []Result) error {
+	for i, spec := range specs {
+		p := &plans[i]
+		p.SharedUses = slices.DeleteFunc(p.SharedUses, func(u fsm.SharedUse) bool { return slices.Contains(a.projects.adoptedFrom, u.Project) })
+		if len(p.SharedUses) > 0 && !a.share && slices.Contains(a.projects.toIsolate, spec.Project) {
+			return fmt.Errorf("service %s: %s, and isolated projects share nothing by accident: use another, or allow it with 'orchctl apply --share'",
+				spec.Name, p.SharedUses[0])
+		}
+	}
+	return nil
+}
