@@ -262,3 +262,17 @@ func TestSnapshotRestoresProjects(t *testing.T) {
 		t.Error("a second restore changed the cluster")
 	}
 }
+
+func TestImagesArePrunedByProject(t *testing.T) {
+	l := withBlog(t, fsm.NewestLevel)
+	isolate(t, l, "a", "b")
+	for key, project := range map[string]string{"1:aa": "a", "1:bb": "b", "1:cc": ""} {
+		if _, err := l.ProposeHere(t.Context(), fsm.KeepImage{Key: key, Name: "app:" + key[2:], Project: project}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantRejectedWithoutChange(t, l, "images prune -p c", "no such project")
+	if out := mustRun(t, "images", "prune", "-p", "a"); !strings.Contains(out, "app:aa") || len(l.View().Images) != 2 {
+		t.Errorf("images = %+v after\n%s, want all but a's", l.View().Images, out)
+	}
+}

@@ -29,7 +29,7 @@ func TestClusterImagesNeedNoRegistry(t *testing.T) {
 		"pushed":                    {v: pushed, want: fsm.Image{Fingerprint: "1:pushed"}, own: true},
 		"pushed, and built here":    {v: pushed, local: engine.Image{ID: "i2", Fingerprint: "1:f2"}, want: fsm.Image{Fingerprint: "1:pushed"}, own: true, note: "orchctl push shop:7"},
 	} {
-		got, note, own := (&Service{node: "n1"}).clusterImage(c.v, "shop:7", c.local)
+		got, note, own := (&Service{node: "n1"}).clusterImage(c.v, fsm.Spec{Image: "shop:7"}, c.local)
 		if got != c.want || own != c.own || !strings.Contains(note, c.note) || (note == "") != (c.note == "") {
 			t.Errorf("%s: %+v, %q, %v; want %+v", what, got, note, own, c)
 		}

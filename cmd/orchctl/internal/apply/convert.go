@@ -46,12 +46,9 @@ func (f specFile) ownsVolume(name string) bool {
 func (f specFile) mayAddProject(spec fsm.Spec) bool { return !spec.Source.Compose && !f.projectGiven }
 
 // convert returns what the files contain, and their specs with the names that they have in the cluster,
-// dependencies first. It connects only after it has found the files free of faults.
+// dependencies first.
 func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, err error) {
 	if file, err = a.parseForCluster(in); err != nil {
-		return file, nil, err
-	}
-	if a.client, err = a.Connect(a.cmd.Context()); err != nil {
 		return file, nil, err
 	}
 	if err = a.offerIsolation(file); err != nil {
@@ -87,17 +84,16 @@ func (a *applier) declinesPort80(file specFile) bool {
 		file.unaskedPort80)) != nil && a.cmd.Context().Err() == nil
 }
 
-// parseForCluster parses files for the cluster that they are applied to. Faults of the files are
+// parseForCluster connects, and parses files for that cluster. Faults of the files are
 // reported even if the cluster cannot be reached.
 func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 	var clusterErr error
 	parsed, err := a.parseSpecFiles(in, func(services []fsm.Spec) (cluster compose.Cluster) {
-		clusterErr = a.WithClient(a.cmd, func(ctx context.Context, c *api.Client) (err error) {
-			if err = a.readProjects(ctx, c); err == nil && len(services) > 0 {
-				cluster, err = readComposeCluster(ctx, c, services, a.clash.adopt)
-			}
-			return err
-		})
+		if clusterErr = a.connect(); clusterErr == nil && len(services) > 0 {
+			ctx, cancel := a.requestContext()
+			defer cancel()
+			cluster, clusterErr = readComposeCluster(ctx, a.client, services, a.clash.adopt)
+		}
 		return cluster
 	})
 	if err != nil {

@@ -156,3 +156,16 @@ func specKeys(typ reflect.Type, prefix string) (keys []string) {
 	}
 	return keys
 }
+
+func TestScopedUsersOnlyProjectCountsAsGiven(t *testing.T) {
+	for _, content := range []string{"name: shop\nservices: {web: {image: web}}\n", "name: web\nimage: web\n"} {
+		a := newTestApplier(t, nil)
+		file, err := a.parseSpecFiles(compose.Input{Files: []compose.File{{Name: "f.yaml", Content: []byte(content)}}}, func([]fsm.Spec) compose.Cluster {
+			a.projects.list = []api.ProjectInfo{{Name: "staging", Isolated: true, Scoped: true}}
+			return compose.Cluster{}
+		})
+		if err != nil || !slices.Equal(projectsOf(file.specs), []string{"staging"}) {
+			t.Errorf("%q: projects = %v, %v; want staging", content, projectsOf(file.specs), err)
+		}
+	}
+}

@@ -4,14 +4,13 @@ import (
 	"slices"
 	"testing"
 
-	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 )
 
 func TestIsolatedBuildKeepsItsPlainNameOnlyIfNeeded(t *testing.T) {
 	a := newTestApplier(t, nil)
-	a.projects.list = []api.ProjectInfo{{Name: "shop", Isolated: true}, {Name: "blog"}}
+	a.projects.isolated = []string{"shop"}
 	own := compose.ProjectImageName("shop", "app")
 	for _, c := range []struct {
 		project, laterDockerfile string

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,26 +16,31 @@ import (
 
 // projectState is what one apply knows about projects.
 type projectState struct {
-	list []api.ProjectInfo // those that the user can see; nil until they are read
+	list []api.ProjectInfo // those that the user can see
 	// recorded is set if the cluster keeps records of projects.
 	recorded bool
+	// isolated comes from the owners, which unlike the list include a change through another node.
+	isolated []string
 	// toIsolate are the new projects that the user wants isolated, until createProjects has run.
 	toIsolate []string
 	// adoptedFrom are the projects whose services or volumes the file takes over.
 	adoptedFrom []string
 }
 
-// readProjects reads the projects, unless that has been done. Older nodes have none.
-func (a *applier) readProjects(ctx context.Context, c *api.Client) error {
-	if a.projects.list != nil {
+// connect connects to the cluster and reads its projects, unless that has been done.
+func (a *applier) connect() (err error) {
+	if a.client != nil {
 		return nil
 	}
-	list, err := c.Projects(ctx)
-	if err != nil && !errors.Is(err, api.ErrNoRoute) {
+	if a.client, err = a.Connect(a.cmd.Context()); err != nil {
 		return err
 	}
-	a.projects.list = append([]api.ProjectInfo{}, list...)
-	return nil
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	if a.projects.list, err = a.client.Projects(ctx); errors.Is(err, api.ErrNoRoute) { // an older node
+		return nil
+	}
+	return err
 }
 
 // scopedProject returns a scoped user's only project, which stands in for -p, or "".
@@ -46,8 +52,7 @@ func (a *applier) scopedProject() string {
 }
 
 func (a *applier) isIsolated(project string) bool {
-	return slices.Contains(a.projects.toIsolate, project) ||
-		slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project && p.Isolated })
+	return slices.Contains(a.projects.toIsolate, project) || slices.Contains(a.projects.isolated, project)
 }
 
 // readOwners returns the owners of names as they will be after createProjects.
@@ -76,7 +81,7 @@ func (a *applier) offerIsolation(file specFile) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	owners, err := readOwners(ctx, a.client)
-	a.projects.recorded = owners.Level >= fsm.ProjectLevel
+	a.projects.recorded, a.projects.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
 	if others := a.projects.list; err != nil || !a.projects.recorded || a.clash.adopt || len(others) == 0 || others[0].Scoped {
 		return err
 	}
@@ -87,7 +92,7 @@ func (a *applier) offerIsolation(file specFile) error {
 			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
 		})
 		switch {
-		case slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
+		case a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
 		case isRunning || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd):
 			fmt.Fprintf(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it: to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later\n", project)
 		default:
@@ -122,7 +127,7 @@ func (a *applier) createProjects() error {
 		if err := a.client.CreateProject(ctx, api.NewProject{Name: project}); err != nil {
 			return fmt.Errorf("create project %s: %w", project, err)
 		}
-		a.projects.list = append(a.projects.list, api.ProjectInfo{Name: project, Isolated: true})
+		a.projects.isolated = append(a.projects.isolated, project)
 		fmt.Fprintf(a.Stderr, "created the isolated project %s\n", project)
 	}
 	a.projects.toIsolate = nil
