@@ -175,6 +175,11 @@ test-watchdog: export ARCHS = $(HOST_ARCH)
 test-watchdog: package ## Kill, stop and cut off the owner of a volume on three machines (not in CI)
 	deb=$(HOST_DEB) && WATCHDOG_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 25m -run TestWatchdog ./scripts/machines
 
+.PHONY: test-isolation
+test-isolation: export ARCHS = $(HOST_ARCH)
+test-isolation: package ## Run one Compose file as production and staging on three machines, and try to cross over (not in CI)
+	deb=$(HOST_DEB) && ISOLATION_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 40m -run TestIsolation ./scripts/machines
+
 .PHONY: test-setup
 test-setup: export ARCHS = $(HOST_ARCH)
 test-setup: package ## Install, extend and upgrade a cluster on bare machines over ssh (not in CI)
@@ -224,13 +229,16 @@ check-aws: ## Check deploy/aws against a fake provider, if OpenTofu is installed
 	@scripts/check-aws
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-proxy bench-wireguard test-wireguard-kernel simulate
+.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-isolation bench-proxy bench-wireguard test-wireguard-kernel simulate
 
 bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
 
 bench-repair: build image ## Measure repair times and idle cost on three local nodes (ARGS='-profile cloud -runs 0')
 	@$(GO) run ./scripts/bench/repair $(ARGS)
+
+bench-isolation: ## Compare calls and repairs in an open and an isolated project, among 1 and 100 projects; needs root
+	@BENCH_ISOLATION=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIsolationCost$$' ./scripts/e2e
 
 bench-chaos: ## Measure repair times on three machines under load (RUNS=10 PROFILE=lan CASE=timed-kill)
 	@$(CHAOS) -profile '$(or $(PROFILE),lan)' -runs '$(or $(RUNS),10)'

@@ -66,7 +66,8 @@ func (p PutProject) apply(d *draft) (any, error) {
 // isolate marks the project's containers, which the leader then replaces one after another.
 func (d *draft) isolate(p *Project) {
 	p.KeptVolumes = d.ProjectVolumes(p.Name)
-	p.Isolated, p.OutsideNames = true, nil
+	p.Isolated = true
+	p.define(p.OutsideNames)
 	d.Containers = slices.Clone(d.Containers)
 	for i := range d.Containers {
 		if sv, _ := d.Service(d.Containers[i].Service); sv.Spec.Project == p.Name {

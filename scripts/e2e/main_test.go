@@ -44,8 +44,8 @@ func runTests(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	// The race detector would distort the one, and make the other take several times as long.
-	binaries, err = testcluster.Build(ctx, root, dir, os.Getenv("BENCH_FREEZE") == "" && os.Getenv("CHAOS_BACKUPS") == "")
+	// The race detector would distort the benchmarks, and make the chaos cases take several times as long.
+	binaries, err = testcluster.Build(ctx, root, dir, os.Getenv("BENCH_FREEZE")+os.Getenv("BENCH_ISOLATION")+os.Getenv("CHAOS_BACKUPS") == "")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1

@@ -13,12 +13,8 @@ import (
 	"orch/scripts/testutil"
 )
 
-// twoProjectNames returns the names on a node that runs the projects blog and shop.
-func twoProjectNames(t *testing.T) nodeNames {
-	testutil.SlowTier(t)
-	if os.Geteuid() != 0 {
-		t.Skip("adding service addresses requires root")
-	}
+// twoProjectState returns a node that runs the projects blog and shop, after further commands.
+func twoProjectState(t *testing.T, commands ...fsm.Command) *fsm.State {
 	v := &fsm.State{}
 	apply := func(c fsm.Command) {
 		var err error
@@ -39,6 +35,19 @@ func twoProjectNames(t *testing.T) nodeNames {
 	}
 	apply(fsm.Place{Service: "client", Number: 1, Node: "n1", Port: 8000})
 	apply(fsm.Observe{Service: "client", Number: 1, Node: "n1", Generation: 1, Phase: fsm.Running, LocalAddr: "172.17.0.20:80"})
+	for _, c := range commands {
+		apply(c)
+	}
+	return v
+}
+
+// twoProjectNames returns the names on the node of twoProjectState.
+func twoProjectNames(t *testing.T, commands ...fsm.Command) nodeNames {
+	testutil.SlowTier(t)
+	if os.Geteuid() != 0 {
+		t.Skip("adding service addresses requires root")
+	}
+	v := twoProjectState(t, commands...)
 	d := discovery.Open(discovery.Config{Folder: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		Services: func() []discovery.Service { return discoveryServices(v) }})
 	t.Cleanup(d.Close)

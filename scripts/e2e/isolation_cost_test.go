@@ -1,0 +1,81 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"orch/scripts/testcluster"
+)
+
+// TestIsolationCost is a benchmark. It alternates between an open and an isolated project on one node,
+// before and after that node has got 100 isolated projects, and prints the medians.
+func TestIsolationCost(t *testing.T) {
+	if os.Getenv("BENCH_ISOLATION") == "" {
+		t.Skip("run make bench-isolation")
+	}
+	c := startCallerCluster(t, 1, func(*testcluster.Node) {})
+	c.ctl("project", "create", "p0")
+	for _, project := range []string{"open", "p0"} {
+		c.apply(project, "name: db, command: [serve, db]", "name: web, command: [serve, web]")
+	}
+	c.compareProjects("1 isolated project")
+
+	const projects = 100
+	for i := 1; i < projects; i++ {
+		file, err := c.cluster.WriteSpec("web", fmt.Sprintf("{name: web, image: %s, private: true, command: [serve, p%d], "+
+			"health: {path: /, interval: 10s}, scale: {max: 1}}", c.image, i))
+		c.must(err)
+		c.ctl("project", "create", fmt.Sprint("p", i))
+		c.ctl("apply", "-p", fmt.Sprint("p", i), "-f", file)
+	}
+	_, err := c.first.WaitHealthy(stepContext(t, c.ctx, 5*time.Minute), projects+3)
+	c.must(err)
+	for i := 1; i < projects; i++ {
+		c.calls("exec", fmt.Sprintf("p%d-web", i), fmt.Sprintf("web:8000=p%d", i), fmt.Sprintf("p%d-web:8000", i-1))
+	}
+	c.compareProjects("100 isolated projects")
+}
+
+func (c callerCluster) compareProjects(title string) {
+	const rounds = 9
+	samples := map[string]*[2][]time.Duration{"new connection": {}, "open connection": {}, "repair": {}}
+	for range rounds {
+		for i, prefix := range []string{"", "p0-"} {
+			var fresh, open time.Duration
+			_, err := fmt.Sscan(c.ctl("exec", prefix+"web", "--", "/caller", "time", "db:8000"), &fresh, &open)
+			c.must(err)
+			for what, took := range map[string]time.Duration{"new connection": fresh, "open connection": open, "repair": c.timeRepair(prefix + "db")} {
+				samples[what][i] = append(samples[what][i], took)
+			}
+		}
+	}
+	for _, what := range []string{"new connection", "open connection", "repair"} {
+		open, isolated := slices.Sorted(slices.Values(samples[what][0]))[rounds/2], slices.Sorted(slices.Values(samples[what][1]))[rounds/2]
+		fmt.Printf("%-22s %-16s open %12v   isolated %12v   ratio %.2f\n", title, what, open, isolated, float64(isolated)/float64(open))
+	}
+}
+
+// timeRepair kills a service's container once it has a spare, and returns the time until the next is healthy.
+func (c callerCluster) timeRepair(service string) time.Duration {
+	c.must(testcluster.Poll(stepContext(c.t, c.ctx, time.Minute), 200*time.Millisecond, func() error {
+		if id, _ := testcluster.Docker(c.ctx, "ps", "-aq", "--filter", "name=^"+service+"-1-.*-spare$"); id == "" {
+			return fmt.Errorf("%s has no spare", service)
+		}
+		return nil
+	}))
+	old, id := waitForRow(c.t, c.first, c.ctx, service, func(testcluster.Row) error { return nil }), c.container(service)
+	start := time.Now()
+	_, err := testcluster.Docker(c.ctx, "kill", id)
+	c.must(err)
+	c.must(testcluster.Poll(stepContext(c.t, c.ctx, time.Minute), 5*time.Millisecond, func() error {
+		rows, err := c.first.PS(c.ctx)
+		if !slices.ContainsFunc(rows, func(r testcluster.Row) bool { return r.Service == service && r.Generation > old.Generation && r.Status }) {
+			return fmt.Errorf("%s has not been repaired: %v", service, err)
+		}
+		return nil
+	}))
+	return time.Since(start)
+}

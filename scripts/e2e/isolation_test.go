@@ -1,0 +1,192 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/api"
+	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
+)
+
+// callerCluster runs services of testdata/caller in several projects.
+type callerCluster struct {
+	*upgradeScenario
+	image string
+}
+
+func startCallerCluster(t *testing.T, nodes int, configure func(*testcluster.Node)) callerCluster {
+	if os.Geteuid() != 0 {
+		t.Skip("service addresses and firewall rules need root")
+	}
+	image := testdataImage(t, "caller")
+	c, ctx := startClusterWith(t, nodes, "", configure)
+	return callerCluster{&upgradeScenario{t: t, ctx: ctx, cluster: c, first: c.Nodes[0]}, image}
+}
+
+// apply applies services, each given as the keys of a spec, and returns the output.
+func (c callerCluster) apply(project string, services ...string) string {
+	c.t.Helper()
+	for i, keys := range services {
+		services[i] = fmt.Sprintf("{project: '%s', image: %s, private: true, health: {path: /, failures: 10}, scale: {max: 1}, "+
+			"rollout: {steady: 1s, healthy_within: 5m}, %s}\n", project, c.image, keys)
+	}
+	file, err := c.cluster.WriteSpec("services", strings.Join(services, "---\n"))
+	c.must(err)
+	return c.ctl("apply", "--yes", "--wait", "5m", "-f", file)
+}
+
+func (c callerCluster) ctl(args ...string) string {
+	c.t.Helper()
+	return c.expect(c.first, "", args...)
+}
+
+// calls checks what a service's container reaches; see testdata/caller. how is exec or run.
+func (c callerCluster) calls(how, service string, expectations ...string) {
+	c.t.Helper()
+	c.ctl(append([]string{how, service, "--", "/caller", "expect"}, expectations...)...)
+}
+
+// container returns the ID of a service's container.
+func (c callerCluster) container(service string) string {
+	c.t.Helper()
+	id, err := testcluster.ContainerID(c.ctx, waitForRow(c.t, c.first, c.ctx, service, func(testcluster.Row) error { return nil }))
+	c.must(err)
+	return id
+}
+
+// addresses returns a service's address on its node, and the bridge address of its container.
+func (c callerCluster) addresses(service string) (serviceAddr, bridgeAddr string) {
+	c.t.Helper()
+	out, err := testcluster.Docker(c.ctx, "inspect", "-f",
+		`{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}} {{join .HostConfig.ExtraHosts " "}}`, c.container(service))
+	c.must(err)
+	fields := strings.Fields(out)
+	i := slices.IndexFunc(fields, func(entry string) bool { return strings.HasPrefix(entry, service+".orch:") })
+	return strings.TrimPrefix(fields[i], service+".orch:"), fields[0]
+}
+
+// forbidden returns the ways in which a service could be reached, as expectations of a refusal.
+func (c callerCluster) forbidden(service string) []string {
+	addr, bridge := c.addresses(service)
+	return []string{service + ":8000", service + ".orch:8000", addr + ":8000", addr + ":80", addr + ":9000", bridge + ":8000"}
+}
+
+// waitForCall waits until `orchctl calls` has a call that matches.
+func (c callerCluster) waitForCall(caller, callee string, matches func(api.Call) bool) {
+	c.t.Helper()
+	c.must(testcluster.Poll(stepContext(c.t, c.ctx, 30*time.Second), 100*time.Millisecond, func() error {
+		var all api.Calls
+		out := c.ctl("calls", "-o", "json")
+		c.must(json.Unmarshal([]byte(out), &all))
+		if !slices.ContainsFunc(all.Calls, func(call api.Call) bool { return call.Caller == caller && call.Callee == callee && matches(call) }) {
+			return fmt.Errorf("the expected call from %s to %s is missing:\n%s", caller, callee, out)
+		}
+		return nil
+	}))
+}
+
+// One node has all the containers, so that each could reach the others' addresses.
+func TestStagingCannotCallProduction(t *testing.T) {
+	runParallel(t)
+	c := startCallerCluster(t, 1, func(*testcluster.Node) {})
+	const db = "name: db, command: [serve, shop], aliases: [shop_db]"
+	c.apply("shop", db, "name: cache, command: [serve, shop]")
+	c.ctl("project", "create", "staging")
+	c.apply("staging", "name: db, hostname: db, command: [serve, staging]",
+		"name: web, command: [serve, staging], before: [/caller, expect, 'db:8000=staging', 'cache:8000']")
+
+	own := []string{"db:8000=staging", "db.orch:80=staging", "staging-db:9000=staging", "shop_db:8000"}
+	for _, how := range []string{"exec", "run"} {
+		c.calls(how, "staging-web", slices.Concat(own, c.forbidden("cache"))...)
+		c.calls(how, "cache", append(c.forbidden("staging-db"), "db:8000=shop")...)
+	}
+	c.waitForCall("staging-web", "staging-db", func(call api.Call) bool { return !call.Last.IsZero() && call.Allow == "" })
+	c.waitForCall("staging-web", "cache", func(call api.Call) bool { return call.Last.IsZero() && call.Allow == "shared_with: [staging]" })
+	c.waitForCall("cache", "staging-db", func(call api.Call) bool { return !call.LastRefused.IsZero() })
+
+	cache, web := c.container("cache"), c.container("staging-web")
+	c.apply("shop", "name: cache, command: [serve, shop], shared_with: [staging]")
+	c.apply("staging", "name: db, hostname: db, command: [serve, staging], shared_with: [shop]")
+	c.calls("exec", "staging-web", "cache:8000=shop", "cache:9000=shop", "db:8000=staging")
+	c.calls("run", "cache", "staging-db:8000=staging", "staging-web:8000")
+
+	held := make(chan error, 1)
+	go func() {
+		_, err := c.first.Ctl(c.ctx, "exec", "staging-web", "--", "/caller", "hold", "cache:8000")
+		held <- err
+	}()
+	c.waitForCall("staging-web", "cache", func(call api.Call) bool { return call.Open > 0 })
+	c.apply("shop", "name: cache, command: [serve, shop]")
+	c.must(<-held)
+
+	c.must(c.first.Stop(time.Minute))
+	c.must(c.first.Start(c.ctx))
+	c.eventually("", "exec", "staging-web", "--", "/caller", "expect", "db:8000=staging")
+	c.calls("exec", "staging-web", c.forbidden("cache")...)
+	if c.container("cache") != cache || c.container("staging-web") != web {
+		t.Error("shared_with or a restart of orchd has replaced a container")
+	}
+}
+
+// No call between the projects of the third release fails in the upgrade, and isolating one names
+// the calls that it would cut.
+func TestUpgradeKeepsCallsBetweenProjects(t *testing.T) {
+	runParallelIdle(t)
+	orchd := buildRelease(t, stepContext(t, context.Background(), 10*time.Minute), thirdRelease)
+	c := startCallerCluster(t, 2, func(n *testcluster.Node) {
+		manager, err := testutil.NewFakeSystemd(testutil.TempDir(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(manager.Close)
+		n.Binary, n.Manager = orchd, manager
+	})
+	c.apply("shop", "name: db, command: [serve, shop]", "name: web, command: [serve, shop, 'db:8000']")
+	c.apply("blog", "name: posts, command: [serve, blog, 'db:8000']")
+	c.calls("exec", "posts", "db:8000=shop")
+	noCallFailed := func(services ...string) {
+		t.Helper()
+		for _, service := range services {
+			if failures := c.ctl("exec", service, "--", "/caller", "failures"); strings.TrimSpace(failures) != "" {
+				t.Errorf("calls of %s have failed:\n%s", service, failures)
+			}
+		}
+	}
+	posts := c.container("posts")
+
+	for _, n := range c.cluster.Nodes {
+		n.Binary = ""
+		c.must(n.Reload())
+		c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
+	}
+	expectRejected(t, c.ctx, c.first, "state level 18", "project", "isolate", "shop")
+	c.eventually("upgrade finished", "upgrade", "--finish")
+	c.waitForCall("posts", "db", func(api.Call) bool { return true })
+	noCallFailed("posts", "web")
+	plan := c.ctl("project", "isolate", "shop", "--dry-run")
+	if !strings.Contains(plan, "shared_with: [blog]") || strings.Count(plan, "shared_with") != 1 {
+		t.Errorf("the plan should cut only the call from posts to db:\n%s", plan)
+	}
+
+	c.apply("shop", "name: db, command: [serve, shop], shared_with: [blog]")
+	c.expect(c.first, "No known call would be cut", "project", "isolate", "shop", "--yes")
+	for _, service := range []string{"db", "web"} {
+		networks, err := testcluster.Docker(c.ctx, "inspect", "-f", "{{json .NetworkSettings.Networks}}", c.container(service))
+		if err != nil || !strings.HasPrefix(networks, `{"orch-shop-`) {
+			t.Errorf("networks of %s = %s, %v; want that of its project", service, networks, err)
+		}
+	}
+	c.calls("exec", "web", "db:8000=shop", "posts:8000")
+	c.calls("exec", "posts", "db:8000=shop", "web:8000")
+	noCallFailed("posts")
+	if c.container("posts") != posts {
+		t.Error("the container of the other project was replaced")
+	}
+}
