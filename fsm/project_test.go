@@ -11,7 +11,7 @@ import (
 func projectCluster(t *testing.T) *State {
 	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: ProjectLevel})
 	s = mustApply(t, s, PutNode{Node: Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}})
-	s = mustApply(t, s, PutService{Spec: withVolume(privateSpec("shop", "db"), "data")})
+	s = mustApply(t, s, PutService{Spec: mounting(privateSpec("shop", "db"), "data")})
 	s = mustApply(t, s, PutService{Spec: Spec{Name: "web", Project: "shop", Hosts: []string{"shop.example", "*.cdn.example"}}.WithDefaults()})
 	return mustApply(t, s, PutProject{Name: "staging", Isolated: true})
 }
@@ -26,7 +26,7 @@ func isolatedSpec(project, name string) Spec {
 	return spec
 }
 
-func withVolume(spec Spec, name string) Spec {
+func mounting(spec Spec, name string) Spec {
 	spec.Volumes = []Volume{{Name: name, Target: "/data", Scope: ScopeCluster}}
 	return spec
 }
@@ -36,14 +36,9 @@ func withRoute(spec Spec, host, path string) Spec {
 	return spec
 }
 
-func applyError(s *State, c Command) error {
-	_, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c)
-	return err
-}
-
 func TestNothingIsTakenFromAnotherProject(t *testing.T) {
 	s := projectCluster(t)
-	own := withVolume(isolatedSpec("staging", "db"), "staging-data")
+	own := mounting(isolatedSpec("staging", "db"), "staging-data")
 	own.Separated.Volumes = map[string]string{"data": "staging-data"}
 	s = mustApply(t, s, PutService{Spec: own})
 	s = mustApply(t, s, PutService{Spec: withRoute(isolatedSpec("staging", "web"), "staging.example", "/")})
@@ -56,9 +51,9 @@ func TestNothingIsTakenFromAnotherProject(t *testing.T) {
 		put  PutService
 		want string // in the error; empty if there is none
 	}{
-		"adopt between open projects": {PutService{Spec: withVolume(privateSpec("blog", "db"), "data")}, ""},
+		"adopt between open projects": {PutService{Spec: mounting(privateSpec("blog", "db"), "data")}, ""},
 		"the second of two applies":   {PutService{Spec: privateSpec("blog", "db"), KeepProject: true}, "belongs to project shop"},
-		"the second with a volume": {PutService{Spec: withVolume(privateSpec("blog", "pg"), "data"), KeepProject: true, OwnVolumes: []string{"data"}},
+		"the second with a volume": {PutService{Spec: mounting(privateSpec("blog", "pg"), "data"), KeepProject: true, OwnVolumes: []string{"data"}},
 			"--separate or --adopt"},
 		"a path between open projects": {PutService{Spec: withRoute(privateSpec("blog", "login"), "shop.example", "/login")}, ""},
 		"adopt into isolation":         {PutService{Spec: privateSpec("staging", "web"), Share: true}, "cannot move"},
@@ -66,11 +61,11 @@ func TestNothingIsTakenFromAnotherProject(t *testing.T) {
 		"a reserved name":              {PutService{Spec: privateSpec("blog", "staging-gone")}, "belongs to project staging"},
 		"a name that is taken":         {PutService{Spec: isolatedSpec("staging", "api")}, "belongs to project shop"},
 		"a plain name":                 {PutService{Spec: privateSpec("staging", "job")}, "must be called staging-job"},
-		"a plain volume":               {PutService{Spec: withVolume(job, "fresh")}, "must be called staging-fresh"},
+		"a plain volume":               {PutService{Spec: mounting(job, "fresh")}, "must be called staging-fresh"},
 		"a made-up name":               {PutService{Spec: claimsName}, "must be called staging-x"},
-		"production's volume":          {PutService{Spec: withVolume(job, "data")}, "volume data belongs to project shop"},
-		"staging's volume":             {PutService{Spec: withVolume(privateSpec("shop", "x"), "staging-data")}, "--share"},
-		"a shared volume":              {PutService{Spec: withVolume(job, "data"), Share: true}, ""},
+		"production's volume":          {PutService{Spec: mounting(job, "data")}, "volume data belongs to project shop"},
+		"staging's volume":             {PutService{Spec: mounting(privateSpec("shop", "x"), "staging-data")}, "--share"},
+		"a shared volume":              {PutService{Spec: mounting(job, "data"), Share: true}, ""},
 		"production's host":            {PutService{Spec: withRoute(job, "shop.example", "/login")}, "shop.example/login"},
 		"below production's wildcard":  {PutService{Spec: withRoute(job, "a.cdn.example", "/")}, "--share"},
 		"a wildcard over staging":      {PutService{Spec: withRoute(privateSpec("shop", "x"), "*.example", "/")}, "project staging"},
@@ -84,9 +79,9 @@ func TestNothingIsTakenFromAnotherProject(t *testing.T) {
 }
 
 func TestSharedVolumeStaysWithItsOwner(t *testing.T) {
-	s := mustApply(t, projectCluster(t), PutService{Spec: withVolume(isolatedSpec("staging", "report"), "data"), Share: true})
+	s := mustApply(t, projectCluster(t), PutService{Spec: mounting(isolatedSpec("staging", "report"), "data"), Share: true})
 	s = mustApply(t, s, RemoveService{Name: "db"})
-	changed := withVolume(isolatedSpec("staging", "report"), "data")
+	changed := mounting(isolatedSpec("staging", "report"), "data")
 	changed.Image = "report:2"
 	s = mustApply(t, s, PutService{Spec: changed})
 	if shop, staging := s.ProjectVolumes("shop"), s.ProjectVolumes("staging"); !slices.Equal(shop, []string{"data"}) || len(staging) > 0 {

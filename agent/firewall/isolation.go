@@ -59,8 +59,8 @@ func (c Caller) match() string {
 
 // serviceRules are the mangle rules for SYNs to service addresses. A SYN from an isolated project
 // is refused even while nothing reads the queue. The default bridge has containers of many
-// projects, which only Prepare can tell apart.
-func (r *Redirect) serviceRules(iso *Isolation, queue string) []string {
+// projects, which only Prepare can tell apart. If the queue works, their SYNs therefore never bypass it.
+func (r *Redirect) serviceRules(iso *Isolation, queue string, queueWorks bool) []string {
 	if iso == nil {
 		return nil
 	}
@@ -77,6 +77,9 @@ func (r *Redirect) serviceRules(iso *Isolation, queue string) []string {
 		}
 	}
 	out = append(out, fmt.Sprintf("-p tcp -m mark --mark %#x %s", refusedMark, queue))
+	if queueWorks {
+		queue = strings.TrimSuffix(queue, queueBypass)
+	}
 	for _, a := range iso.Isolated.Addrs {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp %s", r.cfg.Bridge, a, queue))
 	}

@@ -90,6 +90,7 @@ func TestIsolatedProjectsAreRefusedAtOnce(t *testing.T) {
 
 	stop() // as while orchd restarts
 	check()
+	network.expectBlocked("container", "169.254.32.2:80")
 	network.mustRunIn("node", func() error { return RemoveRedirect(t.Context(), testBlock) })
 	if rules := network.run("node", "", "iptables-save"); strings.Contains(rules, "ORCHD-") {
 		t.Errorf("rules after RemoveRedirect:\n%s", rules)
@@ -114,7 +115,7 @@ func TestFirewallCoversProjectBridges(t *testing.T) {
 		c.Published = func() []uint16 { return []uint16{8080} }
 	}, neighborAddrs["peer"])
 	network.expectBlocked("staging", metadata+":80")
-	network.expectRefused("peer", "10.77.0.9:8005")
+	network.expectBlocked("peer", "10.77.0.9:8005")
 	network.expectOpen("peer", nodeAddr+":8005")
 	network.expectOpen("outsider", "10.77.0.9:8080")
 }

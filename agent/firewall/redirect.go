@@ -59,6 +59,8 @@ const (
 	// refusedPort is unassigned, so the kernel responds to a SYN for it with a reset. The REJECT
 	// target would need a third chain, in the filter table.
 	refusedPort = 4
+	// queueBypass lets packets pass a queue that nothing reads.
+	queueBypass = " --queue-bypass"
 )
 
 // NewRedirect returns a Redirect. It does not change any rules.
@@ -94,7 +96,8 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 		} else if hasDirect {
 			hasDirect = r.direct.remove(ctx) != nil
 		}
-		queueErr := errors.Join(queue.open(ctx), r.mangle.ensure(ctx, r.mangleRules(unready, iso)))
+		queueErr := queue.open(ctx)
+		queueErr = errors.Join(queueErr, r.mangle.ensure(ctx, r.mangleRules(unready, iso, queueErr == nil)))
 		if ctx.Err() != nil { // an interrupted check has no result
 			return
 		}
@@ -170,10 +173,10 @@ func (r *Redirect) natRules() []string {
 		[]string{fmt.Sprintf("-p tcp -j DNAT --to-destination %s", r.cfg.Listener)})
 }
 
-func (r *Redirect) mangleRules(unready []netip.AddrPort, iso *Isolation) []string {
-	queue := fmt.Sprintf("-j NFQUEUE --queue-num %d --queue-bypass", r.queueNumber())
+func (r *Redirect) mangleRules(unready []netip.AddrPort, iso *Isolation, queueWorks bool) []string {
+	queue := fmt.Sprintf("-j NFQUEUE --queue-num %d%s", r.queueNumber(), queueBypass)
 	out := append(r.scopeRules(), "-p tcp ! --syn -j RETURN")
-	out = append(out, r.serviceRules(iso, queue)...)
+	out = append(out, r.serviceRules(iso, queue, queueWorks)...)
 	for _, a := range unready {
 		out = append(out, fmt.Sprintf("-d %s -p tcp --dport %d %s", a.Addr(), a.Port(), queue))
 	}

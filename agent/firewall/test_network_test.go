@@ -81,7 +81,7 @@ func newTestNetwork(t *testing.T) *testNetwork {
 		_, err := exec.LookPath(c)
 		need(err)
 	}
-	names := []string{"node", "container"}
+	names := []string{"node", "container", "staging"}
 	for name := range neighborAddrs {
 		names = append(names, name)
 	}
@@ -111,7 +111,7 @@ func (network *testNetwork) createLinks() {
 	for name, addr := range neighborAddrs {
 		network.attachHost(name, addr, "lan0")
 	}
-	network.attachHost("container", "staging", containerAddr, "docker0")
+	network.attachHost("container", containerAddr, "docker0")
 	network.ip("container", "route add default via 172.31.77.1")
 	network.mustRunIn("node", func() error { // the setting applies to this thread's namespace
 		return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644)

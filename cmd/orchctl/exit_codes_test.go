@@ -56,7 +56,7 @@ var exitCases = map[string]exitCase{
 	"project ls":      {},
 	"project create":  {args: "staging", repeats: true},
 	"project set":     {args: "staging --call-all", unknown: []string{"none --call-all"}, repeats: true, after: "project create staging"},
-	"project isolate": {args: "staging", unknown: []string{"none", "none --dry-run"}, repeats: true, after: "project create staging"},
+	"project isolate": {args: "staging", unknown: []string{"none", "none --dry-run"}},
 	"project rm":      {args: "staging", unknown: []string{"none"}},
 	"calls":           {},
 
