@@ -110,7 +110,7 @@ func (s *scenario) checkShops() {
 		out += s.output(m, probeAll) + "\n"
 	}
 	for _, project := range []string{"shop", "staging"} {
-		out += s.output(s.Machines[0], "export ORCH_PROJECT="+project+"\norchctl run web -- shop probe\norchctl job run worker/probe") + "\n"
+		out += s.output(s.Machines[0], "export ORCH_PROJECT="+project+"\norchctl run web -- shop probe\norchctl job run worker/probe\norchctl job logs worker/probe") + "\n"
 	}
 	// The open host ports show that the probe can connect at all.
 	if strings.Contains(out, "CONNECTED") || strings.Count(out, "foreign addresses") < 16 || strings.Contains(out, "; 0 own") {
