@@ -49,8 +49,8 @@ func TestIsolation(t *testing.T) {
 		_, err := first.Exec(s.ctx, "! docker network ls | grep orch-")
 		return err
 	})
-	s.shell(`git archive $1:deploy/postgres --prefix=postgres/ | docker exec -i $0 tar -xC /root`, first.Name, releasedPostgres)
-	s.runOn(first, "/root/postgres/postgres start --image "+image+"\n/root/postgres/postgres psql -XAtc 'SELECT 6 * 7' | grep -x 42")
+	s.shell(`git archive $1:deploy/postgres --prefix=postgres/ | docker exec -i $0 tar -xC /opt`, first.Name, releasedPostgres)
+	s.runOn(first, "/opt/postgres/postgres start --image "+image+"\n/opt/postgres/postgres psql -XAtc 'SELECT 6 * 7' | grep -x 42")
 	s.logProgress("the released postgres script works")
 }
 
@@ -73,8 +73,8 @@ func (s *scenario) deployShops(m *machines.Machine) (image string) {
 	s.t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", image) })
 	s.shell(`docker build -q --network host --build-arg BASE=$(scripts/machines/postgres-image) -t $1 scripts/machines/testdata/shop
 docker save $1 | docker exec -i $0 docker load -q
-docker exec -i $0 tee /root/compose.yaml <scripts/machines/testdata/shop/compose.yaml`, m.Name, image)
-	s.runOn(m, fmt.Sprintf(`cd /root
+docker exec -i $0 tee /tmp/compose.yaml <scripts/machines/testdata/shop/compose.yaml`, m.Name, image)
+	s.runOn(m, fmt.Sprintf(`cd /tmp
 export IMAGE=%s NODES='%s %s' DEFAULT_BRIDGE=$(ip -4 -br address show docker0 | grep -oP '(\d+\.){3}')
 orchctl push $IMAGE
 COPY=shop PORT_BASE=8000 orchctl apply -p shop --yes --wait 10m
