@@ -86,6 +86,9 @@ func (g Grant) apply(d *draft) (any, error) {
 	if p.Name == "" || p.Key == "" || !p.Role.Valid() {
 		return nil, fmt.Errorf("%w: a grant needs a name, a key and a role of read, deploy or admin, not %q", ErrOutOfRange, p.Role)
 	}
+	if err := d.checkGrantScope(p); err != nil {
+		return nil, err
+	}
 	i, ok := findUser(d.Trust.People, p.Name)
 	if ok {
 		if p.Since = d.Trust.People[i].Since; p == d.Trust.People[i] {
@@ -102,7 +105,11 @@ func (g Grant) apply(d *draft) (any, error) {
 	} else {
 		d.Trust.People = slices.Insert(d.Trust.People, i, p)
 	}
-	d.addEvent("granted", "", 0, "", fmt.Sprintf("%s has the role %s", p.Name, p.Role))
+	reason := fmt.Sprintf("%s has the role %s", p.Name, p.Role)
+	if p.Projects != "" {
+		reason += " in " + p.Projects.String()
+	}
+	d.addEvent("granted", "", 0, "", reason)
 	return nil, nil
 }
 

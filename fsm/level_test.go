@@ -127,6 +127,8 @@ func TestRequiredLevel(t *testing.T) {
 
 			"111-report-backup-level-18-warning": {18, "stored.warning"},
 
+			"32-grant-level-18-scope": {18, "person.projects"},
+
 			"05-put-service-level-18-share": {18, "spec.shared_with"},
 			"180-put-project":               {18, "name"},
 			"40-keep-image-level-18":        {18, "project"},

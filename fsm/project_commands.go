@@ -128,6 +128,7 @@ func (r RemoveProject) apply(d *draft) (any, error) {
 	d.dropFromSharedWith(r.Name)
 	d.dropImageNames(func(n ProjectImageName) bool { return n.Project == r.Name })
 	d.syncImages()
+	d.dropFromGrants(r.Name)
 	d.addProjectEvent("project-removed", r.Name)
 	return nil, nil
 }

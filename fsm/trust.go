@@ -75,6 +75,8 @@ type User struct {
 	Until int64  `json:"until"` // expiry of the certificate, ms
 	Since int64  `json:"since"`
 	By    string `json:"by,omitempty"`
+	// Projects, if set, limits the role to these isolated projects.
+	Projects UserScope `json:"projects,omitempty" level:"18"`
 }
 
 // Revocation revokes the key of a former node. It is kept as long as any CA from the node's time is

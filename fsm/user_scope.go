@@ -1,0 +1,91 @@
+package fsm
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// UserScope lists the only projects that a user may see and change. Empty means the whole cluster.
+// It is a string of sorted names, so that the structs that hold it stay comparable, and a list in JSON.
+type UserScope string
+
+// NewUserScope returns the scope that has these projects, whose names must be valid.
+func NewUserScope(projects ...string) UserScope {
+	return UserScope(strings.Join(slices.Compact(slices.Sorted(slices.Values(projects))), " "))
+}
+
+// Projects returns the sorted names.
+func (u UserScope) Projects() []string { return strings.Fields(string(u)) }
+
+// Has reports whether a project is listed. An empty scope lists none.
+func (u UserScope) Has(project string) bool { return slices.Contains(u.Projects(), project) }
+
+// String returns "project a" or "projects a, b".
+func (u UserScope) String() string {
+	if projects := u.Projects(); len(projects) > 1 {
+		return "projects " + strings.Join(projects, ", ")
+	}
+	return "project " + string(u)
+}
+
+// MarshalJSON implements json.Marshaler.
+func (u UserScope) MarshalJSON() ([]byte, error) { return json.Marshal(u.Projects()) }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (u *UserScope) UnmarshalJSON(data []byte) error {
+	var projects []string
+	if err := json.Unmarshal(data, &projects); err != nil {
+		return err
+	}
+	for _, name := range projects {
+		if !projectRE.MatchString(name) { // an empty name would mean the whole cluster
+			return fmt.Errorf("invalid project %.80q: expected %s", name, expectedProjectName)
+		}
+	}
+	*u = NewUserScope(projects...)
+	return nil
+}
+
+// checkGrantScope refuses a scope that would protect nothing, and a renewal that forgets the scope.
+func (s *State) checkGrantScope(user User) error {
+	if old, _ := s.Trust.User(user.Name); old.Projects != "" && user.Projects == "" {
+		return fmt.Errorf("%w: %s is scoped to %s, and this grant is for the whole cluster: add --project, or run 'orchctl revoke %[2]s' first",
+			ErrProjectConflict, user.Name, old.Projects)
+	}
+	for _, name := range user.Projects.Projects() {
+		switch p, ok := s.Project(name); {
+		case !ok:
+			return fmt.Errorf("%w: %q: create it with 'orchctl project create %[2]s'", ErrNoSuchProject, name)
+		case !p.Isolated:
+			return fmt.Errorf("%w: project %s is open, so its containers reach other projects: run 'orchctl project isolate %[2]s' first",
+				ErrProjectConflict, name)
+		}
+	}
+	return nil
+}
+
+// UsersOf returns the names of the users who are scoped to a project.
+func (t Trust) UsersOf(project string) (names []string) {
+	for _, user := range t.People {
+		if user.Projects.Has(project) {
+			names = append(names, user.Name)
+		}
+	}
+	return names
+}
+
+// dropFromGrants revokes a user whose last project it is, because an empty scope allows everything.
+func (d *draft) dropFromGrants(project string) {
+	var kept []User
+	for _, user := range d.Trust.People {
+		if user.Projects == NewUserScope(project) {
+			d.addEvent("revoked", "", 0, "", user.Name)
+			continue
+		}
+		user.Projects = NewUserScope(filter(user.Projects.Projects(), func(name string) bool { return name != project })...)
+		kept = append(kept, user)
+	}
+	d.Trust.People = kept
+}
