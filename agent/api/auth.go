@@ -53,6 +53,8 @@ type GrantRequest struct {
 	Role    fsm.Role `json:"role"`
 	Request []byte   `json:"request"` // PKCS #10
 	TTLMS   int64    `json:"ttl_ms"`  // lifetime of the certificate
+	// Projects, if set, limits the role to these isolated projects.
+	Projects fsm.UserScope `json:"projects,omitempty"`
 }
 
 // Granted is everything that a user needs to connect, except the private key.
@@ -120,6 +122,8 @@ type UserInfo struct {
 	Role  fsm.Role  `json:"role"`
 	Until time.Time `json:"until"`
 	By    string    `json:"by"`
+	// Projects is set for a scoped user.
+	Projects fsm.UserScope `json:"projects,omitempty"`
 }
 
 // RevokedInfo describes a node whose key is revoked.

@@ -115,18 +115,21 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 	if v.BackupRepository != nil {
 		list.Repository = v.BackupRepository.Location
 		var backups []BackupInfo
-		if s.backend.Backups.Inventory != nil {
-			backups, list.Warning, err = s.backend.Backups.Inventory(r.Context(), key)
-		} else {
-			backups, err = s.backend.Backups.List(r.Context(), key)
-		}
-		if err != nil {
+		if backups, list.Warning, err = s.backend.Backups.inventory(r.Context(), key); err != nil {
 			list.Error = userMessage(err)
 		} else {
 			list.Backups = backups
 		}
 	}
 	writeJSON(w, http.StatusOK, list)
+}
+
+func (b BackupAccess) inventory(ctx context.Context, key string) (list []BackupInfo, warning string, err error) {
+	if b.Inventory != nil {
+		return b.Inventory(ctx, key)
+	}
+	list, err = b.List(ctx, key)
+	return list, "", err
 }
 
 func standbyListing(v *fsm.State, key string) *StandbyListing {

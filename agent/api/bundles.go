@@ -52,13 +52,16 @@ func (s *Server) putBundle(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
+	if s.scope != nil {
+		s.uploads.add(bundleUpload{s.callerName(r), digest})
+	}
 	s.fetchBundle(w, r, true)
 }
 
 func (s *Server) fetchBundle(w http.ResponseWriter, r *http.Request, replicate bool) {
 	var result bundleReply
 	digest, err := bundleDigest(r)
-	if err == nil {
+	if err == nil && s.mayMountBundle(r, digest) {
 		result.Found, err = s.backend.Bundles.FetchBundle(r.Context(), digest, replicate)
 	}
 	reply(w, result, err)
@@ -80,16 +83,16 @@ func (s *Server) sendBundle(w http.ResponseWriter, r *http.Request) {
 }
 
 // checkBundles refuses a spec whose containers could not start because a bundle is missing.
-func (s *Server) checkBundles(ctx context.Context, spec fsm.Spec) error {
+func (s *Server) checkBundles(r *http.Request, spec fsm.Spec) error {
 	if s.view().AtLevel() < fsm.ComposeLevel {
 		return nil // the proposal is refused for its level
 	}
 	for _, b := range spec.Bundles {
-		found, err := s.backend.Bundles.FetchBundle(ctx, b.Digest, false)
+		found, err := s.backend.Bundles.FetchBundle(r.Context(), b.Digest, false)
 		if err != nil {
 			return err
 		}
-		if !found {
+		if !found || !s.mayMountBundle(r, b.Digest) {
 			return fmt.Errorf("%w: no reachable node has the content for %s: apply the Compose file that mounts it, which uploads it",
 				ErrBadRequest, b.Target)
 		}

@@ -98,7 +98,9 @@ func (s *Server) listCalls(r *http.Request, local bool) Calls {
 }
 
 func (s *Server) calls(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, judgeCalls(s.view(), s.listCalls(r, false)))
+	calls := judgeCalls(s.view(), s.listCalls(r, false)) // a scoped user's view has no other project's callees
+	calls.Calls = slices.DeleteFunc(calls.Calls, func(c Call) bool { return s.scope != nil && !s.scope.projects.Has(c.CallerProject) })
+	writeJSON(w, http.StatusOK, calls)
 }
 
 func (s *Server) nodeCalls(w http.ResponseWriter, r *http.Request) {

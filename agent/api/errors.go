@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"orch/agent/internal/plan"
+	"orch/agent/internal/scope"
 	"orch/fsm"
 )
 
@@ -30,7 +31,7 @@ var (
 	// ErrUnreachable means that a required node does not respond.
 	ErrUnreachable = errors.New("no response")
 	// ErrForbidden means that the caller lacks permission.
-	ErrForbidden = errors.New("permission denied")
+	ErrForbidden = scope.ErrForbidden
 	// ErrRemoved means that the caller's key has been revoked.
 	ErrRemoved = errors.New("access revoked")
 	// ErrLeft means that the caller is a node that has left, or was lost for too long.

@@ -124,7 +124,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, oneOff bool) 
 	}()
 	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program",
 		first.Order.program(), "user", first.Order.User)
-	code, err := s.backend.Executor.Exec(ctx, *first.Order, streams)
+	code, err := s.execInScope(ctx, *first.Order, streams)
 	last := execMessage{Code: &code}
 	if err != nil {
 		last = execMessage{}

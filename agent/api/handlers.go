@@ -27,6 +27,14 @@ func HealthHandler(node interface{ Ready() error }) http.Handler {
 	return m
 }
 
+func (s *Server) status(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())))
+}
+
+func (s *Server) nodes(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())).Nodes)
+}
+
 // report serves this node's own state. With committed=1 the node must be the leader, and first
 // applies all committed entries, which a new leader may not have done yet.
 func (s *Server) report(w http.ResponseWriter, r *http.Request) {
@@ -134,7 +142,7 @@ func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 	for i, l := range logs {
 		logs[i].How = displayRowReason(l.How)
 	}
-	reply(w, logs, err)
+	reply(w, s.ownCrashLogs(logs), err)
 }
 
 // flushWriter flushes after every write.

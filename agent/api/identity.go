@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 	"net/http"
+	"strings"
 
 	"orch/fsm"
 )
@@ -18,6 +19,8 @@ type Identity struct {
 	// Refused is set if the caller's certificate is no longer accepted. It wraps ErrRemoved or
 	// ErrLeft and says what to do.
 	Refused error
+	// Projects, if set, limits Role to these projects; see scopeRules.
+	Projects fsm.UserScope
 }
 
 // Identify authenticates a request. r.TLS has the caller's certificates, and
@@ -41,17 +44,25 @@ func (a accessRule) allows(caller Identity) bool {
 	return a.nodes && caller.Node != "" || a.minRole != "" && caller.Role.Includes(a.minRole)
 }
 
-// authorize wraps a handler so that it serves only the callers that the rule allows.
-func (s *Server) authorize(a accessRule, next http.HandlerFunc) http.Handler {
+// authorize returns a handler that serves a route only to the callers that it allows.
+func (s *Server) authorize(route route) http.Handler {
+	if route.access == nil {
+		return route.handler
+	}
+	a := *route.access
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller := s.identify(r)
 		switch {
 		case caller.Refused != nil:
 			writeError(w, caller.Refused)
+		case caller.Projects != "" && scopeRules[r.Pattern] == nil:
+			writeError(w, scopeDenial(caller))
 		case !a.allows(caller):
 			writeError(w, fmt.Errorf("%w: %s", ErrForbidden, denialMessage(caller, a, r)))
+		case caller.Projects != "":
+			s.serveScoped(w, r, caller)
 		default:
-			next(w, r)
+			route.handler(w, r)
 		}
 	})
 }
@@ -68,8 +79,9 @@ func denialMessage(caller Identity, a accessRule, r *http.Request) string {
 	case caller.Role == "":
 		return fmt.Sprintf("%s may not call %s: it requires a user with the role %s", caller.Name, what, a.minRole)
 	}
+	flags := strings.Join(append([]string{string(a.minRole)}, caller.Projects.Projects()...), " --project ")
 	return fmt.Sprintf("%s has the role %s, but this requires %s: ask an admin to run 'orchctl grant %s --role %s'",
-		caller.Name, caller.Role, a.minRole, caller.Name, a.minRole)
+		caller.Name, caller.Role, a.minRole, caller.Name, flags)
 }
 
 // callerName returns the caller's name for the history.

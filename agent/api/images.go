@@ -199,6 +199,9 @@ func (s *Server) offerImage(w http.ResponseWriter, r *http.Request) {
 	var o ImageOffer
 	err := readJSON(w, r, &o)
 	if err == nil {
+		err = s.checkOffer(r.Context(), o)
+	}
+	if err == nil {
 		err = s.backend.Upgrader.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name, Project: o.Project})
 	}
 	if err == nil && o.Project != "" { // before the upload
@@ -251,7 +254,13 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request) {
 	var o ImageOffer
 	err := readJSON(w, r, &o)
 	if err == nil {
+		err = s.checkOffer(r.Context(), o)
+	}
+	if err == nil {
 		err = s.backend.ImageReceiver.PushImage(r.Context(), o)
+	}
+	if err == nil {
+		err = s.checkHasImage(r.Context(), o)
 	}
 	if err != nil {
 		writeError(w, err)

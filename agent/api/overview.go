@@ -17,6 +17,8 @@ type Overview struct {
 	// User and Role are those of the caller.
 	User string   `json:"user"`
 	Role fsm.Role `json:"role"`
+	// Projects is set if the caller is scoped to them.
+	Projects fsm.UserScope `json:"projects,omitempty"`
 	// Addrs are the API addresses of the nodes that have not left.
 	Addrs      []string                   `json:"addrs"`
 	Status     Status                     `json:"status"`
@@ -44,7 +46,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	v, caller := s.view(), s.identify(r)
 	rows := Rows(v)
 	s.markUnleased(v, rows)
-	o := Overview{Node: s.backend.Status.Report().Node, User: caller.Name, Role: caller.Role, Addrs: []string{},
+	o := Overview{Node: s.backend.Status.Report().Node, User: caller.Name, Role: caller.Role, Projects: caller.Projects, Addrs: []string{},
 		Status: status, Containers: withUnscheduled(v, rows, unplacedRows(s.backend.Status, v)), Services: map[string]ServiceSettings{}}
 	for _, n := range v.Nodes {
 		if n.Status != fsm.NodeLeft {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"orch/agent/internal/plan"
 	"orch/fsm"
@@ -105,7 +106,11 @@ type ProjectNames struct {
 
 func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
 	anyRole("GET /v1/projects", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, projectsOf(s.view()))
+		list := projectsOf(s.view())
+		for i := range list {
+			list[i].Scoped = s.scope != nil
+		}
+		writeJSON(w, http.StatusOK, list)
 	})
 	atLevel := func(next http.HandlerFunc) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -199,6 +204,11 @@ func hasNames(v *fsm.State, c fsm.DefineNames) bool {
 
 func (s *Server) removeProject(w http.ResponseWriter, r *http.Request) {
 	c := fsm.RemoveProject{Name: r.PathValue("name"), By: s.callerName(r)}
+	if users := s.view().Trust.UsersOf(c.Name); len(users) > 0 && !s.identify(r).Role.Includes(fsm.RoleAdmin) {
+		writeError(w, fmt.Errorf("%w: removing project %s changes the grants of %s, which requires the role admin",
+			ErrForbidden, c.Name, strings.Join(users, ", ")))
+		return
+	}
 	reply(w, struct{}{}, s.commitRemoval(r.Context(), c, fsm.ErrNoSuchProject))
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"orch/agent/internal/scope"
 	"orch/fsm"
 )
 
@@ -121,13 +122,25 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	if move, ok := c.(fsm.MoveVolume); ok && move.Abandon {
 		minRole = fsm.RoleAdmin
 	}
+	if remove, ok := c.(fsm.RemoveProject); ok && len(v.Trust.UsersOf(remove.Name)) > 0 {
+		minRole = fsm.RoleAdmin
+	}
+	return authorizeAuthor(caller, v, c, minRole)
+}
+
+// authorizeAuthor checks the role and the scope of the user for whom a node forwards a command.
+func authorizeAuthor(caller Identity, v *fsm.State, c fsm.Command, minRole fsm.Role) error {
 	by := fsm.Author(c)
 	if strings.HasSuffix(by, " on "+caller.Node) { // a local user on the node's socket
 		return nil
 	}
-	if p, ok := v.Trust.User(by); !ok || !p.Role.Includes(minRole) {
+	p, ok := v.Trust.User(by)
+	if !ok || !p.Role.Includes(minRole) {
 		return fmt.Errorf("%w: %q lacks the role %s, which is required for command %d from node %s",
 			ErrForbidden, by, minRole, c.Kind(), caller.Node)
+	}
+	if p.Projects != "" {
+		return scope.New(v, p.Projects).CheckCommand(c)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	lookupCtx, cancel := context.WithTimeout(r.Context(), movedTagTimeout)
 	defer cancel()
 	result := Restarted{Revision: c.Base + 1}
-	switch now, err := s.backend.ImageResolver.Image(lookupCtx, sv.Spec, ""); {
+	switch now, err := s.lookUpImage(lookupCtx, sv.Spec, ""); {
 	case err != nil || now.Unchecked:
 		result.Note = fmt.Sprintf("could not check whether the tag %s has moved; the service keeps its image", sv.Spec.Image)
 	case !hasImage(sv, sv.Spec.Image): // it was missing at the apply, and may have been pushed since

@@ -8,6 +8,7 @@ import (
 	"net/url"
 
 	"orch/agent/internal/plan"
+	"orch/agent/internal/scope"
 	"orch/agent/specfile"
 	"orch/fsm"
 )
@@ -18,6 +19,9 @@ func (s *Server) planRollback(w http.ResponseWriter, r *http.Request) {
 	var p RollbackPlan
 	if err = errors.Join(err, queryErr); err == nil {
 		p, err = plan.Rollback(s.view(), sv, uint64(to), specfile.AllowedPrefixes)
+	}
+	if err == nil {
+		err = s.checkScope(r.Context(), func(a scope.Access) error { return a.CheckRollback(sv.Name, p.To) })
 	}
 	reply(w, p, err)
 }

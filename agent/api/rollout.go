@@ -21,13 +21,16 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 	if err := specfile.Validate(spec); err != nil {
 		return spec, err
 	}
+	if err := s.checkSubmittedSpec(r, spec); err != nil {
+		return spec, err
+	}
 	s.backend.Proposer.CatchUp(r.Context()) // defaults and scopes depend on what was applied a moment ago, through any node
 	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
 	spec, err := plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
 	if err != nil {
 		return spec, err
 	}
-	spec, err = s.backend.Keys.Seal(spec)
+	spec, err = s.sealSpec(r.Context(), spec)
 	if restored { // after sealing, so that equal secrets compare equal
 		spec = v.WithCurrentBackups(spec)
 	}
@@ -78,13 +81,16 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	base, queryErr := queryInt(r, "base")
 	var image ResolvedImage
 	if err = errors.Join(err, queryErr); err == nil {
-		err = s.checkBundles(r.Context(), spec)
+		err = s.checkBundles(r, spec)
 	}
 	if err == nil {
 		err = s.checkDependencies(r, spec)
 	}
 	if err == nil {
 		image, err = s.resolveImage(r, spec)
+	}
+	if err == nil {
+		err = s.checkImageKnown(spec, image)
 	}
 	if sv, _ := s.view().Service(spec.Name); err == nil && image.Unchecked && !image.RegistryDown && hasImage(sv, spec.Image) && len(Diff(sv.Spec, spec)) == 0 {
 		err = fmt.Errorf("%w: the spec is unchanged, and the node could not check for a new image: %s", ErrBadRequest, image.Note)
@@ -106,7 +112,7 @@ func (s *Server) resolveImage(r *http.Request, spec fsm.Spec) (ResolvedImage, er
 	if sv, _ := s.view().Service(spec.Name); r.URL.Query().Get("keep_image") == "1" && !sv.Removing && hasImage(sv, spec.Image) {
 		return ResolvedImage{}, nil
 	}
-	return s.backend.ImageResolver.Image(r.Context(), spec, r.URL.Query().Get("digest"))
+	return s.lookUpImage(r.Context(), spec, r.URL.Query().Get("digest"))
 }
 
 // ErrRegistryAccess means that a tag could not be resolved because the credentials for its registry

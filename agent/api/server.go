@@ -68,6 +68,9 @@ type Server struct {
 	stats    *statsCollector // nil without Backend.Stats
 	// connContext is passed to http.Server.
 	connContext func(context.Context, net.Conn) context.Context
+
+	scope   *scopedState // nil unless this is a copy for a scoped user; see scopedTo
+	uploads *bundleUploads
 }
 
 // Option configures how a Server treats connections. What routes need belongs in Backend.
@@ -75,7 +78,7 @@ type Option func(*Server)
 
 // New returns a server for a backend. Run starts it.
 func New(backend Backend, log *slog.Logger, options ...Option) *Server {
-	s := &Server{backend: backend, log: log, identify: identifyAnonymous}
+	s := &Server{backend: backend, log: log, identify: identifyAnonymous, uploads: &bundleUploads{}}
 	for _, o := range options {
 		o(s)
 	}
@@ -161,26 +164,37 @@ func hostOf(r *http.Request) string {
 // socketHost is the Host header of requests over the Unix socket.
 const socketHost = "orchd"
 
+// route is a handler and who may call it. Without an access rule, everybody may.
+type route struct {
+	access  *accessRule
+	handler http.HandlerFunc
+}
+
 func (s *Server) routes() http.Handler {
 	m := http.NewServeMux()
-	unauthenticated := func(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
+	m.Handle("GET /-/", HealthHandler(s.backend.Status))
+	for pattern, route := range s.routeTable() {
+		m.Handle(pattern, s.authorize(route))
+	}
+	return m
+}
+
+// routeTable returns the routes by pattern. One that users can call also needs an entry in scopeRules.
+func (s *Server) routeTable() map[string]route {
+	m := map[string]route{}
+	unauthenticated := func(pattern string, h http.HandlerFunc) { m[pattern] = route{nil, h} }
 	restrictTo := func(a accessRule) func(string, http.HandlerFunc) {
-		return func(pattern string, h http.HandlerFunc) { m.Handle(pattern, s.authorize(a, h)) }
+		return func(pattern string, h http.HandlerFunc) { m[pattern] = route{&a, h} }
 	}
 	anyRole := restrictTo(accessRule{fsm.RoleRead, true})
 	deploy, admin := restrictTo(accessRule{fsm.RoleDeploy, false}), restrictTo(accessRule{fsm.RoleAdmin, false})
 	adminOrNode := restrictTo(accessRule{fsm.RoleAdmin, true}) // called by a user, or forwarded by a node
 	nodesOnly := restrictTo(accessRule{"", true})
 
-	m.Handle("GET /-/", HealthHandler(s.backend.Status))
 	anyRole("GET /v1/overview", s.overview)
 	anyRole("GET /v1/ps", s.ps)
-	anyRole("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())))
-	})
-	anyRole("GET /v1/nodes", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())).Nodes)
-	})
+	anyRole("GET /v1/status", s.status)
+	anyRole("GET /v1/nodes", s.nodes)
 	anyRole("GET /v1/events", s.events)
 	anyRole("GET /v1/logs", s.logs)
 	anyRole("GET /v1/last-words", s.crashLogs)

@@ -71,6 +71,9 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 	end, seconds := s.stats.lastSecond(), int64(window/time.Second)
 	reports, missing := s.stats.collect(r.Context(), v.Nodes, stats.Query{Current: true, From: end - seconds, Step: seconds})
 	out := mergeCurrent(v, reports)
+	if s.scope != nil {
+		out = withOwnTotals(out, reports)
+	}
 	out.At, out.WindowMS, out.Missing = time.Unix(end, 0).UTC(), window.Milliseconds(), missing
 	if service != "" {
 		out.Services = slices.DeleteFunc(out.Services, func(s ServiceStats) bool { return s.Name != service })

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/internal/plan"
+	"orch/agent/internal/scope"
 	"orch/fsm"
 )
 
@@ -86,6 +87,9 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 	}
 	p, err := plan.Restore(s.view(), from, req.As, req.Node) // the repository may have been slow
 	p.Now, p.Warnings = s.backend.Restores.Now(), slices.Concat([]string{}, warnings, p.Warnings)
+	if err == nil {
+		err = s.checkScope(ctx, func(a scope.Access) error { return a.CheckRestore(p.Volumes) })
+	}
 	if err != nil || req.Dry {
 		return p, err
 	}

@@ -63,7 +63,7 @@ func (m *Manager) Identify(r *http.Request) api.Identity {
 		}
 	}
 	if p, ok := m.state().Trust.User(peer.Person); ok {
-		out.Role = p.Role
+		out.Role, out.Projects = p.Role, p.Projects
 	}
 	return out
 }

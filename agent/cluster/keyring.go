@@ -36,7 +36,7 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api
 	}
 	ttl := time.Duration(g.TTLMS) * time.Millisecond // the API has checked the range
 	until := time.Now().Add(ttl)
-	user := fsm.User{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by}
+	user := fsm.User{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by, Projects: g.Projects}
 	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: user}); err != nil {
 		return api.Granted{}, err
 	}

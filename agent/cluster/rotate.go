@@ -151,7 +151,7 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 		out.Gossip = append(out.Gossip, api.KeyInfo{ID: g.ID, Since: at(g.Since)})
 	}
 	for _, p := range t.People {
-		out.People = append(out.People, api.UserInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By})
+		out.People = append(out.People, api.UserInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By, Projects: p.Projects})
 	}
 	for _, r := range t.Revoked {
 		out.Revoked = append(out.Revoked, api.RevokedInfo{Node: r.Node, Since: at(r.At())})

@@ -38,6 +38,7 @@ const agentInternal = "agent/internal"
 var lowInternal = map[string][]string{
 	"agent/internal/backoff": nil,
 	"agent/internal/plan":    {"fsm"},
+	"agent/internal/scope":   {"fsm"},
 }
 
 // extraImports are the exceptions for leaf packages.

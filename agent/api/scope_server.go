@@ -1,0 +1,136 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"orch/agent/internal/scope"
+	"orch/fsm"
+)
+
+// scopedTo returns a server for one request of a scoped user. Its state and status have only the user's
+// projects, and it proposes only the commands that the scope allows.
+func (s *Server) scopedTo(caller Identity) *Server {
+	scoped := *s
+	state := &scopedState{StateReader: s.backend.State, projects: caller.Projects}
+	b := &scoped.backend
+	scoped.scope, b.State, b.Proposer, b.Status = state, state, scopedProposer{b.Proposer, state}, scopedStatus{b.Status, state}
+	b.Backups, b.Restores = currentBackupsOnly(*b.Backups, *b.Restores)
+	return &scoped
+}
+
+// checkScope returns nil for an unscoped caller. It catches up before it refuses, because the user's
+// previous command may have gone to another node.
+func (s *Server) checkScope(ctx context.Context, check func(scope.Access) error) error {
+	if s.scope == nil || check(s.scope.access()) == nil {
+		return nil
+	}
+	s.backend.Proposer.CatchUp(ctx)
+	return check(s.scope.access())
+}
+
+type scopedState struct {
+	StateReader
+	projects fsm.UserScope
+
+	mu     sync.Mutex
+	full   *fsm.State // the version that latest was made of
+	latest scope.Access
+}
+
+func (s *scopedState) access() scope.Access {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if v := s.StateReader.View(); v != s.full {
+		s.full, s.latest = v, scope.New(v, s.projects)
+	}
+	return s.latest
+}
+
+func (s *scopedState) View() *fsm.State { return s.access().View }
+
+func (s *scopedState) LeaderView(ctx context.Context) (*fsm.State, error) {
+	v, err := s.StateReader.LeaderView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return scope.New(v, s.projects).View, nil
+}
+
+type scopedProposer struct {
+	Proposer
+	state *scopedState
+}
+
+func (p scopedProposer) Propose(ctx context.Context, c fsm.Command) (any, error) {
+	if err := p.state.access().CheckCommand(c); err != nil {
+		return nil, err
+	}
+	return p.Proposer.Propose(ctx, c)
+}
+
+type scopedStatus struct {
+	StatusReporter
+	state *scopedState
+}
+
+func (s scopedStatus) Status(ctx context.Context) Status {
+	all, a := s.StatusReporter.Status(ctx), s.state.access()
+	out := Status{
+		ClusterID: all.ClusterID, Leader: all.Leader, Term: all.Term, CommitIndex: all.CommitIndex, Quorum: all.Quorum,
+		TurnMode: all.TurnMode, WireGuard: all.WireGuard, Upgrade: all.Upgrade, Votes: all.Votes, Nodes: slices.Clone(all.Nodes),
+		Services: slices.DeleteFunc(slices.Clone(all.Services), func(sv ServiceStatus) bool { return !a.HasService(sv.Name) }),
+		Pending:  slices.DeleteFunc(slices.Clone(all.Pending), func(p Pending) bool { return !a.Concerns(p.What) }),
+		Notes:    slices.DeleteFunc(slices.Clone(all.Notes), func(note string) bool { return !a.Concerns(note) }),
+		Impaired: slices.DeleteFunc(slices.Clone(all.Impaired), func(i Impairment) bool {
+			subject, _, _ := strings.Cut(i.Subject, "/")
+			return !slices.Contains(projectImpairments, i.What) || !a.Concerns(subject)
+		}),
+	}
+	for i := range out.Nodes {
+		out.Nodes[i].Data, out.Nodes[i].Blocked = "", "" // they name volumes and containers
+	}
+	return out
+}
+
+// projectImpairments are the kinds whose subject begins with a service or a volume.
+var projectImpairments = []string{"service", ServiceDownImpairment, "dependency", "job", "volume", "backup"}
+
+func (s scopedStatus) Report() Report {
+	r := s.StatusReporter.Report()
+	return Report{Node: r.Node, AppliedIndex: r.AppliedIndex, Version: r.Version, Now: r.Now, Leader: r.Leader, Level: r.Level, InFlight: []Load{}}
+}
+
+// UnplacedRows asks about the whole state where it can, because other projects take up room too.
+func (s scopedStatus) UnplacedRows(v *fsm.State) map[string]fsm.Container {
+	if v == s.state.View() {
+		v = s.state.StateReader.View()
+	}
+	return unplacedRows(s.StatusReporter, v)
+}
+
+// currentBackupsOnly hides the backups of other clusters and of removed volumes. The repository knows
+// them only by the volume's name, which another project may have had.
+func currentBackupsOnly(backups BackupAccess, restores RestoreAccess) (*BackupAccess, *RestoreAccess) {
+	inventory, find := backups.inventory, restores.FindBackup
+	backups.Inventory = func(ctx context.Context, key string) ([]BackupInfo, string, error) {
+		list, warning, err := inventory(ctx, key)
+		return slices.DeleteFunc(list, func(b BackupInfo) bool { return !b.Current }), warning, err
+	}
+	restores.FindBackup = func(ctx context.Context, key, id string) (fsm.RestoreSource, error) {
+		from, err := find(ctx, key, id)
+		if err != nil {
+			return from, err
+		}
+		list, _, err := backups.Inventory(ctx, key)
+		if err == nil && !slices.ContainsFunc(list, func(b BackupInfo) bool { return strings.HasPrefix(from.Backup, b.ID) }) {
+			return fsm.RestoreSource{}, fmt.Errorf("%w: that backup is of an earlier volume called %s, which needs an unscoped user: choose one from 'orchctl volume backups %[2]s' with --from",
+				ErrForbidden, key)
+		}
+		return from, err
+	}
+	return &backups, &restores
+}

@@ -1,0 +1,153 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/stats"
+	"orch/fsm"
+)
+
+var stagingAdmin = Identity{Name: "ci", Role: fsm.RoleAdmin, Projects: "staging"}
+
+// startTwoProjects returns a node with the projects prod and staging, each with a service db and its volume.
+func startTwoProjects(t *testing.T) *fakeNode {
+	n := &fakeNode{Store: fsm.NewStore(), isLeader: true}
+	commands := []fsm.Command{fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel}}
+	for _, project := range []string{"prod", "staging"} {
+		name := project + "-db"
+		spec := fsm.Spec{Name: name, Image: name, Project: project, Private: true, Volumes: []fsm.Volume{{Name: name, Target: "/data", Scope: fsm.ScopeCluster}},
+			Separated: fsm.Separated{Services: map[string]string{"db": name}, Volumes: map[string]string{"db": name}}}
+		commands = append(commands, fsm.PutProject{Name: project, Isolated: true}, fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: "1:" + project})
+	}
+	commands = append(commands, fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}},
+		fsm.Grant{Person: fsm.User{Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}})
+	for _, c := range commands {
+		if _, err := n.ProposeHere(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return n
+}
+
+func TestEveryRouteHasAScopeRule(t *testing.T) {
+	n := startTwoProjects(t)
+	server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return stagingAdmin }))
+	table, handler, before := server.routeTable(), server.routes(), n.View()
+	for pattern := range scopeRules {
+		if _, ok := table[pattern]; !ok {
+			t.Errorf("scopeRules has %q, which is no route", pattern)
+		}
+	}
+	wildcard := regexp.MustCompile(`\{\w+\}`)
+	for pattern, route := range table {
+		if pattern == "POST /v1/admit" { // authorized by the join token
+			continue
+		}
+		rule, declared := scopeRules[pattern]
+		if !declared && (route.access == nil || route.access.minRole != "") {
+			t.Errorf("%q has no entry in scopeRules", pattern)
+		}
+		method, path, _ := strings.Cut(wildcard.ReplaceAllString(pattern, "prod-db"), " ")
+		if strings.HasSuffix(path, "/logs") || strings.HasSuffix(path, "/last-words") || strings.HasSuffix(path, "/history") {
+			path += "?service=prod-db"
+		}
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader("{}")))
+		switch {
+		case rule == nil && w.Code != http.StatusForbidden:
+			t.Errorf("%s: %d %s, want it denied", pattern, w.Code, w.Body)
+		case w.Code == http.StatusOK && strings.Contains(path+w.Body.String(), "prod"):
+			t.Errorf("%s: %s, want nothing of project prod", pattern, w.Body)
+		}
+	}
+	if n.View() != before {
+		t.Errorf("the state has changed: %+v", n.View().Events[len(before.Events):])
+	}
+}
+
+func TestLeaderChecksTheScopeOfForwardedCommands(t *testing.T) {
+	v := startTwoProjects(t).View()
+	for _, x := range []struct {
+		command fsm.Command
+		allowed bool
+	}{
+		{fsm.RemoveService{Name: "staging-db", By: "ci"}, true},
+		{fsm.RemoveService{Name: "prod-db", By: "ci"}, false},
+		{fsm.RemoveVolume{Key: "staging-db", By: "ci"}, true},
+		{fsm.RemoveVolume{Key: "prod-db", By: "ci"}, false},
+		{fsm.BeginRestore{Volumes: []fsm.RestoredVolume{{Key: "staging-db", From: fsm.RestoreSource{Key: "staging-db"}}}, By: "ci"}, true},
+		{fsm.BeginRestore{Volumes: []fsm.RestoredVolume{{Key: "staging-db", From: fsm.RestoreSource{Key: "prod-db"}}}, By: "ci"}, false},
+		{fsm.BeginRestore{Volumes: []fsm.RestoredVolume{{Key: "prod-new", From: fsm.RestoreSource{Key: "staging-db"}}}, By: "ci"}, false},
+		{fsm.KeepImage{Name: "app", Project: "staging", By: "ci"}, true},
+		{fsm.KeepImage{Name: "app", By: "ci"}, false},
+		{fsm.PutProject{Name: "staging", By: "ci"}, false},
+		{fsm.Grant{Person: fsm.User{Name: "eve", By: "ci"}}, false},
+		{fsm.RemoveProject{Name: "prod", By: "dan"}, true},
+		{fsm.RemoveProject{Name: "staging", By: "dan"}, false}, // it would revoke ci
+	} {
+		if err := authorizeProposal(Identity{Node: "n2"}, v, x.command); (err == nil) != x.allowed {
+			t.Errorf("%#v: error = %v, want allowed: %t", x.command, err, x.allowed)
+		}
+	}
+}
+
+type fixedStatus struct {
+	StatusReporter
+	status Status
+}
+
+func (f fixedStatus) Status(context.Context) Status { return f.status }
+
+func TestScopedStatusAndFigures(t *testing.T) {
+	status := Status{Nodes: []NodeInfo{{ID: "n1", Data: "volume prod-db moves", Blocked: "prod-db/1 has no node"}},
+		Notes: []string{"prod-db and staging-db share a node"}, Impaired: []Impairment{{What: "notify", Subject: "staging-db", Reason: "prod"}}}
+	for _, name := range []string{"prod-db", "staging-db"} {
+		status.Services = append(status.Services, ServiceStatus{Name: name})
+		status.Pending = append(status.Pending, Pending{What: "relaunch " + name + "/1"})
+		status.Impaired = append(status.Impaired, Impairment{What: "job", Subject: name + "/report"})
+		status.Notes = append(status.Notes, "volume "+name+".1 has no backup")
+	}
+	server := New(Backend{State: startTwoProjects(t), Status: fixedStatus{status: status}}, slog.New(slog.DiscardHandler)).scopedTo(stagingAdmin)
+	text, _ := json.Marshal(server.backend.Status.Status(t.Context()))
+	if strings.Contains(string(text), "prod") || strings.Count(string(text), "staging-db") != 4 {
+		t.Errorf("status = %s, want the service, action, impairment and note of staging only", text)
+	}
+
+	sample := func(errors uint32) stats.Sample { return stats.Sample{Seconds: 1, Errors: errors} }
+	reports := []stats.Report{{Points: []stats.Sample{sample(8)}, Services: map[string]stats.Sample{"prod-db": sample(7), "staging-db": sample(1)}}}
+	if total := withOwnTotals(mergeCurrent(server.view(), reports), reports).Cluster.Traffic; total.Errors != 1 {
+		t.Errorf("total = %+v, want only staging's one error", total)
+	}
+
+	logs := []CrashLog{{Service: "staging-db", Ended: time.UnixMilli(1), Text: "of an earlier service"}, {Service: "staging-db", Ended: time.Unix(1e9, 0)}}
+	if logs = server.ownCrashLogs(logs); len(logs) != 1 || logs[0].Text != "" {
+		t.Errorf("crash logs = %+v, want only that of the current service", logs)
+	}
+}
+
+func TestScopedUserGetsNoBackupOfAnEarlierVolume(t *testing.T) {
+	all := []BackupInfo{{ID: "own", Current: true}, {ID: "earlier"}}
+	backups, restores := currentBackupsOnly(
+		BackupAccess{List: func(context.Context, string) ([]BackupInfo, error) { return slices.Clone(all), nil }},
+		RestoreAccess{FindBackup: func(_ context.Context, _, id string) (fsm.RestoreSource, error) {
+			return fsm.RestoreSource{Backup: id + "1234"}, nil
+		}})
+	if list, _, err := backups.inventory(t.Context(), "data"); err != nil || len(list) != 1 {
+		t.Errorf("backups = %+v, %v; want only the current one", list, err)
+	}
+	for id, want := range map[string]error{"own": nil, "earlier": ErrForbidden} {
+		if _, err := restores.FindBackup(t.Context(), "data", id); !errors.Is(err, want) {
+			t.Errorf("backup %s: error = %v, want %v", id, err, want)
+		}
+	}
+}

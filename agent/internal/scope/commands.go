@@ -1,0 +1,143 @@
+package scope
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"orch/fsm"
+)
+
+// ErrForbidden means that the caller lacks permission.
+var ErrForbidden = errors.New("permission denied")
+
+func forbidden(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrForbidden, fmt.Sprintf(format, args...))
+}
+
+// CheckCommand returns why the scope does not allow a command, or nil. It does not check the role.
+func (a Access) CheckCommand(c fsm.Command) error {
+	switch c := c.(type) {
+	case fsm.PutService:
+		return a.checkPut(c)
+	case fsm.RollBack:
+		return a.CheckRollback(c.Service, c.To)
+	case fsm.RemoveService:
+		return a.CheckService(c.Name)
+	case fsm.ManualScale:
+		return a.CheckService(c.Service)
+	case fsm.StopService:
+		return a.CheckService(c.Service)
+	case fsm.RequestJob:
+		return a.CheckService(c.Service)
+	case fsm.DefineNames:
+		return a.CheckProject(c.Project)
+	case fsm.KeepImage:
+		return cmp.Or(a.CheckProject(c.Project), CheckImageName(c.Name))
+	case fsm.RequestStandby:
+		return a.CheckVolume(c.Key)
+	case fsm.RequestVerification:
+		return a.CheckVolume(c.Key)
+	case fsm.MoveVolume:
+		return a.checkVolumeChange(c.Key)
+	case fsm.RemoveVolume:
+		return a.checkVolumeChange(c.Key)
+	case fsm.ImportVolume:
+		return a.checkVolumeChange(c.Key)
+	case fsm.BeginRestore:
+		return a.CheckRestore(c.Volumes)
+	case fsm.AbortRestore:
+		if _, ok := a.View.ActiveRestore(c.ID); ok {
+			return nil
+		}
+	}
+	return forbidden("a user who is scoped to %s may not make this change", a.projects)
+}
+
+// CheckProject refuses a project outside the scope, whether or not it exists.
+func (a Access) CheckProject(name string) error {
+	switch {
+	case name == "":
+		return forbidden("you are scoped to %s, and this names no project: add -p %s", a.projects, a.projects.Projects()[0])
+	case !a.projects.Has(name):
+		return forbidden("you are scoped to %s, and this is for project %.80s: add -p %s", a.projects, name, a.projects.Projects()[0])
+	}
+	return nil
+}
+
+// CheckService treats another project's service like one that does not exist.
+func (a Access) CheckService(name string) error {
+	if !a.HasService(name) {
+		return fmt.Errorf("%w: %.80q in %s", fsm.ErrNoSuchService, name, a.projects)
+	}
+	return nil
+}
+
+// CheckVolume treats another project's volume like one that does not exist.
+func (a Access) CheckVolume(key string) error {
+	if !a.OwnsVolume(key) {
+		return fmt.Errorf("%w: %.80q in %s", fsm.ErrNoSuchVolume, key, a.projects)
+	}
+	return nil
+}
+
+// checkVolumeChange refuses a change that would stop another project's containers, or replace their data.
+func (a Access) checkVolumeChange(key string) error {
+	if err := a.CheckVolume(key); err != nil {
+		return err
+	}
+	keys := []string{key}
+	for _, r := range a.full.VolumeGroup(key) {
+		keys = append(keys, r.Key)
+	}
+	if !all(keys, func(key string) bool { return all(a.full.VolumeProjects(volumeName(key)), a.projects.Has) }) {
+		return forbidden("volume %s, or one that is mounted with it, is shared with another project: ask an unscoped user", key)
+	}
+	return nil
+}
+
+// CheckRestore allows a restore only from and into the scope's volumes.
+func (a Access) CheckRestore(volumes []fsm.RestoredVolume) error {
+	for _, v := range volumes {
+		if !a.OwnsVolume(v.Key) {
+			return forbidden("volume %s would not belong to %s: restore without --as, or ask an unscoped user", v.Key, a.projects)
+		}
+		if err := cmp.Or(a.CheckVolume(v.From.Key), a.checkVolumeChange(v.Key)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a Access) checkPut(c fsm.PutService) error {
+	if c.Share || c.Shadowed {
+		return ErrShare
+	}
+	if old, ok := a.View.Service(c.Spec.Name); ok && !old.Removing && c.Restart != "" && reflect.DeepEqual(old.Spec, c.Spec) {
+		return nil // a restart keeps whatever an unscoped user has applied
+	}
+	if err := a.CheckSpec(c.Spec); err != nil || a.full.CheckConflicts(c) == nil {
+		return err
+	}
+	return cmp.Or(a.View.CheckConflicts(c), errTaken(c.Spec)) // the state machine's error might name another project
+}
+
+// CheckRollback refuses a revision that the scope could not apply now.
+func (a Access) CheckRollback(service string, to uint64) error {
+	if err := a.CheckService(service); err != nil {
+		return err
+	}
+	sv, _ := a.View.Service(service)
+	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == to })
+	if i < 0 {
+		return fmt.Errorf("%w: service %s has no revision %d; run 'orchctl history %[2]s' to list its revisions", fsm.ErrOutOfRange, service, to)
+	}
+	target := a.full.WithCurrentBackups(sv.Revisions[i].Spec)
+	target.Project = sv.Spec.Project
+	if err := a.CheckSpec(target); err != nil {
+		return fmt.Errorf("cannot roll back to revision %d: %w", to, err)
+	}
+	return nil
+}

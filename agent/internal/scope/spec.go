@@ -1,0 +1,158 @@
+package scope
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// ErrShare refuses the options that turn off the checks of ownership.
+var ErrShare = forbidden("--share and the restore of a snapshot need an unscoped user")
+
+// CheckSpec returns why the scope does not allow a normalized spec, or nil.
+func (a Access) CheckSpec(spec fsm.Spec) error {
+	if err := a.CheckProject(spec.Project); err != nil {
+		return err
+	}
+	if len(spec.Mounts) > 0 {
+		return forbidden("service %s mounts the host path %s, which needs an unscoped user: use a volume", spec.Name, spec.Mounts[0].Source)
+	}
+	project, _ := a.View.Project(spec.Project)
+	if err := cmp.Or(CheckImageName(spec.Image), checkHosts(project, spec), checkPorts(project, spec), a.checkVolumes(spec)); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(spec.DependsOn)) {
+		if _, exists := a.full.Service(name); exists && !a.HasService(name) {
+			return fmt.Errorf("depends_on: %w", a.CheckService(name))
+		}
+	}
+	put := fsm.PutService{Spec: spec, DataFrom: spec.Source.DataFrom}
+	_, exists := a.full.Service(spec.Name)
+	if exists && !a.HasService(spec.Name) || a.full.CheckConflicts(put) != nil && a.View.CheckConflicts(put) == nil {
+		return errTaken(spec)
+	}
+	return nil
+}
+
+// errTaken does not say what is taken or by whom, because that is part of another project.
+func errTaken(spec fsm.Spec) error {
+	return fmt.Errorf("%w: the name of service %s, or one of its hosts, ports or volumes, is in use outside project %s: use another, or ask an unscoped user for the plan, which has the details",
+		fsm.ErrProjectConflict, spec.Name, spec.Project)
+}
+
+func checkHosts(project fsm.Project, spec fsm.Spec) error {
+	if spec.Public() && len(spec.Hosts) == 0 {
+		return forbidden("service %s would serve every host: set hosts to one that project %s may use (%s), or make the service private",
+			spec.Name, project.Name, listOrNone(project.Settings.Hosts))
+	}
+	redirected := filter(slices.Sorted(maps.Keys(spec.Redirect)), func(from string) bool { return !strings.HasPrefix(from, "/") })
+	for _, host := range slices.Concat(spec.Hosts, redirected) {
+		if !project.Settings.AllowsHost(host) {
+			return forbidden("service %s has the host %s, which is not one that project %s may use (%s): an unscoped user can allow it with 'orchctl project set %[3]s --host %[2]s'",
+				spec.Name, host, project.Name, listOrNone(project.Settings.Hosts))
+		}
+	}
+	return nil
+}
+
+func checkPorts(project fsm.Project, spec fsm.Spec) error {
+	for _, p := range append([]fsm.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
+		if p.Public != 0 && !slices.Contains(project.Settings.Ports, p.Public) {
+			return forbidden("service %s publishes port %d, which is not one that project %s may use (%s): an unscoped user can allow it with 'orchctl project set %[3]s --port %[2]d'",
+				spec.Name, p.Public, project.Name, listOrNone(project.Settings.Ports))
+		}
+	}
+	return nil
+}
+
+func listOrNone[T any](list []T) string {
+	return cmp.Or(strings.ReplaceAll(strings.Trim(fmt.Sprint(list), "[]"), " ", ", "), "none so far")
+}
+
+// checkVolumes allows the scope's volumes and new ones. One that an unscoped user has shared with the
+// service must stay as it is, so that it does not become writable or lose its backups.
+func (a Access) checkVolumes(spec fsm.Spec) error {
+	old, _ := a.View.Service(spec.Name)
+	for _, v := range spec.Volumes {
+		if was, had := old.Spec.Volume(v.Name); !a.OwnsVolume(v.Name) && a.nameInUse(v.Name) && !(had && reflect.DeepEqual(was, v)) {
+			return forbidden("volume %s does not belong to project %s: give it another name in the file, or ask an unscoped user", v.Name, spec.Project)
+		}
+	}
+	for _, name := range spec.Separated.Volumes { // these become the project's
+		if _, owned := a.full.VolumeOwner(name); !owned && a.nameInUse(name) {
+			return forbidden("volume %s has data that does not belong to project %s: give it another name in the file", name, spec.Project)
+		}
+	}
+	return nil
+}
+
+// nameInUse also covers data without an owner, such as an import or a removed service's directories.
+func (a Access) nameInUse(volume string) bool {
+	_, owned := a.full.VolumeOwner(volume)
+	return owned || slices.ContainsFunc(a.full.Volumes, func(r fsm.VolumeRecord) bool { return r.Name() == volume }) ||
+		slices.ContainsFunc(a.full.Directories, func(d fsm.VolumeDirectory) bool { return volumeName(d.Key) == volume })
+}
+
+// reservedImageRE matches an image ID, and the repository in which each engine keeps the cluster's images.
+var reservedImageRE = regexp.MustCompile(`^(((index\.)?docker\.io/)?orch/|sha256:|[0-9a-f]{64}$)`)
+
+// CheckImageName refuses the names that select an image regardless of its project.
+func CheckImageName(name string) error {
+	if reservedImageRE.MatchString(name) {
+		return forbidden("image %.100s may be another project's, so it needs an unscoped user: use a registry, or 'orchctl push'", name)
+	}
+	return nil
+}
+
+// MayRun reports whether the scope may run what an image name resolved to: an image of a registry,
+// or one that its projects have. Whatever else a node's engine has may be another project's build.
+func (a Access) MayRun(image fsm.Image) bool {
+	key := cmp.Or(image.Digest, image.Fingerprint)
+	if _, own := a.View.Image(key); own {
+		return true
+	}
+	// The client chooses the digest, and an engine may take it for the ID of a local image.
+	return image.Digest != "" && !hasRevision(a.full, func(r fsm.Revision) bool { return r.Digest == "" && r.ImageID == key })
+}
+
+// HidesImage reports whether the cluster keeps an image only for other projects.
+func (a Access) HidesImage(key string) bool {
+	_, kept := a.full.Image(key)
+	_, own := a.View.Image(key)
+	return kept && !own
+}
+
+// HasBundle reports whether a revision of the scope's services mounts a bundle.
+func (a Access) HasBundle(digest string) bool { return slices.Contains(a.View.BundleDigests(), digest) }
+
+// CheckSecrets refuses a secret that was submitted sealed, unless the scope has it already. Such a value
+// opens for any service of its name, which may have been another project's.
+func (a Access) CheckSecrets(submitted, sealed fsm.Spec) error {
+	before, after := secretsOf(submitted), secretsOf(sealed)
+	for _, key := range slices.Sorted(maps.Keys(after)) {
+		if before[key] == after[key] && !hasRevision(a.View, func(r fsm.Revision) bool { return secretsOf(r.Spec)[key] == after[key] }) {
+			return forbidden("%s of service %s is a sealed value that project %s does not have: give the secret in plain text",
+				key, sealed.Name, sealed.Project)
+		}
+	}
+	return nil
+}
+
+func secretsOf(spec fsm.Spec) map[string]string {
+	values := map[string]string{}
+	spec.MapSecrets(func(key, _, value string) (string, error) { // it fails only if this function does
+		values[key] = value
+		return value, nil
+	})
+	return values
+}
+
+func hasRevision(v *fsm.State, matches func(fsm.Revision) bool) bool {
+	return slices.ContainsFunc(v.Services, func(sv fsm.Service) bool { return slices.ContainsFunc(sv.Revisions, matches) })
+}

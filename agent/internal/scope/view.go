@@ -1,0 +1,136 @@
+// Package scope decides what a user who is scoped to projects may see and change. Its functions are
+// pure. What they are not told to allow, they leave out or refuse.
+package scope
+
+import (
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// Access is what one scope allows in one version of the state.
+type Access struct {
+	// View is the state as if the cluster had only the scope's projects.
+	View *fsm.State
+
+	full     *fsm.State
+	projects fsm.UserScope
+}
+
+// New returns the access of a scope, which must not be empty.
+func New(v *fsm.State, projects fsm.UserScope) Access {
+	a := Access{full: v, projects: projects}
+	// The fields are listed, so that a new one stays hidden.
+	a.View = &fsm.State{
+		Level: v.Level, ClusterID: v.ClusterID, Applied: v.Applied, Term: v.Term, Changed: v.Changed, Stamp: v.Stamp, Nodes: v.Nodes,
+		ACME: fsm.ACME{Directory: v.ACME.Directory}, BackupRepository: v.BackupRepository,
+		Services:  filter(v.Services, func(sv fsm.Service) bool { return projects.Has(sv.Spec.Project) }),
+		Projects:  filter(v.Projects, func(p fsm.Project) bool { return projects.Has(p.Name) }),
+		Separated: filter(v.Separated, func(p fsm.SeparatedProject) bool { return projects.Has(p.Project) }),
+	}
+	view := a.View
+	view.Containers = filter(v.Containers, func(c fsm.Container) bool { return a.HasService(c.Service) })
+	view.Volumes = filter(v.Volumes, func(r fsm.VolumeRecord) bool { return a.seesVolume(r.Key) })
+	view.Directories = filter(v.Directories, func(d fsm.VolumeDirectory) bool { return a.seesVolume(d.Key) })
+	view.UsedReplicas = filter(v.UsedReplicas, a.seesVolume)
+	view.Backups = filter(v.Backups, func(b fsm.BackupRecord) bool { return a.OwnsVolume(b.Key) })
+	view.Restores = filter(v.Restores, a.ownsRestore)
+	view.Certificates = filter(v.Certificates, func(c fsm.Certificate) bool { return all(c.Names, a.allowsHost) })
+	view.Events, view.Images = a.events(), a.images()
+	return a
+}
+
+// HasService reports whether a service exists in one of the scope's projects.
+func (a Access) HasService(name string) bool {
+	_, ok := a.View.Service(name)
+	return ok
+}
+
+// OwnsVolume reports whether a volume, given by name or by key, belongs to one of the scope's projects.
+func (a Access) OwnsVolume(key string) bool {
+	owner, ok := a.full.VolumeOwner(volumeName(key))
+	return ok && a.projects.Has(owner)
+}
+
+// seesVolume includes the volumes that an unscoped user has shared with the scope's services.
+func (a Access) seesVolume(key string) bool {
+	return a.OwnsVolume(key) || len(a.View.VolumeUsers(volumeName(key))) > 0
+}
+
+func volumeName(key string) string {
+	name, _, _ := strings.Cut(key, ".")
+	return name
+}
+
+func (a Access) ownsRestore(r fsm.VolumeRestore) bool {
+	return all(r.Volumes, func(v fsm.RestoredVolume) bool { return a.OwnsVolume(v.Key) && a.OwnsVolume(v.From.Key) })
+}
+
+func (a Access) allowsHost(host string) bool {
+	return slices.ContainsFunc(a.View.Projects, func(p fsm.Project) bool { return p.Settings.AllowsHost(host) })
+}
+
+// events leaves out those of an earlier project of the same name.
+func (a Access) events() (list []fsm.Event) {
+	for _, e := range a.full.Events {
+		switch {
+		case !a.projects.Has(e.Project):
+		case e.Kind == "project-removed":
+			list = slices.DeleteFunc(list, func(earlier fsm.Event) bool { return earlier.Project == e.Project })
+		default:
+			list = append(list, e)
+		}
+	}
+	return list
+}
+
+// images returns the images that the scope's projects use or have pushed, under their own names.
+func (a Access) images() (list []fsm.KeptImage) {
+	names := map[string]string{}
+	for _, sv := range a.View.Services {
+		for _, r := range sv.Revisions {
+			names[r.ImageKey()] = r.Spec.Image
+		}
+	}
+	for _, image := range a.full.Images {
+		own := fsm.KeptImage{Key: image.Key, Name: names[image.Key], Copies: image.Copies}
+		own.ProjectNames = filter(image.ProjectNames, func(n fsm.ProjectImageName) bool { return a.projects.Has(n.Project) })
+		if own.Name == "" && len(own.ProjectNames) > 0 {
+			own.Name = own.ProjectNames[0].Name
+		}
+		if own.Name != "" {
+			list = append(list, own)
+		}
+	}
+	return list
+}
+
+// Concerns reports whether a line of the status names something of the scope, and no service or
+// volume outside it.
+func (a Access) Concerns(text string) bool {
+	own := false
+	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" /.,:;'()", r) }) {
+		_, isService := a.full.Service(word)
+		_, isVolume := a.full.VolumeOwner(word)
+		if a.HasService(word) && (!isVolume || a.seesVolume(word)) || !isService && isVolume && a.OwnsVolume(word) {
+			own = true
+		} else if isService || isVolume && !a.seesVolume(word) {
+			return false
+		}
+	}
+	return own
+}
+
+func filter[T any](list []T, keep func(T) bool) (kept []T) {
+	for _, x := range list {
+		if keep(x) {
+			kept = append(kept, x)
+		}
+	}
+	return kept
+}
+
+func all[T any](list []T, ok func(T) bool) bool {
+	return !slices.ContainsFunc(list, func(x T) bool { return !ok(x) })
+}
