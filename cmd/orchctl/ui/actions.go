@@ -36,6 +36,15 @@ func allowedActions(role fsm.Role) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(actions)), func(name string) bool { return !role.Includes(actions[name].role) })
 }
 
+// actionRole returns the role that decides about actions. Those of an admin concern nodes, and so are not
+// for a scoped user.
+func actionRole(o api.Overview) fsm.Role {
+	if o.Projects != "" && o.Role == fsm.RoleAdmin {
+		return fsm.RoleDeploy
+	}
+	return o.Role
+}
+
 type actionRequest struct {
 	Action   string `json:"action"`
 	Service  string `json:"service"`
@@ -77,6 +86,8 @@ func newPreview(ctx context.Context, s state, request actionRequest) (*preview, 
 	}
 	if o := s.overview; !o.Role.Includes(action.role) {
 		return nil, errorf("forbidden", "%s has the role %s, but %s requires %s", o.User, o.Role, request.Action, action.role)
+	} else if !actionRole(o).Includes(action.role) {
+		return nil, errorf("forbidden", "%s is scoped to %s, and %s concerns the whole cluster", o.User, o.Projects, request.Action)
 	}
 	p := &preview{request: request, revision: s.overview.Services[request.Service].Revision, Warnings: []string{}, Changes: []api.Change{}}
 	if s.overview.Status.Leader == "" {

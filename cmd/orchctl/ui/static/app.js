@@ -36,7 +36,7 @@ function sidebar(cluster, page) {
     h('div.session', {},
       h('div', {},
         h('span.key', { id: 'connection', class: live ? 'good' : 'warn' }, live ? `Live via ${node}` : 'Reconnecting'),
-        detail([user, role].filter(Boolean).join(' · '))),
+        detail([user, role, cluster.projects?.join(', ')].filter(Boolean).join(' · '))),
       h('button.quiet', { 'data-shortcut': 't', title: 'Light or dark', onclick: toggleTheme }, icon('theme')),
       h('button.quiet', { 'data-shortcut': '?', title: 'Keyboard shortcuts', onclick: () => showHelp(true) }, icon('keyboard'))));
 }

@@ -131,6 +131,7 @@ export function summary(cluster) {
   if (clauses.length) return [`${capitalize(new Intl.ListFormat('en').format(clauses))}.`, down.length ? 'bad' : 'warn'];
   const count = problems(cluster).filter((p) => p.tone !== 'info').length;
   if (count) return [`${plural(count, 'problem')} ${count === 1 ? 'needs' : 'need'} attention.`, 'warn'];
+  if (cluster.projects) return [`No problems in ${new Intl.ListFormat('en').format(cluster.projects)}, with ${plural(services.length, 'service')}.`, 'good'];
   if (services.length === 0) return ['The cluster is healthy, and ready for its first service.', 'good'];
   return [`The cluster is healthy, with ${plural(services.length, 'service')} on ${plural(nodes.length, 'node')}.`, 'good'];
 }

@@ -6,6 +6,7 @@ import { h } from './dom.js';
 import { bytes, clock, number, percent, percentile, rate } from './format.js';
 import { load } from './resources.js';
 import { param } from './router.js';
+import { session } from './session.js';
 
 const RANGES = { '': '5 min', '1h': '1 h', '6h': '6 h', '24h': '24 h' };
 const RATE_WINDOW_MS = 5000;
@@ -35,10 +36,17 @@ export const CHARTS = {
 };
 
 /**
+ * The history of a node or the cluster includes every project, so a scoped user has only that of a service.
+ * @param {Record<string, string>} subject
+ */
+export const hasHistory = (subject) => Boolean(subject.service) || !session.cluster?.projects;
+
+/**
  * @param {Record<string, string>} subject a service, a node, or nothing for the cluster
  * @returns {import('./resources.js').Resource<StatsHistory>}
  */
 export function loadHistory(subject) {
+  if (!hasHistory(subject)) return { readAt: 0 };
   const range = param('range') || '5m';
   return load(`stats/history?${new URLSearchParams({ ...subject, range })}`, { every: range === '5m' ? 700 : 10_000, version: 0 });
 }
@@ -78,6 +86,7 @@ export const missingNote = (missing) =>
  * @param {import('./chart.js').Marker[]} [markers]
  */
 export function historySection(subject, names, now, markers) {
+  if (!hasHistory(subject)) return null;
   const history = loadHistory(subject);
   const points = history.value ? chartPoints(history.value) : [];
   return h('section.history', { 'aria-label': 'History' },

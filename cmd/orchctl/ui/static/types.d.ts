@@ -12,6 +12,8 @@ interface Snapshot {
 interface Cluster {
   status: Status; containers: Container[]; services: Record<string, ServiceSettings | undefined>;
   last_event: number; stats: Stats | null; stats_error?: string;
+  /** The only projects that the user sees, if the user is scoped. */
+  projects?: string[];
 }
 interface Status {
   cluster_id: string; leader: string; term: number; services: Service[]; nodes: NodeInfo[]; notes?: string[];

@@ -5,7 +5,7 @@ import { containerTable } from '../container_table.js';
 import { h } from '../dom.js';
 import { NONE, bytes, percent, plural, rate } from '../format.js';
 import { describeQuorum, nodeState } from '../health.js';
-import { historySection } from '../history.js';
+import { hasHistory, historySection } from '../history.js';
 import { recentEvents } from './events.js';
 
 /** @param {string} label @param {number | undefined} used @param {number | undefined} total @param {(n: number) => string} format */
@@ -52,8 +52,8 @@ export const nodesPage = (cluster) => [
   pageHeader('Nodes', describeQuorum(cluster.status)),
   h('div.node-cards', {}, cluster.status.nodes.map((node) =>
     h('div', { key: node.id }, card([link('nodes', node.id), badges(node)], drainButton(node), nodeSummary(cluster, node))))),
-  detail(prose("To add a node, run 'orchctl token show' and use the join command that it prints.")),
-  h('h2', {}, 'All nodes together'),
+  !cluster.projects && detail(prose("To add a node, run 'orchctl token show' and use the join command that it prints.")),
+  hasHistory({}) && h('h2', {}, 'All nodes together'),
   historySection({}, ['cores', 'memory', 'disk', 'requests', 'errors', 'latency'], cluster.stats?.cluster),
 ];
 

@@ -5,7 +5,7 @@ import { card, detail, noServices, notice, problemList, prose } from '../compone
 import { h } from '../dom.js';
 import { capitalize, duration, percent, percentile, rate } from '../format.js';
 import { describeQuorum, errorShare, problems, summary } from '../health.js';
-import { CHARTS, chartPoints, loadHistory, missingNote } from '../history.js';
+import { CHARTS, chartPoints, hasHistory, loadHistory, missingNote } from '../history.js';
 import { icon } from '../icons.js';
 import { href } from '../router.js';
 import { recentEvents } from './events.js';
@@ -23,7 +23,7 @@ function headlineFigures({ stats, status }) {
   /** @param {string} label @param {Child} value @param {import('../chart.js').Chart} chart */
   const figure = (label, value, chart) =>
     h('div.card.figure', {}, h('span.muted', {}, label), h('strong', {}, value),
-      h('div.sparkline', sparkline, plot({ ...chart, series: chart.series.slice(0, 1) }, points).svg));
+      hasHistory({}) && h('div.sparkline', sparkline, plot({ ...chart, series: chart.series.slice(0, 1) }, points).svg));
   return h('div.figures', {},
     figure('Requests', rate(traffic?.request_rate), CHARTS.requests),
     figure('Errors', percent(errorShare(traffic)), CHARTS.errors),

@@ -33,6 +33,28 @@ export function serviceTable(cluster, services, brief) {
   return table(services, (s) => s.name, columns.filter(([, , classes]) => !brief || !classes?.includes('optional')));
 }
 
+/**
+ * Groups services by project, in the order of the projects' names. Those without one come last.
+ * @param {Cluster} cluster @param {Service[]} services
+ * @returns {[string, Service[]][]}
+ */
+function byProject(cluster, services) {
+  const groups = new Map();
+  for (const service of services) {
+    const project = cluster.services[service.name]?.project ?? '';
+    groups.set(project, [...(groups.get(project) ?? []), service]);
+  }
+  return [...groups].sort(([a], [b]) => Number(!a) - Number(!b) || a.localeCompare(b));
+}
+
+/** @param {Cluster} cluster @param {Service[]} services */
+function projectCards(cluster, services) {
+  const hasProjects = Object.values(cluster.services).some((settings) => settings?.project);
+  return byProject(cluster, services).map(([project, members]) =>
+    h('div.project', { key: `project ${project}`, 'data-project': project },
+      card(project || (hasProjects ? 'No project' : ''), h('span.muted', {}, plural(members.length, 'service')), serviceTable(cluster, members))));
+}
+
 /** @param {Cluster} cluster */
 export function servicesPage(cluster) {
   const all = cluster.status.services;
@@ -43,7 +65,7 @@ export function servicesPage(cluster) {
   });
   return [
     pageHeader('Services', `${plural(all.length, 'service')} with ${plural(cluster.containers.length, 'container')}.`, filterBox('Filter services')),
-    card('', '', shown.length ? serviceTable(cluster, shown) : all.length ? noMatch() : noServices()),
+    shown.length ? projectCards(cluster, shown) : card('', '', all.length ? noMatch() : noServices()),
     missingNote(cluster.stats?.missing),
   ];
 }
