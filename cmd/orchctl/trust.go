@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -93,10 +95,11 @@ func trustTable(w io.Writer, t api.Trust) {
 		fmt.Fprintf(w, "Pending\t%s\n", t.Pending)
 	}
 	if len(t.People) > 0 {
-		fmt.Fprintln(w, "\nUSER\tROLE\tEXPIRES\tGRANTED BY")
+		fmt.Fprintln(w, "\nUSER\tROLE\tEXPIRES\tGRANTED BY\tPROJECTS")
 	}
 	for _, p := range t.People {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", p.Name, p.Role, formatTime(p.Until), p.By)
+		projects := cmp.Or(strings.Join(p.Projects.Projects(), ","), "(all)")
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", p.Name, p.Role, formatTime(p.Until), p.By, projects)
 	}
 	if len(t.Revoked) > 0 {
 		fmt.Fprintln(w, "\nREVOKED\tSINCE (UNTIL THE NEXT CA ROTATION)")

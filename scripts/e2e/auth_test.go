@@ -31,11 +31,11 @@ func (u remoteUser) ctl(ctx context.Context, args ...string) (string, error) {
 }
 
 // grantAndLogIn returns a logged-in user with the given role.
-func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name, role string) remoteUser {
+func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name, role string, flags ...string) remoteUser {
 	t.Helper()
 	user := remoteUser{t.TempDir()}
 	bundle := filepath.Join(user.home, name+".bundle")
-	if out, err := by.Ctl(ctx, "grant", name, "--role", role, "--out", bundle); err != nil {
+	if out, err := by.Ctl(ctx, append([]string{"grant", name, "--role", role, "--out", bundle}, flags...)...); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	if info, err := os.Stat(bundle); err != nil || info.Mode().Perm() != 0o600 {
@@ -45,6 +45,25 @@ func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name
 		t.Fatalf("%v: %s", err, out)
 	}
 	return user
+}
+
+// checkScopedUser checks that another node enforces a scope, and that the user goes with its last project.
+func checkScopedUser(t *testing.T, ctx context.Context, n1, n2 *testcluster.Node) {
+	if out, err := n1.Ctl(ctx, "project", "create", "staging"); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	ci := grantAndLogIn(t, ctx, n1, "ci", "admin", "--project", "staging")
+	for line, want := range map[string]string{"project ls": "staging", "scale acts 3 --project=": "no such service", "token show": "scoped to project staging"} {
+		if out, _ := ci.ctl(ctx, strings.Fields("--addr "+n2.IP+":7480 "+line)...); !strings.Contains(out, want) {
+			t.Errorf("%s = %q, want %q", line, out, want)
+		}
+	}
+	if out, err := n2.Ctl(ctx, "project", "rm", "staging", "--yes"); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if out, err := ci.ctl(ctx, "--addr", n2.IP+":7480", "ps"); err == nil || !strings.Contains(out, "has no access") {
+		t.Errorf("after the removal of the project: %v, %s", err, out)
+	}
 }
 
 // Remote users can do exactly what their role allows, on every node, and lose access as soon as
@@ -84,6 +103,7 @@ func TestRolesAreEnforced(t *testing.T) {
 			t.Errorf("output for --ttl %s = %q, want %q", ttl, out, want)
 		}
 	}
+	checkScopedUser(t, ctx, n1, n2)
 	outsider := remoteUser{t.TempDir()}
 	if out, err := outsider.ctl(ctx, "--addr", n1.IP+":7480", "ps"); err == nil || !strings.Contains(out, "orchctl login") {
 		t.Errorf("user without credentials: %v, %s", err, out)

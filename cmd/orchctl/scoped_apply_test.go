@@ -1,0 +1,161 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// fakeContent is a node's engine and bundle store. The engine has production's build, and every bundle exists.
+type fakeContent struct {
+	api.ImageResolver
+	api.ImageSource
+	api.ImageReceiver
+	api.BundleStore
+}
+
+func (fakeContent) Image(_ context.Context, spec fsm.Spec, digest string) (api.ResolvedImage, error) {
+	switch {
+	case digest != "":
+		return api.ResolvedImage{Image: fsm.Image{Digest: digest}}, nil
+	case spec.Image == "built":
+		return api.ResolvedImage{Image: fsm.Image{ID: "sha256:built", Fingerprint: "1:built"}}, nil
+	case spec.Image == "missing":
+		return api.ResolvedImage{Missing: true, Note: "no node has it"}, nil
+	}
+	return api.ResolvedImage{Image: fsm.Image{Digest: "sha256:public"}}, nil
+}
+
+func (fakeContent) AboutImage(context.Context, string) (api.ImageDetails, error) {
+	return api.ImageDetails{Layers: []string{"layer"}}, nil
+}
+func (fakeContent) PushImage(context.Context, api.ImageOffer) error         { return nil }
+func (fakeContent) PutBundle(string, io.Reader) error                       { return nil }
+func (fakeContent) FetchBundle(context.Context, string, bool) (bool, error) { return true, nil }
+
+var productionBundle = fsm.Bundle{Target: "/etc/app", Digest: "sha256:" + strings.Repeat("ab", 32)}
+
+// serveStaging returns a client that is scoped to staging, next to a production with a bit of everything.
+func serveStaging(t *testing.T) (*volumeCluster, *api.Client) {
+	c := serveShop(t)
+	c.key = make([]byte, 32)
+	spec := fsm.Spec{Name: "prod-site", Project: "shop", Image: "built", Hosts: []string{"taken.staging.test"},
+		Ports: []fsm.PublishedPort{{Public: 6001, Container: 1}}, Bundles: []fsm.Bundle{productionBundle}}
+	c.commit(fsm.PutService{Spec: spec.WithDefaults(), ImageID: "sha256:built", Fingerprint: "1:built"},
+		fsm.PutService{Spec: fsm.Spec{Name: "staging-old", Project: "shop", Image: "img:1", Private: true}.WithDefaults()})
+	c.writeFile("n1", "staging-orphan", "secret", "of a removed service")
+	c.syncNodes()
+	return c, serveScopedUser(t, c, func(b *api.Backend) {
+		b.ImageResolver, b.ImageSource, b.ImageReceiver, b.Bundles = fakeContent{}, fakeContent{}, fakeContent{}, fakeContent{}
+	})
+}
+
+func stagingSpec() fsm.Spec {
+	return fsm.Spec{Name: "staging-app", Project: "staging", Image: "app:1", Hosts: []string{"app.staging.test"},
+		Separated: fsm.Separated{Services: map[string]string{"app": "staging-app"}}}
+}
+
+func TestScopedApplyIsRefused(t *testing.T) {
+	c, client := serveStaging(t)
+	withSecret := stagingSpec()
+	withSecret.SecretEnv = map[string]string{"PASSWORD": "of an earlier staging-app"}
+	withSecret, _ = c.Seal(withSecret)
+	type spec = fsm.Spec
+	type options = api.ApplyOptions
+	for _, x := range []struct {
+		want string
+		edit func(*spec, *options)
+	}{
+		{"names no project", func(s *spec, _ *options) { s.Project, s.Separated = "", fsm.Separated{} }},
+		{"is for project shop", func(s *spec, _ *options) { s.Project = "shop" }},
+		{"--share", func(_ *spec, o *options) { o.Share = true }},
+		{"snapshot", func(_ *spec, o *options) { o.Shadowed = true }},
+		{"every host", func(s *spec, _ *options) { s.Hosts = nil }},
+		{"--host shop.test", func(s *spec, _ *options) { s.Hosts = append(s.Hosts, "shop.test") }},
+		{"--port 5432", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 5432, Container: 1}} }},
+		{"--port 5433", func(s *spec, _ *options) { s.Hosts, s.Protocol, s.PublicPort = nil, fsm.TCP, 5433 }},
+		{"in use outside", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 6001, Container: 1}} }},
+		{"in use outside", func(s *spec, o *options) { s.Hosts, o.RoutesFreed = []string{"taken.staging.test"}, true }},
+		{"in use outside", func(s *spec, _ *options) { s.Hosts, s.Routes = []string{"*.staging.test"}, []string{"/login"} }},
+		{"in use outside", func(s *spec, _ *options) {
+			s.Name, s.Separated.Services = "staging-old", map[string]string{"old": "staging-old"}
+		}},
+		{"host path", func(s *spec, _ *options) { s.Mounts = []fsm.Mount{{Source: "/srv", Target: "/srv"}} }},
+		{"does not belong", func(s *spec, _ *options) { s.Volumes = []fsm.Volume{{Name: "data", Target: "/data"}} }},
+		{"does not belong", func(s *spec, _ *options) { s.Separated.Volumes = map[string]string{"orphan": "staging-orphan"} }},
+		{"no such service", func(s *spec, _ *options) { s.DependsOn = map[string]string{"db": "started:optional"} }},
+		{"sealed value", func(s *spec, _ *options) { s.SecretEnv = withSecret.SecretEnv }},
+		{"no reachable node has", func(s *spec, _ *options) { s.Bundles = []fsm.Bundle{productionBundle} }},
+		{"another project's", func(s *spec, _ *options) { s.Image = fsm.ImageKeyPrefix + "0123456789ab" }},
+		{"another project's", func(s *spec, _ *options) { s.Image = "docker.io/orch/c1:0123" }},
+		{"orchctl push -p staging", func(s *spec, o *options) { s.Image, o.KeepImage = "built", true }},
+		{"orchctl push -p staging", func(_ *spec, o *options) { o.Digest = "sha256:built" }},
+		{"no node has it", func(s *spec, _ *options) { s.Image = "missing" }},
+	} {
+		s, o, before := stagingSpec(), options{}, c.View().Applied
+		x.edit(&s, &o)
+		err := client.Apply(t.Context(), s, o)
+		if err == nil || !strings.Contains(err.Error(), x.want) || strings.Contains(err.Error(), "prod-site") || c.View().Applied != before {
+			t.Errorf("error = %v, want %q, no name of production, and no proposal", err, x.want)
+		}
+	}
+}
+
+func TestScopedUserMustHaveAnImageOrBundleToUseIt(t *testing.T) {
+	_, client := serveStaging(t)
+	ctx, spec := t.Context(), stagingSpec()
+	spec.Image, spec.Bundles = "built", []fsm.Bundle{productionBundle}
+	if found, err := client.ReplicateBundle(ctx, productionBundle.Digest); found || err != nil {
+		t.Errorf("production's bundle: found = %t, %v; want it hidden", found, err)
+	}
+	if plan, err := client.Plan(ctx, spec, api.ApplyOptions{}); !plan.Missing || err != nil {
+		t.Errorf("plan = %+v, %v; want production's image to be missing", plan, err)
+	}
+	offer := api.ImageOffer{Name: "built", Key: "1:built", Project: "staging", Layers: []string{"guessed"}}
+	wantError(t, client.PushImage(ctx, offer), "do not match")
+	offer.Layers, offer.Project = []string{"layer"}, ""
+	wantError(t, client.PushImage(ctx, offer), "names no project")
+	offer.Project = "staging"
+	err := errors.Join(client.PushImage(ctx, offer), client.PutBundle(ctx, productionBundle.Digest, strings.NewReader("same content")),
+		client.Apply(ctx, spec, api.ApplyOptions{}))
+	if err != nil {
+		t.Errorf("after uploading the same image and bundle: %v", err)
+	}
+}
+
+func TestScopedUserRunsItsOwnProject(t *testing.T) {
+	c, client := serveStaging(t)
+	const file = "name: app\nimage: app:1\nhosts: [app.staging.test]\nsecret_env: {PASSWORD: x}\nvolumes: [{name: files, target: /files}]\n" +
+		"jobs: {report: {schedule: '0 0 * * *', command: [report]}}\n"
+	writeTestFile(t, "app.yaml", file+"ports: [{public: 6000, container: 1}]\n")
+	mustRun(t, "apply", "-f", "app.yaml", "-p", "staging", "--yes", "--prune")
+	writeTestFile(t, "saved.yaml", mustRun(t, "get", "staging-app", "--project="))
+	mustRun(t, "apply", "-f", "saved.yaml", "--yes")
+	c.start("staging-app", 1, "n1")
+	for line, want := range map[string]string{
+		"ls": "app", "ps": "app/1", "status": "app", "events": "service-added", "history staging-app": "app:1", "job ls": "report",
+		"logs staging-app": "| tail", "volume ls": "files", "volume export staging-files --live": "origin", "project ls": "staging", "images": "app:1",
+		"restart staging-app": "app", "scale staging-app 1": "app",
+	} {
+		wantOutput(t, line+" --project=", want)
+	}
+	if code, err := client.Exec(t.Context(), api.ExecRequest{Service: "staging-app", Command: []string{"true"}}, api.ExecStreams{Out: io.Discard}); code != 7 {
+		t.Errorf("exec = %d, %v; want the command's exit code 7", code, err)
+	}
+
+	writeTestFile(t, "app.yaml", file)
+	mustRun(t, "apply", "-f", "app.yaml", "-p", "staging", "--yes")
+	project, _ := c.View().Project("staging")
+	c.commit(fsm.PutProject{Name: "staging", Isolated: true, Base: project.Index, Settings: fsm.ProjectSettings{Hosts: project.Settings.Hosts}})
+	_, err := client.RollBack(t.Context(), "staging-app", 1, "")
+	wantError(t, err, "--port 6000")
+
+	mustRun(t, "service", "rm", "staging-app", "--project=", "--yes")
+	c.removeContainers("staging-app")
+	mustRun(t, "volume", "rm", "staging-files", "--project=", "--yes")
+}
