@@ -57,8 +57,8 @@ func (s *Server) checkOffer(ctx context.Context, o ImageOffer) error {
 	return s.checkScope(ctx, func(a scope.Access) error { return cmp.Or(a.CheckProject(o.Project), scope.CheckImageName(o.Name)) })
 }
 
-// checkHasImage keeps a user who knows only the key of another project's image from claiming it. Whoever
-// has the image also knows its layers, which the API shows to no user.
+// checkHasImage keeps a user who knows only the key of another project's image from claiming it. A client
+// that has the image also knows its layers, which the API shows to no user.
 func (s *Server) checkHasImage(ctx context.Context, o ImageOffer) error {
 	if s.scope == nil || !s.scope.access().HidesImage(o.Key) {
 		return nil
