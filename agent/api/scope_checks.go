@@ -54,7 +54,9 @@ func (s *Server) checkImageKnown(spec fsm.Spec, image ResolvedImage) error {
 }
 
 func (s *Server) checkOffer(ctx context.Context, o ImageOffer) error {
-	return s.checkScope(ctx, func(a scope.Access) error { return cmp.Or(a.CheckProject(o.Project), scope.CheckImageName(o.Name)) })
+	return s.checkScope(ctx, func(a scope.Access) error {
+		return cmp.Or(a.CheckProject(o.Project), scope.CheckImageName(o.Name), a.CheckImageKey(o.Key))
+	})
 }
 
 // checkHasImage keeps a user who knows only the key of another project's image from claiming it. A client

@@ -39,7 +39,7 @@ var scopeRules = map[string]scopeRule{
 	"GET /v1/run":               checkedByHandler,
 	"GET /v1/images/platform":   filtered,
 	"POST /v1/images/offer":     checkedByHandler,
-	"PUT /v1/images/layer":      filtered, // it only adds to an offer, and is verified by its digest
+	"PUT /v1/images/layer":      filtered, // a layer needs an offer, and must match its digest
 	"POST /v1/images":           checkedByHandler,
 	"PUT /v1/bundles/{digest}":  checkedByHandler,
 	"POST /v1/bundles/{digest}": checkedByHandler,

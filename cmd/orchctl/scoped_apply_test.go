@@ -47,6 +47,7 @@ func serveStaging(t *testing.T) (*volumeCluster, *api.Client) {
 	spec := fsm.Spec{Name: "prod-site", Project: "shop", Image: "built", Hosts: []string{"taken.staging.test"},
 		Ports: []fsm.PublishedPort{{Public: 6001, Container: 1}}, Bundles: []fsm.Bundle{productionBundle}}
 	c.commit(fsm.PutService{Spec: spec.WithDefaults(), ImageID: "sha256:built", Fingerprint: "1:built"},
+		fsm.KeepImage{Key: "1:0123456789abcdefff", Name: "pushed"},
 		fsm.PutService{Spec: fsm.Spec{Name: "staging-old", Project: "shop", Image: "img:1", Private: true}.WithDefaults()})
 	c.writeFile("n1", "staging-orphan", "secret", "of a removed service")
 	c.syncNodes()
@@ -95,6 +96,7 @@ func TestScopedApplyIsRefused(t *testing.T) {
 		{"another project's", func(s *spec, _ *options) { s.Image = "docker.io/orch/c1:0123" }},
 		{"orchctl push -p staging", func(s *spec, o *options) { s.Image, o.KeepImage = "built", true }},
 		{"orchctl push -p staging", func(_ *spec, o *options) { o.Digest = "sha256:built" }},
+		{"orchctl push -p staging", func(_ *spec, o *options) { o.Digest = "sha256:0123456789abcdef00" }},
 		{"no node has it", func(s *spec, _ *options) { s.Image = "missing" }},
 	} {
 		s, o, before := stagingSpec(), options{}, c.View().Applied

@@ -96,6 +96,7 @@ func (a Access) checkVolumes(spec fsm.Spec) error {
 func (a Access) nameInUse(volume string) bool {
 	_, owned := a.full.VolumeOwner(volume)
 	return owned || slices.ContainsFunc(a.full.Volumes, func(r fsm.VolumeRecord) bool { return r.Name() == volume }) ||
+		slices.ContainsFunc(a.full.Backups, func(b fsm.BackupRecord) bool { return volumeName(b.Key) == volume }) ||
 		slices.ContainsFunc(a.full.Directories, func(d fsm.VolumeDirectory) bool { return volumeName(d.Key) == volume })
 }
 
@@ -118,8 +119,25 @@ func (a Access) MayRun(image fsm.Image) bool {
 		return true
 	}
 	// The client chooses the digest, and an engine may take it for the ID of a local image.
-	return image.Digest != "" && !hasRevision(a.full, func(r fsm.Revision) bool { return r.Digest == "" && r.ImageID == key })
+	return image.Digest != "" && a.CheckImageKey(key) == nil &&
+		!hasRevision(a.full, func(r fsm.Revision) bool { return r.Digest == "" && r.ImageID == key })
 }
+
+// CheckImageKey refuses a key that begins like another image's. The engines keep an image under the
+// first digits of its key, so it would lead to that image.
+func (a Access) CheckImageKey(key string) error {
+	digits := func(key string) string {
+		_, hex, _ := strings.Cut(key, ":")
+		return hex[:min(len(hex), distinctDigits)]
+	}
+	if slices.ContainsFunc(a.full.Images, func(i fsm.KeptImage) bool { return i.Key != key && digits(i.Key) == digits(key) }) {
+		return forbidden("%.80q is not the key of this image: push it with 'orchctl push'", key)
+	}
+	return nil
+}
+
+// distinctDigits are too many to be equal by chance, and no more than the engines' tags have.
+const distinctDigits = 16
 
 // HidesImage reports whether the cluster keeps an image only for other projects.
 func (a Access) HidesImage(key string) bool {
