@@ -18,7 +18,7 @@ import (
 const releasedPostgres = "dff53afc"
 
 // probeAll runs the probe of testdata/shop in every container of a machine, without orchd.
-const probeAll = `for id in $(docker ps -q --filter label=orch.number); do docker exec $id shop probe 2>&1; done; true`
+const probeAll = `for id in $(docker ps -q --filter label=orch.number); do docker exec $id shop probe 2>&1 || true; done`
 
 // TestIsolation runs testdata/shop as production and as staging. No container of one copy connects to
 // the other, whatever happens to the machines, and both keep working.

@@ -15,12 +15,12 @@ services:
     command: [shop, db]
     expose: [5432]
     volumes: ["data:/data"]
-    x-orch: {<<: *settings, protocol: tcp}
+    x-orch: {<<: *settings, protocol: tcp, aliases: ["db-of-${COPY}"]}
   cache:
     <<: *service
     command: [shop, cache]
     expose: [6379]
-    x-orch: {<<: *settings, protocol: tcp}
+    x-orch: {<<: *settings, protocol: tcp, aliases: ["cache-of-${COPY}"]}
   worker:
     <<: *service
     command: [shop, serve]

@@ -11,6 +11,7 @@ COPY = os.environ["COPY"]
 PASSWORD = os.environ["PGPASSWORD"]
 PORTS = [80, 5432, 6379, 8000]
 PORT_BASES = {"shop": 8000, "staging": 8100}
+FIRST_ADDRESSES = {"shop": 2, "staging": 6}  # services get their addresses in the order of creation
 Address = tuple[str, int]
 
 
@@ -49,12 +50,13 @@ def host_ports(copy: str) -> list[Address]:
 
 
 def foreign_addresses() -> list[Address]:
-    """Returns the other copy's names and host ports, and the service and bridge addresses that are not this copy's."""
+    """Returns the other copy's names, service addresses and host ports, and the addresses on other bridges."""
     other = "staging" if COPY == "shop" else "shop"
-    hosts = [f"{other}-{name}{zone}" for name in ("db", "cache", "web", "worker") for zone in ("", ".orch.")]
+    names = [f"{other}-{name}" for name in ("db", "cache", "web", "worker")] + [f"db-of-{other}", f"cache-of-{other}"]
+    hosts = [name + zone for name in names for zone in ("", ".orch.")]
+    hosts += [f"169.254.32.{FIRST_ADDRESSES[other] + n}" for n in range(4)]
     with open("/etc/hosts") as lines:
         own = {line.split()[0] for line in lines if line.strip()}
-    hosts += [address for n in range(2, 10) if (address := f"169.254.32.{n}") not in own]
     for subnet in ("172.16.0.", "172.16.1.", os.environ["DEFAULT_BRIDGE"]):
         if not any(address.startswith(subnet) for address in own):
             hosts += [f"{subnet}{n}" for n in range(2, 8)]
