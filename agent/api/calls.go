@@ -120,10 +120,13 @@ func (s *Server) planIsolation(w http.ResponseWriter, r *http.Request) {
 
 func isolationPlan(before, after *fsm.State, p fsm.Project, calls Calls) IsolationPlan {
 	out := IsolationPlan{Project: projectInfo(after, p.Name), Unchanged: p.Isolated, Cut: judgeCalls(after, calls), Public: map[string][]string{}}
-	for _, c := range out.Cut.Calls {
-		if sv, _ := after.Service(c.Callee); !p.Isolated && c.CalleeProject == p.Name && c.CallerProject != p.Name && len(sv.Spec.Aliases) > 0 {
-			out.Warnings = append(out.Warnings, fmt.Sprintf("%s must call %s by that name: its aliases (%s) will resolve only within the project",
-				cmp.Or(c.Caller, c.CallerProject), c.Callee, strings.Join(sv.Spec.Aliases, ", ")))
+	for _, sv := range after.ProjectServices(p.Name) {
+		fromOutside := func(c Call) bool {
+			return c.Callee == sv.Name && c.CallerProject != p.Name && before.MayCall(c.CallerProject, &sv.Spec)
+		}
+		if len(sv.Spec.Aliases) > 0 && slices.ContainsFunc(out.Cut.Calls, fromOutside) {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("other projects must call %s by that name: its aliases (%s) will resolve only within the project",
+				sv.Name, strings.Join(sv.Spec.Aliases, ", ")))
 		}
 	}
 	out.Cut.Calls = slices.DeleteFunc(out.Cut.Calls, func(c Call) bool {
