@@ -154,20 +154,15 @@ func (s *State) checkProjectEmpty(project string) error {
 	return nil
 }
 
-// dropFromSharedWith edits every revision, so that no rollback opens a service to a later project
-// of the same name.
+// dropFromSharedWith edits the newest revisions in place. The older ones do not matter, because a
+// rollback keeps the current list.
 func (d *draft) dropFromSharedWith(project string) {
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services {
-		s := &d.Services[i]
-		if !slices.ContainsFunc(s.Revisions, func(r Revision) bool { return slices.Contains(r.Spec.SharedWith, project) }) {
-			continue
+		if s := &d.Services[i]; slices.Contains(s.Spec.SharedWith, project) {
+			s.Spec.SharedWith = filter(s.Spec.SharedWith, func(other string) bool { return other != project })
+			s.Revisions, s.Index = slices.Clone(s.Revisions), d.index
+			s.Revisions[len(s.Revisions)-1].Spec = s.Spec
 		}
-		s.Revisions = slices.Clone(s.Revisions)
-		for n := range s.Revisions {
-			spec := &s.Revisions[n].Spec
-			spec.SharedWith = filter(spec.SharedWith, func(other string) bool { return other != project })
-		}
-		s.Spec, s.Index = s.Newest().Spec, d.index
 	}
 }

@@ -240,10 +240,11 @@ func (s *State) checkNewNamesFree(spec Spec) error {
 	return nil
 }
 
-// withCurrentProject returns the spec of a rollback, which does not undo an adoption.
+// withCurrentProject returns the spec of a rollback, which undoes neither an adoption nor a change of
+// who may call the service.
 func (s *State) withCurrentProject(current, target Spec) Spec {
 	if s.AtLevel() >= ProjectLevel {
-		target.Project = current.Project
+		target.Project, target.SharedWith = current.Project, current.SharedWith
 	}
 	return target
 }

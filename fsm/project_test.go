@@ -133,7 +133,7 @@ func TestIsolationMarksRowsUntilTheirNextGeneration(t *testing.T) {
 	}
 }
 
-func TestRemovedProjectIsDroppedFromEveryRevision(t *testing.T) {
+func TestRemovedProjectDoesNotReturnInARollback(t *testing.T) {
 	s, spec := projectCluster(t), privateSpec("blog", "mail")
 	spec.SharedWith = []string{"staging", "shop"}
 	s = mustApply(t, s, PutService{Spec: spec})

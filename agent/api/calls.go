@@ -3,13 +3,11 @@ package api
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
-	"orch/agent/internal/plan"
 	"orch/fsm"
 )
 
@@ -39,19 +37,6 @@ type Calls struct {
 type CallReporter interface {
 	// Calls returns those of this node's containers, and unless local is set those of all nodes.
 	Calls(ctx context.Context, local bool) Calls
-}
-
-// IsolationPlan is what isolating a project does.
-type IsolationPlan struct {
-	// Project is as it would be afterwards.
-	Project ProjectInfo `json:"project"`
-	// Unchanged is set if it is isolated already.
-	Unchanged bool `json:"unchanged,omitempty"`
-	// Cut has the known calls that are allowed now and would be refused.
-	Cut Calls `json:"cut"`
-	// Public has the hosts and published ports that stay open to everybody, by service.
-	Public   map[string][]string `json:"public"`
-	Warnings []string            `json:"warnings,omitempty"`
 }
 
 // judgeCalls merges the nodes' lists, and says which calls a state refuses. It leaves out deleted callees.
@@ -107,50 +92,6 @@ func (s *Server) nodeCalls(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, s.listCalls(r, true))
 }
 
-func (s *Server) planIsolation(w http.ResponseWriter, r *http.Request) {
-	v := s.view()
-	p, ok := v.Project(r.PathValue("name"))
-	if !ok {
-		writeError(w, fmt.Errorf("%w: %q", fsm.ErrNoSuchProject, r.PathValue("name")))
-		return
-	}
-	after, err := plan.Try(v, fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.Settings, Base: p.Index})
-	reply(w, isolationPlan(v, after, p, s.listCalls(r, false)), err)
-}
-
-func isolationPlan(before, after *fsm.State, p fsm.Project, calls Calls) IsolationPlan {
-	out := IsolationPlan{Project: projectInfo(after, p.Name), Unchanged: p.Isolated, Cut: judgeCalls(after, calls), Public: map[string][]string{}}
-	for _, sv := range after.ProjectServices(p.Name) {
-		fromOutside := func(c Call) bool {
-			return c.Callee == sv.Name && c.CallerProject != p.Name && before.MayCall(c.CallerProject, &sv.Spec)
-		}
-		if len(sv.Spec.Aliases) > 0 && slices.ContainsFunc(out.Cut.Calls, fromOutside) {
-			out.Warnings = append(out.Warnings, fmt.Sprintf("other projects must call %s by that name: its aliases (%s) will resolve only within the project",
-				sv.Name, strings.Join(sv.Spec.Aliases, ", ")))
-		}
-	}
-	out.Cut.Calls = slices.DeleteFunc(out.Cut.Calls, func(c Call) bool {
-		callee, _ := before.Service(c.Callee)
-		return c.Allow == "" || !before.MayCall(c.CallerProject, &callee.Spec)
-	})
-	for _, name := range p.OutsideNames {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("the name %s will no longer lead to another project, because this project's file defines it", name))
-	}
-	for _, sv := range after.ProjectServices(p.Name) {
-		for _, host := range sv.Spec.Names() {
-			if sv.Spec.Public() {
-				out.Public[sv.Name] = append(out.Public[sv.Name], cmp.Or(host, "any host")+" "+strings.Join(sv.Spec.Routes, " "))
-			}
-		}
-		for _, port := range after.PublishedPorts(sv) {
-			if port.Address == "" { // containers cannot reach a port on loopback
-				out.Public[sv.Name] = append(out.Public[sv.Name], fmt.Sprintf("port %d", port.Public))
-			}
-		}
-	}
-	return out
-}
-
 // Calls lists which service has called which.
 func (c *Client) Calls(ctx context.Context) (calls Calls, err error) {
 	return calls, c.call(ctx, http.MethodGet, "/v1/calls", nil, &calls)
@@ -159,9 +100,4 @@ func (c *Client) Calls(ctx context.Context) (calls Calls, err error) {
 // NodeCalls returns the calls of one node's containers, as it has recorded them.
 func (c *Client) NodeCalls(ctx context.Context) (calls Calls, err error) {
 	return calls, c.call(ctx, http.MethodGet, "/v1/node/calls", nil, &calls)
-}
-
-// PlanIsolation returns what IsolateProject would do.
-func (c *Client) PlanIsolation(ctx context.Context, name string) (p IsolationPlan, err error) {
-	return p, c.call(ctx, http.MethodGet, projectPath(name)+"/isolate", nil, &p)
 }

@@ -125,9 +125,7 @@ func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
 	deploy("POST /v1/projects", atLevel(s.createProject))
 	deploy("POST /v1/projects/{name}", atLevel(s.setProject))
 	deploy("GET /v1/projects/{name}/isolate", atLevel(s.planIsolation))
-	deploy("POST /v1/projects/{name}/isolate", atLevel(func(w http.ResponseWriter, r *http.Request) {
-		reply(w, struct{}{}, s.changeProject(r, func(c *fsm.PutProject) { c.Isolated = true }))
-	}))
+	deploy("POST /v1/projects/{name}/isolate", atLevel(s.isolateProject))
 	deploy("POST /v1/projects/{name}/names", atLevel(s.defineNames))
 	deploy("DELETE /v1/projects/{name}", atLevel(s.removeProject))
 }
@@ -227,11 +225,6 @@ func (c *Client) CreateProject(ctx context.Context, p NewProject) error {
 // SetProject changes the settings of a project.
 func (c *Client) SetProject(ctx context.Context, name string, change ProjectChange) error {
 	return c.call(ctx, http.MethodPost, projectPath(name), change, nil)
-}
-
-// IsolateProject isolates a project. The leader then replaces its containers.
-func (c *Client) IsolateProject(ctx context.Context, name string) error {
-	return c.call(ctx, http.MethodPost, projectPath(name)+"/isolate", nil, nil)
 }
 
 // DefineNames records the names that a project's file defines, and returns the project.

@@ -31,22 +31,20 @@ type Isolation struct {
 	// that are public.
 	Nodes []netip.Addr
 	Open  []uint16
-	// Isolated has the services of all isolated projects.
-	Isolated Callees
+	// Services are the service addresses of all isolated projects, and Ports the host ports of their
+	// containers.
+	Services []netip.Addr
+	Ports    []uint16
 }
 
 // Caller is the network of an isolated project, or one container on the default bridge.
 type Caller struct {
-	Bridge  string // empty for the default bridge
-	Subnet  netip.Prefix
-	All     bool // it may call every service
-	Allowed Callees
-}
-
-// Callees are the addresses of services, and the host ports of their containers.
-type Callees struct {
-	Addrs []netip.Addr
-	Ports []uint16
+	Bridge string // empty for the default bridge
+	Subnet netip.Prefix
+	// All lets it reach every service and host port. Others get no host port of their own project
+	// either, because another project may have that port before the rules have changed.
+	All      bool
+	Services []netip.Addr
 }
 
 // match selects a caller's packets. An interface cannot be forged, as a source address can.
@@ -71,7 +69,7 @@ func (r *Redirect) serviceRules(iso *Isolation, queue string, queueWorks bool) [
 		case c.All:
 			out = append(out, c.match()+" -j MARK --set-mark 0")
 		default:
-			for _, a := range c.Allowed.Addrs {
+			for _, a := range c.Services {
 				out = append(out, fmt.Sprintf("%s -d %s -j MARK --set-mark 0", c.match(), a))
 			}
 		}
@@ -80,7 +78,7 @@ func (r *Redirect) serviceRules(iso *Isolation, queue string, queueWorks bool) [
 	if queueWorks {
 		queue = strings.TrimSuffix(queue, queueBypass)
 	}
-	for _, a := range iso.Isolated.Addrs {
+	for _, a := range iso.Services {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp %s", r.cfg.Bridge, a, queue))
 	}
 	return out
@@ -108,13 +106,11 @@ func (r *Redirect) directRules(iso *Isolation) []string {
 	for _, c := range iso.Callers {
 		if c.All {
 			out = append(out, c.match()+" -j RETURN")
-		} else {
-			out = append(out, portRules(c.match()+" ", c.Allowed.Ports, "-j RETURN")...)
 		}
 	}
 	for _, node := range sameFamily(iso.Nodes, r.cfg.Block.Addr()) {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp --dport %d:%d %s", projects, node, defaultPorts.First, defaultPorts.Last, refuse))
-		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.Isolated.Ports, refuse)...)
+		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.Ports, refuse)...)
 	}
 	return out
 }

@@ -42,7 +42,7 @@ func TestIsolatedProjectsAreRefusedAtOnce(t *testing.T) {
 		}
 	}
 	forbidden := map[string][]string{
-		"staging":   {"169.254.32.3:5432", "169.254.32.3:80", containerAddr + ":80", nodeAddr + ":8000", peer + ":8002"},
+		"staging":   {"169.254.32.3:5432", "169.254.32.3:80", containerAddr + ":80", nodeAddr + ":8000", peer + ":8001", peer + ":8002"},
 		"container": {"172.16.5.2:80", peer + ":8001"},
 	}
 	for host, addrs := range forbidden {
@@ -51,14 +51,14 @@ func TestIsolatedProjectsAreRefusedAtOnce(t *testing.T) {
 		}
 	}
 
-	staging.Allowed = Callees{Addrs: []netip.Addr{netip.MustParseAddr("169.254.32.2")}, Ports: []uint16{8001}}
+	staging.Services = []netip.Addr{netip.MustParseAddr("169.254.32.2")}
 	var shared atomic.Bool
 	r := NewRedirect(RedirectConfig{
 		Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Covered: 80, Logger: slog.New(slog.DiscardHandler),
 		Unready: func() []netip.AddrPort { return nil }, Interval: time.Hour,
 		Prepare: func(context.Context, netip.AddrPort, netip.AddrPort) bool { return shared.Load() },
 		Isolation: func() *Isolation {
-			return &Isolation{Callers: []Caller{staging}, Isolated: staging.Allowed, Open: []uint16{8080},
+			return &Isolation{Callers: []Caller{staging}, Services: staging.Services, Ports: []uint16{8001}, Open: []uint16{8080},
 				Nodes:          []netip.Addr{netip.MustParseAddr(nodeAddr), netip.MustParseAddr(peer)},
 				DefaultSubnets: []netip.Prefix{netip.MustParsePrefix("172.31.77.0/24")}}
 		},
@@ -76,7 +76,7 @@ func TestIsolatedProjectsAreRefusedAtOnce(t *testing.T) {
 				network.expectRefused(host, addr)
 			}
 		}
-		for _, addr := range []string{"169.254.32.2:5432", peer + ":8001", peer + ":8080", nodeAddr + ":80", "172.31.77.1:80", neighborAddrs["outsider"] + ":8001"} {
+		for _, addr := range []string{"169.254.32.2:5432", peer + ":8080", nodeAddr + ":80", "172.31.77.1:80", neighborAddrs["outsider"] + ":8001"} {
 			network.expectOpen("staging", addr)
 		}
 		network.expectOpen("container", "169.254.32.3:5432")

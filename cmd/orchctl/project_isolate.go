@@ -28,7 +28,7 @@ Calls are refused from the confirmation on. The containers then move to the proj
 in a rolling update, and the command returns when the last one has moved.`
 
 func (a *app) isolateProjectCommand() *cobra.Command {
-	var yes, dry bool
+	var yes, dry, share bool
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "isolate NAME", Short: "Isolate an open project, with a rolling update", Args: cobra.ExactArgs(1), Long: isolateHelp,
@@ -44,12 +44,13 @@ func (a *app) isolateProjectCommand() *cobra.Command {
 					return a.Print(plan, func(w io.Writer) { printIsolationPlan(w, plan) })
 				}
 				if !plan.Unchanged {
-					if err := a.confirmIsolation(cmd, plan, yes); err != nil {
+					// There is no point in asking if the node is going to refuse.
+					if err := a.confirmIsolation(cmd, plan, yes || len(plan.Shared) > 0 && !share); err != nil {
 						return err
 					}
 					ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout) // the prompt does not count
 					defer cancel()
-					if err := c.IsolateProject(ctx, name); err != nil {
+					if err := c.IsolateProject(ctx, name, share); err != nil {
 						return err
 					}
 				}
@@ -66,6 +67,7 @@ func (a *app) isolateProjectCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "Show the plan without isolating the project")
+	cmd.Flags().BoolVar(&share, "share", false, "Keep the volumes and hosts that the project shares with others")
 	await.AddFlag(cmd, &wait, 30*time.Minute, "all containers have moved")
 	return cmd
 }
@@ -110,6 +112,9 @@ func printIsolationPlan(w io.Writer, plan api.IsolationPlan) {
 			how = "each is stopped first; calls wait for its replacement"
 		}
 		fmt.Fprintf(w, "  %s\t%s\t%s\n", s.Name, cli.Plural(s.Unmoved, "container"), how)
+	}
+	for _, shared := range plan.Shared {
+		fmt.Fprintf(w, "warning: %s; isolation does not end that, and needs --share\n", shared)
 	}
 	for _, warning := range plan.Warnings {
 		fmt.Fprintln(w, "warning:", warning)

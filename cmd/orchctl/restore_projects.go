@@ -66,7 +66,7 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 		if p.Isolated && !exists {
 			err = c.CreateProject(ctx, api.NewProject{Name: p.Name})
 		} else if p.Isolated && !now.Isolated {
-			err = c.IsolateProject(ctx, p.Name)
+			err = c.IsolateProject(ctx, p.Name, true)
 		}
 		if err == nil { // this also creates an open project
 			_, err = c.DefineNames(ctx, p.Name, api.ProjectNames{Names: p.Names})

@@ -32,7 +32,9 @@ func TestIsolation(t *testing.T) {
 	first, second, third := s.Machines[0], s.Machines[1], s.Machines[2]
 	image := s.deployShops(first)
 	s.logProgress("production is open, and staging is isolated")
-	s.checkShops()
+	if out := s.checkShops(); !strings.Contains(out, "; 6 own host ports") { // the probe can connect at all
+		t.Errorf("an open project should reach the host ports of its 6 containers:\n%s", out)
+	}
 	s.whileProbing("orchd restarts", func() {
 		s.runOn(second, "systemctl restart orchd")
 		s.runOn(third, "systemctl kill -s KILL orchd\nsleep 5\nsystemctl start orchd")
@@ -42,7 +44,14 @@ func TestIsolation(t *testing.T) {
 	s.logProgress("production is isolated too")
 	s.checkShops()
 	s.whileProbing("a machine reboots", func() { s.must(second.Reboot(s.ctx)) })
-	s.whileProbing("a machine is drained", func() { s.runOn(first, "orchctl drain "+third.Instance+"\norchctl undrain "+third.Instance) })
+	s.whileProbing("a machine is drained", func() {
+		s.runOn(first, "orchctl drain "+third.Instance)
+		s.waitFor(func() error {
+			_, err := third.Exec(s.ctx, `test -z "$(docker ps -q)"`)
+			return err
+		})
+		s.runOn(first, "orchctl undrain "+third.Instance)
+	})
 
 	s.runOn(first, "orchctl down -p staging --volumes --yes\norchctl project rm staging\norchctl down -p shop --yes")
 	s.waitFor(func() error {
@@ -102,21 +111,19 @@ func (s *scenario) waitForShops() {
 }
 
 // checkShops probes from every container, from a one-off container and from a job.
-func (s *scenario) checkShops() {
+func (s *scenario) checkShops() (out string) {
 	s.t.Helper()
 	s.waitForShops()
-	var out string
 	for _, m := range s.Machines {
 		out += s.output(m, probeAll) + "\n"
 	}
 	for _, project := range []string{"shop", "staging"} {
 		out += s.output(s.Machines[0], "export ORCH_PROJECT="+project+"\norchctl run web -- shop probe\norchctl job run worker/probe\norchctl job logs worker/probe") + "\n"
 	}
-	// The open host ports show that the probe can connect at all.
-	if strings.Contains(out, "CONNECTED") || strings.Count(out, "foreign addresses") < 16 || strings.Contains(out, "; 0 own") {
+	if strings.Contains(out, "CONNECTED") || strings.Count(out, "foreign addresses") < 16 {
 		s.t.Fatalf("want 16 probes that reach only their own copy:\n%s", out)
 	}
-	s.t.Log(out)
+	return out
 }
 
 // whileProbing keeps probing from every container during a disruption, until both copies work again.

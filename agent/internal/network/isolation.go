@@ -18,60 +18,53 @@ func (n *Network) isolation() *firewall.Isolation {
 		return nil
 	}
 	iso := isolationOf(v, n.cfg.NodeID, n.projects.known.Load().byProject, n.Discovery.Address)
-	iso.Nodes, iso.DefaultSubnets = n.Firewall.peerAddrs(), bridgeSubnets("docker0")
+	own, _ := netip.ParseAddr(n.cfg.Addr) // behind NAT, the state has another address
+	iso.Nodes, iso.DefaultSubnets = append(n.Firewall.peerAddrs(), own), bridgeSubnets("docker0")
 	iso.Open = append(n.cfg.daemonPorts(), iso.Open...)
 	return iso
 }
 
 func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, address func(number int) netip.Addr) *firewall.Isolation {
 	iso := &firewall.Isolation{}
-	allowed := map[string]firewall.Callees{} // by calling project, without what all open projects may call
-	rowPorts := map[int]bool{}
+	allowed := map[string][]netip.Addr{} // by calling project, if that is isolated
 	for i := range v.Services {
 		sv := &v.Services[i]
-		var callees firewall.Callees
+		var addrs []netip.Addr
 		for _, number := range append([]int{sv.Inside}, sv.ReplicaAddresses...) {
 			if a := address(number); a.IsValid() {
-				callees.Addrs = append(callees.Addrs, a)
-			}
-		}
-		for _, row := range v.Rows(sv.Name) {
-			for _, port := range []int{row.Port, row.NextPort} {
-				if rowPorts[port] = true; port != 0 {
-					callees.Ports = append(callees.Ports, uint16(port))
-				}
+				addrs = append(addrs, a)
 			}
 		}
 		for _, project := range append([]string{sv.Spec.Project}, sv.Spec.SharedWith...) {
-			allowed[project] = joinCallees(allowed[project], callees)
+			allowed[project] = append(allowed[project], addrs...)
 		}
 		if v.IsIsolated(sv.Spec.Project) {
-			iso.Isolated = joinCallees(iso.Isolated, callees)
+			iso.Services = append(iso.Services, addrs...)
 		}
 	}
-	addCaller := func(project, bridge string, subnet netip.Prefix) {
-		p, _ := v.Project(project)
-		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: bridge, Subnet: subnet, All: project == "" || p.Settings.CallAll, Allowed: allowed[project]})
-	}
+	callsAll := func(project string) bool { p, _ := v.Project(project); return project == "" || p.Settings.CallAll }
 	for _, project := range slices.Sorted(maps.Keys(networks)) {
-		addCaller(project, networks[project].Bridge, networks[project].Subnet)
+		network := networks[project]
+		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: network.Bridge, Subnet: network.Subnet, All: callsAll(project), Services: allowed[project]})
 	}
+	published := v.PortOwners()
 	for _, row := range v.Containers {
-		a, err := netip.ParseAddrPort(row.LocalAddr)
-		if sv, _ := v.Service(row.Service); err == nil && row.Node == self && a.Addr().Is4() && (row.OnDefaultNetwork || !v.IsIsolated(sv.Spec.Project)) {
-			addCaller(sv.Spec.Project, "", netip.PrefixFrom(a.Addr(), 32))
+		sv, _ := v.Service(row.Service)
+		isolated := v.IsIsolated(sv.Spec.Project)
+		for _, port := range []int{row.Port, row.NextPort} {
+			delete(published, port) // until that container has moved, the port leads to it
+			if isolated && port != 0 {
+				iso.Ports = append(iso.Ports, uint16(port))
+			}
+		}
+		if a, err := netip.ParseAddrPort(row.LocalAddr); err == nil && row.Node == self && a.Addr().Is4() && !isolated && callsAll(sv.Spec.Project) {
+			iso.Callers = append(iso.Callers, firewall.Caller{Subnet: netip.PrefixFrom(a.Addr(), 32), All: true})
 		}
 	}
-	for _, port := range slices.Sorted(maps.Keys(v.PortOwners())) {
-		if !rowPorts[port] { // until that container has moved, the port leads to it
-			iso.Open = append(iso.Open, uint16(port))
-		}
+	for _, port := range slices.Sorted(maps.Keys(published)) {
+		iso.Open = append(iso.Open, uint16(port))
 	}
 	return iso
-}
-
-func joinCallees(a, b firewall.Callees) firewall.Callees {
-	return firewall.Callees{Addrs: append(a.Addrs, b.Addrs...), Ports: append(a.Ports, b.Ports...)}
 }
 
 func bridgeSubnets(name string) (subnets []netip.Prefix) {

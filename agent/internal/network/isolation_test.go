@@ -69,17 +69,18 @@ func TestFirewallGetsWhatMayCallAllows(t *testing.T) {
 		fsm.Place{Service: "staging-db", Number: 1, Node: "n1", Port: 8001}, fsm.Place{Service: "mail", Number: 1, Node: "n1", Port: 8002})...)
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
 	iso := isolationOf(v, "n1", map[string]engine.Network{"staging": {Bridge: "docker0-ac1000"}}, address)
-	if len(iso.Callers) != 2 || !slices.Equal(iso.Isolated.Ports, []uint16{8001}) {
-		t.Fatalf("isolation = %+v, want staging and client/1 as callers, and the port 8001 isolated", iso)
+	if len(iso.Callers) != 1 || iso.Callers[0].All || !slices.Equal(iso.Ports, []uint16{8001}) {
+		t.Fatalf("isolation = %+v, want staging as the only caller, and the port 8001 isolated", iso)
 	}
-	staging := iso.Callers[0].Allowed
 	for _, sv := range v.Services {
-		if got := slices.Contains(staging.Addrs, address(sv.Inside)); got != v.MayCall("staging", &sv.Spec) {
+		if got := slices.Contains(iso.Callers[0].Services, address(sv.Inside)); got != v.MayCall("staging", &sv.Spec) {
 			t.Errorf("staging may reach the address of %s = %t, unlike MayCall", sv.Name, got)
 		}
 	}
-	if !slices.Equal(staging.Ports, []uint16{8002, 8001}) || iso.Callers[1].All || slices.Contains(iso.Callers[1].Allowed.Ports, 8001) {
-		t.Errorf("callers = %+v, want the ports of mail and staging-db for staging alone", iso.Callers)
+	shop, _ := v.Project("shop")
+	v, _, _ = fsm.Apply(v, v.Applied+1, 1, v.Stamp, fsm.PutProject{Name: "shop", Base: shop.Index, Settings: fsm.ProjectSettings{CallAll: true}})
+	if iso = isolationOf(v, "n1", nil, address); len(iso.Callers) != 1 || !iso.Callers[0].All || iso.Callers[0].Subnet.String() != "172.17.0.20/32" {
+		t.Errorf("callers = %+v, want the container of shop, which may call all", iso.Callers)
 	}
 }
 

@@ -59,7 +59,8 @@ func (pn *projectNetworks) freeSubnet(ctx context.Context) (netip.Prefix, error)
 	if len(pools) == 0 {
 		pools, margin = defaultSubnetPools, siteBits
 	}
-	for _, node := range pn.Firewall.peerAddrs() {
+	own, _ := netip.ParseAddr(pn.cfg.Addr) // behind NAT, the state has another address
+	for _, node := range append(pn.Firewall.peerAddrs(), own) {
 		site, _ := node.Prefix(margin)
 		used = append(used, site)
 	}

@@ -53,6 +53,7 @@ func Rollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (p Rol
 		return p, fmt.Errorf("%w: service %s has no earlier revision %d; run 'orchctl history %[2]s' to list its revisions", ErrBadRequest, sv.Name, to)
 	}
 	target := sv.Revisions[i]
+	target.Spec.SharedWith = sv.Spec.SharedWith // a rollback keeps it
 	p.Changes = Diff(sv.Spec, v.WithCurrentBackups(target.Spec))
 	p.StopsFirst = target.Build != sv.Newest().Build && v.StopsFirst(target.Spec)
 	return p, nil

@@ -1,7 +1,6 @@
 #!/usr/bin/python3
 """The services of compose.yaml, and a probe that tries to reach the other copy of them."""
 import concurrent.futures
-import contextlib
 import http.server
 import os
 import socket
@@ -33,7 +32,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     """Responds with the copies that the names db and cache lead to."""
 
     def do_GET(self) -> None:
-        body = COPY.encode()
+        body = b""
         if self.path == "/":
             body = subprocess.check_output(["psql", "-hdb", "-XAtc", "TABLE copy", "postgres"]).strip() + b" "
             body += subprocess.check_output(["redis-cli", "-h", "cache", "config", "get", "dbfilename"], env={"REDISCLI_AUTH": PASSWORD}).split()[1]
@@ -72,20 +71,10 @@ def connects(address: Address) -> bool:
         return False
 
 
-def is_own_container(address: Address) -> bool:
-    """Recognizes a stand-in, which gets the port after the highest one of any project."""
-    for request in ("GET /copy HTTP/1.0\r\n\r\n", f"AUTH {PASSWORD}\r\nCONFIG GET dbfilename\r\nQUIT\r\n"):
-        with contextlib.suppress(OSError), socket.create_connection(address, timeout=10) as conn:
-            conn.sendall(request.encode())
-            if COPY.encode() in conn.makefile("rb").read():
-                return True
-    return False
-
-
 def probe() -> None:
     with concurrent.futures.ThreadPoolExecutor(64) as pool:
         foreign, own = foreign_addresses(), host_ports(COPY)
-        connected = [address for address, ok in zip(foreign, pool.map(connects, foreign)) if ok and not is_own_container(address)]
+        connected = [address for address, ok in zip(foreign, pool.map(connects, foreign)) if ok]
         print(f"{COPY}: tried {len(foreign)} foreign addresses; {sum(pool.map(connects, own))} own host ports are open")
     if connected:
         sys.exit(f"CONNECTED from {COPY}: {connected}")

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestIsolateNeedsShareForASharedVolume(t *testing.T) {
+	l := withBlog(t, fsm.NewestLevel)
+	writeTestFile(t, "wiki.yaml", "name: wiki\n"+strings.Replace(wikiDB, "{db_data: }", "{db_data: {name: db-data}}", 1))
+	mustRun(t, "apply", "-f", "wiki.yaml", "--separate")
+	wantRejectedWithoutChange(t, l, "project isolate wiki --yes", "volume db-data is shared with blog")
+	wantRejectedWithoutChange(t, l, "project isolate blog --yes", "volume db-data is shared with wiki")
+
+	if out := mustRun(t, "project", "isolate", "blog", "--dry-run"); !strings.Contains(out, "needs --share") || !strings.Contains(out, "stay open to everybody") {
+		t.Errorf("plan = %q, want the shared volume and the public route", out)
+	}
+	for _, want := range []string{"No known call would be cut", "nothing changed: project blog is isolated"} {
+		if out := mustRun(t, "project", "isolate", "blog", "--yes", "--share"); !strings.Contains(out, want) {
+			t.Errorf("output = %q, want %q", out, want)
+		}
+	}
+	if out := strings.Join(strings.Fields(mustRun(t, "project", "ls")), " "); !strings.Contains(out, "blog isolated 2 1 - - wiki open 1 0") {
+		t.Errorf("project ls = %q", out)
+	}
+}
+
+func TestProjectSetChangesOnlyItsFlags(t *testing.T) {
+	l := withBlog(t, fsm.NewestLevel)
+	mustRun(t, "project", "create", "staging", "--host", "B.example.,*.a.example", "--port", "5433")
+	wantRejectedWithoutChange(t, l, "project set staging --host https://b.example", `host: expected a name such as`)
+	wantRejectedWithoutChange(t, l, "project set staging --port 70000", "port: expected 1 to 65535, got 70000")
+	wantRejectedWithoutChange(t, l, "project create Staging", `got "Staging"`)
+	wantRejectedWithoutChange(t, l, "project create blog", "orchctl project isolate blog")
+	mustRun(t, "project", "set", "staging", "--port", "", "--call-all")
+	if out := strings.Join(strings.Fields(mustRun(t, "project", "ls")), " "); !strings.HasSuffix(out, "staging isolated, calls all 0 0 *.a.example,b.example -") {
+		t.Errorf("project ls = %q", out)
+	}
+}
