@@ -43,6 +43,16 @@ func (s *Store) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 	})
 }
 
+// pulledName returns the name under which this node has pulled a digest, or else the image's name.
+func (s *Store) pulledName(ctx context.Context, image fsm.KeptImage) string {
+	for _, name := range s.registryNames(image) {
+		if found, err := s.engine.Image(ctx, s.registry.Pinned(name, image.Key)); err == nil && found.ID != "" {
+			return name
+		}
+	}
+	return image.Name
+}
+
 // downloadMissingLayers loads an image from its registry again if the engine cannot export it.
 func (s *Store) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, id string) error {
 	select {
@@ -58,7 +68,7 @@ func (s *Store) downloadMissingLayers(ctx context.Context, image fsm.KeptImage, 
 		r, w := io.Pipe()
 		downloaded := make(chan error, 1)
 		go func() {
-			err := s.cfg.Download(ctx, image.Name, image.Key, w)
+			err := s.cfg.Download(ctx, s.pulledName(ctx, image), image.Key, w)
 			w.CloseWithError(err)
 			downloaded <- err
 		}()

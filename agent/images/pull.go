@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,25 @@ func (s *Store) localName(key string) string {
 // isRegistryDigest reports whether key is a registry digest rather than a fingerprint.
 func isRegistryDigest(key string) bool { return strings.HasPrefix(key, "sha256:") }
 
+// registryNames returns every name under which a revision uses a digest, so that one project cannot
+// decide where another's image is pulled from. Those of isolated projects come last.
+func (s *Store) registryNames(image fsm.KeptImage) (names []string) {
+	v := s.views.View()
+	for _, isolated := range []bool{false, true} {
+		for _, sv := range v.Services {
+			for _, r := range slices.Backward(sv.Revisions) {
+				if r.Digest == image.Key && v.IsIsolated(sv.Spec.Project) == isolated && !slices.Contains(names, r.Spec.Image) {
+					names = append(names, r.Spec.Image)
+				}
+			}
+		}
+	}
+	if len(names) == 0 {
+		return []string{image.Name}
+	}
+	return names
+}
+
 // findLocal looks up an image in the engine under every name that it may have.
 func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage, error) {
 	if s.cfg.Programs {
@@ -40,7 +60,9 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 	localName := s.localName(image.Key)
 	names := []string{localName}
 	if isRegistryDigest(image.Key) {
-		names = append(names, s.registry.Pinned(image.Name, image.Key))
+		for _, name := range s.registryNames(image) {
+			names = append(names, s.registry.Pinned(name, image.Key))
+		}
 	} else {
 		names = append(names, image.Name)
 		for _, sv := range s.views.View().Services {
@@ -111,11 +133,14 @@ func (s *Store) ensureImage(ctx context.Context, image fsm.KeptImage, report fun
 // fetchImage pulls an image from its registry, or else copies it from a node that has it.
 func (s *Store) fetchImage(ctx context.Context, image fsm.KeptImage, report func(status string)) (from string, err error) {
 	if isRegistryDigest(image.Key) {
-		err = s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
-			return s.registry.Pull(ctx, image.Name, image.Key, progress)
-		}, func(progressText string) { report("pulling " + image.Name + progressText) })
-		if err == nil || ctx.Err() != nil {
-			return "its registry", err
+		for _, name := range s.registryNames(image) {
+			perr := s.runTransfer(ctx, func(ctx context.Context, progress func(done, total int64)) error {
+				return s.registry.Pull(ctx, name, image.Key, progress)
+			}, func(progressText string) { report("pulling " + name + progressText) })
+			if perr == nil || ctx.Err() != nil {
+				return "its registry", perr
+			}
+			err = errors.Join(err, perr)
 		}
 	}
 	holders := s.nodesWithImage(s.views.View(), image)

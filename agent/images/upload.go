@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -223,20 +224,39 @@ func (s *Store) FinishUpload(ctx context.Context, o Offer, config []byte) error 
 		return fmt.Errorf("%w: the image configuration is missing: push the image again", ErrUploadRejected)
 	}
 	entry.finish(config, nil)
+	if err = s.loadUpload(ctx, entry, o); err != nil {
+		entry.finish(nil, err) // other nodes must not get what has not been verified
+	}
+	return err
+}
+
+// loadUpload gives an upload its tag only after verifying it, because the client chooses the key, and
+// a registry digest with the same digits has the same tag. If the engine finishes an aborted load, the
+// garbage collection removes the temporary tag.
+func (s *Store) loadUpload(ctx context.Context, entry *cacheEntry, o Offer) error {
 	have, err := s.engine.Stack(ctx, o.Layers)
 	if err != nil {
 		return err
 	}
+	temporary := s.cfg.Repository() + ":upload-" + rand.Text()
+	defer func() {
+		if err := s.engine.Untag(context.WithoutCancel(ctx), temporary); err != nil && !errors.Is(err, ErrOnlyUntagged) {
+			s.log.Warn("failed to remove the tag of an upload; will retry", "image", temporary, "reason", err)
+		}
+	}()
 	r, w := io.Pipe()
-	go func() { w.CloseWithError(entry.writeArchive(ctx, w, s.localName(o.Key), o.Layers, have)) }()
-	err = s.loadArchive(ctx, o.Key, r)
+	go func() { w.CloseWithError(entry.writeArchive(ctx, w, temporary, o.Layers, have)) }()
+	err = s.engine.Load(ctx, r)
 	r.CloseWithError(err) // unblocks the writer if the engine stopped reading early
 	if err != nil {
 		return err
 	}
-	if found, err = s.findLocal(ctx, kept); err == nil && found.ID == "" {
-		err = errors.Join(fmt.Errorf("%w: the uploaded image does not match its fingerprint", ErrUploadRejected), s.engine.Untag(ctx, s.localName(o.Key)))
-		entry.finish(nil, err)
+	loaded, err := s.engine.Image(ctx, temporary)
+	if err != nil {
+		return err
 	}
-	return err
+	if loaded.Fingerprint != o.Key {
+		return fmt.Errorf("%w: the uploaded image does not match its fingerprint", ErrUploadRejected)
+	}
+	return s.engine.Tag(ctx, loaded.ID, s.localName(o.Key))
 }
