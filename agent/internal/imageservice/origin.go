@@ -84,9 +84,9 @@ func (s *Service) digestIfPulled(ctx context.Context, image string, name registr
 
 // sameImageByID returns the ID and fingerprint under which a service already runs the image with
 // this digest. A service that started from a pulled image without its digest is then not restarted.
-func sameImageByID(v *fsm.State, name, digest string) (id, fingerprint string) {
-	for _, sv := range v.Services {
-		if r := sv.Newest(); r.Spec.Image == name && r.ImageID == digest {
+func sameImageByID(v *fsm.State, spec fsm.Spec, digest string) (id, fingerprint string) {
+	for _, sv := range trustedServices(v, spec) {
+		if r := sv.Newest(); r.Spec.Image == spec.Image && r.ImageID == digest {
 			return r.ImageID, r.Fingerprint
 		}
 	}

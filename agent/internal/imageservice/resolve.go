@@ -90,9 +90,11 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 		}
 	}
 	if digest != "" && digest != local.Digest && digest != local.ID {
-		resolved.ID, resolved.Fingerprint = sameImageByID(v, spec.Image, digest)
+		resolved.ID, resolved.Fingerprint = sameImageByID(v, spec, digest)
 	}
-	resolved.Digest = digest
+	if resolved.Digest = digest; digest != "" && engineUp && v.IsIsolated(spec.Project) {
+		err = s.identifyBuild(ctx, v, &resolved.Image)
+	}
 	if resolved.Missing = resolved.Image == (fsm.Image{}) && err == nil; resolved.Missing {
 		resolved.Note = strings.TrimPrefix(resolved.Note+"; ", "; ") + fmt.Sprintf("%s does not have %s: unless another node has it, run 'orchctl push %s' where it was built",
 			s.node, spec.Image, spec.Image)
@@ -170,16 +172,50 @@ func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) 
 	if local.ID != "" {
 		return fsm.Image{ID: local.ID, Fingerprint: local.Fingerprint}, "", builtLocally
 	}
-	services := slices.DeleteFunc(slices.Clone(v.Services), func(sv fsm.Service) bool { return v.IsIsolated(sv.Spec.Project) })
-	if v.IsIsolated(spec.Project) {
-		services = append(v.ProjectServices(spec.Project), services...)
-	}
-	for _, sv := range services {
+	for _, sv := range trustedServices(v, spec) {
 		if r := sv.Newest(); r.Spec.Image == name && r.Digest == "" && r.Fingerprint != "" {
 			return fsm.Image{ID: r.ImageID, Fingerprint: r.Fingerprint}, "", true
 		}
 	}
 	return i, "", false
+}
+
+// trustedServices returns the services whose images may decide what a spec's image name means: those of
+// its project if that is isolated, and then those that are in no isolated project.
+func trustedServices(v *fsm.State, spec fsm.Spec) []fsm.Service {
+	services := slices.DeleteFunc(slices.Clone(v.Services), func(sv fsm.Service) bool { return v.IsIsolated(sv.Spec.Project) })
+	if v.IsIsolated(spec.Project) {
+		return append(v.ProjectServices(spec.Project), services...)
+	}
+	return services
+}
+
+// previousDigest returns the digest that a spec's image name has in its service, or else in a trusted one.
+func previousDigest(v *fsm.State, spec fsm.Spec) (digest string) {
+	inProject := false
+	for _, sv := range trustedServices(v, spec) {
+		switch r := sv.Newest(); {
+		case r.Spec.Image != spec.Image || r.Digest == "":
+		case sv.Name == spec.Name:
+			return r.Digest
+		case !inProject:
+			digest, inProject = r.Digest, v.IsIsolated(sv.Spec.Project)
+		}
+	}
+	return digest
+}
+
+// identifyBuild adds the ID and fingerprint to an image whose digest is the ID of a pushed or deployed
+// build. The containerd store would run that build, so the check of a scope has to know.
+func (s *Service) identifyBuild(ctx context.Context, v *fsm.State, image *fsm.Image) error {
+	found, engineUp, err := s.inspectLocal(ctx, image.Digest)
+	if err != nil && engineUp {
+		return fmt.Errorf("look up image %s on %s: %w", image.Digest, s.node, err)
+	}
+	if _, kept := v.Image(found.Fingerprint); kept && found.ID == image.Digest {
+		image.ID, image.Fingerprint = found.ID, found.Fingerprint
+	}
+	return nil
 }
 
 // minKeyDigits is as many digits of a key as 'orchctl images' shows.
@@ -208,12 +244,7 @@ func imageByKey(v *fsm.State, digits string) (api.ResolvedImage, error) {
 // credentials are an error, because otherwise a deployment would succeed with the old image.
 func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, localDigest string,
 	result *api.ResolvedImage) (digest string, err error) {
-	known := localDigest
-	for _, sv := range v.Services {
-		if r := sv.Newest(); r.Spec.Image == spec.Image && r.Digest != "" {
-			known = r.Digest
-		}
-	}
+	known := cmp.Or(previousDigest(v, spec), localDigest)
 	switch {
 	case spec.Pull == fsm.PullNever: // identified by content, so no registry is queried later either
 		return "", nil

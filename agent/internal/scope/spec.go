@@ -119,7 +119,7 @@ func (a Access) MayRun(image fsm.Image) bool {
 		return true
 	}
 	// The client chooses the digest, and an engine may take it for the ID of a local image.
-	return image.Digest != "" && a.CheckImageKey(key) == nil &&
+	return image.Digest != "" && a.CheckImageKey(key) == nil && !(image.ID == key && a.HidesImage(image.Fingerprint)) &&
 		!hasRevision(a.full, func(r fsm.Revision) bool { return r.Digest == "" && r.ImageID == key })
 }
 
