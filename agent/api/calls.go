@@ -84,7 +84,7 @@ func (s *Server) listCalls(r *http.Request, local bool) Calls {
 
 func (s *Server) calls(w http.ResponseWriter, r *http.Request) {
 	calls := judgeCalls(s.view(), s.listCalls(r, false)) // a scoped user's view has no other project's callees
-	calls.Calls = slices.DeleteFunc(calls.Calls, func(c Call) bool { return s.scope != nil && !s.scope.projects.Has(c.CallerProject) })
+	calls.Calls = slices.DeleteFunc(calls.Calls, func(c Call) bool { return s.scope != nil && s.scope.access().CheckProject(c.CallerProject) != nil })
 	writeJSON(w, http.StatusOK, calls)
 }
 

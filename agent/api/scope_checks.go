@@ -102,7 +102,7 @@ func (b *bundleUploads) has(upload bundleUpload) bool {
 
 // execInScope checks the service here, because a node that the request is forwarded to sees only this node.
 func (s *Server) execInScope(ctx context.Context, o ExecRequest, streams ExecStreams) (int, error) {
-	if err := s.checkScope(ctx, func(a scope.Access) error { return a.CheckService(o.Service) }); err != nil {
+	if err := s.checkScope(ctx, func(a scope.Access) error { return a.CheckExec(o.Service) }); err != nil {
 		return 0, err
 	}
 	return s.backend.Executor.Exec(ctx, o, streams)

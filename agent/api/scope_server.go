@@ -15,7 +15,7 @@ import (
 // projects, and it proposes only the commands that the scope allows.
 func (s *Server) scopedTo(caller Identity) *Server {
 	scoped := *s
-	state := &scopedState{StateReader: s.backend.State, projects: caller.Projects}
+	state := &scopedState{StateReader: s.backend.State, caller: caller}
 	b := &scoped.backend
 	scoped.scope, b.State, b.Proposer, b.Status = state, state, scopedProposer{b.Proposer, state}, scopedStatus{b.Status, state}
 	b.Backups, b.Restores = currentBackupsOnly(*b.Backups, *b.Restores)
@@ -34,7 +34,7 @@ func (s *Server) checkScope(ctx context.Context, check func(scope.Access) error)
 
 type scopedState struct {
 	StateReader
-	projects fsm.UserScope
+	caller Identity
 
 	mu     sync.Mutex
 	full   *fsm.State // the version that latest was made of
@@ -45,9 +45,17 @@ func (s *scopedState) access() scope.Access {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if v := s.StateReader.View(); v != s.full {
-		s.full, s.latest = v, scope.New(v, s.projects)
+		s.full, s.latest = v, s.accessIn(v)
 	}
 	return s.latest
+}
+
+// accessIn leaves out the projects that the user has lost since the request began. A stream can outlive
+// a project, whose name may then be given to another.
+func (s *scopedState) accessIn(v *fsm.State) scope.Access {
+	user, _ := v.Trust.User(s.caller.Name)
+	kept := slices.DeleteFunc(s.caller.Projects.Projects(), func(project string) bool { return !user.Projects.Has(project) })
+	return scope.New(v, fsm.NewUserScope(kept...))
 }
 
 func (s *scopedState) View() *fsm.State { return s.access().View }
@@ -57,7 +65,7 @@ func (s *scopedState) LeaderView(ctx context.Context) (*fsm.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	return scope.New(v, s.projects).View, nil
+	return s.accessIn(v).View, nil
 }
 
 type scopedProposer struct {

@@ -151,3 +151,30 @@ func TestScopedUserGetsNoBackupOfAnEarlierVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestScopedUserRunsNoCommandNextToAHostPath(t *testing.T) {
+	n := startTwoProjects(t)
+	sv, _ := n.View().Service("staging-db")
+	sv.Spec.Mounts = []fsm.Mount{{Source: "/srv", Target: "/srv"}}
+	if _, err := n.ProposeHere(t.Context(), fsm.PutService{Spec: sv.Spec}); err != nil {
+		t.Fatal(err)
+	}
+	server := NewServer(n, slog.New(slog.DiscardHandler)).scopedTo(stagingAdmin)
+	for _, own := range []bool{false, true} {
+		if _, err := server.execInScope(t.Context(), ExecRequest{Service: sv.Name, Own: own}, ExecStreams{}); !errors.Is(err, ErrForbidden) {
+			t.Errorf("in a new container: %t: error = %v, want it forbidden", own, err)
+		}
+	}
+}
+
+func TestOpenRequestLosesAProjectWithItsUser(t *testing.T) {
+	n := startTwoProjects(t)
+	server := NewServer(n, slog.New(slog.DiscardHandler)).scopedTo(stagingAdmin)
+	before := len(server.view().Services)
+	if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k2", Projects: "prod"}}); err != nil {
+		t.Fatal(err)
+	}
+	if after := len(server.view().Services); before != 1 || after != 0 || server.scope.access().CheckProject("staging") == nil {
+		t.Errorf("%d services before and %d after the change, want 1 and 0, and no project", before, after)
+	}
+}

@@ -132,7 +132,7 @@ func (m *Manager) CheckRevoked(peer pki.Identity) error {
 	v := m.state()
 	if peer.Person != "" {
 		if p, ok := v.Trust.User(peer.Person); !ok || p.Key != peer.Key {
-			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE'",
+			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE', with --project if the user was limited to projects",
 				api.ErrRemoved, peer.Person, peer.Person)
 		}
 		return nil

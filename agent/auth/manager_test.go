@@ -148,6 +148,9 @@ func TestAccessFollowsTheState(t *testing.T) {
 	}
 	// A node that has left rejoins with a new key.
 	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: "n3", Addr: "10.0.0.3", RaftAddr: "10.0.0.3:1", APIAddr: "10.0.0.3:2", Key: "k9"}})
+	if err := n1.CheckRevoked(pki.Identity{Person: "eve"}); !strings.Contains(err.Error(), "--project") {
+		t.Errorf("error = %v, want advice that keeps a scope", err)
+	}
 	if err := n1.CheckRevoked(pki.Identity{Node: "n3", Key: k3}); !errors.Is(err, api.ErrLeft) {
 		t.Errorf("with the key before: %v", err)
 	}

@@ -21,6 +21,7 @@ import (
 func serveScopedUser(t *testing.T, c *volumeCluster, configure func(*api.Backend)) *api.Client {
 	t.Helper()
 	c.commit(fsm.PutProject{Name: "staging", Isolated: true, Settings: fsm.ProjectSettings{Hosts: []string{"*.staging.test"}, Ports: []int{6000, 6001}}})
+	c.commit(fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}})
 	socket, err := net.Listen("unix", "ci.sock")
 	if err != nil {
 		t.Fatal(err)
@@ -170,4 +171,15 @@ func TestGrantRefusesAScopeThatItWouldIgnore(t *testing.T) {
 	serveShop(t)
 	wantRejected(t, "grant ci --role deploy --project=", "project")
 	wantRejected(t, "grant ci --role deploy --project-name staging", "--project staging")
+}
+
+func TestScopedGrantExplainsAnOlderNode(t *testing.T) {
+	serveShop(t)
+	interceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == "/v1/projects" {
+			r.URL.Path = "/v1/none"
+		}
+		return false
+	})
+	wantRejected(t, "grant ci --role deploy --project staging", "upgrade all nodes")
 }

@@ -59,6 +59,8 @@ func (a Access) CheckCommand(c fsm.Command) error {
 // CheckProject refuses a project outside the scope, whether or not it exists.
 func (a Access) CheckProject(name string) error {
 	switch {
+	case a.projects == "":
+		return forbidden("your access has changed during this request: ask an admin for a new grant")
 	case name == "":
 		return forbidden("you are scoped to %s, and this names no project: add -p %s", a.projects, a.projects.Projects()[0])
 	case !a.projects.Has(name):
@@ -71,6 +73,23 @@ func (a Access) CheckProject(name string) error {
 func (a Access) CheckService(name string) error {
 	if !a.HasService(name) {
 		return fmt.Errorf("%w: %.80q in %s", fsm.ErrNoSuchService, name, a.projects)
+	}
+	return nil
+}
+
+// CheckExec refuses a command in a service whose containers may mount a host path.
+func (a Access) CheckExec(service string) error {
+	if err := a.CheckService(service); err != nil {
+		return err
+	}
+	sv, _ := a.View.Service(service)
+	next, _ := a.View.RevisionToPlace(sv)
+	for _, r := range sv.Revisions {
+		inUse := r.Number == sv.Newest().Number || r.Number == next.Number ||
+			slices.ContainsFunc(a.View.Containers, func(c fsm.Container) bool { return c.Service == service && c.Build == r.Build })
+		if inUse && len(r.Spec.Mounts) > 0 {
+			return forbidden("service %s mounts the host path %s, so a command in its containers needs an unscoped user", service, r.Spec.Mounts[0].Source)
+		}
 	}
 	return nil
 }

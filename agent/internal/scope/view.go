@@ -18,7 +18,7 @@ type Access struct {
 	projects fsm.UserScope
 }
 
-// New returns the access of a scope, which must not be empty.
+// New returns the access of a scope. An empty one allows nothing.
 func New(v *fsm.State, projects fsm.UserScope) Access {
 	a := Access{full: v, projects: projects}
 	// The fields are listed, so that a new one stays hidden.
