@@ -32,8 +32,8 @@ func TestIsolation(t *testing.T) {
 	first, second, third := s.Machines[0], s.Machines[1], s.Machines[2]
 	image := s.deployShops(first)
 	s.logProgress("production is open, and staging is isolated")
-	if out := s.checkShops(); !strings.Contains(out, "; 6 own host ports") { // the probe can connect at all
-		t.Errorf("an open project should reach the host ports of its 6 containers:\n%s", out)
+	if out := s.checkShops(); !strings.Contains(out, "; 7 own host ports") { // the probe can connect at all
+		t.Errorf("an open project should reach the host ports of its 6 containers and of acts:\n%s", out)
 	}
 	s.whileProbing("orchd restarts", func() {
 		s.runOn(second, "systemctl restart orchd")
@@ -83,6 +83,7 @@ func (s *scenario) deployShops(m *machines.Machine) (image string) {
 	s.shell(`docker build -q --network host --build-arg BASE=$(scripts/machines/postgres-image) -t $1 scripts/machines/testdata/shop
 docker save $1 | docker exec -i $0 docker load -q
 docker exec -i $0 tee /tmp/compose.yaml <scripts/machines/testdata/shop/compose.yaml`, m.Name, image)
+	s.waitForService() // the machines deploy acts by themselves, and the probe counts on it being first
 	s.runOn(m, fmt.Sprintf(`cd /tmp
 export IMAGE=%s NODES='%s %s' DEFAULT_BRIDGE=$(ip -4 -br address show docker0 | grep -oP '(\d+\.){3}')
 orchctl push $IMAGE

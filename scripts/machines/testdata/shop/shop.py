@@ -11,7 +11,7 @@ COPY = os.environ["COPY"]
 PASSWORD = os.environ["PGPASSWORD"]
 PORTS = [80, 5432, 6379, 8000]
 PORT_BASES = {"shop": 8000, "staging": 8100}
-FIRST_ADDRESSES = {"shop": 2, "staging": 6}  # services get their addresses in the order of creation
+FIRST_ADDRESSES = {"shop": 3, "staging": 7}  # services get their addresses in the order of creation, after acts
 Address = tuple[str, int]
 
 
