@@ -28,7 +28,7 @@ func (p PutService) apply(d *draft) (any, error) {
 		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(Spec{}, s.Spec))
 		d.declareVolumes(p.Spec, p.DataFrom, nil)
 		d.recordSeparated(p.Spec)
-		return nil, d.recordProject(Spec{}, p.Spec)
+		return nil, d.recordProject(Spec{}, p.Spec, p.Shadowed)
 	}
 	old := d.Services[i]
 	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
@@ -60,7 +60,7 @@ func (p PutService) apply(d *draft) (any, error) {
 		fmt.Sprintf("revision %d: %s%s", s.Newest().Number, s.Spec.Image, hostChangeSuffix(old.Spec, s.Spec)))
 	d.declareVolumes(p.Spec, p.DataFrom, added)
 	d.recordSeparated(p.Spec)
-	return nil, d.recordProject(old.Spec, p.Spec)
+	return nil, d.recordProject(old.Spec, p.Spec, p.Shadowed)
 }
 
 // CheckConflicts returns why the routes, names or volumes of other services refuse a command, or nil.

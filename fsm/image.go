@@ -41,7 +41,7 @@ func (r Revision) ImageKey() string { return cmp.Or(r.Digest, r.Fingerprint) }
 // user has pushed it.
 type KeptImage struct {
 	Key  string `json:"key"`  // see Revision.ImageKey
-	Name string `json:"name"` // its name in the newest spec that uses it, or else the name it was pushed as
+	Name string `json:"name"` // its name in a spec that uses it, or else the name it was pushed as
 	// Pushed lists the names that it was pushed as, sorted. Each name refers to one image.
 	Pushed []string    `json:"pushed,omitempty"`
 	Copies []ImageCopy `json:"copies,omitempty"` // by Node
@@ -140,6 +140,7 @@ func (d *draft) syncImages() {
 	for _, i := range d.Images {
 		name, needed := names[i.Key]
 		switch {
+		case needed && d.AtLevel() >= ProjectLevel && d.usesImageName(i): // no other service may change where nodes pull it
 		case needed:
 			i.Name = name
 		case len(i.Pushed) > 0:
@@ -158,6 +159,18 @@ func (d *draft) syncImages() {
 	}
 	slices.SortFunc(kept, func(a, b KeptImage) int { return cmp.Compare(a.Key, b.Key) })
 	d.Images = kept
+}
+
+// usesImageName reports whether an image's name is the one under which some service used it last.
+func (s *State) usesImageName(i KeptImage) bool {
+	return slices.ContainsFunc(s.Services, func(sv Service) bool {
+		for _, r := range slices.Backward(sv.Revisions) {
+			if r.ImageKey() == i.Key {
+				return r.Spec.Image == i.Name
+			}
+		}
+		return false
+	})
 }
 
 // KeepImage distributes a pushed image to every node, and points Name at it.

@@ -42,6 +42,11 @@ type Project struct {
 	OutsideNames []string `json:"outside_names,omitempty"`
 	// KeptVolumes are the volumes that it had when it was isolated. They keep their names.
 	KeptVolumes []string `json:"kept_volumes,omitempty"`
+	// KeptServices are the same for services. Their names are reserved until the project is removed.
+	KeptServices []string `json:"kept_services,omitempty"`
+	// DeletableVolumes may be deleted with the project, if it owns them: its files define them, and
+	// they are neither external nor made from directories. Oldest first.
+	DeletableVolumes []string `json:"deletable_volumes,omitempty"`
 }
 
 // ProjectSettings are what users set for a project.

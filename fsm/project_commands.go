@@ -66,12 +66,32 @@ func (p PutProject) apply(d *draft) (any, error) {
 // isolate marks the project's containers, which the leader then replaces one after another.
 func (d *draft) isolate(p *Project) {
 	p.KeptVolumes = d.ProjectVolumes(p.Name)
+	for _, sv := range d.ProjectServices(p.Name) {
+		d.keepServiceName(p, sv.Name)
+	}
 	p.Isolated = true
 	p.define(p.OutsideNames)
 	d.Containers = slices.Clone(d.Containers)
 	for i := range d.Containers {
 		if sv, _ := d.Service(d.Containers[i].Service); sv.Spec.Project == p.Name {
 			d.Containers[i].OnDefaultNetwork = true
+		}
+	}
+}
+
+// keepServiceName reserves the name of an isolated project's service, unless it is a separated one.
+func (d *draft) keepServiceName(p *Project, name string) {
+	if !hasValue(d.SeparatedNames(p.Name).Services, name) && !slices.Contains(p.KeptServices, name) {
+		p.KeptServices = append(slices.Clip(p.KeptServices), name)
+	}
+}
+
+// keepRestoredNames reserves the names from before the isolation that a restore brings back.
+func (d *draft) keepRestoredNames(p *Project, spec Spec) {
+	d.keepServiceName(p, spec.Name)
+	for _, v := range spec.Volumes {
+		if owner, _ := d.VolumeOwner(v.Name); owner == p.Name && !hasValue(spec.Separated.Volumes, v.Name) && !slices.Contains(p.KeptVolumes, v.Name) {
+			p.KeptVolumes = append(slices.Clip(p.KeptVolumes), v.Name)
 		}
 	}
 }

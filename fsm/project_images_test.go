@@ -38,3 +38,22 @@ func TestImageNamesOfProjects(t *testing.T) {
 		t.Errorf("images = %v, want only the cluster's", got)
 	}
 }
+
+func TestAnotherServiceDoesNotRenameAnImage(t *testing.T) {
+	s := projectCluster(t)
+	for _, step := range []struct {
+		spec        Spec
+		image, want string
+	}{
+		{privateSpec("shop", "api"), "old.example/app", "old.example/app"},
+		{isolatedSpec("staging", "api"), "other.example/x", "old.example/app"},
+		{isolatedSpec("staging", "api"), "new.example/app", "old.example/app"},
+		{privateSpec("shop", "api"), "new.example/app", "new.example/app"},
+	} {
+		step.spec.Image = step.image
+		s = mustApply(t, s, PutService{Spec: step.spec, Digest: "sha256:d1"})
+		if i, _ := s.Image("sha256:d1"); i.Name != step.want {
+			t.Errorf("after %s uses %s: name = %s, want %s", step.spec.Name, step.image, i.Name, step.want)
+		}
+	}
+}

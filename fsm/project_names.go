@@ -2,11 +2,12 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
 
-// MaxProjectNames limits Project.Names. Beyond it, the oldest are dropped.
+// MaxProjectNames limits Project.Names and Project.DeletableVolumes. Beyond it, the oldest are dropped.
 const MaxProjectNames = 512
 
 // DefineNames records the names that a project's file defines, including those of services that it
@@ -17,6 +18,8 @@ type DefineNames struct {
 	// Complete means that the file is the whole project, which gives up the names that it lacks.
 	Complete bool   `json:"complete,omitempty"`
 	By       string `json:"by,omitempty"`
+	// Deletable adds volumes to Project.DeletableVolumes (true), or removes them (false).
+	Deletable map[string]bool `json:"deletable,omitempty"`
 }
 
 // Kind implements Command.
@@ -25,8 +28,8 @@ func (DefineNames) Kind() Kind { return KindDefineNames }
 func (n DefineNames) author() string { return n.By }
 
 func (n DefineNames) apply(d *draft) (any, error) {
-	if n.Project == "" || len(n.Names) > MaxProjectNames {
-		return nil, fmt.Errorf("%w: expected a project and at most %d names, got %d", ErrOutOfRange, MaxProjectNames, len(n.Names))
+	if n.Project == "" || max(len(n.Names), len(n.Deletable)) > MaxProjectNames {
+		return nil, fmt.Errorf("%w: expected a project and at most %d names, got %d", ErrOutOfRange, MaxProjectNames, max(len(n.Names), len(n.Deletable)))
 	}
 	p, err := d.editProject(n.Project)
 	if err != nil {
@@ -45,14 +48,27 @@ func (n DefineNames) apply(d *draft) (any, error) {
 			p.OutsideNames = append(slices.Clip(p.OutsideNames), name)
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(n.Deletable)) {
+		switch owner, owned := d.VolumeOwner(name); {
+		case !n.Deletable[name] || owned && owner != p.Name:
+			p.DeletableVolumes = filter(p.DeletableVolumes, func(other string) bool { return other != name })
+		case !slices.Contains(p.DeletableVolumes, name):
+			p.DeletableVolumes = appendName(p.DeletableVolumes, name)
+		}
+	}
 	return nil, nil
+}
+
+// appendName returns a copy of names with one more, and without the oldest if they are too many.
+func appendName(names []string, name string) []string {
+	return append(slices.Clip(names[max(0, len(names)+1-MaxProjectNames):]), name)
 }
 
 // define adds names that must not lead outside the project.
 func (p *Project) define(names []string) {
 	for _, name := range names {
 		if !slices.Contains(p.Names, name) {
-			p.Names = append(slices.Clip(p.Names[max(0, len(p.Names)+1-MaxProjectNames):]), name)
+			p.Names = appendName(p.Names, name)
 		}
 	}
 	p.OutsideNames = filter(p.OutsideNames, func(name string) bool { return !slices.Contains(names, name) })
@@ -73,7 +89,7 @@ func (s *State) ledOutsideAtUpgrade(p Project, name string) bool {
 
 // recordProject updates the records for a spec that has passed checkOwnership. old is the spec that
 // it replaces.
-func (d *draft) recordProject(old, spec Spec) error {
+func (d *draft) recordProject(old, spec Spec, restored bool) error {
 	if d.AtLevel() < ProjectLevel {
 		return nil
 	}
@@ -91,6 +107,9 @@ func (d *draft) recordProject(old, spec Spec) error {
 		return err
 	}
 	p.define(spec.OwnNames())
+	if p.Isolated && restored {
+		d.keepRestoredNames(p, spec)
+	}
 	if adopted && len(d.ProjectServices(former.Name)) == 0 {
 		if p.Settings.IsZero() {
 			p.Settings, p.Index = former.Settings, d.index

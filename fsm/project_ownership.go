@@ -177,6 +177,11 @@ func (s *State) checkServiceOwner(p PutService) error {
 			owner, taken = other.Project, true
 		}
 	}
+	for _, other := range s.Projects {
+		if !taken && slices.Contains(other.KeptServices, spec.Name) {
+			owner, taken = other.Name, true
+		}
+	}
 	switch {
 	case !taken || owner == spec.Project:
 	case s.IsIsolated(owner) || s.IsIsolated(spec.Project):
@@ -211,7 +216,7 @@ func (s *State) checkIsolatedNames(p PutService) error {
 		}
 	}
 	old, exists := s.Service(spec.Name)
-	if !exists && spec.NameInFile() == spec.Name {
+	if record, _ := s.Project(spec.Project); !exists && spec.NameInFile() == spec.Name && !slices.Contains(record.KeptServices, spec.Name) {
 		return refuse("service", spec.Name, spec.Name, applyAgain)
 	}
 	for _, v := range spec.Volumes {

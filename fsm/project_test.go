@@ -188,3 +188,27 @@ func TestUnusedOpenProjectsMakeRoom(t *testing.T) {
 		t.Errorf("%d projects, want shop, staging and the last two", len(s.Projects))
 	}
 }
+
+func TestIsolationReservesTheNamesOfServices(t *testing.T) {
+	s := projectCluster(t)
+	shop, _ := s.Project("shop")
+	s = mustApply(t, s, PutProject{Name: "shop", Isolated: true, Base: shop.Index})
+	s = mustApply(t, s, PutService{Spec: privateSpec("staging", "restored"), Shadowed: true})
+	for name, project := range map[string]string{"db": "shop", "restored": "staging"} {
+		s = mustApply(t, s, RemoveService{Name: name})
+		if err := applyError(s, PutService{Spec: privateSpec("blog", name)}); !errors.Is(err, ErrProjectConflict) {
+			t.Errorf("%s in another project: error = %v, want a conflict", name, err)
+		}
+		s = mustApply(t, s, PutService{Spec: privateSpec(project, name)})
+	}
+	s = mustApply(t, mustApply(t, s, RemoveService{Name: "restored"}), RemoveProject{Name: "staging"})
+	mustApply(t, s, PutService{Spec: privateSpec("blog", "restored")})
+}
+
+func TestOnlyItsOwnVolumesAreDeletableWithAProject(t *testing.T) {
+	s := mustApply(t, projectCluster(t), DefineNames{Project: "staging", Deletable: map[string]bool{"data": true, "a": true, "b": true}})
+	s = mustApply(t, s, DefineNames{Project: "staging", Deletable: map[string]bool{"a": false}, Complete: true})
+	if staging, _ := s.Project("staging"); !slices.Equal(staging.DeletableVolumes, []string{"b"}) {
+		t.Errorf("deletable volumes = %v, want b", staging.DeletableVolumes)
+	}
+}
