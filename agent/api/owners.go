@@ -22,6 +22,8 @@ type Owners struct {
 	Separated map[string]fsm.Separated `json:"separated"`
 	// Isolated has the isolated projects, each with its fsm.Project.KeptVolumes.
 	Isolated map[string][]string `json:"isolated,omitempty"`
+	// KeptServices has the project of each name in an fsm.Project.KeptServices.
+	KeptServices map[string]string `json:"kept_services,omitempty"`
 
 	// DefaultsLevels has each service's fsm.Spec.DefaultsLevel, which is left out when a spec is served.
 	DefaultsLevels map[string]int `json:"defaults_levels,omitempty"`
@@ -36,7 +38,7 @@ type Owners struct {
 // OwnersOf lists the owners of the names in a state.
 func OwnersOf(v *fsm.State) Owners {
 	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
-		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{},
+		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{}, KeptServices: map[string]string{},
 		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
@@ -65,6 +67,9 @@ func OwnersOf(v *fsm.State) Owners {
 	for _, p := range v.Projects {
 		if p.Isolated {
 			o.Isolated[p.Name] = append([]string{}, p.KeptVolumes...)
+		}
+		for _, name := range p.KeptServices {
+			o.KeptServices[name] = p.Name
 		}
 	}
 	return o

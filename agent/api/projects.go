@@ -45,6 +45,8 @@ type ProjectService struct {
 type ProjectVolume struct {
 	Name       string `json:"name"`
 	NameInFile string `json:"name_in_file"`
+	// Deletable is set if it is one of fsm.Project.DeletableVolumes.
+	Deletable bool `json:"deletable,omitempty"`
 }
 
 // projectsOf lists the projects of a state by name.
@@ -80,7 +82,7 @@ func projectInfo(v *fsm.State, name string) ProjectInfo {
 		inFile[separated] = plain
 	}
 	for _, volume := range v.ProjectVolumes(name) {
-		info.Volumes = append(info.Volumes, ProjectVolume{volume, cmp.Or(inFile[volume], volume)})
+		info.Volumes = append(info.Volumes, ProjectVolume{volume, cmp.Or(inFile[volume], volume), slices.Contains(p.DeletableVolumes, volume)})
 	}
 	return info
 }
@@ -102,6 +104,8 @@ type ProjectChange struct {
 type ProjectNames struct {
 	Names    []string `json:"names"`
 	Complete bool     `json:"complete,omitempty"`
+	// Deletable says of volumes, by their names in the cluster, whether they may be deleted with the project.
+	Deletable map[string]bool `json:"deletable,omitempty"`
 }
 
 func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
@@ -184,7 +188,12 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request) {
 	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {
 		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
 	}
-	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, By: s.callerName(r)}
+	for volume := range body.Deletable {
+		if _, replica, ok := fsm.ParseVolumeKey(volume); err == nil && (!ok || replica != 0) {
+			err = badRequestf("deletable: expected the name of a volume, got %.80q", volume)
+		}
+	}
+	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, By: s.callerName(r)}
 	if err == nil && !hasNames(s.view(), c) {
 		err = s.commitCommand(r.Context(), true, c)
 	}
@@ -197,7 +206,8 @@ func hasNames(v *fsm.State, c fsm.DefineNames) bool {
 	next, err := plan.Try(v, c)
 	before, exists := v.Project(c.Project)
 	after, _ := next.Project(c.Project)
-	return err == nil && exists && slices.Equal(before.Names, after.Names) && slices.Equal(before.OutsideNames, after.OutsideNames)
+	return err == nil && exists && slices.Equal(before.Names, after.Names) && slices.Equal(before.OutsideNames, after.OutsideNames) &&
+		slices.Equal(before.DeletableVolumes, after.DeletableVolumes)
 }
 
 func (s *Server) removeProject(w http.ResponseWriter, r *http.Request) {

@@ -63,10 +63,12 @@ func TestIsolatingKeepsNamesAndData(t *testing.T) {
 	for _, name := range []string{"db", "web", "queue", "shop-db", "shop-web"} {
 		mustRun(t, "delete", name, "--yes")
 	}
+	writeTestFile(t, "other.yaml", "name: other\nservices: {web: {image: web}}\n")
+	wantRejectedWithoutChange(t, l, "apply -f other.yaml --yes", "project blog")
 	for _, file := range []string{"blog.yaml", "shop.yaml", "queue.yaml"} {
 		mustRun(t, "apply", "-f", file)
 	}
-	wantServices(t, l, "blog/blog-db:db-data blog/blog-queue:data blog/blog-web shop/shop-db:shop-db-data shop/shop-web")
+	wantServices(t, l, "blog/db:db-data blog/queue:data shop/shop-db:shop-db-data shop/shop-web blog/web")
 }
 
 func TestOneSpecAsTwoProjects(t *testing.T) {
@@ -261,6 +263,16 @@ func TestSnapshotRestoresProjects(t *testing.T) {
 	if mustRun(t, "snapshot", "restore", "--yes", snapshot); l.View().Applied != before {
 		t.Error("a second restore changed the cluster")
 	}
+
+	// In an empty cluster too, the names from before the isolation stay.
+	empty := newVolumeCluster(t)
+	empty.key = l.key
+	writeTestFile(t, "blog.yaml", "name: blog\n"+webAndDB)
+	mustRun(t, "snapshot", "restore", "--yes", snapshot)
+	mustRun(t, "down", "-p", "blog", "--yes")
+	wantOutput(t, "down -p blog --volumes --yes", "delete volume db-data")
+	mustRun(t, "apply", "-f", "blog.yaml")
+	wantServices(t, empty.fakeLeader, blogAndShop)
 }
 
 func TestImagesArePrunedByProject(t *testing.T) {

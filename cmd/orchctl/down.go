@@ -37,7 +37,7 @@ Compose file that apply would read here.
 
 --volumes also deletes the project's volumes and their data, and needs the role admin. It keeps
 external volumes, those made from directories, those that another project mounts, and all backups.
-Without the project's Compose file, it also keeps each volume that could be one of these.`,
+It also keeps each volume that no apply has recorded as the project's own.`,
 		Example: "  orchctl down\n  orchctl down -p shop-staging --volumes --yes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if volumes && wait == 0 {
@@ -64,7 +64,6 @@ Without the project's Compose file, it also keeps each volume that could be one 
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes and their data")
-	cmd.Flags().StringArrayP("file", "f", nil, "Compose file of the project; may be repeated")
 	await.AddFlag(cmd, &wait, 5*time.Minute, "a service or a volume is gone")
 	return cmd
 }
@@ -98,8 +97,8 @@ func (a *app) planDown(ctx context.Context, c *api.Client, volumes bool) (downPl
 	if o.Role != fsm.RoleAdmin {
 		return plan, fmt.Errorf("%w: --volumes needs the role admin, and %s has the role %s; nothing was done", api.ErrForbidden, o.User, o.Role)
 	}
-	plan.Volumes, plan.Kept, err = a.project.SplitVolumes(ctx, c, owners.Mounts)
-	return plan, err
+	plan.Volumes, plan.Kept = a.project.SplitVolumes(owners.Mounts)
+	return plan, nil
 }
 
 func (p downPlan) list(w io.Writer) {

@@ -49,7 +49,7 @@ func (a *app) imageProject(ctx context.Context, c *api.Client) (string, error) {
 	if _, err := c.Projects(ctx); err != nil { // an older node would ignore the project
 		return "", err
 	}
-	project, err := selection.Choose(ctx, &a.Session, c, nil)
+	project, err := selection.Choose(ctx, &a.Session, c)
 	return project.Name, err
 }
 

@@ -84,7 +84,7 @@ func (a *app) applyProjectRules(cmd *cobra.Command) {
 		if name, given := a.ExplicitProject(); name == "" && !rule.needsProject(cmd, args, given) {
 			return run(cmd, args)
 		}
-		if a.connectErr = a.chooseProject(cmd.Context(), cmd); a.connectErr != nil {
+		if a.connectErr = a.chooseProject(cmd.Context()); a.connectErr != nil {
 			if cmd.Context().Err() != nil {
 				return errors.New("interrupted; nothing was done")
 			}
@@ -110,15 +110,14 @@ func (r projectRule) needsProject(cmd *cobra.Command, args []string, clusterName
 
 // chooseProject sets a.project, and keeps the connection for the command, because a new one may be a
 // login over ssh.
-func (a *app) chooseProject(ctx context.Context, cmd *cobra.Command) error {
+func (a *app) chooseProject(ctx context.Context) error {
 	c, err := a.client(ctx)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	files, _ := cmd.Flags().GetStringArray("file") // only down has the flag
-	if a.project, err = selection.Choose(ctx, &a.Session, c, files); err != nil {
+	if a.project, err = selection.Choose(ctx, &a.Session, c); err != nil {
 		c.Close()
 		return err
 	}
@@ -198,7 +197,7 @@ func (a *app) completeInProject(rule projectRule, complete cobra.CompletionFunc)
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 		defer cancel()
-		if a.chooseProject(ctx, cmd) != nil {
+		if a.chooseProject(ctx) != nil {
 			return nil, cobra.ShellCompDirectiveError
 		}
 		names, directive := complete(cmd, nil, prefix)

@@ -289,12 +289,10 @@ volumes: {data: , both: , ext: {external: true}}
 		}
 	}
 	wantPlan("down -p shop", "remove service db", "keep volume data")
-	wantPlan("down -p shop --volumes", "keep volume data: it may be external", "keep volume ext", "delete volume db-anonymous")
-	wantPlan("down -f shop.yaml --volumes", "delete volume data", "keep volume ext: it is external", "keep volume both: service reader",
-		`keep volume uploads-\w+: .*directory`)
-	wantRejectedWithoutChange(t, c.fakeLeader, "down -p shop -f none.yaml --yes", "none.yaml does not exist")
+	wantPlan("down -p shop --volumes", "delete volume data", "delete volume db-anonymous", "keep volume ext: it is external",
+		"keep volume both: service reader", `keep volume uploads-\w+: .*directory`)
 
-	mustRun(t, "down", "-f", "shop.yaml", "--volumes", "--yes")
+	mustRun(t, "down", "-p", "shop", "--volumes", "--yes")
 	wantServices(t, c.fakeLeader, "/reader:both")
 	if got := strings.Join(c.View().ProjectVolumes("shop"), " "); !regexp.MustCompile(`^both ext uploads-\w+$`).MatchString(got) {
 		t.Errorf("volumes = %s, want both, ext and uploads", got)

@@ -35,7 +35,7 @@ it does so in the whole cluster.`,
 		Example: "  docker build -t shop:7 . && orchctl push shop:7\n  DOCKER_HOST=unix:///run/user/1000/docker.sock orchctl push shop:7",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				project, err := selection.Choose(ctx, &a.Session, c, nil)
+				project, err := selection.Choose(ctx, &a.Session, c)
 				if err != nil {
 					return err
 				}
@@ -45,6 +45,13 @@ it does so in the whole cluster.`,
 					as.Project, pushed = project.Name, fmt.Sprintf("%s of project %s", args[0], project.Name)
 				} else if project.Strict {
 					fmt.Fprintf(a.Stderr, "project %s is open, so %s gets this image in the whole cluster\n", project.Name, args[0])
+				}
+				if !project.Isolated {
+					list, err := c.Images(ctx, false)
+					if err != nil {
+						return err
+					}
+					fmt.Fprint(a.Stderr, ownImageNote(list, args[0]))
 				}
 				sent, err := docker.Push(cmd.Context(), &a.Session, c, args[0], as)
 				if err != nil {
@@ -61,6 +68,23 @@ it does so in the whole cluster.`,
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "How long to wait until every node has the image")
 	return cmd
+}
+
+// ownImageNote returns a line about the projects that a push for the whole cluster does not reach, or "".
+func ownImageNote(list []api.ImageInfo, name string) string {
+	var projects []string
+	for _, i := range list {
+		for _, n := range i.ProjectNames {
+			if n.Name == name {
+				projects = append(projects, n.Project)
+			}
+		}
+	}
+	if len(projects) == 0 {
+		return ""
+	}
+	slices.Sort(projects)
+	return fmt.Sprintf("note: these projects keep their own %s, unless you push it with -p PROJECT: %s\n", name, strings.Join(projects, ", "))
 }
 
 // waitForImage waits until every live node has the image, and returns the number of nodes that have

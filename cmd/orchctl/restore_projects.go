@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -18,7 +19,8 @@ type projectRestore struct {
 }
 
 // planProjectRestore refuses a restore that would leave an isolated project open, or that would fail
-// half-way because it takes a service from or into one.
+// half-way because it takes a service from or into one. It also refuses one that would begin to share
+// something with an isolated project, which the cluster does not check for a restore.
 func planProjectRestore(from, to *fsm.State) (projectRestore, error) {
 	if to.AtLevel() < fsm.ProjectLevel {
 		if i := slices.IndexFunc(from.Projects, func(p fsm.Project) bool { return p.Isolated }); i >= 0 {
@@ -28,14 +30,46 @@ func planProjectRestore(from, to *fsm.State) (projectRestore, error) {
 		return projectRestore{}, nil
 	}
 	for _, sv := range from.Services {
+		if sv.Removing {
+			continue
+		}
 		old, exists := to.Service(sv.Name)
 		isolated := slices.ContainsFunc([]string{sv.Spec.Project, old.Spec.Project}, func(p string) bool { return from.IsIsolated(p) || to.IsIsolated(p) })
-		if exists && !sv.Removing && old.Spec.Project != sv.Spec.Project && isolated {
+		if exists && old.Spec.Project != sv.Spec.Project && isolated {
 			return projectRestore{}, fmt.Errorf("service %s has project %q in the snapshot and %q in the cluster, and services cannot move from or into an isolated project: remove it with 'orchctl service rm %[1]s' first",
 				sv.Name, sv.Spec.Project, old.Spec.Project)
 		}
+		if err := to.CheckConflicts(fsm.PutService{Spec: sv.Spec, Shadowed: true}); errors.Is(err, fsm.ErrProjectConflict) { // a reserved name
+			return projectRestore{}, err
+		}
+		for _, use := range newSharedUses(from, to, sv.Spec) {
+			if use.NeedsShare || from.IsIsolated(sv.Spec.Project) || from.IsIsolated(use.Project) {
+				return projectRestore{}, fmt.Errorf("service %s: %s in this cluster but not in the snapshot, and isolated projects share nothing by accident: restore into another cluster, or apply the service's file instead",
+					sv.Name, use)
+			}
+		}
 	}
 	return projectRestore{from.Projects, to}, nil
+}
+
+// newSharedUses lists what a spec of the snapshot would share in the cluster, but does not in the snapshot.
+func newSharedUses(from, to *fsm.State, spec fsm.Spec) []fsm.SharedUse {
+	// The restore replaces the routes of its other services, but volumes stay with their projects.
+	remaining := *to
+	remaining.Services = slices.DeleteFunc(slices.Clone(to.Services), func(sv fsm.Service) bool {
+		saved, restored := from.Service(sv.Name)
+		return restored && !saved.Removing
+	})
+	asNew := spec
+	asNew.Name = "" // SharedUses omits what a service already has
+	return slices.DeleteFunc(to.SharedUses(spec), func(use fsm.SharedUse) bool {
+		if use.Kind == "volume" {
+			owner, owned := from.VolumeOwner(use.Name)
+			return owned && owner == use.Project || slices.Contains(from.VolumeProjects(use.Name), use.Project)
+		}
+		same := func(other fsm.SharedUse) bool { other.NeedsShare = use.NeedsShare; return other == use }
+		return slices.ContainsFunc(from.SharedUses(asNew), same) || !slices.Contains(remaining.SharedUses(asNew), use)
+	})
 }
 
 func (r projectRestore) describe(w io.Writer) {
@@ -68,8 +102,14 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 		} else if p.Isolated && !now.Isolated {
 			err = c.IsolateProject(ctx, p.Name, true)
 		}
+		names := api.ProjectNames{Names: p.Names, Deletable: map[string]bool{}}
+		if !exists { // otherwise, a volume may have become external since
+			for _, volume := range p.DeletableVolumes {
+				names.Deletable[volume] = true
+			}
+		}
 		if err == nil { // this also creates an open project
-			_, err = c.DefineNames(ctx, p.Name, api.ProjectNames{Names: p.Names})
+			_, err = c.DefineNames(ctx, p.Name, names)
 		}
 		if s := p.Settings; err == nil && !s.Equal(now.Settings) {
 			hosts, ports := append([]string{}, s.Hosts...), append([]int{}, s.Ports...) // null would keep the current ones

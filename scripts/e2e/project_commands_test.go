@@ -44,7 +44,7 @@ func TestCommandsOnAWholeProject(t *testing.T) {
 	ctl("stop", "app is stopped", "migrate is stopped", "db is stopped")
 	ctl("start", "db is running", "migrate has completed", "app is running")
 	ctl("restart", "migrate runs once", "db: the rollout", "app: the rollout")
-	ctl("down --volumes --yes -f "+file, "removed 3 services and 1 volume")
+	ctl("down --volumes --yes", "removed 3 services and 1 volume")
 	if out := ctl("ls -o json") + ctl("volume ls -o json"); out != "[]\n[]\n" {
 		t.Errorf("services and volumes after down = %s, want none", out)
 	}

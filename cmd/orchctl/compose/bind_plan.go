@@ -22,6 +22,8 @@ import (
 type Binds struct {
 	// Bundles has the archives that the specs refer to, by digest.
 	Bundles map[string][]byte
+	// Volumes names the volumes that directories become.
+	Volumes []string
 	// Imports are the directories that become volumes and have content.
 	Imports []LocalDirectory
 	// Copies are the directories that are sent although containers can write to them. Volume is the
@@ -109,6 +111,7 @@ func (cr *converter) planBinds() (volumes []string) {
 		}
 	}
 	slices.Reverse(cr.binds.Imports)
+	cr.binds.Volumes = volumes
 	return volumes
 }
 

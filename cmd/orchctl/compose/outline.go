@@ -28,19 +28,16 @@ type Outline struct {
 // projectKeyRE finds the project's name in a file that has a syntax error.
 var projectKeyRE = regexp.MustCompile(`(?m)^name:[ \t]*["']?([^\s"']+)`)
 
-// ReadOutline reads only the names from the given files, or else from those that FindFiles finds.
+// ReadOutline reads only the names from the files that FindFiles finds.
 // It returns the zero value if there is no Compose file.
-func ReadOutline(files []string, env map[string]string) Outline {
+func ReadOutline(env map[string]string) Outline {
 	in := Input{Env: env}
-	var fault error
-	if len(files) == 0 {
-		if fault = in.FindFiles(); fault != nil && len(in.Files) == 0 { // a fault in .env says nothing about the files
-			files = findDefaultFiles()
+	fault := in.FindFiles()
+	if fault != nil && len(in.Files) == 0 { // a fault in .env says nothing about the files
+		for _, name := range findDefaultFiles() {
+			content, _ := readTextFile(name) // there is a fault already
+			in.Files = append(in.Files, File{name, content})
 		}
-	}
-	for _, name := range files {
-		content, err := readTextFile(name)
-		in.Files, fault = append(in.Files, File{name, content}), cmp.Or(fault, err)
 	}
 	if len(in.Files) == 0 && !errors.Is(fault, ErrNoFile) && env["COMPOSE_FILE"] != "" {
 		in.Files = []File{{Name: env["COMPOSE_FILE"]}}

@@ -25,7 +25,7 @@ func (r *nameResolver) isolatedServiceName(spec fsm.Spec) string {
 		return spec.Name
 	case separated[spec.Name] != "":
 		return separated[spec.Name]
-	case r.owners.Services[spec.Name] == spec.Project && !hasValue(separated, spec.Name):
+	case cmp.Or(r.owners.Services[spec.Name], r.owners.KeptServices[spec.Name]) == spec.Project && !hasValue(separated, spec.Name):
 		return spec.Name
 	}
 	name := fsm.SeparatedName(spec.Project, spec.Name, 0)

@@ -166,6 +166,9 @@ func (r *nameResolver) ownersOf(kind, name string) (owners []string) {
 	if project, ok := r.owners.Services[name]; ok && kind == kindService {
 		return []string{project}
 	}
+	if project, ok := r.owners.KeptServices[name]; ok && kind == kindService {
+		return []string{project}
+	}
 	if projects := r.owners.Volumes[name]; len(projects) > 0 && kind == kindVolume {
 		return projects
 	}

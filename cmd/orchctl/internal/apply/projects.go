@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,7 +136,7 @@ func (a *applier) createProjects() error {
 }
 
 // defineNames tells the cluster which names the file defines, so that none of them leads to another
-// project while its service does not run.
+// project while its service does not run, and which volumes 'down --volumes' may delete.
 func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 	if !a.projects.recorded {
 		return nil
@@ -150,7 +151,8 @@ func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 			}
 		}
 		fits := min(len(names), fsm.MaxProjectNames) // a service that is applied defines its names anyway
-		p, err := a.client.DefineNames(ctx, project, api.ProjectNames{Names: names[:fits], Complete: a.prune && fits == len(names)})
+		p, err := a.client.DefineNames(ctx, project, api.ProjectNames{Names: names[:fits], Complete: a.prune && fits == len(names),
+			Deletable: a.deletableVolumes(file, specs, project)})
 		if err != nil {
 			return fmt.Errorf("record the names of project %s: %w", project, err)
 		}
@@ -160,6 +162,26 @@ func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 		}
 	}
 	return nil
+}
+
+// deletableVolumes says of each volume that the file knows whether it may be deleted with the project.
+// An orch spec cannot mark a volume as external, so only one that it gives the project's prefix counts.
+func (a *applier) deletableVolumes(file specFile, specs []fsm.Spec, project string) map[string]bool {
+	deletable := map[string]bool{}
+	for _, spec := range specs {
+		if spec.Project != project {
+			continue
+		}
+		for _, v := range spec.Volumes {
+			if spec.Source.Compose || slices.Contains(a.ownVolumes, v.Name) && hasValue(spec.Separated.Volumes, v.Name) {
+				deletable[v.Name] = !slices.ContainsFunc(file.binds.Volumes, func(name string) bool { return cmp.Or(spec.Separated.Volumes[name], name) == v.Name })
+			}
+		}
+	}
+	for _, name := range file.externalVolumes {
+		deletable[name] = false
+	}
+	return deletable
 }
 
 // checkSharedUses leaves out of the plans what is adopted rather than shared. It also applies the

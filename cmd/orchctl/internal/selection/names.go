@@ -60,9 +60,11 @@ func (p Project) ownService(name string) api.ProjectService {
 // Volume returns the volume that a name means.
 func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target, error) {
 	inFile := cmp.Or(p.File.Volumes[name], strings.ReplaceAll(name, "_", "-"))
+	// In an isolated project, a name of the file is never another of its volumes' name in the cluster.
+	getsPrefix := p.Isolated && p.File.Volumes[name] != "" && !p.File.External[inFile]
 	var own string
 	for _, v := range p.Volumes {
-		if v.NameInFile == inFile || own == "" && v.Name == name {
+		if v.NameInFile == inFile || own == "" && v.Name == name && !getsPrefix {
 			own = v.Name
 		}
 	}
@@ -81,8 +83,15 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 
 // absentVolume names a volume that the project does not have, which can still be imported or have backups.
 func (p Project) absentVolume(ctx context.Context, c *api.Client, name string) (Target, error) {
-	if p.Isolated && !strings.HasPrefix(name, fsm.SeparatedName(p.Name, "", 0)) {
-		name = fsm.SeparatedName(p.Name, name, 0)
+	prefixed := fsm.SeparatedName(p.Name, name, 0)
+	short, hasPrefix := strings.CutPrefix(name, fsm.SeparatedName(p.Name, "", 0))
+	switch {
+	case !p.Isolated || p.File.External[name]:
+	case p.File.Volumes[name] != "" || !hasPrefix:
+		name = prefixed
+	case p.File.Volumes[short] == "":
+		return Target{}, fmt.Errorf("project %s has no volume %s, which could mean %[2]s or %s in the cluster: run this in the directory of its Compose file, or pass -p '' and one of these names",
+			p.Name, name, prefixed)
 	}
 	if owner, taken := p.find(func(other api.ProjectInfo) bool { return hasVolume(other, name) }); taken {
 		return Target{}, fmt.Errorf("volume %s belongs to project %s, not to %s (%s): to use it, pass -p %[2]s", name, owner.Name, p.Name, p.Origin)

@@ -35,16 +35,13 @@ type Project struct {
 }
 
 // Choose returns the project of --project or $ORCH_PROJECT, else a scoped user's only project, else
-// that of the Compose files. Without files, it reads those that apply would.
-func Choose(ctx context.Context, session *cli.Session, c *api.Client, files []string) (Project, error) {
+// that of the Compose files that apply would read.
+func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, error) {
 	name, given := session.ExplicitProject()
 	if given && name == "" {
 		return Project{}, nil
 	}
-	p := Project{Strict: given, File: compose.ReadOutline(files, environment())}
-	if len(files) > 0 && p.File.Fault != nil {
-		return Project{}, p.File.Fault
-	}
+	p := Project{Strict: given, File: compose.ReadOutline(environment())}
 	var err error
 	if p.all, err = c.Projects(ctx); errors.Is(err, api.ErrNoRoute) {
 		if err = nil; given || p.File.File != "" {
@@ -67,7 +64,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client, files []st
 	if p.ProjectInfo, p.Exists = p.find(func(other api.ProjectInfo) bool { return other.Name == name }); !p.Exists {
 		p.Name = name
 	}
-	if p.File.Project != name && len(files) == 0 {
+	if p.File.Project != name {
 		p.File = compose.Outline{} // it describes another project
 	}
 	if p.Strict {
