@@ -17,6 +17,7 @@ func (p PutService) apply(d *draft) (any, error) {
 		if err := d.CheckConflicts(p); err != nil {
 			return nil, err
 		}
+		d.reserveVolumes(p)
 		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped}
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
@@ -47,6 +48,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	if err := d.checkRestoredPorts(old, p.Spec); err != nil {
 		return nil, err
 	}
+	d.reserveVolumes(p)
 	added := d.volumesAddedWhileStopped(old, p.Spec)
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]

@@ -40,7 +40,8 @@ type Project struct {
 	Upgraded int64 `json:"upgraded,omitempty"`
 	// OutsideNames are names of its file that led to another project at that time, and still do.
 	OutsideNames []string `json:"outside_names,omitempty"`
-	// KeptVolumes are the volumes that it had when it was isolated. They keep their names.
+	// KeptVolumes are the volumes that it had when it was isolated, or created later without its
+	// prefix. They keep their names.
 	KeptVolumes []string `json:"kept_volumes,omitempty"`
 	// KeptServices are the same for services. Their names are reserved until the project is removed.
 	KeptServices []string `json:"kept_services,omitempty"`

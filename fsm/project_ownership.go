@@ -112,11 +112,28 @@ func (s *State) VolumeOwner(name string) (project string, ok bool) {
 		}
 	}
 	for _, sv := range s.ByAge() { // a directory on each node has no record
-		if _, mounts := sv.Spec.Volume(name); mounts {
+		_, mounts := sv.Spec.Volume(name)
+		if mounts && !s.IsIsolated(sv.Spec.Project) {
 			return sv.Spec.Project, true
 		}
+		ok = ok || mounts // it was shared with an isolated project, whose own volumes are reserved
 	}
-	return "", false
+	return "", ok
+}
+
+// reserveVolumes gives an isolated project the volumes that a command names for it or is the first to
+// create. It must run before the service is stored. In a restore, the data exist before the services.
+func (d *draft) reserveVolumes(p PutService) {
+	if !d.IsIsolated(p.Spec.Project) {
+		return
+	}
+	d.recordSeparated(p.Spec)
+	record, _ := d.editProject(p.Spec.Project) // it exists
+	for _, v := range p.Spec.Volumes {
+		if _, owned := d.VolumeOwner(v.Name); !owned && (p.Shadowed || len(d.DataLocations(v.Name)) == 0) {
+			record.KeptVolumes = append(slices.Clip(record.KeptVolumes), v.Name)
+		}
+	}
 }
 
 // ProjectVolumes returns the sorted names of the volumes that belong to a project, and that are

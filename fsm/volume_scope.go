@@ -189,10 +189,10 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
 				fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.declaration()))
 			d.Volumes = slices.Delete(slices.Clone(d.Volumes), i, i+1)
 		case !recorded && (v.Scope == ScopeCluster || spec.impliesCluster(v)) && d.anyAt(d.DataLocations(v.Name), dataFrom):
-			d.setOwner(d.addVolume(v.Name, spec.Project, VolumeNew), dataFrom, VolumeExpected)
+			d.setOwner(d.addMountedVolume(v.Name, spec.Project), dataFrom, VolumeExpected)
 			d.addEvent("volume-adopted", spec.Name, 0, dataFrom, v.Name+": its directory on this node was chosen")
 		case !recorded && slices.Contains(added, v.Name) && d.isClusterVolume(v.Name):
-			d.addVolume(v.Name, spec.Project, VolumeNew)
+			d.addMountedVolume(v.Name, spec.Project)
 		}
 		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) && !d.sharedWithIsolation(v.Name, spec.Project) {
 			d.setProject(v.Name, spec.Project)
@@ -212,7 +212,7 @@ func (d *draft) onlyProject(volume, project string) bool {
 // therefore stays with its owner.
 func (d *draft) sharedWithIsolation(volume, project string) bool {
 	owner, _ := d.VolumeOwner(volume)
-	return owner != "" && owner != project && (d.IsIsolated(owner) || d.IsIsolated(project))
+	return owner != project && (d.IsIsolated(owner) || d.IsIsolated(project))
 }
 
 func (d *draft) setProject(volume, project string) {
@@ -233,7 +233,7 @@ func (d *draft) trackVolumes() {
 		for _, v := range sv.Spec.Volumes {
 			if _, recorded := d.Volume(v.Name); !recorded && d.isClusterVolume(v.Name) && len(d.rowLocations(v.Name)) <= 1 {
 				nodes, idle := d.rowLocations(v.Name), len(d.VolumeRows(v.Name)) == 0
-				if r := d.addVolume(v.Name, sv.Spec.Project, VolumeNew); idle && len(nodes) == 1 {
+				if r := d.addMountedVolume(v.Name, sv.Spec.Project); idle && len(nodes) == 1 {
 					d.setOwner(r, nodes[0], VolumeExpected) // its users are stopped
 				}
 			}
@@ -292,6 +292,15 @@ func (d *draft) addVolume(key, project string, state VolumeState) *VolumeRecord 
 	return &d.Volumes[i]
 }
 
+// addMountedVolume adds a record for a service of a project. An isolated project gets no volume by
+// mounting it; see reserveVolumes.
+func (d *draft) addMountedVolume(key, project string) *VolumeRecord {
+	if d.IsIsolated(project) {
+		project, _ = d.VolumeOwner(VolumeRecord{Key: key}.Name())
+	}
+	return d.addVolume(key, project, VolumeNew)
+}
+
 // setOwner begins a new epoch. It is the only place where a volume gets another directory.
 func (d *draft) setOwner(r *VolumeRecord, node string, state VolumeState) {
 	*r = VolumeRecord{Key: r.Key, Project: r.Project, Node: node, Epoch: d.index, State: state, Index: d.index,
@@ -307,7 +316,7 @@ func (d *draft) claimVolumes(spec Spec, number int, node string) error {
 	for _, v := range spec.Volumes {
 		key := v.Key(number)
 		if _, recorded := d.Volume(key); !recorded && v.Scope == ScopeReplica {
-			d.addVolume(key, spec.Project, VolumeNew)
+			d.addMountedVolume(key, spec.Project)
 		}
 		if r, recorded := d.Volume(key); recorded && r.Node == "" {
 			d.setOwner(d.editVolume(key), node, VolumeNew)
