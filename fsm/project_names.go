@@ -20,6 +20,9 @@ type DefineNames struct {
 	By       string `json:"by,omitempty"`
 	// Deletable adds volumes to Project.DeletableVolumes (true), or removes them (false).
 	Deletable map[string]bool `json:"deletable,omitempty"`
+	// Volumes are names in the file of new volumes of an isolated project. It reserves their
+	// PROJECT-NAME, so that it can import data before a service mounts them.
+	Volumes []string `json:"volumes,omitempty"`
 }
 
 // Kind implements Command.
@@ -28,8 +31,11 @@ func (DefineNames) Kind() Kind { return KindDefineNames }
 func (n DefineNames) author() string { return n.By }
 
 func (n DefineNames) apply(d *draft) (any, error) {
-	if n.Project == "" || max(len(n.Names), len(n.Deletable)) > MaxProjectNames {
-		return nil, fmt.Errorf("%w: expected a project and at most %d names, got %d", ErrOutOfRange, MaxProjectNames, max(len(n.Names), len(n.Deletable)))
+	if n.Project == "" || max(len(n.Names), len(n.Deletable), len(n.Volumes)) > MaxProjectNames {
+		return nil, fmt.Errorf("%w: expected a project and at most %d names, got %d", ErrOutOfRange, MaxProjectNames, max(len(n.Names), len(n.Deletable), len(n.Volumes)))
+	}
+	if err := n.reserveVolumes(d); err != nil {
+		return nil, err
 	}
 	p, err := d.editProject(n.Project)
 	if err != nil {
@@ -57,6 +63,23 @@ func (n DefineNames) apply(d *draft) (any, error) {
 		}
 	}
 	return nil, nil
+}
+
+func (n DefineNames) reserveVolumes(d *draft) error {
+	if len(n.Volumes) > 0 && !d.IsIsolated(n.Project) {
+		return fmt.Errorf("%w: project %s is not isolated, so it cannot reserve the names of volumes", ErrProjectConflict, n.Project)
+	}
+	spec, known := Spec{Project: n.Project, Separated: Separated{Volumes: map[string]string{}}}, d.SeparatedNames(n.Project).Volumes
+	for _, name := range n.Volumes {
+		if known[name] == "" {
+			spec.Separated.Volumes[name] = SeparatedName(n.Project, name, 0)
+		}
+	}
+	if err := d.checkNewNamesFree(spec); err != nil {
+		return err
+	}
+	d.recordSeparated(spec)
+	return nil
 }
 
 // appendName returns a copy of names with one more, and without the oldest if they are too many.

@@ -1,6 +1,9 @@
 package fsm
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 func TestSharedVolumeNeverBecomesAnIsolatedProjects(t *testing.T) {
 	for _, scopes := range [][2]string{{ScopeCluster, ScopeCluster}, {ScopeNode, ScopeNode}, {ScopeNode, ""}} {
@@ -33,5 +36,17 @@ func TestIsolatedProjectOwnsAVolumeThatItCreates(t *testing.T) {
 				t.Errorf("scope %s, after %T: owner = %q, want staging", scope, c, got)
 			}
 		}
+	}
+}
+
+func TestOnlyFreeVolumeNamesAreReserved(t *testing.T) {
+	s := mustApply(t, projectCluster(t), PutService{Spec: mounting(privateSpec("shop", "app"), "staging-taken")})
+	for project, volume := range map[string]string{"staging": "taken", "shop": "files"} {
+		if err := applyError(s, DefineNames{Project: project, Volumes: []string{volume}}); !errors.Is(err, ErrProjectConflict) {
+			t.Errorf("%s of %s: error = %v, want a conflict", volume, project, err)
+		}
+	}
+	if owner, _ := mustApply(t, s, DefineNames{Project: "staging", Volumes: []string{"files"}}).VolumeOwner("staging-files"); owner != "staging" {
+		t.Errorf("owner = %q, want staging", owner)
 	}
 }

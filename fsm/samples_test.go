@@ -223,7 +223,7 @@ func samples() map[string]Command {
 			Settings: ProjectSettings{Hosts: []string{"*.shop.example"}, Ports: []int{5432}, CallAll: true}},
 		"40-keep-image-level-18":  KeepImage{Key: "1:a0b1", Name: "app:latest", Project: "shop"},
 		"181-remove-project":      RemoveProject{Name: "shop", By: "alice"},
-		"182-define-names":        DefineNames{Project: "shop", Names: []string{"cache"}, Complete: true, By: "alice", Deletable: map[string]bool{"data": true}},
+		"182-define-names":        DefineNames{Project: "shop", Names: []string{"cache"}, Complete: true, By: "alice", Deletable: map[string]bool{"data": true}, Volumes: []string{"files"}},
 		"32-grant-level-18-scope": Grant{Person: User{Name: "ci", Role: RoleDeploy, Key: "k", Projects: NewUserScope("shop", "blog")}},
 
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},

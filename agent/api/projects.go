@@ -106,6 +106,8 @@ type ProjectNames struct {
 	Complete bool     `json:"complete,omitempty"`
 	// Deletable says of volumes, by their names in the cluster, whether they may be deleted with the project.
 	Deletable map[string]bool `json:"deletable,omitempty"`
+	// Volumes are new volumes, by their names in the file, that an isolated project reserves.
+	Volumes []string `json:"volumes,omitempty"`
 }
 
 func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
@@ -188,12 +190,12 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request) {
 	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {
 		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
 	}
-	for volume := range body.Deletable {
+	for _, volume := range slices.AppendSeq(slices.Clone(body.Volumes), maps.Keys(body.Deletable)) {
 		if _, replica, ok := fsm.ParseVolumeKey(volume); err == nil && (!ok || replica != 0) {
-			err = badRequestf("deletable: expected the name of a volume, got %.80q", volume)
+			err = badRequestf("deletable and volumes: expected the name of a volume, got %.80q", volume)
 		}
 	}
-	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, By: s.callerName(r)}
+	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable, Volumes: body.Volumes, By: s.callerName(r)}
 	if err == nil && !hasNames(s.view(), c) {
 		err = s.commitCommand(r.Context(), true, c)
 	}
@@ -207,7 +209,8 @@ func hasNames(v *fsm.State, c fsm.DefineNames) bool {
 	before, exists := v.Project(c.Project)
 	after, _ := next.Project(c.Project)
 	return err == nil && exists && slices.Equal(before.Names, after.Names) && slices.Equal(before.OutsideNames, after.OutsideNames) &&
-		slices.Equal(before.DeletableVolumes, after.DeletableVolumes)
+		slices.Equal(before.DeletableVolumes, after.DeletableVolumes) &&
+		maps.Equal(v.SeparatedNames(c.Project).Volumes, next.SeparatedNames(c.Project).Volumes)
 }
 
 func (s *Server) removeProject(w http.ResponseWriter, r *http.Request) {

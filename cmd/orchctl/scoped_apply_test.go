@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"strings"
 	"testing"
 
@@ -160,4 +161,23 @@ func TestScopedUserRunsItsOwnProject(t *testing.T) {
 	mustRun(t, "service", "rm", "staging-app", "--project=", "--yes")
 	c.removeContainers("staging-app")
 	mustRun(t, "volume", "rm", "staging-files", "--project=", "--yes")
+}
+
+func TestScopedAdminImportsADirectory(t *testing.T) {
+	c, client := serveStaging(t)
+	_, err := client.DefineNames(t.Context(), "staging", api.ProjectNames{Volumes: []string{"orphan"}})
+	wantError(t, err, "does not belong")
+	_, err = client.DefineNames(t.Context(), "staging", api.ProjectNames{Volumes: []string{"../x"}})
+	wantError(t, err, "expected the name of a volume")
+
+	if err := os.Mkdir("data", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	writeTestFile(t, "data/f", "x")
+	writeTestFile(t, "compose.yaml", "services:\n  app:\n    image: app:1\n    volumes: ['./data:/var/lib/postgresql/data']\n")
+	mustRun(t, "apply", "-f", "compose.yaml", "-p", "staging", "--yes", "--import-data")
+	sv, _ := c.View().Service("staging-app")
+	if records := c.View().VolumesOf(sv.Spec, 1); len(records) != 1 || records[0].Project != "staging" || records[0].Incoming == "" {
+		t.Errorf("volumes = %+v, want an imported one of staging", records)
+	}
 }

@@ -33,7 +33,7 @@ func (a Access) CheckCommand(c fsm.Command) error {
 	case fsm.RequestJob:
 		return a.CheckService(c.Service)
 	case fsm.DefineNames:
-		return a.CheckProject(c.Project)
+		return cmp.Or(a.CheckProject(c.Project), a.checkReservedVolumes(c))
 	case fsm.KeepImage:
 		return cmp.Or(a.CheckProject(c.Project), CheckImageName(c.Name))
 	case fsm.RequestStandby:

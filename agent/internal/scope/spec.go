@@ -92,6 +92,17 @@ func (a Access) checkVolumes(spec fsm.Spec) error {
 	return nil
 }
 
+// checkReservedVolumes refuses to reserve a name that has data or an owner outside the project.
+func (a Access) checkReservedVolumes(c fsm.DefineNames) error {
+	for _, nameInFile := range c.Volumes {
+		name := fsm.SeparatedName(c.Project, nameInFile, 0)
+		if owner, _ := a.full.VolumeOwner(name); owner != c.Project && a.nameInUse(name) {
+			return forbidden("volume %s does not belong to project %s: give it another name in the file, or ask an unscoped user", name, c.Project)
+		}
+	}
+	return nil
+}
+
 // nameInUse also covers data without an owner, such as an import or a removed service's directories.
 func (a Access) nameInUse(volume string) bool {
 	_, owned := a.full.VolumeOwner(volume)

@@ -71,6 +71,9 @@ func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []fsm.S
 		}
 	}
 	for _, dir := range dirs {
+		if err := a.reserveVolume(specs, dir.Volume); err != nil {
+			return fmt.Errorf("%s: reserve volume %s: %w", dir.At, dir.Volume, err)
+		}
 		node, err := a.importDirectory(dir, nodeOfGroup(specs, dir.Volume, nodes))
 		if errors.Is(err, fs.ErrPermission) {
 			return fmt.Errorf("%s: %w: import it as root with 'sudo tar -C %q -c . | orchctl volume import %s', and apply again",
@@ -81,6 +84,24 @@ func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []fsm.S
 		}
 		nodes[dir.Volume] = node
 		fmt.Fprintf(a.Stderr, "imported %s into volume %s on %s\n", dir.Name, dir.Volume, node)
+	}
+	return nil
+}
+
+// reserveVolume gives a new volume to its project, if that is isolated. A scoped user can import only
+// into the project's volumes, and no service mounts this one yet.
+func (a *applier) reserveVolume(specs []fsm.Spec, volume string) error {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	for _, spec := range specs {
+		isolated := slices.Contains(a.projects.toIsolate, spec.Project) ||
+			slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == spec.Project && p.Isolated })
+		for nameInFile, name := range spec.Separated.Volumes {
+			if isolated && name == volume {
+				_, err := a.client.DefineNames(ctx, spec.Project, api.ProjectNames{Volumes: []string{nameInFile}})
+				return err
+			}
+		}
 	}
 	return nil
 }
