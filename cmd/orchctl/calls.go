@@ -31,7 +31,11 @@ started. Requests to public hosts and published ports are not calls.`,
 				if err != nil {
 					return err
 				}
-				if project, _ := a.ExplicitProject(); project != "" {
+				project, err := a.explicitProject(ctx, c)
+				if err != nil {
+					return err
+				}
+				if project != "" {
 					all.Calls = slices.DeleteFunc(all.Calls, func(c api.Call) bool { return c.CallerProject != project && c.CalleeProject != project })
 				}
 				return a.Print(all, func(w io.Writer) {

@@ -56,7 +56,11 @@ It also keeps each volume that no apply has recorded as the project's own.`,
 			if len(plan.Services)+len(plan.Volumes) == 0 {
 				return a.printState(true, plan, "project %s has nothing to remove", plan.Project)
 			}
-			if err := a.Confirm(cmd, yes, "Continue? This cannot be undone."); err != nil {
+			question := fmt.Sprintf("Remove these services of project %s?", plan.Project)
+			if len(plan.Volumes) > 0 {
+				question = fmt.Sprintf("Remove these, and delete the data of %s of project %s? This cannot be undone.", cli.Plural(len(plan.Volumes), "volume"), plan.Project)
+			}
+			if err := a.Confirm(cmd, yes, question); err != nil {
 				return err
 			}
 			return a.runDown(cmd, plan, wait)

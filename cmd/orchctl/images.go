@@ -23,7 +23,7 @@ func (a *app) imagesCommand() *cobra.Command {
 		Example: "  orchctl images\n  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				project, err := a.imageProject(ctx, c)
+				project, err := a.explicitProject(ctx, c)
 				if err != nil {
 					return err
 				}
@@ -40,9 +40,9 @@ func (a *app) imagesCommand() *cobra.Command {
 	return cmd
 }
 
-// imageProject returns the project whose images a command is limited to, or "". As in other lists,
-// the directory does not count.
-func (a *app) imageProject(ctx context.Context, c *api.Client) (string, error) {
+// explicitProject returns the project that a list is limited to, or "". As in other lists, the
+// directory does not count.
+func (a *app) explicitProject(ctx context.Context, c *api.Client) (string, error) {
 	if name, _ := a.ExplicitProject(); name == "" {
 		return "", nil // the node limits a scoped user
 	}
@@ -100,7 +100,7 @@ func (a *app) imagesPruneCommand() *cobra.Command {
 		Use: "prune", Short: "Remove unused pushed images", Args: cobra.NoArgs, Example: "  orchctl images prune --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				project, err := a.imageProject(ctx, c)
+				project, err := a.explicitProject(ctx, c)
 				if err != nil {
 					return err
 				}

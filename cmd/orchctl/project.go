@@ -35,7 +35,7 @@ func (a *app) listProjectsCommand() *cobra.Command {
 }
 
 func projectsTable(w io.Writer, list []api.ProjectInfo) {
-	fmt.Fprintln(w, "PROJECT\tMODE\tSERVICES\tVOLUMES\tHOSTS\tPORTS")
+	fmt.Fprintln(w, "PROJECT\tMODE\tSERVICES\tVOLUMES\tALLOWED HOSTS\tALLOWED PORTS")
 	for _, p := range list {
 		mode := "open"
 		if p.Isolated {
@@ -110,7 +110,7 @@ cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 					return err
 				}
 				return a.printState(unchanged, map[string]string{"created": args[0]},
-					"project %s exists and is isolated; deploy to it with 'orchctl apply -p %[1]s'", args[0])
+					"isolated project %s is ready; deploy to it with 'orchctl apply -p %[1]s'", args[0])
 			})
 		},
 	}
@@ -148,7 +148,7 @@ that are running keep their hosts and ports.`,
 				if err != nil {
 					return err
 				}
-				return a.printState(unchanged, map[string]string{"set": args[0]}, "project %s has these settings", args[0])
+				return a.printState(unchanged, map[string]string{"set": args[0]}, "project %s is up to date; 'orchctl project ls' shows its settings", args[0])
 			})
 		},
 	}
@@ -164,11 +164,37 @@ from shared_with and from the grants of users. A user who had no other project i
 		Example: "  orchctl down -p shop-staging --volumes\n  orchctl project rm shop-staging",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.RemoveProject(ctx, args[0]); err != nil {
+				effects, err := removalEffects(ctx, c, args[0])
+				if err == nil {
+					err = c.RemoveProject(ctx, args[0])
+				}
+				if err != nil {
 					return err
 				}
-				return a.PrintResult(map[string]string{"removed": args[0]}, "project %s is removed", args[0])
+				return a.PrintResult(map[string]string{"removed": args[0]}, "project %s is removed%s", args[0], effects)
 			})
 		},
 	}
+}
+
+// removalEffects describes what else changes when a project is removed, one line for each.
+func removalEffects(ctx context.Context, c *api.Client, name string) (text string, err error) {
+	projects, err := c.Projects(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, p := range projects {
+		for _, s := range p.Services {
+			if slices.Contains(s.SharedWith, name) {
+				text += fmt.Sprintf("\n  service %s is no longer shared with it; remove the entry from its file too", s.Name)
+			}
+		}
+	}
+	trust, err := c.Trust(ctx)
+	for _, user := range trust.People {
+		if user.Projects == fsm.NewUserScope(name) {
+			text += fmt.Sprintf("\n  user %s is revoked", user.Name)
+		}
+	}
+	return text, err
 }

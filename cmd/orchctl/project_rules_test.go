@@ -129,6 +129,16 @@ func TestIsolatedDirectoryNeverLeadsOutside(t *testing.T) {
 	wantExecIn(t, "cache", "cache", "") // the file does not define it any more
 }
 
+func TestDirectoryOfARemovedProjectNeverLeadsIntoAnIsolatedOne(t *testing.T) {
+	newVolumeCluster(t)
+	writeTestFile(t, "compose.yaml", "name: staging\nservices: {db: {image: postgres}}\n")
+	mustRun(t, "apply", "-p", "live")
+	mustRun(t, "project", "isolate", "live", "--yes")
+	if out, _, err := runWithStreams(t, "stop db --wait 0"); err == nil || !strings.Contains(err.Error(), "pass -p live") {
+		t.Errorf("stop db: output %q, error %v; want a refusal that names -p live", out, err)
+	}
+}
+
 func TestBrokenFileIsNeverSilent(t *testing.T) {
 	serveTwoCopies(t, false)
 	writeTestFile(t, "compose.yaml", "name: staging\nservices: [\n")

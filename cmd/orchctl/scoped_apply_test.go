@@ -78,9 +78,9 @@ func TestScopedApplyIsRefused(t *testing.T) {
 		{"--share", func(_ *spec, o *options) { o.Share = true }},
 		{"snapshot", func(_ *spec, o *options) { o.Shadowed = true }},
 		{"every host", func(s *spec, _ *options) { s.Hosts = nil }},
-		{"--host shop.test", func(s *spec, _ *options) { s.Hosts = append(s.Hosts, "shop.test") }},
-		{"--port 5432", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 5432, Container: 1}} }},
-		{"--port 5433", func(s *spec, _ *options) { s.Hosts, s.Protocol, s.PublicPort = nil, fsm.TCP, 5433 }},
+		{"has the host shop.test", func(s *spec, _ *options) { s.Hosts = append(s.Hosts, "shop.test") }},
+		{"publishes port 5432", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 5432, Container: 1}} }},
+		{"publishes port 5433", func(s *spec, _ *options) { s.Hosts, s.Protocol, s.PublicPort = nil, fsm.TCP, 5433 }},
 		{"in use outside", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 6001, Container: 1}} }},
 		{"in use outside", func(s *spec, o *options) { s.Hosts, o.RoutesFreed = []string{"taken.staging.test"}, true }},
 		{"in use outside", func(s *spec, _ *options) { s.Hosts, s.Routes = []string{"*.staging.test"}, []string{"/login"} }},
@@ -156,7 +156,7 @@ func TestScopedUserRunsItsOwnProject(t *testing.T) {
 	project, _ := c.View().Project("staging")
 	c.commit(fsm.PutProject{Name: "staging", Isolated: true, Base: project.Index, Settings: fsm.ProjectSettings{Hosts: project.Settings.Hosts}})
 	_, err := client.RollBack(t.Context(), "staging-app", 1, "")
-	wantError(t, err, "--port 6000")
+	wantError(t, err, "publishes port 6000")
 
 	mustRun(t, "service", "rm", "staging-app", "--project=", "--yes")
 	c.removeContainers("staging-app")

@@ -21,6 +21,11 @@ func retagChange(r fsm.Revision, now fsm.Image) Change {
 	if now.Digest != "" {
 		return Change{"image (moved)", shortImageID(r.Digest), shortImageID(now.Digest)}
 	}
+	if r.ImageID == "" || now.ID == "" { // a project's own image is resolved without asking an engine
+		_, from, _ := strings.Cut(r.Fingerprint, ":")
+		_, to, _ := strings.Cut(now.Fingerprint, ":")
+		return Change{"image (built again)", shortImageID(from), shortImageID(to)}
+	}
 	return Change{"image (built again)", shortImageID(r.ImageID), shortImageID(now.ID)}
 }
 

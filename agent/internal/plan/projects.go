@@ -59,6 +59,9 @@ func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
 	if isPlain(names.Services, spec.Name) {
 		return refuse("service", spec.Name, names.Services[spec.Name])
 	}
+	if v.IsIsolated(spec.Project) { // it may mean another project's volume, which needs --share
+		return nil
+	}
 	old, _ := v.Service(spec.Name)
 	for _, volume := range spec.Volumes {
 		if _, had := old.Spec.Volume(volume.Name); !had && isPlain(names.Volumes, volume.Name) {

@@ -54,7 +54,7 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 	redirected := filter(slices.Sorted(maps.Keys(spec.Redirect)), func(from string) bool { return !strings.HasPrefix(from, "/") })
 	for _, host := range slices.Concat(spec.Hosts, redirected) {
 		if !project.Settings.AllowsHost(host) {
-			return forbidden("service %s has the host %s, which is not one that project %s may use (%s): an unscoped user can allow it with 'orchctl project set %[3]s --host %[2]s'",
+			return forbidden("service %s has the host %s, which is not one that project %s may use (%s): an unscoped user can change that list with 'orchctl project set %[3]s --host'",
 				spec.Name, host, project.Name, listOrNone(project.Settings.Hosts))
 		}
 	}
@@ -64,7 +64,7 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 func checkPorts(project fsm.Project, spec fsm.Spec) error {
 	for _, p := range append([]fsm.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
 		if p.Public != 0 && !slices.Contains(project.Settings.Ports, p.Public) {
-			return forbidden("service %s publishes port %d, which is not one that project %s may use (%s): an unscoped user can allow it with 'orchctl project set %[3]s --port %[2]d'",
+			return forbidden("service %s publishes port %d, which is not one that project %s may use (%s): an unscoped user can change that list with 'orchctl project set %[3]s --port'",
 				spec.Name, p.Public, project.Name, listOrNone(project.Settings.Ports))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/docker/go-units"
 
@@ -66,6 +67,9 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 			return nil, fmt.Errorf("%s: %s", b.At, b.NoSource)
 		case needed[b.Image]:
 		case user < 0:
+			continue
+		case strings.HasPrefix(b.Image, fsm.ImageKeyPrefix):
+			fmt.Fprintf(a.Stderr, "%s: not built, because %s is the key of an image that the cluster has\n", b.At, b.Image)
 			continue
 		case b.Optional && (a.source.input.NoBuild || b.NoSource != "" || a.canPull(specs[user], a.options(specs, user))):
 			continue

@@ -175,10 +175,9 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 	} else {
 		text.WriteString("--adopt (the same application under a new name): replaces those services and uses the data in those volumes\n")
 	}
-	for _, project := range slices.Sorted(maps.Keys(separatedBefore)) {
-		fmt.Fprintf(&text,
-			"if this is project %s, which was separated before, choose neither: write 'name: %[1]s' at the top of a Compose file, 'project: %[1]s' in others\n",
-			project)
+	if projects := slices.Sorted(maps.Keys(separatedBefore)); len(projects) > 0 {
+		fmt.Fprintf(&text, "if this is project %s, choose neither: pass -p %s, or write 'name: %[2]s' at the top of a Compose file, 'project: %[2]s' in others\n",
+			strings.Join(projects, " or "), projects[0])
 	}
 	return text.String()
 }

@@ -132,8 +132,10 @@ func (p Project) outside(kind, name, own string, owner api.ProjectInfo) (Target,
 	if owner.Name != "" {
 		meaning = fmt.Sprintf("%s %s of project %s", kind, name, owner.Name)
 	}
-	if p.Isolated {
-		return Target{}, fmt.Errorf("%s, and project %s is isolated: if you mean %s, pass -p %s", reason, p.Name, meaning, cmp.Or(owner.Name, "''"))
+	for _, project := range []api.ProjectInfo{p.ProjectInfo, owner} {
+		if project.Isolated {
+			return Target{}, fmt.Errorf("%s, and project %s is isolated: if you mean %s, pass -p %s", reason, project.Name, meaning, cmp.Or(owner.Name, "''"))
+		}
 	}
 	inCopy := slices.ContainsFunc(owner.Services, func(s api.ProjectService) bool { return p.ownService(s.NameInFile).Name != "" })
 	return Target{Name: name, InCopy: inCopy, Warning: fmt.Sprintf("%s; using %s (choose the project with -p)", reason, meaning)}, nil
