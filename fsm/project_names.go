@@ -37,6 +37,8 @@ func (n DefineNames) apply(d *draft) (any, error) {
 	if err := n.reserveVolumes(d); err != nil {
 		return nil, err
 	}
+	old, existed := d.Project(n.Project)
+	changed := d.Changed
 	p, err := d.editProject(n.Project)
 	if err != nil {
 		return nil, err
@@ -61,6 +63,9 @@ func (n DefineNames) apply(d *draft) (any, error) {
 		case !slices.Contains(p.DeletableVolumes, name):
 			p.DeletableVolumes = appendName(p.DeletableVolumes, name)
 		}
+	}
+	if existed && slices.Equal(old.Names, p.Names) && slices.Equal(old.OutsideNames, p.OutsideNames) && slices.Equal(old.DeletableVolumes, p.DeletableVolumes) {
+		d.Changed = changed // every apply sends this command
 	}
 	return nil, nil
 }
