@@ -3,6 +3,7 @@ package agent
 import (
 	"log/slog"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -69,7 +70,7 @@ func TestNetworkGetsTheDefaultPortsAndBlocksMetadata(t *testing.T) {
 		NodeID: "n1", Addr: "10.0.0.2", DataDir: c.DataDir, ProxyAddr: ":8080", TLSAddr: ":443", APIAddr: "10.0.0.2:7480",
 		RaftAddr: "10.0.0.2:7481", GossipAddr: "10.0.0.2:7482", MetricsAddr: "127.0.0.1:7483", Logger: got.Logger,
 	}
-	if got != want {
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("network configuration = %+v, want %+v", got, want)
 	}
 }
