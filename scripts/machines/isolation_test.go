@@ -53,7 +53,7 @@ func TestIsolation(t *testing.T) {
 		s.runOn(first, "orchctl undrain "+third.Instance)
 	})
 
-	s.runOn(first, "orchctl down -p staging --volumes --yes\norchctl project rm staging\norchctl down -p shop --yes")
+	s.runOn(first, "for project in staging shop; do orchctl down -p $project --volumes --yes; orchctl project rm $project; done")
 	s.waitFor(func() error {
 		_, err := first.Exec(s.ctx, "! docker network ls | grep orch-")
 		return err
