@@ -100,13 +100,14 @@ func TestStagingCannotCallProduction(t *testing.T) {
 	c.apply("shop", db, "name: cache, command: [serve, shop]")
 	c.ctl("project", "create", "staging")
 	c.apply("staging", "name: db, hostname: db, command: [serve, staging]",
-		"name: web, command: [serve, staging], before: [/caller, expect, 'db:8000=staging', 'cache:8000']")
+		"name: web, hostname: box, command: [serve, staging], before: [/caller, expect, 'db:8000=staging', 'cache:8000']")
 
 	own := []string{"db:8000=staging", "db.orch:80=staging", "staging-db:9000=staging", "shop_db:8000"}
 	for _, how := range []string{"exec", "run"} {
 		c.calls(how, "staging-web", slices.Concat(own, c.forbidden("cache"))...)
 		c.calls(how, "cache", append(c.forbidden("staging-db"), "db:8000=shop")...)
 	}
+	c.calls("exec", "staging-db", "box:8000") // Docker's own DNS server would resolve a host name
 	c.waitForCall("staging-web", "staging-db", func(call api.Call) bool { return !call.Last.IsZero() && call.Allow == "" })
 	c.waitForCall("staging-web", "cache", func(call api.Call) bool { return call.Last.IsZero() && call.Allow == "shared_with: [staging]" })
 	c.waitForCall("cache", "staging-db", func(call api.Call) bool { return !call.LastRefused.IsZero() })
@@ -133,6 +134,14 @@ func TestStagingCannotCallProduction(t *testing.T) {
 	if c.container("cache") != cache || c.container("staging-web") != web {
 		t.Error("shared_with or a restart of orchd has replaced a container")
 	}
+
+	c.must(c.first.Stop(time.Minute)) // without firewall rules, only the proxy refuses an address
+	c.first.ExtraArgs = []string{"--firewall=off"}
+	c.must(c.first.Start(c.ctx))
+	c.eventually("host ports 8000-8999", "status")
+	cacheAddr, _ := c.addresses("cache")
+	c.eventually("", "exec", "staging-web", "--", "/caller", "expect", "db:8000=staging", "cache:8000")
+	c.eventually("", "exec", "staging-web", "--", "/caller", "reset", cacheAddr+":8000")
 }
 
 // No call between the projects of the third release fails in the upgrade, and isolating one names

@@ -3,6 +3,7 @@
 //	caller serve WORD [ADDR...]  serves WORD on the ports 8000 and 9000, and keeps calling each ADDR
 //	caller failures              prints the calls of serve that have failed since its first success
 //	caller expect ADDR=WORD...   fails unless each ADDR serves its WORD; without one, it must be refused at once
+//	caller reset ADDR            fails unless a request to ADDR ends in a reset
 //	caller hold ADDR             sends requests on one connection, and succeeds when that is ended
 //	caller time ADDR             prints the median time of a request, on a new connection and on an open one
 package main
@@ -35,6 +36,10 @@ func main() {
 		for _, arg := range args {
 			addr, want, _ := strings.Cut(arg, "=")
 			check(expect(addr, want))
+		}
+	case "reset":
+		if text, err := get(args[0], "/"); !errors.Is(err, syscall.ECONNRESET) {
+			log.Fatalf("%s serves %q, with the error %v; want a reset", args[0], text, err)
 		}
 	case "hold":
 		conn := dial(args[0])
