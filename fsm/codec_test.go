@@ -211,6 +211,11 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-18-reboot"] = rebootSnapshot()
 	snapshots["snapshot-level-18-projects"] = projectSnapshot()
 	maps.Copy(snapshots, level12Snapshots())
+	snapshots["snapshot-level-18-previews"] = previewSnapshot()
+	snapshots["snapshot-level-18-preview-sleep"] = previewSleepSnapshot()
+	snapshots["snapshot-level-18-preview-data"] = previewDataSnapshot()
+	snapshots["snapshot-level-18-apply-lock"] = applyLockSnapshot()
+	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	set := map[string]bool{}
 	for _, s := range snapshots {
 		visitFields(reflect.ValueOf(*s), func(name string, zero bool) { set[name] = set[name] || !zero })

@@ -145,6 +145,17 @@ const (
 	KindSetDNSLogin     Kind = 200
 	KindSetDNSAddresses Kind = 201
 	KindReportDNS       Kind = 202
+
+	// Previews use 210 to 214.
+	KindPutPreview Kind = 210
+
+	// Their sleep uses 215 to 219.
+
+	// Their data use 220 to 229.
+
+	// The locks of apply use 230 to 234.
+
+	// The API on port 443 uses 235 to 239.
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -284,6 +295,8 @@ var formats = [256]commandFormat{
 	KindSetDNSLogin:     formatOf[SetDNSLogin](1),
 	KindSetDNSAddresses: formatOf[SetDNSAddresses](1),
 	KindReportDNS:       formatOf[ReportDNS](1),
+
+	KindPutPreview: formatOf[PutPreview](1),
 }
 
 // Command is one change of the state.

@@ -50,6 +50,8 @@ type Project struct {
 	// DeletableVolumes may be deleted with the project, if it owns them: its files define them, and
 	// they are neither external nor made from directories. Oldest first.
 	DeletableVolumes []string `json:"deletable_volumes,omitempty"`
+
+	Preview Preview `json:"preview,omitzero"`
 }
 
 // ProjectSettings are what users set for a project.
@@ -59,6 +61,8 @@ type ProjectSettings struct {
 	Ports []int    `json:"ports,omitempty"`
 	// CallAll lets its containers call the services of every project.
 	CallAll bool `json:"call_all,omitempty"`
+
+	Previews PreviewSettings `json:"previews,omitzero"`
 }
 
 // IsZero reports whether nothing is set. It makes empty lists encode like absent ones.
@@ -66,7 +70,7 @@ func (s ProjectSettings) IsZero() bool { return s.Equal(ProjectSettings{}) }
 
 // Equal reports whether both have the same settings.
 func (s ProjectSettings) Equal(other ProjectSettings) bool {
-	return slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll
+	return slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll && s.Previews.Equal(other.Previews)
 }
 
 // AllowsHost reports whether a host, which may be a wildcard, is one of Hosts or below one.

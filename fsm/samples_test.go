@@ -1,5 +1,7 @@
 package fsm
 
+import "maps"
+
 // samples returns every kind of command, with each field set in at least one. A new field gets a
 // new sample; released ones must not change.
 func samples() map[string]Command {
@@ -44,7 +46,7 @@ func samples() map[string]Command {
 	authority := Authority{Digest: "5fe1", Cert: []byte{0x30, 1}, Key: []byte{1, 2}, Since: 1_700_000_000_000}
 	gossip := GossipKey{ID: "a1", Key: []byte{1, 3}, Since: 1_700_000_000_000}
 	token := JoinToken{Digest: "d16e", Secret: []byte{1, 4}, Expires: 1_700_086_400_000, Uses: 16, Since: 1_700_000_000_000}
-	return map[string]Command{
+	all := map[string]Command{
 		"01-init-cluster":    InitCluster{ClusterID: "fd59c3aadec0714532edbfc99f35bd58"},
 		"02-put-node":        PutNode{Node: Node{ID: "n1", Addr: "10.0.0.1", APIAddr: "10.0.0.1:7480", RaftAddr: "10.0.0.1:7481", GossipAddr: "10.0.0.1:7482", ProxyAddr: "10.0.0.1:80", Version: "1.0"}},
 		"03-set-node-status": SetNodeStatus{ID: "n1", Seen: 7, Status: NodeDead, Reason: "gossip says dead"},
@@ -236,6 +238,10 @@ func samples() map[string]Command {
 
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
+	for _, more := range []map[string]Command{previewSamples(), previewSleepSamples(), previewDataSamples(), applyLockSamples(), publicAPISamples()} {
+		maps.Copy(all, more)
+	}
+	return all
 }
 
 // composeLevelSpec sets every key of level 13 that a server can have.

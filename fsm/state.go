@@ -138,6 +138,8 @@ type Service struct {
 	Removing bool `json:"removing,omitempty"`
 	// Stopped is true while the service should run no containers.
 	Stopped bool `json:"stopped,omitempty" level:"11"`
+	// Asleep is true if it is Stopped only because its preview sleeps.
+	Asleep bool `json:"asleep,omitempty" level:"18"`
 	// LastNodes are the nodes that had its containers when it was stopped, until it gets one again.
 	// They have the data of its volumes without a scope.
 	LastNodes []string `json:"last_nodes,omitempty" level:"11"`

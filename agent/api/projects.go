@@ -21,6 +21,8 @@ type ProjectInfo struct {
 	fsm.ProjectSettings
 	Services []ProjectService `json:"services"`
 	Volumes  []ProjectVolume  `json:"volumes"`
+	// PreviewOf is the parent, if the project is a preview.
+	PreviewOf string `json:"preview_of,omitempty"`
 	// OutsideNames are names of its file that have led to another project since before the upgrade.
 	OutsideNames []string `json:"outside_names,omitempty"`
 	// Scoped is set if the caller is a scoped user, who is shown only their own projects.
@@ -68,7 +70,7 @@ func projectsOf(v *fsm.State) []ProjectInfo {
 
 func projectInfo(v *fsm.State, name string) ProjectInfo {
 	p, _ := v.Project(name)
-	info := ProjectInfo{Name: name, Isolated: p.Isolated, ProjectSettings: p.Settings, OutsideNames: p.OutsideNames,
+	info := ProjectInfo{Name: name, Isolated: p.Isolated, PreviewOf: p.Preview.Parent, ProjectSettings: p.Settings, OutsideNames: p.OutsideNames,
 		Services: []ProjectService{}, Volumes: []ProjectVolume{}}
 	for _, sv := range v.ProjectServices(name) {
 		rows := v.Rows(sv.Name)
@@ -98,6 +100,8 @@ type ProjectChange struct {
 	Hosts   *[]string `json:"hosts,omitempty"`
 	Ports   *[]int    `json:"ports,omitempty"`
 	CallAll *bool     `json:"call_all,omitempty"`
+
+	Previews PreviewChange `json:"previews,omitzero"`
 }
 
 // ProjectNames are the service names and aliases that a project's file defines; see fsm.DefineNames.

@@ -28,6 +28,7 @@ const (
 const (
 	StateUpdating State = "updating" // starting, scaling or rolling out, and nothing has failed
 	StateRemoving State = "removing"
+	StateSleeping State = "sleeping" // its preview sleeps
 )
 
 // The states that only containers have.

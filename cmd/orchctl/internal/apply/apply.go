@@ -31,6 +31,9 @@ func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports
 	if err == nil {
 		err = a.importDirectories(imports, specs)
 	}
+	if err == nil && a.withData {
+		err = a.copyPreviewData(specs)
+	}
 	for _, i := range deletionsFirst(plans) {
 		if err == nil && !plans[i].Idle() {
 			err = a.applyPlan(specs, plans, i)

@@ -24,6 +24,8 @@ type applier struct {
 	// ownVolumes are the volumes, by their names in the cluster, that no other project may have.
 	ownVolumes []string
 	projects   projectState
+	// withData is set by 'preview up --with-data'.
+	withData bool
 }
 
 // run carries out the steps that docs/compose.md describes. Each is in the file of its name.
@@ -38,6 +40,11 @@ func (a *applier) run() error {
 		return err
 	}
 	defer a.printReport(false) // if a step fails before plan has printed it
+	unlock, err := a.lock(specs)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	volumes, err := a.check(file, specs)
 	if err != nil {
 		return err

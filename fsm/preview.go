@@ -1,0 +1,111 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// The defaults and limits of previews.
+const (
+	DefaultPreviewTTL  = 7 * 24 * time.Hour
+	DefaultMaxPreviews = 10
+	DefaultSleepAfter  = 15 * time.Minute
+	// MaxPreviewMemoryMiB limits each container of a preview.
+	MaxPreviewMemoryMiB = 1024
+	// PreviewsPrefix, followed by a project's name, stands for all its previews in shared_with and in
+	// a UserScope.
+	PreviewsPrefix = "previews:"
+)
+
+// PreviewSettings are what an admin sets for the previews of a project.
+type PreviewSettings struct {
+	// Domain has the hosts of the previews. If it is empty, the project may have none.
+	Domain string `json:"domain,omitempty"`
+	// Data allows previews to start on a copy of the project's volumes.
+	Data bool `json:"data,omitempty"`
+	// SharedDatabase allows a preview to have the project's URL of a database outside the preview.
+	SharedDatabase bool `json:"shared_database,omitempty"`
+	// Allow and BasicAuth restrict the clients of every preview, like the keys of a spec.
+	Allow     []string          `json:"allow,omitempty"`
+	BasicAuth map[string]string `json:"basic_auth,omitempty"`
+	// Max and SleepAfter are 0 for their defaults.
+	Max        int      `json:"max,omitempty"`
+	SleepAfter Duration `json:"sleep_after,omitzero"`
+}
+
+// IsZero reports whether nothing is set. It makes empty lists encode like absent ones.
+func (s PreviewSettings) IsZero() bool { return s.Equal(PreviewSettings{}) }
+
+// Equal reports whether both have the same settings.
+func (s PreviewSettings) Equal(o PreviewSettings) bool {
+	return s.Domain == o.Domain && s.Data == o.Data && s.SharedDatabase == o.SharedDatabase && s.Max == o.Max && s.SleepAfter == o.SleepAfter &&
+		slices.Equal(s.Allow, o.Allow) && maps.Equal(s.BasicAuth, o.BasicAuth)
+}
+
+// IdleLimit returns how long a preview stays awake without being used.
+func (s PreviewSettings) IdleLimit() time.Duration {
+	return cmp.Or(time.Duration(s.SleepAfter), DefaultSleepAfter)
+}
+
+// Preview is the part of a project's record that makes it a preview of another project.
+type Preview struct {
+	Parent string `json:"parent"`
+	Name   string `json:"name"`
+	// Expires is the time (ms) at which the leader removes it.
+	Expires int64 `json:"expires"`
+	// Removing is set while its services and volumes are removed. The record goes last.
+	Removing bool `json:"removing,omitempty"`
+
+	Sleep PreviewSleep `json:"sleep,omitzero"`
+	Data  PreviewData  `json:"data,omitzero"`
+}
+
+// IsPreview reports whether the project is a preview.
+func (p Project) IsPreview() bool { return p.Preview.Parent != "" }
+
+// IsPreview reports whether a project exists and is a preview.
+func (s *State) IsPreview(project string) bool {
+	i, ok := findProject(s.Projects, project)
+	return ok && s.Projects[i].Preview.Parent != ""
+}
+
+// Previews returns the previews of a project.
+func (s *State) Previews(parent string) []Project {
+	return filter(s.Projects, func(p Project) bool { return p.IsPreview() && p.Preview.Parent == parent })
+}
+
+// PreviewSettingsOf returns the settings that apply to a preview, which are its parent's.
+func (s *State) PreviewSettingsOf(preview Project) PreviewSettings {
+	parent, _ := s.Project(preview.Preview.Parent)
+	return parent.Settings.Previews
+}
+
+// PreviewProject returns the name of a preview's project. The name proves nothing: only the record
+// makes a project a preview.
+func PreviewProject(parent, name string) string { return parent + "-" + name }
+
+// maxLabelLength is the maximum length of a DNS label.
+const maxLabelLength = 63
+
+// Host returns the host of a preview's service, given by its name in the file. The main web service
+// is "". The host is directly below the domain, so that one wildcard covers all.
+func (p Preview) Host(service, domain string) string {
+	label := []byte(p.Name + "-" + p.Parent)
+	if service != "" {
+		label = append([]byte(service+"-"), label...)
+	}
+	hash := sha256.Sum256(label)
+	for i, c := range label {
+		if c == '_' || c == '.' {
+			label[i] = '-'
+		}
+	}
+	if len(label) > maxLabelLength || label[len(label)-1] == '-' {
+		return fmt.Sprintf("%.*s-%.3x.%s", maxLabelLength-len("-123456"), label, hash, domain)
+	}
+	return string(label) + "." + domain
+}

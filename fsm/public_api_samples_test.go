@@ -1,0 +1,5 @@
+package fsm
+
+func publicAPISamples() map[string]Command { return nil }
+
+func publicAPISnapshot() *State { return &State{Level: 18, Applied: 9} }
