@@ -32,7 +32,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		service(a.getCommand()),
 		a.withCompletion(a.scaleCommand(), cli.ServiceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
 		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
-	addGroup("Projects", a.projectCommand(), a.callsCommand(), a.downCommand())
+	addGroup("Projects", a.projectCommand(), a.previewCommand(), a.callsCommand(), a.downCommand())
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()),
 		service(a.forwardCommand()))
 	addGroup("Cluster", a.setupCommand(), a.initCommand(),

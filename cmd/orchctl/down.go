@@ -74,6 +74,9 @@ It also keeps each volume that no apply has recorded as the project's own.`,
 
 func (a *app) planDown(ctx context.Context, c *api.Client, volumes bool) (downPlan, error) {
 	plan := downPlan{Project: a.project.Name, Services: []string{}, Volumes: []string{}, Kept: []selection.KeptVolume{}}
+	if a.project.PreviewOf != "" {
+		return plan, errIsPreview(a.project.ProjectInfo)
+	}
 	owners, err := c.Owners(ctx)
 	if err != nil {
 		return plan, err

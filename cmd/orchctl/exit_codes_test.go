@@ -62,6 +62,10 @@ var exitCases = map[string]exitCase{
 	"project rm":      {args: "staging", unknown: []string{"none"}},
 	"calls":           {},
 
+	"preview up": {args: "pr-1 -p shop -f web.yaml", unknown: []string{"pr-1 -p none -f web.yaml"}},
+	"preview ls": {},
+	"preview rm": {args: "pr-1 -p shop", unknown: []string{"pr-1 -p none"}},
+
 	"setup":            {args: "root@127.0.0.1 --addr ./none.sock", local: true},
 	"init":             {},
 	"status":           {},

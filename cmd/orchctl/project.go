@@ -44,6 +44,9 @@ func projectsTable(w io.Writer, list []api.ProjectInfo) {
 		if len(unmovedServices(p)) > 0 {
 			mode = "isolating"
 		}
+		if p.PreviewOf != "" {
+			mode = "preview of " + p.PreviewOf
+		}
 		if p.CallAll {
 			mode += ", calls all"
 		}
@@ -57,18 +60,21 @@ func projectsTable(w io.Writer, list []api.ProjectInfo) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "(no projects: create one with 'orchctl project create NAME')")
 	}
+	printPreviewSettings(w, list)
 }
 
 // projectFlags are the settings that create and set take.
 type projectFlags struct {
 	hosts, ports []string
 	callAll      bool
+	previews     previewFlags
 }
 
 func (f *projectFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.hosts, "host", nil, "Host that scoped users may serve, such as staging.example.com or *.example.com; may be repeated")
 	cmd.Flags().StringSliceVar(&f.ports, "port", nil, "Port that scoped users may publish; may be repeated")
 	cmd.Flags().BoolVar(&f.callAll, "call-all", false, "Let the project call the services of every project, for monitoring")
+	f.previews.register(cmd)
 }
 
 func (f *projectFlags) settings() (fsm.ProjectSettings, error) {
@@ -99,6 +105,9 @@ cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 		Example: "  orchctl project create shop-staging --host staging.example.com",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			settings, err := flags.settings()
+			if err == nil {
+				settings.Previews, err = a.readPreviewSettings(cmd, flags.previews)
+			}
 			if err != nil {
 				return err
 			}
@@ -124,13 +133,17 @@ func (a *app) setProjectCommand() *cobra.Command {
 		Use: "set NAME", Short: "Change the settings of a project", Args: cobra.ExactArgs(1),
 		Long: `Change the settings of a project. Each flag replaces its whole list, and '' empties it. Services
 that are running keep their hosts and ports.`,
-		Example: "  orchctl project set shop-staging --host staging.example.com --port 5433\n  orchctl project set monitoring --call-all=false",
+		Example: "  orchctl project set shop-staging --host staging.example.com --port 5433\n  orchctl project set monitoring --call-all=false\n" +
+			"  orchctl project set shop-staging --preview-domain preview.example.net --preview-auth team",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			settings, err := flags.settings()
+			if err == nil {
+				settings.Previews, err = a.readPreviewSettings(cmd, flags.previews)
+			}
 			if err != nil {
 				return err
 			}
-			var change api.ProjectChange
+			change := api.ProjectChange{Previews: previewChange(settings.Previews, cmd.Flags().Changed)}
 			if cmd.Flags().Changed("host") {
 				change.Hosts = &settings.Hosts
 			}
@@ -141,7 +154,7 @@ that are running keep their hosts and ports.`,
 				change.CallAll = &settings.CallAll
 			}
 			if change == (api.ProjectChange{}) {
-				return fmt.Errorf("nothing to set for project %s: pass --host, --port or --call-all", args[0])
+				return fmt.Errorf("nothing to set for project %s: pass a flag such as --host, --port, --call-all or --preview-domain", args[0])
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				unchanged, err := runChange(ctx, c, "project-", "", func() error { return c.SetProject(ctx, args[0], change) })
@@ -184,6 +197,9 @@ func removalEffects(ctx context.Context, c *api.Client, name string) (text strin
 		return "", err
 	}
 	for _, p := range projects {
+		if p.Name == name && p.PreviewOf != "" {
+			return "", errIsPreview(p)
+		}
 		for _, s := range p.Services {
 			if slices.Contains(s.SharedWith, name) {
 				text += fmt.Sprintf("\n  service %s is no longer shared with it; remove the entry from its file too", s.Name)

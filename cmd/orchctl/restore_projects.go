@@ -113,7 +113,8 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 		}
 		if s := p.Settings; err == nil && !s.Equal(now.Settings) {
 			hosts, ports := append([]string{}, s.Hosts...), append([]int{}, s.Ports...) // null would keep the current ones
-			err = c.SetProject(ctx, p.Name, api.ProjectChange{Hosts: &hosts, Ports: &ports, CallAll: &s.CallAll})
+			err = c.SetProject(ctx, p.Name, api.ProjectChange{Hosts: &hosts, Ports: &ports, CallAll: &s.CallAll,
+				Previews: previewChange(s.Previews, func(string) bool { return true })})
 		}
 		if err != nil {
 			return fmt.Errorf("project %s: %w", p.Name, err)

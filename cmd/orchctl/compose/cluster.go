@@ -36,7 +36,9 @@ func (cr *converter) setCluster(readCluster func(services []fsm.Spec) Cluster) {
 		ownProject, _ := extensionOf(cr.project.Services[name])["project"].(string)
 		services = append(services, fsm.Spec{Name: cr.serviceName(name), Project: cmp.Or(ownProject, cr.project.Name), Source: fsm.SpecSource{Compose: true}})
 	}
-	cr.cluster = readCluster(services)
+	if cr.cluster = readCluster(services); cr.input.Preview { // it gets no port, so it competes for none
+		cr.cluster.RootOwner, cr.cluster.PortOwners = "", nil
+	}
 }
 
 // upgraded reports whether the cluster accepts the keys of fsm.ComposeLevel.

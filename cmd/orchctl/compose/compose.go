@@ -71,6 +71,8 @@ type Input struct {
 	Build, NoBuild bool
 	// DeclinePort80 gives port 80 to no new service that does not ask for it.
 	DeclinePort80 bool
+	// Preview converts the files for a preview, which reads .env only if EnvFiles names it.
+	Preview bool
 
 	workingDir string // set by FindFiles; its .env file is read as well
 }

@@ -23,6 +23,9 @@ func (cr *converter) resolveEnvironment() {
 	for name, s := range cr.project.Services {
 		s.Environment = s.Environment.Resolve(projectEnv.Resolve)
 		values := s.Environment.ToMapping()
+		if cr.input.Preview {
+			s.EnvFiles = cr.previewEnvFiles(s)
+		}
 		for i := range s.EnvFiles {
 			cr.readServiceEnvFile(s, i, values)
 		}

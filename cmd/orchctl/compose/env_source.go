@@ -79,7 +79,7 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 	if len(v.files) == 0 {
 		v.files = splitList(in.Env["COMPOSE_ENV_FILES"], ",")
 	}
-	if disabled := in.Env["COMPOSE_DISABLE_ENV_FILE"]; len(v.files) == 0 && disabled != "1" && !strings.EqualFold(disabled, "true") {
+	if disabled := in.Env["COMPOSE_DISABLE_ENV_FILE"]; len(v.files) == 0 && !in.Preview && disabled != "1" && !strings.EqualFold(disabled, "true") {
 		if own := filepath.Join(dir, ".env"); isFile(own) {
 			v.files = append(v.files, own)
 		}

@@ -89,6 +89,9 @@ func (cr *converter) planNetworking() {
 		cr.noteUDP(n)
 		cr.readMappings(n)
 		cr.chooseMainPort(n)
+		if cr.input.Preview {
+			cr.adaptToPreview(n)
+		}
 	}
 	cr.assignPublicPorts()
 	for _, n := range cr.network {

@@ -51,6 +51,9 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 	if file, err = a.parseForCluster(in); err != nil {
 		return file, nil, err
 	}
+	if err = a.convertForPreview(&file); err != nil {
+		return file, nil, err
+	}
 	if err = a.offerIsolation(file); err != nil {
 		return file, nil, err
 	}
@@ -157,6 +160,9 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 	}
 	if err != nil {
 		return specFile{}, err
+	}
+	if in.Preview { // it is exposed in another way
+		p.Chosen = nil
 	}
 	a.report = newComposeReport(&p, in.Files)
 	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt

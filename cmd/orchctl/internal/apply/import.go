@@ -94,10 +94,8 @@ func (a *applier) reserveVolume(specs []fsm.Spec, volume string) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	for _, spec := range specs {
-		isolated := slices.Contains(a.projects.toIsolate, spec.Project) ||
-			slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == spec.Project && p.Isolated })
 		for nameInFile, name := range spec.Separated.Volumes {
-			if isolated && name == volume {
+			if a.isIsolated(spec.Project) && name == volume {
 				_, err := a.client.DefineNames(ctx, spec.Project, api.ProjectNames{Volumes: []string{nameInFile}})
 				return err
 			}

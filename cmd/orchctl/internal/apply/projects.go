@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
 	"orch/fsm"
 )
 
@@ -46,10 +47,10 @@ func (a *applier) connect() (err error) {
 
 // scopedProject returns a scoped user's only project, which stands in for -p, or "".
 func (a *applier) scopedProject() string {
-	if _, given := a.ExplicitProject(); given || len(a.projects.list) != 1 || !a.projects.list[0].Scoped {
+	if _, given := a.ExplicitProject(); given {
 		return ""
 	}
-	return a.projects.list[0].Name
+	return selection.OnlyProject(a.projects.list)
 }
 
 func (a *applier) isIsolated(project string) bool {
@@ -93,7 +94,7 @@ func (a *applier) offerIsolation(file specFile) error {
 			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
 		})
 		switch {
-		case a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
+		case a.preview != nil, a.isIsolated(project), slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }):
 		case isRunning || a.yes || a.dry || !cli.StdinIsTerminal(a.cmd):
 			fmt.Fprintf(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it: to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later\n", project)
 		default:

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
@@ -26,6 +27,7 @@ type applier struct {
 	projects   projectState
 	// withData is set by 'preview up --with-data'.
 	withData bool
+	preview  *previewRun // nil except in 'preview up'
 }
 
 // run carries out the steps that docs/compose.md describes. Each is in the file of its name.
@@ -35,6 +37,10 @@ func (a *applier) run() error {
 		return err
 	}
 	defer a.disconnect()
+	return a.applyInput(input)
+}
+
+func (a *applier) applyInput(input compose.Input) error {
 	file, specs, err := a.convert(input)
 	if err != nil {
 		return err
@@ -57,7 +63,10 @@ func (a *applier) run() error {
 	if err != nil {
 		return err
 	}
-	if err = a.confirm(plans); err == nil && !a.dry {
+	if err = a.confirm(plans); err == nil && !a.dry && a.preview != nil {
+		err = a.preparePreview(specs)
+	}
+	if err == nil && !a.dry {
 		err = a.apply(file, specs, plans, imports)
 	}
 	if err = a.printOutcome(plans, err); err != nil || !a.waits() {

@@ -56,8 +56,8 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 		p.Origin = "from $" + cli.ProjectVariable
 	case given:
 		p.Origin = "from --project"
-	case len(p.all) == 1 && p.all[0].Scoped:
-		name, p.Strict, p.Origin = p.all[0].Name, true, "your only project"
+	case OnlyProject(p.all) != "":
+		name, p.Strict, p.Origin = OnlyProject(p.all), true, "your only project"
 	default:
 		name, p.Origin = p.File.Project, "from "+p.File.File
 	}

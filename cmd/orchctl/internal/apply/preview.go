@@ -1,0 +1,263 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
+)
+
+const previewUpHelp = `Create or update a preview: a copy of a project's file that runs as the isolated project
+PARENT-NAME, on a host of its own. The command builds, applies and waits, and never prompts.
+Repeating it updates the preview, wakes it and extends its life.
+
+Only the URL goes to stdout. The parent is the project of -p, or a scoped user's only one, or that
+of the file. Variables come from --env-file and the environment; .env is not read unless it is
+named. ORCH_PUBLIC_URL has the URL, for interpolation and in the containers.`
+
+// previewRun is what 'preview up' adds to a run of apply.
+type previewRun struct {
+	previewRewriter
+	ttl time.Duration
+	// created is set if this run has created the preview.
+	created bool
+	// services has its services' names in the cluster, by their names in the file.
+	services map[string]string
+}
+
+// errNoPlan ends a dry run for a new preview. The cluster cannot plan for a project that it lacks.
+var errNoPlan = errors.New("the preview does not exist")
+
+// PreviewCommand returns 'orchctl preview up'.
+func PreviewCommand(session *cli.Session) *cobra.Command {
+	o := applyFlags{yes: true, prune: true}
+	var preview previewRun
+	var withData bool
+	cmd := &cobra.Command{
+		Use: "up NAME", Short: "Create or update a preview, and print its URL", Long: previewUpHelp, Args: cobra.ExactArgs(1),
+		Example: "  orchctl preview up pr-12 -p staging --env-file preview.env\n  orchctl preview up pr-12 --with-data --ttl 2d -o json",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if preview.ttl <= 0 {
+				return fmt.Errorf("--ttl %s: expected a duration such as 12h or 7d", fsm.FormatDuration(preview.ttl))
+			}
+			progress := *session
+			progress.Stdout, progress.Output = session.Stderr, "table"
+			preview.Name, o.startEmpty = args[0], !o.importData
+			a := &applier{Session: &progress, applyFlags: o, cmd: cmd, withData: withData, preview: &preview}
+			if err := a.runPreview(); err != nil {
+				return err
+			}
+			if preview.main == "" {
+				if preview.URL = ""; session.Output != "json" {
+					return nil
+				}
+			}
+			return session.PrintResult(preview.PreviewInfo, "%s", preview.URL)
+		},
+	}
+	f := cmd.Flags()
+	o.source.register(cmd)
+	f.Lookup("env-file").Usage = "Read a Compose file's variables from this file; may be repeated"
+	f.DurationVar(&preview.ttl, "ttl", fsm.DefaultPreviewTTL, "Remove the preview this long after its last update")
+	f.StringVar(&preview.main, "web", "", "Service that gets the preview's URL, if several serve HTTP")
+	f.BoolVar(&withData, "with-data", false, "Start new volumes with a copy of the parent's")
+	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
+	f.BoolVar(&o.dry, "dry-run", false, "Show what would be done, and change nothing")
+	await.AddFlag(cmd, &o.waitLimit, 10*time.Minute, "the preview runs")
+	cmd.MarkFlagsMutuallyExclusive("with-data", "import-data")
+	return cmd
+}
+
+// runPreview is run for a preview.
+func (a *applier) runPreview() error {
+	p := a.preview
+	a.source.input.Preview, a.source.input.DeclinePort80 = true, true
+	in, err := a.load()
+	if err != nil {
+		return err
+	}
+	defer a.disconnect()
+	if err := a.connect(); err != nil {
+		return err
+	}
+	if p.Parent, err = a.chooseParent(in); err != nil {
+		return err
+	}
+	if err := a.putPreview(true); err != nil { // the file needs the URL
+		return err
+	}
+	in.Env[publicURLVariable], in.ProjectName = p.URL, ""
+	if isCompose, _ := in.IsCompose(); isCompose { // load has returned the error
+		in.ProjectName = p.Project
+	}
+	a.ProjectFlag().Set(p.Project) // it accepts every value
+	err = a.applyInput(in)
+	if err == nil && a.waits() {
+		err = a.waitForPreview()
+	}
+	switch {
+	case errors.Is(err, errNoPlan):
+		fmt.Fprintf(a.Stderr, "preview %s would be created as project %s\n", p.Name, p.Project)
+	case err != nil:
+		return errors.Join(err, a.cleanUpPreview())
+	case !a.dry:
+		if err := a.putPreview(false); err != nil { // for its state, and because its life begins now
+			return err
+		}
+		p.New = p.created
+		fmt.Fprintf(a.Stderr, "preview %s is project %s, and expires at %s\n", p.Name, p.Project, p.Expires.Local().Format(time.DateTime))
+	}
+	return nil
+}
+
+// chooseParent is selection.PreviewParent for the files of this run.
+func (a *applier) chooseParent(in compose.Input) (string, error) {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	return selection.PreviewParent(ctx, a.Session, a.client, func() string {
+		if isCompose, _ := in.IsCompose(); !isCompose {
+			file, _ := parseNativeFiles(in.Files, "") // convert reports the faults
+			return cmp.Or(projectsOf(file.specs)...)
+		}
+		env := maps.Clone(in.Env) // as apply does, this reads COMPOSE_PROJECT_NAME from .env
+		env["COMPOSE_ENV_FILES"] = cmp.Or(strings.Join(in.EnvFiles, ","), env["COMPOSE_ENV_FILES"])
+		if len(a.source.files) > 0 {
+			env["COMPOSE_FILE"], env["COMPOSE_PATH_SEPARATOR"] = strings.Join(a.source.files, "\n"), "\n"
+		}
+		if outline := compose.ReadOutline(env); !slices.Contains(a.source.files, "-") {
+			return outline.Project
+		}
+		return ""
+	})
+}
+
+// putPreview creates the preview, or wakes it and extends its life.
+func (a *applier) putPreview(dry bool) error {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	p := a.preview
+	info, err := a.client.PutPreview(ctx, p.Parent, p.Name, api.PreviewRequest{TTL: fsm.Duration(p.ttl), WithData: a.withData, DryRun: dry})
+	if err != nil {
+		return fmt.Errorf("preview %s: %w", p.Name, err)
+	}
+	p.PreviewInfo, p.created = info, p.created || info.New && !dry
+	return nil
+}
+
+// convertForPreview rewrites the file, and then creates the preview. Plain apply refuses a preview,
+// whose file it would not rewrite.
+func (a *applier) convertForPreview(file *specFile) error {
+	p := a.preview
+	if p == nil {
+		for _, project := range a.projects.list {
+			if project.PreviewOf != "" && slices.Contains(projectsOf(file.specs), project.Name) {
+				return fmt.Errorf("project %s is a preview: update it with '%s'", project.Name, selection.PreviewCommandLine("up", project))
+			}
+		}
+		return nil
+	}
+	a.printReport(false)
+	if err := p.rewrite(file); err != nil {
+		return err
+	}
+	for _, dir := range file.binds.Imports {
+		if a.startEmpty && !a.withData {
+			p.notes = append(p.notes, fmt.Sprintf("%s: the files in %s are not copied; pass --import-data for that", dir.At, dir.Name))
+		}
+	}
+	fmt.Fprintf(a.Stderr, "Preview %s of project %s:\n  %s\n\n", p.Name, p.Parent, strings.Join(p.notes, "\n  "))
+	if a.dry && p.New {
+		return errNoPlan
+	}
+	return a.putPreview(a.dry)
+}
+
+// preparePreview wakes a preview that has fallen asleep during the build, and reserves the names of
+// the volumes that get data.
+func (a *applier) preparePreview(specs []fsm.Spec) error {
+	a.preview.services = map[string]string{}
+	volumes := map[string]string{}
+	for _, spec := range specs {
+		a.preview.services[spec.NameInFile()] = spec.Name
+		maps.Copy(volumes, spec.Separated.Volumes)
+	}
+	if err := a.putPreview(false); err != nil || !a.withData {
+		return err
+	}
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	_, err := a.client.DefineNames(ctx, a.preview.Project, api.ProjectNames{Volumes: slices.Sorted(maps.Keys(volumes))})
+	return err
+}
+
+// waitForPreview waits for the services that only wake up, and so have no rollout.
+func (a *applier) waitForPreview() error {
+	p := a.preview
+	return await.Poll(a.cmd.Context(), a.Session, a.client, a.waitLimit, (*api.Client).Status, func(status api.Status) (string, error) {
+		for _, name := range slices.Sorted(maps.Keys(p.services)) {
+			i := slices.IndexFunc(status.Services, func(s api.ServiceStatus) bool { return s.Name == p.services[name] })
+			if i < 0 {
+				return "", fmt.Errorf("service %s has been removed", name)
+			}
+			switch s := status.Services[i]; {
+			case s.State == api.StateStopped && name == p.main:
+				return "", fmt.Errorf("service %s has been stopped: run 'orchctl start %[1]s -p %s'", name, p.Project)
+			case s.State == api.StateFailed || s.State == api.StateRemoving:
+				return "", fmt.Errorf("service %s is in state %s: see 'orchctl describe %[1]s -p %[3]s'", name, s.State, p.Project)
+			case s.State != api.StateStopped && s.State != api.StateCompleted && s.Healthy == 0:
+				return strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", name, s.State, s.Cause), ": "), nil
+			}
+		}
+		return "", nil
+	})
+}
+
+// cleanUpPreview removes the preview if this run has created it, and has failed before it got a
+// service. One with services stays for its logs.
+func (a *applier) cleanUpPreview() error {
+	p := a.preview
+	if !p.created {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.cmd.Context()), a.Timeout)
+	defer cancel()
+	projects, err := a.client.Projects(ctx)
+	if err == nil && slices.ContainsFunc(projects, func(info api.ProjectInfo) bool { return info.Name == p.Project && len(info.Services) > 0 }) {
+		return fmt.Errorf("preview %s stays, so that you can run 'orchctl logs -p %s'", p.Name, p.Project)
+	}
+	if err == nil {
+		err = RemovePreview(ctx, a.Session, a.client, p.Parent, p.Name, a.Timeout)
+	}
+	if err != nil {
+		return fmt.Errorf("remove the empty preview %s: %w", p.Name, err)
+	}
+	return nil
+}
+
+// RemovePreview removes a preview, and waits until it is gone unless limit is 0.
+func RemovePreview(ctx context.Context, session *cli.Session, c *api.Client, parent, name string, limit time.Duration) error {
+	request, cancel := context.WithTimeout(ctx, session.Timeout)
+	defer cancel()
+	if err := c.RemovePreview(request, parent, name); err != nil || limit == 0 {
+		return err
+	}
+	return await.Poll(ctx, session, c, limit, (*api.Client).Previews, func(list []api.PreviewInfo) (string, error) {
+		if i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name }); i >= 0 {
+			return strings.TrimSuffix("preview "+name+" is being removed: "+list[i].Cause, ": "), nil
+		}
+		return "", nil
+	})
+}

@@ -1,0 +1,240 @@
+package apply
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// publicURLVariable has the URL of a preview, for interpolation and in its containers.
+const publicURLVariable = "ORCH_PUBLIC_URL"
+
+// previewRewriter turns the services of the parent's file into those of a preview, as
+// docs/previews.md describes. The nodes refuse a spec that breaks these rules.
+type previewRewriter struct {
+	api.PreviewInfo
+	// main is the main web service, by its name in the file. rewrite chooses one if it is empty.
+	main string
+
+	original []fsm.Spec
+	notes    []string
+}
+
+// rewrite changes file in place.
+func (r *previewRewriter) rewrite(file *specFile) (err error) {
+	for i, spec := range file.specs {
+		file.specs[i] = withNamesInFile(spec)
+	}
+	r.original = slices.Clone(file.specs)
+	if err := r.chooseMain(); err != nil {
+		return err
+	}
+	for i := range file.specs {
+		s := &file.specs[i]
+		if s.Project != "" && s.Project != r.Parent && s.Project != r.Project {
+			err = errors.Join(err, fmt.Errorf("service %s has 'project: %s', but the preview is of project %s: remove that line, or pass '-p %[2]s'", s.Name, s.Project, r.Parent))
+		}
+		for _, m := range s.Mounts {
+			err = errors.Join(err, fmt.Errorf("service %s: a preview cannot mount %s of a node, which it would share with its parent: %s", s.Name, m.Source, hostPathAlternative(m)))
+		}
+		s.Project = r.Project
+		r.rewriteHosts(s)
+		r.leaveOutKeys(s)
+		r.limitResources(s)
+		s.Env = maps.Collect(maps.All(s.Env))
+		s.Env[publicURLVariable] = r.URL
+		delete(s.SecretEnv, publicURLVariable)
+	}
+	for i := range file.anonymous {
+		leaveOutBackup(&file.anonymous[i].Volume)
+	}
+	for _, name := range file.externalVolumes {
+		r.notes = append(r.notes, fmt.Sprintf("volume %s is external, but a preview gets its own", name))
+	}
+	// Every volume is the preview's own, and is deleted with it.
+	file.externalVolumes, file.binds.Volumes, file.projectGiven = nil, nil, true
+	return err
+}
+
+// withNamesInFile undoes the names in the output of 'orchctl get', which are those of the parent's
+// services and volumes.
+func withNamesInFile(s fsm.Spec) fsm.Spec {
+	invert := func(names map[string]string) map[string]string {
+		inFile := map[string]string{}
+		for plain, separated := range names {
+			inFile[separated] = plain
+		}
+		return inFile
+	}
+	volumes := invert(s.Separated.Volumes)
+	for i, v := range s.Volumes {
+		s.Volumes[i].Name = cmp.Or(volumes[v.Name], v.Name)
+	}
+	s.Name, s.DependsOn, s.Separated = s.NameInFile(), renameDependencies(s.DependsOn, invert(s.Separated.Services)), fsm.Separated{}
+	return s
+}
+
+func (r *previewRewriter) notef(s *fsm.Spec, format string, args ...any) {
+	r.notes = append(r.notes, "service "+s.Name+": "+fmt.Sprintf(format, args...))
+}
+
+// isWeb reports whether a service has routes, or publishes its main port and serves HTTP there.
+func isWeb(s fsm.Spec) bool {
+	return s.Public() || s.Protocol != fsm.TCP && slices.ContainsFunc(s.Ports, func(p fsm.PublishedPort) bool {
+		return p.Address == "" && p.Container == s.WithDefaults().ContainerPort
+	})
+}
+
+func servesRootPath(s fsm.Spec) bool { return len(s.Routes) == 0 || slices.Contains(s.Routes, "/") }
+
+// routeHosts returns the hosts of a service's routes. "" stands for every host.
+func routeHosts(s fsm.Spec) []string {
+	if s.Public() && len(s.Hosts) == 0 {
+		return []string{""}
+	}
+	return s.Hosts
+}
+
+// sitesOf returns the services whose hosts a web service is served on. One that has only some paths
+// stays with the service that has the rest of each host, or else with the first that has the host.
+func (r *previewRewriter) sitesOf(s fsm.Spec) (sites []string) {
+	if servesRootPath(s) || !s.Public() {
+		return []string{s.Name}
+	}
+	for _, host := range routeHosts(s) {
+		sharing := slices.DeleteFunc(slices.Clone(r.original), func(other fsm.Spec) bool { return !slices.Contains(routeHosts(other), host) })
+		if site := sharing[max(0, slices.IndexFunc(sharing, servesRootPath))].Name; !slices.Contains(sites, site) {
+			sites = append(sites, site)
+		}
+	}
+	return sites
+}
+
+// chooseMain prefers routes to a published port, then the host with the fewest labels, and then a
+// service that no other web service depends on.
+func (r *previewRewriter) chooseMain() error {
+	sites := slices.DeleteFunc(slices.Clone(r.original), func(s fsm.Spec) bool { return !isWeb(s) || !slices.Contains(r.sitesOf(s), s.Name) })
+	rank := func(s fsm.Spec) []int {
+		const noRoutes = 1000
+		labels, dependents := noRoutes, 0
+		for _, host := range routeHosts(s) {
+			labels = min(labels, strings.Count(host, "."))
+		}
+		for _, other := range sites {
+			if _, depends := other.DependsOn[s.Name]; depends {
+				dependents++
+			}
+		}
+		return []int{labels, dependents}
+	}
+	switch {
+	case r.main != "" && !slices.ContainsFunc(sites, func(s fsm.Spec) bool { return s.Name == r.main }):
+		return fmt.Errorf("--web %s: expected a service of the file that has its own host or publishes an HTTP port", r.main)
+	case len(sites) == 0:
+		r.notes = append(r.notes, "no service has hosts or publishes an HTTP port, so the preview has no URL: reach it with 'orchctl forward'")
+	case r.main == "":
+		r.main = slices.MinFunc(sites, func(a, b fsm.Spec) int { return slices.Compare(rank(a), rank(b)) }).Name
+	}
+	return nil
+}
+
+// isParentHost reports whether the file gives a host to one of its services.
+func (r *previewRewriter) isParentHost(host string) bool {
+	host, _, _ = strings.Cut(fsm.NormalHost(host), ":")
+	return slices.ContainsFunc(r.original, func(s fsm.Spec) bool {
+		return slices.ContainsFunc(s.Hosts, func(h string) bool {
+			suffix, wildcard := strings.CutPrefix(fsm.NormalHost(h), "*")
+			return host == suffix || wildcard && strings.HasSuffix(host, suffix)
+		})
+	}) && !strings.HasSuffix(host, "-"+r.Parent+"."+r.Domain)
+}
+
+// rewriteHosts gives a web service the preview's hosts, and deals with whatever names the parent's.
+func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
+	if isWeb(*s) {
+		sites := r.sitesOf(*s)
+		s.Hosts, s.Private = nil, false
+		for _, site := range sites {
+			if site == r.main {
+				site = ""
+			}
+			s.Hosts = append(s.Hosts, fsm.Preview{Parent: r.Parent, Name: r.Name}.Host(site, r.Domain))
+		}
+		r.notef(s, "served on %s", strings.Join(s.Hosts, ", "))
+	}
+	if len(s.Hosts) > 0 && r.isParentHost(s.Health.Host) {
+		s.Health.Host = s.Hosts[0]
+	}
+	for _, from := range slices.Sorted(maps.Keys(s.Redirect)) {
+		if to, err := url.Parse(s.Redirect[from]); !strings.HasPrefix(from, "/") || err == nil && r.isParentHost(to.Host) {
+			r.notef(s, "the redirect of %s is left out, because it names a host of the parent", from)
+			delete(s.Redirect, from)
+		}
+	}
+	for _, values := range []map[string]string{s.Env, s.SecretEnv, s.Headers} {
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			if words := strings.FieldsFunc(values[name], func(c rune) bool { return strings.ContainsRune(" ,;:/=\"'[]", c) }); slices.ContainsFunc(words, r.isParentHost) {
+				r.notef(s, "%s names a host of the parent; ${%s} has the preview's URL", name, publicURLVariable)
+			}
+		}
+	}
+}
+
+// leaveOutKeys removes what would compete with the parent, or act in its name.
+func (r *previewRewriter) leaveOutKeys(s *fsm.Spec) {
+	var keys []string
+	leaveOut := func(present bool, key string) {
+		if present && !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	leaveOut(s.PublicPort != 0 || len(s.Ports) > 0, "published ports")
+	leaveOut(len(s.Jobs) > 0, "jobs")
+	leaveOut(len(s.SharedWith) > 0, "shared_with")
+	s.Private = s.Private || s.PublicPort != 0
+	s.PublicPort, s.Ports, s.Jobs, s.SharedWith, s.Source.DefaultBackup = 0, nil, nil, nil, nil
+	for i, v := range s.Volumes {
+		leaveOut(v.Backup != nil, "backups")
+		leaveOut(v.IfLost == fsm.IfLostRestore, "if_lost: restore")
+		leaveOutBackup(&s.Volumes[i])
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
+		if !slices.ContainsFunc(r.original, func(other fsm.Spec) bool { return other.Name == name }) { // it would mean the parent's
+			leaveOut(true, "depends_on "+name+", which is not in the file")
+			delete(s.DependsOn, name)
+		}
+	}
+	if len(keys) > 0 {
+		r.notef(s, "left out: %s", strings.Join(keys, "; "))
+	}
+}
+
+func leaveOutBackup(v *fsm.Volume) {
+	if v.Backup, v.RestoreAfter = nil, 0; v.IfLost == fsm.IfLostRestore {
+		v.IfLost = ""
+	}
+}
+
+func (r *previewRewriter) limitResources(s *fsm.Spec) {
+	if s.Scale.Min > 1 {
+		r.notef(s, "one container instead of %d", s.Scale.Min)
+	}
+	s.Scale.Min, s.Scale.Max = 1, 1
+	limits := &s.Resources
+	if limits.MemoryMiB > fsm.MaxPreviewMemoryMiB {
+		r.notef(s, "%d MiB of memory instead of %d", fsm.MaxPreviewMemoryMiB, limits.MemoryMiB)
+	}
+	if limits.MemoryMiB > fsm.MaxPreviewMemoryMiB || limits.MemoryMiB == fsm.Unlimited {
+		limits.MemoryMiB = fsm.MaxPreviewMemoryMiB
+	}
+	if limits.SwapMiB > fsm.MaxPreviewMemoryMiB || limits.SwapMiB == fsm.Unlimited {
+		limits.SwapMiB = fsm.MaxPreviewMemoryMiB
+	}
+}

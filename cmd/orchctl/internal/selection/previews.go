@@ -1,0 +1,74 @@
+package selection
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/compose"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
+)
+
+// OnlyProject returns a scoped user's only project, or "". Previews do not count, because they come
+// and go.
+func OnlyProject(all []api.ProjectInfo) string {
+	all = slices.DeleteFunc(slices.Clone(all), func(p api.ProjectInfo) bool { return p.PreviewOf != "" })
+	if len(all) != 1 || !all[0].Scoped {
+		return ""
+	}
+	return all[0].Name
+}
+
+// PreviewParent returns the project whose previews a command means: that of --project or
+// $ORCH_PROJECT, else the only one of a scoped user, else that of the file.
+func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofFile func() string) (string, error) {
+	if name, _ := session.ExplicitProject(); name != "" {
+		return name, nil
+	}
+	o, err := c.Overview(ctx)
+	if err != nil {
+		return "", err
+	}
+	parents := slices.DeleteFunc(o.Projects.Projects(), func(name string) bool { return !strings.HasPrefix(name, fsm.PreviewsPrefix) })
+	if len(parents) == 0 {
+		parents = o.Projects.Projects()
+	}
+	if len(parents) == 1 {
+		return strings.TrimPrefix(parents[0], fsm.PreviewsPrefix), nil
+	}
+	if name := ofFile(); name != "" {
+		return name, nil
+	}
+	return "", errors.New("cannot tell which project the preview is of: name it with -p PROJECT")
+}
+
+// ProjectOfDirectory returns the project of the Compose file that apply would read, or "" if it is
+// not certain.
+func ProjectOfDirectory() string {
+	if outline := compose.ReadOutline(environment()); outline.Fault == nil {
+		return outline.Project
+	}
+	return ""
+}
+
+// PreviewCommandLine returns the command 'orchctl preview VERB' for a project that is a preview.
+func PreviewCommandLine(verb string, p api.ProjectInfo) string {
+	return "orchctl preview " + verb + " " + strings.TrimPrefix(p.Name, p.PreviewOf+"-") + " -p " + p.PreviewOf
+}
+
+// RequireParent returns an error unless the user can see a project or may have previews of it.
+func RequireParent(ctx context.Context, c *api.Client, parent string) error {
+	o, err := c.Overview(ctx)
+	if err != nil || o.Projects.Has(fsm.PreviewsPrefix+parent) {
+		return err
+	}
+	all, err := c.Projects(ctx)
+	if err != nil || slices.ContainsFunc(all, func(p api.ProjectInfo) bool { return p.Name == parent && p.PreviewOf == "" }) {
+		return err
+	}
+	return fmt.Errorf("%w: %q; name the preview's parent with -p PROJECT", fsm.ErrNoSuchProject, parent)
+}
