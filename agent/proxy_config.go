@@ -36,6 +36,7 @@ type ProxyConfig struct {
 	MaxTarget    int           // max-target, bytes
 	MinBodyRate  int           // min-body-rate, bytes a second
 	Hold         time.Duration // hold
+	PlannedHold  time.Duration // planned-hold
 	DialTimeout  time.Duration // dial-timeout
 	HeadTimeout  time.Duration // head-timeout
 	BodyTimeout  time.Duration // body-timeout
@@ -53,7 +54,7 @@ func defaultProxyConfig() ProxyConfig {
 		MaxConns:     p.MaxConns, MaxInFlight: p.MaxInFlight, MaxQueue: p.MaxQueue, MaxHead: p.MaxHead, MaxFields: p.MaxFields,
 		MaxTarget: p.MaxTarget, MinBodyRate: p.MinBodyRate,
 		Hold: p.Hold, DialTimeout: p.DialTimeout, HeadTimeout: p.HeadTimeout, BodyTimeout: p.BodyTimeout, IdleTimeout: p.IdleTimeout,
-		QuietTimeout: p.QuietTimeout, GoneAfter: p.GoneAfter, MinBodyAfter: p.MinBodyAfter,
+		QuietTimeout: p.QuietTimeout, GoneAfter: p.GoneAfter, MinBodyAfter: p.MinBodyAfter, PlannedHold: p.PlannedHold,
 	}
 }
 
@@ -65,7 +66,7 @@ func (c *ProxyConfig) proxyConfig() proxy.Config {
 		MaxConns: c.MaxConns, MaxInFlight: c.MaxInFlight, MaxQueue: c.MaxQueue, MaxHead: c.MaxHead, MaxFields: c.MaxFields,
 		MaxTarget: c.MaxTarget, MinBodyRate: c.MinBodyRate,
 		Hold: c.Hold, DialTimeout: c.DialTimeout, HeadTimeout: c.HeadTimeout, BodyTimeout: c.BodyTimeout, IdleTimeout: c.IdleTimeout,
-		QuietTimeout: c.QuietTimeout, GoneAfter: c.GoneAfter, MinBodyAfter: c.MinBodyAfter,
+		QuietTimeout: c.QuietTimeout, GoneAfter: c.GoneAfter, MinBodyAfter: c.MinBodyAfter, PlannedHold: c.PlannedHold,
 	}
 }
 
@@ -140,6 +141,9 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 		}
 	}
 	checkDuration("hold", c.Hold, time.Millisecond, time.Minute)
+	if c.PlannedHold != 0 { // a Config from before this field gets the default
+		checkDuration("planned-hold", c.PlannedHold, time.Millisecond, 10*time.Minute)
+	}
 	checkDuration("dial-timeout", c.DialTimeout, 10*time.Millisecond, time.Minute)
 	checkDuration("head-timeout", c.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
 	checkDuration("body-timeout", c.BodyTimeout, 100*time.Millisecond, time.Hour)

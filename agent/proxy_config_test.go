@@ -31,6 +31,7 @@ func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 		"idle-timeout":    func(r *ProxyConfig) { r.IdleTimeout = 48 * time.Hour },
 		"quiet-timeout":   func(r *ProxyConfig) { r.QuietTimeout = 0 },
 		"gone-after":      func(r *ProxyConfig) { r.GoneAfter = 0 },
+		"planned-hold":    func(r *ProxyConfig) { r.PlannedHold = time.Hour },
 		"min-body-after":  func(r *ProxyConfig) { r.MinBodyAfter = 0 },
 		"tls-cert":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey = "/nowhere/cert.pem", "/nowhere/key.pem" },
 		"tls-key":         func(r *ProxyConfig) { r.TLSCert = notPEMFile },

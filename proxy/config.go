@@ -19,6 +19,9 @@ type Config struct {
 	// Hold is how long a request waits for a row when none is in rotation or all are full. The
 	// default is 2 s; replacing a container takes about 1 s.
 	Hold time.Duration
+	// PlannedHold replaces Hold, if it is longer, while a service is Expected. The default is 60 s,
+	// which covers a slow start and is as long as nginx and common load balancers wait.
+	PlannedHold time.Duration
 	// DrainTimeout is how long in-flight requests may continue after Run's context is done. The
 	// default is 8 s, so that a node stops within 10 s.
 	DrainTimeout time.Duration
@@ -55,8 +58,8 @@ type Config struct {
 	// MaxInFlight limits this node's in-flight requests per row; further requests are queued. The
 	// default is 1,024; beyond that, a single-CPU container only responds more slowly.
 	MaxInFlight int
-	// MaxQueue limits the requests per service that wait for a row with spare capacity. The default
-	// is 1,024.
+	// MaxQueue limits the requests per service that wait for a row with spare capacity, and
+	// separately those that wait for an Expected service. The default is 1,024.
 	MaxQueue int
 	// MaxHead limits the size of a request header in bytes. The default is 64 KiB, eight times the
 	// most that browsers send.
@@ -119,6 +122,7 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	duration(&c.Hold, 2*time.Second)
+	duration(&c.PlannedHold, 60*time.Second)
 	duration(&c.DrainTimeout, 8*time.Second)
 	duration(&c.LastCall, defaultLastCall)
 	duration(&c.DialTimeout, 500*time.Millisecond)

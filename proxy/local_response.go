@@ -28,6 +28,9 @@ var (
 	errNoUpstream        = &localResponse{status: http.StatusServiceUnavailable, message: "no container is available; try again in a moment", limit: limitHold}
 	errBusy              = &localResponse{status: http.StatusServiceUnavailable, message: "all containers are busy; try again in a moment", limit: limitInFlight}
 	errQueueFull         = &localResponse{status: http.StatusServiceUnavailable, message: "all containers are busy and the queue is full; try again in a moment", limit: limitQueue}
+	errPlannedHold       = &localResponse{status: http.StatusServiceUnavailable, message: "the container is still starting; try again in a moment", limit: limitPlannedHold}
+	errPlannedQueueFull  = &localResponse{status: http.StatusServiceUnavailable, message: "the container is starting and the queue is full; try again in a moment", limit: limitQueue}
+	errWaiterClosed      = &localResponse{status: http.StatusServiceUnavailable, message: errPlannedHold.message, limit: limitClientGone}
 	errNodeResources     = &localResponse{status: http.StatusServiceUnavailable, message: "this node is out of resources for connections to containers; try again in a moment"}
 	errTooManyConns      = &localResponse{status: http.StatusServiceUnavailable, message: "this node has too many connections; try again in a moment"}
 	errNoService         = &localResponse{status: http.StatusNotFound, message: "no service has a route for this path"}

@@ -34,7 +34,7 @@ func newMetrics(p *Proxy) *proxyMetrics {
 		turns:    d("turns_total", "Total turns used, by source: leased, exact or local.", "service", "source"),
 		lease:    d("lease_size", "Number of turns in the most recent lease.", "service"),
 		inFlight: d("in_flight", "Number of in-flight requests per container.", "service", "number", "generation"),
-		waiting:  d("waiting", "Number of requests waiting for a container with spare capacity.", "service"),
+		waiting:  d("waiting", "Number of requests waiting for a container to start or to have spare capacity.", "service"),
 		throttled: d("throttled",
 			"Number of containers with reduced concurrency because their health check is slow under load.", "service"),
 		retried:       d("retries_total", "Total request retries, on another container or on a new connection to the same one."),
@@ -95,7 +95,7 @@ func (m *proxyMetrics) Collect(c chan<- prometheus.Metric) {
 		gauge(m.lease, float64(t.leaseSize.Load()), name)
 	}
 	for name, s := range p.routing.Load().services {
-		gauge(m.waiting, float64(s.queue.waiting.Load()), name)
+		gauge(m.waiting, float64(s.queue.waiting.Load()+s.queue.planned.Load()), name)
 		gauge(m.throttled, float64(s.throttledRows()), name)
 	}
 	p.mu.Unlock()
@@ -152,13 +152,14 @@ const (
 	limitHashing
 	limitRate
 	limitEncoders
+	limitPlannedHold
 	numLimits
 )
 
 var limitNames = [numLimits]string{
 	"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time",
 	"idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries", "allow", "basic_auth",
-	"password_queue", "rate_limit", "compress",
+	"password_queue", "rate_limit", "compress", "planned_hold",
 }
 
 // countLimit records that a limit was hit.
@@ -175,5 +176,6 @@ func (c *Config) limitValues() map[string]float64 {
 		"head": float64(c.MaxHead), "fields": float64(c.MaxFields), "target": float64(c.MaxTarget), "body_rate": float64(c.MinBodyRate),
 		"head_time": c.HeadTimeout.Seconds(), "body_time": c.BodyTimeout.Seconds(), "idle_time": c.IdleTimeout.Seconds(),
 		"quiet_time": c.QuietTimeout.Seconds(), "gone_time": c.GoneAfter.Seconds(), "body_rate_after": c.MinBodyAfter.Seconds(), "dial_time": c.DialTimeout.Seconds(), "hold": c.Hold.Seconds(), "drain_time": c.DrainTimeout.Seconds(),
+		"planned_hold": c.PlannedHold.Seconds(),
 	}
 }

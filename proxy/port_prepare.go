@@ -37,7 +37,12 @@ func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
 	if !ok {
 		return false
 	}
-	tc, err := p.connectTarget(ctx, d)
+	state := requestState{proxy: p}
+	tc, err := state.connectTarget(ctx, d)
+	if tc != nil && !state.plannedSince.IsZero() {
+		tc.close() // many clients may have given up by now, and must not use up the container's connections
+		return true
+	}
 	if tc != nil {
 		p.prepared.put(flow{from, d.inside}, tc)
 		return true
@@ -45,12 +50,13 @@ func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
 	return err == nil && p.waitForRotation(ctx, d.service) || ctx.Err() != nil // when interrupted, the listener decides
 }
 
-// waitForRotation reports whether a service has a row in rotation, waiting up to Hold for one.
+// waitForRotation reports whether a service has a row in rotation, waiting up to Hold for one. An
+// Expected HTTP service counts too: its requests can wait longer than most clients' connect timeout.
 func (p *Proxy) waitForRotation(ctx context.Context, name string) bool {
 	state := requestState{proxy: p}
 	for {
 		r := p.routing.Load()
-		if s := r.services[name]; s != nil && len(s.rows) > 0 {
+		if s := r.services[name]; s != nil && (len(s.rows) > 0 || s.Expected) {
 			return true
 		}
 		if !state.waitForNewTable(ctx, r) {

@@ -23,14 +23,13 @@ type Nodes interface {
 
 // proxyToTarget serves a connection that bypasses the rotation. It returns false, having done
 // nothing, if the rotation serves it after all.
-func (c *clientConn) proxyToTarget(s *service, d destination, tc *targetConn) bool {
+func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targetConn) bool {
 	c.detached.Store(true) // a drain does not interrupt it before the drain timeout
 	c.clearInterrupt()
 	p := c.proxy
-	state := &requestState{proxy: p, service: s, start: time.Now()}
 	var err error
 	if tc == nil {
-		tc, err = p.connectTarget(c.ctx, d)
+		tc, err = state.connectTarget(c.ctx, d)
 	}
 	if err != nil {
 		c.resetConn()

@@ -130,34 +130,28 @@ func (tc *targetConn) close() {
 }
 
 // connectTarget connects to a container for d. It waits up to Hold for one that can be reached, and
-// on the declared port also for one that listens. It returns neither a connection nor an error if
-// the rotation serves d.
-func (p *Proxy) connectTarget(ctx context.Context, d destination) (*targetConn, error) {
+// on the declared port also for one that listens. While the service is Expected, it waits for that
+// on every port. It returns neither a connection nor an error if the rotation serves d.
+func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targetConn, error) {
+	defer rs.leavePlannedQueue()
 	if d.replica != 0 {
-		return p.connectReplica(ctx, d)
+		return rs.connectReplica(ctx, d)
 	}
-	hold := time.NewTimer(p.cfg.Hold)
-	defer hold.Stop()
 	for {
-		r := p.routing.Load()
-		s := r.services[d.service]
+		rs.routing = rs.proxy.routing.Load()
+		s := rs.routing.services[d.service]
 		if s == nil {
 			return nil, errNoUpstream
 		}
-		if !d.bypassesRotation(s) {
+		if rs.service = s; !d.bypassesRotation(s) {
 			return nil, nil
 		}
-		tc, err := p.tryTargets(ctx, s, cmp.Or(d.port, s.Port))
-		if err == nil || errors.Is(err, ErrPortClosed) && d.port != 0 {
-			return tc, err
+		tc, err := rs.proxy.tryTargets(ctx, s, cmp.Or(d.port, s.Port))
+		if err == nil {
+			return tc, nil
 		}
-		select {
-		case <-r.changed:
-		case <-time.After(targetRetryInterval):
-		case <-hold.C:
+		if err := rs.waitToRedial(ctx, err, s.Expected, d.port == 0); err != nil {
 			return nil, err
-		case <-ctx.Done():
-			return nil, errClientGone
 		}
 	}
 }

@@ -2,9 +2,7 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"net/netip"
-	"time"
 )
 
 // Replica is a container that has an address of its own. Connections to that address reach it for
@@ -16,6 +14,8 @@ type Replica struct {
 	Inside netip.Addr `json:",omitzero"`
 	// Lost is true if its node is dead or has left.
 	Lost bool `json:",omitempty"`
+	// Expected is like that of the service, for this replica alone.
+	Expected bool `json:",omitzero"`
 }
 
 // replica is a Replica with its connections.
@@ -73,27 +73,22 @@ func (s *service) replica(number int) *replica {
 }
 
 // connectReplica connects to the replica of d. It waits up to Hold for one that is starting or
-// whose orchd is restarting, but not for one that has no container or a lost node.
-func (p *Proxy) connectReplica(ctx context.Context, d destination) (*targetConn, error) {
-	hold := time.NewTimer(p.cfg.Hold)
-	defer hold.Stop()
+// whose orchd is restarting, but not for one that has no container or a lost node, unless it is
+// Expected.
+func (rs *requestState) connectReplica(ctx context.Context, d destination) (*targetConn, error) {
 	for {
-		table := p.routing.Load()
-		r := table.replica(d.service, d.replica)
-		if r == nil || r.Node == "" {
+		rs.routing = rs.proxy.routing.Load()
+		r := rs.routing.replica(d.service, d.replica)
+		if r == nil || r.Node == "" && !r.Expected {
 			return nil, errNoUpstream
 		}
-		tc, err := p.dialReplica(ctx, d, r)
-		if err == nil || errors.Is(err, ErrPortClosed) || r.Lost {
+		rs.service = rs.routing.services[d.service]
+		tc, err := rs.proxy.dialReplica(ctx, d, r)
+		if err == nil || r.Lost {
 			return tc, err
 		}
-		select {
-		case <-table.changed:
-		case <-time.After(targetRetryInterval):
-		case <-hold.C:
+		if err := rs.waitToRedial(ctx, err, r.Expected, false); err != nil {
 			return nil, err
-		case <-ctx.Done():
-			return nil, errClientGone
 		}
 	}
 }

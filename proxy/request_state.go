@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"time"
 )
@@ -21,9 +22,11 @@ type requestState struct {
 	stripLen         int    // bytes of path to strip before forwarding
 	method           string
 	start            time.Time
-	attemptStart     time.Time // zero unless the current attempt is yet to be counted for its build
-	holdDeadline     time.Time // end of the wait for a row; zero until a wait is needed
-	responseDeadline time.Time // when the response must have started; zero means no limit
+	attemptStart     time.Time  // zero unless the current attempt is yet to be counted for its build
+	holdDeadline     time.Time  // end of the wait for a row; zero until a wait is needed
+	plannedSince     time.Time  // start of the wait for an Expected service; zero if there was none
+	plannedQueue     *waitQueue // set while it has a place among those who wait for one
+	responseDeadline time.Time  // when the response must have started; zero means no limit
 	turn             uint64
 	source           Source      // "" until a turn has been taken
 	upstream         *upstream   // the currently claimed row
@@ -102,7 +105,10 @@ func (rs *requestState) claimUpstream(ctx context.Context) error {
 			continue
 		}
 		if rs.hasUntried() {
-			err := rs.service.queue.wait(ctx, rs.holdRemaining(), rs.tableChanged, func() bool { rs.refresh(); return rs.tryClaim(ctx) })
+			err := rs.waitForCapacity(ctx)
+			if err == nil && rs.upstream == nil {
+				continue
+			}
 			// Check this before the last claim. Otherwise a throttle that ends in between would
 			// fail the request.
 			extended := err == errBusy && ctx.Err() == nil && rs.extendHold()
@@ -114,11 +120,29 @@ func (rs *requestState) claimUpstream(ctx context.Context) error {
 			}
 			return err
 		}
+		if rs.service.Expected {
+			if err := rs.waitForExpected(ctx); err != nil {
+				return err
+			}
+			continue
+		}
 		if !rs.waitForNewTable(ctx, r) {
 			return cmp.Or[error](rs.lastErr, errNoUpstream)
 		}
 		rs.refresh()
 	}
+}
+
+// waitForCapacity waits until it has claimed a row, or the service is Expected. A request that has
+// waited as planned keeps its place and the rest of that time, because all of those arrive at once.
+func (rs *requestState) waitForCapacity(ctx context.Context) error {
+	done := func() bool { rs.refresh(); return rs.tryClaim(ctx) || rs.service.Expected && !rs.hasUntried() }
+	q, left := rs.service.queue, rs.plannedRemaining()
+	if left <= 0 {
+		return q.wait(ctx, rs.holdRemaining(), rs.tableChanged, done)
+	}
+	defer rs.excludeWait(time.Now())
+	return q.waitAmong(ctx, math.MaxInt64, max(left, rs.proxy.cfg.Hold), rs.tableChanged, done)
 }
 
 // tableChanged returns a channel that is closed when the current table is replaced.
@@ -242,7 +266,7 @@ func (rs *requestState) refresh() {
 		return
 	}
 	removed := *rs.service
-	removed.rows = nil
+	removed.rows, removed.Expected = nil, false
 	rs.service = &removed
 }
 

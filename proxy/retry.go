@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // This file decides which requests may be retried, and how often.
@@ -21,6 +22,12 @@ const (
 // the leader. The result is nil if the request may be retried on another row, and otherwise the
 // error for the client. replayable means that the whole request body is still available.
 func (rs *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
+	if s == sentNothing && replayable && rs.mayRedial(err) {
+		rs.releaseUpstream()
+		rs.tried = rs.tried[:len(rs.tried)-1]
+		rs.excludeWait(time.Now().Add(-rs.proxy.cfg.DialTimeout))
+		return nil
+	}
 	rs.countFailure(u, err)
 	rs.releaseUpstream()
 	if !isUpstreamFault(err) {

@@ -71,6 +71,10 @@ type Service struct {
 	// Replicas are the containers with addresses of their own, numbered from 1 without gaps.
 	Replicas []Replica `json:",omitempty"`
 
+	// Expected is true while no row is in rotation, but a container is on its way as planned. Requests
+	// and new connections then wait for up to Config.PlannedHold.
+	Expected bool `json:",omitzero"`
+
 	// CountBuilds turns on the counts that Proxy.BuildResponses returns.
 	CountBuilds bool `json:",omitzero"`
 

@@ -24,11 +24,16 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 		return true
 	}
 	prepared := c.proxy.prepared.takeFor(peer, to, s)
-	if (prepared != nil || to.bypassesRotation(s)) && c.proxyToTarget(s, to, prepared) {
+	bypasses := prepared != nil || to.bypassesRotation(s)
+	if !bypasses && !s.TCP {
+		return false
+	}
+	state := &requestState{proxy: c.proxy, client: c, service: s, listenerService: s.Name, start: time.Now()}
+	if bypasses && c.proxyToTarget(state, to, prepared) {
 		return true
 	}
 	if s.TCP {
-		c.proxyTCP(s)
+		c.proxyTCP(state)
 	}
 	return s.TCP
 }
@@ -36,11 +41,11 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 // proxyTCP connects the client to the row whose turn it is, or to the next one that accepts, and
 // copies data both ways until both sides have closed. The connection counts as one in-flight
 // request on that row.
-func (c *clientConn) proxyTCP(s *service) {
+func (c *clientConn) proxyTCP(state *requestState) {
 	c.detached.Store(true) // a drain does not interrupt it before the drain timeout
 	p := c.proxy
-	state := &requestState{proxy: p, routing: p.routing.Load(), service: s, listenerService: s.Name, start: time.Now()}
-	if s.CountAll {
+	state.refresh()
+	if s := state.service; s.CountAll {
 		s.turns.served.Add(1)
 	}
 	code := http.StatusOK

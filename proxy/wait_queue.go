@@ -10,7 +10,8 @@ import (
 type waitQueue struct {
 	capacity int64 // maximum number of waiters
 	waiting  atomic.Int64
-	wakeups  chan int // each value signals free capacity, and is the number of waiters that may pass the signal on
+	planned  atomic.Int64 // waiters for an Expected service, which has no rows
+	wakeups  chan int     // each value signals free capacity, and is the number of waiters that may pass the signal on
 
 	throttledAt atomic.Pointer[time.Time]
 }
@@ -45,9 +46,14 @@ func (q *waitQueue) signal(n int) {
 // and on each table change. It fails if the queue is full or the timeout expires. If this request
 // cannot use the free capacity because it has already tried that row, the wakeup is passed on.
 func (q *waitQueue) wait(ctx context.Context, timeout time.Duration, changed func() <-chan struct{}, tryClaim func() bool) error {
+	return q.waitAmong(ctx, q.capacity, timeout, changed, tryClaim)
+}
+
+// waitAmong is wait with another limit for the number of waiters.
+func (q *waitQueue) waitAmong(ctx context.Context, limit int64, timeout time.Duration, changed func() <-chan struct{}, tryClaim func() bool) error {
 	defer q.waiting.Add(-1)
 	waiting := q.waiting.Add(1)
-	if waiting > q.capacity {
+	if waiting > limit {
 		return errQueueFull
 	}
 	t := time.NewTimer(timeout)

@@ -23,7 +23,7 @@ type RedirectConfig struct {
 	// Covered is a port that a listener on all addresses serves for the block too; 0 means none.
 	Covered int
 	// Prepare reports whether a connection attempt should succeed. It gets the attempts that are
-	// redirected, and those to the Unready addresses. It may block for a few seconds.
+	// redirected, and those to the Unready addresses. It may block until a container has started.
 	Prepare func(ctx context.Context, from, to netip.AddrPort) bool
 	// Unready returns the addresses that have a listener, but perhaps no container behind it.
 	Unready func() []netip.AddrPort

@@ -25,7 +25,7 @@ var flagGroups = []struct {
 	{"HTTPS and forwarding", []string{"tls-addr", "tls-cert", "tls-key", "redirect-http", "trusted-proxies", "proxy-protocol-from"}},
 	{"Proxy limit",
 		[]string{"max-connections", "max-in-flight", "max-queue", "max-head", "max-fields", "max-target", "min-body-rate", "min-body-after"}},
-	{"Proxy timeout", []string{"hold", "dial-timeout", "head-timeout", "body-timeout", "idle-timeout", "quiet-timeout", "gone-after"}},
+	{"Proxy timeout", []string{"hold", "planned-hold", "dial-timeout", "head-timeout", "body-timeout", "idle-timeout", "quiet-timeout", "gone-after"}},
 	{"DNS failover", []string{"dns-name", "dns-server", "dns-key", "public-addr"}},
 	{"Snapshot", []string{"snapshot-to", "snapshot-every", "snapshot-keep"}},
 	{"Logging", []string{"log-level", "log-format", "access-log", "logs-keep", "logs-max-size", "audit-keep", "audit-max-size"}},

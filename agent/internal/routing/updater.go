@@ -37,7 +37,7 @@ func (u *Updater) Run(ctx context.Context) error {
 		next.Away, next.Names = u.Views.Unavailable(), u.Certificates(v)
 		for i, s := range v.Services {
 			next.Services[i].Inside = u.Discovery.Address(s.Inside)
-			next.Services[i].Replicas = u.replicaTargets(v, s)
+			next.Services[i].Replicas = u.replicaTargets(v, s, next.Services[i].Expected)
 		}
 		u.Proxy.SetTable(next)
 		u.Predecessor.SetTable(next)
@@ -49,11 +49,14 @@ func (u *Updater) Run(ctx context.Context) error {
 	}
 }
 
-// replicaTargets returns where the addresses of a service's replicas lead.
-func (u *Updater) replicaTargets(v *fsm.State, sv fsm.Service) (out []proxy.Replica) {
+// replicaTargets returns where the addresses of a service's replicas lead. expected is that of the
+// service.
+func (u *Updater) replicaTargets(v *fsm.State, sv fsm.Service, expected bool) (out []proxy.Replica) {
 	for i, address := range sv.ReplicaAddresses {
 		r := proxy.Replica{Target: proxy.Target{Number: i + 1}, Inside: u.Discovery.Address(address)}
+		r.Expected = expected
 		if row, ok := v.Container(sv.Name, r.Number); ok {
+			r.Expected = v.ExpectsRow(sv, row) || expected && row.Desired != fsm.Running
 			node, _ := v.Node(row.Node)
 			r.Node, r.Lost = row.Node, row.Node != u.Views.Self && (node.Status == fsm.NodeDead || node.Status == fsm.NodeLeft)
 			if row.Observed == fsm.Running && node.Status != fsm.NodeLeft {

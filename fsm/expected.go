@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+)
+
+// maxExpectedFailures is how often a new container may fail before that counts as a crash loop. An
+// application often exits once or twice while its database is starting.
+const maxExpectedFailures = 2
+
+// ExpectsContainer reports whether a service has no container that serves, but one is on its way as
+// planned: after a stop-first replacement, a pause for one of its volumes, a start or a wake-up. It
+// is false before the service has first served, in a crash loop, and while its node is down.
+func (s *State) ExpectsContainer(sv Service) bool {
+	if sv.Removing || sv.Stopped || sv.Spec.RunOnce {
+		return sv.Asleep && !sv.Removing
+	}
+	expected, placed := false, false
+	for _, row := range s.rows(sv.Name) {
+		if s.InRotation(row) && sv.IsReady(row) {
+			return false
+		}
+		expected = expected || s.ExpectsRow(sv, row)
+		placed = placed || row.Desired == Running || row.NextNode != "" || row.Paused
+	}
+	if placed || sv.Completed() || !sv.wasGoodAt(s.Stamp) {
+		return expected
+	}
+	return slices.ContainsFunc(sv.LastNodes, s.nodeUp) || len(sv.LastNodes) == 0 && s.IsPreview(sv.Spec.Project)
+}
+
+// ExpectsRow is ExpectsContainer for one row, whether or not the others serve.
+func (s *State) ExpectsRow(sv Service, row Container) bool {
+	if n, _ := s.Node(row.Node); !s.nodeUp(row.Node) || row.Paused && n.Rebooting || sv.Removing || sv.Stopped {
+		return false
+	}
+	if row.Desired != Running {
+		return (row.Paused || row.NextNode != "") && (row.Proven || sv.wasGoodAt(s.Stamp))
+	}
+	if replaced := sv.wasGoodAt(row.Began) || row.Proven && row.Generation > 1; !replaced || sv.IsReady(row) {
+		return false
+	}
+	// A new build that fails is rolled back, so a container is on its way in either case.
+	if newest := sv.Newest(); !row.Proven && newest.Outcome == Rolling && (row.Build != newest.Build || !sv.BuildWasGood(row.Build)) {
+		return true
+	}
+	switch {
+	case s.Stamp-row.Began >= time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds():
+		return false
+	case !row.Proven:
+		return row.Failures <= maxExpectedFailures
+	case row.Failures > 0 && (row.Restarts.Count == 0 || row.Restarts.At >= row.Began): // it has crashed since
+		return false
+	case row.Status: // it has yet to pass its readiness check, unless it has done so before
+		return !slices.ContainsFunc(s.Events, func(e Event) bool {
+			return e.At >= row.Began && e.Kind == "unready" && e.Service == row.Service && e.Number == row.Number
+		})
+	}
+	return !row.WasHealthy && row.Silent == 0 && row.Observed != Stopped // it has resumed after a pause
+}
+
+// wasGoodAt reports whether a revision had been rolled out by the given time (ms).
+func (sv Service) wasGoodAt(at int64) bool {
+	return slices.ContainsFunc(sv.Revisions, func(r Revision) bool { return r.Outcome == Good && r.Ended <= at })
+}

@@ -1,0 +1,127 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// While a service is Expected, its requests and new connections wait for up to PlannedHold instead
+// of Hold. They claim no row meanwhile, so drains do not wait for them, and their bodies stay unread.
+
+// clientCheckInterval is the time between checks of whether a waiting client is still connected.
+const clientCheckInterval = 250 * time.Millisecond
+
+// waitForExpected waits until the service has an untried row or is no longer Expected.
+func (rs *requestState) waitForExpected(ctx context.Context) error {
+	defer rs.leavePlannedQueue()
+	for rs.service.Expected && !rs.hasUntried() {
+		if err := rs.waitAsPlanned(ctx, clientCheckInterval); err != nil {
+			return err
+		}
+		rs.refresh()
+	}
+	return nil
+}
+
+// waitAsPlanned waits until rs.routing is replaced, for at most interval. That time counts against
+// neither Hold nor the service's timeout. The caller must call leavePlannedQueue after its last wait.
+func (rs *requestState) waitAsPlanned(ctx context.Context, interval time.Duration) error {
+	began := time.Now()
+	if rs.plannedQueue == nil {
+		rs.plannedQueue = rs.service.queue
+		if rs.plannedQueue.planned.Add(1) > rs.plannedQueue.capacity {
+			return errPlannedQueueFull
+		}
+	}
+	if rs.plannedSince.IsZero() {
+		rs.plannedSince = began
+	}
+	if rs.plannedRemaining() <= 0 {
+		return errPlannedHold
+	}
+	timer := time.NewTimer(min(interval, rs.plannedRemaining()))
+	defer timer.Stop()
+	select {
+	case <-rs.routing.changed:
+	case <-timer.C:
+	case <-ctx.Done():
+		return errClientGone
+	}
+	rs.excludeWait(began)
+	return rs.checkWaitingClient()
+}
+
+// excludeWait restarts Hold, and extends the service's timeout by the time since began.
+func (rs *requestState) excludeWait(began time.Time) {
+	rs.holdDeadline = time.Time{}
+	if !rs.responseDeadline.IsZero() {
+		rs.responseDeadline = rs.responseDeadline.Add(time.Since(began))
+	}
+}
+
+func (rs *requestState) leavePlannedQueue() {
+	if q := rs.plannedQueue; q != nil {
+		rs.plannedQueue = nil
+		q.planned.Add(-1)
+	}
+}
+
+// plannedRemaining returns what is left of PlannedHold, or 0 if the request has not waited as planned.
+func (rs *requestState) plannedRemaining() time.Duration {
+	if rs.plannedSince.IsZero() {
+		return 0
+	}
+	return max(rs.proxy.cfg.PlannedHold, rs.proxy.cfg.Hold) - time.Since(rs.plannedSince)
+}
+
+// checkWaitingClient returns an error if the client has left. One that has only closed its sending
+// side looks the same, so it still gets Hold, or GoneAfter over plain TCP, where that is common.
+func (rs *requestState) checkWaitingClient() error {
+	if rs.client == nil {
+		return nil
+	}
+	patience := rs.proxy.cfg.Hold
+	if rs.client.detached.Load() {
+		patience = rs.proxy.cfg.GoneAfter
+	}
+	switch closed, reset := rs.client.peerState(); {
+	case reset:
+		return errClientGone
+	case closed && time.Since(rs.plannedSince) >= patience:
+		return errWaiterClosed
+	}
+	return nil
+}
+
+// mayRedial reports whether to try the same row again after err. All waiting requests connect at
+// once, which can overflow the listen backlog of a container that is working well.
+func (rs *requestState) mayRedial(err error) bool {
+	return errors.Is(err, errDialTimeout) && rs.plannedRemaining() > 0
+}
+
+// waitToRedial waits between two attempts to connect to a target or a replica, the last of which
+// failed with err. It returns the error for the client once the wait is over. retryClosed says that
+// a closed port is retried even without a planned pause.
+func (rs *requestState) waitToRedial(ctx context.Context, err error, expected, retryClosed bool) error {
+	if expected {
+		return rs.waitAsPlanned(ctx, targetRetryInterval)
+	}
+	if errors.Is(err, ErrPortClosed) && !retryClosed && rs.plannedSince.IsZero() {
+		return err
+	}
+	left := rs.holdRemaining()
+	if err == errBusy || errors.Is(err, errDialTimeout) {
+		left = max(left, rs.plannedRemaining())
+	}
+	if left <= 0 {
+		return err
+	}
+	select {
+	case <-rs.routing.changed:
+	case <-time.After(min(left, targetRetryInterval)):
+	case <-ctx.Done():
+		return errClientGone
+	}
+	return nil
+}
