@@ -147,7 +147,9 @@ const (
 	KindReportDNS       Kind = 202
 
 	// Previews use 210 to 214.
-	KindPutPreview Kind = 210
+	KindPutPreview    Kind = 210
+	KindRemovePreview Kind = 211
+	KindPurgePreview  Kind = 212
 
 	// Their sleep uses 215 to 219.
 
@@ -296,7 +298,9 @@ var formats = [256]commandFormat{
 	KindSetDNSAddresses: formatOf[SetDNSAddresses](1),
 	KindReportDNS:       formatOf[ReportDNS](1),
 
-	KindPutPreview: formatOf[PutPreview](1),
+	KindPutPreview:    formatOf[PutPreview](1),
+	KindRemovePreview: formatOf[RemovePreview](1),
+	KindPurgePreview:  formatOf[PurgePreview](1),
 }
 
 // Command is one change of the state.

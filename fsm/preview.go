@@ -84,6 +84,19 @@ func (s *State) PreviewSettingsOf(preview Project) PreviewSettings {
 	return parent.Settings.Previews
 }
 
+// PreviewOnlyHosts returns the normalized hosts that previews have, and no other service.
+func (s *State) PreviewOnlyHosts() map[string]bool {
+	hosts := map[string]bool{}
+	for i := range s.Services {
+		for _, host := range s.Services[i].Spec.Hosts {
+			only, seen := hosts[NormalHost(host)]
+			hosts[NormalHost(host)] = (only || !seen) && s.IsPreview(s.Services[i].Spec.Project)
+		}
+	}
+	maps.DeleteFunc(hosts, func(_ string, only bool) bool { return !only })
+	return hosts
+}
+
 // PreviewProject returns the name of a preview's project. The name proves nothing: only the record
 // makes a project a preview.
 func PreviewProject(parent, name string) string { return parent + "-" + name }

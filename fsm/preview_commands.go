@@ -31,7 +31,7 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	}
 	p.Isolated, p.Preview.Parent, p.Preview.Name, p.Preview.Expires = true, c.Parent, c.Name, c.Expires
 	if !exists {
-		d.addProjectEvent("preview-created", name)
+		d.addPreviewEvent("preview-created", *p)
 	}
 	d.usePreview(name)
 	return nil, nil
@@ -39,16 +39,22 @@ func (c PutPreview) apply(d *draft) (any, error) {
 
 func (s *State) checkPutPreview(c PutPreview) error {
 	parent, ok := s.Project(c.Parent)
-	old, exists := s.Project(PreviewProject(c.Parent, c.Name))
+	name := PreviewProject(c.Parent, c.Name)
+	old, exists := s.Project(name)
 	switch settings := parent.Settings.Previews; {
 	case !ok:
 		return fmt.Errorf("%w: %q", ErrNoSuchProject, truncate(c.Parent))
+	case parent.IsPreview():
+		return fmt.Errorf("%w: %s is itself a preview: use -p %s", ErrProjectConflict, c.Parent, parent.Preview.Parent)
+	case !previewNameRE.MatchString(c.Name) || !projectRE.MatchString(name):
+		return fmt.Errorf("%w: invalid preview name %.80q: expected lower-case letters, digits and dashes, such as pr-12, and at most %d characters with the project's name",
+			ErrOutOfRange, c.Name, maxLabelLength)
 	case settings.Domain == "":
 		return fmt.Errorf("%w: project %s allows no previews: an admin can run 'orchctl project set %[2]s --preview-domain DOMAIN'", ErrProjectConflict, c.Parent)
-	case exists && old.Preview.Parent != c.Parent:
-		return fmt.Errorf("%w: project %s exists and is not a preview of %s: choose another name", ErrProjectConflict, old.Name, c.Parent)
+	case old.Preview.Parent != c.Parent && (exists || s.checkProjectEmpty(name) != nil || !s.SeparatedNames(name).IsZero()):
+		return fmt.Errorf("%w: project %s exists and is not a preview of %s: choose another name", ErrProjectConflict, name, c.Parent)
 	case old.Preview.Removing:
-		return fmt.Errorf("%w: preview %s is being removed: try again when it is gone", ErrProjectConflict, c.Name)
+		return errPreviewRemoving(old.Preview)
 	case !exists && len(s.Previews(c.Parent)) >= cmp.Or(settings.Max, DefaultMaxPreviews):
 		return fmt.Errorf("%w: project %s has reached its limit of %d previews: remove one with 'orchctl preview rm NAME', or ask an admin to run 'orchctl project set %[2]s --max-previews N'",
 			ErrOutOfRange, c.Parent, cmp.Or(settings.Max, DefaultMaxPreviews))

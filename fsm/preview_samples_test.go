@@ -6,6 +6,8 @@ func previewSamples() map[string]Command {
 	return map[string]Command{
 		"180-put-project-previews": PutProject{Name: "shop", Settings: previewSnapshot().Projects[0].Settings},
 		"210-put-preview":          PutPreview{Parent: "shop", Name: "pr-12", Expires: 1_700_604_800_000, By: "ci"},
+		"211-remove-preview":       RemovePreview{Parent: "shop", Name: "pr-12", Expired: 1_700_604_800_000, By: "ci"},
+		"212-purge-preview":        PurgePreview{Project: "shop-pr-12"},
 	}
 }
 

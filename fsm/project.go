@@ -103,14 +103,15 @@ func ValidateProject(name string, s ProjectSettings) error {
 	for _, port := range s.Ports[:min(len(s.Ports), maxProjectEntries)] {
 		check(port >= 1 && port <= 65535, "port", port, "1 to 65535")
 	}
+	s.Previews.check(check)
 	return errors.Join(errs...)
 }
 
 func (s Spec) checkSharedWith(check func(ok bool, key string, value any, want string)) {
 	check(len(s.SharedWith) <= maxProjectEntries, "shared_with", len(s.SharedWith), fmt.Sprintf("at most %d entries", maxProjectEntries))
 	for i, project := range s.SharedWith[:min(len(s.SharedWith), maxProjectEntries)] {
-		check(projectRE.MatchString(project), fmt.Sprintf("shared_with[%d]", i), strconv.Quote(project),
-			"the exact name of a project, such as shop-staging")
+		check(projectRE.MatchString(strings.TrimPrefix(project, PreviewsPrefix)), fmt.Sprintf("shared_with[%d]", i), strconv.Quote(project),
+			"the exact name of a project, such as shop-staging, or previews:shop-staging for its previews")
 	}
 }
 
@@ -144,7 +145,8 @@ func (s *State) MayCall(caller string, callee *Spec) bool {
 		return true
 	}
 	from, _ := s.Project(caller)
-	return from.Settings.CallAll || !from.Isolated && !s.IsIsolated(callee.Project) || slices.Contains(callee.SharedWith, caller)
+	return from.Settings.CallAll || !from.Isolated && !s.IsIsolated(callee.Project) || slices.Contains(callee.SharedWith, caller) ||
+		from.IsPreview() && slices.Contains(callee.SharedWith, PreviewsPrefix+from.Preview.Parent)
 }
 
 // ProjectServices returns the services of a project, including those that are being deleted.
@@ -162,5 +164,5 @@ func checkProjects(s *State) error {
 			return fmt.Errorf("project %q is not after %q", s.Projects[i].Name, s.Projects[i-1].Name)
 		}
 	}
-	return nil
+	return checkPreviews(s)
 }

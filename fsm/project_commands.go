@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,6 +46,9 @@ func (p PutProject) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, p.Name)
 	case old.Index != p.Base || old.Isolated && !p.Isolated:
 		return nil, fmt.Errorf("%w: project %s", ErrStale, p.Name)
+	}
+	if err := d.checkPreviewSettings(old, p.Settings.Previews); err != nil {
+		return nil, err
 	}
 	record, err := d.editProject(p.Name)
 	if err != nil {
@@ -100,7 +104,9 @@ func (d *draft) keepRestoredNames(p *Project, spec Spec) {
 func (d *draft) editProject(name string) (*Project, error) {
 	if _, ok := d.Project(name); !ok && len(d.Projects) >= MaxProjects {
 		// Scripts that apply one project for each branch never remove the records.
-		d.Projects = filter(d.Projects, func(p Project) bool { return p.Isolated || !p.Settings.IsZero() || d.checkProjectEmpty(p.Name) != nil })
+		d.Projects = filter(d.Projects, func(p Project) bool {
+			return p.Isolated || !p.Settings.IsZero() || d.checkProjectEmpty(p.Name) != nil || d.isReferenced(p.Name)
+		})
 		if len(d.Projects) >= MaxProjects {
 			return nil, fmt.Errorf("%w: the limit of %d projects is reached: remove one with 'orchctl project rm NAME'", ErrOutOfRange, MaxProjects)
 		}
@@ -137,20 +143,36 @@ func (d *draft) addProjectEvent(kind, project string) {
 }
 
 func (r RemoveProject) apply(d *draft) (any, error) {
-	if _, ok := d.Project(r.Name); !ok {
+	p, ok := d.Project(r.Name)
+	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchProject, r.Name)
 	}
-	if err := d.checkProjectEmpty(r.Name); err != nil {
+	if err := cmp.Or(d.checkRemovableProject(p), d.checkProjectEmpty(r.Name)); err != nil {
 		return nil, err
 	}
-	d.dropProjectRecord(r.Name)
-	d.Separated = filter(d.Separated, func(p SeparatedProject) bool { return p.Project != r.Name })
-	d.dropFromSharedWith(r.Name)
-	d.dropImageNames(func(n ProjectImageName) bool { return n.Project == r.Name })
-	d.syncImages()
-	d.dropFromGrants(r.Name)
+	d.dropProject(r.Name)
 	d.addProjectEvent("project-removed", r.Name)
 	return nil, nil
+}
+
+// dropProject removes a record and every reference to it.
+func (d *draft) dropProject(name string) {
+	d.dropProjectRecord(name)
+	d.Separated = filter(d.Separated, func(p SeparatedProject) bool { return p.Project != name })
+	d.dropImageNames(func(n ProjectImageName) bool { return n.Project == name })
+	d.syncImages()
+	for _, entry := range []string{name, PreviewsPrefix + name} {
+		d.dropFromSharedWith(entry)
+		d.dropFromGrants(entry)
+	}
+}
+
+// isReferenced reports whether a grant or a shared_with names a project or its previews. Only 'project rm'
+// may then remove its record, so that no later project inherits the access.
+func (s *State) isReferenced(project string) bool {
+	return len(s.Trust.UsersOf(project)) > 0 || slices.ContainsFunc(s.Services, func(sv Service) bool {
+		return slices.Contains(sv.Spec.SharedWith, project) || slices.Contains(sv.Spec.SharedWith, PreviewsPrefix+project)
+	})
 }
 
 func (d *draft) dropProjectRecord(name string) {

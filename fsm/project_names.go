@@ -144,9 +144,7 @@ func (d *draft) recordProject(old, spec Spec, restored bool) error {
 		}
 		p.Upgraded = max(p.Upgraded, former.Upgraded)
 		p.define(former.Names)
-		// Only 'project rm' removes a name from shared_with, so that no later project inherits it.
-		isShared := slices.ContainsFunc(d.Services, func(sv Service) bool { return slices.Contains(sv.Spec.SharedWith, former.Name) })
-		if d.checkProjectEmpty(former.Name) == nil && !isShared {
+		if d.checkProjectEmpty(former.Name) == nil && !d.isReferenced(former.Name) {
 			d.dropProjectRecord(former.Name)
 		}
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -65,8 +66,10 @@ func (s *State) otherHostUsers(spec Spec, host string) (projects []string) {
 		if other.Name == spec.Name || other.Removing || other.Spec.Project == spec.Project || !other.Spec.Public() {
 			continue
 		}
+		// An admin has chosen the domain of a preview, so a wildcard above it is no accident.
+		wildcards := !s.IsPreview(spec.Project) && !s.IsPreview(other.Spec.Project)
 		if slices.ContainsFunc(other.Spec.Names(), func(theirs string) bool {
-			return hostCovers(NormalHost(theirs), host) || hostCovers(host, NormalHost(theirs))
+			return NormalHost(theirs) == host || wildcards && (hostCovers(NormalHost(theirs), host) || hostCovers(host, NormalHost(theirs)))
 		}) {
 			projects = append(projects, other.Spec.Project)
 		}
@@ -165,7 +168,7 @@ func (s *State) checkOwnership(p PutService) error {
 	if s.AtLevel() < ProjectLevel {
 		return nil
 	}
-	if err := s.checkServiceOwner(p); err != nil || p.Shadowed {
+	if err := cmp.Or(s.checkServiceOwner(p), s.checkPreviewRules(p.Spec)); err != nil || p.Shadowed && !s.IsPreview(p.Spec.Project) {
 		return err
 	}
 	if err := s.checkIsolatedNames(p); err != nil {
@@ -177,7 +180,7 @@ func (s *State) checkOwnership(p PutService) error {
 			return fmt.Errorf("%w: %s: give the volume another name in the file", ErrProjectConflict, use)
 		case own && p.KeepProject:
 			return fmt.Errorf("%w: %s: apply the file again, with --separate or --adopt", ErrProjectConflict, use)
-		case use.NeedsShare && !p.Share:
+		case use.NeedsShare && (!p.Share || s.IsPreview(p.Spec.Project)):
 			return fmt.Errorf("%w: %s, and isolated projects share nothing by accident: use another, or allow it with 'orchctl apply --share' as an unscoped user",
 				ErrProjectConflict, use)
 		}
@@ -254,7 +257,9 @@ func (s *State) checkNewNamesFree(spec Spec) error {
 	}
 	for _, plain := range sortedKeys(spec.Separated.Volumes) {
 		name := spec.Separated.Volumes[plain]
-		if owner, taken := s.VolumeOwner(name); taken && owner != spec.Project && s.SeparatedNames(spec.Project).Volumes[plain] != name {
+		owner, taken := s.VolumeOwner(name)
+		// A preview takes no data without an owner either, because its removal would delete them.
+		if (taken && owner != spec.Project || s.IsPreview(spec.Project) && s.hasVolumeData(name)) && s.SeparatedNames(spec.Project).Volumes[plain] != name {
 			return fmt.Errorf("%w: volume %s would be called %s, which belongs to %s: give the volume another name in the file",
 				ErrProjectConflict, plain, name, describeProject(owner))
 		}

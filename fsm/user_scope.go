@@ -8,6 +8,7 @@ import (
 )
 
 // UserScope lists the only projects that a user may see and change. Empty means the whole cluster.
+// An entry with PreviewsPrefix gives only the previews of a project.
 // It is a string of sorted names, so that the structs that hold it stay comparable, and a list in JSON.
 type UserScope string
 
@@ -22,10 +23,26 @@ func (u UserScope) Projects() []string { return strings.Fields(string(u)) }
 // Has reports whether a project is listed. An empty scope lists none.
 func (u UserScope) Has(project string) bool { return slices.Contains(u.Projects(), project) }
 
-// String returns "project a" or "projects a, b".
+// HasPreviewsOf reports whether the scope covers the previews of a project.
+func (u UserScope) HasPreviewsOf(parent string) bool {
+	return u.Has(parent) || u.Has(PreviewsPrefix+parent)
+}
+
+// Covers reports whether a project is listed, or its record makes it a preview that the scope covers.
+func (u UserScope) Covers(v *State, project string) bool {
+	if p, _ := v.Project(project); p.IsPreview() {
+		return u.HasPreviewsOf(p.Preview.Parent)
+	}
+	return u.Has(project) && !strings.HasPrefix(project, PreviewsPrefix)
+}
+
+// String returns "project a", "projects a, b" or "the previews of project a".
 func (u UserScope) String() string {
 	if projects := u.Projects(); len(projects) > 1 {
 		return "projects " + strings.Join(projects, ", ")
+	}
+	if parent, ok := strings.CutPrefix(string(u), PreviewsPrefix); ok {
+		return "the previews of project " + parent
 	}
 	return "project " + string(u)
 }
@@ -40,7 +57,7 @@ func (u *UserScope) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	for _, name := range projects {
-		if !projectRE.MatchString(name) { // an empty name would mean the whole cluster
+		if !projectRE.MatchString(strings.TrimPrefix(name, PreviewsPrefix)) { // an empty name would mean the whole cluster
 			return fmt.Errorf("invalid project %.80q: expected %s", name, expectedProjectName)
 		}
 	}
@@ -54,11 +71,14 @@ func (s *State) checkGrantScope(user User) error {
 		return fmt.Errorf("%w: %s is scoped to %s, and this grant is for the whole cluster: add --project, or run 'orchctl revoke %[2]s' first",
 			ErrProjectConflict, user.Name, old.Projects)
 	}
-	for _, name := range user.Projects.Projects() {
+	for _, entry := range user.Projects.Projects() {
+		name, onlyPreviews := strings.CutPrefix(entry, PreviewsPrefix)
 		switch p, ok := s.Project(name); {
 		case !ok:
 			return fmt.Errorf("%w: %q: create it with 'orchctl project create %[2]s'", ErrNoSuchProject, name)
-		case !p.Isolated:
+		case p.IsPreview():
+			return fmt.Errorf("%w: %s is a preview, which expires: use --previews-of %s", ErrProjectConflict, name, p.Preview.Parent)
+		case !p.Isolated && !onlyPreviews:
 			return fmt.Errorf("%w: project %s is open, so its containers reach other projects: run 'orchctl project isolate %[2]s' first",
 				ErrProjectConflict, name)
 		}
@@ -66,10 +86,10 @@ func (s *State) checkGrantScope(user User) error {
 	return nil
 }
 
-// UsersOf returns the names of the users who are scoped to a project.
+// UsersOf returns the names of the users who are scoped to a project or its previews.
 func (t Trust) UsersOf(project string) (names []string) {
 	for _, user := range t.People {
-		if user.Projects.Has(project) {
+		if user.Projects.HasPreviewsOf(project) {
 			names = append(names, user.Name)
 		}
 	}

@@ -120,7 +120,7 @@ func (s *Server) searchAuditInScope(r *http.Request, q AuditQuery, emit func(Aud
 			return err
 		}
 		q.Scope = map[string]uint64{}
-		for _, p := range a.View.Projects {
+		for _, p := range a.Projects() {
 			q.Scope[p.Name] = p.Created
 		}
 	}

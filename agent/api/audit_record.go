@@ -93,8 +93,8 @@ func (a *auditRecord) identify() Identity {
 		}
 		e.Subject = cmp.Or(e.Subject, r.PathValue("name"), r.PathValue("key"), r.PathValue("id"), r.PathValue("host"), r.PathValue("digest"),
 			query.Get("service"), strings.Join(append(query["source"], query["name"]...), " "))
-		if job := r.PathValue("job"); job != "" {
-			e.Subject += "/" + job
+		if part := cmp.Or(r.PathValue("job"), r.PathValue("preview")); part != "" {
+			e.Subject += "/" + part
 		}
 	}
 	return *a.caller
@@ -118,7 +118,7 @@ func (a *auditRecord) findProject() {
 			sv, ok := v.Service(name)
 			project, exists = sv.Spec.Project, ok
 		}
-		if scope := a.caller.Projects; exists && scope != "" && !scope.Has(project) {
+		if scope := a.caller.Projects; exists && scope != "" && !scope.Covers(v, project) {
 			a.foreign, e.Project = true, project
 		} else if !a.foreign {
 			e.Project = cmp.Or(e.Project, project)
@@ -137,7 +137,7 @@ func (a *auditRecord) describeBody(body any) {
 		return
 	}
 	caller, e := a.identify(), &a.entry
-	a.isRead = a.isRead || a.action.dry == dryInBody && (fields["dry"] == true || fields["try"] == true)
+	a.isRead = a.isRead || a.action.dry == dryInBody && (fields["dry"] == true || fields["try"] == true || fields["dry_run"] == true)
 	e.Project, _ = fields["project"].(string)
 	a.foreign = false
 	for i, key := range strings.Fields(a.action.keys) {

@@ -18,6 +18,9 @@ const (
 	alwaysDry
 )
 
+// previewKeys leave out the password hashes.
+const previewKeys = "previews.domain previews.data previews.shared_database previews.allow previews.max previews.sleep_after"
+
 // auditedActions are recorded whatever their result, except for dry runs. So is a route for users that is in neither table.
 var auditedActions = map[string]auditAction{
 	"POST /v1/services":                        {name: "apply", keys: "name image"},
@@ -31,6 +34,9 @@ var auditedActions = map[string]auditAction{
 	"POST /v1/services/{name}/jobs/{job}/runs": {name: "job run"},
 	"GET /v1/services/{name}/forward":          {name: "forward"},
 
+	"POST /v1/projects/{name}/previews/{preview}":   {"preview up", "ttl with_data", dryInBody},
+	"DELETE /v1/projects/{name}/previews/{preview}": {name: "preview rm"},
+
 	"GET /v1/exec":                     {name: "exec"},
 	"GET /v1/run":                      {name: "run"},
 	"PUT /v1/bundles/{digest}":         {name: "upload files"},
@@ -39,8 +45,8 @@ var auditedActions = map[string]auditAction{
 	"POST /v1/images/prune":            {name: "images prune", dry: dryInQuery},
 	"POST /v1/registries":              {name: "registry login", keys: "host"},
 	"DELETE /v1/registries/{host}":     {name: "registry logout"},
-	"POST /v1/projects":                {name: "project create", keys: "name hosts ports call_all"},
-	"POST /v1/projects/{name}":         {name: "project set", keys: "hosts ports call_all"},
+	"POST /v1/projects":                {name: "project create", keys: "name hosts ports call_all " + previewKeys},
+	"POST /v1/projects/{name}":         {name: "project set", keys: "hosts ports call_all " + previewKeys},
 	"POST /v1/projects/{name}/isolate": {name: "project isolate"},
 	"POST /v1/projects/{name}/names":   {name: "define names"},
 	"DELETE /v1/projects/{name}":       {name: "project rm"},
@@ -106,5 +112,5 @@ var auditedReads = map[string]string{
 	"GET /v1/volumes": "volume ls", "GET /v1/restores": "volume restore", "GET /v1/volumes/{key}/backup": "volume backup",
 	"GET /v1/volumes/{key}/backups": "volume backups", "GET /v1/volumes/{key}/verify": "volume verify", "GET /v1/backup": "backup status",
 	"GET /v1/certificates": "cert list", "GET /v1/dns": "dns status", "GET /v1/notify": "notify ls",
-	"GET /v1/reboot": "node reboot", "GET /v1/recover": "recover",
+	"GET /v1/reboot": "node reboot", "GET /v1/recover": "recover", "GET /v1/previews": "preview ls",
 }

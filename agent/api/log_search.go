@@ -167,7 +167,10 @@ func (s *Server) searchLogsInScope(ctx context.Context, q LogSearch, emit func(L
 	}
 	s.backend.Proposer.CatchUp(ctx)
 	a := s.scope.access()
-	projects := slices.DeleteFunc(s.scope.caller.Projects.Projects(), func(project string) bool { return a.CheckProject(project) != nil })
+	var projects []string
+	for _, p := range a.Projects() {
+		projects = append(projects, p.Name)
+	}
 	if q.Project != "" || len(projects) == 0 {
 		if err := a.CheckProject(q.Project); err != nil {
 			return err
@@ -175,7 +178,9 @@ func (s *Server) searchLogsInScope(ctx context.Context, q LogSearch, emit func(L
 	}
 	err := s.backend.LogSearch.SearchLogs(ctx, q, projects, func(e LogEntry) error {
 		for _, project := range projects {
-			if err := s.scope.access().CheckProject(project); err != nil {
+			// The end of one preview must not end the streams of the others, unless its name is taken again.
+			_, exists := s.wholeView().Project(project)
+			if err := s.scope.access().CheckProject(project); err != nil && (exists || !a.View.IsPreview(project)) {
 				return err
 			}
 		}

@@ -70,7 +70,7 @@ func projectsOf(v *fsm.State) []ProjectInfo {
 
 func projectInfo(v *fsm.State, name string) ProjectInfo {
 	p, _ := v.Project(name)
-	info := ProjectInfo{Name: name, Isolated: p.Isolated, PreviewOf: p.Preview.Parent, ProjectSettings: p.Settings, OutsideNames: p.OutsideNames,
+	info := ProjectInfo{Name: name, Isolated: p.Isolated, PreviewOf: p.Preview.Parent, ProjectSettings: withoutHashes(p.Settings), OutsideNames: p.OutsideNames,
 		Services: []ProjectService{}, Volumes: []ProjectVolume{}}
 	for _, sv := range v.ProjectServices(name) {
 		rows := v.Rows(sv.Name)
@@ -138,6 +138,9 @@ func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
 	deploy("POST /v1/projects/{name}/isolate", atLevel(s.isolateProject))
 	deploy("POST /v1/projects/{name}/names", atLevel(s.defineNames))
 	deploy("DELETE /v1/projects/{name}", atLevel(s.removeProject))
+	anyRole("GET /v1/previews", s.listPreviews)
+	deploy("POST /v1/projects/{name}/previews/{preview}", atLevel(s.putPreview))
+	deploy("DELETE /v1/projects/{name}/previews/{preview}", atLevel(s.removePreview))
 }
 
 func validateProject(name string, settings fsm.ProjectSettings) error {
@@ -151,10 +154,7 @@ func (s *Server) createProject(w http.ResponseWriter, r *http.Request) {
 	var p NewProject
 	err := readJSON(w, r, &p)
 	if err == nil {
-		err = validateProject(p.Name, p.ProjectSettings)
-	}
-	if err == nil {
-		err = s.commitCommand(r.Context(), true, fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.ProjectSettings, By: s.callerName(r)})
+		err = s.commitProject(r, fsm.PutProject{Name: p.Name, Isolated: true, Settings: p.ProjectSettings, By: s.callerName(r)})
 	}
 	reply(w, struct{}{}, err)
 }
@@ -166,6 +166,7 @@ func (s *Server) setProject(w http.ResponseWriter, r *http.Request) {
 		err = s.changeProject(r, func(c *fsm.PutProject) {
 			to := &c.Settings
 			to.Hosts, to.Ports, to.CallAll = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports), *cmp.Or(change.CallAll, &to.CallAll)
+			change.Previews.applyTo(&to.Previews)
 		})
 	}
 	reply(w, struct{}{}, err)
@@ -180,10 +181,7 @@ func (s *Server) changeProject(r *http.Request, edit func(*fsm.PutProject)) erro
 		}
 		c := fsm.PutProject{Name: p.Name, Isolated: p.Isolated, Settings: p.Settings, Base: p.Index, By: s.callerName(r)}
 		edit(&c)
-		if err := validateProject(c.Name, c.Settings); err != nil {
-			return err
-		}
-		return s.commitCommand(r.Context(), true, c)
+		return s.commitProject(r, c)
 	})
 }
 

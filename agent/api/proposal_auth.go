@@ -25,6 +25,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 	fsm.KindSetWireGuard: fsm.RoleAdmin, fsm.KindSetDNSLogin: fsm.RoleAdmin, fsm.KindSetDNSAddresses: fsm.RoleAdmin,
 	fsm.KindPutProject: fsm.RoleDeploy, fsm.KindRemoveProject: fsm.RoleDeploy, fsm.KindDefineNames: fsm.RoleDeploy,
+	fsm.KindPutPreview: fsm.RoleDeploy, fsm.KindRemovePreview: fsm.RoleDeploy,
 }
 
 // authorizeProposal checks that a node may ask the leader to commit a command. A node may only
@@ -129,6 +130,11 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	}
 	if remove, ok := c.(fsm.RemoveProject); ok && len(v.Trust.UsersOf(remove.Name)) > 0 {
 		minRole = fsm.RoleAdmin
+	}
+	if put, ok := c.(fsm.PutProject); ok {
+		if old, _ := v.Project(put.Name); !old.Settings.Previews.Equal(put.Settings.Previews) {
+			minRole = fsm.RoleAdmin
+		}
 	}
 	return authorizeAuthor(caller, v, c, minRole)
 }

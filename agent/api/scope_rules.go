@@ -48,6 +48,10 @@ var scopeRules = map[string]scopeRule{
 
 	"POST /v1/projects/{name}/names": projectInPath,
 
+	"GET /v1/previews": filtered,
+	"POST /v1/projects/{name}/previews/{preview}":   parentInPath,
+	"DELETE /v1/projects/{name}/previews/{preview}": parentInPath,
+
 	"GET /v1/services/{name}":                            serviceInPath,
 	"DELETE /v1/services/{name}":                         serviceInPath,
 	"GET /v1/services/{name}/forward":                    serviceInPath,
@@ -140,6 +144,10 @@ func checkedByHandler(scope.Access, *http.Request) error { return nil }
 func serviceInPath(a scope.Access, r *http.Request) error { return a.CheckService(r.PathValue("name")) }
 func volumeInPath(a scope.Access, r *http.Request) error  { return a.CheckVolume(r.PathValue("key")) }
 func projectInPath(a scope.Access, r *http.Request) error { return a.CheckProject(r.PathValue("name")) }
+
+func parentInPath(a scope.Access, r *http.Request) error {
+	return a.CheckPreviewsOf(r.PathValue("name"))
+}
 
 func serviceInQuery(a scope.Access, r *http.Request) error {
 	return a.CheckService(r.URL.Query().Get("service"))

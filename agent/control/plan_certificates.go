@@ -35,7 +35,7 @@ func planCertificates(v *fsm.State, now int64) (orders []string, removals []Acti
 				"certificate is unused"})
 		}
 	}
-	return orders, limitActions(removals), recheckIn
+	return previewOrdersLast(v, orders), limitActions(removals), recheckIn
 }
 
 // serverUnavailable reports whether err means that the ACME server accepts no orders for any name.

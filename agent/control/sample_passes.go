@@ -38,6 +38,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 		{"drain", func() []Action { return planDrain(v, reports, now) }},
 		{"tasks", func() []Action { return planTasks(v, now) }},
 		{"jobs", func() []Action { return planJobs(v, now, time.UnixMilli(now)) }},
+		{"previews", func() []Action { return planPreviewRemovals(v, now) }},
 		{"volumes", func() []Action { return planMoves(v, now) }},
 		{"reboot", func() []Action { return planReboot(v, RebootObservation{}, now) }},
 		{"verify", func() []Action { return planVerifications(v, now) }},

@@ -113,6 +113,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"drain", t.drainLoop},
 		{"tasks", t.planLoop(planTasks)},
 		{"jobs", t.jobsLoop},
+		{"previews", t.planLoop(planPreviewRemovals)},
 		{"volumes", t.planLoop(planMoves)},
 		{"restores", t.restoresLoop},
 		{"verify", t.planLoop(planVerifications)},

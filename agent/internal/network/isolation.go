@@ -45,6 +45,9 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 	callsAll := func(project string) bool { p, _ := v.Project(project); return project == "" || p.Settings.CallAll }
 	for _, project := range slices.Sorted(maps.Keys(networks)) {
 		network := networks[project]
+		if p, _ := v.Project(project); p.IsPreview() {
+			allowed[project] = append(allowed[project], allowed[fsm.PreviewsPrefix+p.Preview.Parent]...)
+		}
 		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: network.Bridge, Subnet: network.Subnet, All: callsAll(project), Services: allowed[project]})
 	}
 	published := v.PortOwners()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"orch/fsm"
 )
@@ -34,6 +35,10 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return a.CheckService(c.Service)
 	case fsm.DefineNames:
 		return cmp.Or(a.CheckProject(c.Project), a.checkReservedVolumes(c))
+	case fsm.PutPreview:
+		return a.CheckPreviewsOf(c.Parent)
+	case fsm.RemovePreview:
+		return a.CheckPreviewsOf(c.Parent)
 	case fsm.KeepImage:
 		return cmp.Or(a.CheckProject(c.Project), CheckImageName(c.Name))
 	case fsm.RequestStandby:
@@ -58,15 +63,27 @@ func (a Access) CheckCommand(c fsm.Command) error {
 
 // CheckProject refuses a project outside the scope, whether or not it exists.
 func (a Access) CheckProject(name string) error {
+	first, _, _ := strings.Cut(string(a.projects), " ")
+	if parent, ok := strings.CutPrefix(first, fsm.PreviewsPrefix); ok {
+		first = fsm.PreviewProject(parent, "NAME") + " for a preview that exists, or run 'orchctl preview up NAME'"
+	}
 	switch {
 	case a.projects == "":
 		return forbidden("your access has changed during this request: ask an admin for a new grant")
 	case name == "":
-		return forbidden("you are scoped to %s, and this names no project: add -p %s", a.projects, a.projects.Projects()[0])
-	case !a.projects.Has(name):
-		return forbidden("you are scoped to %s, and this is for project %.80s: add -p %s", a.projects, name, a.projects.Projects()[0])
+		return forbidden("you are scoped to %s, and this names no project: add -p %s", a.projects, first)
+	case !a.covers(name):
+		return forbidden("you are scoped to %s, and this is for project %.80s: add -p %s", a.projects, name, first)
 	}
 	return nil
+}
+
+// CheckPreviewsOf refuses a project whose previews are outside the scope, whether or not it exists.
+func (a Access) CheckPreviewsOf(parent string) error {
+	if a.projects.HasPreviewsOf(parent) {
+		return nil
+	}
+	return forbidden("you are scoped to %s, and this is for the previews of project %.80s: name the parent with -p", a.projects, parent)
 }
 
 // CheckService treats another project's service like one that does not exist.
@@ -111,7 +128,7 @@ func (a Access) checkVolumeChange(key string) error {
 	for _, r := range a.full.VolumeGroup(key) {
 		keys = append(keys, r.Key)
 	}
-	if !all(keys, func(key string) bool { return all(a.full.VolumeProjects(volumeName(key)), a.projects.Has) }) {
+	if !all(keys, func(key string) bool { return all(a.full.VolumeProjects(volumeName(key)), a.covers) }) {
 		return forbidden("volume %s, or one that is mounted with it, is shared with another project: ask an unscoped user", key)
 	}
 	return nil

@@ -47,6 +47,9 @@ func errTaken(spec fsm.Spec) error {
 }
 
 func checkHosts(project fsm.Project, spec fsm.Spec) error {
+	if project.IsPreview() {
+		return nil // the state machine limits its hosts, for every user
+	}
 	if spec.Public() && len(spec.Hosts) == 0 {
 		return forbidden("service %s would serve every host: set hosts to one that project %s may use (%s), or make the service private",
 			spec.Name, project.Name, listOrNone(project.Settings.Hosts))
@@ -63,7 +66,7 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 
 func checkPorts(project fsm.Project, spec fsm.Spec) error {
 	for _, p := range append([]fsm.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
-		if p.Public != 0 && !slices.Contains(project.Settings.Ports, p.Public) {
+		if p.Public != 0 && !project.IsPreview() && !slices.Contains(project.Settings.Ports, p.Public) {
 			return forbidden("service %s publishes port %d, which is not one that project %s may use (%s): an unscoped user can change that list with 'orchctl project set %[3]s --port'",
 				spec.Name, p.Public, project.Name, listOrNone(project.Settings.Ports))
 		}

@@ -25,11 +25,17 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 	a.View = &fsm.State{
 		Level: v.Level, ClusterID: v.ClusterID, Applied: v.Applied, Term: v.Term, Changed: v.Changed, Stamp: v.Stamp, Nodes: v.Nodes,
 		ACME: fsm.ACME{Directory: v.ACME.Directory}, BackupRepository: v.BackupRepository,
-		Services:  filter(v.Services, func(sv fsm.Service) bool { return projects.Has(sv.Spec.Project) }),
-		Projects:  filter(v.Projects, func(p fsm.Project) bool { return projects.Has(p.Name) }),
-		Separated: filter(v.Separated, func(p fsm.SeparatedProject) bool { return projects.Has(p.Project) }),
+		Services:  filter(v.Services, func(sv fsm.Service) bool { return a.covers(sv.Spec.Project) }),
+		Separated: filter(v.Separated, func(p fsm.SeparatedProject) bool { return a.covers(p.Project) }),
 	}
 	view := a.View
+	for _, p := range v.Projects {
+		if a.covers(p.Name) {
+			view.Projects = append(view.Projects, p)
+		} else if projects.HasPreviewsOf(p.Name) { // its previews need these settings
+			view.Projects = append(view.Projects, fsm.Project{Name: p.Name, Isolated: p.Isolated, Settings: fsm.ProjectSettings{Previews: p.Settings.Previews}})
+		}
+	}
 	view.Containers = filter(v.Containers, func(c fsm.Container) bool { return a.HasService(c.Service) })
 	view.Volumes = filter(v.Volumes, func(r fsm.VolumeRecord) bool { return a.seesVolume(r.Key) })
 	view.Directories = filter(v.Directories, func(d fsm.VolumeDirectory) bool { return a.seesVolume(d.Key) })
@@ -41,6 +47,13 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 	return a
 }
 
+func (a Access) covers(project string) bool { return a.projects.Covers(a.full, project) }
+
+// Projects returns the records of the projects that the scope covers. View also has their parents.
+func (a Access) Projects() []fsm.Project {
+	return filter(a.View.Projects, func(p fsm.Project) bool { return a.covers(p.Name) })
+}
+
 // HasService reports whether a service exists in one of the scope's projects.
 func (a Access) HasService(name string) bool {
 	_, ok := a.View.Service(name)
@@ -50,7 +63,7 @@ func (a Access) HasService(name string) bool {
 // OwnsVolume reports whether a volume, given by name or by key, belongs to one of the scope's projects.
 func (a Access) OwnsVolume(key string) bool {
 	owner, ok := a.full.VolumeOwner(volumeName(key))
-	return ok && a.projects.Has(owner)
+	return ok && a.covers(owner)
 }
 
 // seesVolume includes the volumes that an unscoped user has shared with the scope's services.
@@ -68,14 +81,17 @@ func (a Access) ownsRestore(r fsm.VolumeRestore) bool {
 }
 
 func (a Access) allowsHost(host string) bool {
-	return slices.ContainsFunc(a.View.Projects, func(p fsm.Project) bool { return p.Settings.AllowsHost(host) })
+	return slices.ContainsFunc(a.View.Projects, func(p fsm.Project) bool { return p.Settings.AllowsHost(host) }) ||
+		slices.ContainsFunc(a.View.Services, func(sv fsm.Service) bool {
+			return slices.Contains(sv.Spec.Hosts, host) && a.View.IsPreview(sv.Spec.Project)
+		})
 }
 
 // events leaves out those of an earlier project of the same name.
 func (a Access) events() (list []fsm.Event) {
 	for _, e := range a.full.Events {
 		switch {
-		case !a.projects.Has(e.Project):
+		case !a.covers(e.Project):
 		case e.Kind == "project-removed":
 			list = slices.DeleteFunc(list, func(earlier fsm.Event) bool { return earlier.Project == e.Project })
 		default:
@@ -95,7 +111,7 @@ func (a Access) images() (list []fsm.KeptImage) {
 	}
 	for _, image := range a.full.Images {
 		own := fsm.KeptImage{Key: image.Key, Name: names[image.Key], Copies: image.Copies}
-		own.ProjectNames = filter(image.ProjectNames, func(n fsm.ProjectImageName) bool { return a.projects.Has(n.Project) })
+		own.ProjectNames = filter(image.ProjectNames, func(n fsm.ProjectImageName) bool { return a.covers(n.Project) })
 		if own.Name == "" && len(own.ProjectNames) > 0 {
 			own.Name = own.ProjectNames[0].Name
 		}

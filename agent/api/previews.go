@@ -1,0 +1,148 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"orch/agent/internal/plan"
+	"orch/agent/specfile"
+	"orch/fsm"
+)
+
+const maxPreviewTTL = 365 * 24 * time.Hour
+
+// wholeView returns the state with the projects that the caller's scope hides.
+func (s *Server) wholeView() *fsm.State {
+	if s.scope != nil {
+		return s.scope.StateReader.View()
+	}
+	return s.view()
+}
+
+func (s *Server) listPreviews(w http.ResponseWriter, _ *http.Request) {
+	v, list, now := s.view(), []PreviewInfo{}, s.backend.Status.Report().Now
+	services := Services(v, now)
+	for _, p := range v.Projects {
+		if p.IsPreview() {
+			list = append(list, previewInfo(s.wholeView(), p, services, now))
+		}
+	}
+	slices.SortFunc(list, func(a, b PreviewInfo) int {
+		return cmp.Or(cmp.Compare(a.Parent, b.Parent), cmp.Compare(a.Name, b.Name))
+	})
+	writeJSON(w, http.StatusOK, list)
+}
+
+// statesByUrgency begins with the state of a service that says least about its preview.
+var statesByUrgency = []State{StateRemoving, StateCompleted, StateStopped, StateHealthy, StateUpdating, StateUnhealthy, StateCrashing, StateFailed}
+
+func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int64) PreviewInfo {
+	domain := v.PreviewSettingsOf(p).Domain
+	info := PreviewInfo{Name: p.Preview.Name, Parent: p.Preview.Parent, Project: p.Name, State: StateStopped, Cause: "it has no services",
+		Domain: domain, URL: publicURL(v, p.Preview.Host("", domain), now), URLs: map[string]string{},
+		WithData: p.Preview.Data.Requested, LastUsed: timeOf(p.Preview.Sleep.LastUsed), Expires: timeOf(p.Preview.Expires)}
+	worst := 0
+	for _, status := range services {
+		if status.Project != p.Name {
+			continue
+		}
+		if sv, _ := v.Service(status.Name); len(sv.Spec.Hosts) > 0 && !sv.Removing {
+			info.URLs[sv.Spec.NameInFile()] = publicURL(v, sv.Spec.Hosts[0], now)
+		}
+		if urgency := slices.Index(statesByUrgency, status.State); urgency > worst {
+			worst, info.State, info.Cause = urgency, status.State, status.Cause
+		}
+	}
+	if p.Preview.Removing {
+		info.State, info.Cause = StateRemoving, v.PreviewRemovalWait(p.Name)
+	} else if p.Preview.Sleep.Asleep {
+		info.State, info.Cause = StateSleeping, ""
+	}
+	return info
+}
+
+func publicURL(v *fsm.State, host string, now int64) string {
+	if v.ACME.Directory != "" || slices.ContainsFunc(v.Certificates, func(c fsm.Certificate) bool { return c.Covers(host) && c.Pair.Until > now }) {
+		return "https://" + host
+	}
+	return "http://" + host
+}
+
+func (s *Server) putPreview(w http.ResponseWriter, r *http.Request) {
+	var body PreviewRequest
+	err := readJSON(w, r, &body)
+	ttl, now := cmp.Or(time.Duration(body.TTL), fsm.DefaultPreviewTTL), s.backend.Status.Report().Now
+	if err == nil && (ttl < time.Second || ttl > maxPreviewTTL) {
+		err = badRequestf("--ttl: expected 1s to %s, got %s", fsm.FormatDuration(maxPreviewTTL), fsm.FormatDuration(ttl))
+	}
+	c := fsm.PutPreview{Parent: r.PathValue("name"), Name: r.PathValue("preview"), Expires: now + ttl.Milliseconds(), By: s.callerName(r)}
+	v, name := s.wholeView(), fsm.PreviewProject(c.Parent, c.Name)
+	existed := v.IsPreview(name)
+	if err == nil {
+		v, err = plan.Try(v, c)
+	}
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	p, _ := v.Project(name)
+	if body.WithData && !v.PreviewSettingsOf(p).Data {
+		err = fmt.Errorf("%w: project %s allows no copies of its data: an admin can run 'orchctl project set %[2]s --preview-data' with --preview-auth", ErrForbidden, c.Parent)
+	} else if !body.DryRun {
+		err = s.commitCommand(r.Context(), true, c)
+	}
+	info := previewInfo(v, p, Services(v, now), now)
+	info.New, info.LastUsed = !existed, timeOf(now)
+	reply(w, info, err)
+}
+
+func (s *Server) removePreview(w http.ResponseWriter, r *http.Request) {
+	c := fsm.RemovePreview{Parent: r.PathValue("name"), Name: r.PathValue("preview"), By: s.callerName(r)}
+	reply(w, struct{}{}, s.commitRemoval(r.Context(), c, fsm.ErrNoSuchProject))
+}
+
+func (c PreviewChange) applyTo(s *fsm.PreviewSettings) {
+	s.Domain, s.Data, s.SharedDatabase = *cmp.Or(c.Domain, &s.Domain), *cmp.Or(c.Data, &s.Data), *cmp.Or(c.SharedDatabase, &s.SharedDatabase)
+	s.Allow, s.BasicAuth = *cmp.Or(c.Allow, &s.Allow), *cmp.Or(c.BasicAuth, &s.BasicAuth)
+	s.Max, s.SleepAfter = *cmp.Or(c.Max, &s.Max), *cmp.Or(c.SleepAfter, &s.SleepAfter)
+}
+
+// commitProject validates the settings, seals the hashes, and commits the command.
+func (s *Server) commitProject(r *http.Request, c fsm.PutProject) error {
+	if err := validateProject(c.Name, c.Settings); err != nil {
+		return err
+	}
+	old, _ := s.view().Project(c.Name)
+	if previews := &c.Settings.Previews; !previews.Equal(old.Settings.Previews) {
+		if !s.identify(r).Role.Includes(fsm.RoleAdmin) {
+			return fmt.Errorf("%w: changing the settings for the previews of project %s requires the role admin", ErrForbidden, c.Name)
+		}
+		// The rules are those of a spec's keys.
+		rules := specfile.Normalize(fsm.Spec{Name: "previews", Image: "previews", Allow: append([]string(nil), previews.Allow...)})
+		if len(previews.BasicAuth) > 0 {
+			rules.BasicAuth = previews.BasicAuth
+		}
+		if err := specfile.Validate(rules); err != nil {
+			return fmt.Errorf("--preview-auth: %w", err)
+		}
+		sealed, err := s.backend.Keys.Seal(fsm.Spec{Name: fsm.PreviewsPrefix + c.Name, BasicAuth: previews.BasicAuth})
+		if err != nil {
+			return err
+		}
+		previews.BasicAuth = sealed.BasicAuth
+	}
+	return s.commitCommand(r.Context(), true, c)
+}
+
+// withoutHashes keeps only the names of the users who may open previews.
+func withoutHashes(s fsm.ProjectSettings) fsm.ProjectSettings {
+	s.Previews.BasicAuth = maps.Clone(s.Previews.BasicAuth)
+	for user := range s.Previews.BasicAuth {
+		s.Previews.BasicAuth[user] = ""
+	}
+	return s
+}
