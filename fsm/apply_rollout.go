@@ -116,6 +116,9 @@ func (b RollBack) apply(d *draft) (any, error) {
 	d.trackVolumes()
 	d.addEvent("rolled-back", b.Service, 0, "",
 		fmt.Sprintf("from revision %d to %d: %s%s", b.Left, b.To, b.Reason, hostChangeSuffix(was, s.Spec)))
+	if !b.Failed {
+		d.usePreview(was.Project)
+	}
 	return nil, nil
 }
 

@@ -18,6 +18,7 @@ func (p PutService) apply(d *draft) (any, error) {
 			return nil, err
 		}
 		d.reserveVolumes(p)
+		d.usePreview(p.Spec.Project)
 		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped}
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
@@ -49,6 +50,7 @@ func (p PutService) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	d.reserveVolumes(p)
+	d.usePreview(old.Spec.Project)
 	added := d.volumesAddedWhileStopped(old, p.Spec)
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]

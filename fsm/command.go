@@ -152,6 +152,9 @@ const (
 	KindPurgePreview  Kind = 212
 
 	// Their sleep uses 215 to 219.
+	KindUsePreview     Kind = 215
+	KindSleepPreview   Kind = 216
+	KindSetPreviewRoom Kind = 217
 
 	// Their data use 220 to 229.
 
@@ -293,6 +296,10 @@ var formats = [256]commandFormat{
 	KindPutProject:    formatOf[PutProject](1),
 	KindRemoveProject: formatOf[RemoveProject](1),
 	KindDefineNames:   formatOf[DefineNames](1),
+
+	KindUsePreview:     formatOf[UsePreview](1),
+	KindSleepPreview:   formatOf[SleepPreview](1),
+	KindSetPreviewRoom: formatOf[SetPreviewRoom](1),
 
 	KindSetDNSLogin:     formatOf[SetDNSLogin](1),
 	KindSetDNSAddresses: formatOf[SetDNSAddresses](1),

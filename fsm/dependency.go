@@ -81,7 +81,8 @@ func (s *State) unmetDependencies(sv Service) []string {
 }
 
 // unmetConditions is unmetDependencies with the optional ones that have failed. A build that has
-// run waits for nothing, so that repairs, scaling, moves and rollbacks are never held up.
+// run waits for nothing, so that repairs, scaling, moves and rollbacks are never held up. The
+// exception is a preview that wakes.
 func (s *State) unmetConditions(sv Service) []string {
 	if len(sv.Spec.DependsOn) == 0 || sv.Removing || sv.Stopped {
 		return nil
@@ -89,7 +90,7 @@ func (s *State) unmetConditions(sv Service) []string {
 	build := sv.Newest().Build
 	if len(sv.FinishedContainers()) > 0 || sv.BuildWasGood(build) ||
 		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == build }) {
-		return nil
+		return s.wakeDependencies(sv)
 	}
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
 		condition, _ := sv.Spec.dependencyOn(name)

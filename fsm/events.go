@@ -30,7 +30,9 @@ func (d *draft) appendEvent(e Event) {
 	d.Changed = d.index
 	e.Index, e.At, e.By = d.index, d.Stamp, d.by
 	if sv, ok := d.Service(e.Service); ok && d.AtLevel() >= ProjectLevel {
-		e.Project = sv.Spec.Project
+		if e.Project = sv.Spec.Project; d.repeatsSleepEvent(sv, e) {
+			return
+		}
 	}
 	if len(d.Events) < MaxEvents {
 		d.Events = append(slices.Clip(d.Events), e)

@@ -361,6 +361,9 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 }
 
 func (ss StopService) apply(d *draft) (any, error) {
+	if d.stopInPreview(ss) {
+		return nil, nil
+	}
 	s, err := d.editService(ss.Service)
 	switch {
 	case err != nil || s.Stopped == ss.Stopped:

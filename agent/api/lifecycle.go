@@ -50,6 +50,8 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		switch missing, ok := unplaced[sv.Name]; {
 		case ok:
 			row.Number, row.State, row.Reason = missing.Number, StateUnplaced, missing.Reason
+		case sv.Asleep && len(v.Rows(sv.Name))+len(sv.FinishedContainers()) == 0:
+			row.Phase, row.State, row.Reason = fsm.Stopped, StateSleeping, sleepingReason
 		case len(v.Rows(sv.Name)) > 0 || sv.Stopped || sv.Removing:
 		case placeable && next.Number != sv.Newest().Number:
 			row.Image, row.Reason = next.Spec.Image, fmt.Sprintf("starting revision %d, the last good one", next.Number)
@@ -74,6 +76,8 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 	return rows
 }
 
+const sleepingReason = "its preview sleeps until the next request"
+
 func rerunAdvice(service string) string {
 	return fmt.Sprintf("'orchctl logs %s' shows its output, and 'orchctl restart %[1]s' runs it again", service)
 }
@@ -82,6 +86,9 @@ func rerunAdvice(service string) string {
 // dependency.
 func (s ServiceStatus) withLifecycle(v *fsm.State, sv fsm.Service) ServiceStatus {
 	s.Desired, s.Completed = max(0, s.Desired-len(sv.FinishedContainers())), sv.Completed() && s.Healthy == 0
+	if sv.Asleep {
+		s.Desired = 0
+	}
 	s.ScaleReason = cmp.Or(LifecycleReason(v, sv), s.ScaleReason)
 	return s
 }
@@ -91,6 +98,8 @@ func (s ServiceStatus) withLifecycle(v *fsm.State, sv fsm.Service) ServiceStatus
 func LifecycleReason(v *fsm.State, sv fsm.Service) string {
 	wait, _ := v.DependencyWait(sv)
 	switch f, failed := sv.FailedRun(); {
+	case sv.Asleep:
+		return sleepingReason
 	case sv.Removing || sv.Stopped:
 		return ""
 	case failed:

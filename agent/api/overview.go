@@ -55,7 +55,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	}
 	for _, sv := range v.Services {
 		o.Services[sv.Name] = ServiceSettings{Revision: sv.Newest().Number, Image: sv.Spec.Image, Project: sv.Spec.Project,
-			Scale: sv.Spec.Scale, Manual: sv.Manual, Stopped: sv.Stopped, Removing: sv.Removing, RunOnce: sv.Spec.RunOnce,
+			Scale: sv.Spec.Scale, Manual: sv.Manual, Stopped: sv.Stopped && !sv.Asleep, Removing: sv.Removing, RunOnce: sv.Spec.RunOnce,
 			StopsFirst: v.StopsFirst(sv.Spec)}
 	}
 	if n := len(v.Events); n > 0 {

@@ -56,6 +56,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.ReportWireGuard:
 		return requireSelf(c.Node)
+	case fsm.UsePreview:
+		return requireSelf(c.Node)
 	case fsm.ReportMemory:
 		return requireSelf(c.Node)
 	case fsm.ReportVolumes:

@@ -31,7 +31,7 @@ func (s *Server) restart(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = readJSON(w, r, &body)
 	}
-	if err == nil && sv.Stopped {
+	if err == nil && sv.Stopped && !sv.Asleep {
 		err = fmt.Errorf("%w: service %s is stopped: run 'orchctl start %[2]s' to start it", ErrBadRequest, sv.Name)
 	}
 	if err != nil {

@@ -126,6 +126,8 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 	switch f, failed := sv.FailedRun(); {
 	case sv.Removing:
 		return StateRemoving, ""
+	case sv.Asleep:
+		return StateSleeping, ""
 	case sv.Stopped:
 		return StateStopped, ""
 	case failed:

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -27,6 +28,9 @@ func planRows(v *fsm.State, now int64) []Action {
 	var plan []Action
 	p, rebalance := newScheduler(v), nextRebalance(v, now)
 	for _, sv := range v.Services {
+		if sv.Asleep && len(v.Rows(sv.Name)) == 0 {
+			continue
+		}
 		s := replicaSetDuringTask(v, sv, optionalMoves{rebalance, p.portOwners}, now)
 		if s.paused {
 			continue // until its volume has moved, or its node has rebooted
@@ -64,6 +68,11 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 		if i < len(former) {
 			next.near = former[i]
 		}
+		withRoom, ok := p.previewNode(s.service)
+		if project, _ := p.view.Project(s.service.Spec.Project); !ok {
+			return nil, fsm.Container{Number: number, Reason: project.Preview.Sleep.NoRoom}
+		}
+		next.near = cmp.Or(withRoom, next.near)
 		node, ok := p.nodeFor(next)
 		if !ok && unplaced.Reason == "" {
 			unplaced = fsm.Container{Number: number, Reason: p.placementObstacle(s.service, number)}
@@ -231,6 +240,8 @@ func surplusReason(sv fsm.Service, row fsm.Container) string {
 	switch {
 	case sv.Removing:
 		return removingReason
+	case sv.Asleep:
+		return "its preview sleeps"
 	case sv.Stopped:
 		return "the service was stopped"
 	case sv.Completed():

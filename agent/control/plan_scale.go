@@ -26,6 +26,9 @@ func (t *leaderTerm) scaleLoop(ctx context.Context) error {
 func planScale(v *fsm.State, now int64) []Action {
 	var plan []Action
 	for _, sv := range v.Services {
+		if sv.Asleep {
+			continue // it wakes with the count that it had
+		}
 		d := decideReplicas(sv, now)
 		if volume, single := v.SingleWriter(sv.Spec); single && d.Desired > 1 {
 			d.Desired, d.Reason = 1, fmt.Sprintf("volume %s allows only one writer", volume)

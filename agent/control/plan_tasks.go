@@ -38,6 +38,9 @@ func planTasks(v *fsm.State, now int64) []Action {
 		if p == nil {
 			p = newScheduler(v)
 		}
+		if _, hasRoom := p.previewNode(sv); !hasRoom {
+			continue
+		}
 		if node, ok := taskNode(v, sv, p); ok && !mayCallRebootingNode(v, sv) {
 			c.Node = node
 			plan = append(plan, Action{c, c.Reason})
@@ -116,6 +119,8 @@ func taskNode(v *fsm.State, sv fsm.Service, p *scheduler) (string, bool) {
 	if len(former) > 0 {
 		task.near = former[0]
 	}
+	withRoom, _ := p.previewNode(sv)
+	task.near = cmp.Or(withRoom, task.near)
 	node, ok := p.nodeFor(task)
 	return node, ok && !isRebooting(v, node)
 }

@@ -37,6 +37,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 		{"rows", func() []Action { return append(planRollout(v, now), planRows(v, now)...) }},
 		{"drain", func() []Action { return planDrain(v, reports, now) }},
 		{"tasks", func() []Action { return planTasks(v, now) }},
+		{"sleep", func() []Action { return planSleep(v, now) }},
 		{"jobs", func() []Action { return planJobs(v, now, time.UnixMilli(now)) }},
 		{"previews", func() []Action { return planPreviewRemovals(v, now) }},
 		{"volumes", func() []Action { return planMoves(v, now) }},

@@ -25,6 +25,7 @@ type scheduler struct {
 	portOwners    map[int]string      // of the published ports
 	nextFreePort  map[int]int         // by starting port of a search; all ports in between are taken
 	highestPort   int
+	room          *previewRoom // nil until a preview needs it
 }
 
 // nodeService is a service on a node.

@@ -112,6 +112,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"rows", t.rowsLoop},
 		{"drain", t.drainLoop},
 		{"tasks", t.planLoop(planTasks)},
+		{"sleep", t.planLoop(planSleep)},
 		{"jobs", t.jobsLoop},
 		{"previews", t.planLoop(planPreviewRemovals)},
 		{"volumes", t.planLoop(planMoves)},

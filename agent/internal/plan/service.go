@@ -76,7 +76,7 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	base := sv.Newest().Number
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
 	after := StateWithSpec(v, spec)
-	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Removing
+	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Asleep && !sv.Removing
 	p.BackupLosses = v.BackupLosses(after)
 	p.Before = planBefore(v, spec, image, restart)
 	p.Memory = memoryWarning(v, after, spec)

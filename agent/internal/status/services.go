@@ -58,7 +58,8 @@ func isStarting(v *fsm.State, sv fsm.Service, now int64) bool {
 	rows := v.Rows(sv.Name)
 	if len(rows) == 0 {
 		_, blocked := v.DependencyWait(sv)
-		return !blocked && sv.Newest().Outcome != fsm.Failed && recent(max(sv.Newest().At, sv.Decision.At))
+		project, _ := v.Project(sv.Spec.Project)
+		return !blocked && sv.Newest().Outcome != fsm.Failed && recent(max(sv.Newest().At, sv.Decision.At, project.Preview.Sleep.Woke))
 	}
 	return slices.ContainsFunc(rows, func(row fsm.Container) bool {
 		if n, _ := v.Node(row.Node); n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft {

@@ -1,0 +1,92 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/fsm"
+)
+
+// maxRolloutAwake is how long a rollout that gets nowhere keeps a preview awake.
+const maxRolloutAwake = time.Hour
+
+// awakePreview is a preview that has services and does not sleep.
+type awakePreview struct {
+	fsm.Project
+	services []fsm.Service
+}
+
+// awakePreviews returns them, the longest idle first.
+func awakePreviews(v *fsm.State) (previews []awakePreview) {
+	for i := range v.Projects {
+		if p := &v.Projects[i]; p.Preview.Parent != "" && !p.Preview.Sleep.Asleep && !p.Preview.Removing {
+			if services := v.ProjectServices(p.Name); len(services) > 0 {
+				previews = append(previews, awakePreview{*p, services})
+			}
+		}
+	}
+	slices.SortStableFunc(previews, func(a, b awakePreview) int { return cmp.Compare(a.Preview.Sleep.LastUsed, b.Preview.Sleep.LastUsed) })
+	return previews
+}
+
+func (p awakePreview) idleTime(now int64) time.Duration {
+	return time.Duration(now-p.Preview.Sleep.LastUsed) * time.Millisecond
+}
+
+// isBusy reports whether a stop would interrupt something that is expected to end.
+func (p awakePreview) isBusy(v *fsm.State, now int64) bool {
+	return slices.ContainsFunc(p.services, func(sv fsm.Service) bool {
+		rows := v.Rows(sv.Name)
+		switch _, blocked := v.DependencyWait(sv); {
+		case sv.Task.Phase == fsm.Running:
+			return true
+		case sv.Stopped || blocked || slices.ContainsFunc(rows, func(row fsm.Container) bool { return sv.Spec.RunOnce && row.Failures >= crashLoopRestarts }):
+			return false
+		case sv.Spec.RunOnce && len(rows) > 0:
+			return true
+		}
+		return sv.Newest().Outcome == fsm.Rolling && now-sv.Newest().At < maxRolloutAwake.Milliseconds() && p.Preview.Sleep.NoRoom == ""
+	})
+}
+
+func (p awakePreview) sleep(reason string) Action {
+	return Action{fsm.SleepPreview{Project: p.Name, LastUsed: p.Preview.Sleep.LastUsed, Reason: reason}, reason}
+}
+
+// planSleep puts previews to sleep that are idle or whose memory is needed, and records which ones have
+// no room. Waking needs no plan: the report of a use does it.
+func planSleep(v *fsm.State, now int64) (plan []Action) {
+	previews := awakePreviews(v)
+	for _, p := range previews {
+		if limit := v.PreviewSettingsOf(p.Project).IdleLimit(); p.idleTime(now) >= limit && !p.isBusy(v, now) {
+			plan = append(plan, p.sleep("not used for "+fsm.FormatDuration(limit)))
+		}
+	}
+	if len(plan) > 0 || len(previews) == 0 {
+		return limitActions(plan)
+	}
+	sr := newScheduler(v)
+	for _, p := range previews {
+		for _, row := range p.rows(v) {
+			if node := targetNode(row); sr.memory.fit(node, 0, false) != hasCapacity && !p.isBusy(v, now) {
+				return []Action{p.sleep("other containers need the memory of node " + node)}
+			}
+		}
+	}
+	room := sr.previewRoom()
+	for _, p := range previews {
+		victims, noRoom := room.victimsFor(p, previews, now)
+		if noRoom != p.Preview.Sleep.NoRoom {
+			plan = append(plan, Action{fsm.SetPreviewRoom{Project: p.Name, NoRoom: noRoom}, cmp.Or(noRoom, "there is room")})
+		}
+		for _, victim := range victims {
+			plan = append(plan, victim.sleep(fmt.Sprintf("preview %s needs its memory", p.Name)))
+		}
+		if len(victims) > 0 {
+			break // the others are planned with what that leaves
+		}
+	}
+	return limitActions(plan)
+}

@@ -1,0 +1,212 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/fsm"
+)
+
+// previewCluster runs the plans for rows and sleep on nodes whose containers start and stop at once.
+type previewCluster struct {
+	t *testing.T
+	*fsm.State
+}
+
+func newPreviewCluster(t *testing.T, memoryMiB ...int64) *previewCluster {
+	s := &fsm.State{Level: fsm.ProjectLevel, Stamp: 1e6,
+		Projects: []fsm.Project{{Name: "shop", Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "preview.example"}}}}}
+	for i, size := range memoryMiB {
+		s.Nodes = append(s.Nodes, fsm.Node{ID: fmt.Sprint("n", i+1), Status: fsm.NodeAlive, MemoryMiB: size})
+	}
+	return &previewCluster{t, s}
+}
+
+func (c *previewCluster) do(command fsm.Command) {
+	c.t.Helper()
+	var err error
+	if c.State, _, err = fsm.Apply(c.State, c.Applied+1, 1, c.Stamp+1, command); err != nil && !isRefusal(err) {
+		c.t.Fatalf("%T: %v", command, err)
+	}
+}
+
+func previewSpec(project, name string, memoryMiB int64) fsm.Spec {
+	return fsm.Spec{Name: project + "-" + name, Project: project, Image: "app", Private: true, Scale: fsm.Scale{Min: 1, Max: 1},
+		Separated: fsm.Separated{Services: map[string]string{name: project + "-" + name}}, Resources: fsm.Resources{MemoryMiB: memoryMiB}}.WithDefaults()
+}
+
+// up creates the preview shop-NAME with one service for each limit.
+func (c *previewCluster) up(name string, limits ...int64) {
+	c.do(fsm.PutPreview{Parent: "shop", Name: name, Expires: 1e12})
+	for i, limit := range limits {
+		c.do(fsm.PutService{Spec: previewSpec("shop-"+name, fmt.Sprint("s", i), limit)})
+	}
+}
+
+// run lets time pass in steps, and fails if a preview's container is ever placed without room.
+func (c *previewCluster) run(d time.Duration) {
+	c.t.Helper()
+	for range 20 {
+		next := *c.State
+		next.Stamp += d.Milliseconds() / 20
+		c.State = &next
+		for _, plan := range []func(*fsm.State, int64) []Action{planScale, planRollout, planRows, planSleep} {
+			for _, a := range plan(c.State, c.Stamp) {
+				c.do(a.Command)
+				if p, ok := a.Command.(fsm.Place); ok && strings.HasPrefix(p.Service, "shop-") {
+					c.checkMemory(p.Node)
+				}
+			}
+		}
+		for _, row := range c.Containers {
+			observe := fsm.Observe{Service: row.Service, Number: row.Number, Generation: row.Generation, Node: row.Node, Phase: fsm.Running}
+			switch {
+			case row.Desired == fsm.Draining:
+				c.do(fsm.Stop{Row: row.Row()})
+			case row.Desired == fsm.Stopped:
+				observe.Phase = fsm.Stopped
+				c.do(observe)
+			case row.Observed != fsm.Running:
+				c.do(observe)
+			case !row.Status:
+				c.do(fsm.SetStatus{Row: row.Row(), Status: true})
+			}
+		}
+	}
+}
+
+func (c *previewCluster) checkMemory(node string) {
+	n, _ := c.Node(node)
+	for _, row := range c.RowsOn(node) {
+		sv, _ := c.Service(row.Service)
+		if n.MemoryMiB -= sv.Spec.Resources.MemoryMiB; n.MemoryMiB < 0 {
+			c.t.Fatalf("a preview has overcommitted %s: %+v", node, c.RowsOn(node))
+		}
+	}
+}
+
+func (c *previewCluster) wantRunning(services ...string) {
+	c.t.Helper()
+	var have []string
+	for _, row := range c.Containers {
+		have = append(have, strings.TrimPrefix(row.Service, "shop-"))
+	}
+	if !slices.Equal(have, services) {
+		c.t.Fatalf("containers of %q, want %q", have, services)
+	}
+}
+
+func TestIdlePreviewSleepsAndWakes(t *testing.T) {
+	c := newPreviewCluster(t, 4096)
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 512)})
+	c.up("a", 512, 512)
+	c.run(14 * time.Minute)
+	c.wantRunning("prod-web", "a-s0", "a-s1")
+	c.run(2 * time.Minute)
+	c.wantRunning("prod-web")
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	c.run(time.Second)
+	c.wantRunning("prod-web", "a-s0", "a-s1")
+}
+
+func TestLongestIdlePreviewMakesRoom(t *testing.T) {
+	c := newPreviewCluster(t, 2048)
+	c.up("a", 1024)
+	c.up("b", 1024)
+	c.run(2 * time.Minute)
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	c.run(2 * time.Minute)
+	c.up("c", 512, 512)
+	c.run(time.Second)
+	c.wantRunning("a-s0", "c-s0", "c-s1")
+}
+
+func TestPreviewInUseIsNotStoppedForAnother(t *testing.T) {
+	c := newPreviewCluster(t, 2048)
+	c.up("a", 1024)
+	c.run(2 * time.Minute)
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	c.up("b", 1024, 1024)
+	c.run(30 * time.Second)
+	c.wantRunning("a-s0") // not even the half that would fit
+	if reason := UnplacedRows(c.State, c.Stamp)["shop-b-s0"].Reason; !strings.HasPrefix(reason, "no room for the 1024 MiB") {
+		t.Errorf("reason = %q, want that there is no room", reason)
+	}
+	c.run(time.Minute)
+	c.wantRunning("b-s0", "b-s1")
+	if p, _ := c.Project("shop-b"); p.Preview.Sleep.NoRoom != "" {
+		t.Errorf("NoRoom = %q after it has started", p.Preview.Sleep.NoRoom)
+	}
+}
+
+func TestNoPreviewSleepsInVain(t *testing.T) {
+	c := newPreviewCluster(t, 2048)
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 1500)})
+	c.up("a", 256)
+	c.run(2 * time.Minute)
+	c.up("b", 1024)
+	c.run(time.Minute)
+	c.wantRunning("prod-web", "a-s0")
+}
+
+func TestPreviewGivesWayAndWakesElsewhere(t *testing.T) {
+	c := newPreviewCluster(t, 4096, 1024)
+	c.up("a", 1024)
+	c.run(time.Minute)
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 3500)})
+	c.run(time.Second)
+	c.wantRunning("prod-web")
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	c.run(time.Second)
+	c.wantRunning("prod-web", "a-s0")
+}
+
+func TestPreviewWaitsForRoomOnTheNodeOfItsVolume(t *testing.T) {
+	c := newPreviewCluster(t, 4096, 2048)
+	c.up("a")
+	db := previewSpec("shop-a", "db", 1024)
+	db.Volumes = []fsm.Volume{{Name: "shop-a-data", Target: "/data", Scope: fsm.ScopeCluster}}
+	db.Separated.Volumes = map[string]string{"data": "shop-a-data"}
+	c.do(fsm.PutService{Spec: db})
+	c.run(time.Minute)
+	c.wantRunning("a-db")
+	c.run(20 * time.Minute)
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 3500)})
+	c.run(time.Second)
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	c.run(time.Second)
+	c.wantRunning("prod-web")
+	if p, _ := c.Project("shop-a"); p.Preview.Sleep.NoRoom == "" {
+		t.Error("the preview does not say that there is no room")
+	}
+}
+
+func TestBusyPreviewStaysAwake(t *testing.T) {
+	const now = 1e6 + 30*60_000
+	for name, tc := range map[string]struct {
+		outcome  fsm.Outcome
+		task     fsm.Phase
+		runOnce  bool
+		failures int
+		sleeps   bool
+	}{
+		"rollout":           {outcome: fsm.Rolling},
+		"before":            {outcome: fsm.Good, task: fsm.Running},
+		"run_once":          {outcome: fsm.Failed, runOnce: true},
+		"crashing run_once": {outcome: fsm.Rolling, runOnce: true, failures: 5, sleeps: true},
+		"crashing server":   {outcome: fsm.Failed, failures: 5, sleeps: true},
+	} {
+		c := newPreviewCluster(t, 4096)
+		c.up("a", 512)
+		sv := &c.Services[0]
+		sv.Revisions[0].Outcome, sv.Task.Phase, sv.Spec.RunOnce = tc.outcome, tc.task, tc.runOnce
+		c.Containers = []fsm.Container{{Service: sv.Name, Number: 1, Build: 1, Node: "n1", Desired: fsm.Running, Failures: tc.failures}}
+		if plan := planSleep(c.State, now); (len(plan) > 0) != tc.sleeps {
+			t.Errorf("%s: plan = %+v, want sleep: %t", name, plan, tc.sleeps)
+		}
+	}
+}
