@@ -67,6 +67,7 @@ type Node struct {
 	proxy        *proxy.Proxy
 	turns        *routing.TurnSource
 	routes       *routing.Updater
+	publicAPI    *auth.PublicAPI
 	https        *certificates.Listener
 	certificates *certificates.Service
 	suspects     *probes.SuspectReporter
@@ -164,6 +165,8 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
 	proxyConfig.Dial = n.network.Tunnel.Dial
+	n.publicAPI = m.Auth.PublicAPI()
+	proxyConfig.Diverter = n.publicAPI
 	if n.network.Discovery != nil {
 		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall
 	}
@@ -234,7 +237,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer, Reboots: n.reboots,
 		Status: n.status, Logs: logs.Redacting{Service: n.logs, Unseal: m.Keyring.Unseal},
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
-		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates,
+		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),

@@ -17,7 +17,7 @@ import (
 )
 
 // nodeListeners are opened at startup. The proxy's is opened when there is something to serve.
-type nodeListeners struct{ api, socket, handover, metrics net.Listener }
+type nodeListeners struct{ api, publicAPI, socket, handover, metrics net.Listener }
 
 func (n *Node) listen() (l nodeListeners, err error) {
 	closeAll := func() {
@@ -51,6 +51,7 @@ func (n *Node) listen() (l nodeListeners, err error) {
 		return l, err
 	}
 	l.api = n.member.Auth.SecureAPI(l.api, n.member.Rejections.HandshakeReporter("api"))
+	l.publicAPI = n.publicAPI.Listen(n.member.Rejections.HandshakeReporter("api"))
 	return l, nil
 }
 

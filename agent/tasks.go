@@ -18,7 +18,7 @@ type task struct {
 func (n *Node) supportTasks(l nodeListeners) []task {
 	m := n.member
 	tasks := []task{
-		{"api", func(ctx context.Context) error { return n.newAPIServer().Run(ctx, l.api, l.socket) }},
+		{"api", func(ctx context.Context) error { return n.newAPIServer().Run(ctx, l.api, l.publicAPI, l.socket) }},
 		{"kept logs", n.history.Archive.Run},
 		{"audit expiry", n.audit.Run},
 		{"metrics", func(ctx context.Context) error { return n.serveMetrics(ctx, l.metrics) }},

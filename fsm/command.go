@@ -161,6 +161,7 @@ const (
 	// The locks of apply use 230 to 234.
 
 	// The API on port 443 uses 235 to 239.
+	KindSetPublicAPI Kind = 235
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -308,6 +309,9 @@ var formats = [256]commandFormat{
 	KindPutPreview:    formatOf[PutPreview](1),
 	KindRemovePreview: formatOf[RemovePreview](1),
 	KindPurgePreview:  formatOf[PurgePreview](1),
+	KindSetPublicAPI:  formatOf[SetPublicAPI](1),
+
+	KindPutPreview: formatOf[PutPreview](1),
 }
 
 // Command is one change of the state.

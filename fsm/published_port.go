@@ -132,6 +132,8 @@ func (s *State) checkPortClaim(spec Spec, port int) error {
 		return fmt.Errorf("%w%s", s.portTakenError(port, owner), s.copyHint(spec, owner, "${PORT} in place of the published port", "PORT"))
 	case owner == spec.Name || s.AtLevel() < ComposeLevel:
 		return nil
+	case port == httpsPort && s.PublicAPI.Enabled && !s.ServesHTTPS():
+		return errPublicAPIPort
 	case port == httpsPort && s.ServesHTTPS():
 		return fmt.Errorf("%w: cannot publish port %d: the nodes serve HTTPS there, with the cluster's certificates; "+
 			"remove the port and give the service a host name, such as 'hosts: [www.example.com]'%s, and the nodes terminate TLS for it",
@@ -184,6 +186,9 @@ func (s *State) CheckHTTPSPort() error {
 // checkRestoredPorts returns an error if restoring spec over old would take a port from its owner.
 // A younger service may declare the port, because the older one keeps it.
 func (s *State) checkRestoredPorts(old Service, spec Spec) error {
+	if s.PublicAPI.Enabled && spec.publishes(httpsPort) {
+		return errPublicAPIPort
+	}
 	for _, p := range spec.publishedPorts() {
 		owner, taken := s.Service(s.PortOwner(p.Public))
 		if taken && owner.Name != old.Name && old.createdAt() <= owner.createdAt() && s.AtLevel() >= ComposeLevel {

@@ -116,6 +116,8 @@ type State struct {
 
 	WireGuard WireGuard `json:"wireguard,omitzero" level:"17"`
 
+	PublicAPI PublicAPI `json:"public_api,omitzero" level:"18"`
+
 	Reboot RollingReboot `json:"reboot,omitzero" level:"18"`
 
 	Projects []Project `json:"projects,omitempty" level:"18"` // by Name

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -154,13 +155,14 @@ func (p *Proxy) registerTLSListener(l *tlsListener) {
 		return p.selectCertificate(h.ServerName, files)
 	}
 	if tcp, ok := l.Addr().(*net.TCPAddr); ok {
-		p.tlsEndpoint.Store(&tlsEndpoint{tcp.Port, files})
+		p.tlsEndpoint.Store(&tlsEndpoint{port: tcp.Port, addr: unmapped(tcp.AddrPort()), files: files})
 	}
 }
 
 // tlsEndpoint is a TLS port and its certificate files, which may be nil.
 type tlsEndpoint struct {
 	port  int
+	addr  netip.AddrPort
 	files *certFiles
 }
 
@@ -179,6 +181,14 @@ func (s *certStore) challengeResponse(path string) error {
 
 // ServesTLS reports whether the proxy has a TLS listener.
 func (p *Proxy) ServesTLS() bool { return p.tlsEndpoint.Load() != nil }
+
+// TLSAddr returns the address of the TLS listener, or the zero value if there is none.
+func (p *Proxy) TLSAddr() (addr netip.AddrPort) {
+	if endpoint := p.tlsEndpoint.Load(); endpoint != nil {
+		addr = endpoint.addr
+	}
+	return addr
+}
 
 // httpsOrigin returns the origin to which an HTTP request should be redirected, or "" if it should
 // not be. Liveness checks and ACME challenges are never redirected.

@@ -101,15 +101,18 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 }
 
 // handshake performs the TLS handshake. It returns false if the connection is finished, because the
-// handshake failed or because net/http has served it as HTTP/2.
+// handshake failed, it was diverted, or net/http has served it as HTTP/2.
 func (c *clientConn) handshake(secure *tlsConn, http2 *connListener) bool {
 	c.setTimeout(c.proxy.cfg.HeadTimeout)
 	if c.draining() {
 		c.scheduleRecheck()
 	}
 	secure.tracked.retryRead = c.handshakeRetryFunc()
-	err := secure.HandshakeContext(c.ctx)
+	err := c.handshakeOrDivert(secure)
 	secure.tracked.retryRead = nil
+	if errors.Is(err, errDiverted) {
+		return false
+	}
 	if err != nil {
 		if c.timedOut() && !c.draining() {
 			c.proxy.metrics.countLimit(limitHeaderTime)

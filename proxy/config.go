@@ -89,6 +89,8 @@ type Config struct {
 	// AdmitCall reports whether a local peer may connect to a service's address. If so, closed is called
 	// when the connection has ended; until then, conn may be shut down. If it is nil, all may.
 	AdmitCall func(conn *net.TCPConn, peer netip.Addr, service string) (closed func(), ok bool)
+	// Diverter takes some connections of the TLS port. It may be nil.
+	Diverter Diverter
 	// Dial connects to a row, with the settings of d. If it is nil, d is used directly.
 	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 }

@@ -14,6 +14,7 @@ import (
 // errors surface at startup, and reloaded when they change.
 func NewTLSListener(l net.Listener, certFile, keyFile string) (net.Listener, error) {
 	t := &tlsListener{Listener: l, config: &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}}
+	t.config.GetConfigForClient = checkDiverted
 	if certFile == "" && keyFile == "" {
 		return t, nil
 	}

@@ -66,6 +66,8 @@ type Granted struct {
 	Authorities []byte    `json:"authorities"` // PEM
 	Addrs       []string  `json:"addrs"`       // API addresses of all nodes
 	Until       time.Time `json:"until"`
+	// Public has the addresses on the HTTPS port, if the API is served there.
+	Public *PublicAPIStatus `json:"public,omitempty"`
 }
 
 // Rotated reports that a new CA is trusted in addition to the signing one.
@@ -271,6 +273,9 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 		g, err = s.backend.Users.Grant(ctx, o, s.callerName(r))
 		return err
 	})
+	if err == nil && s.view().PublicAPI.Enabled {
+		g.Public = new(s.publicAPIStatus(r.Context()))
+	}
 	reply(w, g, err)
 }
 

@@ -22,6 +22,7 @@ type Backend struct {
 	Recoverer Recoverer
 
 	Status    StatusReporter
+	PublicAPI PublicAPIReporter
 	Logs      LogReader
 	Executor  Executor
 	Snapshots SnapshotExporter

@@ -28,7 +28,9 @@ func HealthHandler(node interface{ Ready() error }) http.Handler {
 }
 
 func (s *Server) status(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())))
+	status := displayStatus(s.backend.Status.Status(r.Context()))
+	status.Notes = append(s.bundleNotes(r), status.Notes...)
+	writeJSON(w, http.StatusOK, status)
 }
 
 func (s *Server) nodes(w http.ResponseWriter, r *http.Request) {

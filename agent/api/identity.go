@@ -46,12 +46,16 @@ func (a accessRule) allows(caller Identity) bool {
 
 // authorize returns a handler that serves a route only to the callers that it allows.
 func (s *Server) authorize(route route) http.Handler {
-	if route.access == nil {
-		return route.handler
-	}
-	a := *route.access
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		caller := s.identify(r)
+		if err := s.checkPublic(r, route); err != nil {
+			writeError(w, err)
+			return
+		}
+		if route.access == nil {
+			route.handler(w, r)
+			return
+		}
+		a, caller := *route.access, s.identify(r)
 		switch {
 		case caller.Refused != nil:
 			writeError(w, caller.Refused)

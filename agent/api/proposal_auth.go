@@ -23,6 +23,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
+	fsm.KindSetPublicAPI: fsm.RoleAdmin,
 	fsm.KindSetWireGuard: fsm.RoleAdmin, fsm.KindSetDNSLogin: fsm.RoleAdmin, fsm.KindSetDNSAddresses: fsm.RoleAdmin,
 	fsm.KindPutProject: fsm.RoleDeploy, fsm.KindRemoveProject: fsm.RoleDeploy, fsm.KindDefineNames: fsm.RoleDeploy,
 	fsm.KindPutPreview: fsm.RoleDeploy, fsm.KindRemovePreview: fsm.RoleDeploy,

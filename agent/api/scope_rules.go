@@ -112,6 +112,8 @@ var scopeRules = map[string]scopeRule{
 	"POST /v1/transfer":                denied,
 	"POST /v1/upgrade":                 denied,
 	"POST /v1/chaos":                   denied,
+	"GET /v1/public-api":               denied,
+	"POST /v1/public-api":              denied,
 	"POST /v1/wireguard":               denied,
 	"DELETE /v1/nodes/{id}":            denied,
 	"POST /v1/nodes/{id}/drain":        denied,

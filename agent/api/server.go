@@ -109,7 +109,12 @@ func WithConnContext(f func(context.Context, net.Conn) context.Context) Option {
 // Run serves on every listener until ctx is done, and then shuts down gracefully.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	// Streaming responses end when the server stops.
-	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
+	s.http.BaseContext = func(l net.Listener) context.Context {
+		if _, ok := l.(PublicListener); ok {
+			return context.WithValue(ctx, publicKey{}, true)
+		}
+		return ctx
+	}
 	var g errgroup.Group
 	for _, l := range listeners {
 		g.Go(func() error {
@@ -132,7 +137,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 // must not control the cluster, either by a cross-site request (Origin) or by DNS rebinding (Host).
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if host := hostOf(r); r.Header.Get("Origin") != "" || host != socketHost && net.ParseIP(host) == nil {
+		if host := hostOf(r); r.Header.Get("Origin") != "" || host != socketHost && net.ParseIP(host) == nil && !isPublic(r) {
 			writeJSON(w, http.StatusForbidden,
 				map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
 			return
@@ -252,6 +257,8 @@ func (s *Server) routeTable() map[string]route {
 	s.statsRoutes(anyRole, nodesOnly)
 	s.notifyRoutes(admin, nodesOnly)
 	admin("POST /v1/wireguard", s.setWireGuard)
+	anyRole("GET /v1/public-api", s.getPublicAPI)
+	admin("POST /v1/public-api", s.setPublicAPI)
 	s.dnsRoutes(admin, nodesOnly)
 	s.volumePeerRoutes(nodesOnly)
 	s.certificateRoutes(anyRole, deploy, admin)

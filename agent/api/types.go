@@ -8,6 +8,7 @@ package api
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -196,6 +197,8 @@ type Report struct {
 	Level int `json:"level,omitempty"`
 	// Public lists its addresses for external clients.
 	Public []string `json:"public,omitempty"`
+	// PublicAPI lists where it serves the API on its HTTPS port.
+	PublicAPI []netip.AddrPort `json:"public_api,omitempty"`
 	// Impaired lists the leader duties that it cannot perform, now or if it is elected.
 	Impaired []Impairment `json:"impaired,omitempty"`
 	// WireGuard is its problem with the tunnel between nodes, if any.

@@ -35,6 +35,8 @@ type Manager struct {
 	KnownNodes func() []fsm.Node
 	leader     atomic.Pointer[func() string] // returns the Raft leader; nil until Raft runs
 
+	wasPublic atomic.Bool // the API on the HTTPS port is on, or was within publicCloseDelay
+
 	unsaved bool // the credentials in use are not on disk; used by syncKeys only
 
 	mu            sync.Mutex

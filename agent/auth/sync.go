@@ -18,7 +18,14 @@ func (m *Manager) Run(ctx context.Context, subscribe func() (<-chan struct{}, fu
 	defer unsubscribe()
 	due := time.NewTimer(0)
 	defer due.Stop()
+	var closePublic <-chan time.Time
 	for {
+		if m.state().PublicAPI.Enabled {
+			m.wasPublic.Store(true)
+			closePublic = nil
+		} else if m.wasPublic.Load() && closePublic == nil {
+			closePublic = time.After(publicCloseDelay)
+		}
 		before := m.live.Get()
 		m.closeRevokedConns()
 		m.syncKeys(time.Now(), setGossip)
@@ -31,6 +38,8 @@ func (m *Manager) Run(ctx context.Context, subscribe func() (<-chan struct{}, fu
 			return nil
 		case <-changed:
 		case <-due.C:
+		case <-closePublic:
+			m.wasPublic.Store(false)
 		}
 	}
 }

@@ -33,6 +33,9 @@ which you can run as soon as this command has returned.`,
 }
 
 func (a *app) rotateCA(ctx context.Context, c *api.Client) error {
+	if b := a.activeBundle; b != nil && b.inVariable() {
+		return fmt.Errorf("a rotation would lock you out, because your new certificate cannot be stored in %s: unset it, and log in with 'orchctl login' first", b.source())
+	}
 	before, err := c.Trust(ctx)
 	if err != nil {
 		return err
@@ -95,7 +98,7 @@ func (b *bundle) storeRenewedCertificate(r api.Rotated) error {
 // an older CA may be compromised. If the context cannot be saved, the next connection tries again.
 func (b *bundle) dropOldCAs(creds *pki.Credentials, node *x509.Certificate) {
 	issuer := slices.IndexFunc(creds.CAs, func(ca *x509.Certificate) bool { return pki.Digest(ca) == creds.Issuer() })
-	if issuer < 1 || node.CheckSignatureFrom(creds.CAs[issuer]) != nil {
+	if issuer < 1 || b.inVariable() || node.CheckSignatureFrom(creds.CAs[issuer]) != nil {
 		return
 	}
 	stored, err := loadContext(b.context)

@@ -44,7 +44,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	addGroup("Jobs", a.jobCommand())
 	addGroup("Volumes", a.volumeCommand())
 	addGroup("Images", a.imagesCommand(), a.pushCommand(), a.registryCommand())
-	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(),
+	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(), a.apiCommand(),
 		a.auditCommand(), a.tokenCommand(), a.trustCommand(), a.caCommand(), a.gossipCommand(), a.certCommand(), a.dnsCommand())
 	addGroup("Backup and recovery", a.backupCommand(), a.snapshotCommand(), a.recoverCommand())
 	addGroup("Development", dev.Command(&a.Session), a.chaosCommand())

@@ -24,10 +24,14 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 		a.spare = nil
 		return c, a.connectErr
 	}
-	if a.addr == "" {
-		a.addr = os.Getenv("ORCH_ADDR")
+	if a.context != "" || strings.Contains(a.addr, "/") {
+		a.bundleText = ""
 	}
-	if a.context == "" {
+	// An exported socket must not turn the user of a bundle into the admin of another cluster.
+	if addr := os.Getenv("ORCH_ADDR"); a.addr == "" && (a.bundleText == "" || !strings.Contains(addr, "/")) {
+		a.addr = addr
+	}
+	if a.context == "" && a.bundleText == "" {
 		a.context = os.Getenv("ORCH_CONTEXT")
 	}
 	switch {
@@ -38,14 +42,18 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 			return nil, fmt.Errorf("invalid address %q (--addr or $ORCH_ADDR): expected the HOST:PORT of a node's API, such as 127.0.0.1:7480, or a socket path that contains a /",
 				a.addr)
 		}
-		b, err := loadContext(a.context)
+		b, err := a.loadBundle()
 		if err != nil {
 			return nil, err
 		}
 		a.activeBundle = b
 		return b.client(a.addr)
-	case a.context != "":
-		return a.clientForContext(ctx, a.context)
+	case a.context != "" || a.bundleText != "":
+		b, err := a.loadBundle()
+		if err != nil {
+			return nil, err
+		}
+		return a.clientForBundle(ctx, b)
 	}
 	if c, _ := cli.FindLocalNode(ctx); c != nil {
 		return c, nil
@@ -53,7 +61,7 @@ func (a *app) client(ctx context.Context) (*api.Client, error) {
 	if name, err := currentContext(); err == nil && name != "" {
 		return a.clientForContext(ctx, name)
 	}
-	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, install a cluster with 'orchctl setup USER@HOST', or log in to a remote cluster with 'orchctl login BUNDLE'")
+	return nil, errors.New("no orchd is running here: start one ('orchctl dev up' to try it out, 'make up' in a clone, or 'systemctl start orchd'), select a node with --addr or $ORCH_ADDR, install a cluster with 'orchctl setup USER@HOST', or log in to a remote cluster with 'orchctl login BUNDLE' or $ORCH_BUNDLE, which is empty")
 }
 
 // clientForContext returns a client for the first node of the context's cluster that responds.
@@ -61,6 +69,17 @@ func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, e
 	b, err := loadContext(name)
 	if err != nil {
 		return nil, err
+	}
+	return a.clientForBundle(ctx, b)
+}
+
+func (a *app) clientForBundle(ctx context.Context, b *bundle) (*api.Client, error) {
+	if len(b.PublicAddrs) > 0 && len(b.SSH) == 0 {
+		c, err := b.findPublicNode(ctx)
+		if err == nil {
+			a.activeBundle = b
+		}
+		return c, err
 	}
 	var last error
 	for i, addr := range b.Addrs {
@@ -77,7 +96,7 @@ func (a *app) clientForContext(ctx context.Context, name string) (*api.Client, e
 		}
 		c.Close()
 	}
-	return nil, fmt.Errorf("no node of context %q is reachable: %w", b.context, last)
+	return nil, fmt.Errorf("no node of %s is reachable: %w", b.source(), last)
 }
 
 // preferAddr makes the next command start with addr, because ssh takes long to give up on a machine.
@@ -142,19 +161,20 @@ func (b *bundle) credentials() (*pki.Credentials, error) {
 func (b *bundle) client(addr string) (*api.Client, error) {
 	creds, err := b.credentials()
 	if err != nil {
-		return nil, fmt.Errorf("context %q: %w: log in again with 'orchctl login BUNDLE'", b.context, err)
+		return nil, fmt.Errorf("%s: %w: log in again with 'orchctl login BUNDLE'", b.source(), err)
 	}
 	if end := creds.Cert.NotAfter; time.Now().After(end) {
 		if route, ok := b.SSH[addr]; ok {
 			return nil, fmt.Errorf("context %q: the certificate expired at %s: renew it with 'orchctl setup %s'",
 				b.context, end.Format(time.DateTime), route.Target)
 		}
-		return nil, fmt.Errorf("context %q: the certificate expired at %s: ask an admin for a new bundle ('orchctl grant %s --role %s')",
-			b.context, end.Format(time.DateTime), b.Name, b.Role)
+		return nil, fmt.Errorf("%s: the certificate expired at %s: ask an admin for a new bundle ('orchctl grant %s --role %s')",
+			b.source(), end.Format(time.DateTime), b.Name, b.Role)
 	}
 	var live pki.Live
 	live.Set(creds)
 	config, idle := live.Client("", nil), time.Second
+	config.NextProtos = []string{api.PublicProtocol} // the API port ignores it
 	if len(b.SSH) > 0 {
 		idle = sshIdleTimeout
 	}
@@ -177,7 +197,11 @@ func (a *app) reconnect(ctx context.Context, c *api.Client) *api.Client {
 	if a.addr != "" || a.activeBundle == nil {
 		return c
 	}
-	other, err := a.clientForContext(ctx, a.activeBundle.context)
+	b := a.activeBundle
+	if stored, err := loadContext(b.context); err == nil && !b.inVariable() { // it may have been renewed
+		b = stored
+	}
+	other, err := a.clientForBundle(ctx, b)
 	if err != nil {
 		return c
 	}

@@ -32,10 +32,12 @@ type bundle struct {
 	Authorities []byte    `json:"authorities"`
 	Key         []byte    `json:"key"`
 	Until       time.Time `json:"until"`
+	// PublicAddrs are where the API is served on the HTTPS port. Earlier releases ignore them.
+	PublicAddrs []string `json:"public_addrs,omitempty"`
 	// SSH has the routes to the nodes, by API address. If it is set, all connections use ssh.
 	SSH map[string]setup.Route `json:"ssh,omitempty"`
 
-	context string // name of the context that it is stored as
+	context string // name of the context that it is stored as; empty for $ORCH_BUNDLE
 }
 
 const bundleVersion = 1
@@ -43,10 +45,12 @@ const bundleVersion = 1
 // maxBundleSize is the maximum size of a bundle file, in bytes. A typical bundle has about 4,000.
 const maxBundleSize = 1 << 20
 
+var errNotBundle = errors.New("not a bundle: expected a file created by 'orchctl grant'")
+
 func readBundle(b []byte) (*bundle, error) {
 	var out bundle
 	if err := json.Unmarshal(b, &out); err != nil || out.ClusterID == "" || !pki.ValidName(out.Name) || len(out.Addrs) == 0 {
-		return nil, errors.New("not a bundle: expected a file created by 'orchctl grant'")
+		return nil, errNotBundle
 	}
 	if out.Version != bundleVersion {
 		return nil, fmt.Errorf("the bundle has version %d, but this orchctl reads version %d: use the orchctl of the cluster's release",
@@ -153,7 +157,7 @@ func (a *app) loginCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			b, err := readBundle(content)
+			b, err := decodeBundle(string(content))
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
@@ -163,7 +167,7 @@ func (a *app) loginCommand() *cobra.Command {
 			if !pki.ValidName(name) || name == currentFile {
 				return fmt.Errorf("--name %q: use lower-case letters, digits, dots, dashes and underscores", name)
 			}
-			b.context, b.SSH = name, nil // a file from another user must not choose where ssh logs in
+			b.context = name
 			if _, err := b.client(b.Addrs[0]); err != nil {
 				return err
 			}

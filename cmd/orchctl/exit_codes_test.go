@@ -76,6 +76,7 @@ var exitCases = map[string]exitCase{
 	"notify ls":        {},
 	"notify rm":        {args: "ops", unknown: []string{"none"}},
 	"notify test":      {unknown: []string{"none"}},
+	"api public":       {args: "on", unknown: []string{"maybe", "on --host a/b", "off --host a"}, repeats: true},
 	"wireguard on":     {},
 	"wireguard off":    {repeats: true, after: "wireguard on --timeout 400ms"},
 	"wireguard status": {},

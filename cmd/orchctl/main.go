@@ -56,6 +56,7 @@ type app struct {
 	cli.Session
 	addr         string
 	context      string
+	bundleText   string  // of $ORCH_BUNDLE; empty if a flag overrides it
 	activeBundle *bundle // the context in use; nil when connected through a socket
 
 	// These are set by applyProjectRules.
@@ -68,7 +69,7 @@ type app struct {
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	a := &app{Session: cli.Session{Stdout: stdout, Stderr: stderr}}
+	a := &app{Session: cli.Session{Stdout: stdout, Stderr: stderr}, bundleText: takeBundleVariable()}
 	root := a.rootCommand()
 	root.SetArgs(args)
 	root.SetOut(stdout)
@@ -87,6 +88,9 @@ orchctl connects to the first of: --addr, $ORCH_ADDR, the context in --context o
 /run/orchd/orchd.sock, run/node*/orchd.sock in the current directory (from 'make up'), a node
 started by 'orchctl dev up', and the current context (from 'orchctl login'). Connecting to a
 HOST:PORT address requires the certificate of a context.
+
+$ORCH_BUNDLE holds a bundle from 'orchctl grant --line', and needs no login. Only --context, or a
+socket in --addr, overrides it.
 
 Services and volumes have the names of a project's file. The project is the first of: -p,
 $ORCH_PROJECT, a scoped user's only project, and the Compose file that apply would read here.`,

@@ -75,6 +75,9 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	if local != nil {
 		local.Close()
 	}
+	if a.bundleText != "" {
+		text += "  unset " + bundleVariable + "   # it overrides the context\n"
+	}
 	if local != nil || os.Getenv("ORCH_CONTEXT") != "" || os.Getenv("ORCH_ADDR") != "" {
 		text += "  export ORCH_ADDR= ORCH_CONTEXT=" + b.context + "   # otherwise orchctl may use another cluster\n"
 	}

@@ -14,7 +14,7 @@ func (a *app) versionCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := map[string]string{"orchctl": buildVersion()}
 			c, err := a.client(cmd.Context())
-			chosen := a.addr != "" || a.context != "" // otherwise there need not be a node
+			chosen := a.addr != "" || a.context != "" || a.bundleText != "" // otherwise there need not be a node
 			if err != nil && chosen {
 				return err
 			}

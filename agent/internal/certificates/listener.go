@@ -42,7 +42,7 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 	if inherited != nil && err == nil {
 		inherited.Close()
 	}
-	for inherited == nil && len(h.Views.View().Certificates) == 0 {
+	for inherited == nil && len(h.Views.View().Certificates) == 0 && !h.Views.View().PublicAPI.Enabled {
 		select {
 		case <-ctx.Done():
 			return nil

@@ -33,7 +33,7 @@ func publishedPorts(v *fsm.State, c Config, servesTLS bool) (out []discovery.Pub
 			if p.Container == s.Spec.ContainerPort {
 				port.Container = 0
 			}
-			port.Blocked = c.checkNotOwnPort(cmp.Or(p.Address, proxyHost), p.Public, servesTLS || len(v.Certificates) > 0)
+			port.Blocked = c.checkNotOwnPort(cmp.Or(p.Address, proxyHost), p.Public, servesTLS || len(v.Certificates) > 0 || v.PublicAPI.Enabled)
 			out = append(out, port)
 		}
 	}

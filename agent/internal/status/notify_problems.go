@@ -16,6 +16,9 @@ func observeProblems(v *fsm.State, nodes map[string]api.NodeProblems, now int64)
 	for _, i := range clusterImpairments(v, now) {
 		seen.Problems = append(seen.Problems, problemOf(i))
 	}
+	for _, i := range api.ExpiringBundles(v, time.UnixMilli(now)) {
+		seen.Problems = append(seen.Problems, problemOf(i))
+	}
 	seen.Problems = slices.Concat(seen.Problems, unhealthyServices(v, now), failingBackups(v, now))
 	for _, o := range v.Nodes {
 		report, responded := nodes[o.ID]

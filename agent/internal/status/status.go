@@ -104,7 +104,7 @@ func (sr *Reporter) Report() api.Report {
 	}
 	r.TrustIndex, _, _ = sr.Auth.SyncStatus()
 	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
-	r.WireGuard = sr.tunnelImpairments()
+	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
 	r.Notes = sr.addressNotes()
 	index, loads := sr.Predecessor.MergeLoads(sr.Proxy.TableIndex(), sr.Proxy.InFlight())
 	r.ServingIndex = index
