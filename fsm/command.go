@@ -309,9 +309,8 @@ var formats = [256]commandFormat{
 	KindPutPreview:    formatOf[PutPreview](1),
 	KindRemovePreview: formatOf[RemovePreview](1),
 	KindPurgePreview:  formatOf[PurgePreview](1),
-	KindSetPublicAPI:  formatOf[SetPublicAPI](1),
 
-	KindPutPreview: formatOf[PutPreview](1),
+	KindSetPublicAPI: formatOf[SetPublicAPI](1),
 }
 
 // Command is one change of the state.
