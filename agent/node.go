@@ -25,6 +25,7 @@ import (
 	"orch/agent/internal/logs"
 	"orch/agent/internal/mounts"
 	"orch/agent/internal/network"
+	"orch/agent/internal/previews"
 	"orch/agent/internal/probes"
 	"orch/agent/internal/reboot"
 	"orch/agent/internal/routing"
@@ -59,6 +60,7 @@ type Node struct {
 	images   *imageservice.Service
 	volumes  *storage.Volumes
 	mounts   *mounts.Service
+	previews *previews.Reporter
 	restarts *routing.LocalRestarts
 	watchdog *watchdog.Client
 	network  *network.Network
@@ -143,7 +145,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
 	n.volumes.Worker = n.worker
-	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker}
+	n.previews = previews.New(previews.Config{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
+	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker, Previews: n.previews}
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
@@ -164,9 +167,9 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig := cfg.Requests.proxyConfig()
 	proxyConfig.Node, proxyConfig.Logger, proxyConfig.Registry = cfg.NodeID, n.log, cfg.Registry
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
-	proxyConfig.Dial = n.network.Tunnel.Dial
 	n.publicAPI = m.Auth.PublicAPI()
 	proxyConfig.Diverter = n.publicAPI
+	proxyConfig.Dial, proxyConfig.UsePreview = n.network.Tunnel.Dial, n.previews.Use
 	if n.network.Discovery != nil {
 		proxyConfig.IsLocalPeer, proxyConfig.AdmitCall = n.network.Discovery.Allows, n.network.AdmitCall
 	}
@@ -241,7 +244,7 @@ func (n *Node) newAPIServer() *api.Server {
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
-		PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,
+		Previews: n.previews, PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,
 		LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))

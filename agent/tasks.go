@@ -63,6 +63,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"resource sampling", n.stats.Resources.Run},
 		{"response sampling", n.responses.Sample},
 		{"response reports", n.responses.Report},
+		{"preview use", n.previews.Run},
 		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},
 		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},
 		{"https", func(ctx context.Context) error { return n.https.Run(ctx, n.systemd.listenPublic) }},

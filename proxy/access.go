@@ -44,6 +44,9 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerLooku
 	if rs.counts {
 		s.turns.served.Add(1)
 	}
+	if s.Preview.Project != "" && err == nil && !rs.inside {
+		rs.usePreview(h)
+	}
 	if s.sticky != nil {
 		rs.cookie = findCookie(h.get("Cookie"), s.sticky.name)
 		rs.secure = peer.scheme == "https" || peer.trusted && equalFold(h.get("X-Forwarded-Proto"), "https")

@@ -27,6 +27,9 @@ const (
 // recordRequest counts a completed or abandoned request, and logs it if it is sampled.
 func (p *Proxy) recordRequest(state *requestState, code int, method, target, peer, id string) {
 	took := time.Since(state.start)
+	if state.endUse != nil {
+		state.endUse()
+	}
 	stats, number := &p.unrouted, 0
 	if state.service != nil {
 		stats = state.service.localStats

@@ -22,6 +22,9 @@ type Config struct {
 	// PlannedHold replaces Hold, if it is longer, while a service is Expected. The default is 60 s,
 	// which covers a slow start and is as long as nginx and common load balancers wait.
 	PlannedHold time.Duration
+	// UsePreview is called for each admitted request to a preview that is not a call by name, and end
+	// when the request is over. Neither may block. It may be nil.
+	UsePreview func(project string) (end func())
 	// DrainTimeout is how long in-flight requests may continue after Run's context is done. The
 	// default is 8 s, so that a node stops within 10 s.
 	DrainTimeout time.Duration

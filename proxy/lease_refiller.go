@@ -20,14 +20,17 @@ func (t *turnAllocator) runRefiller(ctx context.Context) {
 	report := time.NewTicker(reportInterval)
 	defer report.Stop()
 	for {
-		due := false
+		due, ticks := false, report.C
+		if t.asleep.Load() {
+			ticks = nil // a ticker that nobody waits for costs nothing
+		}
 		select {
 		case <-ctx.Done():
 			due = true
 		case <-t.quit:
 			due = true
 		case <-t.wakeup:
-		case <-report.C:
+		case <-ticks:
 			due = true
 		}
 		stopping := ctx.Err() != nil || t.stopped()

@@ -16,6 +16,9 @@ const clientCheckInterval = 250 * time.Millisecond
 func (rs *requestState) waitForExpected(ctx context.Context) error {
 	defer rs.leavePlannedQueue()
 	for rs.service.Expected && !rs.hasUntried() {
+		if err := rs.checkPreviewWait(); err != nil {
+			return err
+		}
 		if err := rs.waitAsPlanned(ctx, clientCheckInterval); err != nil {
 			return err
 		}

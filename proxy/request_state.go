@@ -38,6 +38,8 @@ type requestState struct {
 	counts           bool        // it counts for autoscaling, once it is admitted
 	inside           bool        // it arrived on a service discovery address
 	secure           bool        // the client uses TLS; only set for sticky sessions
+	endUse           func()      // nil unless it counts as the use of a preview
+	mayReload        bool        // a browser loads a page of a preview
 	cookie           string      // value of the sticky cookie
 }
 
@@ -118,6 +120,9 @@ func (rs *requestState) claimUpstream(ctx context.Context) error {
 			if extended {
 				continue
 			}
+			return err
+		}
+		if err := rs.checkPreviewWait(); err != nil {
 			return err
 		}
 		if rs.service.Expected {

@@ -72,6 +72,9 @@ func (r *routingTable) noRouteError(host string) error {
 	if r.table.Away { // other nodes may have a route
 		return errNodeUnavailable
 	}
+	if r.isPreviewHost(host) {
+		return errNoPreviewRoute
+	}
 	if r.hosts != nil && len(r.routes) == 0 {
 		if _, known := r.matchHost(host, ""); !known {
 			return errNoHost

@@ -103,6 +103,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 		Service: s, exact: s.Mode == string(Exact), turns: p.turnsOf(s.Name), queue: p.queues[s.Name],
 		localStats: p.statsOf(s.Name, 0), headerLines: encodeHeaders(s.Headers), localHeaderLines: encodeLocalHeaders(s.Headers),
 	}
+	svc.turns.setAsleep(s.Preview.Asleep)
 	svc.Redirects = sortRedirects(s.Redirects)
 	var fallbacks []*upstream
 	for _, r := range s.Rows {
@@ -168,7 +169,7 @@ func sameService(a, b Service) bool {
 		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
 		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
 		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && slices.Equal(a.Targets, b.Targets) &&
-		a.Expected == b.Expected && a.Readiness == b.Readiness && a.Drain == b.Drain && slices.Equal(a.LostNodes, b.LostNodes) &&
+		a.Expected == b.Expected && a.Preview == b.Preview && a.Readiness == b.Readiness && a.Drain == b.Drain && slices.Equal(a.LostNodes, b.LostNodes) &&
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && slices.Equal(a.Replicas, b.Replicas) &&
 		a.CountBuilds == b.CountBuilds && a.Compress == b.Compress && slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal) &&
 		slices.Equal(a.Allow, b.Allow) && maps.Equal(a.BasicAuth, b.BasicAuth) && a.RateLimit == b.RateLimit &&

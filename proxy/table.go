@@ -75,6 +75,8 @@ type Service struct {
 	// and new connections then wait for up to Config.PlannedHold.
 	Expected bool `json:",omitzero"`
 
+	Preview Preview `json:",omitzero"`
+
 	// CountBuilds turns on the counts that Proxy.BuildResponses returns.
 	CountBuilds bool `json:",omitzero"`
 

@@ -81,6 +81,7 @@ type turnAllocator struct {
 	leaseSize    atomic.Int64 // size of the last lease
 
 	wakeup chan struct{}
+	asleep atomic.Bool // its preview sleeps
 	quit   chan struct{}
 
 	mu          sync.Mutex

@@ -56,6 +56,7 @@ type Backend struct {
 	LogSearch  LogSearcher
 	Audit      Auditor
 	Forwarder  PortForwarder
+	Previews   PreviewWaker
 }
 
 // StateReader gives access to the replicated state.

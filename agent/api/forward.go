@@ -21,6 +21,12 @@ type PortForwarder interface {
 	DialPort(ctx context.Context, v *fsm.State, row fsm.Container, port int) (PortStream, error)
 }
 
+// PreviewWaker keeps previews awake for users' sessions.
+type PreviewWaker interface {
+	// Wake waits until the preview of a service is up, if it has one, and keeps it awake until end is called.
+	Wake(ctx context.Context, service string) (end func(), err error)
+}
+
 const (
 	// forwardDialTimeout bounds the attempt to reach one container, and maxForwardAttempts limits how many are tried.
 	forwardDialTimeout = 3 * time.Second
@@ -33,6 +39,12 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request) {
 	to.Service = r.PathValue("name")
 	if err == nil && r.Header.Get("Upgrade") != portProtocol {
 		err = fmt.Errorf("%w: invalid Upgrade header %.40q: expected %s", ErrBadRequest, r.Header.Get("Upgrade"), portProtocol)
+	}
+	if err == nil && s.backend.Previews != nil {
+		var end func()
+		if end, err = s.backend.Previews.Wake(r.Context(), to.Service); err == nil {
+			defer end()
+		}
 	}
 	var container PortStream
 	if err == nil {

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +19,9 @@ import (
 
 // forwardTimeout bounds one attempt to connect. By then, watchNode has given up on a node that is frozen.
 const forwardTimeout = nodeCheckInterval + nodeCheckTimeout + 5*time.Second
+
+// forwardWakeTimeout bounds all attempts while a preview wakes up.
+const forwardWakeTimeout = 5 * time.Minute
 
 // portForward is what the arguments of forward ask for.
 type portForward struct {
@@ -79,9 +84,24 @@ func parseForward(target, ports string) (f portForward, err error) {
 }
 
 func (a *app) dialForward(ctx context.Context, c *api.Client, f portForward) (api.PortStream, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, forwardTimeout))
+	for deadline := time.Now().Add(forwardWakeTimeout); ; {
+		attempt, cancel := context.WithTimeout(ctx, min(a.Timeout, forwardTimeout))
+		stream, err := c.Forward(attempt, f.service, f.number, f.port)
+		timedOut := err != nil && errors.Is(attempt.Err(), context.DeadlineExceeded)
+		if cancel(); !timedOut || time.Now().After(deadline) || !isInPreview(ctx, c, f.service) {
+			return stream, err
+		}
+	}
+}
+
+// isInPreview reports whether a service may be slow to accept a connection because it has to wake up.
+func isInPreview(ctx context.Context, c *api.Client, service string) bool {
+	ctx, cancel := context.WithTimeout(ctx, nodeCheckTimeout)
 	defer cancel()
-	return c.Forward(ctx, f.service, f.number, f.port)
+	projects, _ := c.Projects(ctx) // a node that does not respond is not waited for
+	return slices.ContainsFunc(projects, func(p api.ProjectInfo) bool {
+		return p.PreviewOf != "" && slices.ContainsFunc(p.Services, func(s api.ProjectService) bool { return s.Name == service })
+	})
 }
 
 // serveForward returns nil when ctx is done, and an error when the user has lost access.

@@ -24,6 +24,7 @@ type Service struct {
 	Peers    *cluster.Peers
 	Engine   Engine
 	Worker   *worker.Worker
+	Previews api.PreviewWaker
 
 	OneOffs OneOffCounter
 }
@@ -40,6 +41,13 @@ type Engine interface {
 func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {
 	if err := req.Check(); err != nil {
 		return 0, err
+	}
+	if e.Previews != nil {
+		end, err := e.Previews.Wake(ctx, req.Service)
+		if err != nil {
+			return 0, err
+		}
+		defer end()
 	}
 	v := e.Views.Committed()
 	sv, _ := v.Service(req.Service)
