@@ -239,7 +239,7 @@ check-aws: ## Check deploy/aws against a fake provider, if OpenTofu is installed
 	@scripts/check-aws
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-isolation bench-logs bench-proxy bench-wireguard test-wireguard-kernel simulate
+.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-isolation bench-logs bench-previews bench-proxy bench-wireguard test-wireguard-kernel simulate
 
 bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
@@ -252,6 +252,9 @@ bench-isolation: ## Compare calls and repairs in an open and an isolated project
 
 bench-logs: ## Compare a search of 1 GiB of kept logs with gzip and grep, and repairs with and without kept logs
 	@BENCH_LOGS=1 $(GO_TEST) -v -count=1 -timeout 30m -run '^Test(LogSearchCost|RepairCostOfLogs)$$' ./scripts/e2e
+
+bench-previews: ## Compare waking a preview with compose up, and the idle CPU with 100 sleeping previews and with none
+	@BENCH_PREVIEWS=1 $(GO_TEST) -v -count=1 -timeout 30m -run '^Test(WakeCost|SleepCost)$$' ./scripts/e2e
 
 bench-chaos: ## Measure repair times on three machines under load (RUNS=10 PROFILE=lan CASE=timed-kill)
 	@$(CHAOS) -profile '$(or $(PROFILE),lan)' -runs '$(or $(RUNS),10)'

@@ -61,6 +61,8 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 		info.State, info.Cause = StateRemoving, v.PreviewRemovalWait(p.Name)
 	} else if p.Preview.Sleep.Asleep {
 		info.State, info.Cause = StateSleeping, ""
+	} else if p.Preview.Sleep.NoRoom != "" {
+		info.State, info.Cause = StateUnplaced, p.Preview.Sleep.NoRoom
 	}
 	return info
 }

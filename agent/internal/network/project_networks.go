@@ -173,7 +173,7 @@ func (pn *projectNetworks) mountResolvConf(project string, container *engine.Spe
 	return nil
 }
 
-// RunProjectNetworks removes the networks of the projects that have no services.
+// RunProjectNetworks removes the networks of the projects that have no services, or sleep.
 func (n *Network) RunProjectNetworks(ctx context.Context) error {
 	if n.cfg.Engine == nil || !n.member.Identity.WaitJoined(ctx) {
 		return nil
@@ -198,7 +198,10 @@ func (n *Network) RunProjectNetworks(ctx context.Context) error {
 }
 
 func needsNetwork(v *fsm.State, project string) bool {
-	return v.IsIsolated(project) && slices.ContainsFunc(v.Services, func(sv fsm.Service) bool { return sv.Spec.Project == project })
+	p, _ := v.Project(project)
+	return p.Isolated && slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
+		return sv.Spec.Project == project && (!p.Preview.Sleep.Asleep || len(v.Rows(sv.Name)) > 0)
+	})
 }
 
 // sweep makes the recorded networks match the engine's, and removes those that are not needed.
