@@ -240,7 +240,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer, Reboots: n.reboots,
 		Status: n.status, Logs: logs.Redacting{Service: n.logs, Unseal: m.Keyring.Unseal},
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
-		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,
+		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Unsealer: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),

@@ -1,12 +1,16 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // Limits that keep a crash loop from pushing other events out of a full event log.
 const (
 	// healthEventsPerService is about five restarts.
 	healthEventsPerService = 20
 	maxHealthEvents        = MaxEvents / 4
+	maxPreviewEvents       = MaxEvents / 4
 	// recentEventAge (ms) gives followers time to read a burst, such as the repairs after a node's failure.
 	recentEventAge = 60_000
 )
@@ -40,9 +44,25 @@ func (d *draft) appendEvent(e Event) {
 	}
 	kept, drop := d.Events[len(d.Events)-MaxEvents:], 0
 	if d.AtLevel() >= ProjectLevel {
-		drop = eventToDrop(kept, e)
+		if drop = d.previewEventToDrop(kept); drop < 0 {
+			drop = eventToDrop(kept, e)
+		}
 	}
 	d.Events = slices.Concat(kept[:drop], kept[drop+1:], []Event{e})
+}
+
+// previewEventToDrop returns the oldest event of a preview if previews have more than their share, or -1.
+func (s *State) previewEventToDrop(events []Event) int {
+	count, oldest := 0, -1
+	for i := len(events) - 1; i >= 0; i-- {
+		if e := &events[i]; e.Project != "" && (strings.HasPrefix(e.Kind, "preview-") || s.IsPreview(e.Project)) {
+			count, oldest = count+1, i
+		}
+	}
+	if count < maxPreviewEvents {
+		return -1
+	}
+	return oldest
 }
 
 // eventToDrop returns which event makes room for next: the oldest health event of a service that has

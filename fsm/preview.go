@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -82,6 +83,29 @@ func (s *State) Previews(parent string) []Project {
 func (s *State) PreviewSettingsOf(preview Project) PreviewSettings {
 	parent, _ := s.Project(preview.Preview.Parent)
 	return parent.Settings.Previews
+}
+
+// WithoutPreviews returns the state without the services, containers, volumes and image names of
+// previews. It is for finding the cluster's problems, which theirs are not.
+func (s *State) WithoutPreviews() *State {
+	if !slices.ContainsFunc(s.Projects, Project.IsPreview) {
+		return s
+	}
+	v, volumes := *s, map[string]bool{}
+	for _, p := range filter(s.Separated, func(p SeparatedProject) bool { return s.IsPreview(p.Project) }) {
+		for _, name := range p.Names.Volumes {
+			volumes[name] = true
+		}
+	}
+	v.Services = filter(s.Services, func(sv Service) bool { return !s.IsPreview(sv.Spec.Project) })
+	v.Containers = filter(s.Containers, func(c Container) bool { _, kept := findService(v.Services, c.Service); return kept })
+	v.Volumes = filter(s.Volumes, func(r VolumeRecord) bool { return !volumes[r.Name()] })
+	v.Directories = filter(s.Directories, func(dir VolumeDirectory) bool { name, _, _ := strings.Cut(dir.Key, "."); return !volumes[name] })
+	v.Images = slices.Clone(s.Images)
+	for i := range v.Images {
+		v.Images[i].ProjectNames = filter(v.Images[i].ProjectNames, func(n ProjectImageName) bool { return !s.IsPreview(n.Project) })
+	}
+	return &v
 }
 
 // PreviewOnlyHosts returns the normalized hosts that previews have, and no other service.

@@ -32,6 +32,7 @@ type Backend struct {
 	Admitter     Admitter
 	Users        UserManager
 	Keys         KeyManager
+	Unsealer     Unsealer
 	Certificates CertificateService
 
 	ImageResolver ImageResolver

@@ -57,6 +57,9 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 			worst, info.State, info.Cause = urgency, status.State, status.Cause
 		}
 	}
+	if c, _ := v.Certificate(p.Preview.Host("", domain)); info.Cause == "" && c.Reason != "" {
+		info.Cause = "its certificate could not be ordered: " + c.Reason
+	}
 	if p.Preview.Removing {
 		info.State, info.Cause = StateRemoving, v.PreviewRemovalWait(p.Name)
 	} else if p.Preview.Sleep.Asleep {

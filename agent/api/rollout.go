@@ -31,6 +31,9 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, err
 		return spec, err
 	}
 	spec, err = s.sealSpec(r.Context(), spec)
+	if err == nil {
+		err = checkPreviewDatabase(s.wholeView(), s.backend.Unsealer, spec)
+	}
 	if restored { // after sealing, so that equal secrets compare equal
 		spec = v.WithCurrentBackups(spec)
 	}

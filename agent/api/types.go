@@ -128,6 +128,8 @@ type ServiceStatus struct {
 	Routes []string `json:"routes,omitempty"`
 	// ContainerPort is the port on which other services reach it; absent if it may not listen at all.
 	ContainerPort int `json:"container_port,omitempty"`
+	// Preview is set if its project is a preview, whose problems are not the cluster's.
+	Preview bool `json:"preview,omitempty"`
 }
 
 // Rollout is the status of the most recently requested revision.
@@ -290,7 +292,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 		out = append(out, ServiceStatus{
 			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
-			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Image: s.Spec.Image, Created: timeOf(s.Added),
+			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: timeOf(s.Added),
 			Ready: len(slices.DeleteFunc(v.ReadyRows(s), v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),
 		}.withLifecycle(v, s).withState(v, s, now))
 	}

@@ -114,7 +114,7 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 		return ""
 	}
 	obstacle := cmp.Or(firstNew(missingContainers(v)), firstNew(seen.Impairments))
-	if obstacle == "" && (now-r.Since < fsm.StableAfter || slices.ContainsFunc(v.RowsOn(n.ID), func(row fsm.Container) bool {
+	if obstacle == "" && (now-r.Since < fsm.StableAfter || slices.ContainsFunc(v.WithoutPreviews().RowsOn(n.ID), func(row fsm.Container) bool {
 		return now-row.Since < fsm.StableAfter &&
 			!slices.ContainsFunc(r.Accepted, func(key string) bool { return strings.HasPrefix(key, row.Service+"#") })
 	})) {
@@ -140,7 +140,8 @@ func mayCallRebootingNode(v *fsm.State, sv fsm.Service) bool {
 
 // unfinishedWork describes something that a reboot of the node would interrupt, or returns "".
 func unfinishedWork(v *fsm.State, node string) string {
-	for _, sv := range v.Services {
+	others := v.WithoutPreviews() // a command of a broken preview may never end
+	for _, sv := range others.Services {
 		for _, j := range sv.Jobs {
 			if run, active := j.ActiveRun(); active && (run.Node == node || mayCallRebootingNode(v, sv)) {
 				return fmt.Sprintf("job %s/%s is running", sv.Name, j.Name)
@@ -150,7 +151,7 @@ func unfinishedWork(v *fsm.State, node string) string {
 			return fmt.Sprintf("the before command of %s is running", sv.Name)
 		}
 	}
-	for _, row := range v.RowsOn(node) {
+	for _, row := range others.RowsOn(node) {
 		if specOf(v, row).RunOnce && row.Observed != fsm.Stopped {
 			return fmt.Sprintf("%s/%d has not completed", row.Service, row.Number)
 		}
@@ -183,6 +184,9 @@ func unmovedRow(v *fsm.State, node string, now int64) string {
 		if row.NextNode == node || row.Node == node && (row.Desired != fsm.Running || row.Status && movesForReboot(v, row, now)) {
 			sv, _ := v.Service(row.Service)
 			if obstacle := replicaSetDuringTask(v, sv, optionalMoves{}, now).moveObstacle(v, node, now); obstacle != "" {
+				if v.IsPreview(sv.Spec.Project) {
+					continue
+				}
 				return fmt.Sprintf("%s/%d cannot move: %s", row.Service, row.Number, obstacle)
 			}
 			return fmt.Sprintf("%s/%d is being replaced", row.Service, row.Number)

@@ -114,7 +114,7 @@ func missingContainers(v *fsm.State) map[string]string {
 	missing := map[string]string{}
 	for _, sv := range v.Services {
 		rows := v.Rows(sv.Name)
-		if sv.Spec.RunOnce || len(rows) == 0 && v.AwaitsTask(sv) { // its before command may be waiting for the reboot
+		if sv.Spec.RunOnce || v.IsPreview(sv.Spec.Project) || len(rows) == 0 && v.AwaitsTask(sv) { // its before command may be waiting for the reboot
 			continue
 		}
 		wanted, replicated := splitRows(v, sv).wanted, v.Replicated(sv.Spec)

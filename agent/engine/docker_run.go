@@ -165,6 +165,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 		// The leader restarts containers, and a restart policy would conflict with that.
 		RestartPolicy:  container.RestartPolicy{Name: container.RestartPolicyDisabled},
 		PortBindings:   nat.PortMap{port: {{HostIP: s.HostIP, HostPort: strconv.Itoa(s.HostPort)}}},
+		OomScoreAdj:    s.OOMScoreAdj,
 		CapDrop:        []string{"ALL"},
 		CapAdd:         s.Capabilities,
 		ReadonlyRootfs: !s.Writable,

@@ -84,6 +84,7 @@ type Spec struct {
 	Sysctls        map[string]string
 	NoNetwork      bool   // only a loopback interface; needs Unpublished
 	Network        string // ID of the network to join instead of the default bridge
+	OOMScoreAdj    int    // up to 1000, which makes the kernel kill it first
 	// InfoLabels are further labels. Run does not compare them, so it adopts a container of an earlier release.
 	InfoLabels map[string]string
 

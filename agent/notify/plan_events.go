@@ -22,7 +22,7 @@ func planEvents(v *fsm.State, reason func(*fsm.State, fsm.Event) string) (c fsm.
 			break
 		}
 		noticeType, p := describeEvent(e)
-		if noticeType == "" {
+		if noticeType == "" || v.IsPreview(e.Project) {
 			continue
 		}
 		p.Summary += reason(v, e)

@@ -17,6 +17,9 @@ const (
 	logMaxFiles = 3
 )
 
+// previewOOMScoreAdj makes the kernel kill previews first, even before restic.
+const previewOOMScoreAdj = 1000
+
 // containerSpec returns the engine spec for a row. s is the spec of its build, with secrets
 // decrypted. replica is the container number whose volumes it mounts.
 func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) {
@@ -34,6 +37,9 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		ShmBytes: s.ShmSize.Bytes(), Ulimits: s.Ulimits, SwapBytes: s.Resources.SwapMiB << 20,
 		TmpfsOptions: s.TmpfsOptions, ImageTmp: s.ImageTmp, AllowSetuid: s.AllowSetuid,
 		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.GroupAdd, Sysctls: s.Sysctls,
+	}
+	if w.views.View().IsPreview(s.Project) {
+		out.OOMScoreAdj = previewOOMScoreAdj
 	}
 	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service
 		s.Hostname = ""

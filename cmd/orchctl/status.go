@@ -144,6 +144,7 @@ func healthSentence(s api.Status) string {
 	for _, v := range s.Services {
 		problem := ""
 		switch v = cli.WithState(v); {
+		case v.Preview:
 		case v.Cause != "" && v.State != api.StateUpdating:
 			problem = strings.Replace(fmt.Sprintf("%s is %s", v.Name, v.State), " is failed", " has failed", 1)
 		case v.Cause != "" && isImpaired("dependency", v.Name):

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"log/slog"
 	"maps"
+	"net/netip"
+	"slices"
 
 	"orch/agent/pki"
+	"orch/agent/specfile"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -26,7 +29,7 @@ type serviceSecrets struct {
 	stickyKeys     [][]byte
 }
 
-// addTo completes t, which must be the Table of v.
+// addTo completes t, which must be the Table of v, also with the access rules that previews get from their parent.
 func (r *routingSecrets) addTo(t *proxy.Table, v *fsm.State, clusterKey []byte) {
 	previous := r.services
 	if !bytes.Equal(clusterKey, r.clusterKey) {
@@ -35,12 +38,20 @@ func (r *routingSecrets) addTo(t *proxy.Table, v *fsm.State, clusterKey []byte) 
 	r.clusterKey, r.services = clusterKey, map[string]serviceSecrets{}
 	for i := range v.Services {
 		s := &v.Services[i]
-		if !s.Spec.Sticky && len(s.Spec.BasicAuth) == 0 {
+		sealed, sealedFor := s.Spec.BasicAuth, s.Name
+		if p, _ := v.Project(s.Spec.Project); p.IsPreview() && s.Spec.Public() {
+			rules := v.PreviewSettingsOf(p)
+			t.Services[i].Allow = allowedByBoth(t.Services[i].Allow, specfile.AllowedPrefixes(fsm.Spec{Allow: rules.Allow}))
+			if len(rules.BasicAuth) > 0 { // a request has only one password
+				sealed, sealedFor = rules.BasicAuth, fsm.PreviewsPrefix+p.Preview.Parent
+			}
+		}
+		if !s.Spec.Sticky && len(sealed) == 0 {
 			continue
 		}
 		secrets, known := previous[s.Name]
-		if !known || !maps.Equal(secrets.sealed, s.Spec.BasicAuth) {
-			secrets = serviceSecrets{s.Spec.BasicAuth, r.unsealHashes(s), r.stickyKeys(s.Name)}
+		if !known || !maps.Equal(secrets.sealed, sealed) {
+			secrets = serviceSecrets{sealed, r.unsealHashes(sealedFor, sealed), r.stickyKeys(s.Name)}
 		}
 		r.services[s.Name] = secrets
 		t.Services[i].BasicAuth = secrets.hashes
@@ -50,13 +61,31 @@ func (r *routingSecrets) addTo(t *proxy.Table, v *fsm.State, clusterKey []byte) 
 	}
 }
 
+// allowedByBoth returns the intersection of two allow lists. An empty list allows everyone.
+func allowedByBoth(a, b []netip.Prefix) []netip.Prefix {
+	if len(a) == 0 || len(b) == 0 {
+		return slices.Concat(a, b)
+	}
+	both := []netip.Prefix{{}} // contains no address, and keeps the list from being empty
+	for _, p := range a {
+		for _, q := range b {
+			if p.Overlaps(q) && p.Bits() >= q.Bits() {
+				both = append(both, p)
+			} else if p.Overlaps(q) {
+				both = append(both, q)
+			}
+		}
+	}
+	return both
+}
+
 // unsealHashes keeps a user whose hash cannot be unsealed, because a service without users is open.
-func (r *routingSecrets) unsealHashes(s *fsm.Service) map[string]string {
-	unsealed, _ := fsm.Spec{BasicAuth: s.Spec.BasicAuth}.MapSecrets(func(key, name, value string) (string, error) { // the callback never fails
-		hash, err := pki.OpenEnv(r.clusterKey, s.Name, name, value)
+func (r *routingSecrets) unsealHashes(service string, sealed map[string]string) map[string]string {
+	unsealed, _ := fsm.Spec{BasicAuth: sealed}.MapSecrets(func(key, name, value string) (string, error) { // the callback never fails
+		hash, err := pki.OpenEnv(r.clusterKey, service, name, value)
 		if err != nil {
 			r.log.Error("a user cannot log in through this node; check that its cluster.key equals that of the other nodes",
-				"service", s.Name, "key", key, "error", err)
+				"service", service, "key", key, "error", err)
 			return invalidHash, nil
 		}
 		return hash, nil

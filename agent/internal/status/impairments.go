@@ -16,6 +16,7 @@ import (
 
 // clusterImpairments returns the impairments that follow from the state at cluster time now.
 func clusterImpairments(v *fsm.State, now int64) []api.Impairment {
+	v = v.WithoutPreviews()
 	return slices.Concat(deadNodes(v), ImpairedRoutes(v), missingImages(v), api.LifecycleImpairments(v), impairedJobs(v, time.Now()),
 		storage.ImpairedVolumes(v), certificates.Impairments(v, time.Now()), storage.ImpairedBackups(v, now), api.ReadinessImpairments(v),
 		impairedNotifyTargets(v))

@@ -13,6 +13,7 @@ import (
 // observeProblems lists what 'orchctl status --check' reports on any node, and failing backups.
 // nodes has the nodes that responded.
 func observeProblems(v *fsm.State, nodes map[string]api.NodeProblems, now int64) (seen notify.Observation) {
+	v = v.WithoutPreviews()
 	for _, i := range clusterImpairments(v, now) {
 		seen.Problems = append(seen.Problems, problemOf(i))
 	}

@@ -44,6 +44,9 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 		if cause = cmp.Or(obstacle, cause, "none has started yet"); s.State == api.StateUpdating {
 			s.State, s.Cause = api.StateUnhealthy, cause
 		}
+		if s.Preview {
+			continue
+		}
 		down = append(down, api.Impairment{What: api.ServiceDownImpairment, Subject: sv.Name,
 			Reason:  fmt.Sprintf("%s has no healthy container: %s", sv.Name, cause),
 			Meaning: fmt.Sprintf("see 'orchctl describe %s'; if it should not run, use 'orchctl stop %[1]s'", sv.Name)})

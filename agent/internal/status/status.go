@@ -132,8 +132,8 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.Impaired = append(s.Impaired, sr.nodeImpairments(v)...)
 	s.Impaired = append(s.Impaired, impairedReports(reports, leader)...)
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
-	s.Notes = slices.Concat(reboot.Notes(v, reports), storage.VolumeNotes(v), network.ReplicaNameNotes(v), control.ReplicaNotes(v), control.MemoryNotes(v),
-		storage.BackupNotes(v), sr.Network.Redirect.Notes(), sr.Network.IsolationNotes())
+	s.Notes = slices.Concat(reboot.Notes(v, reports), storage.VolumeNotes(v.WithoutPreviews()), network.ReplicaNameNotes(v), control.ReplicaNotes(v), control.MemoryNotes(v),
+		storage.BackupNotes(v.WithoutPreviews()), sr.Network.Redirect.Notes(), sr.Network.IsolationNotes())
 	for _, o := range v.Nodes {
 		s.Notes = append(s.Notes, reports[o.ID].Notes...)
 	}

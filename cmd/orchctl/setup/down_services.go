@@ -15,7 +15,7 @@ func (r *runner) noteDownServices() {
 		return
 	}
 	for _, s := range first.status.Services {
-		if s.Healthy > 0 {
+		if s.Healthy > 0 || s.Preview {
 			continue
 		}
 		r.down = append(r.down, s.Name)
@@ -41,6 +41,6 @@ func onlyServicesDown(s api.Status, down []string) bool {
 		}
 	}
 	return s.ClusterID != "" && !slices.ContainsFunc(s.Services, func(v api.ServiceStatus) bool {
-		return v.Healthy < v.Desired && !slices.Contains(down, v.Name)
+		return v.Healthy < v.Desired && !v.Preview && !slices.Contains(down, v.Name)
 	})
 }

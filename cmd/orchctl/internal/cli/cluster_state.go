@@ -17,7 +17,7 @@ func StatusProblems(s api.Status) (out []string) {
 		}
 	}
 	for _, v := range s.Services {
-		if v.Healthy < v.Desired {
+		if v.Healthy < v.Desired && !v.Preview {
 			out = append(out, fmt.Sprintf("service %s: %d of %d containers are healthy", v.Name, v.Healthy, v.Desired))
 		}
 	}

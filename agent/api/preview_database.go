@@ -1,0 +1,98 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// Unsealer decrypts the secret values of a spec, so that those of a preview can be compared with its parent's.
+type Unsealer interface {
+	Unseal(s fsm.Spec) (fsm.Spec, error)
+}
+
+var (
+	// urlRE matches a URL within a text, and captures its scheme and its hosts.
+	urlRE = regexp.MustCompile(`([a-zA-Z][a-zA-Z0-9+._-]*)://(?:[^\s/]*@)?([^\s/?#;"']+)[^\s"']*`)
+	// otherSchemeRE matches the schemes that are known not to be a database's. orch cannot list those that are.
+	otherSchemeRE = regexp.MustCompile(`(?i)^(https?|wss?|grpcs?|smtps?|submission|imaps?|ldaps?|s?ftps?|ssh|git|s3|gs|file|unix|udp|syslog|statsd)(\+.*)?$`)
+	databaseKeyRE = regexp.MustCompile(`(?i)database|(^|[._])db(_|$)`)
+)
+
+// databaseURL is a URL in a spec. It may contain a password.
+type databaseURL struct{ key, url, hosts string }
+
+// databaseURLs returns the URLs in an unsealed spec that may be those of databases.
+func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
+	values := map[string]string{"command": strings.Join(slices.Concat(spec.Entrypoint, spec.Command), " "), "before": strings.Join(spec.Before, " ")}
+	for _, variables := range []map[string]string{spec.Env, spec.SecretEnv, spec.SecretArgs} {
+		maps.Copy(values, variables)
+	}
+	for _, f := range spec.Files {
+		values["file "+f.Target] = f.Content
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		for _, m := range urlRE.FindAllStringSubmatch(values[key], -1) {
+			if !otherSchemeRE.MatchString(m[1]) || m[0] == values[key] && databaseKeyRE.MatchString(key) {
+				urls = append(urls, databaseURL{key, m[0], m[2]})
+			}
+		}
+	}
+	return urls
+}
+
+// leadsOutside reports whether a host of a URL is not one of the preview's own services.
+func leadsOutside(v *fsm.State, preview fsm.Project, spec fsm.Spec, hosts string) bool {
+	return slices.ContainsFunc(strings.Split(strings.ToLower(hosts), ","), func(host string) bool {
+		if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
+			host = host[:i]
+		}
+		addr, _ := netip.ParseAddr(strings.Trim(host, "[]"))
+		name := strings.TrimSuffix(host, ".orch")
+		switch {
+		case slices.ContainsFunc(spec.ExtraHosts, func(entry string) bool { return strings.HasPrefix(strings.ToLower(entry), host+":") }):
+			return true
+		case host == "localhost", addr.IsLoopback(), v.NameStaysInside(preview.Name, name), slices.Contains(spec.OwnNames(), name), spec.Separated.Services[name] != "":
+			return false
+		}
+		// The names of the preview's file are recorded only after its first plan. One of the parent's file
+		// is either among them, or leads nowhere unless that service is shared.
+		short, _, _ := strings.Cut(name, ".")
+		return !v.NameStaysInside(preview.Preview.Parent, name) || slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
+			return sv.Spec.Project != preview.Name && v.MayCall(preview.Name, &sv.Spec) &&
+				(short == sv.Name || strings.HasPrefix(short, sv.Name+"-") || !v.IsIsolated(sv.Spec.Project) && slices.Contains(sv.Spec.Aliases, name))
+		})
+	})
+}
+
+// checkPreviewDatabase refuses a preview's spec that would use a database of its parent. The error never
+// has the URL.
+func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec fsm.Spec) error {
+	preview, _ := v.Project(spec.Project)
+	if !preview.IsPreview() || v.PreviewSettingsOf(preview).SharedDatabase {
+		return nil
+	}
+	plain, err := keys.Unseal(spec)
+	outside := slices.DeleteFunc(databaseURLs(plain), func(u databaseURL) bool { return !leadsOutside(v, preview, spec, u.hosts) })
+	if err != nil || len(outside) == 0 {
+		return err
+	}
+	for _, sv := range v.ProjectServices(preview.Preview.Parent) {
+		theirs, err := keys.Unseal(sv.Spec)
+		if err != nil {
+			return fmt.Errorf("compare the database URLs with those of project %s: %w", sv.Spec.Project, err)
+		}
+		for _, their := range databaseURLs(theirs) {
+			if i := slices.IndexFunc(outside, func(u databaseURL) bool { return u.url == their.url }); i >= 0 {
+				return fmt.Errorf("%w: %s of service %s is the URL of a database that project %s uses, so a migration in the preview would change its data: give the preview a database of its own, or ask an admin to run 'orchctl project set %[4]s --preview-shared-database'",
+					fsm.ErrProjectConflict, outside[i].key, spec.NameInFile(), sv.Spec.Project)
+			}
+		}
+	}
+	return nil
+}
