@@ -21,7 +21,7 @@ import (
 )
 
 const restoreHelp = `Restore the services in a snapshot: their specs and manually set replica counts.
-Their projects are restored first, with their isolation and settings.
+Their projects are restored first, with their isolation and settings. Previews are skipped.
 
 Containers start as for a new service, with new numbers and ports. The old cluster's nodes,
 users, turns, request counts and events are not restored. Services that are not in the snapshot
@@ -58,7 +58,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if v, err = decryptSecrets(v, current.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
+				if v, err = decryptSecrets(a.withoutPreviews(v), current.ClusterID, keyFile, cmd.InOrStdin()); err != nil {
 					return fmt.Errorf("%s: %w", args[0], err)
 				}
 				projects, err := planProjectRestore(v, current)
@@ -148,6 +148,9 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 		return nil, fmt.Errorf("--cluster-key: %w", err)
 	}
 	out := *from
+	if out.Projects, err = decryptPreviewAuth(from, key); err != nil {
+		return nil, err
+	}
 	out.Services = slices.Clone(from.Services)
 	for i, s := range out.Services {
 		out.Services[i].Spec, err = s.Spec.MapSecrets(func(at, name, value string) (string, error) {
@@ -167,7 +170,7 @@ func decryptSecrets(from *fsm.State, to, keyFile string, stdin io.Reader) (*fsm.
 	return &out, nil
 }
 
-// secretNames lists the encrypted values in the services of a state.
+// secretNames lists the encrypted values in the services and projects of a state.
 func secretNames(v *fsm.State) (names []string) {
 	for _, s := range v.Services {
 		_, _ = s.Spec.MapSecrets(func(at, _, value string) (string, error) { // the callback never fails
@@ -176,6 +179,11 @@ func secretNames(v *fsm.State) (names []string) {
 			}
 			return value, nil
 		})
+	}
+	for _, p := range v.Projects {
+		if len(p.Settings.Previews.BasicAuth) > 0 {
+			names = append(names, "--preview-auth of project "+p.Name)
+		}
 	}
 	return names
 }

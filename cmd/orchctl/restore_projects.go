@@ -29,6 +29,9 @@ func planProjectRestore(from, to *fsm.State) (projectRestore, error) {
 		}
 		return projectRestore{}, nil
 	}
+	if i := slices.IndexFunc(from.Projects, func(p fsm.Project) bool { return to.IsPreview(p.Name) }); i >= 0 {
+		return projectRestore{}, fmt.Errorf("project %s of the snapshot is a preview in this cluster: remove that with 'orchctl preview rm' first", from.Projects[i].Name)
+	}
 	for _, sv := range from.Services {
 		if sv.Removing {
 			continue
