@@ -51,9 +51,6 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, er
 	if file, err = a.parseForCluster(in); err != nil {
 		return file, nil, err
 	}
-	if err = a.convertForPreview(&file); err != nil {
-		return file, nil, err
-	}
 	if err = a.offerIsolation(file); err != nil {
 		return file, nil, err
 	}
@@ -99,10 +96,10 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 		}
 		return cluster
 	})
-	if err != nil {
-		return parsed, err
+	if err = cmp.Or(err, clusterErr); err == nil {
+		err = a.adaptToPreview(&parsed)
 	}
-	return parsed, clusterErr
+	return parsed, err
 }
 
 // readComposeCluster returns the cluster's level, and the specs that applying the given services
@@ -155,7 +152,8 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		in.ProjectName = project
 		return a.parseSpecFiles(in, readCluster)
 	}
-	if override := in.UnreadOverrideFile(); override != "" {
+	reported := a.preview != nil && a.preview.checked
+	if override := in.UnreadOverrideFile(); override != "" && !reported {
 		fmt.Fprintf(a.Stderr, "%s was not read, because -f names the files: add '-f %[1]s' to merge it\n", override)
 	}
 	if err != nil {
@@ -164,7 +162,9 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 	if in.Preview { // it is exposed in another way
 		p.Chosen = nil
 	}
-	a.report = newComposeReport(&p, in.Files)
+	if !reported {
+		a.report = newComposeReport(&p, in.Files)
+	}
 	if len(p.Specs) == 0 || running < len(p.Specs) { // a new service is certainly a change, and may need a prompt
 		a.printReport(false)
 	}

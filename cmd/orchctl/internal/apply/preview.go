@@ -34,12 +34,9 @@ type previewRun struct {
 	ttl time.Duration
 	// created is set if this run has created the preview.
 	created bool
-	// services has its services' names in the cluster, by their names in the file.
-	services map[string]string
+	// checked is set once the file's notes have been printed.
+	checked bool
 }
-
-// errNoPlan ends a dry run for a new preview. The cluster cannot plan for a project that it lacks.
-var errNoPlan = errors.New("the preview does not exist")
 
 // PreviewCommand returns 'orchctl preview up'.
 func PreviewCommand(session *cli.Session) *cobra.Command {
@@ -104,22 +101,55 @@ func (a *applier) runPreview() error {
 		in.ProjectName = p.Project
 	}
 	a.ProjectFlag().Set(p.Project) // it accepts every value
-	err = a.applyInput(in)
-	if err == nil && a.waits() {
-		err = a.waitForPreview()
+	if err := a.checkPreviewFile(in); err != nil {
+		return err
 	}
-	switch {
-	case errors.Is(err, errNoPlan):
+	if a.dry && p.New { // the cluster cannot plan for a project that it lacks
 		fmt.Fprintf(a.Stderr, "preview %s would be created as project %s\n", p.Name, p.Project)
-	case err != nil:
-		return errors.Join(err, a.cleanUpPreview())
-	case !a.dry:
-		if err := a.putPreview(false); err != nil { // for its state, and because its life begins now
-			return err
-		}
-		p.New = p.created
-		fmt.Fprintf(a.Stderr, "preview %s is project %s, and expires at %s\n", p.Name, p.Project, p.Expires.Local().Format(time.DateTime))
+		return nil
 	}
+	if err := a.putPreview(a.dry); err != nil {
+		return err
+	}
+	p.created = p.New
+	if err = a.applyInput(in); err == nil && !a.dry {
+		err = a.renewPreview()
+	}
+	if err != nil {
+		return errors.Join(err, a.cleanUpPreview())
+	}
+	return nil
+}
+
+// checkPreviewFile prints how the file is converted. It comes first, so that a bad file changes nothing.
+func (a *applier) checkPreviewFile(in compose.Input) error {
+	file, err := a.parseForCluster(in)
+	if a.printReport(false); err != nil {
+		return err
+	}
+	p := a.preview
+	for _, dir := range file.binds.Imports {
+		if a.startEmpty && !a.withData {
+			p.notes = append(p.notes, fmt.Sprintf("%s: the files in %s are not copied; pass --import-data for that", dir.At, dir.Name))
+		}
+	}
+	fmt.Fprintf(a.Stderr, "Preview %s of project %s:\n  %s\n\n", p.Name, p.Parent, strings.Join(p.notes, "\n  "))
+	p.checked = true
+	return nil
+}
+
+// renewPreview reads the state of the preview, and lets its life begin after the build and the wait.
+func (a *applier) renewPreview() error {
+	p := a.preview
+	if err := a.putPreview(false); err != nil {
+		return err
+	}
+	if p.New {
+		p.created = true
+		return fmt.Errorf("preview %s has expired or was removed meanwhile", p.Name)
+	}
+	p.New = p.created
+	fmt.Fprintf(a.Stderr, "preview %s is project %s, and expires at %s\n", p.Name, p.Project, p.Expires.Local().Format(time.DateTime))
 	return nil
 }
 
@@ -153,70 +183,36 @@ func (a *applier) putPreview(dry bool) error {
 	if err != nil {
 		return fmt.Errorf("preview %s: %w", p.Name, err)
 	}
-	p.PreviewInfo, p.created = info, p.created || info.New && !dry
+	p.PreviewInfo = info
 	return nil
 }
 
-// convertForPreview rewrites the file, and then creates the preview. Plain apply refuses a preview,
-// whose file it would not rewrite.
-func (a *applier) convertForPreview(file *specFile) error {
-	p := a.preview
-	if p == nil {
-		for _, project := range a.projects.list {
-			if project.PreviewOf != "" && slices.Contains(projectsOf(file.specs), project.Name) {
-				return fmt.Errorf("project %s is a preview: update it with '%s'", project.Name, selection.PreviewCommandLine("up", project))
-			}
-		}
-		return nil
+// adaptToPreview rewrites the file for 'preview up'. Plain apply refuses a preview.
+func (a *applier) adaptToPreview(file *specFile) error {
+	if a.preview != nil {
+		return a.preview.rewrite(file)
 	}
-	a.printReport(false)
-	if err := p.rewrite(file); err != nil {
-		return err
-	}
-	for _, dir := range file.binds.Imports {
-		if a.startEmpty && !a.withData {
-			p.notes = append(p.notes, fmt.Sprintf("%s: the files in %s are not copied; pass --import-data for that", dir.At, dir.Name))
+	for _, project := range a.projects.list {
+		if project.PreviewOf != "" && slices.Contains(projectsOf(file.specs), project.Name) {
+			return fmt.Errorf("project %s is a preview: update it with '%s'", project.Name, selection.PreviewCommandLine("up", project))
 		}
 	}
-	fmt.Fprintf(a.Stderr, "Preview %s of project %s:\n  %s\n\n", p.Name, p.Parent, strings.Join(p.notes, "\n  "))
-	if a.dry && p.New {
-		return errNoPlan
-	}
-	return a.putPreview(a.dry)
-}
-
-// preparePreview wakes a preview that has fallen asleep during the build, and reserves the names of
-// the volumes that get data.
-func (a *applier) preparePreview(specs []fsm.Spec) error {
-	a.preview.services = map[string]string{}
-	volumes := map[string]string{}
-	for _, spec := range specs {
-		a.preview.services[spec.NameInFile()] = spec.Name
-		maps.Copy(volumes, spec.Separated.Volumes)
-	}
-	if err := a.putPreview(false); err != nil || !a.withData {
-		return err
-	}
-	ctx, cancel := a.requestContext()
-	defer cancel()
-	_, err := a.client.DefineNames(ctx, a.preview.Project, api.ProjectNames{Volumes: slices.Sorted(maps.Keys(volumes))})
-	return err
+	return nil
 }
 
 // waitForPreview waits for the services that only wake up, and so have no rollout.
-func (a *applier) waitForPreview() error {
-	p := a.preview
+func (a *applier) waitForPreview(specs []fsm.Spec) error {
 	return await.Poll(a.cmd.Context(), a.Session, a.client, a.waitLimit, (*api.Client).Status, func(status api.Status) (string, error) {
-		for _, name := range slices.Sorted(maps.Keys(p.services)) {
-			i := slices.IndexFunc(status.Services, func(s api.ServiceStatus) bool { return s.Name == p.services[name] })
+		for _, spec := range specs {
+			name, i := spec.NameInFile(), slices.IndexFunc(status.Services, func(s api.ServiceStatus) bool { return s.Name == spec.Name })
 			if i < 0 {
 				return "", fmt.Errorf("service %s has been removed", name)
 			}
 			switch s := status.Services[i]; {
-			case s.State == api.StateStopped && name == p.main:
-				return "", fmt.Errorf("service %s has been stopped: run 'orchctl start %[1]s -p %s'", name, p.Project)
+			case s.State == api.StateStopped && name == a.preview.main:
+				return "", fmt.Errorf("service %s has been stopped: run 'orchctl start %[1]s -p %s'", name, spec.Project)
 			case s.State == api.StateFailed || s.State == api.StateRemoving:
-				return "", fmt.Errorf("service %s is in state %s: see 'orchctl describe %[1]s -p %[3]s'", name, s.State, p.Project)
+				return "", fmt.Errorf("service %s is in state %s: see 'orchctl describe %[1]s -p %[3]s'", name, s.State, spec.Project)
 			case s.State != api.StateStopped && s.State != api.StateCompleted && s.Healthy == 0:
 				return strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", name, s.State, s.Cause), ": "), nil
 			}

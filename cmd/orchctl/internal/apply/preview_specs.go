@@ -32,7 +32,7 @@ func (r *previewRewriter) rewrite(file *specFile) (err error) {
 	for i, spec := range file.specs {
 		file.specs[i] = withNamesInFile(spec)
 	}
-	r.original = slices.Clone(file.specs)
+	r.original, r.notes = slices.Clone(file.specs), nil
 	if err := r.chooseMain(); err != nil {
 		return err
 	}

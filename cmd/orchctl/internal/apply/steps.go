@@ -63,16 +63,16 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
-	if err = a.confirm(plans); err == nil && !a.dry && a.preview != nil {
-		err = a.preparePreview(specs)
-	}
-	if err == nil && !a.dry {
+	if err = a.confirm(plans); err == nil && !a.dry {
 		err = a.apply(file, specs, plans, imports)
 	}
 	if err = a.printOutcome(plans, err); err != nil || !a.waits() {
 		return err
 	}
-	return a.wait(specs, plans)
+	if err = a.wait(specs, plans); err != nil || a.preview == nil {
+		return err
+	}
+	return a.waitForPreview(specs)
 }
 
 // Quietly applies a complete spec without a prompt and without output on stdout. It replaces a service

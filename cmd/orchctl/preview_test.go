@@ -1,0 +1,228 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"orch/agent/api"
+	"orch/agent/pki"
+	"orch/fsm"
+)
+
+// withStaging returns a cluster whose project staging allows previews.
+func withStaging(t *testing.T) *fakeLeader {
+	t.Helper()
+	l := withBlog(t, fsm.NewestLevel)
+	mustRun(t, "project", "create", "staging", "--preview-domain", "pre.example")
+	return l
+}
+
+// previewUp applies a file as the preview pr-1 of staging, and returns both streams.
+func previewUp(t *testing.T, content string, flags ...string) (stdout, stderr string) {
+	t.Helper()
+	writeTestFile(t, "app.yaml", content)
+	var out, errOut bytes.Buffer
+	if err := run(t.Context(), append(strings.Fields("preview up pr-1 -p staging -f app.yaml --wait 0"), flags...), &out, &errOut); err != nil {
+		t.Fatalf("%v\n%s", err, &errOut)
+	}
+	return out.String(), errOut.String()
+}
+
+func previewSpec(t *testing.T, l *fakeLeader, name string) fsm.Spec {
+	t.Helper()
+	sv, ok := l.View().Service("staging-pr-1-" + name)
+	if !ok {
+		t.Fatalf("the preview has no service %s", name)
+	}
+	return sv.Spec
+}
+
+const productionFile = `services:
+  web:
+    image: web
+    scale: 3
+    mem_limit: 4g
+    environment: {SITE: "${ORCH_PUBLIC_URL}/login", OLD: "https://shop.example/a"}
+    x-orch:
+      hosts: [shop.example, www.shop.example]
+      redirect: {www.shop.example: "https://shop.example", /away: "https://shop.example/b", /old: /new}
+      health: {path: /up, host: shop.example}
+      shared_with: [blog]
+      jobs: {report: {schedule: "0 3 * * *", command: [report]}}
+  db:
+    image: postgres
+    mem_limit: 300m
+    ports: ["5432:5432"]
+    volumes: ["named:/a", "outside:/b", "./files:/var/lib/postgresql/data"]
+volumes:
+  named: {name: db-data, x-orch: {backup: {every: 1h}, if_lost: restore}}
+  outside: {external: true}
+`
+
+func TestPreviewRewritesTheFile(t *testing.T) {
+	l := withStaging(t)
+	stdout, notes := previewUp(t, productionFile)
+	if stdout != "http://pr-1-staging.pre.example\n" {
+		t.Errorf("stdout = %q, want only the URL", stdout)
+	}
+	for _, want := range []string{"left out: jobs; shared_with", "left out: published ports; backups; if_lost: restore", "redirect of /away is left out",
+		"redirect of www.shop.example is left out", "one container instead of 3", "1024 MiB of memory instead of 4096", "OLD names a host of the parent", "volume outside is external"} {
+		if strings.Count(notes, want) != 1 {
+			t.Errorf("want %q once in\n%s", want, notes)
+		}
+	}
+	web, db := previewSpec(t, l, "web"), previewSpec(t, l, "db")
+	if web.Health.Host != "pr-1-staging.pre.example" || len(web.Redirect) != 1 || web.Env["SITE"] != "http://pr-1-staging.pre.example/login" {
+		t.Errorf("web = %+v, want the preview's host in its check and variable, and one redirect", web)
+	}
+	if !db.Private || db.Resources.MemoryMiB != 300 || db.Env["ORCH_PUBLIC_URL"] != "http://pr-1-staging.pre.example" {
+		t.Errorf("db = %+v, want it private, with its own limit and the URL", db)
+	}
+	if p, _ := l.View().Project("staging-pr-1"); len(db.Volumes) != 3 || len(p.DeletableVolumes) != 3 {
+		t.Errorf("volumes = %+v, of which %q are the preview's own; want three", db.Volumes, p.DeletableVolumes)
+	}
+	if _, out := previewUp(t, productionFile); strings.Contains(out, "applied") {
+		t.Errorf("the same file was applied again:\n%s", out)
+	}
+	previewUp(t, "services: {web: {image: web}}")
+	if sv, ok := l.View().Service(db.Name); ok && !sv.Removing {
+		t.Error("db was not pruned")
+	}
+}
+
+func TestPreviewHosts(t *testing.T) {
+	for name, c := range map[string]struct{ services, flags, want string }{
+		"published ports": {services: `front: {image: a, ports: ["3000:3000"], depends_on: [api]}, api: {image: b, ports: ["8000:8000"]}`, want: "api:api- front:"},
+		"--web":           {services: `front: {image: a, ports: ["3000:3000"]}, api: {image: b, ports: ["8000:8000"]}`, flags: "--web api", want: "api: front:front-"},
+		"port 80":         {services: `api: {image: b, ports: ["8000:8000"]}, front: {image: a, ports: ["80:80"]}`, want: "api:api- front:"},
+		"paths": {services: `api: {image: a, x-orch: {hosts: [a.example], routes: [/api]}}, docs: {image: a, x-orch: {hosts: [docs.a.example]}},
+  front: {image: a, x-orch: {hosts: [a.example]}}`, want: "api: docs:docs- front:"},
+		"paths of every host": {services: `api: {image: a, x-orch: {routes: [/api]}}, front: {image: a, ports: ["80:80"]}`, want: "api: front:"},
+		"unset variables":     {services: `api: {image: a, x-orch: {hosts: ["api.${UNSET}.x"]}}, front: {image: a, x-orch: {hosts: ["${UNSET}"]}}`, want: "api:api- front:"},
+		"not for visitors":    {services: `adminer: {image: adminer, ports: ["8080:8080"]}, local: {image: a, ports: ["127.0.0.1:8000:8000"]}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := withStaging(t)
+			for range 2 { // a running service is converted in other ways
+				stdout, _ := previewUp(t, "services: {"+c.services+"}", append(strings.Fields(c.flags), "-o", "json")...)
+				var got []string
+				for _, sv := range l.View().ProjectServices("staging-pr-1") {
+					for _, host := range sv.Spec.Hosts {
+						got = append(got, sv.Spec.NameInFile()+":"+strings.TrimSuffix(host, "pr-1-staging.pre.example"))
+					}
+				}
+				var info api.PreviewInfo
+				if err := json.Unmarshal([]byte(stdout), &info); err != nil || strings.Join(got, " ") != c.want || (info.URL == "") != (c.want == "") {
+					t.Fatalf("hosts = %q, want %q; stdout = %s", got, c.want, stdout)
+				}
+			}
+		})
+	}
+}
+
+func TestPreviewReadsDotEnvOnlyIfNamed(t *testing.T) {
+	l := withStaging(t)
+	writeTestFile(t, ".env", "COMPOSE_PROJECT_NAME=staging\nLIVE=1\n")
+	writeTestFile(t, "preview.env", "TEST=1\n")
+	const file = "services: {web: {image: 'web:${LIVE:-none}', env_file: .env}}"
+	for _, c := range []struct{ flags, image, variable string }{{"", "web:none", ""}, {"--env-file preview.env", "web:none", "TEST"}, {"--env-file .env", "web:1", "LIVE"}} {
+		previewUp(t, file, strings.Fields(c.flags)...)
+		web := previewSpec(t, l, "web")
+		for _, name := range []string{"LIVE", "TEST"} {
+			if has := web.Env[name]+web.SecretEnv[name] != ""; has != (name == c.variable) || web.Image != c.image {
+				t.Errorf("with %q: image = %s, has %s = %t", c.flags, web.Image, name, has)
+			}
+		}
+	}
+	// As for every command, .env may name the project of the directory.
+	wantOutput(t, "preview up pr-2 -f app.yaml --dry-run", "would be created as project staging-pr-2")
+}
+
+func TestPreviewOfTheParentsSpecsHasItsOwnNames(t *testing.T) {
+	l := withStaging(t)
+	writeTestFile(t, "parent.yaml", "name: db\nimage: db\nprivate: true\nvolumes: [{name: data, target: /data}]\n---\n"+
+		"name: web\nimage: web\nhosts: [a.example]\ndepends_on: {db: started}\n")
+	mustRun(t, "apply", "-p", "staging", "-f", "parent.yaml")
+	previewUp(t, mustRun(t, "get", "-p", "staging"))
+	web, db := previewSpec(t, l, "web"), previewSpec(t, l, "db")
+	if web.Separated.Services["db"] != db.Name || web.DependsOn[db.Name] == "" || db.Volumes[0].Name != "staging-pr-1-data" {
+		t.Errorf("web = %+v and db = %+v, want only the preview's names", web, db)
+	}
+	if _, notes := previewUp(t, mustRun(t, "get", "web", "-p", "staging")); len(previewSpec(t, l, "web").DependsOn) != 0 || !strings.Contains(notes, "depends_on db") {
+		t.Errorf("web still depends on a service that is not in the file:\n%s", notes)
+	}
+}
+
+func TestRefusedPreviewChangesNothing(t *testing.T) {
+	l := withStaging(t)
+	for _, c := range []struct{ file, flags, want string }{
+		{"services: {web: {image: web, volumes: ['/srv/data:/data']}}", "", "cannot mount /srv/data"},
+		{"services: {web: {image: web, x-orch: {project: staging}}}", "", "x-orch.project: a preview is one project"},
+		{"name: web\nimage: web\nproject: blog\n", "", "has 'project: blog'"},
+		{"services: {web: {image: '${UNSET:?}'}}", "", "UNSET"},
+		{webAndDB, "--web db", "--web db: expected"},
+		{webAndDB, "--ttl 0", "--ttl 0s: expected"},
+		{webAndDB, "--with-data", "--preview-data"},
+		{webAndDB, "-p blog", "--preview-domain"},
+	} {
+		writeTestFile(t, "app.yaml", c.file)
+		wantRejectedWithoutChange(t, l, "preview up pr-1 -p staging -f app.yaml "+c.flags, c.want)
+	}
+	before := l.View().Applied
+	if previewUp(t, webAndDB, "--dry-run"); l.View().Applied != before {
+		t.Error("a dry run changed the cluster")
+	}
+	previewUp(t, webAndDB)
+	wantRejectedWithoutChange(t, l, "apply -f app.yaml -p staging-pr-1", "'orchctl preview up pr-1 -p staging'")
+	wantRejectedWithoutChange(t, l, "down -p staging-pr-1 --yes", "'orchctl preview rm pr-1 -p staging'")
+	wantRejectedWithoutChange(t, l, "project rm staging-pr-1", "'orchctl preview rm pr-1 -p staging'")
+	wantRejectedWithoutChange(t, l, "preview rm pr-1 -p stagign --yes", "no such project")
+	wantOutput(t, "preview rm pr-2 -p staging", "project staging has no preview pr-2")
+	wantOutput(t, "preview ls", "LAST USED", "pr-1")
+}
+
+func TestPreviewSettingsAreSetAndRestored(t *testing.T) {
+	start := func(id string) *fakeLeader {
+		l := serveFakeLeader(t)
+		l.key, l.Store = pki.NewSealKey(), fsm.NewStore()
+		if _, err := l.ProposeHere(t.Context(), fsm.InitCluster{ClusterID: id, Level: fsm.NewestLevel}); err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	l, snapshot := start("c1"), t.TempDir()+"/monday.snap"
+	if err := os.WriteFile(snapshot+".key", pki.EncodeSealKey(l.key), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	writeTestFile(t, "password", "open sesame\n")
+	mustRun(t, strings.Fields("project create staging --preview-domain Pre.Example --preview-data --preview-auth team,10.0.0.0/8 --password-file password --max-previews 3 --sleep-after 1d")...)
+	wantOutput(t, "project set staging --preview-shared-database")
+	if _, err := runCLI(t, "project", "set", "staging", "--preview-auth", "team:sesame"); err == nil || strings.Contains(err.Error(), "sesame") {
+		t.Errorf("a password in the argument: error = %v, want a refusal without it", err)
+	}
+	previewUp(t, webAndDB)
+	const settings = "previews of staging: domain pre.example; at most 3; sleep after 1d; only for 10.0.0.0/8, team; may copy data; may share a database"
+	wantOutput(t, "project ls", "preview of staging", settings)
+	mustRun(t, "snapshot", "save", snapshot)
+
+	l = start("c2")
+	wantRejectedWithoutChange(t, l, "snapshot restore --yes "+snapshot, "--preview-auth of project staging")
+	wantOutput(t, "snapshot restore --yes "+snapshot+" --cluster-key "+snapshot+".key", "previews are not restored: staging-pr-1")
+	wantOutput(t, "project ls", settings)
+	v := l.View()
+	hash, err := pki.OpenEnv(l.key, "previews:staging", "basic_auth=team", v.Projects[0].Settings.Previews.BasicAuth["team"])
+	if err != nil || bcrypt.CompareHashAndPassword([]byte(hash), []byte("open sesame")) != nil || len(v.Projects) != 1 || len(v.Services)+len(v.Volumes) != 0 {
+		t.Errorf("restored %+v and %+v, %v; want only staging, with its password", v.Projects, v.Services, err)
+	}
+	mustRun(t, slices.Concat(strings.Fields("project set staging --preview-domain= --preview-auth= --preview-data=false"),
+		strings.Fields("--preview-shared-database=false --max-previews 0 --sleep-after 0"))...)
+	if got := l.View().Projects[0].Settings; !got.IsZero() {
+		t.Errorf("settings = %+v, want none", got)
+	}
+}
