@@ -39,6 +39,8 @@ type ServiceSettings struct {
 	RunOnce  bool      `json:"run_once,omitempty"`
 	// StopsFirst is set if an update stops each container before it starts the replacement.
 	StopsFirst bool `json:"stops_first,omitempty"`
+	// Preview is set if its project is a preview.
+	Preview bool `json:"preview,omitempty"`
 }
 
 func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +58,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	for _, sv := range v.Services {
 		o.Services[sv.Name] = ServiceSettings{Revision: sv.Newest().Number, Image: sv.Spec.Image, Project: sv.Spec.Project,
 			Scale: sv.Spec.Scale, Manual: sv.Manual, Stopped: sv.Stopped && !sv.Asleep, Removing: sv.Removing, RunOnce: sv.Spec.RunOnce,
-			StopsFirst: v.StopsFirst(sv.Spec)}
+			StopsFirst: v.StopsFirst(sv.Spec), Preview: v.IsPreview(sv.Spec.Project)}
 	}
 	if n := len(v.Events); n > 0 {
 		o.LastEvent = v.Events[n-1].Index

@@ -2,7 +2,7 @@
 // Run by TestDashboardModules, which fails on any error in the console.
 import { plot } from '../../../cmd/orchctl/ui/static/chart.js';
 import { h, render } from '../../../cmd/orchctl/ui/static/dom.js';
-import { problems, summary } from '../../../cmd/orchctl/ui/static/health.js';
+import { problems, serviceState, summary } from '../../../cmd/orchctl/ui/static/health.js';
 import { CHARTS } from '../../../cmd/orchctl/ui/static/history.js';
 import { LogStream } from '../../../cmd/orchctl/ui/static/log_stream.js';
 import { foldEvents } from '../../../cmd/orchctl/ui/static/pages/events.js';
@@ -51,6 +51,15 @@ function testHealthSummary() {
   }
 }
 
+function testPreviewsAreNoProblem() {
+  const services = [{ name: 'a', healthy: 0, desired: 1, state: 'crashing', cause: 'exit code 1' }, { name: 'b', healthy: 0, desired: 0, state: 'sleeping' }];
+  /** @type {any} */
+  const cluster = { status: { leader: 'n1', nodes: [], services, impaired: [], upgrade: {} }, containers: [], services: { a: { preview: true }, b: { preview: true } } };
+  expect('health with previews', summary(cluster)[1], 'good');
+  expect('problems of previews', problems(cluster).map((p) => `${p.title} ${p.tone}`).join(), 'a info');
+  expect('state', serviceState(cluster, cluster.status.services[1]).join(), 'sleeping,idle');
+}
+
 function testServiceIsOneProblem() {
   const rollout = { revision: 2, runs: 1, outcome: 'failed', reason: 'timed out' };
   const services = [{ name: 'web', healthy: 0, desired: 1, rollout }, { name: 'db', healthy: 1, desired: 1, state: 'crashing', cause: 'exit code 1' }];
@@ -83,6 +92,7 @@ async function testLogsAreSortedAndBounded() {
 testUpdateKeepsFocusAndSelection();
 testChartLeavesGaps();
 testHealthSummary();
+testPreviewsAreNoProblem();
 testServiceIsOneProblem();
 testCrashLoopIsFolded();
 await testLogsAreSortedAndBounded();

@@ -40,6 +40,7 @@ function failsRequests({ stats }, name) {
 export function serviceState(cluster, service) {
   const settings = cluster.services[service.name];
   if (settings?.removing) return ['removing', 'idle'];
+  if (service.state === 'sleeping') return ['sleeping', 'idle'];
   if (settings?.stopped) return ['stopped', 'idle'];
   if (service.completed) return ['completed', 'idle'];
   if (service.state && FAULTY_STATES.includes(service.state)) return [service.state, service.healthy ? 'warn' : 'bad'];
@@ -97,14 +98,17 @@ export function problems(cluster) {
 /** @param {Status['impaired'][number]} impairment @param {string} service */
 const concerns = ({ what, subject = '' }, service) => OF_SERVICE.includes(what) && subject.split('/')[0] === service;
 
+/** A preview never makes the cluster impaired. @param {Cluster} cluster @param {Service} service */
+const isPreview = (cluster, { name }) => Boolean(cluster.services?.[name]?.preview);
+
 /**
  * Returns all that is wrong with a service as one problem.
  * @param {Cluster} cluster @param {Service} service
  * @returns {Problem | undefined}
  */
 export function serviceProblem(cluster, service) {
-  const [first, ...others] = serviceFaults(cluster, service);
-  return first && { ...first, title: service.name, service: service.name, more: others.map((fault) => fault.reason) };
+  const [first, ...others] = service.state === 'sleeping' ? [] : serviceFaults(cluster, service);
+  return first && { ...first, tone: isPreview(cluster, service) ? 'info' : first.tone, title: service.name, service: service.name, more: others.map((fault) => fault.reason) };
 }
 
 /** @param {Cluster} cluster @param {Service} service */
@@ -148,8 +152,9 @@ function serviceFaults(cluster, { name, healthy, desired, rollout, state, cause 
 export function summary(cluster) {
   const { leader, nodes, services } = cluster.status;
   if (!leader) return ['The cluster has no leader: requests are served, but nothing can change.', 'bad'];
-  const down = services.filter((s) => s.healthy === 0 && s.desired > 0).map((s) => s.name);
-  const degraded = services.filter((s) => s.healthy > 0 && s.healthy < s.desired).map((s) => s.name);
+  const counted = services.filter((s) => !isPreview(cluster, s));
+  const down = counted.filter((s) => s.healthy === 0 && s.desired > 0).map((s) => s.name);
+  const degraded = counted.filter((s) => s.healthy > 0 && s.healthy < s.desired).map((s) => s.name);
   const dead = nodes.filter((n) => n.status === 'dead').map((n) => n.id);
   const clauses = [clause(dead, 'node', 'down'), clause(down, 'service', 'down'), clause(degraded, 'service', 'short of containers')].filter(Boolean);
   if (clauses.length) return [`${capitalize(new Intl.ListFormat('en').format(clauses))}.`, down.length ? 'bad' : 'warn'];

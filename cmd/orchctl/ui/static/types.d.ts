@@ -31,7 +31,7 @@ interface Service {
   state?: string; cause?: string;
 }
 interface ServiceSettings {
-  stopped?: boolean; removing?: boolean; manual?: number; revision: number; image: string; project?: string;
+  stopped?: boolean; removing?: boolean; manual?: number; revision: number; image: string; project?: string; preview?: boolean;
   scale: { window?: string; requests_per_container?: number; in_flight?: number; cpu?: number };
 }
 interface Container {

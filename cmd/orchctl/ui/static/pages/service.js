@@ -78,11 +78,13 @@ export function servicePage(cluster, name) {
   const facts = [addresses(service), settings?.image, settings && `revision ${settings.revision}`, settings?.project && `project ${settings.project}`];
   const none = settings?.stopped
     ? empty('The service is stopped', 'Its spec and data are kept. To start it:', `orchctl start ${name}`)
-    : empty('No containers', service.scale_reason);
+    : service.state === 'sleeping'
+      ? empty('The preview is sleeping', 'The next request wakes it, and so does:', `orchctl start ${name}`)
+      : empty('No containers', service.scale_reason);
   return [
     pageHeader([name, badge(...serviceState(cluster, service))], facts.filter(Boolean).join(' · '),
       h('a.button', { href: href('logs', '', { service: name }) }, 'Logs'),
-      !settings?.removing && serviceActions(service, Boolean(settings?.stopped), revisions.length > 1)),
+      !settings?.removing && serviceActions(service, Boolean(settings?.stopped) || service.state === 'sleeping', revisions.length > 1)),
     problem && [card('', '', problemList([problem])), crashCard(name)],
     service.rollout?.outcome === 'rolling' && notice('info', `Revision ${service.rollout.revision} is being rolled out.`),
     historySection({ service: name }, ['requests', 'errors', 'latency', 'containers', 'cpu', 'memory'],
