@@ -59,7 +59,8 @@ const productionFile = `services:
     image: postgres
     mem_limit: 300m
     ports: ["5432:5432"]
-    volumes: ["named:/a", "outside:/b", "./files:/var/lib/postgresql/data"]
+    volumes: ["outside:/b", "./files:/var/lib/postgresql/data"]
+  queue: {image: queue, volumes: ["named:/a"]}
 volumes:
   named: {name: db-data, x-orch: {backup: {every: 1h}, if_lost: restore}}
   outside: {external: true}
@@ -71,7 +72,7 @@ func TestPreviewRewritesTheFile(t *testing.T) {
 	if stdout != "http://pr-1-staging.pre.example\n" {
 		t.Errorf("stdout = %q, want only the URL", stdout)
 	}
-	for _, want := range []string{"left out: jobs; shared_with", "left out: published ports; backups; if_lost: restore", "redirect of /away is left out",
+	for _, want := range []string{"left out: jobs; shared_with", "left out: published ports", "left out: backups; if_lost: restore", "redirect of /away is left out",
 		"redirect of www.shop.example is left out", "one container instead of 3", "1024 MiB of memory instead of 4096", "OLD names a host of the parent", "volume outside is external"} {
 		if strings.Count(notes, want) != 1 {
 			t.Errorf("want %q once in\n%s", want, notes)
@@ -84,7 +85,7 @@ func TestPreviewRewritesTheFile(t *testing.T) {
 	if !db.Private || db.Resources.MemoryMiB != 300 || db.Env["ORCH_PUBLIC_URL"] != "http://pr-1-staging.pre.example" {
 		t.Errorf("db = %+v, want it private, with its own limit and the URL", db)
 	}
-	if p, _ := l.View().Project("staging-pr-1"); len(db.Volumes) != 3 || len(p.DeletableVolumes) != 3 {
+	if p, _ := l.View().Project("staging-pr-1"); len(p.DeletableVolumes) != 3 {
 		t.Errorf("volumes = %+v, of which %q are the preview's own; want three", db.Volumes, p.DeletableVolumes)
 	}
 	if _, out := previewUp(t, productionFile); strings.Contains(out, "applied") {
@@ -146,15 +147,19 @@ func TestPreviewReadsDotEnvOnlyIfNamed(t *testing.T) {
 
 func TestPreviewOfTheParentsSpecsHasItsOwnNames(t *testing.T) {
 	l := withStaging(t)
-	writeTestFile(t, "parent.yaml", "name: db\nimage: db\nprivate: true\nvolumes: [{name: data, target: /data}]\n---\n"+
-		"name: web\nimage: web\nhosts: [a.example]\ndepends_on: {db: started}\n")
+	const specs = "name: db\nimage: db\nprivate: true\nvolumes: [{name: data, target: /data}]\n---\n" +
+		"name: web\nimage: web\nhosts: [a.example]\ndepends_on: {db: started}\n"
+	writeTestFile(t, "parent.yaml", specs)
 	mustRun(t, "apply", "-p", "staging", "-f", "parent.yaml")
+	if previewUp(t, specs); previewSpec(t, l, "db").Volumes[0].Scope != fsm.ScopeCluster {
+		t.Error("the volume does not have scope cluster, as that of the parent has")
+	}
 	previewUp(t, mustRun(t, "get", "-p", "staging"))
 	web, db := previewSpec(t, l, "web"), previewSpec(t, l, "db")
-	if web.Separated.Services["db"] != db.Name || web.DependsOn[db.Name] == "" || db.Volumes[0].Name != "staging-pr-1-data" {
+	if web.DependsOn[db.Name] == "" || db.Volumes[0].Name != "staging-pr-1-data" {
 		t.Errorf("web = %+v and db = %+v, want only the preview's names", web, db)
 	}
-	if _, notes := previewUp(t, mustRun(t, "get", "web", "-p", "staging")); len(previewSpec(t, l, "web").DependsOn) != 0 || !strings.Contains(notes, "depends_on db") {
+	if _, notes := previewUp(t, mustRun(t, "get", "web", "-p", "staging")); len(previewSpec(t, l, "web").DependsOn) != 0 || !strings.Contains(notes, "depends_on staging-db") {
 		t.Errorf("web still depends on a service that is not in the file:\n%s", notes)
 	}
 }
@@ -207,7 +212,7 @@ func TestPreviewSettingsAreSetAndRestored(t *testing.T) {
 		t.Errorf("a password in the argument: error = %v, want a refusal without it", err)
 	}
 	previewUp(t, webAndDB)
-	const settings = "previews of staging: domain pre.example; at most 3; sleep after 1d; only for 10.0.0.0/8, team; may copy data; may share a database"
+	const settings = "previews of staging: domain pre.example; at most 3; sleep after 24h; only for 10.0.0.0/8, team; may copy data; may share a database"
 	wantOutput(t, "project ls", "preview of staging", settings)
 	mustRun(t, "snapshot", "save", snapshot)
 

@@ -39,7 +39,7 @@ func (cr *converter) adaptToPreview(n *serviceNetwork) {
 	hosts, _ := n.extension["hosts"].([]any)
 	for i := range hosts {
 		if host, ok := hosts[i].(string); ok && !validSpec(fsm.Spec{Hosts: []string{host}}) {
-			hosts[i] = strings.TrimLeft(strings.TrimRight(host, ".")+".unset.invalid", ".")
+			hosts[i] = strings.Join(append(splitList(host, "."), "unset.invalid"), ".")
 		}
 	}
 	usesOtherProtocol := slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port && !slices.Contains(plainHTTPSchemes, a.scheme) })

@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -29,9 +28,7 @@ type previewRewriter struct {
 
 // rewrite changes file in place.
 func (r *previewRewriter) rewrite(file *specFile) (err error) {
-	for i, spec := range file.specs {
-		file.specs[i] = withNamesInFile(spec)
-	}
+	restoreNamesInFile(file.specs)
 	r.original, r.notes = slices.Clone(file.specs), nil
 	if err := r.chooseMain(); err != nil {
 		return err
@@ -63,22 +60,23 @@ func (r *previewRewriter) rewrite(file *specFile) (err error) {
 	return err
 }
 
-// withNamesInFile undoes the names in the output of 'orchctl get', which are those of the parent's
+// restoreNamesInFile undoes the names in the output of 'orchctl get', which are those of the parent's
 // services and volumes.
-func withNamesInFile(s fsm.Spec) fsm.Spec {
-	invert := func(names map[string]string) map[string]string {
-		inFile := map[string]string{}
-		for plain, separated := range names {
-			inFile[separated] = plain
+func restoreNamesInFile(specs []fsm.Spec) {
+	services := map[string]string{}
+	for _, s := range specs {
+		services[s.Name] = s.NameInFile()
+	}
+	for i, s := range specs {
+		for inFile, name := range s.Separated.Volumes {
+			for j, v := range s.Volumes {
+				if v.Name == name {
+					s.Volumes[j].Name = inFile
+				}
+			}
 		}
-		return inFile
+		specs[i].Name, specs[i].DependsOn, specs[i].Separated = services[s.Name], renameDependencies(s.DependsOn, services), fsm.Separated{}
 	}
-	volumes := invert(s.Separated.Volumes)
-	for i, v := range s.Volumes {
-		s.Volumes[i].Name = cmp.Or(volumes[v.Name], v.Name)
-	}
-	s.Name, s.DependsOn, s.Separated = s.NameInFile(), renameDependencies(s.DependsOn, invert(s.Separated.Services)), fsm.Separated{}
-	return s
 }
 
 func (r *previewRewriter) notef(s *fsm.Spec, format string, args ...any) {
@@ -226,7 +224,13 @@ func (r *previewRewriter) limitResources(s *fsm.Spec) {
 	if s.Scale.Min > 1 {
 		r.notef(s, "one container instead of %d", s.Scale.Min)
 	}
-	s.Scale.Min, s.Scale.Max = 1, 1
+	s.Scale.Min, s.Scale.Max, s.Source.DefaultScale = 1, 1, false
+	for i, v := range s.Volumes { // with an explicit scale, a spec's volume would get a directory on each node
+		declaresScope := func(other fsm.Spec) bool { same, _ := other.Volume(v.Name); return same.Scope != "" }
+		if !s.Source.Compose && v.IfLost != fsm.IfLostBegin && !slices.ContainsFunc(r.original, declaresScope) {
+			s.Volumes[i].Scope = fsm.ScopeCluster
+		}
+	}
 	limits := &s.Resources
 	if limits.MemoryMiB > fsm.MaxPreviewMemoryMiB {
 		r.notef(s, "%d MiB of memory instead of %d", fsm.MaxPreviewMemoryMiB, limits.MemoryMiB)
