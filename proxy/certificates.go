@@ -182,6 +182,9 @@ func (s *certStore) challengeResponse(path string) error {
 // ServesTLS reports whether the proxy has a TLS listener.
 func (p *Proxy) ServesTLS() bool { return p.tlsEndpoint.Load() != nil }
 
+// ForgetTLSListener records that the caller has closed the TLS listener.
+func (p *Proxy) ForgetTLSListener() { p.tlsEndpoint.Store(nil) }
+
 // TLSAddr returns the address of the TLS listener, or the zero value if there is none.
 func (p *Proxy) TLSAddr() (addr netip.AddrPort) {
 	if endpoint := p.tlsEndpoint.Load(); endpoint != nil {

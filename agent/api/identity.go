@@ -3,7 +3,6 @@ package api
 import (
 	"fmt"
 	"net/http"
-	"strings"
 
 	"orch/fsm"
 )
@@ -83,8 +82,7 @@ func denialMessage(caller Identity, a accessRule, r *http.Request) string {
 	case caller.Role == "":
 		return fmt.Sprintf("%s may not call %s: it requires a user with the role %s", caller.Name, what, a.minRole)
 	}
-	flags := strings.Join(append([]string{string(a.minRole)}, caller.Projects.Projects()...), " --project ")
-	flags = strings.ReplaceAll(flags, "--project "+fsm.PreviewsPrefix, "--previews-of ")
+	flags := string(a.minRole) + scopeFlags(caller.Projects)
 	return fmt.Sprintf("%s has the role %s, but this requires %s: ask an admin to run 'orchctl grant %s --role %s'",
 		caller.Name, caller.Role, a.minRole, caller.Name, flags)
 }

@@ -17,6 +17,7 @@ import (
 // These are the sockets for a successor process that systemd does not start itself. The caller must
 // call done to close the duplicates.
 func (s Sockets) WithListeners(listeners ...net.Listener) (all Sockets, done func(), err error) {
+	s = s.withoutReleased()
 	all = slices.Clone(s)
 	done = func() {
 		for _, f := range all[len(s):] {
@@ -33,7 +34,11 @@ func (s Sockets) WithListeners(listeners ...net.Listener) (all Sockets, done fun
 			return all, done, fmt.Errorf("hand over %s: %w", l.Addr(), err)
 		}
 		fd := -1
-		if cerr := raw.Control(func(src uintptr) { fd, err = unix.FcntlInt(src, unix.F_DUPFD_CLOEXEC, 0) }); cerr != nil || err != nil {
+		cerr := raw.Control(func(src uintptr) { fd, err = unix.FcntlInt(src, unix.F_DUPFD_CLOEXEC, 0) })
+		if errors.Is(cerr, net.ErrClosed) { // by Release
+			continue
+		}
+		if cerr != nil || err != nil {
 			return all, done, fmt.Errorf("hand over %s: %w", l.Addr(), errors.Join(cerr, err))
 		}
 		all = append(all, os.NewFile(uintptr(fd), storedFDName))

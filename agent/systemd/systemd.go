@@ -30,7 +30,7 @@ func InheritedSockets() Sockets { return activation.Files(true) }
 // Listen returns a listener on the socket for addr, or nil if there is none. Closing the listener
 // does not close the port.
 func (s Sockets) Listen(addr string) (net.Listener, error) {
-	for _, f := range s {
+	for _, f := range s.withoutReleased() {
 		l, err := net.FileListener(f)
 		if err != nil {
 			return nil, fmt.Errorf("socket %s from systemd: %w", f.Name(), err)

@@ -14,8 +14,8 @@ import (
 	"orch/proxy"
 )
 
-// Listener opens the TLS port as soon as the cluster has a certificate, unless --tls-cert has
-// opened it already.
+// Listener opens the TLS port as soon as the cluster has a certificate or serves the API there,
+// unless --tls-cert has opened it already.
 type Listener struct {
 	Addr    string // empty if the port is not to be opened
 	Sockets systemd.Sockets
@@ -31,7 +31,7 @@ type Listener struct {
 // listenRetryInterval is the wait before another attempt to open a port that is in use.
 const listenRetryInterval = 5 * time.Second
 
-// Run opens the port with open, and returns when the proxy serves it.
+// Run opens the port with open. Only 'api public off' closes it again, if there is no certificate.
 func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener, error)) error {
 	if h.Addr == "" {
 		return nil
@@ -42,23 +42,36 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 	if inherited != nil && err == nil {
 		inherited.Close()
 	}
-	for inherited == nil && len(h.Views.View().Certificates) == 0 && !h.Views.View().PublicAPI.Enabled {
+	var l net.Listener
+	for wasPublic := false; ; {
+		v := h.Views.View()
+		var retry <-chan time.Time
+		switch needed := inherited != nil || len(v.Certificates) > 0 || v.PublicAPI.Enabled; {
+		case l == nil && needed:
+			l, err = open(h.Addr)
+			if h.recordResult(err); err != nil {
+				l, retry = nil, time.After(listenRetryInterval)
+			} else if inherited, err = nil, h.addToProxy(ctx, l); err != nil {
+				return err
+			}
+		case l == nil:
+			h.recordResult(nil)
+		case wasPublic && !needed && h.Sockets.Release(l): // so that a service can publish the port
+			l = nil
+			h.Proxy.ForgetTLSListener()
+			h.Views.Store.Poke()
+			h.Logger.Info("closed the TLS port")
+		}
+		wasPublic = v.PublicAPI.Enabled
+		wake := changed
+		if retry != nil {
+			wake = nil
+		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-changed:
-		}
-	}
-	for {
-		l, err := open(h.Addr)
-		h.recordResult(err)
-		if err == nil {
-			return h.addToProxy(ctx, l)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(listenRetryInterval):
+		case <-wake:
+		case <-retry:
 		}
 	}
 }
