@@ -69,6 +69,9 @@ func (p PutService) apply(d *draft) (any, error) {
 
 // CheckConflicts returns why the routes, names or volumes of other services refuse a command, or nil.
 func (s *State) CheckConflicts(p PutService) error {
+	if p.Shadowed && s.PublicAPI.Enabled && p.Spec.publishes(httpsPort) { // only a service's port can be shadowed
+		return errPublicAPIPort
+	}
 	if err := s.CheckRoutes(p.Spec); err != nil && !p.Shadowed {
 		return err
 	}

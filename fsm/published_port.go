@@ -186,9 +186,6 @@ func (s *State) CheckHTTPSPort() error {
 // checkRestoredPorts returns an error if restoring spec over old would take a port from its owner.
 // A younger service may declare the port, because the older one keeps it.
 func (s *State) checkRestoredPorts(old Service, spec Spec) error {
-	if s.PublicAPI.Enabled && spec.publishes(httpsPort) {
-		return errPublicAPIPort
-	}
 	for _, p := range spec.publishedPorts() {
 		owner, taken := s.Service(s.PortOwner(p.Public))
 		if taken && owner.Name != old.Name && old.createdAt() <= owner.createdAt() && s.AtLevel() >= ComposeLevel {

@@ -154,7 +154,7 @@ func TestRedirectModes(t *testing.T) {
 		RedirectOff: {},
 	} {
 		p := New(Config{Node: "n1", Redirects: redirects}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
-		p.tlsEndpoint.Store(&tlsEndpoint{443, &certFiles{certFile: cert, keyFile: key}})
+		p.tlsEndpoint.Store(&tlsEndpoint{port: 443, files: &certFiles{certFile: cert, keyFile: key}})
 		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(store, "acme.example:80", "/")}; got != want {
 			t.Errorf("%s: %q, want %q", redirects, got, want)
 		}

@@ -60,3 +60,30 @@ func TestListenMatchesInheritedSocketByAddress(t *testing.T) {
 		t.Errorf("Listen without sockets = %v, %v; want nil, nil", l, err)
 	}
 }
+
+func TestReleaseClosesAnInheritedPort(t *testing.T) {
+	first, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := first.Addr().String()
+	inherited, done, err := Sockets{}.WithListeners(first)
+	defer done()
+	if first.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l, err := inherited.Listen(addr)
+	if err != nil || !inherited.Release(l) {
+		t.Fatalf("the port was not released: %v", err)
+	}
+	again, err := net.Listen("tcp", addr)
+	if err != nil {
+		t.Fatalf("the port is still in use: %v", err)
+	}
+	defer again.Close()
+	next, done, err := inherited.WithListeners(l, again)
+	defer done()
+	if err != nil || len(next) != 1 || len(next.UnwantedAddrs(addr)) > 0 {
+		t.Errorf("a successor gets %d sockets, %v; want only the new one", len(next), err)
+	}
+}

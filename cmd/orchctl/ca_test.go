@@ -37,7 +37,7 @@ func startRealNode(t *testing.T) (agent.Config, string) {
 	c := agent.Default()
 	c.Addr = fmt.Sprintf("127.19.%d.%d", 1+os.Getpid()%250, 1+realNodes.Add(1)%250)
 	c.NodeID, c.DataDir, c.Socket = "n1", filepath.Join(dir, "data"), filepath.Join(dir, "s")
-	c.ProxyAddr, c.MetricsAddr = c.Addr+":8480", c.Addr+":7483"
+	c.ProxyAddr, c.MetricsAddr, c.Requests.TLSAddr = c.Addr+":8480", c.Addr+":7483", c.Addr+":9443"
 	c.Engine, c.ProcessImages, c.Firewall, c.Version = "process", map[string]string{"none": "/bin/true"}, "off", "v1"
 	c.Registry, c.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
 	c = c.Complete()

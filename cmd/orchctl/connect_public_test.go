@@ -1,0 +1,82 @@
+package main
+
+import (
+	"encoding/json"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/pki"
+)
+
+func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	t.Setenv("ORCH_ADDR", "")
+	node, _ := startRealNode(t)
+	onNode := func(args ...string) []string {
+		t.Helper()
+		out, err := runCLI(t, append([]string{"--addr", node.Socket}, args...)...)
+		if err != nil {
+			t.Fatalf("%v: %v: %s", args, err, out)
+		}
+		return strings.Fields(out)
+	}
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // like a dead machine, it neither responds nor refuses
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	_, port, _ := net.SplitHostPort(silent.Addr().String())
+	onNode("api", "public", "on", "--host", "localhost:"+port, "--host", node.Requests.TLSAddr)
+	onNode("project", "create", "shop")
+	grant := func(args ...string) string {
+		line := onNode(append([]string{"grant", "--line", "--ttl", "1d"}, args...)...)
+		b, err := decodeBundle(line[0])
+		if err != nil || len(line) != 1 {
+			t.Fatalf("grant printed %d words, %v; want only a bundle", len(line), err)
+		}
+		b.Addrs = []string{silent.Addr().String()}
+		content, _ := json.Marshal(b)
+		return string(content)
+	}
+	admin, scoped := grant("eve", "--role", "admin"), grant("ci", "--role", "admin", "--previews-of", "shop")
+	runWith := func(bundle string, args ...string) (string, error) {
+		t.Setenv(bundleVariable, bundle)
+		return runCLI(t, args...)
+	}
+	if out, err := runWith(scoped, "status"); err != nil || !strings.Contains(out, "ci --role admin --previews-of shop") || strings.Contains(out, "of eve") {
+		t.Errorf("status of a scoped user = %v, want only their own bundle in\n%s", err, out)
+	}
+	if _, err := runWith(admin, "ca", "rotate"); err == nil || !strings.Contains(err.Error(), "lock you out") {
+		t.Errorf("ca rotate = %v, want a refusal", err)
+	}
+	cfg, err := (&app{bundleText: admin}).uiConfig(t.Context())
+	if err != nil || cfg.Remote || cfg.Addrs[0] != node.Requests.TLSAddr || !slices.Contains(cfg.Addrs, silent.Addr().String()) {
+		t.Errorf("the dashboard has the addresses %v, Remote = %v, %v; want only the public ones", cfg.Addrs, cfg.Remote, err)
+	}
+}
+
+func TestExpiredBundleVariable(t *testing.T) {
+	const cluster = "0123456789abcdef"
+	then := time.Now().Add(-48 * time.Hour)
+	ca, err := pki.NewCA(cluster, then)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, _ := pki.NewKey()
+	cert, err := ca.Sign(pki.Identity{Cluster: cluster, Person: "ci"}, key.Public(), then, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := bundle{Version: bundleVersion, ClusterID: cluster, Name: "ci", Addrs: []string{"127.0.0.1:1"}, PublicAddrs: []string{"127.0.0.1:2"},
+		Certificate: pki.EncodeCerts(cert), Authorities: pki.EncodeCerts(ca.Cert)}
+	b.Key, _ = pki.EncodeKey(key)
+	content, _ := json.Marshal(b)
+	t.Setenv(bundleVariable, string(content))
+	if _, err := runCLI(t, "status"); err == nil || !strings.Contains(err.Error(), "$ORCH_BUNDLE: the certificate expired at") {
+		t.Errorf("status = %v, want the time of the expiry", err)
+	}
+}
