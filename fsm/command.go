@@ -157,6 +157,8 @@ const (
 	KindSetPreviewRoom Kind = 217
 
 	// Their data use 220 to 229.
+	KindCopyPreviewData  Kind = 220
+	KindBeginPreviewCopy Kind = 221
 
 	// The locks of apply use 230 to 234.
 
@@ -265,6 +267,9 @@ var formats = [256]commandFormat{
 	KindAbortStandby:   formatOf[AbortStandby](1),
 	KindObserveStandby: formatOf[ObserveStandby](1),
 	KindDropStandby:    formatOf[DropStandby](1),
+
+	KindCopyPreviewData:  formatOf[CopyPreviewData](1),
+	KindBeginPreviewCopy: formatOf[BeginPreviewCopy](1),
 
 	KindSetBackupRepository: formatOf[SetBackupRepository](1),
 	KindReportBackup:        formatOf[ReportBackup](1),

@@ -25,11 +25,13 @@ const (
 const StandbyDump = "dump"
 
 // StandbyRun is a standby copy in progress. Volumes that are copied together have the same ID, and
-// differ only in Epoch and Slot.
+// differ only in Of, Epoch and Slot.
 type StandbyRun struct {
 	ID   uint64 `json:"id"` // the index of its BeginStandby
 	From string `json:"from"`
 	To   string `json:"to"`
+	// Of is the key of the parent's volume if the copy is for a preview; see PreviewData.
+	Of string `json:"of,omitempty" level:"18"`
 	// Method is QuiescePause, QuiesceStop or StandbyDump.
 	Method string `json:"method"`
 	// Epoch, Slot, At and FreezeMS become those of the StandbyCopy.
@@ -178,10 +180,14 @@ func checkStandbyRuns(s *State) error {
 		}
 	}
 	for _, r := range s.Volumes {
-		b, _ := s.BackupRecord(r.Key)
-		if stops := b.Run.Method == QuiesceStop && b.Run.Phase == StandbyFrozen; r.StoppedForCopy != stops {
-			return fmt.Errorf("volume %s has stopped_for_copy %t, and its copy is %q", r.Key, r.StoppedForCopy, b.Run.Phase)
+		stops := slices.ContainsFunc(s.Backups, func(b BackupRecord) bool { return b.SourceKey() == r.Key && b.Run.stopsContainers() })
+		if r.StoppedForCopy != stops {
+			return fmt.Errorf("volume %s has stopped_for_copy %t, but its copies say %t", r.Key, r.StoppedForCopy, stops)
 		}
 	}
-	return nil
+	return checkPreviewCopies(s)
+}
+
+func (run StandbyRun) stopsContainers() bool {
+	return run.Method == QuiesceStop && run.Phase == StandbyFrozen
 }

@@ -168,14 +168,14 @@ func (s *State) FrozenSibling(id uint64) string {
 		name, _, _ := ParseVolumeKey(key)
 		return s.VolumeUsers(name)
 	}
-	var users []string
+	var keys, users []string
 	for _, b := range s.StandbyRunOf(id) {
-		users = append(users, usersOf(b.Key)...)
+		keys, users = append(keys, b.SourceKey()), append(users, usersOf(b.SourceKey())...)
 	}
 	for _, b := range s.Backups {
-		if b.Run.ID != id && b.Run.Phase == StandbyFrozen &&
-			slices.ContainsFunc(usersOf(b.Key), func(user string) bool { return slices.Contains(users, user) }) {
-			return b.Key
+		if b.Run.ID != id && b.Run.Phase == StandbyFrozen && (slices.Contains(keys, b.SourceKey()) ||
+			slices.ContainsFunc(usersOf(b.SourceKey()), func(user string) bool { return slices.Contains(users, user) })) {
+			return b.SourceKey()
 		}
 	}
 	return ""
@@ -190,19 +190,22 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: volume %s of the same service is frozen", ErrVolumeConflict, key)
 	}
 	for _, old := range records {
-		b := d.editBackup(old.Key)
+		b, key, purpose := d.editBackup(old.Key), old.SourceKey(), "its backup"
 		b.Run.Phase, b.Run.Since, b.Run.At, b.Run.Deadline = StandbyFrozen, d.Stamp, d.Stamp, c.Deadline
 		if b.Run.Method == QuiescePause {
-			b.PausedUntil = c.Deadline
+			d.editBackup(key).PausedUntil = c.Deadline
 			continue
 		}
-		d.editVolume(b.Key).StoppedForCopy = true
-		for _, row := range d.VolumeRows(b.Key) {
+		if b.Run.Of != "" {
+			purpose = "a preview"
+		}
+		d.editVolume(key).StoppedForCopy = true
+		for _, row := range d.VolumeRows(key) {
 			if err := d.checkReplicaStop(row.Service, row.Number); err != nil {
 				return nil, err
 			}
 			if row.Desired == Running || row.NextNode != "" {
-				d.pause(row, "volume "+b.Key+" is copied for its backup")
+				d.pause(row, "volume "+key+" is copied for "+purpose)
 			}
 		}
 	}
@@ -217,17 +220,18 @@ func (c ConfirmStandby) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	for _, old := range records {
-		b := d.editBackup(old.Key)
-		switch b.Run.Method {
+		run, key := old.Run, old.SourceKey()
+		switch run.Method {
 		case QuiescePause:
-			b.Run.FreezeMS, b.PausedUntil = c.PausedMS, d.Stamp
+			run.FreezeMS, d.editBackup(key).PausedUntil = c.PausedMS, d.Stamp
 		case QuiesceStop:
-			if !d.VolumeIdle(b.Key) {
-				return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, b.Key)
+			if !d.VolumeIdle(key) {
+				return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, key)
 			}
-			b.Run.FreezeMS = d.Stamp - b.Run.At
+			run.FreezeMS = d.Stamp - run.At
 		}
-		b.Run.Phase, b.Run.Since, b.Run.Bytes = StandbySyncing, d.Stamp, c.Bytes
+		run.Phase, run.Since, run.Bytes = StandbySyncing, d.Stamp, c.Bytes
+		d.editBackup(old.Key).Run = run
 	}
 	d.restartAfterCopy(records)
 	return nil, nil
@@ -236,8 +240,8 @@ func (c ConfirmStandby) apply(d *draft) (any, error) {
 // restartAfterCopy resumes the containers that QuiesceStop has stopped.
 func (d *draft) restartAfterCopy(records []BackupRecord) {
 	for _, b := range records {
-		if r, _ := d.Volume(b.Key); r.StoppedForCopy {
-			d.editVolume(b.Key).StoppedForCopy = false
+		if r, _ := d.Volume(b.SourceKey()); r.StoppedForCopy && b.Run.stopsContainers() {
+			d.editVolume(r.Key).StoppedForCopy = false
 		}
 	}
 	d.resumeAll()
@@ -250,6 +254,10 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 	}
 	if len(c.Bytes) != len(records) {
 		return nil, fmt.Errorf("%w: copy %d has %d volumes, not %d", ErrVolumeConflict, c.ID, len(records), len(c.Bytes))
+	}
+	if records[0].Run.Of != "" {
+		d.finishPreviewCopy(records)
+		return nil, nil
 	}
 	for i, old := range records {
 		run, b := old.Run, d.editBackup(old.Key)
@@ -273,6 +281,10 @@ func (c AbortStandby) apply(d *draft) (any, error) {
 
 // abortStandby leaves PausedUntil as it is, because the source may not learn of the end before then.
 func (d *draft) abortStandby(records []BackupRecord, reason string) {
+	if len(records) > 0 && records[0].Run.Of != "" {
+		d.failPreviewData(d.projectOfKey(records[0].Key), reason)
+		return
+	}
 	for _, old := range records {
 		b := d.editBackup(old.Key)
 		b.Run, b.FailedID, b.FailedOn = StandbyRun{}, old.Run.ID, old.Run.To
@@ -285,17 +297,19 @@ func (d *draft) abortStandby(records []BackupRecord, reason string) {
 // abortSupersededStandbys runs after every command. Whatever moves a volume or replaces its
 // directory takes precedence over a copy, and does not have to know of it.
 func (d *draft) abortSupersededStandbys() {
+	d.abortUnwantedPreviewCopies()
 	for _, b := range d.Backups {
 		if b.Run.ID == 0 || b.Run.Method == StandbyDump && b.Run.Epoch == 0 {
 			continue
 		}
-		switch r, _ := d.Volume(b.Key); {
+		key := b.SourceKey()
+		switch r, _ := d.Volume(key); {
 		case r.Epoch != b.Run.Epoch:
-			d.abortStandby(d.StandbyRunOf(b.Run.ID), "the data of volume "+b.Key+" were replaced during the copy")
-		case d.checkNotRestoring(b.Key) != nil: // a new copy would replace the one that is being restored
-			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+b.Key+" is being restored")
+			d.abortStandby(d.StandbyRunOf(b.Run.ID), "the data of volume "+key+" were replaced during the copy")
+		case d.checkNotRestoring(key) != nil: // a new copy would replace the one that is being restored
+			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+key+" is being restored")
 		case r.Moving() && b.Run.Method != StandbyDump:
-			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+b.Key+" began to move during the copy")
+			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+key+" began to move during the copy")
 		}
 	}
 }
@@ -303,8 +317,10 @@ func (d *draft) abortSupersededStandbys() {
 // removeBackups drops the records of a volume that is being removed.
 func (d *draft) removeBackups(key string) {
 	for _, b := range d.Backups {
-		if keyCovers(key, b.Key) && b.Run.ID != 0 {
-			d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+b.Key+" was removed during the copy")
+		for _, removed := range []string{b.Key, b.Run.Of} {
+			if keyCovers(key, removed) && b.Run.ID != 0 {
+				d.abortStandby(d.StandbyRunOf(b.Run.ID), "volume "+removed+" was removed during the copy")
+			}
 		}
 	}
 	d.Backups = filter(d.Backups, func(b BackupRecord) bool { return !keyCovers(key, b.Key) })

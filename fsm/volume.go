@@ -78,6 +78,8 @@ type VolumeRecord struct {
 	// LostEpoch is the last epoch that was replaced by a restore while its owner was down. A directory
 	// of that epoch or an earlier one may have the only copy of some writes, and is never deleted.
 	LostEpoch uint64 `json:"lost_epoch,omitempty" level:"14"`
+	// Copy is set while a preview's volume waits for a copy of its parent's.
+	Copy PreviewCopy `json:"copy,omitzero" level:"18"`
 }
 
 // VolumeDirectory is a directory that a node has reported below its volume directory, with or

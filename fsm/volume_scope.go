@@ -88,6 +88,8 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 			ErrVolumeConflict, v.Name)
 	case v.perNode() && s.checkNotRestoring(v.Name) != nil:
 		return s.checkNotRestoring(v.Name)
+	case v.perNode() && record.AwaitsCopy():
+		return fmt.Errorf("%w: volume %s is being copied from the parent: change its scope when the copy has ended", ErrVolumeConflict, v.Name)
 	case v.perNode() && record.Moving():
 		return fmt.Errorf("%w: volume %s is moving to %s: change its scope when the move has ended", ErrVolumeConflict, v.Name, record.Move.To)
 	case recorded && v.Scope == "" && !v.perNode() && spec.Scale.Max > 1 && (!reflect.DeepEqual(was, v) || old.Spec.Scale.Max != spec.Scale.Max):

@@ -57,6 +57,7 @@ var auditedActions = map[string]auditAction{
 	"GET /v1/volumes/{key}/export":     {name: "volume export"},
 	"GET /v1/volumes/{key}/dump":       {name: "volume dump", dry: dryInQuery},
 	"POST /v1/volumes/{key}/import":    {name: "volume import", dry: dryInQuery},
+	"POST /v1/projects/{name}/data":    {name: "preview copy data"},
 	"POST /v1/volumes/{key}/backup":    {name: "volume backup"},
 	"POST /v1/volumes/{key}/verify":    {name: "volume verify"},
 	"POST /v1/volumes/{key}/restore":   {"volume restore", "from as", dryInBody},
@@ -111,6 +112,8 @@ var auditedReads = map[string]string{
 	"GET /v1/owners": "apply", "POST /v1/check": "apply", "GET /v1/allowed-mounts": "apply",
 	"POST /v1/bundles/{digest}": "apply", "GET /v1/images/platform": "push", "POST /v1/images/offer": "push",
 	"GET /v1/images": "images", "GET /v1/registries": "registry list", "GET /v1/projects": "project ls",
+	"GET /v1/projects/{name}/data": "preview up",
+
 	"GET /v1/volumes": "volume ls", "GET /v1/restores": "volume restore", "GET /v1/volumes/{key}/backup": "volume backup",
 	"GET /v1/volumes/{key}/backups": "volume backups", "GET /v1/volumes/{key}/verify": "volume verify", "GET /v1/backup": "backup status",
 	"GET /v1/certificates": "cert list", "GET /v1/dns": "dns status", "GET /v1/notify": "notify ls",

@@ -19,7 +19,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindBeginReboot: fsm.RoleAdmin, fsm.KindStopReboot: fsm.RoleAdmin,
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,
-	fsm.KindRequestVerification: fsm.RoleDeploy, fsm.KindRequestStandby: fsm.RoleDeploy,
+	fsm.KindRequestVerification: fsm.RoleDeploy, fsm.KindRequestStandby: fsm.RoleDeploy, fsm.KindCopyPreviewData: fsm.RoleDeploy,
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
 	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,

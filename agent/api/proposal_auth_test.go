@@ -20,7 +20,7 @@ var leaderCommands = []fsm.Kind{
 	fsm.KindInitCluster, fsm.KindDecide, fsm.KindPlace, fsm.KindSetStatus, fsm.KindRelaunch, fsm.KindBackOff, fsm.KindDrain, fsm.KindStop, fsm.KindForget,
 	fsm.KindRenew, fsm.KindEndRollout, fsm.KindBeginTask, fsm.KindTimeOutTask, fsm.KindSetSigner, fsm.KindDropAuthority, fsm.KindBeginOrder, fsm.KindEndOrder,
 	fsm.KindFreezeMove, fsm.KindScheduleJob, fsm.KindBeginJob, fsm.KindSetReadiness, fsm.KindReportDNS,
-	fsm.KindBeginStandby, fsm.KindFreezeStandby, fsm.KindDropStandby, fsm.KindFreezeRestore, fsm.KindBeginVerification, fsm.KindUpdateAlerts,
+	fsm.KindBeginPreviewCopy, fsm.KindBeginStandby, fsm.KindFreezeStandby, fsm.KindDropStandby, fsm.KindFreezeRestore, fsm.KindBeginVerification, fsm.KindUpdateAlerts,
 }
 
 // sampleCommands returns the fixtures of package fsm, which has one for every kind of command.

@@ -79,6 +79,9 @@ var scopeRules = map[string]scopeRule{
 	"DELETE /v1/volumes/{key}/restore": volumeInPath,
 	"GET /v1/volumes/{key}/dump":       volumeInPath,
 
+	"GET /v1/projects/{name}/data":  projectInPath,
+	"POST /v1/projects/{name}/data": projectInPath,
+
 	"POST /v1/projects":                denied,
 	"POST /v1/projects/{name}":         denied,
 	"GET /v1/projects/{name}/isolate":  denied,

@@ -31,6 +31,8 @@ type VolumeAccess struct {
 	Usage  func(ctx context.Context, dir string) (bytes, files int64, err error)
 	Export func(ctx context.Context, w io.Writer, dir string) error
 	Import func(ctx context.Context, r io.Reader, dir string, minFree int64) error
+	// Room returns the space that copies may take.
+	Room func() (int64, error)
 	// InUse returns an error if a container of this node may write to the volume.
 	InUse func(ctx context.Context, key string) error
 	// OneOffs changes whenever a one-off container with the volume starts or ends on this node.
@@ -40,6 +42,7 @@ type VolumeAccess struct {
 // volumeDisk is the volume directory of this node or of another.
 type volumeDisk interface {
 	measure(ctx context.Context, keys []string) (map[string]int64, error)
+	space(ctx context.Context, keys []string) (diskSpace, error)
 	export(ctx context.Context, key string, live bool, w io.Writer) error
 	stage(ctx context.Context, incoming, key string, archive io.Reader) error
 	discard(ctx context.Context, incoming string) error
@@ -82,6 +85,7 @@ func (s *Server) diskRoutes(nodesOnly func(string, http.HandlerFunc)) {
 		sizes, err := d.measure(r.Context(), keys)
 		reply(w, sizes, err)
 	})
+	route("POST /v1/node/disk/space", sendDiskSpace)
 	route("GET /v1/node/disk/export", func(w http.ResponseWriter, r *http.Request, d localDisk) {
 		s.sendExport(w, r, d, r.URL.Query().Get("key"))
 	})

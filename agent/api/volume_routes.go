@@ -23,6 +23,7 @@ func (s *Server) volumeRoutes(anyRole, deploy, admin, nodesOnly func(string, htt
 	deploy("POST /v1/volumes/{key}/verify", s.verifyVolume)
 	anyRole("GET /v1/volumes/{key}/verify", s.listVerifications)
 	s.volumeBackupRoutes(anyRole, deploy)
+	s.previewDataRoutes(anyRole, deploy)
 	s.restoreRoutes(anyRole, admin, nodesOnly)
 	s.diskRoutes(nodesOnly)
 }

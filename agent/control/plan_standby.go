@@ -34,7 +34,9 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 		switch {
 		case b.Run.ID != 0 && !advanced[b.Run.ID]:
 			advanced[b.Run.ID] = true
-			sending[b.Run.From]++
+			if b.Run.Of == "" { // previews have a limit of their own
+				sending[b.Run.From]++
+			}
 			plan = append(plan, advanceStandby(v, b.Run, now)...)
 		case b.Run.ID == 0 && b.Standby.ID != 0 && !slices.Contains(keys, b.Key) && isStandbyUnwanted(v, b, now):
 			plan = append(plan, Action{fsm.DropStandby{Key: b.Key, ID: b.Standby.ID}, "the volume no longer has a backup"})
@@ -48,7 +50,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 		group, _ := v.StandbyGroup(key)
-		if slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member) }) || awaitsRollout(v, key, now) {
+		if slices.ContainsFunc(group, func(member string) bool { return !canBeginStandby(v, member) }) || awaitsRollout(v, key, now) || dumpAwaitsPreview(v, key) {
 			continue
 		}
 		to := standbyTarget(v, group, from, now)
@@ -59,7 +61,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 	if next.Key != "" {
 		plan = append(plan, Action{next, "a standby copy is due"})
 	}
-	return limitActions(plan)
+	return limitActions(append(plan, planPreviewCopies(v)...))
 }
 
 // isStandbyUnwanted reports whether a service goes on using a volume without the backup that the
@@ -177,20 +179,23 @@ func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
 	if key := v.FrozenSibling(run.ID); key != "" {
 		return fmt.Sprintf("volume %s of the same service is frozen", key)
 	}
+	if key := startingDump(v, run); key != "" {
+		return fmt.Sprintf("the dump of volume %s is starting", key)
+	}
 	if run.Method != fsm.QuiesceStop {
 		return ""
 	}
 	for _, b := range v.StandbyRunOf(run.ID) {
-		if other := replicaStopObstacle(v, v.VolumeRows(b.Key)); other != "" {
+		if other := replicaStopObstacle(v, v.VolumeRows(b.SourceKey())); other != "" {
 			return waitsForReplica(other)
 		}
-		if service := v.VolumeTask(b.Key); service != "" {
+		if service := v.VolumeTask(b.SourceKey()); service != "" {
 			return fmt.Sprintf("the before command of %s is running", service)
 		}
-		if job, _ := v.VolumeJob(b.Key); job != "" {
+		if job, _ := v.VolumeJob(b.SourceKey()); job != "" {
 			return fmt.Sprintf("job %s is running", job)
 		}
-		for _, row := range v.VolumeRows(b.Key) {
+		for _, row := range v.VolumeRows(b.SourceKey()) {
 			if specOf(v, row).RunOnce && row.Observed != fsm.Stopped {
 				return fmt.Sprintf("%s/%d has not completed", row.Service, row.Number)
 			}
@@ -206,7 +211,7 @@ func freezeLimit(v *fsm.State, run fsm.StandbyRun) time.Duration {
 	}
 	var stop time.Duration
 	for _, b := range v.StandbyRunOf(run.ID) {
-		for _, row := range v.VolumeRows(b.Key) {
+		for _, row := range v.VolumeRows(b.SourceKey()) {
 			spec := specOf(v, row)
 			stop = max(stop, spec.PauseDrain()+time.Duration(spec.Grace))
 		}

@@ -130,6 +130,10 @@ func noOwnerReason(v *fsm.State, r fsm.VolumeRecord) string {
 	switch nodes := v.DataLocations(r.Key); {
 	case restoring:
 		return fmt.Sprintf("volume %s is being restored", r.Key)
+	case r.AwaitsCopy():
+		return fmt.Sprintf("volume %s is being copied from the parent", r.Key)
+	case r.State == fsm.VolumeExpected && v.IsPreview(r.Project):
+		return fmt.Sprintf("volume %s did not get its copy of the parent's data: run 'orchctl preview up' with --with-data again, or remove the preview", r.Key)
 	case v.Unreported() != "":
 		return fmt.Sprintf("node %s may have the data of volume %s, and has not reported since the upgrade: start it, or remove it with 'orchctl node rm'",
 			v.Unreported(), r.Key)

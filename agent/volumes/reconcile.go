@@ -111,7 +111,8 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err
 // isStagingInUse reports whether the state still needs what is staged under a name.
 func isStagingInUse(v *fsm.State, incoming string) bool {
 	restoring := slices.ContainsFunc(v.Restores, func(r fsm.VolumeRestore) bool { return r.Active() && r.Incoming() == incoming })
-	return restoring || slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
+	copying := slices.ContainsFunc(v.Backups, func(b fsm.BackupRecord) bool { return b.Run.Of != "" && b.Run.Incoming() == incoming })
+	return restoring || copying || slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		return r.Moving() && r.Move.Incoming() == incoming || r.Incoming == incoming && r.State != fsm.VolumeReady
 	})
 }

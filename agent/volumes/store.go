@@ -78,6 +78,15 @@ func (s Store) Reserve() int64 {
 	return min(max(int64(disk.Blocks)*int64(disk.Bsize)/20, minReserve), maxReserve)
 }
 
+// Room is the space that copies may take: what is free beyond Reserve.
+func (s Store) Room() (int64, error) {
+	var disk unix.Statfs_t
+	if err := unix.Statfs(s.Dir, &disk); err != nil {
+		return 0, fmt.Errorf("measure the free space of %s: %w", s.Dir, err)
+	}
+	return max(0, int64(disk.Bavail)*int64(disk.Bsize)-s.Reserve()), nil
+}
+
 // Prepare returns nil if a container of that spec and number may mount its volumes on this node.
 func (s Store) Prepare(v *fsm.State, spec fsm.Spec, number int) error {
 	for _, volume := range spec.Volumes {

@@ -79,10 +79,10 @@ func isExpired(name string, now time.Time) bool {
 }
 
 // isAbandoned reports whether the state will never refer to a staged copy that it does not refer to
-// now. A move or a restore is in the state before its copy begins. An import is recorded only
-// afterwards, so its copy is kept for a day.
+// now. A move, a restore or a preview's copy is in the state before it begins. An import is recorded
+// only afterwards, so its copy is kept for a day.
 func isAbandoned(v *fsm.State, staged fs.DirEntry, now time.Time) bool {
-	if kind, id, _ := strings.Cut(staged.Name(), "-"); kind == "move" || kind == "restore" {
+	if kind, id, _ := strings.Cut(staged.Name(), "-"); kind == "move" || kind == "restore" || kind == "preview" {
 		index, err := strconv.ParseUint(id, 10, 64)
 		return err == nil && index <= v.Applied
 	}

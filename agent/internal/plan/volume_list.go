@@ -133,6 +133,8 @@ func recordInfo(v *fsm.State, r fsm.VolumeRecord) VolumeInfo {
 func recordStatus(v *fsm.State, r fsm.VolumeRecord) (VolumeStatus, string) {
 	_, member := v.Node(r.Node)
 	switch locations := v.DataLocations(r.Key); {
+	case r.AwaitsCopy():
+		return VolumeUnconfirmed, "being copied from the parent to " + r.Copy.To
 	case r.Node == "" && len(locations) > 1:
 		return VolumeChoiceNeeded, "waiting for a choice among " + strings.Join(locations, ", ")
 	case r.Node == "" && v.Unreported() != "":

@@ -43,6 +43,8 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return cmp.Or(a.CheckProject(c.Project), CheckImageName(c.Name))
 	case fsm.RequestStandby:
 		return a.CheckVolume(c.Key)
+	case fsm.CopyPreviewData:
+		return a.CheckProject(c.Project)
 	case fsm.RequestVerification:
 		return a.CheckVolume(c.Key)
 	case fsm.MoveVolume:

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,19 +24,20 @@ func (nv *Volumes) openStandbyRound(ctx context.Context, target string, c api.Co
 	if err != nil {
 		return nil, err
 	}
+	key := cmp.Or(run.Of, c.Key)
 	return func(ctx context.Context, stream io.ReadWriteCloser) {
 		ctx, stop := nv.whileStandbyRuns(ctx, run.ID)
 		defer stop()
 		switch {
 		case run.Method == fsm.StandbyDump:
-			nv.abortStandby(ctx, run.ID, nv.sendDump(ctx, run.ID, c.Key, stream))
+			nv.abortStandby(ctx, run.ID, nv.sendDump(ctx, run.ID, key, stream))
 		case c.Final:
 			volumes := len(nv.views.Committed().StandbyRunOf(run.ID))
-			nv.lastRounds.join(ctx, run.ID, c.Key, stream, volumes, func(streams map[string]io.ReadWriteCloser) {
+			nv.lastRounds.join(ctx, run.ID, key, stream, volumes, func(streams map[string]io.ReadWriteCloser) {
 				nv.sendLastRound(ctx, run, streams)
 			})
 		default:
-			_, _ = nv.copier.Send(ctx, stream, nv.Store.Path(c.Key)) // the target reports a failure
+			_, _ = nv.copier.Send(ctx, stream, nv.Store.Path(key)) // the target reports a failure
 		}
 	}, nil
 }
@@ -57,14 +59,14 @@ func (nv *Volumes) checkStandbyRound(ctx context.Context, target string, c api.C
 		return run, fmt.Errorf("%w: data written on %s may not work on %s: add a node of the same architecture, or use backup.dump",
 			fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
 	case run.Method == fsm.QuiesceStop && c.Final:
-		err = nv.Worker.VolumeInUse(ctx, c.Key)
+		err = nv.Worker.VolumeInUse(ctx, b.SourceKey())
 	case run.Method == fsm.QuiesceStop: // it would fail the last round, after the service was stopped
-		err = nv.Worker.OneOffUses(c.Key)
+		err = nv.Worker.OneOffUses(b.SourceKey())
 	}
 	if err != nil {
 		return run, err
 	}
-	r, _ := v.Volume(c.Key)
+	r, _ := v.Volume(b.SourceKey())
 	if err := nv.Store.Open(v, r); err != nil {
 		return run, fmt.Errorf("%w: %w", fsm.ErrVolumeConflict, err)
 	}

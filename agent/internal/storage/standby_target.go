@@ -100,7 +100,11 @@ func (t *standbyTarget) receive(ctx context.Context, cluster string) error {
 	var reporter sync.WaitGroup
 	reporter.Go(func() { t.report(reportCtx) })
 	defer func() { stopReports(); reporter.Wait() }()
-	if err := t.fillSlots(ctx, cluster); err != nil {
+	fill := t.fillSlots
+	if t.run.Of != "" {
+		fill = t.stageForPreview
+	}
+	if err := fill(ctx, cluster); err != nil {
 		return err
 	}
 	finish := fsm.FinishStandby{ID: t.run.ID, Node: t.Store.Node}
@@ -108,6 +112,27 @@ func (t *standbyTarget) receive(ctx context.Context, cluster string) error {
 		finish.Bytes = append(finish.Bytes, t.bytes[i].Load())
 	}
 	return t.proposeUntilDecided(ctx, finish)
+}
+
+// stageForPreview puts the copies where a move would, so that they become the preview's volumes by a
+// rename.
+func (t *standbyTarget) stageForPreview(ctx context.Context, _ string) error {
+	if err := t.Store.Stage(t.run.Incoming()); err != nil {
+		return err
+	}
+	if err := t.copyVolumes(ctx); err != nil {
+		return err
+	}
+	return t.Store.Sync(t.run.Incoming())
+}
+
+// directories returns where the copy of a volume goes, and its volumecopy.ReceiveOptions.StateDir.
+func (t *standbyTarget) directories(volume int) (dir, state string) {
+	if t.run.Of == "" {
+		return t.slots[volume].Dir(), t.slots[volume].StateDir()
+	}
+	dir = t.Store.Staged(t.run.Incoming(), t.records[volume].Key)
+	return dir, dir + ".state"
 }
 
 // fillSlots releases the slots before the state names them, so that readers never find them locked.
@@ -213,7 +238,7 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 func isReadyForLastRound(v *fsm.State, id uint64) bool {
 	records := v.StandbyRunOf(id)
 	return len(records) > 0 && !slices.ContainsFunc(records, func(b fsm.BackupRecord) bool {
-		return b.Run.Phase != fsm.StandbyFrozen || b.Run.Method == fsm.QuiesceStop && !v.VolumeIdle(b.Key)
+		return b.Run.Phase != fsm.StandbyFrozen || b.Run.Method == fsm.QuiesceStop && !v.VolumeIdle(b.SourceKey())
 	})
 }
 
@@ -245,8 +270,9 @@ func (t *standbyTarget) copyVolume(ctx context.Context, i int, final bool) error
 	if err != nil {
 		return err
 	}
-	stats, err := t.copier.Receive(ctx, stream, t.slots[i].Dir(), volumecopy.ReceiveOptions{
-		StateDir: t.slots[i].StateDir(), Final: final, MinFree: t.Store.Reserve(),
+	dir, state := t.directories(i)
+	stats, err := t.copier.Receive(ctx, stream, dir, volumecopy.ReceiveOptions{
+		StateDir: state, Final: final, MinFree: t.Store.Reserve(),
 		Progress: func(s volumecopy.Stats) { t.setProgress(i, s.Bytes) },
 	})
 	if err != nil {

@@ -1,13 +1,65 @@
 package apply
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"time"
 
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
 	"orch/fsm"
+)
+
+const (
+	// measureLimit bounds the request for a copy, in which the nodes measure the parent's volumes.
+	measureLimit = 5 * time.Minute
+	// minCopyWait applies even with --wait 0, because no service is applied before the copy has ended.
+	minCopyWait = time.Hour
 )
 
 // copyPreviewData gives a preview's new volumes a copy of the parent's, and waits for that. The
 // volumes' names are reserved by then, and no service of specs has been applied in this run.
-func (a *applier) copyPreviewData([]fsm.Spec) error {
-	return errors.New("--with-data is not available")
+func (a *applier) copyPreviewData(specs []fsm.Spec) error {
+	var request api.PreviewDataRequest
+	for _, spec := range specs {
+		request.Services = append(request.Services, fsm.Spec{Name: spec.Name, Volumes: spec.Volumes, Nodes: spec.Nodes})
+	}
+	ctx, cancel := context.WithTimeout(a.cmd.Context(), max(a.Timeout, measureLimit))
+	defer cancel()
+	response, err := a.client.CopyPreviewData(ctx, a.preview.Project, request)
+	if err == nil {
+		for _, note := range response.Notes {
+			fmt.Fprintln(a.Stderr, note)
+		}
+		err = a.awaitPreviewData(response)
+	}
+	if err != nil && a.cmd.Context().Err() != nil && a.preview.created {
+		err = errors.New("interrupted") // the copy does not continue, because the new preview is removed
+	}
+	if err != nil {
+		return fmt.Errorf("copy the parent's data: %w", err)
+	}
+	return nil
+}
+
+func (a *applier) awaitPreviewData(response api.PreviewDataResponse) error {
+	fetch := func(c *api.Client, ctx context.Context) (api.PreviewDataProgress, error) {
+		return c.PreviewDataProgress(ctx, a.preview.Project, response.After)
+	}
+	return await.Poll(a.cmd.Context(), a.Session, a.client, max(a.waitLimit, minCopyWait), fetch, func(p api.PreviewDataProgress) (string, error) {
+		if p.Error != "" {
+			return "", errors.New(p.Error + "; run the command again to copy what is missing")
+		}
+		if p.Pending != "" {
+			return p.Pending, nil
+		}
+		for _, key := range response.Copying {
+			if p.Volumes[key] == "" {
+				return "", fmt.Errorf("volume %s was removed meanwhile", key)
+			}
+			fmt.Fprintf(a.Stderr, "copied the parent's data into volume %s on %s\n", key, p.Volumes[key])
+		}
+		return "", nil
+	})
 }

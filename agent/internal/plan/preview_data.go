@@ -1,0 +1,105 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"orch/fsm"
+)
+
+// PreviewData says which volumes of a preview get a copy of the parent's, and where.
+type PreviewData struct {
+	// Sources maps the keys that need a new copy to the parent's volumes.
+	Sources map[string]fsm.VolumeRecord
+	// Copying has those keys, and the ones whose copy was requested earlier. Notes explain the others.
+	Copying, Notes []string
+	// Nodes may get the new copies, which all go to one node.
+	Nodes []string
+}
+
+// NewPreviewData plans the copy for a preview with those specs.
+func NewPreviewData(v *fsm.State, project string, specs []fsm.Spec) (p PreviewData, err error) {
+	if err := v.CheckPreviewData(project); err != nil {
+		return p, err
+	}
+	p.Sources = map[string]fsm.VolumeRecord{}
+	seen := map[string]bool{}
+	for _, spec := range specs {
+		for _, volume := range spec.Volumes {
+			if !seen[volume.Name] {
+				seen[volume.Name] = true
+				if err := p.addVolume(v, project, volume); err != nil {
+					return p, err
+				}
+			}
+		}
+	}
+	if len(p.Sources) > 0 {
+		p.Nodes, err = p.suitableNodes(v, specs)
+	}
+	return p, err
+}
+
+func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume) error {
+	key := volume.Key(1)
+	if owner, _ := v.VolumeOwner(volume.Name); owner != project {
+		return fmt.Errorf("%w: %.80q in %s", fsm.ErrNoSuchVolume, volume.Name, project)
+	}
+	note := func(text string) { p.Notes = append(p.Notes, "volume "+key+" "+text) }
+	record, _ := v.Volume(key)
+	switch source, err := v.PreviewSource(project, key); {
+	case record.AwaitsCopy():
+		p.Copying = append(p.Copying, key)
+	case v.VolumeExists(key):
+		note("exists and keeps its data; for a new copy, remove the preview first")
+	case volume.Scope == fsm.ScopeNode || volume.IfLost == fsm.IfLostBegin && !volume.BeginsEmpty():
+		note("starts empty, because each node has its own directory")
+	case err != nil:
+		return err
+	case source.Key == "" && record.State == fsm.VolumeExpected:
+		return fmt.Errorf("%w: the parent no longer has the data that volume %s waits for: remove the preview", fsm.ErrVolumeConflict, key)
+	case source.Key == "":
+		note("starts empty, because the parent owns no such volume with data")
+	default:
+		p.Sources[key], p.Copying = source, append(p.Copying, key)
+	}
+	return nil
+}
+
+// suitableNodes returns the nodes on which the users of the copies can run. Those may also mount volumes
+// that already have a node, directly or through other services.
+func (p *PreviewData) suitableNodes(v *fsm.State, specs []fsm.Spec) (nodes []string, err error) {
+	together := map[string]bool{}
+	for key := range p.Sources {
+		together[key] = true
+	}
+	var users []fsm.Spec
+	for rest := slices.Clone(specs); ; {
+		i := slices.IndexFunc(rest, func(s fsm.Spec) bool {
+			return slices.ContainsFunc(s.Volumes, func(x fsm.Volume) bool { return together[x.Key(1)] })
+		})
+		if i < 0 {
+			break
+		}
+		for _, x := range rest[i].Volumes {
+			together[x.Key(1)] = x.Scope != fsm.ScopeNode
+		}
+		users = append(users, rest[i])
+		rest = slices.Delete(rest, i, i+1)
+	}
+	for _, n := range v.Nodes {
+		elsewhere := func(r fsm.VolumeRecord) bool {
+			return together[r.Key] && !v.SameLocation(cmp.Or(r.Node, r.Copy.To, n.ID), n.ID)
+		}
+		if n.Status == fsm.NodeAlive && !n.Leaving() && !slices.ContainsFunc(v.Volumes, elsewhere) &&
+			!slices.ContainsFunc(users, func(s fsm.Spec) bool { return !s.MatchesNode(n) }) {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	if len(nodes) == 0 {
+		err = fmt.Errorf("%w: no node can take the copies: it must be up and not drained, have the labels of all services that mount them, and have those services' existing volumes",
+			fsm.ErrVolumeConflict)
+	}
+	return nodes, err
+}
