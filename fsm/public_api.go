@@ -10,7 +10,7 @@ import (
 
 const maxPublicAPIHosts = 16
 
-// PublicAPI says whether the nodes also serve the API to users on their HTTPS port.
+// PublicAPI reports whether the nodes also serve the API to users on their HTTPS port.
 type PublicAPI struct {
 	Enabled bool `json:"enabled,omitempty"`
 	// Hosts, each HOST:PORT, replace the nodes' own addresses in new bundles.

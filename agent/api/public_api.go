@@ -15,7 +15,7 @@ const PublicProtocol = "orch-api/1"
 // PublicListener marks the listener of the HTTPS port for Server.Run.
 type PublicListener struct{ net.Listener }
 
-// PublicAPIStatus says whether and where the nodes serve the API on their HTTPS port.
+// PublicAPIStatus reports whether and where the nodes serve the API on their HTTPS port.
 type PublicAPIStatus struct {
 	fsm.PublicAPI
 	// Addrs are the HOST:PORT addresses that new bundles get.
