@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 )
 
@@ -33,7 +34,7 @@ func (rs *requestState) waitAsPlanned(ctx context.Context, interval time.Duratio
 	began := time.Now()
 	if rs.plannedQueue == nil {
 		rs.plannedQueue = rs.service.queue
-		if rs.plannedQueue.planned.Add(1) > rs.plannedQueue.capacity {
+		if rs.plannedQueue.planned.Add(1) > rs.plannedQueue.capacity && rs.plannedSince.IsZero() {
 			return errPlannedQueueFull
 		}
 	}
@@ -97,18 +98,47 @@ func (rs *requestState) checkWaitingClient() error {
 	return nil
 }
 
-// mayRedial reports whether to try the same row again after err. All waiting requests connect at
-// once, which can overflow the listen backlog of a container that is working well.
+// mayRedial reports whether to try the same row again after err, without blaming it. All waiting
+// requests connect at once, which can overflow the listen backlog of a container that works well.
 func (rs *requestState) mayRedial(err error) bool {
-	return errors.Is(err, errDialTimeout) && rs.plannedRemaining() > 0
+	return errors.Is(err, errDialTimeout) && rs.plannedRemaining() > 0 || errors.Is(err, syscall.ECONNREFUSED) && rs.service.mayBeStarting()
 }
+
+// waitForRedial delays the attempt that mayRedial has allowed.
+func (rs *requestState) waitForRedial(ctx context.Context) error {
+	defer rs.leavePlannedQueue()
+	defer rs.refresh()
+	rs.redial = false
+	return rs.waitAsPlanned(ctx, rs.redialInterval())
+}
+
+// redialInterval grows with the number of waiters, to limit their attempts to a few thousand a second.
+func (rs *requestState) redialInterval() time.Duration {
+	const waitersPerStep = 256
+	return targetRetryInterval * time.Duration(1+rs.service.queue.planned.Load()/waitersPerStep)
+}
+
+// notePauseEnd records when a service without a health check got the container that was Expected.
+// previous may be nil.
+func (s *service) notePauseEnd(previous *service, plannedHold time.Duration) {
+	switch {
+	case previous == nil || !s.Unchecked || len(s.rows) == 0:
+	case previous.Expected:
+		s.startingUntil = time.Now().Add(plannedHold)
+	default:
+		s.startingUntil = previous.startingUntil
+	}
+}
+
+// mayBeStarting reports whether a closed port may only mean that the container is not listening yet.
+func (s *service) mayBeStarting() bool { return time.Now().Before(s.startingUntil) }
 
 // waitToRedial waits between two attempts to connect to a target or a replica, the last of which
 // failed with err. It returns the error for the client once the wait is over. retryClosed says that
 // a closed port is retried even without a planned pause.
 func (rs *requestState) waitToRedial(ctx context.Context, err error, expected, retryClosed bool) error {
-	if expected {
-		return rs.waitAsPlanned(ctx, targetRetryInterval)
+	if expected || errors.Is(err, ErrPortClosed) && rs.service.mayBeStarting() {
+		return rs.waitAsPlanned(ctx, rs.redialInterval())
 	}
 	if errors.Is(err, ErrPortClosed) && !retryClosed && rs.plannedSince.IsZero() {
 		return err

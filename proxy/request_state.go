@@ -36,6 +36,7 @@ type requestState struct {
 	avoidNode        string      // node of the last row that failed
 	lastErr          error       // error for the client if no other row is left
 	counts           bool        // it counts for autoscaling, once it is admitted
+	redial           bool        // the next attempt must wait; see mayRedial
 	inside           bool        // it arrived on a service discovery address
 	secure           bool        // the client uses TLS; only set for sticky sessions
 	endUse           func()      // nil unless it counts as the use of a preview
@@ -93,6 +94,11 @@ func (rs *requestState) findService(r *routingTable) *service {
 func (rs *requestState) claimUpstream(ctx context.Context) error {
 	if rs.upstream != nil {
 		return nil
+	}
+	if rs.redial {
+		if err := rs.waitForRedial(ctx); err != nil {
+			return err
+		}
 	}
 	if len(rs.tried) > 0 {
 		rs.refresh()

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"sync/atomic"
 	"syscall"
-	"time"
 )
 
 // This file decides which requests may be retried, and how often.
@@ -24,8 +23,7 @@ const (
 func (rs *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
 	if s == sentNothing && replayable && rs.mayRedial(err) {
 		rs.releaseUpstream()
-		rs.tried = rs.tried[:len(rs.tried)-1]
-		rs.excludeWait(time.Now().Add(-rs.proxy.cfg.DialTimeout))
+		rs.tried, rs.redial = rs.tried[:len(rs.tried)-1], true
 		return nil
 	}
 	rs.countFailure(u, err)

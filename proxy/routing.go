@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync/atomic"
+	"time"
 )
 
 // routingTable is a Table indexed for request lookups.
@@ -29,6 +30,8 @@ type service struct {
 	fallbacks int
 	targets   *targetSet
 	replicas  []*replica
+	// startingUntil is when closed ports begin to count as closed; see Unchecked.
+	startingUntil time.Time
 
 	exact       bool
 	turns       *turnAllocator
@@ -133,6 +136,7 @@ func (p *Proxy) buildService(s Service, keep map[rowKey]bool) *service {
 		svc.fallbacks = len(fallbacks)
 	}
 	svc.rows = append(svc.rows, fallbacks...)
+	svc.notePauseEnd(p.routing.Load().services[s.Name], p.cfg.PlannedHold)
 	svc.sticky = newStickyCookies(svc)
 	svc.setAccessRules(p.routing.Load().services[s.Name])
 	return svc
@@ -169,7 +173,8 @@ func sameService(a, b Service) bool {
 		a.HealthTimeout == b.HealthTimeout && a.ExposeInternal == b.ExposeInternal && a.StripPrefix == b.StripPrefix &&
 		a.TCP == b.TCP && a.Page == b.Page && slices.Equal(a.Headers, b.Headers) && slices.Equal(a.Redirects, b.Redirects) &&
 		a.CountAll == b.CountAll && a.Inside == b.Inside && a.Port == b.Port && slices.Equal(a.Targets, b.Targets) &&
-		a.Expected == b.Expected && a.Preview == b.Preview && a.Readiness == b.Readiness && a.Drain == b.Drain && slices.Equal(a.LostNodes, b.LostNodes) &&
+		a.Expected == b.Expected && a.Unchecked == b.Unchecked && a.Preview == b.Preview &&
+		a.Readiness == b.Readiness && a.Drain == b.Drain && slices.Equal(a.LostNodes, b.LostNodes) &&
 		a.DebugHeaders == b.DebugHeaders && a.MaxBody == b.MaxBody && a.Timeout == b.Timeout && slices.Equal(a.Replicas, b.Replicas) &&
 		a.CountBuilds == b.CountBuilds && a.Compress == b.Compress && slices.EqualFunc(a.StickyKeys, b.StickyKeys, bytes.Equal) &&
 		slices.Equal(a.Allow, b.Allow) && maps.Equal(a.BasicAuth, b.BasicAuth) && a.RateLimit == b.RateLimit &&

@@ -74,6 +74,9 @@ type Service struct {
 	// Expected is true while no row is in rotation, but a container is on its way as planned. Requests
 	// and new connections then wait for up to Config.PlannedHold.
 	Expected bool `json:",omitzero"`
+	// Unchecked is true if rows enter the rotation as soon as they run. For PlannedHold after the service
+	// was Expected, a refused connection then waits too.
+	Unchecked bool `json:",omitzero"`
 
 	Preview Preview `json:",omitzero"`
 

@@ -32,7 +32,8 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
-			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec), Expected: v.ExpectsContainer(s),
+			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
+			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
 		}
 		if r := s.Spec.RateLimit; r != nil {
 			p.RateLimit = proxy.RateLimit{Requests: r.Requests, Per: r.Period()}
