@@ -207,7 +207,7 @@ func (h *healthChecker) handleResult(r probeResult) {
 	}
 	now, next := time.Now(), h.roundStart.Add(h.cfg.Interval)
 	sv, _ := h.views.View().Service(r.key.service)
-	if r.err != nil && h.overlapsPause(w.row, w.last) {
+	if r.err != nil && (h.overlapsPause(w.row, w.last) || waitsForNeighbor(h.views.View(), w.row, r.err, h.cfg.Now())) {
 		w.next = next
 		return
 	}

@@ -119,7 +119,8 @@ func (r *readinessChecker) checkInterval(s fsm.Spec, p *fsm.Probe) time.Duration
 func (r *readinessChecker) handleResult(result checkResult) {
 	r.inFlight--
 	result.watch.busy = false
-	if result.err == nil || !r.views.View().PausedSince(result.row, result.startedAt) {
+	v := r.views.View()
+	if result.err == nil || !v.PausedSince(result.row, result.startedAt) && !waitsForNeighbor(v, result.row, result.err, r.cfg.Now()) {
 		result.watch.record(result.err)
 	}
 }
