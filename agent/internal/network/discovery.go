@@ -41,7 +41,7 @@ func openDiscovery(n *Network) *discovery.Discovery {
 			return s.Serve(ctx, packets, stream)
 		},
 
-		Published: n.publishedPorts,
+		Published: func() []discovery.PublishedPort { return withoutUnstarted(n.views.View(), n.publishedPorts()) },
 		ServePort: func(ctx context.Context, l net.Listener, service string, port int) error {
 			return n.proxy.AddListener(ctx, proxy.PortListener{Listener: l, Service: service, Port: port})
 		},

@@ -40,6 +40,17 @@ func publishedPorts(v *fsm.State, c Config, servesTLS bool) (out []discovery.Pub
 	return out
 }
 
+// withoutUnstarted omits the plain TCP ports of services whose first container has yet to start. A
+// listener would complete every handshake, and scripts take that to mean that the service is up.
+func withoutUnstarted(v *fsm.State, ports []discovery.PublishedPort) []discovery.PublishedPort {
+	return slices.DeleteFunc(ports, func(p discovery.PublishedPort) bool {
+		sv, _ := v.Service(p.Service)
+		started := slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Outcome == fsm.Good }) ||
+			slices.ContainsFunc(v.Rows(sv.Name), func(c fsm.Container) bool { return c.Proven || c.Observed == fsm.Running })
+		return !started && p.Blocked == nil && (p.Container != 0 || sv.Spec.Protocol == fsm.TCP)
+	})
+}
+
 // heldByContainer reports whether a container of this host has the port. The nodes of one host share
 // its loopback address.
 func heldByContainer(v *fsm.State, self string, p fsm.PublishedPort) bool {
