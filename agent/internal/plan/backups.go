@@ -24,7 +24,7 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 	every := fsm.FormatDuration(x.Backup.Interval())
 	parts := []string{map[string]string{
 		fsm.QuiescePause: "copied every " + every + "; its containers are paused while the last changes are copied",
-		fsm.QuiesceStop:  "copied every " + every + "; its containers are stopped while the last changes are copied, which is downtime",
+		fsm.QuiesceStop:  "copied every " + every + "; its containers are stopped while the last changes are copied, and requests wait",
 		fsm.StandbyDump:  "dumped every " + every + ", without a pause",
 	}[x.Backup.Method()]}
 	if after.BackupRepository == nil {

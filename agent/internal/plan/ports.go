@@ -12,7 +12,7 @@ type PlanPortMove struct {
 	Service string `json:"service"`
 	Number  int    `json:"number"`
 	Port    int    `json:"port"`
-	// Pause is set if its service is down until the new container is healthy.
+	// Pause is set if requests for its service wait until the new container is healthy.
 	Pause bool `json:"pause,omitempty"`
 }
 

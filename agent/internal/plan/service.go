@@ -38,9 +38,10 @@ type Plan struct {
 	ImageVolumes []string `json:"image_volumes,omitzero"`
 	// Memory is a warning that its containers fit on no node.
 	Memory string `json:"memory,omitempty"`
-	// Pause is set if the service is down between stopping the old container and the new one
-	// becoming healthy.
-	Pause bool `json:"pause,omitempty"`
+	// Pause is set if requests wait between stopping the old container and the new one becoming
+	// healthy. AvoidPause then names the keys that would avoid that.
+	Pause      bool   `json:"pause,omitempty"`
+	AvoidPause string `json:"avoid_pause,omitempty"`
 	// Stopped is set if the service is stopped. It runs the new revision once it is started.
 	Stopped bool `json:"stopped,omitempty"`
 	// Before says what happens to the before command; nil if there is none and none is running.
@@ -131,7 +132,9 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 		}
 		p.Rows = append(p.Rows, row)
 	}
-	p.Pause = stopsFirst && !spec.RunOnce && pauses(spec, replaced, len(p.Rows))
+	if p.Pause = stopsFirst && !spec.RunOnce && pauses(spec, replaced, len(p.Rows)); p.Pause {
+		p.AvoidPause = avoidPause(after, spec, len(p.Rows))
+	}
 	sv, _ := v.Service(spec.Name)
 	p.Rows = planRuns(sv, spec, renew, p.Rows)
 	if replaced == 0 || stopsFirst {

@@ -64,7 +64,7 @@ func (p *preview) warnIfStopped(sv service) {
 	}
 }
 
-const stopFirstWarning = "Each container stops before its replacement starts. The service is unavailable while it has no other."
+const stopFirstWarning = "Each container stops before its replacement starts. Requests wait while the service has no other."
 
 func (p *preview) planRestart(_ context.Context, s state) error {
 	sv, err := s.service(p.request.Service)

@@ -21,7 +21,7 @@ Changes to running services need confirmation or --yes.
 Changes are applied as a rolling update: a container of the new revision is healthy before an
 old one is drained and replaced. A revision that does not become healthy is rolled back
 automatically. A service whose volume allows only one writer is stopped first, and the plan
-shows when that causes downtime.
+shows when requests have to wait for that.
 
 A Compose file is recognized by its services: key. Unsupported settings are reported with their
 line numbers. Use x-orch: in a Compose service to set orch spec keys.

@@ -15,6 +15,9 @@ func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuil
 	describeBuilds(plans, specs, unbuilt, file.builds)
 	for i, spec := range specs {
 		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
+		if len(spec.Volumes) > 0 && compose.IsStatefulImage(spec.Image) { // a second container would damage its data
+			plans[i].AvoidPause = ""
+		}
 		if p := &plans[i].Plan; p.Base == 0 && !spec.RunOnce && compose.IsStatefulImage(spec.Image) { // a new database
 			noteUnreadDatabaseImage(p, spec)
 			noteStopFirst(p, spec)

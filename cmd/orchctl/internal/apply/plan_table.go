@@ -179,7 +179,10 @@ func printVolumePlan(w io.Writer, p api.Plan) {
 		fmt.Fprintf(w, "  warning:\t%s\n", p.Memory)
 	}
 	if p.Pause {
-		fmt.Fprintf(w, "  pause:\tthe service is down from the stop of the old container until the new one is healthy\n")
+		fmt.Fprintf(w, "  pause:\tthe old container stops first; requests and new connections wait until the new one is healthy, up to orchd's --planned-hold\n")
+	}
+	if p.AvoidPause != "" {
+		fmt.Fprintf(w, "  note:\tto avoid the pause: %s\n", p.AvoidPause)
 	}
 	if p.Stopped {
 		fmt.Fprintf(w, "  note:\tthe service is stopped; it runs this revision after 'orchctl start %s'\n", p.Service)
@@ -204,7 +207,7 @@ func printEffectsOnOthers(w io.Writer, p api.Plan) {
 	for _, m := range p.PortMoves {
 		label, effect := "note", "it moves to another port while the service keeps serving"
 		if m.Pause {
-			label, effect = "pause", fmt.Sprintf("it restarts on another port, and %s is down until it is healthy again", m.Service)
+			label, effect = "pause", fmt.Sprintf("it restarts on another port, and requests for %s wait until it is healthy again", m.Service)
 		}
 		fmt.Fprintf(w, "  %s:\tcontainer %s/%d has port %d; %s\n", label, m.Service, m.Number, m.Port, effect)
 	}

@@ -1,0 +1,42 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+
+	"orch/fsm"
+)
+
+// avoidPause names the keys with which a stop-first service would keep serving during an update, as
+// its kind of file spells them.
+func avoidPause(after *fsm.State, spec fsm.Spec, rows int) string {
+	key := func(yaml string) string {
+		if spec.Source.Compose {
+			return "x-orch: {" + yaml + "}"
+		}
+		return yaml
+	}
+	volume, required := after.RequiredVolume(spec)
+	switch {
+	case min(rows, spec.Scale.Max) > 1:
+		return "set " + key("rollout: {parallel: 1}")
+	case spec.HasScope(fsm.ScopeReplica):
+		return "run several replicas, with " + key("scale: {min: 2}")
+	case !required && spec.Source.Compose:
+		return "if two containers may run at once, set " + key("rollout: {order: start-first}")
+	case !required:
+		return "if two containers may run at once, remove rollout.order"
+	}
+	var volumes []string
+	for _, x := range spec.Volumes {
+		if scope := after.ScopeOf(x); x.Name == volume || scope == fsm.ScopeCluster {
+			volumes = append(volumes, x.Name)
+		}
+	}
+	advice := fmt.Sprintf("if two containers may write to %s at once (never a database's files), set %s on each volume and %s on the service",
+		strings.Join(volumes, " and "), key("scope: cluster"), key("scale: {max: 2}"))
+	if spec.Rollout.Order == fsm.StopFirst {
+		advice += ", and remove rollout.order"
+	}
+	return advice
+}

@@ -1,0 +1,40 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestPlanNamesTheKeysThatAvoidThePause(t *testing.T) {
+	for _, c := range []struct {
+		want         string
+		rows         int
+		edit, follow func(*fsm.Spec)
+	}{
+		{"remove rollout.order", 1, func(s *fsm.Spec) { s.Rollout.Order = fsm.StopFirst }, func(s *fsm.Spec) { s.Rollout.Order = "" }},
+		{"x-orch: {rollout: {order: start-first}}", 1,
+			func(s *fsm.Spec) { s.Rollout.Order, s.Source.Compose = fsm.StopFirst, true }, func(s *fsm.Spec) { s.Rollout.Order = "" }},
+		{"rollout: {parallel: 1}", 2,
+			func(s *fsm.Spec) { s.Rollout.Order, s.Rollout.Parallel, s.Scale.Max = fsm.StopFirst, 2, 2 }, func(s *fsm.Spec) { s.Rollout.Parallel = 1 }},
+		{"write to media at once (never a database's files), set scope: cluster on each volume and scale: {max: 2}", 1,
+			func(s *fsm.Spec) {
+				s.Volumes = []fsm.Volume{{Name: "media", Target: "/media", Scope: fsm.ScopeCluster}}
+			}, func(s *fsm.Spec) { s.Scale.Max = 2 }},
+	} {
+		spec := fsm.Spec{Name: "web", Image: "web:1", Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
+		c.edit(&spec)
+		v := &fsm.State{Level: fsm.NewestLevel, Services: []fsm.Service{{Name: "web", Spec: spec, Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec}}}}}
+		for n := range c.rows {
+			v.Containers = append(v.Containers, fsm.Container{Service: "web", Number: n + 1, Port: 8000 + n, Build: 1})
+		}
+		if p := Service(v, spec, fsm.Image{}, true, parseAllow); !p.Pause || !strings.Contains(p.AvoidPause, c.want) {
+			t.Errorf("pause = %t with the advice %q, want %q", p.Pause, p.AvoidPause, c.want)
+		}
+		c.follow(&spec)
+		if p := Service(v, spec, fsm.Image{}, true, parseAllow); p.Pause || p.AvoidPause != "" {
+			t.Errorf("after %q: pause = %t with the advice %q, want neither", c.want, p.Pause, p.AvoidPause)
+		}
+	}
+}
