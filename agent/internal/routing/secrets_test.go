@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"reflect"
@@ -57,5 +58,30 @@ func TestStickyKeysDependOnlyOnClusterAndService(t *testing.T) {
 	}
 	if got := keysOf(nil, "a", "a:1"); got != nil {
 		t.Errorf("keys without a cluster key = %x, want none", got)
+	}
+}
+
+func TestPreviewCannotWeakenItsParentsAccessRules(t *testing.T) {
+	key, r := pki.NewSealKey(), &routingSecrets{}
+	parents, _ := pki.SealEnv(key, "previews:shop", "basic_auth=team", "team's")
+	own, _ := pki.SealEnv(key, "web", "basic_auth=own", "own")
+	for _, c := range []struct{ allow, users, want string }{
+		{"", "team", "[10.0.0.0/16] map[team:team's]"},
+		{"0.0.0.0/0", "team", "[invalid Prefix 10.0.0.0/16] map[team:team's]"},
+		{"10.0.0.7 192.0.2.7", "", "[invalid Prefix 10.0.0.7/32] map[own:own]"},
+		{"192.0.2.7", "team", "[invalid Prefix] map[team:team's]"},
+	} {
+		rules := fsm.PreviewSettings{Allow: []string{"10.0.0.0/16"}}
+		if c.users != "" {
+			rules.BasicAuth = map[string]string{c.users: parents}
+		}
+		spec := fsm.Spec{Name: "web", Project: "shop-a", Allow: strings.Fields(c.allow), BasicAuth: map[string]string{"own": own}}
+		v := &fsm.State{Services: []fsm.Service{{Name: "web", Spec: spec}},
+			Projects: []fsm.Project{{Name: "shop", Settings: fsm.ProjectSettings{Previews: rules}}, {Name: "shop-a", Preview: fsm.Preview{Parent: "shop"}}}}
+		table := Table(v, "n1", NewLocalRestarts(func() {}))
+		r.addTo(&table, v, key)
+		if got := fmt.Sprint(table.Services[0].Allow, table.Services[0].BasicAuth); got != c.want {
+			t.Errorf("with allow %q: rules = %s, want %s", c.allow, got, c.want)
+		}
 	}
 }

@@ -64,3 +64,20 @@ func TestServiceWithoutHealthyContainerIsImpaired(t *testing.T) {
 		}
 	}
 }
+
+func TestBrokenPreviewIsNoProblemOfTheCluster(t *testing.T) {
+	for parent, want := range map[string]int{"shop": 0, "": 3} {
+		spec := fsm.Spec{Name: "shop-a-web", Project: "shop-a", Hosts: []string{"a-shop.example"}}.WithDefaults()
+		v := &fsm.State{Level: fsm.NewestLevel, ACME: fsm.ACME{Directory: "https://acme.example"},
+			Projects:     []fsm.Project{{Name: "shop-a", Isolated: true, Preview: fsm.Preview{Parent: parent}}},
+			Separated:    []fsm.SeparatedProject{{Project: "shop-a", Names: fsm.Separated{Volumes: map[string]string{"data": "shop-a-data"}}}},
+			Services:     []fsm.Service{{Name: spec.Name, Spec: spec, Decision: fsm.Decision{Desired: 1}, Revisions: []fsm.Revision{{Number: 1, Spec: spec}}}},
+			Volumes:      []fsm.VolumeRecord{{Key: "shop-a-data", Missing: true}},
+			Certificates: []fsm.Certificate{{Names: spec.Hosts, Reason: "rate limited"}}}
+		services, down := describeServices(v, 1e12)
+		impaired, problems := append(clusterImpairments(v, 1e12), down...), observeProblems(v, nil, 1e12).Problems
+		if len(impaired) != want || len(problems) != want || services[0].Cause == "" {
+			t.Errorf("parent %q: impairments = %+v, problems = %+v, cause = %q; want %d of each and a cause", parent, impaired, problems, services[0].Cause, want)
+		}
+	}
+}
