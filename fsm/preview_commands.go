@@ -24,7 +24,11 @@ func (c PutPreview) apply(d *draft) (any, error) {
 	if err := d.checkPutPreview(c); err != nil {
 		return nil, err
 	}
-	_, exists := d.Project(name)
+	old, exists := d.Project(name)
+	if exists && old.Preview.Expires == c.Expires {
+		d.usePreview(name)
+		return nil, nil
+	}
 	p, err := d.editProject(name)
 	if err != nil {
 		return nil, err

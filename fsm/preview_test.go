@@ -104,7 +104,7 @@ func TestCommandsThatWouldHarmAPreviewAreRefused(t *testing.T) {
 
 func TestPreviewWithDataKeepsItsProtection(t *testing.T) {
 	s := previewSnapshot()
-	s.Projects[1].Preview.Data.Requested = true
+	s.Projects[0].Index, s.Projects[1].Preview.Data.Requested = 1, true
 	wantApplyError(t, s, setPreviews(s, "shop", PreviewSettings{Domain: "preview.example"}), "would become public")
 	wantApplyError(t, s, setPreviews(s, "shop", PreviewSettings{Domain: "preview.example", Allow: []string{"192.0.2.7"}}), "")
 }

@@ -42,19 +42,32 @@ func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time)
 	for _, name := range names {
 		needed := slices.ContainsFunc(v.Images, func(i fsm.KeptImage) bool { return s.localName(i.Key) == name })
 		since, known := s.unused[name]
+		_, ofPreview := s.previewTags.Load(name)
 		switch {
 		case needed:
 			delete(s.unused, name)
-		case !known:
+		case !known && !ofPreview:
 			s.unused[name] = now
-		case now.Sub(since) >= unusedImageTTL:
+		case ofPreview || now.Sub(since) >= unusedImageTTL:
 			if untagged, _ := s.removeImage(ctx, name, "no revision uses the image any more"); untagged {
 				delete(s.unused, name)
+				s.previewTags.Delete(name)
 			}
 		}
 	}
 	if lowDisk := s.checkDiskSpace(now); lowDisk != "" {
 		s.freeDiskSpace(ctx, v, names, lowDisk)
+	}
+}
+
+// notePreviewTags marks the images that go with their previews, instead of after unusedImageTTL.
+func (s *Store) notePreviewTags(v *fsm.State) {
+	for _, i := range v.Images {
+		if len(i.Pushed) > 0 || slices.ContainsFunc(i.ProjectNames, func(n fsm.ProjectImageName) bool { return !v.IsPreview(n.Project) }) {
+			s.previewTags.Delete(s.localName(i.Key))
+		} else if len(i.ProjectNames) > 0 && !s.cfg.Programs {
+			s.previewTags.Store(s.localName(i.Key), true)
+		}
 	}
 }
 

@@ -144,6 +144,9 @@ type Store struct {
 	lowDisk      string                // describes the disk that is low on space; empty if none is
 	lowDiskSince time.Time
 
+	// previewTags has the tags of images that were pushed only for previews, and not offered since.
+	previewTags sync.Map
+
 	// Used only by Run: since when each tag has been unreferenced, and when garbage was last
 	// collected.
 	unused         map[string]time.Time
@@ -218,6 +221,7 @@ func (s *Store) reconcile(ctx context.Context) time.Duration {
 		return checkInterval
 	}
 	wanted, now, next := v.WantedImages(), time.Now(), checkInterval
+	s.notePreviewTags(v)
 	s.mu.Lock()
 	for key, t := range s.tasks {
 		if !slices.Contains(wanted, key) && !t.busy {

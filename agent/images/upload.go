@@ -80,6 +80,7 @@ func (s *Store) PrepareUpload(ctx context.Context, o Offer, queryNode func(ctx c
 	if err := o.validate(); err != nil {
 		return plan, err
 	}
+	s.previewTags.Delete(s.localName(o.Key)) // the push may rely on it
 	common, err := s.commonLayers(ctx, o, queryNode)
 	if err != nil {
 		return plan, err
