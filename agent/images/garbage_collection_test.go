@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"orch/fsm"
@@ -21,6 +22,7 @@ func TestImagesOfAPreviewGoWithIt(t *testing.T) {
 				}
 			}
 			time.Sleep(2 * checkInterval)
+			synctest.Wait()
 			for key, want := range map[string]bool{own: wantOwn, shared: true} {
 				if i, _ := m.Image(t.Context(), s.localName(key)); (i.ID != "") != want {
 					t.Errorf("image %s = %+v, want present: %t", key, i, want)
