@@ -4,6 +4,7 @@
 //	notes add TEXT  appends a line
 //	notes list      prints all lines
 //
+// The server listens after START_DELAY, if that is set.
 // After SIGTERM the server creates /data/stopping and does not exit while /data/hold exists.
 package main
 
@@ -61,6 +62,8 @@ func list() ([]byte, error) {
 }
 
 func serve() error {
+	delay, _ := time.ParseDuration(os.Getenv("START_DELAY"))
+	time.Sleep(delay)
 	http.HandleFunc("GET /{$}", func(http.ResponseWriter, *http.Request) {})
 	http.HandleFunc("GET /notes", func(w http.ResponseWriter, _ *http.Request) {
 		notes, err := list()
