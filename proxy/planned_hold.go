@@ -109,6 +109,9 @@ func (rs *requestState) waitForRedial(ctx context.Context) error {
 	defer rs.leavePlannedQueue()
 	defer rs.refresh()
 	rs.redial = false
+	if err := rs.checkPreviewWait(); err != nil {
+		return err
+	}
 	return rs.waitAsPlanned(ctx, rs.redialInterval())
 }
 
