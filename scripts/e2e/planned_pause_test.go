@@ -119,7 +119,7 @@ func TestPlannedPauseFailsNoRequest(t *testing.T) {
 	defer stop()
 	for i := range 8 {
 		load.Go(func() {
-			for ; loading.Err() == nil; time.Sleep(20 * time.Millisecond) {
+			for tick := time.Tick(20 * time.Millisecond); loading.Err() == nil; <-tick {
 				if _, err := requestNotes(c.ctx, client, publicAddr(c.Nodes[i%2]), "web", fmt.Sprint(sent.Add(1))); err != nil {
 					t.Error(err)
 					return

@@ -61,7 +61,7 @@ func TestPreviewsExplainOrRefuse(t *testing.T) {
 			`{"action":"drain","node":"n2"}`:                     "Volume data moves",
 			`{"action":"drain","node":"n1"}`:                     `"warnings":[]`,
 			`{"action":"drain","node":"n9"}`:                     "no_such_node",
-			`{"action":"restart","service":"db"}`:                "is unavailable",
+			`{"action":"restart","service":"db"}`:                "Requests wait",
 			`{"action":"rollback","service":"web","revision":1}`: `"from":"web:2","to":"web:1"`,
 			`{"action":"rollback","service":"web","revision":9}`: "no earlier revision 9",
 			`{"action":"rollback","service":"db"}`:               "no earlier good revision",
