@@ -61,6 +61,12 @@ func TestPublicAPI(t *testing.T) {
 	image := testdataImage(t, "talker")
 	c, ctx := startClusterWith(t, 2, "", func(n *testcluster.Node) {
 		n.ExtraArgs = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
+		manager, err := testutil.NewFakeSystemd(testutil.TempDir(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(manager.Close)
+		n.Manager = manager
 	})
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	addr1, addr2 := net.JoinHostPort(n1.IP, tlsPort()), net.JoinHostPort(n2.IP, tlsPort())
