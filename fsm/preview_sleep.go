@@ -142,6 +142,12 @@ func (d *draft) stopInPreview(c StopService) (done bool) {
 	return sv.Asleep
 }
 
+// VolumeSleeps reports whether a volume belongs to a sleeping preview, and nothing is happening to it.
+func (s *State) VolumeSleeps(r VolumeRecord) bool {
+	p, _ := s.Project(r.Project)
+	return p.Preview.Sleep.Asleep && r.State == VolumeReady && !r.Missing && !r.Moving() && !r.Frozen() && r.Failure.Count == 0
+}
+
 // keepsRow reports whether a service has a row that is not on its way out.
 func (s *State) keepsRow(service string) bool {
 	return slices.ContainsFunc(s.rows(service), func(row Container) bool { return row.Desired == Running || row.NextNode != "" })

@@ -23,9 +23,7 @@ const (
 // jobsLoop starts the runs of scheduled jobs. Schedules follow the wall clock, because cluster time
 // is never corrected, and so keeps the error of a suspended machine or a wrong clock at a start.
 func (t *leaderTerm) jobsLoop(ctx context.Context) error {
-	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		return t.cfg.Interval, t.proposeAll(ctx, planJobs(t.views.View(), t.cfg.Now(), time.Now()))
-	})
+	return t.planLoop(func(v *fsm.State, now int64) []Action { return planJobs(v, now, time.Now()) })(ctx)
 }
 
 // planJobs returns at most one action for each job. now is the cluster time.

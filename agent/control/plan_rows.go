@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"orch/fsm"
 )
@@ -12,10 +11,7 @@ import (
 // rowsLoop places, replaces and drains rows until each service has the desired number of rows, all
 // on its newest build. It also records the outcome of each rollout.
 func (t *leaderTerm) rowsLoop(ctx context.Context) error {
-	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
-		v, now := t.views.View(), t.cfg.Now()
-		return t.cfg.Interval, t.proposeAll(ctx, append(planRollout(v, now), planRows(v, now)...))
-	})
+	return t.planLoop(func(v *fsm.State, now int64) []Action { return append(planRollout(v, now), planRows(v, now)...) })(ctx)
 }
 
 // planRows places, replaces and drains rows. Scaling up uses the port after the highest one, on the

@@ -37,7 +37,8 @@ func (p awakePreview) idleTime(now int64) time.Duration {
 
 // isBusy reports whether a stop would interrupt something that is expected to end.
 func (p awakePreview) isBusy(v *fsm.State, now int64) bool {
-	return slices.ContainsFunc(p.services, func(sv fsm.Service) bool {
+	copying := slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool { return r.Project == p.Name && r.AwaitsCopy() })
+	return copying || slices.ContainsFunc(p.services, func(sv fsm.Service) bool {
 		rows := v.Rows(sv.Name)
 		switch _, blocked := v.DependencyWait(sv); {
 		case sv.Task.Phase == fsm.Running:

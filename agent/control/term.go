@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"orch/agent/internal/backoff"
@@ -91,7 +92,8 @@ func (c *Control) lead(ctx context.Context) {
 // leaderTerm holds the state that lasts for one term of leadership.
 type leaderTerm struct {
 	*Control
-	startIndex uint64 // applied index after the barrier
+	startIndex uint64                        // applied index after the barrier
+	awake      atomic.Pointer[[2]*fsm.State] // the latest argument and result of awakeView
 
 	mu           sync.Mutex
 	failingSince time.Time // when commits started failing; zero after a successful one
@@ -196,6 +198,7 @@ func noKick() <-chan struct{} { return nil }
 
 // planLoop returns a loop that proposes the actions of a plan at each pass.
 func (t *leaderTerm) planLoop(plan func(v *fsm.State, now int64) []Action) func(context.Context) error {
+	plan = t.skipSleepers(plan)
 	return func(ctx context.Context) error {
 		return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 			return t.cfg.Interval, t.proposeAll(ctx, plan(t.views.View(), t.cfg.Now()))

@@ -73,12 +73,21 @@ func expiryOf(r fsm.VolumeRecord, epoch uint64) expiry {
 
 // List returns the volumes in the directory, sorted by key.
 func (s Store) List(cluster string) ([]fsm.FoundDirectory, error) {
+	return s.list(cluster, nil)
+}
+
+// list does not look into the directories that are known.
+func (s Store) list(cluster string, known map[string]fsm.FoundDirectory) ([]fsm.FoundDirectory, error) {
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	var found []fsm.FoundDirectory
 	for _, e := range entries {
+		if f, ok := known[e.Name()]; ok {
+			found = append(found, f)
+			continue
+		}
 		if _, _, ok := fsm.ParseVolumeKey(e.Name()); !ok || !dirExists(s.Path(e.Name())) {
 			continue
 		}
@@ -94,7 +103,13 @@ func (s Store) List(cluster string) ([]fsm.FoundDirectory, error) {
 // Report returns the command that reports the directory's content to the cluster, and whether that
 // command would change the state.
 func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err error) {
-	found, err := s.List(v.ClusterID)
+	known := map[string]fsm.FoundDirectory{} // nothing writes to the volumes of a sleeping preview
+	for _, dir := range v.Directories {
+		if r, _ := v.Volume(dir.Key); dir.Node == s.Node && r.Node == s.Node && dir.Epoch == r.Epoch && dir.Remove == 0 && !dir.Empty && v.VolumeSleeps(r) {
+			known[dir.Key] = fsm.FoundDirectory{Key: dir.Key, Epoch: dir.Epoch}
+		}
+	}
+	found, err := s.list(v.ClusterID, known)
 	if err != nil {
 		return report, false, err
 	}

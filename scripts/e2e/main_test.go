@@ -45,7 +45,7 @@ func runTests(m *testing.M) int {
 		return 1
 	}
 	// The race detector would distort the benchmarks, and make the chaos cases take several times as long.
-	binaries, err = testcluster.Build(ctx, root, dir, os.Getenv("BENCH_FREEZE")+os.Getenv("BENCH_ISOLATION")+os.Getenv("BENCH_LOGS")+os.Getenv("CHAOS_BACKUPS") == "")
+	binaries, err = testcluster.Build(ctx, root, dir, os.Getenv("BENCH_FREEZE")+os.Getenv("BENCH_ISOLATION")+os.Getenv("BENCH_LOGS")+os.Getenv("BENCH_PREVIEWS")+os.Getenv("CHAOS_BACKUPS") == "")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		return 1

@@ -24,12 +24,12 @@ const benchmarkFile = `services:
     ports: ["127.0.0.1:PORT:8000"]
     mem_limit: 64m
     depends_on: [db]
+    volumes: ["data:/data"]
     x-orch: {hosts: [shop.test], rollout: {steady: 100ms, healthy_within: 5m}}
   db:
     image: IMAGE
     expose: [8000]
     mem_limit: 64m
-    volumes: ["data:/data"]
     x-orch: {private: true, rollout: {steady: 100ms, healthy_within: 5m}}
 volumes: {data: {}}
 `
@@ -95,11 +95,15 @@ func TestSleepCost(t *testing.T) {
 	image := previewBenchmarkImage(t)
 	without, _ := newPreviewBenchmark(t, image)
 	with, file := newPreviewBenchmark(t, image)
+	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
 	var creations errgroup.Group
 	creations.SetLimit(6)
 	for i := range previews {
 		creations.Go(func() error {
 			_, err := with.via.Ctl(with.ctx, "preview", "up", fmt.Sprint("pr-", i), "-p", "shop", "-f", file)
+			if err == nil {
+				_, err = requestNotes(with.ctx, client, publicAddr(with.via), fmt.Sprintf("pr-%d-shop", i), "data")
+			}
 			return err
 		})
 	}

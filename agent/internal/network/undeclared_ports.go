@@ -70,7 +70,7 @@ func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []neti
 			}
 		}
 		switch a := address(s.Inside); {
-		case !a.IsValid() || len(v.ReadyRows(s)) > 0:
+		case !a.IsValid() || s.Asleep || len(v.ReadyRows(s)) > 0:
 		case s.Spec.Protocol == fsm.TCP:
 			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))
 		case s.Spec.Project != "":

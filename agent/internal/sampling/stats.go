@@ -60,7 +60,9 @@ func NewStats(c StatsConfig) *Stats {
 func countReplicas(v *fsm.State) map[string]stats.Replicas {
 	counts := map[string]stats.Replicas{}
 	for _, s := range api.Services(v, v.Stamp) {
-		counts[s.Name] = stats.Replicas{Healthy: int32(s.Healthy), Desired: int32(s.Desired)}
+		if s.State != api.StateSleeping {
+			counts[s.Name] = stats.Replicas{Healthy: int32(s.Healthy), Desired: int32(s.Desired)}
+		}
 	}
 	return counts
 }
