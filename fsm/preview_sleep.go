@@ -142,6 +142,15 @@ func (d *draft) stopInPreview(c StopService) (done bool) {
 	return sv.Asleep
 }
 
+// AwakeServices yields the services that are not Asleep, without copying the others.
+func (s *State) AwakeServices(yield func(Service) bool) {
+	for i := range s.Services {
+		if !s.Services[i].Asleep && !yield(s.Services[i]) {
+			return
+		}
+	}
+}
+
 // VolumeSleeps reports whether a volume belongs to a sleeping preview, and nothing is happening to it.
 func (s *State) VolumeSleeps(r VolumeRecord) bool {
 	p, _ := s.Project(r.Project)

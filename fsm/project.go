@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 )
@@ -116,7 +117,7 @@ func (s Spec) checkSharedWith(check func(ok bool, key string, value any, want st
 }
 
 func findProject(s []Project, name string) (int, bool) {
-	return slices.BinarySearchFunc(s, name, func(p Project, name string) int { return cmp.Compare(p.Name, name) })
+	return sort.Find(len(s), func(i int) int { return cmp.Compare(name, s[i].Name) })
 }
 
 // Project returns the record of a project. There are none below ProjectLevel.

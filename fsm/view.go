@@ -3,13 +3,14 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"sort"
 )
 
 // The methods below read one immutable version of the state. They return copies, so callers cannot
 // modify it.
 
 func findService(s []Service, name string) (int, bool) {
-	return slices.BinarySearchFunc(s, name, func(s Service, n string) int { return cmp.Compare(s.Name, n) })
+	return sort.Find(len(s), func(i int) int { return cmp.Compare(name, s[i].Name) }) // copies no service
 }
 
 func findNode(s []Node, id string) (int, bool) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 )
@@ -181,7 +182,7 @@ func (s Spec) checkVolumes(check func(ok bool, key string, value any, want strin
 }
 
 func findVolume(s []VolumeRecord, key string) (int, bool) {
-	return slices.BinarySearchFunc(s, key, func(r VolumeRecord, key string) int { return cmp.Compare(r.Key, key) })
+	return sort.Find(len(s), func(i int) int { return cmp.Compare(key, s[i].Key) })
 }
 
 func compareDirectories(a, b VolumeDirectory) int {

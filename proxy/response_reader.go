@@ -39,7 +39,9 @@ func (p *Proxy) ResponseReader() func() []RowResponses {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for k, s := range p.stats {
-			read(k, s)
+			if t := p.turns[k.service]; t == nil || !t.asleep.Load() {
+				read(k, s)
+			}
 		}
 		return out
 	}

@@ -60,7 +60,7 @@ func revisionHasChecks(r fsm.Revision) bool {
 // first checked when it is healthy.
 func checkedRows(v *fsm.State) iter.Seq2[fsm.Service, fsm.Container] {
 	return func(yield func(fsm.Service, fsm.Container) bool) {
-		for _, sv := range v.Services {
+		for sv := range v.AwakeServices {
 			if !hasChecks(sv) {
 				continue
 			}

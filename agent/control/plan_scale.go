@@ -25,10 +25,7 @@ func (t *leaderTerm) scaleLoop(ctx context.Context) error {
 // only completed seconds, so any leader makes the same decision within the same second.
 func planScale(v *fsm.State, now int64) []Action {
 	var plan []Action
-	for _, sv := range v.Services {
-		if sv.Asleep {
-			continue // it wakes with the count that it had
-		}
+	for sv := range v.AwakeServices { // the others wake with the count that they had
 		d := decideReplicas(sv, now)
 		if volume, single := v.SingleWriter(sv.Spec); single && d.Desired > 1 {
 			d.Desired, d.Reason = 1, fmt.Sprintf("volume %s allows only one writer", volume)

@@ -52,7 +52,8 @@ type History struct {
 func NewHistory(cfg Config) *History {
 	return &History{cfg, archive.Open(archive.Config{
 		Dir: cfg.Dir, Keep: cfg.Keep, MaxSize: cfg.MaxSize, Timed: cfg.Timed, Dropped: cfg.DeleteSaved, Logger: cfg.Logger,
-		Owner: func(sv archive.Service) (archive.Service, bool, bool) { return currentOwner(cfg.View(), sv) },
+		OwnersChanged: func() uint64 { return cfg.View().Changed },
+		Owner:         func(sv archive.Service) (archive.Service, bool, bool) { return currentOwner(cfg.View(), sv) },
 	})}
 }
 

@@ -92,7 +92,7 @@ func (r *ResponseReporter) Sample(ctx context.Context) error {
 // when the service's rows change, because each version's share of the traffic may change with them.
 func (r *ResponseReporter) advanceWindows(open map[rolloutKey]windowStart, due bool) map[rolloutKey]windowStart {
 	v, counts, next := r.views.View(), sync.OnceValue(r.counts), map[rolloutKey]windowStart{}
-	for _, sv := range v.Services {
+	for sv := range v.AwakeServices {
 		if !CountsBuilds(v, sv) {
 			continue
 		}

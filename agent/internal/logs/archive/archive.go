@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -38,6 +39,8 @@ type Config struct {
 	// Owner returns a service with its current project, and whether it still exists. With drop, its
 	// project is gone, and so must its logs be.
 	Owner func(Service) (current Service, exists, drop bool)
+	// OwnersChanged, if set, returns a number that changes whenever a result of Owner may have.
+	OwnersChanged func() uint64
 	// Dropped is called with the name of a service whose logs are deleted with its project.
 	Dropped func(service string)
 	Logger  *slog.Logger
@@ -81,6 +84,9 @@ type Archive struct {
 	used    int64              // at least the size of all files; negative before the first prune
 	failing bool
 
+	// edits counts the changes in memory that updateRecords has to look at.
+	edits atomic.Uint64
+
 	mu       sync.Mutex
 	services map[string]Service // by directory
 	pending  map[*Container]chan struct{}
@@ -103,11 +109,19 @@ func Open(cfg Config) *Archive {
 // Run enforces the limits until ctx is done, and then finishes the copies.
 func (a *Archive) Run(ctx context.Context) error {
 	records, limits := time.Tick(recordInterval), time.Tick(pruneInterval)
+	var seen [2]uint64
 	for a.prune(); ; {
 		select {
 		case <-records:
+			if a.cfg.OwnersChanged != nil {
+				last := seen
+				if seen = [2]uint64{a.cfg.OwnersChanged(), a.edits.Load()}; seen == last {
+					continue
+				}
+			}
 			a.updateRecords()
 		case <-limits:
+			a.updateRecords() // retries what has failed
 			a.prune()
 		case <-ctx.Done():
 			close(a.stopping)
@@ -128,6 +142,7 @@ func (a *Archive) Keep(ctx context.Context, c Container, read func(context.Conte
 	a.mu.Lock()
 	if _, known := a.services[c.Service.dir()]; !known {
 		a.services[c.Service.dir()] = c.Service
+		a.edits.Add(1)
 	}
 	admitted := a.cfg.Keep > 0 && len(a.pending) < maxPending && a.copyCtx.Err() == nil
 	if admitted {
@@ -144,6 +159,7 @@ func (a *Archive) Keep(ctx context.Context, c Container, read func(context.Conte
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		delete(a.pending, &c)
+		a.edits.Add(1)
 		close(done)
 	}()
 	select {

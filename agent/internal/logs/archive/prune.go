@@ -138,6 +138,7 @@ func (a *Archive) dropService(sv Service) {
 }
 
 func (a *Archive) recordMissing(sv Service, until time.Time) {
+	defer a.edits.Add(1)
 	a.changeService(sv, func(sv *Service) {
 		if until.After(sv.MissingUntil) {
 			sv.MissingUntil = until.UTC()
