@@ -210,3 +210,33 @@ func TestBusyPreviewStaysAwake(t *testing.T) {
 		}
 	}
 }
+
+func TestIdlePlansLookAtSleepersOnlyNowAndThen(t *testing.T) {
+	c := newPreviewCluster(t, 4096)
+	c.up("a", 512)
+	c.run(time.Hour)
+	var sawSleeper, due bool
+	plan := new(leaderTerm).skipSleepers(func(v *fsm.State, _ int64) []Action {
+		if sawSleeper = len(v.Services) > 0; due {
+			return []Action{{}}
+		}
+		return nil
+	})
+	for _, step := range []struct {
+		name   string
+		before func()
+		after  int64
+		want   bool
+	}{
+		{"first pass", func() {}, 0, true},
+		{"idle pass", func() {}, 1000, false},
+		{"after the interval", func() {}, 30_000, true},
+		{"after a change", func() { c.do(fsm.Note{What: "note"}) }, 31_000, true},
+		{"with an action", func() { due = true }, 32_000, true},
+	} {
+		step.before()
+		if plan(c.State, c.Stamp+step.after); sawSleeper != step.want {
+			t.Errorf("%s: the plan has seen the whole state: %t, want %t", step.name, sawSleeper, step.want)
+		}
+	}
+}
