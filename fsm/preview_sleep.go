@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// PreviewSleep says whether a preview sleeps, and when it was last used.
+// PreviewSleep records whether a preview sleeps, and when it was last used.
 type PreviewSleep struct {
 	// LastUsed is the time (ms) of the latest reported use.
 	LastUsed int64 `json:"last_used,omitempty"`

@@ -114,13 +114,23 @@ func TestSleepCost(t *testing.T) {
 		}
 		return nil
 	})
-	time.Sleep(10 * time.Second) // for the removal of containers and networks
+	status, err := with.via.Status(with.ctx)
+	with.must(err)
+	with.await("only the project's network is left", func() error {
+		out, err := testcluster.Docker(with.ctx, "network", "ls", "-q", "--filter", "label=orch.cluster="+status.ClusterID)
+		if n := len(strings.Fields(out)); n > 1 {
+			return fmt.Errorf("%d networks", n)
+		}
+		return err
+	})
 	fmt.Println("measuring orchd with the process ID", with.via.Pid())
-	a, b := cpuTimeOf(with.via), cpuTimeOf(without.via)
-	time.Sleep(span)
-	a, b = cpuTimeOf(with.via)-a, cpuTimeOf(without.via)-b
-	fmt.Printf("idle CPU in %v: %v with %d sleeping previews, %v with none; ratio %.2f\n",
-		span, a.Round(time.Millisecond), previews, b.Round(time.Millisecond), float64(a)/float64(b))
+	for tick, round := time.Tick(span), 0; round < 2; round++ {
+		a, b := cpuTimeOf(with.via), cpuTimeOf(without.via)
+		<-tick
+		a, b = cpuTimeOf(with.via)-a, cpuTimeOf(without.via)-b
+		fmt.Printf("idle CPU in %v: %v with %d sleeping previews, %v with none; ratio %.2f\n",
+			span, a.Round(time.Millisecond), previews, b.Round(time.Millisecond), float64(a)/float64(b))
+	}
 }
 
 func cpuTimeOf(n *testcluster.Node) (sum time.Duration) {
