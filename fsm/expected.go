@@ -24,6 +24,9 @@ func (s *State) ExpectsContainer(sv Service) bool {
 		expected = expected || s.ExpectsRow(sv, row)
 		placed = placed || row.Desired == Running || row.NextNode != "" || row.Paused
 	}
+	if s.isWaking(sv) {
+		return true
+	}
 	if placed || sv.Completed() || !sv.wasGoodAt(s.Stamp) {
 		return expected
 	}

@@ -180,8 +180,21 @@ func (s *State) wakeDependencies(sv Service) []string {
 	})
 }
 
-// wakeEventWindow (ms) is how long after a wake-up the start of a container counts as part of it.
-const wakeEventWindow = 2 * 60_000
+// wakeWindow (ms) is how long after a wake-up the start of a container counts as part of it.
+const wakeWindow = 2 * 60_000
+
+// isWaking reports whether a service's first container after a sleep can still be expected. That holds
+// even if its last node has died, or the one that it was just placed on, unless its volumes are there.
+func (s *State) isWaking(sv Service) bool {
+	p, _ := s.Project(sv.Spec.Project)
+	if woke := p.Preview.Sleep.Woke; woke == 0 || s.Stamp-woke >= wakeWindow || sv.Completed() || sv.Newest().Outcome != Good {
+		return false
+	}
+	return !slices.ContainsFunc(s.VolumesOf(sv.Spec, 1), func(r VolumeRecord) bool { return !s.nodeUp(r.Node) }) &&
+		!slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool {
+			return row.Desired == Running && (row.Proven || row.Failures > maxExpectedFailures)
+		})
+}
 
 // repeatsSleepEvent reports whether an event of a service says only that its preview sleeps or wakes.
 func (s *State) repeatsSleepEvent(sv Service, e Event) bool {
@@ -192,7 +205,7 @@ func (s *State) repeatsSleepEvent(sv Service, e Event) bool {
 		p, _ := s.Project(sv.Spec.Project)
 		row, _ := s.Container(sv.Name, e.Number)
 		woke := p.Preview.Sleep.Woke
-		return woke != 0 && s.Stamp-woke < wakeEventWindow && row.Generation == 1 && sv.Newest().Outcome == Good
+		return woke != 0 && s.Stamp-woke < wakeWindow && row.Generation == 1 && sv.Newest().Outcome == Good
 	}
 	return false
 }

@@ -115,6 +115,16 @@ func TestWakingFollowsDependsOnWithOneEvent(t *testing.T) {
 	}
 }
 
+func TestRequestsWaitForAPreviewWhoseNodeHasDied(t *testing.T) {
+	c := newSleepCluster(t)
+	c.deploy("web", nil)
+	c.fallAsleep()
+	c.do(UsePreview{Project: sleeper}, SetNodeStatus{ID: "n1", Seen: c.Applied, Status: NodeDead})
+	if !c.ExpectsContainer(c.service("web")) {
+		t.Error("no container is expected, although it can start on any node")
+	}
+}
+
 func TestChangesToASleepingPreview(t *testing.T) {
 	web := isolatedSpec(sleeper, "web")
 	for name, tc := range map[string]struct {
