@@ -2,12 +2,16 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
+	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"orch/agent/api"
 	"orch/agent/pki"
 )
 
@@ -57,6 +61,51 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 	if err != nil || cfg.Remote || cfg.Addrs[0] != node.Requests.TLSAddr || !slices.Contains(cfg.Addrs, silent.Addr().String()) {
 		t.Errorf("the dashboard has the addresses %v, Remote = %v, %v; want only the public ones", cfg.Addrs, cfg.Remote, err)
 	}
+
+	// Each command closes a connection that is open, and 'off' still gets its response.
+	for _, step := range [][2]string{{scoped, "revoke ci"}, {admin, "api public off"}} {
+		b, _ := decodeBundle(step[0])
+		conn := dialPublic(t, b, node.Requests.TLSAddr)
+		if out, err := runWith(admin, strings.Fields(step[1])...); err != nil {
+			t.Fatalf("%s: %v: %s", step[1], err, out)
+		}
+		if _, err := io.ReadAll(conn); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s has left a connection open", step[1])
+		}
+	}
+	waitUntil(t, "the port is free", func() error {
+		l, err := net.Listen("tcp", node.Requests.TLSAddr)
+		if err == nil {
+			l.Close()
+		}
+		return err
+	})
+	onNode("api", "public", "on")
+	if out, err := runWith(admin, "node", "ls"); err != nil {
+		t.Errorf("after turning it on again: %v: %s", err, out)
+	}
+}
+
+// dialPublic returns a connection that follows the events, which the node never ends by itself.
+func dialPublic(t *testing.T, b *bundle, addr string) net.Conn {
+	t.Helper()
+	creds, _ := b.credentials()
+	var live pki.Live
+	live.Set(creds)
+	config := live.Client("", nil)
+	config.NextProtos = []string{api.PublicProtocol}
+	conn, err := b.dial(t.Context(), addr, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(time.Minute))
+	io.WriteString(conn, "GET /v1/events?follow=1 HTTP/1.1\r\nHost: orch.example\r\n\r\n")
+	status := make([]byte, len("HTTP/1.1 200"))
+	if _, err := io.ReadFull(conn, status); err != nil || string(status) != "HTTP/1.1 200" {
+		t.Fatalf("response = %q, %v, want 200", status, err)
+	}
+	return conn
 }
 
 func TestExpiredBundleVariable(t *testing.T) {
