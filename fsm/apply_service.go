@@ -19,7 +19,7 @@ func (p PutService) apply(d *draft) (any, error) {
 		}
 		d.reserveVolumes(p)
 		d.usePreview(p.Spec.Project)
-		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped}
+		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped, StartPending: p.StartPending}
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
 		}
@@ -54,6 +54,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	added := d.volumesAddedWhileStopped(old, p.Spec)
 	d.Services = slices.Clone(d.Services)
 	s := &d.Services[i]
+	s.StartPending = s.StartPending && !s.Removing || p.StartPending && s.Removing
 	s.Index, s.Removing, s.Stopped = d.index, false, s.Stopped && !s.Removing || p.Stopped && s.Removing
 	if !same {
 		d.addRevision(s, d.withBeforeFrom(old, p.newRevision(old.Newest())))

@@ -161,6 +161,8 @@ const (
 	KindBeginPreviewCopy Kind = 221
 
 	// The locks of apply use 230 to 234.
+	KindLockProject   Kind = 230
+	KindUnlockProject Kind = 231
 
 	// The API on port 443 uses 235 to 239.
 	KindSetPublicAPI Kind = 235
@@ -306,6 +308,9 @@ var formats = [256]commandFormat{
 	KindUsePreview:     formatOf[UsePreview](1),
 	KindSleepPreview:   formatOf[SleepPreview](1),
 	KindSetPreviewRoom: formatOf[SetPreviewRoom](1),
+
+	KindLockProject:   formatOf[LockProject](1),
+	KindUnlockProject: formatOf[UnlockProject](1),
 
 	KindSetDNSLogin:     formatOf[SetDNSLogin](1),
 	KindSetDNSAddresses: formatOf[SetDNSAddresses](1),

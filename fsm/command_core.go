@@ -58,6 +58,8 @@ type PutService struct {
 	// Stopped creates the service in the stopped state, for a restore. It does not stop an existing
 	// one.
 	Stopped bool `json:"stopped,omitempty" level:"11"`
+	// StartPending says that Stopped is only meant to last until the rest of the file is applied.
+	StartPending bool `json:"start_pending,omitempty" level:"18"`
 	// KeepProject refuses to replace a service of another open project, and to mount one of
 	// OwnVolumes if another project has it.
 	KeepProject bool `json:"keep_project,omitempty" level:"18"`

@@ -137,6 +137,8 @@ func TestRequiredLevel(t *testing.T) {
 			"32-grant-level-18-scope": {18, "person.projects"},
 
 			"05-put-service-level-18-share": {18, "spec.shared_with"},
+			"05-put-service-start-pending":  {18, "start_pending"},
+			"27-stop-service-if-pending":    {18, "if_pending"},
 			"180-put-project":               {18, "name"},
 			"180-put-project-previews":      {18, "name"},
 			"40-keep-image-level-18":        {18, "project"},

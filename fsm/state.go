@@ -122,6 +122,8 @@ type State struct {
 
 	Projects []Project `json:"projects,omitempty" level:"18"` // by Name
 
+	ApplyLocks []ApplyLock `json:"apply_locks,omitempty" level:"18"` // by Project
+
 	DNS DNS `json:"dns,omitzero" level:"18"`
 }
 
@@ -142,6 +144,8 @@ type Service struct {
 	Stopped bool `json:"stopped,omitempty" level:"11"`
 	// Asleep is true if it is Stopped only because its preview sleeps.
 	Asleep bool `json:"asleep,omitempty" level:"18"`
+	// StartPending is true if it is Stopped only until an apply has finished its file.
+	StartPending bool `json:"start_pending,omitempty" level:"18"`
 	// LastNodes are the nodes that had its containers when it was stopped, until it gets one again.
 	// They have the data of its volumes without a scope.
 	LastNodes []string `json:"last_nodes,omitempty" level:"11"`

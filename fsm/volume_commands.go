@@ -63,6 +63,8 @@ type StopService struct {
 	Service string `json:"service" level:"11"`
 	Stopped bool   `json:"stopped,omitempty"`
 	By      string `json:"by,omitempty"`
+	// IfPending leaves a service alone unless it has Service.StartPending.
+	IfPending bool `json:"if_pending,omitempty" level:"18"`
 }
 
 // Kind implements Command.
@@ -361,7 +363,7 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 }
 
 func (ss StopService) apply(d *draft) (any, error) {
-	if d.stopInPreview(ss) {
+	if pending := d.clearStartPending(ss.Service); ss.IfPending && !pending || d.stopInPreview(ss) {
 		return nil, nil
 	}
 	s, err := d.editService(ss.Service)

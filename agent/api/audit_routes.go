@@ -111,6 +111,7 @@ var auditedReads = map[string]string{
 	"GET /v1/services/{name}/jobs/{job}/runs/{run}/logs": "job logs", "GET /v1/projects/{name}/isolate": "project isolate",
 	"GET /v1/owners": "apply", "POST /v1/check": "apply", "GET /v1/allowed-mounts": "apply",
 	"POST /v1/bundles/{digest}": "apply", "GET /v1/images/platform": "push", "POST /v1/images/offer": "push",
+	"POST /v1/projects/{name}/lock": "apply", "DELETE /v1/projects/{name}/lock": "apply", // a lock only makes another apply wait
 	"GET /v1/images": "images", "GET /v1/registries": "registry list", "GET /v1/projects": "project ls",
 	"GET /v1/projects/{name}/data": "preview up",
 

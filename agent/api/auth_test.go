@@ -57,6 +57,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/notify": admin, "POST /v1/notify": admin, "DELETE /v1/notify/NAME": admin, "POST /v1/notify/NAME/test": admin, "GET /v1/node/problems": nodes,
 		"POST /v1/wireguard": admin, "GET /v1/public-api": anyRole, "POST /v1/public-api": admin,
 		"GET /v1/projects": anyRole, "POST /v1/projects": deploy, "POST /v1/projects/NAME": deploy, "DELETE /v1/projects/NAME": deploy,
+		"POST /v1/projects/NAME/lock": deploy, "DELETE /v1/projects/NAME/lock": deploy,
 		"POST /v1/projects/NAME/isolate": deploy, "POST /v1/projects/NAME/names": deploy,
 		"GET /v1/previews": anyRole, "POST /v1/projects/NAME/previews/PREVIEW": deploy, "DELETE /v1/projects/NAME/previews/PREVIEW": deploy,
 		"GET /v1/projects/NAME/isolate": deploy, "GET /v1/calls": anyRole, "GET /v1/node/calls": nodes,

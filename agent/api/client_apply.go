@@ -16,6 +16,8 @@ type ApplyOptions struct {
 	Why     string
 	Digest  string // the image digest from the plan
 	Stopped bool   // create a new service in the stopped state
+	// StartPending, with Stopped, lets the next apply start the service if this one does not.
+	StartPending bool
 	// Shadowed is set for a restore. It accepts routes that belong to another service, which keeps
 	// them.
 	Shadowed bool
@@ -36,7 +38,7 @@ func (o ApplyOptions) query() url.Values {
 	if o.Base != 0 {
 		v.Set("base", strconv.FormatUint(o.Base, 10))
 	}
-	for name, on := range map[string]bool{"stopped": o.Stopped, "restart": o.Restart, "shadowed": o.Shadowed,
+	for name, on := range map[string]bool{"stopped": o.Stopped, "restart": o.Restart, "shadowed": o.Shadowed, "start_pending": o.StartPending,
 		"routes_freed": o.RoutesFreed, "keep_project": o.KeepProject, "keep_image": o.KeepImage, "share": o.Share} {
 		if on {
 			v.Set(name, "1")

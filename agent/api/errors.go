@@ -88,6 +88,7 @@ var errorCodes = []struct {
 	{"volume_ambiguous", fsm.ErrVolumeAmbiguous, http.StatusConflict, ""},
 	{"project_conflict", fsm.ErrProjectConflict, http.StatusConflict, ""},
 	{"no_such_project", fsm.ErrNoSuchProject, http.StatusNotFound, "run 'orchctl project ls' to list projects"},
+	{"locked", fsm.ErrLocked, http.StatusConflict, ""},
 	{"level", fsm.ErrLevel, http.StatusConflict, ""},
 	{"no_such_person", fsm.ErrNoSuchUser, http.StatusNotFound, "run 'orchctl trust' to list users"},
 	{"too_many", ErrTooMany, http.StatusTooManyRequests, ""},

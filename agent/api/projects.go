@@ -137,6 +137,8 @@ func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
 	deploy("GET /v1/projects/{name}/isolate", atLevel(s.planIsolation))
 	deploy("POST /v1/projects/{name}/isolate", atLevel(s.isolateProject))
 	deploy("POST /v1/projects/{name}/names", atLevel(s.defineNames))
+	deploy("POST /v1/projects/{name}/lock", atLevel(s.lockProject))
+	deploy("DELETE /v1/projects/{name}/lock", atLevel(s.lockProject))
 	deploy("DELETE /v1/projects/{name}", atLevel(s.removeProject))
 	anyRole("GET /v1/previews", s.listPreviews)
 	deploy("POST /v1/projects/{name}/previews/{preview}", atLevel(s.putPreview))

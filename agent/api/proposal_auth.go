@@ -16,6 +16,7 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindKeepImage: fsm.RoleDeploy, fsm.KindDropImage: fsm.RoleDeploy, fsm.KindPutRegistry: fsm.RoleDeploy, fsm.KindRemoveRegistry: fsm.RoleDeploy,
 	fsm.KindPutCertificate: fsm.RoleDeploy, fsm.KindRequestCertificate: fsm.RoleDeploy, fsm.KindRemoveCertificate: fsm.RoleDeploy, fsm.KindSetACME: fsm.RoleAdmin,
 	fsm.KindAddNotifyTarget: fsm.RoleAdmin, fsm.KindRemoveNotifyTarget: fsm.RoleAdmin, fsm.KindReportDelivery: fsm.RoleAdmin,
+	fsm.KindLockProject: fsm.RoleDeploy, fsm.KindUnlockProject: fsm.RoleDeploy,
 	fsm.KindPutToken: fsm.RoleAdmin, fsm.KindGrant: fsm.RoleAdmin, fsm.KindRevoke: fsm.RoleAdmin,
 	fsm.KindBeginReboot: fsm.RoleAdmin, fsm.KindStopReboot: fsm.RoleAdmin,
 	fsm.KindStopService: fsm.RoleDeploy, fsm.KindMoveVolume: fsm.RoleDeploy, fsm.KindRequestJob: fsm.RoleDeploy,

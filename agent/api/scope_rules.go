@@ -51,6 +51,8 @@ var scopeRules = map[string]scopeRule{
 	"GET /v1/previews": filtered,
 	"POST /v1/projects/{name}/previews/{preview}":   parentInPath,
 	"DELETE /v1/projects/{name}/previews/{preview}": parentInPath,
+	"POST /v1/projects/{name}/lock":                 lockInPath,
+	"DELETE /v1/projects/{name}/lock":               lockInPath,
 
 	"GET /v1/services/{name}":                            serviceInPath,
 	"DELETE /v1/services/{name}":                         serviceInPath,

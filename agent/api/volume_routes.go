@@ -63,7 +63,7 @@ func (s *Server) setStopped(w http.ResponseWriter, r *http.Request, stopped bool
 		writeError(w, err)
 		return
 	}
-	s.proposeAndReply(w, r, fsm.StopService{Service: r.PathValue("name"), Stopped: stopped, By: s.callerName(r)})
+	s.proposeAndReply(w, r, fsm.StopService{Service: r.PathValue("name"), Stopped: stopped, By: s.callerName(r), IfPending: r.URL.Query().Get("if_pending") == "1"})
 }
 
 func (s *Server) expectVolume(w http.ResponseWriter, r *http.Request) {

@@ -44,6 +44,8 @@ type Plan struct {
 	AvoidPause string `json:"avoid_pause,omitempty"`
 	// Stopped is set if the service is stopped. It runs the new revision once it is started.
 	Stopped bool `json:"stopped,omitempty"`
+	// StartPending is set if an interrupted apply has created the service and not started it.
+	StartPending bool `json:"start_pending,omitempty"`
 	// Before says what happens to the before command; nil if there is none and none is running.
 	Before *PlanBefore `json:"before,omitempty"`
 	// PortMoves are the containers of other services that have a port which the spec publishes.
@@ -77,7 +79,8 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	base := sv.Newest().Number
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
 	after := StateWithSpec(v, spec)
-	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Asleep && !sv.Removing
+	p.Volumes, p.Stopped = planVolumes(v, after, spec), sv.Stopped && !sv.Asleep && !sv.Removing && !sv.StartPending
+	p.StartPending = sv.StartPending && !sv.Removing
 	p.BackupLosses = v.BackupLosses(after)
 	p.Before = planBefore(v, spec, image, restart)
 	p.Memory = memoryWarning(v, after, spec)
@@ -172,6 +175,9 @@ func planRuns(sv fsm.Service, spec fsm.Spec, renew bool, rows []PlanRow) []PlanR
 func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNote string) string {
 	notes := slices.Concat(sharedVolumeWarnings(v, spec), droppedVolumeNotes(v, spec),
 		[]string{maxErrorsNote(spec, p), failedRevisionNote(v, p), takeoverNote(v, spec), sharedWithNote(v, spec), imageNote})
+	if p.StartPending {
+		notes = append(notes, "an interrupted apply has created the service, and this one starts it")
+	}
 	return strings.Join(slices.DeleteFunc(notes, func(s string) bool { return s == "" }), "; ")
 }
 

@@ -39,6 +39,10 @@ func (a Access) CheckCommand(c fsm.Command) error {
 		return a.CheckPreviewsOf(c.Parent)
 	case fsm.RemovePreview:
 		return a.CheckPreviewsOf(c.Parent)
+	case fsm.LockProject:
+		return a.CheckLock(c.Project)
+	case fsm.UnlockProject:
+		return a.CheckLock(c.Project)
 	case fsm.KeepImage:
 		return cmp.Or(a.CheckProject(c.Project), CheckImageName(c.Name))
 	case fsm.RequestStandby:
@@ -86,6 +90,14 @@ func (a Access) CheckPreviewsOf(parent string) error {
 		return nil
 	}
 	return forbidden("you are scoped to %s, and this is for the previews of project %.80s: name the parent with -p", a.projects, parent)
+}
+
+// CheckLock refuses the fsm.ApplyLock of a project or a preview outside the scope.
+func (a Access) CheckLock(name string) error {
+	if parent, _, isPreview := strings.Cut(name, "/"); isPreview {
+		return a.CheckPreviewsOf(parent)
+	}
+	return a.CheckProject(name)
 }
 
 // CheckService treats another project's service like one that does not exist.

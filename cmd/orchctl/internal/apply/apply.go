@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,10 @@ import (
 
 // apply uploads the local files and data, and then carries out the plans until one fails.
 func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports []compose.LocalDirectory) error {
-	var err error
+	err := a.confirmLocks()
+	if err != nil {
+		return err
+	}
 	if len(a.projects.toIsolate) > 0 {
 		if err = a.createProjects(); err == nil {
 			_, err = a.planSpecs(specs) // so far, the cluster has checked them as those of an open project
@@ -42,11 +46,17 @@ func (a *applier) apply(file specFile, specs []fsm.Spec, plans []Result, imports
 	if err == nil && adopts {
 		err = a.defineNames(file, specs)
 	}
+	if a.lostLock(err) {
+		return cmp.Or(err, errLockLost) // the new holder starts the late services
+	}
 	return errors.Join(err, a.startLateServices(plans))
 }
 
 // applyPlan carries out the i-th plan, and records the result in it.
 func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error) {
+	if err := a.confirmLocks(); err != nil {
+		return err
+	}
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	p, done := &plans[i], "service %[1]s applied; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'\n"
@@ -55,10 +65,13 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 	}
 	if p.Dropped {
 		done = "service %s is draining\n"
-		err = a.client.Delete(ctx, p.Service)
+		if err = a.client.Delete(ctx, p.Service); errors.Is(err, fsm.ErrNoSuchService) {
+			err = nil // an earlier apply had begun to delete it
+		}
 	} else {
 		o := a.options(specs, i)
 		o.Base, o.Digest, o.Stopped = p.Base, p.Digest, startsLate(specs, plans, i)
+		o.StartPending = o.Stopped
 		err = a.client.Apply(ctx, specs[i], o)
 		p.createdStopped = o.Stopped && mayHaveSucceeded(err)
 	}
@@ -126,16 +139,19 @@ func mayHaveSucceeded(err error) bool {
 	return !errors.As(err, &refusal) || errors.Is(err, api.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// startLateServices starts the services that were created stopped, even if the command has failed
-// or was interrupted since.
+// startLateServices starts the services that this apply or an interrupted one has created stopped, even
+// if the command has failed or was interrupted since.
 func (a *applier) startLateServices(plans []Result) error {
 	var errs []error
 	for _, p := range plans {
-		if !p.createdStopped {
+		start := a.client.StartService
+		if p.StartPending {
+			start = a.client.StartPendingService
+		} else if !p.createdStopped {
 			continue
 		}
 		startCtx, cancel := context.WithTimeout(context.WithoutCancel(a.cmd.Context()), a.Timeout)
-		if err := a.client.StartService(startCtx, p.Service); err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
+		if err := start(startCtx, p.Service); err != nil && (p.Applied || !errors.Is(err, fsm.ErrNoSuchService)) {
 			errs = append(errs, fmt.Errorf("service %s was not started: %w; run 'orchctl start %[1]s'", p.Service, err))
 		}
 		cancel()

@@ -42,7 +42,7 @@ type applyFlags struct {
 	yes, force, dry, prune bool
 	importData, startEmpty bool
 	share                  bool
-	waitLimit              time.Duration
+	waitLimit, lockTimeout time.Duration
 }
 
 // Command returns 'orchctl apply'.
@@ -70,6 +70,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.StringVar(&o.dataFrom, "data-from", "",
 		"Node whose data to keep if a volume changes to scope cluster and several nodes have a directory for it")
 	o.source.register(cmd)
+	o.addLockFlag(cmd)
 	f.Var(session.ProjectFlag(), "project-name", "Project of the services, instead of a Compose file's name: or directory (same as -p)")
 	o.clash.register(cmd)
 	f.BoolVar(&o.share, "share", false, "Allow using a host or a volume of another project, even if either project is isolated")

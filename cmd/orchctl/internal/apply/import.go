@@ -141,6 +141,7 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 		return false, fmt.Errorf("%sno service was changed: %s", &list, choices)
 	}
 	fmt.Fprintf(a.Stderr, "%sType import to copy the files (stop the programs that write them first), or empty to start without them; anything else cancels: ", &list)
+	defer a.pauseRenewals()()
 	var answer string
 	fmt.Fscanln(a.cmd.InOrStdin(), &answer) // no answer cancels
 	if answer = strings.ToLower(answer); answer != "import" && answer != "empty" {

@@ -127,6 +127,7 @@ func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
 }
 
 func (a *applier) promptForClashChoice(question string) (clashFlags, error) {
+	defer a.pauseRenewals()()
 	fmt.Fprintf(a.Stderr, "%sType separate or adopt; anything else cancels: ", question)
 	var answer string
 	_, err := fmt.Fscanln(a.cmd.InOrStdin(), &answer)

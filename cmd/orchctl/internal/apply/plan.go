@@ -131,5 +131,5 @@ func (a *applier) planBackupsTogether(specs []fsm.Spec, plans []Result) error {
 }
 
 func allIdle(plans []Result) bool {
-	return !slices.ContainsFunc(plans, func(p Result) bool { return !p.Idle() })
+	return !slices.ContainsFunc(plans, func(p Result) bool { return !p.Idle() || p.StartPending })
 }

@@ -67,6 +67,7 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 	}
 	f := cmd.Flags()
 	o.source.register(cmd)
+	o.addLockFlag(cmd)
 	f.Lookup("env-file").Usage = "Read a Compose file's variables from this file; may be repeated"
 	f.DurationVar(&preview.ttl, "ttl", fsm.DefaultPreviewTTL, "Remove the preview this long after its last update")
 	f.StringVar(&preview.main, "web", "", "Service that gets the preview's URL, if several serve HTTP")
@@ -79,7 +80,7 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 }
 
 // runPreview is run for a preview.
-func (a *applier) runPreview() error {
+func (a *applier) runPreview() (err error) {
 	p := a.preview
 	a.source.input.Preview, a.source.input.DeclinePort80 = true, true
 	in, err := a.load()
@@ -101,6 +102,11 @@ func (a *applier) runPreview() error {
 		in.ProjectName = p.Project
 	}
 	a.ProjectFlag().Set(p.Project) // it accepts every value
+	unlock, err := a.lock(in)
+	defer func() { err = unlock(err) }()
+	if err != nil {
+		return err
+	}
 	if err := a.checkPreviewFile(in); err != nil {
 		return err
 	}
@@ -115,10 +121,10 @@ func (a *applier) runPreview() error {
 	if err = a.applyInput(in); err == nil && !a.dry {
 		err = a.renewPreview()
 	}
-	if err != nil {
+	if err != nil && !a.lostLock(err) {
 		return errors.Join(err, a.cleanUpPreview())
 	}
-	return nil
+	return err
 }
 
 // checkPreviewFile prints how the file is converted. It comes first, so that a bad file changes nothing.

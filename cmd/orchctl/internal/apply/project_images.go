@@ -26,6 +26,9 @@ func (a *applier) push(local string, spec fsm.Spec) (docker.PushResult, error) {
 	if a.isIsolated(spec.Project) {
 		as.Project = spec.Project
 	}
+	if err := a.confirmLocks(); err != nil {
+		return docker.PushResult{}, err
+	}
 	if err := a.createProjects(); err != nil {
 		return docker.PushResult{}, err
 	}

@@ -37,6 +37,10 @@ func (a *applier) connect() (err error) {
 	if a.client, err = a.Connect(a.cmd.Context()); err != nil {
 		return err
 	}
+	return a.readProjects()
+}
+
+func (a *applier) readProjects() (err error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	if a.projects.list, err = a.client.Projects(ctx); errors.Is(err, api.ErrNoRoute) { // an older node
@@ -107,6 +111,7 @@ func (a *applier) offerIsolation(file specFile) error {
 }
 
 func (a *applier) promptForIsolation(project string) error {
+	defer a.pauseRenewals()()
 	fmt.Fprintf(a.Stderr, `Project %s is new, and the cluster has other projects. An isolated project gets its own services and volumes,
 called %s, and neither calls other projects nor is called by them. If this is a renamed project, answer no.
 Isolate project %[1]s? [Y/n] `, project, fsm.SeparatedName(project, "NAME", 0))

@@ -19,24 +19,30 @@ type applier struct {
 	*cli.Session
 	applyFlags
 	cmd    *cobra.Command
-	client *api.Client // set by convert
+	client *api.Client // set by lock or convert
 	// report is held back until the plans show whether anything changes.
 	report composeReport
 	// ownVolumes are the volumes, by their names in the cluster, that no other project may have.
 	ownVolumes []string
 	projects   projectState
+	locks      *projectLocks // set by lock
 	// withData is set by 'preview up --with-data'.
 	withData bool
 	preview  *previewRun // nil except in 'preview up'
 }
 
 // run carries out the steps that docs/compose.md describes. Each is in the file of its name.
-func (a *applier) run() error {
+func (a *applier) run() (err error) {
 	input, err := a.load()
 	if err != nil {
 		return err
 	}
 	defer a.disconnect()
+	unlock, err := a.lock(input)
+	defer func() { err = unlock(err) }()
+	if err != nil {
+		return err
+	}
 	return a.applyInput(input)
 }
 
@@ -46,11 +52,6 @@ func (a *applier) applyInput(input compose.Input) error {
 		return err
 	}
 	defer a.printReport(false) // if a step fails before plan has printed it
-	unlock, err := a.lock(specs)
-	if err != nil {
-		return err
-	}
-	defer unlock()
 	volumes, err := a.check(file, specs)
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ func (a *applier) waits() bool { return a.waitLimit != 0 && !a.dry }
 
 // wait waits until the services are rolled out and can be reached at their published ports.
 func (a *applier) wait(specs []fsm.Spec, plans []Result) error {
+	a.locks.waiting.Store(true)
 	deadline := time.Now().Add(a.waitLimit)
 	if err := a.waitForRollouts(plans); err != nil {
 		return err

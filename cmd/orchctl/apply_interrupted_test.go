@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"orch/fsm"
+)
+
+// filterRequests serves n1's API on another socket, and returns its path. A request for which allow
+// returns false never reaches the node.
+func filterRequests(t *testing.T, allow func(*http.Request) bool) string {
+	l, err := net.Listen("unix", "intercepted.sock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	transport := &http.Transport{DisableKeepAlives: true, Dial: func(_, _ string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }}
+	proxy := &httputil.ReverseProxy{Transport: transport, ErrorLog: log.New(io.Discard, "", 0),
+		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host }}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !allow(r) {
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	})}
+	go server.Serve(l)
+	t.Cleanup(func() { server.Shutdown(context.Background()) })
+	return "./intercepted.sock"
+}
+
+// expireLocks advances the fake leader's clock, which counts a second for each command.
+func (c *volumeCluster) expireLocks() {
+	for range int(fsm.ApplyLockTTL.Seconds()) {
+		c.ProposeHere(context.Background(), fsm.InitCluster{ClusterID: "c1"})
+	}
+}
+
+// outcome describes all that an apply decides, without indexes and times.
+func (c *volumeCluster) outcome() string {
+	c.syncNodes()
+	var b strings.Builder
+	v := c.View()
+	for _, sv := range v.Services {
+		spec, _ := json.Marshal(sv.Spec)
+		fmt.Fprintf(&b, "%s revisions=%d stopped=%t pending=%t\n", spec, len(sv.Revisions), sv.Stopped, sv.StartPending)
+	}
+	for _, p := range v.Projects {
+		fmt.Fprintln(&b, p.Name, p.Isolated, p.Names, p.OutsideNames, p.DeletableVolumes, v.SeparatedNames(p.Name))
+	}
+	for _, r := range v.Volumes {
+		imported, _ := os.ReadFile(c.stores[r.Node].Path(r.Key) + "/PG_VERSION")
+		fmt.Fprintln(&b, r.Key, r.Project, r.Node, string(imported))
+	}
+	return fmt.Sprint(&b, v.ApplyLocks)
+}
+
+// In this file, cache and db start late, because web publishes a port.
+const interruptedFile = `name: shop
+services:
+  cache: {image: 'cache:1', volumes: [/anonymous]}
+  db: {image: 'db:1', volumes: ['./data:/var/lib/db', './wal:/var/lib/wal']}
+  web: {image: 'web:1', ports: ['8080:80', '9000:9000'], depends_on: [cache, db]}
+`
+
+func writeInterruptedFile(t *testing.T) {
+	for _, dir := range []string{"data", "wal"} {
+		if err := os.Mkdir(dir, 0o755); err != nil {
+			t.Fatal(err)
+		}
+		writeTestFile(t, dir+"/PG_VERSION", "17")
+	}
+	writeTestFile(t, "compose.yaml", interruptedFile)
+}
+
+// To the cluster, a killed orchctl is one that sends no further request. A read leaves no trace, so it is
+// enough to stop before each of the others.
+func TestRepeatingAKilledApplyRepairsIt(t *testing.T) {
+	const earlier = "services: {db: {image: 'db:0'}, cache: {image: 'cache:0', volumes: ['kept:/kept']}, gone: {image: 'gone:1'}}\nvolumes: {kept: {}}"
+	for name, x := range map[string]struct{ before, flags string }{
+		"new":      {},
+		"isolated": {before: "project create shop"},
+		"prune":    {"apply -f earlier.yaml -p shop", "--prune"},
+		"adopt":    {"apply -f earlier.yaml -p former", "--adopt"},
+		"separate": {"apply -f earlier.yaml -p other", "--separate"},
+	} {
+		apply := strings.Fields("apply --yes --import-data " + x.flags)
+		want, killed := "", true
+		for limit := -1; killed; limit++ { // the first run is not interrupted
+			killed = false
+			passed := t.Run(fmt.Sprintf("%s/%d", name, limit), func(t *testing.T) {
+				c := newVolumeCluster(t)
+				writeInterruptedFile(t)
+				writeTestFile(t, "earlier.yaml", earlier)
+				if x.before != "" {
+					mustRun(t, strings.Fields(x.before)...)
+				}
+				var writes atomic.Int64
+				addr := filterRequests(t, func(r *http.Request) bool {
+					if r.Method != http.MethodGet && r.URL.Path != "/v1/plan" && r.URL.Path != "/v1/check" {
+						writes.Add(1)
+					}
+					return limit < 0 || writes.Load() <= int64(limit)
+				})
+				out, err := runCLI(t, append(apply, "--addr", addr)...)
+				if killed = writes.Load() > int64(limit); limit < 0 {
+					if got := c.outcome(); err != nil || strings.Contains(got, "stopped=true") {
+						t.Fatalf("without an interruption: %v\n%s\n%s", err, out, got)
+					}
+					mustRun(t, apply...) // only the second --prune gives up the name of a service that the first has deleted
+					want = c.outcome()
+					return
+				}
+				c.expireLocks()
+				if out, got := mustRun(t, apply...), c.outcome(); got != want {
+					t.Errorf("the repeated apply has left\n%s\nwant\n%s\nits output:\n%s", got, want, out)
+				}
+			})
+			killed = killed && passed
+		}
+	}
+}
+
+func TestRepeatedApplyStartsNoServiceThatAUserHasStopped(t *testing.T) {
+	for _, when := range []string{"before the apply", "after its plan"} {
+		t.Run(when, func(t *testing.T) {
+			c := newVolumeCluster(t)
+			writeInterruptedFile(t)
+			var repeating atomic.Bool
+			addr := filterRequests(t, func(r *http.Request) bool {
+				if repeating.Load() && strings.HasSuffix(r.URL.Path, "/names") && when == "after its plan" {
+					c.ProposeHere(r.Context(), fsm.StopService{Service: "db", Stopped: true})
+				}
+				return repeating.Load() || !strings.HasSuffix(r.URL.Path, "/start")
+			})
+			if _, err := runCLI(t, "apply", "--start-empty", "--addr", addr); err == nil {
+				t.Fatal("apply has succeeded without starting its services")
+			}
+			if when == "before the apply" {
+				mustRun(t, "stop", "db")
+			}
+			wantOutput(t, "apply --start-empty --dry-run", "an interrupted apply has created the service")
+			repeating.Store(true)
+			mustRun(t, "apply", "--start-empty", "--addr", addr)
+			cache, _ := c.View().Service("cache")
+			if db, _ := c.View().Service("db"); cache.Stopped || !db.Stopped {
+				t.Errorf("cache is stopped: %t, db is stopped: %t; want only db", cache.Stopped, db.Stopped)
+			}
+		})
+	}
+}

@@ -1,0 +1,96 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// ErrLocked means that another apply has the lock of a project.
+var ErrLocked = errors.New("is locked")
+
+// ApplyLockTTL is how long a lock lasts unless its holder renews it.
+const ApplyLockTTL = 30 * time.Second
+
+const (
+	maxApplyLocks = 1000
+	// keepExpiredLock is how long the holder of an expired lock can still renew it, if nobody has taken it.
+	keepExpiredLock = time.Hour
+)
+
+// ApplyLock lets one apply at a time work on a project, which need not have a record. It is advisory:
+// no other command looks at it. No loop does either, so it leaves State.Changed as it is.
+type ApplyLock struct {
+	// Project is PARENT/NAME for a preview, so that a user's scope can cover one that does not exist yet.
+	Project string `json:"project"`
+	ID      string `json:"id"` // chosen by the holder
+	By      string `json:"by,omitempty"`
+	Since   int64  `json:"since"`   // ms
+	Expires int64  `json:"expires"` // ms
+}
+
+// LockProject takes or renews the ApplyLock of a project.
+type LockProject struct {
+	Project string `json:"project" level:"18"`
+	ID      string `json:"id"`
+	// Renew fails with ErrStale unless the lock has had no other holder since this one took it.
+	Renew bool   `json:"renew,omitempty"`
+	By    string `json:"by,omitempty"`
+}
+
+// UnlockProject releases an ApplyLock. It does nothing if the lock has another holder.
+type UnlockProject struct {
+	Project string `json:"project" level:"18"`
+	ID      string `json:"id"`
+	By      string `json:"by,omitempty"`
+}
+
+// Kind implements Command.
+func (LockProject) Kind() Kind   { return KindLockProject }
+func (UnlockProject) Kind() Kind { return KindUnlockProject }
+
+func (c LockProject) author() string   { return c.By }
+func (c UnlockProject) author() string { return c.By }
+
+func (c LockProject) apply(d *draft) (any, error) {
+	if c.ID == "" || len(c.Project)+len(c.ID) > MaxReason {
+		return nil, fmt.Errorf("%w: id: expected a short random text, got %q", ErrOutOfRange, truncate(c.ID))
+	}
+	locks := slices.DeleteFunc(slices.Clone(d.ApplyLocks), func(l ApplyLock) bool {
+		return l.Expires+keepExpiredLock.Milliseconds() <= d.Stamp || l.Expires <= d.Stamp && len(d.ApplyLocks) >= maxApplyLocks
+	})
+	i, found := slices.BinarySearchFunc(locks, c.Project, func(l ApplyLock, project string) int { return strings.Compare(l.Project, project) })
+	if !found {
+		locks = slices.Insert(locks, i, ApplyLock{})
+	}
+	switch l := locks[i]; {
+	case l.ID == c.ID:
+	case c.Renew:
+		return nil, fmt.Errorf("%w: the lock of project %s has expired, and another apply may have run: run 'orchctl apply' again", ErrStale, c.Project)
+	case l.Expires > d.Stamp:
+		return nil, fmt.Errorf("project %s %w by an apply of %s since %s", c.Project, ErrLocked, l.By, time.UnixMilli(l.Since).UTC().Format(time.RFC3339))
+	case len(locks) > maxApplyLocks:
+		return nil, fmt.Errorf("%w: %d projects are being applied, which is the limit: try again later", ErrOutOfRange, maxApplyLocks)
+	default:
+		locks[i] = ApplyLock{Project: c.Project, ID: c.ID, By: d.by, Since: d.Stamp}
+	}
+	locks[i].Expires, d.ApplyLocks = d.Stamp+ApplyLockTTL.Milliseconds(), locks
+	return nil, nil
+}
+
+func (c UnlockProject) apply(d *draft) (any, error) {
+	d.ApplyLocks = slices.DeleteFunc(slices.Clone(d.ApplyLocks), func(l ApplyLock) bool { return l.Project == c.Project && l.ID == c.ID })
+	return nil, nil
+}
+
+// clearStartPending reports whether a service had Service.StartPending. Stopping it ends that too.
+func (d *draft) clearStartPending(service string) bool {
+	if sv, _ := d.Service(service); !sv.StartPending {
+		return false
+	}
+	s, _ := d.editService(service)
+	s.StartPending, s.Index, d.Changed = false, d.index, d.index
+	return true
+}
