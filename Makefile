@@ -56,7 +56,7 @@ image: bin/acts ## Build the image acts:latest, if Docker is available
 install: build ## Install the binaries, man pages and systemd units (DESTDIR, PREFIX=/usr/local)
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/install bin
 
-package: build $(OUT)/orchaws ## Build .deb and .rpm packages, and orchctl for macOS, into dist/ (ARCHS, MAC_ARCHS)
+package: build $(OUT)/orchaws ## Build .deb and .rpm packages, and orchctl for Linux and macOS, into dist/ (ARCHS, MAC_ARCHS)
 	@CGO_ENABLED=0 scripts/package
 
 clean: ## Remove all build output

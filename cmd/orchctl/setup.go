@@ -47,7 +47,7 @@ password. Later commands also connect through ssh, so no other port has to be op
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&cfg.Packages, "packages", "dist", "Directory with the packages from 'make package'")
+	f.StringVar(&cfg.Packages, "packages", "", "Directory with the packages (default: that of orchctl if it has some, or else dist)")
 	f.StringVar(&cfg.WireGuard, "wireguard", "auto", "Encrypt requests between nodes: on, off, or auto if their addresses are public")
 	f.StringToStringVar(&cfg.NodeAddrs, "node-addr", nil,
 		"HOST=IP: address at which the other nodes reach a new machine, on a private network or behind 1:1 NAT (repeatable)")

@@ -34,8 +34,17 @@ func parsePackageName(name string) (version string, p platform) {
 	return "", p
 }
 
+// defaultPackages returns the directory of a downloaded orchctl, or else that of 'make package'.
+func defaultPackages() string {
+	exe, err := os.Executable()
+	if r, _ := findRelease(filepath.Dir(exe)); err == nil && r.version != "" {
+		return filepath.Dir(exe)
+	}
+	return "dist"
+}
+
 func findRelease(dir string) (release, error) {
-	const advice = "run 'make package' in a clone, and name its dist directory"
+	const advice = "download a release's packages into orchctl's directory, or run 'make package' in a clone and name its dist directory"
 	r := release{files: map[platform]string{}}
 	entries, err := os.ReadDir(dir)
 	if err != nil {

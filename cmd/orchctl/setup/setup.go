@@ -94,6 +94,9 @@ type runner struct {
 
 // Run makes the machines members of one cluster that run the release in cfg.Packages.
 func Run(ctx context.Context, cfg Config) (Cluster, error) {
+	if cfg.Packages == "" {
+		cfg.Packages = defaultPackages()
+	}
 	packages, err := findRelease(cfg.Packages)
 	if err := errors.Join(cfg.validate(), err); err != nil {
 		return Cluster{}, err
