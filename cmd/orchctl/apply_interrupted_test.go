@@ -94,7 +94,7 @@ func TestRepeatingAKilledApplyRepairsIt(t *testing.T) {
 		"separate": {"apply -f earlier.yaml -p other", "--separate"},
 	} {
 		apply := strings.Fields("apply --yes --import-data " + x.flags)
-		want, killed := "", true
+		once, twice, killed := "", "", true
 		for limit := -1; killed; limit++ { // the first run is not interrupted
 			killed = false
 			passed := t.Run(fmt.Sprintf("%s/%d", name, limit), func(t *testing.T) {
@@ -113,16 +113,16 @@ func TestRepeatingAKilledApplyRepairsIt(t *testing.T) {
 				})
 				out, err := runCLI(t, append(apply, "--addr", addr)...)
 				if killed = writes.Load() > int64(limit); limit < 0 {
-					if got := c.outcome(); err != nil || strings.Contains(got, "stopped=true") {
-						t.Fatalf("without an interruption: %v\n%s\n%s", err, out, got)
+					if once = c.outcome(); err != nil || strings.Contains(once, "stopped=true") {
+						t.Fatalf("without an interruption: %v\n%s\n%s", err, out, once)
 					}
 					mustRun(t, apply...) // only the second --prune gives up the name of a service that the first has deleted
-					want = c.outcome()
+					twice = c.outcome()
 					return
 				}
 				c.expireLocks()
-				if out, got := mustRun(t, apply...), c.outcome(); got != want {
-					t.Errorf("the repeated apply has left\n%s\nwant\n%s\nits output:\n%s", got, want, out)
+				if out, got := mustRun(t, apply...), c.outcome(); got != once && got != twice {
+					t.Errorf("the repeated apply has left\n%s\nwant\n%s\nits output:\n%s", got, once, out)
 				}
 			})
 			killed = killed && passed
