@@ -16,7 +16,6 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"orch/cmd/orchctl/compose"
 	"orch/scripts/testcluster"
 )
 
@@ -53,12 +52,13 @@ END`
 func TestCIWorkflow(t *testing.T) {
 	runParallel(t)
 	image, root := testdataImage(t, "owner"), t.TempDir()
+	t.Cleanup(func() { // the builds inherit the label of this test's image
+		ids, _ := testcluster.Docker(context.Background(), "images", "-q", "--filter", "label=test="+image)
+		testcluster.Docker(context.Background(), append([]string{"rmi", "-f"}, strings.Fields(ids)...)...)
+	})
 	c, ctx := startClusterWith(t, 1, "", func(n *testcluster.Node) {
 		n.ExtraArgs = []string{"--tls-addr=" + net.JoinHostPort(n.IP, tlsPort())}
 	})
-	for _, project := range []string{"shop", "shop-staging-pr-12"} {
-		t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", compose.ProjectImageName(project, image+"-app")) })
-	}
 	read := func(path string) string {
 		content, err := os.ReadFile(path)
 		if err != nil {
