@@ -64,6 +64,9 @@ func list() ([]byte, error) {
 func serve() error {
 	delay, _ := time.ParseDuration(os.Getenv("START_DELAY"))
 	time.Sleep(delay)
+	if url := os.Getenv("ORCH_PUBLIC_URL"); url != "" {
+		log.Print("serving ", url)
+	}
 	http.HandleFunc("GET /{$}", func(http.ResponseWriter, *http.Request) {})
 	http.HandleFunc("GET /notes", func(w http.ResponseWriter, _ *http.Request) {
 		notes, err := list()
