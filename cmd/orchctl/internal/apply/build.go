@@ -35,6 +35,9 @@ func (a *applier) build(file specFile, specs []fsm.Spec) (draftPlans, error) {
 	}
 	if len(builds) > 0 {
 		if err = a.buildAndPush(builds, specs); err == nil {
+			err = a.wakePreview()
+		}
+		if err == nil {
 			plans, err = a.planSpecs(specs)
 		}
 	}

@@ -147,16 +147,24 @@ func (a *applier) checkPreviewFile(in compose.Input) error {
 // renewPreview reads the state of the preview, and lets its life begin after the build and the wait.
 func (a *applier) renewPreview() error {
 	p := a.preview
-	if err := a.putPreview(false); err != nil {
+	if err := a.wakePreview(); err != nil {
 		return err
-	}
-	if p.New {
-		p.created = true
-		return fmt.Errorf("preview %s has expired or was removed meanwhile", p.Name)
 	}
 	p.New = p.created
 	fmt.Fprintf(a.Stderr, "preview %s is project %s, and expires at %s\n", p.Name, p.Project, p.Expires.Local().Format(time.DateTime))
 	return nil
+}
+
+// wakePreview wakes a preview that has fallen asleep during this run. It does nothing for a plain apply.
+func (a *applier) wakePreview() error {
+	if a.preview == nil {
+		return nil
+	}
+	if err := a.putPreview(false); err != nil || !a.preview.New {
+		return err
+	}
+	a.preview.created = true
+	return fmt.Errorf("preview %s has expired or was removed meanwhile", a.preview.Name)
 }
 
 // chooseParent is selection.PreviewParent for the files of this run.
@@ -217,6 +225,8 @@ func (a *applier) waitForPreview(specs []fsm.Spec) error {
 			switch s := status.Services[i]; {
 			case s.State == api.StateStopped && name == a.preview.main:
 				return "", fmt.Errorf("service %s has been stopped: run 'orchctl start %[1]s -p %s'", name, spec.Project)
+			case s.State == api.StateSleeping:
+				return "the preview is waking up", a.wakePreview()
 			case s.State == api.StateFailed || s.State == api.StateRemoving:
 				return "", fmt.Errorf("service %s is in state %s: see 'orchctl describe %[1]s -p %[3]s'", name, s.State, spec.Project)
 			case s.State != api.StateStopped && s.State != api.StateCompleted && s.Healthy == 0:
