@@ -36,7 +36,12 @@ type previewRun struct {
 	created bool
 	// checked is set once the file's notes have been printed.
 	checked bool
+	// finished is set once only the life of the preview is left to set.
+	finished bool
 }
+
+// minTTLDuringRun keeps a preview with a short --ttl from expiring while it is built and started.
+const minTTLDuringRun = time.Hour
 
 // PreviewCommand returns 'orchctl preview up'.
 func PreviewCommand(session *cli.Session) *cobra.Command {
@@ -147,6 +152,7 @@ func (a *applier) checkPreviewFile(in compose.Input) error {
 // renewPreview reads the state of the preview, and lets its life begin after the build and the wait.
 func (a *applier) renewPreview() error {
 	p := a.preview
+	p.finished = true
 	if err := a.wakePreview(); err != nil {
 		return err
 	}
@@ -192,8 +198,11 @@ func (a *applier) chooseParent(in compose.Input) (string, error) {
 func (a *applier) putPreview(dry bool) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	p := a.preview
-	info, err := a.client.PutPreview(ctx, p.Parent, p.Name, api.PreviewRequest{TTL: fsm.Duration(p.ttl), WithData: a.withData, DryRun: dry})
+	p, ttl := a.preview, a.preview.ttl
+	if !dry && !p.finished {
+		ttl = max(ttl, minTTLDuringRun)
+	}
+	info, err := a.client.PutPreview(ctx, p.Parent, p.Name, api.PreviewRequest{TTL: fsm.Duration(ttl), WithData: a.withData, DryRun: dry})
 	if err != nil {
 		return fmt.Errorf("preview %s: %w", p.Name, err)
 	}
