@@ -42,7 +42,9 @@ func TestPreviewsLeaveNothingBehind(t *testing.T) {
 	write("Dockerfile", "FROM IMAGE\nARG RELEASE\nLABEL release=$RELEASE\n")
 	write("broken.yaml", "services: {web: {build: {context: ., dockerfile_inline: NO SUCH INSTRUCTION}}}")
 	for _, project := range []string{"shop", "shop-a", "shop-b"} { // the names on the machine that builds
-		t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", compose.ProjectImageName(project, c.image+"-app")) })
+		t.Cleanup(func() {
+			testcluster.Docker(context.Background(), "rmi", compose.ProjectImageName(project, c.image+"-app"))
+		})
 	}
 	run := func(release, line, wantError string) string {
 		t.Helper()
