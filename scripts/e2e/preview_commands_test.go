@@ -126,7 +126,7 @@ func (c *volumeCluster) resources() map[string][]string {
 	}
 	label := "label=orch.cluster=" + status.ClusterID
 	all := map[string][]string{
-		"containers":   docker("ps", "--all", "--filter", label, "--format", "{{.Names}}"),
+		"containers":   docker("ps", "--all", "--filter", label, "--filter", "name=shop-[ab]-", "--format", "{{.Names}}"), // the parent gets a spare
 		"networks":     docker("network", "ls", "--filter", label, "--format", "{{.Name}}"),
 		"image copies": docker("images", "orch/"+status.ClusterID[:6], "--format", "{{.Tag}}"),
 	}
