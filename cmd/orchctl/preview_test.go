@@ -231,3 +231,13 @@ func TestPreviewSettingsAreSetAndRestored(t *testing.T) {
 		t.Errorf("settings = %+v, want none", got)
 	}
 }
+
+// Unseal lets the node compare the database URLs of a preview with those of its parent.
+func (l *fakeLeader) Unseal(s fsm.Spec) (fsm.Spec, error) {
+	return s.MapSecrets(func(_, name, value string) (string, error) {
+		if !pki.SealedEnv(value) {
+			return value, nil
+		}
+		return pki.OpenEnv(l.key, s.Name, name, value)
+	})
+}

@@ -177,7 +177,7 @@ func (l *fakeLeader) Suspect(api.RowRef) {}
 func (l *fakeLeader) backend() api.Backend {
 	return api.Backend{
 		State: l, Proposer: l, Upgrader: l, Joiner: l, Nodes: l, Quorum: l,
-		Status: l, Logs: l, Executor: l, Snapshots: l, Prober: l, Keys: l, ImageResolver: l,
+		Status: l, Logs: l, Executor: l, Snapshots: l, Prober: l, Keys: l, Unsealer: l, ImageResolver: l,
 	}
 }
 

@@ -37,7 +37,7 @@ func TestPausingAnotherServiceNeedsConfirmation(t *testing.T) {
 		plan := api.Plan{Service: "web", Revision: 1, PortMoves: []api.PlanPortMove{{Service: "db", Number: 1, Port: 8000, Pause: pause}}}
 		var out strings.Builder
 		planTable(&out, Result{Plan: plan}, false)
-		if changesRunningService([]Result{{Plan: plan}}) != pause || strings.Contains(out.String(), "db is down") != pause {
+		if changesRunningService([]Result{{Plan: plan}}) != pause || strings.Contains(out.String(), "requests for db wait") != pause {
 			t.Errorf("pause = %t, want the confirmation and the plan to agree:\n%s", pause, &out)
 		}
 	}
