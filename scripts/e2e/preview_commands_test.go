@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/compose"
 	"orch/scripts/testcluster"
 )
 
@@ -41,11 +40,10 @@ func TestPreviewsLeaveNothingBehind(t *testing.T) {
 	write("compose.yaml", previewedFile)
 	write("Dockerfile", "FROM IMAGE\nARG RELEASE\nLABEL release=$RELEASE\n")
 	write("broken.yaml", "services: {web: {build: {context: ., dockerfile_inline: NO SUCH INSTRUCTION}}}")
-	for _, project := range []string{"shop", "shop-a", "shop-b"} { // the names on the machine that builds
-		t.Cleanup(func() {
-			testcluster.Docker(context.Background(), "rmi", compose.ProjectImageName(project, c.image+"-app"))
-		})
-	}
+	t.Cleanup(func() { // the names on the machine that builds; the images inherit the label
+		names, _ := testcluster.Docker(context.Background(), "images", "orch-build/*", "--filter", "label=test="+c.image, "--format", "{{.Repository}}")
+		testcluster.Docker(context.Background(), append([]string{"rmi"}, strings.Fields(names)...)...)
+	})
 	run := func(release, line, wantError string) string {
 		t.Helper()
 		var stderr strings.Builder
