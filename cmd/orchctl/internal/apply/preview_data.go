@@ -40,7 +40,7 @@ func (a *applier) copyPreviewData(specs []fsm.Spec) error {
 	if err != nil {
 		return fmt.Errorf("copy the parent's data: %w", err)
 	}
-	return nil
+	return a.putPreview(false) // it may have fallen asleep during a long copy
 }
 
 func (a *applier) awaitPreviewData(response api.PreviewDataResponse) error {
