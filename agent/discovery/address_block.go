@@ -36,7 +36,7 @@ type addressBlock struct {
 	release func()
 }
 
-// acquireBlock locks the block that this node used before, or else the first free one, and routes
+// acquireBlock locks the block that this node used before, or else a free one, and routes
 // its addresses to this host.
 func acquireBlock(dataDir string) (*addressBlock, error) {
 	file := filepath.Join(dataDir, blockFile)
@@ -45,16 +45,9 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 	if err != nil || previous < 0 || previous >= maxBlocks {
 		previous = -1
 	}
-	for attempt := -1; attempt < maxBlocks; attempt++ {
-		number := attempt
-		if attempt < 0 {
-			number = previous
-		}
-		if number < 0 {
-			continue
-		}
+	for _, number := range blockOrder(previous, routedBlocks()) {
 		lock, err := lockBlock(number)
-		for until := time.Now().Add(releaseWait); attempt < 0 && err != nil && time.Now().Before(until); lock, err = lockBlock(number) {
+		for until := time.Now().Add(releaseWait); number == previous && err != nil && time.Now().Before(until); lock, err = lockBlock(number) {
 			<-time.After(releaseWait / 100)
 		}
 		if errors.Is(err, fs.ErrPermission) {
@@ -77,6 +70,35 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 		return b, nil
 	}
 	return nil, errNoBlock
+}
+
+// blockOrder returns the blocks to try. Those with a route come last: they may belong to another
+// node on this host that is restarting, and whose containers still use their addresses.
+func blockOrder(previous int, routed map[netip.Prefix]bool) (order []int) {
+	if previous >= 0 {
+		order = append(order, previous)
+	}
+	for _, hasRoute := range []bool{false, true} {
+		for number := range maxBlocks {
+			if number != previous && routed[blockPrefix(number)] == hasRoute {
+				order = append(order, number)
+			}
+		}
+	}
+	return order
+}
+
+// routedBlocks returns the prefixes that are routed to this host.
+func routedBlocks() map[netip.Prefix]bool {
+	// Without the list, the blocks are tried in the order of their numbers.
+	routes, _ := netlink.RouteListFiltered(unix.AF_INET, &netlink.Route{Table: unix.RT_TABLE_LOCAL}, netlink.RT_FILTER_TABLE)
+	routed := map[netip.Prefix]bool{}
+	for _, r := range routes {
+		if p, err := netip.ParsePrefix(r.Dst.String()); err == nil {
+			routed[p] = true
+		}
+	}
+	return routed
 }
 
 // releaseWait is how long to wait for the previous process to release this node's block.

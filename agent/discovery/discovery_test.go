@@ -91,7 +91,10 @@ func startNode(t *testing.T, dataDir string, services ...Service) (node *testNod
 		ran.Wait()
 		served.Wait()
 	})
-	t.Cleanup(shutdown)
+	t.Cleanup(func() {
+		shutdown()
+		Remove(dataDir)
+	})
 	return node, releaseBlock, shutdown
 }
 
@@ -187,6 +190,19 @@ func TestAddressBlockSurvivesHandover(t *testing.T) {
 	}
 	shutdown()
 	expectService(t, addr, "users")
+}
+
+func TestNewNodeLeavesTheBlockOfARestartingNode(t *testing.T) {
+	routed := map[netip.Prefix]bool{blockPrefix(0): true, blockPrefix(2): true, blockPrefix(5): true}
+	order := blockOrder(5, routed)
+	if len(order) != maxBlocks || !slices.Equal(order[:3], []int{5, 1, 3}) || !slices.Equal(order[maxBlocks-2:], []int{0, 2}) {
+		t.Errorf("order = %v, want its own block 5 first, and the routed blocks 0 and 2 last", order)
+	}
+	stopped, _, shutdown := startNode(t, t.TempDir())
+	shutdown()
+	if !routedBlocks()[stopped.Block()] {
+		t.Errorf("the block %s of a stopped node does not count as routed", stopped.Block())
+	}
 }
 
 // TestPortInUseIsReported checks that the fault is reported, and that the port is opened once it is
