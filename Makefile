@@ -180,6 +180,11 @@ test-isolation: export ARCHS = $(HOST_ARCH)
 test-isolation: package ## Run one Compose file as production and staging on three machines, and try to cross over (not in CI)
 	deb=$(HOST_DEB) && ISOLATION_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 40m -run TestIsolation ./scripts/machines
 
+.PHONY: test-previews
+test-previews: export ARCHS = $(HOST_ARCH)
+test-previews: package ## Deploy Miniflux and two previews of it over port 443 to three machines, and kill the leader (not in CI)
+	deb=$(HOST_DEB) && PREVIEWS_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 40m -run TestPreviews ./scripts/machines
+
 .PHONY: test-setup
 test-setup: export ARCHS = $(HOST_ARCH)
 test-setup: package ## Install, extend and upgrade a cluster on bare machines over ssh (not in CI)
