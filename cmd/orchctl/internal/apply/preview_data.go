@@ -18,12 +18,17 @@ const (
 	minCopyWait = time.Hour
 )
 
-// copyPreviewData gives a preview's new volumes a copy of the parent's, and waits for that. The
-// volumes' names are reserved by then, and no service of specs has been applied in this run.
+// copyPreviewData gives a preview's new volumes a copy of the parent's, and waits for that. No
+// service of specs has been applied in this run.
 func (a *applier) copyPreviewData(specs []fsm.Spec) error {
 	var request api.PreviewDataRequest
 	for _, spec := range specs {
 		request.Services = append(request.Services, fsm.Spec{Name: spec.Name, Volumes: spec.Volumes, Nodes: spec.Nodes})
+		for _, v := range spec.Volumes {
+			if err := a.reserveVolume(specs, v.Name); err != nil {
+				return fmt.Errorf("reserve volume %s: %w", v.Name, err)
+			}
+		}
 	}
 	ctx, cancel := context.WithTimeout(a.cmd.Context(), max(a.Timeout, measureLimit))
 	defer cancel()
