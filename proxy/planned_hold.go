@@ -34,7 +34,9 @@ func (rs *requestState) waitAsPlanned(ctx context.Context, interval time.Duratio
 	began := time.Now()
 	if rs.plannedQueue == nil {
 		rs.plannedQueue = rs.service.queue
-		if rs.plannedQueue.planned.Add(1) > rs.plannedQueue.capacity && rs.plannedSince.IsZero() {
+		ofService, ofNode := rs.plannedQueue.planned.Add(1), rs.proxy.plannedWaiters.Add(1)
+		// Half of the node's connections are left for the services that serve.
+		if rs.plannedSince.IsZero() && (ofService > rs.plannedQueue.capacity || ofNode > int64(rs.proxy.cfg.MaxConns+1)/2) {
 			return errPlannedQueueFull
 		}
 	}
@@ -68,6 +70,7 @@ func (rs *requestState) leavePlannedQueue() {
 	if q := rs.plannedQueue; q != nil {
 		rs.plannedQueue = nil
 		q.planned.Add(-1)
+		rs.proxy.plannedWaiters.Add(-1)
 	}
 }
 

@@ -235,3 +235,44 @@ func TestClosedPortWaitsOnlyAfterAPause(t *testing.T) {
 	conn.Close()
 	awaitPlannedWaiters(t, p, "db", 0)
 }
+
+func TestWaitersLeaveHalfOfTheConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(Config{MaxConns: 4}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+		p.SetTable(withExpected(actsTable(1)))
+		results := make(chan error)
+		for range 3 {
+			go func() {
+				var rs requestState
+				rs.begin(p, "", "GET", "", "/", time.Now(), nil)
+				results <- rs.claimUpstream(t.Context())
+			}()
+		}
+		for _, want := range []error{errPlannedQueueFull, errPlannedHold, errPlannedHold} {
+			if err := <-results; err != want {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		}
+		if n := p.plannedWaiters.Load(); n != 0 {
+			t.Errorf("%d places are still taken", n)
+		}
+	})
+}
+
+func TestFewSYNsAreHeldForAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(Config{}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+		p.SetTable(withExpected(targetTable(1, 5432)))
+		verdicts := make(chan bool)
+		for range maxHeldSYNs + 1 {
+			go func() {
+				verdicts <- p.Prepare(t.Context(), netip.MustParseAddrPort("127.0.0.1:1"), netip.AddrPortFrom(insideIP, 5433))
+			}()
+		}
+		for i := range maxHeldSYNs + 1 { // the others are refused when the container never comes
+			if accepted := <-verdicts; accepted != (i == 0) {
+				t.Errorf("verdict %d: accepted = %t, want only the one beyond the limit to be", i, accepted)
+			}
+		}
+	})
+}

@@ -15,6 +15,10 @@ import (
 // never arrives if the client has given up, or if another process accepts it during a handover.
 const preparedTimeout = 3 * time.Second
 
+// maxHeldSYNs limits the connection attempts that wait for a planned pause. All services share the
+// kernel's queue of 1,024, and nothing tells when a client has given up.
+const maxHeldSYNs = 256
+
 // flow identifies a client's connection.
 type flow struct{ from, to netip.AddrPort }
 
@@ -33,9 +37,16 @@ type preparedConn struct {
 // Prepare reports whether a client's attempt to connect to a service's address should succeed. If
 // that depends on a container, it connects to it, and keeps the connection for the client.
 func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
-	d, ok := p.routing.Load().insideDestination(to)
+	r := p.routing.Load()
+	d, ok := r.insideDestination(to)
 	if !ok {
 		return false
+	}
+	if r.mayWaitAsPlanned(d) {
+		defer p.heldSYNs.Add(-1)
+		if p.heldSYNs.Add(1) > maxHeldSYNs {
+			return true // it waits as an accepted connection instead
+		}
 	}
 	state := requestState{proxy: p}
 	tc, err := state.connectTarget(ctx, d)
@@ -48,6 +59,14 @@ func (p *Proxy) Prepare(ctx context.Context, from, to netip.AddrPort) bool {
 		return true
 	}
 	return err == nil && p.waitForRotation(ctx, d.service) || ctx.Err() != nil // when interrupted, the listener decides
+}
+
+func (r *routingTable) mayWaitAsPlanned(d destination) bool {
+	if replica := r.replica(d.service, d.replica); replica != nil && replica.Expected {
+		return true
+	}
+	s := r.services[d.service]
+	return s != nil && (s.Expected || s.mayBeStarting())
 }
 
 // waitForRotation reports whether a service has a row in rotation, waiting up to Hold for one. An
