@@ -17,6 +17,9 @@ type Diverter interface {
 
 var errDiverted = errors.New("the connection is for the diverter")
 
+// maxDivertedHello bounds the bytes that are kept of each handshake. orchctl's ClientHello has under 2 KiB.
+const maxDivertedHello = 16 << 10
+
 // helloRecorder keeps what crypto/tls reads until it has parsed the ClientHello, so that another
 // server can begin the handshake again.
 type helloRecorder struct {
@@ -28,7 +31,7 @@ type helloRecorder struct {
 
 func (r *helloRecorder) Read(b []byte) (int, error) {
 	n, err := r.Conn.Read(b)
-	if !r.parsed {
+	if !r.parsed && len(r.recorded) <= maxDivertedHello {
 		r.recorded = append(r.recorded, b[:n]...)
 	}
 	return n, err
@@ -45,7 +48,8 @@ func (r *helloRecorder) Write(b []byte) (int, error) {
 // checkDiverted implements tls.Config.GetConfigForClient.
 func checkDiverted(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	if r, ok := hello.Conn.(*trackedConn).Conn.(*helloRecorder); ok {
-		if r.parsed, r.diverted = true, slices.Contains(hello.SupportedProtos, r.protocol); r.diverted {
+		r.parsed, r.diverted = true, len(r.recorded) <= maxDivertedHello && slices.Contains(hello.SupportedProtos, r.protocol)
+		if r.diverted {
 			return nil, errDiverted
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -56,5 +57,16 @@ func TestOnlyTheDivertersProtocolIsDiverted(t *testing.T) {
 		if !strings.Contains(string(got), c.want) {
 			t.Errorf("%+v: got %q", c, got)
 		}
+	}
+}
+
+func TestHugeClientHelloIsNotDiverted(t *testing.T) {
+	d := &addressDiverter{pair: certificateOf(t, true, 7, 1<<50, "api.example").Certificate}
+	d.on.Store(true)
+	p := startBalancedProxy(t, Config{Diverter: d})
+	protocols := append(slices.Repeat([]string{strings.Repeat("x", 250)}, 200), "test/1", "http/1.1")
+	conn := tls.Client(dialAndSendFrom(t, "127.0.0.1", p.https, ""), &tls.Config{InsecureSkipVerify: true, NextProtos: protocols})
+	if err := conn.Handshake(); err != nil || conn.ConnectionState().NegotiatedProtocol != "http/1.1" {
+		t.Errorf("protocol = %q, %v; want the proxy's own handshake", conn.ConnectionState().NegotiatedProtocol, err)
 	}
 }
