@@ -16,6 +16,8 @@ const ApplyLockTTL = 30 * time.Second
 
 const (
 	maxApplyLocks = 1000
+	// maxPreviewLocks, for each parent, keeps a scoped user from taking all locks: a preview may have any name.
+	maxPreviewLocks = 100
 	// keepExpiredLock is how long the holder of an expired lock can still renew it, if nobody has taken it.
 	keepExpiredLock = time.Hour
 )
@@ -73,11 +75,24 @@ func (c LockProject) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("project %s %w by an apply of %s since %s", c.Project, ErrLocked, l.By, time.UnixMilli(l.Since).UTC().Format(time.RFC3339))
 	case len(locks) > maxApplyLocks:
 		return nil, fmt.Errorf("%w: %d projects are being applied, which is the limit: try again later", ErrOutOfRange, maxApplyLocks)
+	case previewLocksBeside(locks, c.Project, d.Stamp) >= maxPreviewLocks:
+		return nil, fmt.Errorf("%w: %d previews of this project are being applied, which is the limit: try again later", ErrOutOfRange, maxPreviewLocks)
 	default:
 		locks[i] = ApplyLock{Project: c.Project, ID: c.ID, By: d.by, Since: d.Stamp}
 	}
 	locks[i].Expires, d.ApplyLocks = d.Stamp+ApplyLockTTL.Milliseconds(), locks
 	return nil, nil
+}
+
+// previewLocksBeside counts the live locks of previews with the same parent, if project is a preview.
+func previewLocksBeside(locks []ApplyLock, project string, now int64) (n int) {
+	parent, _, isPreview := strings.Cut(project, "/")
+	for _, l := range locks {
+		if isPreview && l.Expires > now && strings.HasPrefix(l.Project, parent+"/") {
+			n++
+		}
+	}
+	return n
 }
 
 func (c UnlockProject) apply(d *draft) (any, error) {

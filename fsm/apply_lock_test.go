@@ -56,3 +56,15 @@ func TestApplyLocksAreBounded(t *testing.T) {
 		t.Errorf("after they have expired: %d locks, %v; want only the new one", len(s.ApplyLocks), err)
 	}
 }
+
+func TestPreviewsOfOneProjectCannotTakeAllLocks(t *testing.T) {
+	s := &State{Level: 18}
+	for i := range maxApplyLocks {
+		s, _, _ = Apply(s, 1, 1, 0, LockProject{Project: "shop/" + strconv.Itoa(i), ID: "a"})
+	}
+	for project, want := range map[string]error{"shop/new": ErrOutOfRange, "shop/0": nil, "shop": nil, "blog/new": nil} {
+		if _, _, err := Apply(s, 2, 1, 0, LockProject{Project: project, ID: "a"}); !errors.Is(err, want) {
+			t.Errorf("%s: error = %v, want %v", project, err, want)
+		}
+	}
+}
