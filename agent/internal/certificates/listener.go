@@ -43,7 +43,8 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 		inherited.Close()
 	}
 	var l net.Listener
-	for wasPublic := false; ; {
+	// 'api public off' may have been committed while orchd restarted and systemd kept the port.
+	for wasPublic := h.Views.Saved != nil && h.Views.Saved.PublicAPI.Enabled; ; {
 		v := h.Views.View()
 		var retry <-chan time.Time
 		switch needed := inherited != nil || len(v.Certificates) > 0 || v.PublicAPI.Enabled; {
@@ -53,6 +54,8 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 				l, retry = nil, time.After(listenRetryInterval)
 			} else if inherited, err = nil, h.addToProxy(ctx, l); err != nil {
 				return err
+			} else if wasPublic = wasPublic || v.PublicAPI.Enabled; ctx.Err() == nil {
+				continue
 			}
 		case l == nil:
 			h.recordResult(nil)
