@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync"
@@ -49,7 +50,29 @@ func (p *PublicAPI) Take(c net.Conn) {
 // confirm the protocol, because net/http closes a connection that has negotiated an unknown one.
 func (p *PublicAPI) Listen(onReject func(net.Addr, error)) net.Listener {
 	m := p.auth
-	return api.PublicListener{Listener: pki.Listen(divertedListener{p}, m.live.Server(false, m.checkPublic), m.conns, onReject)}
+	secure := pki.Listen(divertedListener{p}, m.live.Server(false, m.checkPublic), m.conns, onReject)
+	return api.PublicListener{Listener: userListener{secure, m}}
+}
+
+// userListener lets a revoked user stay only long enough to be told so. Their connections count
+// against no limit, and a leaked bundle can reach this port from anywhere.
+type userListener struct {
+	net.Listener
+	auth *Manager
+}
+
+func (l userListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if secure, ok := c.(*tls.Conn); ok {
+		if peer, _ := pki.PeerOf(new(secure.ConnectionState())); l.auth.CheckRevoked(peer) != nil {
+			time.AfterFunc(publicCloseDelay, func() {
+				if l.auth.CheckRevoked(peer) != nil { // this node may not have seen a new grant yet
+					secure.NetConn().Close()
+				}
+			})
+		}
+	}
+	return c, err
 }
 
 func (m *Manager) checkPublic(peer pki.Identity) error {

@@ -65,12 +65,21 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 	// Each command closes a connection that is open, and 'off' still gets its response.
 	for _, step := range [][2]string{{scoped, "revoke ci"}, {admin, "api public off"}} {
 		b, _ := decodeBundle(step[0])
-		conn := dialPublic(t, b, node.Requests.TLSAddr)
+		conn := dialPublic(t, b, node.Requests.TLSAddr, "/v1/events?follow=1")
 		if out, err := runWith(admin, strings.Fields(step[1])...); err != nil {
 			t.Fatalf("%s: %v: %s", step[1], err, out)
 		}
 		if _, err := io.ReadAll(conn); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s has left a connection open", step[1])
+		}
+		if step[0] != scoped {
+			continue
+		}
+		if _, err := runWith(scoped, "status"); !errors.Is(err, api.ErrRemoved) {
+			t.Errorf("status of a revoked user = %v, want the reason", err)
+		}
+		if _, err := io.ReadAll(dialPublic(t, b, node.Requests.TLSAddr, "/-/healthy")); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Error("a revoked user can keep a new connection open")
 		}
 	}
 	waitUntil(t, "the port is free", func() error {
@@ -86,8 +95,8 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 	}
 }
 
-// dialPublic returns a connection that follows the events, which the node never ends by itself.
-func dialPublic(t *testing.T, b *bundle, addr string) net.Conn {
+// dialPublic returns a connection that has requested path, and whose deadline is before the idle timeout.
+func dialPublic(t *testing.T, b *bundle, addr, path string) net.Conn {
 	t.Helper()
 	creds, _ := b.credentials()
 	var live pki.Live
@@ -100,7 +109,7 @@ func dialPublic(t *testing.T, b *bundle, addr string) net.Conn {
 	}
 	t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(time.Minute))
-	io.WriteString(conn, "GET /v1/events?follow=1 HTTP/1.1\r\nHost: orch.example\r\n\r\n")
+	io.WriteString(conn, "GET "+path+" HTTP/1.1\r\nHost: orch.example\r\n\r\n")
 	status := make([]byte, len("HTTP/1.1 200"))
 	if _, err := io.ReadFull(conn, status); err != nil || string(status) != "HTTP/1.1 200" {
 		t.Fatalf("response = %q, %v, want 200", status, err)
