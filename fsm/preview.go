@@ -15,7 +15,7 @@ const (
 	DefaultPreviewTTL  = 7 * 24 * time.Hour
 	DefaultMaxPreviews = 10
 	DefaultSleepAfter  = 15 * time.Minute
-	// MaxPreviewMemoryMiB limits each container of a preview.
+	// MaxPreviewMemoryMiB limits each container of a preview. Its node sets it if the spec has no limit.
 	MaxPreviewMemoryMiB = 1024
 	// PreviewsPrefix, followed by a project's name, stands for all its previews in shared_with and in
 	// a UserScope.

@@ -129,7 +129,7 @@ func (s *State) previewSpecProblem(p Project, spec Spec) string {
 		return fmt.Sprintf("mounts the host path %s: expected a volume", spec.Mounts[0].Source)
 	case spec.Scale.Max > 1:
 		return fmt.Sprintf("has scale.max %d: expected 1", spec.Scale.Max)
-	case memory <= 0 || memory > MaxPreviewMemoryMiB:
+	case memory > MaxPreviewMemoryMiB:
 		return fmt.Sprintf("has resources.memory_mib %d: expected a limit of at most %d", memory, MaxPreviewMemoryMiB)
 	}
 	return ""

@@ -63,7 +63,6 @@ func TestPreviewSpecsStayWithinTheirLimits(t *testing.T) {
 		"must be called":        func(s *Spec) { s.Volumes[0].Name, s.Separated.Volumes["files"] = "data", "data" },
 		"called shop-pr-found":  func(s *Spec) { *s = specInPreview("shop-pr", "api", "found") },
 		"scale.max 2":           func(s *Spec) { s.Scale.Max = 2 },
-		"memory_mib 0":          func(s *Spec) { s.Resources.MemoryMiB = 0 },
 		"memory_mib 1025":       func(s *Spec) { s.Resources.MemoryMiB++ },
 	} {
 		spec := specInPreview("shop-pr", "api", "files")

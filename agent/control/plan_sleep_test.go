@@ -82,7 +82,7 @@ func (c *previewCluster) checkMemory(node string) {
 	n, _ := c.Node(node)
 	for _, row := range c.RowsOn(node) {
 		sv, _ := c.Service(row.Service)
-		if n.MemoryMiB -= sv.Spec.Resources.MemoryMiB; n.MemoryMiB < 0 {
+		if n.MemoryMiB -= sv.Spec.Resources.PlacementMemoryMiB(); n.MemoryMiB < 0 {
 			c.t.Fatalf("a preview has overcommitted %s: %+v", node, c.RowsOn(node))
 		}
 	}
@@ -238,5 +238,37 @@ func TestIdlePlansLookAtSleepersOnlyNowAndThen(t *testing.T) {
 		if plan(c.State, c.Stamp+step.after); sawSleeper != step.want {
 			t.Errorf("%s: the plan has seen the whole state: %t, want %t", step.name, sawSleeper, step.want)
 		}
+	}
+}
+
+func TestPreviewWithoutLimitsFitsOnASmallMachine(t *testing.T) {
+	c := newPreviewCluster(t, 1900)
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 512)})
+	c.up("a", fsm.Unlimited, fsm.Unlimited, fsm.Unlimited, fsm.Unlimited)
+	c.run(time.Minute)
+	c.wantRunning("prod-web", "a-s0", "a-s1", "a-s2", "a-s3")
+}
+
+func TestPreviewWakesJustAfterItsNodeHasDied(t *testing.T) {
+	c := newPreviewCluster(t, 4096, 2048)
+	c.up("a", 512)
+	c.run(time.Hour)
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	for _, a := range planRows(c.State, c.Stamp) {
+		c.do(a.Command)
+	}
+	if len(c.RowsOn("n1")) != 1 {
+		t.Fatalf("rows = %+v, want one on n1", c.Containers)
+	}
+	c.do(fsm.SetNodeStatus{ID: "n1", Status: fsm.NodeDead, Seen: c.Applied})
+	if !c.ExpectsContainer(c.Services[0]) {
+		t.Error("requests do not wait for the container on another node")
+	}
+	for _, a := range planHealth(c.State, nil, c.Stamp, 0) {
+		c.do(a.Command)
+	}
+	c.run(time.Second)
+	if rows := c.RowsOn("n2"); len(rows) != 1 || !rows[0].Status {
+		t.Errorf("rows = %+v, want a healthy one on n2", c.Containers)
 	}
 }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -39,7 +40,7 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.GroupAdd, Sysctls: s.Sysctls,
 	}
 	if w.views.View().IsPreview(s.Project) {
-		out.OOMScoreAdj = previewOOMScoreAdj
+		out.OOMScoreAdj, out.MemoryBytes = previewOOMScoreAdj, cmp.Or(out.MemoryBytes, fsm.MaxPreviewMemoryMiB<<20)
 	}
 	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service
 		s.Hostname = ""

@@ -85,6 +85,9 @@ func TestPreviewRewritesTheFile(t *testing.T) {
 	if !db.Private || db.Resources.MemoryMiB != 300 || db.Env["ORCH_PUBLIC_URL"] != "http://pr-1-staging.pre.example" {
 		t.Errorf("db = %+v, want it private, with its own limit and the URL", db)
 	}
+	if mib := previewSpec(t, l, "queue").Resources.PlacementMemoryMiB(); mib != 256 {
+		t.Errorf("queue has no limit and counts as %d MiB, want 256 as in the parent", mib)
+	}
 	if p, _ := l.View().Project("staging-pr-1"); len(p.DeletableVolumes) != 3 {
 		t.Errorf("volumes = %+v, of which %q are the preview's own; want three", db.Volumes, p.DeletableVolumes)
 	}

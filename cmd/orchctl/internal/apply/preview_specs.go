@@ -234,8 +234,6 @@ func (r *previewRewriter) limitResources(s *fsm.Spec) {
 	limits := &s.Resources
 	if limits.MemoryMiB > fsm.MaxPreviewMemoryMiB {
 		r.notef(s, "%d MiB of memory instead of %d", fsm.MaxPreviewMemoryMiB, limits.MemoryMiB)
-	}
-	if limits.MemoryMiB > fsm.MaxPreviewMemoryMiB || limits.MemoryMiB == fsm.Unlimited {
 		limits.MemoryMiB = fsm.MaxPreviewMemoryMiB
 	}
 	if limits.SwapMiB > fsm.MaxPreviewMemoryMiB || limits.SwapMiB == fsm.Unlimited {
