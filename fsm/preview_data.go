@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/docker/go-units"
 )
@@ -97,6 +98,8 @@ func (s *State) PreviewSource(project, key string) (VolumeRecord, error) {
 			break
 		}
 	}
+	// A name may contain ${COMPOSE_PROJECT_NAME}, whose underscores become dashes.
+	name = strings.Replace(name, strings.ReplaceAll(project, "_", "-"), strings.ReplaceAll(p.Preview.Parent, "_", "-"), 1)
 	name = cmp.Or(s.SeparatedNames(p.Preview.Parent).Volumes[name], name)
 	if owner, _ := s.VolumeOwner(name); !p.IsPreview() || owner != p.Preview.Parent {
 		return VolumeRecord{}, nil
@@ -221,6 +224,25 @@ func (s *State) previewRun(project string) []BackupRecord {
 func (s *State) projectOfKey(key string) string {
 	r, _ := s.Volume(key)
 	return r.Project
+}
+
+// After a freeze for a preview, the parent runs for previewDelayFactor times as long before the next,
+// within these bounds (ms). Otherwise whoever may create previews could keep it frozen.
+const (
+	previewDelayFactor       = 9
+	minPreviewDelayAfterStop = 60_000 // its containers have yet to start
+	maxPreviewDelay          = 10 * 60_000
+)
+
+func (d *draft) delayNextPreviewCopy(ended StandbyRun) {
+	if _, ok := d.Volume(ended.Of); !ok || ended.Phase != StandbyFrozen {
+		return
+	}
+	delay := min(previewDelayFactor*(d.Stamp-ended.At), maxPreviewDelay)
+	if ended.Method == QuiesceStop {
+		delay = max(delay, minPreviewDelayAfterStop)
+	}
+	d.editVolume(ended.Of).NextPreviewCopy = d.Stamp + delay
 }
 
 // finishPreviewCopy makes the staged copies the directories of a preview's volumes.

@@ -13,7 +13,7 @@ func previewDataSnapshot() *State {
 	run := StandbyRun{ID: 9, Of: "db", From: "n1", To: "n2", Method: QuiescePause, Epoch: 3, Phase: StandbyCopying}
 	return &State{Level: 18, Applied: 9,
 		Projects: []Project{{Name: "shop", Settings: settings}, {Name: "shop-pr-12", Isolated: true, Preview: Preview{Parent: "shop", Name: "pr-12", Data: data}}},
-		Volumes: []VolumeRecord{{Key: "db", Project: "shop", Node: "n1", Epoch: 3, State: VolumeReady},
+		Volumes: []VolumeRecord{{Key: "db", Project: "shop", Node: "n1", Epoch: 3, State: VolumeReady, NextPreviewCopy: 60_000},
 			{Key: "shop-pr-12-db", Project: "shop-pr-12", State: VolumeExpected, Copy: PreviewCopy{Of: "db", To: "n2", Bytes: 4096}}},
 		Backups: []BackupRecord{{Key: "shop-pr-12-db", Run: run}},
 	}

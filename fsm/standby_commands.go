@@ -237,12 +237,13 @@ func (c ConfirmStandby) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// restartAfterCopy resumes the containers that QuiesceStop has stopped.
+// restartAfterCopy ends a freeze, and resumes the containers that QuiesceStop has stopped.
 func (d *draft) restartAfterCopy(records []BackupRecord) {
 	for _, b := range records {
 		if r, _ := d.Volume(b.SourceKey()); r.StoppedForCopy && b.Run.stopsContainers() {
 			d.editVolume(r.Key).StoppedForCopy = false
 		}
+		d.delayNextPreviewCopy(b.Run)
 	}
 	d.resumeAll()
 }

@@ -81,6 +81,8 @@ type VolumeRecord struct {
 	LostEpoch uint64 `json:"lost_epoch,omitempty" level:"14"`
 	// Copy is set while a preview's volume waits for a copy of its parent's.
 	Copy PreviewCopy `json:"copy,omitzero" level:"18"`
+	// NextPreviewCopy is the time (ms) before which no further copy of it for a preview begins.
+	NextPreviewCopy int64 `json:"next_preview_copy,omitempty" level:"18"`
 }
 
 // VolumeDirectory is a directory that a node has reported below its volume directory, with or

@@ -56,10 +56,7 @@ func (s *Server) previewDataRoutes(anyRole, deploy func(string, http.HandlerFunc
 
 func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, specs []fsm.Spec) (PreviewDataResponse, error) {
 	s.backend.Proposer.CatchUp(ctx)
-	v := s.view()
-	if s.scope != nil { // the parent may be outside the scope
-		v = s.scope.StateReader.View()
-	}
+	v := s.wholeView() // the parent may be outside the scope
 	if v.AtLevel() < fsm.ProjectLevel {
 		return PreviewDataResponse{}, levelError(v, "previews", fsm.ProjectLevel)
 	}
@@ -183,7 +180,7 @@ func previewDataProgress(v *fsm.State, project string, after uint64) PreviewData
 		case b.Run.ID != 0:
 			p.Pending = "volume " + b.Run.Of + ": " + describeStandbyRun(b.Run)
 		case r.AwaitsCopy() && p.Pending == "":
-			p.Pending = "volume " + r.Copy.Of + ": waiting for other copies to finish"
+			p.Pending = "volume " + r.Copy.Of + ": waiting for other copies, and for the parent to run for a while after them"
 		}
 	}
 	return p

@@ -61,7 +61,7 @@ func planStandby(v *fsm.State, now int64) (plan []Action) {
 	if next.Key != "" {
 		plan = append(plan, Action{next, "a standby copy is due"})
 	}
-	return limitActions(append(plan, planPreviewCopies(v)...))
+	return limitActions(append(plan, planPreviewCopies(v, now)...))
 }
 
 // isStandbyUnwanted reports whether a service goes on using a volume without the backup that the

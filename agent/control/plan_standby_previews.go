@@ -8,7 +8,7 @@ import (
 
 // planPreviewCopies starts the copy that a preview has waited for longest. A node sends one at a time,
 // and a preview receives one at a time. From there on it is a standby copy like any other.
-func planPreviewCopies(v *fsm.State) []Action {
+func planPreviewCopies(v *fsm.State, now int64) []Action {
 	sending, receiving := map[string]bool{}, map[string]bool{}
 	for _, b := range v.Backups {
 		if r, _ := v.Volume(b.Key); b.Run.Of != "" {
@@ -20,7 +20,7 @@ func planPreviewCopies(v *fsm.State) []Action {
 		if !r.AwaitsCopy() || receiving[r.Project] {
 			continue
 		}
-		if source, _ := v.Volume(r.Copy.Of); !sending[source.Node] && (next.Key == "" || r.Index < next.Index) {
+		if source, _ := v.Volume(r.Copy.Of); !sending[source.Node] && (next.Key == "" || r.Index < next.Index) && !isPreviewCopyDelayed(v, source, r.Copy.To, now) {
 			next = r
 		}
 	}
@@ -28,6 +28,15 @@ func planPreviewCopies(v *fsm.State) []Action {
 		return nil
 	}
 	return []Action{{fsm.BeginPreviewCopy{Key: next.Key}, "a preview waits for its data"}}
+}
+
+// isPreviewCopyDelayed reports whether the users of a volume were frozen for a preview too recently. A copy
+// with a node that is down does not wait, because it fails before its freeze.
+func isPreviewCopyDelayed(v *fsm.State, source fsm.VolumeRecord, to string, now int64) bool {
+	from, _ := v.Node(source.Node)
+	target, _ := v.Node(to)
+	return nodeRunning(from) && nodeRunning(target) &&
+		slices.ContainsFunc(v.MoveGroup(source), func(r fsm.VolumeRecord) bool { return now < r.NextPreviewCopy })
 }
 
 // dumpAwaitsPreview reports whether a dump must wait for the freeze of a preview's copy, because no

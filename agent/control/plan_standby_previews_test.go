@@ -82,3 +82,21 @@ func TestPreviewCopyDoesNotPauseAStartingDump(t *testing.T) {
 		t.Errorf("plan = %+v, want the freeze and no dump", plan)
 	}
 }
+
+func TestPreviewsCannotKeepTheParentFrozen(t *testing.T) {
+	for _, backup := range []*fsm.Backup{nil, {Quiesce: fsm.QuiesceStop}} {
+		m := newPreviewDataModel(t, backup, "p", "q")
+		m.stuckIn = fsm.StandbyFrozen
+		m.run(20 * time.Second)
+		m.tryApply(fsm.RemovePreview{Parent: "shop", Name: "p"})
+		m.stuckIn = ""
+		m.run(time.Minute)
+		if x, _ := m.s.Volume("shop-q-x"); !x.AwaitsCopy() || m.record(x.Key).Run.ID != 0 {
+			t.Errorf("backup %+v: volume = %+v, want its copy to wait after the parent's long freeze", backup, x)
+		}
+		m.run(3 * time.Minute)
+		if x, _ := m.s.Volume("shop-q-x"); x.Node != "c" {
+			t.Errorf("backup %+v: volume = %+v, want its copy on c", backup, x)
+		}
+	}
+}

@@ -8,6 +8,7 @@
 package volumes
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -81,7 +82,7 @@ func (s Store) Reserve() int64 {
 // Room is the space that copies may take: what is free beyond Reserve.
 func (s Store) Room() (int64, error) {
 	var disk unix.Statfs_t
-	if err := unix.Statfs(s.Dir, &disk); err != nil {
+	if err := cmp.Or(os.MkdirAll(s.Dir, 0o700), unix.Statfs(s.Dir, &disk)); err != nil { // a new node may lack it
 		return 0, fmt.Errorf("measure the free space of %s: %w", s.Dir, err)
 	}
 	return max(0, int64(disk.Bavail)*int64(disk.Bsize)-s.Reserve()), nil

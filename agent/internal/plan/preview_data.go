@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"orch/fsm"
 )
@@ -16,6 +17,10 @@ type PreviewData struct {
 	Copying, Notes []string
 	// Nodes may get the new copies, which all go to one node.
 	Nodes []string
+
+	// matched has the names of the parent's volumes that the file has. unmatched are the other new keys.
+	matched, unmatched []string
+	keepsData          bool
 }
 
 // NewPreviewData plans the copy for a preview with those specs.
@@ -35,10 +40,31 @@ func NewPreviewData(v *fsm.State, project string, specs []fsm.Spec) (p PreviewDa
 			}
 		}
 	}
-	if len(p.Sources) > 0 {
+	if err = p.checkUnmatched(v, project); err == nil && len(p.Sources) > 0 {
 		p.Nodes, err = p.suitableNodes(v, specs)
 	}
 	return p, err
+}
+
+// checkUnmatched names the parent's volumes that an empty one may have been meant to copy, as when a variable
+// in its name differs. If the preview would get no data at all, that is an error.
+func (p *PreviewData) checkUnmatched(v *fsm.State, project string) error {
+	record, _ := v.Project(project)
+	var left []string
+	for _, r := range v.Volumes {
+		if r.Project == record.Preview.Parent && r.State != fsm.VolumeNew && !slices.Contains(p.matched, r.Name()) && !slices.Contains(left, r.Name()) {
+			left = append(left, r.Name())
+		}
+	}
+	switch {
+	case len(left) == 0 || len(p.unmatched) == 0:
+	case len(p.Copying) == 0 && !p.keepsData:
+		return fmt.Errorf("%w: nothing would be copied: the parent has data in %s, and none for %s: give the volumes the names that they have in the parent's file, or leave out --with-data",
+			fsm.ErrVolumeConflict, strings.Join(left, ", "), strings.Join(p.unmatched, ", "))
+	default:
+		p.Notes = append(p.Notes, "not copied, because the file has no volume of the same name: "+strings.Join(left, ", "))
+	}
+	return nil
 }
 
 func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume) error {
@@ -48,10 +74,13 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 	}
 	note := func(text string) { p.Notes = append(p.Notes, "volume "+key+" "+text) }
 	record, _ := v.Volume(key)
-	switch source, err := v.PreviewSource(project, key); {
+	source, err := v.PreviewSource(project, key)
+	p.matched = append(p.matched, source.Name())
+	switch {
 	case record.AwaitsCopy():
 		p.Copying = append(p.Copying, key)
 	case v.VolumeExists(key):
+		p.keepsData = true
 		note("exists and keeps its data; for a new copy, remove the preview first")
 	case volume.Scope == fsm.ScopeNode || volume.IfLost == fsm.IfLostBegin && !volume.BeginsEmpty():
 		note("starts empty, because each node has its own directory")
@@ -60,6 +89,7 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 	case source.Key == "" && record.State == fsm.VolumeExpected:
 		return fmt.Errorf("%w: the parent no longer has the data that volume %s waits for: remove the preview", fsm.ErrVolumeConflict, key)
 	case source.Key == "":
+		p.unmatched = append(p.unmatched, key)
 		note("starts empty, because the parent owns no such volume with data")
 	default:
 		p.Sources[key], p.Copying = source, append(p.Copying, key)

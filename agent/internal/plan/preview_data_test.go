@@ -13,7 +13,7 @@ func TestPreviewDataChoosesVolumesAndNodes(t *testing.T) {
 		return fsm.VolumeRecord{Key: key, Project: project, Node: node, Epoch: 1, State: fsm.VolumeReady}
 	}
 	own := map[string]string{}
-	for _, name := range strings.Fields("cache db down foreign fresh mine plain replicas spread") {
+	for _, name := range strings.Fields("cache db down foreign fresh mine plain replicas shop-p-named spread") {
 		own[name] = "shop-p-" + name
 	}
 	v := &fsm.State{Level: fsm.ProjectLevel,
@@ -26,14 +26,17 @@ func TestPreviewDataChoosesVolumesAndNodes(t *testing.T) {
 		Directories: []fsm.VolumeDirectory{{Key: "cache", Node: "n1"}, {Key: "spread", Node: "n1"}},
 		Volumes: []fsm.VolumeRecord{ready("db", "other", "n1"), ready("down", "shop", "n3"), ready("foreign", "other", "n1"),
 			{Key: "fresh", Project: "shop", State: fsm.VolumeNew}, ready("plain", "shop", "n1"), ready("replicas.1", "shop", "n1"),
-			ready("replicas.2", "shop", "n2"), ready("shop-db", "shop", "n1"), ready("shop-p-mine", "shop-p", "n2")},
+			ready("replicas.2", "shop", "n2"), ready("shop-db", "shop", "n1"), ready("shop-named", "shop", "n1"), ready("shop-p-mine", "shop-p", "n2")},
 	}
 	for services, want := range map[string]string{ // commas separate services
 		"db":                       "shop-p-db from shop-db to [n1 n2]",
 		"plain":                    "shop-p-plain from plain to",
 		"replicas":                 "shop-p-replicas.1 from replicas.1 to",
-		"foreign":                  "shop-p-foreign starts empty",
-		"fresh":                    "shop-p-fresh starts empty",
+		"shop-p-named":             "shop-p-shop-p-named from shop-named to",
+		"db foreign":               "shop-p-foreign starts empty",
+		"db fresh":                 "shop-p-fresh starts empty",
+		"plain fresh":              "no volume of the same name: down, replicas, shop-db, shop-named]",
+		"fresh":                    "nothing would be copied",
 		"cache":                    "shop-p-cache starts empty",
 		"mine":                     "shop-p-mine exists and keeps its data",
 		"db, mine":                 "from shop-db to [n1 n2]",
