@@ -57,6 +57,9 @@ func (s *State) checkPutPreview(c PutPreview) error {
 		return fmt.Errorf("%w: project %s allows no previews: an admin can run 'orchctl project set %[2]s --preview-domain DOMAIN'", ErrProjectConflict, c.Parent)
 	case old.Preview.Parent != c.Parent && (exists || s.checkProjectEmpty(name) != nil || !s.SeparatedNames(name).IsZero()):
 		return fmt.Errorf("%w: project %s exists and is not a preview of %s: choose another name", ErrProjectConflict, name, c.Parent)
+	case !exists && s.isReferenced(name): // the preview would get the access that was meant for that project
+		return fmt.Errorf("%w: a service is shared with a project called %s: choose another name, or have it list %s instead",
+			ErrProjectConflict, name, PreviewsPrefix+c.Parent)
 	case old.Preview.Removing:
 		return errPreviewRemoving(old.Preview)
 	case !exists && len(s.Previews(c.Parent)) >= cmp.Or(settings.Max, DefaultMaxPreviews):
