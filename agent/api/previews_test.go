@@ -56,7 +56,7 @@ func TestPreviewRoutes(t *testing.T) {
 		{admin, settings, `{"previews": {"domain": "p.example", "allow": [], "basic_auth": {"team": "` + hash + `"}}}`, "{}"},
 		{dan, settings, `{"ports": [5432]}`, "{}"},
 		{admin, "GET /v1/projects", "", `"basic_auth":{"team":""}`},
-		{pr, "GET /v1/projects", "", `"name":"staging","isolated":true,"previews":{"domain":"p.example"`},
+		{pr, "GET /v1/projects", "", "[]"}, // or 'down' would report that the parent has nothing to remove
 		{pr, "POST " + previews + "a", `{"ttl": "-1h"}`, "--ttl"},
 		{pr, "POST " + previews + "a", `{"with_data": true}`, "--preview-data"},
 		{pr, "POST " + previews + "a", `{"dry_run": true}`, `"new":true`},
@@ -70,6 +70,7 @@ func TestPreviewRoutes(t *testing.T) {
 		{pr, "POST /v1/services", spec("staging-a", "shop.example"), "expected a-staging.p.example"},
 		{admin, "POST /v1/plan", spec("staging-a", "shop.example"), "expected a-staging.p.example"},
 		{pr, "POST /v1/services", spec("staging-a", "a-staging.p.example"), "{}"},
+		{pr, "GET /v1/projects", "", `[{"name":"staging-a"`},
 		{pr, "POST /v1/services/staging-db/stop", `{}`, "no such service"},
 		{pr, "POST /v1/projects/staging/names", `{}`, "permission denied"},
 		{stagingAdmin, "GET /v1/previews", "", `"url":"http://a-staging.p.example","urls":{"web":"http://a-staging.p.example"}`},

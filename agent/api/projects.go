@@ -117,6 +117,10 @@ type ProjectNames struct {
 func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
 	anyRole("GET /v1/projects", func(w http.ResponseWriter, r *http.Request) {
 		list := projectsOf(s.view())
+		if s.scope != nil { // the view has an empty record for the parent of a user's previews
+			a := s.scope.access()
+			list = slices.DeleteFunc(list, func(p ProjectInfo) bool { return a.CheckProject(p.Name) != nil })
+		}
 		for i := range list {
 			list[i].Scoped = s.scope != nil
 		}
