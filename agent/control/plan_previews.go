@@ -19,6 +19,27 @@ func planPreviewRemovals(v *fsm.State, now int64) (actions []Action) {
 	return limitActions(actions)
 }
 
+// planPreviewEvictions puts the previews to sleep whose containers cannot move off a node that is drained
+// or leaving. The next request starts them on another.
+func planPreviewEvictions(v *fsm.State, now int64) (actions []Action) {
+	if !slices.ContainsFunc(v.Nodes, fsm.Node.Drained) {
+		return nil
+	}
+	for _, p := range awakePreviews(v) {
+		rows := p.rows(v)
+		i := slices.IndexFunc(rows, func(row fsm.Container) bool {
+			sv, _ := v.Service(row.Service)
+			n, _ := v.Node(row.Node)
+			return row.Desired == fsm.Running && n.Drained() && isEvicted(v, sv, row) &&
+				replicaSetDuringTask(v, sv, optionalMoves{}, now).moveObstacle(v, row.Node, now) != ""
+		})
+		if i >= 0 && !p.isBusy(v, now) {
+			actions = append(actions, p.sleep(rows[i].Service+" cannot move off node "+rows[i].Node))
+		}
+	}
+	return limitActions(actions)
+}
+
 // previewOrdersLast holds back the orders for previews while any other is due. They also leave room for
 // one that becomes due while they run.
 func previewOrdersLast(v *fsm.State, orders []string) []string {

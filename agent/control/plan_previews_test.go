@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"orch/fsm"
 )
@@ -60,6 +61,36 @@ func TestBrokenPreviewDoesNotHoldUpAReboot(t *testing.T) {
 	v.Projects[1].Preview = fsm.Preview{}
 	if missing, work := missingContainers(v), unfinishedWork(v, "a"); len(missing) == 0 || work == "" {
 		t.Errorf("for another project, the reboot waits for only %v and %q", missing, work)
+	}
+}
+
+func TestBrokenPreviewDoesNotHoldUpADrain(t *testing.T) {
+	c := newPreviewCluster(t, 4096, 4096)
+	c.up("a", 100)
+	c.run(time.Minute)
+	node := c.Containers[0].Node
+	c.do(fsm.DrainNode{ID: node, Deadline: c.Stamp + time.Hour.Milliseconds()})
+	for range 2 { // before and after the replacement is placed
+		if plan := planPreviewEvictions(c.State, c.Stamp); len(plan) > 0 {
+			t.Fatalf("plan = %+v, want none while the container can move", plan)
+		}
+		for _, a := range planRows(c.State, c.Stamp) {
+			c.do(a.Command)
+		}
+	}
+	standIn := c.Containers[1]
+	c.do(fsm.Observe{Service: standIn.Service, Number: standIn.Number, Generation: standIn.Generation, Node: standIn.Node, Phase: fsm.Stopped})
+	c.Stamp += 10 * time.Minute.Milliseconds()
+	for _, a := range planPreviewEvictions(c.State, c.Stamp) {
+		c.do(a.Command)
+	}
+	if p, _ := c.Project("shop-a"); !p.Preview.Sleep.Asleep {
+		t.Fatalf("the preview stays awake, although %q", DrainObstacles(c.State, node, c.Stamp))
+	}
+	c.run(time.Minute)
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	if c.run(time.Minute); len(c.Containers) != 1 || c.Containers[0].Node == node {
+		t.Errorf("containers = %+v, want one on the other node", c.Containers)
 	}
 }
 

@@ -117,6 +117,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"sleep", t.planLoop(planSleep)},
 		{"jobs", t.jobsLoop},
 		{"previews", t.planLoop(planPreviewRemovals)},
+		{"evictions", t.planLoop(planPreviewEvictions)},
 		{"volumes", t.planLoop(planMoves)},
 		{"restores", t.restoresLoop},
 		{"verify", t.planLoop(planVerifications)},
