@@ -89,6 +89,9 @@ func (s ServiceStatus) withLifecycle(v *fsm.State, sv fsm.Service) ServiceStatus
 	if sv.Asleep {
 		s.Desired = 0
 	}
+	if wait, blocked := v.DependencyWait(sv); blocked {
+		s.Blocked = wait
+	}
 	s.ScaleReason = cmp.Or(LifecycleReason(v, sv), s.ScaleReason)
 	return s
 }

@@ -130,6 +130,8 @@ type ServiceStatus struct {
 	ContainerPort int `json:"container_port,omitempty"`
 	// Preview is set if its project is a preview, whose problems are not the cluster's.
 	Preview bool `json:"preview,omitempty"`
+	// Blocked says which dependency it waits for, if the user has to act.
+	Blocked string `json:"blocked,omitempty"`
 }
 
 // Rollout is the status of the most recently requested revision.

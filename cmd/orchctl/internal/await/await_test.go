@@ -92,6 +92,10 @@ func TestStartFailsIfADependencyIsBlocked(t *testing.T) {
 	s.cluster.Status.Impaired = []api.Impairment{{What: "dependency", Subject: "web", Reason: "db is stopped"}}
 	_, err := (&startWatch{}).check(s)
 	wantError(t, err, "db is stopped")
+
+	s.cluster.Status.Impaired, s.status.Blocked = nil, "waiting for db to start, but it is stopped" // as in a preview
+	_, err = (&startWatch{}).check(s)
+	wantError(t, err, "web is waiting for db")
 }
 
 func TestPollShowsProgress(t *testing.T) {

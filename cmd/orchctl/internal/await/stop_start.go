@@ -99,6 +99,9 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 	}
 	failed := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Phase == api.PhaseFailed })
 	impaired := s.cluster.Status.Impaired
+	if s.status.Blocked != "" { // a preview has no impairments, and an older node has only those
+		impaired = []api.Impairment{{What: "dependency", Subject: s.name, Reason: s.name + " is " + s.status.Blocked}}
+	}
 	blocked := slices.IndexFunc(impaired, func(i api.Impairment) bool { return i.What == "dependency" && i.Subject == s.name })
 	switch {
 	case pending != "":
