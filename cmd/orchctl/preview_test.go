@@ -48,7 +48,7 @@ const productionFile = `services:
     image: web
     scale: 3
     mem_limit: 4g
-    environment: {SITE: "${ORCH_PUBLIC_URL}/login", OLD: "https://shop.example/a"}
+    environment: {SITE: "${ORCH_PUBLIC_URL}/login", ALLOWED: "${ORCH_PUBLIC_HOST}", OLD: "https://shop.example/a"}
     x-orch:
       hosts: [shop.example, www.shop.example]
       redirect: {www.shop.example: "https://shop.example", /away: "https://shop.example/b", /old: /new}
@@ -81,6 +81,9 @@ func TestPreviewRewritesTheFile(t *testing.T) {
 	web, db := previewSpec(t, l, "web"), previewSpec(t, l, "db")
 	if web.Health.Host != "pr-1-staging.pre.example" || len(web.Redirect) != 1 || web.Env["SITE"] != "http://pr-1-staging.pre.example/login" {
 		t.Errorf("web = %+v, want the preview's host in its check and variable, and one redirect", web)
+	}
+	if web.Env["ALLOWED"] != "pr-1-staging.pre.example" || db.Env["ORCH_PUBLIC_HOST"] != web.Env["ALLOWED"] {
+		t.Errorf("variables = %q and %q, want the preview's host in both", web.Env, db.Env)
 	}
 	if !db.Private || db.Resources.MemoryMiB != 300 || db.Env["ORCH_PUBLIC_URL"] != "http://pr-1-staging.pre.example" {
 		t.Errorf("db = %+v, want it private, with its own limit and the URL", db)

@@ -26,7 +26,7 @@ Repeating it updates the preview, wakes it and extends its life.
 
 Only the URL goes to stdout. The parent is the project of -p, or a scoped user's only one, or that
 of the file. Variables come from --env-file and the environment; .env is not read unless it is
-named. ORCH_PUBLIC_URL has the URL, for interpolation and in the containers.`
+named. ORCH_PUBLIC_URL and ORCH_PUBLIC_HOST are set for interpolation and in the containers.`
 
 // previewRun is what 'preview up' adds to a run of apply.
 type previewRun struct {
@@ -102,7 +102,7 @@ func (a *applier) runPreview() (err error) {
 	if err := a.putPreview(true); err != nil { // the file needs the URL
 		return err
 	}
-	in.Env[publicURLVariable], in.ProjectName = p.URL, ""
+	in.Env[publicURLVariable], in.Env[publicHostVariable], in.ProjectName = p.URL, p.host(""), ""
 	if isCompose, _ := in.IsCompose(); isCompose { // load has returned the error
 		in.ProjectName = p.Project
 	}
@@ -238,6 +238,8 @@ func (a *applier) waitForPreview(specs []fsm.Spec) error {
 				return "the preview is waking up", a.wakePreview()
 			case s.State == api.StateFailed || s.State == api.StateRemoving:
 				return "", fmt.Errorf("service %s is in state %s: see 'orchctl describe %[1]s -p %[3]s'", name, s.State, spec.Project)
+			case s.Blocked != "" && s.Healthy == 0:
+				return "", fmt.Errorf("service %s is %s", name, s.Blocked)
 			case s.State != api.StateStopped && s.State != api.StateCompleted && s.Healthy == 0:
 				return strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", name, s.State, s.Cause), ": "), nil
 			}

@@ -12,8 +12,11 @@ import (
 	"orch/fsm"
 )
 
-// publicURLVariable has the URL of a preview, for interpolation and in its containers.
-const publicURLVariable = "ORCH_PUBLIC_URL"
+// These variables have the URL of a preview and its host, for interpolation and in its containers.
+const (
+	publicURLVariable  = "ORCH_PUBLIC_URL"
+	publicHostVariable = "ORCH_PUBLIC_HOST"
+)
 
 // previewRewriter turns the services of the parent's file into those of a preview, as
 // docs/previews.md describes. The nodes refuse a spec that breaks these rules.
@@ -46,8 +49,9 @@ func (r *previewRewriter) rewrite(file *specFile) (err error) {
 		r.leaveOutKeys(s)
 		r.limitResources(s)
 		s.Env = maps.Collect(maps.All(s.Env))
-		s.Env[publicURLVariable] = r.URL
+		s.Env[publicURLVariable], s.Env[publicHostVariable] = r.URL, r.host("")
 		delete(s.SecretEnv, publicURLVariable)
+		delete(s.SecretEnv, publicHostVariable)
 	}
 	for i := range file.anonymous {
 		leaveOutBackup(&file.anonymous[i].Volume)
@@ -77,6 +81,11 @@ func restoreNamesInFile(specs []fsm.Spec) {
 		}
 		specs[i].Name, specs[i].DependsOn, specs[i].Separated = services[s.Name], renameDependencies(s.DependsOn, services), fsm.Separated{}
 	}
+}
+
+// host returns the host of a service in the preview. The main web service is "".
+func (r *previewRewriter) host(service string) string {
+	return fsm.Preview{Parent: r.Parent, Name: r.Name}.Host(service, r.Domain)
 }
 
 func (r *previewRewriter) notef(s *fsm.Spec, format string, args ...any) {
@@ -163,7 +172,7 @@ func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
 			if site == r.main {
 				site = ""
 			}
-			s.Hosts = append(s.Hosts, fsm.Preview{Parent: r.Parent, Name: r.Name}.Host(site, r.Domain))
+			s.Hosts = append(s.Hosts, r.host(site))
 		}
 		r.notef(s, "served on %s", strings.Join(s.Hosts, ", "))
 	}
@@ -179,7 +188,7 @@ func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
 	for _, values := range []map[string]string{s.Env, s.SecretEnv, s.Headers} {
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			if words := strings.FieldsFunc(values[name], func(c rune) bool { return strings.ContainsRune(" ,;:/=\"'[]", c) }); slices.ContainsFunc(words, r.isParentHost) {
-				r.notef(s, "%s names a host of the parent; ${%s} has the preview's URL", name, publicURLVariable)
+				r.notef(s, "%s names a host of the parent; ${%s} and ${%s} have the preview's", name, publicURLVariable, publicHostVariable)
 			}
 		}
 	}
