@@ -43,6 +43,7 @@ func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time)
 		needed := slices.ContainsFunc(v.Images, func(i fsm.KeptImage) bool { return s.localName(i.Key) == name })
 		since, known := s.unused[name]
 		_, ofPreview := s.previewTags.Load(name)
+		ofPreview = ofPreview && !s.cache.expectsLayers()
 		switch {
 		case needed:
 			delete(s.unused, name)
@@ -69,6 +70,22 @@ func (s *Store) notePreviewTags(v *fsm.State) {
 			s.previewTags.Store(s.localName(i.Key), true)
 		}
 	}
+}
+
+// expectsLayers reports whether a transfer is in progress that leaves out the layers which the engine has.
+// After a merge, those are often the layers of the preview that is being removed.
+func (c *layerCache) expectsLayers() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, entry := range c.items {
+		entry.mu.Lock()
+		expects := entry.expected != nil && (!entry.finished || entry.users > 0)
+		entry.mu.Unlock()
+		if expects {
+			return true
+		}
+	}
+	return false
 }
 
 // Errors of Engine.Untag that say why no space was freed.

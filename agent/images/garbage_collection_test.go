@@ -35,6 +35,13 @@ func TestImagesOfAPreviewGoWithIt(t *testing.T) {
 		wantAfter(true, fsm.PutProject{Name: "blog", Isolated: true, Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "example.com"}}},
 			fsm.PutPreview{Parent: "blog", Name: "a"}, fsm.KeepImage{Key: own, Name: "own", Project: "blog-a"},
 			fsm.KeepImage{Key: shared, Name: "shared", Project: "blog-a"}, fsm.KeepImage{Key: shared, Name: "shared", Project: "blog"})
-		wantAfter(false, fsm.RemovePreview{Parent: "blog", Name: "a"}, fsm.PurgePreview{Project: "blog-a"}, fsm.RemoveProject{Name: "blog"})
+		upload, _, err := s.cache.acquire("next", 0, []string{"top layer"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		upload.release()
+		wantAfter(true, fsm.RemovePreview{Parent: "blog", Name: "a"}, fsm.PurgePreview{Project: "blog-a"}, fsm.RemoveProject{Name: "blog"})
+		upload.finish(nil, nil)
+		wantAfter(false)
 	})
 }
