@@ -227,7 +227,7 @@ func (s *State) projectOfKey(key string) string {
 }
 
 // After a freeze for a preview, the parent runs for previewDelayFactor times as long before the next,
-// within these bounds (ms). Otherwise whoever may create previews could keep it frozen.
+// within these bounds (ms). Otherwise a user who may create previews could keep it frozen.
 const (
 	previewDelayFactor       = 9
 	minPreviewDelayAfterStop = 60_000 // its containers have yet to start
