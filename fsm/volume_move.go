@@ -298,7 +298,10 @@ func (d *draft) pause(row Container, reason string) {
 	r := d.touchRow(i)
 	r.Paused, r.NextNode, r.NextPort, r.Reason = true, "", 0, truncate(reason)
 	if r.Desired == Running {
-		r.Desired, r.DrainDeadline = Draining, d.Stamp+sv.Spec.PauseDrain().Milliseconds()
+		r.Desired, r.DrainDeadline = Draining, d.Stamp
+		if sv.Spec.Protocol != TCP || d.AtLevel() >= ProjectLevel {
+			r.DrainDeadline += sv.Spec.PauseDrain().Milliseconds()
+		}
 	}
 	if r.Observed == Stopped {
 		r.Desired = Stopped

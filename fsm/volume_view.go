@@ -72,9 +72,10 @@ func (s *State) StopsFirst(spec Spec) bool {
 const maxPauseDrain = 2 * time.Second
 
 // PauseDrain returns how long to wait for in-flight requests when no other container is serving. It
-// does not wait for TCP connections, because the idle connections of a pool never close.
+// does not wait for TCP connections, because the idle connections of a pool never close. The
+// exception is a project's service without replica volumes: in a Compose file, TCP may well carry HTTP.
 func (s Spec) PauseDrain() time.Duration {
-	if s.Protocol == TCP {
+	if s.Protocol == TCP && (s.Project == "" || s.HasScope(ScopeReplica)) {
 		return 0
 	}
 	return min(time.Duration(s.Drain), maxPauseDrain)

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"os"
 	"syscall"
 	"time"
 )
@@ -105,6 +106,38 @@ func (rs *requestState) checkWaitingClient() error {
 // requests connect at once, which can overflow the listen backlog of a container that works well.
 func (rs *requestState) mayRedial(err error) bool {
 	return errors.Is(err, errDialTimeout) && rs.plannedRemaining() > 0 || errors.Is(err, syscall.ECONNREFUSED) && rs.service.mayBeStarting()
+}
+
+// releaseForRedial gives up the claimed row, which may be tried again after a delay.
+func (rs *requestState) releaseForRedial() {
+	rs.releaseUpstream()
+	rs.tried, rs.redial = rs.tried[:len(rs.tried)-1], true
+}
+
+// minOpenTime is how long a connection through Docker's own proxy must stay open to have reached the container.
+const minOpenTime = 250 * time.Millisecond
+
+// isNotListening reports whether the claimed row may still be starting, and its port is closed. Docker's own
+// proxy accepts on a published port before it knows that, and a request that was sent to it cannot be repeated.
+func (rs *requestState) isNotListening(ctx context.Context) bool {
+	u := rs.upstream
+	if !rs.service.Unchecked || u.Direct || u.listens.Load() || !rs.service.mayBeStarting() {
+		return false
+	}
+	return !u.health.check(func() bool {
+		if u.listens.Load() {
+			return true
+		}
+		conn, err := rs.proxy.connect(ctx, "tcp", u.Addr)
+		if err != nil {
+			return true // the request's own attempt fails before it sends anything
+		}
+		defer conn.Close()
+		conn.SetReadDeadline(time.Now().Add(minOpenTime))
+		_, err = conn.Read(make([]byte, 1))
+		u.listens.Store(err == nil || errors.Is(err, os.ErrDeadlineExceeded))
+		return u.listens.Load()
+	})
 }
 
 // waitForRedial delays the attempt that mayRedial has allowed.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"strings"
@@ -216,6 +217,36 @@ func TestNewContainerIsDialedAgain(t *testing.T) {
 			}
 		}
 	})
+}
+
+// closingListener closes its first connections at once, as Docker's proxy does until the container listens.
+type closingListener struct {
+	net.Listener
+	left atomic.Int64
+}
+
+func (l *closingListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil || l.left.Add(-1) < 0 {
+			return conn, err
+		}
+		conn.Close()
+	}
+}
+
+func TestRequestWaitsUntilThePortBehindDockersProxyIsOpen(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) }))
+	listener := &closingListener{Listener: server.Listener}
+	listener.left.Store(2)
+	server.Listener = listener
+	server.Start()
+	defer server.Close()
+	p := startWithConfig(t, Config{}, withExpected(untimedTable()))
+	p.SetTable(withUnchecked(untimedTable(Row{Number: 1, Generation: 1, Addr: listener.Addr().String()})))
+	if resp, body := doRequest(t, "POST", p.url, "note"); resp.StatusCode != http.StatusOK || body != "note" || p.suspected.count() != 0 {
+		t.Errorf("status = %d, body = %q, %d suspects; want 200, the request's body, and none", resp.StatusCode, body, p.suspected.count())
+	}
 }
 
 func TestClosedPortWaitsOnlyAfterAPause(t *testing.T) {

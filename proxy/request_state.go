@@ -92,9 +92,19 @@ func (rs *requestState) findService(r *routingTable) *service {
 // claimUpstream claims the row whose turn it is, or else one of the following rows. It waits if no
 // row is in rotation or all are full. It does nothing if a row is claimed already.
 func (rs *requestState) claimUpstream(ctx context.Context) error {
-	if rs.upstream != nil {
-		return nil
+	for rs.upstream == nil {
+		if err := rs.claimRow(ctx); err != nil {
+			return err
+		}
+		if rs.isNotListening(ctx) {
+			rs.releaseForRedial()
+		}
 	}
+	return nil
+}
+
+// claimRow is one round of claimUpstream.
+func (rs *requestState) claimRow(ctx context.Context) error {
 	if rs.redial {
 		if err := rs.waitForRedial(ctx); err != nil {
 			return err

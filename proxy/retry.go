@@ -22,8 +22,7 @@ const (
 // error for the client. replayable means that the whole request body is still available.
 func (rs *requestState) handleFailure(u *upstream, err error, s sendState, replayable bool) error {
 	if s == sentNothing && replayable && rs.mayRedial(err) {
-		rs.releaseUpstream()
-		rs.tried, rs.redial = rs.tried[:len(rs.tried)-1], true
+		rs.releaseForRedial()
 		return nil
 	}
 	rs.countFailure(u, err)

@@ -24,6 +24,7 @@ type upstream struct {
 	build   atomic.Pointer[buildStats] // nil unless the service has CountBuilds
 	idle    idlePool
 	health  sharedProbe
+	listens atomic.Bool // see isNotListening
 	// withheld is the amount by which throttling reduces limit.
 	withheld atomic.Uint64
 	throttle throttleState
