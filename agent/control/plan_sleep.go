@@ -35,6 +35,13 @@ func (p awakePreview) idleTime(now int64) time.Duration {
 	return time.Duration(now-p.Preview.Sleep.LastUsed) * time.Millisecond
 }
 
+// isBeingApplied reports whether a 'preview up' is running. That is a use, and so it does not keep the
+// memory from other projects, as isBusy does.
+func (p awakePreview) isBeingApplied(v *fsm.State, now int64) bool {
+	name := p.Preview.Parent + "/" + p.Preview.Name
+	return slices.ContainsFunc(v.ApplyLocks, func(l fsm.ApplyLock) bool { return l.Project == name && l.Expires > now })
+}
+
 // isBusy reports whether a stop would interrupt something that is expected to end.
 func (p awakePreview) isBusy(v *fsm.State, now int64) bool {
 	copying := slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool { return r.Project == p.Name && r.AwaitsCopy() })
@@ -61,7 +68,7 @@ func (p awakePreview) sleep(reason string) Action {
 func planSleep(v *fsm.State, now int64) (plan []Action) {
 	previews := awakePreviews(v)
 	for _, p := range previews {
-		if limit := v.PreviewSettingsOf(p.Project).IdleLimit(); p.idleTime(now) >= limit && !p.isBusy(v, now) {
+		if limit := v.PreviewSettingsOf(p.Project).IdleLimit(); p.idleTime(now) >= limit && !p.isBeingApplied(v, now) && !p.isBusy(v, now) {
 			plan = append(plan, p.sleep("not used for "+fsm.FormatDuration(limit)))
 		}
 	}

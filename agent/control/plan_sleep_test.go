@@ -112,6 +112,31 @@ func TestIdlePreviewSleepsAndWakes(t *testing.T) {
 	c.wantRunning("prod-web", "a-s0", "a-s1")
 }
 
+func TestRunningUpCountsAsUse(t *testing.T) {
+	c := newPreviewCluster(t, 2048)
+	c.up("a", 1024)
+	c.up("b", 512)
+	holdLock := func(d time.Duration) {
+		for range d / (20 * time.Second) {
+			c.do(fsm.LockProject{Project: "shop/a", ID: "up"})
+			c.run(20 * time.Second)
+		}
+	}
+	holdLock(16 * time.Minute)
+	c.wantRunning("a-s0")
+	c.run(time.Minute) // the lock expires
+	c.wantRunning()
+
+	c.do(fsm.UsePreview{Project: "shop-a"})
+	holdLock(2 * time.Minute)
+	c.up("c", 1024, 1024)
+	holdLock(time.Minute)
+	c.wantRunning("a-s0")
+	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 1500)})
+	holdLock(time.Minute)
+	c.wantRunning("prod-web")
+}
+
 func TestLongestIdlePreviewMakesRoom(t *testing.T) {
 	c := newPreviewCluster(t, 2048)
 	c.up("a", 1024)

@@ -113,7 +113,7 @@ func (r *previewRoom) victimsFor(p awakePreview, previews []awakePreview, now in
 	v, m := r.sr.view, r.memory
 	m.kept = maps.Clone(m.kept)
 	idle := slices.DeleteFunc(slices.Clone(previews), func(o awakePreview) bool {
-		return o.Name == p.Name || o.idleTime(now) < 3*v.PreviewSettingsOf(o.Project).UseInterval() || o.isBusy(v, now)
+		return o.Name == p.Name || o.idleTime(now) < 3*v.PreviewSettingsOf(o.Project).UseInterval() || o.isBeingApplied(v, now) || o.isBusy(v, now)
 	})
 	for {
 		_, _, short := r.pack(p, m)
