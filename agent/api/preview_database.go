@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -17,15 +18,60 @@ type Unsealer interface {
 }
 
 var (
-	// urlRE matches a URL within a text, and captures its scheme and its hosts.
-	urlRE = regexp.MustCompile(`([a-zA-Z][a-zA-Z0-9+._-]*)://(?:[^\s/]*@)?([^\s/?#;"']+)[^\s"']*`)
+	// urlRE matches a URL within a text, and captures its scheme, credentials, hosts and the rest.
+	urlRE = regexp.MustCompile(`([a-zA-Z][a-zA-Z0-9+._-]*)://(?:([^\s/]*)@)?([^\s/?#;"']+)([^\s"']*)`)
+	// nameParameterRE matches a parameter that stands for the path or the user, as in JDBC.
+	nameParameterRE = regexp.MustCompile(`(?i)[?&;](?:(dbname|database|databaseName|db)|user|username)=([^&;#]*)`)
 	// otherSchemeRE matches the schemes that are known not to be a database's. orch cannot list those that are.
 	otherSchemeRE = regexp.MustCompile(`(?i)^(https?|wss?|grpcs?|smtps?|submission|imaps?|ldaps?|s?ftps?|ssh|git|s3|gs|file|unix|udp|syslog|statsd)(\+.*)?$`)
 	databaseKeyRE = regexp.MustCompile(`(?i)database|(^|[._])db(_|$)`)
 )
 
 // databaseURL is a URL in a spec. It may contain a password.
-type databaseURL struct{ key, url, hosts string }
+type databaseURL struct{ key, url, user, hosts, path string }
+
+// newDatabaseURL converts a match of urlRE.
+func newDatabaseURL(key string, match []string) databaseURL {
+	u := databaseURL{key: key, url: match[0], hosts: match[3], path: match[4]}
+	u.user, _, _ = strings.Cut(match[2], ":")
+	if i := strings.IndexAny(u.path, "?#;"); i >= 0 {
+		u.path = u.path[:i]
+	}
+	u.path = strings.Trim(u.path, "/")
+	for _, m := range nameParameterRE.FindAllStringSubmatch(match[4], -1) {
+		if m[1] != "" {
+			u.path = cmp.Or(u.path, m[2])
+		} else {
+			u.user = cmp.Or(u.user, m[2])
+		}
+	}
+	return u
+}
+
+// sameDatabase compares the user, the path and the hosts. One common host is enough, and a port counts
+// only if both have one.
+func (u databaseURL) sameDatabase(other databaseURL) bool {
+	if u.user != other.user || u.path != other.path {
+		return false
+	}
+	for address := range strings.SplitSeq(u.hosts, ",") {
+		host, port := splitURLHost(address)
+		for otherAddress := range strings.SplitSeq(other.hosts, ",") {
+			if otherHost, otherPort := splitURLHost(otherAddress); host == otherHost && (port == otherPort || port == "" || otherPort == "") {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// splitURLHost returns the host in lower case, and the port if there is one.
+func splitURLHost(address string) (host, port string) {
+	if i := strings.LastIndexByte(address, ':'); i > strings.LastIndexByte(address, ']') {
+		address, port = address[:i], address[i+1:]
+	}
+	return strings.ToLower(address), port
+}
 
 // databaseURLs returns the URLs in an unsealed spec that may be those of databases.
 func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
@@ -39,7 +85,7 @@ func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		for _, m := range urlRE.FindAllStringSubmatch(values[key], -1) {
 			if !otherSchemeRE.MatchString(m[1]) || m[0] == values[key] && databaseKeyRE.MatchString(key) {
-				urls = append(urls, databaseURL{key, m[0], m[2]})
+				urls = append(urls, newDatabaseURL(key, m))
 			}
 		}
 	}
@@ -48,10 +94,8 @@ func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
 
 // leadsOutside reports whether a host of a URL is not one of the preview's own services.
 func leadsOutside(v *fsm.State, preview fsm.Project, spec fsm.Spec, hosts string) bool {
-	return slices.ContainsFunc(strings.Split(strings.ToLower(hosts), ","), func(host string) bool {
-		if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
-			host = host[:i]
-		}
+	return slices.ContainsFunc(strings.Split(hosts, ","), func(address string) bool {
+		host, _ := splitURLHost(address)
 		addr, _ := netip.ParseAddr(strings.Trim(host, "[]"))
 		name := strings.TrimSuffix(host, ".orch")
 		switch {
@@ -88,7 +132,7 @@ func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec fsm.Spec) error {
 			return fmt.Errorf("compare the database URLs with those of project %s: %w", sv.Spec.Project, err)
 		}
 		for _, their := range databaseURLs(theirs) {
-			if i := slices.IndexFunc(outside, func(u databaseURL) bool { return u.url == their.url }); i >= 0 {
+			if i := slices.IndexFunc(outside, their.sameDatabase); i >= 0 {
 				return fmt.Errorf("%w: %s of service %s is the URL of a database that project %s uses, so a migration in the preview would change its data: give the preview a database of its own, or ask an admin to run 'orchctl project set %[4]s --preview-shared-database'",
 					fsm.ErrProjectConflict, outside[i].key, spec.NameInFile(), sv.Spec.Project)
 			}

@@ -134,6 +134,28 @@ func TestPreviewMayNotUseItsParentsDatabase(t *testing.T) {
 	}
 }
 
+func TestSameDatabaseInAnotherSpelling(t *testing.T) {
+	parse := func(url string) databaseURL { return databaseURLs(fsm.Spec{Env: map[string]string{"URL": url}})[0] }
+	parent := parse("postgres://app:secret@pg.example:5432/shop")
+	for url, want := range map[string]bool{
+		"postgres://app:secret@pg.example/shop":                      true,
+		"postgresql://app:other@PG.example:5432/shop/":               true,
+		"postgres://app@pg.example:5432/shop?sslmode=require":        true,
+		"postgres://app@standby.example,pg.example/shop":             true,
+		"jdbc:postgresql://pg.example/shop?user=app&password=secret": true,
+		"postgres://app@pg.example?dbname=shop":                      true,
+		"postgres://app@pg.example?dbname=preview":                   false,
+		"postgres://app:secret@pg.example:5433/shop":                 false,
+		"postgres://app:secret@pg.example:5432/shop2":                false,
+		"postgres://preview:secret@pg.example:5432/shop":             false,
+		"postgres://app:secret@pg2.example:5432/shop":                false,
+	} {
+		if u := parse(url); u.sameDatabase(parent) != want || parent.sameDatabase(u) != want {
+			t.Errorf("%s: same database = %t, want %t", url, !want, want)
+		}
+	}
+}
+
 func FuzzDatabaseURLs(f *testing.F) {
 	f.Add("postgres://app:p@ss@[::1]:5432,db/shop?a=b redis://:")
 	f.Fuzz(func(t *testing.T, value string) {
