@@ -64,8 +64,11 @@ func (a *app) removePreviewCommand() *cobra.Command {
 The command also succeeds if it is gone already.`,
 		Example: "  orchctl preview rm pr-12 -p staging --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			if err := selection.CheckPreviewName(name); err != nil {
+				return err
+			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				name := args[0]
 				parent, err := selection.PreviewParent(ctx, &a.Session, c, selection.ProjectOfDirectory)
 				if err != nil {
 					return err
@@ -103,6 +106,9 @@ func findPreview(ctx context.Context, c *api.Client, parent, name string) (bool,
 	list, err := c.Previews(ctx)
 	if err != nil || slices.ContainsFunc(list, func(p api.PreviewInfo) bool { return p.Parent == parent && p.Name == name }) {
 		return err == nil, err
+	}
+	if i := slices.IndexFunc(list, func(p api.PreviewInfo) bool { return p.Project == name }); i >= 0 {
+		return false, fmt.Errorf("%s is the project of a preview, not its name: remove it with 'orchctl preview rm %s -p %s'", name, list[i].Name, list[i].Parent)
 	}
 	return false, selection.RequireParent(ctx, c, parent)
 }

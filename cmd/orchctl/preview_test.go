@@ -194,6 +194,14 @@ func TestRefusedPreviewChangesNothing(t *testing.T) {
 	wantRejectedWithoutChange(t, l, "down -p staging-pr-1 --yes", "'orchctl preview rm pr-1 -p staging'")
 	wantRejectedWithoutChange(t, l, "project rm staging-pr-1", "'orchctl preview rm pr-1 -p staging'")
 	wantRejectedWithoutChange(t, l, "preview rm pr-1 -p stagign --yes", "no such project")
+	wantRejectedWithoutChange(t, l, "preview rm staging-pr-1 -p staging --yes", "'orchctl preview rm pr-1 -p staging'")
+	wantRejectedWithoutChange(t, l, "preview rm pr-1 -p staging-pr-1 --yes", "'orchctl preview rm pr-1 -p staging'")
+	for _, verb := range []string{"up", "rm"} {
+		for _, name := range []string{"", "..", "PR-1"} {
+			_, err := runCLI(t, "preview", verb, "-p", "staging", "--", name)
+			wantError(t, err, "invalid preview name")
+		}
+	}
 	wantOutput(t, "preview rm pr-2 -p staging", "project staging has no preview pr-2")
 	wantOutput(t, "preview ls", "LAST USED", "pr-1")
 }

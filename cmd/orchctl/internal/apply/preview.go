@@ -52,6 +52,9 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 		Use: "up NAME", Short: "Create or update a preview, and print its URL", Long: previewUpHelp, Args: cobra.ExactArgs(1),
 		Example: "  orchctl preview up pr-12 -p staging --env-file preview.env\n  orchctl preview up pr-12 --with-data --ttl 2d -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := selection.CheckPreviewName(args[0]); err != nil {
+				return err
+			}
 			if preview.ttl <= 0 {
 				return fmt.Errorf("--ttl %s: expected a duration such as 12h or 7d", fsm.FormatDuration(preview.ttl))
 			}
@@ -223,29 +226,42 @@ func (a *applier) adaptToPreview(file *specFile) error {
 	return nil
 }
 
-// waitForPreview waits for the services that only wake up, and so have no rollout.
+// waitForPreview waits for the services that only wake up, and so have no rollout. As for start, they
+// must stay healthy for a moment.
 func (a *applier) waitForPreview(specs []fsm.Spec) error {
+	lastPending := time.Now()
 	return await.Poll(a.cmd.Context(), a.Session, a.client, a.waitLimit, (*api.Client).Status, func(status api.Status) (string, error) {
-		for _, spec := range specs {
-			name, i := spec.NameInFile(), slices.IndexFunc(status.Services, func(s api.ServiceStatus) bool { return s.Name == spec.Name })
-			if i < 0 {
-				return "", fmt.Errorf("service %s has been removed", name)
-			}
-			switch s := status.Services[i]; {
-			case s.State == api.StateStopped && name == a.preview.main:
-				return "", fmt.Errorf("service %s has been stopped: run 'orchctl start %[1]s -p %s'", name, spec.Project)
-			case s.State == api.StateSleeping:
-				return "the preview is waking up", a.wakePreview()
-			case s.State == api.StateFailed || s.State == api.StateRemoving:
-				return "", fmt.Errorf("service %s is in state %s: see 'orchctl describe %[1]s -p %[3]s'", name, s.State, spec.Project)
-			case s.Blocked != "" && s.Healthy == 0:
-				return "", fmt.Errorf("service %s is %s", name, s.Blocked)
-			case s.State != api.StateStopped && s.State != api.StateCompleted && s.Healthy == 0:
-				return strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", name, s.State, s.Cause), ": "), nil
-			}
+		pending, err := a.checkPreviewServices(specs, status)
+		if pending != "" {
+			lastPending = time.Now()
+		} else if time.Since(lastPending) < min(await.StartSteady, a.waitLimit/2) {
+			pending = fmt.Sprintf("the preview must stay healthy for %s", await.StartSteady)
 		}
-		return "", nil
+		return pending, err
 	})
+}
+
+// checkPreviewServices returns what is pending until all services run, or why that is not to be expected.
+func (a *applier) checkPreviewServices(specs []fsm.Spec, status api.Status) (pending string, err error) {
+	for _, spec := range specs {
+		name, i := spec.NameInFile(), slices.IndexFunc(status.Services, func(s api.ServiceStatus) bool { return s.Name == spec.Name })
+		if i < 0 {
+			return "", fmt.Errorf("service %s has been removed", name)
+		}
+		switch s := status.Services[i]; {
+		case s.State == api.StateStopped && name == a.preview.main:
+			return "", fmt.Errorf("service %s has been stopped: run 'orchctl start %[1]s -p %s'", name, spec.Project)
+		case s.State == api.StateSleeping:
+			return "the preview is waking up", a.wakePreview()
+		case s.State == api.StateFailed || s.State == api.StateRemoving:
+			return "", fmt.Errorf("service %s is in state %s: see 'orchctl describe %[1]s -p %[3]s'", name, s.State, spec.Project)
+		case s.Blocked != "" && s.Healthy == 0:
+			return "", fmt.Errorf("service %s is %s", name, s.Blocked)
+		case s.State == api.StateCrashing, s.State != api.StateStopped && s.State != api.StateCompleted && s.Healthy == 0:
+			return strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", name, s.State, s.Cause), ": "), nil
+		}
+	}
+	return "", nil
 }
 
 // cleanUpPreview removes the preview if this run has created it, and has failed before it got a

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -67,8 +68,24 @@ func RequireParent(ctx context.Context, c *api.Client, parent string) error {
 		return err
 	}
 	all, err := c.Projects(ctx)
-	if err != nil || slices.ContainsFunc(all, func(p api.ProjectInfo) bool { return p.Name == parent && p.PreviewOf == "" }) {
+	switch i := slices.IndexFunc(all, func(p api.ProjectInfo) bool { return p.Name == parent }); {
+	case err != nil:
 		return err
+	case i < 0:
+		return fmt.Errorf("%w: %q; name the preview's parent with -p PROJECT", fsm.ErrNoSuchProject, parent)
+	case all[i].PreviewOf != "":
+		return fmt.Errorf("project %s is itself a preview: remove it with '%s'", parent, PreviewCommandLine("rm", all[i]))
 	}
-	return fmt.Errorf("%w: %q; name the preview's parent with -p PROJECT", fsm.ErrNoSuchProject, parent)
+	return nil
+}
+
+var previewNameRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+
+// CheckPreviewName refuses a name that no preview can have. An empty one, as from an unset variable,
+// would not reach the check of the node.
+func CheckPreviewName(name string) error {
+	if !previewNameRE.MatchString(name) {
+		return fmt.Errorf("invalid preview name %.80q: expected lower-case letters, digits and dashes, such as pr-12", name)
+	}
+	return nil
 }

@@ -1,0 +1,18 @@
+package apply
+
+import (
+	"testing"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+func TestPreviewDoesNotRunWhileAServiceCrashes(t *testing.T) {
+	a := &applier{preview: &previewRun{}}
+	for state, want := range map[api.State]string{api.StateHealthy: "", api.StateCrashing: "web is crashing: exit code 1"} {
+		status := api.Status{Services: []api.ServiceStatus{{Name: "web", State: state, Cause: "exit code 1", Healthy: 1}}}
+		if pending, err := a.checkPreviewServices([]fsm.Spec{{Name: "web"}}, status); pending != want || err != nil {
+			t.Errorf("%s: pending = %q, error = %v; want %q", state, pending, err, want)
+		}
+	}
+}
