@@ -78,6 +78,7 @@ func TestScopedApplyIsRefused(t *testing.T) {
 		{"--share", func(_ *spec, o *options) { o.Share = true }},
 		{"snapshot", func(_ *spec, o *options) { o.Shadowed = true }},
 		{"every host", func(s *spec, _ *options) { s.Hosts = nil }},
+		{"set x-orch: {hosts: [HOST]}", func(s *spec, _ *options) { s.Hosts, s.Source.Compose = nil, true }},
 		{"has the host shop.test", func(s *spec, _ *options) { s.Hosts = append(s.Hosts, "shop.test") }},
 		{"publishes port 5432", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 5432, Container: 1}} }},
 		{"publishes port 5433", func(s *spec, _ *options) { s.Hosts, s.Protocol, s.PublicPort = nil, fsm.TCP, 5433 }},

@@ -51,8 +51,12 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 		return nil // the state machine limits its hosts, for every user
 	}
 	if spec.Public() && len(spec.Hosts) == 0 {
-		return forbidden("service %s would serve every host: set hosts to one that project %s may use (%s), or make the service private",
-			spec.Name, project.Name, listOrNone(project.Settings.Hosts))
+		key := "hosts"
+		if spec.Source.Compose {
+			key = "x-orch: {hosts: [HOST]}"
+		}
+		return forbidden("service %s would serve every host: set %s to one that project %s may use (%s), or make the service private",
+			spec.Name, key, project.Name, listOrNone(project.Settings.Hosts))
 	}
 	redirected := filter(slices.Sorted(maps.Keys(spec.Redirect)), func(from string) bool { return !strings.HasPrefix(from, "/") })
 	for _, host := range slices.Concat(spec.Hosts, redirected) {
