@@ -76,7 +76,10 @@ func (d *draft) usePreview(project string) {
 	if sleep.LastUsed = d.Stamp; !sleep.Asleep {
 		return
 	}
-	sleep.Asleep, sleep.Woke = false, d.Stamp
+	sleep.Asleep, sleep.Woke, d.Changed = false, d.Stamp, d.index
+	if d.isStoppedByUser(project) {
+		return
+	}
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services {
 		if sv := &d.Services[i]; sv.Asleep && sv.Spec.Project == project {
@@ -89,6 +92,13 @@ func (d *draft) usePreview(project string) {
 	d.addProjectEvent("preview-woke", project)
 }
 
+// isStoppedByUser reports whether a user has stopped all services of a preview. Sleeping and waking then
+// change none of them, and so are no events.
+func (s *State) isStoppedByUser(project string) bool {
+	services := s.ProjectServices(project)
+	return len(services) > 0 && !slices.ContainsFunc(services, func(sv Service) bool { return sv.Asleep || !sv.Stopped })
+}
+
 func (c SleepPreview) apply(d *draft) (any, error) {
 	sleep := d.editSleep(c.Project)
 	switch {
@@ -97,7 +107,10 @@ func (c SleepPreview) apply(d *draft) (any, error) {
 	case sleep.Asleep:
 		return nil, nil
 	}
-	sleep.Asleep, sleep.NoRoom = true, ""
+	sleep.Asleep, sleep.NoRoom, d.Changed = true, "", d.index
+	if d.isStoppedByUser(c.Project) {
+		return nil, nil
+	}
 	d.Services = slices.Clone(d.Services)
 	for i := range d.Services {
 		if sv := &d.Services[i]; sv.Spec.Project == c.Project && !sv.Stopped && !sv.Removing {

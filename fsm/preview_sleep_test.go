@@ -115,6 +115,21 @@ func TestWakingFollowsDependsOnWithOneEvent(t *testing.T) {
 	}
 }
 
+func TestStoppedPreviewHasNoSleepEvents(t *testing.T) {
+	c := newSleepCluster(t)
+	c.deploy("web", nil)
+	c.fallAsleep()
+	c.do(StopService{Service: sleeper + "-web", Stopped: true})
+	events := len(c.Events)
+	c.do(UsePreview{Project: sleeper})
+	if c.fallAsleep(); len(c.Events) != events {
+		t.Errorf("events = %+v, want none", c.Events[events:])
+	}
+	if c.do(StopService{Service: sleeper + "-web"}); c.service("web").Stopped || c.sleepState().Asleep {
+		t.Error("start has not started it")
+	}
+}
+
 func TestRequestsWaitForAPreviewWhoseNodeHasDied(t *testing.T) {
 	c := newSleepCluster(t)
 	c.deploy("web", nil)

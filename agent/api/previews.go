@@ -45,7 +45,7 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 	info := PreviewInfo{Name: p.Preview.Name, Parent: p.Preview.Parent, Project: p.Name, State: StateStopped, Cause: "it has no services",
 		Domain: domain, URL: publicURL(v, p.Preview.Host("", domain), now), URLs: map[string]string{},
 		WithData: p.Preview.Data.Requested, LastUsed: timeOf(p.Preview.Sleep.LastUsed), Expires: timeOf(p.Preview.Expires)}
-	worst := 0
+	worst, sleeps := 0, false // it does not if a user has stopped all its services
 	for _, status := range services {
 		if status.Project != p.Name {
 			continue
@@ -53,6 +53,7 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 		if sv, _ := v.Service(status.Name); len(sv.Spec.Hosts) > 0 && !sv.Removing {
 			info.URLs[sv.Spec.NameInFile()] = publicURL(v, sv.Spec.Hosts[0], now)
 		}
+		sleeps = sleeps || status.State == StateSleeping
 		if urgency := slices.Index(statesByUrgency, status.State); urgency > worst {
 			worst, info.State, info.Cause = urgency, status.State, status.Cause
 		}
@@ -62,7 +63,7 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 	}
 	if p.Preview.Removing {
 		info.State, info.Cause = StateRemoving, v.PreviewRemovalWait(p.Name)
-	} else if p.Preview.Sleep.Asleep {
+	} else if sleeps {
 		info.State, info.Cause = StateSleeping, ""
 	} else if p.Preview.Sleep.NoRoom != "" {
 		info.State, info.Cause = StateUnplaced, p.Preview.Sleep.NoRoom

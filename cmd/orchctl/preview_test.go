@@ -103,6 +103,26 @@ func TestPreviewRewritesTheFile(t *testing.T) {
 	}
 }
 
+func TestPreviewUpPrintsNoClusterNamesOrEmptyHeading(t *testing.T) {
+	withStaging(t)
+	if _, out := previewUp(t, "services: {web: {image: web, mem_limit: 64m, ports: ['80:80']}}"); strings.Contains(out, "is called") || strings.Contains(out, ":\n\n") {
+		t.Errorf("output:\n%s", out)
+	}
+}
+
+func TestSleepingPreviewShowsAsStoppedAfterStop(t *testing.T) {
+	l := withStaging(t)
+	previewUp(t, webAndDB)
+	p, _ := l.View().Project("staging-pr-1")
+	if _, err := l.ProposeHere(t.Context(), fsm.SleepPreview{Project: p.Name, LastUsed: p.Preview.Sleep.LastUsed}); err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, "stop", "web", "-p", p.Name)
+	wantOutput(t, "preview ls", "sleeping")
+	mustRun(t, "stop", "-p", p.Name, "--yes")
+	wantOutput(t, "preview ls", "stopped")
+}
+
 func TestPreviewHosts(t *testing.T) {
 	for name, c := range map[string]struct{ services, flags, want string }{
 		"published ports": {services: `front: {image: a, ports: ["3000:3000"], depends_on: [api]}, api: {image: b, ports: ["8000:8000"]}`, want: "api:api- front:"},
@@ -139,7 +159,9 @@ func TestPreviewReadsDotEnvOnlyIfNamed(t *testing.T) {
 	writeTestFile(t, "preview.env", "TEST=1\n")
 	const file = "services: {web: {image: 'web:${LIVE:-none}', env_file: .env}}"
 	for _, c := range []struct{ flags, image, variable string }{{"", "web:none", ""}, {"--env-file preview.env", "web:none", "TEST"}, {"--env-file .env", "web:1", "LIVE"}} {
-		previewUp(t, file, strings.Fields(c.flags)...)
+		if _, out := previewUp(t, file, strings.Fields(c.flags)...); strings.Contains(out, ".env was not read") != (c.flags == "") {
+			t.Errorf("with %q: want a note on .env only without --env-file, got\n%s", c.flags, out)
+		}
 		web := previewSpec(t, l, "web")
 		for _, name := range []string{"LIVE", "TEST"} {
 			if has := web.Env[name]+web.SecretEnv[name] != ""; has != (name == c.variable) || web.Image != c.image {

@@ -26,6 +26,7 @@ func newComposeReport(p *compose.Project, files []compose.File) composeReport {
 	}
 	var full, warnings strings.Builder
 	fmt.Fprintf(&full, "Compose project %s, read from %s:\n", p.Name, strings.Join(names, " and "))
+	heading := full.Len()
 	for _, line := range p.Chosen {
 		fmt.Fprintln(&full, "  "+line)
 	}
@@ -37,6 +38,9 @@ func newComposeReport(p *compose.Project, files []compose.File) composeReport {
 		if !explanatoryNote.MatchString(line) {
 			fmt.Fprintln(&warnings, line)
 		}
+	}
+	if full.Len() == heading {
+		return composeReport{}
 	}
 	return composeReport{full.String() + "\n", warnings.String()}
 }

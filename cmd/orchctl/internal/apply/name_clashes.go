@@ -61,7 +61,11 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 				file.specs[first].Name, file.specs[i].Name, spec.Name)
 		}
 	}
-	for _, line := range slices.Concat(named.notes, describeNames(file, named, owners, a.clash.adopt)) {
+	lines := named.notes
+	if a.preview == nil { // all names of a preview differ, and it adopts nothing
+		lines = slices.Concat(lines, describeNames(file, named, owners, a.clash.adopt))
+	}
+	for _, line := range lines {
 		fmt.Fprintln(a.Stderr, line)
 	}
 	a.ownVolumes, a.projects.adoptedFrom = named.own, named.formerOwners(owners, a.clash.adopt)

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -137,6 +139,12 @@ func (a *applier) runPreview() (err error) {
 
 // checkPreviewFile prints how the file is converted. It comes first, so that a bad file changes nothing.
 func (a *applier) checkPreviewFile(in compose.Input) error {
+	if isCompose, _ := in.IsCompose(); isCompose && len(in.EnvFiles) == 0 && in.Env["COMPOSE_ENV_FILES"] == "" {
+		path := filepath.Join(filepath.Dir(in.Files[0].Name), ".env")
+		if info, err := os.Stat(path); err == nil && !info.IsDir() {
+			fmt.Fprintf(a.Stderr, "%s was not read, because it may have the parent's settings: pass '--env-file %[1]s', or a file for previews\n", path)
+		}
+	}
 	file, err := a.parseForCluster(in)
 	if a.printReport(false); err != nil {
 		return err
