@@ -35,6 +35,8 @@ func (p Project) Service(name string) (Target, error) {
 		return Target{}, fmt.Errorf("service %s belongs to project %s, not to %s (%s): to use it, pass -p %[2]s", name, owner.Name, p.Name, p.Origin)
 	case p.Strict:
 		return Target{}, fmt.Errorf("%w: %q in project %s (%s); run 'orchctl ls -p %[3]s' to list its services", fsm.ErrNoSuchService, name, p.Name, p.Origin)
+	case owner.Name == "" && p.previewWith(name) != "":
+		return Target{}, fmt.Errorf("%w: %q; name its preview's project, as in '-p %s'; 'orchctl project ls' lists them", fsm.ErrNoSuchService, name, p.previewWith(name))
 	case defined || own.Name != "":
 		return p.outside("service", name, own.Name, owner)
 	}

@@ -24,6 +24,15 @@ func OnlyProject(all []api.ProjectInfo) string {
 	return all[0].Name
 }
 
+// previewWith returns the project of a preview whose file has the service, if the user has only previews.
+func (p Project) previewWith(service string) string {
+	if slices.ContainsFunc(p.all, func(other api.ProjectInfo) bool { return !other.Scoped || other.PreviewOf == "" }) {
+		return ""
+	}
+	preview, _ := p.find(func(other api.ProjectInfo) bool { return Project{ProjectInfo: other}.ownService(service).Name != "" })
+	return preview.Name
+}
+
 // PreviewParent returns the project whose previews a command means: that of --project or
 // $ORCH_PROJECT, else the only one of a scoped user, else that of the file.
 func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client, ofFile func() string) (string, error) {
