@@ -288,7 +288,7 @@ func (a *applier) cleanUpPreview() error {
 	if err == nil {
 		err = RemovePreview(ctx, a.Session, a.client, p.Parent, p.Name, a.Timeout)
 	}
-	if err != nil && !errors.Is(err, fsm.ErrNoSuchProject) { // somebody else may have removed it
+	if err != nil && !errors.Is(err, fsm.ErrNoSuchProject) { // another user may have removed it
 		return fmt.Errorf("remove the empty preview %s: %w", p.Name, err)
 	}
 	return nil
