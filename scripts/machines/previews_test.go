@@ -68,7 +68,7 @@ func TestPreviews(t *testing.T) {
 	ci.previewUp("pr-1", "--ttl", "2m")
 	ci.previewUp("pr-2", "--ttl", "2m")
 	s.waitUntilNone(`{ docker ps -a --format '{{.Names}} {{.Labels}}'; docker network ls; docker volume ls; docker images
-find /var/lib/orchd/volumes /var/lib/orchd/logs -maxdepth 3
+find /var/lib/orchd/volumes /var/lib/orchd/logs -maxdepth 3 ! -path '*/.markers/*' # these record the removal
 for list in 'project ls' 'preview ls' ls 'volume ls' images 'cert ls'; do orchctl $list -o json || echo staging-pr; done; } | grep staging-pr`)
 	s.expectCategories(leader, "staging.example.com", "All later staging")
 	s.logProgress("both have expired, and nothing of them is left")
