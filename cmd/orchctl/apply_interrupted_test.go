@@ -24,7 +24,8 @@ func filterRequests(t *testing.T, allow func(*http.Request) bool) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	transport := &http.Transport{DisableKeepAlives: true, Dial: func(_, _ string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }}
+	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: dial}
 	proxy := &httputil.ReverseProxy{Transport: transport, ErrorLog: log.New(io.Discard, "", 0),
 		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host }}
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
