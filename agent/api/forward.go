@@ -28,7 +28,7 @@ type PreviewWaker interface {
 }
 
 const (
-	// forwardDialTimeout bounds the attempt to reach one container, and maxForwardAttempts limits how many are tried.
+	// forwardDialTimeout bounds the attempt to reach one container, and maxForwardAttempts limits the attempts.
 	forwardDialTimeout = 3 * time.Second
 	maxForwardAttempts = 3
 )
@@ -75,7 +75,8 @@ func (s *Server) dialService(ctx context.Context, to ContainerPort) (stream Port
 	}
 	v := s.view()
 	rows, err := forwardTargets(v, to)
-	for _, row := range rows[:min(len(rows), maxForwardAttempts)] {
+	for i := 0; i < maxForwardAttempts && len(rows) > 0; i++ {
+		row := rows[i%len(rows)] // the only one is tried again, because a busy node can miss one handshake
 		attempt, cancel := context.WithTimeout(ctx, forwardDialTimeout)
 		stream, err = s.backend.Forwarder.DialPort(attempt, v, row, to.Port)
 		cancel()

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"orch/fsm"
@@ -73,4 +74,33 @@ func TestForwardPassesOnHalfClose(t *testing.T) {
 	if got, readErr := io.ReadAll(stream); err != nil || readErr != nil || !bytes.Equal(got, sent) {
 		t.Errorf("got %d bytes, want %d: %v, %v", len(got), len(sent), err, readErr)
 	}
+}
+
+// busyForwarder fails its first attempt.
+type busyForwarder struct {
+	localForwarder
+	attempts atomic.Int32
+}
+
+func (f *busyForwarder) DialPort(ctx context.Context, v *fsm.State, row fsm.Container, port int) (PortStream, error) {
+	if f.attempts.Add(1) == 1 {
+		return nil, ErrUnreachable
+	}
+	return f.localForwarder.DialPort(ctx, v, row, port)
+}
+
+func TestForwardTriesTheOnlyContainerAgain(t *testing.T) {
+	container, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer container.Close()
+	n, _ := startLeader(t)
+	s, _ := auditedServer(n)
+	s.backend.Forwarder = &busyForwarder{localForwarder: localForwarder{container.Addr().String()}}
+	stream, err := s.dialService(t.Context(), ContainerPort{Service: "acts", Number: 1, Port: 5432})
+	if err != nil {
+		t.Fatalf("after one failed attempt: %v", err)
+	}
+	stream.Close()
 }
