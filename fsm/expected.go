@@ -21,6 +21,10 @@ func (s *State) ExpectsContainer(sv Service) bool {
 		if s.InRotation(row) && sv.IsReady(row) {
 			return false
 		}
+		// The others are unready for a reason that a new container would share, such as a lost database.
+		if s.InRotation(row) && !s.ExpectsRow(sv, row) && !sv.Spec.HasScope(ScopeReplica) {
+			return false
+		}
 		expected = expected || s.ExpectsRow(sv, row)
 		placed = placed || row.Desired == Running || row.NextNode != "" || row.Paused
 	}
