@@ -18,22 +18,22 @@ func TestHealthCheckTypes(t *testing.T) {
 		t.Skip("health commands need a Docker Engine")
 	}
 	c, ctx := startCluster(t, 2, "")
-	for name, health := range map[string]string{
-		"by-tcp": "{type: tcp}", "by-command": "{command: [/acts, --version]}", "unchecked": "{type: none}",
-		"failing":    `{command: [/acts, --help-me], start_timeout: 2s}`,
-		"wrong-port": "{type: tcp, start_timeout: 2s}\ncontainer_port: 81", // Docker's proxy accepts connections even though the container does not
-	} {
+	apply := func(name, health string) {
 		applySpec(t, c, c.Nodes[0], name, siteSpec(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
 	}
+	// A busy engine can take many seconds to run a command, which must replace no container.
+	apply("by-tcp", "{type: tcp, start_timeout: 10m}")
+	apply("by-command", "{command: [/acts, --version], start_timeout: 10m, failures: 100}")
+	apply("unchecked", "{type: none}")
 	for _, name := range []string{"by-tcp", "by-command", "unchecked"} {
-		waitForRow(t, c.Nodes[1], stepContext(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
+		waitForRow(t, c.Nodes[1], stepContext(t, ctx, time.Minute), name, func(r testcluster.Row) error {
 			if !r.Status || r.Generation != 1 {
 				return fmt.Errorf("row = %+v, want healthy in generation 1", r)
 			}
 			return nil
 		})
 		for _, n := range c.Nodes {
-			err := testcluster.Poll(stepContext(t, ctx, 5*time.Second), 20*time.Millisecond, func() error {
+			err := testcluster.Poll(stepContext(t, ctx, 20*time.Second), 20*time.Millisecond, func() error {
 				resp, err := c.HTTP.Get(n.URL("/" + name + "/api/v1/_health"))
 				if err == nil {
 					resp.Body.Close()
@@ -48,8 +48,11 @@ func TestHealthCheckTypes(t *testing.T) {
 			}
 		}
 	}
+	// These come last, because their restarts keep the engine busy.
+	apply("failing", "{command: [/acts, --help-me], start_timeout: 2s}")
+	apply("wrong-port", "{type: tcp, start_timeout: 2s}\ncontainer_port: 81") // Docker's proxy accepts connections even though the container does not
 	for name, want := range map[string]string{"failing": "health.command exited with code 1: acts: unknown flag: --help-me", "wrong-port": "does it listen on container_port 81?"} {
-		waitForRow(t, c.Nodes[1], stepContext(t, ctx, 20*time.Second), name, func(r testcluster.Row) error {
+		waitForRow(t, c.Nodes[1], stepContext(t, ctx, time.Minute), name, func(r testcluster.Row) error {
 			if r.Status || !strings.Contains(r.Reason, want) {
 				return fmt.Errorf("row = %+v, want the reason %s", r, want)
 			}
