@@ -20,6 +20,9 @@ func (p PutService) apply(d *draft) (any, error) {
 		d.reserveVolumes(p)
 		d.usePreview(p.Spec.Project)
 		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped, StartPending: p.StartPending}
+		if p.Manual > 0 {
+			s.Manual = min(max(p.Manual, p.Spec.Scale.Min), p.Spec.Scale.Max)
+		}
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
 		}
@@ -34,7 +37,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 	old := d.Services[i]
 	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
-	if !old.Removing && same {
+	if !old.Removing && same || p.IfAbsent {
 		return nil, nil
 	}
 	if p.Seen != 0 && old.Index > p.Seen {

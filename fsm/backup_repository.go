@@ -21,6 +21,8 @@ type BackupRepository struct {
 	Credentials string `json:"credentials,omitempty"`
 	// PasswordPending is true until a client confirms that it has printed the generated password.
 	PasswordPending bool `json:"password_pending,omitempty"`
+	// Export is true if the repository also gets exports, so that its password opens the services' secrets.
+	Export bool `json:"export,omitempty" level:"18"`
 }
 
 // SetBackupRepository sets the repository, or changes how it is reached.
@@ -55,6 +57,9 @@ func (c SetBackupRepository) apply(d *draft) (any, error) {
 		for i := range d.Backups {
 			d.Backups[i].History = BackupHistory{Series: d.Backups[i].History.Series}
 		}
+	}
+	if c.Repository.ID != old.ID || !c.Repository.Export {
+		d.Export = ExportRecord{}
 	}
 	if old.PasswordPending = c.Repository.PasswordPending; old != c.Repository {
 		d.addEvent("backup-repository-set", "", 0, "", c.Repository.Location)

@@ -17,6 +17,9 @@ type Backup struct {
 	Dump []string `json:"dump,omitempty" yaml:"dump,omitempty"`
 	// Verify runs on a restored backup, in the service's image. Exit code 0 means that it is good.
 	Verify []string `json:"verify,omitempty" yaml:"verify,omitempty"`
+	// RestoreHint is the command that loads a dump after a total loss, with {id} for the ID of the backup.
+	// It is only printed.
+	RestoreHint string `json:"restore_hint,omitempty" yaml:"restore_hint,omitempty" level:"18"`
 }
 
 // The values of Backup.Quiesce.

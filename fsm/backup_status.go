@@ -50,7 +50,7 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 	standby.Overdue = !idle && (standby.Failure.Count >= maxBackupFailures || isLate(standby.Last, since, interval, now))
 	stages := []BackupStage{standby}
 
-	if s.BackupRepository != nil {
+	if s.StoresBackups() {
 		since = max(since, s.repositorySince())
 		stored := BackupStage{Name: StageBackup, Last: r.History.Newest.At, Failure: r.History.Failure}
 		behind := standby.Last != 0 && r.Standby.ID != r.History.Newest.Copy && (stored.Last == 0 || r.Standby.At > stored.Last)
@@ -96,11 +96,11 @@ func (sv Service) declaredSince(volume string, matches func(Backup) bool) (since
 	return since
 }
 
-// repositorySince returns the time (ms) at which the repository was set, or 0 if that is older than
+// repositorySince returns the time (ms) since which the repository takes backups, or 0 if that is older than
 // the events.
 func (s *State) repositorySince() int64 {
 	for _, e := range slices.Backward(s.Events) {
-		if e.Kind == "backup-repository-set" {
+		if e.Kind == "backup-repository-set" || e.Kind == "cluster-restored" {
 			return e.At
 		}
 	}

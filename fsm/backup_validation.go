@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 )
 
 const (
@@ -56,6 +58,9 @@ func (b Backup) check(key string, check func(ok bool, key string, value any, wan
 	check(slices.Contains([]string{"", QuiescePause, QuiesceStop}, b.Quiesce), key+".quiesce", fmt.Sprintf("%q", b.Quiesce), `"pause" or "stop"`)
 	check(b.Quiesce == "" || len(b.Dump) == 0, key+".quiesce", "", "a dump runs while the service does: remove quiesce, or dump")
 	check(len(b.Dump) == 0 || b.Dump[0] != "", key+".dump", `""`, "a command such as [pg_dumpall]")
+	check(b.RestoreHint == "" || len(b.Dump) > 0, key+".restore_hint", "", "applies only to a dump: add dump, or remove restore_hint")
+	check(len(b.RestoreHint) <= MaxReason && !strings.ContainsFunc(b.RestoreHint, unicode.IsControl), key+".restore_hint", fmt.Sprintf("%.80q", b.RestoreHint),
+		fmt.Sprintf("one line of at most %d bytes", MaxReason))
 	check(len(b.Verify) == 0 || b.Verify[0] != "", key+".verify", `""`, "a command such as [test, -s, /data/app.db]")
 }
 

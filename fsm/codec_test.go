@@ -214,6 +214,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-18-previews"] = previewSnapshot()
 	snapshots["snapshot-level-18-preview-sleep"] = previewSleepSnapshot()
 	snapshots["snapshot-level-18-preview-data"] = previewDataSnapshot()
+	snapshots["snapshot-level-18-cluster-restore"] = clusterRestoreSnapshot()
 	snapshots["snapshot-level-18-apply-lock"] = applyLockSnapshot()
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	set := map[string]bool{}

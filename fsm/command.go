@@ -166,6 +166,13 @@ const (
 
 	// The API on port 443 uses 235 to 239.
 	KindSetPublicAPI Kind = 235
+
+	// Exports and their restore use 240 to 249.
+	KindRequestExport      Kind = 240
+	KindReportExport       Kind = 241
+	KindSetClusterRestore  Kind = 242
+	KindRestoreProject     Kind = 243
+	KindRestoreCertificate Kind = 244
 )
 
 // commandFormat describes how one kind of command is stored in the log.
@@ -276,6 +283,12 @@ var formats = [256]commandFormat{
 	KindSetBackupRepository: formatOf[SetBackupRepository](1),
 	KindReportBackup:        formatOf[ReportBackup](1),
 	KindReportPrune:         formatOf[ReportPrune](1),
+
+	KindRequestExport:      formatOf[RequestExport](1),
+	KindReportExport:       formatOf[ReportExport](1),
+	KindSetClusterRestore:  formatOf[SetClusterRestore](1),
+	KindRestoreProject:     formatOf[RestoreProject](1),
+	KindRestoreCertificate: formatOf[RestoreCertificate](1),
 
 	KindRequestVerification: formatOf[RequestVerification](1),
 	KindBeginVerification:   formatOf[BeginVerification](1),

@@ -67,6 +67,10 @@ type PutService struct {
 	OwnVolumes []string `json:"own_volumes,omitempty" level:"18"`
 	// Share allows the State.SharedUses that involve an isolated project.
 	Share bool `json:"share,omitempty" level:"18"`
+	// IfAbsent leaves a service that exists as it is.
+	IfAbsent bool `json:"if_absent,omitempty" level:"18"`
+	// Manual is the Service.Manual of a new service, for a restore.
+	Manual int `json:"manual,omitempty" level:"18"`
 }
 
 // RemoveService starts deleting a service. The service is removed with its last container.

@@ -136,14 +136,16 @@ func TestRequiredLevel(t *testing.T) {
 
 			"32-grant-level-18-scope": {18, "person.projects"},
 
-			"05-put-service-level-18-share": {18, "spec.shared_with"},
-			"05-put-service-start-pending":  {18, "start_pending"},
-			"27-stop-service-if-pending":    {18, "if_pending"},
-			"180-put-project":               {18, "name"},
-			"180-put-project-previews":      {18, "name"},
-			"40-keep-image-level-18":        {18, "project"},
-			"181-remove-project":            {18, "name"},
-			"182-define-names":              {18, "project"},
+			"05-put-service-level-18-share":    {18, "spec.shared_with"},
+			"05-put-service-start-pending":     {18, "start_pending"},
+			"05-put-service-if-absent":         {18, "spec.volumes[0].backup.restore_hint"},
+			"110-set-backup-repository-export": {18, "repository.export"},
+			"27-stop-service-if-pending":       {18, "if_pending"},
+			"180-put-project":                  {18, "name"},
+			"180-put-project-previews":         {18, "name"},
+			"40-keep-image-level-18":           {18, "project"},
+			"181-remove-project":               {18, "name"},
+			"182-define-names":                 {18, "project"},
 		}[name]
 		if samples()[name].Kind() >= KindPutPreview { // all of level 18, whichever key says so
 			want.level, want.key = 18, key

@@ -238,7 +238,8 @@ func samples() map[string]Command {
 
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}
-	for _, more := range []map[string]Command{previewSamples(), previewSleepSamples(), previewDataSamples(), applyLockSamples(), publicAPISamples()} {
+	for _, more := range []map[string]Command{previewSamples(), previewSleepSamples(), previewDataSamples(), applyLockSamples(), publicAPISamples(),
+		clusterRestoreSamples()} {
 		maps.Copy(all, more)
 	}
 	return all

@@ -108,6 +108,8 @@ type State struct {
 	Restores []VolumeRestore `json:"restores,omitempty" level:"14"` // by ID
 	// BackupRepository is nil if the cluster has none.
 	BackupRepository *BackupRepository `json:"backup_repository,omitempty" level:"14"`
+	Export           ExportRecord      `json:"export,omitzero" level:"18"`
+	ClusterRestore   ClusterRestore    `json:"cluster_restore,omitzero" level:"18"`
 
 	// UsedReplicas are the sorted keys of the replica volumes that have or had data; see VolumeHistory.
 	UsedReplicas []string `json:"used_replicas,omitempty" level:"14"`

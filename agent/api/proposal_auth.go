@@ -23,7 +23,9 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindRequestVerification: fsm.RoleDeploy, fsm.KindRequestStandby: fsm.RoleDeploy, fsm.KindCopyPreviewData: fsm.RoleDeploy,
 	fsm.KindRemoveVolume: fsm.RoleAdmin, fsm.KindExpectVolume: fsm.RoleAdmin, fsm.KindImportVolume: fsm.RoleAdmin,
 	fsm.KindSetBackupRepository: fsm.RoleAdmin, fsm.KindBeginRestore: fsm.RoleAdmin, fsm.KindAbortRestore: fsm.RoleAdmin,
-	fsm.KindSetLevel: fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
+	fsm.KindSetClusterRestore: fsm.RoleAdmin, fsm.KindRestoreProject: fsm.RoleAdmin, fsm.KindRestoreCertificate: fsm.RoleAdmin,
+	fsm.KindRequestExport: fsm.RoleDeploy,
+	fsm.KindSetLevel:      fsm.RoleAdmin, fsm.KindAddAuthority: fsm.RoleAdmin, fsm.KindSetGossipKeys: fsm.RoleAdmin,
 	fsm.KindSetPublicAPI: fsm.RoleAdmin,
 	fsm.KindSetWireGuard: fsm.RoleAdmin, fsm.KindSetDNSLogin: fsm.RoleAdmin, fsm.KindSetDNSAddresses: fsm.RoleAdmin,
 	fsm.KindPutProject: fsm.RoleDeploy, fsm.KindRemoveProject: fsm.RoleDeploy, fsm.KindDefineNames: fsm.RoleDeploy,
@@ -83,6 +85,8 @@ func authorizeProposal(caller Identity, v *fsm.State, c fsm.Command) error {
 	case fsm.ObserveStandby:
 		return requireSelf(c.Node)
 	case fsm.ReportBackup:
+		return requireSelf(c.Node)
+	case fsm.ReportExport:
 		return requireSelf(c.Node)
 	case fsm.ReportPrune:
 		return requireSelf(c.Node)

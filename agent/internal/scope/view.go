@@ -24,7 +24,7 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 	// The fields are listed, so that a new one stays hidden.
 	a.View = &fsm.State{
 		Level: v.Level, ClusterID: v.ClusterID, Applied: v.Applied, Term: v.Term, Changed: v.Changed, Stamp: v.Stamp, Nodes: v.Nodes,
-		ACME: fsm.ACME{Directory: v.ACME.Directory}, BackupRepository: v.BackupRepository,
+		ACME: fsm.ACME{Directory: v.ACME.Directory}, BackupRepository: v.BackupRepository, ClusterRestore: v.ClusterRestore,
 		Services:  filter(v.Services, func(sv fsm.Service) bool { return a.covers(sv.Spec.Project) }),
 		Separated: filter(v.Separated, func(p fsm.SeparatedProject) bool { return a.covers(p.Project) }),
 	}
