@@ -261,3 +261,21 @@ func (s *Store) loadUpload(ctx context.Context, entry *cacheEntry, o Offer) erro
 	}
 	return s.engine.Tag(ctx, loaded.ID, s.localName(o.Key))
 }
+
+// Import loads an archive that Send has written, and verifies it like an upload.
+func (s *Store) Import(ctx context.Context, o Offer, archive io.Reader) error {
+	if err := o.validate(); err != nil {
+		return err
+	}
+	entry, _, err := s.cache.acquire(o.Key+" import "+rand.Text(), o.Size, nil)
+	if err != nil {
+		return err
+	}
+	defer entry.release()
+	defer entry.finish(nil, os.ErrClosed) // nobody else reads it, so its files go at once
+	config, err := Unpack(archive, entry.dir, o.Layers, entry.addLayer)
+	if entry.finish(config, err); err != nil {
+		return err
+	}
+	return s.loadUpload(ctx, entry, o)
+}

@@ -63,6 +63,8 @@ type Repository struct {
 	Password    string      `json:"password"`
 	Credentials Credentials `json:"credentials"`
 	SSH         SSHAccess   `json:"ssh,omitzero"`
+	// ReadOnly refuses the commands that change the repository, and takes no lock.
+	ReadOnly bool `json:"read_only,omitempty"`
 	// StateDir is this node's private directory, for restic's cache. It is created if need be.
 	StateDir string `json:"-"`
 	// HelperSocket is where the helper process listens, which runs restic for Restore. If the socket
@@ -97,9 +99,11 @@ func Installed(ctx context.Context) (v Version, err error) {
 
 // invocation is one run of restic.
 type invocation struct {
-	args   []string
-	dir    string
-	stdin  string
+	args  []string
+	dir   string
+	stdin string
+	// input, unless nil, writes the standard input instead.
+	input  func(io.Writer) error
 	stdout io.Writer
 	// stderr, unless nil, also gets the error output.
 	stderr io.Writer
@@ -122,6 +126,12 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	if err != nil {
 		return fmt.Errorf("create restic's cache: %w", err)
 	}
+	if r.ReadOnly {
+		if !slices.Contains([]string{"cat", "dump", "list", "ls", "restore", "snapshots"}, in.args[0]) {
+			return fmt.Errorf("restic %s: the repository is only being read", in.args[0])
+		}
+		in.args = slices.Insert(slices.Clone(in.args), 1, "--no-lock")
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stderr := &tailBuffer{changed: func(text []byte) {
@@ -134,6 +144,12 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = in.dir, strings.NewReader(in.stdin), in.stdout, stderr
 	if in.stderr != nil {
 		cmd.Stderr = io.MultiWriter(stderr, in.stderr)
+	}
+	writeInput := func() {}
+	if in.input != nil {
+		if writeInput, err = pipeInput(cmd, in.input, cancel); err != nil {
+			return fmt.Errorf("start restic: %w", err)
+		}
 	}
 	// Before 0.17, only SIGINT makes restic remove its lock.
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
@@ -151,9 +167,14 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	// restic must not inherit orchd's protection from the OOM killer. It works without this, too.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("500"), 0)
 	forget := r.recordStart(cmd.Process.Pid, in.args)
+	writeInput()
 	if err = cmd.Wait(); err == nil {
 		forget()
 	}
+	return r.exitError(ctx, in, cmd.ProcessState, stderr, err)
+}
+
+func (r Repository) exitError(ctx context.Context, in invocation, state *os.ProcessState, stderr *tailBuffer, err error) error {
 	switch full := r.fullReason(string(stderr.text)); {
 	case err != nil && full != "" && (ctx.Err() == nil || context.Cause(ctx) == errRetries):
 		return fmt.Errorf("%w (%s)", ErrFull, full)
@@ -162,7 +183,7 @@ func (r Repository) execute(ctx context.Context, in invocation) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic %s: %w", in.args[0], context.Cause(ctx))
 	case err != nil:
-		return failure(in.args[0], cmd.ProcessState, stderr)
+		return failure(in.args[0], state, stderr)
 	}
 	return nil
 }

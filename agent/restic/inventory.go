@@ -28,14 +28,19 @@ type Inventory struct {
 	Backups []Snapshot
 	// Leftovers are the IDs of incomplete snapshots, and of the markers of those that are gone.
 	Leftovers []string
+	// Streams are listed only for the whole repository.
+	Streams []Stream
 	// Damage is nil unless a snapshot cannot be read, which may be of any volume. It names the remedy.
 	Damage error
 }
 
-// Inventory is like List, and also says what that leaves out.
+// Inventory is like List, and also says what that leaves out. An empty key means the whole repository.
 func (r Repository) Inventory(ctx context.Context, key string) (inventory Inventory, err error) {
 	var out, warnings bytes.Buffer
-	args := []string{"snapshots", "--json", "--no-lock", "--tag", "volume=" + key, "--tag", markerKeyTag + key}
+	args := []string{"snapshots", "--json", "--no-lock"}
+	if key != "" {
+		args = append(args, "--tag", "volume="+key, "--tag", markerKeyTag+key)
+	}
 	if r.Location.IsDirectory() { // the cache would hide a damaged file, and saves little here
 		args = append(args, "--no-cache")
 	}
@@ -95,16 +100,16 @@ func (r Repository) damageError(ids []string) error {
 }
 
 func parseInventory(text []byte, key string) (inventory Inventory, err error) {
-	var entries []struct {
-		ID   string
-		Tags []string
-	}
+	var entries []Stream
 	if inventory.Backups, err = parseSnapshots(text, key); err == nil {
 		err = json.Unmarshal(text, &entries)
 	}
 	all := slices.Clone(inventory.Backups)
 	for _, marker := range entries {
-		if !slices.Contains(marker.Tags, markerKeyTag+key) {
+		if len(marker.ID) >= ShortID && slices.ContainsFunc(marker.Tags, func(tag string) bool { return strings.HasPrefix(tag, streamTag) }) {
+			inventory.Streams = append(inventory.Streams, marker)
+		}
+		if key != "" && !slices.Contains(marker.Tags, markerKeyTag+key) {
 			continue
 		}
 		isMarked := func(s Snapshot) bool { return slices.Contains(marker.Tags, markerIDTag+s.ID[:ShortID]) }

@@ -55,15 +55,7 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 		err = r.runLocking(ctx, in)
 	}
 	r.removeOwnStaleLocks(ctx)
-	for line := range bytes.Lines(out.text) {
-		var summary struct {
-			ID string `json:"snapshot_id"`
-		}
-		if json.Unmarshal(line, &summary) == nil && len(summary.ID) >= ShortID {
-			id = summary.ID[:ShortID]
-		}
-	}
-	switch {
+	switch id = storedID(out.text); {
 	case errors.Is(err, errIncomplete) && id != "": // restic has stored the other files
 		if forgetErr := r.Forget(ctx, []string{id}); forgetErr != nil {
 			return "", errors.Join(fmt.Errorf("do not restore the incomplete snapshot %s: %w; %w", id, err, forgetErr), r.markIncomplete(ctx, s.Key, id))
@@ -75,6 +67,19 @@ func (r Repository) Backup(ctx context.Context, dir string, s Snapshot) (id stri
 		return "", errors.New("restic backup reported no snapshot")
 	}
 	return id, nil
+}
+
+// storedID returns the short ID in the output of `restic backup --json`, or "".
+func storedID(output []byte) (id string) {
+	for line := range bytes.Lines(output) {
+		var summary struct {
+			ID string `json:"snapshot_id"`
+		}
+		if json.Unmarshal(line, &summary) == nil && len(summary.ID) >= ShortID {
+			id = summary.ID[:ShortID]
+		}
+	}
+	return id
 }
 
 // Expired returns the IDs of the backups to delete after the one with that ID was stored. policy

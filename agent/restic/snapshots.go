@@ -55,7 +55,8 @@ func (s Snapshot) tags() string {
 	return tags
 }
 
-// parseSnapshots returns the backups of a key, newest first. It skips snapshots that lack our tags.
+// parseSnapshots returns the backups of a key, or of all keys for "", newest first. It skips snapshots
+// that lack our tags.
 func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 	var entries []struct {
 		ID   string
@@ -88,7 +89,7 @@ func parseSnapshots(text []byte, key string) ([]Snapshot, error) {
 				s.Dump = true
 			}
 		}
-		if s.Key == key && s.Cluster != "" && s.Series != 0 && s.Copy != 0 && len(s.ID) >= ShortID {
+		if s.Key != "" && s.Key == cmp.Or(key, s.Key) && s.Cluster != "" && s.Series != 0 && s.Copy != 0 && len(s.ID) >= ShortID {
 			list = append(list, s)
 		}
 	}
