@@ -28,6 +28,7 @@ import (
 	"orch/agent/internal/previews"
 	"orch/agent/internal/probes"
 	"orch/agent/internal/reboot"
+	"orch/agent/internal/recovery"
 	"orch/agent/internal/routing"
 	"orch/agent/internal/sampling"
 	"orch/agent/internal/snapshots"
@@ -88,6 +89,7 @@ type Node struct {
 	probes    *probes.Service
 	faults    *chaos.Injector
 	snapshots *snapshots.Service
+	recovery  *recovery.Service
 	backups   *backup.Schedule // nil without --snapshot-to
 
 	notifications *status.Notifications
@@ -197,6 +199,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 	n.backups = n.snapshots.NewSchedule(backup.Config{
 		To: cfg.SnapshotTo, Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Logger: n.log, Registry: cfg.Registry,
 	})
+	n.recovery = recovery.New(recovery.Config{Member: m, Storage: n.volumes, ImageService: n.images, Bundles: n.mounts, Logger: n.log})
 	n.logs = &logs.Service{Self: cfg.NodeID, Views: m.Views, Peers: m.Peers, Worker: n.worker}
 	n.history = logs.NewHistory(logs.Config{
 		Self: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.LogsDir), Keep: time.Duration(cfg.LogsKeep), MaxSize: cfg.LogsMaxSize.Bytes(),
@@ -245,7 +248,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
 		Previews: n.previews, PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,
-		LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
+		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
 	}
 	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))
 }

@@ -57,6 +57,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"watchdog", n.watchdog.Run},
 		{"volume leases", n.volumes.Leases.Run},
 		{"volumes", n.volumes.Run},
+		{"exports", n.recovery.Run},
 		{"in-flight sampling", n.sampler.SampleInFlight},
 		{"cpu sampling", n.sampler.SampleCPU},
 		{"stats", n.stats.Recorder.Run},

@@ -62,6 +62,8 @@ var auditedActions = map[string]auditAction{
 	"POST /v1/volumes/{key}/verify":    {name: "volume verify"},
 	"POST /v1/volumes/{key}/restore":   {"volume restore", "from as", dryInBody},
 	"DELETE /v1/volumes/{key}/restore": {name: "volume restore --cancel"},
+	"POST /v1/backup/restore":          {"backup restore", "cluster rehearse", dryInBody},
+	"POST /v1/backup/export":           {name: "backup now"},
 	"POST /v1/backup/init":             {name: "backup init"},
 	"POST /v1/backup/confirm-password": {name: "backup confirm password"},
 	"GET /v1/snapshot":                 {name: "snapshot save"},
@@ -117,6 +119,7 @@ var auditedReads = map[string]string{
 
 	"GET /v1/volumes": "volume ls", "GET /v1/restores": "volume restore", "GET /v1/volumes/{key}/backup": "volume backup",
 	"GET /v1/volumes/{key}/backups": "volume backups", "GET /v1/volumes/{key}/verify": "volume verify", "GET /v1/backup": "backup status",
-	"GET /v1/certificates": "cert list", "GET /v1/dns": "dns status", "GET /v1/notify": "notify ls",
+	"GET /v1/backup/export": "backup now",
+	"GET /v1/certificates":  "cert list", "GET /v1/dns": "dns status", "GET /v1/notify": "notify ls",
 	"GET /v1/reboot": "node reboot", "GET /v1/recover": "recover", "GET /v1/previews": "preview ls",
 }

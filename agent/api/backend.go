@@ -58,6 +58,7 @@ type Backend struct {
 	Audit      Auditor
 	Forwarder  PortForwarder
 	Previews   PreviewWaker
+	Exports    ClusterRestorer
 }
 
 // StateReader gives access to the replicated state.

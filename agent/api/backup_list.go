@@ -53,6 +53,12 @@ type RepositoryStatus struct {
 	PasswordPending bool               `json:"password_pending,omitempty"`
 	Nodes           []RepositoryNode   `json:"nodes"`
 	Volumes         []RepositoryVolume `json:"volumes"`
+	// ReadOnly is true during a restore of another cluster, and in a rehearsal.
+	ReadOnly bool `json:"read_only,omitempty"`
+	// Export is nil if the repository gets no exports.
+	Export *ExportStatus `json:"export,omitempty"`
+	// Losses are what the loss of all machines would cost now.
+	Losses []Loss `json:"losses,omitempty"`
 }
 
 // RepositoryVolume is the state of one volume's backups.
@@ -80,6 +86,9 @@ func (s *Server) backupStatus(w http.ResponseWriter, r *http.Request) {
 	if repository := v.BackupRepository; repository != nil {
 		status.Repository, status.Region, status.PasswordPending = repository.Location, repository.Region, repository.PasswordPending
 		status.Nodes = s.backend.Backups.CheckNodes(r.Context(), RepositoryCheck{Repository: *repository})
+	}
+	if status.ReadOnly, status.Export = v.RepositoryReadOnly(), exportStatus(v); s.backend.Exports != nil {
+		status.Losses = s.backend.Exports.Losses(v)
 	}
 	for _, key := range v.BackupKeys() {
 		b, _ := v.BackupRecord(key)

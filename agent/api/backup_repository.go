@@ -31,6 +31,9 @@ type BackupInitRequest struct {
 	Replace bool `json:"replace,omitempty"`
 	// NoCreate changes nothing if the location has no repository; the result is then Missing.
 	NoCreate bool `json:"no_create,omitempty"`
+	// Export turns exports on or off. If it is nil, a new repository gets them, and an existing one does not
+	// begin to.
+	Export *bool `json:"export,omitempty"`
 }
 
 // BackupInitResult describes the repository after a BackupInitRequest.
@@ -39,6 +42,7 @@ type BackupInitResult struct {
 	Repository string `json:"repository"`
 	Created    bool   `json:"created"`
 	Missing    bool   `json:"missing,omitempty"`
+	Export     bool   `json:"export,omitempty"`
 	// Password is the generated password. Each result has it, until ConfirmBackupPassword.
 	Password string   `json:"password,omitempty"`
 	Notes    []string `json:"notes,omitempty"`
@@ -59,6 +63,8 @@ type RepositoryCheck struct {
 	Repository fsm.BackupRepository `json:"repository"`
 	// Probe is a file that the node must find in the repository's directory.
 	Probe string `json:"probe,omitempty"`
+	// ReadOnly skips the test of whether the node can write there.
+	ReadOnly bool `json:"read_only,omitempty"`
 }
 
 // RepositoryNode is one node's result of a RepositoryCheck.
@@ -87,6 +93,8 @@ type BackupAccess struct {
 func (s *Server) backupRepositoryRoutes(anyRole, admin, nodesOnly func(string, http.HandlerFunc)) {
 	admin("POST /v1/backup/init", s.initBackups)
 	admin("POST /v1/backup/confirm-password", s.confirmBackupPassword)
+	admin("POST /v1/backup/restore", s.restoreCluster)
+	anyRole("GET /v1/backup/export", s.getExport)
 	anyRole("GET /v1/backup", s.backupStatus)
 	anyRole("GET /v1/volumes/{key}/backups", s.volumeBackups)
 	nodesOnly("POST /v1/node/backup-prepare", func(w http.ResponseWriter, r *http.Request) {
@@ -150,6 +158,12 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request) {
 	if v := s.view(); err == nil && request.SSHKey != "" && v.AtLevel() < fsm.ProjectLevel { // before a repository is created
 		err = levelError(v, "SFTP repositories", fsm.ProjectLevel)
 	}
+	if v := s.view(); err == nil && request.Export != nil && v.AtLevel() < fsm.ProjectLevel {
+		if *request.Export {
+			err = levelError(v, "exports", fsm.ProjectLevel)
+		}
+		request.Export = nil // the leader may not know the key
+	}
 	var p PreparedRepository
 	if err == nil {
 		p, err = s.backend.Backups.Prepare(r.Context(), request)
@@ -157,7 +171,8 @@ func (s *Server) initBackups(w http.ResponseWriter, r *http.Request) {
 	if err == nil && !p.Missing {
 		err = s.commitCommand(r.Context(), true, fsm.SetBackupRepository{Repository: p.Repository, Replaces: p.Replaces, By: s.callerName(r)})
 	}
-	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Missing: p.Missing, Password: p.Password, Notes: p.Notes}, err)
+	reply(w, BackupInitResult{Repository: p.Repository.Location, Created: p.Created, Missing: p.Missing, Export: p.Repository.Export,
+		Password: p.Password, Notes: p.Notes}, err)
 }
 
 func (s *Server) confirmBackupPassword(w http.ResponseWriter, r *http.Request) {

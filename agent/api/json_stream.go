@@ -56,7 +56,11 @@ func streamJSON[T any](w http.ResponseWriter, produce func(emit func(T) error) e
 
 // readJSONStream calls each for every item that streamJSON has written.
 func readJSONStream[T any](ctx context.Context, c *Client, path string, each func(T) error) error {
-	r, err := c.open(ctx, http.MethodGet, path, nil)
+	return requestJSONStream(ctx, c, http.MethodGet, path, nil, each)
+}
+
+func requestJSONStream[T any](ctx context.Context, c *Client, method, path string, body []byte, each func(T) error) error {
+	r, err := c.open(ctx, method, path, body)
 	if err != nil {
 		return err
 	}

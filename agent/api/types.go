@@ -82,6 +82,8 @@ type Status struct {
 	Votes     Votes             `json:"votes"`
 	// Notes describe things that work but deserve attention.
 	Notes []string `json:"notes,omitempty"`
+	// RehearsalOf is the cluster whose recovery this one rehearses, if any.
+	RehearsalOf string `json:"rehearsal_of,omitempty"`
 }
 
 // Votes describes the Raft quorum.

@@ -39,6 +39,7 @@ type BackupProgress struct {
 
 func (s *Server) volumeBackupRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
 	deploy("POST /v1/volumes/{key}/backup", s.requestBackup)
+	deploy("POST /v1/backup/export", s.requestExport)
 	anyRole("GET /v1/volumes/{key}/backup", s.backupProgress)
 }
 
@@ -109,6 +110,8 @@ func backupProgressOf(v *fsm.State, key string, after uint64) BackupProgress {
 	standby, _ := v.Node(p.Copy.Node)
 	switch obstacle := standbyObstacle(v, key); {
 	case p.Copy.ID != 0 && v.BackupRepository == nil:
+	case p.Copy.ID != 0 && v.RepositoryReadOnly():
+		p.Error = fmt.Sprintf("the standby copy on %s is good, but %v", p.Copy.Node, errReadOnlyRepository)
 	case p.Copy.ID != 0 && b.History.Newest.Copy > after:
 		p.Backup, p.Warning = b.History.Newest.ID, b.History.Newest.Warning
 	case p.Copy.ID != 0 && b.History.Failure.At > p.Copy.At:

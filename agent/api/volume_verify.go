@@ -63,7 +63,7 @@ func (s *Server) verifyVolume(w http.ResponseWriter, r *http.Request) {
 	}
 	for _, info := range list {
 		record, _ := v.BackupRecord(info.Volume)
-		if v.BackupRepository != nil && record.History.Newest.ID == "" || v.BackupRepository == nil && (record.Standby.ID == 0 || record.Standby.Missing) {
+		if v.StoresBackups() && record.History.Newest.ID == "" || !v.StoresBackups() && (record.Standby.ID == 0 || record.Standby.Missing) {
 			err = fmt.Errorf("%w: volume %s has nothing to verify yet: run 'orchctl volume backup %[2]s' first", fsm.ErrVolumeConflict, info.Volume)
 		}
 	}

@@ -92,9 +92,9 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 		return n.Status != fsm.NodeAlive || n.Rebooting || tracked && !image.On(n.ID).Has
 	})
 	switch {
-	case v.BackupRepository != nil && r.History.Newest.ID == "":
+	case v.StoresBackups() && r.History.Newest.ID == "":
 		return begin, "the volume has no backup yet"
-	case v.BackupRepository != nil:
+	case v.StoresBackups():
 		begin.Backup, obstacle = r.History.Newest.ID, "no node that is up has the service's image"
 	case r.Standby.ID == 0 || r.Standby.Missing:
 		return begin, "the volume has no standby copy yet"

@@ -79,8 +79,11 @@ func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
 	return c.served
 }
 
-func certificatePurpose(names []string) string { return "certificate " + strings.Join(names, ",") }
-func accountPurpose(directory string) string   { return "acme " + directory }
+// CertificatePurpose binds a sealed private key to its names.
+func CertificatePurpose(names []string) string { return "certificate " + strings.Join(names, ",") }
+
+// AccountPurpose binds a sealed account key to its ACME server.
+func AccountPurpose(directory string) string { return "acme " + directory }
 
 func (c *Service) decryptPair(x fsm.Certificate) (out tls.Certificate, err error) {
 	chain, err := x509.ParseCertificates(x.Pair.Chain)
@@ -91,7 +94,7 @@ func (c *Service) decryptPair(x fsm.Certificate) (out tls.Certificate, err error
 	for _, link := range chain {
 		out.Certificate = append(out.Certificate, link.Raw)
 	}
-	out.PrivateKey, err = c.decryptKey(certificatePurpose(x.Names), x.Pair.Key)
+	out.PrivateKey, err = c.decryptKey(CertificatePurpose(x.Names), x.Pair.Key)
 	return out, err
 }
 
@@ -128,7 +131,7 @@ func (c *Service) encryptPair(names []string, chain []*x509.Certificate, k crypt
 	for _, link := range chain {
 		p.Chain = append(p.Chain, link.Raw...)
 	}
-	p.Key, err = c.encryptKey(certificatePurpose(names), k)
+	p.Key, err = c.encryptKey(CertificatePurpose(names), k)
 	return p, err
 }
 
@@ -184,9 +187,9 @@ func (c *Service) Account(ctx context.Context, a api.ACMEAccount) (set fsm.SetAC
 	k, err := acme.NewKey()
 	if old := c.State().ACME; old.Directory == set.ACME.Directory {
 		set.ACME.Key = old.Key
-		k, err = c.decryptKey(accountPurpose(old.Directory), old.Key)
+		k, err = c.decryptKey(AccountPurpose(old.Directory), old.Key)
 	} else if err == nil {
-		set.ACME.Key, err = c.encryptKey(accountPurpose(set.ACME.Directory), k)
+		set.ACME.Key, err = c.encryptKey(AccountPurpose(set.ACME.Directory), k)
 	}
 	if err != nil {
 		return set, "", err
@@ -225,7 +228,7 @@ func (c *Service) obtain(ctx context.Context, s acme.Server, name string, presen
 
 // Issue implements control.Issuer.
 func (c *Service) Issue(ctx context.Context, a fsm.ACME, name string, present control.Present) (p fsm.KeyPair, wait time.Duration, err error) {
-	k, err := c.decryptKey(accountPurpose(a.Directory), a.Key)
+	k, err := c.decryptKey(AccountPurpose(a.Directory), a.Key)
 	if err != nil {
 		return p, 0, err
 	}

@@ -72,15 +72,15 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// tokenPurpose binds a sealed token to the API that it is sent to.
-func tokenPurpose(l fsm.DNSLogin) string { return "dns " + l.URL }
+// TokenPurpose binds a sealed token to the API that it is sent to.
+func TokenPurpose(l fsm.DNSLogin) string { return "dns " + l.URL }
 
 // clientFor returns the same client for the same login, so that all callers observe a rate limit.
 func (s *Service) clientFor(l fsm.DNSLogin) (*client, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.client == nil || s.sealed != l.Token {
-		token, err := pki.OpenText(s.cfg.ClusterKey(), tokenPurpose(l), l.Token)
+		token, err := pki.OpenText(s.cfg.ClusterKey(), TokenPurpose(l), l.Token)
 		if err != nil {
 			return nil, err
 		}
@@ -102,7 +102,7 @@ func (s *Service) Login(ctx context.Context, r api.DNSLoginRequest) (l fsm.DNSLo
 	case !tokenRE.MatchString(r.Token):
 		return l, errors.New("the token is empty or malformed: expected the whole API token, without a name, quotes or spaces")
 	}
-	if l.Token, err = pki.SealText(s.cfg.ClusterKey(), tokenPurpose(l), r.Token); err != nil {
+	if l.Token, err = pki.SealText(s.cfg.ClusterKey(), TokenPurpose(l), r.Token); err != nil {
 		return l, err
 	}
 	c := &client{url: l.URL, token: r.Token, transport: s.transport}

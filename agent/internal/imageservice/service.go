@@ -156,7 +156,7 @@ func (s *Service) registryPassword(host string) (user, password string, ok bool,
 	if !ok {
 		return "", "", false, nil
 	}
-	text, err := pki.OpenText(s.clusterKey(), registryPurpose(host), r.Secret)
+	text, err := pki.OpenText(s.clusterKey(), RegistryPurpose(host), r.Secret)
 	if err != nil {
 		return "", "", false, fmt.Errorf("password for registry %s: %w: log in again with 'orchctl registry login %s -u %s'",
 			host, err, host, r.User)
@@ -172,7 +172,8 @@ func loginServer(host string) string {
 	return host
 }
 
-func registryPurpose(host string) string { return "registry " + host }
+// RegistryPurpose binds a sealed password to its registry.
+func RegistryPurpose(host string) string { return "registry " + host }
 
 // Login checks a registry password and returns the command that stores it. With --registries=off it
 // skips the check.
@@ -191,7 +192,7 @@ func (s *Service) Login(ctx context.Context, server, user, password string) (fsm
 			return fsm.PutRegistry{}, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 		}
 	}
-	secret, err := pki.SealText(s.clusterKey(), registryPurpose(host), password)
+	secret, err := pki.SealText(s.clusterKey(), RegistryPurpose(host), password)
 	return fsm.PutRegistry{Host: host, User: user, Secret: secret}, err
 }
 

@@ -54,9 +54,8 @@ func (s *Notifications) Problems(ctx context.Context, v *fsm.State) map[string]s
 	return problems
 }
 
-// mapSecrets applies pki.SealText or pki.OpenText to the secrets of a target.
-func (s *Notifications) mapSecrets(t fsm.NotifyTarget, f func(key []byte, purpose, text string) (string, error)) (_ fsm.NotifyTarget, err error) {
-	key := s.member.Auth.ClusterKey()
+// MapTargetSecrets applies a function such as pki.SealText or pki.OpenText to the secrets of a target.
+func MapTargetSecrets(key []byte, t fsm.NotifyTarget, f func(key []byte, purpose, text string) (string, error)) (_ fsm.NotifyTarget, err error) {
 	if t.URL, err = f(key, "notify url "+t.Name, t.URL); err == nil && t.SigningSecret != "" {
 		t.SigningSecret, err = f(key, "notify secret "+t.Name, t.SigningSecret)
 	}
@@ -64,7 +63,7 @@ func (s *Notifications) mapSecrets(t fsm.NotifyTarget, f func(key []byte, purpos
 }
 
 func (s *Notifications) unseal(t fsm.NotifyTarget) (fsm.NotifyTarget, error) {
-	return s.mapSecrets(t, pki.OpenText)
+	return MapTargetSecrets(s.member.Auth.ClusterKey(), t, pki.OpenText)
 }
 
 // PrepareTarget implements api.Notifier.
@@ -84,7 +83,7 @@ func (s *Notifications) PrepareTarget(v *fsm.State, r api.NotifyRequest) (c fsm.
 			return c, "", fmt.Errorf("%w: notification target %s has this URL: to change it, first run 'orchctl notify rm %[2]s'", fsm.ErrExists, t.Name)
 		}
 	}
-	t, err := s.mapSecrets(plain, pki.SealText)
+	t, err := MapTargetSecrets(s.member.Auth.ClusterKey(), plain, pki.SealText)
 	if err != nil {
 		return c, "", fmt.Errorf("encrypt the URL: %w", err)
 	}

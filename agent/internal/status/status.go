@@ -134,6 +134,9 @@ func (sr *Reporter) Status(ctx context.Context) api.Status {
 	s.WireGuard, s.Impaired = v.WireGuard.Mode, append(s.Impaired, impairedTunnels(v, reports)...)
 	s.Notes = slices.Concat(reboot.Notes(v, reports), storage.VolumeNotes(v.WithoutPreviews()), network.ReplicaNameNotes(v), control.ReplicaNotes(v), control.MemoryNotes(v),
 		storage.BackupNotes(v.WithoutPreviews()), sr.Network.Redirect.Notes(), sr.Network.IsolationNotes())
+	if v.ClusterRestore.Rehearsal {
+		s.RehearsalOf = v.ClusterRestore.Cluster
+	}
 	for _, o := range v.Nodes {
 		s.Notes = append(s.Notes, reports[o.ID].Notes...)
 	}

@@ -40,7 +40,7 @@ type backupService struct {
 
 // BackupAccess gives the API's backup routes the repository.
 func (nv *Volumes) BackupAccess() *api.BackupAccess {
-	s := &backupService{nv, semaphore.NewWeighted(maxRepositoryQueries), semaphore.NewWeighted(1)}
+	s := nv.backups
 	return &api.BackupAccess{Prepare: s.prepareOnLeader, PrepareHere: s.prepareRepository, CheckNodes: s.checkNodes, CheckHere: s.checkHere, Inventory: s.inventory}
 }
 
@@ -80,7 +80,9 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 			return api.PreparedRepository{Repository: fsm.BackupRepository{Location: repository.Location.Address}, Missing: true}, nil
 		}
 	}
-	if err := s.checkBeforeInit(ctx, repository.Location); err != nil {
+	if v.RepositoryReadOnly() && repository.Location.Address == p.Replaces.Location {
+		mustExist = true // new credentials; the check would write a file there
+	} else if err := s.checkBeforeInit(ctx, repository.Location); err != nil {
 		return p, err
 	}
 	id, err := openWithAny(ctx, &repository, passwords)
@@ -101,6 +103,10 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 	}
 	if p.Repository, err = s.sealRepository(repository, id); err != nil {
 		return p, err
+	}
+	p.Repository.Export = p.Created && v.AtLevel() >= fsm.ProjectLevel || id == p.Replaces.ID && p.Replaces.Export
+	if request.Export != nil {
+		p.Repository.Export = *request.Export
 	}
 	if request.Password == "" && (p.Repository.Password != p.Replaces.Password || p.Replaces.PasswordPending) {
 		p.Repository.PasswordPending, p.Password = true, repository.Password
@@ -286,7 +292,8 @@ func (s *backupService) checkAccess(ctx context.Context, check api.RepositoryChe
 		return context.Cause(ctx)
 	}
 	defer s.queries.Release(1)
-	if l := (restic.Location{Address: check.Repository.Location}); l.IsDirectory() {
+	readOnly := check.ReadOnly || check.Repository.ID != "" && check.Repository.ID == s.views.Committed().ClusterRestore.Repository
+	if l := (restic.Location{Address: check.Repository.Location}); l.IsDirectory() && !readOnly {
 		if err := restic.CheckDirectory(l.Address, check.Probe); err != nil {
 			return err
 		}

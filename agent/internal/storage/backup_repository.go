@@ -44,6 +44,7 @@ func (nv *Volumes) unsealRepository(sealed *fsm.BackupRepository) (r restic.Repo
 		return r, errNoRepository
 	}
 	r = nv.repositoryAt(restic.Location{Address: sealed.Location, Region: sealed.Region})
+	r.ReadOnly = sealed.ID == nv.views.Committed().ClusterRestore.Repository
 	if r.Password, err = pki.OpenText(nv.clusterKey(), backupPasswordPurpose, sealed.Password); err != nil || sealed.Credentials == "" {
 		return r, err
 	}

@@ -16,6 +16,14 @@ const maxNamedVolumes = 3
 
 // ImpairedBackups reports the copies, backups and verifications that are overdue at cluster time now.
 func ImpairedBackups(v *fsm.State, now int64) (out []api.Impairment) {
+	if r := v.ClusterRestore; v.RepositoryReadOnly() && !r.Rehearsal {
+		out = append(out, api.Impairment{What: "backup", Subject: "restore", Reason: fmt.Sprintf("the restore of cluster %s has not ended", r.Cluster),
+			Meaning: "no backup is stored meanwhile; if 'orchctl backup restore' is no longer running, repeat it"})
+	}
+	if v.StoresExports() && v.Export.Overdue() {
+		out = append(out, api.Impairment{What: "backup", Subject: "export", Reason: "the last export failed: " + v.Export.Failure.Reason,
+			Meaning: "a total loss would cost more than it should; see 'orchctl backup status', and try again with 'orchctl backup now'"})
+	}
 	for _, key := range v.BackupKeys() {
 		for _, stage := range v.BackupStages(key, now) {
 			if stage.Overdue {
@@ -94,6 +102,9 @@ func BackupNotes(v *fsm.State) (notes []string) {
 	note(inexact, "a restore of %s from the repository would differ: %s", warning)
 	if v.BackupRepository == nil {
 		note(v.BackupKeys(), "only the last copy of %s is kept, on the nodes: run 'orchctl backup init' to keep backups elsewhere")
+	}
+	if v.ClusterRestore.Rehearsal {
+		notes = append(notes, fmt.Sprintf("this cluster is a rehearsal of cluster %s: its services hold real credentials", v.ClusterRestore.Cluster))
 	}
 	return notes
 }

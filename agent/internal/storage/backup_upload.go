@@ -85,12 +85,18 @@ func (u *backupUploader) plan(v *fsm.State, now time.Time) (keys []string) {
 		switch cause := up.interruption(*v.BackupRepository, record, now); {
 		case up.cancel != nil:
 			free--
+			if v.RepositoryReadOnly() {
+				cause = errUploadObsolete
+			}
 			if cause != nil {
 				up.cancel(cause)
 			}
 		case cause == errUploadObsolete || hasRequestedCopy(v, key, up.began): // neither new credentials nor a user waits for the retry
 			delete(u.uploads, key)
 		}
+	}
+	if v.RepositoryReadOnly() {
+		return nil
 	}
 	due := slices.DeleteFunc(slices.Clone(v.Backups), func(b fsm.BackupRecord) bool {
 		up := u.uploads[b.Key]

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
@@ -48,6 +49,7 @@ type Volumes struct {
 	Worker   *worker.Worker
 	Leases   *LeaseRenewer
 	commands backupCommands
+	backups  *backupService
 	log      *slog.Logger
 
 	lastRounds      lastRounds
@@ -84,6 +86,7 @@ func New(c Config) *Volumes {
 		commands:   backupCommands{engine: c.Engine, clusterID: m.Identity.ClusterID, unseal: m.Keyring.Unseal},
 		clusterKey: m.Auth.ClusterKey, removeAll: c.RemoveAll,
 	}
+	nv.backups = &backupService{nv, semaphore.NewWeighted(maxRepositoryQueries), semaphore.NewWeighted(1)}
 	nv.Leases = &LeaseRenewer{
 		self: m.Views.Self, volumeDir: c.Dir, views: m.Views, peers: m.Peers, proposer: m.Proposer,
 		watchdog: c.Watchdog, engine: c.Engine, granted: func() { nv.Worker.Wake() }, log: c.Logger,

@@ -1,0 +1,245 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"orch/agent/internal/backoff"
+	"orch/agent/restic"
+	"orch/fsm"
+)
+
+const (
+	// exportInterval is the time between two looks for a change, so that one deploy makes few exports.
+	exportInterval = 30 * time.Second
+	// refreshInterval is the age at which an unchanged export is stored again, which shows that the
+	// repository still takes it. Expired exports are deleted as often.
+	refreshInterval = 24 * time.Hour
+	exportRetention = 30 * 24 * time.Hour
+	maxExportRetry  = 10 * time.Minute
+	// exportTimeout bounds one attempt. The next reuses what restic has stored.
+	exportTimeout = 2 * time.Hour
+	// listTimeout bounds the listing of a whole repository.
+	listTimeout = 10 * time.Minute
+	keySize     = 32
+)
+
+var errExportObsolete = errors.New("the repository has changed")
+
+// Run stores exports while this node is the leader. It returns when ctx is done.
+func (s *Service) Run(ctx context.Context) error {
+	views := s.Member.Views
+	var deletedAt time.Time
+	for tried := uint64(0); ctx.Err() == nil; {
+		waiting, cancel := context.WithTimeout(ctx, exportInterval)
+		_ = views.WaitFor(waiting, func(v *fsm.State) bool { // or until the interval has passed
+			return v.StoresExports() && (v.Export.Pending() && v.Export.Requested > tried || v.Export.Index+tried == 0) && views.IsLeader()
+		})
+		cancel()
+		v := views.Committed()
+		if ctx.Err() != nil || !v.StoresExports() || !views.IsLeader() {
+			continue
+		}
+		if e := exportOf(v); exportDue(v.Export, e.digest(), s.Member.Clock.Now()) {
+			tried = v.Applied
+			s.exportAndReport(ctx, v, e, &deletedAt)
+		}
+	}
+	return nil
+}
+
+// exportDue reports whether to store the content with that digest at a time (ms).
+func exportDue(last fsm.ExportRecord, digest string, now int64) bool {
+	switch {
+	case last.Pending():
+		return true
+	case last.Failure.Count > 0:
+		return now-last.Failure.At >= backoff.Doubled(exportInterval, last.Failure.Count-1, maxExportRetry).Milliseconds()
+	}
+	return digest != last.Digest || now-last.At >= refreshInterval.Milliseconds()
+}
+
+func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export, deletedAt *time.Time) {
+	ctx, cancel := context.WithTimeout(parent, exportTimeout)
+	ctx, stop := context.WithCancelCause(ctx)
+	watched := make(chan struct{})
+	defer func() { cancel(); <-watched }()
+	go func() {
+		defer close(watched)
+		_ = s.Member.Views.WaitFor(ctx, func(now *fsm.State) bool { // or until the attempt has ended
+			return !now.StoresExports() || now.BackupRepository.ID != v.BackupRepository.ID
+		})
+		stop(errExportObsolete)
+	}()
+	report := fsm.ReportExport{Node: s.Member.Views.Self, Repository: v.BackupRepository.ID, Index: v.Applied, At: s.Member.Clock.Now(), Digest: e.digest()}
+	repository, err := s.Storage.OpenRepository(ctx, *v.BackupRepository)
+	if err == nil {
+		err = s.storeExport(ctx, repository, v.Export, e, &report)
+	}
+	if parent.Err() != nil || context.Cause(ctx) == errExportObsolete {
+		return
+	}
+	if err != nil {
+		s.Logger.Warn("failed to store the export; retrying", "reason", err)
+		report.Error = fsm.ShortenReason(err.Error(), 0)
+	} else {
+		s.Logger.Info("stored the export", "id", report.ID)
+	}
+	_ = s.commit(parent, report) // if it is lost, the next pass stores the export again
+	if report.ID != "" && time.Since(*deletedAt) >= refreshInterval {
+		*deletedAt = time.Now()
+		if err := deleteExpired(ctx, repository, e.Cluster, time.UnixMilli(report.At)); err != nil && ctx.Err() == nil {
+			s.Logger.Warn("failed to delete expired exports; retrying in a day", "reason", err)
+		}
+	}
+}
+
+// storeExport sets report.ID if it has stored the export, which it also does without an attachment that
+// it cannot get.
+func (s *Service) storeExport(ctx context.Context, repository restic.Repository, last fsm.ExportRecord, e export, report *fsm.ReportExport) error {
+	inventory, err := listAll(ctx, repository)
+	if err != nil {
+		return err
+	}
+	var previous export
+	exports := exportsOf(inventory.Streams, e.Cluster)
+	if len(exports) > 0 {
+		previous, _ = readExport(ctx, repository, exports[0].ID) // without it, everything is stored again
+		previous.dropMissingAttachments(inventory.Streams)
+	}
+	snapshot := restic.Stream{At: time.UnixMilli(report.At)}
+	incomplete := s.attach(ctx, repository, &e, previous.Attachments, snapshot)
+	sameSnapshot := func(a, b attachment) bool { return a.Snapshot == b.Snapshot }
+	if incomplete != nil && report.Digest == last.Digest && previous.Cluster != "" && maps.EqualFunc(e.Attachments, previous.Attachments, sameSnapshot) {
+		return incomplete // a retry that has gained nothing
+	}
+	key := make([]byte, keySize)
+	rand.Read(key)
+	if e, err = e.resealed(s.Member.Auth.ClusterKey(), key); err != nil {
+		return err
+	}
+	e.Key, snapshot.Tags = key, []string{fmt.Sprintf("%s=%d", indexTag, report.Index)}
+	for _, a := range e.Attachments {
+		snapshot.Tags = append(snapshot.Tags, attachmentTag+"="+a.Snapshot)
+	}
+	id, err := repository.StoreStream(ctx, exportFile, e.Cluster, snapshot, func(w io.Writer) error { return json.NewEncoder(w).Encode(e) })
+	if err == nil {
+		report.ID = id
+	}
+	return cmp.Or(err, incomplete)
+}
+
+// attach stores the images and bundles of an export that are not stored yet. It returns the first failure.
+func (s *Service) attach(ctx context.Context, repository restic.Repository, e *export, stored map[string]attachment, snapshot restic.Stream) (failure error) {
+	e.Attachments = map[string]attachment{}
+	add := func(key, what string, open func() (attachment, func(io.Writer) error, error)) {
+		a, found := e.Attachments[key]
+		if !found {
+			a, found = stored[key]
+		}
+		if !found {
+			var write func(io.Writer) error
+			var err error
+			if a, write, err = open(); err == nil {
+				a.Snapshot, err = repository.StoreStream(ctx, attachmentFile, e.Cluster, snapshot, write)
+			}
+			if err != nil {
+				failure = cmp.Or(failure, fmt.Errorf("%s is not stored: %w", what, err))
+				return
+			}
+		}
+		e.Attachments[key] = a
+	}
+	for _, sv := range e.Services {
+		for _, b := range sv.Spec.Bundles {
+			add(b.Digest, fmt.Sprintf("%s of service %s", b.Target, sv.Spec.Name), func() (attachment, func(io.Writer) error, error) {
+				_, err := s.Bundles.FetchBundle(ctx, b.Digest, false)
+				return attachment{}, func(w io.Writer) error { return s.writeBundle(b.Digest, w) }, err
+			})
+		}
+	}
+	for _, image := range e.Images {
+		add(image.Key, "image "+image.Name, func() (attachment, func(io.Writer) error, error) {
+			about, write, err := s.ImageService.Locate(ctx, image.Key)
+			return attachment{Layers: about.Layers, Platform: about.Platform, Size: about.Size}, write, err
+		})
+	}
+	return failure
+}
+
+func (s *Service) writeBundle(digest string, w io.Writer) error {
+	archive, err := s.Bundles.OpenBundle(digest)
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+	_, err = io.Copy(w, archive)
+	return err
+}
+
+func (e *export) dropMissingAttachments(streams []restic.Stream) {
+	maps.DeleteFunc(e.Attachments, func(_ string, a attachment) bool {
+		return len(a.Snapshot) < restic.ShortID || !slices.ContainsFunc(streams, func(s restic.Stream) bool { return strings.HasPrefix(s.ID, a.Snapshot) })
+	})
+}
+
+func listAll(ctx context.Context, repository restic.Repository) (restic.Inventory, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	return repository.Inventory(ctx, "")
+}
+
+// exportsOf returns the exports of a cluster, newest first.
+func exportsOf(streams []restic.Stream, cluster string) []restic.Stream {
+	index := func(s restic.Stream) uint64 {
+		n, _ := strconv.ParseUint(strings.Join(s.Values(indexTag), ""), 10, 64)
+		return n
+	}
+	exports := slices.DeleteFunc(slices.Clone(streams), func(s restic.Stream) bool { return !s.Has(exportFile, cluster) })
+	slices.SortFunc(exports, func(a, b restic.Stream) int { return cmp.Or(b.At.Compare(a.At), cmp.Compare(index(b), index(a))) })
+	return exports
+}
+
+func deleteExpired(ctx context.Context, repository restic.Repository, cluster string, now time.Time) error {
+	inventory, err := listAll(ctx, repository)
+	if err = cmp.Or(err, inventory.Damage); err != nil { // an export that cannot be listed may need any attachment
+		return err
+	}
+	expired := expiredSnapshots(inventory.Streams, cluster, now)
+	if err := repository.Forget(ctx, expired); err != nil || len(expired) == 0 {
+		return err
+	}
+	return repository.Prune(ctx)
+}
+
+// expiredSnapshots returns the exports that were replaced more than exportRetention ago, and the
+// attachments that no other needs. A recent one may belong to an export that is being stored.
+func expiredSnapshots(streams []restic.Stream, cluster string, now time.Time) (ids []string) {
+	needed := map[string]bool{}
+	exports := exportsOf(streams, cluster)
+	for i, e := range exports {
+		if i > 0 && now.Sub(exports[i-1].At) > exportRetention {
+			ids = append(ids, e.ID)
+			continue
+		}
+		for _, id := range e.Values(attachmentTag) {
+			needed[id] = true
+		}
+	}
+	for _, s := range streams {
+		if s.Has(attachmentFile, cluster) && !needed[s.ID[:restic.ShortID]] && now.Sub(s.At) > refreshInterval {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}

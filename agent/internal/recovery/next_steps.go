@@ -1,0 +1,109 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// nextSteps returns what is left to do after a restore. addrs are those of the new nodes.
+func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextStep {
+	steps := []api.NextStep{}
+	if p.request.Rehearse {
+		return append(steps, api.NextStep{What: "Destroy these machines when you are done. The services hold real credentials: " +
+			"one that you start can send mail, charge cards and write to whatever the original can."})
+	}
+	if p.exported.IsZero() {
+		steps = append(steps, api.NextStep{What: "The repository has no export, so apply each project's file. To store one from now on:",
+			Commands: []string{"orchctl backup init " + shellQuote(p.request.Access.Repository) + " --export"}})
+	}
+	steps = append(steps, p.continuations()...)
+	if hosts := p.hosts(); len(hosts) > 0 {
+		steps = append(steps, api.NextStep{What: fmt.Sprintf("Point the DNS records of %s to the new nodes (%s; behind NAT, their public addresses).",
+			strings.Join(hosts, ", "), strings.Join(addrs, ", "))})
+	} else {
+		steps = append(steps, api.NextStep{What: fmt.Sprintf("Point the DNS records that led to the old nodes to the new ones (%s).", strings.Join(addrs, ", "))})
+	}
+	if grants := p.grants(); len(grants) > 0 {
+		steps = append(steps, api.NextStep{What: "Give these users new credentials, because the old ones do not open this cluster:", Commands: grants})
+	}
+	return append(steps, api.NextStep{
+		What: fmt.Sprintf("The backups of cluster %s never expire. Delete them once everything is back, and this cluster has enough of its own:", p.Cluster),
+		Commands: []string{
+			fmt.Sprintf("export RESTIC_REPOSITORY=%s RESTIC_PASSWORD_FILE=FILE", shellQuote(repository)),
+			fmt.Sprintf("restic snapshots --tag cluster=%s | grep -oE '^[0-9a-f]{8}' | xargs restic forget --prune", p.Cluster),
+		}})
+}
+
+// continuations has a step for each service that stays stopped, after those that it depends on.
+func (p *restorePlan) continuations() (steps []api.NextStep) {
+	seen := map[string]bool{}
+	var add func(name string)
+	add = func(name string) {
+		h := p.holds[name]
+		if h == nil || seen[name] {
+			return
+		}
+		seen[name] = true
+		sv, _ := p.after.Service(name)
+		for _, s := range p.Services {
+			if _, needed := sv.Spec.DependsOn[s.Spec.Name]; needed {
+				add(s.Spec.Name)
+			}
+		}
+		step := api.NextStep{What: fmt.Sprintf("Service %s is stopped, because %s. To continue:", name, strings.Join(h.reasons, ", and ")),
+			Commands: slices.Concat(h.first, []string{command + " start " + name}, h.then)}
+		if h.hint != "" {
+			step.What, step.Commands = strings.Replace(step.What, "To continue:", "Its spec says to continue with:", 1), []string{h.hint}
+		}
+		steps = append(steps, step)
+	}
+	for _, s := range p.Services {
+		add(s.Spec.Name)
+	}
+	return steps
+}
+
+func (p *restorePlan) hosts() (hosts []string) {
+	for _, s := range p.Services {
+		hosts = append(hosts, s.Spec.Hosts...)
+	}
+	for _, project := range p.Projects {
+		if domain := project.Settings.Previews.Domain; domain != "" {
+			hosts = append(hosts, "*."+domain)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(hosts)))
+}
+
+// grants returns the commands for the users who had not expired, and whose projects the cluster has.
+func (p *restorePlan) grants() (commands []string) {
+	for _, u := range p.Users {
+		scope := ""
+		for _, entry := range u.Projects.Projects() {
+			switch project, previews := strings.CutPrefix(entry, fsm.PreviewsPrefix); {
+			case !p.after.IsIsolated(project):
+			case previews:
+				scope += " --previews-of " + project
+			default:
+				scope += " --project " + project
+			}
+		}
+		_, exists := p.before.Trust.User(u.Name)
+		if !exists && time.UnixMilli(u.Until).After(p.exported) && (scope != "" || u.Projects == "") {
+			commands = append(commands, fmt.Sprintf("orchctl grant %s --role %s%s", shellQuote(u.Name), u.Role, scope))
+		}
+	}
+	return commands
+}
+
+func shellQuote(text string) string {
+	if text != "" && strings.Trim(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/:.@_-") == "" {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

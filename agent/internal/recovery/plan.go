@@ -1,0 +1,349 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/internal/plan"
+	"orch/fsm"
+)
+
+// restorePlan is what a cluster lacks of a source. Making it changes nothing: each command is tried on a
+// copy of the state.
+type restorePlan struct {
+	source
+	request api.ClusterRestoreRequest
+	by      string
+	// platform is that of this node's engine, if it is known.
+	platform string
+	// before is the cluster's state, and after what the commands so far make of it.
+	before, after *fsm.State
+
+	// The steps, in order.
+	prepare  []fsm.Command // registry logins, projects, and the volumes that must not start empty
+	services []exportedService
+	restores []fsm.BeginRestore
+	settings []fsm.Command
+	verify   []fsm.RestoreSource
+	start    []string
+	names    []fsm.KeepImage
+	targets  []fsm.Command
+
+	// holds has the services that stay stopped.
+	holds    map[string]*hold
+	projects map[string]*api.RestoredProject
+	report   api.ClusterRestoreReport
+}
+
+// hold is why a service stays stopped, and how it continues.
+type hold struct {
+	reasons []string
+	// pending lets a repeated restore or an apply start it.
+	pending bool
+	// The commands before and after `orchctl start`. A hint replaces all of them.
+	first, then []string
+	hint        string
+}
+
+func (p *restorePlan) make() error {
+	p.after, p.holds, p.projects = p.before, map[string]*hold{}, map[string]*api.RestoredProject{}
+	p.report = api.ClusterRestoreReport{Cluster: p.Cluster, Exported: p.exported, At: p.exported, Settings: []string{}, Warnings: []string{}}
+	if err := p.selectProject(); err != nil {
+		return err
+	}
+	p.planProjects()
+	volumes := p.expectVolumes()
+	p.planServices()
+	p.planVolumes(volumes)
+	p.planStarts()
+	p.planImageNames()
+	p.planSettings()
+	for _, project := range p.projects {
+		p.report.Projects = append(p.report.Projects, *project)
+	}
+	slices.SortFunc(p.report.Projects, func(a, b api.RestoredProject) int { return cmp.Compare(a.Name, b.Name) })
+	if p.damage != nil {
+		p.report.Warnings = append(p.report.Warnings, "a newer backup or export may be missing: "+p.damage.Error())
+	}
+	steps := len(p.prepare) + len(p.services) + len(p.restores) + len(p.settings) + len(p.verify) + len(p.start) + len(p.names) + len(p.targets)
+	p.report.Unchanged = steps == 0 && p.before.BackupRepository != nil && p.before.RepositoryReadOnly() == p.request.Rehearse
+	return nil
+}
+
+// try applies a command to the copy of the state.
+func (p *restorePlan) try(c fsm.Command) error {
+	next, err := plan.Try(p.after, c)
+	if err == nil {
+		p.after = next
+	}
+	return err
+}
+
+func (p *restorePlan) project(name string) *api.RestoredProject {
+	if p.projects[name] == nil {
+		p.projects[name] = &api.RestoredProject{Name: name}
+	}
+	return p.projects[name]
+}
+
+func (p *restorePlan) problem(project, format string, args ...any) {
+	if text, r := fmt.Sprintf(format, args...), p.project(project); !slices.Contains(r.Problems, text) {
+		r.Problems = append(r.Problems, text)
+	}
+}
+
+func (p *restorePlan) hold(service string, pending bool, format string, args ...any) *hold {
+	h := cmp.Or(p.holds[service], &hold{pending: true})
+	if reason := fmt.Sprintf(format, args...); !slices.Contains(h.reasons, reason) {
+		h.reasons = append(h.reasons, reason)
+	}
+	h.pending, p.holds[service] = h.pending && pending, h
+	return h
+}
+
+// selectProject drops the other projects, except for the volumes that the chosen one mounts.
+func (p *restorePlan) selectProject() error {
+	chosen := p.request.Project
+	if chosen == "" {
+		return nil
+	}
+	var known []string
+	for _, project := range p.Projects {
+		known = append(known, project.Name)
+	}
+	for _, v := range p.Volumes {
+		known = append(known, v.Project)
+	}
+	if !slices.Contains(known, chosen) {
+		known = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(known))), func(name string) bool { return name == "" })
+		return fmt.Errorf("-p %.80q: the backups of cluster %s name no such project; they name: %s", chosen, p.Cluster, cmp.Or(strings.Join(known, ", "), "none"))
+	}
+	p.keepProjects(func(name string) bool { return name == chosen })
+	return nil
+}
+
+func (p *restorePlan) keepProjects(keep func(name string) bool) {
+	p.Projects = slices.DeleteFunc(slices.Clone(p.Projects), func(project exportedProject) bool { return !keep(project.Name) })
+	p.Services = slices.DeleteFunc(slices.Clone(p.Services), func(s exportedService) bool { return !keep(s.Spec.Project) })
+	p.Volumes = slices.DeleteFunc(slices.Clone(p.Volumes), func(v exportedVolume) bool { return !keep(v.Project) && len(p.usersOf(v.name())) == 0 })
+}
+
+func (p *restorePlan) planProjects() {
+	refused := map[string]bool{}
+	for _, project := range p.Projects {
+		p.project(project.Name)
+		c := fsm.RestoreProject{Project: project.Project, Separated: project.Separated, By: p.by}
+		if current, exists := p.before.Project(project.Name); exists {
+			if refused[project.Name] = project.Isolated && !current.Isolated || current.IsPreview(); refused[project.Name] {
+				p.problem(project.Name, "it cannot return, because this cluster has an open project or a preview of that name")
+			}
+		} else if err := p.try(c); err != nil {
+			refused[project.Name] = true
+			p.problem(project.Name, "it cannot return: %v", err)
+		} else {
+			p.prepare = append(p.prepare, c)
+		}
+	}
+	p.keepProjects(func(name string) bool { return !refused[name] })
+}
+
+// planServices keeps in p.Services only those that the cluster has or gets.
+func (p *restorePlan) planServices() {
+	p.Services = slices.DeleteFunc(slices.Clone(p.Services), func(s exportedService) bool {
+		name, project := s.Spec.Name, p.project(s.Spec.Project)
+		current, exists := p.before.Service(name)
+		var err error
+		switch {
+		case exists && (current.Spec.Project != s.Spec.Project || current.Removing):
+			err = errors.New("this cluster has another service of that name")
+		case exists && !current.StartPending:
+			project.Kept = append(project.Kept, "service "+name)
+		default:
+			if err = p.checkVolumeOwners(s.Spec); err == nil {
+				err = p.try(p.putService(s))
+			}
+			if err == nil {
+				project.Services = append(project.Services, name)
+			}
+		}
+		if err != nil {
+			p.problem(project.Name, "service %s cannot return: %v", name, err)
+			return true
+		}
+		if !exists || current.Newest().ImageKey() == s.storedImage() && p.lacksImage(s.storedImage()) {
+			p.services = append(p.services, s)
+		}
+		if !exists || current.Stopped && current.Newest().Number == 1 { // a later revision is the user's
+			p.checkContent(s)
+		}
+		return false
+	})
+}
+
+// putService creates a service stopped, so that it cannot start before its data are there.
+func (p *restorePlan) putService(s exportedService) fsm.PutService {
+	h := p.holds[s.Spec.Name]
+	return fsm.PutService{Spec: s.Spec, Fingerprint: s.Fingerprint, Digest: s.Digest, Shadowed: true, IfAbsent: true, Manual: s.Manual,
+		Stopped: true, StartPending: !s.Stopped && (h == nil || h.pending), By: p.by, Why: "restored from cluster " + p.Cluster}
+}
+
+// lacksImage reports whether the source has an image that no live node has.
+func (p *restorePlan) lacksImage(key string) bool {
+	_, stored := p.Attachments[key]
+	return stored && !hasImage(p.before, key)
+}
+
+func hasImage(v *fsm.State, key string) bool {
+	image, _ := v.Image(key)
+	return slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return n.Status != fsm.NodeDead && image.On(n.ID).Has })
+}
+
+// checkContent holds a service that lacks something other than the data of a volume with a record.
+func (p *restorePlan) checkContent(s exportedService) {
+	name := s.Spec.Name
+	if key := s.storedImage(); key != "" && !hasImage(p.before, key) {
+		if image, stored := p.Attachments[key]; !stored {
+			p.hold(name, true, "image %s is not in the repository: apply the service's file again", s.Spec.Image)
+		} else if !p.runsHere(image) {
+			p.hold(name, true, "image %s is built for %s: apply the service's file again", s.Spec.Image, image.Platform)
+		}
+	}
+	for _, b := range s.Spec.Bundles {
+		if _, stored := p.Attachments[b.Digest]; !stored {
+			p.hold(name, true, "%s is not in the repository: apply the service's file again", b.Target)
+		}
+	}
+	for _, m := range s.Spec.Mounts {
+		if m.Writable {
+			p.hold(name, false, "the host path %s has no backup: provide it on the nodes", m.Source)
+		} else {
+			p.problem(s.Spec.Project, "the host path %s has no backup: service %s needs it on the nodes", m.Source, name)
+		}
+	}
+	for _, v := range s.Spec.Volumes {
+		switch recorded := slices.ContainsFunc(p.Volumes, func(other exportedVolume) bool { return other.name() == v.Name }); {
+		case recorded || v.Scope == fsm.ScopeCluster || v.Scope == fsm.ScopeReplica:
+		case v.Scope == fsm.ScopeNode || v.IfLost == fsm.IfLostBegin:
+			p.problem(s.Spec.Project, "volume %s has a directory on each node, and starts empty", v.Name)
+		default:
+			p.hold(name, false, "volume %s had a directory on each node, and would start empty", v.Name)
+		}
+	}
+	if !slices.ContainsFunc(p.before.Nodes, s.Spec.MatchesNode) {
+		var labels []string
+		for key, value := range s.Spec.Nodes {
+			labels = append(labels, key+"="+value)
+		}
+		slices.Sort(labels)
+		h := p.hold(name, true, "no node has its labels")
+		h.first = append(h.first, "orchctl node label NODE "+strings.Join(labels, " "))
+	}
+}
+
+// runsHere is false for an image that is known to be built for another architecture.
+func (p *restorePlan) runsHere(image attachment) bool {
+	theirs, ours := strings.Split(image.Platform, "/"), strings.Split(p.platform, "/")
+	return len(theirs) < 2 || len(ours) < 2 || theirs[1] == ours[1]
+}
+
+// planStarts also holds the services that depend on one that stays stopped. They would otherwise write to
+// a database between its start and the loading of its dump.
+func (p *restorePlan) planStarts() {
+	for name := range p.holds {
+		if sv, _ := p.after.Service(name); !sv.Stopped { // the user has started it since
+			delete(p.holds, name)
+		}
+	}
+	for grown := true; grown; {
+		grown = false
+		for _, s := range p.Services {
+			sv, _ := p.after.Service(s.Spec.Name)
+			for dependency := range s.Spec.DependsOn {
+				if sv.StartPending && p.holds[sv.Name] == nil && p.holds[dependency] != nil {
+					p.hold(sv.Name, true, "it depends on %s", dependency)
+					grown = true
+				}
+			}
+		}
+	}
+	for _, s := range p.Services {
+		sv, _ := p.after.Service(s.Spec.Name)
+		if h := p.holds[sv.Name]; h != nil {
+			p.report.Stopped = append(p.report.Stopped, sv.Name)
+			p.problem(s.Spec.Project, "service %s stays stopped: %s", sv.Name, strings.Join(h.reasons, "; "))
+		} else if sv.StartPending && !p.request.Rehearse {
+			p.start = append(p.start, sv.Name)
+		}
+	}
+}
+
+// planImageNames gives pushed images their names again, unless those are in use.
+func (p *restorePlan) planImageNames() {
+	for _, image := range p.Images {
+		stored, ok := p.Attachments[image.Key]
+		if !ok || !p.runsHere(stored) {
+			continue
+		}
+		used := slices.ContainsFunc(p.Services, func(s exportedService) bool { return s.storedImage() == image.Key })
+		for _, name := range image.Pushed {
+			if _, taken := p.before.PushedImage(name); !taken && (used || p.request.Project == "") {
+				p.names = append(p.names, fsm.KeepImage{Key: image.Key, Name: name, By: p.by})
+			}
+		}
+		for _, n := range image.ProjectNames {
+			restored := slices.ContainsFunc(p.Projects, func(project exportedProject) bool { return project.Name == n.Project })
+			if _, taken := p.before.ProjectImage(n.Project, n.Name); restored && !taken {
+				p.names = append(p.names, fsm.KeepImage{Key: image.Key, Name: n.Name, Project: n.Project, By: p.by})
+			}
+		}
+	}
+}
+
+// planSettings adds what the cluster has not set itself. A rehearsal gets nothing that reaches out.
+func (p *restorePlan) planSettings() {
+	v, real := p.before, !p.request.Rehearse
+	add := func(step *[]fsm.Command, wanted bool, what string, c fsm.Command) {
+		if !wanted {
+			return
+		}
+		if err := p.try(c); err != nil {
+			p.report.Warnings = append(p.report.Warnings, fmt.Sprintf("%s cannot return: %v", what, err))
+			return
+		}
+		*step, p.report.Settings = append(*step, c), append(p.report.Settings, what)
+	}
+	for _, r := range p.Registries {
+		_, exists := v.Registry(r.Host)
+		add(&p.prepare, !exists, "the login at "+r.Host, fsm.PutRegistry{Host: r.Host, User: r.User, Secret: r.Secret, By: p.by})
+	}
+	for _, c := range p.Certificates {
+		current, _ := v.Certificate(c.Names...)
+		wanted := current.Pair.Key == "" && (c.Own || c.Asked || p.servesHost(c)) && max(c.Pair.Until, c.Fallback.Until) > time.Now().UnixMilli()
+		add(&p.settings, wanted, "the certificate for "+strings.Join(c.Names, " "), fsm.RestoreCertificate{Certificate: c, By: p.by})
+	}
+	add(&p.settings, real && p.DNS.Token != "" && v.DNS.Login.Token == "", "the DNS login", fsm.SetDNSLogin{Login: p.DNS, By: p.by})
+	add(&p.settings, real && p.ACME.Directory != "" && v.ACME.Directory == "", "the ACME account", fsm.SetACME{ACME: p.ACME, By: p.by})
+	hosts := slices.DeleteFunc(slices.Clone(p.PublicAPI.Hosts), func(host string) bool { // those of the old machines
+		_, err := netip.ParseAddrPort(host)
+		return err == nil || !real
+	})
+	add(&p.settings, p.PublicAPI.Enabled && !v.PublicAPI.Enabled, "the API on port 443", fsm.SetPublicAPI{Enabled: true, Hosts: hosts, By: p.by})
+	add(&p.settings, p.WireGuard && v.WireGuard.Mode == "", "WireGuard", fsm.SetWireGuard{Mode: fsm.WireGuardOn, By: p.by})
+	for _, t := range p.Targets {
+		exists := slices.ContainsFunc(v.Notifications.Targets, func(other fsm.NotifyTarget) bool { return other.Name == t.Name })
+		add(&p.targets, real && !exists, "the notification target "+t.Name,
+			fsm.AddNotifyTarget{Name: t.Name, Format: t.Format, URL: t.URL, SigningSecret: t.SigningSecret, By: p.by})
+	}
+}
+
+func (p *restorePlan) servesHost(c fsm.Certificate) bool {
+	return slices.ContainsFunc(p.Services, func(s exportedService) bool {
+		return slices.ContainsFunc(s.Spec.Hosts, func(host string) bool { return c.Covers(fsm.NormalHost(host)) })
+	})
+}

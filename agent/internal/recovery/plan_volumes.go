@@ -1,0 +1,245 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"orch/agent/restic"
+	"orch/fsm"
+)
+
+// assumedMemoryMiB is what a service without a memory limit counts as, when volumes are spread over the nodes.
+const assumedMemoryMiB = 256
+
+// command is how next steps begin. They have the cluster's names, whatever the user's directory is.
+const command = "orchctl -p ''"
+
+// usersOf returns the source's services that mount a volume.
+func (p *restorePlan) usersOf(name string) (users []exportedService) {
+	for _, s := range p.Services {
+		if _, mounts := s.Spec.Volume(name); mounts {
+			users = append(users, s)
+		}
+	}
+	return users
+}
+
+// beginsEmpty reports whether a volume's services have declared that they can do without its data.
+func (p *restorePlan) beginsEmpty(name string) bool {
+	return !slices.ContainsFunc(p.usersOf(name), func(s exportedService) bool { v, _ := s.Spec.Volume(name); return !v.BeginsEmpty() })
+}
+
+// isForeign reports whether this cluster's volume of that name belongs to a project that did not have it.
+func (p *restorePlan) isForeign(name string) bool {
+	owner, owned := p.before.VolumeOwner(name)
+	return owned && !p.exported.IsZero() && !slices.ContainsFunc(p.Volumes, func(v exportedVolume) bool { return v.name() == name && v.Project == owner }) &&
+		!slices.ContainsFunc(p.usersOf(name), func(s exportedService) bool { return s.Spec.Project == owner })
+}
+
+func (p *restorePlan) checkVolumeOwners(spec fsm.Spec) error {
+	for _, v := range spec.Volumes {
+		if p.isForeign(v.Name) {
+			return fmt.Errorf("another project of this cluster has a volume %s", v.Name)
+		}
+	}
+	return nil
+}
+
+// expectVolumes records the volumes that must not start empty, each for its own project. It returns those
+// that are the source's to fill.
+func (p *restorePlan) expectVolumes() map[string]exportedVolume {
+	volumes := map[string]exportedVolume{}
+	for _, v := range p.Volumes {
+		backups := p.backupsOf(v)
+		if v.Empty && len(backups) == 0 {
+			continue
+		}
+		if p.isForeign(v.name()) {
+			p.problem(v.Project, "volume %s cannot return, because another project of this cluster has that name", v.Key)
+			continue
+		}
+		volumes[v.Key] = v
+		hasFiles := len(backups) > 0 && !backups[0].Dump
+		// A record without a project would keep apply from asking whose data these are.
+		unknownOwner := p.exported.IsZero() && v.Project == ""
+		c := fsm.ExpectVolume{Key: v.Key, Project: v.Project, By: p.by}
+		if _, recorded := p.before.Volume(v.Key); !recorded && !unknownOwner && (hasFiles || !p.beginsEmpty(v.name())) && p.try(c) == nil {
+			p.prepare = append(p.prepare, c)
+		}
+	}
+	return volumes
+}
+
+// planVolumes restores the volumes that are mounted together on one node, and from one moment if it can.
+func (p *restorePlan) planVolumes(volumes map[string]exportedVolume) {
+	load := map[string]int64{}
+	var unfilled []exportedVolume
+	for _, first := range p.Volumes {
+		var group []exportedVolume
+		for _, r := range append(p.after.VolumeGroup(first.Key), fsm.VolumeRecord{Key: first.Key}) {
+			v, wanted := volumes[r.Key]
+			delete(volumes, r.Key)
+			switch backups := p.backupsOf(v); {
+			case !wanted:
+			case r.Node != "" || len(p.before.DataLocations(v.Key)) > 0:
+				load[r.Node] += p.memoryOf(v.name())
+				p.keepVolume(v, backups)
+			case len(backups) > 0 && !backups[0].Dump:
+				group = append(group, v)
+			default:
+				unfilled = append(unfilled, v)
+			}
+		}
+		if len(group) > 0 {
+			p.restoreGroup(group, load)
+		}
+	}
+	for _, v := range unfilled { // last, because they have to join the others of their group
+		p.leaveUnfilled(v, load)
+	}
+}
+
+func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
+	project := p.project(v.Project)
+	project.Kept = append(project.Kept, "volume "+v.Key)
+	if len(backups) > 0 {
+		p.useBackup(v, backups[0], false)
+	}
+}
+
+// useBackup notes a backup's time, and verifies it in a rehearsal.
+func (p *restorePlan) useBackup(v exportedVolume, b restic.Snapshot, returns bool) {
+	if project := p.project(v.Project); returns && (project.Data.IsZero() || b.At.Before(project.Data)) {
+		project.Data = b.At
+	}
+	if b.At.After(p.report.At) {
+		p.report.At = b.At
+	}
+	if owner, _, _ := p.after.BackupOwner(b.Key); p.request.Rehearse && owner.Spec.Verifies(b.Key) && !slices.Contains(p.verify, restoreSource(b)) {
+		p.verify = append(p.verify, restoreSource(b))
+	}
+}
+
+func (p *restorePlan) restoreGroup(group []exportedVolume, load map[string]int64) {
+	backups, together := p.chooseBackups(group)
+	c := fsm.BeginRestore{By: p.by}
+	for _, b := range backups {
+		c.Volumes = append(c.Volumes, fsm.RestoredVolume{Key: b.Key, From: restoreSource(b)})
+	}
+	var err error
+	if active, ok := p.before.RestoreOf(group[0].Key); ok { // an interrupted command has begun it
+		c.Node = active.Node
+	} else {
+		c.Node, err = p.placeVolumes(c.Volumes, load)
+	}
+	for i, v := range group {
+		if err != nil {
+			p.problem(v.Project, "volume %s has no node yet: %v", v.Key, err)
+			for _, s := range p.usersOf(v.name()) {
+				p.hold(s.Spec.Name, true, "volume %s has no node: add or label one, and repeat this command", v.Key)
+			}
+			continue
+		}
+		if !together && !p.exported.IsZero() {
+			p.problem(v.Project, "volume %s has no backup from the same moment as the others that its service mounts", v.Key)
+		}
+		project := p.project(v.Project)
+		project.Volumes = append(project.Volumes, v.Key)
+		p.useBackup(v, backups[i], true)
+	}
+	if err == nil {
+		p.restores = append(p.restores, c)
+	}
+}
+
+// chooseBackups returns the newest backups that were made in one pause, or else the newest of each volume.
+func (p *restorePlan) chooseBackups(group []exportedVolume) (chosen []restic.Snapshot, together bool) {
+	var lists [][]restic.Snapshot
+	for _, v := range group {
+		lists = append(lists, p.backupsOf(v))
+	}
+	for _, candidate := range lists[0] {
+		chosen = nil
+		for _, list := range lists {
+			if i := slices.IndexFunc(list, func(b restic.Snapshot) bool { return b.Copy == candidate.Copy && !b.Dump }); i >= 0 {
+				chosen = append(chosen, list[i])
+			}
+		}
+		// A volume whose backups have ended must not take the others back to its time.
+		if len(chosen) == len(group) && !slices.ContainsFunc(group, func(v exportedVolume) bool { _, _, declared := p.after.BackupOwner(v.Key); return !declared }) {
+			return chosen, true
+		}
+	}
+	chosen = nil
+	for _, list := range lists {
+		chosen = append(chosen, list[0])
+	}
+	return chosen, len(group) == 1
+}
+
+// placeVolumes gives volumes to the node that fits and whose volumes' services need the least memory.
+func (p *restorePlan) placeVolumes(volumes []fsm.RestoredVolume, load map[string]int64) (string, error) {
+	var refusal error
+	for _, n := range slices.SortedStableFunc(slices.Values(p.after.Nodes), func(a, b fsm.Node) int { return cmp.Compare(load[a.ID], load[b.ID]) }) {
+		if err := p.after.CheckRestoreNode(volumes, n.ID); err != nil {
+			refusal = cmp.Or(refusal, err)
+			continue
+		}
+		for _, v := range volumes {
+			if err := p.try(fsm.ImportVolume{Key: v.Key, Node: n.ID, Incoming: "plan"}); err != nil {
+				return "", err
+			}
+		}
+		load[n.ID] += p.memoryOf(fsm.VolumeRecord{Key: volumes[0].Key}.Name())
+		return n.ID, nil
+	}
+	return "", refusal
+}
+
+func (p *restorePlan) memoryOf(volume string) (sum int64) {
+	for _, s := range p.usersOf(volume) {
+		sum += cmp.Or(s.Spec.Resources.MemoryMiB, assumedMemoryMiB)
+	}
+	return max(sum, 1)
+}
+
+// leaveUnfilled holds the services of a volume that has no backup, or only a dump.
+func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
+	backups, users := p.backupsOf(v), p.usersOf(v.name())
+	reason, loadDump := fmt.Sprintf("volume %s has no backup", v.name()), ""
+	if len(backups) > 0 {
+		p.useBackup(v, backups[0], true)
+		reason = fmt.Sprintf("volume %s exists only as a dump", v.name())
+		loadDump = fmt.Sprintf("%s volume restore %s --from %.8s --stdout", command, v.name(), backups[0].ID)
+	} else if slices.ContainsFunc(p.backups, func(b restic.Snapshot) bool { return b.Key == v.Key || b.Key == v.name() }) {
+		reason += fmt.Sprintf(" of this cluster ('orchctl volume backups %s' lists others)", v.Key)
+	}
+	switch {
+	case len(users) == 0 && loadDump != "":
+		p.problem(v.Project, "%s, which this command writes out: %s", reason, loadDump)
+		return
+	case len(users) == 0:
+		p.problem(v.Project, "%s", reason)
+		return
+	case loadDump == "" && p.beginsEmpty(v.name()):
+		p.problem(v.Project, "%s, and starts empty", reason)
+		return
+	}
+	var abandon []string
+	if !p.beginsEmpty(v.name()) {
+		node, _ := p.placeVolumes([]fsm.RestoredVolume{{Key: v.Key}}, load) // the command reports why there is none
+		abandon = []string{fmt.Sprintf("%s volume move %s %s --abandon-data", command, v.Key, cmp.Or(node, "NODE"))}
+	}
+	for _, s := range users {
+		h := p.hold(s.Spec.Name, false, "%s", reason)
+		h.first, abandon = append(h.first, abandon...), nil
+		if declared, _ := s.Spec.Volume(v.name()); loadDump != "" && declared.Backup != nil {
+			h.hint = cmp.Or(h.hint, strings.ReplaceAll(declared.Backup.RestoreHint, "{id}", backups[0].ID[:restic.ShortID]))
+			if load := fmt.Sprintf("%s | %s exec -i %s -- YOUR-DATABASE-CLIENT", loadDump, command, s.Spec.Name); !slices.Contains(h.then, load) {
+				h.then = append(h.then, load)
+			}
+		}
+	}
+}
