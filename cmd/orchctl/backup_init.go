@@ -27,22 +27,27 @@ const (
 
 var errRepositoryMissing = errors.New("the location has no repository")
 
-const backupInitHelp = `Set the restic repository in which the cluster stores the backups of volumes, and create it if need be.
+const backupInitHelp = `Set the restic repository in which the cluster stores its backups, and create it if need be.
 
 REPOSITORY is s3://BUCKET/PREFIX?region=REGION&endpoint=URL, where only BUCKET is required, a
 directory that every node has mounted at the same path, or sftp://USER@HOST[:PORT]/DIRECTORY with
 --ssh-key and --known-hosts. Every node needs restic 0.14 or newer.
 
 The password is generated, and printed once. Keep it outside the cluster: without it nobody can
-read the backups. To use an existing repository, as in a new cluster, pass --password-file. In a
-terminal, the command then asks before it creates a repository, because the location may be mistyped.
+read the backups. To use an existing repository, pass --password-file. In a terminal, the command
+then asks before it creates a repository, because the location may be mistyped.
+
+A new repository also gets an export of the projects, specs, images and settings, with which
+'orchctl backup restore' brings back a lost cluster. Its password then opens the services' secrets
+too. An existing repository gets exports only with --export, and --export=false ends them.
 
 A bucket's credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from
 --credentials-file, and stored encrypted. The command is safe to repeat; repeat it with new
 credentials to replace them.`
 
 func (a *app) backupCommand() *cobra.Command {
-	return parentCommand("backup", "Manage the repository for backups of volumes (init, status)", a.backupInitCommand(), a.backupStatusCommand())
+	return parentCommand("backup", "Back up the cluster to a repository, and restore it (init, now, status, restore)",
+		a.backupInitCommand(), a.backupNowCommand(), a.backupStatusCommand(), a.backupRestoreCommand())
 }
 
 // withRepositoryClient is withClient for requests that make the nodes run restic.
@@ -54,26 +59,25 @@ func (a *app) withRepositoryClient(cmd *cobra.Command, f func(context.Context, *
 }
 
 func (a *app) backupInitCommand() *cobra.Command {
-	var request api.BackupInitRequest
-	var passwordFile, credentialsFile, keyFile, hostsFile string
-	var yes bool
+	var access repositoryFlags
+	var yes, replace, export bool
 	cmd := &cobra.Command{
 		Use: "init REPOSITORY", Short: "Set the backup repository, and create it if need be", Long: backupInitHelp, Args: cobra.ExactArgs(1),
 		Example: `  orchctl backup init 's3://my-backups/orch?region=eu-west-1' --credentials-file keys.env
   orchctl backup init /mnt/backups/orch
   orchctl backup init /mnt/backups/orch --password-file password.txt`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			request.Repository = args[0]
-			if err := a.readBackupSecrets(&request, cmd.InOrStdin(), passwordFile, credentialsFile); err != nil {
+			request, err := a.repositoryRequest(cmd, args[0], access)
+			if err != nil {
 				return err
 			}
-			if err := readSSHFiles(&request, cmd.InOrStdin(), keyFile, hostsFile); err != nil {
-				return err
+			if request.Replace = replace; cmd.Flags().Changed("export") {
+				request.Export = &export
 			}
 			run := func() error {
 				return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error { return a.initBackups(ctx, c, request) })
 			}
-			request.NoCreate = passwordFile != "" && !yes && cli.StdinIsTerminal(cmd)
+			request.NoCreate = access.passwordFile != "" && !yes && cli.StdinIsTerminal(cmd)
 			var question string
 			switch err := run(); {
 			case errors.Is(err, errRepositoryMissing):
@@ -90,17 +94,39 @@ func (a *app) backupInitCommand() *cobra.Command {
 			return run()
 		},
 	}
+	access.add(cmd)
 	f := cmd.Flags()
-	f.StringVar(&passwordFile, "password-file", "", "File with the repository's password (- for stdin)")
-	f.StringVar(&credentialsFile, "credentials-file", "", "File that sets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (- for stdin)")
-	f.StringVar(&keyFile, "ssh-key", "", "File with the private key for an SFTP server, without a passphrase (- for stdin)")
-	f.StringVar(&hostsFile, "known-hosts", "", "File with the SFTP server's host keys, as ssh-keyscan prints them")
-	cmd.MarkFlagsRequiredTogether("ssh-key", "known-hosts")
-	f.BoolVar(&request.InstanceRole, "instance-role", false, "Let each node use the IAM role of its EC2 instance")
-	f.BoolVar(&request.Replace, "replace", false, "Replace the cluster's repository with this one; no backup is copied or deleted")
+	f.BoolVar(&replace, "replace", false, "Replace the cluster's repository with this one; no backup is copied or deleted")
+	f.BoolVar(&export, "export", false, "Also store specs, secrets, images and settings; on for a new repository, unless --export=false")
 	f.BoolVarP(&yes, "yes", "y", false, "With --password-file, do not prompt before creating a repository")
-	cmd.MarkFlagsMutuallyExclusive("credentials-file", "instance-role")
 	return cmd
+}
+
+// repositoryFlags say how a repository is opened.
+type repositoryFlags struct {
+	passwordFile, credentialsFile, keyFile, hostsFile string
+	instanceRole                                      bool
+}
+
+func (r *repositoryFlags) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&r.passwordFile, "password-file", "", "File with the repository's password (- for stdin)")
+	f.StringVar(&r.credentialsFile, "credentials-file", "", "File that sets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (- for stdin)")
+	f.StringVar(&r.keyFile, "ssh-key", "", "File with the private key for an SFTP server, without a passphrase (- for stdin)")
+	f.StringVar(&r.hostsFile, "known-hosts", "", "File with the SFTP server's host keys, as ssh-keyscan prints them")
+	f.BoolVar(&r.instanceRole, "instance-role", false, "Let each node use the IAM role of its EC2 instance")
+	cmd.MarkFlagsRequiredTogether("ssh-key", "known-hosts")
+	cmd.MarkFlagsMutuallyExclusive("credentials-file", "instance-role")
+}
+
+// repositoryRequest reads the files that the flags name.
+func (a *app) repositoryRequest(cmd *cobra.Command, repository string, r repositoryFlags) (api.BackupInitRequest, error) {
+	request := api.BackupInitRequest{Repository: repository, InstanceRole: r.instanceRole}
+	err := a.readBackupSecrets(&request, cmd.InOrStdin(), r.passwordFile, r.credentialsFile)
+	if err == nil {
+		err = readSSHFiles(&request, cmd.InOrStdin(), r.keyFile, r.hostsFile)
+	}
+	return request, err
 }
 
 func (a *app) readBackupSecrets(request *api.BackupInitRequest, stdin io.Reader, passwordFile, credentialsFile string) error {
@@ -188,6 +214,11 @@ func (a *app) initBackups(ctx context.Context, c *api.Client, request api.Backup
 		fmt.Fprintf(&text, "created a repository in %s\n", result.Repository)
 	}
 	fmt.Fprintf(&text, "the cluster stores its backups in %s\n", result.Repository)
+	if result.Export {
+		text.WriteString("it also gets the specs, images and settings, so its password opens the services' secrets; --export=false ends that\n")
+	} else if request.Export == nil {
+		text.WriteString("it gets only volumes; with --export it also gets the specs, images and settings, and its password then opens the services' secrets\n")
+	}
 	if result.Password != "" {
 		fmt.Fprintf(&text, "\nPassword: %s\n\nKeep it outside the cluster. It is not shown again, and without it nobody can read the backups.\n", result.Password)
 	} else if result.Created && request.Password == "" {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/go-units"
@@ -20,11 +21,12 @@ const noRepositoryHint = "the cluster has no backup repository; run 'orchctl bac
 
 func (a *app) backupStatusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the backup repository, and each volume's newest backup", Args: cobra.NoArgs,
-		Long: `Show the backup repository, whether each node can open it now, and each volume's newest backup.
+		Use: "status", Short: "Show the newest backups, and what the loss of all machines would cost", Args: cobra.NoArgs,
+		Long: `Show the backup repository, whether each node can open it now, each volume's newest backup, and what
+the loss of all machines would cost now.
 
-The command fails if a node that is up cannot open the repository, if a volume's last standby copy,
-backup, verification or pruning has failed, or if one is overdue.`,
+The command fails if a node that is up cannot open the repository, if the last export or a volume's
+last standby copy, backup, verification or pruning has failed, or if one is overdue.`,
 		Example: "  orchctl backup status\n  orchctl backup status -o json | jq '.nodes[], .volumes[] | select(.error)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withRepositoryClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -37,6 +39,7 @@ backup, verification or pruning has failed, or if one is overdue.`,
 					return err
 				}
 				status.Volumes = slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool { return a.project.HidesVolume(v.Name) })
+				status.Losses = a.visibleLosses(status.Losses)
 				addStageErrors(status.Volumes, volumes)
 				if err := a.Print(status, func(w io.Writer) { repositoryTables(w, status) }); err != nil {
 					return err
@@ -89,6 +92,9 @@ func repositoryError(status api.RepositoryStatus) error {
 			problems = append(problems, fmt.Sprintf("node %s cannot use the repository: %s", n.Node, n.Error))
 		}
 	}
+	if status.Export != nil && status.Export.Error != "" {
+		problems = append(problems, "the export: "+status.Export.Error)
+	}
 	for _, v := range status.Volumes {
 		if v.Error != "" {
 			problems = append(problems, fmt.Sprintf("volume %s: %s", v.Name, v.Error))
@@ -114,6 +120,12 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 	if status.PasswordPending {
 		fmt.Fprintf(w, "Its password may never have been printed: run 'orchctl backup init %s'\n", status.Repository)
 	}
+	if status.ReadOnly {
+		fmt.Fprintln(w, "Nothing is stored there in a rehearsal, or until 'orchctl backup restore' has ended.")
+	} else if e := status.Export; e != nil {
+		fmt.Fprintf(w, "Export: %s\n", strings.TrimSuffix(fmt.Sprintf("%s; %s", timeAndAge(e.Time), e.Error), "; "))
+	}
+	defer lossTable(w, status.Losses)
 	fmt.Fprintln(w, "\nNODE\tRESTIC\tSTATUS")
 	for _, n := range status.Nodes {
 		state := cmp.Or(n.Error, "ok")

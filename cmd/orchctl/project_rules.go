@@ -39,7 +39,7 @@ const allArgs = 1 << 30
 
 // projectRules has every command that takes or lists services or volumes.
 var projectRules = map[string]projectRule{
-	"ls": {}, "service ls": {}, "volume ls": {}, "backup status": {},
+	"ls": {}, "service ls": {}, "volume ls": {}, "backup status": {}, "backup now": {},
 
 	"get":      {args: allArgs},
 	"events":   {args: 1, removed: true},

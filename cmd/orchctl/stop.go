@@ -89,6 +89,9 @@ that it depends on. A service that has completed does not run again.`,
 		Example: "  orchctl start db\n  orchctl start db --wait 20m\n  orchctl start -p shop-staging",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stages, err := a.stagesOf(cmd, args, "")
+			if len(stages) > 0 {
+				a.warnOfRehearsal(cmd)
+			}
 			for _, services := range stages { // after a failure, depends_on holds back those that need the service
 				if cmd.Context().Err() != nil {
 					return errors.Join(err, errors.New("interrupted before all services were started"))

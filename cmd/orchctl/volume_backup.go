@@ -47,12 +47,23 @@ scope replica means all its replicas. Ctrl-C only stops the waiting.`,
 }
 
 func (a *app) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, wait time.Duration) error {
-	result := backupResult{BackupRequest: req, Done: true}
+	results, err := a.awaitBackup(cmd, c, name, req, time.Now().Add(wait), wait)
+	if err != nil {
+		return err
+	}
+	return a.Print(backupResult{req, true, results}, func(w io.Writer) {
+		for _, p := range results {
+			describeNewBackup(w, p)
+		}
+	})
+}
+
+func (a *app) awaitBackup(cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, deadline time.Time, wait time.Duration) (results []api.BackupProgress, err error) {
 	fetch := func(c *api.Client, ctx context.Context) ([]api.BackupProgress, error) {
 		return c.BackupProgress(ctx, name, req.After)
 	}
-	err := await.Poll(cmd.Context(), &a.Session, c, wait, fetch, func(list []api.BackupProgress) (pending string, err error) {
-		result.Results = list
+	err = await.PollUntil(cmd.Context(), &a.Session, c, deadline, wait, fetch, func(list []api.BackupProgress) (pending string, err error) {
+		results = list
 		for _, p := range list {
 			prefix := ""
 			if p.Name != name {
@@ -68,16 +79,12 @@ func (a *app) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req 
 		return pending, nil
 	})
 	if err != nil {
-		return fmt.Errorf("back up volume %s: %w", name, err)
+		return nil, fmt.Errorf("back up volume %s: %w", name, err)
 	}
-	for _, p := range result.Results {
+	for _, p := range results {
 		a.warnOfBackup(p.Name, p.Warning)
 	}
-	return a.Print(result, func(w io.Writer) {
-		for _, p := range result.Results {
-			describeNewBackup(w, p)
-		}
-	})
+	return results, nil
 }
 
 func describeNewBackup(w io.Writer, p api.BackupProgress) {
