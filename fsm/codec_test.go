@@ -211,6 +211,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-18-reboot"] = rebootSnapshot()
 	snapshots["snapshot-level-18-projects"] = projectSnapshot()
 	maps.Copy(snapshots, level12Snapshots())
+	snapshots["snapshot-level-18-restore-origin"] = restoreOriginSnapshot()
 	snapshots["snapshot-level-18-previews"] = previewSnapshot()
 	snapshots["snapshot-level-18-preview-sleep"] = previewSleepSnapshot()
 	snapshots["snapshot-level-18-preview-data"] = previewDataSnapshot()

@@ -110,7 +110,7 @@ func (s *State) VolumeOwner(name string) (project string, ok bool) {
 		}
 	}
 	for _, r := range s.Volumes {
-		if imported := r.Incoming != "" && r.Replaces == 0; r.Name() == name && (r.Project != "" || !imported) {
+		if r.Name() == name && (r.Project != "" || !r.IsImported()) {
 			return r.Project, true
 		}
 	}
@@ -133,7 +133,7 @@ func (d *draft) reserveVolumes(p PutService) {
 	d.recordSeparated(p.Spec)
 	record, _ := d.editProject(p.Spec.Project) // it exists
 	for _, v := range p.Spec.Volumes {
-		if _, owned := d.VolumeOwner(v.Name); !owned && (p.Shadowed || len(d.DataLocations(v.Name)) == 0) {
+		if _, owned := d.VolumeOwner(v.Name); !owned && (p.Shadowed || len(d.DataLocations(v.Name)) == 0 || d.claimsRestored(p, v.Name)) {
 			record.KeptVolumes = append(slices.Clip(record.KeptVolumes), v.Name)
 		}
 	}
@@ -241,7 +241,7 @@ func (s *State) checkIsolatedNames(p PutService) error {
 	}
 	for _, v := range spec.Volumes {
 		_, mounted := old.Spec.Volume(v.Name)
-		if !mounted && !p.Share && !hasValue(spec.Separated.Volumes, v.Name) && len(s.VolumeProjects(v.Name)) == 0 {
+		if !mounted && !p.Share && !hasValue(spec.Separated.Volumes, v.Name) && len(s.VolumeProjects(v.Name)) == 0 && !s.claimsRestored(p, v.Name) {
 			return refuse("volume", v.Name, v.Name, "if it is not an external volume, "+applyAgain+"; otherwise allow it with 'orchctl apply --share' as an unscoped user")
 		}
 	}

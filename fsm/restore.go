@@ -62,6 +62,9 @@ type RestoreSource struct {
 	Backup string `json:"backup,omitempty"`
 	At     int64  `json:"at"` // the time of the data, ms
 	Dump   bool   `json:"dump,omitempty"`
+	// Project and NameInFile are the tags of a backup that say whose volume it was. Older backups have none.
+	Project    string `json:"project,omitempty" level:"18"`
+	NameInFile string `json:"name_in_file,omitempty" level:"18"`
 }
 
 // StandbyOf returns the standby copy of a key, and whether it can be read now.

@@ -112,7 +112,7 @@ func (c BeginRestore) check(s *State) error {
 		}
 		record, _ := s.Volume(v.Key)
 		switch standby, readable := s.StandbyOf(v.From.Key); {
-		case i > 0 && c.Volumes[i-1].Key >= v.Key || len(v.From.Backup)+len(v.From.Node) > MaxReason:
+		case i > 0 && c.Volumes[i-1].Key >= v.Key || len(v.From.Backup)+len(v.From.Node)+len(v.From.Project)+len(v.From.NameInFile) > MaxReason:
 			return fmt.Errorf("%w: volume %s is out of order, or its source is invalid", ErrOutOfRange, v.Key)
 		case v.From.Backup == "" && (!readable || standby != v.From):
 			return fmt.Errorf("%w: the standby copy of %s has been replaced or lost", ErrStale, v.From.Key)
@@ -247,6 +247,9 @@ func (d *draft) switchToRestored(r VolumeRestore, v RestoredVolume) {
 	if old.Node != "" && (r.OwnerLost || !d.nodeUp(old.Node)) {
 		record.LostEpoch = old.Epoch
 		reason += fmt.Sprintf("; later writes are only on %s, which keeps them in .previous", old.Node)
+	}
+	if v.From.Backup != "" && d.AtLevel() >= ProjectLevel {
+		d.recordOrigin(v)
 	}
 	d.addEvent("volume-restored", "", 0, r.Node, reason)
 }

@@ -242,6 +242,7 @@ func samples() map[string]Command {
 		clusterRestoreSamples()} {
 		maps.Copy(all, more)
 	}
+	maps.Copy(all, restoreOriginSamples())
 	return all
 }
 

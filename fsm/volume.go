@@ -83,6 +83,11 @@ type VolumeRecord struct {
 	Copy PreviewCopy `json:"copy,omitzero" level:"18"`
 	// NextPreviewCopy is the time (ms) before which no further copy of it for a preview begins.
 	NextPreviewCopy int64 `json:"next_preview_copy,omitempty" level:"18"`
+	// FromBackup is the index at which its data first came from a backup. Its later copies continue those
+	// data, so they do not hide the backups of an earlier volume of that name.
+	FromBackup uint64 `json:"from_backup,omitempty" level:"18"`
+	// Unclaimed is set from the restore that creates the volume until a service mounts it.
+	Unclaimed bool `json:"unclaimed,omitempty" level:"18"`
 }
 
 // VolumeDirectory is a directory that a node has reported below its volume directory, with or

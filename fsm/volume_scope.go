@@ -199,6 +199,7 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
 		if spec.Project != "" && d.onlyProject(v.Name, spec.Project) && !d.sharedWithIsolation(v.Name, spec.Project) {
 			d.setProject(v.Name, spec.Project)
 		}
+		d.markClaimed(v.Name)
 	}
 	d.trackVolumes()
 }
@@ -306,7 +307,10 @@ func (d *draft) addMountedVolume(key, project string) *VolumeRecord {
 // setOwner begins a new epoch. It is the only place where a volume gets another directory.
 func (d *draft) setOwner(r *VolumeRecord, node string, state VolumeState) {
 	*r = VolumeRecord{Key: r.Key, Project: r.Project, Node: node, Epoch: d.index, State: state, Index: d.index,
-		Restoring: r.Restoring, LostEpoch: r.LostEpoch}
+		Restoring: r.Restoring, LostEpoch: r.LostEpoch, FromBackup: r.FromBackup, Unclaimed: r.Unclaimed}
+	if state == VolumeNew { // the data were abandoned
+		r.FromBackup = 0
+	}
 }
 
 // claimVolumes refuses a container of that spec and number on a node that does not have its

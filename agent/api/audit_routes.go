@@ -56,6 +56,7 @@ var auditedActions = map[string]auditAction{
 	"POST /v1/volumes/{key}/expect":    {name: "volume expect"},
 	"GET /v1/volumes/{key}/export":     {name: "volume export"},
 	"GET /v1/volumes/{key}/dump":       {name: "volume dump", dry: dryInQuery},
+	"GET /v1/volumes/{key}/files":      {name: "volume files", dry: dryInQuery},
 	"POST /v1/volumes/{key}/import":    {name: "volume import", dry: dryInQuery},
 	"POST /v1/projects/{name}/data":    {name: "preview copy data"},
 	"POST /v1/volumes/{key}/backup":    {name: "volume backup"},

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -24,6 +25,9 @@ type Owners struct {
 	Isolated map[string][]string `json:"isolated,omitempty"`
 	// KeptServices has the project of each name in an fsm.Project.KeptServices.
 	KeptServices map[string]string `json:"kept_services,omitempty"`
+	// Restored has the volumes that were created from a backup and have not been mounted since, each with
+	// its project, or with "" if the backup names none.
+	Restored map[string]string `json:"restored,omitempty"`
 
 	// DefaultsLevels has each service's fsm.Spec.DefaultsLevel, which is left out when a spec is served.
 	DefaultsLevels map[string]int `json:"defaults_levels,omitempty"`
@@ -39,7 +43,7 @@ type Owners struct {
 func OwnersOf(v *fsm.State) Owners {
 	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
 		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{}, KeptServices: map[string]string{},
-		Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
+		Restored: map[string]string{}, Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
 			o.Volumes[name] = append(o.Volumes[name], project)
@@ -55,10 +59,11 @@ func OwnersOf(v *fsm.State) Owners {
 		}
 	}
 	for _, r := range v.Volumes {
-		// Data imported under a new name belongs to the first project that uses the name.
-		imported := r.Incoming != "" && r.Replaces == 0
-		if r.Project != "" || !imported && len(o.Volumes[r.Name()]) == 0 {
+		if r.Project != "" || !r.IsImported() && len(o.Volumes[r.Name()]) == 0 {
 			addVolume(r.Name(), r.Project)
+		}
+		if r.Unclaimed {
+			o.Restored[r.Name()] = cmp.Or(o.Restored[r.Name()], r.Project)
 		}
 	}
 	for _, p := range v.Separated {

@@ -79,6 +79,7 @@ var scopeRules = map[string]scopeRule{
 	"POST /v1/volumes/{key}/verify":    volumeInPath,
 	"POST /v1/volumes/{key}/restore":   volumeInPath,
 	"DELETE /v1/volumes/{key}/restore": volumeInPath,
+	"GET /v1/volumes/{key}/files":      volumeInPath,
 	"GET /v1/volumes/{key}/dump":       volumeInPath,
 
 	"GET /v1/projects/{name}/data":  projectInPath,

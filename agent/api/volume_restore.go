@@ -26,6 +26,8 @@ type RestoreAccess struct {
 	// ExportStandby writes this node's standby copy with that ID as a tar archive.
 	ExportStandby func(ctx context.Context, key string, id uint64, w io.Writer) error
 	WriteDump     func(ctx context.Context, from fsm.RestoreSource, w io.Writer) error
+	// WriteFiles writes the files or directories at these CleanVolumePaths as a tar archive.
+	WriteFiles func(ctx context.Context, from fsm.RestoreSource, paths []string, w io.Writer) error
 }
 
 // FromStandby in RestoreRequest.From selects the standby copy.
@@ -49,6 +51,7 @@ func (s *Server) restoreRoutes(anyRole, admin, nodesOnly func(string, http.Handl
 	admin("POST /v1/volumes/{key}/restore", s.restoreVolume)
 	admin("DELETE /v1/volumes/{key}/restore", s.cancelRestore)
 	admin("GET /v1/volumes/{key}/dump", s.sendDump)
+	admin("GET /v1/volumes/{key}/files", s.sendFiles)
 	nodesOnly("GET /v1/node/standby-archive", s.sendStandbyArchive)
 }
 
@@ -129,7 +132,7 @@ func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		writeError(w, err)
 	case !from.Dump:
-		writeError(w, fmt.Errorf("%w: %s holds files, not a dump: restore it with --as NEW, then run 'orchctl volume export NEW'", ErrBadRequest, from.Describe()))
+		writeError(w, fmt.Errorf("%w: %s holds files, not a dump: get them with --path PATH --to DIRECTORY", ErrBadRequest, from.Describe()))
 	case r.URL.Query().Get("dry") == "1":
 		writeJSON(w, http.StatusOK, RestorePlan{Volumes: []fsm.RestoredVolume{{Key: key, From: from}}, Now: s.backend.Restores.Now(), Warnings: warnings})
 	default:
@@ -141,14 +144,23 @@ func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) {
 func (s *Server) sendStandbyArchive(w http.ResponseWriter, r *http.Request) {
 	key := r.URL.Query().Get("key")
 	id, err := queryInt(r, "copy")
+	paths := r.URL.Query()["path"]
 	if err == nil {
 		_, err = s.restoreView(r.Context(), key, "")
+	}
+	if err == nil && len(paths) > 0 {
+		paths, err = CleanVolumePaths(key, paths)
 	}
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error { return s.backend.Restores.ExportStandby(r.Context(), key, uint64(id), w) })
+	s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error {
+		if len(paths) > 0 {
+			return s.backend.Restores.WriteFiles(r.Context(), fsm.RestoreSource{Key: key, Copy: uint64(id), Node: s.backend.Volumes.Node}, paths, w)
+		}
+		return s.backend.Restores.ExportStandby(r.Context(), key, uint64(id), w)
+	})
 }
 
 // RestoreVolume begins a restore, which continues in the cluster; Restores shows its outcome.
@@ -197,7 +209,7 @@ func (s *Server) chooseSource(ctx context.Context, v *fsm.State, key, id string)
 		unreadable = standby.Describe() + " is missing, or that node is down"
 	}
 	switch {
-	case readable && id == FromStandby:
+	case readable && (id == FromStandby || id == "" && v.FollowsRestore(standby.Key, standby.Copy)):
 		return standby, nil, nil
 	case readable && id == "":
 		return standby, nil, s.checkNoForeignBackups(ctx, v, standby.Key)

@@ -36,6 +36,8 @@ func (a *app) volumeRestoreCommand() *cobra.Command {
 	var req api.RestoreRequest
 	var yes, cancel, stdout bool
 	var wait time.Duration
+	var paths []string
+	var to string
 	cmd := &cobra.Command{
 		Use: "restore NAME", Short: "Restore a volume from its standby copy or from a backup", Args: cobra.ExactArgs(1),
 		Long: `Restore a volume from its standby copy, or from the newest backup if there is no usable copy. The
@@ -45,9 +47,13 @@ before that, nothing has changed. The replaced data are kept for a day, and thos
 down until you delete them.
 
 The volume does not have to exist: a new cluster can restore from the repository of an old one after
-'orchctl backup init'. The output of backup.dump cannot replace a volume: use --stdout or --as.`,
+'orchctl backup init'. The output of backup.dump cannot replace a volume: use --stdout or --as.
+
+With --path and --to, the command only copies files or directories to this machine, and changes
+nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.`,
 		Example: `  orchctl volume restore uploads
   orchctl volume restore uploads --from 4f1c09ab --as uploads-tuesday
+  orchctl volume restore uploads --path 2026/logo.png --to recovered
   orchctl volume restore db --stdout | orchctl exec -i db -- psql`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -56,6 +62,8 @@ The volume does not have to exist: a new cluster can restore from the repository
 					return a.cancelVolumeRestore(ctx, c, args[0])
 				case stdout:
 					return a.writeDump(cmd.Context(), c, args[0], req.From)
+				case cmd.Flags().Changed("path"):
+					return a.restoreFiles(cmd, c, args[0], req.From, paths, to)
 				}
 				return a.restoreVolume(cmd, c, args[0], req, yes, wait)
 			})
@@ -65,12 +73,18 @@ The volume does not have to exist: a new cluster can restore from the repository
 	cmd.Flags().StringVar(&req.As, "as", "", "Restore into a new volume with this `name`, and leave the volume as it is")
 	cmd.Flags().StringVar(&req.Node, "node", "", "Restore to this node (default: the volume's node if it is up)")
 	cmd.Flags().BoolVar(&stdout, "stdout", false, "Write the saved output of backup.dump to standard output")
+	cmd.Flags().StringArrayVar(&paths, "path", nil, "Copy only the file or directory at this `path`, relative to the top of the volume (repeatable)")
+	cmd.Flags().StringVar(&to, "to", "", "Write the files of --path into this `directory` on this machine")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "Cancel the restore that is in progress")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt before replacing data")
 	await.AddFlag(cmd, &wait, 6*time.Hour, "the restored volume is ready")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "stdout", "as")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "stdout", "node")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "from")
+	cmd.MarkFlagsRequiredTogether("path", "to")
+	for _, other := range []string{"cancel", "stdout", "as", "node"} {
+		cmd.MarkFlagsMutuallyExclusive("path", other)
+	}
 	return cmd
 }
 
@@ -251,16 +265,22 @@ func (a *app) writeDump(ctx context.Context, c *api.Client, name, from string) e
 	if err != nil {
 		return err
 	}
-	source := plan.Volumes[0].From
-	fmt.Fprintf(a.Stderr, "Writing the dump in %s.\n", describeSource(source, plan.Now))
-	for _, warning := range plan.Warnings {
-		fmt.Fprintln(a.Stderr, "warning:", warning)
-	}
-	a.warnOfNewerDamage(ctx, c, from, source)
+	source := a.announceSource(ctx, c, "Writing the dump in", from, plan)
 	out := &countingWriter{w: a.Stdout}
 	err = c.DownloadDump(ctx, name, cmp.Or(source.Backup, api.FromStandby), out)
 	if err != nil && out.written > 0 {
 		return fmt.Errorf("the dump is incomplete, do not use it: %w", err)
 	}
 	return err
+}
+
+// announceSource says what a download is about to read, and returns that source.
+func (a *app) announceSource(ctx context.Context, c *api.Client, action, requested string, plan api.RestorePlan) fsm.RestoreSource {
+	source := plan.Volumes[0].From
+	fmt.Fprintf(a.Stderr, "%s %s.\n", action, describeSource(source, plan.Now))
+	for _, warning := range plan.Warnings {
+		fmt.Fprintln(a.Stderr, "warning:", warning)
+	}
+	a.warnOfNewerDamage(ctx, c, requested, source)
+	return source
 }

@@ -22,7 +22,11 @@ type RestorePlan struct {
 
 // SameEffect compares what a user has to agree to.
 func SameEffect(p, other RestorePlan) bool {
-	return p.Node == other.Node && slices.Equal(p.Volumes, other.Volumes) &&
+	sameVolume := func(a, b fsm.RestoredVolume) bool {
+		b.From.Project, b.From.NameInFile = a.From.Project, a.From.NameInFile // an older orchctl drops them
+		return a == b
+	}
+	return p.Node == other.Node && slices.EqualFunc(p.Volumes, other.Volumes, sameVolume) &&
 		slices.EqualFunc(p.Replaces, other.Replaces, func(a, b VolumeInfo) bool { return a.Name == b.Name && a.NodeDown == b.NodeDown })
 }
 
@@ -92,12 +96,21 @@ func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes [
 
 func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (warnings []string) {
 	record, _ := v.Volume(volume.Key)
+	name, _, _ := fsm.ParseVolumeKey(volume.Key)
 	if _, lost := v.OwnerLoss(record); lost {
 		warnings = append(warnings, fmt.Sprintf("%s is down. If it is only cut off, its containers may still accept writes to %s until it reaches the leader, "+
 			"and those will not be in the restored volume. Switch it off if you can", record.Node, volume.Key))
 	}
 	if b, _ := v.BackupRecord(volume.Key); volume.From.Backup == "" && volume.From.Key == volume.Key && !record.HasHistory(b.Standby.Epoch) {
 		warnings = append(warnings, fmt.Sprintf("this copy is from before the data of %s were last imported, restored or abandoned", volume.Key))
+	}
+	if project := volume.From.Project; project != "" && volume.From.Key == volume.Key {
+		plainOwner, _ := v.VolumeOwner(volume.From.NameInFile)
+		if owner, _ := v.VolumeOwner(name); owner != "" && owner != project {
+			warnings = append(warnings, fmt.Sprintf("this is a backup of project %s, but volume %s belongs to project %s, which gets these data", project, volume.Key, owner))
+		} else if plainOwner == project && volume.From.NameInFile != name && len(v.VolumeUsers(name)) == 0 {
+			warnings = append(warnings, fmt.Sprintf("this was the volume %s of project %s, which has another volume of that name now and will not use these data", volume.From.NameInFile, project))
+		}
 	}
 	// This is no refusal, because restored replicas may become healthy only when all are restored.
 	for _, row := range v.VolumeRows(volume.Key) {

@@ -28,5 +28,5 @@ func (nv *Volumes) VolumeAccess(oneOffs func(key string) uint64) *api.VolumeAcce
 // RestoreAccess gives the API's restore routes the backups and standby copies.
 func (nv *Volumes) RestoreAccess() *api.RestoreAccess {
 	return &api.RestoreAccess{Now: nv.clock.Now, FindBackup: nv.findBackup, HasForeignBackups: nv.hasForeignBackups,
-		ExportStandby: nv.exportStandby, WriteDump: nv.writeDump}
+		ExportStandby: nv.exportStandby, WriteDump: nv.writeDump, WriteFiles: nv.writeFiles}
 }

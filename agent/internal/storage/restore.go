@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"sync"
@@ -129,6 +130,14 @@ func (nv *Volumes) fetchSource(ctx context.Context, from fsm.RestoreSource, dir 
 
 // exportStandby writes this node's standby copy with that ID as a tar archive.
 func (nv *Volumes) exportStandby(ctx context.Context, key string, id uint64, w io.Writer) error {
+	return nv.readStandby(ctx, key, id, func(dir string) error {
+		_, err := nv.copier.Export(ctx, w, dir)
+		return err
+	})
+}
+
+// readStandby calls read with the directory of this node's standby copy with that ID.
+func (nv *Volumes) readStandby(ctx context.Context, key string, id uint64, read func(dir string) error) error {
 	// The caller may have seen the copy before this node has. If it never does, holdStandby says so.
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
@@ -144,8 +153,33 @@ func (nv *Volumes) exportStandby(ctx context.Context, key string, id uint64, w i
 	if c.ID != id {
 		return fmt.Errorf("%w: a newer standby copy of %s has replaced that one", fsm.ErrVolumeConflict, key)
 	}
-	_, err = nv.copier.Export(ctx, w, dir)
-	return err
+	return read(dir)
+}
+
+// writeFiles writes some files or directories of a source as a tar archive, without staging anything.
+func (nv *Volumes) writeFiles(ctx context.Context, from fsm.RestoreSource, paths []string, w io.Writer) error {
+	explain := func(err error) error {
+		if missing, ok := err.(*fs.PathError); ok && missing.Err == fs.ErrNotExist {
+			return fmt.Errorf("%w: %s has no file or directory %q: a path is relative to the top of the volume, not of the container, and does not follow symbolic links",
+				api.ErrBadRequest, from.Describe(), missing.Path)
+		}
+		return nv.explainRestic(err)
+	}
+	switch {
+	case from.Backup != "":
+		repository, err := nv.unsealRepository(nv.views.Committed().BackupRepository)
+		if err != nil {
+			return err
+		}
+		return explain(repository.ExportPaths(ctx, w, restic.Snapshot{ID: from.Backup, Key: from.Key}, paths))
+	case from.Node == nv.Store.Node:
+		return nv.readStandby(ctx, from.Key, from.Copy, func(dir string) error { return explain(nv.copier.ExportPaths(ctx, w, dir, paths)) })
+	}
+	peer, err := nv.peers.Client(from.Node)
+	if err != nil {
+		return fmt.Errorf("node %s: %w", from.Node, err)
+	}
+	return peer.ExportStandbyFiles(ctx, from.Key, from.Copy, paths, w)
 }
 
 // writeDump writes the output of backup.dump that a source holds. It fetches all of it first, so that
@@ -175,11 +209,35 @@ func (nv *Volumes) findBackup(ctx context.Context, key, id string) (fsm.RestoreS
 	if err != nil {
 		return fsm.RestoreSource{}, err
 	}
-	s, err := restic.Select(inventory.Backups, id)
+	v, backups := nv.views.Committed(), inventory.Backups
+	if id == "" {
+		if backups, err = defaultBackups(v, backups); err != nil {
+			return fsm.RestoreSource{}, errors.Join(err, inventory.Damage)
+		}
+	}
+	s, err := restic.Select(backups, id)
 	if errors.Is(err, restic.ErrNoBackup) {
 		err = errors.Join(fmt.Errorf("%w: %w", api.ErrBadRequest, err), inventory.Damage)
 	}
-	return fsm.RestoreSource{Key: key, Backup: s.ID, At: s.At.UnixMilli(), Dump: s.Dump}, err
+	from := fsm.RestoreSource{Key: key, Backup: s.ID, At: s.At.UnixMilli(), Dump: s.Dump}
+	if v.AtLevel() >= fsm.ProjectLevel {
+		from.Project, from.NameInFile = s.Project, s.NameInFile
+	}
+	return from, err
+}
+
+// defaultBackups returns the backups of a key among which the newest may be chosen without asking: a
+// restored volume's own since that restore, or else all, if they are of one volume.
+func defaultBackups(v *fsm.State, all []restic.Snapshot) ([]restic.Snapshot, error) {
+	own := slices.DeleteFunc(slices.Clone(all), func(s restic.Snapshot) bool { return !isCurrentBackup(v, s) || !v.FollowsRestore(s.Key, s.Copy) })
+	if len(own) > 0 {
+		return own, nil
+	}
+	if slices.ContainsFunc(all, func(s restic.Snapshot) bool { return !s.SameVolume(all[0]) }) {
+		return nil, fmt.Errorf("%w: choose a backup with --from ID, because several clusters or volumes have stored backups as %s: 'orchctl volume backups %[2]s' lists them",
+			api.ErrBadRequest, all[0].Key)
+	}
+	return all, nil
 }
 
 // hasForeignBackups reports whether a key is known to have backups of another cluster or of a removed

@@ -42,6 +42,7 @@ type applyFlags struct {
 	yes, force, dry, prune bool
 	importData, startEmpty bool
 	share                  bool
+	useVolumes             map[string]string // see specFile.volumeChoices
 	waitLimit, lockTimeout time.Duration
 }
 
@@ -73,6 +74,7 @@ func Command(session *cli.Session) *cobra.Command {
 	o.addLockFlag(cmd)
 	f.Var(session.ProjectFlag(), "project-name", "Project of the services, instead of a Compose file's name: or directory (same as -p)")
 	o.clash.register(cmd)
+	f.StringToStringVar(&o.useVolumes, "use-volume", nil, "After a restore of backups that name no project, choose the volume for a name in the file, as `NAME=VOLUME`")
 	f.BoolVar(&o.share, "share", false, "Allow using a host or a volume of another project, even if either project is isolated")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
 	f.BoolVar(&o.startEmpty, "start-empty", false, "Start new volumes empty even if their mounted directories have data")

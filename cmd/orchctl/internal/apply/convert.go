@@ -26,6 +26,8 @@ type specFile struct {
 	externalVolumes []string
 	anonymous       []compose.AnonymousVolume
 	binds           compose.Binds
+	// volumeChoices has the user's choice among restored volumes, by the name in the file.
+	volumeChoices map[string]string
 
 	// projectGiven is set if the project of native specs comes from the command line.
 	projectGiven bool

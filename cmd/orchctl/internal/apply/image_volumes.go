@@ -144,8 +144,14 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []fsm.Sp
 // nameImageVolume returns the name in the cluster for a generated name, with the choices that
 // nameSpecs offers if another project has it.
 func (a *applier) nameImageVolume(owners api.Owners, generated, project string) (string, error) {
-	r := nameResolver{owners: owners, inFile: map[string]bool{}}
+	r := nameResolver{file: specFile{volumeChoices: a.useVolumes}, owners: owners, inFile: map[string]bool{}}
 	name := r.volumeName(generated, project)
+	if len(r.undecided) > 0 {
+		if err := a.chooseRestored(r.undecided, !a.yes && !a.dry); err != nil {
+			return "", err
+		}
+		return a.nameImageVolume(owners, generated, project)
+	}
 	if len(r.clashes) == 0 {
 		return name, r.err
 	}

@@ -33,7 +33,15 @@ func (a *applier) nameSpecs(file specFile, mayPrompt bool) ([]fsm.Spec, error) {
 	if err != nil {
 		return nil, err
 	}
+	file.volumeChoices = a.useVolumes
 	named := resolveNames(file, owners, a.clash.adopt)
+	if named.err == nil && len(named.undecided) > 0 {
+		if err := a.chooseRestored(named.undecided, mayPrompt); err != nil {
+			return nil, err
+		}
+		file.volumeChoices = a.useVolumes
+		named = resolveNames(file, owners, a.clash.adopt)
+	}
 	if named.err != nil {
 		return nil, named.err
 	}
@@ -163,6 +171,9 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 	for _, c := range named.clashes {
 		fmt.Fprintf(&text, "  %s %s belongs to %s\n", c.kind, c.nameInCluster, c.ownerText())
 		separate = append(separate, c.kind+" "+c.separatedName)
+		if _, restored := owners.Restored[c.separatedName]; restored && c.kind == kindVolume {
+			separate[len(separate)-1] += " with its restored data"
+		}
 		for project, names := range owners.Separated {
 			if namesOfKind(names, c.kind)[c.nameInFile] != "" && project != c.project {
 				separatedBefore[project] = true

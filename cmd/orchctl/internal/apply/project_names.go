@@ -32,6 +32,8 @@ type namedSpecs struct {
 	specs   []fsm.Spec
 	clashes []nameClash
 	notes   []string
+	// undecided has the volumes that restored data without a project may belong to.
+	undecided []restoredChoice
 	// own has the volumes, by their names in the cluster, that their projects do not mean to share.
 	own []string
 	// err has the names that an isolated project cannot get, and adoptErr why adopting is refused.
@@ -111,6 +113,7 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 			key, own = spec.Project+"/"+v.Name, !r.keepsVolumeName(spec, v.Name)
 		}
 		if !own {
+			r.checkWasNotIsolated(spec, v.Name)
 			continue
 		}
 		if r.volumes[key] == "" {
@@ -126,6 +129,9 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 }
 
 func (r *nameResolver) volumeName(nameInFile, project string) string {
+	if name := r.restoredVolumeName(nameInFile, project); name != "" {
+		return name
+	}
 	if r.isIsolated(project) {
 		return r.isolatedVolumeName(nameInFile, project)
 	}

@@ -1,0 +1,152 @@
+package apply
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"orch/cmd/orchctl/internal/cli"
+	"orch/fsm"
+)
+
+// Backups of earlier releases name no project, so only a restored volume's name hints at its owner.
+
+// restoredChoice is a volume of the file that is either the one with its name, or the separated one.
+type restoredChoice struct {
+	project, nameInFile, separatedName string
+	hasPlain, hasSeparated, isolated   bool     // whether each has been restored; whether the project is isolated
+	rivals                             []string // restored volumes that may be another project's of that name
+}
+
+// restoredVolumeName returns the name in the cluster for a volume if a restore has a bearing on it, and
+// otherwise "". The name is provisional if it adds to r.undecided.
+func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
+	known, plainOwners := r.owners.Separated[project].Volumes, r.ownersOf(kindVolume, nameInFile)
+	chosen := r.file.volumeChoices[nameInFile]
+	if known[nameInFile] != "" || slices.Contains(plainOwners, project) && !hasValue(known, nameInFile) {
+		if current := cmp.Or(known[nameInFile], nameInFile); chosen != "" && chosen != current {
+			r.err = errors.Join(r.err, fmt.Errorf("--use-volume %s=%s: project %s already has volume %s for that name: omit the flag", nameInFile, chosen, project, current))
+		}
+		return ""
+	}
+	inFile := func(name string) bool { return r.inFile[kindVolume+name] || r.file.ownsVolume(name) }
+	unowned := func(name string) bool {
+		_, restored := r.owners.Restored[name]
+		return restored && len(r.ownersOf(kindVolume, name)) == 0
+	}
+	c := restoredChoice{project: project, nameInFile: nameInFile, hasPlain: unowned(nameInFile), isolated: r.isIsolated(project)}
+	for attempt := 0; c.separatedName == ""; attempt++ { // as in resolveClash
+		name := fsm.SeparatedName(project, nameInFile, attempt)
+		switch {
+		case !c.isolated && inFile(name):
+		case project != "" && r.owners.Restored[name] == project && !hasValue(known, name) && !inFile(name):
+			return name
+		case c.isolated || len(r.ownersOf(kindVolume, name)) == 0:
+			c.separatedName, c.hasSeparated = name, unowned(name)
+		}
+	}
+	switch {
+	case chosen == nameInFile && len(plainOwners) == 0 && (c.hasPlain || !c.isolated), chosen == c.separatedName && !c.isolated:
+		return chosen
+	case chosen != "" && chosen != c.separatedName && (chosen != nameInFile || c.isolated):
+		r.err = errors.Join(r.err, fmt.Errorf("--use-volume %s=%s: expected %s, or %[1]s if no other project has that", nameInFile, chosen, c.separatedName))
+		return ""
+	case chosen != "", len(plainOwners) > 0, !c.hasPlain && !c.hasSeparated, c.isolated && c.hasSeparated:
+		return ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.owners.Restored)) {
+		if strings.HasSuffix(name, "-"+nameInFile) && name != c.separatedName && unowned(name) && !inFile(name) {
+			c.rivals = append(c.rivals, name)
+		}
+	}
+	r.undecided = append(r.undecided, c)
+	return nameInFile
+}
+
+// checkWasNotIsolated refuses a volume that an open project does not rename, if the project's restored
+// data have the name that isolation gives it. The service would start without them.
+func (r *nameResolver) checkWasNotIsolated(spec fsm.Spec, volume string) {
+	name := fsm.SeparatedName(spec.Project, volume, 0)
+	if spec.Project == "" || r.owners.Restored[name] != spec.Project || r.isIsolated(spec.Project) || r.inFile[kindVolume+name] ||
+		r.file.volumeChoices[volume] == volume || slices.Contains(r.file.externalVolumes, volume) || slices.Contains(r.ownersOf(kindVolume, volume), spec.Project) {
+		return
+	}
+	r.err = errors.Join(r.err, fmt.Errorf("service %s would not use the restored volume %s, because project %s is not isolated: run 'orchctl project create %[3]s' or 'orchctl project isolate %[3]s' first, or apply with --use-volume %[4]s=%[4]s",
+		spec.Name, name, spec.Project, volume))
+}
+
+// chooseRestored adds a decision on each volume to a.useVolumes. It prompts if the owner of restored data
+// is in doubt. --yes is no answer, because either choice can start a service on the wrong data.
+func (a *applier) chooseRestored(choices []restoredChoice, mayPrompt bool) error {
+	if a.useVolumes == nil {
+		a.useVolumes = map[string]string{}
+	}
+	var unanswered strings.Builder
+	for _, c := range choices {
+		if a.preview != nil || c.hasSeparated && a.clash.separate {
+			a.useVolumes[c.nameInFile] = c.separatedName
+			continue
+		}
+		switch question, err := a.describeRestored(c); {
+		case err != nil:
+			return err
+		case question == "":
+			a.useVolumes[c.nameInFile] = c.nameInFile
+		case !mayPrompt || !cli.StdinIsTerminal(a.cmd):
+			unanswered.WriteString(question)
+		default:
+			fmt.Fprintf(a.Stderr, "%sType %s or %s; anything else cancels: ", question, c.nameInFile, c.separatedName)
+			var answer string
+			resume := a.pauseRenewals()
+			fmt.Fscanln(a.cmd.InOrStdin(), &answer) // no answer cancels
+			if resume(); answer != c.nameInFile && answer != c.separatedName {
+				return errors.New("nothing was done")
+			}
+			a.useVolumes[c.nameInFile] = answer
+		}
+	}
+	if unanswered.Len() > 0 {
+		return fmt.Errorf("%sno service was changed: choose with --use-volume", &unanswered)
+	}
+	return nil
+}
+
+// describeRestored lists the choices, or returns "" if nothing suggests that the volume with the name in
+// the file was another project's.
+func (a *applier) describeRestored(c restoredChoice) (string, error) {
+	plain, separated := "starts empty", "starts empty"
+	if c.hasPlain {
+		plain = "uses the restored volume " + c.nameInFile
+	}
+	if len(c.rivals) > 0 {
+		plain += fmt.Sprintf(", which is right if this project had the name before those of %s", strings.Join(c.rivals, ", "))
+	}
+	if c.hasSeparated {
+		separated = "uses the restored volume " + c.separatedName + ", which is right if this project was separated or isolated; so does --separate"
+	} else if stored, err := a.hasBackups(c.separatedName); err != nil {
+		return "", fmt.Errorf("find out whether the restored volume %s is that of project %s: %w; if it is, apply with --use-volume %[1]s=%[1]s", c.nameInFile, c.project, err)
+	} else if stored {
+		separated += fmt.Sprintf("; but the repository has backups of it, so first run: orchctl volume restore %s -p ''", c.separatedName)
+	} else if len(c.rivals) == 0 && !c.isolated {
+		return "", nil
+	}
+	return fmt.Sprintf("the restored backups do not name their project: which volume is %[1]s of project %[2]s?\n  --use-volume %[1]s=%[1]s %[3]s\n  --use-volume %[1]s=%[4]s %[5]s\n",
+		c.nameInFile, c.project, plain, c.separatedName, separated), nil
+}
+
+// hasBackups reports whether the repository has backups of a volume, or of its first replica.
+func (a *applier) hasBackups(volume string) (bool, error) {
+	for _, key := range []string{volume, fsm.VolumeKey(volume, 1)} {
+		list, err := a.client.VolumeBackups(a.cmd.Context(), key) // the node limits the time
+		if list.Error != "" {
+			err = errors.New(list.Error)
+		}
+		if err != nil || len(list.Backups) > 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
