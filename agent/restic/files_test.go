@@ -3,10 +3,10 @@ package restic
 import (
 	"archive/tar"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 )
@@ -34,11 +34,14 @@ func TestExportPaths(t *testing.T) {
 		t.Errorf("entries = %q, want %q", got, want)
 	}
 
-	// The directories are still in restic's cache, but the files' data are lost.
-	must(t, os.RemoveAll(filepath.Join(r.Location.Address, "data")))
-	for _, p := range []string{"team", "link"} {
-		if err := r.ExportPaths(t.Context(), io.Discard, s, []string{p}); err == nil {
-			t.Errorf("export of %s without its data succeeded, want an error", p)
-		}
+	r.Password = "wrong"
+	if err := r.ExportPaths(t.Context(), io.Discard, s, []string{"team"}); !errors.Is(err, ErrPassword) {
+		t.Errorf("export with another password: %v, want ErrPassword", err)
+	}
+}
+
+func TestDumpThatEndsEarlyIsAnError(t *testing.T) {
+	if err := copyDumpedTree(tar.NewWriter(io.Discard), tar.NewReader(bytes.NewReader(make([]byte, 1024))), subtree{count: 1}); err == nil {
+		t.Error("an archive without the listed entry was accepted")
 	}
 }

@@ -121,7 +121,7 @@ func TestBackupsWithoutAProjectNeedAChoice(t *testing.T) {
 	c.restore("shop-store", "store")
 	for _, flag := range []string{"", "--yes", "--dry-run", "--adopt"} {
 		wantRefusal(t, "apply -f shop.yaml "+flag, "--use-volume store=store uses", "--use-volume store=shop-store uses")
-		wantRefusal(t, "apply -f blog.yaml "+flag, "before those of shop-store", "--use-volume store=blog-store starts empty")
+		wantRefusal(t, "apply -f blog.yaml "+flag, "also restored: shop-store", "--use-volume store=blog-store starts empty")
 	}
 	wantRefusal(t, "apply -f blog.yaml --use-volume store=other", "expected blog-store")
 	wantServices(t, c.fakeLeader, "")

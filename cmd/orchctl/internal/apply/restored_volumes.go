@@ -122,7 +122,7 @@ func (a *applier) describeRestored(c restoredChoice) (string, error) {
 		plain = "uses the restored volume " + c.nameInFile
 	}
 	if len(c.rivals) > 0 {
-		plain += fmt.Sprintf(", which is right if this project had the name before those of %s", strings.Join(c.rivals, ", "))
+		plain += fmt.Sprintf(", which is right if this project was the first to use that name; also restored: %s", strings.Join(c.rivals, ", "))
 	}
 	if c.hasSeparated {
 		separated = "uses the restored volume " + c.separatedName + ", which is right if this project was separated or isolated; so does --separate"
