@@ -134,6 +134,8 @@ func TestRequiredLevel(t *testing.T) {
 
 			"111-report-backup-level-18-warning": {18, "stored.warning"},
 
+			"120-begin-restore-level-18": {18, "volumes[0].from.project"},
+
 			"32-grant-level-18-scope": {18, "person.projects"},
 
 			"05-put-service-level-18-share":    {18, "spec.shared_with"},
