@@ -19,7 +19,7 @@ type ExportRecord struct {
 // Pending reports whether a user waits for an attempt that has not ended.
 func (e ExportRecord) Pending() bool { return e.Requested > e.Index }
 
-// Overdue reports whether so many attempts have failed that somebody must look.
+// Overdue reports whether so many attempts have failed that the cluster counts as impaired.
 func (e ExportRecord) Overdue() bool { return e.Failure.Count >= maxBackupFailures }
 
 // StoresExports reports whether the leader is to store exports now.

@@ -53,6 +53,8 @@ type ClusterRestoreReport struct {
 	Verified []string `json:"verified,omitempty"`
 	// Failures are the parts of the plan that were not carried out.
 	Failures []string `json:"failures,omitempty"`
+	// Ended is true if this request has let the cluster write to the repository.
+	Ended bool `json:"ended,omitempty"`
 	// Next is what is left to do.
 	Next []NextStep `json:"next"`
 }

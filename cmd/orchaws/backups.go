@@ -105,7 +105,8 @@ func (b *backupSetup) initRepository(ctx context.Context, url string) error {
 	}
 	result, err := b.node.InitBackups(ctx, api.BackupInitRequest{Repository: url, Password: password, InstanceRole: true})
 	if err == nil {
-		b.log.Info("backup repository is set up; its password is "+backupPasswordFile+" in the auto-join bucket", "repository", result.Repository)
+		b.log.Info("backup repository is set up; its password is "+backupPasswordFile+" in the auto-join bucket", "repository", result.Repository,
+			"opens_secrets", result.Export)
 	}
 	return err
 }

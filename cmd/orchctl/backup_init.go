@@ -215,8 +215,10 @@ func (a *app) initBackups(ctx context.Context, c *api.Client, request api.Backup
 	}
 	fmt.Fprintf(&text, "the cluster stores its backups in %s\n", result.Repository)
 	if result.Export {
-		text.WriteString("it also gets the specs, images and settings, so its password opens the services' secrets; --export=false ends that\n")
-	} else if request.Export == nil {
+		text.WriteString("it also gets the specs, images and settings, so its password opens the services' secrets\n")
+	} else if request.Export != nil {
+		text.WriteString("it gets only volumes; exports that it already has stay, and 'restic snapshots --tag file=export.json' lists them\n")
+	} else {
 		text.WriteString("it gets only volumes; with --export it also gets the specs, images and settings, and its password then opens the services' secrets\n")
 	}
 	if result.Password != "" {

@@ -105,7 +105,9 @@ func (a *app) restoreCluster(ctx context.Context, cmd *cobra.Command, c *api.Cli
 			err = errors.New("interrupted")
 		}
 	}
-	if err != nil {
+	if err != nil && o.at != "" { // it may be relative
+		return fmt.Errorf("%w\nthe restore has not ended: repeat the command with --at %s, which continues it", err, request.At.Format(time.RFC3339))
+	} else if err != nil {
 		return fmt.Errorf("%w\nthe restore has not ended: repeat the command, which continues it", err)
 	}
 	if len(report.Failures) > 0 {
@@ -119,6 +121,8 @@ func restoreFailure(report api.ClusterRestoreReport, rehearsal bool) error {
 	text := "the restore has not ended, and no backup is stored until it has: fix this, and repeat the command"
 	if rehearsal {
 		text = "the rehearsal has failed"
+	} else if report.Ended {
+		text = "the restore has ended without these steps; repeat the command to try them again"
 	}
 	for _, failure := range report.Failures {
 		text += "\n  " + cli.OneLine(failure)

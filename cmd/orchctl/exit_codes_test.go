@@ -135,6 +135,8 @@ var exitCases = map[string]exitCase{
 	"cert rm":       {args: "shop.invalid", unknown: []string{"shop.invalid"}},
 
 	"backup init":      {args: "/none/backups"},
+	"backup now":       {},
+	"backup restore":   {args: "/none/backups --password-file password --yes"},
 	"backup status":    {},
 	"snapshot save":    {args: "new.snap"},
 	"snapshot inspect": {args: "web.yaml", local: true},
@@ -158,6 +160,7 @@ func serveShop(t *testing.T) *volumeCluster {
 	c.deploy("db", fsm.ScopeCluster, "data")
 	c.start("db", 1, "n2")
 	writeTestFile(t, "web.yaml", "name: web\nimage: web:1\n")
+	writeTestFile(t, "password", "a password\n")
 	mustRun(t, "apply", "-f", "web.yaml")
 	mustRun(t, "snapshot", "save", "shop.snap")
 	return c

@@ -3,6 +3,7 @@ package main
 import (
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"orch/fsm"
@@ -39,8 +40,11 @@ func TestWaitsEndWithTheirOutcome(t *testing.T) {
 			mustRun(t, "restart", "db")
 			writeTestFile(t, "db.yaml", mustRun(t, "get", "db"))
 			polled := make(chan struct{}, 1)
+			var requested atomic.Bool
 			interceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-				if r.URL.Path == "/v1/overview" || r.URL.Path == "/v1/status" {
+				if r.Method != http.MethodGet {
+					requested.Store(true)
+				} else if requested.Load() && (r.URL.Path == "/v1/overview" || r.URL.Path == "/v1/status") {
 					select {
 					case polled <- struct{}{}:
 					default:

@@ -145,6 +145,7 @@ func exportService(v *fsm.State, sv fsm.Service) exportedService {
 	s := exportedService{Spec: sv.Spec, Manual: sv.Manual, Stopped: sv.Stopped && !sv.StartPending}
 	if good, ok := sv.LastGood(); ok && r.Outcome == fsm.Failed {
 		r, s.Spec = good, v.WithCurrentBackups(good.Spec)
+		s.Spec.Project, s.Spec.SharedWith = sv.Spec.Project, sv.Spec.SharedWith
 	}
 	if _, single := v.SingleWriter(s.Spec); single { // a new service with the stored scale would be refused
 		s.Spec.Scale.Min, s.Spec.Scale.Max = 1, 1

@@ -206,7 +206,7 @@ func exportsOf(streams []restic.Stream, cluster string) []restic.Stream {
 		return n
 	}
 	exports := slices.DeleteFunc(slices.Clone(streams), func(s restic.Stream) bool { return !s.Has(exportFile, cluster) })
-	slices.SortFunc(exports, func(a, b restic.Stream) int { return cmp.Or(b.At.Compare(a.At), cmp.Compare(index(b), index(a))) })
+	slices.SortFunc(exports, func(a, b restic.Stream) int { return cmp.Or(cmp.Compare(index(b), index(a)), b.At.Compare(a.At)) })
 	return exports
 }
 

@@ -17,9 +17,12 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 		return append(steps, api.NextStep{What: "Destroy these machines when you are done. The services hold real credentials: " +
 			"one that you start can send mail, charge cards and write to whatever the original can."})
 	}
-	if p.exported.IsZero() {
-		steps = append(steps, api.NextStep{What: "The repository has no export, so apply each project's file. To store one from now on:",
+	if p.exported.IsZero() || p.stale {
+		steps = append(steps, api.NextStep{What: "The repository has no current export, so apply each project's file. To store one from now on:",
 			Commands: []string{"orchctl backup init " + shellQuote(p.request.Access.Repository) + " --export"}})
+	}
+	if len(p.lost) > 0 {
+		steps = append(steps, api.NextStep{What: "These have not returned, for the reasons above: " + strings.Join(p.lost, ", ") + "."})
 	}
 	steps = append(steps, p.continuations()...)
 	if hosts := p.hosts(); len(hosts) > 0 {
@@ -58,7 +61,7 @@ func (p *restorePlan) continuations() (steps []api.NextStep) {
 		step := api.NextStep{What: fmt.Sprintf("Service %s is stopped, because %s. To continue:", name, strings.Join(h.reasons, ", and ")),
 			Commands: slices.Concat(h.first, []string{command + " start " + name}, h.then)}
 		if h.hint != "" {
-			step.What, step.Commands = strings.Replace(step.What, "To continue:", "Its spec says to continue with:", 1), []string{h.hint}
+			step.What, step.Commands = strings.Replace(step.What, "To continue:", "Its spec says to continue with:", 1), append(h.first, h.hint)
 		}
 		steps = append(steps, step)
 	}

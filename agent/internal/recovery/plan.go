@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -25,6 +26,11 @@ type restorePlan struct {
 	// before is the cluster's state, and after what the commands so far make of it.
 	before, after *fsm.State
 
+	// allServices are those of the source, before any project is dropped.
+	allServices []exportedService
+	// stale is true if the old cluster had stopped storing exports, and exports if this one begins to.
+	stale, exports bool
+
 	// The steps, in order.
 	prepare  []fsm.Command // registry logins, projects, and the volumes that must not start empty
 	services []exportedService
@@ -37,6 +43,7 @@ type restorePlan struct {
 
 	// holds has the services that stay stopped.
 	holds    map[string]*hold
+	lost     []string
 	projects map[string]*api.RestoredProject
 	report   api.ClusterRestoreReport
 }
@@ -46,7 +53,7 @@ type hold struct {
 	reasons []string
 	// pending lets a repeated restore or an apply start it.
 	pending bool
-	// The commands before and after `orchctl start`. A hint replaces all of them.
+	// The commands before and after `orchctl start`. A hint replaces that, and those after it.
 	first, then []string
 	hint        string
 }
@@ -54,6 +61,8 @@ type hold struct {
 func (p *restorePlan) make() error {
 	p.after, p.holds, p.projects = p.before, map[string]*hold{}, map[string]*api.RestoredProject{}
 	p.report = api.ClusterRestoreReport{Cluster: p.Cluster, Exported: p.exported, At: p.exported, Settings: []string{}, Warnings: []string{}}
+	p.allServices = p.Services
+	p.addNewerVolumes()
 	if err := p.selectProject(); err != nil {
 		return err
 	}
@@ -69,7 +78,10 @@ func (p *restorePlan) make() error {
 	}
 	slices.SortFunc(p.report.Projects, func(a, b api.RestoredProject) int { return cmp.Compare(a.Name, b.Name) })
 	if p.damage != nil {
-		p.report.Warnings = append(p.report.Warnings, "a newer backup or export may be missing: "+p.damage.Error())
+		p.warn("a newer backup or export may be missing: %v", p.damage)
+	}
+	if p.exported.IsZero() && !p.request.Rehearse {
+		p.warn("without an export, nothing shows whether the old cluster still runs: make sure that it does not")
 	}
 	steps := len(p.prepare) + len(p.services) + len(p.restores) + len(p.settings) + len(p.verify) + len(p.start) + len(p.names) + len(p.targets)
 	p.report.Unchanged = steps == 0 && p.before.BackupRepository != nil && p.before.RepositoryReadOnly() == p.request.Rehearse
@@ -96,6 +108,16 @@ func (p *restorePlan) problem(project, format string, args ...any) {
 	if text, r := fmt.Sprintf(format, args...), p.project(project); !slices.Contains(r.Problems, text) {
 		r.Problems = append(r.Problems, text)
 	}
+}
+
+func (p *restorePlan) warn(format string, args ...any) {
+	p.report.Warnings = append(p.report.Warnings, fmt.Sprintf(format, args...))
+}
+
+// lose reports something that does not return, in the plan and again at the end.
+func (p *restorePlan) lose(project, what string, reason any) {
+	p.problem(project, "%s cannot return: %v", what, reason)
+	p.lost = append(p.lost, what)
 }
 
 func (p *restorePlan) hold(service string, pending bool, format string, args ...any) *hold {
@@ -141,11 +163,13 @@ func (p *restorePlan) planProjects() {
 		c := fsm.RestoreProject{Project: project.Project, Separated: project.Separated, By: p.by}
 		if current, exists := p.before.Project(project.Name); exists {
 			if refused[project.Name] = project.Isolated && !current.Isolated || current.IsPreview(); refused[project.Name] {
-				p.problem(project.Name, "it cannot return, because this cluster has an open project or a preview of that name")
+				p.lose(project.Name, "project "+project.Name, "this cluster has an open project or a preview of that name")
+			} else if !slices.Equal(current.Settings.Hosts, project.Settings.Hosts) || current.Settings.IsZero() != project.Settings.IsZero() {
+				p.project(project.Name).Kept = []string{"the project's settings"}
 			}
 		} else if err := p.try(c); err != nil {
 			refused[project.Name] = true
-			p.problem(project.Name, "it cannot return: %v", err)
+			p.lose(project.Name, "project "+project.Name, err)
 		} else {
 			p.prepare = append(p.prepare, c)
 		}
@@ -160,6 +184,8 @@ func (p *restorePlan) planServices() {
 		current, exists := p.before.Service(name)
 		var err error
 		switch {
+		case !exists && s.Spec.Project != "" && slices.ContainsFunc(p.before.ProjectServices(s.Spec.Project), func(sv fsm.Service) bool { return sv.Spec.NameInFile() == s.Spec.NameInFile() }):
+			err = errors.New("its project has it under another name")
 		case exists && (current.Spec.Project != s.Spec.Project || current.Removing):
 			err = errors.New("this cluster has another service of that name")
 		case exists && !current.StartPending:
@@ -171,9 +197,12 @@ func (p *restorePlan) planServices() {
 			if err == nil {
 				project.Services = append(project.Services, name)
 			}
+			if err == nil && s.Spec.RunOnce && !s.Stopped && !p.request.Rehearse {
+				p.problem(project.Name, "service %s runs once more, even if it had completed", name)
+			}
 		}
 		if err != nil {
-			p.problem(project.Name, "service %s cannot return: %v", name, err)
+			p.lose(project.Name, "service "+name, err)
 			return true
 		}
 		if !exists || current.Newest().ImageKey() == s.storedImage() && p.lacksImage(s.storedImage()) {
@@ -190,7 +219,8 @@ func (p *restorePlan) planServices() {
 func (p *restorePlan) putService(s exportedService) fsm.PutService {
 	h := p.holds[s.Spec.Name]
 	return fsm.PutService{Spec: s.Spec, Fingerprint: s.Fingerprint, Digest: s.Digest, Shadowed: true, IfAbsent: true, Manual: s.Manual,
-		Stopped: true, StartPending: !s.Stopped && (h == nil || h.pending), By: p.by, Why: "restored from cluster " + p.Cluster}
+		Stopped: true, StartPending: !s.Stopped && !p.request.Rehearse && (h == nil || h.pending), By: p.by,
+		Why: "restored from cluster " + p.Cluster}
 }
 
 // lacksImage reports whether the source has an image that no live node has.
@@ -264,9 +294,11 @@ func (p *restorePlan) planStarts() {
 		grown = false
 		for _, s := range p.Services {
 			sv, _ := p.after.Service(s.Spec.Name)
-			for dependency := range s.Spec.DependsOn {
-				if sv.StartPending && p.holds[sv.Name] == nil && p.holds[dependency] != nil {
-					p.hold(sv.Name, true, "it depends on %s", dependency)
+			for _, name := range slices.Sorted(maps.Keys(s.Spec.DependsOn)) {
+				dependency, _ := p.after.Service(name)
+				h, stopped := p.holds[name], dependency.Stopped && !dependency.StartPending && !p.request.Rehearse
+				if sv.Stopped && !s.Stopped && p.holds[sv.Name] == nil && (h != nil || stopped) {
+					p.hold(sv.Name, h != nil && h.pending, "it depends on %s", name)
 					grown = true
 				}
 			}
@@ -313,10 +345,13 @@ func (p *restorePlan) planSettings() {
 			return
 		}
 		if err := p.try(c); err != nil {
-			p.report.Warnings = append(p.report.Warnings, fmt.Sprintf("%s cannot return: %v", what, err))
+			p.warn("%s cannot return: %v", what, err)
 			return
 		}
 		*step, p.report.Settings = append(*step, c), append(p.report.Settings, what)
+	}
+	if p.exports = real && !p.exported.IsZero() && !p.stale && (v.BackupRepository == nil || !v.BackupRepository.Export && len(p.services)+len(p.restores) > 0); p.exports {
+		p.report.Settings = append(p.report.Settings, "exports to this repository")
 	}
 	for _, r := range p.Registries {
 		_, exists := v.Registry(r.Host)

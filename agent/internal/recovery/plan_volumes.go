@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"orch/agent/restic"
 	"orch/fsm"
@@ -34,8 +35,40 @@ func (p *restorePlan) beginsEmpty(name string) bool {
 // isForeign reports whether this cluster's volume of that name belongs to a project that did not have it.
 func (p *restorePlan) isForeign(name string) bool {
 	owner, owned := p.before.VolumeOwner(name)
-	return owned && !p.exported.IsZero() && !slices.ContainsFunc(p.Volumes, func(v exportedVolume) bool { return v.name() == name && v.Project == owner }) &&
-		!slices.ContainsFunc(p.usersOf(name), func(s exportedService) bool { return s.Spec.Project == owner })
+	return owned && !slices.ContainsFunc(p.Volumes, func(v exportedVolume) bool {
+		// If a backup names no project, data of that name are simply kept.
+		return v.name() == name && (v.Project == owner || p.hasUnknownOwner(v) && len(p.before.DataLocations(v.Key)) > 0)
+	}) && !slices.ContainsFunc(p.allServices, func(s exportedService) bool {
+		_, mounts := s.Spec.Volume(name)
+		return mounts && s.Spec.Project == owner
+	})
+}
+
+func (p *restorePlan) hasUnknownOwner(v exportedVolume) bool {
+	return p.exported.IsZero() && v.Project == ""
+}
+
+// addNewerVolumes adds the volumes that were made after the export, which matters if exports have failed or
+// were turned off.
+func (p *restorePlan) addNewerVolumes() {
+	p.Volumes = slices.Clone(p.Volumes)
+	for _, newer := range exportFromBackups(p.backups, p.Cluster).Volumes {
+		b := p.backupsOf(newer)[0]
+		if b.At.Sub(p.exported) > 2*refreshInterval && !p.exported.IsZero() && !p.stale {
+			p.stale = true
+			p.warn("the export is older than the backups, so later changes of the specs are missing")
+		}
+		i := slices.IndexFunc(p.Volumes, func(v exportedVolume) bool { return v.Key == b.Key || b.Dump && v.name() == b.Key })
+		switch {
+		case !b.At.After(p.exported) || i >= 0 && slices.Contains(p.backupsOf(p.Volumes[i]), b):
+		case i < 0:
+			p.Volumes = append(p.Volumes, newer)
+		case p.Volumes[i].Project == b.Project:
+			p.Volumes[i].Series = b.Series
+		default:
+			p.warn("another project made a volume %s after the export: 'orchctl volume restore %[1]s --from %.8s --as NEW' restores that", b.Key, b.ID)
+		}
+	}
 }
 
 func (p *restorePlan) checkVolumeOwners(spec fsm.Spec) error {
@@ -57,15 +90,14 @@ func (p *restorePlan) expectVolumes() map[string]exportedVolume {
 			continue
 		}
 		if p.isForeign(v.name()) {
-			p.problem(v.Project, "volume %s cannot return, because another project of this cluster has that name", v.Key)
+			p.lose(v.Project, "volume "+v.Key, "another project of this cluster has that name")
 			continue
 		}
 		volumes[v.Key] = v
 		hasFiles := len(backups) > 0 && !backups[0].Dump
-		// A record without a project would keep apply from asking whose data these are.
-		unknownOwner := p.exported.IsZero() && v.Project == ""
 		c := fsm.ExpectVolume{Key: v.Key, Project: v.Project, By: p.by}
-		if _, recorded := p.before.Volume(v.Key); !recorded && !unknownOwner && (hasFiles || !p.beginsEmpty(v.name())) && p.try(c) == nil {
+		// A record without a project would keep apply from asking whose data these are.
+		if _, recorded := p.before.Volume(v.Key); !recorded && !p.hasUnknownOwner(v) && (hasFiles || !p.beginsEmpty(v.name())) && p.try(c) == nil {
 			p.prepare = append(p.prepare, c)
 		}
 	}
@@ -75,15 +107,23 @@ func (p *restorePlan) expectVolumes() map[string]exportedVolume {
 // planVolumes restores the volumes that are mounted together on one node, and from one moment if it can.
 func (p *restorePlan) planVolumes(volumes map[string]exportedVolume) {
 	load := map[string]int64{}
+	for _, r := range p.before.Restores { // those of an interrupted command have their nodes
+		for _, v := range r.Volumes {
+			if _ = p.try(fsm.AbortRestore{ID: r.ID}); r.Active() && p.try(fsm.ImportVolume{Key: v.Key, Node: r.Node, Incoming: "plan"}) == nil {
+				load[r.Node] += assumedMemoryMiB
+			}
+		}
+	}
 	var unfilled []exportedVolume
 	for _, first := range p.Volumes {
 		var group []exportedVolume
 		for _, r := range append(p.after.VolumeGroup(first.Key), fsm.VolumeRecord{Key: first.Key}) {
 			v, wanted := volumes[r.Key]
 			delete(volumes, r.Key)
+			current, _ := p.before.Volume(r.Key)
 			switch backups := p.backupsOf(v); {
 			case !wanted:
-			case r.Node != "" || len(p.before.DataLocations(v.Key)) > 0:
+			case current.Node != "" || len(p.before.DataLocations(v.Key)) > 0:
 				load[r.Node] += p.memoryOf(v.name())
 				p.keepVolume(v, backups)
 			case len(backups) > 0 && !backups[0].Dump:
@@ -167,8 +207,7 @@ func (p *restorePlan) chooseBackups(group []exportedVolume) (chosen []restic.Sna
 				chosen = append(chosen, list[i])
 			}
 		}
-		// A volume whose backups have ended must not take the others back to its time.
-		if len(chosen) == len(group) && !slices.ContainsFunc(group, func(v exportedVolume) bool { _, _, declared := p.after.BackupOwner(v.Key); return !declared }) {
+		if len(chosen) == len(group) && !slices.ContainsFunc(lists, func(list []restic.Snapshot) bool { return list[0].At.Sub(candidate.At) > p.maxSetback(list[0].Key) }) {
 			return chosen, true
 		}
 	}
@@ -177,6 +216,12 @@ func (p *restorePlan) chooseBackups(group []exportedVolume) (chosen []restic.Sna
 		chosen = append(chosen, list[0])
 	}
 	return chosen, len(group) == 1
+}
+
+// maxSetback keeps a volume whose backups have failed or ended from taking the others back to its time.
+func (p *restorePlan) maxSetback(key string) time.Duration {
+	_, v, _ := p.after.BackupOwner(key)
+	return 2 * cmp.Or(v.Backup, &fsm.Backup{}).Interval()
 }
 
 // placeVolumes gives volumes to the node that fits and whose volumes' services need the least memory.
@@ -216,6 +261,8 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	} else if slices.ContainsFunc(p.backups, func(b restic.Snapshot) bool { return b.Key == v.Key || b.Key == v.name() }) {
 		reason += fmt.Sprintf(" of this cluster ('orchctl volume backups %s' lists others)", v.Key)
 	}
+	_, _, declared := p.after.BackupOwner(v.Key)
+	hasData := func(r fsm.VolumeRecord) bool { return r.Name() == v.name() && r.Node != "" } // another replica
 	switch {
 	case len(users) == 0 && loadDump != "":
 		p.problem(v.Project, "%s, which this command writes out: %s", reason, loadDump)
@@ -223,7 +270,7 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	case len(users) == 0:
 		p.problem(v.Project, "%s", reason)
 		return
-	case loadDump == "" && p.beginsEmpty(v.name()):
+	case loadDump == "" && p.beginsEmpty(v.name()) && (!declared || slices.ContainsFunc(p.after.Volumes, hasData)):
 		p.problem(v.Project, "%s, and starts empty", reason)
 		return
 	}
@@ -235,8 +282,8 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	for _, s := range users {
 		h := p.hold(s.Spec.Name, false, "%s", reason)
 		h.first, abandon = append(h.first, abandon...), nil
-		if declared, _ := s.Spec.Volume(v.name()); loadDump != "" && declared.Backup != nil {
-			h.hint = cmp.Or(h.hint, strings.ReplaceAll(declared.Backup.RestoreHint, "{id}", backups[0].ID[:restic.ShortID]))
+		if mounted, _ := s.Spec.Volume(v.name()); loadDump != "" && mounted.Backup != nil {
+			h.hint = cmp.Or(h.hint, strings.ReplaceAll(mounted.Backup.RestoreHint, "{id}", backups[0].ID[:restic.ShortID]))
 			if load := fmt.Sprintf("%s | %s exec -i %s -- YOUR-DATABASE-CLIENT", loadDump, command, s.Spec.Name); !slices.Contains(h.then, load) {
 				h.then = append(h.then, load)
 			}

@@ -66,7 +66,7 @@ func (s *Service) RestoreCluster(ctx context.Context, request api.ClusterRestore
 	if current := p.before.BackupRepository; current != nil {
 		set.Replaces = *current
 	}
-	set.Repository.Export = set.Replaces.Export || !p.exported.IsZero()
+	set.Repository.Export = set.Replaces.Export || p.exports
 	p.prepare = append([]fsm.Command{begin, set}, p.prepare...)
 	r := &restorer{Service: s, restorePlan: p, repository: repository, progress: progress, failed: map[string]bool{}}
 	err = r.run(ctx)
@@ -84,7 +84,8 @@ type restorer struct {
 	failed map[string]bool // the services that must not start
 }
 
-// run goes on after the failure of one service or volume, but then does not end the restore.
+// run goes on after a failure. It ends the restore unless a service or a volume has failed, because
+// backups matter more than a setting or an unused image.
 func (r *restorer) run(ctx context.Context) error {
 	r.Logger.Info("restoring a cluster", "cluster", r.Cluster, "rehearsal", r.request.Rehearse, "by", r.by)
 	r.progress("restoring the projects")
@@ -97,19 +98,15 @@ func (r *restorer) run(ctx context.Context) error {
 		r.step(ctx, "restoring service "+s.Spec.Name, []string{s.Spec.Name}, func() error { return r.restoreService(ctx, s) })
 	}
 	r.restoreVolumes(ctx)
+	complete := len(r.report.Failures) == 0
 	r.commitAll(ctx, "restoring the settings", r.settings)
 	for _, from := range r.verify {
-		r.step(ctx, "verifying "+from.Describe(), nil, func() error {
-			err := r.Storage.VerifyBackup(ctx, from.Key, from.Backup)
-			if err == nil {
-				r.report.Verified = append(r.report.Verified, from.Key)
-			}
-			return err
-		})
+		if r.step(ctx, "verifying "+from.Describe(), nil, func() error { return r.Storage.VerifyBackup(ctx, from.Key, from.Backup) }) {
+			r.report.Verified = append(r.report.Verified, from.Key)
+		}
 	}
 	for _, name := range r.start {
-		if !r.failed[name] {
-			r.commitAll(ctx, "starting service "+name, []fsm.Command{fsm.StopService{Service: name, IfPending: true, By: r.by}})
+		if !r.failed[name] && r.commitAll(ctx, "starting service "+name, []fsm.Command{fsm.StopService{Service: name, IfPending: true, By: r.by}}) {
 			r.report.Started = append(r.report.Started, name)
 		}
 	}
@@ -121,22 +118,22 @@ func (r *restorer) run(ctx context.Context) error {
 			return r.commit(ctx, name)
 		})
 	}
-	if ctx.Err() == nil && len(r.report.Failures) == 0 && !r.request.Rehearse {
-		r.commitAll(ctx, "turning on notifications", r.targets)
-	}
-	if ctx.Err() != nil || len(r.report.Failures) > 0 || r.request.Rehearse {
+	r.commitAll(ctx, "turning on notifications", r.targets)
+	if ctx.Err() != nil || !complete || r.request.Rehearse {
 		return ctx.Err()
 	}
+	r.report.Ended = true
 	return r.commit(ctx, fsm.SetClusterRestore{By: r.by})
 }
 
-// step reports and runs f. If that fails, the services are not started.
-func (r *restorer) step(ctx context.Context, what string, services []string, f func() error) {
+// step announces and runs f, and reports whether that has worked. If not, the services are not started.
+func (r *restorer) step(ctx context.Context, what string, services []string, f func() error) bool {
 	if ctx.Err() != nil {
-		return
+		return false
 	}
 	r.progress(what)
-	if err := f(); err != nil && ctx.Err() == nil {
+	err := f()
+	if err != nil && ctx.Err() == nil {
 		r.Logger.Warn("a step of the restore failed", "step", what, "reason", err)
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -145,13 +142,11 @@ func (r *restorer) step(ctx context.Context, what string, services []string, f f
 			r.failed[name] = true
 		}
 	}
+	return err == nil
 }
 
-func (r *restorer) commitAll(ctx context.Context, what string, commands []fsm.Command) {
-	if len(commands) == 0 {
-		return
-	}
-	r.step(ctx, what, nil, func() (err error) {
+func (r *restorer) commitAll(ctx context.Context, what string, commands []fsm.Command) bool {
+	return len(commands) == 0 || r.step(ctx, what, nil, func() (err error) {
 		for _, c := range commands {
 			err = errors.Join(err, r.commit(ctx, c))
 		}

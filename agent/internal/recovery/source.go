@@ -51,12 +51,7 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 	tooNew := func(at time.Time) bool { return !request.At.IsZero() && at.After(request.At) }
 	src = source{backups: slices.DeleteFunc(inventory.Backups, func(b restic.Snapshot) bool { return tooNew(b.At) }), damage: inventory.Damage}
 	exports := exportsOf(inventory.Streams, cluster)
-	if len(exports) > 0 && !request.Rehearse {
-		// Only the newest has the current addresses. If it is damaged, the chosen one has to do.
-		newest, _ := readExport(ctx, repository, exports[0].ID)
-		src.Nodes = newest.Nodes
-	}
-	nodes := src.Nodes
+	var newest export
 	switch i := slices.IndexFunc(exports, func(e restic.Stream) bool { return !tooNew(e.At) }); {
 	case i >= 0:
 		if src.export, err = readExport(ctx, repository, exports[i].ID); err != nil {
@@ -64,6 +59,9 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 		}
 		if src.Level > v.AtLevel() {
 			return src, fmt.Errorf("the export has state level %d, and this cluster has %d: install a newer release of orch", src.Level, v.AtLevel())
+		}
+		if i > 0 { // it has the current addresses; if it is damaged, the earlier ones have to do
+			newest, _ = readExport(ctx, repository, exports[0].ID)
 		}
 		src.exported = exports[i].At.UTC()
 		src.dropMissingAttachments(inventory.Streams)
@@ -80,7 +78,7 @@ func (s *Service) loadSource(ctx context.Context, repository restic.Repository, 
 	if request.Rehearse {
 		return src, nil
 	}
-	return src, checkClusterGone(ctx, cluster, nodes, src.Nodes)
+	return src, checkClusterGone(ctx, cluster, newest.Nodes, src.Nodes)
 }
 
 func readExport(ctx context.Context, repository restic.Repository, id string) (e export, err error) {

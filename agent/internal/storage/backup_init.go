@@ -104,7 +104,9 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 	if p.Repository, err = s.sealRepository(repository, id); err != nil {
 		return p, err
 	}
-	p.Repository.Export = p.Created && v.AtLevel() >= fsm.ProjectLevel || id == p.Replaces.ID && p.Replaces.Export
+	// The generated password opens a first repository only if an earlier attempt has created it.
+	isNew := p.Created || v.BackupRepository == nil && request.Password == ""
+	p.Repository.Export = isNew && v.AtLevel() >= fsm.ProjectLevel || id == p.Replaces.ID && p.Replaces.Export
 	if request.Export != nil {
 		p.Repository.Export = *request.Export
 	}
