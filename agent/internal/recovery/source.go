@@ -185,5 +185,5 @@ func identityAt(ctx context.Context, addr string) (id pki.Identity) {
 }
 
 func restoreSource(b restic.Snapshot) fsm.RestoreSource {
-	return fsm.RestoreSource{Key: b.Key, Backup: b.ID, At: b.At.UnixMilli(), Dump: b.Dump}
+	return fsm.RestoreSource{Key: b.Key, Backup: b.ID, At: b.At.UnixMilli(), Dump: b.Dump, Project: b.Project, NameInFile: b.NameInFile}
 }
