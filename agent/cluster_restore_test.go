@@ -24,7 +24,7 @@ func (tn *testNode) waitForExport(old string) (id string) {
 	return id
 }
 
-func TestOnlyANewRepositoryGetsExportsUnasked(t *testing.T) {
+func TestOnlyNewRepositoriesGetExportsUnasked(t *testing.T) {
 	t.Parallel()
 	request, node := existingRepository(t), startCluster(t, "n1")[0]
 	for _, step := range []struct {
