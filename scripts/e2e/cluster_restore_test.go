@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -38,6 +37,11 @@ type lostCluster struct {
 
 func (l lostCluster) restore(flags ...string) []string {
 	return append([]string{"backup", "restore", l.repository, "--password-file", l.passwordFile, "--yes"}, flags...)
+}
+
+// unlock removes the locks of the restics that the test has killed.
+func (l lostCluster) unlock() error {
+	return exec.Command("restic", "-r", l.repository, "-p", l.passwordFile, "--no-cache", "unlock", "--remove-all").Run()
 }
 
 // files returns the repository's files and the times of their directories, which any write changes.
@@ -77,6 +81,13 @@ func TestClusterIsRestoredFromItsRepository(t *testing.T) {
 	status, err := old.via.Status(old.ctx)
 	old.must(err)
 	lost.id = status.ClusterID
+	// In a copy, no verification by the old cluster can pass for a write of the new ones.
+	original := lost.repository
+	old.await("the repository is copied", func() error {
+		lost.repository = t.TempDir()
+		return os.CopyFS(lost.repository, os.DirFS(original))
+	})
+	old.must(lost.unlock())
 	before := lost.files(t)
 
 	rehearsal := newVolumeCluster(t, 1, old.image)
@@ -156,13 +167,14 @@ func checkRestore(c *volumeCluster, lost lostCluster) {
 	// The commands that it prints work as they are.
 	for _, step := range report.Next {
 		script := strings.ReplaceAll(strings.Join(step.Commands, "\n"), "=FILE", "="+lost.passwordFile)
-		script = regexp.MustCompile(`--abandon-data`).ReplaceAllString(script, "$0 --yes")
+		script = strings.ReplaceAll(script, "--abandon-data", "--abandon-data --yes")
 		cmd := exec.CommandContext(c.ctx, "sh", "-ec", script)
 		cmd.Dir, cmd.Env = c.t.TempDir(), append(os.Environ(), "PATH="+binaries.Dir+":"+os.Getenv("PATH"), "ORCH_ADDR="+c.via.Socket, "RESTIC_CACHE_DIR="+c.t.TempDir())
 		if strings.HasPrefix(script, "export") { // this cluster's own backups would hold the lock
 			c.wantNotes("cache")
-			c.wantOutput("status --check")
+			c.await("the cluster is healthy", func() error { _, err := c.via.Ctl(c.ctx, "status", "--check"); return err })
 			c.must(c.Down())
+			c.must(lost.unlock())
 		}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			c.t.Fatalf("%s: %v\n%s", script, err, out)
