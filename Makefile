@@ -204,7 +204,7 @@ test-installed: ## Test installing the .deb and .rpm in dist/; run `make package
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
 
 ##@ Further checks
-.PHONY: fuzz chaos chaos-postgres soak chaos-volumes chaos-backups test-wordpress check-aws
+.PHONY: fuzz chaos chaos-postgres soak chaos-volumes chaos-backups test-postgres test-wordpress check-aws
 
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 
@@ -236,6 +236,9 @@ chaos-backups: ## Kill each party in each phase of a backup and a restore of Pos
 chaos-postgres: export ARCHS = $(HOST_ARCH)
 chaos-postgres: package ## Inject faults into deploy/postgres on three machines (CASE=lost,wiped)
 	deb=$(HOST_DEB) && PACKAGE=$$deb CHAOS_POSTGRES='$(or $(CASE),all)' $(GO_TEST) -count=1 -v -timeout 60m -run '^TestPostgresChaos$$' ./scripts/machines
+
+test-postgres: ## Update deploy/postgres on three nodes, add databases, and recover them in new clusters; needs root
+	POSTGRES=1 $(GO_TEST_E2E) -v -timeout 40m -run '^TestPostgresRecipe$$' ./scripts/e2e
 
 test-wordpress: ## Run WordPress and MariaDB twice from a Compose file, and drain a database's node; needs root
 	WORDPRESS=1 $(GO_TEST_E2E) -v -timeout 40m -run '^TestWordPress$$' ./scripts/e2e

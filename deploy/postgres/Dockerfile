@@ -12,8 +12,8 @@ RUN groupadd --system --gid 5432 postgres \
     install -y --no-install-recommends postgresql-17 patroni python3-etcd etcd-server etcd-client openssl \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /etc/ssl/private/*
 COPY patroni.yml bootstrap.yml /etc/patroni/
-COPY member /usr/bin/
-RUN chmod 644 /etc/patroni/*.yml && chmod 755 /usr/bin/member && member check-patroni
+COPY member databases /usr/bin/
+RUN chmod 644 /etc/patroni/*.yml && chmod 755 /usr/bin/member /usr/bin/databases && member check-patroni && databases --help >/dev/null
 ENV PATH=/usr/lib/postgresql/17/bin:/usr/bin:/bin LANG=C.UTF-8 PGHOST=/tmp PATRONICTL_CONFIG_FILE=/etc/patroni/patroni.yml \
     ETCDCTL_CACERT=/tmp/tls.crt ETCDCTL_CERT=/tmp/tls.crt ETCDCTL_KEY=/tmp/tls.key
 USER 5432:5432

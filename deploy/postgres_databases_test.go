@@ -1,0 +1,168 @@
+package deploy_test
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"orch/scripts/testutil"
+)
+
+// serverScript starts an empty server with the access rules of patroni.yml, as a first member does.
+const serverScript = `pg_ctl stop --silent --mode=immediate 2>/dev/null || true
+rm -rf $PGDATA
+initdb --no-sync --auth=trust --encoding=UTF8 >/dev/null
+sed -n '/pg_hba:/,$ s/^ *- //p' /etc/patroni/patroni.yml >$PGDATA/pg_hba.conf
+pg_ctl start --silent --log=/tmp/log --options='-k /tmp -c fsync=off -c log_statement=all'
+q postgres "CREATE ROLE app LOGIN PASSWORD 'secret'" 'CREATE DATABASE app OWNER app'`
+
+// shellFunctions: q runs statements in a database, and url prints a URL without the cluster's names.
+const shellFunctions = `q() { to=$1; shift; printf '%s;\n' "$@" | psql -XAtq -v ON_ERROR_STOP=1 -d "$to"; }
+url() { databases url "$1" | sed "s/orch-postgres.orch/127.0.0.1/; s|/$1?.*|/${2-$1}|"; }
+`
+
+// imageContainer is a container of the image of deploy/postgres, without a network.
+type imageContainer struct {
+	t  *testing.T
+	id string
+}
+
+func startImageContainer(t *testing.T) imageContainer {
+	testutil.SlowTier(t)
+	testutil.WithoutRace(t)
+	if _, err := exec.LookPath("mmdebstrap"); err != nil || exec.CommandContext(t.Context(), "docker", "info").Run() != nil {
+		t.Skip("requires a Docker Engine and mmdebstrap")
+	}
+	start := exec.CommandContext(t.Context(), "sh", "-ec", `image=$(../scripts/machines/postgres-image)
+docker run -d --rm --init --network none --read-only --tmpfs /tmp --tmpfs /databases:mode=1777 -e PGDATA=/tmp/pg "$image" sleep 1200`)
+	var log strings.Builder
+	start.Stderr = &log
+	id, err := start.Output()
+	if err != nil {
+		t.Fatalf("start a container: %v\n%s", err, &log)
+	}
+	c := imageContainer{t, strings.TrimSpace(string(id))}
+	t.Cleanup(func() { exec.Command("docker", "rm", "-f", c.id).Run() })
+	return c
+}
+
+func (c imageContainer) try(script string) (string, error) {
+	out, err := exec.CommandContext(c.t.Context(), "docker", "exec", c.id, "bash", "-eo", "pipefail", "-c", shellFunctions+script).CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+func (c imageContainer) run(script string) string {
+	c.t.Helper()
+	out, err := c.try(script)
+	if err != nil {
+		c.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return out
+}
+
+func (c imageContainer) expect(script, want string) {
+	c.t.Helper()
+	if got := c.run(script); got != want {
+		c.t.Errorf("%s\n= %q\nwant %q", script, got, want)
+	}
+}
+
+func (c imageContainer) expectFailure(script, want string) {
+	c.t.Helper()
+	if out, err := c.try(script); err == nil || !strings.Contains(out, want) {
+		c.t.Errorf("%s: %v\n%s\nwant a failure with %q", script, err, out, want)
+	}
+}
+
+// TestPostgresDatabases runs the program databases against one server. Each step builds on the
+// previous ones. `make test-postgres` runs the commands around it on three nodes.
+func TestPostgresDatabases(t *testing.T) {
+	c := startImageContainer(t)
+	c.run(serverScript)
+	c.checkCreate()
+	c.fillDatabases()
+	before := c.run(describeServer)
+	c.run("databases dump >/databases/dump")
+	c.checkRestore()
+	c.checkRecover(before)
+	c.checkPasswordAndDrop()
+	c.run("pg_ctl stop --silent; member verify-all")
+	c.expectFailure("truncate -s -30K /databases/dump; member verify-all", "incomplete")
+}
+
+func (c imageContainer) checkCreate() {
+	first := c.run("databases create shop")
+	c.run(`databases create my-blog; q "$(url shop)" "ALTER ROLE shop PASSWORD 'other'"; q postgres 'CREATE DATABASE later'`)
+	c.expect("databases create shop", first)
+	c.expect(`q "$(url shop)" 'SELECT user'`, "shop")
+	for _, other := range []string{"app", "postgres", "template1", "my-blog", "later"} {
+		c.expectFailure(`q "$(url shop `+other+`)" SELECT`, "pg_hba.conf rejects")
+	}
+	c.expectFailure("q postgres://app:secret@127.0.0.1/shop SELECT", "permission denied")
+	for name, want := range map[string]string{
+		"app": "reserved", "pg_x": "reserved", "shop_20260101_000000": "reserved", "later": "did not make it",
+		"Shop": "expected", `a"b`: "expected", "": "expected", strings.Repeat("a", 41): "expected",
+	} {
+		c.expectFailure("databases create '"+name+"'", want)
+	}
+}
+
+// fillDatabases gives shop more than one part of the archive, and a constraint that only its owner passes.
+func (c imageContainer) fillDatabases() {
+	c.run(`q "$(url shop)" 'CREATE EXTENSION pgcrypto' 'CREATE TEMP TABLE scratch ()' \
+	"CREATE FUNCTION who() RETURNS name SECURITY DEFINER RETURN session_user" "CREATE TABLE t (v text CHECK (who() = 'shop'))" \
+	"INSERT INTO t VALUES ('shop')" 'CREATE TABLE big AS SELECT gen_random_bytes(1000) FROM generate_series(1, 8000)' \
+	'ALTER DATABASE shop SET search_path = public, "a, b"'
+q "$(url my-blog)" "CREATE TABLE t AS SELECT 'blog' v"
+q postgres://app:secret@127.0.0.1/app "CREATE TABLE t AS SELECT 'app' v"
+q postgres 'CREATE TABLE t ()' "CREATE ROLE reader LOGIN PASSWORD 'r' IN ROLE pg_monitor" 'ALTER ROLE reader SET work_mem = 1000' \
+	'ALTER ROLE app CREATEDB' "CREATE DATABASE \"by hand/100%\" TEMPLATE template0 ENCODING LATIN1 LOCALE 'C' CONNECTION LIMIT 7"
+q 'by hand/100%' 'CREATE EXTENSION pg_buffercache' 'CREATE TABLE t ()' 'ALTER TABLE t OWNER TO reader' 'GRANT SELECT ON t TO app'`)
+}
+
+const describeServer = `databases url shop
+pg_dumpall --roles-only | grep -E '^(CREATE|ALTER|GRANT)' | grep -v 'ROLE postgres' | sed "s/ PASSWORD '.*'//"
+for name in shop my-blog app 'by hand/100%'; do
+	PGDATABASE=$name pg_dump --create --exclude-table-data=big | grep -Ev '^\\(un)?restrict'
+done`
+
+func (c imageContainer) checkRestore() {
+	c.run(`q shop 'DELETE FROM t'; q my-blog "UPDATE t SET v = 'newer'"`)
+	c.expectFailure("head -c 5M /databases/dump | databases restore shop 1a", "incomplete")
+	c.expectFailure("databases restore missing 1a </databases/dump", "has no database missing")
+	c.expect("q shop 'TABLE t'", "")
+	c.run(`q "$(url shop)" 'SELECT pg_sleep(600)' >/dev/null 2>&1 &
+databases restore shop 1a </databases/dump`)
+	c.expect(`q "$(url shop)" 'TABLE t' 'SELECT count(*) FROM big'; q my-blog 'TABLE t'`, "shop\n8000\nnewer")
+	previous := c.run(`databases list | grep -o '^shop_[0-9_]*'`)
+	c.expectFailure(`q "$(url shop `+previous+`)" SELECT`, "pg_hba.conf rejects")
+	c.expectFailure("databases drop shop", previous)
+	// A dropped database returns with its role, and tar alone gets a dump out of the archive.
+	c.run("databases drop my-blog; databases restore my-blog 1a </databases/dump")
+	c.expect(`q "$(url my-blog)" 'TABLE t'`, "blog")
+	c.run("tar -xOf /databases/dump app/ | databases restore my-blog ''")
+	c.expect(`q "$(url my-blog)" 'TABLE t'`, "app")
+}
+
+func (c imageContainer) checkRecover(want string) {
+	c.run(serverScript)
+	c.expectFailure("head -c 5M /databases/dump | databases recover 1a", "incomplete")
+	c.expectFailure(`q "$(url shop)" SELECT`, `database "shop" does not exist`)
+	c.run(`q my-blog "UPDATE t SET v = 'newer'"; q app 'CREATE TABLE written ()'`)
+	c.expectFailure("databases recover 1a </databases/dump", "app has data")
+	c.run("q app 'DROP TABLE written'; databases recover 1a </databases/dump")
+	c.expect(`q "$(url my-blog)" 'TABLE t' "UPDATE t SET v = 'blog'"`, "newer")
+	c.expect(describeServer, want)
+	c.run("q postgres://reader:r@127.0.0.1/later SELECT; q postgres_restored 'TABLE t'")
+}
+
+func (c imageContainer) checkPasswordAndDrop() {
+	old := c.run("url shop")
+	c.run(`databases password shop; q "$(url shop)" SELECT`)
+	c.expectFailure("q "+old+" SELECT", "password authentication failed")
+	c.expect(`q postgres 'SELECT password FROM orch.passwords' | grep -cFf - /tmp/log || true`, "0")
+	c.expectFailure("databases drop app", "cannot be dropped")
+	c.run("databases drop shop")
+	c.expectFailure("databases url shop", "no database shop")
+	c.expect(`q postgres "SELECT to_regrole('shop')"`, "")
+}
