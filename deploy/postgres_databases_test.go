@@ -16,9 +16,17 @@ sed -n '/pg_hba:/,$ s/^ *- //p' /etc/patroni/patroni.yml >$PGDATA/pg_hba.conf
 pg_ctl start --silent --log=/tmp/log --options='-k /tmp -c fsync=off -c log_statement=all'
 q postgres "CREATE ROLE app LOGIN PASSWORD 'secret'" 'CREATE DATABASE app OWNER app'`
 
-// shellFunctions: q runs statements in a database, and url prints a URL without the cluster's names.
+// shellFunctions: q runs statements in a database, url prints the URL of a role on loopback, and
+// describe prints what a recovery must bring back.
 const shellFunctions = `q() { to=$1; shift; printf '%s;\n' "$@" | psql -XAtq -v ON_ERROR_STOP=1 -d "$to"; }
 url() { databases url "$1" | sed "s/orch-postgres.orch/127.0.0.1/; s|/$1?.*|/${2-$1}|"; }
+describe() {
+	databases url shop
+	pg_dumpall --roles-only | grep -E '^(CREATE|ALTER|GRANT)' | sed "s/ PASSWORD '.*'//"
+	for name in shop my-blog app 'by hand/100%'; do
+		PGDATABASE=$name pg_dump --create --exclude-table-data=big | grep -Ev '^\\(un)?restrict'
+	done
+}
 `
 
 // imageContainer is a container of the image of deploy/postgres, without a network.
@@ -81,10 +89,10 @@ func TestPostgresDatabases(t *testing.T) {
 	c.run(serverScript)
 	c.checkCreate()
 	c.fillDatabases()
-	before := c.run(describeServer)
+	c.run("describe >/tmp/before")
 	c.run("databases dump >/databases/dump")
 	c.checkRestore()
-	c.checkRecover(before)
+	c.checkRecover()
 	c.checkPasswordAndDrop()
 	c.run("pg_ctl stop --silent; member verify-all")
 	c.expectFailure("truncate -s -30K /databases/dump; member verify-all", "incomplete")
@@ -120,12 +128,6 @@ q postgres 'CREATE TABLE t ()' "CREATE ROLE reader LOGIN PASSWORD 'r' IN ROLE pg
 q 'by hand/100%' 'CREATE EXTENSION pg_buffercache' 'CREATE TABLE t ()' 'ALTER TABLE t OWNER TO reader' 'GRANT SELECT ON t TO app'`)
 }
 
-const describeServer = `databases url shop
-pg_dumpall --roles-only | grep -E '^(CREATE|ALTER|GRANT)' | grep -v 'ROLE postgres' | sed "s/ PASSWORD '.*'//"
-for name in shop my-blog app 'by hand/100%'; do
-	PGDATABASE=$name pg_dump --create --exclude-table-data=big | grep -Ev '^\\(un)?restrict'
-done`
-
 func (c imageContainer) checkRestore() {
 	c.run(`q shop 'DELETE FROM t'; q my-blog "UPDATE t SET v = 'newer'"`)
 	c.expectFailure("head -c 5M /databases/dump | databases restore shop 1a", "incomplete")
@@ -144,7 +146,7 @@ databases restore shop 1a </databases/dump`)
 	c.expect(`q "$(url my-blog)" 'TABLE t'`, "app")
 }
 
-func (c imageContainer) checkRecover(want string) {
+func (c imageContainer) checkRecover() {
 	c.run(serverScript)
 	c.expectFailure("head -c 5M /databases/dump | databases recover 1a", "incomplete")
 	c.expectFailure(`q "$(url shop)" SELECT`, `database "shop" does not exist`)
@@ -152,7 +154,7 @@ func (c imageContainer) checkRecover(want string) {
 	c.expectFailure("databases recover 1a </databases/dump", "app has data")
 	c.run("q app 'DROP TABLE written'; databases recover 1a </databases/dump")
 	c.expect(`q "$(url my-blog)" 'TABLE t' "UPDATE t SET v = 'blog'"`, "newer")
-	c.expect(describeServer, want)
+	c.run("describe | diff /tmp/before -")
 	c.run("q postgres://reader:r@127.0.0.1/later SELECT; q postgres_restored 'TABLE t'")
 }
 

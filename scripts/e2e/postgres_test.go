@@ -84,7 +84,7 @@ func (c postgresCluster) updateFromRelease() {
 	c.sh(`"$ROOT/scripts/machines/postgres-image" >image
 git -C "$ROOT" archive dff53afc:deploy/postgres --prefix=released/ | tar -x
 docker build -q --network host --build-arg BASE=orch-test-debian:13 -t orch-test-postgres:dff53afc released
-orchctl backup init "$PWD/repository" --yes | grep -oE '[A-Za-z0-9_-]{32,}$' | tail -1 >password
+orchctl backup init "$PWD/repository" --yes | sed -n 's/^Password: //p' >password
 released/postgres start --image orch-test-postgres:dff53afc
 orchctl get db | sed 's/memory_mib: 512/memory_mib: 640/' | orchctl apply -f - --yes --wait 5m
 postgres psql -c 'CREATE TABLE t (n int)'`)
