@@ -27,6 +27,7 @@ func runWithPrograms(t *testing.T, programs map[string]string, script string, ar
 // the command on a real cluster.
 func TestPostgresCommandRefuses(t *testing.T) {
 	const alive = `nodes) echo '[{"status":"alive"},{"status":"alive"},{"status":"alive"}]' ;;`
+	const released = `ls) echo '[{"name":"db"},{"name":"etcd"}]' ;; get) echo '{"project":"postgres","TLS_KEY":""}' ;;`
 	for _, c := range []struct{ name, args, orchctl, want string }{
 		{"no command", "", "", "Usage:"},
 		{"unknown flag", "start --replicas 5", "", "--replicas 5: expected --image IMAGE"},
@@ -36,6 +37,12 @@ func TestPostgresCommandRefuses(t *testing.T) {
 		{"a failed build", "start", alive, "docker failed"},
 		{"another image", "start --image postgres:17", alive, "cannot use the image postgres:17"},
 		{"not started", "acts-spec", "", "the database is not set up"},
+		{"not updated", "create shop", released, "first run: postgres/postgres update"},
+		{"a bad project", "create shop --project a]b", "", "--project a]b: expected the name of a project"},
+		{"drop without a terminal", "drop shop", "", "confirm that with --yes"},
+		{"a bad interval", "backup --every 1h/2", "", "expected --every DURATION"},
+		{"only new dumps", "recover", `volume) echo '{"backups":[{"id":"1a","cluster":"new","current":true}]}' ;;`, "found no dump of an earlier cluster"},
+		{"dumps of two clusters", "recover", `volume) echo '{"backups":[{"id":"1a","cluster":"a","current":false},{"id":"2b","cluster":"b","current":false}]}' ;;`, "pass --from ID"},
 		{"a missing dump", "restore no.dump", "", "cannot read no.dump"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

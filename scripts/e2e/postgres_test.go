@@ -129,7 +129,7 @@ func (c postgresCluster) createDatabases() {
 for project in shop blog blog; do postgres create $project --project $project >$project.url; done
 postgres backup --every 2h; postgres backup --every 90m`)
 	c.expect(generations, before)
-	c.expect(`orchctl get db | grep -E '^      every:|^  - (shop|blog)$' | tr -d ' ' | sort | paste -s`, "-blog\t-shop\tevery:1h30m\tevery:24h")
+	c.expect(`orchctl get db | grep -E '^      every:|^  - (shop|blog)$' | tr -d ' ' | sort | paste -s`, "-blog\t-shop\tevery:1h30m0s\tevery:24h0m0s")
 	c.sh(strings.Replace(applyShops, "--yes", "--yes --wait 2m $([ $project = shop ] || echo --separate)", 1))
 	c.expectApplications()
 	c.expectFailure(`orchctl exec shop-db -- sh -c 'psql "$URL" -c "\c blog"'`, "pg_hba.conf rejects")
