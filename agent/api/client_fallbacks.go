@@ -58,10 +58,27 @@ func fallbacksFor(spec fsm.Spec, level int) (list []fallback) {
 		spec.Rollout.MaxErrors, notes = "", append(notes, "rollout.max_errors is ignored because the cluster has not finished its upgrade. "+applyAgain)
 		list = append(list, fallback{spec, notes})
 	}
+	if level < fsm.ProjectLevel && slices.ContainsFunc(spec.Volumes, hasRestoreHint) {
+		spec, notes = withoutRestoreHints(spec), append(notes, "backup.restore_hint is ignored because the cluster has not finished its upgrade. "+applyAgain)
+		list = append(list, fallback{spec, notes})
+	}
 	if level < fsm.ContainerOptionsLevel && spec.Source.Compose && hasOptions(spec) {
 		list = append(list, fallback{withoutOptions(spec), append([]string{optionsIgnored}, notes...)})
 	}
 	return list
+}
+
+func hasRestoreHint(v fsm.Volume) bool { return v.Backup != nil && v.Backup.RestoreHint != "" }
+
+func withoutRestoreHints(spec fsm.Spec) fsm.Spec {
+	spec.Volumes = slices.Clone(spec.Volumes)
+	for i, v := range spec.Volumes {
+		if hasRestoreHint(v) {
+			spec.Volumes[i].Backup = new(*v.Backup)
+			spec.Volumes[i].Backup.RestoreHint = ""
+		}
+	}
+	return spec
 }
 
 const (
