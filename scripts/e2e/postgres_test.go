@@ -65,12 +65,14 @@ func TestPostgresRecipe(t *testing.T) {
 		t.Skip("takes several minutes: run make test-postgres")
 	}
 	dir := t.TempDir()
-	// Later steps need the repository that the first one fills.
+	// The recoveries need the repository that the update fills.
 	for _, step := range []struct {
 		name string
 		run  func(postgresCluster)
 	}{
+		{"start", postgresCluster.startNew},
 		{"update", func(c postgresCluster) { c.updateFromRelease(); c.createDatabases(); c.loseMember() }},
+		{"rehearse", postgresCluster.rehearse},
 		{"recover", postgresCluster.recoverStopped},
 		{"recover only app", postgresCluster.recoverOnlyApp},
 	} {
@@ -78,6 +80,11 @@ func TestPostgresRecipe(t *testing.T) {
 			return
 		}
 	}
+}
+
+func (c postgresCluster) startNew() {
+	c.sh(`postgres start --image "$("$ROOT/scripts/machines/postgres-image")"; postgres create shop; postgres psql -c SELECT`)
+	c.expect("postgres drop shop --yes; postgres ls | cut -d' ' -f1", "NAME\napp")
 }
 
 func (c postgresCluster) updateFromRelease() {
@@ -143,7 +150,7 @@ postgres restore --database shop`)
 postgres psql --database blog -c "UPDATE t SET v = 'blog'"
 postgres password blog >blog.url
 orchctl volume restore postgres-data --stdout >app.dump; postgres restore app.dump
-orchctl volume backup postgres-databases`)
+orchctl backup now`)
 	c.expect("orchctl logs db | grep -cF $(cut -d: -f3 shop.url | cut -d@ -f1) || true", "0")
 }
 
@@ -162,6 +169,15 @@ docker rm -f $container`, c.Nodes[0].VolumeDir(), c.Nodes[1].VolumeDir(), c.Node
 		_, err := c.try("orchctl exec db/3 -- sh -c 'member caught-up && test -s /databases/README'")
 		return err
 	})
+}
+
+// rehearse runs the command that `backup restore` prints, and it must leave the applications stopped.
+func (c postgresCluster) rehearse() {
+	c.t.Log(c.sh(`orchctl backup restore "$PWD/repository" --password-file password --rehearse --yes >log
+cat log; $(grep -om1 'postgres recover --from [0-9a-f]*' log) 2>&1`))
+	c.expect("orchctl ls | grep -c stopped", "2")
+	c.sh("orchctl start shop-db blog-db")
+	c.expectApplications()
 }
 
 // recoverStopped begins with stopped services of the earlier release, and applications that have failed.
