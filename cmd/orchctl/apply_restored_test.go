@@ -198,3 +198,24 @@ func TestRestoreOfFilesChecksItsFlags(t *testing.T) {
 		wantRefusal(t, "volume restore store "+flags, want)
 	}
 }
+
+// A volume may have its project's prefix in the file, and is then not the file's volume without it.
+func TestRestoredVolumeKeepsItsNameInTheFile(t *testing.T) {
+	for _, file := range []string{"shop.yaml", "db.yaml"} {
+		t.Run(file, func(t *testing.T) {
+			c := newRestoredCluster(t)
+			c.restoreAs("shop-store", fsm.RestoreSource{Key: "shop-store", Project: "shop", NameInFile: "shop-store"})
+			writeTestFile(t, "db.yaml", strings.Replace(nativeDB, "name: data", "name: store", 1))
+			mustRun(t, "apply", "-f", file, "-p", "shop", "--yes")
+			wantServices(t, c.fakeLeader, "shop/db:store")
+		})
+	}
+}
+
+func TestChoiceThatCannotBeFollowedIsRefused(t *testing.T) {
+	c := newRestoredCluster(t)
+	c.restore("store", "shop-store")
+	writeTestFile(t, "db.yaml", strings.Replace(nativeDB, "name: data", "name: store", 1))
+	wantRefusal(t, "apply -f db.yaml -p shop --yes --use-volume store=shop-store", "write shop-store in the file")
+	wantServices(t, c.fakeLeader, "")
+}

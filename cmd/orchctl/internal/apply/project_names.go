@@ -113,7 +113,7 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 			key, own = spec.Project+"/"+v.Name, !r.keepsVolumeName(spec, v.Name)
 		}
 		if !own {
-			r.checkWasNotIsolated(spec, v.Name)
+			r.checkKeptName(spec, v.Name)
 			continue
 		}
 		if r.volumes[key] == "" {

@@ -42,8 +42,8 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 		name := fsm.SeparatedName(project, nameInFile, attempt)
 		switch {
 		case !c.isolated && inFile(name):
-		case project != "" && r.owners.Restored[name] == project && !hasValue(known, name) && !inFile(name):
-			return name
+		case project != "" && r.owners.Restored[name] == project && !hasValue(known, name) && !inFile(name) && (c.isolated || len(plainOwners) > 0):
+			return name // a snapshot has given it the project, but no name in the file
 		case c.isolated || len(r.ownersOf(kindVolume, name)) == 0:
 			c.separatedName, c.hasSeparated = name, unowned(name)
 		}
@@ -66,16 +66,19 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 	return nameInFile
 }
 
-// checkWasNotIsolated refuses a volume that an open project does not rename, if the project's restored
-// data have the name that isolation gives it. The service would start without them.
-func (r *nameResolver) checkWasNotIsolated(spec fsm.Spec, volume string) {
-	name := fsm.SeparatedName(spec.Project, volume, 0)
-	if spec.Project == "" || r.owners.Restored[name] != spec.Project || r.isIsolated(spec.Project) || r.inFile[kindVolume+name] ||
-		r.file.volumeChoices[volume] == volume || slices.Contains(r.file.externalVolumes, volume) || slices.Contains(r.ownersOf(kindVolume, volume), spec.Project) {
-		return
+// checkKeptName refuses a volume that keeps its name, if the user has chosen another, or if the project's
+// restored data have the name that isolation gave them. The service would start without those data.
+func (r *nameResolver) checkKeptName(spec fsm.Spec, volume string) {
+	restored := r.owners.Separated[spec.Project].Volumes[volume]
+	switch chosen := r.file.volumeChoices[volume]; {
+	case chosen == volume:
+	case chosen != "":
+		r.err = errors.Join(r.err, fmt.Errorf("--use-volume %s=%s: service %s means %[1]s by its name in the cluster: write %[2]s in the file instead", volume, chosen, spec.Name))
+	case r.owners.Restored[restored] == "", r.isIsolated(spec.Project), r.inFile[kindVolume+restored]:
+	case !slices.Contains(r.file.externalVolumes, volume) && !slices.Contains(r.ownersOf(kindVolume, volume), spec.Project):
+		r.err = errors.Join(r.err, fmt.Errorf("service %s would not use the restored volume %s, because project %s is not isolated: run 'orchctl project create %[3]s' or 'orchctl project isolate %[3]s' first, or apply with --use-volume %[4]s=%[4]s",
+			spec.Name, restored, spec.Project, volume))
 	}
-	r.err = errors.Join(r.err, fmt.Errorf("service %s would not use the restored volume %s, because project %s is not isolated: run 'orchctl project create %[3]s' or 'orchctl project isolate %[3]s' first, or apply with --use-volume %[4]s=%[4]s",
-		spec.Name, name, spec.Project, volume))
 }
 
 // chooseRestored adds a decision on each volume to a.useVolumes. It prompts if the owner of restored data
