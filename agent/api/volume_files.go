@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -10,8 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"orch/fsm"
 )
 
 // maxVolumePaths bounds the paths of one request, each of which may run restic twice.
@@ -39,34 +36,14 @@ func CleanVolumePaths(key string, paths []string) (clean []string, err error) {
 // VolumePathName returns the name that a clean path has in the archive of DownloadFiles.
 func VolumePathName(key, cleanPath string) string { return path.Base(path.Join(key, cleanPath)) }
 
-// sendFiles streams some files of a standby copy or a backup. With dry=1 it responds with the plan that
-// names the source.
+// sendFiles streams some files of a standby copy or a backup.
 func (s *Server) sendFiles(w http.ResponseWriter, r *http.Request) {
-	key, query := r.PathValue("key"), r.URL.Query()
-	v, err := s.restoreView(r.Context(), key, "")
-	if err == nil && v.AtLevel() < fsm.ProjectLevel { // an older node would send all of its standby copy
-		err = levelError(v, "restores of single files", fsm.ProjectLevel)
-	}
-	var paths []string
-	if err == nil {
-		paths, err = CleanVolumePaths(key, query["path"])
-	}
+	paths, err := CleanVolumePaths(r.PathValue("key"), r.URL.Query()["path"])
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	from, warnings, err := s.chooseSource(r.Context(), v, key, query.Get("from"))
-	switch {
-	case err != nil:
-		writeError(w, err)
-	case from.Dump:
-		writeError(w, fmt.Errorf("%w: %s is a dump, which has no single files: write it to standard output with --stdout", ErrBadRequest, from.Describe()))
-	case query.Get("dry") == "1":
-		writeJSON(w, http.StatusOK, RestorePlan{Volumes: []fsm.RestoredVolume{{Key: key, From: from}}, Now: s.backend.Restores.Now(), Warnings: warnings})
-	default:
-		s.log.Info("sending files", "by", s.callerName(r), "volume", key, "from", from.Describe(), "paths", paths)
-		s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error { return s.backend.Restores.WriteFiles(r.Context(), from, paths, w) })
-	}
+	s.sendSource(w, r, paths)
 }
 
 // PlanFiles says which source DownloadFiles would read. from is that of RestoreRequest.

@@ -119,10 +119,17 @@ func (s *Server) cancelRestore(w http.ResponseWriter, r *http.Request) {
 	reply(w, restore, s.commitCommand(r.Context(), false, fsm.AbortRestore{ID: restore.ID, Reason: "it was cancelled", By: s.callerName(r)}))
 }
 
-// sendDump streams the output of backup.dump. With dry=1 it responds with the plan that names it.
-func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) {
+// sendDump streams the output of backup.dump.
+func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) { s.sendSource(w, r, nil) }
+
+// sendSource streams these clean paths of a standby copy or a backup, or without any its dump. With dry=1
+// it responds with the plan that names the source.
+func (s *Server) sendSource(w http.ResponseWriter, r *http.Request, paths []string) {
 	key := r.PathValue("key")
 	v, err := s.restoreView(r.Context(), key, "")
+	if err == nil && paths != nil && v.AtLevel() < fsm.ProjectLevel { // an older node would send all of its standby copy
+		err = levelError(v, "restores of single files", fsm.ProjectLevel)
+	}
 	if err != nil {
 		writeError(w, err)
 		return
@@ -131,13 +138,18 @@ func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 		writeError(w, err)
-	case !from.Dump:
-		writeError(w, fmt.Errorf("%w: %s holds files, not a dump: get them with --path PATH --to DIRECTORY", ErrBadRequest, from.Describe()))
+	case from.Dump && paths != nil:
+		writeError(w, fmt.Errorf("%w: %s is a dump, which has no single files: write it to standard output with --stdout", ErrBadRequest, from.Describe()))
+	case !from.Dump && paths == nil:
+		writeError(w, fmt.Errorf("%w: %s holds files, not a dump: get some with --path PATH --to DIRECTORY, or restore it with --as NEW, then run 'orchctl volume export NEW'", ErrBadRequest, from.Describe()))
 	case r.URL.Query().Get("dry") == "1":
 		writeJSON(w, http.StatusOK, RestorePlan{Volumes: []fsm.RestoredVolume{{Key: key, From: from}}, Now: s.backend.Restores.Now(), Warnings: warnings})
-	default:
+	case from.Dump:
 		s.log.Info("sending dump", "by", s.callerName(r), "volume", key, "from", from.Describe())
 		s.sendStream(w, r, key, "application/octet-stream", func(w io.Writer) error { return s.backend.Restores.WriteDump(r.Context(), from, w) })
+	default:
+		s.log.Info("sending files", "by", s.callerName(r), "volume", key, "from", from.Describe(), "paths", paths)
+		s.sendStream(w, r, key, "application/x-tar", func(w io.Writer) error { return s.backend.Restores.WriteFiles(r.Context(), from, paths, w) })
 	}
 }
 

@@ -67,25 +67,34 @@ func (r Repository) readOutput(ctx context.Context, read func(io.Reader) error, 
 	return err
 }
 
-func (r Repository) listSubtree(ctx context.Context, id, top string) (tree subtree, err error) {
-	tree.special = map[string]bool{}
-	err = r.readOutput(ctx, func(output io.Reader) error {
-		for lines := json.NewDecoder(output); ; {
+// forEachNode calls visit for each line of 'restic ls' with these arguments.
+func (r Repository) forEachNode(ctx context.Context, visit func(treeNode) error, args ...string) error {
+	return r.readOutput(ctx, func(output io.Reader) (err error) {
+		for lines := json.NewDecoder(output); err == nil; {
 			var node treeNode
-			switch err := lines.Decode(&node); {
-			case err == io.EOF:
+			if err = lines.Decode(&node); err == io.EOF {
 				return nil
-			case err != nil:
-				return err
-			case node.Type != "file" && node.Type != "dir" && node.Type != "symlink":
-				tree.special[node.Path] = true
-			case node.Path == top:
-				tree.top = node
-			case strings.HasPrefix(node.Path, top+"/"):
-				tree.count++
+			} else if err == nil {
+				err = visit(node)
 			}
 		}
-	}, "ls", "--json", "--recursive", id, top)
+		return err
+	}, append([]string{"ls", "--json", "--recursive"}, args...)...)
+}
+
+func (r Repository) listSubtree(ctx context.Context, id, top string) (tree subtree, err error) {
+	tree.special = map[string]bool{}
+	err = r.forEachNode(ctx, func(node treeNode) error {
+		switch {
+		case node.Type != "file" && node.Type != "dir" && node.Type != "symlink":
+			tree.special[node.Path] = true
+		case node.Path == top:
+			tree.top = node
+		case strings.HasPrefix(node.Path, top+"/"):
+			tree.count++
+		}
+		return nil
+	}, id, top)
 	return tree, err
 }
 

@@ -2,10 +2,8 @@ package restic
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -103,30 +101,16 @@ func (r Repository) restoreInto(ctx context.Context, id, scratch string) error {
 // checkEntries refuses a snapshot that Backup cannot have made of a volume, because anyone with the
 // password can add one, and restic would create its device nodes.
 func (r Repository) checkEntries(ctx context.Context, s Snapshot) error {
-	listing, w := io.Pipe()
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error {
-		err := r.run(ctx, invocation{args: []string{"ls", "--json", "--no-lock", s.ID}, stdout: w})
-		w.CloseWithError(err)
-		return nil // the reader returns it
-	})
-	g.Go(func() error {
-		defer listing.Close()
-		hasTop := false
-		for entries := json.NewDecoder(listing); ; {
-			var entry struct{ Type, Path string }
-			switch err := entries.Decode(&entry); {
-			case err == io.EOF && hasTop:
-				return nil
-			case err == io.EOF:
-				return fmt.Errorf("backup %.8s has no directory /%s; restore it with restic", s.ID, s.Key)
-			case err != nil:
-				return err
-			case entry.Type == "dev" || entry.Type == "chardev":
-				return fmt.Errorf("backup %.8s contains the device node %.200q, so orch did not make it; restore it with restic", s.ID, entry.Path)
-			}
-			hasTop = hasTop || entry.Type == "dir" && entry.Path == "/"+s.Key
+	hasTop := false
+	err := r.forEachNode(ctx, func(node treeNode) error {
+		if node.Type == "dev" || node.Type == "chardev" {
+			return fmt.Errorf("backup %.8s contains the device node %.200q, so orch did not make it; restore it with restic", s.ID, node.Path)
 		}
-	})
-	return g.Wait()
+		hasTop = hasTop || node.Type == "dir" && node.Path == "/"+s.Key
+		return nil
+	}, s.ID)
+	if err == nil && !hasTop {
+		return fmt.Errorf("backup %.8s has no directory /%s; restore it with restic", s.ID, s.Key)
+	}
+	return err
 }

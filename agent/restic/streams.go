@@ -53,22 +53,7 @@ func (r Repository) StoreStream(ctx context.Context, file, cluster string, s Str
 
 // ReadStream passes the file of a snapshot to read. It fails unless restic has verified all of it.
 func (r Repository) ReadStream(ctx context.Context, id, file string, read func(io.Reader) error) error {
-	content, w := io.Pipe()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		w.CloseWithError(r.run(ctx, invocation{args: []string{"dump", "--no-lock", "--quiet", id, "/" + file}, stdout: w}))
-	}()
-	err := read(content)
-	if err == nil {
-		_, err = io.Copy(io.Discard, content)
-	}
-	cancel()
-	content.Close()
-	<-ended
-	return err
+	return r.readOutput(ctx, read, "dump", id, "/"+file)
 }
 
 // pipeInput makes write the standard input of cmd, and returns a function that runs it once cmd has
