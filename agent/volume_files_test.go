@@ -70,6 +70,9 @@ func TestFilesFromStandbyCopyAndRepository(t *testing.T) {
 	owner.importTree("db")
 	owner.declareBackup("db", "2")
 	backup := owner.waitForBackups(1, "")[0].ID
+	if err := owner.DownloadDump(t.Context(), "db", "", io.Discard); !strings.Contains(fmt.Sprint(err), "holds files, not a dump") {
+		t.Errorf("dump of a copy of files: %v, want a refusal", err)
+	}
 	const missing = "relative to the top of the volume"
 	for _, from := range []string{api.FromStandby, backup} {
 		for paths, want := range map[string]string{
