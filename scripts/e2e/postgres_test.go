@@ -171,10 +171,9 @@ docker rm -f $container`, c.Nodes[0].VolumeDir(), c.Nodes[1].VolumeDir(), c.Node
 	})
 }
 
-// rehearse runs the command that `backup restore` prints, and it must leave the applications stopped.
+// rehearse begins with every service stopped. The recovery must leave the applications so.
 func (c postgresCluster) rehearse() {
-	c.t.Log(c.sh(`orchctl backup restore "$PWD/repository" --password-file password --rehearse --yes >log
-cat log; $(grep -om1 'postgres recover --from [0-9a-f]*' log) 2>&1`))
+	c.t.Log(c.sh(`orchctl backup restore "$PWD/repository" --password-file password --rehearse --yes; postgres recover 2>&1`))
 	c.expect("orchctl ls | grep -c stopped", "2")
 	c.sh("orchctl start shop-db blog-db")
 	c.expectApplications()
