@@ -55,6 +55,7 @@ func TestFailedClusterRestoreIsRepeated(t *testing.T) {
 	old.waitForExport(first)
 	old.waitForBackups(1, "")
 
+	access.Password = "\ufeff" + access.Password // as some editors save it
 	node, request := startCluster(t, "m1")[0], api.ClusterRestoreRequest{Access: access}
 	if _, err := node.RestoreCluster(t.Context(), request, func(string) {}); !strings.Contains(fmt.Sprint(err), "node n1 of cluster") {
 		t.Fatalf("restore beside the old cluster: %v, want a refusal", err)

@@ -144,6 +144,9 @@ func (a *app) readBackupSecrets(request *api.BackupInitRequest, stdin io.Reader,
 		if request.Password == "" {
 			return fmt.Errorf("--password-file %s: the password is empty", passwordFile)
 		}
+		if strings.Contains(request.Password, "\x00") {
+			return fmt.Errorf("--password-file %s: it has zero bytes, as in UTF-16: save it as UTF-8", passwordFile)
+		}
 	}
 	lookup := os.Getenv
 	switch {

@@ -146,6 +146,8 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 			state = "backup failed: " + v.Error
 		case v.PruneError != "":
 			state = "pruning failed: " + v.PruneError
+		case status.ReadOnly:
+			state = "not stored"
 		case v.Pending:
 			state = "storing the standby copy"
 		case v.Newest == "":

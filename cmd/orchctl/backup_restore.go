@@ -204,6 +204,9 @@ func describeRestoreResult(w io.Writer, report api.ClusterRestoreReport, rehears
 	default:
 		fmt.Fprintf(w, "\nThe restore has ended: it has restored %s and started %s.\n", cli.Plural(volumes, "volume"), cli.Plural(len(report.Started), "service"))
 	}
+	if len(report.Started) > 0 && len(report.Stopped) > 0 {
+		fmt.Fprintln(w, "It has not waited for them, because they may need a service that is stopped: see 'orchctl status'.")
+	}
 	fmt.Fprintln(w, "\nLeft to do:")
 	for i, step := range report.Next {
 		fmt.Fprintf(w, "%d. %s\n", i+1, cli.OneLine(step.What))

@@ -26,6 +26,8 @@ func lossesOf(v *fsm.State, now int64) (losses []api.Loss) {
 	switch r := v.BackupRepository; {
 	case r == nil:
 		return []api.Loss{{What: "everything", Lost: "all: the cluster has no repository"}}
+	case v.RepositoryReadOnly():
+		return []api.Loss{{What: "everything", Lost: "all changes since the restore"}}
 	case !r.Export:
 		add("", exported, "all: 'orchctl backup init %s --export' stores them", shellQuote(r.Location))
 	case v.Export.ID == "":

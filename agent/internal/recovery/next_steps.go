@@ -24,7 +24,10 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 	if len(p.lost) > 0 {
 		steps = append(steps, api.NextStep{What: "These have not returned, for the reasons above: " + strings.Join(p.lost, ", ") + "."})
 	}
-	steps = append(steps, p.continuations()...)
+	if len(p.omitted) > 0 {
+		steps = append(steps, api.NextStep{What: "Repeat the command without -p for the other projects: " + strings.Join(p.omitted, ", ") + "."})
+	}
+	steps = slices.Concat(steps, p.continuations(), p.reminders)
 	if hosts := p.hosts(); len(hosts) > 0 {
 		steps = append(steps, api.NextStep{What: fmt.Sprintf("Point the DNS records of %s to the new nodes (%s; behind NAT, their public addresses).",
 			strings.Join(hosts, ", "), strings.Join(addrs, ", "))})
@@ -35,7 +38,7 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 		steps = append(steps, api.NextStep{What: "Give these users new credentials, because the old ones do not open this cluster:", Commands: grants})
 	}
 	return append(steps, api.NextStep{
-		What: fmt.Sprintf("The backups of cluster %s never expire. Delete them once everything is back, and this cluster has enough of its own:", p.Cluster),
+		What: fmt.Sprintf("The backups of cluster %s never expire. Weeks from now, when every project and dump is back and this cluster has its own, this deletes all of them:", p.Cluster),
 		Commands: []string{
 			fmt.Sprintf("export RESTIC_REPOSITORY=%s RESTIC_PASSWORD_FILE=FILE", shellQuote(repository)),
 			fmt.Sprintf("restic snapshots --tag cluster=%s | grep -oE '^[0-9a-f]{8}' | xargs restic forget --prune", p.Cluster),

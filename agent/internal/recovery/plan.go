@@ -42,10 +42,12 @@ type restorePlan struct {
 	targets  []fsm.Command
 
 	// holds has the services that stay stopped.
-	holds    map[string]*hold
-	lost     []string
-	projects map[string]*api.RestoredProject
-	report   api.ClusterRestoreReport
+	holds map[string]*hold
+	// lost is what cannot return, and omitted are the projects that were not asked for.
+	lost, omitted []string
+	reminders     []api.NextStep
+	projects      map[string]*api.RestoredProject
+	report        api.ClusterRestoreReport
 }
 
 // hold is why a service stays stopped, and how it continues.
@@ -142,10 +144,11 @@ func (p *restorePlan) selectProject() error {
 	for _, v := range p.Volumes {
 		known = append(known, v.Project)
 	}
+	known = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(known))), func(name string) bool { return name == "" })
 	if !slices.Contains(known, chosen) {
-		known = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(known))), func(name string) bool { return name == "" })
 		return fmt.Errorf("-p %.80q: the backups of cluster %s name no such project; they name: %s", chosen, p.Cluster, cmp.Or(strings.Join(known, ", "), "none"))
 	}
+	p.omitted = slices.DeleteFunc(known, func(name string) bool { _, exists := p.before.Project(name); return exists || name == chosen })
 	p.keepProjects(func(name string) bool { return name == chosen })
 	return nil
 }
@@ -311,6 +314,10 @@ func (p *restorePlan) planStarts() {
 			p.problem(s.Spec.Project, "service %s stays stopped: %s", sv.Name, strings.Join(h.reasons, "; "))
 		} else if sv.StartPending && !p.request.Rehearse {
 			p.start = append(p.start, sv.Name)
+		} else if sv.Stopped && s.Stopped {
+			p.problem(s.Spec.Project, "service %s was stopped, and stays so", sv.Name)
+		} else if sv.Stopped && !p.request.Rehearse {
+			p.reminders = append(p.reminders, api.NextStep{What: "Service " + sv.Name + " is still stopped:", Commands: []string{command + " start " + sv.Name}})
 		}
 	}
 }

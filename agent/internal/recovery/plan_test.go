@@ -69,6 +69,7 @@ func TestRestoreReplacesNothing(t *testing.T) {
 	}
 
 	s := newState(t, "ffff0000", "a")
+	wantText(t, "the next steps for one project", s.plan(old, api.ClusterRestoreRequest{Project: "shop"}, backups...).nextSteps(nil, ""), "other projects: blog.")
 	s.deploy(service("shop", "other"))
 	if p := s.plan(old, api.ClusterRestoreRequest{Project: "shop"}, backups...); len(p.commands()) > 0 {
 		t.Errorf("an isolated project is restored into an open one: %+v", p.commands())
@@ -103,16 +104,20 @@ func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 		}
 		wantText(t, "the next steps", p.nextSteps(nil, ""), "[load "+backups[1].ID[:8]+"]", "orchctl node label NODE disk=ssd", "/srv/files",
 			"[orchctl -p '' volume move lost x --abandon-data orchctl -p '' start lost]",
-			"start db orchctl -p '' volume restore dumped --from "+backups[0].ID[:8]+" --stdout | orchctl -p '' exec -i db -- YOUR-DATABASE-CLIENT]", "[orchctl -p '' start web]")
+			"start db orchctl -p '' volume restore dumped --from "+backups[0].ID[:8]+" --stdout | orchctl -p '' exec -i db -- YOUR-DATABASE-CLIENT orchctl -p '' volume backup dumped]",
+			"[orchctl -p '' start web]")
 	}
 	for _, name := range []string{"db", "web", "undumped", "patroni", "lost", "mounting", "off"} {
 		if sv, _ := s.Service(name); sv.StartPending {
 			t.Errorf("the next apply would start %s", name)
 		}
 	}
+	s.do(fsm.ImportVolume{Key: "dumped", Node: "x", Incoming: "empty"}, fsm.StopService{Service: "db"})
+	wantText(t, "the next steps once db runs", s.plan(old, api.ClusterRestoreRequest{}, backups...).nextSteps(nil, ""),
+		"volume restore dumped --from "+backups[0].ID[:8]+" --stdout", "Service web is still stopped")
 	s.do(fsm.LabelNode{ID: "x", Set: map[string]string{"disk": "ssd"}})
 	s.do(s.plan(old, api.ClusterRestoreRequest{}, backups...).commands()...)
-	wantText(t, "the cluster once it has the label", s.summary(), "cache etcd pinned ", "a/pinned="+backups[2].ID)
+	wantText(t, "the cluster once it has the label", s.summary(), "cache db etcd pinned ", "a/pinned="+backups[2].ID)
 }
 
 func TestVolumesOfOneServiceReturnFromOneMoment(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/api"
 	"orch/agent/restic"
 	"orch/fsm"
 )
@@ -144,8 +145,37 @@ func (p *restorePlan) planVolumes(volumes map[string]exportedVolume) {
 func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 	project := p.project(v.Project)
 	project.Kept = append(project.Kept, "volume "+v.Key)
-	if len(backups) > 0 {
-		p.useBackup(v, backups[0], false)
+	if len(backups) == 0 {
+		return
+	}
+	b := backups[0]
+	p.useBackup(v, b, false)
+	record, _ := p.before.Volume(v.Key)
+	last, known := p.before.LastRestore(v.Key)
+	step := api.NextStep{What: fmt.Sprintf("Volume %s was left as it is. If it lacks the data of %s:", b.Key, b.At.UTC().Format(time.RFC3339)),
+		Commands: []string{fmt.Sprintf("%s volume restore %s --from %.8s", command, b.Key, b.ID)}}
+	if b.Dump {
+		hint, commands := p.loadDump(v, b)
+		if step.Commands = commands; hint != "" {
+			step.Commands = []string{hint}
+		}
+	}
+	other := record.FromBackup == 0 || known && last.Volumes[0].From.At < b.At.UnixMilli()
+	if other && !slices.ContainsFunc(p.reminders, func(s api.NextStep) bool { return s.What == step.What }) {
+		p.reminders = append(p.reminders, step)
+	}
+}
+
+// loadDump returns the restore_hint for a dump, if there is one, and the general commands that load it.
+func (p *restorePlan) loadDump(v exportedVolume, b restic.Snapshot) (hint string, commands []string) {
+	write := fmt.Sprintf("%s volume restore %s --from %.8s --stdout", command, b.Key, b.ID)
+	owner, declared, ok := p.after.BackupOwner(v.Key)
+	if !ok {
+		return "", []string{write}
+	}
+	return strings.ReplaceAll(declared.Backup.RestoreHint, "{id}", b.ID[:restic.ShortID]), []string{
+		fmt.Sprintf("%s | %s exec -i %s -- YOUR-DATABASE-CLIENT", write, command, owner.Name),
+		fmt.Sprintf("%s volume backup %s", command, b.Key), // this cluster's first dump is of the empty database
 	}
 }
 
@@ -159,6 +189,8 @@ func (p *restorePlan) useBackup(v exportedVolume, b restic.Snapshot, returns boo
 	}
 	if owner, _, _ := p.after.BackupOwner(b.Key); p.request.Rehearse && owner.Spec.Verifies(b.Key) && !slices.Contains(p.verify, restoreSource(b)) {
 		p.verify = append(p.verify, restoreSource(b))
+	} else if p.request.Rehearse && b.Dump && !owner.Spec.Verifies(b.Key) {
+		p.problem(v.Project, "the dump of %s is not tested, because it has no backup.verify", b.Key)
 	}
 }
 
@@ -253,24 +285,26 @@ func (p *restorePlan) memoryOf(volume string) (sum int64) {
 // leaveUnfilled holds the services of a volume that has no backup, or only a dump.
 func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	backups, users := p.backupsOf(v), p.usersOf(v.name())
-	reason, loadDump := fmt.Sprintf("volume %s has no backup", v.name()), ""
+	reason := fmt.Sprintf("volume %s has no backup", v.name())
+	var hint string
+	var loadDump []string
 	if len(backups) > 0 {
 		p.useBackup(v, backups[0], true)
 		reason = fmt.Sprintf("volume %s exists only as a dump", v.name())
-		loadDump = fmt.Sprintf("%s volume restore %s --from %.8s --stdout", command, v.name(), backups[0].ID)
+		hint, loadDump = p.loadDump(v, backups[0])
 	} else if slices.ContainsFunc(p.backups, func(b restic.Snapshot) bool { return b.Key == v.Key || b.Key == v.name() }) {
 		reason += fmt.Sprintf(" of this cluster ('orchctl volume backups %s' lists others)", v.Key)
 	}
 	_, _, declared := p.after.BackupOwner(v.Key)
 	hasData := func(r fsm.VolumeRecord) bool { return r.Name() == v.name() && r.Node != "" } // another replica
 	switch {
-	case len(users) == 0 && loadDump != "":
-		p.problem(v.Project, "%s, which this command writes out: %s", reason, loadDump)
+	case len(users) == 0 && loadDump != nil:
+		p.problem(v.Project, "%s, which this command writes out: %s", reason, loadDump[0])
 		return
 	case len(users) == 0:
 		p.problem(v.Project, "%s", reason)
 		return
-	case loadDump == "" && p.beginsEmpty(v.name()) && (!declared || slices.ContainsFunc(p.after.Volumes, hasData)):
+	case loadDump == nil && p.beginsEmpty(v.name()) && (!declared || slices.ContainsFunc(p.after.Volumes, hasData)):
 		p.problem(v.Project, "%s, and starts empty", reason)
 		return
 	}
@@ -282,11 +316,8 @@ func (p *restorePlan) leaveUnfilled(v exportedVolume, load map[string]int64) {
 	for _, s := range users {
 		h := p.hold(s.Spec.Name, false, "%s", reason)
 		h.first, abandon = append(h.first, abandon...), nil
-		if mounted, _ := s.Spec.Volume(v.name()); loadDump != "" && mounted.Backup != nil {
-			h.hint = cmp.Or(h.hint, strings.ReplaceAll(mounted.Backup.RestoreHint, "{id}", backups[0].ID[:restic.ShortID]))
-			if load := fmt.Sprintf("%s | %s exec -i %s -- YOUR-DATABASE-CLIENT", loadDump, command, s.Spec.Name); !slices.Contains(h.then, load) {
-				h.then = append(h.then, load)
-			}
+		if owner, _, _ := p.after.BackupOwner(v.Key); loadDump != nil && cmp.Or(owner.Name, s.Spec.Name) == s.Spec.Name && !slices.Contains(h.then, loadDump[0]) {
+			h.hint, h.then = cmp.Or(h.hint, hint), append(h.then, loadDump...)
 		}
 	}
 }

@@ -99,8 +99,11 @@ func chooseCluster(inventory restic.Inventory, own, prefix string) (string, erro
 			newest[cluster] = at
 		}
 	}
+	projects := map[string][]string{}
 	for _, b := range inventory.Backups {
-		note(b.Cluster, b.At)
+		if note(b.Cluster, b.At); b.Project != "" && !slices.Contains(projects[b.Cluster], b.Project) {
+			projects[b.Cluster] = append(projects[b.Cluster], b.Project)
+		}
 	}
 	for _, s := range inventory.Streams {
 		for _, cluster := range s.Values("cluster") {
@@ -110,7 +113,7 @@ func chooseCluster(inventory restic.Inventory, own, prefix string) (string, erro
 	var matches []string
 	var list string
 	for _, cluster := range slices.SortedFunc(maps.Keys(newest), func(a, b string) int { return newest[b].Compare(newest[a]) }) {
-		list += fmt.Sprintf("\n  %s  last backup at %s", cluster, newest[cluster].UTC().Format(time.RFC3339))
+		list += fmt.Sprintf("\n  %s  last backup at %s  %s", cluster, newest[cluster].UTC().Format(time.RFC3339), strings.Join(projects[cluster], " "))
 		if strings.HasPrefix(cluster, prefix) {
 			matches = append(matches, cluster)
 		}

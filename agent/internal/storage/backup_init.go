@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -115,6 +116,9 @@ func (s *backupService) prepareRepository(ctx context.Context, request api.Backu
 	}
 	nodes := s.checkNodes(ctx, api.RepositoryCheck{Repository: p.Repository})
 	p.Notes = s.repositoryNotes(repository.Location, nodes)
+	if id == v.ClusterRestore.Repository {
+		p.Notes = append(p.Notes, "nothing is stored there in a rehearsal, or until 'orchctl backup restore' has ended")
+	}
 	return p, nodeFailures(nodes)
 }
 
@@ -155,7 +159,8 @@ func (s *backupService) requestedRepository(request api.BackupInitRequest, seale
 		return r, nil, errors.New("a bucket needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --credentials-file or --instance-role")
 	}
 	if request.Password != "" {
-		return r, []string{request.Password}, nil
+		// restic ignores the byte order mark of a password file, which earlier releases kept.
+		return r, slices.Compact([]string{strings.TrimPrefix(request.Password, "\ufeff"), request.Password}), nil
 	}
 	// It is derived, so that it cannot be lost between creating the repository and committing it.
 	generated, err := hkdf.Key(sha256.New, s.clusterKey(), nil, "orch backup password", 20)

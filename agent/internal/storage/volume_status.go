@@ -23,6 +23,8 @@ func ImpairedVolumes(v *fsm.State) (out []api.Impairment) {
 		case r.Node != "" && (!member || owner.Status == fsm.NodeLeft):
 			reason = fmt.Sprintf("%s is on %s, which is no longer in the cluster", r.Key, r.Node)
 			remedy = "join that node again under its name"
+		case r.Node == "" && v.RepositoryReadOnly(): // 'backup restore' says how it continues
+			continue
 		case r.Node == "" && r.State == fsm.VolumeExpected && !v.IsPreview(r.Project):
 			reason, remedy = fmt.Sprintf("the data of %s have not been found on exactly one node", r.Key), "join the node that has them"
 		default:
