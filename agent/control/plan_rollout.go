@@ -173,7 +173,7 @@ func reasonOrDefault(reason string) string {
 func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) (Pending, bool) {
 	newest := sv.Newest()
 	s := replicaSetOf(v, sv, optionalMoves{}, now)
-	if !sv.Removing && newest.Number == 1 && s.awaitsImage {
+	if !sv.Removing && newest.Number == 1 && s.awaitsImage && (!sv.Stopped || sv.StartPending) {
 		// 'orchctl start' looks for this What, so it must not change.
 		return Pending{"start " + sv.Name, s.pull.waitReason, noDueTime}, true
 	}

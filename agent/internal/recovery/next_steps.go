@@ -14,6 +14,11 @@ import (
 func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextStep {
 	steps := []api.NextStep{}
 	if p.request.Rehearse {
+		for _, s := range p.Services {
+			if h := p.holds[s.Spec.Name]; h != nil && h.hint != "" {
+				steps = append(steps, api.NextStep{What: "To also start service " + s.Spec.Name + " on its dump:", Commands: append(h.first, h.hint)})
+			}
+		}
 		return append(steps, api.NextStep{What: "Destroy these machines when you are done. The services hold real credentials: " +
 			"one that you start can send mail, charge cards and write to whatever the original can."})
 	}

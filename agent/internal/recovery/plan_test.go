@@ -107,6 +107,8 @@ func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 			"start db orchctl -p '' volume restore dumped --from "+backups[0].ID[:8]+" --stdout | orchctl -p '' exec -i db -- YOUR-DATABASE-CLIENT orchctl -p '' volume backup dumped]",
 			"[orchctl -p '' start web]")
 	}
+	rehearsal := newState(t, "ffff0000", "x").plan(old, api.ClusterRestoreRequest{Rehearse: true}, backups...)
+	wantText(t, "the rehearsal", fmt.Sprint(rehearsal.nextSteps(nil, ""), rehearsal.report), "[load "+backups[1].ID[:8]+"]", "the dump of dumped is not tested")
 	for _, name := range []string{"db", "web", "undumped", "patroni", "lost", "mounting", "off"} {
 		if sv, _ := s.Service(name); sv.StartPending {
 			t.Errorf("the next apply would start %s", name)
