@@ -1,9 +1,11 @@
 package deploy_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -54,6 +56,36 @@ func TestPostgresCommandRefuses(t *testing.T) {
 				t.Errorf("postgres %s: %v\n%s\nwant a failure with %q, and nothing applied", c.args, err, out, c.want)
 			}
 		})
+	}
+}
+
+// TestPostgresRecoverRestartsOnlyCallers has a failed service in each project, and one without a project.
+func TestPostgresRecoverRestartsOnlyCallers(t *testing.T) {
+	const projects = `[{"name":"blog","isolated":true},
+		{"name":"blog-1","isolated":true,"services":[{"name":"blog-1-web"}],"preview_of":"blog"},
+		{"name":"monitor","isolated":true,"call_all":true}, {"name":"open","isolated":false}, {"name":"postgres","isolated":%t},
+		{"name":"sho","isolated":true}, {"name":"shop","isolated":true}, {"name":"shop-1","isolated":true,"preview_of":"shop"}]`
+	services := `{"name":"db"},{"name":"etcd"},{"name":"web","project":"","state":"failed"}`
+	for _, project := range strings.Fields("blog blog-1 monitor open postgres sho shop shop-1") {
+		services += fmt.Sprintf(`,{"name":"%s-web","project":%q,"state":"failed"}`, project, project)
+	}
+	for isolated, want := range map[bool]string{
+		false: "web blog-1-web monitor-web open-web postgres-web shop-web",
+		true:  "web blog-1-web monitor-web postgres-web shop-web",
+	} {
+		out, err := runWithPrograms(t, map[string]string{"sleep": "", "orchctl": `shift 2; case $* in
+			ls*) echo '[` + services + `]' ;;
+			project*) echo '` + fmt.Sprintf(projects, isolated) + `' ;;
+			get*json) echo '{"project":"postgres","TLS_KEY":""}' ;;
+			get*) printf '%s\n' shared_with: '  - previews:blog' '  - shop' volumes: '  - name: postgres-databases' ;;
+			ps*) echo '{"number":1,"ready":true}' ;;
+			'volume backups'*) echo '{"id":"1a","cluster":"a","current":false}' ;;
+			*pg_stat_replication*) echo t ;;
+			restart*) echo "$2" ;;
+			esac`}, "postgres/postgres", "recover")
+		if got := strings.Join(regexp.MustCompile(`(?m)^\S*web$`).FindAllString(out, -1), " "); err != nil || got != want {
+			t.Errorf("project postgres isolated = %t: restarted %q, want %q: %v\n%s", isolated, got, want, err, out)
+		}
 	}
 }
 
