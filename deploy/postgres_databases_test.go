@@ -94,6 +94,7 @@ func TestPostgresDatabases(t *testing.T) {
 	c.checkRestore()
 	c.checkRecover()
 	c.checkPasswordAndDrop()
+	c.checkRepeatedRecover()
 	c.run("pg_ctl stop --silent; member verify-all")
 	c.expectFailure("truncate -s -30K /databases/dump; member verify-all", "incomplete")
 }
@@ -107,6 +108,8 @@ func (c imageContainer) checkCreate() {
 		c.expectFailure(`q "$(url shop `+other+`)" SELECT`, "pg_hba.conf rejects")
 	}
 	c.expectFailure("q postgres://app:secret@127.0.0.1/shop SELECT", "permission denied")
+	c.run(`q postgres "CREATE ROLE reports LOGIN PASSWORD 'r' IN ROLE shop"; q postgres://reports:r@127.0.0.1/shop SELECT`)
+	c.expectFailure("q postgres://reports:r@127.0.0.1/later SELECT", "pg_hba.conf rejects")
 	for name, want := range map[string]string{
 		"app": "reserved", "pg_x": "reserved", "shop_20260101_000000": "reserved", "later": "did not make it",
 		"Shop": "expected", `a"b`: "expected", "": "expected", strings.Repeat("a", 41): "expected",
@@ -122,6 +125,9 @@ func (c imageContainer) fillDatabases() {
 	"INSERT INTO t VALUES ('shop')" 'CREATE TABLE big AS SELECT gen_random_bytes(1000) FROM generate_series(1, 8000)' \
 	'ALTER DATABASE shop SET search_path = public, "a, b"'
 q "$(url my-blog)" "CREATE TABLE t AS SELECT 'blog' v"
+q postgres 'CREATE DATABASE postgres_restored'; q postgres_restored 'CREATE TABLE earlier ()'
+databases create frozen; q "$(url frozen)" 'CREATE TABLE t ()' 'ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY' \
+	'CREATE MATERIALIZED VIEW m AS TABLE t' 'ALTER ROLE frozen SET default_transaction_read_only = on'
 q postgres://app:secret@127.0.0.1/app "CREATE TABLE t AS SELECT 'app' v"
 q postgres 'CREATE TABLE t ()' "CREATE ROLE reader LOGIN PASSWORD 'r' IN ROLE pg_monitor" 'ALTER ROLE reader SET work_mem = 1000' \
 	'ALTER ROLE app CREATEDB' "CREATE DATABASE \"by hand/100%\" TEMPLATE template0 ENCODING LATIN1 LOCALE 'C' CONNECTION LIMIT 7"
@@ -150,12 +156,12 @@ func (c imageContainer) checkRecover() {
 	c.run(serverScript)
 	c.expectFailure("head -c 5M /databases/dump | databases recover 1a", "incomplete")
 	c.expectFailure(`q "$(url shop)" SELECT`, `database "shop" does not exist`)
-	c.run(`q my-blog "UPDATE t SET v = 'newer'"; q app 'CREATE TABLE written ()'`)
+	c.run(`q my-blog "UPDATE t SET v = 'newer'"; q app 'CREATE SCHEMA orch CREATE TABLE written ()'`)
 	c.expectFailure("databases recover 1a </databases/dump", "app has data")
-	c.run("q app 'DROP TABLE written'; databases recover 1a </databases/dump")
+	c.run("q app 'DROP SCHEMA orch CASCADE'; databases recover 1a </databases/dump")
 	c.expect(`q "$(url my-blog)" 'TABLE t' "UPDATE t SET v = 'blog'"`, "newer")
 	c.run("describe | diff /tmp/before -")
-	c.run("q postgres://reader:r@127.0.0.1/later SELECT; q postgres_restored 'TABLE t'")
+	c.run("q postgres://reader:r@127.0.0.1/later SELECT; q postgres_restored 'TABLE earlier'; q postgres_restored_2 'TABLE t'")
 }
 
 func (c imageContainer) checkPasswordAndDrop() {
@@ -167,4 +173,13 @@ func (c imageContainer) checkPasswordAndDrop() {
 	c.run("databases drop shop")
 	c.expectFailure("databases url shop", "no database shop")
 	c.expect(`q postgres "SELECT to_regrole('shop')"`, "")
+}
+
+func (c imageContainer) checkRepeatedRecover() {
+	c.run("databases recover 1a </databases/dump")
+	c.expect(`q postgres "SELECT to_regrole('shop')" "SELECT datname FROM pg_database WHERE datname = 'shop'"`, "")
+	// The server refuses to create the first database, which must not keep the later ones from loading.
+	c.run(`q postgres 'DROP DATABASE "by hand/100%"'`)
+	c.expectFailure(`sed '0,/LATIN1/ s//LATINX/' /databases/dump | databases recover 2b`, "the dump of by hand/100% did not load")
+	c.expect(`q "$(url shop)" 'TABLE t'`, "shop")
 }

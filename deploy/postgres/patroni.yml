@@ -29,7 +29,7 @@ postgresql:
   pg_hba:
     - local all all trust
     - local replication all trust
-    - host sameuser +orch_confined all scram-sha-256 # the roles of `postgres create`
+    - host samerole +orch_confined all scram-sha-256 # the roles of `postgres create`
     - host all +orch_confined all reject
     - host all all all scram-sha-256
     - hostssl replication replicator all scram-sha-256
