@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 func (tn *testNode) waitForExport(old string) (id string) {
@@ -38,6 +39,24 @@ func TestOnlyNewRepositoriesGetExportsUnasked(t *testing.T) {
 	if !node.initBackups(api.BackupInitRequest{Repository: filepath.Join(t.TempDir(), "new"), Replace: true}, "").Export {
 		t.Error("a new repository gets no exports")
 	}
+}
+
+func TestBackupRequestNamesTheVolumesOfItsPause(t *testing.T) {
+	t.Parallel()
+	node, spec := startCluster(t, "n1")[0], fsm.Spec{Name: "db", Image: "none", Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
+	for _, name := range []string{"data", "wal"} {
+		node.importOneFile(name)
+		spec.Volumes = append(spec.Volumes, fsm.Volume{Name: name, Target: "/" + name, Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}})
+	}
+	if err := node.Apply(t.Context(), spec, api.ApplyOptions{Stopped: true}); err != nil {
+		t.Fatal(err)
+	}
+	node.waitFor("the request names wal", func(ctx context.Context) error {
+		if request, err := node.BackUpVolume(ctx, "data"); err != nil || fmt.Sprint(request.With) != "[wal]" {
+			return fmt.Errorf("request = %+v, %v", request, err)
+		}
+		return nil
+	})
 }
 
 // The volume cannot be written at first. The restore then does not end, and stores nothing until it has.

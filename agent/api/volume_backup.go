@@ -19,6 +19,8 @@ type BackupRequest struct {
 	Volumes []string `json:"volumes"`
 	// After is less than the IDs of the requested copies, and at least those of earlier ones.
 	After uint64 `json:"after"`
+	// With are the other keys that are copied in the same pause as the first.
+	With []string `json:"with,omitempty"`
 }
 
 // BackupProgress is the progress of a requested backup of one volume or replica.
@@ -79,7 +81,8 @@ func (s *Server) requestBackup(w http.ResponseWriter, r *http.Request) {
 	for i := 0; err == nil && i < len(keys); i++ {
 		err = s.commitCommand(r.Context(), true, fsm.RequestStandby{Key: keys[i], By: s.callerName(r)})
 	}
-	reply(w, BackupRequest{keys, v.Applied}, err)
+	group, _ := v.StandbyGroup(keys[0])
+	reply(w, BackupRequest{keys, v.Applied, slices.DeleteFunc(group, func(key string) bool { return slices.Contains(keys, key) })}, err)
 }
 
 func (s *Server) backupProgress(w http.ResponseWriter, r *http.Request) {

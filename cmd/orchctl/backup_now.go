@@ -50,10 +50,17 @@ func (a *app) backUpEverything(ctx context.Context, cmd *cobra.Command, c *api.C
 	requests := map[string]api.BackupRequest{}
 	volumes := slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool { return a.project.HidesVolume(v.Name) })
 	for _, v := range volumes {
-		if request, err := c.BackUpVolume(ctx, v.Name); err != nil {
+		// A second request would pause the containers again, but it also ends the delay after a failure.
+		if _, requested := requests[v.Name]; requested && v.Error == "" {
+			continue
+		}
+		request, err := c.BackUpVolume(ctx, v.Name)
+		if err != nil {
 			failures = append(failures, fmt.Errorf("back up volume %s: %w", v.Name, err))
-		} else {
-			requests[v.Name] = request
+			continue
+		}
+		for _, key := range append(request.With, v.Name) {
+			requests[key] = request
 		}
 	}
 	if wait == 0 {

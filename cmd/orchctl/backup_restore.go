@@ -202,7 +202,7 @@ func describeRestoreResult(w io.Writer, report api.ClusterRestoreReport, rehears
 		fmt.Fprintf(w, "\nThe rehearsal has restored %s and verified %s. No service was started.\n",
 			cli.Plural(volumes, "volume"), cli.Plural(len(report.Verified), "backup"))
 	default:
-		fmt.Fprintf(w, "\nThe restore has ended: it has restored %s and started %s.\n", cli.Plural(volumes, "volume"), cli.Plural(len(report.Started), "service"))
+		fmt.Fprintf(w, "\nThe restore has ended. This run has restored %s and started %s.\n", cli.Plural(volumes, "volume"), cli.Plural(len(report.Started), "service"))
 	}
 	if len(report.Started) > 0 && len(report.Stopped) > 0 {
 		fmt.Fprintln(w, "It has not waited for them, because they may need a service that is stopped: see 'orchctl status'.")

@@ -40,7 +40,7 @@ func (p *restorePlan) nextSteps(addrs []string, repository string) []api.NextSte
 		steps = append(steps, api.NextStep{What: fmt.Sprintf("Point the DNS records that led to the old nodes to the new ones (%s).", strings.Join(addrs, ", "))})
 	}
 	if grants := p.grants(); len(grants) > 0 {
-		steps = append(steps, api.NextStep{What: "Give these users new credentials, because the old ones do not open this cluster:", Commands: grants})
+		steps = append(steps, api.NextStep{What: "The old credentials do not open this cluster. Grant access to those of these users who still need it:", Commands: grants})
 	}
 	return append(steps, api.NextStep{
 		What: fmt.Sprintf("The backups of cluster %s never expire. Weeks from now, when every project and dump is back and this cluster has its own, this deletes all of them:", p.Cluster),
