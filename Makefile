@@ -190,6 +190,11 @@ test-setup: export ARCHS = $(HOST_ARCH)
 test-setup: package ## Install, extend and upgrade a cluster on bare machines over ssh (not in CI)
 	deb=$(HOST_DEB) && SETUP_PACKAGE=$$deb $(GO_TEST) -v -count=1 -timeout 40m -run '^TestSetup$$' ./scripts/machines
 
+.PHONY: test-recovery
+test-recovery: export ARCHS = $(HOST_ARCH)
+test-recovery: package ## Destroy three machines, and restore on new ones with a kill in each phase (not in CI; CASE=uninterrupted)
+	deb=$(HOST_DEB) && RECOVERY_PACKAGE=$$deb RECOVERY_CASE='$(CASE)' $(GO_TEST) -v -count=1 -timeout 90m -run '^TestTotalLoss$$' ./scripts/machines
+
 .PHONY: test-reboot
 test-reboot: export ARCHS = $(HOST_ARCH)
 test-reboot: package ## Reboot three machines one at a time under load (not in CI)

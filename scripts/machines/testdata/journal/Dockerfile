@@ -1,0 +1,3 @@
+FROM scratch
+COPY journal edition /
+CMD ["/journal", "serve"]
