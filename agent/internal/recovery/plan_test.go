@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"orch/agent/api"
@@ -120,6 +121,22 @@ func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 	s.do(fsm.LabelNode{ID: "x", Set: map[string]string{"disk": "ssd"}})
 	s.do(s.plan(old, api.ClusterRestoreRequest{}, backups...).commands()...)
 	wantText(t, "the cluster once it has the label", s.summary(), "cache db etcd pinned ", "a/pinned="+backups[2].ID)
+}
+
+func TestOneHintStandsForAllDumpsOfAService(t *testing.T) {
+	one, all := volume("one"), volume("all")
+	one.Backup.Dump, all.Backup = []string{"dump"}, &fsm.Backup{Dump: []string{"dump"}, RestoreHint: "load {id}"}
+	old, s := newState(t, oldCluster, "n1"), newState(t, "ffff0000", "x")
+	old.deploy(service("a", "db", one, all))
+	backups := []restic.Snapshot{backup("one", 1), backup("all", 1)}
+	backups[0].Dump, backups[1].Dump = true, true
+	for _, when := range []string{"at first", "once the service runs"} {
+		steps := fmt.Sprint(s.plan(old, api.ClusterRestoreRequest{}, backups...).nextSteps(nil, ""))
+		if !strings.Contains(steps, "load "+backups[1].ID[:8]) || strings.Contains(steps, "YOUR-DATABASE-CLIENT") {
+			t.Errorf("next steps %s = %s, want only the hint", when, steps)
+		}
+		s.deploy(service("a", "db", one, all))
+	}
 }
 
 func TestVolumesOfOneServiceReturnFromOneMoment(t *testing.T) {

@@ -157,7 +157,11 @@ func (p *restorePlan) keepVolume(v exportedVolume, backups []restic.Snapshot) {
 	if b.Dump {
 		hint, commands := p.loadDump(v, b)
 		if step.Commands = commands; hint != "" {
-			step.Commands = []string{hint}
+			step.What, step.Commands = strings.TrimSuffix(step.What, ":")+", its spec says to run:", []string{hint}
+		}
+		hasHint := func(v fsm.Volume) bool { return v.Backup != nil && v.Backup.RestoreHint != "" }
+		if owner, _, _ := p.after.BackupOwner(v.Key); hint == "" && slices.ContainsFunc(owner.Spec.Volumes, hasHint) {
+			return // that hint stands for all dumps of the service
 		}
 	}
 	other := record.FromBackup == 0 || known && last.Volumes[0].From.At < b.At.UnixMilli()
