@@ -22,8 +22,8 @@ func TestHealthCheckTypes(t *testing.T) {
 		applySpec(t, c, c.Nodes[0], name, siteSpec(name, "routes: [/"+name+"]", "strip_prefix: true", "health: "+health))
 	}
 	// A busy engine can take many seconds to run a command, which must replace no container.
-	apply("by-tcp", "{type: tcp, start_timeout: 10m}")
-	apply("by-command", "{command: [/acts, --version], start_timeout: 10m, failures: 100}")
+	apply("by-tcp", "{type: tcp, start_timeout: 5m}")
+	apply("by-command", "{command: [/acts, --version], start_timeout: 5m, failures: 100}")
 	apply("unchecked", "{type: none}")
 	for _, name := range []string{"by-tcp", "by-command", "unchecked"} {
 		waitForRow(t, c.Nodes[1], stepContext(t, ctx, time.Minute), name, func(r testcluster.Row) error {
