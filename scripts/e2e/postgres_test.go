@@ -137,7 +137,8 @@ for project in shop blog blog; do postgres create $project --project $project >$
 postgres backup --every 2h; postgres backup --every 90m`)
 	c.expect(generations, before)
 	c.expect(`orchctl get db | grep -E '^      every:|^  - (shop|blog)$' | tr -d ' ' | sort | paste -s`, "-blog\t-shop\tevery:1h30m0s\tevery:24h0m0s")
-	c.sh(strings.Replace(applyShops, "--yes", "--yes --wait 2m $([ $project = shop ] || echo --separate)", 1))
+	apply := strings.Replace(applyShops, "--yes", "--yes --wait 2m $([ $project = shop ] || echo --separate)", 1)
+	c.sh(apply)
 	c.expectApplications()
 	c.expectFailure(`orchctl exec shop-db -- sh -c 'psql "$URL" -c "\c blog"'`, "pg_hba.conf rejects")
 	c.expectFailure("orchctl exec shop-db -- getent hosts etcd.orch etcd-1.etcd.orch", "exit status 2")
@@ -148,8 +149,9 @@ postgres restore --database shop`)
 	c.expectFailure("postgres drop blog </dev/null", "--yes")
 	c.sh(`postgres drop "$(postgres ls | grep -o '^shop_[0-9_]*')" --yes
 postgres psql --database blog -c "UPDATE t SET v = 'blog'"
-postgres password blog >blog.url
-orchctl volume restore postgres-data --stdout >app.dump; postgres restore app.dump
+postgres password blog >blog.url`)
+	c.sh(apply) // blog needs its new URL
+	c.sh(`orchctl volume restore postgres-data --stdout >app.dump; postgres restore app.dump
 orchctl backup now`)
 	c.expect("orchctl logs db | grep -cF $(cut -d: -f3 shop.url | cut -d@ -f1) || true", "0")
 }
