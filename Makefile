@@ -230,6 +230,11 @@ chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=
 soak: ## Run random chaos cases for a long time (HOURS=1)
 	@$(CHAOS) -profile '$(PROFILE)' -hours '$(or $(HOURS),1)'
 
+.PHONY: soak-operator
+soak-operator: export ARCHS = $(HOST_ARCH)
+soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults on three machines (SEED=7 MINUTES=30, or STEPS='…'; PACKAGE=FILE)
+	@$(GO) run ./scripts/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
+
 chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CASE=source-killed)
 	CHAOS_VOLUMES=1 $(GO_TEST_E2E) -v -timeout 60m -run '^TestVolumeChaos$$/$(CASE)' ./scripts/e2e
 

@@ -1,0 +1,124 @@
+// Command app is the image that the random operator deploys. Its argument selects a role: db, web,
+// job or migrate. Every process reports to the operator, which so knows what really runs without
+// asking orch.
+package main
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"orch/scripts/operator/report"
+)
+
+const (
+	port           = ":8000"
+	reportInterval = 300 * time.Millisecond
+	taskDuration   = 3 * time.Second
+)
+
+type process struct{ report.Process }
+
+func main() {
+	if err := run(os.Args[1]); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(role string) error {
+	service := os.Getenv("ORCH_SERVICE")
+	generation, _ := strconv.ParseUint(os.Getenv("ORCH_GENERATION"), 10, 64)
+	p := process{report.Process{ID: rand.Text()[:8], Role: role, Service: service, Project: service[:strings.LastIndex(service, "-")],
+		Version: os.Getenv("VERSION"), Node: os.Getenv("ORCH_NODE"), Run: generation >> 16, Started: time.Now()}}
+	if os.Getenv("CRASH") != "" {
+		return errors.New("this image always crashes")
+	}
+	p.send(report.Report{})
+	go func() {
+		for range time.Tick(reportInterval) {
+			p.send(report.Report{})
+		}
+	}()
+	go p.probe()
+	http.HandleFunc("/project", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, p.Project) })
+	switch role {
+	case "db":
+		file, err := os.OpenFile("/data/rows", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+		if err != nil {
+			return err
+		}
+		http.HandleFunc("POST /rows/{row}", func(w http.ResponseWriter, r *http.Request) { p.write(w, file, r.PathValue("row")) })
+		http.HandleFunc("GET /rows", func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, file.Name()) })
+	case "web":
+		http.Handle("/", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: "db"}) }})
+	default:
+		<-time.After(taskDuration)
+		_, err := p.send(report.Report{Finished: true})
+		return err
+	}
+	return http.ListenAndServe(port, nil)
+}
+
+// write acknowledges a row once it is synced. The brackets keep a torn write from looking like a row.
+func (p process) write(w http.ResponseWriter, file *os.File, row string) {
+	_, err := file.WriteString("<" + row + ">")
+	if err = errors.Join(err, file.Sync()); err != nil {
+		http.Error(w, err.Error(), http.StatusInsufficientStorage)
+		return
+	}
+	json.NewEncoder(w).Encode(report.Report{Process: p.Process, At: time.Now()})
+}
+
+// send reports that the process is alive, and returns the operator's response.
+func (p process) send(r report.Report) (string, error) {
+	r.Process, r.At = p.Process, time.Now()
+	body, _ := json.Marshal(r)
+	return readBody(http.Post(os.Getenv("OPERATOR"), "application/json", bytes.NewReader(body)))
+}
+
+// probe calls the addresses that the operator names, and reports which project has responded.
+func (p process) probe() {
+	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	r := report.Report{WantsTarget: true}
+	for tick := time.Tick(time.Second); ; <-tick {
+		if target, err := p.send(r); err == nil {
+			project, _ := readBody(client.Get("http://" + target + "/project"))
+			r = report.Report{WantsTarget: true, Called: target, Responder: project, Addresses: projectAddresses()}
+		}
+	}
+}
+
+// projectAddresses returns the container's bridge address, and the service address of its database.
+func projectAddresses() (all []string) {
+	host, _ := os.Hostname()
+	for _, name := range []string{host, "db.orch"} {
+		if found, _ := net.LookupHost(name); len(found) > 0 {
+			all = append(all, found[0]+port)
+		}
+	}
+	return all
+}
+
+func readBody(resp *http.Response, err error) (string, error) {
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return "", errors.New(resp.Status)
+	}
+	body, err := io.ReadAll(resp.Body)
+	return string(body), err
+}

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"orch/agent/api"
+)
+
+// reportDelay is how long a claim waits for the reports of processes that should have ended.
+const reportDelay = 1500 * time.Millisecond
+
+// errUnreadable means that a claim could not be checked.
+var errUnreadable = errors.New("the node does not respond")
+
+// claim checks what a command has claimed with exit code 0. checkClaims judges the result when the
+// round has ended, and all overlapping commands are known.
+func (a action) claim(c *command, undoneBy []string, check func() error) {
+	if c.code == 0 {
+		c.undoneBy, c.disproof = undoneBy, check()
+		c.checked = time.Now()
+	}
+}
+
+func (a action) claimState(c *command, undoneBy []string, holds func(api.Overview) bool) {
+	a.claim(c, undoneBy, func() error {
+		v, err := a.overview(c.via)
+		if err == nil && !holds(v) {
+			return fmt.Errorf("the leader is %s, the nodes are %+v, and the services %+v", v.Status.Leader, v.Status.Nodes, v.Services)
+		}
+		return err
+	})
+}
+
+// runsOnly checks that the service has had a wanted process, and has no other since the command ended.
+func (a action) runsOnly(c *command, wanted func(process) bool) error {
+	return errors.Join(a.noneRuns(c, a.name(), func(p process) bool { return !wanted(p) }), a.someRan(c, a.name(), wanted))
+}
+
+// noneRuns checks that no matching process of a service was alive after the command.
+func (a action) noneRuns(c *command, service string, match func(process) bool) error {
+	a.sleep(time.Until(c.end.Add(reportDelay)))
+	for _, p := range a.listProcesses() {
+		if p.serves(service) && p.seen.After(c.end) && match(p) {
+			return fmt.Errorf("%s still runs", p)
+		}
+	}
+	return nil
+}
+
+// someRan checks that a matching process of a service was alive during the command. It may be
+// paused for a copy right afterwards.
+func (a action) someRan(c *command, service string, match func(process) bool) error {
+	a.sleep(time.Until(c.end.Add(reportDelay)))
+	if !a.ranBy(c.end, func(p process) bool { return p.serves(service) && p.seen.After(c.start) && match(p) }) {
+		return fmt.Errorf("%s had no such process", service)
+	}
+	return nil
+}
+
+func (o *operator) ranBy(t time.Time, match func(process) bool) bool {
+	return slices.ContainsFunc(o.listProcesses(), func(p process) bool { return p.Started.Before(t) && match(p) })
+}
+
+// lasting are the commands and faults whose effect goes on after they have succeeded.
+var lasting = slices.Concat(nodeFaults, []string{"stop", "remove", "drain", "leave", "snapshot-restore", "full-disk"})
+
+// mayUndo reports whether other may have made the claim of c false.
+func mayUndo(other, c *command) bool {
+	sameObject := other.object == "" || c.object == "" || other.object == c.object
+	overBefore := other.end.Before(c.start) && other.code == 0 && !slices.Contains(lasting, other.op)
+	return other != c && sameObject && slices.Contains(c.undoneBy, other.op) && other.start.Before(c.checked) && !overBefore
+}
+
+// checkClaims judges the claims of a round. One that has held counts even if others overlapped.
+func checkClaims(commands []*command) (judged, skipped []*command, violations []string) {
+	for _, c := range commands {
+		switch {
+		case c.checked.IsZero():
+		case c.disproof == nil:
+			judged = append(judged, c)
+		case errors.Is(c.disproof, errUnreadable) || slices.ContainsFunc(commands, func(other *command) bool { return mayUndo(other, c) }):
+			skipped = append(skipped, c)
+		default:
+			judged = append(judged, c)
+			violations = append(violations, fmt.Sprintf("%s exited with 0 at %s, but %v", c.line, clock(c.end), c.disproof))
+		}
+	}
+	return judged, skipped, violations
+}

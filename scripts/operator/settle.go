@@ -1,0 +1,119 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm"
+)
+
+// clusterView returns the overview of the leader, and the action that runs commands there.
+func (o *operator) clusterView() (a action, v api.Overview, err error) {
+	for i, m := range o.Machines {
+		if v, err = o.overview(m); err == nil && v.Status.Leader == m.Instance {
+			return action{operator: o, owner: i}, v, nil
+		}
+	}
+	return a, v, errors.Join(errors.New("no node is the leader"), err)
+}
+
+// repair undoes what the steps have left that only a user can undo. It returns an error if there was
+// anything.
+func (a action) repair(v api.Overview) error {
+	var repairs []func()
+	for i := range a.Machines {
+		a.node = i
+		switch a := a; nodeStatus(v, a.machine(i).Instance) {
+		case fsm.NodeLeft:
+			repairs = append(repairs, a.join)
+		case fsm.NodeDraining:
+			if !slices.ContainsFunc(v.Status.Pending, func(p api.Pending) bool { return strings.HasPrefix(p.What, "reboot node") }) {
+				repairs = append(repairs, func() { a.orchctl("undrain", "", "node undrain "+a.machine(i).Instance) })
+			}
+		}
+	}
+	for _, a.project = range projects {
+		for _, service := range services {
+			a := a.on(service)
+			s, exists := v.Services[a.name()]
+			rolling := slices.ContainsFunc(v.Status.Services, func(s api.ServiceStatus) bool {
+				return s.Name == a.name() && s.Rollout != nil && s.Rollout.Outcome == fsm.Rolling
+			})
+			switch {
+			case s.Stopped && !s.Removing:
+				repairs = append(repairs, func() { a.onService("start", "start $S --wait 0") })
+			case !exists || s.Image == crashingImage && !rolling && !s.Removing: // it had no revision to return to
+				repairs = append(repairs, func() {
+					a.onService("apply", "apply --yes -f - <<END\n"+a.spec(goodImage, fmt.Sprint(a.versions.Add(1)), false)+"END")
+				})
+			}
+			if s, exists := v.Services[a.project+"-pr-"+service]; exists && !s.Removing && a.stepsEnded.Load() {
+				repairs = append(repairs, func() { a.orchctl("preview-rm", a.project+"-pr", "-p "+a.project+" preview rm pr --yes --wait 0") })
+			}
+		}
+	}
+	for _, repair := range repairs {
+		repair()
+	}
+	if len(repairs) > 0 {
+		return errors.New("a node or a service is still drained, stopped or removed")
+	}
+	return nil
+}
+
+func (a action) join() {
+	token, err := a.machine(0).Exec(a.ctx, "orchctl token rotate -q 2>/dev/null")
+	if a.via = a.node; err == nil {
+		a.orchctl("join", "", "join "+a.machine(0).IP+":7480 <<END\n"+token+"\nEND")
+	}
+}
+
+// settle repairs, and returns what keeps the cluster from being healthy and idle.
+func (o *operator) settle() error {
+	a, v, err := o.clusterView()
+	if err != nil {
+		return err
+	}
+	problems := []error{a.repair(v)}
+	note := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+	if v.Status.Votes.Able != len(o.Machines) {
+		note("the votes are %+v", v.Status.Votes)
+	}
+	for _, p := range v.Status.Pending {
+		if !strings.Contains(p.What, " job ") && p.Reason != "it is scheduled" {
+			note("pending: %s: %s", p.What, p.Reason)
+		}
+	}
+	for _, i := range v.Status.Impaired {
+		if !isTolerated(i) {
+			note("impaired: %s: %s", i.What, i.Reason)
+		}
+	}
+	processes := o.listProcesses()
+	for _, s := range v.Status.Services {
+		alive := len(slices.DeleteFunc(slices.Clone(processes), func(p process) bool { return !p.serves(s.Name) || time.Since(p.seen) > reportDelay }))
+		if s.State != api.StateHealthy || s.Preview || alive != s.Desired {
+			note("%s is %s, with %d of %d processes: %s", s.Name, s.State, alive, s.Desired, s.Cause)
+		}
+	}
+	if err := errors.Join(problems...); err != nil {
+		return err
+	}
+	for _, m := range o.Machines {
+		for _, project := range projects {
+			if err := o.writeRow(m, project, "web"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isTolerated reports whether an impairment only recalls a failure that the round has caused.
+func isTolerated(i api.Impairment) bool {
+	return i.What == "job" && !strings.Contains(i.Reason, "start") || i.What == "slow disk"
+}
