@@ -21,7 +21,7 @@ import (
 // forward it, and it avoids addresses that clouds and other software use (169.254.169.254,
 // 169.254.20.10).
 const (
-	maxBlocks = 32 // also the maximum number of nodes on one host
+	maxBlocks = 32 // also the maximum number of nodes in one network namespace
 	blockBits = 22 // 1022 services
 )
 
@@ -33,6 +33,7 @@ const blockFile = "inside"
 // addressBlock is an address range that this process holds exclusively.
 type addressBlock struct {
 	prefix  netip.Prefix
+	lost    netip.Prefix // the node's previous block, if another process holds it
 	release func()
 }
 
@@ -62,6 +63,9 @@ func acquireBlock(dataDir string) (*addressBlock, error) {
 			return nil, wrapSetupError(err)
 		}
 		if number != previous {
+			if previous >= 0 {
+				b.lost = blockPrefix(previous)
+			}
 			if err := os.WriteFile(file, []byte(strconv.Itoa(number)+"\n"), 0o600); err != nil {
 				b.release()
 				return nil, fmt.Errorf("save service address block: %w", err)
@@ -107,10 +111,11 @@ const releaseWait = time.Second
 // lockDir holds one lock file per block. Only root can create files there.
 const lockDir = "/run"
 
-// lockBlock takes the file lock of a block. Only one process on the host can hold it, and it is
-// released when that process exits.
+// lockBlock takes the file lock of a block. Only one process in a network namespace can hold it, and
+// it is released when that process exits.
 func lockBlock(number int) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(lockDir, fmt.Sprintf("orchd-inside-%d.lock", number)), os.O_CREATE|os.O_RDWR, 0o600)
+	name := fmt.Sprintf("orchd-inside-%d%s.lock", number, namespaceSuffix(1))
+	f, err := os.OpenFile(filepath.Join(lockDir, name), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +124,19 @@ func lockBlock(number int) (*os.File, error) {
 		return nil, err
 	}
 	return f, nil
+}
+
+// namespaceSuffix names the caller's network namespace. While a node restarts, only its route reserves
+// its block, so a node that cannot see that route must not compete for the same lock. The suffix is
+// empty in the namespace of hostPID, where earlier releases must find the same files, and if /proc hides
+// that process.
+func namespaceSuffix(hostPID int) string {
+	// Each namespace has its own net/dev. Another process's ns/net would need CAP_SYS_PTRACE.
+	var host, own unix.Stat_t
+	if unix.Stat(fmt.Sprintf("/proc/%d/net/dev", hostPID), &host) != nil || unix.Stat("/proc/thread-self/net/dev", &own) != nil || own.Ino == host.Ino {
+		return ""
+	}
+	return fmt.Sprintf("-net%d", own.Ino)
 }
 
 func blockPrefix(number int) netip.Prefix {

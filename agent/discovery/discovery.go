@@ -93,6 +93,10 @@ func Open(cfg Config) *Discovery {
 		d.setFault("", err)
 		return d
 	}
+	if b.lost.IsValid() {
+		cfg.Logger.Error("another process holds this node's service addresses; restart the node's containers, which still use them",
+			"previous", b.lost, "current", b.prefix)
+	}
 	d.block, d.peers.block = b, b.prefix
 	return d
 }
