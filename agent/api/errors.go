@@ -131,6 +131,9 @@ func userMessage(err error) string {
 			message = strings.Replace(message, category.Error()+": ", "", 1)
 		}
 	}
+	if prefix := ErrUnknown.Error() + ": "; strings.Count(message, prefix) > 1 { // package consensus has the same words
+		message = strings.Replace(message, prefix, "", 1)
+	}
 	return message
 }
 

@@ -52,15 +52,21 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why}
-	reply(w, result, s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
+	err = s.commit(r.Context(), true, func(ctx context.Context, maybeApplied bool) error {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {
+			s.backend.Proposer.CatchUp(ctx)
 			if now, ok := s.view().Service(sv.Name); ok && now.Newest().From == c.To {
 				return nil // the previous attempt succeeded
 			}
 		}
 		return err
-	}))
+	})
+	if errors.Is(err, ErrUnknown) { // the usual advice, to repeat the command, could undo this rollback
+		err = fmt.Errorf("%w: service %s may be rolling back to revision %d; check 'orchctl history %[2]s', or repeat the command with --to %[3]d",
+			ErrUnknown, sv.Name, c.To)
+	}
+	reply(w, result, err)
 }
 
 // RollBack rolls a service back to a revision; 0 selects the previous good one.

@@ -57,3 +57,21 @@ func TestRestoreWaitsForItsService(t *testing.T) {
 		})
 	}
 }
+
+// The node may have begun to replace the data, and then goes on without orchctl.
+func TestRestoreWithoutAResponseSaysThatItMayHaveBegun(t *testing.T) {
+	newVolumeCluster(t)
+	interceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+		var req api.RestoreRequest
+		if !strings.HasSuffix(r.URL.Path, "/restore") {
+			return false
+		} else if json.NewDecoder(r.Body).Decode(&req); !req.Dry {
+			panic(http.ErrAbortHandler)
+		}
+		json.NewEncoder(w).Encode(api.RestorePlan{Node: "n2", Volumes: []fsm.RestoredVolume{{Key: "data"}}})
+		return true
+	})
+	if _, err := runCLI(t, "volume", "restore", "data", "--yes"); err == nil || !strings.Contains(err.Error(), "may have begun") {
+		t.Errorf("error = %v, want one that says that the restore may have begun", err)
+	}
+}

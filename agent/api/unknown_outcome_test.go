@@ -1,0 +1,65 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+// The random operator got this message from a drain through a leader that was being partitioned.
+func TestUnknownOutcomeIsNamedOnce(t *testing.T) {
+	e, _ := toAPIError(fmt.Errorf("%w: transfer leadership: %w", ErrUnknown, errors.New("outcome unknown: timeout")))
+	if want := "transfer leadership: outcome unknown: timeout; "; e.Code != "outcome_unknown" || !strings.HasPrefix(e.Message, want) {
+		t.Errorf("error = %+v, want outcome_unknown and a message that starts with %q", e, want)
+	}
+}
+
+// lostRollbackNode loses the response to the first rollback, and applies it only when it catches up.
+type lostRollbackNode struct {
+	*fakeNode
+	retryErr error
+	pending  fsm.Command
+}
+
+func (n *lostRollbackNode) Propose(_ context.Context, c fsm.Command) (any, error) {
+	if n.pending == nil {
+		n.pending = c
+		return nil, ErrUnknown
+	}
+	return nil, n.retryErr
+}
+
+func (n *lostRollbackNode) CatchUp(ctx context.Context) {
+	if n.pending != nil {
+		n.ProposeHere(ctx, n.pending) // only the first takes effect
+	}
+}
+
+func rollBackWithLostResponse(t *testing.T, retryErr error) error {
+	n, c := startLeader(t)
+	for _, image := range []string{"web:1", "web:2"} {
+		if err := c.Apply(t.Context(), fsm.Spec{Name: "web", Image: image, Private: true}.WithDefaults(), ApplyOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, err := serve(t, &lostRollbackNode{fakeNode: n, retryErr: retryErr}).RollBack(t.Context(), "web", 1, "")
+	return err
+}
+
+func TestRetriedRollbackSucceedsOnALaggingNode(t *testing.T) {
+	if err := rollBackWithLostResponse(t, fsm.ErrStale); err != nil {
+		t.Errorf("error = %v, want none, because the first attempt has succeeded", err)
+	}
+}
+
+// A second rollback without --to would return to the revision that the first has left.
+func TestRollbackWithUnknownOutcomeIsNotCalledSafeToRepeat(t *testing.T) {
+	err := rollBackWithLostResponse(t, ErrNoLeader)
+	if !errors.Is(err, ErrUnknown) || strings.Contains(err.Error(), "which is safe") || !strings.Contains(err.Error(), "--to 1") {
+		t.Errorf("error = %v, want an unknown outcome with the advice to pass --to 1", err)
+	}
+}
