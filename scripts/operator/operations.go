@@ -95,7 +95,7 @@ func (a action) restart() {
 }
 
 func (a action) scale() {
-	a, replicas := a.on("web"), 1+a.node
+	a, replicas := a.on("web"), 2+a.node
 	c := a.onService("scale", fmt.Sprint("scale web ", replicas))
 	a.claimState(c, []string{"scale", "remove", "snapshot-restore"}, func(v api.Overview) bool { return v.Services[a.name()].Manual == replicas })
 }

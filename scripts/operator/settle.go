@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/scripts/machines"
 )
 
 // clusterView returns the overview of the leader, and the action that runs commands there.
@@ -88,11 +89,6 @@ func (o *operator) settle() error {
 			note("pending: %s: %s", p.What, p.Reason)
 		}
 	}
-	for _, i := range v.Status.Impaired {
-		if !isTolerated(i) {
-			note("impaired: %s: %s", i.What, i.Reason)
-		}
-	}
 	processes := o.listProcesses()
 	for _, s := range v.Status.Services {
 		alive := len(slices.DeleteFunc(slices.Clone(processes), func(p process) bool { return !p.serves(s.Name) || time.Since(p.seen) > reportDelay }))
@@ -104,13 +100,22 @@ func (o *operator) settle() error {
 		return err
 	}
 	for _, m := range o.Machines {
-		for _, project := range projects {
-			if err := o.writeRow(m, project, "web"); err != nil {
-				return err
-			}
-		}
+		problems = append(problems, o.checkNode(m))
 	}
-	return nil
+	return errors.Join(problems...)
+}
+
+// checkNode returns an error unless a node reports no problem, and takes writes for both projects.
+func (o *operator) checkNode(m *machines.Machine) error {
+	var status api.Status
+	problems := []error{o.get(m, "status", &status)}
+	for _, i := range slices.DeleteFunc(status.Impaired, isTolerated) {
+		problems = append(problems, fmt.Errorf("%s is impaired: %s: %s", m.Instance, i.What, i.Reason))
+	}
+	for _, project := range projects {
+		problems = append(problems, o.writeRow(m, project, "web"))
+	}
+	return errors.Join(problems...)
 }
 
 // isTolerated reports whether an impairment only recalls a failure that the round has caused.

@@ -44,7 +44,7 @@ rollout: {steady: 2s, healthy_within: 30s}
 		text += "before: [/app, migrate]\n"
 	}
 	if a.service == "web" {
-		return text + "scale: {min: 2, max: 3, requests_per_container: 1000000}\n"
+		return text + "scale: {min: 2, max: 4, requests_per_container: 1000000}\n"
 	}
 	quiesce := []string{"stop", "pause"}[(a.seed+uint64(slices.Index(projects, a.project)))%2]
 	return text + `jobs: {report: {schedule: "* * * * *", command: [/app, job]}}
