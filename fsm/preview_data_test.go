@@ -193,7 +193,9 @@ func checkPreviewStep(t *rapid.T, before, after *State, c Command) (finished int
 	}
 	for _, now := range after.Backups {
 		was, _ := before.BackupRecord(now.Key)
-		if source, _ := after.Volume(now.Run.Of); now.Run.Of != "" && was.Run.ID == 0 && source.Project != "shop" {
+		source, _ := after.Volume(now.Run.Of)
+		owner, _ := after.VolumeOwner(source.Name()) // the record of an imported replica has no project
+		if now.Run.Of != "" && was.Run.ID == 0 && cmp.Or(source.Project, owner) != "shop" {
 			t.Fatalf("%#v began to copy %+v, which is not the parent's", c, source)
 		}
 		if len(ended) > 0 && ended[0].Run.Of != "" && !reflect.DeepEqual(was, now) {

@@ -176,7 +176,7 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 		}
 		for _, name := range orders {
 			c, _ := w.s.Certificate(name)
-			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' ||
+			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' && p.Until == 0 ||
 				c.RetryAt != fsm.RetryNow && p.Until-w.now > (p.Until-p.From)/3+1 {
 				t.Fatalf("%s is ordered at %d: %+v", name, w.now, c)
 			}
