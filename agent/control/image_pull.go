@@ -35,8 +35,12 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 	for _, row := range v.Rows(sv.Name) {
 		runsService[row.Node] = true
 	}
+	counts := schedulable
+	if !slices.ContainsFunc(v.Nodes, schedulable) { // containers still start on a drained node that has their data
+		counts = nodeRunning
+	}
 	for _, n := range v.Nodes {
-		if !schedulable(n) {
+		if !counts(n) {
 			continue
 		}
 		c := image.On(n.ID)
@@ -58,6 +62,7 @@ func pullProgressOf(v *fsm.State, sv fsm.Service, now int64) pullProgress {
 		}
 		otherWait = cmp.Or(otherWait, reason)
 	}
+	s.failed = s.failed && failure != ""
 	switch recent := now-sv.Newest().At < newNodePullWait.Milliseconds(); {
 	case s.failed:
 		s.waitReason = failure
