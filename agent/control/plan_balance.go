@@ -37,7 +37,8 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	memory, limit := newMemoryUse(v), map[string]int64{}
 	moves := optionalMoves{portOwners: v.PortOwners()}
 	for _, sv := range v.Services {
-		s := replicaSetOf(v, sv, moves, now)
+		s, copied := replicaSetOf(v, sv, moves, now), rowsStoppedForCopies(v, sv)
+		s.kept = slices.Concat(s.kept, slices.DeleteFunc(slices.Clone(copied), func(row fsm.Container) bool { return !row.Paused }))
 		if len(s.kept) < s.wanted || s.renewing+len(s.outdated)+s.unresponsive > 0 {
 			return rebalanceMove{}
 		}
@@ -45,12 +46,13 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		memory.addService(s, limit[sv.Name])
 		stays := s.stopFirst || hasUnscoped(v, sv.Spec) || s.wanted == 1 && isFromCompose(sv.Spec)
 		for _, row := range s.kept {
-			if !row.Status || now-row.Since < fsm.StableAfter {
+			steady := row.Status && !row.Paused && now-row.Since >= fsm.StableAfter
+			if !steady && !slices.Contains(copied, row) {
 				return rebalanceMove{}
 			}
 			total[row.Node]++
 			perService[nodeService{row.Node, row.Service}]++
-			if !stays && slices.Contains(nodes, row.Node) {
+			if steady && !stays && slices.Contains(nodes, row.Node) {
 				candidates = append(candidates, row)
 			}
 		}
@@ -83,6 +85,24 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		}
 	}
 	return rebalanceMove{}
+}
+
+// rowsStoppedForCopies returns the working rows that each standby copy restarts, with quiesce: stop. If that
+// counted as unrest, frequent copies would cancel every move after its stand-in had been placed.
+func rowsStoppedForCopies(v *fsm.State, sv fsm.Service) []fsm.Container {
+	if len(sv.Spec.Volumes) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
+		return !row.Proven || !row.Status && row.Failures > 0 || !slices.ContainsFunc(v.RowVolumes(row), func(r fsm.VolumeRecord) bool {
+			b, _ := v.BackupRecord(r.Key)
+			if b.Standby.ID == 0 && b.Run.ID == 0 || r.Moving() || r.Restoring {
+				return false
+			}
+			_, method := v.StandbyGroup(r.Key)
+			return method == fsm.QuiesceStop
+		})
+	})
 }
 
 // stableNodes lists the schedulable nodes. stable is false if a node is suspect or has recently
