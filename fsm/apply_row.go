@@ -44,6 +44,9 @@ func (p Place) apply(d *draft) (any, error) {
 		return nil, err
 	}
 	s := d.Services[si]
+	if s.Stopped && d.AtLevel() >= ProjectLevel { // 'orchctl stop' may already have reported that no container runs
+		return nil, fmt.Errorf("%w: service %s has been stopped", ErrStale, s.Name)
+	}
 	revision, ok := d.RevisionToPlace(s)
 	if !ok {
 		return nil, fmt.Errorf("%w: service %s is waiting for its before command or a dependency", ErrStale, s.Name)
