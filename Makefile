@@ -209,7 +209,7 @@ test-installed: ## Test installing the .deb and .rpm in dist/; run `make package
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
 
 ##@ Further checks
-.PHONY: fuzz chaos chaos-postgres soak chaos-volumes chaos-backups test-postgres test-wordpress check-aws
+.PHONY: fuzz simulate-faults chaos chaos-postgres soak chaos-volumes chaos-backups test-postgres test-wordpress check-aws
 
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 
@@ -221,6 +221,9 @@ fuzz: ## Run the property tests with new cases (CASES=10000), then each fuzz tar
 			$(GO_TEST) -run '^$$' -fuzz "^$$target$$" -fuzztime 20s $$package || exit 1; \
 		done; \
 	done
+
+simulate-faults: ## Run new histories of commands and faults on the model of the control plane (MINUTES=10 SEED=7)
+	MODEL_MINUTES='$(or $(MINUTES),10)' MODEL_SEED='$(SEED)' $(GO_TEST) -v -count=1 -timeout 0 -run '^TestModelOnNewSeeds$$' ./agent/control
 
 CHAOS = $(GO) run ./scripts/chaos/run -case '$(CASE)' -seed '$(SEED)'
 

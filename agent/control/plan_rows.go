@@ -2,16 +2,15 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 
 	"orch/fsm"
 )
 
-// rowsLoop places, replaces and drains rows until each service has the desired number of rows, all
-// on its newest build. It also records the outcome of each rollout.
-func (t *leaderTerm) rowsLoop(ctx context.Context) error {
-	return t.planLoop(func(v *fsm.State, now int64) []Action { return append(planRollout(v, now), planRows(v, now)...) })(ctx)
+// planRolloutAndRows places, replaces and drains rows until each service has the desired number of rows,
+// all on its newest build. It also records the outcome of each rollout.
+func planRolloutAndRows(v *fsm.State, now int64) []Action {
+	return append(planRollout(v, now), planRows(v, now)...)
 }
 
 // planRows places, replaces and drains rows. Scaling up uses the port after the highest one, on the

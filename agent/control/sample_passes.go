@@ -34,7 +34,7 @@ func Passes(v *fsm.State, now int64, unresponsive bool) []Pass {
 	return []Pass{
 		{"health", func() []Action { return h.samplePass(v, now, unresponsive) }},
 		{"scale", func() []Action { return planScale(v, now) }},
-		{"rows", func() []Action { return append(planRollout(v, now), planRows(v, now)...) }},
+		{"rows", func() []Action { return planRolloutAndRows(v, now) }},
 		{"drain", func() []Action { return planDrain(v, reports, now) }},
 		{"tasks", func() []Action { return planTasks(v, now) }},
 		{"sleep", func() []Action { return planSleep(v, now) }},

@@ -111,7 +111,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"health", newHealthChecker(t).run},
 		{"readiness", newReadinessChecker(t).run},
 		{"scale", t.scaleLoop},
-		{"rows", t.rowsLoop},
+		{"rows", t.planLoop(planRolloutAndRows)},
 		{"drain", t.drainLoop},
 		{"tasks", t.planLoop(planTasks)},
 		{"sleep", t.planLoop(planSleep)},

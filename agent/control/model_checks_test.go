@@ -1,0 +1,269 @@
+package control
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"orch/fsm"
+)
+
+// The other promises. Numbers refer to the guarantees in docs/architecture.md.
+const (
+	promiseInvariants  = "2: the invariants of the state"
+	promiseTurns       = "2, 6: a turn is issued once, and a request is counted once"
+	promiseDrain       = "4: no container is stopped under a request"
+	promiseServing     = "4: a planned change leaves a container, or requests wait for one"
+	promiseSameState   = "7: equal logs give equal states"
+	promiseJobs        = "11: a run starts once, and one at a time"
+	promiseReplicas    = "14: no second replica is stopped"
+	promiseMigration   = "a version starts only after its before command"
+	promiseStopped     = "a stopped service gets no container"
+	promiseVerdict     = "a rollout fails only if its version is bad, and succeeds only if it is good"
+	promiseUndisturbed = "a working container is not restarted"
+)
+
+// promises is what the checks remember.
+type promises struct {
+	rebooted  bool
+	faulty    bool             // a node or a container has failed, which excuses an outage
+	stoppedAt map[string]int64 // the last time that each service was stopped or being removed
+	awaited   map[string]bool  // the services whose last container a planned change has stopped
+	turns     map[fsm.TakeTurns]uint64
+	nextTurn  map[string]uint64
+	runs      map[uint64]bool
+	lostRuns  map[uint64]bool
+	migrated  map[string]bool // by image
+}
+
+func newPromises() promises {
+	return promises{stoppedAt: map[string]int64{}, awaited: map[string]bool{}, turns: map[fsm.TakeTurns]uint64{}, nextTurn: map[string]uint64{},
+		runs: map[uint64]bool{}, lostRuns: map[uint64]bool{}, migrated: map[string]bool{}}
+}
+
+// checkCommand checks the promises after a command that was accepted.
+func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, before *fsm.State) {
+	switch c := c.(type) {
+	case fsm.Place:
+		if sv, _ := before.Service(c.Service); sv.Stopped {
+			m.fail(promiseStopped, "%s/%d is placed", c.Service, c.Number)
+		}
+	case fsm.Relaunch:
+		if row, _ := before.Container(c.Row.Service, c.Row.Number); !m.promises.faulty && !isBadImage(row.Image) && !m.promises.rebooted {
+			m.fail(promiseUndisturbed, "%s/%d is relaunched: %s", row.Service, row.Number, c.Reason)
+		}
+	case fsm.BeginReboot:
+		m.promises.rebooted = true
+	case fsm.EndRollout:
+		m.checkVerdict(c.Service, c.Outcome, c.Reason, before)
+	case fsm.TakeTurns:
+		m.checkTurns(c, result.(uint64), before)
+	case fsm.Stop:
+		m.checkDrained(c.Row, before)
+	case fsm.RollBack:
+		m.checkRollBack(c, before)
+	case fsm.EndJob:
+		m.promises.lostRuns[c.Run] = m.promises.lostRuns[c.Run] || m.isLoop(source)
+	}
+	if m.s.Changed == before.Changed {
+		return
+	}
+	m.stats.checks[promiseInvariants]++
+	if err := fsm.Check(m.s); err != nil {
+		m.fail(promiseInvariants, "after %s: %v", commandName(c), err)
+	}
+	m.followData(source, c, before)
+	for i := range m.s.Services {
+		sv := &m.s.Services[i]
+		if sv.Stopped || sv.Removing {
+			m.promises.stoppedAt[sv.Name] = m.now
+			delete(m.promises.awaited, sv.Name)
+			continue
+		}
+		if old, _ := before.Service(sv.Name); old.Stopped || old.Removing {
+			m.promises.stoppedAt[sv.Name] = m.now
+		}
+		if m.now-m.promises.stoppedAt[sv.Name] > 4*maxProposalDelay { // or the leader may still be acting on the stop
+			m.checkServing(*sv, c, before)
+			m.checkReplicas(*sv, c, before)
+		}
+	}
+}
+
+func (m *clusterModel) checkVerdict(service string, outcome fsm.Outcome, reason string, before *fsm.State) {
+	m.stats.checks[promiseVerdict]++
+	sv, _ := before.Service(service)
+	works := !isBadImage(sv.Spec.Image) || sv.Spec.RunOnce && !strings.HasPrefix(sv.Spec.Image, "crash")
+	if outcome == fsm.Good && !works || outcome == fsm.Failed && !isBadRevision(sv.Newest()) && !m.promises.faulty {
+		m.fail(promiseVerdict, "%s of %s is %s: %s", sv.Spec.Image, service, outcome, reason)
+	}
+}
+
+func (m *clusterModel) checkRollBack(c fsm.RollBack, before *fsm.State) {
+	if c.Failed {
+		m.checkVerdict(c.Service, fsm.Failed, c.Reason, before)
+		return
+	}
+	sv, _ := before.Service(c.Service)
+	for _, r := range sv.Revisions {
+		if r.Number == c.To && r.Outcome == fsm.Replaced { // docs/services.md: it does not run its before command
+			m.promises.migrated[r.Spec.Image] = true
+		}
+	}
+}
+
+func (m *clusterModel) checkTurns(c fsm.TakeTurns, first uint64, before *fsm.State) {
+	m.stats.checks[promiseTurns]++
+	was, _ := before.Service(c.Service)
+	is, _ := m.s.Service(c.Service)
+	earlier, repeated := m.promises.turns[c]
+	switch {
+	case repeated && first == earlier && slices.Equal(was.Buckets, is.Buckets):
+	case repeated && m.promises.stoppedAt[c.Service] < m.now-maxProposalDelay:
+		m.fail(promiseTurns, "%+v counts again", c)
+	case first < m.promises.nextTurn[c.Service]:
+		m.fail(promiseTurns, "%+v gets turn %d again", c, first)
+	default:
+		m.promises.turns[c], m.promises.nextTurn[c.Service] = first, first+c.Count
+	}
+}
+
+// checkDrained checks the nodes that have been up for the whole drain. After the deadline, requests in flight
+// no longer count, and a node has routingGrace to stop sending new ones.
+func (m *clusterModel) checkDrained(stopped fsm.Row, before *fsm.State) {
+	row, _ := before.Container(stopped.Service, stopped.Number)
+	if row.Observed != fsm.Running || m.now >= row.DrainDeadline+routingGrace.Milliseconds() {
+		return
+	}
+	m.stats.checks[promiseDrain]++
+	for _, record := range before.Nodes {
+		n := m.node(record.ID)
+		if !n.running || isDown(record.Status) || record.Index > row.Index || m.now >= row.DrainDeadline && (n.slow || !n.hasLeader() || m.promises.faulty) {
+			continue
+		}
+		for _, v := range []*fsm.State{n.view, n.routed} {
+			if v == nil || v != n.view && m.now >= row.DrainDeadline {
+				continue
+			}
+			if theirs, _ := v.Container(row.Service, row.Number); theirs.Created == row.Created && theirs.Generation == row.Generation && v.InRotation(theirs) {
+				m.fail(promiseDrain, "%s/%d is stopped while %s sends it requests", row.Service, row.Number, n.id)
+			}
+		}
+	}
+}
+
+// checkServing applies until the first fault of a history.
+func (m *clusterModel) checkServing(sv fsm.Service, c fsm.Command, before *fsm.State) {
+	if m.promises.faulty || sv.Spec.RunOnce {
+		return
+	}
+	served := before.Rotation(sv.Name)
+	if len(m.s.Rotation(sv.Name)) > 0 || m.s.Reboot.Active() || m.s.StopsFirst(sv.Spec) && slices.ContainsFunc(sv.Revisions, isBadRevision) {
+		delete(m.promises.awaited, sv.Name)
+		return
+	}
+	if len(served) > 0 {
+		m.stats.checks[promiseServing]++
+		n, _ := before.Node(served[0].Node)
+		overlaps := !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return m.s.StopsFirst(r.Spec) || len(r.Spec.Volumes) > 0 })
+		if overlaps && (n.DrainDeadline == 0 || m.now < n.DrainDeadline) {
+			m.fail(promiseServing, "%s stops the last container of %s", commandName(c), sv.Name)
+		}
+		_, wasGood := sv.LastGood()
+		m.promises.awaited[sv.Name] = wasGood
+	}
+	if m.promises.awaited[sv.Name] && !m.s.ExpectsContainer(sv) {
+		m.fail(promiseServing, "after %s, requests to %s fail instead of waiting", commandName(c), sv.Name)
+	}
+}
+
+func isBadRevision(r fsm.Revision) bool {
+	return isBadImage(r.Spec.Image) || len(r.Spec.Before) > 0 && r.Spec.Before[0] == "false"
+}
+
+// checkReplicas counts the working replicas itself, instead of asking the state which are out.
+func (m *clusterModel) checkReplicas(sv fsm.Service, c fsm.Command, before *fsm.State) {
+	switch c.(type) {
+	case fsm.Drain, fsm.Renew, fsm.FreezeMove, fsm.FreezeStandby, fsm.AdvanceReboot:
+	default:
+		return
+	}
+	if !sv.Spec.HasScope(fsm.ScopeReplica) {
+		return
+	}
+	var stopped, out []int
+	for _, row := range before.Rows(sv.Name) {
+		n, _ := before.Node(row.Node)
+		after, _ := m.s.Container(row.Service, row.Number)
+		lostData := slices.ContainsFunc(before.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing || r.Node != row.Node })
+		if !row.Status || !row.Checked || row.Silent != 0 || row.Desired != fsm.Running || !nodeRunning(n) || lostData {
+			out = append(out, row.Number)
+		} else if after.Desired != fsm.Running {
+			stopped = append(stopped, row.Number)
+		}
+	}
+	if len(stopped) == 0 {
+		return
+	}
+	if m.stats.checks[promiseReplicas]++; len(stopped)+len(out) > 1 {
+		m.fail(promiseReplicas, "%s stops the replicas %v of %s while %v are out", commandName(c), stopped, sv.Name, out)
+	}
+}
+
+// checkStart is called for each container that starts.
+func (m *clusterModel) checkStart(n *modelNode, c *modelContainer) {
+	if c.command == "" {
+		m.checkOneWriter(n, c)
+		if len(c.spec.Before) > 0 {
+			if m.stats.checks[promiseMigration]++; !m.promises.migrated[c.spec.Image] {
+				m.fail(promiseMigration, "%s starts with %s", c, c.spec.Image)
+			}
+		}
+	}
+	if c.job == "" {
+		return
+	}
+	if m.stats.checks[promiseJobs]++; m.promises.runs[c.run] {
+		m.fail(promiseJobs, "%s starts again on %s", c, n.id)
+	}
+	m.promises.runs[c.run] = true
+	for _, node := range m.nodes {
+		for _, other := range node.containers {
+			if other != c && !other.exited && other.job == c.job && other.spec.Name == c.spec.Name && !m.promises.lostRuns[other.run] && !m.promises.lostRuns[c.run] {
+				m.fail(promiseJobs, "%s starts on %s while %s runs on %s", c, n.id, other, node.id)
+			}
+		}
+	}
+}
+
+func (m *clusterModel) noteExit(c *modelContainer) {
+	if c.command != "" && c.job == "" && c.failure == "" {
+		m.promises.migrated[c.spec.Image] = true
+	}
+}
+
+// checkFollower replays the second half of the log, as bytes, on a snapshot of the first half.
+func (m *clusterModel) checkFollower() {
+	m.stats.checks[promiseSameState]++
+	snapshotOf := func(s *fsm.State) *bytes.Buffer {
+		var buffer bytes.Buffer
+		if err := fsm.WriteSnapshot(&buffer, s); err != nil {
+			m.fail(promiseSameState, "%v", err)
+		}
+		return &buffer
+	}
+	follower, half := fsm.NewStore(), len(m.log)/2
+	if err := follower.Restore(snapshotOf(m.log[half].state)); err != nil {
+		m.fail(promiseSameState, "%v", err)
+	}
+	for _, e := range m.log[half+1:] {
+		data, err := fsm.Encode(e.state.Stamp, e.command)
+		if err != nil {
+			m.fail(promiseSameState, "%v", err)
+		}
+		follower.Apply(e.state.Applied, e.state.Term, data)
+	}
+	if !bytes.Equal(snapshotOf(follower.View()).Bytes(), snapshotOf(m.s).Bytes()) {
+		m.fail(promiseSameState, "a follower that starts from the snapshot at index %d ends in another state: %v", half+1, follower.Fatal())
+	}
+}

@@ -1,0 +1,210 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/scripts/testutil"
+)
+
+const (
+	// fixedSeeds is the number of histories in 'make test'.
+	fixedSeeds = 50
+	// maxShrinkSteps ends the shrinking after about a minute.
+	maxShrinkSteps = 3_000_000
+)
+
+// history is a list of steps; see model_steps_test.go.
+type history []string
+
+// run returns the first broken promise, if any. A panic in the product is one too.
+func (h history) run(stats *modelStats) (m *clusterModel, broken violation) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case violation:
+			broken = p
+		default:
+			broken = violation{"no panic", fmt.Sprintf("%v\n%s", p, debug.Stack())}
+		}
+	}()
+	m = newClusterModel(stats)
+	for _, line := range h {
+		m.runStep(line)
+	}
+	m.settle()
+	m.checkFollower()
+	return m, broken
+}
+
+// shrink returns a history that breaks the same promise, and from which no step, option or noise can be dropped.
+func (h history) shrink(promise string) history {
+	spent := newModelStats()
+	try := func(candidate history) bool {
+		if spent.steps > maxShrinkSteps {
+			return false
+		}
+		_, broken := candidate.run(spent)
+		if broken.promise == promise {
+			h = candidate
+		}
+		return broken.promise == promise
+	}
+	for size := 0; size != len(strings.Join(h, "")); {
+		size = len(strings.Join(h, ""))
+		for chunk := max(1, len(h)/2); chunk >= 1; chunk /= 2 {
+			for end := len(h); end >= chunk; end -= chunk {
+				try(slices.Delete(slices.Clone(h), end-chunk, end))
+			}
+		}
+		for i := range h {
+			words, required := strings.Fields(h[i]), 2
+			for _, k := range stepKinds() {
+				if k.verb == words[0] {
+					required = 1 + len(k.arguments)
+				}
+			}
+			for at := len(words) - 1; at >= required; at-- {
+				candidate, fewer := slices.Clone(h), slices.Delete(slices.Clone(words), at, at+1)
+				if candidate[i] = strings.Join(fewer, " "); try(candidate) {
+					words = fewer
+				}
+			}
+		}
+	}
+	return h
+}
+
+// report fails a test with the shrunk form of a history that has broken a promise.
+func (h history) report(t *testing.T, name, promise string) {
+	t.Helper()
+	short := h.shrink(promise)
+	m, broken := short.run(newModelStats())
+	t.Errorf("%s breaks %q: %s\nWith the fix, save these steps in agent/control/testdata/histories:\n\n%s\n\n%s",
+		name, broken.promise, broken.detail, strings.Join(short, "\n"), m.describe(60))
+}
+
+func TestModelKeepsItsPromises(t *testing.T) {
+	testutil.WithoutRace(t) // it has one goroutine
+	stats := newModelStats()
+	histories := []history{ // for what the seeds reach only by chance
+		{"apply db if-lost verify keep-one", "wait 70s", "cut-off owner", "until finishrestore", "recover", "isolate", "wait 20s", "intrude"},
+		{"preview a", "wait 20s", "drain n1 5m", "drain n2 5m", "drain n3 5m"},
+	}
+	for seed := range uint64(fixedSeeds) {
+		histories = append(histories, generateHistory(seed))
+	}
+	for _, h := range histories {
+		if _, broken := h.run(stats); broken.promise != "" {
+			h.report(t, "a fixed history", broken.promise)
+			return
+		}
+	}
+	for _, loop := range modelLoops {
+		if stats.changes[loop.name] == 0 {
+			t.Errorf("the loop %s has changed nothing in any history", loop.name)
+		}
+	}
+	for _, promise := range []string{promiseData, promiseOneWriter, promiseStandby, promiseFencing, promiseIsolation, promiseKeep, promiseInvariants,
+		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseQuiet,
+		promiseHealthy, promiseFinished} {
+		if stats.checks[promise] == 0 {
+			t.Errorf("no history has tested %q", promise)
+		}
+	}
+}
+
+func TestModelHasEveryLoop(t *testing.T) {
+	var real, modelled []string
+	for _, loop := range (&leaderTerm{Control: &Control{}}).loops() {
+		real = append(real, loop.name)
+	}
+	for _, loop := range modelLoops {
+		modelled = append(modelled, loop.name)
+	}
+	if !slices.Equal(real, modelled) {
+		t.Errorf("modelLoops = %v, want the loops of a leader: %v", modelled, real)
+	}
+}
+
+func TestModelIsDeterministic(t *testing.T) {
+	testutil.WithoutRace(t)
+	for seed := range uint64(3) {
+		first, _ := generateHistory(seed).run(newModelStats())
+		second, _ := generateHistory(seed).run(newModelStats())
+		if !reflect.DeepEqual(first.s, second.s) {
+			t.Errorf("seed %d ends in two states:\n%s\n%s", seed, first.describe(5), second.describe(5))
+		}
+	}
+}
+
+func TestFailingHistoryShrinks(t *testing.T) {
+	testutil.WithoutRace(t)
+	h := history{"apply web job ready", "wait 8s 5", "apply db", "elect", "wait 1s", "no-such-verb", "drain n1 5m", "wait 8s"}
+	_, broken := h.run(newModelStats())
+	if short := h.shrink(broken.promise); broken.promise == "" || !slices.Equal(short, history{"no-such-verb"}) {
+		t.Errorf("shrunk history for %q = %q, want only the step that fails", broken.promise, short)
+	}
+}
+
+// TestModelOnNewSeeds is 'make simulate-faults'. It reports the first history that breaks each promise.
+func TestModelOnNewSeeds(t *testing.T) {
+	if os.Getenv("MODEL_MINUTES") == "" {
+		t.Skip("run 'make simulate-faults'")
+	}
+	minutes, err := strconv.ParseFloat(os.Getenv("MODEL_MINUTES"), 64)
+	if err != nil || minutes < 0 {
+		t.Fatalf("invalid MINUTES %q: expected a number, such as 10", os.Getenv("MODEL_MINUTES"))
+	}
+	first, err := strconv.ParseUint(cmp.Or(os.Getenv("MODEL_SEED"), fmt.Sprint(time.Now().UnixMilli())), 10, 64)
+	if err != nil {
+		t.Fatalf("invalid SEED %q: expected a whole number, such as 7", os.Getenv("MODEL_SEED"))
+	}
+	t.Logf("first seed: %d", first)
+	stats, began, seed, reported := newModelStats(), time.Now(), first, map[string]bool{}
+	for ; seed == first || time.Since(began).Minutes() < minutes; seed++ {
+		h := generateHistory(seed)
+		if _, broken := h.run(stats); reported[broken.promise] {
+			t.Errorf("seed %d breaks %q too: %.200s", seed, broken.promise, broken.detail)
+		} else if broken.promise != "" {
+			reported[broken.promise] = true
+			h.report(t, fmt.Sprint("seed ", seed), broken.promise)
+		}
+	}
+	t.Logf("%d histories, %d steps, %.0f steps a second", seed-first, stats.steps, float64(stats.steps)/time.Since(began).Seconds())
+}
+
+// TestModelReplaysPastFailures runs the shrunk steps of each fault that was fixed.
+func TestModelReplaysPastFailures(t *testing.T) {
+	testutil.WithoutRace(t)
+	files, _ := filepath.Glob("testdata/histories/*.txt")
+	if len(files) == 0 {
+		t.Fatal("testdata/histories is empty")
+	}
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var h history
+			for line := range strings.Lines(string(text)) {
+				if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+					h = append(h, line)
+				}
+			}
+			if m, broken := h.run(newModelStats()); broken.promise != "" {
+				t.Errorf("breaks %q: %s\n%s", broken.promise, broken.detail, m.describe(len(m.log)))
+			}
+		})
+	}
+}
