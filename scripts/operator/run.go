@@ -109,16 +109,15 @@ func (o *operator) play(r round) bool {
 	o.repairUntilDone(&steps)
 	o.count("steps", len(r))
 	o.checkClaims()
+	settled := true
 	if err := o.waitUntilSettled(); err != nil {
 		o.fail(checkSettles, "%v", err)
-		if !o.restartDaemons() {
-			return false
-		}
+		settled = o.restartDaemons()
 	} else {
 		o.count(checkSettles, 1)
 	}
-	o.checkHistory()
-	return o.ctx.Err() == nil
+	o.checkHistory(settled)
+	return settled && o.ctx.Err() == nil
 }
 
 func (o *operator) repairUntilDone(steps *sync.WaitGroup) {
@@ -170,8 +169,8 @@ func (o *operator) checkClaims() {
 	}
 }
 
-// checkHistory checks the rows and the processes since the previous round.
-func (o *operator) checkHistory() {
+// checkHistory checks the processes since the previous round, and the rows if the databases serve.
+func (o *operator) checkHistory(settled bool) {
 	now, byProject := time.Now(), map[string][]process{}
 	for _, p := range o.listProcesses() {
 		if p.Started.Before(now) {
@@ -184,7 +183,7 @@ func (o *operator) checkHistory() {
 		o.judge(checkWriters, n, violations)
 		n, violations = findRepeatedRuns(processes, o.checkedUntil)
 		o.judge(checkJobs, n, violations)
-		if slices.Contains(projects, project) {
+		if settled && slices.Contains(projects, project) {
 			o.checkRows(project, restores)
 		}
 	}

@@ -118,7 +118,7 @@ func (o *operator) checkNode(m *machines.Machine) error {
 	return errors.Join(problems...)
 }
 
-// isTolerated reports whether an impairment only recalls a failure that the round has caused.
+// isTolerated reports whether an impairment only recalls a job's failed run, or comes from a busy host.
 func isTolerated(i api.Impairment) bool {
-	return i.What == "job" && !strings.Contains(i.Reason, "start") || i.What == "slow disk"
+	return i.What == "job" && strings.HasSuffix(i.Subject, "/report") || i.What == "slow disk"
 }
