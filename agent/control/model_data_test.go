@@ -171,7 +171,9 @@ func (m *clusterModel) followRestore(r fsm.VolumeRestore, before *fsm.State) {
 	for _, volume := range r.Volumes {
 		old, _ := before.Volume(volume.Key)
 		if owner, member := before.Node(old.Node); r.Automatic {
-			m.stats.checks[promiseFencing]++
+			if m.stats.checks[promiseFencing]++; member && !isDown(owner.Status) {
+				m.fail(promiseFencing, "%s is restored automatically, although %s is back", old.Key, old.Node)
+			}
 			m.data.fenced[volumeAt{old.Key, old.Epoch}] = true
 		} else if !member || isDown(owner.Status) {
 			m.data.abandoned[volumeAt{old.Key, old.Epoch}] = true
