@@ -24,8 +24,9 @@ func (m rebalanceMove) matches(row fsm.Container) bool {
 // on the target. A row never moves away from its data, nor to a node with less memory for it (see
 // allowsRebalance). The only container of a Compose service stays where it is.
 //
-// Rows move one at a time, and only when every row has been healthy for a while and there is no
-// rollout, drain or reboot. Stand-ins do not count, or each move would look complete before it had started.
+// Rows move one at a time, and only when every row has been healthy for a while, apart from pauses for
+// copies, and there is no rollout, drain or reboot. Stand-ins do not count, or each move would look
+// complete before it had started.
 func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	nodes, stable := stableNodes(v, now)
 	if !stable || v.Reboot.Active() {
@@ -37,8 +38,12 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	memory, limit := newMemoryUse(v), map[string]int64{}
 	moves := optionalMoves{portOwners: v.PortOwners()}
 	for _, sv := range v.Services {
-		s, copied := replicaSetOf(v, sv, moves, now), rowsStoppedForCopies(v, sv)
-		s.kept = slices.Concat(s.kept, slices.DeleteFunc(slices.Clone(copied), func(row fsm.Container) bool { return !row.Paused }))
+		s := replicaSetOf(v, sv, moves, now)
+		for _, row := range v.Rows(sv.Name) {
+			if row.Paused && isRestartedByCopy(v, row, now) {
+				s.kept = append(slices.Clip(s.kept), row)
+			}
+		}
 		if len(s.kept) < s.wanted || s.renewing+len(s.outdated)+s.unresponsive > 0 {
 			return rebalanceMove{}
 		}
@@ -47,7 +52,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 		stays := s.stopFirst || hasUnscoped(v, sv.Spec) || s.wanted == 1 && isFromCompose(sv.Spec)
 		for _, row := range s.kept {
 			steady := row.Status && !row.Paused && now-row.Since >= fsm.StableAfter
-			if !steady && !slices.Contains(copied, row) {
+			if !steady && !isRestartedByCopy(v, row, now) {
 				return rebalanceMove{}
 			}
 			total[row.Node]++
@@ -87,21 +92,20 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	return rebalanceMove{}
 }
 
-// rowsStoppedForCopies returns the working rows that each standby copy restarts, with quiesce: stop. If that
-// counted as unrest, frequent copies would cancel every move after its stand-in had been placed.
-func rowsStoppedForCopies(v *fsm.State, sv fsm.Service) []fsm.Container {
-	if len(sv.Spec.Volumes) == 0 {
-		return nil
-	}
-	return slices.DeleteFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
-		return !row.Proven || !row.Status && row.Failures > 0 || !slices.ContainsFunc(v.RowVolumes(row), func(r fsm.VolumeRecord) bool {
-			b, _ := v.BackupRecord(r.Key)
-			if b.Standby.ID == 0 && b.Run.ID == 0 || r.Moving() || r.Restoring {
-				return false
-			}
-			_, method := v.StandbyGroup(r.Key)
-			return method == fsm.QuiesceStop
-		})
+// isRestartedByCopy reports whether a row is paused for a standby copy with quiesce: stop, or may have just
+// resumed from one. If rebalancing waited for such rows, frequent copies would cancel every move after its
+// stand-in had been placed.
+func isRestartedByCopy(v *fsm.State, row fsm.Container, now int64) bool {
+	return slices.ContainsFunc(v.RowVolumes(row), func(r fsm.VolumeRecord) bool {
+		if row.Paused {
+			return r.StoppedForCopy
+		}
+		crashed := row.Observed == fsm.Stopped || row.Restarts.At >= row.Began
+		if b, _ := v.BackupRecord(r.Key); crashed || !row.Proven || b.Standby.ID+b.Run.ID == 0 || now-row.Began > startLimit(v, row)+fsm.StableAfter {
+			return false
+		}
+		_, method := v.StandbyGroup(r.Key)
+		return method == fsm.QuiesceStop
 	})
 }
 
