@@ -19,6 +19,8 @@ const (
 	pruneInterval = time.Hour
 	// pruneTimeout bounds the deletion of a volume's expired backups and of their data.
 	pruneTimeout = time.Hour
+	// retentionCatchUpTimeout outlasts an election.
+	retentionCatchUpTimeout = time.Minute
 )
 
 // applyRetention runs deleteExpired, and records its result in the state.
@@ -50,7 +52,10 @@ func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Re
 	if err != nil {
 		return err
 	}
-	expired := expiredBackups(u.views.Committed(), key, inventory, newestID)
+	expired, err := u.currentlyExpired(ctx, key, inventory, newestID)
+	if err != nil {
+		return err
+	}
 	if err := repository.Forget(ctx, expired); err != nil {
 		return err
 	}
@@ -71,6 +76,20 @@ func (u *backupUploader) deleteExpired(ctx context.Context, repository restic.Re
 		u.hasGarbage, u.prunedAt = true, previous
 	}
 	return cmp.Or(inventory.Damage, err)
+}
+
+// currentlyExpired is expiredBackups on the leader's state, because this node's may lack a higher keep or a
+// restore that has just begun.
+func (u *backupUploader) currentlyExpired(ctx context.Context, key string, inventory restic.Inventory, newestID string) ([]string, error) {
+	if len(expiredBackups(u.views.Committed(), key, inventory, newestID)) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, retentionCatchUpTimeout)
+	defer cancel()
+	if err := u.peers.WaitCaughtUp(ctx); err != nil {
+		return nil, err
+	}
+	return expiredBackups(u.views.Committed(), key, inventory, newestID), nil
 }
 
 // expiredBackups returns the IDs of the snapshots to delete, counting from the backup with newestID.
@@ -109,9 +128,11 @@ func (u *backupUploader) freeSpace(ctx context.Context, repository restic.Reposi
 	var damage, failure error
 	for _, key := range u.views.Committed().BackupKeys() {
 		inventory, err := u.listIn(ctx, repository, key)
-		v := u.views.Committed()
-		newest := newestGoodBackup(v, key, inventory.Backups)
-		expired := expiredBackups(v, key, inventory, newest)
+		newest := newestGoodBackup(u.views.Committed(), key, inventory.Backups)
+		var expired []string
+		if err == nil {
+			expired, err = u.currentlyExpired(ctx, key, inventory, newest)
+		}
 		if err == nil && len(expired) > 0 {
 			// Unlike after a backup, nothing has just shown that the one that stays can be read.
 			if err = repository.CheckSnapshot(ctx, newest); err != nil {
