@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"orch/agent/internal/plan"
 	"orch/agent/internal/scope"
@@ -56,7 +57,8 @@ func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
 		_, err := s.backend.Proposer.Propose(ctx, c)
 		if maybeApplied && errors.Is(err, fsm.ErrStale) {
 			s.backend.Proposer.CatchUp(ctx)
-			if now, ok := s.view().Service(sv.Name); ok && now.Newest().From == c.To {
+			now, _ := s.view().Service(sv.Name)
+			if slices.ContainsFunc(now.Revisions, func(r fsm.Revision) bool { return r.Number == c.Left+1 && r.From == c.To }) {
 				return nil // the previous attempt succeeded
 			}
 		}

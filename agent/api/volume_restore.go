@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -100,7 +101,11 @@ func (s *Server) beginRestore(ctx context.Context, key string, req RestoreReques
 		return p, fmt.Errorf("%w: volume %s, its node or its copies have changed since the plan was shown, so nothing was done: run the command again", fsm.ErrStale, key)
 	}
 	p.Request = rand.Text()
-	return p, s.commitCommand(ctx, true, fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by})
+	err = s.commitCommand(ctx, true, fsm.BeginRestore{Request: p.Request, Node: p.Node, Volumes: p.Volumes, By: by})
+	if errors.Is(err, ErrUnknown) || errors.Is(err, context.DeadlineExceeded) { // a second restore would drop the writes since the first
+		err = fmt.Errorf("%w: the restore of %s may have begun, and then continues; check 'orchctl events' before you repeat it", ErrUnknown, key)
+	}
+	return p, err
 }
 
 // cancelRestore responds with the restore that it has ended.

@@ -58,7 +58,9 @@ func (a *app) rollBack(cmd *cobra.Command, services []string, to uint64, why str
 	var rollouts []*await.Rollout
 	err := a.forEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		r, err := c.RollBack(ctx, name, to, why)
-		if err != nil {
+		if err != nil && !errors.As(err, new(*api.Error)) && to == 0 {
+			return fmt.Errorf("%w; if the request arrived, a second rollback would undo it: see 'orchctl history %s'", err, name)
+		} else if err != nil {
 			return err
 		}
 		if r.Warning != "" {
