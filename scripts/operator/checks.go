@@ -53,22 +53,29 @@ type row struct {
 // if their writer started before the restore had ended.
 type restore struct {
 	copied, ended time.Time
-	// ownerCutOff is set if the old owner may not have heard of it, and then may go on writing.
-	ownerCutOff bool
+	// cutOff are the nodes that may not have heard of it. An old owner among them may go on writing.
+	cutOff []string
 }
+
+// rejoinTime is how long a node may still count as dead after its fault has ended.
+const rejoinTime = 30 * time.Second
 
 // announcedRestores returns the restores of a project in a round that was over at the given time.
 func announcedRestores(commands []*command, project string, over time.Time) (all []restore) {
 	for _, c := range commands {
 		copied, err := time.Parse(time.DateTime, c.find(`This restores volume .* old \((.*)\)`))
-		if err != nil || c.object != project+"-db" || strings.Contains(c.output, "no data were replaced") {
+		if err != nil || c.object != project+"-db" || strings.Contains(c.output, "no data were replaced") || strings.Contains(c.output, "nothing was done") {
 			continue
 		}
 		r := restore{copied: copied, ended: over}
 		if c.code == 0 {
 			r.ended = c.end
 		}
-		r.ownerCutOff = slices.ContainsFunc(commands, func(f *command) bool { return slices.Contains(nodeFaults, f.op) && f.start.Before(r.ended) })
+		for _, f := range commands {
+			if slices.Contains(nodeFaults, f.op) && f.start.Before(r.ended) && f.end.Add(rejoinTime).After(c.start) {
+				r.cutOff = append(r.cutOff, f.via.Instance)
+			}
+		}
 		all = append(all, r)
 	}
 	return all
@@ -100,7 +107,7 @@ func findOverlaps(processes []process, since time.Time, restores []restore) (com
 		}
 		compared++
 		for _, old := range processes[:i] {
-			excused := old.Node != p.Node && slices.ContainsFunc(restores, func(r restore) bool { return r.ownerCutOff && old.Started.Before(r.ended) })
+			excused := old.Node != p.Node && slices.ContainsFunc(restores, func(r restore) bool { return slices.Contains(r.cutOff, old.Node) && old.Started.Before(r.ended) })
 			if old.seen.After(p.Started) && !excused {
 				violations = append(violations, fmt.Sprintf("%s started beside %s", p, old))
 			}

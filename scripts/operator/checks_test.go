@@ -31,6 +31,7 @@ func TestLostRowsAreFound(t *testing.T) {
 		"a restore drops more":           {restore: restored, want: []int64{1, 12}},
 		"an interrupted restore is late": {file: "<1>", restore: command{object: "red-db", output: announcement, end: at(30), code: 1}},
 		"a restore has failed":           {file: "<1><12>", restore: command{object: "red-db", output: announcement + "no data were replaced", code: 1}, want: []int64{2}},
+		"a restore is refused":           {file: "<1><12>", restore: command{object: "red-db", output: announcement + "so nothing was done", code: 1}, want: []int64{2}},
 		"another project is restored":    {file: "<1><12>", restore: command{object: "blue-db", output: announcement, end: at(30)}, want: []int64{2}},
 	} {
 		_, lost := findLostRows(rows, c.file, announcedRestores([]*command{&c.restore}, "red", at(60)))
@@ -41,7 +42,7 @@ func TestLostRowsAreFound(t *testing.T) {
 }
 
 func TestTwoWritersAreFound(t *testing.T) {
-	first, cutOff := alive("db", "n1", 0, 0, 20), []restore{{ended: at(15), ownerCutOff: true}}
+	first, cutOff := alive("db", "n1", 0, 0, 20), []restore{{ended: at(15), cutOff: []string{"n1"}}}
 	for name, c := range map[string]struct {
 		second   process
 		restores []restore
