@@ -219,3 +219,13 @@ func TestStoppedServiceKeepsTheDataOfAVolumeThatGetsAScope(t *testing.T) {
 		t.Errorf("record = %+v, want it expected on n2", r)
 	}
 }
+
+// The leader may have planned the container before the stop.
+func TestStoppedServiceGetsNoContainer(t *testing.T) {
+	stoppedAt := func(level int) *State {
+		return mustApply(t, mustApply(t, threeNodes(t, level), withVolume("db", 1, Volume{Scope: ScopeCluster})), StopService{Service: "db", Stopped: true})
+	}
+	place := Place{Service: "db", Number: 1, Node: "n1", Port: 8000}
+	wantRefusal(t, stoppedAt(ProjectLevel), place, ErrStale, "has been stopped")
+	mustApply(t, stoppedAt(ProjectLevel-1), place) // as the released levels do
+}

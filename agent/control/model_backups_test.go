@@ -55,8 +55,8 @@ func (n *modelNode) storeBackup(b fsm.BackupRecord) {
 
 // deleteExpired counts from the stored backup, like restic.Expired.
 func (n *modelNode) deleteExpired(stored modelBackup) {
-	_, volume, declared := n.view.BackupOwner(stored.key)
-	if !declared {
+	_, volume, declared := n.m.s.BackupOwner(stored.key) // the node catches up first
+	if !declared || !n.hasLeader() {
 		return
 	}
 	candidates := slices.DeleteFunc(n.m.repository.seriesOf(stored), func(b modelBackup) bool { return b.copy > stored.copy })

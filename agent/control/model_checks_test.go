@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -18,14 +19,15 @@ const (
 	promiseJobs        = "11: a run starts once, and one at a time"
 	promiseReplicas    = "14: no second replica is stopped"
 	promiseMigration   = "a version starts only after its before command"
-	promiseStopped     = "a stopped service gets no container"
+	promiseStopped     = "no container is placed for a stopped service"
 	promiseVerdict     = "a rollout fails only if its version is bad, and succeeds only if it is good"
 	promiseUndisturbed = "a working container is not restarted"
 )
 
 // promises is what the checks remember.
 type promises struct {
-	rebooted  bool
+	bootedAt  map[string]int64 // when each node last rebooted
+	dueTimes  map[string]bool
 	faulty    bool             // a node or a container has failed, which excuses an outage
 	stoppedAt map[string]int64 // the last time that each service was stopped or being removed
 	awaited   map[string]bool  // the services whose last container a planned change has stopped
@@ -37,7 +39,8 @@ type promises struct {
 }
 
 func newPromises() promises {
-	return promises{stoppedAt: map[string]int64{}, awaited: map[string]bool{}, turns: map[fsm.TakeTurns]uint64{}, nextTurn: map[string]uint64{},
+	return promises{bootedAt: map[string]int64{}, dueTimes: map[string]bool{},
+		stoppedAt: map[string]int64{}, awaited: map[string]bool{}, turns: map[fsm.TakeTurns]uint64{}, nextTurn: map[string]uint64{},
 		runs: map[uint64]bool{}, lostRuns: map[uint64]bool{}, migrated: map[string]bool{}}
 }
 
@@ -45,15 +48,16 @@ func newPromises() promises {
 func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, before *fsm.State) {
 	switch c := c.(type) {
 	case fsm.Place:
+		m.stats.checks[promiseStopped]++
 		if sv, _ := before.Service(c.Service); sv.Stopped {
 			m.fail(promiseStopped, "%s/%d is placed", c.Service, c.Number)
 		}
 	case fsm.Relaunch:
-		if row, _ := before.Container(c.Row.Service, c.Row.Number); !m.promises.faulty && !isBadImage(row.Image) && !m.promises.rebooted {
+		if row, _ := before.Container(c.Row.Service, c.Row.Number); !m.promises.faulty && !isBadImage(row.Image) && m.promises.bootedAt[row.Node] <= row.Began {
 			m.fail(promiseUndisturbed, "%s/%d is relaunched: %s", row.Service, row.Number, c.Reason)
 		}
-	case fsm.BeginReboot:
-		m.promises.rebooted = true
+	case fsm.BeginJob:
+		m.checkDueTime(c, before)
 	case fsm.EndRollout:
 		m.checkVerdict(c.Service, c.Outcome, c.Reason, before)
 	case fsm.TakeTurns:
@@ -128,6 +132,15 @@ func (m *clusterModel) checkTurns(c fsm.TakeTurns, first uint64, before *fsm.Sta
 	}
 }
 
+func (m *clusterModel) checkDueTime(c fsm.BeginJob, before *fsm.State) {
+	sv, _ := before.Service(c.Service)
+	if due := fmt.Sprint(c.Service, " ", sv.Added, " ", sv.Job(c.Job).Next); c.Next != 0 && m.promises.dueTimes[due] {
+		m.fail(promiseJobs, "the job of %s gets a second run for the due time %d", c.Service, sv.Job(c.Job).Next)
+	} else if c.Next != 0 {
+		m.promises.dueTimes[due] = true
+	}
+}
+
 // checkDrained checks the nodes that have been up for the whole drain. After the deadline, requests in flight
 // no longer count, and a node has routingGrace to stop sending new ones.
 func (m *clusterModel) checkDrained(stopped fsm.Row, before *fsm.State) {
@@ -158,7 +171,10 @@ func (m *clusterModel) checkServing(sv fsm.Service, c fsm.Command, before *fsm.S
 		return
 	}
 	served := before.Rotation(sv.Name)
-	if len(m.s.Rotation(sv.Name)) > 0 || m.s.Reboot.Active() || m.s.StopsFirst(sv.Spec) && slices.ContainsFunc(sv.Revisions, isBadRevision) {
+	rebooted := m.s.Reboot.Active() && slices.ContainsFunc(before.Rows(sv.Name), func(row fsm.Container) bool { // it cannot move
+		return isRebooting(m.s, row.Node) && !movesForReboot(before, row, m.now) || m.promises.bootedAt[row.Node] > row.Began
+	})
+	if len(m.s.Rotation(sv.Name)) > 0 || rebooted || m.s.StopsFirst(sv.Spec) && slices.ContainsFunc(sv.Revisions, isBadRevision) {
 		delete(m.promises.awaited, sv.Name)
 		return
 	}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -27,7 +28,7 @@ type dataHistory struct {
 	backups   map[string]uint64 // the standby copy of each backup
 	abandoned map[volumeAt]bool // the epochs whose further writes a user has given up
 	fenced    map[volumeAt]bool // the epochs that an automatic restore has ended
-	keep      map[string][]appliedKeep
+	keep      map[string]int
 }
 
 // volumeAt is a volume at a log index.
@@ -36,14 +37,9 @@ type volumeAt struct {
 	index uint64
 }
 
-type appliedKeep struct {
-	index uint64
-	count int
-}
-
 func newDataHistory() dataHistory {
 	return dataHistory{expected: map[string]int{}, copies: map[volumeAt]int{}, abandoned: map[volumeAt]bool{}, fenced: map[volumeAt]bool{},
-		backups: map[string]uint64{}, keep: map[string][]appliedKeep{}}
+		backups: map[string]uint64{}, keep: map[string]int{}}
 }
 
 // write lets a container check its volumes and write to them.
@@ -190,22 +186,15 @@ func (m *clusterModel) followRestore(r fsm.VolumeRestore, before *fsm.State) {
 func (m *clusterModel) followKeep(spec fsm.Spec) {
 	for _, volume := range spec.Volumes {
 		if volume.Backup != nil {
-			count, _ := strconv.Atoi(string(volume.Backup.Keep)) // the model's specs have a number
-			m.data.keep[volume.Name] = append(m.data.keep[volume.Name], appliedKeep{m.s.Applied, count})
+			m.data.keep[volume.Name], _ = strconv.Atoi(string(volume.Backup.Keep)) // the model's specs have a number
 		}
 	}
 }
 
-// checkBackupDeletion accepts any keep that has been in force since the node's view.
 func (m *clusterModel) checkBackupDeletion(n *modelNode, backup modelBackup) {
 	m.stats.checks[promiseKeep]++
 	name, _, _ := fsm.ParseVolumeKey(backup.key)
-	keep := math.MaxInt
-	for _, applied := range slices.Backward(m.data.keep[name]) {
-		if keep = min(keep, applied.count); applied.index <= n.view.Applied {
-			break
-		}
-	}
+	keep := cmp.Or(m.data.keep[name], math.MaxInt)
 	newer := slices.DeleteFunc(m.repository.seriesOf(backup), func(b modelBackup) bool { return b.copy <= backup.copy })
 	if len(newer) < keep {
 		m.fail(promiseKeep, "%s deletes backup %s with %d newer ones, and keep is %d", n.id, backup.id, len(newer), keep)

@@ -115,7 +115,8 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		}
 	}
 	for _, promise := range []string{promiseData, promiseOneWriter, promiseStandby, promiseFencing, promiseIsolation, promiseKeep, promiseInvariants,
-		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseQuiet,
+		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseStopped,
+		promiseQuiet,
 		promiseHealthy, promiseFinished} {
 		if stats.checks[promise] == 0 {
 			t.Errorf("no history has tested %q", promise)

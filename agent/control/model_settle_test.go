@@ -77,8 +77,8 @@ func (m *clusterModel) waitUntilQuiet() {
 // isRoutine reports whether a command belongs to what a quiet cluster does forever: jobs, backups, and
 // the restarts of containers that cannot run.
 func (m *clusterModel) isRoutine(e, previous logEntry) bool {
-	if !m.isLoop(e.source) {
-		return true
+	if !m.isLoop(e.source) { // a node may report what has changed
+		return e.refusal == nil && e.state.Changed != previous.state.Changed
 	}
 	if e.refusal != nil { // of two replicas that are ready in one pass, the state lets one freeze
 		return e.command.Kind() == fsm.KindFreezeStandby && previous.command.Kind() == fsm.KindFreezeStandby && previous.state.Stamp == e.state.Stamp

@@ -172,7 +172,7 @@ func (n *modelNode) pass() {
 		return
 	case r.Phase == fsm.RebootBooting && r.Node() == n.id && r.BootID == n.bootID:
 		n.powerOff()
-		n.bootsAt = m.now + bootTime
+		n.bootsAt, m.promises.bootedAt[n.id] = m.now+bootTime, m.now
 		return
 	case self.MemoryMiB == 0:
 		n.report(fsm.ReportMemory{Node: n.id, MemoryMiB: 4096})
