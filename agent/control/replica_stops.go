@@ -105,7 +105,9 @@ func (s *replicaSet) planDrainStops(v *fsm.State, now int64) []Action {
 		return nil
 	}
 	for _, row := range s.kept {
-		if s.hasNowhereToGo(v, row) && s.mayStopNow(v, row, now) && s.movingReplica(v) == "" {
+		// A replica that is still starting only looks broken, and may be the one that the service has left.
+		starting := row.Failures == 0 && now-row.Began < startLimit(v, row) && v.ReplicaOut(s.service, row.Number) != ""
+		if !starting && s.hasNowhereToGo(v, row) && s.mayStopNow(v, row, now) && s.movingReplica(v) == "" {
 			s.stopsReplica = true
 			s.outdated = slices.DeleteFunc(s.outdated, func(o fsm.Container) bool { return o.Number == row.Number })
 			reason := fmt.Sprintf("node %s is drained, and no other node can take this replica; its volume stays", row.Node)
