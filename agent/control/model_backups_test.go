@@ -43,7 +43,8 @@ func (n *modelNode) storeBackup(b fsm.BackupRecord) {
 	case !has || n.storage.retained[b.Key] == backup.id:
 	case b.Standby.ID > b.History.Newest.Copy:
 		if m.repository.find(backup.id).id == "" {
-			m.repository, m.data.backups[backup.id] = slices.Insert(m.repository, 0, backup), backup.copy
+			m.repository, m.data.backups[backup.id] = append(m.repository, backup), backup.copy
+			slices.SortStableFunc(m.repository, func(a, b modelBackup) int { return cmp.Compare(b.at, a.at) })
 		}
 		n.report(fsm.ReportBackup{Key: b.Key, Node: n.id, Repository: n.view.BackupRepository.ID, Series: backup.series,
 			Stored: fsm.StoredBackup{ID: backup.id, Copy: backup.copy, At: backup.at}})
