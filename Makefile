@@ -222,7 +222,7 @@ fuzz: ## Run the property tests with new cases (CASES=10000), then each fuzz tar
 		done; \
 	done
 
-simulate-faults: ## Run new histories of commands and faults on the model of the control plane (MINUTES=10 SEED=7)
+simulate-faults: ## Run new histories of commands and faults on the model of the control plane (MINUTES=10; SEED=N for the first)
 	MODEL_MINUTES='$(or $(MINUTES),10)' MODEL_SEED='$(SEED)' $(GO_TEST) -v -count=1 -timeout 0 -run '^TestModelOnNewSeeds$$' ./agent/control
 
 CHAOS = $(GO) run ./scripts/chaos/run -case '$(CASE)' -seed '$(SEED)'

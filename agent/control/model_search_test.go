@@ -98,6 +98,7 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	stats := newModelStats()
 	histories := []history{ // for what the seeds reach only by chance
 		{"apply db if-lost verify keep-one", "wait 70s", "cut-off owner", "until finishrestore", "recover", "isolate", "wait 20s", "intrude"},
+		{"apply web migrate", "until begintask", "power-off n1"},
 		{"preview a", "wait 20s", "drain n1 5m", "drain n2 5m", "drain n3 5m"},
 	}
 	for seed := range uint64(fixedSeeds) {
@@ -117,7 +118,7 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	for _, promise := range []string{promiseData, promiseOneWriter, promiseStandby, promiseFencing, promiseIsolation, promiseKeep, promiseInvariants,
 		promiseTurns, promiseDrain, promiseServing, promiseSameState, promiseJobs, promiseReplicas, promiseMigration, promiseVerdict, promiseStopped,
 		promiseQuiet,
-		promiseHealthy, promiseFinished} {
+		promiseHealthy, promiseFailover, promiseFinished} {
 		if stats.checks[promise] == 0 {
 			t.Errorf("no history has tested %q", promise)
 		}
@@ -163,7 +164,7 @@ func TestModelOnNewSeeds(t *testing.T) {
 		t.Skip("run 'make simulate-faults'")
 	}
 	minutes, err := strconv.ParseFloat(os.Getenv("MODEL_MINUTES"), 64)
-	if err != nil || minutes < 0 {
+	if err != nil || !(minutes >= 0) {
 		t.Fatalf("invalid MINUTES %q: expected a number, such as 10", os.Getenv("MODEL_MINUTES"))
 	}
 	first, err := strconv.ParseUint(cmp.Or(os.Getenv("MODEL_SEED"), fmt.Sprint(time.Now().UnixMilli())), 10, 64)
@@ -178,7 +179,7 @@ func TestModelOnNewSeeds(t *testing.T) {
 			t.Errorf("seed %d breaks %q too: %.200s", seed, broken.promise, broken.detail)
 		} else if broken.promise != "" {
 			reported[broken.promise] = true
-			h.report(t, fmt.Sprint("seed ", seed), broken.promise)
+			h.report(t, fmt.Sprintf("'make simulate-faults MINUTES=0 SEED=%d'", seed), broken.promise)
 		}
 	}
 	t.Logf("%d histories, %d steps, %.0f steps a second", seed-first, stats.steps, float64(stats.steps)/time.Since(began).Seconds())
@@ -187,7 +188,7 @@ func TestModelOnNewSeeds(t *testing.T) {
 // TestModelReplaysPastFailures runs the shrunk steps of each fault that was fixed.
 func TestModelReplaysPastFailures(t *testing.T) {
 	testutil.WithoutRace(t)
-	files, _ := filepath.Glob("testdata/histories/*.txt")
+	files, _ := filepath.Glob("testdata/histories/*")
 	if len(files) == 0 {
 		t.Fatal("testdata/histories is empty")
 	}
@@ -198,10 +199,13 @@ func TestModelReplaysPastFailures(t *testing.T) {
 				t.Fatal(err)
 			}
 			var h history
-			for line := range strings.Lines(string(text)) {
-				if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-					h = append(h, line)
+			for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+				if step, _, _ := strings.Cut(line, "#"); strings.TrimSpace(step) != "" {
+					h = append(h, strings.TrimSpace(step))
 				}
+			}
+			if len(h) == 0 {
+				t.Fatal("the file has no steps")
 			}
 			if m, broken := h.run(newModelStats()); broken.promise != "" {
 				t.Errorf("breaks %q: %s\n%s", broken.promise, broken.detail, m.describe(len(m.log)))

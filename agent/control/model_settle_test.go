@@ -13,6 +13,7 @@ import (
 const (
 	promiseQuiet    = "no plan keeps proposing"
 	promiseHealthy  = "a service is healthy, or says why not"
+	promiseFailover = "a service without data does not wait for a lost machine"
 	promiseFinished = "what has begun ends"
 )
 
@@ -28,11 +29,18 @@ const (
 // settle ends the faults, and checks the cluster twice: as the history has left it, and after a user has
 // undone the drains, replaced the lost data and applied working versions.
 func (m *clusterModel) settle() {
-	for _, n := range m.nodes {
-		m.recoverNode(n)
+	lost := slices.IndexFunc(m.nodes, func(n *modelNode) bool { return !n.powered && n.bootsAt == 0 })
+	for i, n := range m.nodes {
+		if i != lost {
+			m.recoverNode(n)
+		}
 		for _, c := range n.containers {
 			c.hung = false
 		}
+	}
+	if lost >= 0 {
+		m.checkWithoutOneNode()
+		m.recoverNodes(nil)
 	}
 	m.waitUntilQuiet()
 	if m.checkSettled() {
@@ -46,6 +54,34 @@ func (m *clusterModel) settle() {
 		}
 	}
 	m.fail(promiseHealthy, "the user's repairs do not help")
+}
+
+// checkWithoutOneNode checks the services that need nothing from a machine that stays off.
+func (m *clusterModel) checkWithoutOneNode() {
+	independent := func(sv fsm.Service) bool {
+		return len(sv.Spec.Volumes)+len(sv.Spec.DependsOn) == 0 && !sv.Spec.RunOnce && !m.hasCause(sv)
+	}
+	if m.s.Reboot.Active() || !slices.ContainsFunc(m.s.Services, independent) {
+		return
+	}
+	m.wait(quietTime, 0)
+	running := slices.DeleteFunc(slices.Clone(m.s.Nodes), func(n fsm.Node) bool { return !schedulable(n) })
+	if m.leader == nil || len(running) < len(m.nodes)-1 {
+		return
+	}
+	for _, sv := range m.s.Services {
+		if !independent(sv) {
+			continue
+		}
+		m.stats.checks[promiseFailover]++
+		for try := 0; m.problemOf(sv) != "" && try < 30; try++ { // it may be rebalanced just now
+			m.wait(time.Second, 0)
+			sv, _ = m.s.Service(sv.Name)
+		}
+		if problem := m.problemOf(sv); problem != "" {
+			m.fail(promiseFailover, "%s %s", sv.Name, problem)
+		}
+	}
 }
 
 func (m *clusterModel) waitUntilQuiet() {

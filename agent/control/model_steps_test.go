@@ -2,6 +2,7 @@ package control
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,28 +89,48 @@ func stepKinds() []stepKind {
 // runStep does nothing if the step's service or volume does not exist, so that any step can be dropped.
 func (m *clusterModel) runStep(line string) {
 	words := strings.Fields(line)
-	if words[0] == "wait" || words[0] == "until" || words[0] == "hold" {
-		m.holds = words[0] == "hold"
-		noise, _ := strconv.ParseUint(append(words, "0")[2], 10, 32)
-		if d, err := time.ParseDuration(words[1]); err == nil {
-			m.wait(d, noise)
-		} else {
-			m.waitFor(words[1], awaitLimit(words[1]), noise)
-		}
+	verb, args := words[0], words[1:]
+	if verb == "wait" || verb == "until" || verb == "hold" {
+		m.runWait(verb, args)
 		return
 	}
-	for i, word := range words {
-		words[i] = m.nodeInRole(word)
+	var verbs []string
+	for _, k := range stepKinds() {
+		if verbs = append(verbs, k.verb); k.verb != verb {
+			continue
+		}
+		for i := range max(len(args), len(k.arguments)) {
+			choices := append(slices.Clip(k.arguments), k.options)[min(i, len(k.arguments))]
+			if i >= len(args) || !slices.Contains(choices, args[i]) {
+				m.fail(promiseValidStep, "%q: expected one of %q as word %d", line, choices, i+2)
+			}
+			args[i] = m.nodeInRole(args[i])
+		}
+		m.promises.faulty = m.promises.faulty || k.fault
+		k.run(m, args)
+		return
 	}
-	kinds := stepKinds()
-	i := slices.IndexFunc(kinds, func(k stepKind) bool { return k.verb == words[0] })
-	if i < 0 || len(words) <= len(kinds[i].arguments) ||
-		slices.ContainsFunc(words[1+len(kinds[i].arguments):], func(option string) bool { return !slices.Contains(kinds[i].options, option) }) {
-		m.fail("the step is valid", "%q: expected a verb of stepKinds, with its arguments and options", line)
+	m.fail(promiseValidStep, "%q: expected wait, until, hold or one of %q", line, verbs)
+}
+
+const promiseValidStep = "each step is valid"
+
+func (m *clusterModel) runWait(verb string, args []string) {
+	words := slices.Concat(args, []string{"0", "0"})
+	d, _ := time.ParseDuration(words[0])
+	noise, err := strconv.ParseUint(words[1], 10, 32)
+	commands := slices.Compact(slices.Sorted(strings.FieldsSeq(strings.Join(slices.Collect(maps.Values(phasesAfter)), " "))))
+	switch {
+	case err != nil || len(args) > 2 || verb == "wait" && d <= 0:
+		m.fail(promiseValidStep, "%s %q: expected a duration or a command, and at most a number after it, as in 'wait 3s 17'", verb, args)
+	case verb == "wait":
+		m.wait(d, noise)
+	case !slices.Contains(commands, words[0]):
+		m.fail(promiseValidStep, "%s %q: expected one of %q", verb, words[0], commands)
+	default:
+		m.holds = verb == "hold"
+		m.waitFor(words[0], awaitLimit(words[0]), noise)
 	}
-	kind := kinds[i]
-	m.promises.faulty = m.promises.faulty || kind.fault
-	kind.run(m, words[1:])
 }
 
 // awaitLimit is how long a step waits for a command that may never come.

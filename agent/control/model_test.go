@@ -310,10 +310,13 @@ func (m *clusterModel) stateAt(at int64) *fsm.State {
 	return m.log[i].state
 }
 
-// describe returns the last commands and the state, for a failure.
+// describe returns the last commands and the state, for a failure. Of repeated refusals it shows the first.
 func (m *clusterModel) describe(commands int) string {
 	var text strings.Builder
-	for _, e := range m.log[max(0, len(m.log)-commands):] {
+	log := slices.CompactFunc(slices.Clone(m.log), func(a, b logEntry) bool {
+		return a.refusal != nil && b.refusal != nil && a.command.Kind() == b.command.Kind()
+	})
+	for _, e := range log[max(0, len(log)-commands):] {
 		line := fmt.Sprintf("%+v", e.command)
 		if put, ok := e.command.(fsm.PutService); ok {
 			line = fmt.Sprint(put.Spec.Name, " ", put.Spec.Image)
