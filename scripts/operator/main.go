@@ -28,11 +28,11 @@ const longRun = 10 * time.Minute
 func main() {
 	deb := flag.String("package", "", "the .deb `file` to install")
 	seed := flag.Uint64("seed", rand.Uint64N(1_000_000), "the seed of the steps")
-	minutes := flag.Int("minutes", 30, "how long to start new rounds")
+	minutes := flag.Float64("minutes", 30, "how long to start new rounds")
 	steps := flag.String("steps", "", "replay these rounds instead, separated by spaces")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, *deb, *seed, time.Duration(*minutes)*time.Minute, *steps)
+	err := run(ctx, *deb, *seed, time.Duration(*minutes*float64(time.Minute)), *steps)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "operator:", err)
@@ -44,6 +44,12 @@ func run(ctx context.Context, deb string, seed uint64, length time.Duration, ste
 	replay, err := parseRounds(steps)
 	if err != nil {
 		return err
+	}
+	if _, err := os.Stat(deb); err != nil {
+		return fmt.Errorf("PACKAGE must be a .deb from 'make package': %w", err)
+	}
+	if length <= 0 {
+		return fmt.Errorf("invalid MINUTES %g: expected a number above 0", length.Minutes())
 	}
 	name := fmt.Sprintf("operator-%d-%d", seed, os.Getpid())
 	dir := "artifacts/" + name
@@ -92,10 +98,15 @@ func run(ctx context.Context, deb string, seed uint64, length time.Duration, ste
 			break
 		}
 	}
-	err = ctx.Err()
+	if ctx.Err() != nil {
+		err = errors.New("the run was interrupted")
+	}
 	cancel()
 	clients.Wait()
-	return errors.Join(err, o.summarize(time.Since(start)))
+	if err = errors.Join(err, o.summarize(time.Since(start))); err != nil {
+		return fmt.Errorf("%w\n%s has the logs; pass the printed rounds as STEPS to replay them", err, dir)
+	}
+	return nil
 }
 
 // summarize prints how much each check has evaluated, and returns the failures.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -111,7 +112,8 @@ func (o *operator) play(r round) bool {
 	o.checkClaims()
 	settled := true
 	if err := o.waitUntilSettled(); err != nil {
-		o.fail(checkSettles, "%v", err)
+		load, _ := os.ReadFile("/proc/loadavg") // an overloaded host looks like a cluster that does not settle
+		o.fail("the round did not settle", "%v (load of the host: %.17s)", err, load)
 		settled = o.restartDaemons()
 	} else {
 		o.count(checkSettles, 1)

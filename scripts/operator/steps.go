@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -43,18 +44,32 @@ func parseRounds(text string) (rounds []round, err error) {
 	for field := range strings.FieldsSeq(text) {
 		var r round
 		for part := range strings.SplitSeq(field, "+") {
-			var s step
-			_, err := fmt.Sscanf(strings.ReplaceAll(part, ":", " "), stepFormat, &s.op, &s.project, &s.service, &s.node, &s.via, &s.delay, &s.limit)
-			known := operations[s.op].weight+faults[s.op].weight > 0
-			if err != nil || !known || !slices.Contains(projects, s.project) || !slices.Contains(services, s.service) || min(s.node, s.via) < 0 {
-				return nil, fmt.Errorf("invalid step %q: expected OP:PROJECT:SERVICE:NODE:VIA:DELAY:LIMIT, such as move:red:db:1:0:500:0", part)
+			s, err := parseStep(part)
+			if err != nil {
+				return nil, fmt.Errorf("invalid step %q: expected %w", part, err)
 			}
-			s.delay, s.limit = s.delay*time.Millisecond, s.limit*time.Millisecond
 			r = append(r, s)
 		}
 		rounds = append(rounds, r)
 	}
 	return rounds, nil
+}
+
+// parseStep returns what it expects as the error.
+func parseStep(text string) (s step, err error) {
+	_, err = fmt.Sscanf(strings.ReplaceAll(text, ":", " ")+"\n", stepFormat+"\n", &s.op, &s.project, &s.service, &s.node, &s.via, &s.delay, &s.limit)
+	switch {
+	case err != nil || min(s.delay, s.limit) < 0:
+		return s, errors.New("OP:PROJECT:SERVICE:NODE:VIA:DELAY:LIMIT with times in milliseconds, such as move:red:db:1:0:500:0")
+	case operations[s.op].weight+faults[s.op].weight == 0:
+		return s, fmt.Errorf("one of the operations %v or the faults %v", slices.Sorted(maps.Keys(operations)), slices.Sorted(maps.Keys(faults)))
+	case !slices.Contains(projects, s.project) || !slices.Contains(services, s.service):
+		return s, fmt.Errorf("one of the projects %v, and one of the services %v", projects, services)
+	case min(s.node, s.via) < 0 || max(s.node, s.via) > 2:
+		return s, errors.New("0, 1 or 2 as NODE and VIA")
+	}
+	s.delay, s.limit = s.delay*time.Millisecond, s.limit*time.Millisecond
+	return s, nil
 }
 
 // generateRound returns the n-th round of a seed. Most of its steps concern one database, because
