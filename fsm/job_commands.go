@@ -156,6 +156,8 @@ func (c BeginJob) apply(d *draft) (any, error) {
 	}
 	if n, ok := d.Node(c.Node); !ok || n.Status.gone() {
 		return nil, fmt.Errorf("%w: %q", ErrNodeDown, c.Node)
+	} else if n.Rebooting { // see BeginTask
+		return nil, fmt.Errorf("%w: node %s is being rebooted", ErrStale, c.Node)
 	}
 	if err := d.claimVolumes(spec, 0, c.Node); err != nil {
 		return nil, err

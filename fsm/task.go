@@ -72,6 +72,8 @@ func (t BeginTask) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: attempt %d of %s has already started or finished", ErrStale, last, t.Service)
 	} else if !ok || n.Status.gone() {
 		return nil, fmt.Errorf("%w: %q", ErrNodeDown, t.Node)
+	} else if n.Rebooting { // it was planned before the reboot began, which no longer waits for it
+		return nil, fmt.Errorf("%w: node %s is being rebooted", ErrStale, t.Node)
 	}
 	if err := d.claimVolumes(s.Spec, 0, t.Node); err != nil {
 		return nil, err
