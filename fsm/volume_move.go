@@ -137,6 +137,17 @@ func (s *State) MoveGroup(r VolumeRecord) []VolumeRecord {
 	return filter(s.VolumeGroup(r.Key), func(other VolumeRecord) bool { return other.Node != "" && s.SameLocation(r.Node, other.Node) })
 }
 
+// MoveLeavesBehind returns the key of a volume that has joined the group of a moving one since its move
+// began, or "". Their containers could not start until that one had followed.
+func (s *State) MoveLeavesBehind(r VolumeRecord) string {
+	for _, other := range s.MoveGroup(r) {
+		if !other.Moving() && !s.SameLocation(other.Node, r.Move.To) {
+			return other.Key
+		}
+	}
+	return ""
+}
+
 // Copyable returns why the data of a record cannot be copied now, or nil.
 func (s *State) Copyable(r VolumeRecord) error {
 	source, member := s.Node(r.Node)
@@ -273,6 +284,9 @@ func (m FreezeMove) apply(d *draft) (any, error) {
 		return nil, fmt.Errorf("%w: move %d is %s", ErrStale, m.ID, next.Phase)
 	}
 	for _, r := range records {
+		if key := d.MoveLeavesBehind(r); key != "" && d.AtLevel() >= ProjectLevel {
+			return nil, fmt.Errorf("%w: volume %s is not part of move %d", ErrStale, key, m.ID)
+		}
 		for _, row := range d.VolumeRows(r.Key) {
 			if err := d.checkReplicaStop(row.Service, row.Number); err != nil {
 				return nil, err

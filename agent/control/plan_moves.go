@@ -176,6 +176,9 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 	case !r.Frozen() && r.Move.ForDrain && !source.Drained():
 		return fmt.Sprintf("node %s is no longer drained", source.ID)
 	}
+	if key := v.MoveLeavesBehind(r); key != "" && !r.Frozen() {
+		return fmt.Sprintf("volume %s is now mounted together with it, and has to move too", key)
+	}
 	lastProgress := r.Move.Since
 	for _, row := range moveRows(v, r.Move) {
 		sv, _ := v.Service(row.Service)
