@@ -410,6 +410,7 @@ func (n *modelNode) runBefore(sv fsm.Service) *modelContainer {
 func (n *modelNode) runJob(sv fsm.Service, job string, run fsm.JobRun) *modelContainer {
 	command, claim := fmt.Sprint(job, "-", run.ID), fmt.Sprint(n.id, "-", n.epoch)
 	c, hasOther := n.findCommand(sv.Name, job, command)
+	elsewhere := ownedElsewhere(n.view, n.view.VolumesOf(sv.RunRevision(run).Spec, 0), n.id) // a node prepares them before it claims
 	end := func(status fsm.JobStatus, reason string) {
 		n.report(fsm.EndJob{Service: sv.Name, Job: job, Run: run.ID, Node: n.id, Status: status, Reason: reason})
 	}
@@ -424,8 +425,10 @@ func (n *modelNode) runJob(sv fsm.Service, job string, run fsm.JobRun) *modelCon
 		end(fsm.JobFailed, c.failure)
 	case c != nil || hasOther:
 	case run.Status == fsm.JobPending:
-		n.report(fsm.ClaimJob{Service: sv.Name, Job: job, Run: run.ID, Node: n.id, Claim: claim})
-	case run.Claim != claim:
+		if !elsewhere {
+			n.report(fsm.ClaimJob{Service: sv.Name, Job: job, Run: run.ID, Node: n.id, Claim: claim})
+		}
+	case run.Claim != claim || elsewhere:
 		end(fsm.JobLost, "its start was interrupted")
 	default:
 		c = &modelContainer{spec: sv.RunRevision(run).Spec, command: command, job: job, run: run.ID}

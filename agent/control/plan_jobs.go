@@ -100,6 +100,8 @@ func abandonedRun(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64) (fsm.
 	n, member := v.Node(run.Node)
 	removed := !member || n.Status == fsm.NodeLeft
 	switch {
+	case run.Status == fsm.JobPending && now-run.Began >= reassignJobAfter.Milliseconds() && hasSplitVolumes(v, sv.RunRevision(run).Spec):
+		return fsm.JobCanceled, "its volumes are on different nodes" // and their move waits for this run
 	case !active || !removed && n.Status != fsm.NodeDead:
 		return "", ""
 	case run.Status == fsm.JobPending && sv.JobWanted(j.Name): // it is assigned again
@@ -117,6 +119,11 @@ func abandonedRun(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64) (fsm.
 		return fsm.JobLost, fmt.Sprintf("node %s was lost during the run, and the timeout has passed", run.Node)
 	}
 	return "", ""
+}
+
+func hasSplitVolumes(v *fsm.State, spec fsm.Spec) bool {
+	records := slices.DeleteFunc(v.VolumesOf(spec, 0), func(r fsm.VolumeRecord) bool { return r.Node == "" })
+	return len(records) > 1 && ownedElsewhere(v, records, records[0].Node)
 }
 
 // servingRevision returns the revision that jobs run with. During a rollout, that is the old one
