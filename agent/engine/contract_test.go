@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -139,6 +140,9 @@ func (f engineFixture) run(t *testing.T, s Spec) Container {
 	return c
 }
 
+// issuedPorts keeps two parallel tests from getting one port, which is free until a container has started.
+var issuedPorts sync.Map
+
 func freePort(t *testing.T) int {
 	t.Helper()
 	l, err := net.Listen("tcp", service.addr+":0")
@@ -146,7 +150,11 @@ func freePort(t *testing.T) int {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
+	port := l.Addr().(*net.TCPAddr).Port
+	if _, issued := issuedPorts.LoadOrStore(port, true); issued {
+		return freePort(t)
+	}
+	return port
 }
 
 // httpGet uses a new connection, because a keep-alive connection would outlive the container.
