@@ -162,7 +162,8 @@ func (m *clusterModel) followStandby(records []fsm.BackupRecord) {
 	}
 }
 
-// followRestore allows a node that is down to go on writing to the old data, as the user was warned.
+// followRestore allows a node that was down to go on writing to the old data, as the user was warned. So may
+// a container without a row, which gets no requests.
 func (m *clusterModel) followRestore(r fsm.VolumeRestore, before *fsm.State) {
 	for _, volume := range r.Volumes {
 		old, _ := before.Volume(volume.Key)
@@ -171,7 +172,7 @@ func (m *clusterModel) followRestore(r fsm.VolumeRestore, before *fsm.State) {
 				m.fail(promiseFencing, "%s is restored automatically, although %s is back", old.Key, old.Node)
 			}
 			m.data.fenced[volumeAt{old.Key, old.Epoch}] = true
-		} else if !member || isDown(owner.Status) {
+		} else if r.OwnerLost || !member || isDown(owner.Status) || len(before.VolumeRows(old.Key)) == 0 {
 			m.data.abandoned[volumeAt{old.Key, old.Epoch}] = true
 		}
 		from := volumeAt{volume.From.Key, volume.From.Copy}
