@@ -73,7 +73,7 @@ func (p *auditPrinter) print(e api.AuditEntry) error {
 	} else if p.entries == 1 {
 		fmt.Fprintln(p.table, "TIME\tUSER\tFROM\tNODE\tPROJECT\tRESULT\tACTION")
 	}
-	_, err := cli.Fprintf(p.table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", formatTime(e.At), orDash(e.User), e.From, e.Node, orDash(e.Project), e.Outcome(),
+	_, err := cli.Fprintf(p.table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", cli.FormatTime(e.At), cli.OrDash(e.User), e.From, e.Node, cli.OrDash(e.Project), e.Outcome(),
 		strings.Join(strings.Fields(e.Action+" "+e.Subject+" "+e.Detail), " "))
 	return err
 }

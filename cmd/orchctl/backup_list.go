@@ -132,7 +132,7 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 		if n.Down {
 			state = "node is down"
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\n", n.Node, orDash(n.Restic), state)
+		cli.Fprintf(w, "%s\t%s\t%s\n", n.Node, cli.OrDash(n.Restic), state)
 	}
 	if len(status.Volumes) == 0 {
 		fmt.Fprintln(w, "\nno volume has the key 'backup' in its spec")
@@ -153,7 +153,7 @@ func repositoryTables(w io.Writer, status api.RepositoryStatus) {
 		case v.Newest == "":
 			state = "waiting for the first standby copy"
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, orDash(v.Newest), formatTime(v.Time), state)
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\n", v.Name, cli.OrDash(v.Newest), cli.FormatTime(v.Time), state)
 	}
 }
 
@@ -195,7 +195,7 @@ func backupTable(w io.Writer, list api.VolumeBackups) {
 		if dump {
 			contents = "dump"
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", id, formatTime(at), units.HumanDuration(time.Since(at)), units.BytesSize(float64(size)), contents, note)
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", id, cli.FormatTime(at), units.HumanDuration(time.Since(at)), units.BytesSize(float64(size)), contents, note)
 	}
 	if s := list.Standby; s != nil {
 		row("standby", s.Time, s.Size, s.Dump, "on node "+s.Node)

@@ -122,6 +122,6 @@ func lossTable(w io.Writer, losses []api.Loss) {
 		fmt.Fprintln(w, "\nThe loss of all machines would now cost:\nPROJECT\tWHAT\tLOST")
 	}
 	for _, l := range losses {
-		cli.Fprintf(w, "%s\t%s\t%s\n", orDash(l.Project), l.What, l.Lost)
+		cli.Fprintf(w, "%s\t%s\t%s\n", cli.OrDash(l.Project), l.What, l.Lost)
 	}
 }

@@ -161,7 +161,7 @@ func describeRestorePlan(w io.Writer, report api.ClusterRestoreReport) {
 	}
 	fmt.Fprintln(w, "\nPROJECT\tSERVICES\tVOLUMES\tOLDEST DATA")
 	for _, p := range report.Projects {
-		cli.Fprintf(w, "%s\t%d\t%d\t%s\n", orDash(p.Name), len(p.Services), len(p.Volumes), timeAndAge(p.Data))
+		cli.Fprintf(w, "%s\t%d\t%d\t%s\n", cli.OrDash(p.Name), len(p.Services), len(p.Volumes), timeAndAge(p.Data))
 	}
 	for _, p := range report.Projects {
 		lines := p.Problems
@@ -187,7 +187,7 @@ func timeAndAge(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
-	return fmt.Sprintf("%s (%s ago)", formatTime(t), cli.Age(t))
+	return fmt.Sprintf("%s (%s ago)", cli.FormatTime(t), cli.Age(t))
 }
 
 func describeRestoreResult(w io.Writer, report api.ClusterRestoreReport, rehearsal bool) {

@@ -50,12 +50,12 @@ started. Requests to public hosts and published ports are not calls.`,
 func callsTable(w io.Writer, calls []api.Call) {
 	fmt.Fprintln(w, "CALLER\tPROJECT\tCALLEE\tPROJECT\tLAST CALL\tLAST REFUSED\tALLOW WITH")
 	for _, c := range calls {
-		last := formatTime(c.Last)
+		last := cli.FormatTime(c.Last)
 		if c.Open > 0 {
 			last = "now, " + cli.Plural(c.Open, "connection")
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", cmp.Or(c.Caller, "(unknown)"), orDash(c.CallerProject), c.Callee, orDash(c.CalleeProject),
-			last, formatTime(c.LastRefused), orDash(c.Allow))
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", cmp.Or(c.Caller, "(unknown)"), cli.OrDash(c.CallerProject), c.Callee, cli.OrDash(c.CalleeProject),
+			last, cli.FormatTime(c.LastRefused), cli.OrDash(c.Allow))
 	}
 }
 
@@ -64,7 +64,7 @@ func describeCallCoverage(calls api.Calls) string {
 	text := "No node has reported its calls."
 	if len(calls.Since) > 0 {
 		since := slices.MaxFunc(slices.Collect(maps.Values(calls.Since)), time.Time.Compare)
-		text = fmt.Sprintf("Calls are known since %s (%s ago); rarer ones may be missing.", formatTime(since), api.FormatAge(time.Since(since)))
+		text = fmt.Sprintf("Calls are known since %s (%s ago); rarer ones may be missing.", cli.FormatTime(since), api.FormatAge(time.Since(since)))
 	}
 	if len(calls.Missing) > 0 {
 		text += fmt.Sprintf(" Those of the containers on %s are missing: no response, or an older orchd.", strings.Join(calls.Missing, ", "))

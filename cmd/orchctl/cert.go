@@ -61,17 +61,17 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if args[0] == "off" {
-					unchanged, err := runChange(ctx, c, "acme", "", func() error { return c.DisableACME(ctx) })
+					unchanged, err := cli.RunChange(ctx, c, "acme", "", func() error { return c.DisableACME(ctx) })
 					if err != nil {
 						return err
 					}
-					return a.printState(unchanged, map[string]string{"acme": "off"},
+					return a.PrintState(unchanged, map[string]string{"acme": "off"},
 						"ACME is disabled; existing certificates stay valid until they expire")
 				}
 				var i api.ACMEInfo
 				var unchanged bool
 				set := func() (err error) {
-					unchanged, err = runChange(ctx, c, "acme", "", func() (err error) {
+					unchanged, err = cli.RunChange(ctx, c, "acme", "", func() (err error) {
 						i, err = c.SetACME(ctx, account)
 						return err
 					})
@@ -91,7 +91,7 @@ Some CAs, such as ZeroSSL and Google, require external account binding. Pass the
 				if err != nil {
 					return err
 				}
-				return a.printState(unchanged, i, "%s will issue a certificate for every host of a service; see 'orchctl cert list'", i.Directory)
+				return a.PrintState(unchanged, i, "%s will issue a certificate for every host of a service; see 'orchctl cert list'", i.Directory)
 			})
 		},
 	}
@@ -172,7 +172,7 @@ func certTable(w io.Writer, list api.CertificateList) {
 			state += " (uploaded)"
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",
-			strings.Join(i.Names, ", "), state, orDash(i.Issuer), formatTime(i.Until), formatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
+			strings.Join(i.Names, ", "), state, cli.OrDash(i.Issuer), cli.FormatTime(i.Until), cli.FormatTime(i.Next), cmp.Or(i.Reason, describeOverrides(i)))
 	}
 	switch {
 	case list.ACME == nil:
@@ -219,7 +219,7 @@ replace a certificate that lists the name itself.`,
 					except = ", except that " + describeOverrides(i)
 				}
 				return a.PrintResult(i, "every node serves the certificate for %s until %s%s",
-					strings.Join(i.Names, ", "), formatTime(i.Until), except)
+					strings.Join(i.Names, ", "), cli.FormatTime(i.Until), except)
 			})
 		},
 	}

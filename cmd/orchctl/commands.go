@@ -25,12 +25,12 @@ func (a *app) addCommands(root *cobra.Command) {
 		}
 	}
 	// These complete the first argument with the name of a service or a node.
-	service := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, cli.ServiceNames) }
-	node := func(cmd *cobra.Command) *cobra.Command { return a.withCompletion(cmd, nodeNames) }
+	service := func(cmd *cobra.Command) *cobra.Command { return a.WithCompletion(cmd, cli.ServiceNames) }
+	node := func(cmd *cobra.Command) *cobra.Command { return a.WithCompletion(cmd, cli.NodeNames) }
 
 	addGroup("Services", apply.Command(&a.Session), a.listServicesCommand(), a.serviceCommand(), service(a.describeCommand()),
 		service(a.getCommand()),
-		a.withCompletion(a.scaleCommand(), cli.ServiceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
+		a.WithCompletion(a.scaleCommand(), cli.ServiceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
 		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
 	addGroup("Projects", a.projectCommand(), a.previewCommand(), a.callsCommand(), a.downCommand())
 	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()),
@@ -58,18 +58,18 @@ func (a *app) addCommands(root *cobra.Command) {
 // nodeCommand offers the node commands under the names that Docker users expect.
 func (a *app) nodeCommand() *cobra.Command {
 	return parentCommand("node", "Manage nodes (ls, rm, drain, undrain, reboot)",
-		a.withCompletion(a.rebootCommand(), nodeNames),
+		a.WithCompletion(a.rebootCommand(), cli.NodeNames),
 		asSubcommand(a.nodesCommand(), "node", "ls", "list"),
-		asSubcommand(a.withCompletion(a.removeCommand(), nodeNames), "node", "rm", "remove"),
-		asSubcommand(a.withCompletion(a.drainCommand(), nodeNames), "node", "drain"),
-		asSubcommand(a.withCompletion(a.undrainCommand(), nodeNames), "node", "undrain"))
+		asSubcommand(a.WithCompletion(a.removeCommand(), cli.NodeNames), "node", "rm", "remove"),
+		asSubcommand(a.WithCompletion(a.drainCommand(), cli.NodeNames), "node", "drain"),
+		asSubcommand(a.WithCompletion(a.undrainCommand(), cli.NodeNames), "node", "undrain"))
 }
 
 // serviceCommand offers the service commands under the names that Docker users expect.
 func (a *app) serviceCommand() *cobra.Command {
 	return parentCommand("service", "Manage services (ls, rm)",
 		asSubcommand(a.listServicesCommand(), "service", "ls", "list"),
-		asSubcommand(a.withCompletion(a.deleteCommand(), cli.ServiceNames), "service", "rm", "remove", "delete"))
+		asSubcommand(a.WithCompletion(a.deleteCommand(), cli.ServiceNames), "service", "rm", "remove", "delete"))
 }
 
 // parentCommand returns a command that only holds subcommands.

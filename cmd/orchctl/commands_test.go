@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -120,7 +121,7 @@ func TestTokenProblemNamesTheCause(t *testing.T) {
 		uses    int
 		expires time.Time
 		want    string
-	}{{1, future, ""}, {0, future, "it is used up"}, {1, past, "it expired at " + formatTime(past)}} {
+	}{{1, future, ""}, {0, future, "it is used up"}, {1, past, "it expired at " + cli.FormatTime(past)}} {
 		if got := tokenProblem(c.uses, c.expires); got != c.want {
 			t.Errorf("tokenProblem(%d, %s) = %q, want %q", c.uses, c.expires, got, c.want)
 		}

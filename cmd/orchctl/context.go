@@ -216,7 +216,7 @@ func (a *app) contextCommand() *cobra.Command {
 				return err
 			}
 			if current, err := currentContext(); !remove && err == nil && current == args[0] {
-				return a.printState(true, map[string]string{"context": current}, "%s is the current context", current)
+				return a.PrintState(true, map[string]string{"context": current}, "%s is the current context", current)
 			}
 			if !remove {
 				if err := atomicfile.WriteFile(filepath.Join(dir, currentFile), []byte(args[0]+"\n")); err != nil {

@@ -134,11 +134,11 @@ func (a *app) dnsAddressCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				node, addrs := args[0], args[1:]
-				unchanged, err := runChange(ctx, c, "dns-address", node, func() error { return c.AssignAddresses(ctx, node, addrs) })
+				unchanged, err := cli.RunChange(ctx, c, "dns-address", node, func() error { return c.AssignAddresses(ctx, node, addrs) })
 				if err != nil {
 					return err
 				}
-				return a.printState(unchanged, map[string]any{"node": node, "addresses": addrs},
+				return a.PrintState(unchanged, map[string]any{"node": node, "addresses": addrs},
 					"assigned to %s: %s", node, cmp.Or(strings.Join(addrs, ", "), "no addresses"))
 			})
 		},
@@ -151,11 +151,11 @@ func (a *app) dnsLogoutCommand() *cobra.Command {
 		Use: "logout", Short: "Remove the token, and leave the records as they are", Args: cobra.NoArgs, Example: "  orchctl dns logout",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := runChange(ctx, c, "dns-logout", "", func() error { return c.DNSLogout(ctx, force) })
+				unchanged, err := cli.RunChange(ctx, c, "dns-logout", "", func() error { return c.DNSLogout(ctx, force) })
 				if err != nil {
 					return err
 				}
-				return a.printState(unchanged, api.DNSStatus{}, "the cluster has no DNS login now; records are not updated, and wildcard certificates are not renewed")
+				return a.PrintState(unchanged, api.DNSStatus{}, "the cluster has no DNS login now; records are not updated, and wildcard certificates are not renewed")
 			})
 		},
 	}

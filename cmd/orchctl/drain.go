@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -108,7 +109,7 @@ func (a *app) undrainCommand() *cobra.Command {
 		Use: "undrain NODE", Short: "Allow containers on a drained node again", Args: cobra.ExactArgs(1), Example: "  orchctl undrain n2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := runChange(ctx, c, "node-undrained", args[0], func() error { return c.UndrainNode(ctx, args[0]) })
+				unchanged, err := cli.RunChange(ctx, c, "node-undrained", args[0], func() error { return c.UndrainNode(ctx, args[0]) })
 				if err != nil {
 					return err
 				}
@@ -116,7 +117,7 @@ func (a *app) undrainCommand() *cobra.Command {
 				if unchanged {
 					message = "node %s is not drained"
 				}
-				return a.printState(unchanged, map[string]string{"undrained": args[0]}, message, args[0])
+				return a.PrintState(unchanged, map[string]string{"undrained": args[0]}, message, args[0])
 			})
 		},
 	}

@@ -86,7 +86,7 @@ func parseEventQuery(args []string, since string) (q eventQuery, err error) {
 
 // readEvents calls each for the selected events of the chosen project, and advances q.after.
 func (a *app) readEvents(ctx context.Context, c *api.Client, q *eventQuery, follow bool, each func(e api.Event, line []byte) error) error {
-	err := c.Events(ctx, follow, q.after, &lineWriter{each: func(line []byte) error {
+	err := c.Events(ctx, follow, q.after, &cli.LineWriter{Each: func(line []byte) error {
 		var e api.Event
 		if err := json.Unmarshal(line, &e); err != nil {
 			return fmt.Errorf("event %q: %w", line, err)

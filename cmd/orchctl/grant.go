@@ -58,7 +58,7 @@ With --line, the bundle is printed as one line, for the variable $ORCH_BUNDLE.`,
 	cmd.Flags().BoolVar(&o.line, "line", false, "Print the bundle as one line for $ORCH_BUNDLE, and write no file")
 	cmd.MarkFlagsMutuallyExclusive("line", "out")
 	cmd.MarkFlagRequired("role")
-	cmd.RegisterFlagCompletionFunc("role", completeRoles)
+	cmd.RegisterFlagCompletionFunc("role", cli.CompleteRoles)
 	return cmd
 }
 

@@ -21,7 +21,7 @@ import (
 
 func (a *app) jobCommand() *cobra.Command {
 	return parentCommand("job", "Manage scheduled jobs (ls, run, logs)",
-		a.withCompletion(a.listJobsCommand(), cli.ServiceNames), a.runJobCommand(), a.jobLogsCommand())
+		a.WithCompletion(a.listJobsCommand(), cli.ServiceNames), a.runJobCommand(), a.jobLogsCommand())
 }
 
 func (a *app) listJobsCommand() *cobra.Command {
@@ -58,7 +58,7 @@ func jobTable(w io.Writer, jobs []api.JobInfo) {
 			last = j.Runs[len(j.Runs)-1]
 		}
 		cli.Fprintf(w, "%s/%s\t%s\t%s\t%s\t%s\t%s\t%s\n", j.Service, j.Name, strings.Join(strings.Fields(j.Schedule), " "), j.Timezone,
-			next, formatJobTime(j, last.Started), orDash(string(last.Status)), runDuration(last))
+			next, formatJobTime(j, last.Started), cli.OrDash(string(last.Status)), runDuration(last))
 	}
 }
 
@@ -235,7 +235,7 @@ func (a *app) printRunOutput(ctx context.Context, c *api.Client, q api.JobLogQue
 	if q.Times {
 		enc := json.NewEncoder(a.Stdout)
 		enc.SetEscapeHTML(false)
-		out = &lineWriter{each: func(line []byte) error {
+		out = &cli.LineWriter{Each: func(line []byte) error {
 			at, text := logline.CutTimestamp(string(line))
 			return enc.Encode(jobLogLine{at, run.ID, text})
 		}}

@@ -36,7 +36,7 @@ func joinCommandLine(t api.JoinToken) string { return "orchctl join " + t.Addr +
 
 func tokenLimits(t api.JoinToken) string {
 	return fmt.Sprintf("Keep the token secret. It admits %s until %s; 'orchctl token rotate' creates a new one.",
-		cli.Plural(t.Uses, "node"), formatTime(t.Expires))
+		cli.Plural(t.Uses, "node"), cli.FormatTime(t.Expires))
 }
 
 // tokenProblem returns why a join token admits no more nodes, or "" if it is valid.
@@ -45,7 +45,7 @@ func tokenProblem(uses int, expires time.Time) string {
 	case uses == 0:
 		return "it is used up"
 	case time.Now().After(expires):
-		return "it expired at " + formatTime(expires)
+		return "it expired at " + cli.FormatTime(expires)
 	}
 	return ""
 }

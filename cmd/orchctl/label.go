@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) labelCommand() *cobra.Command {
@@ -30,7 +31,7 @@ containers of every service are first spread across the values of the zone label
 				}
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := runChange(ctx, c, "node-labelled", args[0], func() error { return c.LabelNode(ctx, args[0], l) })
+				unchanged, err := cli.RunChange(ctx, c, "node-labelled", args[0], func() error { return c.LabelNode(ctx, args[0], l) })
 				if err != nil {
 					return err
 				}
@@ -38,7 +39,7 @@ containers of every service are first spread across the values of the zone label
 				if unchanged {
 					message = "the labels of node %s are as requested"
 				}
-				return a.printState(unchanged, map[string]string{"labelled": args[0]}, message, args[0])
+				return a.PrintState(unchanged, map[string]string{"labelled": args[0]}, message, args[0])
 			})
 		},
 	}

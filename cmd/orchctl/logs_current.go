@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/cmd/orchctl/logline"
 )
 
@@ -44,7 +45,7 @@ func (a *app) showCurrentLogs(cmd *cobra.Command, c *api.Client, search api.LogS
 		if o.previous {
 			err = a.showCrashLogs(cmd.Context(), c, q)
 		} else {
-			err = copyCompleteLogs(cmd.Context(), c, q, &lineWriter{each: a.printLogLine})
+			err = copyCompleteLogs(cmd.Context(), c, q, &cli.LineWriter{Each: a.printLogLine})
 		}
 		if err != nil && len(queries) > 1 && !strings.HasPrefix(err.Error(), "service "+q.Service) {
 			err = fmt.Errorf("service %s: %w", q.Service, err)
@@ -68,7 +69,7 @@ func (a *app) followLogs(ctx context.Context, c *api.Client, queries []api.LogQu
 	streams, ctx := errgroup.WithContext(ctx)
 	for _, query := range queries {
 		streams.Go(func() error {
-			return c.Logs(ctx, query, &lineWriter{each: func(line []byte) error {
+			return c.Logs(ctx, query, &cli.LineWriter{Each: func(line []byte) error {
 				mu.Lock()
 				defer mu.Unlock()
 				return a.printLogLine(line)
@@ -82,7 +83,7 @@ func (a *app) followLogs(ctx context.Context, c *api.Client, queries []api.LogQu
 // Nodes of every release report that in the stream, where each container's line starts with its name.
 func copyCompleteLogs(ctx context.Context, c *api.Client, q api.LogQuery, out io.Writer) error {
 	var failures []error
-	err := c.Logs(ctx, q, &lineWriter{each: func(line []byte) error {
+	err := c.Logs(ctx, q, &cli.LineWriter{Each: func(line []byte) error {
 		if reason, ok := strings.CutPrefix(string(line), "orchd: log stream of "+q.Service+" failed: "); ok {
 			failures = append(failures, fmt.Errorf("the logs are incomplete: %s", reason))
 			return nil

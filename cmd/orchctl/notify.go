@@ -110,9 +110,9 @@ func notifyTable(w io.Writer, list []api.NotifyTargetInfo) {
 	fmt.Fprintln(w, "NAME\tFORMAT\tLAST NOTIFIED\tWAITING\tDROPPED\tERROR")
 	for _, t := range list {
 		if t.Error != "" {
-			t.Error += " (since " + formatTime(t.FailingSince) + ")"
+			t.Error += " (since " + cli.FormatTime(t.FailingSince) + ")"
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\n", t.Name, t.Format, formatTime(t.DeliveredAt), t.Waiting, t.Dropped, orDash(t.Error))
+		cli.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\n", t.Name, t.Format, cli.FormatTime(t.DeliveredAt), t.Waiting, t.Dropped, cli.OrDash(t.Error))
 	}
 }
 

@@ -58,7 +58,7 @@ func projectsTable(w io.Writer, list []api.ProjectInfo) {
 			ports[i] = strconv.Itoa(port)
 		}
 		cli.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n", p.Name, mode, len(p.Services), len(p.Volumes),
-			orDash(strings.Join(p.Hosts, ",")), orDash(strings.Join(ports, ",")))
+			cli.OrDash(strings.Join(p.Hosts, ",")), cli.OrDash(strings.Join(ports, ",")))
 	}
 	if len(list) == 0 {
 		fmt.Fprintln(w, "(no projects: create one with 'orchctl project create NAME')")
@@ -115,13 +115,13 @@ cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 				return err
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := runChange(ctx, c, "project-", "", func() error {
+				unchanged, err := cli.RunChange(ctx, c, "project-", "", func() error {
 					return c.CreateProject(ctx, api.NewProject{Name: args[0], ProjectSettings: settings})
 				})
 				if err != nil {
 					return err
 				}
-				return a.printState(unchanged, map[string]string{"created": args[0]},
+				return a.PrintState(unchanged, map[string]string{"created": args[0]},
 					"isolated project %s is ready; deploy to it with 'orchctl apply -p %[1]s'", args[0])
 			})
 		},
@@ -160,11 +160,11 @@ that are running keep their hosts and ports.`,
 				return fmt.Errorf("nothing to set for project %s: pass a flag such as --host, --port, --call-all or --preview-domain", args[0])
 			}
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := runChange(ctx, c, "project-", "", func() error { return c.SetProject(ctx, args[0], change) })
+				unchanged, err := cli.RunChange(ctx, c, "project-", "", func() error { return c.SetProject(ctx, args[0], change) })
 				if err != nil {
 					return err
 				}
-				return a.printState(unchanged, map[string]string{"set": args[0]}, "project %s is up to date; 'orchctl project ls' shows its settings", args[0])
+				return a.PrintState(unchanged, map[string]string{"set": args[0]}, "project %s is up to date; 'orchctl project ls' shows its settings", args[0])
 			})
 		},
 	}

@@ -56,12 +56,12 @@ func (a *app) isolateProjectCommand() *cobra.Command {
 				}
 				moving := unmovedServices(plan.Project)
 				if wait == 0 && len(moving) > 0 {
-					return a.printState(plan.Unchanged, plan, "the containers of project %s are moving to its network; watch them with 'orchctl status'", name)
+					return a.PrintState(plan.Unchanged, plan, "the containers of project %s are moving to its network; watch them with 'orchctl status'", name)
 				}
 				if err := a.waitForIsolation(cmd.Context(), c, name, moving, cmp.Or(wait, a.Timeout)); err != nil {
 					return err
 				}
-				return a.printState(plan.Unchanged && len(moving) == 0, plan, "project %s is isolated", name)
+				return a.PrintState(plan.Unchanged && len(moving) == 0, plan, "project %s is isolated", name)
 			})
 		},
 	}

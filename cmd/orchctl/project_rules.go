@@ -204,7 +204,7 @@ func (a *app) completeInProject(rule projectRule, complete cobra.CompletionFunc)
 		if len(args) >= rule.args {
 			return complete(cmd, args, prefix)
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), cli.CompleteTimeout)
 		defer cancel()
 		if a.chooseProject(ctx) != nil {
 			return nil, cobra.ShellCompDirectiveError

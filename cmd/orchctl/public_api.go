@@ -101,7 +101,7 @@ func (a *app) printPublicAPI(unchanged bool, s api.PublicAPIStatus) error {
 		Enabled bool `json:"enabled"` // also if it is false
 		api.PublicAPIStatus
 	}{s.Enabled, s}
-	return a.printState(unchanged, result, "%s", strings.Join(append([]string{text}, publicAPIWarnings(s)...), "\nWarning: "))
+	return a.PrintState(unchanged, result, "%s", strings.Join(append([]string{text}, publicAPIWarnings(s)...), "\nWarning: "))
 }
 
 func publicAPIWarnings(s api.PublicAPIStatus) (warnings []string) {

@@ -183,7 +183,7 @@ func (a *app) cancelReboot(ctx context.Context, c *api.Client, r fsm.RollingRebo
 		return err
 	}
 	if !r.Active() {
-		return a.printState(true, map[string]string{}, "no reboot is in progress")
+		return a.PrintState(true, map[string]string{}, "no reboot is in progress")
 	}
 	message := "canceled the reboot; %s takes containers again"
 	if r.Phase == fsm.RebootStopping || r.Phase == fsm.RebootBooting {

@@ -40,9 +40,9 @@ such as in a script, it does not ask.`,
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				var errs []error
 				for _, name := range args {
-					unchanged, err := runChange(ctx, c, "service-removing", name, func() error { return c.Delete(ctx, name) })
+					unchanged, err := cli.RunChange(ctx, c, "service-removing", name, func() error { return c.Delete(ctx, name) })
 					if err == nil {
-						err = a.printState(unchanged, map[string]string{"deleted": name},
+						err = a.PrintState(unchanged, map[string]string{"deleted": name},
 							"service %s is draining; it will be removed when its last request has finished", name)
 					} else if len(args) > 1 {
 						err = fmt.Errorf("service %s: %w", name, err)
@@ -76,15 +76,15 @@ func (a *app) scaleCommand() *cobra.Command {
 				if count == 0 {
 					kind = "scale-auto"
 				}
-				unchanged, err := runChange(ctx, c, kind, args[0], func() error { return c.Scale(ctx, args[0], count) })
+				unchanged, err := cli.RunChange(ctx, c, kind, args[0], func() error { return c.Scale(ctx, args[0], count) })
 				if err != nil {
 					return err
 				}
 				result := map[string]string{"service": args[0], "scale": args[1]}
 				if count == 0 {
-					return a.printState(unchanged, result, "service %s is autoscaled", args[0])
+					return a.PrintState(unchanged, result, "service %s is autoscaled", args[0])
 				}
-				return a.printState(unchanged, result, "service %s is set to %s", args[0], cli.Plural(count, "replica"))
+				return a.PrintState(unchanged, result, "service %s is set to %s", args[0], cli.Plural(count, "replica"))
 			})
 		},
 	}

@@ -135,7 +135,7 @@ func (a *app) printStats(s api.Stats, q api.StatsQuery) error {
 		} else {
 			fmt.Fprintln(w, "\nCONTAINER\tNODE\tREQ/S\tCPU\tMEMORY")
 			for _, c := range s.Containers {
-				cli.Fprintf(w, "%s/%d\t%s\t%.1f\t%s\n", c.Service, c.Number, orDash(c.Node), c.RequestRate, usageCells(c.Usage))
+				cli.Fprintf(w, "%s/%d\t%s\t%.1f\t%s\n", c.Service, c.Number, cli.OrDash(c.Node), c.RequestRate, usageCells(c.Usage))
 			}
 		}
 		cli.Fprintf(w, "\nrequests of the %s before %s\n", fsm.FormatDuration(q.Window), s.At.Local().Format(time.TimeOnly))

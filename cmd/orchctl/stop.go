@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func (a *app) stopCommand() *cobra.Command {
@@ -49,13 +50,13 @@ func untilFailure(stages [][]string, done string, f func(services []string) erro
 }
 
 // changeServices requests a change of all services before it waits for any with finish, because they
-// may need each other without saying so. kind is that of runChange.
+// may need each other without saying so. kind is that of cli.RunChange.
 func (a *app) changeServices(cmd *cobra.Command, services []string, kind string, change func(*api.Client, context.Context, string) error,
 	finish func(c *api.Client, name string, unchanged bool) error) error {
 	var requested []string
 	unchanged := map[string]bool{}
 	err := a.forEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) (err error) {
-		if unchanged[name], err = runChange(ctx, c, kind, name, func() error { return change(c, ctx, name) }); err == nil {
+		if unchanged[name], err = cli.RunChange(ctx, c, kind, name, func() error { return change(c, ctx, name) }); err == nil {
 			requested = append(requested, name)
 		}
 		return err
@@ -71,12 +72,12 @@ func (a *app) changeServices(cmd *cobra.Command, services []string, kind string,
 func (a *app) stopServices(cmd *cobra.Command, services []string, wait time.Duration) error {
 	return a.changeServices(cmd, services, "service-stopped", (*api.Client).StopService, func(c *api.Client, name string, unchanged bool) error {
 		if wait == 0 {
-			return a.printState(unchanged, map[string]string{"stopping": name}, "service %s is stopping or stopped; watch it with 'orchctl ps %[1]s'", name)
+			return a.PrintState(unchanged, map[string]string{"stopping": name}, "service %s is stopping or stopped; watch it with 'orchctl ps %[1]s'", name)
 		}
 		if err := await.Stopped(cmd.Context(), &a.Session, c, name, wait); err != nil {
 			return fmt.Errorf("service %s has not stopped: %w", name, err)
 		}
-		return a.printState(unchanged, map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
+		return a.PrintState(unchanged, map[string]string{"stopped": name}, "service %s is stopped; 'orchctl start %[1]s' starts it again", name)
 	})
 }
 
@@ -108,7 +109,7 @@ that it depends on. A service that has completed does not run again.`,
 func (a *app) startServices(cmd *cobra.Command, services []string, wait time.Duration) error {
 	return a.changeServices(cmd, services, "service-started", (*api.Client).StartService, func(c *api.Client, name string, unchanged bool) error {
 		if wait == 0 {
-			return a.printState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'", name)
+			return a.PrintState(unchanged, map[string]string{"starting": name}, "service %s is starting or running; watch it with 'orchctl ps %[1]s'", name)
 		}
 		completed, err := await.Started(cmd.Context(), &a.Session, c, name, wait)
 		if err != nil {
@@ -118,6 +119,6 @@ func (a *app) startServices(cmd *cobra.Command, services []string, wait time.Dur
 		if completed {
 			result = "service %s has completed; 'orchctl restart %[1]s' runs it again"
 		}
-		return a.printState(unchanged, map[string]string{"started": name}, result, name)
+		return a.PrintState(unchanged, map[string]string{"started": name}, result, name)
 	})
 }

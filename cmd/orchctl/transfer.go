@@ -31,7 +31,7 @@ func (a *app) transferCommand() *cobra.Command {
 					return err
 				}
 				if s.Leader == before.Leader && s.Term == before.Term {
-					return a.printState(true, map[string]string{"leader": s.Leader}, "%s is the leader", s.Leader)
+					return a.PrintState(true, map[string]string{"leader": s.Leader}, "%s is the leader", s.Leader)
 				}
 				return a.PrintResult(map[string]string{"leader": s.Leader}, "leadership transferred; the leader is now %s", s.Leader)
 			})

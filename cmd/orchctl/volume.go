@@ -24,10 +24,10 @@ func (a *app) volumeCommand() *cobra.Command {
 		Example: "  orchctl volume ls\n  orchctl volume move db-data n2",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.volumeListCommand(), a.withVolumeCompletion(a.volumeBackupsCommand()), a.withVolumeCompletion(a.volumeVerifyCommand()))
+	cmd.AddCommand(a.volumeListCommand(), a.WithVolumeCompletion(a.volumeBackupsCommand()), a.WithVolumeCompletion(a.volumeVerifyCommand()))
 	for _, sub := range []*cobra.Command{a.volumeMoveCommand(), a.volumeRemoveCommand(), a.volumeExportCommand(), a.volumeImportCommand(),
 		a.volumeRestoreCommand(), a.volumeBackupCommand()} {
-		cmd.AddCommand(a.withVolumeCompletion(sub))
+		cmd.AddCommand(a.WithVolumeCompletion(sub))
 	}
 	return cmd
 }

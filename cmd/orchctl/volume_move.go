@@ -166,6 +166,6 @@ func (a *app) waitForMove(cmd *cobra.Command, c *api.Client, watch moveWatch, wa
 		return a.PrintResult(result, "volume %s has no data, and will be created on %s when a container needs it", name, to)
 	default:
 		unchanged := !watch.plan.Copies && !watch.abandoned && slices.Contains(watch.plan.Volume.Nodes(), to)
-		return a.printState(unchanged, result, "volume %s is ready on %s", name, to)
+		return a.PrintState(unchanged, result, "volume %s is ready on %s", name, to)
 	}
 }

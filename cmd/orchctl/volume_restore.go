@@ -140,7 +140,7 @@ func (a *app) warnOfNewerDamage(ctx context.Context, c *api.Client, requested st
 }
 
 func describeSource(from fsm.RestoreSource, now int64) string {
-	return fmt.Sprintf("%s, which is %s old (%s)", from.Describe(), fsm.FormatDuration(from.Age(now)), formatTime(time.UnixMilli(from.At)))
+	return fmt.Sprintf("%s, which is %s old (%s)", from.Describe(), fsm.FormatDuration(from.Age(now)), cli.FormatTime(time.UnixMilli(from.At)))
 }
 
 func (a *app) describeRestore(plan api.RestorePlan) {

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -50,7 +51,7 @@ func (a *app) wireGuardCommand() *cobra.Command {
 					if err != nil {
 						return err
 					}
-					return a.printState(s.unchanged, s, "%s", s)
+					return a.PrintState(s.unchanged, s, "%s", s)
 				})
 			},
 		}
@@ -58,7 +59,7 @@ func (a *app) wireGuardCommand() *cobra.Command {
 	return parentCommand("wireguard", "Encrypt requests between nodes (on, off, status)",
 		subcommand("on", "Turn the tunnel on, and wait until every node uses it", a.turnWireGuardOn),
 		subcommand("off", "Send requests between nodes unencrypted", func(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
-			unchanged, err := runChange(ctx, c, "wireguard-off", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOff) })
+			unchanged, err := cli.RunChange(ctx, c, "wireguard-off", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOff) })
 			return wireGuardStatus{Mode: fsm.WireGuardOff, unchanged: unchanged}, err
 		}),
 		subcommand("status", "Show whether the tunnel is on, and its problems", readWireGuardStatus))
@@ -77,7 +78,7 @@ func readWireGuardStatus(ctx context.Context, c *api.Client) (wireGuardStatus, e
 
 func (a *app) turnWireGuardOn(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
 	last := wireGuardStatus{Mode: fsm.WireGuardStarting}
-	unchanged, err := runChange(ctx, c, "wireguard-starting", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOn) })
+	unchanged, err := cli.RunChange(ctx, c, "wireguard-starting", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOn) })
 	if err != nil {
 		return last, err
 	}

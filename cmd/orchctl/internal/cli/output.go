@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"regexp"
 	"text/tabwriter"
+	"time"
 
 	"orch/fsm"
 )
@@ -71,4 +74,35 @@ func Plural(n int, noun string) string {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// OrDash returns s, or "-" for an empty cell.
+func OrDash(s string) string { return cmp.Or(s, "-") }
+
+// FormatTime formats t in the local zone, and the zero time as "-".
+func FormatTime(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.Local().Format(time.DateTime)
+}
+
+// LineWriter calls a function for each complete line written to it.
+type LineWriter struct {
+	Each func(line []byte) error
+	rest []byte
+}
+
+func (l *LineWriter) Write(p []byte) (int, error) {
+	l.rest = append(l.rest, p...)
+	for {
+		line, rest, ok := bytes.Cut(l.rest, []byte("\n"))
+		if !ok {
+			return len(p), nil
+		}
+		l.rest = rest
+		if err := l.Each(line); err != nil {
+			return len(p), err
+		}
+	}
 }

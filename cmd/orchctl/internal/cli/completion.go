@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -12,40 +12,40 @@ import (
 	"orch/fsm"
 )
 
-// completeTimeout is the longest that a user waits after pressing Tab.
-const completeTimeout = time.Second
+// CompleteTimeout is the longest that a user waits after pressing Tab.
+const CompleteTimeout = time.Second
 
-// withCompletion adds shell completion to cmd: names for the first argument, and the fixed values
+// WithCompletion adds shell completion to cmd: names for the first argument, and the fixed values
 // in second for the second.
-func (a *app) withCompletion(cmd *cobra.Command, names func(api.Status) []string, second ...string) *cobra.Command {
+func (s *Session) WithCompletion(cmd *cobra.Command, names func(api.Status) []string, second ...string) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		var all []string
 		switch len(args) {
 		case 0:
-			ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
+			ctx, cancel := context.WithTimeout(cmd.Context(), CompleteTimeout)
 			defer cancel()
-			c, err := a.client(ctx)
+			c, err := s.Connect(ctx)
 			if err != nil {
 				return nil, cobra.ShellCompDirectiveError
 			}
 			defer c.Close()
-			s, err := c.Status(ctx)
+			status, err := c.Status(ctx)
 			if err != nil {
 				return nil, cobra.ShellCompDirectiveError
 			}
-			all = names(s)
+			all = names(status)
 		case 1:
 			all = second
 		}
-		return slices.DeleteFunc(all, func(s string) bool { return !strings.HasPrefix(s, prefix) }), cobra.ShellCompDirectiveNoFileComp
+		return slices.DeleteFunc(all, func(v string) bool { return !strings.HasPrefix(v, prefix) }), cobra.ShellCompDirectiveNoFileComp
 	}
 	return cmd
 }
 
-// withVolumeCompletion adds shell completion to cmd: volumes for the first argument, and nodes for
+// WithVolumeCompletion adds shell completion to cmd: volumes for the first argument, and nodes for
 // its --node flag or else its second argument.
-func (a *app) withVolumeCompletion(cmd *cobra.Command) *cobra.Command {
-	nodes := a.withCompletion(&cobra.Command{}, nodeNames).ValidArgsFunction
+func (s *Session) WithVolumeCompletion(cmd *cobra.Command) *cobra.Command {
+	nodes := s.WithCompletion(&cobra.Command{}, NodeNames).ValidArgsFunction
 	hasFlag := cmd.Flags().Lookup("node") != nil
 	if hasFlag {
 		cmd.RegisterFlagCompletionFunc("node", func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
@@ -55,7 +55,7 @@ func (a *app) withVolumeCompletion(cmd *cobra.Command) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		switch {
 		case len(args) == 0:
-			return a.volumeNames(cmd.Context(), prefix)
+			return s.volumeNames(cmd.Context(), prefix)
 		case len(args) == 1 && !hasFlag:
 			return nodes(cmd, nil, prefix)
 		}
@@ -64,10 +64,10 @@ func (a *app) withVolumeCompletion(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-func (a *app) volumeNames(ctx context.Context, prefix string) (names []string, _ cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+func (s *Session) volumeNames(ctx context.Context, prefix string) (names []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(ctx, CompleteTimeout)
 	defer cancel()
-	c, err := a.client(ctx)
+	c, err := s.Connect(ctx)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
@@ -84,12 +84,14 @@ func (a *app) volumeNames(ctx context.Context, prefix string) (names []string, _
 	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
 }
 
-func nodeNames(s api.Status) (out []string) {
+// NodeNames lists the nodes in s.
+func NodeNames(s api.Status) (out []string) {
 	for _, n := range s.Nodes {
 		out = append(out, n.ID)
 	}
 	return out
 }
 
-var completeRoles = cobra.FixedCompletions([]string{string(fsm.RoleRead), string(fsm.RoleDeploy), string(fsm.RoleAdmin)},
+// CompleteRoles completes a flag whose value is a role.
+var CompleteRoles = cobra.FixedCompletions([]string{string(fsm.RoleRead), string(fsm.RoleDeploy), string(fsm.RoleAdmin)},
 	cobra.ShellCompDirectiveNoFileComp)

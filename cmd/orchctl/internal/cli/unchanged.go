@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -9,10 +9,10 @@ import (
 	"orch/agent/api"
 )
 
-// runChange calls change, and reports whether it was a no-op. The state machine records an event for
+// RunChange calls change, and reports whether it was a no-op. The state machine records an event for
 // each change and none for a repeated one, so this looks for a new event whose kind starts with kind.
 // The subject is its service or node, or "" for the cluster. If a look-up fails, it assumes a change.
-func runChange(ctx context.Context, c *api.Client, kind, subject string, change func() error) (unchanged bool, err error) {
+func RunChange(ctx context.Context, c *api.Client, kind, subject string, change func() error) (unchanged bool, err error) {
 	before, lookupErr := c.Report(ctx)
 	if err := change(); err != nil || lookupErr != nil {
 		return false, err
@@ -31,11 +31,11 @@ func runChange(ctx context.Context, c *api.Client, kind, subject string, change 
 	return err == nil && after.AppliedIndex > before.AppliedIndex, nil
 }
 
-// printState is PrintResult for a message that describes a state. With unchanged, it adds that the
+// PrintState is PrintResult for a message that describes a state. With unchanged, it adds that the
 // command found that state.
-func (a *app) printState(unchanged bool, v any, format string, args ...any) error {
+func (s *Session) PrintState(unchanged bool, v any, format string, args ...any) error {
 	if !unchanged {
-		return a.PrintResult(v, format, args...)
+		return s.PrintResult(v, format, args...)
 	}
 	object := map[string]json.RawMessage{"unchanged": json.RawMessage("true")}
 	data, err := json.Marshal(v)
@@ -45,5 +45,5 @@ func (a *app) printState(unchanged bool, v any, format string, args ...any) erro
 	if err != nil {
 		return err
 	}
-	return a.PrintResult(object, "nothing changed: "+format, args...)
+	return s.PrintResult(object, "nothing changed: "+format, args...)
 }
