@@ -1,0 +1,111 @@
+package fsm
+
+import (
+	"regexp"
+	"strings"
+)
+
+// CauseCode says what a reason, a note or a pending action is about. Programs decide by the code, and
+// people read the text beside it. Codes are stored and sent, so their values never change.
+type CauseCode string
+
+// The codes that another package decides by.
+const (
+	// CauseOther marks a text as having no other code, so that it is not parsed.
+	CauseOther CauseCode = "other"
+
+	CauseCannotRun   CauseCode = "cannot-run" // the node could not start the container; another one may
+	CauseNoEngine    CauseCode = "no-engine"  // the row waits for its node's container engine
+	CauseNodeFault   CauseCode = "node-fault" // the row is replaced because its node is down or does not start it
+	CauseOutOfMemory CauseCode = "out-of-memory"
+	CauseRequested   CauseCode = "requested"   // a container or a reboot was stopped on request
+	CauseSlowStart   CauseCode = "slow-start"  // the first health check has yet to pass
+	CauseClosedPort  CauseCode = "closed-port" // the container fails a health check that was guessed
+	CauseFallback    CauseCode = "fallback"    // the check that failed is health.fallback
+
+	CauseCopyInterrupted CauseCode = "copy-interrupted" // by another operation, such as an update or a move
+	CauseTooFewRequests  CauseCode = "too-few-requests" // a rollout succeeded without a verdict on its responses
+
+	CauseStartService CauseCode = "start-service"
+	CauseRollOut      CauseCode = "roll-out"
+	CauseRollBack     CauseCode = "roll-back"
+)
+
+// Cause is a code and its subjects. Service is the cluster's name of a service, and Volume a volume's key.
+type Cause struct {
+	Code    CauseCode `json:"code,omitempty"`
+	Project string    `json:"project,omitempty"`
+	Service string    `json:"service,omitempty"`
+	Job     string    `json:"job,omitempty"`
+	Volume  string    `json:"volume,omitempty"`
+	Node    string    `json:"node,omitempty"`
+}
+
+// The sources of a text for ParseCause, besides the kinds of events.
+const (
+	TextOfRow      = "row"
+	TextOfProbe    = "probe"
+	TextOfRevision = "revision"
+	TextOfCopy     = "copy"    // why a standby copy failed
+	TextOfPending  = "pending" // what a pending action does
+)
+
+var (
+	nodeFaultRE = regexp.MustCompile(`^(port \d+ generation \d+: )?` +
+		`(node \S+ (is down|has not started)|on \S+ the container engine)`)
+	pendingRE = regexp.MustCompile(`^(?:start ([^ /]+)$|roll out (\S+) revision |roll (\S+) back )`)
+)
+
+// ParseCause returns the cause of a text that has no code, because it was stored below DeploymentLevel
+// or sent by an older node. Nothing else may decide by a text. A new cause needs no case here.
+func ParseCause(source, text string) Cause {
+	c := Cause{Code: CauseOther}
+	is := func(code CauseCode, matches bool) {
+		if matches && c.Code == CauseOther {
+			c.Code = code
+		}
+	}
+	name, _, _ := strings.Cut(text, ": ")
+	interrupted := strings.HasSuffix(text, " during the copy") || strings.HasSuffix(text, " is being restored")
+	switch source {
+	case TextOfRow: // the API rewords the first two
+		is(CauseCannotRun, strings.HasPrefix(text, ReasonCannotRun) || strings.HasPrefix(text, "cannot run on "))
+		is(CauseNoEngine, strings.HasPrefix(text, ReasonNoEngine) || name == "the container engine is not responding")
+		is(CauseSlowStart, name == "not healthy yet")
+		is(CauseClosedPort, name == "stopped accepting connections")
+		is(CauseRequested, text == "stopped as requested")
+		is(CauseNodeFault, nodeFaultRE.MatchString(text))
+		is(CauseOutOfMemory, strings.HasSuffix(text, ReasonOutOfMemory))
+	case TextOfProbe:
+		is(CauseFallback, name == "health.fallback")
+	case TextOfRevision:
+		is(CauseTooFewRequests, strings.HasSuffix(text, ReasonTooFewRequests))
+	case TextOfCopy:
+		is(CauseCopyInterrupted, interrupted)
+	case TextOfPending:
+		if m := pendingRE.FindStringSubmatch(text); m != nil {
+			c.Service = m[1] + m[2] + m[3]
+			is(CauseStartService, m[1] != "")
+			is(CauseRollOut, m[2] != "")
+			is(CauseRollBack, m[3] != "")
+		}
+	case "relaunched":
+		is(CauseNodeFault, nodeFaultRE.MatchString(text))
+	case "died":
+		is(CauseOutOfMemory, strings.HasSuffix(text, ReasonOutOfMemory))
+	case "reboot-stopped":
+		is(CauseRequested, strings.HasPrefix(text, RebootCanceled))
+	case "job-failed":
+		c.Job = name
+	case "standby-failed":
+		c.Volume = name
+		is(CauseCopyInterrupted, interrupted)
+	case "verify-failed", "backup-requested":
+		c.Volume = name
+	case "backup-failed":
+		if key, isVolume := strings.CutPrefix(name, "volume "); isVolume { // or else the export
+			c.Volume = key
+		}
+	}
+	return c
+}
