@@ -170,51 +170,50 @@ test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m ./scripts/machines
 
-.PHONY: test-watchdog
-test-watchdog: export ARCHS = $(HOST_ARCH)
-test-watchdog: package ## Kill, stop and cut off the owner of a volume on three machines (not in CI)
-	deb=$(HOST_DEB) && WATCHDOG_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 25m -run TestWatchdog ./scripts/machines
-
-.PHONY: test-isolation
-test-isolation: export ARCHS = $(HOST_ARCH)
-test-isolation: package ## Run one Compose file as production and staging on three machines, and try to cross over (not in CI)
-	deb=$(HOST_DEB) && ISOLATION_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 40m -run TestIsolation ./scripts/machines
-
-.PHONY: test-previews
-test-previews: export ARCHS = $(HOST_ARCH)
-test-previews: package ## Deploy Miniflux and two previews of it over port 443 to three machines, and kill the leader (not in CI)
-	deb=$(HOST_DEB) && PREVIEWS_PACKAGE=$$deb $(GO) test -v -count=1 -timeout 40m -run TestPreviews ./scripts/machines
-
-.PHONY: test-tutorial
-test-tutorial: export ARCHS = $(HOST_ARCH)
-test-tutorial: package ## Run the commands of docs/tutorial.md on bare machines, and check their output (not in CI)
-	deb=$(HOST_DEB) && TUTORIAL_PACKAGE=$$deb $(GO_TEST) -v -count=1 -timeout 40m -run '^TestTutorial$$' ./scripts/machines
-
-.PHONY: test-setup
-test-setup: export ARCHS = $(HOST_ARCH)
-test-setup: package ## Install, extend and upgrade a cluster on bare machines over ssh (not in CI)
-	deb=$(HOST_DEB) && SETUP_PACKAGE=$$deb $(GO_TEST) -v -count=1 -timeout 40m -run '^TestSetup$$' ./scripts/machines
-
-.PHONY: test-recovery
-test-recovery: export ARCHS = $(HOST_ARCH)
-test-recovery: package ## Destroy three machines, and restore on new ones with a kill in each phase (not in CI; CASE=uninterrupted)
-	deb=$(HOST_DEB) && RECOVERY_PACKAGE=$$deb RECOVERY_CASE='$(CASE)' $(GO_TEST) -v -count=1 -timeout 90m -run '^TestTotalLoss$$' ./scripts/machines
-
-.PHONY: test-reboot
-test-reboot: export ARCHS = $(HOST_ARCH)
-test-reboot: package ## Reboot three machines one at a time under load (not in CI)
-	deb=$(HOST_DEB) && REBOOT_PACKAGE=$$deb $(GO_TEST) -v -count=1 -timeout 40m -run TestRollingReboot ./scripts/machines
-
-.PHONY: test-vm
-test-vm: export ARCHS = $(HOST_ARCH)
-test-vm: package ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qemu (not in CI)
-	deb=$(HOST_DEB) && VM_PACKAGE=$$deb $(GO_TEST) -v -count=1 -timeout 90m ./scripts/vm
-
 test-installed: ## Test installing the .deb and .rpm in dist/; run `make package` first
 	deb=$(HOST_DEB) && PACKAGE=$$deb $(GO_TEST_RACE) -count=1 -timeout 25m -run TestInstalled ./scripts/e2e
 
+##@ Release check (not in CI)
+.PHONY: release-check release-status release-runner
+
+# scripts/release/proofs.go lists the proofs. With go run, the runner would not get the signals that make gets.
+RELEASE = exec bin/release -case '$(CASE)' -seed '$(SEED)' -profile '$(PROFILE)'
+
+release-runner:
+	@$(GO) build -o bin/release ./scripts/release
+
+release-check: release-runner ## Run the proofs that have not yet passed for this code (PROOFS='reboot watchdog' for some)
+	@$(RELEASE) $(PROOFS)
+
+release-status: release-runner ## Show which proofs have passed for this code
+	@$(RELEASE) -status $(PROOFS)
+
+##@ Single proofs of the release check, which run even if they have passed
+check-aws: ## Check deploy/aws against a fake provider; needs OpenTofu
+test-wireguard-kernel: ## Test the tunnel with Debian's kernel in qemu
+test-wordpress: ## Run WordPress and MariaDB twice from a Compose file, and drain a database's node; needs root
+test-watchdog: ## Kill, stop and cut off the owner of a volume on three machines
+test-setup: ## Install, extend and upgrade a cluster on bare machines over ssh
+test-isolation: ## Run one Compose file as production and staging on three machines, and try to cross over
+test-previews: ## Deploy Miniflux and two previews of it over port 443 to three machines, and kill the leader
+test-reboot: ## Reboot three machines one at a time under load
+test-tutorial: ## Run the commands of docs/tutorial.md on bare machines, and check their output
+test-postgres: ## Update deploy/postgres on three nodes, add databases, and recover them in new clusters; needs root
+chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CASE=source-killed)
+chaos-postgres: ## Inject faults into deploy/postgres on three machines (CASE=lost,wiped)
+chaos-backups: ## Kill each party in each phase of a backup and a restore of PostgreSQL; needs root and restic (CASE=backup-sync)
+test-recovery: ## Destroy three machines, and restore on new ones with a kill in each phase (CASE=uninterrupted)
+test-vm: ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qemu
+chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=7 for one case)
+
+PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
+	test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres chaos-backups test-recovery test-vm chaos
+.PHONY: $(PROOF_TARGETS)
+$(PROOF_TARGETS): release-runner
+	@$(RELEASE) -direct $(patsubst check-%,%,$(@:test-%=%))
+
 ##@ Further checks
-.PHONY: fuzz simulate-faults chaos chaos-postgres soak chaos-volumes chaos-backups test-postgres test-wordpress check-aws
+.PHONY: fuzz simulate-faults soak
 
 PROPERTY_PACKAGES = $$(grep -rlF --include='*_test.go' rapid.Check $(GO_DIRS) | xargs dirname | sort -u | sed 's|^|./|')
 
@@ -232,9 +231,6 @@ simulate-faults: ## Run new histories of commands and faults on the model of the
 
 CHAOS = $(GO) run ./scripts/chaos/run -case '$(CASE)' -seed '$(SEED)'
 
-chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=7 for one case)
-	@$(CHAOS) -profile '$(PROFILE)'
-
 .PHONY: chaos-cases
 chaos-cases: ## List the cases of make chaos, with their faults and checks
 	@$(CHAOS) -list
@@ -247,29 +243,8 @@ soak-operator: export ARCHS = $(HOST_ARCH)
 soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults on three machines (SEED=7 MINUTES=30, or STEPS='…'; PACKAGE=FILE)
 	@$(GO) run ./scripts/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
 
-chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CASE=source-killed)
-	CHAOS_VOLUMES=1 $(GO_TEST_E2E) -v -timeout 60m -run '^TestVolumeChaos$$/$(CASE)' ./scripts/e2e
-
-BACKUP_TESTS = BackupChaos$(if $(CASE),,|StandbyCopyOnOneNode|RestoreFromEachSource|OldOwnerBootsWithoutQuorum)
-
-chaos-backups: ## Kill each party in each phase of a backup and a restore of PostgreSQL; needs root and restic (CASE=backup-sync)
-	CHAOS_BACKUPS=1 $(GO_TEST) -count=1 -v -timeout 60m -run '^Test($(BACKUP_TESTS))$$/($(CASE))' ./scripts/e2e
-
-chaos-postgres: export ARCHS = $(HOST_ARCH)
-chaos-postgres: package ## Inject faults into deploy/postgres on three machines (CASE=lost,wiped)
-	deb=$(HOST_DEB) && PACKAGE=$$deb CHAOS_POSTGRES='$(or $(CASE),all)' $(GO_TEST) -count=1 -v -timeout 60m -run '^TestPostgresChaos$$' ./scripts/machines
-
-test-postgres: ## Update deploy/postgres on three nodes, add databases, and recover them in new clusters; needs root
-	POSTGRES=1 $(GO_TEST_E2E) -v -timeout 40m -run '^TestPostgresRecipe$$' ./scripts/e2e
-
-test-wordpress: ## Run WordPress and MariaDB twice from a Compose file, and drain a database's node; needs root
-	WORDPRESS=1 $(GO_TEST_E2E) -v -timeout 40m -run '^TestWordPress$$' ./scripts/e2e
-
-check-aws: ## Check deploy/aws against a fake provider, if OpenTofu is installed
-	@scripts/check-aws
-
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-isolation bench-logs bench-previews bench-proxy bench-wireguard test-wireguard-kernel simulate
+.PHONY: bench bench-repair bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-isolation bench-logs bench-previews bench-proxy bench-wireguard simulate
 
 bench: ## Run the Go benchmarks of the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/engine
@@ -306,9 +281,6 @@ bench-proxy: ## Compare the proxy with HAProxy, nginx and Caddy, if installed (A
 
 bench-wireguard: ## Compare a connection through the WireGuard tunnel with a plain one (needs root)
 	$(GO_TEST) -run '^$$' -bench Tunnel -benchtime 3s -count 3 ./agent/wireguard
-
-test-wireguard-kernel: ## Test the tunnel with Debian's kernel in qemu
-	scripts/wireguard-kernel
 
 simulate: ## Measure the leader with 100 simulated nodes and 1,000 containers (ARGS='-span 20s')
 	@$(GO) run ./scripts/bench/leader $(ARGS)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/scripts/machines"
+	"orch/scripts/testutil"
 )
 
 // commandTimeout is for one script, or one wait.
@@ -20,8 +21,8 @@ type bareScenario struct{ *scenario }
 
 // newBareScenario boots n machines and a client, and removes them when the test ends.
 func newBareScenario(t *testing.T, name, deb string, n int) *bareScenario {
-	start := time.Now()
-	lab, err := machines.UpBare(t.Context(), fmt.Sprint(name, os.Getpid()), "../..", deb, n)
+	ctx, start := testutil.InterruptibleContext(t), time.Now()
+	lab, err := machines.UpBare(ctx, fmt.Sprint(name, os.Getpid()), "../..", deb, n)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +37,6 @@ func newBareScenario(t *testing.T, name, deb string, n int) *bareScenario {
 			t.Error(err)
 		}
 	})
-	ctx := t.Context()
 	if deadline, ok := t.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-2*time.Minute)) // leaves time for the cleanup

@@ -3,7 +3,6 @@ package machines_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"orch/scripts/machines"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // releasedPostgres is the release whose postgres script must work with this orchctl.
@@ -23,10 +23,7 @@ const probeAll = `for id in $(docker ps -q --filter label=orch.number); do docke
 // TestIsolation runs testdata/shop as production and as staging. No container of one copy connects to
 // the other, whatever happens to the machines, and both keep working.
 func TestIsolation(t *testing.T) {
-	deb := os.Getenv("ISOLATION_PACKAGE")
-	if deb == "" {
-		t.Skip("run make test-isolation")
-	}
+	deb := testutil.ProofPackage(t)
 	s := newScenario(t, deb)
 	s.waitForCluster()
 	first, second, third := s.Machines[0], s.Machines[1], s.Machines[2]

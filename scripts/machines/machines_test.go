@@ -15,6 +15,7 @@ import (
 
 	"orch/scripts/machines"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // scenario runs test steps against the machines of one lab.
@@ -32,7 +33,8 @@ func newScenario(t *testing.T, deb string) *scenario {
 	if !ok {
 		deadline = time.Now().Add(time.Hour)
 	}
-	ctx, cancel := context.WithDeadline(t.Context(), deadline.Add(-time.Minute)) // leaves time for the cleanup
+	// The last minute is for the cleanup.
+	ctx, cancel := context.WithDeadline(testutil.InterruptibleContext(t), deadline.Add(-time.Minute))
 	t.Cleanup(cancel)
 	s := &scenario{t: t, ctx: ctx, start: time.Now()}
 	name := fmt.Sprintf("lab-test-%d", os.Getpid())

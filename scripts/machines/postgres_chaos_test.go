@@ -1,9 +1,9 @@
 package machines_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +12,7 @@ import (
 
 	"orch/scripts/machines"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 // The longest time without an acknowledged write that docs/postgres.md promises.
@@ -227,10 +228,7 @@ func (d *databaseScenario) checkNotReplaced(by *machines.Machine, before []testc
 
 // TestPostgresChaos implements `make chaos-postgres`. The cases run one after another on one cluster.
 func TestPostgresChaos(t *testing.T) {
-	selected := os.Getenv("CHAOS_POSTGRES")
-	if selected == "" {
-		t.Skip("run make chaos-postgres")
-	}
+	deb, selected := testutil.ProofPackage(t), cmp.Or(testutil.ProofCase(), "all")
 	var cases []databaseCase
 	var names []string
 	for _, c := range databaseCases {
@@ -242,7 +240,7 @@ func TestPostgresChaos(t *testing.T) {
 	if selected != "all" && len(cases) != len(strings.Split(selected, ",")) {
 		t.Fatalf("CASE=%s: expected one or more of %s", selected, strings.Join(names, ","))
 	}
-	s := newScenario(t, os.Getenv("PACKAGE"))
+	s := newScenario(t, deb)
 	s.waitForCluster()
 	s.waitForService()
 	d, stop := s.startDatabase()

@@ -26,10 +26,7 @@ const readerPassword = "not-a-secret"
 // TestPreviews deploys testdata/reader as a pipeline would, with only ORCH_BUNDLE and port 443. Its
 // previews have their own copies of the data, wake after the leader is lost, and leave nothing behind.
 func TestPreviews(t *testing.T) {
-	deb := os.Getenv("PREVIEWS_PACKAGE")
-	if deb == "" {
-		t.Skip("run make test-previews")
-	}
+	deb := testutil.ProofPackage(t)
 	s := newScenario(t, deb)
 	ci := s.newPipeline()
 	ci.run("apply", "--yes", "--wait", "10m")

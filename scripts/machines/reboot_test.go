@@ -2,12 +2,12 @@ package machines_test
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"orch/scripts/machines"
 	"orch/scripts/testcluster"
+	"orch/scripts/testutil"
 )
 
 const (
@@ -18,10 +18,7 @@ const (
 
 // TestRollingReboot reboots three machines while clients write to acts and the replicated PostgreSQL.
 func TestRollingReboot(t *testing.T) {
-	deb := os.Getenv("REBOOT_PACKAGE")
-	if deb == "" {
-		t.Skip("run make test-reboot")
-	}
+	deb := testutil.ProofPackage(t)
 	s := newScenario(t, deb)
 	s.waitForCluster()
 	s.waitForService()

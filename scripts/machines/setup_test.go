@@ -19,16 +19,15 @@ import (
 // setupLab is four bare machines and a client, all addressed by host name.
 type setupLab struct {
 	*machines.Lab
-	t *testing.T
+	t   *testing.T
+	ctx context.Context
 }
 
 // TestSetup goes from bare machines to HTTPS with `orchctl setup`. Run it with `make test-setup`.
 func TestSetup(t *testing.T) {
-	deb := os.Getenv("SETUP_PACKAGE")
-	if deb == "" {
-		t.Skip("run 'make test-setup'")
-	}
-	lab, err := machines.UpBare(t.Context(), fmt.Sprint("setup", os.Getpid()), "../..", deb, 4)
+	deb := testutil.ProofPackage(t)
+	ctx := testutil.InterruptibleContext(t)
+	lab, err := machines.UpBare(ctx, fmt.Sprint("setup", os.Getpid()), "../..", deb, 4)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +36,7 @@ func TestSetup(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	s := setupLab{lab, t}
+	s := setupLab{lab, t, ctx}
 	s.reportProblems()
 	s.installAcrossCut()
 	s.deploy()
@@ -51,7 +50,7 @@ func TestSetup(t *testing.T) {
 // run runs a script that must succeed and print each of want.
 func (s setupLab) run(host, script string, want ...string) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(s.ctx, 10*time.Minute)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "docker", "exec", s.Name+"-"+host, "bash", "-ec", script).CombinedOutput()
 	s.t.Logf("%s$ %s\n%s", host, script, out)
@@ -67,7 +66,7 @@ func (s setupLab) run(host, script string, want ...string) {
 
 func (s setupLab) copyToClient(from, to string) {
 	s.t.Helper()
-	if _, err := testcluster.Docker(s.t.Context(), "cp", from, s.Client+":"+to); err != nil {
+	if _, err := testcluster.Docker(s.ctx, "cp", from, s.Client+":"+to); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -98,7 +97,7 @@ func (s setupLab) installAcrossCut() {
 
 func (s setupLab) deploy() {
 	binary := s.t.TempDir() + "/hello"
-	build := exec.CommandContext(s.t.Context(), "go", "build", "-o", binary, "./testdata/hello")
+	build := exec.CommandContext(s.ctx, "go", "build", "-o", binary, "./testdata/hello")
 	build.Env = testutil.StaticBuildEnv()
 	if out, err := build.CombinedOutput(); err != nil {
 		s.t.Fatalf("%v: %s", err, out)
@@ -127,7 +126,7 @@ func (s setupLab) serveHTTPS() {
 	server := testutil.ACMEAt(s.t, s.HostIP(), 80, 24*time.Hour, func(string) []net.IP { return []net.IP{net.ParseIP(s.Machines[0].IP)} })
 	s.copyToClient(server.CA, "/acme.pem")
 	s.run("client", "orchctl cert auto "+server.Directory+" --ca /acme.pem --agree")
-	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Minute)
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{RootCAs: server.Roots, ServerName: "shop.example"}}
 	for _, m := range s.Machines[:3] {
@@ -171,7 +170,7 @@ func (s setupLab) upgrade() {
 }
 
 func (s setupLab) failOver() {
-	if err := s.Machines[0].Kill(s.t.Context()); err != nil {
+	if err := s.Machines[0].Kill(s.ctx); err != nil {
 		s.t.Fatal(err)
 	}
 	s.run("client", "orchctl node ls", "n4")

@@ -38,10 +38,7 @@ type lossScenario struct {
 // command brings the projects back on new machines, although it is killed in each phase, and one more
 // the databases.
 func TestTotalLoss(t *testing.T) {
-	deb := os.Getenv("RECOVERY_PACKAGE")
-	if deb == "" {
-		t.Skip("run make test-recovery")
-	}
+	deb := testutil.ProofPackage(t)
 	s := &lossScenario{newBareScenario(t, "loss", deb, len(oldHosts)+len(newHosts)+1), map[string]string{}}
 	s.setUp(oldHosts...)
 	s.run(oldHosts[0], postgresCommand+" start --image "+s.loadPostgresImage(s.machine(oldHosts[0])))
@@ -60,7 +57,7 @@ func TestTotalLoss(t *testing.T) {
 	s.setUp(newHosts...)
 	s.logProgress("the cluster is destroyed, and an empty one is set up")
 
-	if os.Getenv("RECOVERY_CASE") != "uninterrupted" {
+	if testutil.ProofCase() != "uninterrupted" {
 		s.interruptRestore(files)
 	}
 	s.logProgress("the restore begins")

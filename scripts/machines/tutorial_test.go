@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -32,10 +31,7 @@ type tutorialRun struct {
 // TestTutorial types the commands of docs/tutorial.md into one shell on the client. Each must
 // succeed, and print what the page shows. Run it with `make test-tutorial`.
 func TestTutorial(t *testing.T) {
-	deb := os.Getenv("TUTORIAL_PACKAGE")
-	if deb == "" {
-		t.Skip("run make test-tutorial")
-	}
+	deb := testutil.ProofPackage(t)
 	_, steps := readTutorial(t)
 	s := &tutorialRun{bareScenario: newBareScenario(t, "tutorial", deb, 4)}
 	s.startMirror()

@@ -2,13 +2,13 @@ package machines_test
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"orch/scripts/machines"
+	"orch/scripts/testutil"
 )
 
 // applyWriter runs a container that appends the time to a file five times a second, and ignores its
@@ -61,10 +61,7 @@ type leaseScenario struct {
 
 // TestWatchdog kills, stops and cuts off the owner of a volume, under the packaged units.
 func TestWatchdog(t *testing.T) {
-	deb := os.Getenv("WATCHDOG_PACKAGE")
-	if deb == "" {
-		t.Skip("run make test-watchdog")
-	}
+	deb := testutil.ProofPackage(t)
 	s := leaseScenario{scenario: newScenario(t, deb)}
 	s.waitForCluster()
 	s.runOn(s.Machines[0], applyWriter)

@@ -38,8 +38,11 @@ type shell struct {
 }
 
 func (s shell) try(script string) (stdout, stderr string, err error) {
-	// Not the test's context, because cleanups run scripts too.
-	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
+	ctx := context.Background() // for the scripts of cleanups, which run after the test's context has ended
+	if s.t.Context().Err() == nil {
+		ctx = testutil.InterruptibleContext(s.t)
+	}
+	ctx, cancel := context.WithTimeout(ctx, scriptTimeout)
 	defer cancel()
 	var log strings.Builder
 	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+s.command)
@@ -88,7 +91,7 @@ func (s shell) waitFor(script string) {
 
 func poll(t *testing.T, check func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(testutil.InterruptibleContext(t), waitTimeout)
 	defer cancel()
 	if err := testcluster.Poll(ctx, 2*time.Second, check); err != nil {
 		t.Fatal(err)
@@ -108,8 +111,8 @@ func newMachine(t *testing.T, dir string, env []string) machine {
 
 // prepareHost installs the package's orchctl, and an ssh that knows only the virtual machine.
 const prepareHost = `mkdir bin dist
-cp "$VM_PACKAGE" dist/
-dpkg-deb -R "$VM_PACKAGE" package
+cp "$DEB" dist/
+dpkg-deb -R "$DEB" package
 cp package/usr/bin/orchctl bin/
 ssh=$(command -v ssh)
 printf '#!/bin/sh\nexec "%s" -F "%s/ssh_config" "$@"\n' "$ssh" "$PWD" >bin/ssh
@@ -128,7 +131,7 @@ UserKnownHostsFile "$VM_IMAGE/known_hosts"
 END`
 
 // boot starts a machine that cannot open connections to the outside. Its disk is discarded at the end.
-func boot(t *testing.T) machine {
+func boot(t *testing.T, deb string) machine {
 	for program, pkg := range map[string]string{"qemu-system-x86_64": "qemu-system-x86", "ssh": "openssh-client", "busybox": "busybox-static", "docker": "docker.io"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Fatalf("%s is missing: apt install %s", program, pkg)
@@ -140,7 +143,7 @@ func boot(t *testing.T) machine {
 		t.Fatal(err)
 	}
 	m := newMachine(t, dir, append(os.Environ(), "PATH="+dir+"/bin:"+os.Getenv("PATH"), "no_proxy=*",
-		"XDG_CONFIG_HOME="+dir, "ORCH_ADDR=", "ORCH_CONTEXT=", "ORCH_PROJECT=", "VM_IMAGE="+image,
+		"XDG_CONFIG_HOME="+dir, "ORCH_ADDR=", "ORCH_CONTEXT=", "ORCH_PROJECT=", "VM_IMAGE="+image, "DEB="+deb,
 		"SSH="+forwarded[0], "HTTP="+forwarded[1], "SECOND_HTTP="+forwarded[2]))
 	m.host.run(prepareHost)
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/scripts/testutil"
 )
 
 // Each step builds on those before it.
@@ -31,10 +32,7 @@ var steps = []struct {
 }
 
 func TestVirtualMachine(t *testing.T) {
-	if os.Getenv("VM_PACKAGE") == "" {
-		t.Skip("run 'make test-vm'")
-	}
-	m := boot(t)
+	m := boot(t, testutil.ProofPackage(t))
 	for _, step := range steps {
 		if !t.Run(step.name, func(t *testing.T) { step.run(newMachine(t, m.host.dir, m.host.env)) }) {
 			return

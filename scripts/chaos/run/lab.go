@@ -20,12 +20,15 @@ const (
 	bootTimeout = 25 * time.Minute
 )
 
-// findOrBootLab returns the named lab if it is running, and down then does nothing. Otherwise it
-// boots three machines, and down removes them.
-func findOrBootLab(ctx context.Context, name string, stdout io.Writer) (l *machines.Lab, down func() error, err error) {
+// findOrBootLab returns the named lab if it is running and no package is given, and down then does
+// nothing. Otherwise it boots three machines, and down removes them.
+func findOrBootLab(ctx context.Context, o options, stdout io.Writer) (l *machines.Lab, down func() error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
-	l, err = machines.Find(ctx, name)
+	if o.deb != "" {
+		return bootLab(ctx, o.deb)
+	}
+	l, err = machines.Find(ctx, o.lab)
 	if err == nil {
 		fmt.Fprintln(stdout, "Using the running machines of 'make lab'.")
 		return l, func() error { return nil }, l.WaitForService(ctx) // they may still be building acts
@@ -38,6 +41,10 @@ func findOrBootLab(ctx context.Context, name string, stdout io.Writer) (l *machi
 	if err != nil {
 		return nil, nil, err
 	}
+	return bootLab(ctx, deb)
+}
+
+func bootLab(ctx context.Context, deb string) (l *machines.Lab, down func() error, err error) {
 	if l, err = machines.Up(ctx, labName, ".", deb, 3); err != nil {
 		return nil, nil, err
 	}

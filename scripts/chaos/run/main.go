@@ -43,6 +43,8 @@ type options struct {
 	profile      string        // timing profile of the nodes; empty means that of deploy/aws
 	list         bool          // only describe the cases
 	lab          string        // name of the lab to use if it is running
+	deb          string        // package for new machines; if set, a running lab is not used
+	passedFile   string        // lists the cases that have passed, which are not repeated; optional
 }
 
 func parseArgs(args []string) (o options, err error) {
@@ -54,6 +56,8 @@ func parseArgs(args []string) (o options, err error) {
 	runs := f.String("runs", "", "")
 	profile := f.String("profile", "", "")
 	f.StringVar(&o.lab, "lab", "lab", "") // the name that 'make lab' uses
+	f.StringVar(&o.deb, "package", "", "")
+	f.StringVar(&o.passedFile, "passed", "", "")
 	f.BoolVar(&o.list, "list", false, "")
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
 		return o, errors.Join(err, errors.New("usage: make chaos [CASE='NAME …'] [SEED=NUMBER] [PROFILE=lan], make soak HOURS=NUMBER, make bench-chaos [RUNS=NUMBER]"))
@@ -131,12 +135,16 @@ func run(ctx context.Context, args []string, stdout io.Writer) (err error) {
 		listCases(stdout, o.cases)
 		return nil
 	}
+	if o.cases = withoutPassed(o.cases, o.passedFile); len(o.cases) == 0 {
+		fmt.Fprintln(stdout, "All cases have already passed.")
+		return nil
+	}
 	dir, err := os.MkdirTemp("", "chaos")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	l, down, err := findOrBootLab(ctx, o.lab, stdout)
+	l, down, err := findOrBootLab(ctx, o, stdout)
 	if err != nil {
 		return err
 	}
@@ -201,6 +209,9 @@ func runCases(ctx context.Context, h *chaos.Harness, o options, stdout io.Writer
 			continue
 		}
 		results = append(results, r)
+		if len(r.Findings) == 0 {
+			errs = errors.Join(errs, addPassed(o.passedFile, c))
+		}
 	}
 	return results, errs
 }

@@ -1,0 +1,113 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+)
+
+// proof is a test that CI does not run. It is either tests of one Go package, or a command.
+type proof struct {
+	name string
+
+	dir     string   // of the Go package
+	tests   []string // each must run and pass
+	timeout string
+	// subtests makes CASE select among the subtests of the first test. Without it, a test finds CASE
+	// with testutil.ProofCase.
+	subtests bool
+	// resumable is for subtests that do not depend on each other, so that one that has passed is not repeated.
+	resumable bool
+
+	// command may use $CASE, $SEED, $PROFILE, $PACKAGE and $PASSED. The last is a file in which it can
+	// keep the names of the cases that have passed, one on each line.
+	command []string
+	// reusesLab marks a command whose own make target uses the machines of `make lab`. Those may run
+	// other code, so the result of that target is not recorded.
+	reusesLab bool
+
+	env         []string
+	usesPackage bool // a test finds it with testutil.ProofPackage
+	needs       []requirement
+	inputs      []string // files that do not ship, but whose change makes a result out of date
+}
+
+// proofs are ordered by their expected duration, shortest first.
+func proofs() []proof {
+	const e2e, machines = "scripts/e2e", "scripts/machines"
+	lab := []requirement{docker, program("mmdebstrap")}
+	nodes := []requirement{root, docker}
+	qemu, busybox := program("qemu-system-x86_64"), program("busybox")
+	return []proof{
+		{name: "aws", command: []string{"scripts/check-aws"}, needs: []requirement{program("tofu", "terraform")}},
+		{name: "wireguard-kernel", command: []string{"scripts/wireguard-kernel"},
+			needs: []requirement{qemu, busybox, program("cpio")}},
+		{name: "wordpress", dir: e2e, tests: []string{"TestWordPress"}, timeout: "40m",
+			env: []string{"WORDPRESS=1"}, needs: nodes},
+		{name: "watchdog", dir: machines, tests: []string{"TestWatchdog"}, timeout: "25m",
+			usesPackage: true, needs: lab},
+		{name: "setup", dir: machines, tests: []string{"TestSetup"}, timeout: "40m", usesPackage: true, needs: lab},
+		// With CI=true, a test fails instead of skipping itself when it lacks a program.
+		{name: "containerd", command: []string{"make", "test-containerd", "STORE=containerd"}, env: []string{"CI=true"},
+			needs: []requirement{root, docker, program("mmdebstrap"), program("docker-registry")}},
+		{name: "isolation", dir: machines, tests: []string{"TestIsolation"}, timeout: "40m",
+			usesPackage: true, needs: lab},
+		{name: "previews", dir: machines, tests: []string{"TestPreviews"}, timeout: "40m",
+			usesPackage: true, needs: lab},
+		{name: "reboot", dir: machines, tests: []string{"TestRollingReboot"}, timeout: "40m",
+			usesPackage: true, needs: lab},
+		{name: "tutorial", dir: machines, tests: []string{"TestTutorial"}, timeout: "40m",
+			usesPackage: true, needs: lab, inputs: []string{"docs/tutorial.md"}},
+		{name: "postgres", dir: e2e, tests: []string{"TestPostgresRecipe"}, timeout: "40m",
+			env: []string{"POSTGRES=1"}, needs: nodes},
+		{name: "chaos-volumes", dir: e2e, tests: []string{"TestVolumeChaos"}, timeout: "60m",
+			subtests: true, resumable: true, env: []string{"CHAOS_VOLUMES=1"}, needs: nodes},
+		{name: "chaos-postgres", dir: machines, tests: []string{"TestPostgresChaos"}, timeout: "60m",
+			usesPackage: true, needs: lab},
+		{name: "chaos-backups", dir: e2e, timeout: "60m", subtests: true, env: []string{"CHAOS_BACKUPS=1"},
+			tests: []string{
+				"TestBackupChaos", "TestStandbyCopyOnOneNode", "TestRestoreFromEachSource",
+				"TestOldOwnerBootsWithoutQuorum",
+			},
+			needs: []requirement{root, docker, program("restic")}},
+		{name: "recovery", dir: machines, tests: []string{"TestTotalLoss"}, timeout: "90m",
+			usesPackage: true, needs: lab},
+		{name: "vm", dir: "scripts/vm", tests: []string{"TestVirtualMachine"}, timeout: "90m",
+			usesPackage: true, needs: []requirement{docker, qemu, busybox, program("ssh")}},
+		{name: "chaos", usesPackage: true, reusesLab: true, needs: lab, command: []string{
+			"go", "run", "./scripts/chaos/run", "-case", "$CASE", "-seed", "$SEED", "-profile", "$PROFILE",
+			"-package", "$PACKAGE", "-passed", "$PASSED",
+		}},
+	}
+}
+
+// requirement returns why this machine cannot run a proof, or nil.
+type requirement func() error
+
+func root() error {
+	if os.Geteuid() != 0 {
+		return errors.New("needs root")
+	}
+	return nil
+}
+
+func docker() error {
+	if exec.Command("docker", "version").Run() != nil {
+		return errors.New("needs a Docker Engine")
+	}
+	return nil
+}
+
+// program requires one of the named programs.
+func program(names ...string) requirement {
+	return func() error {
+		for _, name := range names {
+			if _, err := exec.LookPath(name); err == nil {
+				return nil
+			}
+		}
+		return fmt.Errorf("needs %s", strings.Join(names, " or "))
+	}
+}

@@ -1,0 +1,44 @@
+package testutil
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+// The variables that scripts/release sets for the tests of a proof.
+const (
+	ProofPackageVariable = "PROOF_PACKAGE"
+	ProofCaseVariable    = "PROOF_CASE"
+)
+
+// ProofPackage returns the path of the .deb under test. It skips the test unless the release check runs
+// it, for which the test needs an entry in scripts/release/proofs.go.
+func ProofPackage(t testing.TB) string {
+	t.Helper()
+	deb := os.Getenv(ProofPackageVariable)
+	if deb == "" {
+		t.Skip("belongs to make release-check")
+	}
+	return deb
+}
+
+// ProofCase returns the CASE that was given to make. It is empty for a whole proof.
+func ProofCase() string { return os.Getenv(ProofCaseVariable) }
+
+// interruption ends at the first signal. Later signals are ignored, because the tests are then cleaning up.
+var interruption = sync.OnceValues(func() (context.Context, context.CancelFunc) {
+	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+})
+
+// InterruptibleContext is t.Context, but also ends at Ctrl-C. The test then fails and runs its cleanups,
+// which the signal would otherwise skip.
+func InterruptibleContext(t testing.TB) context.Context {
+	parent, _ := interruption()
+	ctx, cancel := context.WithCancel(parent)
+	context.AfterFunc(t.Context(), cancel)
+	return ctx
+}
