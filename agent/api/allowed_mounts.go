@@ -15,6 +15,10 @@ type MountLister interface {
 	AllowedMounts(ctx context.Context, local bool) AllowedMounts
 }
 
+var mountRoutes = []route{
+	{"GET /v1/allowed-mounts", (*Server).allowedMounts, deployOrNode, denied, read("apply")},
+}
+
 func (s *Server) allowedMounts(w http.ResponseWriter, r *http.Request) {
 	local, err := queryInt(r, "local")
 	if err != nil {

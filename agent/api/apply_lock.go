@@ -6,11 +6,8 @@ import (
 	"net/url"
 	"strings"
 
-	"orch/agent/internal/scope"
 	"orch/fsm"
 )
-
-func lockInPath(a scope.Access, r *http.Request) error { return a.CheckLock(r.PathValue("name")) }
 
 // lockProject takes, renews or releases the lock that apply holds on a project.
 func (s *Server) lockProject(w http.ResponseWriter, r *http.Request) {

@@ -85,31 +85,34 @@ func (q AuditQuery) Validate() error {
 	return LogSearch{Project: "any", Grep: q.Grep, Tail: q.Tail}.Validate()
 }
 
-func (s *Server) auditRoutes(admin, nodesOnly func(string, http.HandlerFunc)) {
-	serve := func(search func(*http.Request, AuditQuery, func(AuditEntry) error) error) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			v := r.URL.Query()
-			q := AuditQuery{User: v.Get("user"), Project: v.Get("project"), Grep: v.Get("grep")}
-			var errs [3]error
-			q.Tail, errs[0] = queryInt(r, "tail")
-			q.Since, errs[1] = queryTime(r, "since")
-			q.Until, errs[2] = queryTime(r, "until")
-			if err := cmp.Or(errors.Join(errs[:]...), q.Validate()); err != nil {
-				writeError(w, err)
-			} else if s.backend.Audit == nil {
-				http.NotFound(w, r)
-			} else {
-				streamJSON(w, func(emit func(AuditEntry) error) error { return search(r, q, emit) })
-			}
+var auditRoutes = []route{
+	{"GET /v1/audit", serveAudit((*Server).searchAuditInScope), admin, checkedByHandler, read("audit")},
+	nodeRoute("GET /v1/node/audit", serveAudit((*Server).searchNodeAudit)),
+}
+
+func serveAudit(search func(*Server, *http.Request, AuditQuery, func(AuditEntry) error) error) routeHandler {
+	return func(s *Server, w http.ResponseWriter, r *http.Request) {
+		v := r.URL.Query()
+		q := AuditQuery{User: v.Get("user"), Project: v.Get("project"), Grep: v.Get("grep")}
+		var errs [3]error
+		q.Tail, errs[0] = queryInt(r, "tail")
+		q.Since, errs[1] = queryTime(r, "since")
+		q.Until, errs[2] = queryTime(r, "until")
+		if err := cmp.Or(errors.Join(errs[:]...), q.Validate()); err != nil {
+			writeError(w, err)
+		} else if s.backend.Audit == nil {
+			http.NotFound(w, r)
+		} else {
+			streamJSON(w, func(emit func(AuditEntry) error) error { return search(s, r, q, emit) })
 		}
 	}
-	admin("GET /v1/audit", serve(s.searchAuditInScope))
-	nodesOnly("GET /v1/node/audit", serve(func(r *http.Request, q AuditQuery, emit func(AuditEntry) error) error {
-		if err := json.Unmarshal([]byte(r.URL.Query().Get("scope")), &q.Scope); err != nil {
-			return fmt.Errorf("%w: invalid scope: %w", ErrBadRequest, err)
-		}
-		return s.backend.Audit.SearchNode(r.Context(), q, emit)
-	}))
+}
+
+func (s *Server) searchNodeAudit(r *http.Request, q AuditQuery, emit func(AuditEntry) error) error {
+	if err := json.Unmarshal([]byte(r.URL.Query().Get("scope")), &q.Scope); err != nil {
+		return fmt.Errorf("%w: invalid scope: %w", ErrBadRequest, err)
+	}
+	return s.backend.Audit.SearchNode(r.Context(), q, emit)
 }
 
 func (s *Server) searchAuditInScope(r *http.Request, q AuditQuery, emit func(AuditEntry) error) error {

@@ -14,12 +14,44 @@ import (
 	"time"
 )
 
+// auditRule says how a route appears in the audit log. A route without one is an action named by its pattern.
+type auditRule struct {
+	name string // the orchctl command
+	// keys are the only keys of the body that are recorded. The first is the subject, unless the path has one.
+	keys   []string
+	isRead bool
+	dry    dryRunFlag
+}
+
+// dryRunFlag is where a route's handler looks for a dry run. Elsewhere the flag hides nothing.
+type dryRunFlag int
+
+const (
+	dryInQuery dryRunFlag = iota + 1
+	dryInBody
+)
+
+// action is the rule of a route that is recorded whatever its result.
+func action(name string, keys ...string) auditRule { return auditRule{name: name, keys: keys} }
+
+// read is the rule of a route that changes nothing, and returns no credential, sealed value or volume data.
+// It is recorded only if it is refused.
+func read(name string, keys ...string) auditRule {
+	return auditRule{name: name, keys: keys, isRead: true}
+}
+
+// unless makes an action count as a read if it is a dry run.
+func (a auditRule) unless(dry dryRunFlag) auditRule {
+	a.dry = dry
+	return a
+}
+
 // auditRecord follows one request, and is the writer of its response.
 type auditRecord struct {
 	http.ResponseWriter
 	server  *Server // never a scoped one
 	request *http.Request
-	action  auditAction
+	rule    auditRule
 	entry   AuditEntry
 	caller  *Identity // nil until it is needed, because most requests are reads that succeed
 	isRead  bool      // also for a dry run
@@ -40,18 +72,16 @@ func auditOf(r *http.Request) *auditRecord {
 }
 
 // audited records the requests of users to a route, including those that next refuses.
-func (s *Server) audited(pattern string, route route, next http.Handler) http.Handler {
+func (s *Server) audited(route route, next http.Handler) http.Handler {
 	if s.backend.Audit == nil {
 		return next
 	}
-	action := auditedActions[pattern]
-	name, isRead := auditedReads[pattern]
-	action.name = cmp.Or(action.name, name, pattern)
-	isRead = isRead || action.dry == alwaysDry || route.access != nil && route.access.minRole == ""
+	rule := route.audit
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		a := &auditRecord{ResponseWriter: w, server: s, request: r, action: action, entry: AuditEntry{At: time.Now(), Action: action.name, Route: pattern}}
-		a.isRead = isRead || action.dry == dryInQuery && r.URL.Query().Get("dry") == "1"
-		if !a.isRead && route.access != nil && route.access.allows(a.identify()) && action.dry != dryInBody {
+		entry := AuditEntry{At: time.Now(), Action: cmp.Or(rule.name, route.pattern), Route: route.pattern}
+		a := &auditRecord{ResponseWriter: w, server: s, request: r, rule: rule, entry: entry}
+		a.isRead = rule.isRead || rule.dry == dryInQuery && r.URL.Query().Get("dry") == "1"
+		if !a.isRead && !route.access.anonymous && route.access.allows(a.identify()) && rule.dry != dryInBody {
 			a.begin()
 		}
 		err := errResponseAborted // unless next returns
@@ -129,7 +159,7 @@ func (a *auditRecord) findProject() {
 
 // describeBody records the listed keys of a decoded body, which is exactly what the handler acts on.
 func (a *auditRecord) describeBody(body any) {
-	if a.ended || a.action.keys == "" {
+	if a.ended || len(a.rule.keys) == 0 {
 		return
 	}
 	var fields map[string]any
@@ -137,10 +167,11 @@ func (a *auditRecord) describeBody(body any) {
 		return
 	}
 	caller, e := a.identify(), &a.entry
-	a.isRead = a.isRead || a.action.dry == dryInBody && (fields["dry"] == true || fields["try"] == true || fields["dry_run"] == true)
+	isDry := fields["dry"] == true || fields["try"] == true || fields["dry_run"] == true
+	a.isRead = a.isRead || a.rule.dry == dryInBody && isDry
 	e.Project, _ = fields["project"].(string)
 	a.foreign = false
-	for i, key := range strings.Fields(a.action.keys) {
+	for i, key := range a.rule.keys {
 		outer, inner, nested := strings.Cut(key, ".")
 		value := fields[outer]
 		if object, _ := value.(map[string]any); nested {

@@ -66,23 +66,6 @@ func requestAs(h http.Handler, who, request string) *httptest.ResponseRecorder {
 	return w
 }
 
-func TestEveryRouteIsClassifiedForTheAuditLog(t *testing.T) {
-	s, _ := auditedServer(startTwoProjects(t))
-	classified := 0
-	for pattern, route := range s.routeTable() {
-		_, isAction := auditedActions[pattern]
-		_, isRead := auditedReads[pattern]
-		if forUsers := route.access == nil || route.access.minRole != ""; forUsers && isAction == isRead {
-			t.Errorf("%q must be in either auditedActions or auditedReads", pattern)
-		} else if forUsers {
-			classified++
-		}
-	}
-	if listed := len(auditedActions) + len(auditedReads); listed != classified {
-		t.Errorf("the tables have %d entries for %d routes", listed, classified)
-	}
-}
-
 func TestRequestsInTheAuditLog(t *testing.T) {
 	s, spy := auditedServer(startTwoProjects(t))
 	h := s.routes()
@@ -131,7 +114,7 @@ func TestUnlistedRouteIsAuditedWithItsOutcome(t *testing.T) {
 	} {
 		func() {
 			defer func() { recover() }() // a stream that fails aborts its handler
-			requestAs(s.audited("GET /v1/new", route{access: &accessRule{minRole: fsm.RoleRead}}, handler), "", "GET /v1/new")
+			requestAs(s.audited(route{pattern: "GET /v1/new", access: anyRole}, handler), "", "GET /v1/new")
 		}()
 		if got := spy.take(); !strings.HasPrefix(got, "dan [] GET /v1/new") || !strings.HasSuffix(got, ": "+want) {
 			t.Errorf("recorded %q, want %s", got, want)

@@ -149,40 +149,50 @@ func (s *Server) replyRevocation(w http.ResponseWriter, r *http.Request, err err
 	reply(w, o, err)
 }
 
-// trustRoutes registers the routes for authentication. join registers unauthenticated routes, whose
-// callers have only a join token.
-func (s *Server) trustRoutes(anyRole, admin, join func(pattern string, h http.HandlerFunc)) {
-	join("POST /v1/admit", s.admit)
-	anyRole("GET /v1/trust", func(w http.ResponseWriter, r *http.Request) {
-		t, err := s.backend.Users.Trust(r.Context())
-		reply(w, t, err)
+var trustRoutes = []route{
+	// The caller has only a join token, which the handler checks.
+	{"POST /v1/admit", (*Server).admit, anonymous, noScopeRule, action("admit node", "node.id")},
+	{"GET /v1/trust", (*Server).getTrust, anyRole, denied, read("trust")},
+	{"GET /v1/token", (*Server).getToken, admin, denied, action("token show")},
+	{"POST /v1/token", (*Server).newToken, admin, denied, action("token rotate")},
+	{"POST /v1/people", (*Server).grant, admin, denied, action("grant", "name", "role", "projects")},
+	{"DELETE /v1/people/{name}", (*Server).revoke, admin, denied, action("revoke")},
+	{"POST /v1/ca/rotate", (*Server).rotateCA, admin, denied, action("ca rotate")},
+	{"POST /v1/gossip/rotate", (*Server).rotateGossip, admin, denied, action("gossip rotate")},
+}
+
+func (s *Server) getTrust(w http.ResponseWriter, r *http.Request) {
+	t, err := s.backend.Users.Trust(r.Context())
+	reply(w, t, err)
+}
+
+func (s *Server) getToken(w http.ResponseWriter, r *http.Request) {
+	t, err := s.backend.Admitter.JoinToken(r.Context())
+	reply(w, t, err)
+}
+
+func (s *Server) revoke(w http.ResponseWriter, r *http.Request) {
+	s.replyRevocation(w, r, retry(r.Context(), false, func(ctx context.Context, _ bool) error {
+		return s.backend.Users.Revoke(ctx, r.PathValue("name"), s.callerName(r))
+	}))
+}
+
+func (s *Server) rotateCA(w http.ResponseWriter, r *http.Request) {
+	var key crypto.PublicKey
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		key = r.TLS.PeerCertificates[0].PublicKey
+	}
+	var done Rotated
+	err := s.commitWithFreshState(r.Context(), func(ctx context.Context) (err error) {
+		done, err = s.backend.Keys.RotateCA(ctx, s.callerName(r), key)
+		return err
 	})
-	admin("GET /v1/token", func(w http.ResponseWriter, r *http.Request) {
-		t, err := s.backend.Admitter.JoinToken(r.Context())
-		reply(w, t, err)
-	})
-	admin("POST /v1/token", s.newToken)
-	admin("POST /v1/people", s.grant)
-	admin("DELETE /v1/people/{name}", func(w http.ResponseWriter, r *http.Request) {
-		s.replyRevocation(w, r, retry(r.Context(), false, func(ctx context.Context, _ bool) error {
-			return s.backend.Users.Revoke(ctx, r.PathValue("name"), s.callerName(r))
-		}))
-	})
-	admin("POST /v1/ca/rotate", func(w http.ResponseWriter, r *http.Request) {
-		var key crypto.PublicKey
-		if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-			key = r.TLS.PeerCertificates[0].PublicKey
-		}
-		var done Rotated
-		err := s.commitWithFreshState(r.Context(), func(ctx context.Context) (err error) {
-			done, err = s.backend.Keys.RotateCA(ctx, s.callerName(r), key)
-			return err
-		})
-		reply(w, done, err)
-	})
-	admin("POST /v1/gossip/rotate", func(w http.ResponseWriter, r *http.Request) {
-		reply(w, struct{}{}, s.commitWithFreshState(r.Context(), func(ctx context.Context) error { return s.backend.Keys.RotateGossip(ctx, s.callerName(r)) }))
-	})
+	reply(w, done, err)
+}
+
+func (s *Server) rotateGossip(w http.ResponseWriter, r *http.Request) {
+	rotate := func(ctx context.Context) error { return s.backend.Keys.RotateGossip(ctx, s.callerName(r)) }
+	reply(w, struct{}{}, s.commitWithFreshState(r.Context(), rotate))
 }
 
 // maxAdmitBody limits an unauthenticated request body, in bytes. A node record and a certificate

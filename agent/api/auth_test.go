@@ -6,6 +6,7 @@ import (
 	"crypto"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -26,7 +27,9 @@ func TestRouteAuthorization(t *testing.T) {
 		"removed": {Name: "node n9", Node: "n9", Role: fsm.RoleAdmin, Refused: fmt.Errorf("%w: node n9", ErrRemoved)},
 	}
 	identify := func(r *http.Request) Identity { return callers[r.Header.Get("Who")] }
-	h := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify)).routes()
+	server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(identify), WithVolumePeer(idleVolumePeer{}))
+	server.backend.Upgrader = fixedLevel{n}
+	h, covered := server.routes(), map[string]bool{}
 	const (
 		all     = "anonymous node read deploy admin removed"
 		anyRole = "node read deploy admin"
@@ -76,6 +79,12 @@ func TestRouteAuthorization(t *testing.T) {
 		"POST /v1/node/disk/space": nodes, "POST /v1/projects/NAME/data": deploy, "GET /v1/projects/NAME/data": anyRole,
 		"POST /v1/node/disk/sizes": nodes, "GET /v1/node/disk/export": nodes, "PUT /v1/node/disk/staged": nodes, "DELETE /v1/node/disk/staged": nodes,
 		"PUT /v1/bundles/DIGEST": deploy, "POST /v1/bundles/DIGEST": deploy, "GET /v1/node/bundles/DIGEST": nodes, "POST /v1/node/bundles/DIGEST": nodes,
+		"GET /v1/exec": "node deploy admin", "GET /v1/run": "node deploy admin", "GET /v1/services/none": deploy,
+		"GET /v1/images/platform": deploy, "POST /v1/nodes/n1/labels": admin, "POST /v1/upgrade": admin,
+		"POST /v1/volumes/data/backup": deploy, "GET /v1/volumes/data/backup": anyRole,
+		"GET /v1/node/volume-nonce": nodes, "GET /v1/node/volume-copy": nodes,
+		"GET /v1/certificates": anyRole, "POST /v1/certificates": deploy, "DELETE /v1/certificates": deploy,
+		"POST /v1/certificates/order": deploy, "POST /v1/acme": admin, "DELETE /v1/acme": admin,
 		"GET /v1/allowed-mounts?local=x": "node deploy admin",
 		"GET /v1/node/container-port":    nodes, "GET /v1/node/image": nodes, "GET /v1/node/image/archive": nodes, "POST /v1/node/machine": nodes,
 		"POST /v1/propose": nodes, "POST /v1/node/probe": nodes, "POST /v1/suspect": nodes, "GET /v1/node/table": nodes, "POST /v1/node/follow": nodes, "DELETE /v1/node/votes/n7": nodes,
@@ -91,6 +100,7 @@ func TestRouteAuthorization(t *testing.T) {
 			w := httptest.NewRecorder()
 			cancel() // do not wait for a leader
 			h.ServeHTTP(w, r)
+			covered[r.Pattern] = true
 			allowed := strings.Contains(" "+allowedCallers+" ", " "+caller+" ")
 			if (w.Code != http.StatusForbidden) != allowed {
 				t.Errorf("%s by %s: %d %s", route, caller, w.Code, w.Body)
@@ -100,6 +110,25 @@ func TestRouteAuthorization(t *testing.T) {
 			}
 		}
 	}
+	for _, route := range server.routeTable() {
+		if !covered[route.pattern] {
+			t.Errorf("%s is missing from this test", route.pattern)
+		}
+	}
+}
+
+// fixedLevel keeps a request to finish the upgrade from changing what the other routes do.
+type fixedLevel struct{ Upgrader }
+
+func (fixedLevel) FinishUpgrade(context.Context, string) (Upgrade, error) { return Upgrade{}, nil }
+
+type idleVolumePeer struct{}
+
+type sendCopy = func(context.Context, io.ReadWriteCloser)
+
+func (idleVolumePeer) ReadNonce(string) (string, error) { return "", ErrNotMember }
+func (idleVolumePeer) OpenCopy(context.Context, string, CopyRequest) (sendCopy, error) {
+	return nil, ErrNotMember
 }
 
 func TestAnonymousBodyIsLimited(t *testing.T) {

@@ -90,30 +90,36 @@ type BackupAccess struct {
 	Inventory func(ctx context.Context, key string) (list []BackupInfo, warning string, err error)
 }
 
-func (s *Server) backupRepositoryRoutes(anyRole, admin, nodesOnly func(string, http.HandlerFunc)) {
-	admin("POST /v1/backup/init", s.initBackups)
-	admin("POST /v1/backup/confirm-password", s.confirmBackupPassword)
-	admin("POST /v1/backup/restore", s.restoreCluster)
-	anyRole("GET /v1/backup/export", s.getExport)
-	anyRole("GET /v1/backup", s.backupStatus)
-	anyRole("GET /v1/volumes/{key}/backups", s.volumeBackups)
-	nodesOnly("POST /v1/node/backup-prepare", func(w http.ResponseWriter, r *http.Request) {
-		var request BackupInitRequest
-		if err := readJSON(w, r, &request); err != nil {
-			writeError(w, err)
-			return
-		}
-		prepared, err := s.backend.Backups.PrepareHere(r.Context(), request)
-		reply(w, prepared, err)
-	})
-	nodesOnly("POST /v1/node/backup-check", func(w http.ResponseWriter, r *http.Request) {
-		var check RepositoryCheck
-		if err := readJSON(w, r, &check); err != nil {
-			writeError(w, err)
-			return
-		}
-		writeJSON(w, http.StatusOK, s.backend.Backups.CheckHere(r.Context(), check))
-	})
+var backupRepositoryRoutes = []route{
+	{"POST /v1/backup/init", (*Server).initBackups, admin, denied, action("backup init")},
+	{"POST /v1/backup/confirm-password", (*Server).confirmBackupPassword,
+		admin, denied, action("backup confirm password")},
+	{"POST /v1/backup/restore", (*Server).restoreCluster,
+		admin, denied, action("backup restore", "cluster", "rehearse").unless(dryInBody)},
+	{"GET /v1/backup/export", (*Server).getExport, anyRole, denied, read("backup now")},
+	{"GET /v1/backup", (*Server).backupStatus, anyRole, denied, read("backup status")},
+	{"GET /v1/volumes/{key}/backups", (*Server).volumeBackups, anyRole, volumeInPath, read("volume backups")},
+	nodeRoute("POST /v1/node/backup-prepare", (*Server).prepareRepository),
+	nodeRoute("POST /v1/node/backup-check", (*Server).checkRepository),
+}
+
+func (s *Server) prepareRepository(w http.ResponseWriter, r *http.Request) {
+	var request BackupInitRequest
+	if err := readJSON(w, r, &request); err != nil {
+		writeError(w, err)
+		return
+	}
+	prepared, err := s.backend.Backups.PrepareHere(r.Context(), request)
+	reply(w, prepared, err)
+}
+
+func (s *Server) checkRepository(w http.ResponseWriter, r *http.Request) {
+	var check RepositoryCheck
+	if err := readJSON(w, r, &check); err != nil {
+		writeError(w, err)
+		return
+	}
+	writeJSON(w, http.StatusOK, s.backend.Backups.CheckHere(r.Context(), check))
 }
 
 // repositoryView returns the current state, if its level has backups.

@@ -26,12 +26,16 @@ type bundleReply struct {
 }
 
 // Bundles may hold secrets, so only nodes can download them.
-func (s *Server) bundleRoutes(deploy, nodesOnly func(string, http.HandlerFunc)) {
-	deploy("PUT /v1/bundles/{digest}", s.putBundle)
-	deploy("POST /v1/bundles/{digest}", func(w http.ResponseWriter, r *http.Request) { s.fetchBundle(w, r, true) })
-	nodesOnly("POST /v1/node/bundles/{digest}", func(w http.ResponseWriter, r *http.Request) { s.fetchBundle(w, r, false) })
-	nodesOnly("GET /v1/node/bundles/{digest}", s.sendBundle)
+var bundleRoutes = []route{
+	{"PUT /v1/bundles/{digest}", (*Server).putBundle, deploy, checkedByHandler, action("upload files")},
+	{"POST /v1/bundles/{digest}", (*Server).replicateBundle, deploy, checkedByHandler, read("apply")},
+	nodeRoute("POST /v1/node/bundles/{digest}", (*Server).fetchNodeBundle),
+	nodeRoute("GET /v1/node/bundles/{digest}", (*Server).sendBundle),
 }
+
+func (s *Server) replicateBundle(w http.ResponseWriter, r *http.Request) { s.fetchBundle(w, r, true) }
+
+func (s *Server) fetchNodeBundle(w http.ResponseWriter, r *http.Request) { s.fetchBundle(w, r, false) }
 
 func bundleDigest(r *http.Request) (string, error) {
 	digest := r.PathValue("digest")

@@ -79,6 +79,11 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
+var callRoutes = []route{
+	{"GET /v1/calls", (*Server).calls, anyRole, filtered, read("calls")},
+	nodeRoute("GET /v1/node/calls", (*Server).nodeCalls),
+}
+
 func (s *Server) listCalls(r *http.Request, local bool) Calls {
 	if s.backend.Calls == nil {
 		return Calls{}

@@ -136,17 +136,21 @@ func missingCertificateInfo(name string, acmeEnabled, hasDNSLogin bool) Certific
 	return i
 }
 
-func (s *Server) certificateRoutes(anyRole, deploy, admin func(string, http.HandlerFunc)) {
-	anyRole("GET /v1/certificates", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, Certificates(s.view(), time.Now()))
-	})
-	deploy("POST /v1/certificates", s.putCertificate)
-	deploy("DELETE /v1/certificates", s.removeCertificate)
-	deploy("POST /v1/certificates/order", s.orderCertificate)
-	admin("POST /v1/acme", s.setACME)
-	admin("DELETE /v1/acme", func(w http.ResponseWriter, r *http.Request) {
-		s.proposeAndReply(w, r, fsm.SetACME{By: s.callerName(r)})
-	})
+var certificateRoutes = []route{
+	{"GET /v1/certificates", (*Server).listCertificates, anyRole, filtered, read("cert list")},
+	{"POST /v1/certificates", (*Server).putCertificate, deploy, denied, action("cert put")},
+	{"DELETE /v1/certificates", (*Server).removeCertificate, deploy, denied, action("cert rm")},
+	{"POST /v1/certificates/order", (*Server).orderCertificate, deploy, denied, action("cert order", "name")},
+	{"POST /v1/acme", (*Server).setACME, admin, denied, action("cert auto")},
+	{"DELETE /v1/acme", (*Server).removeACME, admin, denied, action("cert auto off")},
+}
+
+func (s *Server) listCertificates(w http.ResponseWriter, _ *http.Request) {
+	writeJSON(w, http.StatusOK, Certificates(s.view(), time.Now()))
+}
+
+func (s *Server) removeACME(w http.ResponseWriter, r *http.Request) {
+	s.proposeAndReply(w, r, fsm.SetACME{By: s.callerName(r)})
 }
 
 func (s *Server) putCertificate(w http.ResponseWriter, r *http.Request) {

@@ -78,6 +78,10 @@ func JoinOr[T ~string](words []T) string {
 	return out.String()
 }
 
+var chaosRoutes = []route{
+	{"POST /v1/chaos", (*Server).chaos, adminOrNode, denied, action("chaos", "service", "fault").unless(dryInBody)},
+}
+
 func (s *Server) chaos(w http.ResponseWriter, r *http.Request) {
 	var o ChaosRequest
 	err := readJSON(w, r, &o)

@@ -41,21 +41,25 @@ type DNSStatus struct {
 // maxAssignedAddresses limits the addresses that a user can assign to a node.
 const maxAssignedAddresses = 16
 
-func (s *Server) dnsRoutes(admin, nodesOnly func(string, http.HandlerFunc)) {
-	admin("GET /v1/dns", s.dnsStatus)
-	admin("POST /v1/dns", s.dnsLogin)
-	admin("DELETE /v1/dns", func(w http.ResponseWriter, r *http.Request) {
-		s.proposeAndReply(w, r, fsm.SetDNSLogin{Force: r.URL.Query().Get("force") == "true", By: s.callerName(r)})
-	})
-	admin("POST /v1/nodes/{id}/addresses", s.assignAddresses)
-	nodesOnly("GET /v1/node/addresses", func(w http.ResponseWriter, _ *http.Request) {
-		if s.backend.DNS == nil {
-			writeError(w, errNoDNSProvider)
-			return
-		}
-		addrs, err := s.backend.DNS.Addresses()
-		reply(w, addrs, err)
-	})
+var dnsRoutes = []route{
+	{"GET /v1/dns", (*Server).dnsStatus, admin, denied, read("dns status")},
+	{"POST /v1/dns", (*Server).dnsLogin, admin, denied, action("dns login")},
+	{"DELETE /v1/dns", (*Server).dnsLogout, admin, denied, action("dns logout")},
+	{"POST /v1/nodes/{id}/addresses", (*Server).assignAddresses, admin, denied, action("dns address", "addresses")},
+	nodeRoute("GET /v1/node/addresses", (*Server).nodeAddresses),
+}
+
+func (s *Server) dnsLogout(w http.ResponseWriter, r *http.Request) {
+	s.proposeAndReply(w, r, fsm.SetDNSLogin{Force: r.URL.Query().Get("force") == "true", By: s.callerName(r)})
+}
+
+func (s *Server) nodeAddresses(w http.ResponseWriter, _ *http.Request) {
+	if s.backend.DNS == nil {
+		writeError(w, errNoDNSProvider)
+		return
+	}
+	addrs, err := s.backend.DNS.Addresses()
+	reply(w, addrs, err)
 }
 
 var errNoDNSProvider = fmt.Errorf("%w: this server supports no DNS provider", ErrBadRequest)

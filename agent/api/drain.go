@@ -18,6 +18,12 @@ type drainRequest struct {
 	AbandonData bool  `json:"abandon_data,omitempty"`
 }
 
+var drainRoutes = []route{
+	{"POST /v1/nodes/{id}/drain", (*Server).drainNode, admin, denied, action("node drain")},
+	{"POST /v1/nodes/{id}/undrain", (*Server).undrainNode, admin, denied, action("node undrain")},
+	{"DELETE /v1/nodes/{id}", (*Server).removeNode, admin, denied, action("node rm")},
+}
+
 func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	var body drainRequest
 	err := readJSON(w, r, &body)

@@ -87,6 +87,11 @@ var (
 	errInputUnreadable = errors.New("the command was killed, because its input could not be read")
 )
 
+var execRoutes = []route{
+	{"GET /v1/exec", (*Server).exec, deployOrNode, checkedByHandler, action("exec")},
+	{"GET /v1/run", (*Server).run, deployOrNode, checkedByHandler, action("run")},
+}
+
 // exec runs a command in an existing container and connects it to a WebSocket.
 func (s *Server) exec(w http.ResponseWriter, r *http.Request) { s.serveExec(w, r, false) }
 

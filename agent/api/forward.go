@@ -36,6 +36,11 @@ const (
 	forwardRetryInterval = 200 * time.Millisecond
 )
 
+var forwardRoutes = []route{
+	{"GET /v1/services/{name}/forward", (*Server).forward, deploy, serviceInPath, action("forward")},
+	nodeRoute("GET /v1/node/container-port", (*Server).relayToContainer),
+}
+
 // forward carries one TCP connection to a container of a service. A revocation closes the connection.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request) {
 	to, err := parseContainerPort(r)

@@ -27,6 +27,15 @@ func HealthHandler(node interface{ Ready() error }) http.Handler {
 	return m
 }
 
+var statusRoutes = []route{
+	{"GET /v1/overview", (*Server).overview, anyRole, filtered, read("overview")},
+	{"GET /v1/ps", (*Server).ps, anyRole, filtered, read("ps")},
+	{"GET /v1/status", (*Server).status, anyRole, filtered, read("status")},
+	{"GET /v1/nodes", (*Server).nodes, anyRole, filtered, read("node ls")},
+	{"GET /v1/node/report", (*Server).report, anyRole, filtered, read("status")},
+	{"GET /v1/events", (*Server).events, anyRole, filtered, read("events")},
+}
+
 func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	status := displayStatus(s.backend.Status.Status(r.Context()))
 	status.Notes = append(s.bundleNotes(r), status.Notes...)
@@ -87,6 +96,13 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		case <-changed:
 		}
 	}
+}
+
+var logRoutes = []route{
+	{"GET /v1/logs", (*Server).logs, anyRole, serviceInQuery, read("logs")},
+	{"GET /v1/last-words", (*Server).crashLogs, anyRole, serviceInQuery, read("logs --previous")},
+	{"GET /v1/logs/search", (*Server).searchLogs, anyRole, checkedByHandler, read("logs")},
+	nodeRoute("GET /v1/node/logs", (*Server).searchNodeLogs),
 }
 
 // logs streams plain text in the form "acts/3 | line".
@@ -161,6 +177,19 @@ func (f *flushWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
+var clusterRoutes = []route{
+	{"POST /v1/init", (*Server).initCluster, admin, denied, action("init")},
+	{"POST /v1/join", (*Server).join, admin, denied, action("join")},
+	{"POST /v1/leave", (*Server).leave, admin, denied, action("leave")},
+	{"POST /v1/transfer", (*Server).transfer, adminOrNode, denied, action("transfer", "to")},
+	{"POST /v1/upgrade", (*Server).finishUpgrade, admin, denied, action("upgrade --finish")},
+	nodeRoute("DELETE /v1/node/votes/{id}", (*Server).takeVote),
+	nodeRoute("POST /v1/propose", (*Server).propose),
+	nodeRoute("GET /v1/node/table", (*Server).getState),
+	nodeRoute("POST /v1/node/probe", (*Server).probe),
+	nodeRoute("POST /v1/suspect", (*Server).suspect),
+}
+
 func (s *Server) initCluster(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
 	defer cancel()
@@ -211,6 +240,10 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
 	reply(w, struct{}{}, retry(ctx, false, func(ctx context.Context, _ bool) error {
 		return s.backend.Quorum.Transfer(ctx, body.To, s.callerName(r))
 	}))
+}
+
+func (s *Server) takeVote(w http.ResponseWriter, r *http.Request) {
+	reply(w, struct{}{}, s.backend.Quorum.TakeVote(r.Context(), r.PathValue("id")))
 }
 
 func (s *Server) probe(w http.ResponseWriter, r *http.Request) {

@@ -18,7 +18,7 @@ type Identity struct {
 	// Refused is set if the caller's certificate is no longer accepted. It wraps ErrRemoved or
 	// ErrLeft and says what to do.
 	Refused error
-	// Projects, if set, limits Role to these projects; see scopeRules.
+	// Projects, if set, limits Role to these projects; see scopeRule.
 	Projects fsm.UserScope
 }
 
@@ -33,11 +33,21 @@ func WithIdentify(f Identify) Option { return func(s *Server) { s.identify = f }
 // identifyAnonymous is the default Identify function. It treats every caller as anonymous.
 func identifyAnonymous(*http.Request) Identity { return Identity{} }
 
-// accessRule says who may use a route: users with a minimum role, nodes, or both.
+// accessRule says who may use a route: users with a minimum role, nodes, or both. The zero rule allows nobody.
 type accessRule struct {
-	minRole fsm.Role // empty if no user may
-	nodes   bool
+	minRole   fsm.Role // empty if no user may
+	nodes     bool
+	anonymous bool // the route needs no authentication
 }
+
+var (
+	anyRole      = accessRule{minRole: fsm.RoleRead, nodes: true}
+	deploy       = accessRule{minRole: fsm.RoleDeploy}
+	admin        = accessRule{minRole: fsm.RoleAdmin}
+	deployOrNode = accessRule{minRole: fsm.RoleDeploy, nodes: true} // called by a user, or forwarded by a node
+	adminOrNode  = accessRule{minRole: fsm.RoleAdmin, nodes: true}
+	anonymous    = accessRule{anonymous: true}
+)
 
 func (a accessRule) allows(caller Identity) bool {
 	return a.nodes && caller.Node != "" || a.minRole != "" && caller.Role.Includes(a.minRole)
@@ -50,22 +60,22 @@ func (s *Server) authorize(route route) http.Handler {
 			writeError(w, err)
 			return
 		}
-		if route.access == nil {
-			route.handler(w, r)
+		if route.access.anonymous {
+			route.handler(s, w, r)
 			return
 		}
-		a, caller := *route.access, s.identify(r)
+		a, caller := route.access, s.identify(r)
 		switch {
 		case caller.Refused != nil:
 			writeError(w, caller.Refused)
-		case caller.Projects != "" && scopeRules[r.Pattern] == nil:
+		case caller.Projects != "" && !route.allowsScopedUsers():
 			writeError(w, scopeDenial(caller))
 		case !a.allows(caller):
 			writeError(w, fmt.Errorf("%w: %s", ErrForbidden, denialMessage(caller, a, r)))
 		case caller.Projects != "":
-			s.serveScoped(w, r, caller)
+			s.serveScoped(w, r, route, caller)
 		default:
-			route.handler(w, r)
+			route.handler(s, w, r)
 		}
 	})
 }

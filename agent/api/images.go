@@ -124,30 +124,39 @@ func Images(v *fsm.State) []ImageInfo {
 	return out
 }
 
-func (s *Server) imageRoutes(anyRole, deploy, nodesOnly func(string, http.HandlerFunc)) {
-	anyRole("GET /v1/images", s.listImages)
-	deploy("GET /v1/images/platform", s.serveImagePlatform)
-	deploy("POST /v1/images/offer", s.offerImage)
-	deploy("PUT /v1/images/layer", s.uploadLayer)
-	deploy("POST /v1/images", s.pushImage)
-	deploy("POST /v1/images/prune", s.pruneImages)
-	anyRole("GET /v1/registries", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, http.StatusOK, Registries(s.view())) })
-	deploy("POST /v1/registries", s.putRegistry)
-	deploy("DELETE /v1/registries/{host}", s.removeRegistry)
-	nodesOnly("GET /v1/node/image", func(w http.ResponseWriter, r *http.Request) {
-		details, err := s.backend.ImageSource.AboutImage(r.Context(), r.URL.Query().Get("key"))
-		reply(w, details, err)
-	})
-	nodesOnly("GET /v1/node/image/archive", s.sendImageArchive)
-	nodesOnly("POST /v1/node/machine", func(w http.ResponseWriter, r *http.Request) {
-		var layers []string
-		err := readJSON(w, r, &layers)
-		var m NodeImageInfo
-		if err == nil {
-			m, err = s.backend.ImageSource.Machine(r.Context(), layers)
-		}
-		reply(w, m, err)
-	})
+var imageRoutes = []route{
+	{"GET /v1/images", (*Server).listImages, anyRole, filtered, read("images")},
+	{"GET /v1/images/platform", (*Server).serveImagePlatform, deploy, filtered, read("push")},
+	{"POST /v1/images/offer", (*Server).offerImage, deploy, checkedByHandler, read("push")},
+	// A layer needs an offer, and must match its digest.
+	{"PUT /v1/images/layer", (*Server).uploadLayer, deploy, filtered, action("upload layer")},
+	{"POST /v1/images", (*Server).pushImage, deploy, checkedByHandler, action("push", "name", "key")},
+	{"POST /v1/images/prune", (*Server).pruneImages, deploy, denied, action("images prune").unless(dryInQuery)},
+	{"GET /v1/registries", (*Server).listRegistries, anyRole, denied, read("registry list")},
+	{"POST /v1/registries", (*Server).putRegistry, deploy, denied, action("registry login", "host")},
+	{"DELETE /v1/registries/{host}", (*Server).removeRegistry, deploy, denied, action("registry logout")},
+	nodeRoute("GET /v1/node/image", (*Server).describeImage),
+	nodeRoute("GET /v1/node/image/archive", (*Server).sendImageArchive),
+	nodeRoute("POST /v1/node/machine", (*Server).describeMachine),
+}
+
+func (s *Server) listRegistries(w http.ResponseWriter, _ *http.Request) {
+	writeJSON(w, http.StatusOK, Registries(s.view()))
+}
+
+func (s *Server) describeImage(w http.ResponseWriter, r *http.Request) {
+	details, err := s.backend.ImageSource.AboutImage(r.Context(), r.URL.Query().Get("key"))
+	reply(w, details, err)
+}
+
+func (s *Server) describeMachine(w http.ResponseWriter, r *http.Request) {
+	var layers []string
+	err := readJSON(w, r, &layers)
+	var m NodeImageInfo
+	if err == nil {
+		m, err = s.backend.ImageSource.Machine(r.Context(), layers)
+	}
+	reply(w, m, err)
 }
 
 // imageSizesTimeout limits how long a listing waits for the container engine.

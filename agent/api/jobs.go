@@ -64,10 +64,10 @@ type jobLogReader interface {
 	JobLogs(ctx context.Context, q JobLogQuery, node string, w io.Writer) error
 }
 
-func (s *Server) jobRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
-	anyRole("GET /v1/jobs", s.listJobs)
-	anyRole("GET /v1/services/{name}/jobs/{job}/runs/{run}/logs", s.jobLogs)
-	deploy("POST /v1/services/{name}/jobs/{job}/runs", s.runJob)
+var jobRoutes = []route{
+	{"GET /v1/jobs", (*Server).listJobs, anyRole, filtered, read("job ls")},
+	{"GET /v1/services/{name}/jobs/{job}/runs/{run}/logs", (*Server).jobLogs, anyRole, serviceInPath, read("job logs")},
+	{"POST /v1/services/{name}/jobs/{job}/runs", (*Server).runJob, deploy, serviceInPath, action("job run")},
 }
 
 func (s *Server) listJobs(w http.ResponseWriter, r *http.Request) {

@@ -15,6 +15,10 @@ type Labels struct {
 	Drop []string          `json:"drop,omitempty"`
 }
 
+var labelRoutes = []route{
+	{"POST /v1/nodes/{id}/labels", (*Server).labelNode, admin, denied, action("label")},
+}
+
 func (s *Server) labelNode(w http.ResponseWriter, r *http.Request) {
 	var l Labels
 	if err := readJSON(w, r, &l); err != nil {

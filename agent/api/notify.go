@@ -69,20 +69,26 @@ type Notifier interface {
 // EventReason returns the reason of an event of v as users see it.
 func EventReason(v *fsm.State, e fsm.Event) string { return displayEventReason(v, e) }
 
-func (s *Server) notifyRoutes(admin, nodesOnly func(string, http.HandlerFunc)) {
-	enabled := func(h http.HandlerFunc) http.HandlerFunc {
+var notifyRoutes = []route{
+	{"GET /v1/notify", withNotifier((*Server).listNotifyTargets), admin, denied, read("notify ls")},
+	{"POST /v1/notify", withNotifier((*Server).addNotifyTarget), admin, denied, action("notify add", "name")},
+	{"DELETE /v1/notify/{name}", withNotifier((*Server).removeNotifyTarget), admin, denied, action("notify rm")},
+	{"POST /v1/notify/{name}/test", withNotifier((*Server).testNotifyTarget), admin, denied, action("notify test")},
+	nodeRoute("GET /v1/node/problems", withNotifier((*Server).nodeProblems)),
+}
+
+func withNotifier(next routeHandler) routeHandler {
+	return func(s *Server, w http.ResponseWriter, r *http.Request) {
 		if s.backend.Notifier == nil {
-			return http.NotFound
+			http.NotFound(w, r)
+			return
 		}
-		return h
+		next(s, w, r)
 	}
-	admin("GET /v1/notify", enabled(s.listNotifyTargets))
-	admin("POST /v1/notify", enabled(s.addNotifyTarget))
-	admin("DELETE /v1/notify/{name}", enabled(s.removeNotifyTarget))
-	admin("POST /v1/notify/{name}/test", enabled(s.testNotifyTarget))
-	nodesOnly("GET /v1/node/problems", enabled(func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, s.backend.Notifier.NodeProblems())
-	}))
+}
+
+func (s *Server) nodeProblems(w http.ResponseWriter, _ *http.Request) {
+	writeJSON(w, http.StatusOK, s.backend.Notifier.NodeProblems())
 }
 
 func (s *Server) listNotifyTargets(w http.ResponseWriter, _ *http.Request) {

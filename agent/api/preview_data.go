@@ -38,20 +38,25 @@ type PreviewDataProgress struct {
 	Volumes map[string]string `json:"volumes,omitempty"`
 }
 
-func (s *Server) previewDataRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
-	deploy("POST /v1/projects/{name}/data", func(w http.ResponseWriter, r *http.Request) {
-		var request PreviewDataRequest
-		var response PreviewDataResponse
-		err := readJSON(w, r, &request)
-		if err == nil {
-			response, err = s.copyPreviewData(r.Context(), fsm.CopyPreviewData{Project: r.PathValue("name"), By: s.callerName(r)}, request.Services)
-		}
-		reply(w, response, err)
-	})
-	anyRole("GET /v1/projects/{name}/data", func(w http.ResponseWriter, r *http.Request) {
-		after, err := queryInt(r, "after")
-		reply(w, previewDataProgress(s.view(), r.PathValue("name"), uint64(after)), err)
-	})
+var previewDataRoutes = []route{
+	{"POST /v1/projects/{name}/data", (*Server).requestPreviewData, deploy, projectInPath, action("preview copy data")},
+	{"GET /v1/projects/{name}/data", (*Server).getPreviewData, anyRole, projectInPath, read("preview up")},
+}
+
+func (s *Server) requestPreviewData(w http.ResponseWriter, r *http.Request) {
+	var request PreviewDataRequest
+	var response PreviewDataResponse
+	err := readJSON(w, r, &request)
+	if err == nil {
+		c := fsm.CopyPreviewData{Project: r.PathValue("name"), By: s.callerName(r)}
+		response, err = s.copyPreviewData(r.Context(), c, request.Services)
+	}
+	reply(w, response, err)
+}
+
+func (s *Server) getPreviewData(w http.ResponseWriter, r *http.Request) {
+	after, err := queryInt(r, "after")
+	reply(w, previewDataProgress(s.view(), r.PathValue("name"), uint64(after)), err)
 }
 
 func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, specs []fsm.Spec) (PreviewDataResponse, error) {
@@ -148,7 +153,7 @@ func (d localDisk) space(ctx context.Context, keys []string) (diskSpace, error) 
 	return diskSpace{room, runtime.GOARCH, sizes}, nil
 }
 
-func sendDiskSpace(w http.ResponseWriter, r *http.Request, d localDisk) {
+func (s *Server) sendDiskSpace(w http.ResponseWriter, r *http.Request, d localDisk) {
 	var keys []string
 	var space diskSpace
 	err := readJSON(w, r, &keys)

@@ -114,39 +114,54 @@ type ProjectNames struct {
 	Volumes []string `json:"volumes,omitempty"`
 }
 
-func (s *Server) projectRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
-	anyRole("GET /v1/projects", func(w http.ResponseWriter, r *http.Request) {
-		list := projectsOf(s.view())
-		if s.scope != nil { // the view has an empty record for the parent of a user's previews
-			a := s.scope.access()
-			list = slices.DeleteFunc(list, func(p ProjectInfo) bool { return a.CheckProject(p.Name) != nil })
+var projectRoutes = []route{
+	{"GET /v1/projects", (*Server).listProjects, anyRole, filtered, read("project ls")},
+	{"POST /v1/projects", atProjectLevel((*Server).createProject),
+		deploy, denied, action("project create", append([]string{"name"}, projectKeys...)...)},
+	{"POST /v1/projects/{name}", atProjectLevel((*Server).setProject),
+		deploy, denied, action("project set", projectKeys...)},
+	{"GET /v1/projects/{name}/isolate", atProjectLevel((*Server).planIsolation),
+		deploy, denied, read("project isolate")},
+	{"POST /v1/projects/{name}/isolate", atProjectLevel((*Server).isolateProject),
+		deploy, denied, action("project isolate")},
+	{"POST /v1/projects/{name}/names", atProjectLevel((*Server).defineNames),
+		deploy, projectInPath, action("define names")},
+	// A lock only makes another apply wait, so it counts as a read.
+	{"POST /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject), deploy, lockInPath, read("apply")},
+	{"DELETE /v1/projects/{name}/lock", atProjectLevel((*Server).lockProject), deploy, lockInPath, read("apply")},
+	{"DELETE /v1/projects/{name}", atProjectLevel((*Server).removeProject), deploy, denied, action("project rm")},
+	{"GET /v1/previews", (*Server).listPreviews, anyRole, filtered, read("preview ls")},
+	{"POST /v1/projects/{name}/previews/{preview}", atProjectLevel((*Server).putPreview),
+		deploy, parentInPath, action("preview up", "ttl", "with_data").unless(dryInBody)},
+	{"DELETE /v1/projects/{name}/previews/{preview}", atProjectLevel((*Server).removePreview),
+		deploy, parentInPath, action("preview rm")},
+}
+
+// projectKeys are the settings that the audit log records. They leave out the password hashes.
+var projectKeys = []string{"hosts", "ports", "call_all", "previews.domain", "previews.data", "previews.shared_database",
+	"previews.allow", "previews.max", "previews.sleep_after"}
+
+func atProjectLevel(next routeHandler) routeHandler {
+	return func(s *Server, w http.ResponseWriter, r *http.Request) {
+		s.backend.Proposer.CatchUp(r.Context())
+		if v := s.view(); v.AtLevel() < fsm.ProjectLevel {
+			writeError(w, levelError(v, "the records of projects", fsm.ProjectLevel))
+			return
 		}
-		for i := range list {
-			list[i].Scoped = s.scope != nil
-		}
-		writeJSON(w, http.StatusOK, list)
-	})
-	atLevel := func(next http.HandlerFunc) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			s.backend.Proposer.CatchUp(r.Context())
-			if v := s.view(); v.AtLevel() < fsm.ProjectLevel {
-				writeError(w, levelError(v, "the records of projects", fsm.ProjectLevel))
-				return
-			}
-			next(w, r)
-		}
+		next(s, w, r)
 	}
-	deploy("POST /v1/projects", atLevel(s.createProject))
-	deploy("POST /v1/projects/{name}", atLevel(s.setProject))
-	deploy("GET /v1/projects/{name}/isolate", atLevel(s.planIsolation))
-	deploy("POST /v1/projects/{name}/isolate", atLevel(s.isolateProject))
-	deploy("POST /v1/projects/{name}/names", atLevel(s.defineNames))
-	deploy("POST /v1/projects/{name}/lock", atLevel(s.lockProject))
-	deploy("DELETE /v1/projects/{name}/lock", atLevel(s.lockProject))
-	deploy("DELETE /v1/projects/{name}", atLevel(s.removeProject))
-	anyRole("GET /v1/previews", s.listPreviews)
-	deploy("POST /v1/projects/{name}/previews/{preview}", atLevel(s.putPreview))
-	deploy("DELETE /v1/projects/{name}/previews/{preview}", atLevel(s.removePreview))
+}
+
+func (s *Server) listProjects(w http.ResponseWriter, r *http.Request) {
+	list := projectsOf(s.view())
+	if s.scope != nil { // the view has an empty record for the parent of a user's previews
+		a := s.scope.access()
+		list = slices.DeleteFunc(list, func(p ProjectInfo) bool { return a.CheckProject(p.Name) != nil })
+	}
+	for i := range list {
+		list[i].Scoped = s.scope != nil
+	}
+	writeJSON(w, http.StatusOK, list)
 }
 
 func validateProject(name string, settings fsm.ProjectSettings) error {

@@ -42,7 +42,7 @@ func (s *Server) checkPublic(r *http.Request, route route) error {
 	switch {
 	case !isPublic(r):
 		return nil
-	case route.access == nil:
+	case route.access.anonymous:
 		return fmt.Errorf("%w: nodes cannot join through the HTTPS port: use the API port, which is 7480 by default", ErrForbidden)
 	case !s.view().PublicAPI.Enabled:
 		return fmt.Errorf("%w: the API on the HTTPS port is off: ask an admin to run 'orchctl api public on'", ErrForbidden)
@@ -55,6 +55,11 @@ func (s *Server) publicAPIStatus(ctx context.Context) PublicAPIStatus {
 		return PublicAPIStatus{PublicAPI: settings}
 	}
 	return s.backend.PublicAPI.PublicAPI(ctx)
+}
+
+var publicAPIRoutes = []route{
+	{"GET /v1/public-api", (*Server).getPublicAPI, anyRole, denied, read("api public")},
+	{"POST /v1/public-api", (*Server).setPublicAPI, admin, denied, action("api public", "enabled", "hosts")},
 }
 
 func (s *Server) getPublicAPI(w http.ResponseWriter, r *http.Request) {

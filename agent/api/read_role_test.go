@@ -49,7 +49,8 @@ func TestRoleReadGetsNoValuesOfASpec(t *testing.T) {
 	wildcard := regexp.MustCompile(`\{\w+\}`)
 	for _, scope := range []fsm.UserScope{"", "staging"} {
 		caller = Identity{Name: "ci", Role: fsm.RoleRead, Projects: scope}
-		for pattern := range server.routeTable() {
+		for _, route := range server.routeTable() {
+			pattern := route.pattern
 			path, isGet := strings.CutPrefix(wildcard.ReplaceAllString(pattern, "staging-db"), "GET ")
 			if isGet && strings.Contains(get(path), "hunter") {
 				t.Errorf("%s shows the role read a value: %s", pattern, get(path))

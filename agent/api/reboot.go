@@ -42,6 +42,13 @@ type cancelRebootRequest struct {
 	Force bool `json:"force,omitempty"`
 }
 
+var rebootRoutes = []route{
+	{"GET /v1/reboot", (*Server).rebootProgress, admin, denied, read("node reboot")},
+	{"POST /v1/reboot", (*Server).beginReboot,
+		admin, denied, action("node reboot", "nodes", "all", "force").unless(dryInBody)},
+	{"POST /v1/reboot/cancel", (*Server).cancelReboot, admin, denied, action("node reboot --cancel")},
+}
+
 func (s *Server) beginReboot(w http.ResponseWriter, r *http.Request) {
 	var request RebootRequest
 	err := readJSON(w, r, &request)

@@ -57,6 +57,14 @@ type FollowRequest struct {
 	Epoch     uint64 `json:"epoch"`
 }
 
+var recoveryRoutes = []route{
+	{"GET /v1/recover", (*Server).getRecovery, anyRole, denied, read("recover")},
+	{"POST /v1/recover", (*Server).recoverCluster, admin, denied, action("recover")},
+	nodeRoute("POST /v1/node/follow", (*Server).follow),
+	// The snapshot contains specs.
+	{"GET /v1/snapshot", (*Server).getSnapshot, admin, denied, action("snapshot save")},
+}
+
 func (s *Server) getRecovery(w http.ResponseWriter, r *http.Request) {
 	p, err := s.backend.Recoverer.Recovery(r.Context())
 	reply(w, p, err)

@@ -10,6 +10,21 @@ import (
 	"orch/fsm"
 )
 
+var serviceRoutes = []route{
+	{"GET /v1/owners", (*Server).owners, deploy, filtered, read("apply")},
+	{"POST /v1/check", (*Server).checkTogether, deploy, filtered, read("apply")},
+	{"POST /v1/plan", (*Server).plan, deploy, checkedByHandler, read("apply", "name", "image")},
+	{"POST /v1/services", (*Server).apply, deploy, checkedByHandler, action("apply", "name", "image")},
+	// The spec contains env, so the role read does not get it.
+	{"GET /v1/services/{name}", (*Server).getSpec, deploy, serviceInPath, read("get")},
+	{"DELETE /v1/services/{name}", (*Server).removeService, deploy, serviceInPath, action("service rm")},
+	{"GET /v1/services/{name}/revisions", (*Server).history, anyRole, serviceInPath, read("history")},
+	{"GET /v1/services/{name}/rollback", (*Server).planRollback, deploy, serviceInPath, read("rollback")},
+	{"POST /v1/services/{name}/rollback", (*Server).rollBack, deploy, serviceInPath, action("rollback", "to")},
+	{"POST /v1/services/{name}/restart", (*Server).restart, deploy, serviceInPath, action("restart")},
+	{"POST /v1/services/{name}/scale", (*Server).scale, deploy, serviceInPath, action("scale", "count")},
+}
+
 // readSpec reads and validates the spec in a request body. It seals the secrets before returning.
 func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) {
 	var spec fsm.Spec

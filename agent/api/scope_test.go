@@ -39,36 +39,56 @@ func startTwoProjects(t *testing.T) *fakeNode {
 	return n
 }
 
-func TestEveryRouteHasAScopeRule(t *testing.T) {
+// openToScopedUsers repeats the declarations on purpose, so that a mistake in one cannot open a route.
+var openToScopedUsers = []string{
+	"GET /v1/audit", "POST /v1/bundles/{digest}", "PUT /v1/bundles/{digest}", "GET /v1/calls",
+	"GET /v1/certificates", "POST /v1/check", "GET /v1/events", "GET /v1/exec", "GET /v1/images", "POST /v1/images",
+	"PUT /v1/images/layer", "POST /v1/images/offer", "GET /v1/images/platform", "GET /v1/jobs", "GET /v1/last-words",
+	"GET /v1/logs", "GET /v1/logs/search", "GET /v1/node/report", "GET /v1/nodes", "GET /v1/overview",
+	"GET /v1/owners", "POST /v1/plan", "GET /v1/previews", "GET /v1/projects", "GET /v1/projects/{name}/data",
+	"POST /v1/projects/{name}/data", "DELETE /v1/projects/{name}/lock", "POST /v1/projects/{name}/lock",
+	"POST /v1/projects/{name}/names", "DELETE /v1/projects/{name}/previews/{preview}",
+	"POST /v1/projects/{name}/previews/{preview}", "GET /v1/ps", "GET /v1/restores", "GET /v1/run",
+	"POST /v1/services", "DELETE /v1/services/{name}", "GET /v1/services/{name}", "GET /v1/services/{name}/forward",
+	"POST /v1/services/{name}/jobs/{job}/runs", "GET /v1/services/{name}/jobs/{job}/runs/{run}/logs",
+	"POST /v1/services/{name}/restart", "GET /v1/services/{name}/revisions", "GET /v1/services/{name}/rollback",
+	"POST /v1/services/{name}/rollback", "POST /v1/services/{name}/scale", "POST /v1/services/{name}/start",
+	"POST /v1/services/{name}/stop", "GET /v1/stats", "GET /v1/stats/history", "GET /v1/status", "GET /v1/volumes",
+	"DELETE /v1/volumes/{key}", "POST /v1/volumes/{key}/abandon", "GET /v1/volumes/{key}/backup",
+	"POST /v1/volumes/{key}/backup", "GET /v1/volumes/{key}/backups", "GET /v1/volumes/{key}/dump",
+	"GET /v1/volumes/{key}/export", "GET /v1/volumes/{key}/files", "POST /v1/volumes/{key}/import",
+	"POST /v1/volumes/{key}/move", "DELETE /v1/volumes/{key}/restore", "POST /v1/volumes/{key}/restore",
+	"GET /v1/volumes/{key}/verify", "POST /v1/volumes/{key}/verify",
+}
+
+func TestNoRouteLeaksAnotherProject(t *testing.T) {
 	n := startTwoProjects(t)
-	server := NewServer(n, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return stagingAdmin }))
-	table, handler, before := server.routeTable(), server.routes(), n.View()
-	for pattern := range scopeRules {
-		if _, ok := table[pattern]; !ok {
-			t.Errorf("scopeRules has %q, which is no route", pattern)
-		}
-	}
-	wildcard := regexp.MustCompile(`\{\w+\}`)
-	for pattern, route := range table {
+	identify := WithIdentify(func(*http.Request) Identity { return stagingAdmin })
+	server := NewServer(n, slog.New(slog.DiscardHandler), identify, WithVolumePeer(idleVolumePeer{}))
+	handler, before, unseen := server.routes(), n.View(), slices.Clone(openToScopedUsers)
+	wildcard, denial := regexp.MustCompile(`\{\w+\}`), scopeDenial(stagingAdmin).Error()
+	for _, route := range server.routeTable() {
+		pattern := route.pattern
 		if pattern == "POST /v1/admit" { // authorized by the join token
 			continue
 		}
-		rule, declared := scopeRules[pattern]
-		if !declared && (route.access == nil || route.access.minRole != "") {
-			t.Errorf("%q has no entry in scopeRules", pattern)
-		}
+		unseen = slices.DeleteFunc(unseen, func(p string) bool { return p == pattern })
 		method, path, _ := strings.Cut(wildcard.ReplaceAllString(pattern, "prod-db"), " ")
 		if strings.HasSuffix(path, "/logs") || strings.HasSuffix(path, "/last-words") || strings.HasSuffix(path, "/history") {
 			path += "?service=prod-db"
 		}
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader("{}")))
-		switch {
-		case rule == nil && w.Code != http.StatusForbidden:
-			t.Errorf("%s: %d %s, want it denied", pattern, w.Code, w.Body)
+		isDenied := w.Code == http.StatusForbidden && strings.Contains(w.Body.String(), denial)
+		switch isOpen := slices.Contains(openToScopedUsers, pattern); {
+		case isDenied == isOpen:
+			t.Errorf("%s: %d %s, but openToScopedUsers has it: %t", pattern, w.Code, w.Body, isOpen)
 		case w.Code == http.StatusOK && strings.Contains(path+w.Body.String(), "prod"):
 			t.Errorf("%s: %s, want nothing of project prod", pattern, w.Body)
 		}
+	}
+	if len(unseen) > 0 {
+		t.Errorf("openToScopedUsers has %q, which are no routes", unseen)
 	}
 	if n.View() != before {
 		t.Errorf("the state has changed: %+v", n.View().Events[len(before.Events):])

@@ -34,29 +34,32 @@ type StatsSource struct {
 	Peer  func(id string) (*Client, error)
 }
 
-func (s *Server) statsRoutes(anyRole, nodesOnly func(string, http.HandlerFunc)) {
-	handle := func(f func(http.ResponseWriter, *http.Request) (any, error)) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			switch {
-			case s.stats == nil:
-				http.NotFound(w, r)
-			case len(s.view().Nodes) == 0:
-				writeError(w, fmt.Errorf("%w: run 'orchctl init' or 'orchctl join ADDR'", ErrNotMember))
-			default:
-				body, err := f(w, r)
-				reply(w, body, err)
-			}
+var statsRoutes = []route{
+	{"GET /v1/stats", withStats((*Server).currentStats), anyRole, filtered, read("stats")},
+	{"GET /v1/stats/history", withStats((*Server).statsHistory), anyRole, serviceInQuery, read("stats")},
+	nodeRoute("POST /v1/node/stats", withStats((*Server).nodeStats)),
+}
+
+func withStats(f func(*Server, http.ResponseWriter, *http.Request) (any, error)) routeHandler {
+	return func(s *Server, w http.ResponseWriter, r *http.Request) {
+		switch {
+		case s.stats == nil:
+			http.NotFound(w, r)
+		case len(s.view().Nodes) == 0:
+			writeError(w, fmt.Errorf("%w: run 'orchctl init' or 'orchctl join ADDR'", ErrNotMember))
+		default:
+			body, err := f(s, w, r)
+			reply(w, body, err)
 		}
 	}
-	anyRole("GET /v1/stats", handle(s.currentStats))
-	anyRole("GET /v1/stats/history", handle(s.statsHistory))
-	nodesOnly("POST /v1/node/stats", handle(func(w http.ResponseWriter, r *http.Request) (any, error) {
-		var q stats.Query
-		if err := readJSON(w, r, &q); err != nil {
-			return nil, err
-		}
-		return s.stats.Local(q), nil
-	}))
+}
+
+func (s *Server) nodeStats(w http.ResponseWriter, r *http.Request) (any, error) {
+	var q stats.Query
+	if err := readJSON(w, r, &q); err != nil {
+		return nil, err
+	}
+	return s.stats.Local(q), nil
 }
 
 func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, error) {

@@ -39,10 +39,10 @@ type BackupProgress struct {
 	Error   string `json:"error,omitempty"`
 }
 
-func (s *Server) volumeBackupRoutes(anyRole, deploy func(string, http.HandlerFunc)) {
-	deploy("POST /v1/volumes/{key}/backup", s.requestBackup)
-	deploy("POST /v1/backup/export", s.requestExport)
-	anyRole("GET /v1/volumes/{key}/backup", s.backupProgress)
+var volumeBackupRoutes = []route{
+	{"POST /v1/volumes/{key}/backup", (*Server).requestBackup, deploy, volumeInPath, action("volume backup")},
+	{"POST /v1/backup/export", (*Server).requestExport, deploy, denied, action("backup now")},
+	{"GET /v1/volumes/{key}/backup", (*Server).backupProgress, anyRole, volumeInPath, read("volume backup")},
 }
 
 // backupKeysOf returns the keys that are copied for a volume's name or a replica's key.

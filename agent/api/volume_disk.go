@@ -66,37 +66,46 @@ func (s *Server) localDisk() localDisk {
 }
 
 // diskRoutes serve localDisk to the remoteDisk of other nodes.
-func (s *Server) diskRoutes(nodesOnly func(string, http.HandlerFunc)) {
-	route := func(pattern string, h func(http.ResponseWriter, *http.Request, localDisk)) {
-		nodesOnly(pattern, func(w http.ResponseWriter, r *http.Request) {
-			if s.backend.Volumes.Store == nil {
-				writeError(w, errNoVolumeAccess)
-				return
-			}
-			h(w, r, s.localDisk())
-		})
-	}
-	route("POST /v1/node/disk/sizes", func(w http.ResponseWriter, r *http.Request, d localDisk) {
-		var keys []string
-		if err := readJSON(w, r, &keys); err != nil {
-			writeError(w, err)
+var diskRoutes = []route{
+	nodeRoute("POST /v1/node/disk/sizes", withDisk((*Server).sendDiskSizes)),
+	nodeRoute("POST /v1/node/disk/space", withDisk((*Server).sendDiskSpace)),
+	nodeRoute("GET /v1/node/disk/export", withDisk((*Server).sendDiskExport)),
+	nodeRoute("PUT /v1/node/disk/staged", withDisk((*Server).stageOnDisk)),
+	nodeRoute("DELETE /v1/node/disk/staged", withDisk((*Server).discardStaged)),
+}
+
+func withDisk(next func(*Server, http.ResponseWriter, *http.Request, localDisk)) routeHandler {
+	return func(s *Server, w http.ResponseWriter, r *http.Request) {
+		if s.backend.Volumes.Store == nil {
+			writeError(w, errNoVolumeAccess)
 			return
 		}
-		sizes, err := d.measure(r.Context(), keys)
-		reply(w, sizes, err)
-	})
-	route("POST /v1/node/disk/space", sendDiskSpace)
-	route("GET /v1/node/disk/export", func(w http.ResponseWriter, r *http.Request, d localDisk) {
-		s.sendExport(w, r, d, r.URL.Query().Get("key"))
-	})
-	route("PUT /v1/node/disk/staged", func(w http.ResponseWriter, r *http.Request, d localDisk) {
-		body, done := uploadBody(w, r)
-		defer done()
-		reply(w, struct{}{}, d.stage(r.Context(), r.URL.Query().Get("incoming"), r.URL.Query().Get("key"), body))
-	})
-	route("DELETE /v1/node/disk/staged", func(w http.ResponseWriter, r *http.Request, d localDisk) {
-		reply(w, struct{}{}, d.discard(r.Context(), r.URL.Query().Get("incoming")))
-	})
+		next(s, w, r, s.localDisk())
+	}
+}
+
+func (s *Server) sendDiskSizes(w http.ResponseWriter, r *http.Request, d localDisk) {
+	var keys []string
+	if err := readJSON(w, r, &keys); err != nil {
+		writeError(w, err)
+		return
+	}
+	sizes, err := d.measure(r.Context(), keys)
+	reply(w, sizes, err)
+}
+
+func (s *Server) sendDiskExport(w http.ResponseWriter, r *http.Request, d localDisk) {
+	s.sendExport(w, r, d, r.URL.Query().Get("key"))
+}
+
+func (s *Server) stageOnDisk(w http.ResponseWriter, r *http.Request, d localDisk) {
+	body, done := uploadBody(w, r)
+	defer done()
+	reply(w, struct{}{}, d.stage(r.Context(), r.URL.Query().Get("incoming"), r.URL.Query().Get("key"), body))
+}
+
+func (s *Server) discardStaged(w http.ResponseWriter, r *http.Request, d localDisk) {
+	reply(w, struct{}{}, d.discard(r.Context(), r.URL.Query().Get("incoming")))
 }
 
 var errNoVolumeAccess = fmt.Errorf("%w: this server has no volume directory", ErrBadRequest)

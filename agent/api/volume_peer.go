@@ -32,15 +32,14 @@ type nonceReply struct {
 	Nonce string `json:"nonce"`
 }
 
-func (s *Server) volumePeerRoutes(nodesOnly func(string, http.HandlerFunc)) {
-	if s.backend.VolumePeer == nil {
-		return
-	}
-	nodesOnly("GET /v1/node/volume-nonce", func(w http.ResponseWriter, r *http.Request) {
-		nonce, err := s.backend.VolumePeer.ReadNonce(s.identify(r).Node)
-		reply(w, nonceReply{nonce}, err)
-	})
-	nodesOnly("GET /v1/node/volume-copy", s.sendVolume)
+var volumePeerRoutes = []route{
+	nodeRoute("GET /v1/node/volume-nonce", (*Server).readNonce),
+	nodeRoute("GET /v1/node/volume-copy", (*Server).sendVolume),
+}
+
+func (s *Server) readNonce(w http.ResponseWriter, r *http.Request) {
+	nonce, err := s.backend.VolumePeer.ReadNonce(s.identify(r).Node)
+	reply(w, nonceReply{nonce}, err)
 }
 
 func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {

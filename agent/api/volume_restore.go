@@ -45,15 +45,20 @@ type RestoreRequest struct {
 	Confirmed *RestorePlan `json:"confirmed,omitempty"`
 }
 
-func (s *Server) restoreRoutes(anyRole, admin, nodesOnly func(string, http.HandlerFunc)) {
-	anyRole("GET /v1/restores", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, append([]fsm.VolumeRestore{}, s.view().Restores...))
-	})
-	admin("POST /v1/volumes/{key}/restore", s.restoreVolume)
-	admin("DELETE /v1/volumes/{key}/restore", s.cancelRestore)
-	admin("GET /v1/volumes/{key}/dump", s.sendDump)
-	admin("GET /v1/volumes/{key}/files", s.sendFiles)
-	nodesOnly("GET /v1/node/standby-archive", s.sendStandbyArchive)
+var restoreRoutes = []route{
+	{"GET /v1/restores", (*Server).listRestores, anyRole, filtered, read("volume restore")},
+	{"POST /v1/volumes/{key}/restore", (*Server).restoreVolume,
+		admin, volumeInPath, action("volume restore", "from", "as").unless(dryInBody)},
+	{"DELETE /v1/volumes/{key}/restore", (*Server).cancelRestore,
+		admin, volumeInPath, action("volume restore --cancel")},
+	{"GET /v1/volumes/{key}/dump", (*Server).sendDump, admin, volumeInPath, action("volume dump").unless(dryInQuery)},
+	{"GET /v1/volumes/{key}/files", (*Server).sendFiles,
+		admin, volumeInPath, action("volume files").unless(dryInQuery)},
+	nodeRoute("GET /v1/node/standby-archive", (*Server).sendStandbyArchive),
+}
+
+func (s *Server) listRestores(w http.ResponseWriter, _ *http.Request) {
+	writeJSON(w, http.StatusOK, append([]fsm.VolumeRestore{}, s.view().Restores...))
 }
 
 // restoreView is volumeView for requests about restores.

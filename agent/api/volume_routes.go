@@ -10,23 +10,30 @@ import (
 	"orch/fsm"
 )
 
-func (s *Server) volumeRoutes(anyRole, deploy, admin, nodesOnly func(string, http.HandlerFunc)) {
-	deploy("POST /v1/services/{name}/stop", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, true) })
-	deploy("POST /v1/services/{name}/start", func(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, false) })
-	anyRole("GET /v1/volumes", s.listVolumes)
-	deploy("POST /v1/volumes/{key}/move", func(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, false) })
-	admin("POST /v1/volumes/{key}/abandon", func(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, true) })
-	admin("DELETE /v1/volumes/{key}", s.removeVolume)
-	admin("POST /v1/volumes/{key}/expect", s.expectVolume)
-	deploy("GET /v1/volumes/{key}/export", s.exportVolume)
-	admin("POST /v1/volumes/{key}/import", s.importVolume)
-	deploy("POST /v1/volumes/{key}/verify", s.verifyVolume)
-	anyRole("GET /v1/volumes/{key}/verify", s.listVerifications)
-	s.volumeBackupRoutes(anyRole, deploy)
-	s.previewDataRoutes(anyRole, deploy)
-	s.restoreRoutes(anyRole, admin, nodesOnly)
-	s.diskRoutes(nodesOnly)
+var volumeRoutes = []route{
+	{"POST /v1/services/{name}/stop", (*Server).stopService, deploy, serviceInPath, action("stop")},
+	{"POST /v1/services/{name}/start", (*Server).startService, deploy, serviceInPath, action("start")},
+	{"GET /v1/volumes", (*Server).listVolumes, anyRole, filtered, read("volume ls")},
+	{"POST /v1/volumes/{key}/move", (*Server).requestMove,
+		deploy, volumeInPath, action("volume move", "to").unless(dryInBody)},
+	{"POST /v1/volumes/{key}/abandon", (*Server).abandonVolume,
+		admin, volumeInPath, action("volume abandon", "to").unless(dryInBody)},
+	{"DELETE /v1/volumes/{key}", (*Server).removeVolume, admin, volumeInPath, action("volume rm").unless(dryInQuery)},
+	{"POST /v1/volumes/{key}/expect", (*Server).expectVolume, admin, denied, action("volume expect")},
+	{"GET /v1/volumes/{key}/export", (*Server).exportVolume, deploy, volumeInPath, action("volume export")},
+	{"POST /v1/volumes/{key}/import", (*Server).importVolume,
+		admin, volumeInPath, action("volume import").unless(dryInQuery)},
+	{"POST /v1/volumes/{key}/verify", (*Server).verifyVolume, deploy, volumeInPath, action("volume verify")},
+	{"GET /v1/volumes/{key}/verify", (*Server).listVerifications, anyRole, volumeInPath, read("volume verify")},
 }
+
+func (s *Server) stopService(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, true) }
+
+func (s *Server) startService(w http.ResponseWriter, r *http.Request) { s.setStopped(w, r, false) }
+
+func (s *Server) requestMove(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, false) }
+
+func (s *Server) abandonVolume(w http.ResponseWriter, r *http.Request) { s.moveVolume(w, r, true) }
 
 func requireVolumeLevel(v *fsm.State) error {
 	switch {

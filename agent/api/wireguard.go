@@ -16,6 +16,10 @@ type WireGuardRequest struct {
 	Mode fsm.WireGuardMode `json:"mode"`
 }
 
+var wireGuardRoutes = []route{
+	{"POST /v1/wireguard", (*Server).setWireGuard, admin, denied, action("wireguard", "mode")},
+}
+
 func (s *Server) setWireGuard(w http.ResponseWriter, r *http.Request) {
 	var request WireGuardRequest
 	if err := readJSON(w, r, &request); err != nil {
