@@ -62,6 +62,8 @@ func proofs() []proof {
 			usesPackage: true, needs: lab, inputs: []string{"docs/tutorial.md"}},
 		{name: "postgres", dir: e2e, tests: []string{"TestPostgresRecipe"}, timeout: "40m",
 			env: []string{"POSTGRES=1"}, needs: nodes},
+		{name: "vm", dir: "scripts/vm", tests: []string{"TestVirtualMachine"}, timeout: "90m",
+			usesPackage: true, needs: []requirement{docker, qemu, busybox, program("ssh")}},
 		{name: "chaos-volumes", dir: e2e, tests: []string{"TestVolumeChaos"}, timeout: "60m",
 			subtests: true, resumable: true, env: []string{"CHAOS_VOLUMES=1"}, needs: nodes},
 		{name: "chaos-postgres", dir: machines, tests: []string{"TestPostgresChaos"}, timeout: "60m",
@@ -74,8 +76,6 @@ func proofs() []proof {
 			needs: []requirement{root, docker, program("restic")}},
 		{name: "recovery", dir: machines, tests: []string{"TestTotalLoss"}, timeout: "90m",
 			usesPackage: true, needs: lab},
-		{name: "vm", dir: "scripts/vm", tests: []string{"TestVirtualMachine"}, timeout: "90m",
-			usesPackage: true, needs: []requirement{docker, qemu, busybox, program("ssh")}},
 		{name: "chaos", usesPackage: true, reusesLab: true, needs: lab, command: []string{
 			"go", "run", "./scripts/chaos/run", "-case", "$CASE", "-seed", "$SEED", "-profile", "$PROFILE",
 			"-package", "$PACKAGE", "-passed", "$PASSED",
