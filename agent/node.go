@@ -245,6 +245,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Executor: n.exec, Snapshots: n.snapshots, Prober: n.probes, Faults: n.faults,
 		Admitter: m.Admitter, Users: m.Keyring, Keys: m.Keyring, Unsealer: m.Keyring, Certificates: n.certificates, PublicAPI: n.status,
 		ImageResolver: n.images, ImageSource: n.images, ImageReceiver: n.images,
+		JobLogs: n.logs, ImageVolumes: n.images, Unplaced: n.status,
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
 		Previews: n.previews, PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,

@@ -59,6 +59,10 @@ type Backend struct {
 	Forwarder  PortForwarder
 	Previews   PreviewWaker
 	Exports    ClusterRestorer
+
+	JobLogs      JobLogReader
+	ImageVolumes ImageVolumeReader
+	Unplaced     UnplacedLister
 }
 
 // StateReader gives access to the replicated state.
@@ -219,8 +223,8 @@ type ImageResolver interface {
 	Login(ctx context.Context, host, user, password string) (fsm.PutRegistry, error)
 }
 
-// imageVolumeReader is optionally implemented by an ImageResolver.
-type imageVolumeReader interface {
+// ImageVolumeReader reads the configuration of images.
+type ImageVolumeReader interface {
 	// ImageVolumes returns the paths of an image's VOLUME instructions. An unknown image has none.
 	ImageVolumes(ctx context.Context, name string, image ResolvedImage) ([]string, error)
 }

@@ -41,12 +41,16 @@ func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporte
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
 		v, report := state.View(), status.Report()
+		var unplaced map[string]fsm.Container
+		if lister, ok := status.(UnplacedLister); ok {
+			unplaced = lister.UnplacedRows(v)
+		}
 		data := struct {
 			Node   string
 			Status Status
 			Rows   []Row
 		}{report.Node, displayStatus(status.Status(r.Context())),
-			withUnscheduled(v, RowsAt(v, max(v.Stamp, report.Now)), unplacedRows(status, v))}
+			withUnscheduled(v, RowsAt(v, max(v.Stamp, report.Now)), unplaced)}
 		dashboardTemplate.Execute(w, data) // fails only if the client has disconnected
 	})
 }

@@ -78,6 +78,19 @@ func WithStats(source StatsSource) Option { return func(s *Server) { s.backend.S
 // Deprecated: Set [Backend.Notifier].
 func WithNotifier(n Notifier) Option { return func(s *Server) { s.backend.Notifier = n } }
 
+// findOptionalMethods keeps a Backend working that was written before these three fields existed.
+func (b *Backend) findOptionalMethods() {
+	if b.JobLogs == nil {
+		b.JobLogs, _ = b.Logs.(JobLogReader)
+	}
+	if b.ImageVolumes == nil {
+		b.ImageVolumes, _ = b.ImageResolver.(ImageVolumeReader)
+	}
+	if b.Unplaced == nil {
+		b.Unplaced, _ = b.Status.(UnplacedLister)
+	}
+}
+
 // nodeLogs adapts a Node to LogReader.
 type nodeLogs struct{ Self }
 

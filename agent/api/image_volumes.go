@@ -20,8 +20,8 @@ const imageVolumesTimeout = 10 * time.Second
 func (s *Server) planImage(r *http.Request, submitted *fsm.Spec) (image ResolvedImage, unused []string, err error) {
 	image, err = s.resolveImage(r, submitted)
 	spec := *submitted
-	reader, ok := s.backend.ImageResolver.(imageVolumeReader)
-	if err != nil || !ok {
+	reader := s.backend.ImageVolumes
+	if err != nil || reader == nil {
 		return image, nil, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), imageVolumesTimeout)
@@ -45,7 +45,7 @@ func (s *Server) planImage(r *http.Request, submitted *fsm.Spec) (image Resolved
 }
 
 // readImageVolumes returns the VOLUMEs of an image. The result is nil only if they are unknown.
-func readImageVolumes(ctx context.Context, reader imageVolumeReader, name string, image ResolvedImage) ([]string, error) {
+func readImageVolumes(ctx context.Context, reader ImageVolumeReader, name string, image ResolvedImage) ([]string, error) {
 	paths, err := reader.ImageVolumes(ctx, name, image)
 	readable := image.ID != "" || image.Digest != "" && image.Note == "" // from the engine or the registry
 	if err != nil || len(paths) == 0 && !readable {
@@ -56,7 +56,7 @@ func readImageVolumes(ctx context.Context, reader imageVolumeReader, name string
 
 // imageVolumesInUse returns those of the paths at which a service's containers may have data outside
 // of a volume.
-func imageVolumesInUse(ctx context.Context, reader imageVolumeReader, sv fsm.Service, paths []string) []string {
+func imageVolumesInUse(ctx context.Context, reader ImageVolumeReader, sv fsm.Service, paths []string) []string {
 	paths = slices.DeleteFunc(slices.Clone(paths), func(target string) bool { return plan.StoresPath(sv.Spec, target) })
 	if len(paths) == 0 {
 		return nil

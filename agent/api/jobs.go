@@ -58,8 +58,8 @@ type JobLogQuery struct {
 	Run uint64
 }
 
-// jobLogReader is optionally implemented by a LogReader.
-type jobLogReader interface {
+// JobLogReader reads the output of jobs.
+type JobLogReader interface {
 	// JobLogs writes the output of a run, which it gets from the given node.
 	JobLogs(ctx context.Context, q JobLogQuery, node string, w io.Writer) error
 }
@@ -130,8 +130,7 @@ func (s *Server) runJob(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) jobLogs(w http.ResponseWriter, r *http.Request) {
 	q, node, err := s.jobLogQuery(r)
-	reader, ok := s.backend.Logs.(jobLogReader)
-	if err == nil && !ok {
+	if err == nil && s.backend.JobLogs == nil {
 		err = fmt.Errorf("%w: this server keeps no output of jobs", ErrBadRequest)
 	}
 	if err != nil {
@@ -140,7 +139,7 @@ func (s *Server) jobLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	out := &startedWriter{Writer: &flushWriter{w, http.NewResponseController(w)}}
-	switch err := reader.JobLogs(r.Context(), q, node, out); {
+	switch err := s.backend.JobLogs.JobLogs(r.Context(), q, node, out); {
 	case err == nil || r.Context().Err() != nil:
 	case out.started:
 		panic(http.ErrAbortHandler) // the client must not take the output for complete

@@ -24,7 +24,7 @@ func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 	rows := RowsAt(v, max(v.Stamp, s.backend.Status.Report().Now))
 	s.markUnleased(v, rows)
 	if r.URL.Query().Get("all") == "1" {
-		rows = withUnscheduled(v, rows, unplacedRows(s.backend.Status, v))
+		rows = withUnscheduled(v, rows, s.unplacedRows(v))
 	}
 	writeJSON(w, http.StatusOK, rows)
 }

@@ -49,7 +49,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	rows := RowsAt(v, max(v.Stamp, report.Now))
 	s.markUnleased(v, rows)
 	o := Overview{Node: report.Node, User: caller.Name, Role: caller.Role, Projects: caller.Projects, Addrs: []string{},
-		Status: status, Containers: withUnscheduled(v, rows, unplacedRows(s.backend.Status, v)), Services: map[string]ServiceSettings{}}
+		Status: status, Containers: withUnscheduled(v, rows, s.unplacedRows(v)), Services: map[string]ServiceSettings{}}
 	for _, n := range v.Nodes {
 		if n.Status != fsm.NodeLeft {
 			o.Addrs = append(o.Addrs, n.APIAddr)

@@ -7,21 +7,25 @@ import (
 	"orch/fsm"
 )
 
-// unplacedLister is a StatusReporter that can ask the scheduler which containers no node can take.
-type unplacedLister interface {
+// UnplacedLister asks the scheduler which containers no node can take.
+type UnplacedLister interface {
 	// UnplacedRows returns the number of the first such container and the reason, by service.
 	UnplacedRows(v *fsm.State) map[string]fsm.Container
 }
 
-func unplacedRows(status StatusReporter, v *fsm.State) map[string]fsm.Container {
-	if l, ok := status.(unplacedLister); ok {
-		return l.UnplacedRows(v)
+// unplacedRows asks about the whole state where it can, because other projects take up room too.
+func (s *Server) unplacedRows(v *fsm.State) map[string]fsm.Container {
+	if s.backend.Unplaced == nil {
+		return nil
 	}
-	return nil
+	if s.scope != nil && v == s.scope.View() {
+		v = s.scope.StateReader.View()
+	}
+	return s.backend.Unplaced.UnplacedRows(v)
 }
 
 func (s *Server) placementWarnings(ctx context.Context, v *fsm.State, spec fsm.Spec) []string {
-	out := plan.PlacementWarnings(v, spec, unplacedRows(s.backend.Status, plan.StateWithSpec(v, spec)))
+	out := plan.PlacementWarnings(v, spec, s.unplacedRows(plan.StateWithSpec(v, spec)))
 	if len(spec.Mounts) == 0 || s.backend.Mounts == nil {
 		return out
 	}

@@ -112,14 +112,6 @@ func (s scopedStatus) Report() Report {
 	return Report{Node: r.Node, AppliedIndex: r.AppliedIndex, Version: r.Version, Now: r.Now, Leader: r.Leader, Level: r.Level, InFlight: []Load{}}
 }
 
-// UnplacedRows asks about the whole state where it can, because other projects take up room too.
-func (s scopedStatus) UnplacedRows(v *fsm.State) map[string]fsm.Container {
-	if v == s.state.View() {
-		v = s.state.StateReader.View()
-	}
-	return unplacedRows(s.StatusReporter, v)
-}
-
 // currentBackupsOnly hides the backups of other clusters and of removed volumes. The repository knows
 // them only by the volume's name, which another project may have had.
 func currentBackupsOnly(backups BackupAccess, restores RestoreAccess) (*BackupAccess, *RestoreAccess) {

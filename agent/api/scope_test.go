@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -117,6 +118,28 @@ func TestLeaderChecksTheScopeOfForwardedCommands(t *testing.T) {
 	} {
 		if err := authorizeProposal(Identity{Node: "n2"}, v, x.command); (err == nil) != x.allowed {
 			t.Errorf("%#v: error = %v, want allowed: %t", x.command, err, x.allowed)
+		}
+	}
+}
+
+// crowdedNode has room for nothing, and gives the number of services that it saw as the reason.
+type crowdedNode struct{ *fakeNode }
+
+func (crowdedNode) UnplacedRows(v *fsm.State) map[string]fsm.Container {
+	row := fsm.Container{Number: 1, Reason: fmt.Sprint(len(v.Services), " services")}
+	return map[string]fsm.Container{"prod-db": row, "staging-db": row}
+}
+
+func TestScopedUserSeesThatOtherProjectsTakeUpRoom(t *testing.T) {
+	n := startTwoProjects(t)
+	for name, backend := range map[string]Backend{
+		"field":            {State: n, Status: n, Unplaced: crowdedNode{}},
+		"method of Status": {State: n, Status: crowdedNode{n}},
+	} {
+		s := New(backend, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity { return stagingAdmin }))
+		body := requestAs(s.routes(), "", "GET /v1/ps?all=1").Body.String()
+		if !strings.Contains(body, "2 services") || strings.Contains(body, "prod") {
+			t.Errorf("%s: rows = %s, want only staging-db, judged against both services", name, body)
 		}
 	}
 }

@@ -83,6 +83,7 @@ func New(backend Backend, log *slog.Logger, options ...Option) *Server {
 		o(s)
 	}
 	b := &s.backend
+	b.findOptionalMethods()
 	b.Volumes, b.Backups, b.Restores = cmp.Or(b.Volumes, &VolumeAccess{}), cmp.Or(b.Backups, &BackupAccess{}), cmp.Or(b.Restores, &RestoreAccess{})
 	if b.Stats != nil {
 		s.stats = &statsCollector{StatsSource: *b.Stats, timedOut: map[string]time.Time{}}
