@@ -29,7 +29,8 @@ type BackupInitRequest struct {
 	KnownHosts string `json:"known_hosts,omitempty"`
 	// Replace allows a repository other than the current one.
 	Replace bool `json:"replace,omitempty"`
-	// NoCreate changes nothing if the location has no repository; the result is then Missing.
+	// NoCreate changes nothing if the location has no repository; the result is then Missing. An older
+	// node refuses it with errors.ErrUnsupported.
 	NoCreate bool `json:"no_create,omitempty"`
 	// Export turns exports on or off. If it is nil, a new repository gets them, and an existing one does not
 	// begin to.
@@ -195,7 +196,7 @@ func (s *Server) confirmBackupPassword(w http.ResponseWriter, r *http.Request) {
 // InitBackups opens or creates a repository, and makes it the cluster's. It is safe to repeat.
 func (c *Client) InitBackups(ctx context.Context, request BackupInitRequest) (result BackupInitResult, err error) {
 	err = c.call(ctx, http.MethodPost, "/v1/backup/init", request, &result)
-	return result, err
+	return result, markUnknownField(err, "no_create")
 }
 
 // ConfirmBackupPassword records that the user has the generated password, which is then never

@@ -65,6 +65,9 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	if resp.StatusCode != http.StatusOK {
 		return nil, decodeError(resp.StatusCode, readErrorBody(resp))
 	}
+	if method != http.MethodGet {
+		recordResponse(ctx, resp.Header)
+	}
 	return resp.Body, nil
 }
 
@@ -123,6 +126,7 @@ func (c *Client) callRaw(ctx context.Context, method, path string, body []byte, 
 		return fmt.Errorf("decode response from %s: %w", c.name, err)
 	}
 	cleanReasons(out)
+	complete(out)
 	return nil
 }
 

@@ -13,8 +13,8 @@ import (
 	"orch/fsm"
 )
 
-// This file has what the client does for older nodes, and for clusters that have not finished an
-// upgrade, so that the same file works before and after it.
+// This file adapts the client's requests to older nodes, and to clusters that have not finished an
+// upgrade, so that the same file works before and after it. For responses, see client_older_nodes.go.
 
 // sendSpec posts a spec. If the cluster is too old for it, it posts the fallbacks, and returns notes
 // on what they omit.

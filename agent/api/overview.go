@@ -4,6 +4,7 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -79,9 +80,12 @@ func writeCompressedJSON(w http.ResponseWriter, r *http.Request, body any) {
 	json.NewEncoder(compressed).Encode(body) // fails only if the client has disconnected
 }
 
-// Overview returns the state of the cluster with all its containers.
+// Overview returns the state of the cluster with all its containers. Of an older node it has only
+// Node, Status and Containers.
 func (c *Client) Overview(ctx context.Context) (o Overview, err error) {
-	err = c.call(ctx, http.MethodGet, "/v1/overview", nil, &o)
+	if err = c.call(ctx, http.MethodGet, "/v1/overview", nil, &o); errors.Is(err, ErrNoRoute) {
+		return c.assembleOverview(ctx)
+	}
 	return o, err
 }
 

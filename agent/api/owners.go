@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 
@@ -93,5 +94,8 @@ func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
 
 // Owners returns which project each name belongs to.
 func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
-	return o, c.call(ctx, http.MethodGet, "/v1/owners", nil, &o)
+	if err = c.call(ctx, http.MethodGet, "/v1/owners", nil, &o); errors.Is(err, ErrNoRoute) {
+		return c.ownersFromSpecs(ctx)
+	}
+	return o, err
 }

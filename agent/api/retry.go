@@ -28,6 +28,7 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 		unknown := errors.Is(err, ErrUnknown)
 		if unknown {
 			lastUnknownErr = err
+			recordEffect(ctx, effectUnknown) // the next attempt may find that this one made the change
 		}
 		if !errors.Is(err, ErrNoLeader) && !(unknown && repeat) {
 			return err
@@ -50,9 +51,10 @@ func retryFor(ctx context.Context, limit time.Duration, repeat bool, f func(ctx 
 const retryInterval = 50 * time.Millisecond
 
 // commit retries a user's write, and then waits until this node has applied it, so that the user
-// can read it back.
+// can read it back. The response says whether it changed anything.
 func (s *Server) commit(ctx context.Context, repeat bool, f func(ctx context.Context, maybeApplied bool) error) error {
 	err := retry(ctx, repeat, f)
+	setChangedHeader(ctx)
 	if err == nil {
 		s.backend.Proposer.CatchUp(ctx)
 	}

@@ -89,7 +89,7 @@ func New(backend Backend, log *slog.Logger, options ...Option) *Server {
 		s.stats = &statsCollector{StatsSource: *b.Stats, timedOut: map[string]time.Time{}}
 	}
 	s.http = &http.Server{
-		Handler:           rejectBrowsers(s.routes()),
+		Handler:           rejectBrowsers(recordEffects(s.routes())),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
@@ -254,6 +254,7 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 	if turn, ok := result.(uint64); ok {
 		out.Turn = &turn
 	}
+	setChangedHeader(ctx)
 	writeJSON(w, http.StatusOK, out)
 }
 

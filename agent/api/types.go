@@ -40,6 +40,8 @@ type Row struct {
 	// Restarts counts its crashes and failed health checks. A deploy or a planned move resets it.
 	Restarts    int     `json:"restarts"`
 	LastRestart Restart `json:"last_restart,omitzero"`
+	// RestartsUnknown is set by the client for a node that does not count them.
+	RestartsUnknown bool `json:"-"`
 }
 
 // NodeInfo is a node as `nodes` shows it.

@@ -63,7 +63,11 @@ type stateMachine struct {
 }
 
 func (m *stateMachine) Apply(index, term uint64, data []byte) any {
+	before := m.View()
 	result := m.Store.Apply(index, term, data)
 	m.clock.observe(m.View().Stamp, term > m.lastTerm.Load() || index > m.lastIndex.Load(), time.Now())
+	if result == nil { // neither a refusal nor turns
+		return transition{before, m.View()}
+	}
 	return result
 }

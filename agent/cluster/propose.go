@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"strings"
 	"time"
 
@@ -65,7 +66,22 @@ func (p *Proposer) commit(ctx context.Context, c fsm.Command) (any, error) {
 		return nil, err
 	}
 	result, _, err := p.views.Raft.Propose(ctx, data)
+	if t, ok := result.(transition); ok {
+		api.RecordChange(ctx, t.changed())
+		return nil, nil
+	}
 	return result, toAPIError(err)
+}
+
+// transition is the state immediately before and after a command.
+type transition struct{ before, after *fsm.State }
+
+// changed compares the states, because State.Changed leaves out what no loop reacts to, such as locks.
+// They share whatever the command did not edit, which makes that cheap.
+func (t transition) changed() bool {
+	after := *t.after
+	after.Applied, after.Term, after.Stamp = t.before.Applied, t.before.Term, t.before.Stamp
+	return !reflect.DeepEqual(t.before, &after)
 }
 
 // toAPIError maps an error of package consensus to one of the API.

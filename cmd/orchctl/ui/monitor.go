@@ -3,7 +3,6 @@ package ui
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"sync"
 	"time"
 
@@ -161,8 +160,8 @@ func (m *monitor) fetchOverview(ctx context.Context, n *node) pollResult {
 			end.Local().Format(time.DateTime), m.cfg.User, m.cfg.Role)
 		return r
 	}
-	if r.overview, r.err = n.client.Overview(ctx); errors.Is(r.err, api.ErrNoRoute) {
-		r.overview, r.err = m.assembleOverview(ctx, n.client)
+	if r.overview, r.err = n.client.Overview(ctx); r.overview.Services == nil { // an older node does not name the caller either
+		r.overview.User, r.overview.Role, r.overview.Services = m.cfg.User, m.cfg.Role, map[string]api.ServiceSettings{}
 	}
 	switch got, want := r.overview.Status.ClusterID, m.current().overview.Status.ClusterID; {
 	case r.err != nil:
@@ -172,19 +171,6 @@ func (m *monitor) fetchOverview(ctx context.Context, n *node) pollResult {
 		r.err = errorf("foreign", "node %s is now in another cluster: run 'orchctl ui' again to see that one", r.overview.Node)
 	}
 	return r
-}
-
-// assembleOverview uses the routes that every release has. They lack the services' settings.
-func (m *monitor) assembleOverview(ctx context.Context, c *api.Client) (api.Overview, error) {
-	report, err := c.Report(ctx)
-	o := api.Overview{Node: report.Node, User: m.cfg.User, Role: m.cfg.Role, Services: map[string]api.ServiceSettings{}}
-	if err == nil {
-		o.Status, err = c.Status(ctx)
-	}
-	if err == nil {
-		o.Containers, err = c.PSAll(ctx)
-	}
-	return o, err
 }
 
 func (m *monitor) pollStats() {

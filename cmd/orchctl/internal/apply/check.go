@@ -100,7 +100,7 @@ func (a *applier) checkEarlierVolumes(copies []compose.LocalDirectory, specs []f
 	}
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	owners, err := readOwners(ctx, a.client)
+	owners, err := a.client.Owners(ctx)
 	if err != nil {
 		return err
 	}

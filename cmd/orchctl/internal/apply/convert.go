@@ -107,7 +107,7 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 // readComposeCluster returns the cluster's level, and the specs that applying the given services
 // would replace. A service of another project is only replaced by adopting it.
 func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec, adopt bool) (compose.Cluster, error) {
-	owners, err := readOwners(ctx, c)
+	owners, err := c.Owners(ctx)
 	if err != nil {
 		return compose.Cluster{}, err
 	}

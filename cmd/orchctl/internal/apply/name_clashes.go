@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -112,33 +111,6 @@ func (a *applier) options(specs []fsm.Spec, i int) api.ApplyOptions {
 	scoped := len(a.projects.list) > 0 && a.projects.list[0].Scoped
 	return api.ApplyOptions{Restart: a.restarts(specs[i].Name), Why: a.why, KeepProject: !a.clash.adopt,
 		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.source.input.NoBuild}
-}
-
-// readOwners returns the project that owns each name. Older nodes do not have that route, so the
-// result is then derived from their specs.
-func readOwners(ctx context.Context, c *api.Client) (api.Owners, error) {
-	owners, err := c.Owners(ctx)
-	if !errors.Is(err, api.ErrNoRoute) {
-		return owners, err
-	}
-	status, err := c.Status(ctx)
-	if err != nil {
-		return owners, err
-	}
-	var state fsm.State
-	for _, name := range cli.ServiceNames(status) {
-		spec, err := c.Spec(ctx, name, 0)
-		switch {
-		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
-		case errors.Is(err, api.ErrNoRoute): // a release without projects
-			return api.Owners{}, nil
-		case err != nil:
-			return owners, fmt.Errorf("service %s: %w", name, err)
-		default:
-			state.Services = append(state.Services, fsm.Service{Name: name, Spec: spec})
-		}
-	}
-	return api.OwnersOf(&state), nil
 }
 
 func (a *applier) promptForClashChoice(question string) (clashFlags, error) {

@@ -63,7 +63,7 @@ func (a *applier) isIsolated(project string) bool {
 
 // readOwners returns the owners of names as they will be after createProjects.
 func (a *applier) readOwners(ctx context.Context) (api.Owners, error) {
-	owners, err := readOwners(ctx, a.client)
+	owners, err := a.client.Owners(ctx)
 	for _, project := range a.projects.toIsolate {
 		if owners.Isolated == nil {
 			owners.Isolated = map[string][]string{}
@@ -86,7 +86,7 @@ func projectsOf(specs []fsm.Spec) (projects []string) {
 func (a *applier) offerIsolation(file specFile) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	owners, err := readOwners(ctx, a.client)
+	owners, err := a.client.Owners(ctx)
 	a.projects.recorded, a.projects.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
 	if others := a.projects.list; err != nil || !a.projects.recorded || a.clash.adopt || len(others) == 0 || others[0].Scoped {
 		return err

@@ -28,7 +28,7 @@ type outsideServices struct {
 
 func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []fsm.Spec, skipped []string) (err error) {
 	*o = outsideServices{current: map[string]fsm.Service{}, warnings: map[string][]string{}}
-	if o.owners, err = readOwners(ctx, c); err != nil || len(specs) == 0 {
+	if o.owners, err = c.Owners(ctx); err != nil || len(specs) == 0 {
 		return err
 	}
 	inFile, projects := namesInFile(specs, skipped), projectsOf(specs)

@@ -15,7 +15,7 @@ import (
 // where they have moved. before lists the containers at the start of the drain.
 func Drain(ctx context.Context, session *cli.Session, c *api.Client, node string, before []api.Row, limit time.Duration) error {
 	w := drainWatch{node: node, before: before}
-	return Poll(ctx, session, c, limit, readOverview, w.check)
+	return Poll(ctx, session, c, limit, (*api.Client).Overview, w.check)
 }
 
 type drainWatch struct {

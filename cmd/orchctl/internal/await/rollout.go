@@ -38,7 +38,7 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 		return nil
 	}
 	fetch := func(c *api.Client, ctx context.Context) (api.Overview, error) {
-		o, err := readOverview(c, ctx)
+		o, err := c.Overview(ctx)
 		// Dependencies come first and are read last, so that their own failure is the one reported.
 		for _, w := range slices.Backward(watches) {
 			if err != nil {

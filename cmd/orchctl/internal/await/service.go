@@ -1,7 +1,6 @@
 package await
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,17 +8,6 @@ import (
 
 	"orch/agent/api"
 )
-
-// readOverview is Client.Overview that also works with an older node. Services is then nil.
-func readOverview(c *api.Client, ctx context.Context) (api.Overview, error) {
-	o, err := c.Overview(ctx)
-	if errors.Is(err, api.ErrNoRoute) {
-		if o.Status, err = c.Status(ctx); err == nil {
-			o.Containers, err = c.PSAll(ctx)
-		}
-	}
-	return o, err
-}
 
 // watchedService is what a command that waits knows about a service.
 type watchedService struct {

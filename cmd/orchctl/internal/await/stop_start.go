@@ -16,7 +16,7 @@ import (
 
 // Stopped waits until all containers of a service have stopped.
 func Stopped(ctx context.Context, session *cli.Session, c *api.Client, name string, limit time.Duration) error {
-	return Poll(ctx, session, c, limit, readOverview, func(o api.Overview) (string, error) {
+	return Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) {
 		s := watchService(o, name)
 		if i := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Port != 0 }); i >= 0 { // finished ones have no port
 			return describeRow(s.rows[i]), s.checkIntent(true)
@@ -28,14 +28,14 @@ func Stopped(ctx context.Context, session *cli.Session, c *api.Client, name stri
 // Started waits until a container of a service has stayed healthy, or until all have completed.
 func Started(ctx context.Context, session *cli.Session, c *api.Client, name string, limit time.Duration) (completed bool, err error) {
 	watch := newStartWatch()
-	err = Poll(ctx, session, c, limit, readOverview, func(o api.Overview) (string, error) { return watch.check(watchService(o, name)) })
+	err = Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) { return watch.check(watchService(o, name)) })
 	return watch.completed, err
 }
 
 // Resumed is Started for a service that was paused for a volume, which is now on node.
 func Resumed(ctx context.Context, session *cli.Session, c *api.Client, name, node string, limit time.Duration) error {
 	watch, pending := newStartWatch(), "the node has not responded"
-	err := Poll(ctx, session, c, limit, readOverview, func(o api.Overview) (_ string, err error) {
+	err := Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (_ string, err error) {
 		s := watchService(o, name)
 		if settings := o.Services[name]; settings.Stopped || settings.RunOnce || len(s.rows) == 0 { // it is not meant to keep running
 			return "", nil

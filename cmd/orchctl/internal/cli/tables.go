@@ -45,8 +45,8 @@ func ContainerTable(w io.Writer, rows []api.Row, wide bool) {
 		if r.Port == 0 { // it has finished, or waits for a dependency
 			port = "-"
 		}
-		if r.State == "" {
-			r.State, restarts = olderContainerState(r), "-"
+		if r.RestartsUnknown {
+			restarts = "-"
 		}
 		cells := []any{fmt.Sprintf("%s/%d", r.Service, r.Number), r.State, restarts, Age(r.Started), cmp.Or(r.Node, "-"), port}
 		if wide {
@@ -72,23 +72,6 @@ func healthCheckCell(r api.Row) string {
 		return "True"
 	}
 	return "False"
-}
-
-// olderContainerState stands in for the state that an older node does not report.
-func olderContainerState(r api.Row) api.State {
-	switch {
-	case r.Degraded:
-		return api.StateDegraded
-	case r.Phase == fsm.Running && r.Status:
-		return api.StateHealthy
-	case strings.Contains(r.Reason, "; relaunches so far: "):
-		return api.StateCrashing
-	case r.Phase == fsm.Running:
-		return api.StateUnhealthy
-	case r.Phase == fsm.Draining:
-		return api.StateStopping
-	}
-	return api.State(r.Phase)
 }
 
 // WithState fills in what it can of the state that an older node does not report.
@@ -126,7 +109,7 @@ func ServiceTable(w io.Writer, services []api.ServiceStatus, wide bool) {
 	}
 	fmt.Fprintln(w, header+"CAUSE")
 	for _, v := range services {
-		if v = WithState(v); !wide {
+		if !wide {
 			v.Image = withShortDigest(v.Image)
 		}
 		cells := []any{v.Name, cmp.Or(v.Project, "-"), v.State, fmt.Sprintf("%d/%d", v.Ready, v.Desired), cmp.Or(v.Image, "-"),

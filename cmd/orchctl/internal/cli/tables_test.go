@@ -1,7 +1,10 @@
 package cli
 
 import (
-	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -41,20 +44,27 @@ func TestServiceTable(t *testing.T) {
 }
 
 func TestTablesOfAnOlderNode(t *testing.T) {
-	var older struct {
-		Services []api.ServiceStatus
-		Rows     []api.Row
+	bodies := map[string]string{
+		"/v1/status": `{"services": [{"name": "web", "desired": 2, "healthy": 1},
+			{"name": "db", "inside": true, "desired": 1, "healthy": 1}]}`,
+		"/v1/ps": `[{"service": "web", "number": 1, "node": "n1", "port": 8000, "status": true, "phase": "running"},
+			{"service": "web", "number": 2, "node": "n2", "port": 8001, "phase": "stopped",
+				"reason": "exited; relaunches so far: 3, next in 4s"}]`,
 	}
-	if err := json.Unmarshal([]byte(`{
-		"services": [{"name": "web", "desired": 2, "healthy": 1}, {"name": "db", "inside": true, "desired": 1, "healthy": 1}],
-		"rows": [{"service": "web", "number": 1, "node": "n1", "port": 8000, "status": true, "phase": "running"},
-			{"service": "web", "number": 2, "node": "n2", "port": 8001, "phase": "stopped", "reason": "exited; relaunches so far: 3, next in 4s"}]
-	}`), &older); err != nil {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, bodies[r.URL.Path])
+	}))
+	defer node.Close()
+	c := api.NewClient(node.Listener.Addr().String(), nil)
+	defer c.Close()
+	status, statusErr := c.Status(t.Context())
+	rows, err := c.PS(t.Context())
+	if err := errors.Join(statusErr, err); err != nil {
 		t.Fatal(err)
 	}
 	var tables strings.Builder
-	ServiceTable(&tables, older.Services, false)
-	ContainerTable(&tables, older.Rows, false)
+	ServiceTable(&tables, status.Services, false)
+	ContainerTable(&tables, rows, false)
 	wantLines(t, tables.String(), "SERVICE PROJECT STATE READY IMAGE ADDRESS AGE CAUSE",
 		"web - unhealthy 1/2 - * - see 'orchctl ps web'", "db - healthy 1/1 - - -",
 		"CONTAINER STATE RESTARTS AGE NODE PORT REASON",

@@ -4,6 +4,7 @@
 package selection
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +31,7 @@ type Project struct {
 	// File has the names of its Compose file, if that is at hand.
 	File compose.Outline
 
-	all       []api.ProjectInfo
-	olderNode bool
+	all []api.ProjectInfo
 }
 
 // Choose returns the project of --project or $ORCH_PROJECT, else a scoped user's only project, else
@@ -43,12 +43,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 	}
 	p := Project{Strict: given, File: compose.ReadOutline(environment())}
 	var err error
-	if p.all, err = c.Projects(ctx); errors.Is(err, api.ErrNoRoute) {
-		if err = nil; given || p.File.File != "" {
-			p.olderNode = true
-			p.all, err = projectsOfOlderNode(ctx, c)
-		}
-	}
+	p.all, err = c.ProjectMembers(ctx, cmp.Or(name, p.File.Project))
 	switch {
 	case err != nil:
 		return Project{}, err

@@ -1,0 +1,105 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"orch/fsm"
+)
+
+// proposalScript is a Proposer that has one scripted result for each proposal.
+type proposalScript struct {
+	Proposer
+	results []string
+}
+
+func (p *proposalScript) Propose(ctx context.Context, _ fsm.Command) (any, error) {
+	result := p.results[0]
+	p.results = p.results[1:]
+	switch result {
+	case "changed", "unchanged":
+		RecordChange(ctx, result == "changed")
+	case "older leader":
+		recordResponse(ctx, http.Header{})
+	case "lost":
+		return nil, ErrUnknown
+	case "no leader":
+		return nil, ErrNoLeader
+	}
+	return nil, nil
+}
+
+func (p *proposalScript) CatchUp(context.Context) {}
+
+func TestChangedHeaderIsSetOnlyIfKnown(t *testing.T) {
+	for proposals, want := range map[string]string{
+		"changed":                "true",
+		"unchanged":              "false",
+		"no leader,unchanged":    "false",
+		"changed,unchanged":      "true",
+		"lost,changed":           "true",
+		"lost,unchanged":         "",
+		"older leader":           "",
+		"unchanged,older leader": "",
+		"not recorded":           "",
+	} {
+		script := &proposalScript{results: strings.Split(proposals, ",")}
+		s, response := &Server{backend: Backend{Proposer: script}}, httptest.NewRecorder()
+		recordEffects(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var err error
+			for err == nil && len(script.results) > 0 {
+				err = s.commitCommand(r.Context(), true, fsm.LabelNode{})
+			}
+			reply(w, struct{}{}, err)
+		})).ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/", nil))
+		if got := response.Result().Header.Get(changedHeader); got != want || response.Code != http.StatusOK {
+			t.Errorf("%s: status %d with header %q, want 200 with %q", proposals, response.Code, got, want)
+		}
+	}
+}
+
+func TestRunChangeTrustsTheHeader(t *testing.T) {
+	for header, want := range map[string]bool{"true": false, "false": true} {
+		var paths []string
+		c := clientOf(func(w http.ResponseWriter, r *http.Request) {
+			paths = append(paths, r.URL.Path)
+			w.Header().Set(changedHeader, header)
+			writeJSON(w, http.StatusOK, struct{}{})
+		})
+		unchanged, err := c.RunChange(t.Context(), func(ctx context.Context) error { return c.UndrainNode(ctx, "n1") })
+		if err != nil || unchanged != want {
+			t.Errorf("header %s: unchanged = %t, %v; want %t", header, unchanged, err, want)
+		}
+		if want := []string{"/v1/node/report", "/v1/nodes/n1/undrain"}; !slices.Equal(paths, want) {
+			t.Errorf("requests = %v, want %v", paths, want)
+		}
+	}
+}
+
+func TestRunChangeReadsTheEventsOfAnOlderNode(t *testing.T) {
+	for name, node := range map[string]struct {
+		applied int // after the command; it was 7 before
+		events  string
+		want    bool
+	}{
+		"no event":               {8, "", true},
+		"an event of the user":   {8, `{"kind": "node-undrained", "by": "ann"}`, false},
+		"an event of the leader": {9, `{"kind": "placed"}`, true},
+		"a node that lags":       {7, "", false},
+	} {
+		bodies := map[string]string{"/v1/node/report": `{"applied_index": 7}`, "/v1/nodes/n1/undrain": "{}"}
+		c := clientOf(respondWith(bodies))
+		unchanged, err := c.RunChange(t.Context(), func(ctx context.Context) error {
+			bodies["/v1/node/report"], bodies["/v1/events"] = fmt.Sprintf(`{"applied_index": %d}`, node.applied), node.events
+			return c.UndrainNode(ctx, "n1")
+		})
+		if err != nil || unchanged != node.want {
+			t.Errorf("%s: unchanged = %t, %v; want %t", name, unchanged, err, node.want)
+		}
+	}
+}

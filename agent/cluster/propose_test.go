@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"testing"
+
+	"orch/fsm"
+)
+
+func TestTransitionSeesEveryChange(t *testing.T) {
+	put := fsm.PutService{Spec: fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults()}
+	state := &fsm.State{}
+	for i, step := range []struct {
+		command fsm.Command
+		want    bool
+	}{
+		{fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel}, true},
+		{put, true},
+		{put, false},
+		{fsm.ManualScale{Service: "web"}, false}, // copies the services, but edits none
+		{fsm.LockProject{Project: "shop", ID: "a"}, true}, // leaves State.Changed as it is
+		{fsm.UnlockProject{Project: "shop", ID: "b"}, false},
+		{fsm.UnlockProject{Project: "shop", ID: "a"}, true},
+		{fsm.UnlockProject{Project: "shop", ID: "a"}, false},
+	} {
+		n := uint64(i + 1)
+		next, _, err := fsm.Apply(state, n, n, int64(n)*1000, step.command)
+		if got := (transition{state, next}).changed(); err != nil || got != step.want {
+			t.Errorf("step %d, %T: changed = %t, %v; want %t", n, step.command, got, err, step.want)
+		}
+		state = next
+	}
+}
