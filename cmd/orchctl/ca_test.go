@@ -20,6 +20,7 @@ import (
 	"orch/agent"
 	"orch/agent/api"
 	"orch/agent/pki"
+	"orch/cmd/orchctl/internal/connection"
 	"orch/fsm"
 )
 
@@ -139,10 +140,10 @@ func TestCARotationRenewsCallersContext(t *testing.T) {
 		}
 		return x
 	}
-	stored := func(home string) (*bundle, int) { // also returns the number of trusted CAs
+	stored := func(home string) (*connection.Bundle, int) { // also returns the number of trusted CAs
 		t.Helper()
 		t.Setenv("XDG_CONFIG_HOME", home)
-		b, err := loadContext("it")
+		b, err := connection.LoadContext("it")
 		if err != nil {
 			t.Fatal(err)
 		}

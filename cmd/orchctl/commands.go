@@ -1,14 +1,20 @@
 package main
 
 import (
-	"strings"
-
 	"github.com/spf13/cobra"
 
 	"orch/cmd/manual"
+	"orch/cmd/orchctl/internal/access"
 	"orch/cmd/orchctl/internal/apply"
+	"orch/cmd/orchctl/internal/backup"
+	"orch/cmd/orchctl/internal/chaos"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/container"
 	"orch/cmd/orchctl/internal/dev"
+	"orch/cmd/orchctl/internal/node"
+	"orch/cmd/orchctl/internal/project"
+	"orch/cmd/orchctl/internal/service"
+	"orch/cmd/orchctl/internal/volume"
 )
 
 // addCommands adds every command to root, in the groups that `orchctl help` shows.
@@ -24,68 +30,32 @@ func (a *app) addCommands(root *cobra.Command) {
 			root.AddCommand(cmd)
 		}
 	}
-	// These complete the first argument with the name of a service or a node.
-	service := func(cmd *cobra.Command) *cobra.Command { return a.WithCompletion(cmd, cli.ServiceNames) }
-	node := func(cmd *cobra.Command) *cobra.Command { return a.WithCompletion(cmd, cli.NodeNames) }
+	s := &a.Session
+	services, containers := service.Commands{Session: s}, container.Commands{Session: s}
+	projects, nodes, backups := project.Commands{Session: s}, node.Commands{Session: s}, backup.Commands{Session: s}
+	users := access.Commands{Session: s, Connector: &a.connector}
 
-	addGroup("Services", apply.Command(&a.Session), a.listServicesCommand(), a.serviceCommand(), service(a.describeCommand()),
-		service(a.getCommand()),
-		a.WithCompletion(a.scaleCommand(), cli.ServiceNames, "auto"), service(a.historyCommand()), service(a.rollbackCommand()),
-		service(a.restartCommand()), service(a.stopCommand()), service(a.startCommand()), sameAs("service rm", service(a.deleteCommand())))
-	addGroup("Projects", a.projectCommand(), a.previewCommand(), a.callsCommand(), a.downCommand())
-	addGroup("Containers", service(a.psCommand()), service(a.logsCommand()), service(a.execCommand()), service(a.runCommand()),
-		service(a.forwardCommand()))
-	addGroup("Cluster", a.setupCommand(), a.initCommand(),
-		a.statusCommand(), a.uiCommand(), service(a.statsCommand()), service(a.eventsCommand()), a.notifyCommand(), a.wireGuardCommand(),
-		a.upgradeCommand(), node(a.transferCommand()))
-	addGroup("Nodes", sameAs("node ls", a.nodesCommand()), a.nodeCommand(), a.joinCommand(), a.leaveCommand(),
-		sameAs("node drain", node(a.drainCommand())), sameAs("node undrain", node(a.undrainCommand())),
-		node(a.labelCommand()), sameAs("node rm", node(a.removeCommand())))
-	addGroup("Jobs", a.jobCommand())
-	addGroup("Volumes", a.volumeCommand())
+	addGroup("Services", apply.Command(s), services.List(), services.Service(), services.Describe(&a.connector),
+		services.Get(), services.Scale(), services.History(), services.Rollback(), services.Restart(), services.Stop(),
+		services.Start(), sameAs("service rm", services.Delete()))
+	addGroup("Projects", projects.Project(), projects.Preview(), projects.Calls(), projects.Down())
+	addGroup("Containers", containers.PS(), containers.Logs(), containers.Exec(), containers.Run(), containers.Forward())
+	addGroup("Cluster", a.setupCommand(), nodes.Init(), a.statusCommand(), a.uiCommand(), services.Stats(),
+		services.Events(), a.notifyCommand(), a.wireGuardCommand(), a.upgradeCommand(), nodes.Transfer())
+	addGroup("Nodes", sameAs("node ls", nodes.List()), nodes.Node(), nodes.Join(), nodes.Leave(), nodes.Label(),
+		sameAs("node drain", nodes.Drain()), sameAs("node undrain", nodes.Undrain()), sameAs("node rm", nodes.Remove()))
+	addGroup("Jobs", services.Job())
+	addGroup("Volumes", volume.Commands{Session: s}.Volume())
 	addGroup("Images", a.imagesCommand(), a.pushCommand(), a.registryCommand())
-	addGroup("Access and certificates", a.loginCommand(), a.contextCommand(), a.grantCommand(), a.revokeCommand(), a.apiCommand(),
-		a.auditCommand(), a.tokenCommand(), a.trustCommand(), a.caCommand(), a.gossipCommand(), a.certCommand(), a.dnsCommand())
-	addGroup("Backup and recovery", a.backupCommand(), a.snapshotCommand(), a.recoverCommand())
-	addGroup("Development", dev.Command(&a.Session), a.chaosCommand())
+	addGroup("Access and certificates", users.Login(), users.Context(), users.Grant(), users.Revoke(), users.API(),
+		users.Audit(), users.Token(), users.Trust(), users.CA(), users.Gossip(), users.Cert(), users.DNS())
+	addGroup("Backup and recovery", backups.Backup(), backups.Snapshot(), a.recoverCommand())
+	addGroup("Development", dev.Command(s), chaos.Commands{Session: s}.Chaos())
 
 	const other = "Other commands"
 	addGroup(other, a.versionCommand(), manual.Command("1"))
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)
-}
-
-// nodeCommand offers the node commands under the names that Docker users expect.
-func (a *app) nodeCommand() *cobra.Command {
-	return parentCommand("node", "Manage nodes (ls, rm, drain, undrain, reboot)",
-		a.WithCompletion(a.rebootCommand(), cli.NodeNames),
-		asSubcommand(a.nodesCommand(), "node", "ls", "list"),
-		asSubcommand(a.WithCompletion(a.removeCommand(), cli.NodeNames), "node", "rm", "remove"),
-		asSubcommand(a.WithCompletion(a.drainCommand(), cli.NodeNames), "node", "drain"),
-		asSubcommand(a.WithCompletion(a.undrainCommand(), cli.NodeNames), "node", "undrain"))
-}
-
-// serviceCommand offers the service commands under the names that Docker users expect.
-func (a *app) serviceCommand() *cobra.Command {
-	return parentCommand("service", "Manage services (ls, rm)",
-		asSubcommand(a.listServicesCommand(), "service", "ls", "list"),
-		asSubcommand(a.WithCompletion(a.deleteCommand(), cli.ServiceNames), "service", "rm", "remove", "delete"))
-}
-
-// parentCommand returns a command that only holds subcommands.
-func parentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short}
-	cmd.AddCommand(subcommands...)
-	return cmd
-}
-
-// asSubcommand renames a top-level command to `orchctl PARENT NAME`, including its examples.
-func asSubcommand(cmd *cobra.Command, parent, name string, aliases ...string) *cobra.Command {
-	old := cmd.Name()
-	cmd.Use = name + strings.TrimPrefix(cmd.Use, old)
-	cmd.Aliases, cmd.SuggestFor = aliases, nil
-	cmd.Example = strings.ReplaceAll(cmd.Example, "orchctl "+old, "orchctl "+parent+" "+name)
-	return cmd
 }
 
 // sameAs marks a top-level command in `orchctl help` as another name for a subcommand.

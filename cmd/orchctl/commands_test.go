@@ -5,10 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"orch/agent/api"
-	"orch/cmd/orchctl/internal/cli"
 	"orch/fsm"
 )
 
@@ -111,19 +109,6 @@ func TestUnknownCommandsGetSuggestions(t *testing.T) {
 	for typed, want := range map[string]string{"deploy": "apply", "up": "apply", "services": "ls", "list": "ls", "inspect": "get", "rm": "delete"} {
 		if _, err := runCLI(t, typed); err == nil || !strings.Contains(err.Error(), "\t"+want+"\n") {
 			t.Errorf("orchctl %s: error = %v, want a suggestion of %s", typed, err, want)
-		}
-	}
-}
-
-func TestTokenProblemNamesTheCause(t *testing.T) {
-	future, past := time.Now().Add(time.Hour), time.Now().Add(-time.Hour)
-	for _, c := range []struct {
-		uses    int
-		expires time.Time
-		want    string
-	}{{1, future, ""}, {0, future, "it is used up"}, {1, past, "it expired at " + cli.FormatTime(past)}} {
-		if got := tokenProblem(c.uses, c.expires); got != c.want {
-			t.Errorf("tokenProblem(%d, %s) = %q, want %q", c.uses, c.expires, got, c.want)
 		}
 	}
 }

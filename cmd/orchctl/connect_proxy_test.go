@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"orch/cmd/orchctl/internal/connection"
 )
 
 // startConnectProxy starts a proxy for the user ci with the password s3cret. It connects only to the
@@ -79,7 +81,7 @@ func TestProxyIsUsedOnlyAfterDirectConnectionsFail(t *testing.T) {
 		t.Fatal(err)
 	}
 	granted, _ := os.ReadFile(file)
-	b, err := readBundle(granted)
+	b, err := connection.ReadBundle(granted)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +111,7 @@ func TestProxyIsUsedOnlyAfterDirectConnectionsFail(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			b.PublicAddrs, b.Addrs = c.public, c.addrs
 			content, _ := json.Marshal(b)
-			for key, value := range map[string]string{bundleVariable: string(content), "ORCH_ADDR": c.addr,
+			for key, value := range map[string]string{connection.BundleVariable: string(content), "ORCH_ADDR": c.addr,
 				"HTTPS_PROXY": c.proxy, "NO_PROXY": c.noProxy, "https_proxy": "", "no_proxy": ""} {
 				t.Setenv(key, value)
 			}

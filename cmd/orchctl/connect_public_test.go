@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/pki"
+	"orch/cmd/orchctl/internal/connection"
 )
 
 func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
@@ -38,7 +39,7 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 	onNode("project", "create", "shop")
 	grant := func(args ...string) string {
 		line := onNode(append([]string{"grant", "--line", "--ttl", "1d"}, args...)...)
-		b, err := decodeBundle(line[0])
+		b, err := connection.DecodeBundle(line[0])
 		if err != nil || len(line) != 1 {
 			t.Fatalf("grant printed %d words, %v; want only a bundle", len(line), err)
 		}
@@ -47,8 +48,8 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 		return string(content)
 	}
 	admin, scoped := grant("eve", "--role", "admin"), grant("ci", "--role", "admin", "--previews-of", "shop")
-	runWith := func(bundle string, args ...string) (string, error) {
-		t.Setenv(bundleVariable, bundle)
+	runWith := func(text string, args ...string) (string, error) {
+		t.Setenv(connection.BundleVariable, text)
 		return runCLI(t, args...)
 	}
 	if out, err := runWith(scoped, "status"); err != nil || !strings.Contains(out, "ci --role admin --previews-of shop") || strings.Contains(out, "of eve") {
@@ -57,14 +58,14 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 	if _, err := runWith(admin, "ca", "rotate"); err == nil || !strings.Contains(err.Error(), "lock you out") {
 		t.Errorf("ca rotate = %v, want a refusal", err)
 	}
-	cfg, err := (&app{bundleText: admin}).uiConfig(t.Context())
+	cfg, err := (&app{connector: connection.Connector{BundleText: admin}}).uiConfig(t.Context())
 	if err != nil || cfg.Remote || cfg.Addrs[0] != node.Requests.TLSAddr || !slices.Contains(cfg.Addrs, silent.Addr().String()) {
 		t.Errorf("the dashboard has the addresses %v, Remote = %v, %v; want only the public ones", cfg.Addrs, cfg.Remote, err)
 	}
 
 	// Each command closes a connection that is open, and 'off' still gets its response.
 	for _, step := range [][2]string{{scoped, "revoke ci"}, {admin, "api public off"}} {
-		b, _ := decodeBundle(step[0])
+		b, _ := connection.DecodeBundle(step[0])
 		conn := dialPublic(t, b, node.Requests.TLSAddr, "/v1/events?follow=1")
 		if out, err := runWith(admin, strings.Fields(step[1])...); err != nil {
 			t.Fatalf("%s: %v: %s", step[1], err, out)
@@ -96,14 +97,14 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 }
 
 // dialPublic returns a connection that has requested path, and whose deadline is before the idle timeout.
-func dialPublic(t *testing.T, b *bundle, addr, path string) net.Conn {
+func dialPublic(t *testing.T, b *connection.Bundle, addr, path string) net.Conn {
 	t.Helper()
-	creds, _ := b.credentials()
+	creds, _ := b.Credentials()
 	var live pki.Live
 	live.Set(creds)
 	config := live.Client("", nil)
 	config.NextProtos = []string{api.PublicProtocol}
-	conn, err := b.dial(t.Context(), addr, config)
+	conn, err := b.Dial(t.Context(), addr, config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,11 +130,11 @@ func TestExpiredBundleVariable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := bundle{Version: bundleVersion, ClusterID: cluster, Name: "ci", Addrs: []string{"127.0.0.1:1"}, PublicAddrs: []string{"127.0.0.1:2"},
+	b := connection.Bundle{Version: connection.BundleVersion, ClusterID: cluster, Name: "ci", Addrs: []string{"127.0.0.1:1"}, PublicAddrs: []string{"127.0.0.1:2"},
 		Certificate: pki.EncodeCerts(cert), Authorities: pki.EncodeCerts(ca.Cert)}
 	b.Key, _ = pki.EncodeKey(key)
 	content, _ := json.Marshal(b)
-	t.Setenv(bundleVariable, string(content))
+	t.Setenv(connection.BundleVariable, string(content))
 	if _, err := runCLI(t, "status"); err == nil || !strings.Contains(err.Error(), "$ORCH_BUNDLE: the certificate expired at") {
 		t.Errorf("status = %v, want the time of the expiry", err)
 	}

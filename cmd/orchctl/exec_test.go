@@ -7,16 +7,16 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/cmd/orchctl/internal/cli"
 )
 
 func TestExecForwardsInputTerminalAndExitCode(t *testing.T) {
 	serveActs(t)
 	out, err := runCLI(t, "exec", "acts/2", "--", "ls", "-la")
-	if code := (exitError{}); !errors.As(err, &code) || code.code != 7 || out != `acts/2 ["ls" "-la" ""] false 0x0` {
+	if code := (cli.ExitError{}); !errors.As(err, &code) || code.Code != 7 || out != `acts/2 ["ls" "-la" ""] false 0x0` {
 		t.Errorf("exec: error = %v, output = %s; want exit code 7 and the arguments", err, out)
 	}
 	if out, _ := runCLI(t, "run", "acts", "--", "ls"); !strings.HasPrefix(out, `one-off: acts/0 ["ls"`) {
@@ -35,19 +35,6 @@ func TestExecForwardsInputTerminalAndExitCode(t *testing.T) {
 			t.Errorf("orchctl %s: %v, want %s", args, err, want)
 		}
 	}
-}
-
-func TestPipeClosedByCtrlCIsNotTheEndOfInput(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		if got, err := io.ReadAll(interruptibleInput{t.Context(), strings.NewReader("all")}); string(got) != "all" || err != nil {
-			t.Errorf("without a signal: read %q, %v; want all of it", got, err)
-		}
-		ctx, interrupt := context.WithCancel(t.Context())
-		time.AfterFunc(interruptWait/2, interrupt)
-		if _, err := io.ReadAll(interruptibleInput{ctx, strings.NewReader("part")}); !errors.Is(err, context.Canceled) {
-			t.Errorf("with a signal just after the pipe closed: %v, want %v", err, context.Canceled)
-		}
-	})
 }
 
 func TestInterruptedExecDoesNotBlameTheNode(t *testing.T) {

@@ -22,36 +22,21 @@ func (a *app) imagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "images", Short: "List images with their sizes, revisions and nodes", Args: cobra.NoArgs,
 		Example: "  orchctl images\n  orchctl images prune --dry-run",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				project, err := a.explicitProject(ctx, c)
-				if err != nil {
-					return err
-				}
-				list, err := c.Images(ctx, true)
-				if err != nil {
-					return err
-				}
-				list = slices.DeleteFunc(list, func(i api.ImageInfo) bool { return project != "" && !slices.Contains(i.Projects, project) })
-				return a.Print(list, func(w io.Writer) { imagesTable(w, list) })
-			})
-		},
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
+			project, err := selection.Explicit(ctx, &a.Session, c)
+			if err != nil {
+				return err
+			}
+			list, err := c.Images(ctx, true)
+			if err != nil {
+				return err
+			}
+			list = slices.DeleteFunc(list, func(i api.ImageInfo) bool { return project != "" && !slices.Contains(i.Projects, project) })
+			return a.Print(list, func(w io.Writer) { imagesTable(w, list) })
+		}),
 	}
 	cmd.AddCommand(a.imagesPruneCommand())
 	return cmd
-}
-
-// explicitProject returns the project that a list is limited to, or "". As in other lists, the
-// directory does not count.
-func (a *app) explicitProject(ctx context.Context, c *api.Client) (string, error) {
-	if name, _ := a.ExplicitProject(); name == "" {
-		return "", nil // the node limits a scoped user
-	}
-	if _, err := c.Projects(ctx); err != nil { // an older node would ignore the project
-		return "", err
-	}
-	project, err := selection.Choose(ctx, &a.Session, c)
-	return project.Name, err
 }
 
 func imagesTable(w io.Writer, list []api.ImageInfo) {
@@ -99,30 +84,28 @@ func (a *app) imagesPruneCommand() *cobra.Command {
 	var dry bool
 	cmd := &cobra.Command{
 		Use: "prune", Short: "Remove unused pushed images", Args: cobra.NoArgs, Example: "  orchctl images prune --dry-run",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				project, err := a.explicitProject(ctx, c)
-				if err != nil {
-					return err
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
+			project, err := selection.Explicit(ctx, &a.Session, c)
+			if err != nil {
+				return err
+			}
+			list, err := c.PruneProjectImages(ctx, project, dry)
+			if err != nil {
+				return err
+			}
+			outcome := "removed"
+			if dry {
+				outcome = "would be removed"
+			}
+			return a.Print(list, func(w io.Writer) {
+				for _, i := range list {
+					cli.Fprintf(w, "%s\t%s\n", i.Name, outcome)
 				}
-				list, err := c.PruneProjectImages(ctx, project, dry)
-				if err != nil {
-					return err
+				if len(list) == 0 {
+					fmt.Fprintln(w, "no unused images")
 				}
-				outcome := "removed"
-				if dry {
-					outcome = "would be removed"
-				}
-				return a.Print(list, func(w io.Writer) {
-					for _, i := range list {
-						cli.Fprintf(w, "%s\t%s\n", i.Name, outcome)
-					}
-					if len(list) == 0 {
-						fmt.Fprintln(w, "no unused images")
-					}
-				})
 			})
-		},
+		}),
 	}
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "List the images without removing them")
 	return cmd
@@ -133,15 +116,13 @@ func (a *app) registryCommand() *cobra.Command {
 	cmd.AddCommand(a.registryLoginCommand(), a.registryListCommand(), &cobra.Command{
 		Use: "logout HOST", Short: "Remove the credentials for a registry", Args: cobra.ExactArgs(1),
 		Example: "  orchctl registry logout registry.example",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.RemoveRegistry(ctx, args[0]); err != nil {
-					return err
-				}
-				return a.PrintResult(map[string]string{"forgotten": args[0]},
-					"removed the credentials for %s; images that were already pulled are kept", args[0])
-			})
-		},
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, args []string) error {
+			if err := c.RemoveRegistry(ctx, args[0]); err != nil {
+				return err
+			}
+			return a.PrintResult(map[string]string{"forgotten": args[0]},
+				"removed the credentials for %s; images that were already pulled are kept", args[0])
+		}),
 	})
 	return cmd
 }
@@ -160,7 +141,7 @@ For Amazon ECR it uses the machine's IAM role.`,
 			if user == "" {
 				return errors.New("--user is required, for example -u deploy")
 			}
-			password, err := promptSecret(file, cmd.InOrStdin(), a.Stderr, "Password")
+			password, err := cli.PromptSecret(file, cmd.InOrStdin(), a.Stderr, "Password")
 			if err != nil {
 				return fmt.Errorf("--password-file: %w", err)
 			}
@@ -185,19 +166,17 @@ func (a *app) registryListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List the registries with stored credentials", Args: cobra.NoArgs,
 		Example: "  orchctl registry list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				list, err := c.Registries(ctx)
-				if err != nil {
-					return err
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
+			list, err := c.Registries(ctx)
+			if err != nil {
+				return err
+			}
+			return a.Print(list, func(w io.Writer) {
+				fmt.Fprintln(w, "REGISTRY\tUSER\tSINCE\tBY")
+				for _, r := range list {
+					cli.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Host, r.User, r.Since.Local().Format(time.DateTime), r.By)
 				}
-				return a.Print(list, func(w io.Writer) {
-					fmt.Fprintln(w, "REGISTRY\tUSER\tSINCE\tBY")
-					for _, r := range list {
-						cli.Fprintf(w, "%s\t%s\t%s\t%s\n", r.Host, r.User, r.Since.Local().Format(time.DateTime), r.By)
-					}
-				})
 			})
-		},
+		}),
 	}
 }

@@ -15,9 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
-	"orch/cmd/orchctl/internal/selection"
+	"orch/cmd/orchctl/internal/connection"
 	"orch/fsm"
 )
 
@@ -40,37 +39,21 @@ func main() {
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
 		fmt.Fprintln(os.Stderr, "orchctl:", fsm.PlainText(err.Error())) // it may quote what another user wrote
-		code := exitError{code: 1}
+		code := cli.ExitError{Code: 1}
 		errors.As(err, &code)
-		os.Exit(code.code)
+		os.Exit(code.Code)
 	}
-}
-
-// exitError is an error with a specific exit code.
-type exitError struct {
-	code int
-	error
 }
 
 // app is the session of a command, and the choice of its node.
 type app struct {
 	cli.Session
-	addr         string
-	context      string
-	bundleText   string  // of $ORCH_BUNDLE; empty if a flag overrides it
-	activeBundle *bundle // the context in use; nil when connected through a socket
-
-	// These are set by applyProjectRules.
-	project    selection.Project
-	chosenWith *api.Client // the client that has looked up the project
-	spare      *api.Client // that client, until the command takes it
-	connectErr error       // why the project is unknown; the command then gets no client
-	// absentService is why a name was left as it is, for a command that also takes removed services.
-	absentService error
+	connector connection.Connector
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	a := &app{Session: cli.Session{Stdout: stdout, Stderr: stderr}, bundleText: takeBundleVariable()}
+	a := &app{Session: cli.Session{Stdout: stdout, Stderr: stderr}}
+	a.connector = connection.Connector{BundleText: connection.TakeBundleVariable(), Stderr: stderr}
 	root := a.rootCommand()
 	root.SetArgs(args)
 	root.SetOut(stdout)
@@ -79,7 +62,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 }
 
 func (a *app) rootCommand() *cobra.Command {
-	a.Connect, a.Reconnect = a.client, a.reconnect
+	a.Connect, a.Reconnect = a.connector.Connect, a.connector.Reconnect
 	root := &cobra.Command{
 		Use:   "orchctl",
 		Short: "Manage an orch cluster",
@@ -111,8 +94,8 @@ $ORCH_PROJECT, a scoped user's only project, and the Compose file that apply wou
 	}
 	root.SetFlagErrorFunc(cli.WithUsage)
 	f := root.PersistentFlags()
-	f.StringVar(&a.addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
-	f.StringVar(&a.context, "context", "", "Context to use (see 'orchctl context')")
+	f.StringVar(&a.connector.Addr, "addr", "", "Node to connect to: the HOST:PORT of its API, or the path of its socket")
+	f.StringVar(&a.connector.Context, "context", "", "Context to use (see 'orchctl context')")
 	f.VarP(a.ProjectFlag(), "project", "p", "Project whose names to use, or '' for the cluster's names (default $ORCH_PROJECT)")
 	f.Var(a.ProjectFlag(), "project-name", "Same as --project")
 	f.Lookup("project-name").Hidden = true
@@ -120,7 +103,6 @@ $ORCH_PROJECT, a scoped user's only project, and the Compose file that apply wou
 	f.DurationVar(&a.Timeout, "timeout", 30*time.Second, "Timeout for each request, except streams")
 	root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	a.addCommands(root)
-	a.applyProjectRules(root)
 	cli.AcceptDays(root)
 	return root
 }

@@ -31,7 +31,7 @@ The URL is stored encrypted, and is never shown again. To keep it out of your sh
 omit the argument: it is then read from --url-file or stdin.`
 
 func (a *app) notifyCommand() *cobra.Command {
-	return parentCommand("notify", "Manage notifications about problems (add, ls, rm, test)",
+	return cli.ParentCommand("notify", "Manage notifications about problems (add, ls, rm, test)",
 		a.notifyAddCommand(), a.notifyListCommand(), a.notifyRemoveCommand(), a.notifyTestCommand())
 }
 
@@ -73,7 +73,7 @@ func (a *app) readNotifyURL(args []string, file string, stdin io.Reader) (string
 	case len(args) == 1 && args[0] != "-":
 		return args[0], nil
 	}
-	address, err := promptSecret(file, stdin, a.Stderr, "URL")
+	address, err := cli.PromptSecret(file, stdin, a.Stderr, "URL")
 	if err != nil {
 		return "", fmt.Errorf("read the URL: %w", err)
 	}
@@ -90,15 +90,13 @@ func (a *app) notifyListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the notification targets and their delivery status", Args: cobra.NoArgs,
 		Example: "  orchctl notify ls",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				list, err := c.NotifyTargets(ctx)
-				if err != nil {
-					return err
-				}
-				return a.Print(list, func(w io.Writer) { notifyTable(w, list) })
-			})
-		},
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
+			list, err := c.NotifyTargets(ctx)
+			if err != nil {
+				return err
+			}
+			return a.Print(list, func(w io.Writer) { notifyTable(w, list) })
+		}),
 	}
 }
 
@@ -120,14 +118,12 @@ func (a *app) notifyRemoveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a notification target", Args: cobra.ExactArgs(1),
 		Example: "  orchctl notify rm slack",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				if err := c.RemoveNotifyTarget(ctx, args[0]); err != nil {
-					return err
-				}
-				return a.PrintResult(map[string]string{"removed": args[0]}, "removed target %s", args[0])
-			})
-		},
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, args []string) error {
+			if err := c.RemoveNotifyTarget(ctx, args[0]); err != nil {
+				return err
+			}
+			return a.PrintResult(map[string]string{"removed": args[0]}, "removed target %s", args[0])
+		}),
 	}
 }
 
@@ -136,10 +132,7 @@ func (a *app) notifyTestCommand() *cobra.Command {
 		Use: "test [NAME]", Short: "Send a test message to one target, or to all", Args: cobra.MaximumNArgs(1),
 		Example: "  orchctl notify test\n  orchctl notify test slack",
 		RunE: func(cmd *cobra.Command, names []string) error {
-			if !cmd.Flags().Changed("timeout") {
-				a.Timeout = notifyTestWait
-			}
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithSlowClient(cmd, notifyTestWait, func(ctx context.Context, c *api.Client) error {
 				if len(names) == 0 {
 					list, err := c.NotifyTargets(ctx)
 					if err != nil {
@@ -181,13 +174,4 @@ func (a *app) testNotifyTargets(ctx context.Context, c *api.Client, names []stri
 		err = errors.New("a test message was not delivered: fix the target, or remove it and add its correct URL")
 	}
 	return err
-}
-
-// warnOfMissingTargets names the notification targets of a snapshot that a restore leaves out.
-func (a *app) warnOfMissingTargets(from, to *fsm.State) {
-	for _, t := range from.Notifications.Targets {
-		if _, exists := to.Notifications.Target(t.Name); !exists {
-			fmt.Fprintf(a.Stderr, "warning: notification target %s is not restored: add it again with 'orchctl notify add'\n", t.Name)
-		}
-	}
 }

@@ -8,8 +8,6 @@ import (
 	"orch/cmd/orchctl/ui"
 )
 
-const getUnreadBytes = 0x4004667f // FIONREAD
-
 // browserCommand returns the command that opens the dashboard. Unlike open, osascript takes the link
 // on standard input, where other users cannot read it.
 func browserCommand(server *ui.Server) *exec.Cmd {

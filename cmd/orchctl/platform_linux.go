@@ -4,12 +4,8 @@ import (
 	"os"
 	"os/exec"
 
-	"golang.org/x/sys/unix"
-
 	"orch/cmd/orchctl/ui"
 )
-
-const getUnreadBytes = unix.TIOCINQ // FIONREAD
 
 // browserCommand returns the command that opens the dashboard, or nil if there is no desktop.
 func browserCommand(server *ui.Server) *exec.Cmd {

@@ -61,10 +61,8 @@ func TestEveryCommandWithNamesKnowsItsProject(t *testing.T) {
 	c := serveTwoCopies(t, false)
 	writeTestFile(t, "other.yaml", "name: other\nproject: live\nimage: a:1\nprivate: true\nvolumes: [{name: theirs, target: /d, scope: cluster}]\n")
 	mustRun(t, "apply", "-f", "other.yaml", "--yes")
-	known := map[string]bool{}
 	for _, cmd := range leafCommands((&app{}).rootCommand()) {
 		name := commandName(cmd)
-		known[name] = true
 		var lines []string
 		switch usage := strings.Fields(cmd.Use + " -")[1]; {
 		case strings.Contains(usage, "SERVICE"), strings.Contains(usage, "VOLUME"), cmd.Parent().Name() == "volume" && usage == "NAME":
@@ -79,20 +77,15 @@ func TestEveryCommandWithNamesKnowsItsProject(t *testing.T) {
 				lines = append(lines, "web "+arg)
 			}
 		case strings.Contains(cmd.Use, "SERVICE"):
-			t.Errorf("%s: projectRule only handles names in the first arguments", name)
+			t.Errorf("%s: selection.Rule only handles names in the first arguments", name)
 		}
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if f.Name == "service" || f.Name == "volume" {
 				lines = append(lines, "--"+f.Name+" "+map[string]string{"service": "other", "volume": "theirs"}[f.Name])
 			}
 		})
-		for _, line := range lines { // a failure here usually means that projectRules lacks the command
+		for _, line := range lines { // a failure here usually means that the command does not use selection.Bind
 			wantRejectedWithoutChange(t, c.fakeLeader, name+" -p staging "+line, "belongs to project live, not to staging")
-		}
-	}
-	for name := range projectRules {
-		if !known[name] {
-			t.Errorf("projectRules has %q, which is not a command", name)
 		}
 	}
 }

@@ -266,11 +266,7 @@ func TestClashOnANodeOfAnEarlierRelease(t *testing.T) {
 func TestServerRejectsTakeovers(t *testing.T) {
 	l := withBlog(t, fsm.NewestLevel)
 	mustRun(t, "apply", "-f", "shop.yaml", "--separate")
-	a := app{addr: "run/node1/orchd.sock"}
-	c, err := a.client(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := api.NewClient("run/node1/orchd.sock", nil)
 	defer c.Close()
 	db := fsm.Spec{Name: "db", Image: "x", Project: "store", Private: true}
 	for name, err := range map[string]error{

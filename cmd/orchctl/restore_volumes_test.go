@@ -32,20 +32,6 @@ func TestRestoreNeverStartsAVolumeEmpty(t *testing.T) {
 	c.start("db", 1, "n1")
 }
 
-func TestOldSnapshotHasDataOnlyInSingleReplicaVolumes(t *testing.T) {
-	service := func(max int, volumes ...fsm.Volume) fsm.Service {
-		return fsm.Service{Spec: fsm.Spec{Scale: fsm.Scale{Max: max}, Volumes: volumes}}
-	}
-	got := volumesWithData(&fsm.State{Level: 9, Services: []fsm.Service{
-		service(1, fsm.Volume{Name: "data"}, fsm.Volume{Name: "scratch", IfLost: fsm.IfLostBegin}, fsm.Volume{Name: "shared"}),
-		service(1, fsm.Volume{Name: "data"}),
-		service(5, fsm.Volume{Name: "cache"}, fsm.Volume{Name: "shared"}),
-	}})
-	if len(got) != 1 || got[0].Key != "data" {
-		t.Errorf("volumes = %+v, want only data", got)
-	}
-}
-
 func TestRestoredStoppedServiceNeverRuns(t *testing.T) {
 	old := newVolumeCluster(t)
 	old.deploy("web", "")

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"orch/agent/pki"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/connection"
 	"orch/cmd/orchctl/setup"
 )
 
@@ -35,7 +35,7 @@ It uses your ssh, with its keys and configuration. USER is root or can use sudo 
 password. Later commands also connect through ssh, so no other port has to be open to you.`,
 		Example: "  orchctl setup root@a root@b root@c\n  orchctl setup root@a ssh://admin@d:2222 --packages ~/orch/dist",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if a.addr != "" || a.context != "" {
+			if a.connector.Addr != "" || a.connector.Context != "" {
 				return fmt.Errorf("--addr and --context do not apply to setup: the first machine, %s, determines the cluster", args[0])
 			}
 			cfg.Targets = args
@@ -56,9 +56,9 @@ password. Later commands also connect through ssh, so no other port has to be op
 }
 
 func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
-	b := a.activeBundle
+	b := a.connector.ActiveBundle
 	text := fmt.Sprintf("\nCluster %s is healthy and has %s. You are logged in with context %s until %s.\n",
-		b.ClusterID, cli.Plural(len(c.Status.Nodes), "node"), b.context, b.Until.Local().Format(time.DateOnly))
+		b.ClusterID, cli.Plural(len(c.Status.Nodes), "node"), b.Context, b.Until.Local().Format(time.DateOnly))
 	switch {
 	case c.WireGuard:
 		text += "Requests between nodes are encrypted with WireGuard.\n"
@@ -75,11 +75,11 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	if local != nil {
 		local.Close()
 	}
-	if a.bundleText != "" {
-		text += "  unset " + bundleVariable + "   # it overrides the context\n"
+	if a.connector.BundleText != "" {
+		text += "  unset " + connection.BundleVariable + "   # it overrides the context\n"
 	}
 	if local != nil || os.Getenv("ORCH_CONTEXT") != "" || os.Getenv("ORCH_ADDR") != "" {
-		text += "  export ORCH_ADDR= ORCH_CONTEXT=" + b.context + "   # otherwise orchctl may use another cluster\n"
+		text += "  export ORCH_ADDR= ORCH_CONTEXT=" + b.Context + "   # otherwise orchctl may use another cluster\n"
 	}
 	if !c.Status.Upgrade.Finished() {
 		text += "  orchctl upgrade                 # show what remains of the upgrade\n"
@@ -87,7 +87,7 @@ func (a *app) printSetupResult(ctx context.Context, c setup.Cluster) error {
 	text += `  orchctl apply                   # run the Compose file in the current directory
   orchctl cert auto letsencrypt   # turn on HTTPS, once your DNS names point to the machines
   orchctl ui                      # open the dashboard`
-	return a.PrintResult(map[string]any{"cluster_id": b.ClusterID, "context": b.context, "nodes": c.Status.Nodes, "wireguard": c.WireGuard},
+	return a.PrintResult(map[string]any{"cluster_id": b.ClusterID, "context": b.Context, "nodes": c.Status.Nodes, "wireguard": c.WireGuard},
 		"%s", text)
 }
 
@@ -114,7 +114,7 @@ func (a *app) loginThroughSSH(ctx context.Context, c setup.Cluster, grant func(u
 	b := findSSHContext(c.Status.ClusterID)
 	if b == nil {
 		name := newUserName()
-		b = &bundle{Name: name, context: name + "." + c.Status.ClusterID[:min(6, len(c.Status.ClusterID))], SSH: map[string]setup.Route{}}
+		b = &connection.Bundle{Name: name, Context: name + "." + c.Status.ClusterID[:min(6, len(c.Status.ClusterID))], SSH: map[string]setup.Route{}}
 	}
 	maps.Copy(b.SSH, c.Routes)
 	b.Addrs = slices.Sorted(maps.Keys(b.SSH))
@@ -125,11 +125,11 @@ func (a *app) loginThroughSSH(ctx context.Context, c setup.Cluster, grant func(u
 	if err != nil {
 		return err
 	}
-	granted, err := readBundle(content)
+	granted, err := connection.ReadBundle(content)
 	if err != nil {
 		return err
 	}
-	granted.context, granted.Addrs, granted.SSH = b.context, b.Addrs, b.SSH
+	granted.Context, granted.Addrs, granted.SSH = b.Context, b.Addrs, b.SSH
 	if err := a.useContext(ctx, granted); err != nil {
 		return fmt.Errorf("%w (sshd must have AllowTcpForwarding on)", err)
 	}
@@ -137,11 +137,11 @@ func (a *app) loginThroughSSH(ctx context.Context, c setup.Cluster, grant func(u
 }
 
 // useContext makes b the current context and checks that the cluster accepts it.
-func (a *app) useContext(ctx context.Context, b *bundle) error {
-	if err := b.saveAsCurrent(); err != nil {
+func (a *app) useContext(ctx context.Context, b *connection.Bundle) error {
+	if err := b.SaveAsCurrent(); err != nil {
 		return err
 	}
-	c, err := a.clientForContext(ctx, b.context)
+	c, err := a.connector.ClientForContext(ctx, b.Context)
 	if err != nil {
 		return err
 	}
@@ -153,14 +153,10 @@ func (a *app) useContext(ctx context.Context, b *bundle) error {
 }
 
 // findSSHContext returns the context that an earlier setup has stored for a cluster, or nil.
-func findSSHContext(clusterID string) *bundle {
-	dir, err := contextsDir()
-	if err != nil {
-		return nil
-	}
-	paths, _ := filepath.Glob(filepath.Join(dir, "*.json"))
-	for _, path := range paths {
-		b, err := loadContext(strings.TrimSuffix(filepath.Base(path), ".json"))
+func findSSHContext(clusterID string) *connection.Bundle {
+	names, _ := connection.ContextNames()
+	for _, name := range names {
+		b, err := connection.LoadContext(name)
 		if err == nil && b.ClusterID == clusterID && len(b.SSH) > 0 {
 			return b
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/agent/backup"
 	"orch/fsm"
 )
 
@@ -29,7 +30,10 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 	if _, err := runCLI(t, "snapshot", "save", "monday.snap"); err == nil || !strings.Contains(err.Error(), "choose another name") {
 		t.Errorf("existing file: error = %v, want a rejection", err)
 	}
-	var c snapshotSummary
+	var c struct {
+		backup.Meta
+		Services []struct{ Scale string }
+	}
 	if err := json.Unmarshal([]byte(mustRun(t, "snapshot", "inspect", "monday.snap", "-o", "json")), &c); err != nil || len(c.Services) != 2 || c.Services[0].Scale != "4 by hand" || c.Index != 5 {
 		t.Errorf("inspect: %+v, %v", c, err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/node"
 	"orch/fsm"
 )
 
@@ -34,7 +35,7 @@ With --check, print only the problems, one per line. The exit code is 0 if there
 			})
 			switch {
 			case err != nil && check:
-				return exitError{exitUnreachable, err}
+				return cli.ExitError{Code: exitUnreachable, Err: err}
 			case err != nil:
 				return err
 			}
@@ -51,7 +52,7 @@ With --check, print only the problems, one per line. The exit code is 0 if there
 				}
 			})
 			if err == nil && len(problems) > 0 {
-				err = exitError{exitImpaired, errors.New("the cluster is impaired; run 'orchctl status' for advice")}
+				err = cli.ExitError{Code: exitImpaired, Err: errors.New("the cluster is impaired; run 'orchctl status' for advice")}
 			}
 			return err
 		},
@@ -92,7 +93,7 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 	}
 	cli.ServiceTable(w, s.Services, wide)
 	fmt.Fprintln(w)
-	nodesTable(w, s.Nodes)
+	node.Table(w, s.Nodes)
 	if len(s.Pending) > 0 {
 		fmt.Fprintln(w, "\nNEXT ACTION\tDUE IN\tREASON")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/node"
 	"orch/fsm"
 )
 
@@ -16,9 +17,9 @@ func TestStatusCheck(t *testing.T) {
 	wantExitCode := func(want int, texts ...string) {
 		t.Helper()
 		out, err := runCLI(t, "status", "--check")
-		got := exitError{}
-		if errors.As(err, &got); got.code != want {
-			t.Errorf("exit code = %d (%v), want %d", got.code, err, want)
+		got := cli.ExitError{}
+		if errors.As(err, &got); got.Code != want {
+			t.Errorf("exit code = %d (%v), want %d", got.Code, err, want)
 		}
 		for _, w := range texts {
 			if !strings.Contains(out, w) {
@@ -45,7 +46,7 @@ func TestStatusCheck(t *testing.T) {
 
 func TestEmptyNodeShowsAsDrained(t *testing.T) {
 	var out strings.Builder
-	nodesTable(&out, []api.NodeInfo{{Role: "a", Status: fsm.NodeDraining, Remaining: "1 container left"},
+	node.Table(&out, []api.NodeInfo{{Role: "a", Status: fsm.NodeDraining, Remaining: "1 container left"},
 		{Role: "b", Status: fsm.NodeDraining, Drained: true}, {Role: "c", Status: fsm.NodeDead, Drained: true}})
 	wantText(t, out.String(), "a draining", "b drained", "c dead")
 }

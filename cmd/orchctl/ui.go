@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/internal/connection"
 	"orch/cmd/orchctl/ui"
 	"orch/fsm"
 )
@@ -67,15 +68,15 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 
 // uiConfig selects the cluster as every command does, and lists all the ways to reach it.
 func (a *app) uiConfig(ctx context.Context) (ui.Config, error) {
-	c, err := a.client(ctx)
+	c, err := a.Connect(ctx)
 	if err != nil {
 		return ui.Config{}, err
 	}
 	c.Close()
-	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()}, Context: a.context, ByAddr: a.addr != ""}
-	if b := a.activeBundle; b != nil {
-		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.client, true
-		if public, _ := resolveAddrs(ctx, b.PublicAddrs); slices.Contains(public, c.Addr()) { // the API ports may be closed to this user
+	cfg := ui.Config{Timeout: a.Timeout, Addrs: []string{c.Addr()}, Context: a.connector.Context, ByAddr: a.connector.Addr != ""}
+	if b := a.connector.ActiveBundle; b != nil {
+		cfg.Addrs, cfg.Connect, cfg.Remote = append(cfg.Addrs, b.Addrs...), b.Client, true
+		if public, _ := connection.ResolveAddrs(ctx, b.PublicAddrs); slices.Contains(public, c.Addr()) { // the API ports may be closed to this user
 			cfg.Addrs, cfg.Remote = append(cfg.Addrs[:1], public...), false
 		}
 		cfg.User, cfg.Role, cfg.Expires = b.Name, b.Role, b.Until

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/connection"
 )
 
 func TestUIPrintsNewLinkOnEnter(t *testing.T) {
@@ -40,7 +41,7 @@ func TestUIKnowsAllNodesOfDevCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for socket, want := range map[string]bool{"run/node1/orchd.sock": true, "run/orchd/orchd.sock": false} {
-		cfg, err := (&app{addr: socket}).uiConfig(t.Context())
+		cfg, err := (&app{connector: connection.Connector{Addr: socket}}).uiConfig(t.Context())
 		if err != nil || cfg.Addrs[0] != socket || slices.Contains(cfg.Addrs, "run/node2/orchd.sock") != want {
 			t.Errorf("%s: addresses = %v, %v; want node2: %t", socket, cfg.Addrs, err, want)
 		}

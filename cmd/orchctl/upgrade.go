@@ -22,33 +22,31 @@ Install the new release on one node at a time. The cluster keeps running, and an
 still be downgraded. When every node runs the new release, --finish enables its new features.
 After that, nodes with the previous release can no longer take part.`,
 		Example: "  orchctl upgrade\n  orchctl upgrade --finish",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				s, err := c.Status(ctx)
-				switch {
-				case err != nil:
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
+			s, err := c.Status(ctx)
+			switch {
+			case err != nil:
+				return err
+			case s.ClusterID == "":
+				return api.ErrNotMember
+			case s.Upgrade.Level == 0:
+				return errors.New("this node runs an older release without upgrade support: install the new release on it, or connect to an upgraded node with --addr")
+			}
+			if finish {
+				u, err := c.FinishUpgrade(ctx)
+				if err != nil {
 					return err
-				case s.ClusterID == "":
-					return api.ErrNotMember
-				case s.Upgrade.Level == 0:
-					return errors.New("this node runs an older release without upgrade support: install the new release on it, or connect to an upgraded node with --addr")
 				}
-				if finish {
-					u, err := c.FinishUpgrade(ctx)
-					if err != nil {
-						return err
-					}
-					if u.Level == s.Upgrade.Level {
-						return a.PrintState(true, u, "the upgrade finished earlier, and the cluster is at state level %d", u.Level)
-					}
-					return a.PrintResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
+				if u.Level == s.Upgrade.Level {
+					return a.PrintState(true, u, "the upgrade finished earlier, and the cluster is at state level %d", u.Level)
 				}
-				return a.Print(struct {
-					api.Upgrade
-					Nodes []api.NodeInfo `json:"nodes"`
-				}{s.Upgrade, s.Nodes}, func(w io.Writer) { upgradeTable(w, s) })
-			})
-		},
+				return a.PrintResult(u, "upgrade finished: the cluster is at state level %d", u.Level)
+			}
+			return a.Print(struct {
+				api.Upgrade
+				Nodes []api.NodeInfo `json:"nodes"`
+			}{s.Upgrade, s.Nodes}, func(w io.Writer) { upgradeTable(w, s) })
+		}),
 	}
 	cmd.Flags().BoolVar(&finish, "finish", false, "Enable the features that all nodes now support")
 	return cmd

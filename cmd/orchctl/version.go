@@ -13,8 +13,8 @@ func (a *app) versionCommand() *cobra.Command {
 		Use: "version", Short: "Show the version of orchctl and of the connected node", Args: cobra.NoArgs, Example: "  orchctl version",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := map[string]string{"orchctl": buildVersion()}
-			c, err := a.client(cmd.Context())
-			chosen := a.addr != "" || a.context != "" || a.bundleText != "" // otherwise there need not be a node
+			c, err := a.Connect(cmd.Context())
+			chosen := a.connector.Addr != "" || a.connector.Context != "" || a.connector.BundleText != "" // otherwise there need not be a node
 			if err != nil && chosen {
 				return err
 			}

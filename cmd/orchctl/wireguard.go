@@ -56,7 +56,7 @@ func (a *app) wireGuardCommand() *cobra.Command {
 			},
 		}
 	}
-	return parentCommand("wireguard", "Encrypt requests between nodes (on, off, status)",
+	return cli.ParentCommand("wireguard", "Encrypt requests between nodes (on, off, status)",
 		subcommand("on", "Turn the tunnel on, and wait until every node uses it", a.turnWireGuardOn),
 		subcommand("off", "Send requests between nodes unencrypted", func(ctx context.Context, c *api.Client) (wireGuardStatus, error) {
 			unchanged, err := cli.RunChange(ctx, c, "wireguard-off", "", func() error { return c.SetWireGuard(ctx, fsm.WireGuardOff) })

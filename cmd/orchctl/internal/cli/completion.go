@@ -15,81 +15,40 @@ import (
 // CompleteTimeout is the longest that a user waits after pressing Tab.
 const CompleteTimeout = time.Second
 
-// WithCompletion adds shell completion to cmd: names for the first argument, and the fixed values
-// in second for the second.
-func (s *Session) WithCompletion(cmd *cobra.Command, names func(api.Status) []string, second ...string) *cobra.Command {
-	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-		var all []string
-		switch len(args) {
-		case 0:
-			ctx, cancel := context.WithTimeout(cmd.Context(), CompleteTimeout)
-			defer cancel()
-			c, err := s.Connect(ctx)
-			if err != nil {
-				return nil, cobra.ShellCompDirectiveError
-			}
-			defer c.Close()
-			status, err := c.Status(ctx)
-			if err != nil {
-				return nil, cobra.ShellCompDirectiveError
-			}
-			all = names(status)
-		case 1:
-			all = second
-		}
-		return slices.DeleteFunc(all, func(v string) bool { return !strings.HasPrefix(v, prefix) }), cobra.ShellCompDirectiveNoFileComp
-	}
-	return cmd
-}
-
-// WithVolumeCompletion adds shell completion to cmd: volumes for the first argument, and nodes for
-// its --node flag or else its second argument.
-func (s *Session) WithVolumeCompletion(cmd *cobra.Command) *cobra.Command {
-	nodes := s.WithCompletion(&cobra.Command{}, NodeNames).ValidArgsFunction
-	hasFlag := cmd.Flags().Lookup("node") != nil
-	if hasFlag {
-		cmd.RegisterFlagCompletionFunc("node", func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-			return nodes(cmd, nil, prefix)
-		})
-	}
-	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-		switch {
-		case len(args) == 0:
-			return s.volumeNames(cmd.Context(), prefix)
-		case len(args) == 1 && !hasFlag:
-			return nodes(cmd, nil, prefix)
-		}
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return cmd
-}
-
-func (s *Session) volumeNames(ctx context.Context, prefix string) (names []string, _ cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(ctx, CompleteTimeout)
+// Offer completes an argument with the names that a node lists.
+func (s *Session) Offer(cmd *cobra.Command, prefix string,
+	list func(context.Context, *api.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), CompleteTimeout)
 	defer cancel()
 	c, err := s.Connect(ctx)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
 	defer c.Close()
-	list, err := c.Volumes(ctx, false)
+	names, err := list(ctx, c)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
-	for _, v := range list {
-		if strings.HasPrefix(v.Name, prefix) {
-			names = append(names, v.Name)
-		}
-	}
-	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+	return WithPrefix(names, prefix), cobra.ShellCompDirectiveNoFileComp
 }
 
-// NodeNames lists the nodes in s.
-func NodeNames(s api.Status) (out []string) {
-	for _, n := range s.Nodes {
-		out = append(out, n.ID)
+// WithPrefix returns the names that begin with prefix.
+func WithPrefix(names []string, prefix string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasPrefix(name, prefix) })
+}
+
+// CompleteNode completes the first argument with the name of a node.
+func (s *Session) CompleteNode(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return out
+	return s.Offer(cmd, prefix, func(ctx context.Context, c *api.Client) (names []string, err error) {
+		status, err := c.Status(ctx)
+		for _, n := range status.Nodes {
+			names = append(names, n.ID)
+		}
+		return names, err
+	})
 }
 
 // CompleteRoles completes a flag whose value is a role.

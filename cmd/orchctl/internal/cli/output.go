@@ -106,3 +106,10 @@ func (l *LineWriter) Write(p []byte) (int, error) {
 		}
 	}
 }
+
+// PrintJSONLine writes v as one line of JSON.
+func (s *Session) PrintJSONLine(v any) error {
+	enc := json.NewEncoder(s.Stdout)
+	enc.SetEscapeHTML(false)
+	return enc.Encode(v)
+}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,4 +46,44 @@ func WithUsage(cmd *cobra.Command, err error) error {
 		return nil
 	}
 	return fmt.Errorf("%w\nUsage: %s", err, cmd.UseLine())
+}
+
+// ParentCommand returns a command that only holds subcommands.
+func ParentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short}
+	cmd.AddCommand(subcommands...)
+	return cmd
+}
+
+// AsSubcommand renames a top-level command to `orchctl PARENT NAME`, including its examples.
+func AsSubcommand(cmd *cobra.Command, parent, name string, aliases ...string) *cobra.Command {
+	old := cmd.Name()
+	cmd.Use = name + strings.TrimPrefix(cmd.Use, old)
+	cmd.Aliases, cmd.SuggestFor = aliases, nil
+	cmd.Example = strings.ReplaceAll(cmd.Example, "orchctl "+old, "orchctl "+parent+" "+name)
+	return cmd
+}
+
+// ExitError is an error with a specific exit code.
+type ExitError struct {
+	Code int
+	Err  error
+}
+
+func (e ExitError) Error() string { return e.Err.Error() }
+
+// WithSlowClient is WithClient for a command whose --timeout has a longer default.
+func (s *Session) WithSlowClient(cmd *cobra.Command, timeout time.Duration, f func(context.Context, *api.Client) error) error {
+	if !cmd.Flags().Changed("timeout") {
+		s.Timeout = timeout
+	}
+	return s.WithClient(cmd, f)
+}
+
+// RunWithClient returns the RunE of a command that needs nothing before it connects.
+func (s *Session) RunWithClient(
+	f func(ctx context.Context, c *api.Client, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return s.WithClient(cmd, func(ctx context.Context, c *api.Client) error { return f(ctx, c, args) })
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -97,4 +98,24 @@ func CheckPreviewName(name string) error {
 		return fmt.Errorf("invalid preview name %.80q: expected lower-case letters, digits and dashes, such as pr-12", name)
 	}
 	return nil
+}
+
+// PreviewChange returns the change to the settings whose flags were given.
+func PreviewChange(s fsm.PreviewSettings, given func(flag string) bool) api.PreviewChange {
+	return api.PreviewChange{
+		Domain:         valueIf(given("preview-domain"), s.Domain),
+		Data:           valueIf(given("preview-data"), s.Data),
+		SharedDatabase: valueIf(given("preview-shared-database"), s.SharedDatabase),
+		Allow:          valueIf(given("preview-auth"), append([]string{}, s.Allow...)), // null would keep the current ones
+		BasicAuth:      valueIf(given("preview-auth"), maps.Collect(maps.All(s.BasicAuth))),
+		Max:            valueIf(given("max-previews"), s.Max),
+		SleepAfter:     valueIf(given("sleep-after"), s.SleepAfter),
+	}
+}
+
+func valueIf[T any](given bool, value T) *T {
+	if !given {
+		return nil
+	}
+	return &value
 }

@@ -153,3 +153,16 @@ func (p Project) Stages() (stages [][]string) {
 	}
 	return stages
 }
+
+// Explicit returns the project that a list is limited to, or "". As in other lists, the
+// directory does not count.
+func Explicit(ctx context.Context, session *cli.Session, c *api.Client) (string, error) {
+	if name, _ := session.ExplicitProject(); name == "" {
+		return "", nil // the node limits a scoped user
+	}
+	if _, err := c.Projects(ctx); err != nil { // an older node would ignore the project
+		return "", err
+	}
+	project, err := Choose(ctx, session, c)
+	return project.Name, err
+}

@@ -1,0 +1,127 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
+)
+
+// backupNowResult is what `backup now` prints as JSON.
+type backupNowResult struct {
+	Volumes []api.BackupProgress `json:"volumes"`
+	Export  *api.ExportStatus    `json:"export,omitempty"`
+	Losses  []api.Loss           `json:"losses,omitempty"`
+}
+
+func (a Commands) backupNowCommand() *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "now", Short: "Back up all volumes and the cluster's export, and wait", Args: cobra.NoArgs,
+		Long: `Back up every volume that has the key 'backup', and store an export of the projects, specs and
+settings. The command fails if one of these does, and ends with what the loss of all machines
+would still cost. With -p, it leaves out the volumes of other projects. Ctrl-C only stops the waiting.`,
+		Example: "  orchctl backup now",
+	}
+	await.AddFlag(cmd, &wait, 6*time.Hour, "everything is stored")
+	return selection.Bind(cmd, a.Session, selection.Rule{}, func(a invocation, _ []string) error {
+		return a.WithSlowClient(cmd, repositoryWait, func(ctx context.Context, c *api.Client) error { return a.backUpEverything(ctx, cmd, c, wait) })
+	})
+}
+
+func (a invocation) backUpEverything(ctx context.Context, cmd *cobra.Command, c *api.Client, wait time.Duration) error {
+	status, err := c.RepositoryStatus(ctx)
+	if err != nil {
+		return err
+	}
+	result := backupNowResult{Volumes: []api.BackupProgress{}}
+	if result.Export, err = c.RequestExport(ctx); err != nil {
+		return err
+	}
+	var failures []error
+	requests := map[string]api.BackupRequest{}
+	volumes := slices.DeleteFunc(status.Volumes, func(v api.RepositoryVolume) bool { return a.Project.HidesVolume(v.Name) })
+	for _, v := range volumes {
+		// A second request would pause the containers again, but it also ends the delay after a failure.
+		if _, requested := requests[v.Name]; requested && v.Error == "" {
+			continue
+		}
+		request, err := c.BackUpVolume(ctx, v.Name)
+		if err != nil {
+			failures = append(failures, fmt.Errorf("back up volume %s: %w", v.Name, err))
+			continue
+		}
+		for _, key := range append(request.With, v.Name) {
+			requests[key] = request
+		}
+	}
+	if wait == 0 {
+		return errors.Join(append(failures, a.PrintResult(result, "%d backups were requested; watch them with 'orchctl backup status'", len(requests)))...)
+	}
+	deadline := time.Now().Add(wait)
+	for _, v := range volumes {
+		if request, ok := requests[v.Name]; ok && cmd.Context().Err() == nil {
+			progress, err := a.awaitBackup(cmd, c, v.Name, request, deadline, wait)
+			if failures = append(failures, err); err == nil {
+				result.Volumes = append(result.Volumes, progress...)
+			}
+		}
+	}
+	if result.Export != nil {
+		failures = append(failures, a.awaitExport(cmd, c, result.Export, deadline, wait))
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
+	defer cancel()
+	status, err = c.RepositoryStatus(ctx)
+	result.Losses = a.visibleLosses(status.Losses)
+	return errors.Join(append(failures, err, a.Print(result, func(w io.Writer) {
+		for _, p := range result.Volumes {
+			describeNewBackup(w, p)
+		}
+		if e := result.Export; e != nil && !e.Pending && e.Error == "" {
+			cli.Fprintf(w, "the export is stored as %s\n", e.ID)
+		}
+		lossTable(w, result.Losses)
+	}))...)
+}
+
+func (a invocation) awaitExport(cmd *cobra.Command, c *api.Client, result *api.ExportStatus, deadline time.Time, wait time.Duration) error {
+	err := await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, (*api.Client).Export, func(status *api.ExportStatus) (string, error) {
+		if status == nil {
+			return "", errors.New("exports were turned off")
+		}
+		if *result = *status; status.Pending {
+			return "the leader is storing the export", nil
+		}
+		if status.Error != "" {
+			return "", errors.New(status.Error)
+		}
+		return "", nil
+	})
+	if err != nil {
+		return fmt.Errorf("store the export: %w", err)
+	}
+	return nil
+}
+
+func (a invocation) visibleLosses(losses []api.Loss) []api.Loss {
+	return slices.DeleteFunc(losses, func(l api.Loss) bool { return a.Project.Strict && l.Project != "" && l.Project != a.Project.Name })
+}
+
+func lossTable(w io.Writer, losses []api.Loss) {
+	if len(losses) > 0 {
+		fmt.Fprintln(w, "\nThe loss of all machines would now cost:\nPROJECT\tWHAT\tLOST")
+	}
+	for _, l := range losses {
+		cli.Fprintf(w, "%s\t%s\t%s\n", cli.OrDash(l.Project), l.What, l.Lost)
+	}
+}

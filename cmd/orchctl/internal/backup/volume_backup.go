@@ -1,0 +1,105 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/selection"
+)
+
+// backupResult is what `volume backup` prints as JSON.
+type backupResult struct {
+	api.BackupRequest
+	Done    bool                 `json:"done"`
+	Results []api.BackupProgress `json:"results,omitempty"`
+}
+
+// VolumeBackup returns 'orchctl volume backup'.
+func (a Commands) VolumeBackup() *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "backup NAME", Short: "Back up a volume now", Args: cobra.ExactArgs(1),
+		Long: `Make a new standby copy of a volume that has 'backup' in its spec, and store it in the backup
+repository if the cluster has one. The command fails if either step does. The name of a volume of
+scope replica means all its replicas. Ctrl-C only stops the waiting.`,
+		Example: "  orchctl volume backup db-data\n  orchctl volume backup etcd-data.2 --wait 0",
+	}
+	await.AddFlag(cmd, &wait, 6*time.Hour, "the copy and the backup are complete")
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			req, err := c.BackUpVolume(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if wait == 0 {
+				return a.PrintResult(backupResult{BackupRequest: req}, "a backup of volume %s was requested; watch it with 'orchctl volume ls'", args[0])
+			}
+			return a.waitForBackup(cmd, c, args[0], req, wait)
+		})
+	})
+}
+
+func (a invocation) waitForBackup(cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, wait time.Duration) error {
+	results, err := a.awaitBackup(cmd, c, name, req, time.Now().Add(wait), wait)
+	if err != nil {
+		return err
+	}
+	return a.Print(backupResult{req, true, results}, func(w io.Writer) {
+		for _, p := range results {
+			describeNewBackup(w, p)
+		}
+	})
+}
+
+func (a invocation) awaitBackup(cmd *cobra.Command, c *api.Client, name string, req api.BackupRequest, deadline time.Time, wait time.Duration) (results []api.BackupProgress, err error) {
+	fetch := func(c *api.Client, ctx context.Context) ([]api.BackupProgress, error) {
+		return c.BackupProgress(ctx, name, req.After)
+	}
+	err = await.PollUntil(cmd.Context(), a.Session, c, deadline, wait, fetch, func(list []api.BackupProgress) (pending string, err error) {
+		results = list
+		for _, p := range list {
+			prefix := ""
+			if p.Name != name {
+				prefix = p.Name + ": "
+			}
+			if p.Error != "" {
+				return "", errors.New(prefix + p.Error)
+			}
+			if p.Pending != "" && pending == "" {
+				pending = prefix + p.Pending
+			}
+		}
+		return pending, nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("back up volume %s: %w", name, err)
+	}
+	for _, p := range results {
+		Warn(a.Stderr, p.Name, p.Warning)
+	}
+	return results, nil
+}
+
+func describeNewBackup(w io.Writer, p api.BackupProgress) {
+	fmt.Fprintf(w, "volume %s has a new standby copy on %s (%s", p.Name, p.Copy.Node, units.BytesSize(float64(p.Copy.Bytes)))
+	if !p.Copy.Dump {
+		fmt.Fprintf(w, ", frozen for %s", time.Duration(p.Copy.FreezeMS)*time.Millisecond)
+	}
+	if p.SameDisk {
+		fmt.Fprint(w, ", on the same disk as the volume")
+	}
+	if p.Backup == "" {
+		fmt.Fprintln(w, "); no backup was stored, because there is no repository: see 'orchctl backup init'")
+	} else {
+		fmt.Fprintf(w, "), stored as backup %.8s\n", p.Backup)
+	}
+}

@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/access"
+	"orch/cmd/orchctl/internal/cli"
+)
+
+// Init returns 'orchctl init'.
+func (a Commands) Init() *cobra.Command {
+	return &cobra.Command{
+		Use: "init", Short: "Create a new cluster on this node", Args: cobra.NoArgs, Example: "  orchctl init",
+		RunE: a.RunWithClient(func(ctx context.Context, c *api.Client, _ []string) error {
+			adm, err := c.Init(ctx)
+			if err != nil {
+				return err
+			}
+			return a.PrintResult(adm, "Created cluster %s. %s", adm.ClusterID, access.JoinInstructions(adm.Token))
+		}),
+	}
+}
+
+// Join returns 'orchctl join'.
+func (a Commands) Join() *cobra.Command {
+	var token, file string
+	cmd := &cobra.Command{
+		Use: "join ADDR", Short: "Join this node to an existing cluster", Args: cobra.ExactArgs(1),
+		Long: `Join this node to an existing cluster. ADDR is the IP:PORT of a member's API.
+
+The join token is read from --token, --token-file or stdin. To get it, run 'orchctl token show'
+on a member; 'orchctl init' also prints it. If a join is interrupted, run the command again
+to resume it.`,
+		Example: "  orchctl join 10.0.0.1:7480 --token orch1-...\n  ssh 10.0.0.1 orchctl token show -q | orchctl join 10.0.0.1:7480",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if token != "" && file != "" {
+				return errors.New("--token and --token-file cannot be used together")
+			}
+			if token == "" {
+				text, err := cli.PromptSecret(file, cmd.InOrStdin(), a.Stderr, "Token")
+				if err != nil {
+					return fmt.Errorf("--token-file: %w", err)
+				}
+				token = text
+			}
+			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				adm, err := c.Join(ctx, args[0], token)
+				if err != nil {
+					return err
+				}
+				return a.PrintResult(adm, "Joined cluster %s, which has %s. List them with 'orchctl node ls'.",
+					adm.ClusterID, cli.Plural(len(adm.Nodes), "node"))
+			})
+		},
+	}
+	cmd.Flags().StringVar(&token, "token", "", "Join token (visible to other users of this machine while the command runs)")
+	cmd.Flags().StringVar(&file, "token-file", "", "File with the join token (- for stdin)")
+	return cmd
+}

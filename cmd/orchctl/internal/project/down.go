@@ -1,0 +1,183 @@
+package project
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
+	"orch/cmd/orchctl/internal/service"
+	"orch/cmd/orchctl/internal/volume"
+	"orch/fsm"
+)
+
+// downPlan is what 'orchctl down' removes and keeps. It is also the result as JSON.
+type downPlan struct {
+	Project  string                 `json:"project"`
+	Services []string               `json:"services"`
+	Volumes  []string               `json:"volumes"`
+	Kept     []selection.KeptVolume `json:"kept_volumes"`
+}
+
+// Down returns 'orchctl down'.
+func (a Commands) Down() *cobra.Command {
+	var yes, volumes bool
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "down", Short: "Remove a project's services, and optionally its volumes", Args: cobra.NoArgs,
+		Long: `Remove all services of a project, each before those that it depends on. The command lists them,
+asks for confirmation, and returns when they are gone. The project is that of -p, or else of the
+Compose file that apply would read here.
+
+--volumes also deletes the project's volumes and their data, and needs the role admin. It keeps
+external volumes, those made from directories, those that another project mounts, and all backups.
+It also keeps each volume that no apply has recorded as the project's own.`,
+		Example: "  orchctl down\n  orchctl down -p shop-staging --volumes --yes",
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
+	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes and their data")
+	await.AddFlag(cmd, &wait, 5*time.Minute, "a service or a volume is gone")
+	rule := selection.Rule{Changes: true, Whole: true}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, _ []string) error {
+		if volumes && wait == 0 {
+			return errors.New("--volumes has to wait until the services are gone: omit --wait 0")
+		}
+		var plan downPlan
+		if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) (err error) {
+			if plan, err = a.planDown(ctx, c, volumes); err != nil || len(plan.Services) == 0 {
+				return err
+			}
+			return service.WarnOfLostBackups(ctx, a.Stderr, c, plan.Services...)
+		}); err != nil {
+			return err
+		}
+		plan.list(a.Stderr)
+		if len(plan.Services)+len(plan.Volumes) == 0 {
+			return a.PrintState(true, plan, "project %s has nothing to remove", plan.Project)
+		}
+		question := fmt.Sprintf("Remove these services of project %s?", plan.Project)
+		if len(plan.Volumes) > 0 {
+			question = fmt.Sprintf("Remove these, and delete the data of %s of project %s? This cannot be undone.", cli.Plural(len(plan.Volumes), "volume"), plan.Project)
+		}
+		if err := a.Confirm(cmd, yes, question); err != nil {
+			return err
+		}
+		return a.runDown(cmd, plan, wait)
+	})
+}
+
+func (a invocation) planDown(ctx context.Context, c *api.Client, volumes bool) (downPlan, error) {
+	plan := downPlan{Project: a.Project.Name, Services: []string{}, Volumes: []string{}, Kept: []selection.KeptVolume{}}
+	if a.Project.PreviewOf != "" {
+		return plan, errIsPreview(a.Project.ProjectInfo)
+	}
+	owners, err := c.Owners(ctx)
+	if err != nil {
+		return plan, err
+	}
+	if owners.Level < fsm.ProjectLevel {
+		return plan, errors.New("down needs the records of projects: upgrade all nodes and run 'orchctl upgrade --finish', or use 'orchctl service rm SERVICE…'")
+	}
+	// The node has caught up for that request, and may now know a service that was applied through another.
+	if err := a.Project.Reload(ctx, c); err != nil {
+		return plan, err
+	}
+	for _, s := range a.Project.Services {
+		plan.Services = append(plan.Services, s.Name)
+	}
+	if !volumes {
+		for _, v := range a.Project.Volumes {
+			plan.Kept = append(plan.Kept, selection.KeptVolume{Name: v.Name, Reason: "--volumes was not given"})
+		}
+		return plan, nil
+	}
+	o, err := c.Overview(ctx)
+	if err != nil {
+		return plan, err
+	}
+	if o.Role != fsm.RoleAdmin {
+		return plan, fmt.Errorf("%w: --volumes needs the role admin, and %s has the role %s; nothing was done", api.ErrForbidden, o.User, o.Role)
+	}
+	plan.Volumes, plan.Kept = a.Project.SplitVolumes(owners.Mounts)
+	return plan, nil
+}
+
+func (p downPlan) list(w io.Writer) {
+	for _, name := range p.Services {
+		fmt.Fprintf(w, "  remove service %s\n", name)
+	}
+	for _, name := range p.Volumes {
+		fmt.Fprintf(w, "  delete volume %s and its data\n", name)
+	}
+	for _, v := range p.Kept {
+		fmt.Fprintf(w, "  keep volume %s: %s\n", v.Name, v.Reason)
+	}
+}
+
+func (a invocation) runDown(cmd *cobra.Command, plan downPlan, wait time.Duration) error {
+	stages := a.Project.Stages()
+	slices.Reverse(stages)
+	err := selection.UntilFailure(stages, "removed", func(services []string) error {
+		return errors.Join(a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+			if err := c.Delete(ctx, name); !errors.Is(err, fsm.ErrNoSuchService) {
+				return err
+			}
+			return nil
+		}), a.waitUntilGone(cmd, services, wait))
+	})
+	if err == nil { // an earlier command may have begun to remove some
+		err = a.waitUntilGone(cmd, plan.Services, wait)
+	}
+	if err != nil {
+		return err
+	}
+	if wait == 0 {
+		return a.PrintResult(plan, "the services of project %s are being removed; watch them with 'orchctl ps -p %[1]s'", plan.Project)
+	}
+	for _, name := range plan.Volumes {
+		err = errors.Join(err, a.deleteVolume(cmd, name, wait))
+	}
+	if err != nil {
+		return err
+	}
+	return a.PrintResult(plan, "project %s: removed %s and %s", plan.Project, cli.Plural(len(plan.Services), "service"), cli.Plural(len(plan.Volumes), "volume"))
+}
+
+func (a invocation) waitUntilGone(cmd *cobra.Command, services []string, wait time.Duration) error {
+	if wait == 0 {
+		return nil
+	}
+	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+		return await.Poll(cmd.Context(), a.Session, c, wait, (*api.Client).Overview, func(o api.Overview) (string, error) {
+			left := slices.DeleteFunc(slices.Clone(services), func(name string) bool { _, exists := o.Services[name]; return !exists })
+			if len(left) == 0 {
+				return "", nil
+			}
+			return "still draining " + strings.Join(left, ", "), nil
+		})
+	})
+}
+
+// deleteVolume is 'orchctl volume rm', with its report on stderr.
+func (a invocation) deleteVolume(cmd *cobra.Command, name string, wait time.Duration) error {
+	return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+		removed, err := c.RemoveVolume(ctx, name, "", false)
+		if errors.Is(err, fsm.ErrNoSuchVolume) { // no container has ever created it
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("volume %s: %w", name, err)
+		}
+		toStderr := *a.Session
+		toStderr.Stdout, toStderr.Output = a.Stderr, "table"
+		return volume.WaitForRemoval(cmd, &toStderr, c, name, removed, wait)
+	})
+}

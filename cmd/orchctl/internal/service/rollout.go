@@ -1,0 +1,218 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/apply"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/cli"
+	"orch/cmd/orchctl/internal/selection"
+)
+
+// Rollback returns 'orchctl rollback'.
+func (a Commands) Rollback() *cobra.Command {
+	var to uint64
+	var wait time.Duration
+	var why string
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "rollback SERVICE…", Short: "Roll services back to an earlier revision", Args: cobra.MinimumNArgs(1),
+		Long: `Roll a service back with a rolling update, to the revision in --to or else to the latest good
+revision that differs from the current one. A service whose volume has one writer is unavailable
+during the rollback. A service that runs once runs that revision again, unless no later one
+has finished.
+
+The command first shows what changes. In a terminal, it asks for confirmation if volumes or
+secrets change. Without a terminal it warns and continues.
+
+If one of several services cannot be rolled back, none is. The command names the project's other
+services that still run an image that it leaves.`,
+		Example: "  orchctl rollback acts\n  orchctl rollback acts --to 3\n  orchctl rollback web worker",
+	}
+	cmd.Flags().Uint64Var(&to, "to", 0, "Revision to roll back to (default: the latest good one that differs)")
+	cmd.Flags().StringVar(&why, "why", "by hand", "Reason to record in the history")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
+	await.AddFlag(cmd, &wait, 0, "the rollback has finished")
+	rule := selection.Rule{Args: selection.AllArgs, Changes: true}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+		if len(args) > 1 && to != 0 {
+			return fmt.Errorf("--to %d takes one service, because each has its own revisions", to)
+		}
+		return a.rollBack(cmd, args, to, why, wait, yes)
+	})
+}
+
+// confirmRollbacks shows the plans, and in a terminal asks if volumes or secrets change. The plans go to
+// stderr, because scripts read the result from stdout. A node that is too old makes none.
+func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to uint64,
+	yes bool) (map[string]api.RollbackPlan, error) {
+	plans, ask, screen := map[string]api.RollbackPlan{}, false, cli.Session{Stdout: a.Stderr}
+	risky := func(c api.Change) bool { return c.Key == "volumes" || strings.HasPrefix(c.Key, "secret") }
+	err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+		p, err := c.PlanRollback(ctx, name, to)
+		if errors.Is(err, api.ErrNoRoute) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		plans[name] = p
+		ask = ask || p.NeedsConfirmation || p.Update == nil && slices.ContainsFunc(p.Changes, risky) // an older node's
+		err = screen.Print(nil, func(w io.Writer) { apply.RollbackTable(w, p) })
+		return cmp.Or(err, apply.CheckRollback(ctx, c, p, a.Stderr))
+	})
+	if err != nil && len(services) > 1 {
+		return nil, fmt.Errorf("nothing was done: %w", err)
+	} else if err != nil || !ask || yes || !cli.StdinIsTerminal(cmd) {
+		return plans, err
+	}
+	if err := a.Confirm(cmd, false, "Volumes or secrets change. Roll back?"); err != nil {
+		return nil, err
+	}
+	return plans, a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+		now, err := c.PlanRollback(ctx, name, plans[name].To)
+		if err == nil && now.Left != plans[name].Left {
+			return fmt.Errorf("service %s has changed to revision %d meanwhile, so nothing was done: repeat the command",
+				name, now.Left)
+		}
+		return err
+	})
+}
+
+func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, why string, wait time.Duration,
+	yes bool) error {
+	plans, err := a.confirmRollbacks(cmd, services, to, yes)
+	if err != nil {
+		return err
+	}
+	var rollouts []*await.Rollout
+	err = a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+		r, err := c.RollBack(ctx, name, cmp.Or(plans[name].To, to), why)
+		if err != nil && !errors.As(err, new(*api.Error)) && to == 0 {
+			return fmt.Errorf("%w; if the request arrived, a second rollback would undo it: see 'orchctl history %s'", err, name)
+		} else if err != nil {
+			return err
+		}
+		if r.Warning != "" && r.Warning != plans[name].Warning {
+			fmt.Fprintln(a.Stderr, "warning:", r.Warning)
+		}
+		rollouts = append(rollouts, &await.Rollout{Service: r.Service, Revision: r.Left + 1})
+		err = a.PrintResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, historyAdvice(r.Service, wait))
+		switch image, others, lookupErr := servicesOnLeftImage(ctx, c, r, services); {
+		case len(others) > 0:
+			fmt.Fprintf(a.Stderr, "note: %s leaves the image %s, which its project still runs in %s; to roll that back too, run 'orchctl rollback %s'\n",
+				r.Service, image, strings.Join(others, ", "), strings.Join(others, " "))
+		case lookupErr != nil && !errors.Is(lookupErr, api.ErrNoRoute):
+			fmt.Fprintf(a.Stderr, "warning: could not check which other services run the image of %s: %v\n", r.Service, lookupErr)
+		}
+		return err
+	})
+	return errors.Join(err, a.waitForRollouts(cmd, rollouts, wait))
+}
+
+// servicesOnLeftImage returns the image that a rollback leaves, and the services of the same project
+// that run it, apart from those in except.
+func servicesOnLeftImage(ctx context.Context, c *api.Client, r api.RolledBack, except []string) (image string, others []string, err error) {
+	o, err := c.Overview(ctx)
+	project := o.Services[r.Service].Project
+	if err != nil || project == "" {
+		return "", nil, err
+	}
+	history, historyErr := c.History(ctx, r.Service)
+	images, err := c.Images(ctx, false)
+	if err = cmp.Or(historyErr, err); err != nil {
+		return "", nil, err
+	}
+	// Each build of a tag has its own key. An image that was never looked up only has its name.
+	identify := func(service string, revision uint64, name string) string {
+		if i := slices.IndexFunc(images, func(i api.ImageInfo) bool {
+			return slices.Contains(i.Services, fmt.Sprintf("%s %d", service, revision))
+		}); i >= 0 {
+			return images[i].Key
+		}
+		return name
+	}
+	names := map[uint64]string{}
+	for _, revision := range history {
+		names[revision.Revision] = revision.Image
+	}
+	left := identify(r.Service, r.Left, names[r.Left])
+	if left == identify(r.Service, r.To, names[r.To]) {
+		return "", nil, nil
+	}
+	for name, s := range o.Services {
+		if s.Project == project && !s.Removing && !slices.Contains(except, name) && identify(name, s.Revision, s.Image) == left {
+			others = append(others, name)
+		}
+	}
+	slices.Sort(others)
+	return names[r.Left], others, nil
+}
+
+func (a invocation) waitForRollouts(cmd *cobra.Command, rollouts []*await.Rollout, wait time.Duration) error {
+	if wait == 0 || len(rollouts) == 0 {
+		return nil
+	}
+	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+		return await.Revisions(cmd.Context(), a.Session, c, rollouts, wait)
+	})
+}
+
+// historyAdvice says where to find the result of a rollout, unless the command waits for it.
+func historyAdvice(service string, wait time.Duration) string {
+	if wait != 0 {
+		return ""
+	}
+	return fmt.Sprintf("; see the result with 'orchctl history %s'", service)
+}
+
+// History returns 'orchctl history'.
+func (a Commands) History() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "history SERVICE", Short: "List a service's revisions and their outcomes", Args: cobra.ExactArgs(1),
+		Example: "  orchctl history acts\n  orchctl history acts -o json | jq '.[0].outcome'",
+	}
+	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
+		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			list, err := c.History(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return a.Print(list, func(w io.Writer) {
+				fmt.Fprintln(w, "REVISION\tAT\tIMAGE\tOUTCOME\tBY\tWHY\tREASON")
+				for i, r := range list {
+					// An automatic rollback repeats the next line's reason, which would widen every line.
+					if i+1 < len(list) && r.Why != "" && r.Why == list[i+1].Reason {
+						r.Why = fmt.Sprintf("revision %d failed", list[i+1].Revision)
+					}
+					if r.Lost {
+						r.Reason = strings.TrimPrefix(r.Reason+"; no node has its image any more", "; ")
+					}
+					cli.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n",
+						r.Revision, r.At.Local().Format(time.DateTime), r.Image, r.Outcome, r.By, r.Why, r.Reason)
+				}
+				responsesTable(w, list)
+			})
+		})
+	})
+}
+
+// responsesTable prints the responses of the revisions that have any, below the history.
+func responsesTable(w io.Writer, list []api.RevisionInfo) {
+	list = slices.DeleteFunc(slices.Clone(list), func(r api.RevisionInfo) bool { return r.Responses.New.Requests == 0 })
+	if len(list) > 0 {
+		fmt.Fprintln(w, "\nROLLOUT\tNEW VERSION\tOLD VERSION, IN THE SAME SECONDS")
+	}
+	for _, r := range list {
+		cli.Fprintf(w, "revision %d\t%s\t%s\n", r.Revision, cli.DescribeResponses(r.Responses.New), cli.DescribeResponses(r.Responses.Old))
+	}
+}

@@ -1,0 +1,101 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/internal/await"
+	"orch/cmd/orchctl/internal/selection"
+	"orch/fsm"
+)
+
+// verifyResult is what `volume verify` prints as JSON.
+type verifyResult struct {
+	Volume string `json:"volume"`
+	// Passed is false if the command did not wait.
+	Passed bool `json:"passed"`
+}
+
+func (a Commands) volumeVerifyCommand() *cobra.Command {
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use: "verify NAME", Short: "Test the newest backup of a volume now", Args: cobra.ExactArgs(1),
+		Long: `Restore the newest backup of a volume into a temporary directory, on another node if there is one,
+and run the volume's backup.verify on it. The service is not affected. Without a repository, the
+standby copy is tested. This also happens once a day by itself.`,
+		Example: "  orchctl volume verify db-data\n  orchctl volume verify db-data --wait 0",
+	}
+	await.AddFlag(cmd, &wait, fsm.VerifyTimeout, "the verification has ended")
+	rule := selection.Rule{Kind: selection.Volumes, Args: 1, Changes: true}
+	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
+		name := args[0]
+		return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			requested, err := c.VerifyVolume(ctx, name)
+			if err != nil {
+				return err
+			}
+			if wait == 0 {
+				return a.PrintResult(verifyResult{name, false}, "volume %s will be verified; watch it with 'orchctl volume ls'", name)
+			}
+			fetch := func(c *api.Client, ctx context.Context) ([]api.VerificationInfo, error) {
+				return c.Verifications(ctx, name)
+			}
+			err = await.Poll(cmd.Context(), a.Session, c, wait, fetch, func(list []api.VerificationInfo) (string, error) {
+				return checkVerifications(requested, list)
+			})
+			if err != nil {
+				return fmt.Errorf("verify volume %s: %w", name, err)
+			}
+			return a.PrintResult(verifyResult{name, true}, "volume %s passed its verification", name)
+		})
+	})
+}
+
+// checkVerifications returns the failures, or else what is still pending. Only a verification that
+// began after the request counts.
+func checkVerifications(requested, list []api.VerificationInfo) (pending string, err error) {
+	for _, request := range requested {
+		i := slices.IndexFunc(list, func(info api.VerificationInfo) bool { return info.Volume == request.Volume })
+		switch {
+		case i < 0:
+			return "", fmt.Errorf("%s was removed meanwhile", request.Volume)
+		case list[i].Ended <= request.Index && list[i].Node != "":
+			pending = fmt.Sprintf("%s is being verified on %s", request.Volume, list[i].Node)
+		case list[i].Ended <= request.Index:
+			pending = cmp.Or(pending, fmt.Sprintf("the verification of %s has not started; 'orchctl status' shows why", request.Volume))
+		case list[i].Failure != "" && len(requested) == 1:
+			err = errors.New(list[i].Failure)
+		case list[i].Failure != "":
+			err = errors.Join(err, fmt.Errorf("%s: %s", request.Volume, list[i].Failure))
+		}
+	}
+	return pending, err
+}
+
+// protectionColumns returns the cells COPY, BACKUP and VERIFIED of `volume ls`, each ending in a tab.
+func protectionColumns(p api.VolumeProtection) (cells string) {
+	for _, stage := range []*api.BackupStageInfo{p.Copy, p.Backup, p.Verification} {
+		if stage == nil {
+			cells += "-\t"
+			continue
+		}
+		cell := "never"
+		if stage.AgeSeconds != nil {
+			cell = api.FormatAge(time.Duration(*stage.AgeSeconds)*time.Second) + " ago"
+		}
+		if stage.Failure != "" {
+			cell += " (failing)"
+		} else if stage.Overdue {
+			cell += " (overdue)"
+		}
+		cells += cell + "\t"
+	}
+	return cells
+}
